@@ -189,11 +189,15 @@ def read_digits(bench: Bench) -> None:
     print(f"{len(answers)} pictures of digits are read", flush=True)
 
 
+def fetch(models: Path) -> None:
+    """Fetches the models that can be had. The others are reported."""
+    command = [sys.executable, str(FETCH), str(models), "--list", str(HERE / "models.tsv")]
+    if (code := subprocess.run(command, stdout=subprocess.DEVNULL).returncode) > 1:
+        sys.exit(code)
+
+
 def main(node: Path, models: Path) -> int:
-    fetch = [sys.executable, str(FETCH), str(models), "--list", str(HERE / "models.tsv")]
-    fetched = subprocess.run(fetch, stdout=subprocess.DEVNULL)
-    if fetched.returncode > 1:
-        return fetched.returncode
+    fetch(models)
     with tempfile.TemporaryDirectory() as work:
         bench = Bench(node, models, Path(work))
         read_digits(bench)

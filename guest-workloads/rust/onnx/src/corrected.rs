@@ -5,7 +5,8 @@ use tract_onnx::model::{OnnxOpRegister, ParsingContext};
 use tract_onnx::pb::tensor_proto::DataType;
 use tract_onnx::pb::type_proto::Value;
 use tract_onnx::pb::{GraphProto, NodeProto};
-use tract_onnx::tract_core::ops::{math, nn};
+use tract_onnx::tract_core::ops::binary::TypedBinOp;
+use tract_onnx::tract_core::ops::{cnn, math, nn};
 use tract_onnx::tract_hir::internal::*;
 
 use crate::weights;
@@ -121,6 +122,33 @@ impl Expansion for Extreme {
         // A factor would be joined with that of the next operator, and never make it infinite.
         model.wire_node(prefix, math::add(), &[result[0], result[0]])
     }
+}
+
+/// Turns `a - x` into `a + -x`, and `a / x` into `a * (1 / x)`, where `a` has at most one long
+/// side. The library would move them into the weights of the convolution before them, wrongly.
+pub fn keep_from_convolutions(model: &mut TypedModel) -> TractResult<()> {
+    if !model.nodes().iter().any(|node| node.op_is::<cnn::Conv>()) {
+        return Ok(());
+    }
+    for id in model.eval_order()? {
+        let node = model.node(id);
+        let (inverse, operator) = match node.op_as() {
+            Some(TypedBinOp(old, _)) if old.is::<math::Sub>() => (math::neg(), math::add()),
+            Some(TypedBinOp(old, _)) if old.is::<math::Div>() => (math::recip(), math::mul()),
+            _ => continue,
+        };
+        let first = model.outlet_fact(node.inputs[0])?;
+        let long_sides = first.shape.iter().filter(|side| !side.is_one()).count();
+        if first.datum_type.is_float() && long_sides <= 1 {
+            let mut patch = TypedModelPatch::default();
+            let old = patch.taps(model, &node.inputs)?;
+            let x = patch.wire_node(format!("{}.inverse", node.name), inverse, &old[1..])?;
+            let result = patch.wire_node(&node.name, operator, &[old[0], x[0]])?;
+            patch.shunt_outside(model, id.into(), result[0])?;
+            patch.apply(model)?;
+        }
+    }
+    model.compact()
 }
 
 /// Returns whether the library computes wrong numbers for an operator that is not corrected here.

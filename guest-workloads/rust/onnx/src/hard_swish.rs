@@ -1,6 +1,7 @@
 //! The activation `HardSwish`, for models that have the operators of its definition in its place:
 //! `x * clip(x + 3, 0, 6) / 6`. Each of these would go over the whole tensor once more.
 
+use std::arch::wasm32::{f32x4_add, f32x4_mul, f32x4_pmax, f32x4_pmin, f32x4_splat};
 use std::collections::HashMap;
 
 use tract_onnx::model::ParsingContext;
@@ -9,7 +10,7 @@ use tract_onnx::pb::{AttributeProto, GraphProto, NodeProto, TensorProto};
 use tract_onnx::tract_hir::internal::*;
 use tract_onnx::tract_hir::ops::nn::hard_swish;
 
-use crate::weights;
+use crate::{lanes, weights};
 
 /// Names of two attributes that the format does not have: what the result is multiplied by, and
 /// what is added to it then.
@@ -18,10 +19,13 @@ const TERM: &str = "term";
 
 element_wise!(scaled_hard_swish, ScaledHardSwish { factor: f32, term: f32 },
     [f32] => |scaled, numbers| {
-        let factor = scaled.factor / 6.0;
-        for x in numbers {
-            *x = *x * (*x + 3.0).clamp(0.0, 6.0) * factor + scaled.term;
-        }
+        let (least, three) = (f32x4_splat(-3.0), f32x4_splat(3.0));
+        let (factor, term) = (f32x4_splat(scaled.factor / 6.0), f32x4_splat(scaled.term));
+        lanes::change_each(numbers, |x| {
+            // The bounds come first: the meter would check a sum for a NaN before them.
+            let clipped = f32x4_add(f32x4_pmin(f32x4_pmax(x, least), three), three);
+            f32x4_add(f32x4_mul(f32x4_mul(x, clipped), factor), term)
+        });
         Ok(())
     }
 );

@@ -7,14 +7,13 @@
 mod answer;
 mod corrected;
 mod dense;
-#[cfg(target_family = "wasm")]
-mod depthwise;
 mod estimator;
 mod extractor;
 mod failure;
 mod hard_swish;
 mod json;
 mod labels;
+mod lanes;
 mod matrices;
 mod memory;
 mod model;
@@ -22,7 +21,7 @@ mod npy;
 mod npz;
 mod number;
 mod objects;
-#[cfg(target_family = "wasm")]
+mod operators;
 mod product;
 mod request;
 mod rows;
@@ -33,6 +32,7 @@ mod preprocessor;
 mod purpose;
 mod question;
 mod session;
+mod silu;
 mod steps;
 mod svm;
 mod text;
@@ -74,6 +74,7 @@ pub extern "C" fn _initialize() {
 #[unsafe(no_mangle)]
 pub extern "C" fn run() -> i32 {
     let session = SESSION.get_or_init(prepare);
+    memory::make_room();
     match session.as_ref().map_err(Failure::clone).and_then(answer) {
         Ok(()) => 0,
         Err(failure) => {

@@ -12,7 +12,7 @@ use tract_onnx::tract_hir::internal::*;
 
 use crate::failure::Failure;
 use crate::matrices::{self, Files};
-use crate::{corrected, estimator, hard_swish, scaled, weights};
+use crate::{corrected, estimator, hard_swish, operators, scaled, weights};
 
 /// An input or output, as the model declares it.
 #[derive(Clone, Debug)]
@@ -252,6 +252,9 @@ fn runnable(
         let shape: TVec<TDim> = sides.iter().map(side).collect();
         model.set_input_fact(index, InferenceFact::dt_shape(*datum, shape))?;
     }
+    let mut model = model.into_typed()?;
+    operators::replace(&mut model)?;
+    corrected::keep_from_convolutions(&mut model)?;
     model.into_optimized()?.into_runnable()
 }
 

@@ -1,6 +1,8 @@
 //! Tensors in numpy's format .npy.
 
-use npyz::{DType, NpyFile, Order, TypeChar, WriteOptions, WriterBuilder as _};
+use npyz::{
+    DType, Endianness, NpyFile, NpyHeader, Order, TypeChar, WriteOptions, WriterBuilder as _,
+};
 use tract_onnx::prelude::*;
 
 use crate::failure::Failure;
@@ -10,14 +12,16 @@ pub const MAGIC: &[u8] = b"\x93NUMPY";
 
 pub fn read(bytes: &[u8]) -> Result<Tensor, Failure> {
     let damaged = |reason: String| Failure::Slice(format!("the .npy file is damaged: {reason}"));
-    let file = NpyFile::new(bytes).map_err(|error| damaged(error.to_string()))?;
+    let mut data = bytes;
+    let header = NpyHeader::from_reader(&mut data).map_err(|error| damaged(error.to_string()))?;
+    let file = NpyFile::with_header(header, data);
     let DType::Plain(kind) = file.dtype() else {
         return Err(Failure::Slice("the array has fields; send an array of numbers".into()));
     };
     let order = file.order();
     let mut shape: Vec<usize> = file.shape().iter().map(|side| *side as usize).collect();
     let given = file.len().saturating_mul(kind.size_field());
-    if given > bytes.len() as u64 {
+    if given > data.len() as u64 {
         return Err(Failure::Slice(format!(
             "the .npy file ends too early: its {shape:?} numbers have {given} bytes; \
              send the whole file"
@@ -29,6 +33,12 @@ pub fn read(bytes: &[u8]) -> Result<Tensor, Failure> {
     macro_rules! read {
         ($($char:ident $size:literal $number:ty),*) => {
             match (kind.type_char(), kind.size_field()) {
+                // The usual numbers, all at once. The library reads them one by one.
+                (TypeChar::Float, 4) if kind.endianness() == Endianness::Little => {
+                    let numbers = data[..given as usize].as_chunks().0.iter();
+                    let numbers: Vec<f32> = numbers.map(|one| f32::from_le_bytes(*one)).collect();
+                    Tensor::from_shape(&shape, &numbers)
+                }
                 $((TypeChar::$char, $size) => {
                     let numbers = file.into_vec::<$number>();
                     let numbers = numbers.map_err(|error| damaged(error.to_string()))?;

@@ -65,3 +65,9 @@ pub fn converted(tensor: Tensor, datum: DatumType, input: &str) -> Result<Tensor
 pub fn numbers<N: Datum>(tensor: &Tensor) -> &[N] {
     tensor.as_plain_ram().and_then(|view| view.as_slice::<N>().ok()).unwrap_or_default()
 }
+
+pub fn numbers_mut<N: Datum>(tensor: &mut Tensor) -> &mut [N] {
+    let is_plain = tensor.is_plain_ram() && tensor.datum_type() == N::datum_type();
+    // SAFETY: the tensor has numbers of this type, side by side.
+    if is_plain { unsafe { tensor.as_slice_mut_unchecked() } } else { &mut [] }
+}

@@ -19,7 +19,18 @@ unsafe extern "C" {
     fn matmul_tile_f32(k: u32, a: *const u8, mr: u32, b: *const u8, nr: u32, c: *mut f32);
 }
 
-/// Columns of each tile.
+/// Most rows and columns that the host multiplies at once.
+pub const SIDE_MAX: usize = 64;
+
+/// Adds A * B to C, which has these rows and columns. A is stored by columns, and B and C by rows.
+pub fn add(a: &[f32], b: &[f32], (rows, columns): (usize, usize), c: &mut [f32]) {
+    let steps = a.len() / rows;
+    let (b, c) = (b[..steps * columns].as_ptr().cast(), c[..rows * columns].as_mut_ptr());
+    // SAFETY: the slices have all numbers that the host reads and writes.
+    unsafe { matmul_tile_f32(steps as u32, a.as_ptr().cast(), rows as u32, b, columns as u32, c) }
+}
+
+/// Columns of each tile of the library.
 const COLUMNS: usize = 32;
 
 /// For shorter products, copying a tile costs more than the host saves.
