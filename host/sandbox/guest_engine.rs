@@ -11,6 +11,7 @@ use wasmtime::{Func, Global, Instance, InstancePre, Linker, Memory, Module, Modu
 use super::engine::{Engine, outcome_of};
 use super::engine_data::EngineData;
 use super::error::SandboxError;
+use super::huge_pages;
 use super::link;
 use super::native::NativeCode;
 use super::priority::lower_long_run;
@@ -236,6 +237,8 @@ impl<'a> GuestInstance<'a> {
             .and_then(|export| export.into_memory())
             .ok_or_else(no_such_export)?;
         store.data_mut().memory = Some(memory);
+        // SAFETY: each engine reserves the longest memory (`MEMORY_RESERVATION_BYTES`).
+        unsafe { huge_pages::request(memory.data_ptr(&*store), memory.data_size(&*store)) };
         Ok(Self { store, program, instance, memory, state })
     }
 

@@ -66,6 +66,8 @@ pub mod worker;
 mod file_map;
 // Errors of the host.
 mod error;
+// Huge pages for the memory of guests.
+mod huge_pages;
 // Native code in memory.
 mod native;
 // Settings of wasmtime.

@@ -12,8 +12,7 @@ use memmap2::{Advice, Mmap, MmapMut};
 use rustix::mm::{MprotectFlags, mprotect};
 use wasmtime::{CustomCodeMemory, Engine, Module};
 
-/// Size of a huge page, which the kernel can provide on request.
-const HUGE_PAGE_BYTES: usize = 2 << 20;
+use super::huge_pages::HUGE_PAGE_BYTES;
 
 /// Other processors need an instruction cache flush for new code. wasmtime does that only for its
 /// own memory.
