@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """Times answers of published models in a node, beside onnxruntime on one thread.
 
-    python3 benches/inference.py target/release/node target/models
+    python3 benches/inference.py target/release/node target/models [MODEL...]
 
-The models are those that `tests/onnx/check.py` has fetched. Each time is that of a further question
+The models are those of `tests/onnx/check.py`, and stay in the directory. Each time is that of a further question
 about a prepared model: a batch of 20 takes longer than one of 4, and 16 questions are the difference.
 """
 
@@ -95,16 +95,17 @@ def milliseconds(node: Node, model: Path, tensors: dict[str, Any]) -> tuple[floa
     return statistics.median(ours), statistics.median(theirs)
 
 
-def main(program: Path, models: Path) -> None:
+def main(program: Path, models: Path, names: list[str]) -> None:
+    check.fetch(models)
     with tempfile.TemporaryDirectory() as work:
         node = Node(program, Path(work))
         try:
             node.wait_for_optimised_code(ROOT / "examples/digits/drawn-2.png")
             bench = check.Bench(program, models, Path(work))
             print("| model | node, ms | onnxruntime, ms | ratio |\n|---|---|---|---|")
-            for name, question in check.QUESTIONS.items():
+            for name in names or check.QUESTIONS:
                 if (model := bench.path(name)).exists():
-                    ours, theirs = milliseconds(node, model, question(bench.reference))
+                    ours, theirs = milliseconds(node, model, check.QUESTIONS[name](bench.reference))
                     print(f"| {name} | {ours:.1f} | {theirs:.1f} | {ours / theirs:.1f} |", flush=True)
         finally:
             node.process.terminate()
@@ -112,6 +113,6 @@ def main(program: Path, models: Path) -> None:
 
 
 if __name__ == "__main__":
-    if len(sys.argv) != 3:
+    if len(sys.argv) < 3 or any(name not in check.QUESTIONS for name in sys.argv[3:]):
         sys.exit(__doc__)
-    main(Path(sys.argv[1]).resolve(), Path(sys.argv[2]).resolve())
+    main(Path(sys.argv[1]).resolve(), Path(sys.argv[2]).resolve(), sys.argv[3:])
