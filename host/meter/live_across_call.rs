@@ -22,6 +22,14 @@ const LOCALS_MAX: usize = 16;
 /// once; but what a call returns is a new value, which a loop writes at each turn.
 const FLOATS_MAX: usize = 8;
 
+/// Locals that pass through a refill call, in the order of their types.
+#[derive(Default)]
+pub struct Preserved {
+    /// The number of each type.
+    pub types: LocalTypes,
+    pub locals: Vec<u32>,
+}
+
 /// Lookahead from poll points in one body.
 pub struct Lookahead {
     /// For each local, the number of the last lookahead that found it.
@@ -43,14 +51,9 @@ impl Lookahead {
         Self { found_in: vec![0; locals], written_in: vec![0; locals], number: 0, budget, steps: 0 }
     }
 
-    /// Returns the locals that the next operators read before they write them, in the order of
-    /// their types, and the number of each type. The lookahead stops at the end of the enclosing
-    /// block.
-    pub fn locals(
-        &mut self,
-        operators: &[Operator<'_>],
-        types: &[ValType],
-    ) -> (LocalTypes, Vec<u32>) {
+    /// Returns the locals that the next operators read before they write them. The lookahead
+    /// stops at the end of the enclosing block.
+    pub fn locals(&mut self, operators: &[Operator<'_>], types: &[ValType]) -> Preserved {
         self.number += 1;
         let (mut found, mut depth) = (Vec::new(), 0);
         for operator in operators.iter().take(OPERATORS_MAX.min(self.budget)) {
@@ -96,6 +99,6 @@ impl Lookahead {
         for (class, _) in &found {
             counts[*class] += 1;
         }
-        (counts, found.into_iter().map(|(_, local)| local).collect())
+        Preserved { types: counts, locals: found.into_iter().map(|(_, local)| local).collect() }
     }
 }

@@ -1,6 +1,7 @@
 //! Writer of the rewritten body: the module's own operators, with the meter's code between them.
 
 mod canonical;
+mod inner_loop;
 
 use wasm_encoder::reencode::Reencode as _;
 use wasm_encoder::{
@@ -9,11 +10,11 @@ use wasm_encoder::{
 };
 use wasmparser::{FunctionBody, Operator};
 
-use super::added_functions::LocalTypes;
+use self::inner_loop::{InnerLoop, is_inner_loop};
 use super::bulk::{self, Bulk};
 use super::error::MeterError;
 use super::gas::Charge;
-use super::live_across_call::Lookahead;
+use super::live_across_call::{Lookahead, Preserved};
 use super::module::{Meter, val_type};
 use super::schedule::{BYTES_SHIFT, ELEMENT, ELEMENTS_SHIFT, PAGE};
 use super::state::GAS_OVERDRAWN;
@@ -57,6 +58,8 @@ pub fn body(
         next_local: params + 1 + declared as u32,
         added: Vec::new(),
         hints: Vec::new(),
+        depth: 1,
+        inner_loop: None,
         types,
     };
     writer.operators(ty, &walked, &operators, &starts, body)?;
@@ -88,8 +91,11 @@ struct BodyWriter<'a> {
     added: Vec<ValType>,
     /// Types of the module's own locals.
     types: Vec<ValType>,
-    /// Offsets in `bytes` of an `if` that is nearly always (1) or almost never (0) taken.
+    /// Offsets in `bytes` of a branch that is nearly always (1) or almost never (0) taken.
     hints: Vec<(usize, u32)>,
+    /// Open blocks of the module's own code. The function is one, too.
+    depth: u32,
+    inner_loop: Option<InnerLoop>,
 }
 
 const TEMPORARIES: usize = Temporary::IsNumber as usize + 1;
@@ -127,13 +133,13 @@ impl BodyWriter<'_> {
         let (mut charges, mut canonical) =
             (walked.charges.iter().peekable(), walked.canonical.iter().peekable());
         let (source, base) = (body.as_bytes(), body.range().start);
-        let (mut depth, mut lookahead) = (0, Lookahead::new(self.types.len(), operators.len()));
+        let mut lookahead = Lookahead::new(self.types.len(), operators.len());
         for (at, operator) in operators.iter().enumerate() {
             while let Some(charge) = charges.next_if(|charge| charge.at == at) {
                 let preserved = if charge.is_poll_point {
                     lookahead.locals(&operators[at..], &self.types)
                 } else {
-                    Default::default()
+                    Preserved::default()
                 };
                 self.charge(*charge, if at == 0 { walked.frame_bytes } else { 0 }, preserved);
             }
@@ -145,15 +151,22 @@ impl BodyWriter<'_> {
                 continue;
             }
             match operator {
-                Operator::Block { .. } | Operator::Loop { .. } | Operator::If { .. } => depth += 1,
-                Operator::End => depth -= 1,
+                Operator::Block { .. } | Operator::Loop { .. } | Operator::If { .. } => {
+                    self.depth += 1
+                }
+                Operator::End => self.depth -= 1,
                 _ => {}
             }
-            if matches!(operator, Operator::Return) {
-                self.sink().br(depth as u32);
+            let is_head = |charge: &&Charge| charge.at == at + 1 && charge.is_poll_point;
+            if is_inner_loop(&operators[at..])
+                && let Some(head) = charges.next_if(is_head)
+            {
+                let preserved = lookahead.locals(&operators[at + 1..], &self.types);
+                self.begin_inner_loop(head.cost, preserved);
             } else if !self.replace(operator, bulk::short(operators, at))? {
                 self.bytes.extend(&source[starts[at] - base..starts[at + 1] - base]);
             }
+            self.end_inner_loop();
             if let Some((_, shape)) = canonical.next_if(|(site, _)| *site == at) {
                 self.canonicalise(*shape, walked.canonical.len());
             }
@@ -195,7 +208,7 @@ impl BodyWriter<'_> {
     }
 
     /// Gas: subtracts the cost of the next operators, and of the frame where the function begins.
-    fn charge(&mut self, charge: Charge, frame_bytes: u64, preserved: (LocalTypes, Vec<u32>)) {
+    fn charge(&mut self, charge: Charge, frame_bytes: u64, preserved: Preserved) {
         let state = self.state;
         let mut sink = self.sink();
         let price = ((frame_bytes as i64) << 32) | charge.cost as i64;
@@ -228,16 +241,21 @@ impl BodyWriter<'_> {
     /// Calls `refill` if the top operand is not 0. A hint tells the compiler that this is rare. The
     /// compiler then places the call after the function's own code. Values that the call would
     /// force it to spill stay in registers on the hot path.
-    fn refill_if(&mut self, (types, mut preserved): (LocalTypes, Vec<u32>)) {
+    fn refill_if(&mut self, preserved: Preserved) {
+        self.hints.push((self.bytes.len(), 0));
+        self.sink().if_(BlockType::Empty);
+        self.call_refill(preserved);
+        self.sink().end();
+    }
+
+    fn call_refill(&mut self, Preserved { types, locals: mut preserved }: Preserved) {
         let preserver = if preserved.is_empty() { None } else { self.meter.local_preserver(types) };
         let (state, refill) = (self.state, preserver.unwrap_or(self.refill));
         if preserver.is_none() {
             preserved.clear();
         }
         let shifted = |local: u32| if local < state { local } else { local + 1 };
-        self.hints.push((self.bytes.len(), 0));
         let mut sink = self.sink();
-        sink.if_(BlockType::Empty);
         for local in &preserved {
             sink.local_get(shifted(*local));
         }
@@ -245,7 +263,6 @@ impl BodyWriter<'_> {
         for local in preserved.iter().rev() {
             sink.local_set(shifted(*local));
         }
-        sink.end();
     }
 
     /// Writes the replacement of `operator`. Returns `false` if the operator stays as it is.
@@ -275,6 +292,13 @@ impl BodyWriter<'_> {
             Operator::If { blockty: wasmparser::BlockType::FuncType(ty) } => {
                 let ty = self.block_type(*ty)?;
                 self.sink().if_(ty);
+            }
+            Operator::Return => {
+                let label = self.label(self.depth - 1);
+                self.sink().br(label);
+            }
+            Operator::Br { .. } | Operator::BrIf { .. } | Operator::BrTable { .. } => {
+                return self.relabel(operator);
             }
             Operator::RefFunc { .. } | Operator::DataDrop { .. } => {
                 Instruction::encode(&self.meter.instruction(operator.clone())?, &mut self.bytes)

@@ -12,6 +12,7 @@ mod exceptions;
 mod atomics;
 mod nan;
 mod hostile;
+mod inner_loops;
 mod endless;
 mod after_return;
 mod frames;

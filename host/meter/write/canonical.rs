@@ -50,8 +50,9 @@ impl BodyWriter<'_> {
         sink.local_tee(temporary).local_get(temporary);
         match shape {
             F32 | F64 => compare(&mut sink, shape),
-            F32X4 => drop(sink.f32x4_eq().i32x4_all_true()),
-            _ => drop(sink.f64x2_eq().i64x2_all_true()),
+            // On x86-64, `all_true` would take two instructions more.
+            F32X4 => drop(sink.f32x4_ne().i32x4_bitmask().i32_eqz()),
+            _ => drop(sink.f64x2_ne().i64x2_bitmask().i32_eqz()),
         }
         self.hints.push((self.bytes.len(), 1));
         let mut sink = self.sink();

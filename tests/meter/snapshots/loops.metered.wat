@@ -22,18 +22,34 @@
       local.set 0
     end
     block (result i64) ;; label = @1
-      loop ;; label = @2
-        local.get 1
-        i64.const 5
-        i64.sub
-        local.set 1
-        local.get 1
-        i64.const 1073741824
-        i64.and
-        i64.const 0
-        i64.ne
-        (@metadata.code.branch_hint "\00")
-        if ;; label = @3
+      block ;; label = @2
+        loop ;; label = @3
+          block ;; label = @4
+            loop ;; label = @5
+              local.get 1
+              i64.const 5
+              i64.sub
+              local.set 1
+              local.get 1
+              i64.const 1073741824
+              i64.and
+              i64.const 0
+              i64.ne
+              (@metadata.code.branch_hint "\00")
+              br_if 1 (;@4;)
+              local.get 2
+              local.get 0
+              i64.extend_i32_u
+              i64.add
+              local.set 2
+              local.get 0
+              i32.const 1
+              i32.sub
+              local.tee 0
+              br_if 0 (;@5;)
+            end
+            br 2 (;@2;)
+          end
           local.get 0
           local.get 2
           local.get 1
@@ -41,17 +57,12 @@
           local.set 1
           local.set 2
           local.set 0
+          local.get 1
+          i64.const -5
+          i64.sub
+          local.set 1
+          br 0 (;@3;)
         end
-        local.get 2
-        local.get 0
-        i64.extend_i32_u
-        i64.add
-        local.set 2
-        local.get 0
-        i32.const 1
-        i32.sub
-        local.tee 0
-        br_if 0 (;@2;)
       end
       local.get 2
     end
@@ -70,23 +81,34 @@
       local.set 0
     end
     block ;; label = @1
-      loop ;; label = @2
-        local.get 0
-        i64.const 1
-        i64.sub
-        local.set 0
-        local.get 0
-        i64.const 1073741824
-        i64.and
-        i64.const 0
-        i64.ne
-        (@metadata.code.branch_hint "\00")
-        if ;; label = @3
+      block ;; label = @2
+        loop ;; label = @3
+          block ;; label = @4
+            loop ;; label = @5
+              local.get 0
+              i64.const 1
+              i64.sub
+              local.set 0
+              local.get 0
+              i64.const 1073741824
+              i64.and
+              i64.const 0
+              i64.ne
+              (@metadata.code.branch_hint "\00")
+              br_if 1 (;@4;)
+              br 0 (;@5;)
+            end
+            br 2 (;@2;)
+          end
           local.get 0
           call 0
           local.set 0
+          local.get 0
+          i64.const -1
+          i64.sub
+          local.set 0
+          br 0 (;@3;)
         end
-        br 0 (;@2;)
       end
     end
     local.get 0

@@ -1,7 +1,7 @@
 ;; Gas in loops. Each iteration is charged at its start, and there the loop checks the remaining
-;; gas. If that is overdrawn, the loop calls `refill` through a function that takes the locals that
-;; the loop reads later, and returns them. So these locals need no stack slot for a call that is
-;; rare. An empty loop is charged too.
+;; gas. If that is overdrawn, an inner loop is left, and begun again after a call of `refill`. The
+;; call goes through a function that takes the locals that the loop reads later, and returns them. So
+;; these locals need no stack slot for a call that is rare. An empty loop is charged too.
 (module
   (func $sum (param $n i32) (result i64) (local $sum i64)
     (loop $next

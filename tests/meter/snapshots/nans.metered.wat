@@ -56,18 +56,35 @@
       local.set 1
     end
     block (result f64) ;; label = @1
-      loop ;; label = @2
-        local.get 2
-        i64.const 20
-        i64.sub
-        local.set 2
-        local.get 2
-        i64.const 1073741824
-        i64.and
-        i64.const 0
-        i64.ne
-        (@metadata.code.branch_hint "\00")
-        if ;; label = @3
+      block ;; label = @2
+        loop ;; label = @3
+          block ;; label = @4
+            loop ;; label = @5
+              local.get 2
+              i64.const 20
+              i64.sub
+              local.set 2
+              local.get 2
+              i64.const 1073741824
+              i64.and
+              i64.const 0
+              i64.ne
+              (@metadata.code.branch_hint "\00")
+              br_if 1 (;@4;)
+              local.get 3
+              local.get 0
+              f64.mul
+              f64.const 0x1p+0 (;=1;)
+              f64.add
+              local.set 3
+              local.get 1
+              i32.const 1
+              i32.sub
+              local.tee 1
+              br_if 0 (;@5;)
+            end
+            br 2 (;@2;)
+          end
           local.get 1
           local.get 3
           local.get 0
@@ -77,18 +94,12 @@
           local.set 0
           local.set 3
           local.set 1
+          local.get 2
+          i64.const -20
+          i64.sub
+          local.set 2
+          br 0 (;@3;)
         end
-        local.get 3
-        local.get 0
-        f64.mul
-        f64.const 0x1p+0 (;=1;)
-        f64.add
-        local.set 3
-        local.get 1
-        i32.const 1
-        i32.sub
-        local.tee 1
-        br_if 0 (;@2;)
       end
       local.get 3
       local.tee 4
@@ -134,8 +145,9 @@
       f32x4.mul
       local.tee 2
       local.get 2
-      f32x4.eq
-      i32x4.all_true
+      f32x4.ne
+      i32x4.bitmask
+      i32.eqz
       (@metadata.code.branch_hint "\01")
       if ;; label = @2
       else
