@@ -1,6 +1,7 @@
 //! Refused deliveries: the rules of the destination, and its responses.
 
 use std::io::Write as _;
+use std::time::{Duration, Instant};
 
 use compute_host::courier::wire::Delivery;
 use compute_host::key::NodeKey;
@@ -300,7 +301,10 @@ fn an_expired_receipt_can_be_retried() {
     let (carrier, destination) = Side::pair("");
     let node = destination.serve();
     carrier.add_peer("bob", &destination.key(), &node.url());
-    let id = carrier.send(b"bundle", "alice --expires 1ms");
+    // A receipt that expires while a busy machine stores it is refused.
+    let id = carrier.send(b"bundle", "alice --expires 3s");
+    let sent = Instant::now();
+    wait_until("the receipt expires", || sent.elapsed() > Duration::from_secs(3));
     let ran = carrier.run("flush --retry-for 0s");
     assert!(ran.code == 1 && ran.stderr.contains("the receipt has expired"), "{ran:?}");
     assert_eq!((carrier.ids("--dead"), node.count("courier_received")), (vec![id.clone()], 0));
