@@ -2,9 +2,9 @@
 //! run; and the speed of the rewriting. The engines are wasmtime's own, because the meter must be
 //! better than their own mechanisms.
 //!
-//! `matmul-f64` costs most, because it stores each sum, and each store must check for a NaN. With
-//! the comparison of floats it takes 1.5 times the time of plain code. Two other checks are slower:
-//! a selection by a vector mask takes 1.68, and a comparison of the bits as an integer 1.66.
+//! `fft` and `matmul-f64` store each sum, and each store must check for a NaN. A comparison of
+//! floats does that. A selection by a vector mask, or a comparison of the bits as an integer, would
+//! make `matmul-f64` a tenth slower.
 //!
 //! Arguments select kernels by parts of their names. With `--test` everything runs once, untimed.
 
@@ -25,8 +25,8 @@ use self::guest::{Guest, SETTINGS, Setting, processor_time};
 const ROUNDS: usize = 15;
 
 /// Maximum cost of the meter relative to plain: as a geometric mean, and for any one kernel.
-const MEAN_AIM: f64 = 1.05;
-const WORST_AIM: f64 = 1.25;
+const MEAN_AIM: f64 = 1.03;
+const WORST_AIM: f64 = 1.20;
 
 /// Aim for the speed of rewriting, on one thread.
 const REWRITING_AIM_MB_S: f64 = 20.0;
