@@ -3,7 +3,7 @@
 use crate::failure::Failure;
 use crate::samples::{Samples, frames};
 use rusty_aac::AdtsHeader;
-use rusty_aac::encode::{AacEncoder, AacEncoderConfig, FRAME_LEN, WindowShape, write_adts_header};
+use rusty_aac::encode::{AacEncoder, AacEncoderConfig, FRAME_LEN, write_adts_header};
 
 /// Rates that each player knows. Other sound is resampled to the first.
 pub const RATES: [u32; 2] = [48_000, 44_100];
@@ -77,10 +77,7 @@ struct Stretch {
 impl Stretch {
     /// Returns a packet for each frame, and a last one.
     fn encode(&self, samples: &[f32]) -> Result<Vec<Vec<u8>>, Failure> {
-        // Tones have 10 dB less noise than with the usual shape, music has 6, and speech no more.
-        let window_shape = WindowShape::Kbd;
-        let config =
-            AacEncoderConfig { bitrate_bps: self.bitrate, window_shape, ..Default::default() };
+        let config = AacEncoderConfig { bitrate_bps: self.bitrate, ..Default::default() };
         let mut encoder = AacEncoder::new(config);
         encoder.push_pcm(samples, self.channels as u16, self.rate).map_err(failure)?;
         encoder.finish();

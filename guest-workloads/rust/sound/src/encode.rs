@@ -21,7 +21,7 @@ pub fn encode(
     output: &Output,
     level: Option<Level>,
 ) -> Result<Vec<u8>, Failure> {
-    let samples = Samples::open(recording, output, level)?.without_clipping();
+    let samples = Samples::open(recording, output, level)?;
     let names = samples.names.kept(output);
     let depth = output.bits.map_or(samples.depth, Depth::Integer);
     match output.format {

@@ -21,11 +21,6 @@ impl Fit {
         Ok(Self { mix: Mix::new(old.1, new.1), resampler })
     }
 
-    /// Returns whether the new sound can be louder than the highest sample.
-    pub fn adds_up(&self) -> bool {
-        self.mix.as_ref().is_some_and(Mix::adds_up)
-    }
-
     /// Returns the new samples that `block` completes, and at the end all that are left.
     pub fn apply(&mut self, mut block: Block, is_end: bool) -> Result<Block, Failure> {
         if let Some(mix) = &self.mix {

@@ -114,11 +114,6 @@ fn places(speakers: u32) -> Vec<Channel> {
 }
 
 impl Level {
-    /// Only turns down the peaks.
-    pub fn limited(rate: u32) -> Self {
-        Self { gain: 1.0, limiter: Some(Limiter::new(rate)) }
-    }
-
     pub fn apply(&mut self, mut block: Block, is_end: bool) -> Block {
         block.iter_mut().flatten().for_each(|sample| *sample *= self.gain);
         match &mut self.limiter {
@@ -174,7 +169,7 @@ impl Limiter {
             self.push(samples, &mut limited);
         }
         if is_end {
-            for _ in 0..self.ahead {
+            for _ in 0..self.delayed.first().map_or(0, VecDeque::len) {
                 self.push(std::iter::repeat_n(0.0, block.len()), &mut limited);
             }
         }

@@ -62,11 +62,6 @@ impl Mix {
         Some(Self { weights })
     }
 
-    /// Returns whether the new sound can be louder than the highest sample.
-    pub fn adds_up(&self) -> bool {
-        self.weights.iter().any(|weights| weights.iter().sum::<f64>() > 1.0)
-    }
-
     pub fn apply(&self, block: &Block) -> Block {
         let mixed = |weights: &Vec<f64>| {
             let mut mixed = vec![0.0; frames(block)];
@@ -79,8 +74,9 @@ impl Mix {
     }
 }
 
-/// Returns the weights of each channel on the left and on the right. Speech, which is in the middle,
-/// is as loud as before. As in other programs, the channel for low frequencies is left out.
+/// Returns the weights of each channel on the left and on the right. As in other programs, their
+/// sum is one, so that the loudest sound still fits, and the channel for low frequencies is left
+/// out.
 fn stereo(speakers: u32) -> [Vec<f64>; 2] {
     if speakers == MONO {
         return [vec![1.0], vec![1.0]];
@@ -93,6 +89,10 @@ fn stereo(speakers: u32) -> [Vec<f64>; 2] {
         BACK_RIGHT | SIDE_RIGHT => (0.0, SHARED),
         _ => (SHARED, SHARED),
     };
-    let (left, right) = bits(speakers).map(of_speaker).unzip();
+    let (mut left, mut right): (Vec<f64>, Vec<f64>) = bits(speakers).map(of_speaker).unzip();
+    let loudest = left.iter().sum::<f64>().max(right.iter().sum());
+    if loudest > 0.0 {
+        left.iter_mut().chain(&mut right).for_each(|weight| *weight /= loudest);
+    }
     [left, right]
 }

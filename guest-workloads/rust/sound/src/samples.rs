@@ -81,14 +81,6 @@ impl<'a> Samples<'a> {
         Ok(Self { sequence, position, part, fit, level, has_ended, rate, speakers, depth, names })
     }
 
-    /// Turns down the peaks that several channels have together.
-    pub fn without_clipping(mut self) -> Self {
-        if self.level.is_none() && self.fit.adds_up() {
-            self.level = Some(Level::limited(self.rate));
-        }
-        self
-    }
-
     pub fn channels(&self) -> usize {
         self.speakers.count_ones() as usize
     }

@@ -42,10 +42,10 @@ fn channels_are_mixed_as_in_other_programs() {
     assert_eq!(first(&[0.5], "wav stereo"), [500.0, 500.0]);
     assert_eq!(first(&[0.5, 0.25], "wav stereo"), [500.0, 250.0]);
     // Left, right, center, low frequencies, left and right behind.
-    assert_eq!(first(&[0.5, 0.0, 0.0, 1.0, 0.0, 0.0], "wav stereo"), [500.0, 0.0]);
-    assert_eq!(first(&[0.0, 0.0, 0.5, 1.0, 0.0, 0.0], "wav stereo"), [354.0, 354.0]);
-    assert_eq!(first(&[0.0, 0.0, 0.0, 1.0, 0.5, 0.0], "wav stereo"), [354.0, 0.0]);
-    assert_eq!(first(&[0.25; 6], "wav mono"), [604.0]);
+    assert_eq!(first(&[1.0, 0.0, 0.0, 1.0, 0.0, 0.0], "wav stereo"), [414.0, 0.0]);
+    assert_eq!(first(&[0.0, 0.0, 1.0, 1.0, 0.0, 0.0], "wav stereo"), [293.0, 293.0]);
+    assert_eq!(first(&[0.0, 0.0, 0.0, 1.0, 1.0, 0.0], "wav stereo"), [293.0, 0.0]);
+    assert_eq!(first(&[1.0; 6], "wav mono"), [1000.0]);
 }
 
 #[test]

@@ -35,17 +35,6 @@ fn channels_without_names_are_the_usual_ones() {
 }
 
 #[test]
-fn speech_of_a_film_stays_loud_and_peaks_stay_whole() {
-    let speech = samples_of(&one_of(6, 2), "wav stereo").1;
-    assert!((peak(&speech[0]) - 0.25 * std::f64::consts::FRAC_1_SQRT_2).abs() < 0.01);
-    let all = tone(48_000, 500.0, 0.9, 1.0).into_iter();
-    let all = all.flat_map(|sample| [((sample * 32_768.0) as i16).to_le_bytes(); 6]);
-    let loud = wav(48_000, 6, 1, 16, &all.flatten().collect::<Vec<u8>>());
-    let mixed = samples_of(&loud, "wav stereo").1;
-    assert!((0.8..0.9).contains(&peak(&mixed[0])), "{}", peak(&mixed[0]));
-}
-
-#[test]
 fn films_and_radio_keep_their_channels_and_frequencies() {
     let (rate, film) = decoded(&file("film.m4a"));
     assert_eq!((rate, film.len()), (48_000, 6));

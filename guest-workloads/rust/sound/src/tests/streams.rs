@@ -132,16 +132,6 @@ fn long_forms_of_wav_are_read_also_if_they_are_short() {
 }
 
 #[test]
-fn a_tone_stays_pure_in_aac() {
-    let sound = tone(48_000, 440.0, 0.5, 1.0);
-    let (_, found) = decoded(&file_of(&floats(48_000, std::slice::from_ref(&sound)), "aac"));
-    // The encoder begins with a frame of silence.
-    let found = &found[0][1_024..][..sound.len()];
-    let ratio = signal_to_noise(48_000, &sound, found);
-    assert!(ratio > 25.0, "{ratio:.1} dB");
-}
-
-#[test]
 fn aac_in_stretches_sounds_like_one() {
     // Clicks change the windows of the frames beside them.
     let mut sound = tone(44_100, 440.0, 0.5, 10.0);
