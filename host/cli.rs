@@ -25,8 +25,6 @@ use self::work::{WORK_EXAMPLES, WorkArgs};
 use crate::base::program;
 use crate::base::text::printable;
 use crate::cluster::command_line::{self as cluster, ClusterCommand};
-use crate::commands::deferred::Deferred;
-use crate::commands::new_files::NewFiles;
 use crate::commands::{SliceCommand, WithJson};
 use crate::courier::command_line::{self as courier, CourierCommand, CourierNode};
 use crate::interface::terminal::{ExitStatus, is_broken_pipe, print, print_error, print_one};
@@ -39,6 +37,8 @@ use crate::sandbox::{
     COMPILE_COMMAND, CodeTier, FILE_BYTES_MAX, lower_background_thread, serve_one_module,
 };
 use crate::verify::{VERIFY_COMMAND, serve_one_job};
+use compute_batch::NewFiles;
+use compute_batch::deferred::Deferred;
 
 /// Runs untrusted WebAssembly on slices of data and returns proofs that anyone can check again.
 #[derive(Parser)]
@@ -59,6 +59,8 @@ struct Cli {
 
 const EXAMPLES: &str = "\
 Examples:
+  node compute convert photos --to 'webp 800'   convert images, audio or video
+  node compute infer MODEL prompt.txt           run a model from a folder or the Hugging Face Hub
   node compute run transcode.slice              run one slice and print its proof hash
   node compute run --out proofs slices/         run a directory's slices, keep their proofs
   node compute module check guest.wasm          check whether this node accepts a module
@@ -81,7 +83,7 @@ few offers, the node is not ready), 2 an error, 130 interrupted.";
 
 #[derive(Subcommand)]
 enum NodeCommand {
-    /// Run slices and read their proofs
+    /// Run modules, convert media, run models, and verify proofs
     #[command(
         subcommand,
         after_help = "Examples:\n  node compute run transcode.slice\n  node compute proof show \

@@ -14,18 +14,17 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use toml::de::DeTable;
 
-use self::allowance::SetLimits;
 use self::keys::{GATE, check_keys, span_start};
 use self::models::ModelsConfig;
 use self::tokens::TokenEntry;
 use crate::base::text::{NotText, decoded, explained};
 use crate::cluster::StoreAddress;
 use crate::courier::Settings;
-use crate::films;
 use crate::interface::access::{Tokens, TokensError};
 use crate::interface::settings::Serve;
-use crate::job::OWNERS_MAX;
+use crate::job::{Allowance, OWNERS_MAX};
 use crate::limits::Limits;
+use crate::media;
 use crate::modules::Quota;
 use crate::prices;
 use crate::runner::Capacity;
@@ -51,7 +50,8 @@ pub struct Config {
     pub modules: ModulesConfig,
     pub models: ModelsConfig,
     pub queue: QueueLimits,
-    pub films: films::Settings,
+    #[serde(alias = "films")]
+    pub videos: media::Settings,
     pub serve: Serve,
     pub courier: Settings,
     pub prices: prices::Settings,
@@ -59,9 +59,9 @@ pub struct Config {
     pub gate: GateLimits,
     /// Tokens by name.
     pub tokens: BTreeMap<String, TokenEntry>,
-    /// Limits of a run that the file sets. They also hold for the modules of this program.
+    /// Limits of the built-in workloads, if the file changes any.
     #[serde(skip)]
-    set: SetLimits,
+    of_included: Option<Allowance>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -204,7 +204,7 @@ impl Config {
         let table = DeTable::parse(text).map_err(toml)?;
         check_keys(table.get_ref())?;
         let mut config: Self = toml::from_str(text).map_err(toml)?;
-        config.set = SetLimits::of(&config, table.get_ref());
+        config.of_included = config.set_for_included(table.get_ref());
         config.check(|table_name, key| span_start(table.get_ref(), table_name, key))?;
         Ok(config)
     }
@@ -276,7 +276,7 @@ impl Config {
             .try_for_each(|limit| within(GATE, limit.key, self.gate.of(limit.name), limit.highest))
     }
 
-    /// Checks the limits of tasks and films.
+    /// Checks the limits of tasks and videos.
     fn check_queues(
         &self,
         within: &impl Fn(&'static str, &'static str, u64, u64) -> Result<(), ConfigProblem>,
@@ -286,11 +286,11 @@ impl Config {
         within("queue", "bytes_max", self.queue.bytes_max, i64_max)?;
         within("queue", "finished_max", self.queue.finished_max, QueueLimits::ENTRIES_MAX)?;
         within("queue", "outputs_bytes_max", self.queue.outputs_bytes_max, i64_max)?;
-        let entries_max = films::Settings::ENTRIES_MAX;
-        within("films", "entries_max", self.films.entries_max, entries_max)?;
-        within("films", "bytes_max", self.films.bytes_max, i64_max)?;
-        within("films", "finished_max", self.films.finished_max, entries_max)?;
-        within("films", "finished_bytes_max", self.films.finished_bytes_max, i64_max)
+        let entries_max = media::Settings::ENTRIES_MAX;
+        within("videos", "entries_max", self.videos.entries_max, entries_max)?;
+        within("videos", "bytes_max", self.videos.bytes_max, i64_max)?;
+        within("videos", "finished_max", self.videos.finished_max, entries_max)?;
+        within("videos", "finished_bytes_max", self.videos.finished_bytes_max, i64_max)
     }
 
     fn check_courier(

@@ -29,7 +29,6 @@ use crate::base::time::system_clock;
 use crate::cluster::{ClusterService, Coordinator};
 use crate::courier::{Courier, CourierService};
 use crate::digest::Digest;
-use crate::films::FilmService;
 use crate::interface::auth::{Authenticator, auth_layer, owner_layer};
 use crate::interface::disk::check_free_space;
 use crate::interface::keys::KeyService;
@@ -41,11 +40,12 @@ use crate::interface::pools::ServicePools;
 use crate::interface::problem::{HOST_RETRY, HttpProblem};
 use crate::interface::response::reserve_response;
 use crate::interface::serve::DRAIN;
+use crate::media::VideoService;
 use crate::metrics::Metrics;
+use crate::models::{ModelService, add_errors};
 use crate::node::Services;
 use crate::prices::PriceService;
 use crate::slices::incidents::log_failed_guest;
-use crate::slices::routes::openai::add_errors;
 use crate::slices::service::SliceService;
 use crate::storage::Reserve;
 
@@ -56,7 +56,8 @@ const LAST_ANSWER_TIME: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub struct AppState {
     pub slices: SliceService,
-    pub films: FilmService,
+    pub models: ModelService,
+    pub videos: VideoService,
     pub courier: Arc<Courier>,
     pub prices: PriceService,
     /// `None` if this node is in no cluster.
@@ -71,7 +72,7 @@ pub struct AppState {
 impl AppState {
     /// `stopping` is true when the node is to shut down.
     pub fn new(services: Services, stopping: watch::Receiver<bool>) -> Self {
-        let Services { node, courier, queue, films, prices, spool } = services;
+        let Services { node, courier, queue, videos, prices, spool } = services;
         let metrics = Arc::new(Metrics::new(system_clock()));
         let counts = metrics.clone();
         let (modules, limit) = (node.runner.modules().clone(), LineLimit::default());
@@ -95,9 +96,11 @@ impl AppState {
             clock: system_clock,
             is_stored: Arc::new(is_stored),
         };
+        let slices = node.slices(queue, pools.clone(), stopping);
         Self {
-            slices: node.slices(queue, pools.clone(), stopping),
-            films: FilmService { queue: films, pools: pools.clone() },
+            models: ModelService { models: node.models, slices: slices.clone() },
+            slices,
+            videos: VideoService { queue: videos, pools: pools.clone() },
             courier: Arc::new(courier),
             prices,
             cluster: None,
@@ -154,8 +157,9 @@ pub fn local_routes(state: AppState) -> Router {
 /// API too.
 fn routes(state: AppState) -> Router {
     let (reserve, pools) = (state.reserve.clone(), state.pools.clone());
-    let (slices, films, prices) = (state.slices.clone(), state.films.clone(), state.prices.clone());
-    let courier = state.courier_service();
+    let (slices, videos, prices) =
+        (state.slices.clone(), state.videos.clone(), state.prices.clone());
+    let (models, courier) = (state.models.clone(), state.courier_service());
     let bytes_max = slices.upload_bytes_max;
     page::routes()
         .at("/v1/openapi.json", get(openapi::describe))
@@ -165,7 +169,8 @@ fn routes(state: AppState) -> Router {
         .with_state(state)
         .merge(slices.clone().page_routes(page::frame))
         .merge(slices.routes())
-        .merge(films.routes())
+        .merge(models.routes())
+        .merge(videos.routes())
         .merge(courier.routes())
         .merge(prices.routes())
         .fallback(async || HttpProblem::new(404, "not_found", "this node has no such path"))

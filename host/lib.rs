@@ -29,17 +29,20 @@ pub use compute_commands as commands;
 /// Courier: carries bundles to their destinations, and records the credit for it.
 #[doc(hidden)]
 pub use compute_courier as courier;
-/// Films: converted by jobs that run beside each other, for commands and for clients.
-#[doc(hidden)]
-pub use compute_films as films;
 /// Interface: HTTP, terminal and metrics, as each subject needs them.
 #[doc(hidden)]
 pub use compute_interface::{self as interface, access};
+/// Images, audio and video: `convert`, and the video queue.
+#[doc(hidden)]
+pub use compute_media as media;
+/// Models: their store, the OpenAI-compatible routes, and `infer`.
+#[doc(hidden)]
+pub use compute_models as models;
 /// `PriceBoard`: recent offers for work, with exact quantiles; its file.
 #[doc(hidden)]
 pub use compute_prices as prices;
 #[doc(hidden)]
-pub use compute_slices::{self as slices, batch, models, runs, tasks};
+pub use compute_slices::{self as slices, batch, runs, tasks};
 /// Jobs, modules, the runner, and verification: everything that runs a guest on a slice.
 pub use compute_slices::{job, modules, runner, verify};
 

@@ -13,7 +13,7 @@ pub use self::scrape::{ScrapeError, ScrapeSources};
 use crate::interface::metrics::{HttpMetrics, register_counter, register_gauge};
 pub use crate::interface::metrics::{MetricFamily, MetricKind};
 use crate::slices::metrics::SliceMetrics;
-use crate::{cluster, courier, films, interface, prices, slices};
+use crate::{cluster, courier, interface, media, prices, slices};
 
 pub const CONTENT_TYPE: &str = prometheus::TEXT_FORMAT;
 
@@ -22,7 +22,7 @@ pub static TABLE: LazyLock<Vec<MetricFamily>> = LazyLock::new(|| {
     let tables = [
         slices::metrics::TABLE,
         table::TABLE,
-        films::METRICS,
+        media::METRICS,
         interface::metrics::TABLE,
         cluster::METRICS,
         prices::METRICS,

@@ -18,12 +18,12 @@ use crate::batch::BatchRunner;
 use crate::config::{Config, ConfigError};
 use crate::courier::{ClosedCourier, Courier, CourierError};
 use crate::digest::Digest;
-use crate::films::FilmQueue;
 use crate::interface::keys::KeyService;
 use crate::interface::pools::ServicePools;
 use crate::job::Tenant;
 use crate::key::{KeyError, Keyring, Signer};
-use crate::models::Models;
+use crate::media::VideoQueue;
+use crate::models::{self, Models};
 use crate::modules::{
     self, CompiledCode, LaterCompiler, Modules, ModulesError, Recompile, StoredModules,
 };
@@ -53,7 +53,7 @@ pub struct Services {
     pub node: Node,
     pub courier: Courier,
     pub queue: Arc<TaskQueue>,
-    pub films: Arc<FilmQueue>,
+    pub videos: Arc<VideoQueue>,
     pub prices: SharedBoard,
     /// An empty directory for temporary files.
     pub spool: PathBuf,
@@ -106,8 +106,8 @@ pub enum NodeError {
 impl Node {
     /// Returns what runs the batches of the node's owner.
     pub fn batch_runner(&self) -> BatchRunner {
-        let (runner, models) = (self.runner.clone(), self.models.clone());
-        BatchRunner { runner, models, defaults: Arc::new(self.config.run_defaults()) }
+        let (runner, stored_assets) = (self.runner.clone(), self.models.clone());
+        BatchRunner { runner, stored_assets, defaults: Arc::new(self.config.run_defaults()) }
     }
 
     /// Returns what the routes of slices need.
@@ -117,9 +117,18 @@ impl Node {
         pools: ServicePools,
         stopping: watch::Receiver<bool>,
     ) -> SliceService {
-        let BatchRunner { runner, models, defaults } = self.batch_runner();
+        let BatchRunner { runner, stored_assets, defaults } = self.batch_runner();
         let upload_bytes_max = self.config.serve.slice_bytes_max;
-        SliceService { runner, models, queue, defaults, upload_bytes_max, pools, stopping }
+        SliceService {
+            runner,
+            stored_assets,
+            queue,
+            defaults,
+            upload_bytes_max,
+            pools,
+            stopping,
+            run_section: models::page::prompt_and_completion,
+        }
     }
 }
 
@@ -241,7 +250,7 @@ impl LockedDataDir {
         let courier = open_courier(&directory, node.signer.clone(), &node.config)?;
         let queue = open_queue(&directory, &node, capacity, remote_jobs)?;
         queue.store().set_reserve(node.reserve.clone());
-        let films = open_films(&directory, &node, capacity.jobs.max(remote_jobs))?;
+        let videos = open_videos(&directory, &node, capacity.jobs.max(remote_jobs))?;
         courier.store().set_reserve(&node.reserve);
         // Counts the stored modules now, so that a later request finds the count.
         let _ = node.runner.modules().store().map(StoredModules::totals);
@@ -249,7 +258,7 @@ impl LockedDataDir {
             workers.fill_stock().map_err(SandboxError::from)?;
         }
         let prices = open_prices(&directory, &node.config, &notify);
-        Ok(Services { node, courier, queue, films, prices, spool })
+        Ok(Services { node, courier, queue, videos, prices, spool })
     }
 
     /// Opens the node and its tasks, and returns the routes of runs. No task runs meanwhile.
@@ -331,14 +340,14 @@ fn open_queue(
     TaskQueue::open(&directory.state().join("accepted"), node.runner.clone(), settings)
 }
 
-fn open_films(
+fn open_videos(
     directory: &DataDir,
     node: &Node,
     jobs: usize,
-) -> Result<Arc<FilmQueue>, StorageError> {
+) -> Result<Arc<VideoQueue>, StorageError> {
     let BatchRunner { runner, defaults, .. } = node.batch_runner();
     let (path, reserve) = (directory.state().join("film-tasks"), node.reserve.clone());
-    FilmQueue::open(path, reserve, (runner, defaults), jobs, node.config.films, system_clock)
+    VideoQueue::open(path, reserve, (runner, defaults), jobs, node.config.videos, system_clock)
 }
 
 fn open_courier(

@@ -43,7 +43,7 @@ pub async fn serve(state: AppState, listeners: Listeners) -> Result<(), ServiceE
     let reopen = tokio::spawn(reopen_stores(state.clone()));
     let (queue, stop) = (state.slices.queue.clone(), stopping(&state));
     let tasks = tokio::spawn(async move { queue.work(stop).await });
-    let films = tokio::spawn(state.films.queue.clone().work(stopping(&state)));
+    let videos = tokio::spawn(state.videos.queue.clone().work(stopping(&state)));
     let cluster = tokio::spawn(give_runs_away(state.clone()));
     let network_routes = network_routes(state.clone(), authenticator);
     tokio::join!(
@@ -54,7 +54,7 @@ pub async fn serve(state: AppState, listeners: Listeners) -> Result<(), ServiceE
     let failed = |work| move |cause| ServiceError { work, cause };
     flush.await.map_err(failed("forwards bundles"))?;
     save.await.map_err(failed("saves the price board"))?;
-    films.await.map_err(failed("converts films"))?;
+    videos.await.map_err(failed("converts videos"))?;
     cluster.await.map_err(failed("gives slices to the cluster"))?;
     reopen.await.map_err(failed("reopens the stores"))
 }

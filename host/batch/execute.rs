@@ -15,25 +15,24 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval_at};
 
-use super::case::read_asset;
-use super::module::warn_of_weak_confinement;
+use super::files::read_asset;
 use super::progress::BatchProgress;
 use super::spool::Spool;
 use super::tree::{self, PackedTree};
-use super::{ExitStatus, is_broken_pipe};
 use crate::node_dir::{BatchExecutor, NodeDir};
 use compute_base::binary::Binary;
 use compute_base::blocking::blocking;
 use compute_base::process;
 use compute_base::quantity::counts;
 use compute_interface::local_api::ApiServer;
+use compute_interface::terminal::{ExitStatus, is_broken_pipe, print_error};
 use compute_sandbox::{Confinement, ROOT_TREE, WorldSettings};
 use compute_slices::batch::{
     AssetSource, Batch, BatchEvent, BatchFile, BatchPart, BatchRequest, BatchRunner, EventReader,
     GuestSource, SliceReport,
 };
 use compute_slices::defaults::JOBS_MAX;
-use compute_slices::job::{AMPLE, IncludedModule, PolicyChoice};
+use compute_slices::job::{IncludedModule, LimitsChoice, PolicyChoice};
 use compute_slices::runner::RunAnswer;
 
 /// Threads that write finished results to disk.
@@ -45,12 +44,6 @@ const PROGRESS_EVERY: Duration = Duration::from_millis(100);
 
 /// Time for an interrupted command to print how far it came.
 const LEAVE_AFTER: Duration = Duration::from_secs(1);
-
-/// Limits for pictures and models of users, also if the config has lower ones for the work of
-/// others.
-pub const AMPLE_GAS: u64 = AMPLE.limits.gas;
-pub const AMPLE_MEMORY_BYTES: u64 = AMPLE.limits.memory_bytes;
-pub const AMPLE_TIMEOUT_MS: u64 = AMPLE.timeout_ms;
 
 /// Options of each command that runs a batch.
 #[derive(Args)]
@@ -72,7 +65,7 @@ pub struct BatchArgs {
 pub trait BatchReporter {
     /// Reports the result of a file. The files come in their order in the batch.
     fn report(&mut self, file: &Path, result: SliceReport) -> anyhow::Result<()>;
-    /// Shows output of the only file, if the batch [is heard](BatchRequest::is_heard).
+    /// Shows output of the only file, if the batch [is heard](BatchRequest::is_streamed).
     fn written(&mut self, _output: &[u8]) -> anyhow::Result<()> {
         Ok(())
     }
@@ -91,20 +84,19 @@ pub fn of_workload(
 ) -> BatchRequest {
     BatchRequest {
         files,
-        guest: GuestSource::Named(workload.name.to_owned()),
+        // The running node may be of an earlier release.
+        guest: GuestSource::Named(workload.released_name.to_owned()),
         guest_name: workload.name.to_owned(),
         args: Binary(args.join("\0").into_bytes()),
         assets: Vec::new(),
-        gas: Some(AMPLE_GAS),
-        memory_bytes: Some(AMPLE_MEMORY_BYTES),
+        limits: LimitsChoice::default(),
         world: WorldSettings::default(),
-        timeout_ms: Some(AMPLE_TIMEOUT_MS),
         id: None,
         no_cache: false,
         policy: PolicyChoice::default(),
         with_output: true,
         with_compiling: true,
-        is_heard: false,
+        is_streamed: false,
     }
 }
 
@@ -238,6 +230,17 @@ pub fn with_runner<T>(
     });
     process::end_runtime(runtime);
     end
+}
+
+/// Warns that the compiler ran a stranger's module with less confinement than SECURITY.md promises.
+pub fn warn_of_weak_confinement<T: AsRef<str>>(lacks: &[T]) {
+    if !lacks.is_empty() {
+        let lacks: Vec<&str> = lacks.iter().map(AsRef::as_ref).collect();
+        print_error(
+            "warning",
+            &format_args!("this kernel confines child processes without {}", lacks.join(" and ")),
+        );
+    }
 }
 
 fn runtime() -> anyhow::Result<Runtime> {

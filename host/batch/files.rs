@@ -11,6 +11,13 @@ use super::left_out::LeftOut;
 use compute_base::node_files::NodeFiles;
 pub use compute_base::node_files::{read_input, read_up_to};
 pub use compute_base::system_files::is_of_system;
+use compute_slices::job::ASSETS_BYTES_MAX;
+
+/// Extensions of the audio files in a directory, for `convert` and for speech recognition.
+pub const AUDIO_EXTENSIONS: &[&str] = &[
+    "wav", "wave", "flac", "mp3", "ogg", "oga", "opus", "m4a", "m4b", "aac", "aif", "aiff", "aifc",
+    "caf", "au", "mp2", "mka", "weba",
+];
 
 /// Limit on files in one command. More is a mistake, such as the path of the whole disk.
 const FILES_MAX: usize = 1_000_000;
@@ -172,6 +179,12 @@ pub fn check_distinct(files: &[PathBuf], is_case_sensitive: bool) -> anyhow::Res
         }
     }
     Ok(())
+}
+
+/// Reads an asset that is not a tree.
+pub fn read_asset(name: &str, path: &Path) -> anyhow::Result<Vec<u8>> {
+    let bytes = read_up_to(path, ASSETS_BYTES_MAX);
+    bytes.with_context(|| format!("cannot read asset `{name}`, `{}`", path.display()))
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::path::Path;
 
-use super::print_error;
+use compute_interface::terminal::print_error;
 
 /// Names or endings in one note.
 const NAMED_MAX: usize = 5;

@@ -8,7 +8,6 @@ use compute_interface::local_api::{ApiServer, LocalApi};
 use compute_sandbox::GateLimits;
 use compute_sandbox::limits::Limits;
 use compute_slices::batch::BatchRunner;
-use compute_slices::models::Models;
 use compute_slices::modules::{CompiledCode, ProofParts, StoredModules};
 use tokio::runtime::Runtime;
 
@@ -47,12 +46,6 @@ pub trait NodeDir {
 
     /// Returns the stored modules, which may only be read.
     fn modules(&self) -> anyhow::Result<StoredModules>;
-
-    /// Returns the stored models. Several processes may change them.
-    fn models(&self) -> anyhow::Result<Models>;
-
-    /// Returns the stored models for a new one. Creates the directory if needed.
-    fn models_for_new(&self) -> anyhow::Result<Models>;
 
     /// Opens the cache of code for the engines that verify, if there is one.
     fn verifier_code(&self) -> Option<CompiledCode>;

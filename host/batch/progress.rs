@@ -21,7 +21,7 @@ pub struct BatchProgress {
 }
 
 pub struct WorkBar {
-    /// The files, such as `pictures`.
+    /// The files, such as `images`.
     noun: &'static str,
     total: u64,
     finished: u64,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use indicatif::HumanBytes;
 
 use super::progress::{BatchProgress, WorkBar};
-use super::{ExitStatus, print, print_error};
+use compute_interface::terminal::{ExitStatus, print, print_error};
 
 /// The end of the work on a file.
 pub enum FileEnd {
@@ -17,7 +17,7 @@ pub enum FileEnd {
 }
 
 pub struct FilesSummary {
-    /// The files, such as `pictures`.
+    /// The files, such as `images`.
     noun: &'static str,
     /// The word for their good end, such as `converted`.
     verb: &'static str,

@@ -10,7 +10,7 @@ use clap::{Arg, Command, CommandFactory as _, FromArgMatches as _};
 
 use super::{Cli, nodejs};
 use crate::base::program::{self, NODE, named};
-use crate::commands::deferred::deferring;
+use compute_batch::deferred::deferring;
 
 /// Data directory of `node`, below the current one.
 const LOCAL_DATA: &str = "node-data";

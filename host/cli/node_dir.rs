@@ -6,14 +6,14 @@ use tokio::runtime::Runtime;
 
 use super::executor::{self, Executor, connect_or_lock};
 use super::print_notice;
-use crate::commands::made_files::MadeFiles;
-use crate::commands::node_dir::{BatchExecutor, NodeDir, SliceConfig};
 use crate::interface::local_api::LocalApi;
 use crate::key::Keyring;
-use crate::models::Models;
+use crate::models::{ModelDir, Models};
 use crate::modules::{CompiledCode, ProofParts, StoredModules};
 use crate::node::DataDir;
 use crate::storage::Reserve;
+use compute_batch::MadeFiles;
+use compute_batch::{BatchExecutor, NodeDir, SliceConfig};
 
 impl NodeDir for DataDir {
     fn config(&self) -> anyhow::Result<SliceConfig> {
@@ -42,17 +42,6 @@ impl NodeDir for DataDir {
         Ok(self.modules(&self.config()?))
     }
 
-    fn models(&self) -> anyhow::Result<Models> {
-        Ok(self.models(&self.config()?))
-    }
-
-    fn models_for_new(&self) -> anyhow::Result<Models> {
-        let config = self.config()?;
-        self.create()?;
-        let reserve = Reserve::new(self.disks(), config.store.reserve_bytes);
-        Ok(self.models(&config).with_reserve(reserve))
-    }
-
     fn verifier_code(&self) -> Option<CompiledCode> {
         self.verifier_code(&self.config().ok()?)
     }
@@ -76,5 +65,18 @@ impl NodeDir for DataDir {
                 BatchExecutor::InProcess(locked.open_node(jobs, print_notice)?.batch_runner())
             }
         })
+    }
+}
+
+impl ModelDir for DataDir {
+    fn models(&self) -> anyhow::Result<Models> {
+        Ok(self.models(&self.config()?))
+    }
+
+    fn models_for_new(&self) -> anyhow::Result<Models> {
+        let config = self.config()?;
+        self.create()?;
+        let reserve = Reserve::new(self.disks(), config.store.reserve_bytes);
+        Ok(self.models(&config).with_reserve(reserve))
     }
 }

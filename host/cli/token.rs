@@ -13,9 +13,9 @@ pub enum TokenCommand {
     New {
         /// The name of the token: 1 to 64 of a-z, 0-9, `.`, `_` and `-`
         name: Tenant,
-        /// A right of the token: upload, run, price, courier or admin
-        #[arg(long = "right", value_name = "RIGHT", required = true)]
-        rights: Vec<Permission>,
+        /// A permission of the token: upload, run, price, courier or admin
+        #[arg(long = "permission", alias = "right", value_name = "NAME", required = true)]
+        permissions: Vec<Permission>,
         #[arg(long)]
         json: bool,
     },
@@ -23,29 +23,30 @@ pub enum TokenCommand {
 
 pub const TOKEN_EXAMPLES: &str = "\
 Examples:
-  node token new alice --right run --right upload
-  node token new prometheus --right courier --json
+  node token new alice --permission run --permission upload
+  node token new prometheus --permission courier --json
 
 The secret is shown only once and stored nowhere; the config has its hash. To revoke a token, remove
 its lines from the config and send SIGHUP to the node.";
 
 pub fn main(command: TokenCommand) -> anyhow::Result<ExitStatus> {
-    let TokenCommand::New { name, mut rights, json } = command;
+    let TokenCommand::New { name, mut permissions, json } = command;
     let secret = Secret::generate()?;
     let (name, hash) = (name.token().unwrap_or_default(), Secret::hash(secret.as_str()));
-    rights.sort_unstable();
-    rights.dedup();
+    permissions.sort_unstable();
+    permissions.dedup();
     let text = if json {
         format!(
             "{}\n",
-            json!({ "name": name, "secret": secret.as_str(), "hash": hash, "rights": rights })
+            json!({ "name": name, "secret": secret.as_str(), "hash": hash, "permissions": permissions, "rights": permissions })
         )
     } else {
-        let rights: Vec<String> = rights.iter().map(|right| format!("\"{right}\"")).collect();
+        let permissions: Vec<String> =
+            permissions.iter().map(|name| format!("\"{name}\"")).collect();
         format!(
-            "{}\n\n# for config.toml\n[tokens.\"{name}\"]\nhash = \"{hash}\"\nrights = [{}]\n",
+            "{}\n\n# for config.toml\n[tokens.\"{name}\"]\nhash = \"{hash}\"\npermissions = [{}]\n",
             secret.as_str(),
-            rights.join(", ")
+            permissions.join(", ")
         )
     };
     print(text.as_bytes())?;

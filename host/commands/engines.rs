@@ -13,7 +13,7 @@ use flate2::write::GzDecoder;
 use super::nodejs;
 use compute_proof::SliceProof;
 use compute_sandbox::{EngineKind, deny_changes};
-use compute_slices::verify::{CHECKER, Case, SliceSource, Verdict};
+use compute_slices::verify::{CHECKER, JobInputs, SliceSource, Verdict};
 
 pub const V8: &str = "v8";
 
@@ -68,7 +68,7 @@ pub fn parse_proof_engines(text: &str) -> Result<ProofEngines, String> {
 /// # Errors
 ///
 /// Node.js is missing, or the files for it cannot be written.
-pub fn recheck_in_v8(proof: &SliceProof, wasm: &[u8], case: &Case) -> anyhow::Result<Verdict> {
+pub fn recheck_in_v8(proof: &SliceProof, wasm: &[u8], case: &JobInputs) -> anyhow::Result<Verdict> {
     let nodejs = nodejs::first_on_path().context(
         "the engine `v8` needs Node.js, which is not on the PATH; install it, or leave `v8` out",
     )?;

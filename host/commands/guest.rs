@@ -5,11 +5,12 @@ use std::path::Path;
 
 use anyhow::{Context as _, bail};
 
-use super::case::PROGRAM;
+use super::job_inputs::PROGRAM;
 use super::known::KnownProgram;
-use super::{files, print_error};
-use crate::node_dir::NodeDir;
+use super::print_error;
 use compute_base::digest::Digest;
+use compute_batch::NodeDir;
+use compute_batch::files;
 use compute_sandbox::{
     GateReport, LimitName, MeterFor, MeteredModule, ModuleForm, PrepareError, form_of,
 };

@@ -1,56 +1,31 @@
-//! Commands about slices, modules, models, proofs and verification: `node compute run` and its
-//! like.
-//!
-//! `NodeDir` is the node of a command. A batch of slices goes to the running node, or else runs in
-//! this process; `batch` follows it. The modules are in reading order, and each uses only those
-//! above it.
+//! The commands below `node compute` that run or verify slices: `run`, `verify`, `proof`, `module`
+//! and the others. `infer` and `model` come from `compute_models`, and `convert` from
+//! `compute_media`. The modules are in reading order, and each uses only those above it.
 
-/// Files that commands have written.
-pub mod made_files;
-/// Options that are defined when their command is called.
-pub mod deferred;
-/// The data directory of a command's node.
-pub mod node_dir;
 /// Node.js on the PATH.
 pub mod nodejs;
 mod engines;
-mod left_out;
-mod files;
-mod lists;
 mod report;
-mod spool;
-mod tree;
-/// Files that a command creates.
-pub mod new_files;
-mod case;
+mod job_inputs;
 mod known;
 /// Guests of the command line, and what reads and verifies them.
 pub mod guest;
 mod module;
-mod progress;
-mod batch;
 mod proof;
 mod runs;
-mod summary;
-mod films;
-mod convert;
 mod run;
-mod infer;
-mod model;
 mod matrix;
 mod verify;
 
 use clap::{Args, Subcommand};
 use compute_base::text::printable;
-use compute_interface::terminal::{ExitStatus, is_broken_pipe, print, print_error, print_one};
-use compute_slices::runs::RepeatRun;
+use compute_batch::deferred::Deferred;
+use compute_interface::terminal::{ExitStatus, print, print_error, print_one};
+use compute_media::{CONVERT_EXAMPLES, ConvertArgs};
+use compute_models::{INFER_EXAMPLES, InferArgs, MODEL_EXAMPLES, ModelCommand, ModelDir};
+use compute_slices::runs::RetryRun;
 
-use self::convert::{CONVERT_EXAMPLES, ConvertArgs};
-use self::deferred::Deferred;
-use self::infer::{INFER_EXAMPLES, InferArgs};
-use self::model::{MODEL_EXAMPLES, ModelCommand};
 use self::module::{MODULE_EXAMPLES, ModuleCommand};
-use self::node_dir::NodeDir;
 use self::proof::{PROOF_EXAMPLES, ProofCommand};
 use self::run::RunArgs;
 use self::runs::{CancelArgs, LIST_EXAMPLES, ListArgs, LogsArgs};
@@ -70,11 +45,12 @@ pub enum SliceCommand {
     /// Cancel tasks that wait or run
     Cancel(Deferred<CancelArgs>),
     /// Submit a failed task once more, also with other limits
-    Again(Deferred<RepeatRun>),
-    /// Ask a model about texts, sounds, pictures or tensors, with a proof of each answer
+    #[command(alias = "again")]
+    Retry(Deferred<RetryRun>),
+    /// Ask a model about texts, audio, images or tensors, with a proof of each answer
     #[command(after_help = INFER_EXAMPLES)]
     Infer(Deferred<InferArgs>),
-    /// Convert pictures, sounds and films, with a proof of each conversion
+    /// Convert images, audio and videos, with a proof of each conversion
     #[command(after_help = CONVERT_EXAMPLES)]
     Convert(Deferred<ConvertArgs>),
     /// Run a slice again on every engine, and compare the results
@@ -109,20 +85,20 @@ pub struct WithJson<C: Subcommand> {
 }
 
 /// Executes a command.
-pub fn main(command: SliceCommand, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
+pub fn main(command: SliceCommand, data_dir: &dyn ModelDir) -> anyhow::Result<ExitStatus> {
     match command {
         SliceCommand::Run(Deferred(args)) => run::run(*args, data_dir),
         SliceCommand::List(Deferred(args)) => runs::list(args, data_dir),
         SliceCommand::Logs(Deferred(args)) => runs::logs(args, data_dir),
         SliceCommand::Cancel(Deferred(args)) => runs::cancel(args, data_dir),
-        SliceCommand::Again(Deferred(args)) => runs::again(&args, data_dir),
-        SliceCommand::Infer(Deferred(args)) => infer::infer(&args, data_dir),
-        SliceCommand::Convert(Deferred(args)) => convert::convert(&args, data_dir),
+        SliceCommand::Retry(Deferred(args)) => runs::retry(&args, data_dir),
+        SliceCommand::Infer(Deferred(args)) => compute_models::infer(&args, data_dir),
+        SliceCommand::Convert(Deferred(args)) => compute_media::convert(&args, data_dir),
         SliceCommand::Verify(Deferred(args)) => verify::verify(&args, data_dir),
         SliceCommand::Diff(Deferred(args)) => verify::diff(&args, data_dir),
         SliceCommand::Doctor(Deferred(args)) => verify::doctor(&args, data_dir),
         SliceCommand::Model(Deferred(WithJson { command, json })) => {
-            model::main(command, json, data_dir)
+            compute_models::model(command, json, data_dir)
         }
         SliceCommand::Module(Deferred(WithJson { command, json })) => {
             module::main(command, json, data_dir)

@@ -11,16 +11,16 @@ use clap::builder::PossibleValuesParser;
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
 
-use super::case::{CaseArgs, JobDefaults};
+use super::job_inputs::{JobDefaults, JobInputArgs};
 use super::known::{KnownProgram, PROGRAMS};
-use super::new_files::NewFiles;
-use super::spool::Spool;
 use super::{ExitStatus, guest, print, print_error, print_one, report};
-use crate::node_dir::NodeDir;
 use compute_base::binary::Binary;
 use compute_base::digest::Digest;
 use compute_base::quantity::counts;
 use compute_base::time::timestamp;
+use compute_batch::NewFiles;
+use compute_batch::NodeDir;
+use compute_batch::{Spool, warn_of_weak_confinement};
 use compute_interface::local_api::{ApiError, ReceivedProblem};
 use compute_sandbox::{GateReport, MeterFor, ModuleForm, form_of};
 use compute_slices::modules::commands::{self, ListedModule, ModuleAnswer, ModuleRequest};
@@ -61,7 +61,7 @@ pub enum ModuleCommand {
         #[arg(value_name = "FILE")]
         file: PathBuf,
         #[command(flatten)]
-        case: CaseArgs,
+        case: JobInputArgs,
         /// Number of functions to show
         #[arg(long, value_name = "N", default_value_t = 20)]
         #[arg(value_parser = counts::<usize>(0..=u64::MAX))]
@@ -218,7 +218,7 @@ fn refusal(error: &anyhow::Error) -> Option<&ReceivedProblem> {
 fn profile(
     module: &OsStr,
     file: &Path,
-    case: &CaseArgs,
+    case: &JobInputArgs,
     top: usize,
     json: bool,
     data_dir: &dyn NodeDir,
@@ -237,17 +237,6 @@ fn profile(
     };
     print(shown.as_bytes())?;
     Ok(if profile.outcome.is_done() { ExitStatus::Done } else { ExitStatus::No })
-}
-
-/// Warns that the compiler ran a stranger's module with less confinement than SECURITY.md promises.
-pub fn warn_of_weak_confinement<T: AsRef<str>>(lacks: &[T]) {
-    if !lacks.is_empty() {
-        let lacks: Vec<&str> = lacks.iter().map(AsRef::as_ref).collect();
-        print_error(
-            "warning",
-            &format_args!("this kernel confines child processes without {}", lacks.join(" and ")),
-        );
-    }
 }
 
 /// Prints all reasons against the module, not only the first.

@@ -14,12 +14,12 @@ use self::check::{CHECK_EXAMPLES, CheckArgs};
 pub use self::outputs::digest_at;
 use self::page::{PAGE_EXAMPLES, PageArgs};
 use super::{ExitStatus, print, print_error, printable};
-use crate::node_dir::NodeDir;
 use compute_base::digest::Digest;
 use compute_base::key::{KeyName, KeyOwner, KnownKeys, PublicKey};
 use compute_base::private_file;
 use compute_base::text;
 use compute_base::time::timestamp;
+use compute_batch::NodeDir;
 use compute_proof::{
     Agreement, CERTIFICATE_BYTES_MAX, Certificate, DecodeError, JSON_BYTES_MAX, SliceProof,
     likely_args,

@@ -6,23 +6,25 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use clap::Args;
+use clap::builder::{PossibleValue, PossibleValuesParser};
 use serde_json::{Value, json};
 
-use super::batch::{self, BatchArgs, BatchReporter};
-use super::case::CaseArgs;
-use super::convert::format_of;
 use super::guest::{self, NamedModule};
+use super::job_inputs::JobInputArgs;
 use super::known::{PYTHON, QUICKJS};
-use super::lists::FileLists;
-use super::new_files::{NewContent, NewFiles};
-use super::progress::{BatchProgress, WorkBar};
-use super::spool::Spool;
-use super::{ExitStatus, files, print, print_error};
-use crate::node_dir::NodeDir;
+use super::{ExitStatus, print, print_error};
 use compute_base::binary::Binary;
+use compute_batch::FileLists;
+use compute_batch::NodeDir;
+use compute_batch::Spool;
+use compute_batch::files;
+use compute_batch::{self as batch, BatchArgs, BatchReporter};
+use compute_batch::{BatchProgress, WorkBar};
+use compute_batch::{NewContent, NewFiles};
+use compute_media::format_of;
 use compute_sandbox::{OutputSource, WorldSettings};
 use compute_slices::batch::{BatchFile, BatchRequest, Failure, GuestSource, SliceReport};
-use compute_slices::job::{MEDIA, PolicyChoice, SOUND, SliceId, USER_NAMES};
+use compute_slices::job::{PolicyChoice, SliceId, USER_NAMES, included_named};
 use compute_slices::runner::RunAnswer;
 
 #[derive(Args)]
@@ -35,7 +37,7 @@ pub struct RunArgs {
     #[command(flatten)]
     lists: FileLists,
     /// The guest to run [default: the workload that the file's name begins with]
-    #[arg(long, value_parser = clap::builder::PossibleValuesParser::new(USER_NAMES))]
+    #[arg(long, value_parser = PossibleValuesParser::new(USER_NAMES.map(with_alias)))]
     workload: Option<String>,
     /// The module to run as the guest: the name or digest of a stored one, or a file (.wasm or
     /// .wat)
@@ -50,7 +52,7 @@ pub struct RunArgs {
     #[arg(long, value_name = "SCRIPT", conflicts_with_all = ["module", "workload", "python"])]
     javascript: Option<PathBuf>,
     #[command(flatten)]
-    case: CaseArgs,
+    case: JobInputArgs,
     #[command(flatten)]
     batch: BatchArgs,
     /// The id of the (single) slice [default: derived from its content]
@@ -59,7 +61,7 @@ pub struct RunArgs {
     #[command(flatten)]
     policy: PolicyChoice,
     /// Write each proof to DIR as the slice's name followed by `.proof`, and the guest's output
-    /// with `.output`, a picture or sound also with the ending of its format; a slice with an error
+    /// with `.output`, an image or audio also with the ending of its format; a slice with an error
     /// leaves existing files unchanged
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
@@ -77,7 +79,7 @@ Examples:
   node compute run --module word-count --arg --lines --out counted notes.txt
   node compute run --python count.py --out counted data/
   node compute run --javascript count.js --out counted data/
-  node compute run --module ./guest.wasm --asset model=weights.bin --memory 1GiB picture.raw
+  node compute run --module ./guest.wasm --asset model=weights.bin --memory 1GiB image.raw
 
 In --memory, K, M and G are powers of 1024 (64MiB, 500k). In --gas and other numbers, they are
 powers of 1000 (100M, 2e9).
@@ -139,12 +141,17 @@ fn guest(args: &RunArgs, data_dir: &dyn NodeDir) -> anyhow::Result<GuestSource> 
     })
 }
 
+/// Returns the name of a workload as a value of `--workload`.
+fn with_alias(name: &'static str) -> PossibleValue {
+    PossibleValue::new(name).aliases(included_named(name).map(|module| module.released_name))
+}
+
 fn request(
     args: &RunArgs,
     files: Vec<BatchFile>,
     guest: GuestSource,
 ) -> anyhow::Result<BatchRequest> {
-    let case: &CaseArgs = &args.case;
+    let case: &JobInputArgs = &args.case;
     Ok(BatchRequest {
         files,
         guest,
@@ -154,16 +161,14 @@ fn request(
         },
         args: Binary(case.joined()),
         assets: batch::assets(case.assets())?,
-        gas: case.limits.gas,
-        memory_bytes: case.limits.memory_bytes,
+        limits: case.limits,
         world: case.world.or(WorldSettings::default()),
-        timeout_ms: case.limits.timeout_ms,
         id: args.id.as_ref().map(ToString::to_string),
         no_cache: args.batch.no_cache,
         policy: args.policy.clone(),
         with_output: args.out.is_some(),
         with_compiling: true,
-        is_heard: false,
+        is_streamed: false,
     })
 }
 
@@ -299,7 +304,7 @@ fn json_line(file: &Path, result: &Result<RunAnswer, Failure>) -> Vec<u8> {
 struct ResultFiles<'a> {
     out: &'a Path,
     new_files: NewFiles,
-    /// Ending of the new pictures or sounds, if the guest is one of the converters.
+    /// Ending of the new images or audio, if the guest is one of the converters.
     format: Option<String>,
 }
 
@@ -312,8 +317,11 @@ impl<'a> ResultFiles<'a> {
             NewFiles::new(data_dir.made_files(), read, "choose another directory with --out");
         let world = args.case.world.or(WorldSettings::default());
         let new_files = new_files.with_time(world.time_unix_ms / 1_000);
-        let is_converter =
-            args.workload.as_ref().is_some_and(|name| [MEDIA.name, SOUND.name].contains(&&**name));
+        let is_converter = args
+            .workload
+            .as_deref()
+            .and_then(included_named)
+            .is_some_and(|module| module.conventions.file_per_argument);
         let format = is_converter.then(|| format_of(&String::from_utf8_lossy(&args.case.joined())));
         let format = format.filter(|format| !format.is_empty());
         Self { out, new_files, format }
@@ -347,7 +355,7 @@ impl<'a> ResultFiles<'a> {
                 None => self.new_files.remove(&path)?,
             }
         }
-        // Viewers know a picture by the ending of its name, and other programs read `.output`.
+        // Viewers know an image by the ending of its name, and other programs read `.output`.
         if let (Some(format), Some(output), false) = (&self.format, output, is_tree) {
             let [first, named] = [".output", &format!(".{format}")]
                 .map(|ending| files::path_beside(self.out, file, ending));

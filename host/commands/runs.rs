@@ -8,11 +8,11 @@ use clap::Args;
 use indicatif::{HumanBytes, HumanDuration};
 
 use super::{ExitStatus, print, proof};
-use crate::node_dir::NodeDir;
 use compute_base::text::printable;
 use compute_base::time::system_clock;
+use compute_batch::NodeDir;
 use compute_slices::runs::{
-    CancelRun, ListRuns, PAGE_RUNS_MAX, RepeatRun, RunSummary, ShowRun, ShownRun,
+    CancelRun, ListRuns, PAGE_RUNS_MAX, RetryRun, RunSummary, ShowRun, ShownRun,
 };
 
 /// Digits of a slice id and of a digest that identify them among others in a list.
@@ -113,7 +113,7 @@ pub fn cancel(args: CancelArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitSt
     Ok(ExitStatus::Done)
 }
 
-pub fn again(repeat: &RepeatRun, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
+pub fn retry(repeat: &RetryRun, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
     let ShownRun { summary, .. } = data_dir.run_api()?.call(repeat)?;
     print(line(&summary, system_clock()).as_bytes())?;
     Ok(ExitStatus::Done)

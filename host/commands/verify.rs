@@ -10,16 +10,17 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
 
-use super::case::{CaseArgs, JobDefaults, PROGRAM};
 use super::engines::{Engines, ProofEngines, parse_engines, parse_proof_engines};
-use super::module::warn_of_weak_confinement;
-use super::new_files::NewFiles;
-use super::spool::Spool;
-use super::{ExitStatus, files, guest, matrix, print, print_error, printable, proof};
-use crate::node_dir::NodeDir;
-use crate::node_dir::SliceConfig;
+use super::job_inputs::{JobDefaults, JobInputArgs, PROGRAM};
+use super::{ExitStatus, guest, matrix, print, print_error, printable, proof};
 use compute_base::quantity::counts;
-use compute_films::{FilmChecker, FilmProof, FilmVerdict};
+use compute_batch::NewFiles;
+use compute_batch::NodeDir;
+use compute_batch::SliceConfig;
+use compute_batch::Spool;
+use compute_batch::files;
+use compute_batch::warn_of_weak_confinement;
+use compute_media::{VideoChecker, VideoProof, VideoVerdict};
 use compute_sandbox::isolation::{Isolation, WorkerPool};
 use compute_sandbox::{CodeTier, CompileEngine, Confinement, EngineKind, MeterFor};
 use compute_slices::job::Workload;
@@ -49,7 +50,7 @@ pub struct VerifyArgs {
     /// for a proof also v8, that of Node.js [default: all for a slice, cranelift for a proof]
     #[arg(long, value_name = "ENGINES", value_parser = parse_proof_engines)]
     engines: Option<ProofEngines>,
-    /// Number of parts of a film that run again, drawn at random; only with the proof of a film
+    /// Number of parts of a video that run again, drawn at random; only with the proof of a video
     /// [default: all]
     #[arg(long, value_name = "N", value_parser = counts::<u64>(1..=1_000_000))]
     parts: Option<u64>,
@@ -73,7 +74,7 @@ struct JobArgs {
     #[arg(long = "module", value_name = "NAME|DIGEST|FILE")]
     modules: Vec<OsString>,
     #[command(flatten)]
-    case: CaseArgs,
+    case: JobInputArgs,
 }
 
 #[derive(Args)]
@@ -113,7 +114,7 @@ Examples:
   node compute verify transcode.slice
   node compute verify clip.raw --module transcode.wat --module transcode-streaming.wat
   node compute verify lake.webp.proof lake.jpg
-  node compute verify film.webm.proof film.mp4 --parts 5
+  node compute verify video.webm.proof video.mp4 --parts 5
   node compute verify proofs/transcode.slice.proof transcode.slice
   node compute verify PROOF.json data --module word-count --engines all
   node compute verify answers/question.txt.proof question.txt --answer answers/question.txt \
@@ -146,19 +147,20 @@ pub fn verify(args: &VerifyArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitS
     let reader = guest::reader(data_dir)?;
     let verifier = guest::verifier(data_dir);
     match args.paths.as_slice() {
-        [proof, source] if FilmProof::is_at(proof) => {
-            let engines = args.engines.as_ref();
-            let checker = FilmChecker {
+        [proof, source] if VideoProof::is_at(proof) => {
+            let (engines, ordered) = (args.engines.as_ref(), args.job.case.joined());
+            let checker = VideoChecker {
                 reader: &reader,
                 verifier: &verifier,
                 engines: engines.map_or(&[EngineKind::Cranelift], |given| &given.own),
                 limits: config.limits,
                 parts: args.parts,
+                ordered: Some(&ordered[..]).filter(|ordered| !ordered.is_empty()),
             };
-            report_film(&checker.check(proof, source)?, args.json)
+            report_video(&checker.check(proof, source)?, args.json)
         }
-        [file] if FilmProof::is_at(file) => bail!(
-            "`{}` is the proof of a film; name the film that was converted after it",
+        [file] if VideoProof::is_at(file) => bail!(
+            "`{}` is the proof of a video; name the video that was converted after it",
             file.display()
         ),
         [proof, file] => {
@@ -174,8 +176,8 @@ pub fn verify(args: &VerifyArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitS
     }
 }
 
-fn report_film(found: &FilmVerdict, json: bool) -> anyhow::Result<ExitStatus> {
-    let FilmVerdict { verdict, parts, run_again, signer } = found;
+fn report_video(found: &VideoVerdict, json: bool) -> anyhow::Result<ExitStatus> {
+    let VideoVerdict { verdict, parts, run_again, signer } = found;
     let (word, why) = (verdict.word(), verdict.why());
     let line = if json {
         json!({ "verdict": word, "why": why, "parts": parts, "run_again": run_again, "signer": signer })
@@ -184,13 +186,13 @@ fn report_film(found: &FilmVerdict, json: bool) -> anyhow::Result<ExitStatus> {
         match why {
             Some(why) => format!("{word}: {}", printable(why)),
             None if run_again.len() == *parts => {
-                format!("{word}: all {parts} parts, cut, sound and joining were run again")
+                format!("{word}: all {parts} parts, cut, audio and joining were run again")
             }
             None => {
                 let again: Vec<String> = run_again.iter().map(usize::to_string).collect();
                 let again = again.join(", ");
                 format!(
-                    "{word}: cut, sound and joining were run again, and of {parts} parts {again}"
+                    "{word}: cut, audio and joining were run again, and of {parts} parts {again}"
                 )
             }
         }

@@ -17,7 +17,7 @@ const KEYS: &[(&str, &[&str])] = &[
     ("results", &["entries_max", "bytes_max"]),
     ("store", &["proofs_max", "reserve_bytes"]),
     ("queue", &["entries_max", "bytes_max", "finished_max", "outputs_bytes_max"]),
-    ("films", &["entries_max", "bytes_max", "finished_max", "finished_bytes_max"]),
+    ("videos", &["entries_max", "bytes_max", "finished_max", "finished_bytes_max"]),
     ("modules", &["modules_max", "bytes_max", "code_bytes_max", "tiering"]),
     ("models", &["bytes_max"]),
     (
@@ -57,7 +57,10 @@ pub const GATE: &str = "gate";
 
 /// Table of the tokens: one table each, with the token's name as its key.
 const TOKENS: &str = "tokens";
-const TOKEN_KEYS: &[&str] = &["hash", "rights", "requests_per_second", "policy"];
+const TOKEN_KEYS: &[&str] = &["hash", "permissions", "requests_per_second", "policy"];
+
+/// Released names of tables and keys, each with its standard name.
+const ALIASES: [(&str, &str); 2] = [("films", "videos"), ("rights", "permissions")];
 
 /// Former keys of the gate's table. They are accepted, and have no effect.
 const FORMER_GATE_KEYS: [&str; 10] = [
@@ -78,6 +81,10 @@ pub fn keys() -> impl Iterator<Item = (&'static str, Vec<&'static str>)> {
     KEYS.iter().map(|(table, keys)| (*table, keys.to_vec())).chain([gate])
 }
 
+fn standard(name: &str) -> &str {
+    ALIASES.iter().find(|(alias, _)| *alias == name).map_or(name, |(_, standard)| standard)
+}
+
 /// Refuses unknown keys.
 pub fn check_keys(file: &DeTable<'_>) -> Result<(), ConfigProblem> {
     for (name, value) in file {
@@ -85,7 +92,7 @@ pub fn check_keys(file: &DeTable<'_>) -> Result<(), ConfigProblem> {
             check_token_keys(value.get_ref())?;
             continue;
         }
-        let Some((_, keys)) = keys().find(|(table, _)| *table == name.get_ref()) else {
+        let Some((_, keys)) = keys().find(|(table, _)| *table == standard(name.get_ref())) else {
             return Err(unknown(
                 name,
                 "",
@@ -114,7 +121,7 @@ pub fn check_keys(file: &DeTable<'_>) -> Result<(), ConfigProblem> {
 fn check_token_keys(tokens: &DeValue<'_>) -> Result<(), ConfigProblem> {
     for (name, token) in tokens.as_table().into_iter().flatten() {
         for key in token.get_ref().as_table().into_iter().flat_map(|token| token.keys()) {
-            if !TOKEN_KEYS.contains(&&**key.get_ref()) {
+            if !TOKEN_KEYS.contains(&standard(key.get_ref())) {
                 let table = format!("{TOKENS}.{}.", name.get_ref());
                 return Err(unknown(key, &table, TOKEN_KEYS.iter().map(|key| (*key).to_owned())));
             }
@@ -150,8 +157,9 @@ fn unknown(
 /// Returns the byte offset of the value of a key.
 pub fn span_start(file: &DeTable<'_>, table: &str, key: &str) -> usize {
     let value = file
-        .get(table)
-        .map(Spanned::get_ref)
+        .iter()
+        .find(|(name, _)| standard(name.get_ref()) == table)
+        .map(|(_, table)| table.get_ref())
         .and_then(DeValue::as_table)
         .and_then(|table| table.get(key));
     value.map_or(0, |value| value.span().start)

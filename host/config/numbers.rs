@@ -92,7 +92,7 @@ mod tests {
             timeout_ms = '2m'
             [tokens.a]
             hash = '0000000000000000000000000000000000000000000000000000000000000000'
-            rights = ['run']
+            permissions = ['run']
             requests_per_second = '1k'
             policy = { quorum = '2' }
         ";

@@ -15,7 +15,7 @@ use crate::job::PolicyChoice;
 pub struct TokenEntry {
     /// Hash of the secret, by `Secret::hash`.
     pub hash: Digest,
-    #[serde(rename = "rights")]
+    #[serde(alias = "rights")]
     pub permissions: BTreeSet<Permission>,
     /// Rate limit. Requests above it wait for up to a second; beyond that they are answered with
     /// 429.

@@ -12,11 +12,12 @@ use utoipa::{Modify, OpenApi, ToSchema as _};
 
 use super::probes;
 use crate::courier::CourierService;
-use crate::films::FilmService;
 use crate::interface::negotiate;
 use crate::interface::problem::PROBLEM;
 use crate::interface::response::static_response;
 use crate::interface::schema::{NameSchema, ProblemBody};
+use crate::media::VideoService;
+use crate::models::OpenAiApi;
 use crate::prices::PriceService;
 use crate::runs::RunApi;
 use crate::slices::routes::SliceApi;
@@ -41,8 +42,8 @@ struct NodeApi;
 
 static TEXT: LazyLock<String> = LazyLock::new(|| {
     let mut api = ApiDescription::openapi();
-    let slices = [SliceApi::openapi(), NodeApi::openapi(), RunApi::openapi()];
-    let others = [FilmService::openapi(), PriceService::openapi(), CourierService::openapi()];
+    let slices = [SliceApi::openapi(), OpenAiApi::openapi(), NodeApi::openapi(), RunApi::openapi()];
+    let others = [VideoService::openapi(), PriceService::openapi(), CourierService::openapi()];
     for subject in slices.into_iter().chain(others) {
         api.merge(subject);
     }
@@ -113,7 +114,7 @@ struct SharedParts;
 
 impl Modify for SharedParts {
     fn modify(&self, document: &mut utoipa::openapi::OpenApi) {
-        for path in ["/v1/slices", "/v1/modules", "/v1/films"] {
+        for path in ["/v1/slices", "/v1/modules", "/v1/videos"] {
             let item = document.paths.paths.get_mut(path);
             item.into_iter().for_each(describe_put);
         }

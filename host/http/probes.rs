@@ -59,8 +59,8 @@ pub async fn scrape(
         let (prices, cluster) = (&*state.prices.board, cluster.as_deref());
         let stores = state.check_stores().map(|(name, result)| (name, result.is_ok()));
         let stores = &stores[..];
-        let films = &state.films.queue;
-        metrics.text(&ScrapeSources { slices, films, prices, courier, cluster, stores, reserve })
+        let videos = &state.videos.queue;
+        metrics.text(&ScrapeSources { slices, videos, prices, courier, cluster, stores, reserve })
     });
     let text = text.await?.map_err(|error| HttpProblem::of_host(error.code(), &error))?;
     Ok(([(CONTENT_TYPE, metrics::CONTENT_TYPE)], text).into_response())

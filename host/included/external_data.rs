@@ -1,14 +1,11 @@
-//! Names for the assets of a form if one of them is a model in several files: it finds the others
-//! by the names that it has for them. Else the guest finds all assets by their numbers, and the job
-//! has no names.
+//! Names for the assets of an ONNX model with external data. The model finds its weights by file
+//! name; without such a model the guest finds all assets by index, and the job has no names.
 
 use std::collections::BTreeSet;
 
+use compute_proof::ASSETS_MAX;
+use compute_world::world::is_asset_name;
 use memchr::memmem::find_iter;
-
-use super::upload::FormAsset;
-use crate::job::ASSETS_MAX;
-use crate::sandbox::is_asset_name;
 
 /// Start of the entry by which an ONNX model names a file with weights: `StringStringEntryProto` of
 /// `onnx.proto`, with the key `location`. The length of the name follows.
@@ -17,22 +14,27 @@ const LOCATION: &[u8] = b"\x0a\x08location\x12";
 /// Bytes at the start of a file that show whether it is text.
 const START_BYTES: usize = 64 << 10;
 
+/// A file of a multipart form.
+#[derive(Clone, Copy)]
+pub struct UploadedFile<'a> {
+    pub file_name: Option<&'a str>,
+    pub bytes: &'a [u8],
+}
+
 /// Returns the names of all assets, or none if no asset is a model in several files. The model and
 /// what is no part of it keep the numbers that they would have without its other files.
-pub fn names(assets: &[FormAsset]) -> Vec<String> {
-    let located = assets.iter().map(|asset| locations(asset.content.bytes()));
+pub fn asset_names(assets: &[UploadedFile<'_>]) -> Vec<String> {
+    let located = assets.iter().map(|asset| locations(asset.bytes));
     let Some((model, mut missing)) = located.enumerate().find(|(_, names)| !names.is_empty())
     else {
         return Vec::new();
     };
-    let mut names: Vec<Option<String>> = assets
-        .iter()
-        .map(|asset| missing.take(asset.file_name.as_deref()?).map(str::to_owned))
-        .collect();
+    let mut names: Vec<Option<String>> =
+        assets.iter().map(|asset| missing.take(asset.file_name?).map(str::to_owned)).collect();
     names[model] = None;
     // A browser renames a second download, and the model still has the former name.
     let is_binary =
-        |asset: &FormAsset| asset.content.bytes().iter().take(START_BYTES).any(|byte| *byte == 0);
+        |asset: &UploadedFile<'_>| asset.bytes.iter().take(START_BYTES).any(|byte| *byte == 0);
     let renamed: Vec<usize> = (0..assets.len())
         .filter(|at| *at != model && names[*at].is_none() && is_binary(&assets[*at]))
         .collect();
@@ -75,14 +77,13 @@ fn locations(model: &[u8]) -> BTreeSet<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::job::Asset;
 
     fn names_of(files: &[(&str, &[u8])]) -> Vec<String> {
-        let asset = |(name, bytes): &(&str, &[u8])| FormAsset {
-            content: Asset::new(bytes.to_vec()),
-            file_name: Some((*name).to_owned()).filter(|name| !name.is_empty()),
-        };
-        names(&files.iter().map(asset).collect::<Vec<_>>())
+        let files = files.iter().map(|&(name, bytes)| UploadedFile {
+            file_name: Some(name).filter(|name| !name.is_empty()),
+            bytes,
+        });
+        asset_names(&files.collect::<Vec<_>>())
     }
 
     #[test]

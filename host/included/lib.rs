@@ -1,156 +1,162 @@
-//! Modules that come with the program, so that their users need neither a toolchain nor a download.
-//! The gate checks these modules like those of strangers, and they run in confined workers.
-//! A proof names them by their digest.
+//! The built-in workloads: modules that come with the program, so that their users need neither a
+//! toolchain nor a download. Their sources are in `workloads/`.
+//!
+//! The gate checks them like any other module, they run in confined workers, and a proof names them
+//! by digest. The runner knows none of them by name: [`Conventions`] says what each one needs.
+
+mod external_data;
 
 use std::io::Read as _;
-use std::sync::LazyLock;
 
+use compute_world::digest::Digest;
 use flate2::bufread::GzDecoder;
-use serde::Deserialize;
 
-use super::allowance::Allowance;
-use crate::digest::Digest;
-use crate::limits::Limits;
-
-/// Limits of an included module, unless the node's owner has set another limit: enough for anything
-/// that its users bring. A phone's picture can have 200 megapixels, each of which needs up to 10
-/// bytes of memory, and as AVIF some 10,000 gas. An hour of sound can have a gibibyte. The time is
-/// for ten nanoseconds a unit of gas, so that a slow machine comes to the end too.
-pub const AMPLE: Allowance = Allowance {
-    limits: Limits {
-        gas: 10_000_000_000_000,
-        memory_bytes: Limits::MEMORY_BYTES_MAX,
-        output_bytes: 1 << 30,
-        ..Limits::DEFAULT
-    },
-    timeout_ms: 10_000_000_000_000 / 100_000,
-};
-
-/// Name of the converter of pictures.
-pub const MEDIA_NAME: &str = "media";
-/// Name of the workload that runs models.
-pub const ONNX_NAME: &str = "onnx";
-
-/// Name of the converter of sound.
-pub const SOUND_NAME: &str = "sound";
-
-/// Name of the workload that runs models of text and speech.
-pub const LANGUAGE_NAME: &str = "language";
-
-/// Name of the workload that cuts and joins films.
-pub const FILM_NAME: &str = "film";
-
-/// Name of the workload that converts the picture of a film.
-pub const VIDEO_NAME: &str = "video";
-
-/// The converter of pictures (`guest-workloads/rust/media`).
-pub static MEDIA: IncludedModule = IncludedModule {
-    name: MEDIA_NAME,
-    gzip: include_bytes!("../../../guest-workloads/dist/media.wasm.gz"),
-    file: "media.wasm.gz",
-};
-
-/// The guest that runs ONNX models (`guest-workloads/rust/onnx`).
-pub static ONNX: IncludedModule = IncludedModule {
-    name: ONNX_NAME,
-    gzip: include_bytes!("../../../guest-workloads/dist/onnx.wasm.gz"),
-    file: "onnx.wasm.gz",
-};
-
-/// The converter of sound (`guest-workloads/rust/sound`).
-pub static SOUND: IncludedModule = IncludedModule {
-    name: SOUND_NAME,
-    gzip: include_bytes!("../../../guest-workloads/dist/sound.wasm.gz"),
-    file: "sound.wasm.gz",
-};
-
-/// The guest that runs models of text and speech (`guest-workloads/rust/language`).
-pub static LANGUAGE: IncludedModule = IncludedModule {
-    name: LANGUAGE_NAME,
-    gzip: include_bytes!("../../../guest-workloads/dist/language.wasm.gz"),
-    file: "language.wasm.gz",
-};
-
-/// The guest that cuts and joins films (`guest-workloads/rust/film`).
-pub static FILM: IncludedModule = IncludedModule {
-    name: FILM_NAME,
-    gzip: include_bytes!("../../../guest-workloads/dist/film.wasm.gz"),
-    file: "film.wasm.gz",
-};
-
-/// The guest that converts the picture of a film (`guest-workloads/rust/video`).
-pub static VIDEO: IncludedModule = IncludedModule {
-    name: VIDEO_NAME,
-    gzip: include_bytes!("../../../guest-workloads/dist/video.wasm.gz"),
-    file: "video.wasm.gz",
-};
-
-/// All modules that come with the program.
-pub static INCLUDED: [&IncludedModule; 6] = [&MEDIA, &ONNX, &SOUND, &LANGUAGE, &FILM, &VIDEO];
+pub use self::external_data::UploadedFile;
 
 pub struct IncludedModule {
     pub name: &'static str,
+    /// Name of the workload in the first release that had it. It stays an alias, and JSON has it.
+    pub released_name: &'static str,
+    pub conventions: Conventions,
+    /// Digests of its modules in earlier releases, if proofs of videos can name them.
+    released_digests: &'static [&'static str],
     gzip: &'static [u8],
-    /// Its name in the list of the built guests.
-    file: &'static str,
+    digest: &'static [u8; 32],
+    len: &'static [u8; 8],
 }
 
-/// Entry of a module in the list of the built guests.
-#[derive(Deserialize)]
-struct Entry {
-    file: String,
-    bytes: u64,
-    blake3: Digest,
+/// Behavior of a workload on which the host relies.
+#[derive(Clone, Copy, Debug)]
+pub struct Conventions {
+    /// The guest writes one file per argument. With several, the output is an archive of them.
+    pub file_per_argument: bool,
+    /// The seed is 0 by default, so that equal inputs give equal outputs and share a snapshot.
+    pub fixed_seed: bool,
+    /// Input and output are a prompt and its completion. The node keeps both for the page of the
+    /// run, and the argument `check` verifies a completion in one forward pass.
+    pub completes_prompts: bool,
+    /// Derives the names of assets that were uploaded without any.
+    pub asset_names: Option<AssetNames>,
 }
 
-#[derive(Deserialize)]
-struct Manifest {
-    guest: Vec<Entry>,
+/// Returns a name for each asset, or none at all if the guest finds them by index.
+pub type AssetNames = fn(&[UploadedFile<'_>]) -> Vec<String>;
+
+impl Conventions {
+    /// The conventions of any other module.
+    pub const NONE: Self = Self {
+        file_per_argument: false,
+        fixed_seed: false,
+        completes_prompts: false,
+        asset_names: None,
+    };
+
+    /// Returns the conventions of the module with this digest.
+    pub fn of(module: &Digest) -> Self {
+        included(module).map_or(Self::NONE, |module| module.conventions)
+    }
 }
 
-static MANIFEST: LazyLock<Manifest> = LazyLock::new(|| {
-    let manifest = include_str!("../../../guest-workloads/dist/manifest.toml");
-    toml::from_str(manifest).expect("a test reads the same list")
-});
+/// Embeds what `build.rs` has made of `workloads/dist/NAME.wasm`.
+macro_rules! module {
+    ($name:literal) => {
+        IncludedModule {
+            name: $name,
+            released_name: $name,
+            conventions: Conventions::NONE,
+            released_digests: &[],
+            gzip: include_bytes!(concat!(env!("OUT_DIR"), "/", $name, ".gz")),
+            digest: include_bytes!(concat!(env!("OUT_DIR"), "/", $name, ".blake3")),
+            len: include_bytes!(concat!(env!("OUT_DIR"), "/", $name, ".len")),
+        }
+    };
+}
+
+/// Converts images.
+pub static IMAGE: IncludedModule = IncludedModule {
+    released_name: "media",
+    conventions: Conventions { file_per_argument: true, ..Conventions::NONE },
+    released_digests: &["8f38d5cd67e68f3874802e79332f6c3863427cc3dbdbeea1f7ceb777935c74fa"],
+    ..module!("image")
+};
+
+/// Converts audio.
+pub static AUDIO: IncludedModule = IncludedModule {
+    released_name: "sound",
+    conventions: Conventions { file_per_argument: true, ..Conventions::NONE },
+    released_digests: &["8c21c2a4669a760dcbec49810565b6e7a43317d634986a48028d0473b3da4d6d"],
+    ..module!("audio")
+};
+
+/// Transcodes a segment of a video.
+pub static VIDEO: IncludedModule = IncludedModule {
+    released_digests: &["392345fc9c28aa662e1a9f138e466b34143032a2f28e81346de0bcbe905e55c0"],
+    ..module!("video")
+};
+
+/// Splits a video into segments, and concatenates the transcoded ones.
+pub static MUX: IncludedModule = IncludedModule {
+    released_name: "film",
+    released_digests: &["b11b77690fc6fc8faa5c9a493336027d08044b288bc406bedd0494c6c4077df6"],
+    ..module!("mux")
+};
+
+/// Runs ONNX models.
+pub static ONNX: IncludedModule = IncludedModule {
+    conventions: Conventions {
+        fixed_seed: true,
+        asset_names: Some(external_data::asset_names),
+        ..Conventions::NONE
+    },
+    ..module!("onnx")
+};
+
+/// Runs Transformers models of text and speech.
+pub static LANGUAGE: IncludedModule = IncludedModule {
+    conventions: Conventions { fixed_seed: true, completes_prompts: true, ..Conventions::NONE },
+    ..module!("language")
+};
+
+/// All modules that come with the program.
+pub static INCLUDED: [&IncludedModule; 6] = [&IMAGE, &AUDIO, &VIDEO, &MUX, &ONNX, &LANGUAGE];
 
 impl IncludedModule {
-    fn entry(&self) -> &'static Entry {
-        let entry = MANIFEST.guest.iter().find(|entry| entry.file == self.file);
-        entry.expect("each included module is in the list")
+    pub fn digest(&self) -> Digest {
+        (*self.digest).into()
     }
 
-    /// Returns the digest of the module, which is known without decompressing it.
-    pub fn digest(&self) -> Digest {
-        self.entry().blake3
+    /// Returns whether `digest` is this workload's module, in this program or an earlier release.
+    pub fn has_version(&self, digest: &Digest) -> bool {
+        *digest == self.digest() || self.released_digests.contains(&&*digest.to_string())
     }
 
     /// Returns the length of the module.
-    pub fn bytes(&self) -> u64 {
-        self.entry().bytes
+    pub const fn bytes(&self) -> u64 {
+        u64::from_le_bytes(*self.len)
     }
 
-    /// Returns the module as it is compressed by gzip.
+    /// Returns the module, compressed by gzip.
     pub const fn gzip(&self) -> &'static [u8] {
         self.gzip
     }
 
-    /// Decompresses the module. This takes some ten milliseconds, and is needed to compile it.
+    /// Decompresses the module, which takes some ten milliseconds.
     pub fn wasm(&self) -> Vec<u8> {
-        let mut wasm = Vec::with_capacity(self.entry().bytes as usize);
+        let mut wasm = Vec::with_capacity(self.bytes() as usize);
         let read = GzDecoder::new(self.gzip).read_to_end(&mut wasm);
         read.expect("a test decompresses each included module");
         wasm
     }
 }
 
-/// Returns the module with this digest, if it comes with the program.
+/// Returns the included module with this digest.
 pub fn included(digest: &Digest) -> Option<&'static IncludedModule> {
     INCLUDED.into_iter().find(|module| module.digest() == *digest)
 }
 
-/// Returns the module with this name, if it comes with the program.
+/// Returns the included module with this name or alias.
 pub fn included_named(name: &str) -> Option<&'static IncludedModule> {
-    INCLUDED.into_iter().find(|module| module.name == name)
+    INCLUDED.into_iter().find(|module| [module.name, module.released_name].contains(&name))
 }
 
 #[cfg(test)]

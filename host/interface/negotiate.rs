@@ -33,10 +33,10 @@ pub enum MediaForm {
     Certificate,
     /// Output of a guest.
     Output,
-    /// Output of a guest that is a picture, with the media type of its format.
-    Picture,
-    /// The same for sound.
-    Sound,
+    /// Output of a guest that is an image, with the media type of its format.
+    Image,
+    /// The same for audio.
+    Audio,
     Wasm,
 }
 
@@ -47,8 +47,8 @@ impl MediaForm {
             Self::Proof => PROOF,
             Self::Certificate => CERTIFICATE,
             Self::Output => BYTES,
-            Self::Picture => "image/*",
-            Self::Sound => "audio/*",
+            Self::Image => "image/*",
+            Self::Audio => "audio/*",
             Self::Wasm => WASM,
         }
     }
@@ -229,12 +229,12 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_accepts_a_picture_gets_one() {
-        let forms = [MediaForm::Json, MediaForm::Picture];
+    fn a_client_that_accepts_an_image_gets_one() {
+        let forms = [MediaForm::Json, MediaForm::Image];
         for (range, form) in [
-            ("image/webp", MediaForm::Picture),
-            ("Image/*;q=0.5, text/html", MediaForm::Picture),
-            ("image/avif, */*;q=0.8", MediaForm::Picture),
+            ("image/webp", MediaForm::Image),
+            ("Image/*;q=0.5, text/html", MediaForm::Image),
+            ("image/avif, */*;q=0.8", MediaForm::Image),
             ("*/*", MediaForm::Json),
         ] {
             let headers = HeaderMap::from_iter([(ACCEPT, HeaderValue::from_static(range))]);

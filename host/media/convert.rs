@@ -1,8 +1,9 @@
-//! `node compute convert`: new pictures by the workload `media`, new sounds by `sound`, and new
-//! films by many jobs.
+//! `node compute convert`: new images by the workload `image`, new audio by `audio`, and new
+//! videos by many jobs.
 
-mod converter;
+mod kind;
 mod targets;
+mod videos;
 
 use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
@@ -12,26 +13,25 @@ use clap::Args;
 use indicatif::HumanBytes;
 use serde_json::{Value, json};
 
-use self::converter::Converter;
-pub use self::converter::SOUNDS;
+use self::kind::MediaKind;
 pub use self::targets::format_of;
 use self::targets::{NewFile, Source, Sources};
-use super::batch::{self, BatchArgs, BatchReporter};
-use super::films::{self, FilmOptions, NewFilm};
-use super::lists::FileLists;
-use super::new_files::NewFiles;
-use super::progress::BatchProgress;
-use super::spool::Spool;
-use super::summary::{FileEnd, FilesSummary};
-use super::{ExitStatus, is_broken_pipe, print, print_error};
-use crate::node_dir::NodeDir;
+use self::videos::{NewVideo, VideoOptions};
 use compute_base::digest::Digest;
+use compute_batch::BatchProgress;
+use compute_batch::FileLists;
+use compute_batch::NewFiles;
+use compute_batch::NodeDir;
+use compute_batch::Spool;
+use compute_batch::{self as batch, BatchArgs, BatchReporter};
+use compute_batch::{FileEnd, FilesSummary};
+use compute_interface::terminal::{ExitStatus, is_broken_pipe, print, print_error};
 use compute_slices::batch::{BatchRequest, SliceReport};
 use compute_slices::runner::{CacheSource, RunAnswer};
 
 #[derive(Args)]
 pub struct ConvertArgs {
-    /// Pictures, sounds or films (`-` is standard input), or directories: all files of the kind
+    /// Images, audio or videos (`-` is standard input), or directories: all files of the kind
     /// below them
     #[arg(required_unless_present_any = ["files_from", "files0_from"], value_name = "FILE|DIR")]
     paths: Vec<PathBuf>,
@@ -62,20 +62,20 @@ Examples:
   node compute convert songs/ --to 'opus mono 24k' --out small
   node compute convert talk.mp3 --to 'wav rate=16000 mono' --to 'flac loudness=-16'
   node compute convert - --to 'webp 400' --out - < photo.jpg > new.webp
-  node compute convert film.mp4 --to 'webm 720' --proof
+  node compute convert video.mp4 --to 'webm 720' --proof
   node compute convert holiday/ --to 'mp4 1080' --to 'jpg 640 at=3s' --out web
 
-Pictures are read in the formats JPEG, HEIC, PNG, WebP, GIF, BMP, QOI and TIFF, and written as
-jpg, png, webp or avif. They are turned upright, lose their metadata, and never grow. Sounds are
+Images are read in the formats JPEG, HEIC, PNG, WebP, GIF, BMP, QOI and TIFF, and written as
+jpg, png, webp or avif. They are turned upright, lose their metadata, and never grow. Audio are
 read in the formats WAV, FLAC, MP3, Ogg Vorbis, Opus, M4A, AAC and AIFF, and written as wav, flac or
-opus. Films are read in the formats MP4, MOV, MKV and WebM, and written as webm or mp4. A file that
+opus. Videos are read in the formats MP4, MOV, MKV and WebM, and written as webm or mp4. A file that
 is there already, made by the same conversion, is skipped.
 
 Exit codes: 0 all done, 1 a file cannot be converted, 2 an error, 130 interrupted.";
 
 pub fn convert(args: &ConvertArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
-    let converter = Converter::of(&args.to)?;
-    let to_stdout = args.is_for_stdout(converter);
+    let kind = MediaKind::of(&args.to)?;
+    let to_stdout = args.is_for_stdout(kind);
     let out = args.out.as_deref().filter(|_| !to_stdout);
     let sources = Sources::find(&args.lists.named(&args.paths)?, out, &args.to)?;
     let files: Vec<PathBuf> = sources.iter().map(|source| source.file.clone()).collect();
@@ -86,10 +86,10 @@ pub fn convert(args: &ConvertArgs, data_dir: &dyn NodeDir) -> anyhow::Result<Exi
         true => args.check_stdout(&files)?,
         false => sources.check_places(&new_files)?,
     }
-    if converter.is_of_films() {
-        ensure!(!to_stdout, "a film is written to a file; name a directory with --out");
-        let films = args.films(&sources)?;
-        let end = films::convert(data_dir, &films, args.film_options(), &new_files)?;
+    if kind.is_of_videos() {
+        ensure!(!to_stdout, "a video is written to a file; name a directory with --out");
+        let videos = args.videos(&sources)?;
+        let end = videos::convert(data_dir, &videos, args.video_options(), &new_files)?;
         if let Some(note) = sources.left_out() {
             print_error("note", &note);
         }
@@ -102,30 +102,29 @@ pub fn convert(args: &ConvertArgs, data_dir: &dyn NodeDir) -> anyhow::Result<Exi
         file.known_output = reporter.existing(source);
     }
     let no_cache = args.batch.no_cache;
-    let request = BatchRequest { no_cache, ..batch::of_workload(converter.module, old, &args.to) };
+    let request = BatchRequest { no_cache, ..batch::of_workload(kind.module, old, &args.to) };
     batch::execute(data_dir, args.batch.jobs, request, &mut spool, &mut reporter)
 }
 
 impl ConvertArgs {
-    /// Returns all films to make: one for each source and each `--to`.
-    fn films(&self, sources: &Sources) -> anyhow::Result<Vec<NewFilm>> {
+    /// Returns all videos to make: one for each source and each `--to`.
+    fn videos(&self, sources: &Sources) -> anyhow::Result<Vec<NewVideo>> {
         ensure!(
             sources.iter().all(|source| source.file != Path::new("-")),
-            "a film is read from any place, which a pipe has not; write it to a file first"
+            "a video is read from any place, which a pipe has not; write it to a file first"
         );
-        let of_source = |source: &Source| {
-            let films = sources.targets(source).zip(&self.to).map(|((_, path), to)| NewFilm {
-                source: source.file.clone(),
-                to: to.clone(),
-                path,
-            });
-            films.collect::<Vec<_>>()
-        };
+        let of_source =
+            |source: &Source| {
+                let videos = sources.targets(source).zip(&self.to).map(|((_, path), to)| {
+                    NewVideo { source: source.file.clone(), to: to.clone(), path }
+                });
+                videos.collect::<Vec<_>>()
+            };
         Ok(sources.iter().flat_map(of_source).collect())
     }
 
-    fn film_options(&self) -> FilmOptions {
-        FilmOptions {
+    fn video_options(&self) -> VideoOptions {
+        VideoOptions {
             jobs: self.batch.jobs,
             proof: self.proof,
             no_cache: self.batch.no_cache,
@@ -135,13 +134,13 @@ impl ConvertArgs {
     }
 
     /// Returns whether the new file goes to standard output: where `--out` says so, and where a
-    /// shell has redirected the output of `convert -` to a picture or a sound.
-    fn is_for_stdout(&self, converter: &Converter) -> bool {
+    /// shell has redirected the output of `convert -` to an image or an audio file.
+    fn is_for_stdout(&self, kind: &MediaKind) -> bool {
         let is_redirected = || {
             let file = std::fs::read_link("/proc/self/fd/1").unwrap_or_default();
             let ending = file.extension().unwrap_or_default().to_ascii_lowercase();
             let is_new = |ending: &str| self.to.iter().any(|to| format_of(to) == ending);
-            ending.to_str().is_some_and(|it| converter.endings.contains(&it) || is_new(it))
+            ending.to_str().is_some_and(|it| kind.endings.contains(&it) || is_new(it))
         };
         match &self.out {
             Some(out) => out == Path::new("-"),
@@ -158,7 +157,7 @@ impl ConvertArgs {
         );
         ensure!(
             !io::stdout().is_terminal(),
-            "standard output is a terminal, which shows no pictures or sounds; redirect it to a \
+            "standard output is a terminal, which shows no images or audio; redirect it to a \
             file, or name a directory with --out"
         );
         Ok(())
@@ -177,7 +176,7 @@ struct ConvertReporter<'a> {
 
 impl<'a> ConvertReporter<'a> {
     fn new(args: &'a ConvertArgs, sources: Sources, new_files: NewFiles, to_stdout: bool) -> Self {
-        let summary = FilesSummary::new(sources.len(), sources.converter.plural, "converted");
+        let summary = FilesSummary::new(sources.len(), sources.kind.plural, "converted");
         Self { args, sources, new_files, to_stdout, next: 0, summary }
     }
 
@@ -236,11 +235,8 @@ impl BatchReporter for ConvertReporter<'_> {
             Err((end, _)) => (FileEnd::Failed(*end), String::new(), 0),
         };
         self.summary.count(&end, file.metadata().map_or(0, |metadata| metadata.len()), bytes);
-        let line = if self.args.batch.json {
-            json_line(file, self.sources.converter, &written)
-        } else {
-            line
-        };
+        let line =
+            if self.args.batch.json { json_line(file, self.sources.kind, &written) } else { line };
         if let Ok((answer, _)) = &written {
             for note in String::from_utf8_lossy(&answer.result.log).lines() {
                 self.summary.note(&format_args!("`{name}`: {note}"));
@@ -277,7 +273,7 @@ fn text_lines(file: &Path, written: &[NewFile]) -> String {
 
 type Written<'a> = Result<(&'a RunAnswer, Vec<NewFile>), (ExitStatus, String)>;
 
-fn json_line(file: &Path, converter: &Converter, written: &Written<'_>) -> String {
+fn json_line(file: &Path, kind: &MediaKind, written: &Written<'_>) -> String {
     let mut object = json!({ "file": file.to_string_lossy() });
     match written {
         Err((_, message)) => object["error"] = json!(message),
@@ -287,7 +283,8 @@ fn json_line(file: &Path, converter: &Converter, written: &Written<'_>) -> Strin
             let new = written
                 .iter()
                 .map(|new| json!({ "file": new.path.to_string_lossy(), "bytes": new.bytes }));
-            object[converter.plural] = Value::Array(new.collect());
+            let new = Value::Array(new.collect());
+            kind.json_keys.iter().for_each(|key| object[key] = new.clone());
         }
     }
     format!("{object}\n")

@@ -1,31 +1,21 @@
-//! Films: cut into parts, which jobs convert beside each other, and joined again. Each step is a
-//! job with a proof, and this process only copies bytes.
+//! Images, audio and video: the command `convert`, and the video queue of a serving node.
 //!
-//! `Workshop` converts a film by any [`StepRunner`], and `FilmChecker` checks the proof of one.
-//! `FilmQueue` has the films that clients of a node have sent, and `routes` serves them. The
-//! modules are in reading order, and each uses only those above it.
+//! An image or an audio file is one job. A video is split into segments, which are transcoded in
+//! parallel and concatenated; each step is a job with a proof, and this process only copies bytes.
+//! The modules are in reading order, and each uses only those above it.
 
-mod recipe;
-mod proof;
-mod parts;
-mod workshop;
-mod check;
-mod steps;
-mod progress;
-mod task;
-mod store;
+mod video;
 mod queue;
 mod schema;
 mod routes;
 mod metrics;
-/// The films on the page.
+/// Forms of the web UI.
 pub mod page;
+mod convert;
 
-pub use self::check::{FilmChecker, FilmVerdict};
+pub use self::convert::{CONVERT_EXAMPLES, ConvertArgs, convert, format_of};
 pub use self::metrics::TABLE as METRICS;
-pub use self::proof::FilmProof;
-pub use self::queue::{FilmQueue, Settings};
-pub use self::routes::FilmService;
-pub use self::workshop::{
-    FilmEvent, FilmOrder, GuestFailure, JoinedFilm, PARTS_AHEAD, StepRun, StepRunner, Workshop,
-};
+pub use self::queue::{Settings, VideoQueue};
+pub use self::routes::VideoService;
+pub use self::video::check::{VideoChecker, VideoVerdict};
+pub use self::video::proof::VideoProof;

@@ -1,29 +1,40 @@
-//! Metrics of the films of clients.
+//! Metrics of the videos of clients.
 
-use compute_interface::metrics::{register_counter, register_gauge};
+use compute_interface::metrics::{MetricFamily, register_counter, register_gauge};
 use prometheus::Registry;
 
-use super::queue::{FilmQueue, FilmStats};
+use super::queue::{VideoQueue, VideoStats};
 
 compute_interface::metrics! {
-    FILMS: Gauge "node_films" ["state"],
-        "films of clients by state: `waiting`, or `running` while they are converted";
-    FILM_BYTES: Gauge "node_films_bytes" [],
-        "bytes of these films, of their parts, and of those being sent";
-    FINISHED_BYTES: Gauge "node_films_finished_bytes" [],
-        "bytes of the converted films that are kept for clients, and of their proofs";
-    FRAMES: Counter "node_film_frames_total" [],
+    VIDEOS: Gauge "node_videos" ["state"],
+        "videos of clients by state: `waiting`, or `running` while they are converted";
+    VIDEO_BYTES: Gauge "node_videos_bytes" [],
+        "bytes of these videos, of their parts, and of those being sent";
+    FINISHED_BYTES: Gauge "node_videos_finished_bytes" [],
+        "bytes of the converted videos that are kept for clients, and of their proofs";
+    FRAMES: Counter "node_video_frames_total" [],
         "frames that were converted for clients";
 }
 
-impl FilmQueue {
+/// The same metrics under their released names.
+const ALIASES: [MetricFamily; 4] = [
+    MetricFamily { name: "node_films", ..VIDEOS },
+    MetricFamily { name: "node_films_bytes", ..VIDEO_BYTES },
+    MetricFamily { name: "node_films_finished_bytes", ..FINISHED_BYTES },
+    MetricFamily { name: "node_film_frames_total", ..FRAMES },
+];
+
+impl VideoQueue {
     /// Registers the present figures.
     pub fn read_metrics(&self, registry: &Registry) {
-        let FilmStats { waiting, running, bytes, finished_bytes, frames } = self.stats();
-        let films = [(&["waiting"][..], waiting as f64), (&["running"], running as f64)];
-        register_gauge(registry, &FILMS, films);
-        register_gauge(registry, &FILM_BYTES, [(&[], bytes as f64)]);
-        register_gauge(registry, &FINISHED_BYTES, [(&[], finished_bytes as f64)]);
-        register_counter(registry, &FRAMES, [(&[], frames)]);
+        let VideoStats { waiting, running, bytes, finished_bytes, frames } = self.stats();
+        let videos = [(&["waiting"][..], waiting as f64), (&["running"], running as f64)];
+        let standard = [VIDEOS, VIDEO_BYTES, FINISHED_BYTES, FRAMES];
+        for [of_videos, of_bytes, of_finished, of_frames] in [standard, ALIASES] {
+            register_gauge(registry, &of_videos, videos);
+            register_gauge(registry, &of_bytes, [(&[], bytes as f64)]);
+            register_gauge(registry, &of_finished, [(&[], finished_bytes as f64)]);
+            register_counter(registry, &of_frames, [(&[], frames)]);
+        }
     }
 }

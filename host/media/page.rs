@@ -1,31 +1,59 @@
-//! Part of the page about films, which works only with scripts: it sends films to be converted, and
-//! shows all films of the caller.
+//! Forms of the web UI that convert images, audio and video. They need JavaScript.
 
 use maud::{Markup, html};
 
-/// The script of the part: its path and its text.
-pub const SCRIPT: (&str, &str) = ("/page/films.js", include_str!("page/films.js"));
+/// Path and text of the script of [`convert_form`].
+pub const CONVERT_SCRIPT: (&str, &str) = ("/page/convert.js", include_str!("page/convert.js"));
+/// Path and text of the script of [`video_form`].
+pub const VIDEO_SCRIPT: (&str, &str) = ("/page/videos.js", include_str!("page/videos.js"));
 
-pub fn form() -> Markup {
+/// Renders the form for images and audio files.
+pub fn convert_form() -> Markup {
     html! {
-        div #film-drop .drop.scripted {
+        div #image-drop .drop.scripted {
             p {
-                label for="film-to" { "Convert films to " }
-                input #film-to type="text" value="webm 720" maxlength="500"
+                label for="image-to" { "Convert files to " }
+                input #image-to type="text" value="webp 800" maxlength="200"
                     autocomplete="off" autocapitalize="none" spellcheck="false"
-                    aria-describedby="film-words";
+                    aria-describedby="image-words";
             }
             p {
-                button #film-choose type="button" { "Choose films…" }
-                input #film-files type="file" multiple hidden accept="video/*,.mkv"
-                    aria-label="Films";
+                button #image-choose type="button" { "Choose files…" }
+                input #image-files type="file" multiple hidden accept="image/*,audio/*"
+                    aria-label="Images or audio";
                 span .note { " or drop them here" }
             }
-            p #film-words .note {
+            p #image-words .note {
+                "For images " code { "webp 800" } " or " code { "avif 1600x900 fit=cover" }
+                ", for audio " code { "opus mono 24k" } " or " code { "flac" }
+            }
+        }
+        p #image-status role="status" {}
+        ul #image-results .images {}
+    }
+}
+
+/// Renders the form for videos, and the list of the caller's videos.
+pub fn video_form() -> Markup {
+    html! {
+        div #video-drop .drop.scripted {
+            p {
+                label for="video-to" { "Convert videos to " }
+                input #video-to type="text" value="webm 720" maxlength="500"
+                    autocomplete="off" autocapitalize="none" spellcheck="false"
+                    aria-describedby="video-words";
+            }
+            p {
+                button #video-choose type="button" { "Choose videos…" }
+                input #video-files type="file" multiple hidden accept="video/*,.mkv"
+                    aria-label="Videos";
+                span .note { " or drop them here" }
+            }
+            p #video-words .note {
                 "For example " code { "mp4 1080" } " or " code { "jpg 640 at=3s" }
             }
         }
-        p #film-status role="status" {}
-        ul #film-results .pictures {}
+        p #video-status role="status" {}
+        ul #video-results .images {}
     }
 }

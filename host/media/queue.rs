@@ -1,7 +1,11 @@
-//! `FilmQueue`: films that the node has accepted from its clients. Each is converted to an end: one
+//! `VideoQueue`: videos that the node has accepted from its clients. Each is converted to an end: one
 //! that had not ended when the process died goes on at the next start, with the parts that are
 //! there.
 
+pub mod task;
+pub mod store;
+mod progress;
+mod steps;
 mod upload;
 mod convert;
 
@@ -14,11 +18,11 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 use tokio::task::JoinHandle;
 
-pub use self::upload::{FilmRefused, FilmUpload};
-use super::progress::{FilmProgress, FrameCounts};
-use super::store::{FilmStore, StoredFilm};
-use super::task::{FilmEnding, FilmTask};
-use super::workshop::PARTS_AHEAD;
+use self::progress::{FrameCounts, VideoProgress};
+use self::store::{StoredVideo, VideoStore};
+use self::task::{VideoEnding, VideoTask};
+pub use self::upload::{VideoRefused, VideoUpload};
+use crate::video::converter::PARTS_AHEAD;
 use compute_base::blocking::blocking;
 use compute_base::semaphore::FairSemaphore;
 use compute_base::shares::{Pool, Share};
@@ -29,37 +33,37 @@ use compute_slices::defaults::RunDefaults;
 use compute_slices::runner::WorkloadRunner;
 use compute_slices::tasks::TaskId;
 
-/// Films that are converted at once: while one is joined, the parts of the next keep all cores
+/// Videos that are converted at once: while one is joined, the parts of the next keep all cores
 /// busy.
-const FILMS_AT_ONCE: usize = 2;
+const VIDEOS_AT_ONCE: usize = 2;
 
-/// Additional films, each of a token of which none is converted.
-const FILMS_SPARE: usize = 8;
+/// Additional videos, each of a token of which none is converted.
+const VIDEOS_SPARE: usize = 8;
 
 /// Parts that run or wait for each job at once, so that no core waits for the next slice.
 const PARTS_FOR_JOB: usize = 2;
 
-/// Films that wait for their turn. [`Settings::entries_max`] bounds them before, by tenant.
+/// Videos that wait for their turn. [`Settings::entries_max`] bounds them before, by tenant.
 const WAITING_MAX: u64 = 1 << 32;
 
-/// Limits for the films of clients, set by the node's owner.
+/// Limits for the videos of clients, set by the node's owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Settings {
-    /// Maximum number of films that wait or are converted.
+    /// Maximum number of videos that wait or are converted.
     pub entries_max: u64,
-    /// Maximum size of these films, in bytes. While a film is converted, its parts count, too.
+    /// Maximum size of these videos, in bytes. While a video is converted, its parts count, too.
     pub bytes_max: u64,
-    /// Maximum number of new films that clients can still fetch. Beyond it, the tenant with the
-    /// most such films loses its oldest one.
+    /// Maximum number of new videos that clients can still fetch. Beyond it, the tenant with the
+    /// most such videos loses its oldest one.
     pub finished_max: u64,
-    /// Maximum size of new films, in bytes. Beyond it, the tenant with the most bytes loses its
-    /// oldest film.
+    /// Maximum size of new videos, in bytes. Beyond it, the tenant with the most bytes loses its
+    /// oldest video.
     pub finished_bytes_max: u64,
 }
 
 impl Settings {
-    /// Upper bound for both limits on films. Each uses up to four kibibytes of memory.
+    /// Upper bound for both limits on videos. Each uses up to four kibibytes of memory.
     pub const ENTRIES_MAX: u64 = 100_000;
 }
 
@@ -74,82 +78,82 @@ impl Default for Settings {
     }
 }
 
-pub struct FilmQueue {
-    store: FilmStore,
+pub struct VideoQueue {
+    store: VideoStore,
     runner: WorkloadRunner,
     defaults: Arc<RunDefaults>,
-    /// Parts of one film that run or wait.
+    /// Parts of one video that run or wait.
     parts_ahead: usize,
     settings: Settings,
     clock: Clock,
-    state: Mutex<FilmsState>,
-    /// Films that have not ended, and their bytes.
+    state: Mutex<VideosState>,
+    /// Videos that have not ended, and their bytes.
     entries: Pool<Tenant>,
     bytes: Pool<Tenant>,
-    /// Permits to convert a film.
+    /// Permits to convert a video.
     permits: FairSemaphore<Tenant>,
     /// Frames converted since the start.
     frames: AtomicU64,
 }
 
 #[derive(Default)]
-struct FilmsState {
-    films: HashMap<TaskId, Film>,
+struct VideosState {
+    videos: HashMap<TaskId, Video>,
     ended: Retention<Tenant, TaskId>,
     last_number: u64,
 }
 
-struct Film {
-    task: Arc<FilmTask>,
-    state: FilmState,
+struct Video {
+    task: Arc<VideoTask>,
+    state: VideoState,
 }
 
-enum FilmState {
-    Live(LiveFilm),
-    Ended(FilmEnding),
+enum VideoState {
+    Live(LiveVideo),
+    Ended(VideoEnding),
 }
 
-/// A film that waits or is converted.
-struct LiveFilm {
-    progress: Arc<FilmProgress>,
+/// A video that waits or is converted.
+struct LiveVideo {
+    progress: Arc<VideoProgress>,
     /// `None` until the node serves.
     conversion: Option<JoinHandle<()>>,
-    /// Both are released when the film has ended.
+    /// Both are released when the video has ended.
     _entry: Share<Tenant>,
-    /// Bytes of the film, and of its parts.
+    /// Bytes of the video, and of its parts.
     bytes: Share<Tenant>,
 }
 
-/// Snapshot of a film.
+/// Snapshot of a video.
 #[derive(Clone, Debug)]
-pub struct FilmStatus {
+pub struct VideoStatus {
     pub id: TaskId,
-    pub task: Arc<FilmTask>,
-    pub phase: FilmPhase,
+    pub task: Arc<VideoTask>,
+    pub phase: VideoPhase,
 }
 
 #[derive(Clone, Debug)]
-pub enum FilmPhase {
+pub enum VideoPhase {
     Waiting,
     Running(FrameCounts),
-    Ended(FilmEnding),
+    Ended(VideoEnding),
 }
 
 /// Figures of the queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct FilmStats {
+pub struct VideoStats {
     pub waiting: u64,
     pub running: u64,
-    /// Bytes of these films, of their parts, and of those that are being sent.
+    /// Bytes of these videos, of their parts, and of those that are being sent.
     pub bytes: u64,
-    /// Bytes of the new films that are kept.
+    /// Bytes of the new videos that are kept.
     pub finished_bytes: u64,
     /// Frames converted since the start.
     pub frames: u64,
 }
 
-impl FilmQueue {
-    /// Opens or creates the queue in `directory`. No other process may have it open. New films
+impl VideoQueue {
+    /// Opens or creates the queue in `directory`. No other process may have it open. New videos
     /// leave `reserve` free on its disk. `jobs` run at once, here or on other machines.
     pub fn open(
         directory: PathBuf,
@@ -159,7 +163,7 @@ impl FilmQueue {
         settings: Settings,
         clock: Clock,
     ) -> Result<Arc<Self>, StorageError> {
-        let (store, films) = FilmStore::open(directory, reserve)?;
+        let (store, videos) = VideoStore::open(directory, reserve)?;
         let queue = Self {
             store,
             runner,
@@ -170,10 +174,10 @@ impl FilmQueue {
             state: Mutex::default(),
             entries: Pool::new(settings.entries_max),
             bytes: Pool::new(settings.bytes_max),
-            permits: FairSemaphore::new(FILMS_AT_ONCE, FILMS_SPARE, WAITING_MAX),
+            permits: FairSemaphore::new(VIDEOS_AT_ONCE, VIDEOS_SPARE, WAITING_MAX),
             frames: AtomicU64::new(0),
         };
-        for StoredFilm { id, task, ending } in films {
+        for StoredVideo { id, task, ending } in videos {
             let tenant = tenant_of(&task);
             let shares =
                 [queue.entries.restore(&tenant, 1), queue.bytes.restore(&tenant, task.bytes)];
@@ -184,7 +188,7 @@ impl FilmQueue {
         Ok(Arc::new(queue))
     }
 
-    /// Converts films until `stop` is ready. Those that have not ended then go on at the next
+    /// Converts videos until `stop` is ready. Those that have not ended then go on at the next
     /// start.
     pub async fn work(self: Arc<Self>, stop: impl Future<Output = ()>) {
         let mut waiting = self.state.lock().unstarted();
@@ -195,27 +199,27 @@ impl FilmQueue {
         state.live().filter_map(|live| live.conversion.take()).for_each(|it| it.abort());
     }
 
-    /// Returns a film of `tenant`.
-    pub fn status(&self, tenant: &Tenant, id: &TaskId) -> Option<FilmStatus> {
+    /// Returns a video of `tenant`.
+    pub fn status(&self, tenant: &Tenant, id: &TaskId) -> Option<VideoStatus> {
         let state = self.state.lock();
-        state.films.get(id).filter(|film| film.task.is_of(tenant)).map(|film| film.status(*id))
+        state.videos.get(id).filter(|video| video.task.is_of(tenant)).map(|video| video.status(*id))
     }
 
-    /// Returns the films of `tenant`, the newest first.
-    pub fn list(&self, tenant: &Tenant) -> Vec<FilmStatus> {
+    /// Returns the videos of `tenant`, the newest first.
+    pub fn list(&self, tenant: &Tenant) -> Vec<VideoStatus> {
         let state = self.state.lock();
-        let own = state.films.iter().filter(|(_, film)| film.task.is_of(tenant));
-        let mut own: Vec<FilmStatus> = own.map(|(id, film)| film.status(*id)).collect();
+        let own = state.videos.iter().filter(|(_, video)| video.task.is_of(tenant));
+        let mut own: Vec<VideoStatus> = own.map(|(id, video)| video.status(*id)).collect();
         drop(state);
-        own.sort_by_key(|film| std::cmp::Reverse(film.task.number));
+        own.sort_by_key(|video| std::cmp::Reverse(video.task.number));
         own
     }
 
-    pub const fn store(&self) -> &FilmStore {
+    pub const fn store(&self) -> &VideoStore {
         &self.store
     }
 
-    pub fn stats(&self) -> FilmStats {
+    pub fn stats(&self) -> VideoStats {
         let mut state = self.state.lock();
         let finished_bytes = state.ended.all().bytes;
         let (mut waiting, mut running) = (0, 0);
@@ -224,17 +228,17 @@ impl FilmQueue {
         }
         drop(state);
         let (bytes, frames) = (self.bytes.reserved(), self.frames.load(Ordering::Relaxed));
-        FilmStats { waiting, running, bytes, finished_bytes, frames }
+        VideoStats { waiting, running, bytes, finished_bytes, frames }
     }
 
-    /// Stops the conversion of a film, and deletes all of it. Returns whether `tenant` had it.
+    /// Stops the conversion of a video, and deletes all of it. Returns whether `tenant` had it.
     pub async fn remove(
         self: &Arc<Self>,
         tenant: &Tenant,
         id: TaskId,
     ) -> Result<bool, StorageError> {
-        let Some(film) = self.state.lock().take(tenant, &id) else { return Ok(false) };
-        if let FilmState::Live(LiveFilm { conversion: Some(conversion), .. }) = film.state {
+        let Some(video) = self.state.lock().take(tenant, &id) else { return Ok(false) };
+        if let VideoState::Live(LiveVideo { conversion: Some(conversion), .. }) = video.state {
             conversion.abort();
             // The conversion writes nothing more when it has ended.
             let _ = conversion.await;
@@ -242,7 +246,7 @@ impl FilmQueue {
         self.delete(id).await.map(|()| true)
     }
 
-    /// Deletes the files of a film that is no longer listed.
+    /// Deletes the files of a video that is no longer listed.
     async fn delete(self: &Arc<Self>, id: TaskId) -> Result<(), StorageError> {
         let queue = self.clone();
         let deleted = blocking(move || queue.store.remove(&id)).await;
@@ -250,8 +254,8 @@ impl FilmQueue {
         deleted.unwrap_or(Ok(()))
     }
 
-    /// Reports the end of a film, which is on disk, and returns the films that have to make room.
-    fn end(&self, id: &TaskId, ending: FilmEnding) -> Vec<TaskId> {
+    /// Reports the end of a video, which is on disk, and returns the videos that have to make room.
+    fn end(&self, id: &TaskId, ending: VideoEnding) -> Vec<TaskId> {
         let mut state = self.state.lock();
         state.end(id, ending);
         let Settings { finished_max, finished_bytes_max, .. } = self.settings;
@@ -259,77 +263,78 @@ impl FilmQueue {
         while let Some(mut victim) = state.ended.next_victim(finished_max, finished_bytes_max) {
             victim.what = Evicted::Entry;
             state.ended.evict(&victim);
-            state.films.remove(&victim.entry);
+            state.videos.remove(&victim.entry);
             evicted.push(victim.entry);
         }
         evicted
     }
 }
 
-impl FilmsState {
-    /// Returns the number of a new film.
+impl VideosState {
+    /// Returns the number of a new video.
     const fn next_number(&mut self) -> u64 {
         self.last_number += 1;
         self.last_number
     }
 
-    fn add(&mut self, id: TaskId, task: FilmTask, shares: [Share<Tenant>; 2]) {
+    fn add(&mut self, id: TaskId, task: VideoTask, shares: [Share<Tenant>; 2]) {
         self.last_number = self.last_number.max(task.number);
         let [_entry, bytes] = shares;
-        let live = LiveFilm { progress: Arc::default(), conversion: None, _entry, bytes };
-        self.films.insert(id, Film { task: task.into(), state: FilmState::Live(live) });
+        let live = LiveVideo { progress: Arc::default(), conversion: None, _entry, bytes };
+        self.videos.insert(id, Video { task: task.into(), state: VideoState::Live(live) });
     }
 
-    fn live(&mut self) -> impl Iterator<Item = &mut LiveFilm> {
-        self.films.values_mut().filter_map(|film| match &mut film.state {
-            FilmState::Live(live) => Some(live),
-            FilmState::Ended(_) => None,
+    fn live(&mut self) -> impl Iterator<Item = &mut LiveVideo> {
+        self.videos.values_mut().filter_map(|video| match &mut video.state {
+            VideoState::Live(live) => Some(live),
+            VideoState::Ended(_) => None,
         })
     }
 
-    /// Counts the parts of a film for its tenant. They may exceed its share: an accepted film is
+    /// Counts the parts of a video for its tenant. They may exceed its share: an accepted video is
     /// converted, and only new ones have to wait.
     fn count_parts(&mut self, id: &TaskId, bytes: u64) {
-        if let Some(Film { task, state: FilmState::Live(live) }) = self.films.get_mut(id) {
+        if let Some(Video { task, state: VideoState::Live(live) }) = self.videos.get_mut(id) {
             live.bytes.set(task.bytes.saturating_add(bytes));
         }
     }
 
-    /// Returns the numbers and ids of the films that nothing converts.
+    /// Returns the numbers and ids of the videos that nothing converts.
     fn unstarted(&self) -> Vec<(u64, TaskId)> {
-        let is_unstarted =
-            |film: &Film| matches!(&film.state, FilmState::Live(LiveFilm { conversion: None, .. }));
-        let films = self.films.iter().filter(|(_, film)| is_unstarted(film));
-        films.map(|(id, film)| (film.task.number, *id)).collect()
-    }
-
-    fn end(&mut self, id: &TaskId, ending: FilmEnding) {
-        let Some(film) = self.films.get_mut(id) else { return };
-        self.ended.add(&tenant_of(&film.task), film.task.number, *id, ending.bytes());
-        film.state = FilmState::Ended(ending);
-    }
-
-    fn take(&mut self, tenant: &Tenant, id: &TaskId) -> Option<Film> {
-        self.films.get(id).filter(|film| film.task.is_of(tenant))?;
-        let film = self.films.remove(id)?;
-        self.ended.remove(tenant, film.task.number, Evicted::Entry);
-        Some(film)
-    }
-}
-
-impl Film {
-    fn status(&self, id: TaskId) -> FilmStatus {
-        let phase = match &self.state {
-            FilmState::Live(live) => {
-                live.progress.counts().map_or(FilmPhase::Waiting, FilmPhase::Running)
-            }
-            FilmState::Ended(ending) => FilmPhase::Ended(ending.clone()),
+        let is_unstarted = |video: &Video| {
+            matches!(&video.state, VideoState::Live(LiveVideo { conversion: None, .. }))
         };
-        FilmStatus { id, task: self.task.clone(), phase }
+        let videos = self.videos.iter().filter(|(_, video)| is_unstarted(video));
+        videos.map(|(id, video)| (video.task.number, *id)).collect()
+    }
+
+    fn end(&mut self, id: &TaskId, ending: VideoEnding) {
+        let Some(video) = self.videos.get_mut(id) else { return };
+        self.ended.add(&tenant_of(&video.task), video.task.number, *id, ending.bytes());
+        video.state = VideoState::Ended(ending);
+    }
+
+    fn take(&mut self, tenant: &Tenant, id: &TaskId) -> Option<Video> {
+        self.videos.get(id).filter(|video| video.task.is_of(tenant))?;
+        let video = self.videos.remove(id)?;
+        self.ended.remove(tenant, video.task.number, Evicted::Entry);
+        Some(video)
     }
 }
 
-/// Returns the tenant of a stored film. Its token had a valid name.
-fn tenant_of(task: &FilmTask) -> Tenant {
+impl Video {
+    fn status(&self, id: TaskId) -> VideoStatus {
+        let phase = match &self.state {
+            VideoState::Live(live) => {
+                live.progress.counts().map_or(VideoPhase::Waiting, VideoPhase::Running)
+            }
+            VideoState::Ended(ending) => VideoPhase::Ended(ending.clone()),
+        };
+        VideoStatus { id, task: self.task.clone(), phase }
+    }
+}
+
+/// Returns the tenant of a stored video. Its token had a valid name.
+fn tenant_of(task: &VideoTask) -> Tenant {
     task.token.as_deref().and_then(|name| name.parse().ok()).unwrap_or(Tenant::OWNER)
 }

@@ -1,4 +1,4 @@
-//! `/v1/films`: converts films for clients, which ask later for the result.
+//! `/v1/videos`: converts videos for clients, which ask later for the result.
 
 use std::sync::Arc;
 
@@ -7,14 +7,14 @@ use axum::http::header::{HeaderValue, LOCATION};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use axum::{Json, Router};
+use axum::{Extension, Json, Router};
 use serde::Deserialize;
 use utoipa::{IntoParams, OpenApi};
 
-use super::queue::{FilmPhase, FilmQueue, FilmRefused, FilmStatus, FilmUpload};
-use super::schema::{FilmBody, FilmFormSchema, FilmPageBody};
-use super::store::FilmFile;
-use super::task::{FilmEnding, WORDS_BYTES_MAX};
+use super::queue::store::VideoFile;
+use super::queue::task::{VideoEnding, WORDS_BYTES_MAX};
+use super::queue::{VideoPhase, VideoQueue, VideoRefused, VideoStatus, VideoUpload};
+use super::schema::{Collection, VideoBody, VideoFormSchema, VideoPageBody};
 use compute_base::tenant::Tenant;
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
@@ -31,52 +31,62 @@ use compute_interface::schema::{BinarySchema, TaskIdSchema};
 use compute_slices::routes::slices::media::media_type;
 use compute_slices::tasks::TaskId;
 
-/// Number of films in one page of a list, if the request has none.
-const PAGE_FILMS: usize = 100;
+const PATHS: [&str; 4] =
+    ["/v1/videos", "/v1/videos/{video}", "/v1/videos/{video}/output", "/v1/videos/{video}/proof"];
 
-/// Bytes by which the media type of a film is recognised.
+/// Aliases of [`PATHS`].
+const RELEASED_PATHS: [&str; 4] =
+    ["/v1/films", "/v1/films/{film}", "/v1/films/{film}/output", "/v1/films/{film}/proof"];
+
+/// Number of videos in one page of a list, if the request has none.
+const PAGE_VIDEOS: usize = 100;
+
+/// Bytes by which the media type of a video is recognised.
 const HEAD_BYTES: usize = 16;
 
-/// The films of a node's clients. The description of its routes is its `OpenApi`.
+/// The videos of a node's clients. The description of its routes is its `OpenApi`.
 #[derive(Clone, OpenApi)]
 #[openapi(paths(convert, list, status, remove, output, proof), components(schemas(TaskIdSchema)))]
-pub struct FilmService {
-    pub queue: Arc<FilmQueue>,
+pub struct VideoService {
+    pub queue: Arc<VideoQueue>,
     pub pools: ServicePools,
 }
 
-impl FilmService {
+impl VideoService {
     pub fn routes(self) -> Router {
-        Router::new()
-            .at("/v1/films", post(convert).put(convert).get(list))
-            .at("/v1/films/{film}", get(status).delete(remove))
-            .at("/v1/films/{film}/output", get(output))
-            .at("/v1/films/{film}/proof", get(proof))
-            .with_state(self)
+        let routes = |[videos, video, output_path, proof_path]: [&'static str; 4]| {
+            Router::new()
+                .at(videos, post(convert).put(convert).get(list))
+                .at(video, get(status).delete(remove))
+                .at(output_path, get(output))
+                .at(proof_path, get(proof))
+                .layer(Extension(Collection(videos)))
+        };
+        routes(PATHS).merge(routes(RELEASED_PATHS)).with_state(self)
     }
 
-    /// Returns a film of the caller.
-    fn find(&self, caller: &Caller, id: &str) -> Result<FilmStatus, HttpProblem> {
+    /// Returns a video of the caller.
+    fn find(&self, caller: &Caller, id: &str) -> Result<VideoStatus, HttpProblem> {
         caller.require(Permission::Run)?;
         let found = id.parse().ok().and_then(|id| self.queue.status(&caller.tenant, &id));
-        found.ok_or_else(no_such_film)
+        found.ok_or_else(no_such_video)
     }
 
-    /// Returns a file of a converted film.
+    /// Returns a file of a converted video.
     async fn file(
         self,
         caller: &Caller,
         id: &str,
-        which: FilmFile,
+        which: VideoFile,
         headers: &HeaderMap,
     ) -> Result<Response, HttpProblem> {
-        let FilmStatus { id, phase, .. } = self.find(caller, id)?;
-        let FilmPhase::Ended(FilmEnding::Done { film, proof, .. }) = phase else {
-            let detail = "there is no new film; the status says whether it is still being \
+        let VideoStatus { id, phase, .. } = self.find(caller, id)?;
+        let VideoPhase::Ended(VideoEnding::Done { video, proof, .. }) = phase else {
+            let detail = "there is no new video; the status says whether it is still being \
                 converted or has failed";
             return Err(HttpProblem::new(409, "not_done", detail));
         };
-        let blob = if which == FilmFile::Film { film } else { proof };
+        let blob = if which == VideoFile::Video { video } else { proof };
         let open = move || {
             let file = self.queue.store().open_file(&id, which)?;
             let bytes = ContentLocation::File { file, bytes: blob.bytes };
@@ -92,27 +102,27 @@ impl FilmService {
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub struct NewFilmQuery {
-    /// The new film: a format, a size and words, such as `webm 720`. A form may have them instead.
+pub struct NewVideoQuery {
+    /// The new video: a format, a size and words, such as `webm 720`. A form may have them instead.
     to: Option<String>,
 }
 
-/// Accepts a film, and converts it.
+/// Accepts a video, and converts it.
 #[utoipa::path(
-    post, path = "/v1/films", operation_id = "convertFilm", tag = "films", params(NewFilmQuery),
+    post, path = "/v1/videos", operation_id = "convertVideo", tag = "videos", params(NewVideoQuery),
     request_body(content(
         (BinarySchema = "application/octet-stream"), (BinarySchema = "video/*"),
-        (FilmFormSchema = "multipart/form-data"),
+        (VideoFormSchema = "multipart/form-data"),
     )),
     responses(
-        (status = 202, body = FilmBody,
-            description = "The film is on disk and will be converted; `Location` is the path of \
+        (status = 202, body = VideoBody,
+            description = "The video is on disk and will be converted; `Location` is the path of \
                 its status.",
-            headers(("Location" = String, description = "Path of the film's status."))),
+            headers(("Location" = String, description = "Path of the video's status."))),
         (status = 403, description = "The token lacks the right `run`."),
-        (status = 413, description = "The film is longer than one token may have here."),
-        (status = 422, description = "The words for the new film are missing or too long, the \
-            film is missing, or the form is invalid."),
+        (status = 413, description = "The video is longer than one token may have here."),
+        (status = 422, description = "The words for the new video are missing or too long, the \
+            video is missing, or the form is invalid."),
         (status = 429, description = "The token has reached a rate or a share; retry after the \
             seconds in `Retry-After`."),
         (status = 507, description = "The disk has too little free space; the node's owner can \
@@ -120,9 +130,10 @@ pub struct NewFilmQuery {
     ),
 )]
 pub async fn convert(
-    State(service): State<FilmService>,
+    State(service): State<VideoService>,
     caller: Caller,
-    Parameters(NewFilmQuery { to }): Parameters<NewFilmQuery>,
+    Extension(collection): Extension<Collection>,
+    Parameters(NewVideoQuery { to }): Parameters<NewVideoQuery>,
     request: Request,
 ) -> Result<Response, HttpProblem> {
     caller.require(Permission::Run)?;
@@ -132,28 +143,28 @@ pub async fn convert(
     let mut memory = service.pools.memory_of(tenant)?;
     let (to, upload) = receive(to, upload, request, &mut memory).await?;
     if upload.bytes() == 0 {
-        return Err(HttpProblem::malformed("the film is missing: send its bytes as the body"));
+        return Err(HttpProblem::malformed("the video is missing: send its bytes as the body"));
     }
     let id = service.pools.on_disk(tenant, move || upload.finish(to)).await??;
-    tracing::debug!(film = %id, "accepted a film");
+    tracing::debug!(video = %id, "accepted a video");
     // A quick client may have deleted it.
-    let status = service.queue.status(tenant, &id).ok_or_else(no_such_film)?;
+    let status = service.queue.status(tenant, &id).ok_or_else(no_such_video)?;
     // Relative, because a proxy can have the node below a path.
-    let location = HeaderValue::try_from(format!("films/{id}"))?;
-    Ok((StatusCode::ACCEPTED, [(LOCATION, location)], Json(FilmBody::from(&status)))
+    let location = HeaderValue::try_from(format!("{}/{id}", collection.name()))?;
+    Ok((StatusCode::ACCEPTED, [(LOCATION, location)], Json(collection.body(&status)))
         .into_response())
 }
 
-/// Receives the film, and the words for the new one unless the query has them.
+/// Receives the video, and the words for the new one unless the query has them.
 async fn receive(
     mut to: Option<String>,
-    mut upload: FilmUpload,
+    mut upload: VideoUpload,
     request: Request,
     memory: &mut RequestMemory,
-) -> Result<(String, FilmUpload), HttpProblem> {
+) -> Result<(String, VideoUpload), HttpProblem> {
     let missing = || {
         HttpProblem::malformed(
-            "`to` is missing: say what to make of the film, as in `?to=webm+720`",
+            "`to` is missing: say what to make of the video, as in `?to=webm+720`",
         )
     };
     if !is_form(request.headers()) {
@@ -174,19 +185,19 @@ async fn receive(
                 check_words(&words)?;
                 to = Some(words);
             }
-            Some("film") => {
+            Some("video" | "film") => {
                 let to = to.ok_or_else(missing)?;
                 let upload = write(source, upload, memory).await?;
                 return match form.next_part().await? {
                     None => Ok((to, upload)),
                     Some(_) => {
-                        Err(HttpProblem::malformed("`film` must be the last part of the form"))
+                        Err(HttpProblem::malformed("`video` must be the last part of the form"))
                     }
                 };
             }
             _ => {
                 let detail = "the form must have one part `to`, unless the query has it, and then \
-                    the part `film`";
+                    the part `video`";
                 return Err(HttpProblem::malformed(detail));
             }
         }
@@ -195,10 +206,10 @@ async fn receive(
 
 async fn write(
     mut source: UploadSource<'_>,
-    upload: FilmUpload,
+    upload: VideoUpload,
     memory: &mut RequestMemory,
-) -> Result<FilmUpload, HttpProblem> {
-    let write = |upload: &mut FilmUpload, bytes: &[u8]| Ok(upload.write(bytes)?);
+) -> Result<VideoUpload, HttpProblem> {
+    let write = |upload: &mut VideoUpload, bytes: &[u8]| Ok(upload.write(bytes)?);
     source.write_to(Vec::new(), memory, upload, write, Ok).await
 }
 
@@ -218,88 +229,91 @@ fn check_words(to: &str) -> Result<(), HttpProblem> {
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub struct FilmsQuery {
-    /// Maximum number of films in the response; 100 by default, and at most 1,000.
+pub struct VideosQuery {
+    /// Maximum number of videos in the response; 100 by default, and at most 1,000.
     #[param(minimum = 1, maximum = 1000)]
     max: Option<usize>,
-    /// Id of the last film of the page before.
+    /// Id of the last video of the page before.
     #[param(value_type = Option<TaskIdSchema>)]
     after: Option<String>,
 }
 
-/// Lists the caller's films, the newest first.
+/// Lists the caller's videos, the newest first.
 #[utoipa::path(
-    get, path = "/v1/films", operation_id = "listFilms", tag = "films", params(FilmsQuery),
+    get, path = "/v1/videos", operation_id = "listVideos", tag = "videos", params(VideosQuery),
     responses(
-        (status = 200, body = FilmPageBody, description = "A page of the list."),
+        (status = 200, body = VideoPageBody, description = "A page of the list."),
         (status = 403, description = "The token lacks the right `run`."),
-        (status = 404, description = "The caller has no film with the id `after` any more."),
+        (status = 404, description = "The caller has no video with the id `after` any more."),
         (status = 422, description = "A parameter is invalid or unknown."),
     ),
 )]
 pub async fn list(
-    State(service): State<FilmService>,
+    State(service): State<VideoService>,
     caller: Caller,
-    Parameters(FilmsQuery { max, after }): Parameters<FilmsQuery>,
-) -> Result<Json<FilmPageBody>, HttpProblem> {
+    Extension(collection): Extension<Collection>,
+    Parameters(VideosQuery { max, after }): Parameters<VideosQuery>,
+) -> Result<Json<VideoPageBody>, HttpProblem> {
     caller.require(Permission::Run)?;
-    let max = max.unwrap_or(PAGE_FILMS);
+    let max = max.unwrap_or(PAGE_VIDEOS);
     let before = match after {
         Some(after) => service.find(&caller, &after)?.task.number,
         None => u64::MAX,
     };
-    let mut films = service.queue.list(&caller.tenant);
-    films.retain(|film| film.task.number < before);
-    let has_more = films.len() > max;
-    films.truncate(max);
-    let next = films.last().filter(|_| has_more).map(|film| film.id.to_string());
-    Ok(Json(FilmPageBody { films: films.iter().map(FilmBody::from).collect(), next }))
+    let mut videos = service.queue.list(&caller.tenant);
+    videos.retain(|video| video.task.number < before);
+    let has_more = videos.len() > max;
+    videos.truncate(max);
+    let next = videos.last().filter(|_| has_more).map(|video| video.id.to_string());
+    let videos: Vec<VideoBody> = videos.iter().map(|video| collection.body(video)).collect();
+    Ok(Json(VideoPageBody { released_key: videos.clone(), videos, next }))
 }
 
-/// Shows the status of a film.
+/// Shows the status of a video.
 #[utoipa::path(
-    get, path = "/v1/films/{film}", operation_id = "showFilm", tag = "films",
-    params(("film" = TaskIdSchema, Path, description = "The member `film` of the response 202.")),
+    get, path = "/v1/videos/{video}", operation_id = "showVideo", tag = "videos",
+    params(("video" = TaskIdSchema, Path, description = "The member `video` of the response 202.")),
     responses(
-        (status = 200, body = FilmBody, description = "The status of the film at this moment."),
+        (status = 200, body = VideoBody, description = "The status of the video at this moment."),
         (status = 403, description = "The token lacks the right `run`."),
-        (status = 404, description = "The caller has no film with this id, or it had to make room \
+        (status = 404, description = "The caller has no video with this id, or it had to make room \
             for newer ones."),
     ),
 )]
 pub async fn status(
-    State(service): State<FilmService>,
+    State(service): State<VideoService>,
     caller: Caller,
-    Path(film): Path<String>,
-) -> Result<Json<FilmBody>, HttpProblem> {
-    service.find(&caller, &film).map(|status| Json(FilmBody::from(&status)))
+    Extension(collection): Extension<Collection>,
+    Path(video): Path<String>,
+) -> Result<Json<VideoBody>, HttpProblem> {
+    service.find(&caller, &video).map(|status| Json(collection.body(&status)))
 }
 
-/// Stops the conversion of a film, and deletes the film, the new one and its proof.
+/// Stops the conversion of a video, and deletes the video, the new one and its proof.
 #[utoipa::path(
-    delete, path = "/v1/films/{film}", operation_id = "removeFilm", tag = "films",
-    params(("film" = TaskIdSchema, Path, description = "The member `film` of the response 202.")),
+    delete, path = "/v1/videos/{video}", operation_id = "removeVideo", tag = "videos",
+    params(("video" = TaskIdSchema, Path, description = "The member `video` of the response 202.")),
     responses(
-        (status = 204, description = "Nothing of the film is left."),
+        (status = 204, description = "Nothing of the video is left."),
         (status = 403, description = "The token lacks the right `run`."),
-        (status = 404, description = "The caller has no film with this id."),
+        (status = 404, description = "The caller has no video with this id."),
     ),
 )]
 pub async fn remove(
-    State(service): State<FilmService>,
+    State(service): State<VideoService>,
     caller: Caller,
-    Path(film): Path<String>,
+    Path(video): Path<String>,
 ) -> Result<StatusCode, HttpProblem> {
-    let FilmStatus { id, .. } = service.find(&caller, &film)?;
+    let VideoStatus { id, .. } = service.find(&caller, &video)?;
     let permit = service.pools.disk_permit(&caller.tenant).await?;
     let removed = remove_whole(&service.queue, &caller.tenant, id).await;
     drop(permit);
-    if removed? { Ok(StatusCode::NO_CONTENT) } else { Err(no_such_film()) }
+    if removed? { Ok(StatusCode::NO_CONTENT) } else { Err(no_such_video()) }
 }
 
-/// Removes a film to its end, also if the client leaves meanwhile.
+/// Removes a video to its end, also if the client leaves meanwhile.
 async fn remove_whole(
-    queue: &Arc<FilmQueue>,
+    queue: &Arc<VideoQueue>,
     tenant: &Tenant,
     id: TaskId,
 ) -> Result<bool, HttpProblem> {
@@ -308,72 +322,72 @@ async fn remove_whole(
     removed.map_err(|error| of_storage("store", &error))
 }
 
-/// Returns the new film, or a part of it, so that players can begin anywhere.
+/// Returns the new video, or a part of it, so that players can begin anywhere.
 #[utoipa::path(
-    get, path = "/v1/films/{film}/output", operation_id = "showNewFilm", tag = "films",
+    get, path = "/v1/videos/{video}/output", operation_id = "showNewVideo", tag = "videos",
     params(
-        ("film" = TaskIdSchema, Path, description = "The member `film` of the response 202."),
+        ("video" = TaskIdSchema, Path, description = "The member `video` of the response 202."),
         ("Range" = Option<String>, Header, nullable = false,
             description = "One range of bytes, such as `bytes=100-`. Several ranges return the \
                 whole."),
     ),
     responses(
-        (status = 200, description = "The new film.",
+        (status = 200, description = "The new video.",
             content((BinarySchema = "video/*"), (BinarySchema = "image/*"))),
-        (status = 206, description = "The bytes of the new film that `Range` selects.",
+        (status = 206, description = "The bytes of the new video that `Range` selects.",
             content((BinarySchema = "video/*"), (BinarySchema = "image/*"))),
-        (status = 304, description = "The film is unchanged: `If-None-Match` has its `ETag`."),
+        (status = 304, description = "The video is unchanged: `If-None-Match` has its `ETag`."),
         (status = 403, description = "The token lacks the right `run`."),
-        (status = 404, description = "The caller has no film with this id."),
-        (status = 409, description = "The film is not converted yet, or that has failed."),
-        (status = 416, description = "The range begins after the last byte of the film."),
+        (status = 404, description = "The caller has no video with this id."),
+        (status = 409, description = "The video is not converted yet, or that has failed."),
+        (status = 416, description = "The range begins after the last byte of the video."),
     ),
 )]
 pub async fn output(
-    State(service): State<FilmService>,
+    State(service): State<VideoService>,
     caller: Caller,
-    Path(film): Path<String>,
+    Path(video): Path<String>,
     headers: HeaderMap,
 ) -> Result<Response, HttpProblem> {
-    service.file(&caller, &film, FilmFile::Film, &headers).await
+    service.file(&caller, &video, VideoFile::Video, &headers).await
 }
 
-/// Returns the proof of the new film, for `node compute verify`.
+/// Returns the proof of the new video, for `node compute verify`.
 #[utoipa::path(
-    get, path = "/v1/films/{film}/proof", operation_id = "showFilmProof", tag = "films",
-    params(("film" = TaskIdSchema, Path, description = "The member `film` of the response 202.")),
+    get, path = "/v1/videos/{video}/proof", operation_id = "showVideoProof", tag = "videos",
+    params(("video" = TaskIdSchema, Path, description = "The member `video` of the response 202.")),
     responses(
         (status = 200, body = BinarySchema, content_type = "application/octet-stream",
-            description = "The proof: that of each part, of the sound, the cut and the joining."),
+            description = "The proof: that of each part, of the audio, the cut and the joining."),
         (status = 304, description = "The proof is unchanged: `If-None-Match` has its `ETag`."),
         (status = 403, description = "The token lacks the right `run`."),
-        (status = 404, description = "The caller has no film with this id."),
-        (status = 409, description = "The film is not converted yet, or that has failed."),
+        (status = 404, description = "The caller has no video with this id."),
+        (status = 409, description = "The video is not converted yet, or that has failed."),
     ),
 )]
 pub async fn proof(
-    State(service): State<FilmService>,
+    State(service): State<VideoService>,
     caller: Caller,
-    Path(film): Path<String>,
+    Path(video): Path<String>,
     headers: HeaderMap,
 ) -> Result<Response, HttpProblem> {
-    service.file(&caller, &film, FilmFile::Proof, &headers).await
+    service.file(&caller, &video, VideoFile::Proof, &headers).await
 }
 
-fn no_such_film() -> HttpProblem {
-    let detail = "this token has no film with this id, or it had to make room for newer ones";
+fn no_such_video() -> HttpProblem {
+    let detail = "this token has no video with this id, or it had to make room for newer ones";
     HttpProblem::new(404, "no_such_film", detail)
 }
 
-impl From<FilmRefused> for HttpProblem {
-    fn from(error: FilmRefused) -> Self {
+impl From<VideoRefused> for HttpProblem {
+    fn from(error: VideoRefused) -> Self {
         match &error {
-            FilmRefused::Full => {
+            VideoRefused::Full => {
                 Self::new(429, "queue_full", error.to_string()).after(Some(HOST_RETRY))
             }
-            FilmRefused::TooLarge { .. } => Self::new(413, "too_large", error.to_string()),
-            FilmRefused::Store(cause) => of_storage("store", cause),
-            FilmRefused::Random(_) => Self::of_host("no_randomness", &error),
+            VideoRefused::TooLarge { .. } => Self::new(413, "too_large", error.to_string()),
+            VideoRefused::Store(cause) => of_storage("store", cause),
+            VideoRefused::Random(_) => Self::of_host("no_randomness", &error),
         }
     }
 }

@@ -3,28 +3,32 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::queue::{FilmPhase, FilmStatus};
-use super::task::FilmEnding;
+use super::queue::task::VideoEnding;
+use super::queue::{VideoPhase, VideoStatus};
 use compute_interface::schema::{BinarySchema, TaskIdSchema};
 use compute_slices::routes::schema::TaskErrorBody;
 use compute_slices::runs::RunState;
 
-/// Status of a film. Members that are not required depend on the state.
-#[derive(Default, Serialize, ToSchema)]
+/// Status of a video. Members that are not required depend on the state.
+#[derive(Clone, Default, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[schema(as = Film)]
-pub struct FilmBody {
+#[schema(as = Video)]
+pub struct VideoBody {
     #[schema(value_type = TaskIdSchema)]
-    pub film: String,
+    pub video: String,
+    /// Alias of `video`.
+    #[serde(rename = "film")]
+    #[schema(value_type = TaskIdSchema, deprecated)]
+    pub released_key: String,
     pub state: RunState,
-    /// Words for the new film.
+    /// Words for the new video.
     pub to: String,
-    /// Length of the film that was sent.
+    /// Length of the video that was sent.
     pub source_bytes: u64,
     pub accepted_unix_ms: u64,
     /// Path of this status.
     pub status: String,
-    /// `running` and `done`: number of frames to convert; absent until the film is cut into parts.
+    /// `running` and `done`: number of frames to convert; absent until the video is cut into parts.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub frames: Option<u64>,
@@ -36,11 +40,11 @@ pub struct FilmBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub frames_per_second: Option<f64>,
-    /// `done`: path of the new film.
+    /// `done`: path of the new video.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub output: Option<String>,
-    /// `done`: length of the new film.
+    /// `done`: length of the new video.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub output_bytes: Option<u64>,
@@ -48,74 +52,88 @@ pub struct FilmBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub proof: Option<String>,
-    /// `done`: remarks on the film, for example that it was cut off.
+    /// `done`: remarks on the video, for example that it was cut off.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub notes: Option<Vec<String>>,
-    /// `failed`: why there is no new film.
+    /// `failed`: why there is no new video.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub error: Option<TaskErrorBody>,
 }
 
-/// Page of the list of films.
+/// Page of the list of videos.
 #[derive(Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[schema(as = FilmPage)]
-pub struct FilmPageBody {
+#[schema(as = VideoPage)]
+pub struct VideoPageBody {
     /// The newest first.
-    pub films: Vec<FilmBody>,
+    pub videos: Vec<VideoBody>,
+    /// Alias of `videos`.
+    #[serde(rename = "films")]
+    #[schema(deprecated)]
+    pub released_key: Vec<VideoBody>,
     /// Value of `after` for the next page; absent on the last one.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<TaskIdSchema>, nullable = false)]
     pub next: Option<String>,
 }
 
-/// Form with a film.
+/// Form with a video.
 #[derive(Deserialize, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[schema(as = FilmForm)]
-pub struct FilmFormSchema {
-    /// Words for the new film, unless the query has them.
+#[schema(as = VideoForm)]
+pub struct VideoFormSchema {
+    /// Words for the new video, unless the query has them.
     #[serde(default)]
     to: Option<String>,
-    /// The film, as the last part of the form.
-    film: BinarySchema,
+    /// The video, as the last part of the form.
+    video: BinarySchema,
 }
 
-impl From<&FilmStatus> for FilmBody {
-    fn from(FilmStatus { id, task, phase }: &FilmStatus) -> Self {
-        let status = format!("/v1/films/{id}");
-        let body = Self {
-            film: id.to_string(),
+/// Path of the videos as a request spells it. The paths in its response have the same spelling.
+#[derive(Clone, Copy)]
+pub struct Collection(pub &'static str);
+
+impl Collection {
+    /// Returns the last part of the path.
+    pub fn name(self) -> &'static str {
+        self.0.trim_start_matches("/v1/")
+    }
+
+    pub fn body(self, VideoStatus { id, task, phase }: &VideoStatus) -> VideoBody {
+        let status = format!("{}/{id}", self.0);
+        let body = VideoBody {
+            video: id.to_string(),
+            released_key: id.to_string(),
             to: task.to.clone(),
             source_bytes: task.bytes,
             accepted_unix_ms: task.accepted_ms,
-            ..Self::default()
+            ..VideoBody::default()
         };
         let body = match phase {
-            FilmPhase::Waiting => body,
-            FilmPhase::Running(counts) => Self {
+            VideoPhase::Waiting => body,
+            VideoPhase::Running(counts) => VideoBody {
                 state: RunState::Running,
                 frames: Some(counts.frames).filter(|frames| *frames > 0),
                 frames_done: Some(counts.finished),
                 frames_per_second: counts.per_second,
                 ..body
             },
-            FilmPhase::Ended(FilmEnding::Done { frames, film, notes, .. }) => Self {
+            VideoPhase::Ended(VideoEnding::Done { frames, video, notes, .. }) => VideoBody {
                 state: RunState::Done,
                 frames: Some(*frames),
                 output: Some(format!("{status}/output")),
-                output_bytes: Some(film.bytes),
+                output_bytes: Some(video.bytes),
                 proof: Some(format!("{status}/proof")),
                 notes: Some(notes.clone()).filter(|notes| !notes.is_empty()),
                 ..body
             },
-            FilmPhase::Ended(FilmEnding::Failed { code, message }) => {
+            VideoPhase::Ended(VideoEnding::Failed { code, message }) => {
                 let error = TaskErrorBody { code: code.clone(), message: message.clone() };
-                Self { state: RunState::Failed, error: Some(error), ..body }
+                VideoBody { state: RunState::Failed, error: Some(error), ..body }
             }
         };
-        Self { status, ..body }
+        VideoBody { status, ..body }
     }
 }

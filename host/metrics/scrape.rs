@@ -6,8 +6,8 @@ use super::table;
 use crate::base::time::system_clock;
 use crate::cluster::Coordinator;
 use crate::courier::{Courier, CourierError};
-use crate::films::FilmQueue;
 use crate::interface::metrics::register;
+use crate::media::VideoQueue;
 use crate::modules::StoredError;
 use crate::prices::SharedBoard;
 use crate::slices::service::SliceService;
@@ -17,7 +17,7 @@ use crate::storage::Reserve;
 #[derive(Clone, Copy)]
 pub struct ScrapeSources<'a> {
     pub slices: &'a SliceService,
-    pub films: &'a FilmQueue,
+    pub videos: &'a VideoQueue,
     pub prices: &'a SharedBoard,
     pub courier: &'a Courier,
     pub cluster: Option<&'a Coordinator>,
@@ -51,7 +51,7 @@ impl ScrapeSources<'_> {
         if let Some(cluster) = self.cluster {
             cluster.read_metrics(registry);
         }
-        self.films.read_metrics(registry);
+        self.videos.read_metrics(registry);
         self.prices.read_metrics(system_clock(), registry);
         Ok(self.courier.read_metrics(registry)?)
     }

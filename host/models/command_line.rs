@@ -7,11 +7,21 @@ use clap::Subcommand;
 use indicatif::HumanBytes;
 use serde_json::{Value, json};
 
-use super::infer::{FoundModel, ModelKind};
-use super::{ExitStatus, print_one};
-use crate::node_dir::NodeDir;
+use crate::model::Model;
+use crate::store::{ModelName, ModelRecord, ModelTask, Models, NewModel, bytes_of};
+use crate::transformers::ModelKind;
 use compute_base::time::system_clock;
-use compute_slices::models::{ModelName, ModelRecord, ModelTask, Models, NewModel, bytes_of};
+use compute_batch::NodeDir;
+use compute_interface::terminal::{ExitStatus, print_one};
+
+/// A data directory with its stored models.
+pub trait ModelDir: NodeDir {
+    /// Returns the stored models. Several processes may change them.
+    fn models(&self) -> anyhow::Result<Models>;
+
+    /// Returns the stored models for adding one. Creates the directory if needed.
+    fn models_for_new(&self) -> anyhow::Result<Models>;
+}
 
 #[derive(Subcommand)]
 pub enum ModelCommand {
@@ -47,7 +57,7 @@ Exit codes: 0 done, 2 an error.";
 pub fn main(
     command: ModelCommand,
     json: bool,
-    data_dir: &dyn NodeDir,
+    data_dir: &dyn ModelDir,
 ) -> anyhow::Result<ExitStatus> {
     let models = data_dir.models()?;
     match command {
@@ -76,13 +86,13 @@ fn add(
         Some(name) => name,
         None => name_of(model)?,
     };
-    let found = FoundModel::find(model)?;
+    let found = Model::find(model)?;
     let task = match found.kind {
-        Some(ModelKind::Writer) => ModelTask::Write,
-        Some(ModelKind::Listener) => ModelTask::Listen,
-        Some(ModelKind::Reader) => ModelTask::Read,
+        Some(ModelKind::Generator) => ModelTask::Generate,
+        Some(ModelKind::Transcriber) => ModelTask::Transcribe,
+        Some(ModelKind::Encoder) => ModelTask::Encode,
         // A model in ONNX that reads text has a tokenizer.
-        None if found.assets.iter().any(|(name, _)| name == "tokenizer") => ModelTask::Read,
+        None if found.assets.iter().any(|(name, _)| name == "tokenizer") => ModelTask::Encode,
         None => ModelTask::Other,
     };
     let workload = found.module.name.to_owned();

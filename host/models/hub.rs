@@ -17,11 +17,11 @@ use serde::Deserialize;
 
 use self::cache::HubCache;
 use self::download::Download;
-use super::super::print_error;
-use super::language::{CONFIG, INDEX, ModelKind, WEIGHTS, shards};
-use super::weights;
+use super::transformers::{CONFIG, INDEX, ModelKind, WEIGHTS, shards};
+use super::{onnx, sentence_transformers};
 use compute_base::http_client;
 use compute_interface::local_api;
+use compute_interface::terminal::print_error;
 
 const ENDPOINT: &str = "https://huggingface.co";
 
@@ -33,9 +33,6 @@ const LIST_BYTES_MAX: usize = 16 << 20;
 
 /// Endings of the small files that say how to use a model.
 const SETTINGS: [&str; 4] = ["json", "txt", "jinja", "model"];
-
-/// Folders with settings of sentence-transformers, beside the model.
-const LAYERS: [&str; 3] = ["1_Pooling/", "2_Dense/", "2_Normalize/"];
 
 /// The name of a model on a hub.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -103,6 +100,11 @@ impl HubName {
         for file in files.iter().filter(|file| is_setting(file)) {
             fetched += hub.fetch(self, &list.sha, file, &folder).await?;
         }
+        for (_, file) in sentence_transformers::layer_files(&folder) {
+            if files.contains(&&*file) {
+                fetched += hub.fetch(self, &list.sha, &file, &folder).await?;
+            }
+        }
         let config = std::fs::read(folder.join(CONFIG)).unwrap_or_default();
         for file in self.weights(&files, &config, &folder)? {
             fetched += hub.fetch(self, &list.sha, &file, &folder).await?;
@@ -143,13 +145,14 @@ impl std::fmt::Display for HubName {
 
 /// Returns whether a folder has weights. They are fetched last.
 fn is_whole(folder: &Path) -> bool {
-    ModelKind::in_folder(folder).is_some() || weights::in_folder(folder).is_some()
+    ModelKind::in_folder(folder).is_some() || onnx::in_folder(folder).is_some()
 }
 
 fn is_setting(file: &str) -> bool {
     let ending = Path::new(file).extension().unwrap_or_default().to_string_lossy();
-    let is_here = !file.contains('/') || LAYERS.iter().any(|layer| file.starts_with(layer));
-    is_here && SETTINGS.contains(&&*ending) || file == "2_Dense/model.safetensors"
+    // A model without a list of its layers may still have a pooling layer.
+    let is_here = !file.contains('/') || file.starts_with("1_Pooling/");
+    is_here && SETTINGS.contains(&&*ending)
 }
 
 struct Hub {

@@ -1,12 +1,8 @@
 //! `node compute infer`: questions in, the answers of a model out, by the workload `onnx` or
 //! `language`.
 
-mod language;
-mod weights;
-mod hub;
-pub mod model;
-mod answer;
-mod live_words;
+mod output;
+mod terminal_stream;
 mod reporter;
 
 use std::path::PathBuf;
@@ -14,20 +10,19 @@ use std::path::PathBuf;
 use anyhow::{Context as _, bail};
 use clap::Args;
 
-pub use self::language::ModelKind;
-pub use self::model::Model as FoundModel;
-use self::model::Model;
 use self::reporter::InferReporter;
-use super::batch::{self, BatchArgs};
-use super::convert::SOUNDS;
-use super::lists::FileLists;
-use super::new_files::NewFiles;
-use super::spool::Spool;
-use super::{ExitStatus, files};
-use crate::node_dir::NodeDir;
+use crate::command_line::ModelDir;
+use crate::model::Model;
+use crate::store::Models;
+use crate::transformers::ModelKind;
 use compute_base::quantity::counts;
+use compute_batch::FileLists;
+use compute_batch::NewFiles;
+use compute_batch::Spool;
+use compute_batch::files;
+use compute_batch::{self as batch, BatchArgs};
+use compute_interface::terminal::ExitStatus;
 use compute_slices::batch::BatchRequest;
-use compute_slices::models::Models;
 
 /// Endings of the questions in a directory.
 const QUESTIONS: &[&str] = &[
@@ -53,7 +48,7 @@ pub struct InferArgs {
     /// such as `openai/whisper-tiny`, which is fetched once, or that of a stored model
     #[arg(value_name = "MODEL")]
     model: PathBuf,
-    /// Questions (`-` is standard input): texts, sounds, pictures, tensors (.npy, .npz) or JSON; or
+    /// Questions (`-` is standard input): texts, audio, images, tensors (.npy, .npz) or JSON; or
     /// directories: all questions below them
     #[arg(value_name = "FILE|DIR")]
     #[arg(required_unless_present_any = ["describe", "files_from", "files0_from"])]
@@ -102,20 +97,20 @@ Examples:
   node compute infer net.onnx --describe
   node compute infer digits.onnx seven.png
   node compute infer resnet.onnx photos/ --arg 'image imagenet' --labels names.txt --top 3
-  node compute infer vad.onnx sounds/*.npz --out speech
+  node compute infer vad.onnx audio/*.npz --out speech
   node compute infer all-MiniLM-L6-v2/ notes/*.txt --out vectors
 
-Pictures are turned upright and scaled to the model's input. Tensors are read as numpy saves them,
+Images are turned upright and scaled to the model's input. Tensors are read as numpy saves them,
 or in the JSON of KServe and Triton. Texts need the model's tokenizer.json.
 
 Exit codes: 0 all done, 1 a question has no answer, 2 an error, 130 interrupted.";
 
-pub fn infer(args: &InferArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
+pub fn infer(args: &InferArgs, data_dir: &dyn ModelDir) -> anyhow::Result<ExitStatus> {
     args.check_order()?;
     let model = args.model(&data_dir.models()?)?;
     let endings = match model.kind {
         _ if args.is_table() => TABLES,
-        Some(ModelKind::Listener) => SOUNDS.endings,
+        Some(ModelKind::Transcriber) => files::AUDIO_EXTENSIONS,
         Some(_) => WORDS,
         None if model.assets.iter().any(|(name, _)| name == "tokenizer") => TEXTS,
         None => QUESTIONS,
@@ -145,7 +140,7 @@ pub fn infer(args: &InferArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitSta
     let request = BatchRequest {
         assets: batch::assets(assets)?,
         no_cache: args.batch.no_cache,
-        is_heard: reporter.live.is_some(),
+        is_streamed: reporter.live.is_some(),
         ..batch::of_workload(model.module, questions, &args.statements())
     };
     batch::execute(data_dir, args.batch.jobs, request, &mut spool, &mut reporter)

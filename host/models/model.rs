@@ -3,16 +3,15 @@
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context as _, bail};
-use serde::Deserialize;
 
 use super::hub::HubName;
-use super::language::{self, ModelKind};
-use super::weights;
+use super::transformers::{self, ModelKind};
+use super::{onnx, sentence_transformers};
+use crate::store::{ModelTask, Models};
 use compute_slices::job::{IncludedModule, LANGUAGE, ONNX, included_named};
-use compute_slices::models::{ModelTask, Models};
 
 /// Files in a folder that say how to ask the model, below their names as assets.
-const SETTINGS: [(&str, &str); 8] = [
+const SETTINGS: [(&str, &str); 7] = [
     ("tokenizer", "tokenizer.json"),
     ("config", "config.json"),
     ("tokenizer_config", "tokenizer_config.json"),
@@ -20,30 +19,7 @@ const SETTINGS: [(&str, &str); 8] = [
     ("config_sentence_transformers", "config_sentence_transformers.json"),
     ("pooling", "1_Pooling/config.json"),
     ("preprocessor_config", "preprocessor_config.json"),
-    (MODULES, "modules.json"),
 ];
-
-/// The list of the layers that sentence-transformers puts behind a model.
-const MODULES: &str = "modules";
-
-#[derive(Deserialize)]
-struct Layer {
-    /// The class of the layer, such as `sentence_transformers.models.Dense`.
-    #[serde(rename = "type", default)]
-    class: String,
-    /// The folder of the layer, or nothing.
-    #[serde(default)]
-    path: String,
-}
-
-impl Layer {
-    /// Returns whether the layer has files of its own that a guest can read.
-    fn has_files(&self) -> bool {
-        let mut parts = Path::new(&self.path).components();
-        let is_name = matches!((parts.next(), parts.next()), (Some(Component::Normal(_)), None));
-        is_name && (self.class.ends_with(".Pooling") || self.class.ends_with(".Dense"))
-    }
-}
 
 /// A model, and the workload that runs it.
 pub struct Model {
@@ -60,10 +36,10 @@ impl Model {
         let record = models.find(name.to_str().filter(|_| !name.exists())?).ok()?;
         let module = included_named(&record.workload)?;
         let kind = match record.task {
-            ModelTask::Write => Some(ModelKind::Writer),
-            ModelTask::Listen => Some(ModelKind::Listener),
-            ModelTask::Read if module.name == LANGUAGE.name => Some(ModelKind::Reader),
-            ModelTask::Read | ModelTask::Other => None,
+            ModelTask::Generate => Some(ModelKind::Generator),
+            ModelTask::Transcribe => Some(ModelKind::Transcriber),
+            ModelTask::Encode if module.name == LANGUAGE.name => Some(ModelKind::Encoder),
+            ModelTask::Encode | ModelTask::Other => None,
         };
         let assets = record.files.iter().map(|file| (file.name.clone(), models.path_of(file)));
         Some(Self { module, kind, assets: assets.collect() })
@@ -74,12 +50,12 @@ impl Model {
         let fetched = HubName::of(model).map(|name| name.folder()).transpose()?;
         let model = fetched.as_deref().unwrap_or(model);
         let kind = ModelKind::in_folder(model);
-        match (weights::in_folder(model), kind) {
+        match (onnx::in_folder(model), kind) {
             // ONNX has an answer for a text, too, and none in words.
-            (Some(_), None | Some(ModelKind::Reader)) | (None, None) => {
+            (Some(_), None | Some(ModelKind::Encoder)) | (None, None) => {
                 Ok(Self { module: &ONNX, kind: None, assets: assets(model)? })
             }
-            _ => Ok(Self { module: &LANGUAGE, kind, assets: language::assets(model)? }),
+            _ => Ok(Self { module: &LANGUAGE, kind, assets: transformers::assets(model)? }),
         }
     }
 
@@ -92,28 +68,28 @@ impl Model {
                 "`{}` reads no tables; they need the folder of a model of text with `{}`, or its \
                 name on a hub",
                 model.display(),
-                language::WEIGHTS
+                transformers::WEIGHTS
             );
         };
-        Ok(Self { module: &LANGUAGE, kind: Some(kind), assets: language::assets(folder)? })
+        Ok(Self { module: &LANGUAGE, kind: Some(kind), assets: transformers::assets(folder)? })
     }
 }
 
 /// Returns the name and the path of each asset: the model, the files with its weights, and the
 /// settings of its folder.
 fn assets(model: &Path) -> anyhow::Result<Vec<(String, PathBuf)>> {
-    let file = if model.is_dir() { weights::in_folder(model) } else { Some(model.to_owned()) };
+    let file = if model.is_dir() { onnx::in_folder(model) } else { Some(model.to_owned()) };
     let Some(file) = file else {
         bail!(
             "the folder `{}` has no model that can run here: neither {}, nor `{}` of a model of \
             text or speech; download these files, or name another .onnx file",
             model.display(),
-            weights::MODELS.join(" nor "),
-            language::WEIGHTS
+            onnx::MODELS.join(" nor "),
+            transformers::WEIGHTS
         );
     };
     let mut assets = vec![("model".to_owned(), file.clone())];
-    for name in weights::files(&file) {
+    for name in onnx::files(&file) {
         assets.push(weights_asset(&file, &name)?);
     }
     let settings = if model.is_dir() { Some(settings(model)) } else { settings_near(&file) };
@@ -151,14 +127,6 @@ fn settings_near(model: &Path) -> Option<Vec<(String, PathBuf)>> {
 fn settings(folder: &Path) -> Vec<(String, PathBuf)> {
     let named = SETTINGS.iter().map(|(name, file)| ((*name).to_owned(), folder.join(file)));
     let mut settings: Vec<(String, PathBuf)> = named.filter(|(_, path)| path.is_file()).collect();
-    let modules = settings.iter().find(|(name, _)| name == MODULES);
-    let modules = modules.and_then(|(_, path)| std::fs::read(path).ok()).unwrap_or_default();
-    let modules: Vec<Layer> = serde_json::from_slice(&modules).unwrap_or_default();
-    for Layer { path, .. } in modules.iter().filter(|layer| layer.has_files()) {
-        let files =
-            [(path.clone(), "config.json"), (format!("{path}.safetensors"), "model.safetensors")];
-        let files = files.map(|(name, file)| (name, folder.join(path).join(file)));
-        settings.extend(files.into_iter().filter(|(_, path)| path.is_file()));
-    }
+    settings.extend(sentence_transformers::assets(folder));
     settings
 }

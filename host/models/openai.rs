@@ -1,27 +1,56 @@
 //! Routes as clients of OpenAI speak them: they ask stored models. The answers come from ordinary
 //! jobs, and each names the slice id of its proof.
 //!
-//! `question` finds the model and makes the job, and `errors` adds the form in which these clients
+//! `job` finds the model and makes the job, and `errors` adds the form in which these clients
 //! read errors.
 
 mod errors;
-mod question;
-pub mod list;
-mod parts;
-pub mod chat;
-pub mod embeddings;
-pub mod transcriptions;
+mod job;
+mod list;
+mod stream;
+mod chat;
+mod embeddings;
+mod transcriptions;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use axum::Router;
 use axum::http::header::{HeaderMap, HeaderValue, LINK};
+use axum::routing::{get, post};
+use compute_interface::log::Routes as _;
+use utoipa::OpenApi;
 
-pub use self::errors::{add_errors, error_of};
-use super::slices::{SLICE_ID, tasks};
-use crate::job::SliceId;
+pub use self::errors::add_errors;
+use self::errors::error_of;
+use crate::service::ModelService;
+use compute_slices::job::SliceId;
+use compute_slices::routes::slices::{SLICE_ID, tasks};
 
 /// Longest body of a question in JSON.
 const QUESTION_BYTES_MAX: u64 = 8 << 20;
+
+/// OpenAPI description of the routes.
+#[derive(OpenApi)]
+#[openapi(paths(
+    chat::chat,
+    embeddings::embed,
+    transcriptions::transcribe,
+    list::list,
+    list::show
+))]
+pub struct OpenAiApi;
+
+impl ModelService {
+    pub fn routes(self) -> Router {
+        Router::new()
+            .at("/v1/chat/completions", post(chat::chat))
+            .at("/v1/embeddings", post(embeddings::embed))
+            .at("/v1/audio/transcriptions", post(transcriptions::transcribe))
+            .at("/v1/models", get(list::list))
+            .at("/v1/models/{*model}", get(list::show))
+            .with_state(self)
+    }
+}
 
 /// Returns the headers that name the proof of an answer.
 fn proof_headers(id: &SliceId) -> HeaderMap {

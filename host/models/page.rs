@@ -4,23 +4,29 @@
 use maud::{Markup, html};
 use serde_json::Value;
 
-use crate::base::text::printable;
-use crate::job::LANGUAGE;
-use crate::models::{ModelRecord, ModelTask};
-use crate::proof::SliceProof;
-use crate::service::SliceService;
+use crate::service::ModelService;
+use crate::store::{ModelRecord, ModelTask};
+use compute_base::text::printable;
+use compute_proof::SliceProof;
+use compute_slices::job::Conventions;
+use compute_slices::service::SliceService;
+
+/// Path and text of the script of [`chat_form`].
+pub const CHAT_SCRIPT: (&str, &str) = ("/page/chat.js", include_str!("page/chat.js"));
+/// Path and text of the script of [`onnx_form`].
+pub const ONNX_SCRIPT: (&str, &str) = ("/page/onnx.js", include_str!("page/onnx.js"));
 
 /// Most models that the forms offer.
 const MODELS_MAX: usize = 100;
 
 /// Renders the form with which people ask a stored model, and the place for any file.
-pub fn forms(service: &SliceService) -> Markup {
+pub fn chat_form(service: &ModelService) -> Markup {
     let models = service.models.list().unwrap_or_default();
     let of = |task: ModelTask| {
         let those = models.iter().filter(|record| record.task == task).take(MODELS_MAX);
         those.collect::<Vec<&ModelRecord>>()
     };
-    let (writers, listeners) = (of(ModelTask::Write), of(ModelTask::Listen));
+    let (writers, listeners) = (of(ModelTask::Generate), of(ModelTask::Transcribe));
     html! {
         div #any-drop .drop.scripted {
             p {
@@ -59,10 +65,38 @@ pub fn forms(service: &SliceService) -> Markup {
     }
 }
 
+/// Renders the form that uploads an ONNX model and runs it.
+pub fn onnx_form() -> Markup {
+    html! {
+        div #model-drop .drop.scripted {
+            p {
+                label for="model-file" { "Ask the model " }
+                input #model-file type="file" accept=".onnx";
+            }
+            p {
+                label for="model-questions" { "about images or tensors " }
+                input #model-questions type="file" multiple accept="image/*,.npy,.npz,.json";
+                span .note { " or drop them here" }
+            }
+            p {
+                label for="model-words" { "Statements " }
+                input #model-words type="text" maxlength="500" autocomplete="off"
+                    autocapitalize="none" spellcheck="false" aria-describedby="model-examples";
+            }
+            p #model-examples .note {
+                "None are needed, or for example: " code { "top=3, image 224x224 imagenet" }
+            }
+        }
+        p #model-status role="status" {}
+        ul #model-answers .images {}
+    }
+}
+
 /// Renders the question of a run and the model's answer, if the node has kept them.
-pub fn question_and_answer(service: &SliceService, proof: &SliceProof) -> Option<Markup> {
+pub fn prompt_and_completion(service: &SliceService, proof: &SliceProof) -> Option<Markup> {
     let job = proof.job();
-    let parts = service.runner.modules().parts().filter(|_| job.module == LANGUAGE.digest())?;
+    let parts = service.runner.modules().parts();
+    let parts = parts.filter(|_| Conventions::of(&job.module).completes_prompts)?;
     let question = String::from_utf8(parts.text(&job.input.blake3)?).ok()?;
     let answer = String::from_utf8(parts.text(&proof.output().blake3)?).ok()?;
     let messages = messages(&question);

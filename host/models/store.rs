@@ -13,7 +13,6 @@
 
 mod record;
 mod files;
-mod growing_text;
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -22,12 +21,12 @@ use std::path::{Path, PathBuf};
 use parking_lot::Mutex;
 
 use self::files::ModelFiles;
-pub use self::growing_text::GrowingText;
-pub use self::record::{ModelName, ModelRecord, ModelTask, NotAModelName, StoredFile};
-use crate::base::private_file;
-use crate::digest::Digest;
-use crate::sandbox::Asset;
-use crate::storage::{Reserve, StorageError};
+pub use self::record::{ModelName, ModelRecord, ModelTask, StoredFile};
+use compute_base::digest::Digest;
+use compute_base::private_file;
+use compute_base::storage::{Reserve, StorageError};
+use compute_sandbox::Asset;
+use compute_slices::batch::StoredAssets;
 
 /// Longest record: as many files as a job has assets, with some 150 bytes each.
 const RECORD_BYTES_MAX: u64 = 1 << 20;
@@ -180,15 +179,6 @@ impl Models {
         self.files.path(&file.digest)
     }
 
-    /// Returns the asset at a path of [`Models::path_of`]. Returns `None` for any other path.
-    pub fn asset_at(&self, path: &Path) -> Option<Asset> {
-        let digest: Digest = path.file_name()?.to_str()?.parse().ok()?;
-        let is_here =
-            path.parent()?.canonicalize().ok()? == self.files.directory.canonicalize().ok()?;
-        let bytes = path.metadata().ok().filter(|_| is_here)?.len();
-        self.files.open(&StoredFile { name: String::new(), digest, bytes }).ok()?
-    }
-
     fn asset(&self, record: &ModelRecord, file: &StoredFile) -> Result<Asset, ModelsError> {
         let asset = self.files.open(file)?;
         let path = || self.files.path(&file.digest);
@@ -224,6 +214,17 @@ impl Models {
     }
 }
 
+impl StoredAssets for Models {
+    /// Returns the asset at a path of [`Models::path_of`]. Returns `None` for any other path.
+    fn asset_at(&self, path: &Path) -> Option<Asset> {
+        let digest: Digest = path.file_name()?.to_str()?.parse().ok()?;
+        let is_here =
+            path.parent()?.canonicalize().ok()? == self.files.directory.canonicalize().ok()?;
+        let bytes = path.metadata().ok().filter(|_| is_here)?.len();
+        self.files.open(&StoredFile { name: String::new(), digest, bytes }).ok()?
+    }
+}
+
 /// Returns the total length of the files of a model.
 pub fn bytes_of(record: &ModelRecord) -> u64 {
     record.files.iter().map(|file| file.bytes).sum()
@@ -243,7 +244,7 @@ mod tests {
         NewModel {
             name: name.parse().unwrap(),
             workload: "language".to_owned(),
-            task: ModelTask::Write,
+            task: ModelTask::Generate,
             files: files.collect(),
         }
     }

@@ -1,11 +1,11 @@
-//! `GrowingText`: the text in an answer that a model still writes.
+//! `StreamedText`: the text in an answer that a model still writes.
 
 /// Beginning of an answer of the workload `language` in JSON.
 const HEAD: &[u8] = br#"{"text":""#;
 
 /// Reads the first member of an answer in JSON, `text`, from its parts.
 #[derive(Debug, Default)]
-pub struct GrowingText {
+pub struct StreamedText {
     /// Bytes that are no whole character yet.
     rest: Vec<u8>,
     place: TextPlace,
@@ -20,7 +20,7 @@ enum TextPlace {
     Behind,
 }
 
-impl GrowingText {
+impl StreamedText {
     /// Adds the next part of the answer, and returns the text in it.
     pub fn add(&mut self, part: &[u8]) -> String {
         if self.place == TextPlace::Behind {
@@ -84,7 +84,7 @@ mod tests {
         let text = "Zoë said: \"Hi\" \\ \u{1}\n\t😀.";
         let answer = json!({ "text": text, "tokens": 3, "more": "\"text\"" }).to_string();
         for length in 1..answer.len() {
-            let mut growing = GrowingText::default();
+            let mut growing = StreamedText::default();
             let parts = answer.as_bytes().chunks(length).map(|part| growing.add(part));
             assert_eq!(parts.collect::<String>(), text, "in parts of {length} bytes");
         }
@@ -93,7 +93,7 @@ mod tests {
     #[test]
     fn an_answer_without_text_has_none() {
         for answer in [&br#"{"outputs":[{"text":"a"}]}"#[..], b"[1, 2, 3, 4, 5]", b"\"", b"{}"] {
-            assert_eq!(GrowingText::default().add(answer), "");
+            assert_eq!(StreamedText::default().add(answer), "");
         }
     }
 }

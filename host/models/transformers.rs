@@ -7,10 +7,15 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use serde_json::Value;
 
+use super::sentence_transformers;
+
 pub const CONFIG: &str = "config.json";
 pub const WEIGHTS: &str = "model.safetensors";
 /// List of the files with the weights of a large model.
 pub const INDEX: &str = "model.safetensors.index.json";
+
+/// Asset with the default prompts of sentence-transformers.
+const PROMPTS: &str = "config_sentence_transformers";
 
 /// Files beside the weights, below their names as assets.
 const SETTINGS: [(&str, &str); 10] = [
@@ -30,11 +35,11 @@ const SETTINGS: [(&str, &str); 10] = [
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ModelKind {
     /// Writes an answer.
-    Writer,
+    Generator,
     /// Writes down speech.
-    Listener,
+    Transcriber,
     /// Classifies a text, finds names or passages in it, or makes its vector.
-    Reader,
+    Encoder,
 }
 
 impl ModelKind {
@@ -42,10 +47,12 @@ impl ModelKind {
     pub fn of(config: &[u8]) -> Option<Self> {
         let config: Value = serde_json::from_slice(config).ok()?;
         match config["model_type"].as_str()? {
-            "llama" | "mistral" | "qwen2" | "qwen3" | "gpt2" | "t5" | "mt5" => Some(Self::Writer),
-            "whisper" => Some(Self::Listener),
+            "llama" | "mistral" | "qwen2" | "qwen3" | "gpt2" | "t5" | "mt5" => {
+                Some(Self::Generator)
+            }
+            "whisper" => Some(Self::Transcriber),
             "bert" | "distilbert" | "roberta" | "xlm-roberta" | "camembert" | "mpnet" => {
-                Some(Self::Reader)
+                Some(Self::Encoder)
             }
             _ => None,
         }
@@ -78,7 +85,10 @@ pub fn assets(folder: &Path) -> anyhow::Result<Vec<(String, PathBuf)>> {
         false => shards(&folder.join(INDEX))?,
     };
     let weights = weights.into_iter().map(|name| (name.clone(), folder.join(name)));
-    Ok(settings.into_iter().chain(weights).filter(|(_, path)| path.is_file()).collect())
+    let prompts = (PROMPTS.to_owned(), folder.join(PROMPTS).with_extension("json"));
+    let assets = settings.into_iter().chain(weights).chain([prompts]);
+    let assets = assets.filter(|(_, path)| path.is_file());
+    Ok(assets.chain(sentence_transformers::assets(folder)).collect())
 }
 
 #[cfg(test)]
@@ -98,7 +108,7 @@ mod tests {
         write("1.safetensors", "");
         assert_eq!(ModelKind::in_folder(folder.path()), None, "one file is missing");
         write("2.safetensors", "");
-        assert_eq!(ModelKind::in_folder(folder.path()), Some(ModelKind::Writer));
+        assert_eq!(ModelKind::in_folder(folder.path()), Some(ModelKind::Generator));
         let names: Vec<String> =
             assets(folder.path()).unwrap().into_iter().map(|(name, _)| name).collect();
         assert_eq!(names, [CONFIG, INDEX, "1.safetensors", "2.safetensors"]);

@@ -15,8 +15,8 @@
 //! | `state/node.key`, `state/keys/` | the node's keys, and trusted ones (`key::ring`) |
 //! | `state/expelled/`               | evidence against members (`cluster::expelled`)  |
 //! | `state/made`                    | files written for the owner (`made_files`)      |
-//! | `state/films`                   | films made for the owner (`commands::films`)    |
-//! | `state/film-tasks/`             | films of clients (`films::store`)               |
+//! | `state/videos`                   | videos made for the owner (`commands::videos`)    |
+//! | `state/film-tasks/`             | videos of clients (`videos::store`)               |
 //! | `state/node.sock`               | the owner's socket (`interface::local_api`)     |
 //! | `state/lock`, `state/cache.key` | the lock, and the secret of `cache/`            |
 
@@ -33,13 +33,13 @@ use super::{NodeError, OpenNotice};
 use crate::base::node_files;
 use crate::base::private_file::{self, CreatedFile};
 use crate::base::random::random_bytes;
-use crate::commands::made_files::MadeFiles;
 use crate::config::{COMMENTED, Config};
 use crate::digest::MacKey;
 use crate::interface::local_api::SOCKET;
 use crate::key::Keyring;
 use crate::models::Models;
 use crate::modules::{CompiledCode, ProofParts, StoredModules};
+use compute_batch::MadeFiles;
 
 /// Name of the file in the state directory with the secret for `cache/`.
 const CACHE_KEY: &str = "cache.key";

@@ -1,8 +1,6 @@
 //! Batches of slices for the command line. The running node executes a batch, or the command itself
 //! does. A batch is one command, and its results come in the order of the files.
 
-pub(crate) mod route;
-
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -23,10 +21,9 @@ use crate::job::{
     PolicyError, Reuse, RunOptions, RunRequest, RunSettings, Slice, SliceError, SliceId, Tenant,
     USER_NAMES, Workload,
 };
-use crate::models::Models;
 use crate::modules::ModulesError;
 use crate::runner::{
-    CacheSource, HeardRun, RunAnswer, RunError, RunPart, RunResult, WorkloadRunner,
+    CacheSource, RunAnswer, RunError, RunPart, RunResult, StreamingRun, WorkloadRunner,
 };
 use crate::sandbox::{Priority, WorldSettings};
 pub use compute_interface::event_stream::Failure;
@@ -49,11 +46,10 @@ pub struct BatchRequest {
     pub args: Binary,
     /// Name in messages and source of each asset.
     pub assets: Vec<(String, AssetSource)>,
-    pub gas: Option<u64>,
-    pub memory_bytes: Option<u64>,
+    #[serde(flatten)]
+    pub limits: LimitsChoice,
     /// Settings of a WASI program; the names of the assets are above.
     pub world: WorldSettings,
-    pub timeout_ms: Option<u64>,
     pub id: Option<String>,
     pub no_cache: bool,
     pub policy: PolicyChoice,
@@ -61,9 +57,10 @@ pub struct BatchRequest {
     /// Whether the command understands [`BatchEvent::Compiling`].
     #[serde(default)]
     pub with_compiling: bool,
-    /// Whether the command hears the output of a single slice while its guest writes it.
-    #[serde(default)]
-    pub is_heard: bool,
+    /// Whether the output of a single slice is streamed while its guest writes it. The field keeps
+    /// its released name, because the running node may be of another release.
+    #[serde(default, rename = "is_heard")]
+    pub is_streamed: bool,
 }
 
 impl LongOperation for BatchRequest {
@@ -175,11 +172,17 @@ struct ReadySlice {
     known_output: Option<Digest>,
 }
 
-/// Runner of the batches of the owner, with the models and the defaults of the node.
+/// Files in the node's own state that a batch may use as assets. No other file there enters a job.
+pub trait StoredAssets: Send + Sync {
+    /// Returns the asset at `path`, if it is one of these files.
+    fn asset_at(&self, path: &Path) -> Option<Asset>;
+}
+
+/// Runner of the batches of the owner, with the stored assets and the defaults of the node.
 #[derive(Clone)]
 pub struct BatchRunner {
     pub runner: WorkloadRunner,
-    pub models: Arc<Models>,
+    pub stored_assets: Arc<dyn StoredAssets>,
     pub defaults: Arc<RunDefaults>,
 }
 
@@ -188,7 +191,7 @@ pub struct Batch {
     runner: WorkloadRunner,
     slices: Vec<ReadySlice>,
     with_output: bool,
-    is_heard: bool,
+    is_streamed: bool,
 }
 
 impl Batch {
@@ -222,9 +225,7 @@ impl Batch {
         let allowance = workload
             .as_ref()
             .map_or(defaults.of_strangers, |workload| defaults.allowance(workload));
-        let (gas, memory_bytes) = (request.gas, request.memory_bytes);
-        let choice = LimitsChoice { gas, memory_bytes, timeout_ms: request.timeout_ms };
-        let Allowance { limits, timeout_ms } = choice.or(allowance);
+        let Allowance { limits, timeout_ms } = request.limits.or(allowance);
         let settings = RunSettings { args: request.args.0.into(), assets, limits, world };
         let options = RunOptions {
             id: request.id.map(|id| id.parse::<SliceId>()).transpose()?,
@@ -256,7 +257,7 @@ impl Batch {
         let slices: Vec<ReadySlice> = slices.collect();
         Ok(Self {
             runner: node.runner.clone(),
-            is_heard: request.is_heard && slices.len() == 1,
+            is_streamed: request.is_streamed && slices.len() == 1,
             slices,
             with_output: request.with_output,
         })
@@ -272,12 +273,12 @@ impl Batch {
 
     /// Runs the slices, several at once, and returns the answers in the order of the files.
     pub fn run(self) -> impl Stream<Item = BatchPart> {
-        let Self { runner, mut slices, with_output, is_heard } = self;
-        if is_heard
+        let Self { runner, mut slices, with_output, is_streamed } = self;
+        if is_streamed
             && let Some(ReadySlice { file, request: Ok(request), .. }) =
                 slices.pop_if(|slice| slice.request.is_ok())
         {
-            return Either::Left(heard(runner.run_heard(request), file, runner));
+            return Either::Left(streamed(runner.run_streaming(request), file, runner));
         }
         let answers = stream::iter(slices)
             .map(move |ReadySlice { file, request, known_output }| {
@@ -301,7 +302,11 @@ impl Batch {
 }
 
 /// Returns the parts of a run on the slice in `file`.
-fn heard(run: HeardRun, file: PathBuf, runner: WorkloadRunner) -> impl Stream<Item = BatchPart> {
+fn streamed(
+    run: StreamingRun,
+    file: PathBuf,
+    runner: WorkloadRunner,
+) -> impl Stream<Item = BatchPart> {
     stream::unfold((run, file, runner), async |(mut run, file, runner)| {
         let part = match run.next().await? {
             RunPart::Written(output) => BatchPart::Written(output),
@@ -318,7 +323,7 @@ fn ended(ran: Result<RunAnswer, RunError>, file: &Path, runner: &WorkloadRunner)
     BatchPart::Ended((ran.map_err(|error| slice_failure(file, &error)), certificate))
 }
 
-/// Reads the assets: from a stored model, from a file, or from the command itself.
+/// Reads the assets: from the node's state, from a file, or from the command itself.
 fn read_assets(
     assets: Vec<(String, AssetSource)>,
     node: &BatchRunner,
@@ -329,7 +334,7 @@ fn read_assets(
             AssetSource::Inline(bytes) => return Ok(Asset::new(bytes.0)),
             AssetSource::File(path) => path.into_path(),
         };
-        if let Some(asset) = node.models.asset_at(&path) {
+        if let Some(asset) = node.stored_assets.asset_at(&path) {
             return Ok(asset);
         }
         let bytes = nodes

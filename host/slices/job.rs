@@ -4,7 +4,6 @@
 mod allowance;
 mod policy;
 mod slice;
-mod included;
 mod workload;
 mod world;
 
@@ -12,10 +11,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use self::allowance::{Allowance, LimitsChoice};
-pub use self::included::{
-    AMPLE, FILM, INCLUDED, IncludedModule, LANGUAGE, MEDIA, ONNX, SOUND, included, included_named,
-};
+pub use self::allowance::{AMPLE, Allowance, LimitsChoice, limits_of};
 pub use self::policy::{Placement, Policy, PolicyChoice, PolicyError};
 pub use self::slice::{OpenSlice, Slice, SliceError};
 pub use self::workload::{
@@ -33,6 +29,12 @@ pub use crate::sandbox::{Asset, HELD_BYTES_MAX};
 use crate::sandbox::{
     OutputSource, Priority, ROOT_TREE, WorldSettings, first_misread, is_asset_name, is_file_name,
 };
+pub use compute_included::{
+    AUDIO, Conventions, IMAGE, INCLUDED, IncludedModule, LANGUAGE, MUX, ONNX, VIDEO, included,
+    included_named,
+};
+#[doc(hidden)]
+pub use compute_included::{AUDIO as SOUND, IMAGE as MEDIA, MUX as FILM};
 
 /// Maximum bytes of arguments. Arguments are hashed for each slice, so larger data should be an
 /// asset.
@@ -141,36 +143,22 @@ impl JobSpec {
 
     /// Returns whether [`JobSpec::completed`] may change the settings of the world.
     pub fn may_be_incomplete(&self) -> bool {
-        (self.settings.world.output == OutputSource::Stdout && self.converts())
-            || (self.settings.world.seed.is_none() && self.runs_a_model())
+        let (conventions, world) = (Conventions::of(&self.workload.digest()), &self.settings.world);
+        (conventions.file_per_argument && world.output == OutputSource::Stdout)
+            || (conventions.fixed_seed && world.seed.is_none())
     }
 
-    fn runs(&self, module: &IncludedModule) -> bool {
-        self.workload.digest() == module.digest()
-    }
-
-    fn runs_a_model(&self) -> bool {
-        self.runs(&ONNX) || self.runs(&LANGUAGE)
-    }
-
-    /// Returns whether the workload converts pictures or sound.
-    fn converts(&self) -> bool {
-        self.runs(&MEDIA) || self.runs(&SOUND)
-    }
-
-    /// Sets what a workload of this program needs and the caller left open. The converters write a
-    /// file for each of several arguments, and all of them are the output. A model has the same
-    /// random numbers for each slice, so that equal tensors have equal answers, and the prepared
-    /// model serves more than one slice.
+    /// Sets what the [`Conventions`] of a built-in workload need and the caller left open.
     #[must_use]
     pub fn completed(mut self) -> Self {
         if self.may_be_incomplete() {
-            let converts = self.converts();
+            let conventions = Conventions::of(&self.workload.digest());
             let world = Arc::make_mut(&mut self.settings.world);
-            match converts {
-                true if self.settings.args.contains(&0) => world.output = OutputSource::Tree,
-                true => {}
-                false => world.seed = Some(0),
+            if conventions.file_per_argument && self.settings.args.contains(&0) {
+                world.output = OutputSource::Tree;
+            }
+            if conventions.fixed_seed {
+                world.seed = Some(0);
             }
         }
         self
@@ -292,8 +280,8 @@ mod tests {
         };
         assert_eq!(completed("onnx", b"top=1\0softmax", None), (Some(0), OutputSource::Stdout));
         assert_eq!(completed("onnx", b"", Some(7)), (Some(7), OutputSource::Stdout));
-        assert_eq!(completed("media", b"webp\0png", None), (None, OutputSource::Tree));
-        assert_eq!(completed("sound", b"opus", None), (None, OutputSource::Stdout));
+        assert_eq!(completed("image", b"webp\0png", None), (None, OutputSource::Tree));
+        assert_eq!(completed("audio", b"opus", None), (None, OutputSource::Stdout));
         assert_eq!(completed("transcode", b"a\0b", None), (None, OutputSource::Stdout));
     }
 }

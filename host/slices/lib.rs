@@ -13,14 +13,14 @@ use compute_sandbox::{self as sandbox, digest, limits};
 pub mod job;
 /// Compiled modules, in memory and as files.
 pub mod modules;
-/// Stored models, and the text of their answers.
-pub mod models;
 /// `WorkloadRunner`: cache, single flight, dispatch.
 pub mod runner;
 /// Tasks: slices that are accepted on disk, and run to an end across restarts.
 pub mod tasks;
 /// Limits, policies and other decisions of the node's owner about all runs.
 pub mod defaults;
+/// Batches: the slices of a command, run by the running node or by the command itself.
+pub mod batch;
 /// `SliceService`: what the routes and the page need.
 pub mod service;
 /// Runs: lists of tasks and of runs that have ended, with the reason of each failure.
@@ -31,8 +31,6 @@ pub mod verify;
 pub mod metrics;
 /// Errors as responses of the HTTP API.
 pub mod problems;
-/// Batches: the slices of a command, run by the running node or by the command itself.
-pub mod batch;
 /// Log lines about guests that failed.
 pub mod incidents;
 /// Routes of the HTTP API.

@@ -9,10 +9,9 @@ mod hours;
 pub mod runs;
 mod output;
 mod proof;
-mod talk;
 mod run;
 pub mod slices;
-pub mod forms;
+pub mod form;
 pub mod modules;
 mod verify;
 mod buyer;
@@ -33,14 +32,6 @@ use self::runs::ListQuery;
 use crate::base::text::{explained, printable};
 use crate::routes::slices::output::EndedRun;
 use crate::service::SliceService;
-
-/// Scripts of the forms on the front page: the path of each, and its text.
-pub const SCRIPTS: [(&str, &str); 4] = [
-    ("/page/pictures.js", include_str!("page/pictures.js")),
-    ("/page/models.js", include_str!("page/models.js")),
-    ("/page/guests.js", include_str!("page/guests.js")),
-    ("/page/talk.js", include_str!("page/talk.js")),
-];
 
 /// The documents about runs.
 #[derive(Clone)]

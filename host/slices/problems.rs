@@ -2,29 +2,16 @@
 
 use std::time::Duration;
 
-use compute_interface::disk::{of_storage, of_write, refused};
+use compute_interface::disk::of_storage;
 use compute_interface::problem::HttpProblem;
 
 use crate::job::JobError;
-use crate::models::ModelsError;
 pub use crate::modules::{of_module, of_stored};
 use crate::runs::RunsError;
-use crate::tasks::{AcceptError, AgainError, QueueError, TaskStoreError};
+use crate::tasks::{AcceptError, QueueError, RetryError, TaskStoreError};
 
 /// Delay until a retry while the queue is full. A task may have ended by then.
 const FULL_RETRY: Duration = Duration::from_secs(10);
-
-impl From<ModelsError> for HttpProblem {
-    fn from(error: ModelsError) -> Self {
-        match &error {
-            ModelsError::NotFound { .. } => Self::new(404, "model_not_found", error.to_string())
-                .with(|body| body.param = Some("model")),
-            ModelsError::NoSpace(cause) => refused(cause),
-            ModelsError::Io { cause, .. } => of_write("model_store", &error, cause),
-            _ => Self::of_host("model_store", &error),
-        }
-    }
-}
 
 /// Returns the response to a request whose job has too many arguments or assets.
 pub fn of_job(error: &JobError) -> HttpProblem {
@@ -53,15 +40,15 @@ impl From<QueueError> for HttpProblem {
     }
 }
 
-impl From<AgainError> for HttpProblem {
-    fn from(error: AgainError) -> Self {
+impl From<RetryError> for HttpProblem {
+    fn from(error: RetryError) -> Self {
         let message = error.to_string();
         match error {
-            AgainError::NoSuchTask(_) => Self::new(404, "no_such_task", message),
-            AgainError::NotEnded => Self::new(409, "not_ended", message),
-            AgainError::NoInput => Self::new(410, "input_gone", message),
-            AgainError::Queue(error) => error.into(),
-            AgainError::Store(_) | AgainError::Slice(_) => Self::of_host("store", &error),
+            RetryError::NoSuchTask(_) => Self::new(404, "no_such_task", message),
+            RetryError::NotEnded => Self::new(409, "not_ended", message),
+            RetryError::NoInput => Self::new(410, "input_gone", message),
+            RetryError::Queue(error) => error.into(),
+            RetryError::Store(_) | RetryError::Slice(_) => Self::of_host("store", &error),
         }
     }
 }
@@ -69,7 +56,7 @@ impl From<AgainError> for HttpProblem {
 impl From<RunsError> for HttpProblem {
     fn from(error: RunsError) -> Self {
         match error {
-            RunsError::Again(error) => error.into(),
+            RunsError::Retry(error) => error.into(),
             RunsError::Module(_) => Self::new(404, "no_such_module", error.to_string()),
             RunsError::NoSuchRun(_) => Self::new(404, "no_such_run", error.to_string()),
             RunsError::Storage(_) | RunsError::Tasks(_) => Self::of_host("store", &error),

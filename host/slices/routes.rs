@@ -1,14 +1,13 @@
-//! Routes of slices, modules and models.
+//! Routes of slices and modules.
 //!
 //! * `modules` and `slices` are the API for module authors and buyers.
-//! * `openai` has the routes of clients of OpenAI, for stored models.
 //! * `schema` has the JSON bodies.
 
 pub mod schema;
-mod remedy;
+pub mod remedy;
 pub mod modules;
 pub mod slices;
-pub mod openai;
+mod batch;
 
 use axum::Router;
 use axum::routing::{get, post};
@@ -17,10 +16,9 @@ use compute_interface::log::Routes as _;
 use compute_interface::schema::{SliceIdSchema, TaskIdSchema};
 use utoipa::OpenApi;
 
-use self::openai::{chat, embeddings, transcriptions};
 use self::schema::{ReferenceWorkloadSchema, TaskBody};
-use self::slices::{again, events, output, tasks};
-use crate::batch::{self, BatchRequest};
+use self::slices::{events, output, retry, tasks};
+use crate::batch::BatchRequest;
 use crate::service::SliceService;
 use crate::{modules as stored, runs};
 
@@ -35,16 +33,11 @@ use crate::{modules as stored, runs};
         slices::run,
         tasks::status,
         tasks::cancel,
-        again::again,
+        retry::retry,
         events::events,
         output::log,
         output::output,
         slices::proof,
-        chat::chat,
-        embeddings::embed,
-        transcriptions::transcribe,
-        openai::list::list,
-        openai::list::show,
     ),
     components(schemas(ReferenceWorkloadSchema, SliceIdSchema, TaskBody, TaskIdSchema))
 )]
@@ -59,16 +52,12 @@ impl SliceService {
             .at("/v1/slices", post(slices::run).put(slices::run))
             .at("/v1/slices/{task}", get(tasks::status))
             .at("/v1/slices/{task}/cancel", post(tasks::cancel))
-            .at("/v1/slices/{task}/again", post(again::again))
+            .at("/v1/slices/{task}/retry", post(retry::retry))
+            .at("/v1/slices/{task}/again", post(retry::retry))
             .at("/v1/slices/{task}/events", get(events::events))
             .at("/v1/slices/{task}/log", get(output::log))
             .at("/v1/slices/{task}/output", get(output::output))
             .at("/v1/proofs/{slice_id}", get(slices::proof))
-            .at("/v1/chat/completions", post(chat::chat))
-            .at("/v1/embeddings", post(embeddings::embed))
-            .at("/v1/audio/transcriptions", post(transcriptions::transcribe))
-            .at("/v1/models", get(openai::list::list))
-            .at("/v1/models/{*model}", get(openai::list::show))
             .with_state(self.clone())
             .merge(runs::routes(self))
     }
@@ -76,9 +65,6 @@ impl SliceService {
     /// Returns the routes for the commands of the node's owner.
     pub fn owner_routes(self) -> Router {
         let modules = stored::commands::owner_routes(self.runner.modules().clone());
-        Router::new()
-            .at(BatchRequest::PATH, post(batch::route::execute))
-            .with_state(self)
-            .merge(modules)
+        Router::new().at(BatchRequest::PATH, post(batch::execute)).with_state(self).merge(modules)
     }
 }

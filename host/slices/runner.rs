@@ -17,7 +17,7 @@ mod proof_store;
 mod proof_writer;
 mod remote;
 mod execute;
-mod heard_run;
+mod streaming_run;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -32,7 +32,6 @@ pub use self::answer::{CacheSource, RunAnswer, RunError, RunResult, reason_of};
 pub use self::capacity::Capacity;
 pub use self::earnings::{Earnings, Pay};
 use self::execute::CallerLink;
-pub use self::heard_run::{HeardRun, RunPart};
 use self::observation::{AnswerCounts, UsageGuard};
 pub use self::observation::{Observation, RequestUsage, SourceCounts};
 pub use self::proof_store::{NewProof, NumberedProofs, OpenedProofs, ProofStore};
@@ -40,6 +39,9 @@ use self::proof_writer::{PendingReply, ProofWriter};
 pub use self::remote::{RemoteAnswer, RemoteAnswerFuture, RemoteRun, RemoteRunner};
 use self::remote::{RemoteStep, RunPlace};
 use self::single_flight::{FlightRole, Follower, SingleFlight};
+#[doc(hidden)]
+pub use self::streaming_run::StreamingRun as HeardRun;
+pub use self::streaming_run::{RunPart, StreamingRun};
 use self::threads::SliceThreads;
 pub use self::threads::ThreadsError;
 use crate::base::process::cores;

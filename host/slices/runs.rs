@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 pub use self::operations::{
-    CancelRun, ListRuns, PAGE_RUNS_MAX, RepeatRun, RunPage, ShowRun, ShownRun,
+    CancelRun, ListRuns, PAGE_RUNS_MAX, RetryRun, RunPage, ShowRun, ShownRun,
 };
 pub use self::position::{NotAPosition, RunPosition};
 pub use self::routes::{RunApi, check_limits, routes};
@@ -24,7 +24,7 @@ use crate::modules::{ModuleKey, NotAName, StoredError};
 use crate::proof::SliceProof;
 use crate::runner::{WorkloadRunner, reason_of};
 use crate::storage::StorageError;
-use crate::tasks::{AgainError, Status, TaskId, TaskOutcome, TaskPhase, TaskQueue, TaskStoreError};
+use crate::tasks::{RetryError, Status, TaskId, TaskOutcome, TaskPhase, TaskQueue, TaskStoreError};
 
 /// Task, or run that has ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -171,7 +171,7 @@ pub enum RunsError {
     )]
     NoTask(String),
     #[error(transparent)]
-    Again(#[from] AgainError),
+    Retry(#[from] RetryError),
 }
 
 /// Cancels the task whose id is `id` or begins with it.
@@ -201,7 +201,7 @@ pub fn repeat<E: From<RunsError>>(
     let task = task.ok_or_else(|| RunsError::NoTask(id.to_owned()))?;
     let status = queue.status(tenant, &task).map_err(RunsError::from)?;
     let workload = status.map_or(Workload::Transcode, |status| status.known.task.workload.into());
-    let new = queue.submit_again(tenant, &task, limits(&workload)?).map_err(RunsError::from)?;
+    let new = queue.resubmit(tenant, &task, limits(&workload)?).map_err(RunsError::from)?;
     Ok(show(queue, tenant, &new.to_string())?)
 }
 

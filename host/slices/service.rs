@@ -1,13 +1,15 @@
-//! `SliceService`: what the routes of slices, modules and models need, and their parts of the page.
+//! `SliceService`: what the routes of slices and modules need, and their parts of the web UI.
 
 use std::sync::Arc;
 
 use compute_interface::pools::ServicePools;
+use maud::Markup;
 use tokio::sync::watch;
 
 use crate::base::time::system_clock;
+use crate::batch::StoredAssets;
 use crate::defaults::RunDefaults;
-use crate::models::Models;
+use crate::proof::SliceProof;
 use crate::runner::WorkloadRunner;
 use crate::tasks::TaskQueue;
 
@@ -15,7 +17,7 @@ use crate::tasks::TaskQueue;
 #[derive(Clone)]
 pub struct SliceService {
     pub runner: WorkloadRunner,
-    pub models: Arc<Models>,
+    pub stored_assets: Arc<dyn StoredAssets>,
     pub queue: Arc<TaskQueue>,
     pub defaults: Arc<RunDefaults>,
     /// Longest slice that a request can upload.
@@ -23,6 +25,8 @@ pub struct SliceService {
     pub pools: ServicePools,
     /// True when the node is to shut down.
     pub stopping: watch::Receiver<bool>,
+    /// Renders what another package adds to the page of a run, above its output.
+    pub run_section: fn(&Self, &SliceProof) -> Option<Markup>,
 }
 
 impl SliceService {

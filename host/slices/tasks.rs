@@ -7,11 +7,11 @@ mod task;
 mod quota;
 mod store;
 mod fair_queue;
-/// Retry policy, which films follow too.
+/// Retry policy, which videos follow too.
 pub mod retry;
 mod upload;
 mod worker;
-mod again;
+mod resubmit;
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
@@ -21,9 +21,9 @@ use std::time::Instant;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 
-pub use self::again::AgainError;
 use self::fair_queue::FairQueue;
 pub use self::quota::QueueLimits;
+pub use self::resubmit::RetryError;
 pub use self::store::{AcceptError, OpenedTasks, StagedTask, TaskStore, TaskStoreError};
 pub use self::task::{
     NotATaskId, Task, TaskId, TaskInfo, TaskOutcome, TaskOutput, TaskWorkload, WaitingTask,

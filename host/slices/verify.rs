@@ -17,7 +17,9 @@ pub use self::child::{COMMAND as VERIFY_COMMAND, serve_one_job};
 pub use self::diff::{DiffSide, Difference, TraceError, TraceFile, diff, trace};
 pub use self::doctor::{Diagnosis, doctor};
 pub use self::guest::{GuestError, GuestReader, NamedGuest};
-pub use self::job::{Case, EngineResult, EngineRun, SliceSource};
+#[doc(hidden)]
+pub use self::job::JobInputs as Case;
+pub use self::job::{EngineResult, EngineRun, JobInputs, SliceSource};
 pub use self::matrix::{Cell, Matrix, RunCount};
 pub use self::page::{CHECKER, PACKED_BYTES_MAX, Packed, PackedFile, ending_of, page};
 pub use self::profile::{FunctionGas, Profile, ProfileEntry, profile};

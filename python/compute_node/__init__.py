@@ -17,19 +17,21 @@ from .errors import ComputeError, GuestFailed, MapFailed, NodeError
 from .proof import InvalidProof
 
 if TYPE_CHECKING:
-    from .films import Film, NewFilm
     from .node import Node
     from .run import Result
     from .tasks import Run, Task
+    from .videos import Film, NewFilm, NewVideo, Video
 else:
     # The module of each type that needs the HTTP client.
     CLIENT = {
-        "Film": "films",
-        "NewFilm": "films",
+        "Film": "videos",
+        "NewFilm": "videos",
+        "NewVideo": "videos",
         "Node": "node",
         "Result": "run",
         "Run": "tasks",
         "Task": "tasks",
+        "Video": "videos",
     }
 
     def __getattr__(name: str) -> type:
@@ -47,10 +49,12 @@ __all__ = [
     "InvalidProof",
     "MapFailed",
     "NewFilm",
+    "NewVideo",
     "Node",
     "NodeError",
     "Result",
     "Run",
     "Task",
+    "Video",
     "check",
 ]

@@ -29,7 +29,7 @@ BAR_CHARS = 30
 # Ending of outputs, unless the caller chooses another.
 OUTPUT = ".output"
 # Workloads whose argument begins with the format of the output.
-CONVERTERS = ("media", "sound")
+CONVERTERS = ("image", "audio", "media", "sound")
 
 
 class Item(NamedTuple):
@@ -39,7 +39,7 @@ class Item(NamedTuple):
     target: Path | None = None
     proof: Path | None = None
     named: Path | None = None
-    """The target under a name by which viewers know a picture or a sound."""
+    """The target under a name by which viewers know an image or an audio file."""
 
 
 def run_files(
@@ -130,7 +130,7 @@ def list_files(
 
 
 def format_of(guest: str, job: Job) -> str | None:
-    """Returns the format of a new picture or sound, which its name should end with."""
+    """Returns the format of a new image or audio, which its name should end with."""
     args = arguments(job)
     if guest not in CONVERTERS or len(args) != 1:
         return None

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 from .connection import Connection, Params
-from .films import Film
+from .videos import Video
 from .job import Job, body, given, query
 from .mapping import OUTPUT, run_files
 from .run import Result, run_slice
@@ -27,7 +27,7 @@ class Node:
     """A node that runs guests on slices of data.
 
     Data can be bytes, the name of a file, or a file that is open in binary mode. A guest is the
-    name or the digest of a stored module, or a workload of the node: `media`, `sound`, `onnx`,
+    name or the digest of a stored module, or a workload of the node: `image`, `audio`, `onnx`,
     `transcode` or `inference`.
 
     Without parameters, the address and the token come from the environment: `COMPUTE_NODE_URL`,
@@ -106,7 +106,7 @@ class Node:
 
         `files` may also be a folder: all visible files below it. The output and the proof of
         `a.txt` go to `a.txt.output` and `a.txt.proof` in the folder `out`; `suffix` replaces
-        `.output`. A new picture or sound also has a name that ends in its format, such as
+        `.output`. A new image or audio also has a name that ends in its format, such as
         `a.jpg.webp`. Without `out`, all outputs are in memory.
 
         A result that is there already is skipped, if its proof is of the same bytes, module and
@@ -134,19 +134,25 @@ class Node:
         """Returns the task with this id."""
         return Task(self._connection, quote(id, safe=""))
 
-    def convert_film(self, film: Source, to: str) -> Film:
-        """Lets the node convert a film, and returns as soon as the film is on its disk.
+    def convert_video(self, video: Source, to: str) -> Video:
+        """Lets the node convert a video, and returns as soon as the video is on its disk.
 
-        `to` has the format of the new film, its size and other words, such as `webm 720`.
+        `to` has the format of the new video, its size and other words, such as `webm 720`.
         """
         status = self._connection.read(
-            "POST", "/v1/films", params=[("to", to)], body=opener(film), can_repeat=False
+            "POST", "/v1/videos", params=[("to", to)], body=opener(video), can_repeat=False
         )
-        return self.film(json.loads(status)["film"])
+        return self.video(json.loads(status)["video"])
 
-    def film(self, id: str) -> Film:
-        """Returns the film with this id."""
-        return Film(self._connection, quote(id, safe=""))
+    def video(self, id: str) -> Video:
+        """Returns the video with this id."""
+        return Video(self._connection, quote(id, safe=""))
+
+    def convert_film(self, film: Source, to: str) -> Video:
+        """Alias of `convert_video`."""
+        return self.convert_video(film, to)
+
+    film = video
 
     def runs(
         self,

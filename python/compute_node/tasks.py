@@ -60,13 +60,15 @@ class Task:
         """Cancels the task, unless it has ended, and returns its status."""
         return dict(json.loads(self._connection.read("POST", f"/v1/slices/{self.id}/cancel")))
 
-    def again(self, *, gas: int | None = None, timeout: float | None = None) -> Task:
+    def retry(self, *, gas: int | None = None, timeout: float | None = None) -> Task:
         """Submits a failed task once more, also with other limits, and returns the new one."""
         limits = {"gas": gas, "timeout_ms": None if timeout is None else round(1000 * timeout)}
         given = [(name, limit) for name, limit in limits.items() if limit is not None]
-        path = f"/v1/slices/{self.id}/again"
+        path = f"/v1/slices/{self.id}/retry"
         answer = self._connection.read("POST", path, params=given, can_repeat=False)
         return Task(self._connection, json.loads(answer)["task"])
+
+    again = retry
 
     def events(self) -> Iterator[dict[str, Any]]:
         """Yields the status at each change, up to the end of the task."""

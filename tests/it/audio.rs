@@ -1,4 +1,4 @@
-//! The workload `sound`: sounds in, sounds out, on the command line and over HTTP.
+//! The workload `audio`: audio in, audio out, on the command line and over HTTP.
 
 use crate::support::{Ran, TestNode, Workplace, root};
 
@@ -20,11 +20,11 @@ fn convert(here: &Workplace, arguments: &[&str]) -> Ran {
 }
 
 #[test]
-fn only_the_sounds_of_a_folder_become_sounds() {
+fn only_the_audio_of_a_folder_become_audio() {
     let here = Workplace::new();
     here.file("songs/a.wav", wav(8_000, 800));
     here.file("songs/live/b.WAV", wav(44_100, 4_410));
-    here.file("songs/cover.jpg", "a picture, which stays as it is");
+    here.file("songs/cover.jpg", "an image, which stays as it is");
     let first = convert(&here, &["songs", "--to", "opus mono 24k", "--out", "small"]);
     assert_eq!(first.code, 0, "{first:?}");
     assert!(first.stderr.contains("done: 2 converted; "), "{first:?}");
@@ -36,7 +36,7 @@ fn only_the_sounds_of_a_folder_become_sounds() {
 }
 
 #[test]
-fn sounds_of_people_are_converted_to_their_end() {
+fn audio_of_people_are_converted_to_their_end() {
     let here = Workplace::new();
     let file = |name: &str| std::fs::read(root().join("tests/sound/files").join(name)).unwrap();
     let radio = file("radio.aac");
@@ -49,7 +49,7 @@ fn sounds_of_people_are_converted_to_their_end() {
     assert!(ran.stderr.contains("radio.aac`: the AAC file ends within a packet"), "{ran:?}");
     for (name, channels, rate, seconds) in [
         ("episode", 2, 44_100, 3.0),
-        ("film", 6, 48_000, 0.5),
+        ("video", 6, 48_000, 0.5),
         ("radio", 2, 44_100, 3.0),
         ("voicemail", 1, 8_000, 1.0),
     ] {
@@ -76,7 +76,7 @@ fn a_song_keeps_its_names() {
 }
 
 #[test]
-fn several_new_sounds_come_from_one_run_with_a_proof() {
+fn several_new_audio_come_from_one_run_with_a_proof() {
     let here = Workplace::new();
     let old = wav(8_000, 800);
     here.file("a.wav", &old);
@@ -93,28 +93,28 @@ fn several_new_sounds_come_from_one_run_with_a_proof() {
 }
 
 #[test]
-fn sounds_and_pictures_need_a_command_each() {
+fn audio_and_images_need_a_command_each() {
     let here = Workplace::new();
     here.file("a.wav", wav(8_000, 80));
     let ran = convert(&here, &["a.wav", "--to", "opus", "--to", "webp"]);
     assert_eq!(ran.code, 2, "{ran:?}");
-    assert!(ran.stderr.contains("`opus` is a sound and `webp` is none"), "{ran:?}");
+    assert!(ran.stderr.contains("`opus` is an audio file and `webp` is none"), "{ran:?}");
 }
 
 #[test]
-fn a_file_that_is_no_sound_is_named_with_its_fault() {
+fn a_file_that_is_no_audio_is_named_with_its_fault() {
     let here = Workplace::new();
     here.file("a.mp3", "<!doctype html>");
     let ran = convert(&here, &["a.mp3", "--to", "opus"]);
     assert_eq!(ran.code, 1, "{ran:?}");
     assert!(ran.stderr.contains("error: `a.mp3`: "), "{ran:?}");
-    assert!(ran.stderr.contains("download the sound itself"), "{ran:?}");
+    assert!(ran.stderr.contains("download the audio itself"), "{ran:?}");
 }
 
 #[test]
-fn a_client_converts_sound_over_http() {
+fn a_client_converts_audio_over_http() {
     let node = TestNode::start();
-    let line = "POST /v1/slices?workload=sound&arg=flac+rate%3D16000";
+    let line = "POST /v1/slices?workload=audio&arg=flac+rate%3D16000";
     let answer = node.request(line, &[("accept", "audio/*")], &wav(8_000, 800));
     assert_eq!(answer.status(), 200, "{}", answer.text());
     assert_eq!(answer.headers["content-type"], "audio/flac");

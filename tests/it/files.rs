@@ -5,7 +5,7 @@ use std::os::unix::fs::symlink;
 use std::process::{Command, Stdio};
 
 use crate::full_disk::with_mounts;
-use crate::media::bmp;
+use crate::image::bmp;
 use crate::support::wasi::{cat, program};
 use crate::support::{Ran, Workplace};
 

@@ -6,7 +6,7 @@ use std::io::Read as _;
 use std::path::PathBuf;
 
 use compute_host::digest::Digest;
-use compute_host::job::{Asset, MEDIA, RunRequest, Slice, Workload, transcode_streaming};
+use compute_host::job::{Asset, IMAGE, RunRequest, Slice, Workload, transcode_streaming};
 use compute_host::runner::{Capacity, RunAnswer, WorkloadRunner};
 use compute_host::sandbox::{Outcome, Trap};
 
@@ -223,7 +223,7 @@ fn the_tutorial_shows_the_source_of_the_built_guest() {
 fn a_module_that_comes_with_the_program_has_a_name() {
     let here = Workplace::new();
     let exported = |digest| format!("{digest}  x.wasm\n");
-    here.run("compute module export media x.wasm").is(0, &exported(MEDIA.digest()), "");
+    here.run("compute module export media x.wasm").is(0, &exported(IMAGE.digest()), "");
     assert_eq!(here.run("compute module remove media").code, 2);
     // A stored module of this name takes precedence.
     here.file("one.wat", text("one"));

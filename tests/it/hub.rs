@@ -67,11 +67,11 @@ fn answer(mut stream: TcpStream, seen: &Mutex<Vec<(String, usize)>>) {
 #[test]
 fn a_model_is_fetched_once_by_its_name() {
     let (here, hub) = (Workplace::new(), Hub::start());
-    let picture = root().join("examples/digits/drawn-7.png");
+    let image = root().join("examples/digits/drawn-7.png");
     let home = here.path("hub");
     let ask = |offline: &str| {
         let mut ask = here.command(["compute", "infer", "some/digits", "--top", "1"]);
-        ask.arg(&picture).env("HF_ENDPOINT", &hub.address).env("HF_HOME", &home);
+        ask.arg(&image).env("HF_ENDPOINT", &hub.address).env("HF_HOME", &home);
         ask.env("HF_HUB_OFFLINE", offline);
         Ran::of(ask)
     };

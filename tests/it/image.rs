@@ -1,10 +1,10 @@
-//! The workload `media`: pictures in, pictures out, on the command line and over HTTP.
+//! The workload `image`: images in, images out, on the command line and over HTTP.
 
 use std::fmt::Write as _;
 
 use crate::support::{Ran, TestNode, Workplace, blake3, root};
 
-/// Returns a picture in the format BMP, whose bytes are plain enough to write here.
+/// Returns an image in the format BMP, whose bytes are plain enough to write here.
 pub fn bmp(width: u32, height: u32) -> Vec<u8> {
     let row = (width * 3).next_multiple_of(4);
     let bytes = row * height;
@@ -29,12 +29,12 @@ fn convert(here: &Workplace, arguments: &[&str]) -> Ran {
 }
 
 #[test]
-fn a_folder_of_pictures_is_converted_once() {
+fn a_folder_of_images_is_converted_once() {
     let here = Workplace::new();
     for (name, width) in [("photos/a.bmp", 40), ("photos/trip/b.BMP", 60)] {
         here.file(name, bmp(width, 20));
     }
-    here.file("photos/notes.txt", "no picture");
+    here.file("photos/notes.txt", "no image");
     let first = convert(&here, &["photos", "--to", "PNG 20", "--out", "web"]);
     assert_eq!(first.code, 0, "{first:?}");
     assert!(first.stderr.contains("done: 2 converted; "), "{first:?}");
@@ -48,12 +48,12 @@ fn a_folder_of_pictures_is_converted_once() {
     let other = convert(&here, &["photos", "--to", "png 30", "--out", "web", "--json"]);
     let line: serde_json::Value =
         serde_json::from_str(other.stdout.lines().next().unwrap()).unwrap();
-    assert_eq!(line["pictures"][0]["file"], "web/a.png");
+    assert_eq!(line["images"][0]["file"], "web/a.png");
     assert_eq!(png_size(&std::fs::read(here.path("web/a.png")).unwrap()), (30, 15));
 }
 
 #[test]
-fn the_running_node_converts_each_picture_once() {
+fn the_running_node_converts_each_image_once() {
     let node = TestNode::start();
     node.here.file("a.bmp", bmp(8, 4));
     node.here.file("b.bmp", bmp(9, 4));
@@ -64,7 +64,7 @@ fn the_running_node_converts_each_picture_once() {
 }
 
 #[test]
-fn several_new_pictures_come_from_one_run() {
+fn several_new_images_come_from_one_run() {
     let here = Workplace::new();
     here.file("a.bmp", bmp(40, 20));
     let ran = convert(&here, &["a.bmp", "--to", "small.png 10", "--to", "png 30", "--proof"]);
@@ -89,14 +89,14 @@ fn a_folder_with_its_results_is_converted_again() {
 }
 
 #[test]
-fn a_picture_that_was_there_is_not_lost() {
+fn an_image_that_was_there_is_not_lost() {
     let here = Workplace::new();
     here.file("a.bmp", bmp(4, 4));
-    let other = here.file("a.png", "another picture");
+    let other = here.file("a.png", "another image");
     let ran = convert(&here, &["a.bmp", "--to", "png"]);
     assert_eq!(ran.code, 2, "{ran:?}");
     assert!(ran.stderr.contains("`a.png` exists") && ran.stderr.contains("--out"), "{ran:?}");
-    assert_eq!(std::fs::read(other).unwrap(), b"another picture");
+    assert_eq!(std::fs::read(other).unwrap(), b"another image");
 }
 
 #[test]
@@ -104,10 +104,10 @@ fn files_that_are_left_out_are_counted() {
     let here = Workplace::new();
     here.file("photos/a.bmp", bmp(4, 4));
     for name in ["b.nef", "trip/c.NEF", "d.pdf"] {
-        here.file(format!("photos/{name}"), "no picture that can be read");
+        here.file(format!("photos/{name}"), "no image that can be read");
     }
-    let note = "note: left out 2 .nef, 1 .pdf: no pictures that can be read\n";
-    // The new picture and its proof are not counted.
+    let note = "note: left out 2 .nef, 1 .pdf: no images that can be read\n";
+    // The new image and its proof are not counted.
     for _ in 0..2 {
         let ran = convert(&here, &["photos", "--to", "avif", "--proof", "--json"]);
         assert_eq!(ran.code, 0, "{ran:?}");
@@ -123,7 +123,7 @@ fn an_original_that_looks_like_a_result_is_named() {
     here.file("photos/a.png", "another original");
     let ran = convert(&here, &["photos", "--to", "png"]);
     assert_eq!(ran.code, 2, "{ran:?}");
-    assert!(ran.stderr.contains("a.png` exists, and is another picture"), "{ran:?}");
+    assert!(ran.stderr.contains("a.png` exists, and is another image"), "{ran:?}");
     assert!(ran.stderr.contains("was not converted either"), "{ran:?}");
 }
 
@@ -139,7 +139,7 @@ fn a_command_keeps_the_compiled_converter() {
 }
 
 #[test]
-fn a_picture_comes_from_a_pipe() {
+fn an_image_comes_from_a_pipe() {
     let here = Workplace::new();
     let file = here.file("a.bmp", bmp(4, 4));
     let mut command = here.command(["compute", "convert", "-", "--to", "png"]);
@@ -149,9 +149,9 @@ fn a_picture_comes_from_a_pipe() {
 }
 
 #[test]
-fn a_file_that_is_no_picture_is_named_with_its_fault() {
+fn a_file_that_is_no_image_is_named_with_its_fault() {
     let here = Workplace::new();
-    here.file("a.png", "%PDF-1.7 and no picture");
+    here.file("a.png", "%PDF-1.7 and no image");
     here.file("b.bmp", bmp(4, 4));
     let ran = convert(&here, &["a.png", "b.bmp", "--to", "webp"]);
     assert_eq!(ran.code, 1, "{ran:?}");
@@ -162,9 +162,9 @@ fn a_file_that_is_no_picture_is_named_with_its_fault() {
     assert!(ran.stderr.contains("webpp"), "{ran:?}");
 }
 
-/// `tests/media/forms` has pictures as phones, scanners, faxes and print shops write them.
+/// `tests/media/forms` has images as phones, scanners, faxes and print shops write them.
 #[test]
-fn pictures_of_phones_and_scanners_are_converted() {
+fn images_of_phones_and_scanners_are_converted() {
     let here = Workplace::new();
     let forms = root().join("tests/media/forms");
     let ran = convert(&here, &[forms.to_str().unwrap(), "--to", "png 24", "--out", "new"]);
@@ -175,7 +175,7 @@ fn pictures_of_phones_and_scanners_are_converted() {
 }
 
 #[test]
-fn a_moving_picture_becomes_a_still_one_with_a_note() {
+fn a_moving_image_becomes_a_still_one_with_a_note() {
     let here = Workplace::new();
     let frame = b",\0\0\0\0\x01\0\x01\0\0\x02\x02L\x01\0";
     let head = b"GIF89a\x01\0\x01\0\x80\0\0\0\0\0\xff\xff\xff";
@@ -186,7 +186,7 @@ fn a_moving_picture_becomes_a_still_one_with_a_note() {
 }
 
 #[test]
-fn a_picture_as_text_is_converted() {
+fn an_image_as_text_is_converted() {
     let here = Workplace::new();
     let pixel = "R0lGODlhAQABAIAAAAAAAP///ywAAAAAAQABAAACAUwAOw==";
     here.file("drawing.txt", format!("data:image/gif;base64,{pixel}\n"));
@@ -196,21 +196,21 @@ fn a_picture_as_text_is_converted() {
 }
 
 #[test]
-fn a_client_that_accepts_pictures_gets_one_or_an_error() {
+fn a_client_that_accepts_images_gets_one_or_an_error() {
     let node = TestNode::start();
-    let line = "POST /v1/slices?workload=media&arg=png+8";
+    let line = "POST /v1/slices?workload=image&arg=png+8";
     let accept = [("accept", "image/png")];
     let answer = node.request(line, &accept, &bmp(16, 16));
     assert_eq!(answer.status(), 200, "{}", answer.text());
     assert_eq!(answer.headers["content-type"], "image/png");
     assert_eq!(png_size(&answer.body), (8, 8));
     assert_eq!(answer.headers["slice-outcome"], "done");
-    node.request(line, &accept, b"no picture").is_error(422, "guest_failed");
+    node.request(line, &accept, b"no image").is_error(422, "guest_failed");
     node.request("POST /v1/slices?workload=transcode", &accept, b"x")
         .is_error(406, "not_acceptable");
 }
 
-/// The table of examples in the manual has the length and the digest of each new picture, which are
+/// The table of examples in the manual has the length and the digest of each new image, which are
 /// the same on every machine. `BLESS=1` writes it.
 #[test]
 fn each_example_gives_the_bytes_in_the_manual() {
@@ -220,11 +220,11 @@ fn each_example_gives_the_bytes_in_the_manual() {
     let begin = manual.find(BEGIN).expect("the manual has the table") + "|---|---|---|\n".len();
     let table = manual[begin..].split("\n\n").next().unwrap();
     let here = Workplace::new();
-    let picture = root().join("examples/pictures/lake.jpg");
+    let image = root().join("examples/pictures/lake.jpg");
     let mut actual = String::new();
     for row in table.lines() {
         let to = row.split('`').nth(1).unwrap();
-        let ran = convert(&here, &[picture.to_str().unwrap(), "--to", to, "--out", "new"]);
+        let ran = convert(&here, &[image.to_str().unwrap(), "--to", to, "--out", "new"]);
         assert_eq!(ran.code, 0, "{ran:?}");
         let new = std::fs::read_dir(here.path("new")).unwrap().next().unwrap().unwrap().path();
         let bytes = std::fs::read(&new).unwrap();
@@ -236,4 +236,14 @@ fn each_example_gives_the_bytes_in_the_manual() {
     } else {
         assert_eq!(actual.trim_end(), table, "`BLESS=1 cargo test` writes the table");
     }
+}
+
+#[test]
+fn convert_obeys_the_limits_of_the_config() {
+    let here = Workplace::new();
+    here.config("[limits]\ngas = 1000");
+    here.file("a.bmp", bmp(40, 20));
+    let ran = convert(&here, &["a.bmp", "--to", "png"]);
+    assert!(ran.code == 1 && ran.stderr.contains("gas"), "{ran:?}");
+    assert!(!here.path("a.png").exists());
 }

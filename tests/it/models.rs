@@ -128,9 +128,9 @@ fn a_stored_model_answers_by_its_name() {
     add(folder.to_str().unwrap(), "some/alphabet");
     std::fs::remove_dir_all(folder).unwrap();
     here.file("question.txt", "Spell the alphabet.");
-    let picture = digits.join("drawn-7.png");
+    let image = digits.join("drawn-7.png");
     let ask = || {
-        let seen = here.node(["compute", "infer", "digits", picture.to_str().unwrap(), "--top=1"]);
+        let seen = here.node(["compute", "infer", "digits", image.to_str().unwrap(), "--top=1"]);
         assert!(seen.stdout.ends_with("seven 0.991\n"), "{seen:?}");
         let spelled = here.run("compute infer some/alphabet question.txt");
         assert_eq!(spelled.stdout, format!("{ALPHABET}\n"), "{spelled:?}");
@@ -186,9 +186,8 @@ fn a_conversation_has_an_answer_with_a_proof() {
 #[test]
 fn clients_of_openai_read_each_error() {
     let here = Workplace::new();
-    let picture = root().join("examples/digits/digits.onnx");
-    let added =
-        here.node(["compute", "model", "add", picture.to_str().unwrap(), "--name=alphabet"]);
+    let image = root().join("examples/digits/digits.onnx");
+    let added = here.node(["compute", "model", "add", image.to_str().unwrap(), "--name=alphabet"]);
     assert_eq!(added.code, 0, "{added:?}");
     let node = TestNode::start_in(&here);
     for (more, status, code, param) in [

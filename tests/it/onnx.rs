@@ -4,7 +4,7 @@
 mod classical;
 mod graph;
 mod objects;
-mod pictures;
+mod images;
 mod texts;
 
 use std::path::PathBuf;
@@ -52,7 +52,7 @@ fn numbers(npy: &[u8]) -> Vec<f32> {
 }
 
 #[test]
-fn a_picture_is_answered_by_names() {
+fn an_image_is_answered_by_names() {
     let here = Workplace::new();
     let examples = root().join("examples/digits");
     let ran = infer(&here, &[examples.to_str().unwrap(), "--top", "1"]);

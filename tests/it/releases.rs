@@ -11,10 +11,11 @@ use flate2::read::GzDecoder;
 use crate::support::{TestNode, Workplace, root};
 
 /// Time shortly after the last offer in the archive of a commit. Offers count for 60 hours.
-const OFFERED_MS: [(&str, u64); 3] = [
+const OFFERED_MS: [(&str, u64); 4] = [
     ("40de36c", 1_797_806_400_000),
     ("4e559fe", 1_797_806_400_000),
     ("994d714", 1_797_927_600_000),
+    ("37d1d10b", 1_798_240_800_000),
 ];
 
 /// Result of the module `words` on [`LINES`], from the program that wrote the archive.
@@ -30,6 +31,14 @@ fn written_by(commit: &str) -> Workplace {
         Command::new("tar").args(unpack).arg(archive).current_dir(here.path("")).status();
     assert!(unpacked.unwrap().success());
     here
+}
+
+/// Decompresses a module of `tests/releases`, and returns its path.
+fn released_module(here: &Workplace, name: &str) -> String {
+    let gzip = std::fs::File::open(root().join(format!("tests/releases/{name}.wasm.gz")));
+    let mut wasm = Vec::new();
+    GzDecoder::new(gzip.unwrap()).read_to_end(&mut wasm).unwrap();
+    here.file("module.wasm", wasm).display().to_string()
 }
 
 /// Returns the output of a successful command. Messages about former data are allowed.
@@ -67,6 +76,23 @@ fn opened_whole(commit: &str, tasks: [&str; 4]) -> TestNode {
         assert_eq!(status["state"], "done", "{status}");
     }
     node
+}
+
+/// The archive also has a stored model, and a video conversion that a kill interrupted.
+#[test]
+fn data_of_37d1d10b_opens_whole() {
+    let tasks = [
+        "891d4070e7e1a5411dba3e80d006f5a5",
+        "46c8f3df9344493f7fa9dba5960923ef",
+        "e360dc1c1954243a9d6456e67ca86525",
+        "019bb9666b9ffd8d1132bc5dc5c0a23b",
+    ];
+    let node = opened_whole("37d1d10b", tasks);
+    assert_eq!(node.get("/v1/proofs/my-own-id").json()["slice_id"], "my-own-id");
+    assert_eq!(node.get("/v1/models/tongue").json()["id"], "tongue");
+    let video = "/v1/films/9b64fd8dc21b29a85c285a29faac627f";
+    assert_eq!(node.finished_task(&[], video)["state"], "done");
+    assert!(node.get(&format!("{video}/output")).body.starts_with(b"\x1a\x45\xdf\xa3"));
 }
 
 #[test]
@@ -151,10 +177,7 @@ fn proofs_of_994d714_are_validated_and_verified() {
         let proof = path(&format!("tests/releases/{proof}.proof"));
         let validated = here.node(["compute", "proof", "validate", &proof]);
         assert_eq!(validated.code, 0, "{validated:?}");
-        let packed = std::fs::File::open(path(&format!("tests/releases/994d714-{module}.wasm.gz")));
-        let mut wasm = Vec::new();
-        GzDecoder::new(packed.unwrap()).read_to_end(&mut wasm).unwrap();
-        let wasm = here.file("module.wasm", wasm).display().to_string();
+        let wasm = released_module(&here, &format!("994d714-{module}"));
         let verify =
             ["compute", "verify", &proof, &path(slice), "--module", &wasm].map(str::to_owned);
         let job = job.iter().map(|word| (*word).to_owned());
@@ -162,4 +185,32 @@ fn proofs_of_994d714_are_validated_and_verified() {
         let verified = here.node(verify.into_iter().chain(job).chain(engines));
         assert_eq!(verified.code, 0, "{verified:?}");
     }
+}
+
+/// `tests/language/check.py` has the proof of a language model, which needs the Hub.
+#[test]
+fn proofs_of_37d1d10b_are_verified() {
+    let here = Workplace::new();
+    let path = |name: &str| root().join("tests/releases/37d1d10b").join(name).display().to_string();
+    let verify = |proof: &str, slice: &str, more: &[&str]| {
+        here.node([&["compute", "verify", &path(proof), slice], more].concat())
+    };
+    let without = verify("clip.webm.proof", &path("clip.mp4"), &[]);
+    assert!(without.code == 2 && without.stdout.contains("earlier release"), "{without:?}");
+
+    for module in ["media", "sound", "film", "video"] {
+        let wasm = released_module(&here, &format!("37d1d10b/{module}"));
+        here.node(["compute", "module", "add", &wasm, "--name", &format!("old-{module}")]).output();
+    }
+    let image = root().join("examples/digits/drawn-7.png").display().to_string();
+    for (proof, slice, more) in [
+        ("drawn-7.webp.proof", image, &[][..]),
+        ("tone.opus.proof", path("tone.mp3"), &["--arg", "opus mono 24k"]),
+        ("clip.webm.proof", path("clip.mp4"), &[]),
+    ] {
+        let verified = verify(proof, &slice, more);
+        assert!(verified.code == 0 && verified.stdout.starts_with("agree"), "{verified:?}");
+    }
+    let other = verify("clip.webm.proof", &path("clip.mp4"), &["--arg", "mp4 1080"]);
+    assert!(other.code == 2 && other.stdout.contains("another conversion"), "{other:?}");
 }

@@ -166,27 +166,27 @@ fn a_failed_task_runs_again_with_more_gas() {
     assert_eq!(node.finished_task(&[], &first)["outcome"], "out_of_gas");
     let id = &first["/v1/slices/".len()..];
     let node = node.restart();
-    let again = node.here.node(["compute", "again", &id[..12], "--gas", "1G"]);
+    let again = node.here.node(["compute", "retry", &id[..12], "--gas", "1G"]);
     assert!(again.code == 0 && again.stdout.contains("transcode"), "{again:?}");
     let done = || node.here.node(["compute", "list"]).stdout.lines().nth(1).unwrap().to_owned();
     wait_until("the new task to end", || done().contains("done"));
 
-    let second = node.post(&format!("{first}/again?gas=1000000000"), b"");
+    let second = node.post(&format!("{first}/retry?gas=1000000000"), b"");
     assert_eq!(second.status(), 202, "{}", second.text());
     let second = second.json()["status"].as_str().unwrap().to_owned();
     assert_eq!(node.finished_task(&[], &second)["outcome"], "done");
     for (path, status, code) in [
-        (format!("{second}/again"), 410, "input_gone"),
-        (format!("{first}/again?gas=9000000000000000000"), 422, "limit_too_high"),
-        (format!("{first}/again?memory=1"), 422, "malformed"),
-        (format!("/v1/slices/{}/again", "0".repeat(32)), 404, "no_such_task"),
+        (format!("{second}/retry"), 410, "input_gone"),
+        (format!("{first}/retry?gas=9000000000000000000"), 422, "limit_too_high"),
+        (format!("{first}/retry?memory=1"), 422, "malformed"),
+        (format!("/v1/slices/{}/retry", "0".repeat(32)), 404, "no_such_task"),
     ] {
         let refused = node.post(&path, b"");
         assert_eq!(refused.status(), status, "{path}: {}", refused.text());
         assert_eq!(refused.json()["code"], code, "{path}");
     }
     assert_eq!(node.post("/v1/slices?workload=transcode&id=run", b"1").status(), 200);
-    let no_task = node.here.node(["compute", "again", "run"]);
+    let no_task = node.here.node(["compute", "retry", "run"]);
     assert!(no_task.code == 2 && no_task.stderr.contains("no copy of its input"), "{no_task:?}");
 }
 

@@ -8,6 +8,10 @@ use std::process::Command;
 
 use crate::support::root;
 
+/// Folders with sources that people write.
+const FOLDERS: [&str; 6] =
+    ["host", "workloads/lib", "workloads/bin", "tests", "benches", "examples"];
+
 /// Longer files have more than one subject, unless most of their lines are the methods of one type.
 const LINES_MAX: usize = 450;
 const LINES_OF_ONE_TYPE_MAX: usize = 1_000;
@@ -49,6 +53,7 @@ fn declared(file: &Path) -> Vec<String> {
 /// A module's sources: its file and all below its folder.
 fn sources_of(parent: &Path, module: &str) -> Vec<PathBuf> {
     let mut files = vec![parent.join(format!("{module}.rs"))];
+    files.retain(|file| file.exists());
     let folder = parent.join(module);
     if folder.is_dir() {
         files.extend(sources(&folder));
@@ -79,19 +84,32 @@ fn names_after(source: &str, prefix: &str) -> Vec<String> {
         .collect()
 }
 
+/// The sources of the program and of its built-in workloads.
+fn program_sources() -> impl Iterator<Item = PathBuf> {
+    ["host", "workloads/lib", "workloads/bin"]
+        .into_iter()
+        .flat_map(|top| sources(&root().join(top)))
+}
+
+/// Returns whether a file is the root of a crate.
+fn is_crate_root(file: &Path) -> bool {
+    file.ends_with("lib.rs") || file.ends_with("src/main.rs")
+}
+
 /// The files of the program that declare modules, with the folder of these modules.
 fn parents() -> Vec<(PathBuf, PathBuf)> {
     let folder = |file: &PathBuf| match file.parent() {
-        Some(folder) if file.ends_with("lib.rs") => folder.to_owned(),
+        Some(folder) if is_crate_root(file) || file.ends_with("mod.rs") => folder.to_owned(),
         _ => file.with_extension(""),
     };
-    let files = sources(&root().join("host")).into_iter().filter(|file| !declared(file).is_empty());
+    let files = program_sources().filter(|file| !declared(file).is_empty());
     files.map(|file| (file.clone(), folder(&file))).collect()
 }
 
 /// The folder of the package that a source belongs to.
 fn package_of(source: &Path) -> PathBuf {
-    let has_library = |folder: &&Path| folder.join("lib.rs").exists();
+    let has_library =
+        |folder: &&Path| ["lib.rs", "main.rs"].iter().any(|file| folder.join(file).exists());
     source.ancestors().skip(1).find(has_library).unwrap().to_owned()
 }
 
@@ -114,7 +132,10 @@ fn a_module_uses_only_modules_above_it() {
         let order = declared(&file);
         for (i, module) in order.iter().enumerate() {
             // Tests may use all modules.
-            let is_test = |source: &PathBuf| source.file_stem().is_some_and(|name| name == "tests");
+            let is_test = |source: &PathBuf| {
+                let path = source.strip_prefix(root()).unwrap().with_extension("");
+                path.iter().any(|part| part == "tests")
+            };
             for source in sources_of(&folder, module).into_iter().filter(|source| !is_test(source))
             {
                 let text = read(&source);
@@ -235,7 +256,7 @@ fn is_of_one_type(source: &str) -> bool {
 
 #[test]
 fn files_have_one_subject() {
-    for folder in ["host", "tests", "benches", "examples"] {
+    for folder in FOLDERS {
         for file in sources(&root().join(folder)) {
             let source = read(&file);
             let lines = source.lines().count();
@@ -255,10 +276,7 @@ fn files_have_one_subject() {
 
 /// Sources of this repository that people write.
 fn all_sources() -> Vec<PathBuf> {
-    ["host", "tests", "benches", "examples"]
-        .iter()
-        .flat_map(|folder| sources(&root().join(folder)))
-        .collect()
+    FOLDERS.iter().flat_map(|folder| sources(&root().join(folder))).collect()
 }
 
 /// Returns the file and the name of each function with a test attribute.
@@ -320,7 +338,7 @@ fn without_strings(source: &str) -> String {
 #[test]
 fn code_has_at_most_100_columns() {
     let mut long = Vec::new();
-    for folder in ["host", "tests"] {
+    for folder in ["host", "tests", "workloads/lib", "workloads/bin"] {
         for source in sources(&root().join(folder)) {
             for (i, line) in without_strings(&read(&source)).lines().enumerate() {
                 let columns = line.chars().count();

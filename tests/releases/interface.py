@@ -18,6 +18,9 @@ from typing import Any
 
 METHODS = ("get", "post", "put", "delete", "patch", "head")
 MODULE = b'(module (memory (export "memory") 1) (func (export "run") (result i32) (i32.const 0)))'
+# Released names that the help and the OpenAPI description leave out, with their standard names.
+# tests/it/aliases.rs uses each of them.
+ALIASES = {"/v1/films": "/v1/videos", "/again": "/retry", "compute again": "compute retry", "--right": "--permission"}
 TYPE = {"Content-Type": "text/plain"}
 
 
@@ -92,6 +95,12 @@ def accepts(node: Path, item: str) -> bool:
         return subprocess.run(command, capture_output=True).returncode == 0
 
 
+def standard(item: str) -> str:
+    for alias, name in ALIASES.items():
+        item = item.replace(alias, name)
+    return item
+
+
 def interface(node: Path) -> set[str]:
     items = set(commands(node))
     with tempfile.TemporaryDirectory() as directory:
@@ -125,7 +134,7 @@ def main() -> int:
         return 0
     release = Path(sys.argv[2])
     promised = release.read_text().splitlines()
-    missing = [item for item in promised if item not in items and not accepts(node, item)]
+    missing = [item for item in promised if standard(item) not in items and not accepts(node, item)]
     for item in missing:
         print(f"missing since {release.stem}: {item}")
     if not missing:

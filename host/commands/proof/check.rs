@@ -11,11 +11,11 @@ use serde_json::{Value, json};
 
 use super::outputs::{Fit, compare, digest_at};
 use super::{known_args, read, words};
-use crate::node_dir::NodeDir;
 use crate::{ExitStatus, print, printable};
 use compute_base::key::KeyOwner;
 use compute_base::program;
 use compute_base::time::timestamp;
+use compute_batch::NodeDir;
 use compute_proof::SliceProof;
 use compute_slices::job::included;
 use compute_slices::routes::slices::media::media_type;
@@ -23,7 +23,7 @@ use compute_slices::routes::slices::media::media_type;
 /// Digits of a digest that distinguish it for people.
 const SHORT: usize = 16;
 
-/// Bytes by which a picture or a sound is recognised.
+/// Bytes by which an image or an audio file is recognised.
 const HEAD_BYTES: u64 = 16;
 
 #[derive(Args)]
@@ -185,13 +185,13 @@ fn told(own: &OwnFile<'_>) -> String {
     }
 }
 
-/// Returns the word for a file: a picture or a sound has its own.
+/// Returns the word for a file: an image or an audio file has its own.
 fn kind_of(path: &Path) -> &'static str {
     let mut head = Vec::new();
     let read = File::open(path).and_then(|file| file.take(HEAD_BYTES).read_to_end(&mut head));
     match read.ok().and_then(|_| media_type(&head)) {
-        Some(media) if media.starts_with("image/") => "picture",
-        Some(_) => "sound",
+        Some(media) if media.starts_with("image/") => "image",
+        Some(_) => "audio",
         None => "file",
     }
 }

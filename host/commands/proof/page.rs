@@ -9,10 +9,11 @@ use indicatif::HumanBytes;
 
 use super::outputs::{Fit, OutputTree, compare, digest_at};
 use super::{ProofFile, known_args, read_any};
-use crate::new_files::NewFiles;
-use crate::node_dir::NodeDir;
-use crate::{ExitStatus, files, guest, print, print_error, printable};
+use crate::{ExitStatus, guest, print, print_error, printable};
 use compute_base::digest::Digest;
+use compute_batch::NewFiles;
+use compute_batch::NodeDir;
+use compute_batch::files;
 use compute_proof::{Blob, Job, SliceProof};
 use compute_sandbox::MeterFor;
 use compute_slices::verify::{PACKED_BYTES_MAX, Packed, PackedFile, page};

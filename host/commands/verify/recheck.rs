@@ -7,17 +7,17 @@ use anyhow::{Context as _, bail};
 use serde_json::json;
 
 use super::{JobArgs, VerifyArgs};
-use crate::case::{JobDefaults, read_asset};
 use crate::engines::{self, V8};
-use crate::infer::model::Model;
-use crate::node_dir::NodeDir;
-use crate::node_dir::SliceConfig;
-use crate::spool::Spool;
+use crate::job_inputs::JobDefaults;
 use crate::{ExitStatus, guest, print, printable, proof};
-use compute_proof::{JobLimits, SliceProof};
-use compute_sandbox::limits::Limits;
+use compute_batch::NodeDir;
+use compute_batch::SliceConfig;
+use compute_batch::Spool;
+use compute_batch::files::read_asset;
+use compute_models::Model;
+use compute_proof::SliceProof;
 use compute_sandbox::{EngineKind, MeterFor, MeteredModule, WorldSettings};
-use compute_slices::job::{Asset, RunSettings};
+use compute_slices::job::{Asset, RunSettings, limits_of};
 use compute_slices::modules::StoredError;
 use compute_slices::verify::{self, GuestError, GuestReader, NamedGuest, Verdict, Verifier};
 
@@ -59,7 +59,7 @@ pub fn recheck(
             let defaults = JobDefaults { limits, world, assets, args: run_args };
             let mut case = args.job.case.case(file, config, defaults, &mut spool)?;
             if let Some(model) = &args.model {
-                add_model(&mut case.settings, model)?;
+                add_model(&mut case.settings, model, &proof)?;
             }
             let verdict = match &args.answer {
                 Some(answer) => {
@@ -112,10 +112,16 @@ const fn status_of(verdict: &Verdict) -> ExitStatus {
     }
 }
 
-/// Adds the files of a model as `compute infer` names them.
-fn add_model(settings: &mut RunSettings, model: &Path) -> anyhow::Result<()> {
+/// Adds the files of a model as `compute infer` names them. Earlier releases passed fewer files, so
+/// a proof with an earlier module needs only those that it names.
+fn add_model(settings: &mut RunSettings, model: &Path, proof: &SliceProof) -> anyhow::Result<()> {
     let world = Arc::make_mut(&mut settings.world);
-    for (name, path) in Model::find(model)?.assets {
+    let (model, job) = (Model::find(model)?, proof.job());
+    let is_earlier = job.module != model.module.digest();
+    for (name, path) in model.assets {
+        if is_earlier && !job.world.asset_names.contains(&name) {
+            continue;
+        }
         settings.assets.push(Asset::new(read_asset(&name, &path)?));
         world.asset_names.push(name);
     }
@@ -129,17 +135,6 @@ fn is_output(file: &Path, proof: &SliceProof) -> bool {
     input != output
         && file.metadata().is_ok_and(is_long)
         && proof::digest_at(file).is_ok_and(|digest| digest == output.blake3)
-}
-
-/// Returns the limits of the proof's job. The limit on the log is the node's own, because the log
-/// is not part of the proof.
-fn limits_of(claimed: JobLimits, own: Limits) -> Limits {
-    Limits {
-        gas: claimed.gas,
-        memory_bytes: claimed.memory_bytes,
-        output_bytes: claimed.output_bytes,
-        ..own
-    }
 }
 
 /// Returns the given guest, or else the guest that the proof names, if it is available.

@@ -11,9 +11,8 @@ use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 
 use crate::digest::Digest;
-use crate::films;
 use crate::interface::problem::HttpProblem;
-use crate::slices::page::SCRIPTS;
+use crate::{media, models, slices};
 
 /// File that is compiled into this program.
 pub struct PageAsset {
@@ -26,13 +25,16 @@ pub struct PageAsset {
 
 /// The style, the script of all pages, and those of the forms on the front page.
 pub static ASSETS: LazyLock<[PageAsset; 7]> = LazyLock::new(|| {
-    let own = [
+    let files = [
         ("/page/style.css", include_str!("style.css")),
         ("/page/script.js", include_str!("script.js")),
+        media::page::CONVERT_SCRIPT,
+        media::page::VIDEO_SCRIPT,
+        models::page::ONNX_SCRIPT,
+        slices::page::form::SCRIPT,
+        models::page::CHAT_SCRIPT,
     ];
-    let [pictures, models, guests, talk] = SCRIPTS;
-    let [style, script] = own;
-    [style, script, pictures, films::page::SCRIPT, models, guests, talk].map(|(path, text)| {
+    files.map(|(path, text)| {
         let digest = Digest::of(text.as_bytes()).to_string();
         PageAsset { path, text, address: format!("{}?{digest}", &path[1..]), digest }
     })

@@ -6,12 +6,12 @@ use maud::{DOCTYPE, Markup, html};
 use super::PagePart;
 use super::assets::ASSETS;
 use crate::base::program;
-use crate::films;
 use crate::http::AppState;
 use crate::interface::access::Permission;
 use crate::interface::auth::Caller;
 use crate::interface::page::Document;
-use crate::slices::page::{forms, modules};
+use crate::slices::page::{form, modules};
+use crate::{media, models};
 
 /// Icon: a slice with a piece cut out. The icon is in the document itself, because a browser would
 /// otherwise request one.
@@ -57,8 +57,11 @@ fn section(part: PagePart, state: &AppState, caller: &Caller) -> Markup {
             @match part {
                 PagePart::Modules => (modules::upload(caller)),
                 PagePart::Slices if caller.may(Permission::Run) => {
-                    (forms::forms(&state.slices))
-                    (films::page::form())
+                    (models::page::chat_form(&state.models))
+                    (media::page::convert_form())
+                    (media::page::video_form())
+                    (models::page::onnx_form())
+                    (form::form(&state.slices))
                 }
                 _ => {}
             }

@@ -265,18 +265,18 @@
     }
 
     // Submits a failed task once more, and shows the new one.
-    async function again(button) {
+    async function retry(button) {
         button.disabled = true;
         try {
-            const response = await fetch(at(button.dataset.again), { method: "POST" });
+            const response = await fetch(at(button.dataset.retry), { method: "POST" });
             const answer = await response.json();
             if (response.ok) {
                 location.assign(at(`/runs/${answer.task}`));
                 return;
             }
-            announce("again-status", printable(answer.detail));
+            announce("retry-status", printable(answer.detail));
         } catch {
-            announce("again-status", "The task is not submitted: the node does not answer.");
+            announce("retry-status", "The task is not submitted: the node does not answer.");
         }
         button.disabled = false;
     }
@@ -403,8 +403,8 @@
             remove(button);
         } else if (button?.dataset.cancel) {
             cancel(button);
-        } else if (button?.dataset.again) {
-            again(button);
+        } else if (button?.dataset.retry) {
+            retry(button);
         } else if (button?.dataset.copy) {
             copy(button);
         } else if (button?.dataset.download) {

@@ -1,92 +1,100 @@
 //! The workloads that convert files, and the files of each.
 
 use anyhow::bail;
+use compute_batch::files::AUDIO_EXTENSIONS;
 
-use compute_slices::job::{FILM, IncludedModule, MEDIA, SOUND};
+use compute_slices::job::{AUDIO, IMAGE, IncludedModule, MUX};
 
-pub struct Converter {
+pub struct MediaKind {
     pub module: &'static IncludedModule,
-    /// The word for one file. The guest gives this name to a new file if its argument names only a
-    /// format.
+    /// The word for one file, and for several.
     pub noun: &'static str,
     pub plural: &'static str,
+    /// Name that the guest gives to a new file if its argument names only a format.
+    pub stem: &'static str,
+    /// Keys of the new files in `--json`: the standard one, and its released alias.
+    pub json_keys: [&'static str; 2],
     /// Endings of its files in a directory.
     pub endings: &'static [&'static str],
 }
 
-static PICTURES: Converter = Converter {
-    module: &MEDIA,
-    noun: "picture",
-    plural: "pictures",
+static IMAGES: MediaKind = MediaKind {
+    module: &IMAGE,
+    noun: "image",
+    plural: "images",
+    stem: "picture",
+    json_keys: ["images", "pictures"],
     endings: &[
         "jpg", "jpeg", "png", "webp", "gif", "bmp", "qoi", "tif", "tiff", "jfif", "jpe", "heic",
         "heif", "hif", "apng",
     ],
 };
 
-pub static SOUNDS: Converter = Converter {
-    module: &SOUND,
-    noun: "sound",
-    plural: "sounds",
-    endings: &[
-        "wav", "wave", "flac", "mp3", "ogg", "oga", "opus", "m4a", "m4b", "aac", "aif", "aiff",
-        "aifc", "caf", "au", "mp2", "mka", "weba",
-    ],
+static AUDIO_FILES: MediaKind = MediaKind {
+    module: &AUDIO,
+    noun: "audio file",
+    plural: "audio files",
+    stem: "sound",
+    json_keys: ["audio", "sounds"],
+    endings: AUDIO_EXTENSIONS,
 };
 
-static FILMS: Converter = Converter {
-    module: &FILM,
-    noun: "film",
-    plural: "films",
+static VIDEOS: MediaKind = MediaKind {
+    module: &MUX,
+    noun: "video",
+    plural: "videos",
+    stem: "film",
+    json_keys: ["videos", "films"],
     endings: &["mp4", "m4v", "mov", "qt", "mkv", "webm", "3gp", "3g2"],
 };
 
-const FILM_FORMATS: [&str; 2] = ["webm", "mp4"];
-const SOUND_FORMATS: [&str; 3] = ["wav", "flac", "opus"];
-const PICTURE_FORMATS: [&str; 5] = ["jpg", "jpeg", "png", "webp", "avif"];
+const VIDEO_FORMATS: [&str; 2] = ["webm", "mp4"];
+const AUDIO_FORMATS: [&str; 3] = ["wav", "flac", "opus"];
+const IMAGE_FORMATS: [&str; 5] = ["jpg", "jpeg", "png", "webp", "avif"];
 
-impl Converter {
-    /// Returns whether the new files are made of films, which takes several jobs.
-    pub fn is_of_films(&self) -> bool {
-        self.module.name == FILM.name
+impl MediaKind {
+    /// Returns whether the new files are made of videos, which takes several jobs.
+    pub fn is_of_videos(&self) -> bool {
+        self.module.name == MUX.name
     }
 
-    /// Returns the converter that writes the formats of all new files.
+    /// Returns the kind that writes the formats of all new files.
     pub fn of(to: &[String]) -> anyhow::Result<&'static Self> {
         let format = |to: &str| {
             let name = to.split_whitespace().next().unwrap_or_default();
             name.rsplit('.').next().unwrap_or_default().to_lowercase()
         };
-        let is_film = |to: &String| FILM_FORMATS.contains(&&*format(to));
-        // One picture of a film has a time, and a moving one a range.
+        let is_video = |to: &String| VIDEO_FORMATS.contains(&&*format(to));
+        // One image of a video has a time, and a moving one a range.
         let has = |to: &String, key| to.split_whitespace().any(|word| word.starts_with(key));
-        let has_range = |to| has(to, "from=") || has(to, "to=");
+        let has_range =
+            |to| ["from=", "to=", "start=", "length="].into_iter().any(|key| has(to, key));
         let is_frame = |to| has(to, "at=") || format(to) == "webp" && has_range(to);
-        if to.iter().any(|to| is_film(to) || is_frame(to)) {
-            return match to.iter().find(|to| !is_film(to) && !is_frame(to)) {
-                None => Ok(&FILMS),
+        if to.iter().any(|to| is_video(to) || is_frame(to)) {
+            return match to.iter().find(|to| !is_video(to) && !is_frame(to)) {
+                None => Ok(&VIDEOS),
                 Some(other) => bail!(
-                    "`{other}` is no film; for a picture of the film, add its time, as in --to \
-                    'jpg 640 at=3s', and convert sounds with another command"
+                    "`{other}` is no video; for an image of the video, add its time, as in --to \
+                    'jpg 640 at=3s', and convert audio with another command"
                 ),
             };
         }
-        let is_sound = |to: &&String| SOUND_FORMATS.contains(&&*format(to));
-        let is_known = |to: &&String| is_sound(to) || PICTURE_FORMATS.contains(&&*format(to));
+        let is_audio = |to: &&String| AUDIO_FORMATS.contains(&&*format(to));
+        let is_known = |to: &&String| is_audio(to) || IMAGE_FORMATS.contains(&&*format(to));
         if let Some(to) = to.iter().find(|to| !is_known(to)) {
             bail!(
-                "`{to}` names no format of new files: pictures become jpg, png, webp or avif, \
-                sounds wav, flac or opus, and films webm or mp4"
+                "`{to}` names no format of new files: images become jpg, png, webp or avif, \
+                audio wav, flac or opus, and videos webm or mp4"
             );
         }
-        let (sounds, pictures): (Vec<_>, Vec<_>) = to.iter().partition(is_sound);
-        match (sounds.first(), pictures.first()) {
-            (Some(sound), Some(picture)) => bail!(
-                "`{sound}` is a sound and `{picture}` is none; convert sounds and pictures with a \
+        let (audio, images): (Vec<_>, Vec<_>) = to.iter().partition(is_audio);
+        match (audio.first(), images.first()) {
+            (Some(audio), Some(image)) => bail!(
+                "`{audio}` is an audio file and `{image}` is none; convert audio and images with a \
                 command for each"
             ),
-            (Some(_), None) => Ok(&SOUNDS),
-            _ => Ok(&PICTURES),
+            (Some(_), None) => Ok(&AUDIO_FILES),
+            _ => Ok(&IMAGES),
         }
     }
 }
@@ -99,17 +107,17 @@ mod tests {
     fn the_format_selects_the_converter() {
         let noun_of = |to: &[&str]| {
             let to: Vec<String> = to.iter().map(|to| to.to_string()).collect();
-            Converter::of(&to).map(|converter| converter.noun).map_err(|error| error.to_string())
+            MediaKind::of(&to).map(|kind| kind.noun).map_err(|error| error.to_string())
         };
-        assert_eq!(noun_of(&["webp 800", "small.JPG 40"]), Ok("picture"));
-        assert_eq!(noun_of(&["OPUS mono 24k", "short.wav length=5"]), Ok("sound"));
-        assert_eq!(noun_of(&["webm 720", "small.MP4 480", "jpg 640 at=3s"]), Ok("film"));
-        assert_eq!(noun_of(&["loop.webp 480 to=6s"]), Ok("film"));
+        assert_eq!(noun_of(&["webp 800", "small.JPG 40"]), Ok("image"));
+        assert_eq!(noun_of(&["OPUS mono 24k", "short.wav length=5"]), Ok("audio file"));
+        assert_eq!(noun_of(&["webm 720", "small.MP4 480", "jpg 640 at=3s"]), Ok("video"));
+        assert_eq!(noun_of(&["loop.webp 480 to=6s"]), Ok("video"));
         let error = noun_of(&["webm 720", "jpg 640"]).unwrap_err();
         assert!(error.contains("'jpg 640 at=3s'"), "{error}");
         let error = noun_of(&["mp3"]).unwrap_err();
-        assert!(error.contains("sounds wav, flac or opus"), "{error}");
+        assert!(error.contains("audio wav, flac or opus"), "{error}");
         let error = noun_of(&["opus", "webp"]).unwrap_err();
-        assert!(error.starts_with("`opus` is a sound and `webp` is none"), "{error}");
+        assert!(error.starts_with("`opus` is an audio file and `webp` is none"), "{error}");
     }
 }

@@ -9,15 +9,15 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
 
-use super::super::left_out::count_by_ending;
-use super::super::new_files::NewFiles;
-use super::super::{files, tree};
-use super::converter::Converter;
+use super::kind::MediaKind;
 use compute_base::digest::Digest;
 use compute_base::storage::digest_of;
+use compute_batch::NewFiles;
+use compute_batch::left_out::count_by_ending;
+use compute_batch::{files, tree};
 use compute_sandbox::{ArchiveContent, ArchiveEntry, is_file_name, read_archive};
 
-/// A picture or a sound to convert.
+/// An image or an audio file to convert.
 pub struct Source {
     pub file: PathBuf,
     /// Directory of the new files, and the part that their names share.
@@ -26,7 +26,7 @@ pub struct Source {
 }
 
 pub struct Sources {
-    pub converter: &'static Converter,
+    pub kind: &'static MediaKind,
     sources: Vec<Source>,
     /// Names that the guest gives to the new files.
     names: Vec<String>,
@@ -35,7 +35,7 @@ pub struct Sources {
     /// Files that have the names of new ones, and are therefore no sources.
     taken_for_results: HashSet<PathBuf>,
     /// Whether the new files may replace others. Without a directory of their own they may not: the
-    /// file beside an old picture can be another old one.
+    /// file beside an old image can be another old one.
     may_replace: bool,
 }
 
@@ -58,13 +58,13 @@ impl Sources {
     /// Finds the files, and decides the places of the new ones. Below `out`, these have the same
     /// directories as the files of a named directory. `to` describes the new files.
     pub fn find(paths: &[PathBuf], out: Option<&Path>, to: &[String]) -> anyhow::Result<Self> {
-        let converter = Converter::of(to)?;
+        let kind = MediaKind::of(to)?;
         let (mut sources, mut unreadable): (Vec<Source>, Vec<String>) = Default::default();
         let mut seen = HashSet::new();
         for path in paths {
             check_argument(path, to)?;
             let path_alone = std::slice::from_ref(path);
-            let (found, others) = files::expand_with_others(path_alone, converter.endings)?;
+            let (found, others) = files::expand_with_others(path_alone, kind.endings)?;
             unreadable.extend(others);
             for file in found {
                 if !seen.insert(file.clone()) {
@@ -74,14 +74,14 @@ impl Sources {
                 let below = directory.strip_prefix(path).unwrap_or(Path::new(""));
                 let directory = out.map_or_else(|| directory.clone(), |out| out.join(below));
                 let stem = match file.file_stem().unwrap_or_default() {
-                    stem if stem == "-" => converter.noun.into(),
+                    stem if stem == "-" => kind.stem.into(),
                     stem => stem.to_owned(),
                 };
                 sources.push(Source { file, directory, stem });
             }
         }
-        let names: Vec<String> = to.iter().map(|to| name_of(to, converter)).collect();
-        let results = results(&sources, &names, converter);
+        let names: Vec<String> = to.iter().map(|to| name_of(to, kind)).collect();
+        let results = results(&sources, &names, kind);
         unreadable.retain(|file| {
             let file = Path::new(file);
             !results.contains(file) && file.extension() != Some("proof".as_ref())
@@ -90,15 +90,15 @@ impl Sources {
             .extract_if(.., |source| results.contains(&source.file))
             .map(|source| source.file)
             .collect();
-        distinguish(&mut sources, converter)?;
-        check_targets(&sources, &names, converter)?;
+        distinguish(&mut sources, kind)?;
+        check_targets(&sources, &names, kind)?;
         let may_replace = out.is_some();
-        Ok(Self { converter, sources, names, unreadable, taken_for_results, may_replace })
+        Ok(Self { kind, sources, names, unreadable, taken_for_results, may_replace })
     }
 
     /// Returns the names that the guest gives to the new files of a source, and their paths.
     pub fn targets(&self, source: &Source) -> impl Iterator<Item = (&str, PathBuf)> {
-        self.names.iter().map(|name| (name.as_str(), source.target(name, self.converter)))
+        self.names.iter().map(|name| (name.as_str(), source.target(name, self.kind)))
     }
 
     /// Returns the digest of the output whose files are at the places of the new ones.
@@ -139,7 +139,7 @@ impl Sources {
         format!(
             "the new {} would replace `{}`, which is to be converted; choose another directory \
             with --out, or name the new one, as in --to 'small.{ending}'",
-            self.converter.noun,
+            self.kind.noun,
             path.display()
         )
     }
@@ -148,15 +148,13 @@ impl Sources {
     pub fn left_out(&self) -> Option<String> {
         let is_any = !self.unreadable.is_empty();
         let counts = || count_by_ending(&self.unreadable);
-        is_any.then(|| {
-            format!("left out {}: no {} that can be read", counts(), self.converter.plural)
-        })
+        is_any.then(|| format!("left out {}: no {} that can be read", counts(), self.kind.plural))
     }
 
     /// Returns the path of the proof of all new files of a source.
     pub fn proof_path(&self, source: &Source) -> PathBuf {
         let beside = match &self.names[..] {
-            [name] => source.target(name, self.converter),
+            [name] => source.target(name, self.kind),
             _ => source.directory.join(&source.stem),
         };
         files::path_beside(&source.directory, &beside, ".proof")
@@ -169,7 +167,7 @@ impl Sources {
         output: &[u8],
         new_files: &NewFiles,
     ) -> anyhow::Result<Vec<NewFile>> {
-        let noun = self.converter.noun;
+        let noun = self.kind.noun;
         std::fs::create_dir_all(&source.directory)
             .with_context(|| format!("cannot make `{}`", source.directory.display()))?;
         let mut written = Vec::new();
@@ -188,12 +186,12 @@ impl Sources {
             Ok(())
         };
         match &self.names[..] {
-            [name] => write(source.target(name, self.converter), output)?,
+            [name] => write(source.target(name, self.kind), output)?,
             _ => read_archive(output, |ArchiveEntry { path, content, .. }| {
                 let name = String::from_utf8_lossy(&path).into_owned();
                 match content {
                     ArchiveContent::File(part) if is_file_name(&name) => {
-                        write(source.target(&name, self.converter), &output[part])
+                        write(source.target(&name, self.kind), &output[part])
                     }
                     _ => bail!("the output has `{name}`, which is no {noun}"),
                 }
@@ -205,9 +203,9 @@ impl Sources {
 
 impl Source {
     /// Returns the path of the new file that the guest calls `name`.
-    fn target(&self, name: &str, converter: &Converter) -> PathBuf {
+    fn target(&self, name: &str, kind: &MediaKind) -> PathBuf {
         let mut path = self.stem.clone();
-        match name.strip_prefix(converter.noun) {
+        match name.strip_prefix(kind.stem) {
             Some(rest) => path.push(rest),
             None => path.push(format!("-{name}")),
         }
@@ -229,14 +227,14 @@ fn check_argument(path: &Path, to: &[String]) -> anyhow::Result<()> {
 }
 
 /// Returns the paths that results of the same conversion have beside their sources.
-fn results(sources: &[Source], names: &[String], converter: &Converter) -> HashSet<PathBuf> {
+fn results(sources: &[Source], names: &[String], kind: &MediaKind) -> HashSet<PathBuf> {
     let mut results = HashSet::new();
     for source in sources {
         let whole = source.file.file_name().unwrap_or_default().to_owned();
         for stem in [source.stem.clone(), whole] {
             let directory = source.directory.clone();
             let named = Source { stem, directory, file: PathBuf::new() };
-            let targets = names.iter().map(|name| named.target(name, converter));
+            let targets = names.iter().map(|name| named.target(name, kind));
             results.extend(targets.filter(|target| *target != source.file));
         }
     }
@@ -245,14 +243,10 @@ fn results(sources: &[Source], names: &[String], converter: &Converter) -> HashS
 
 /// Refuses new files of several sources that would have one name, such as `a-small.webp` of `a.jpg`
 /// and of `a-small.jpg`.
-fn check_targets(
-    sources: &[Source],
-    names: &[String],
-    converter: &Converter,
-) -> anyhow::Result<()> {
+fn check_targets(sources: &[Source], names: &[String], kind: &MediaKind) -> anyhow::Result<()> {
     let mut seen: HashMap<PathBuf, &Path> = HashMap::new();
     for source in sources {
-        for target in names.iter().map(|name| source.target(name, converter)) {
+        for target in names.iter().map(|name| source.target(name, kind)) {
             let other = seen.insert(target.clone(), &source.file);
             if let Some(other) = other.filter(|other| *other != source.file) {
                 bail!(
@@ -274,16 +268,16 @@ pub fn format_of(to: &str) -> String {
 }
 
 /// Returns the file name that the guest gives to the new file that `to` describes.
-fn name_of(to: &str, converter: &Converter) -> String {
+fn name_of(to: &str, kind: &MediaKind) -> String {
     let word = to.split_whitespace().next().unwrap_or_default();
     match word.contains('.') {
         true => word.to_owned(),
-        false => format!("{}.{}", converter.noun, word.to_lowercase()),
+        false => format!("{}.{}", kind.stem, word.to_lowercase()),
     }
 }
 
 /// Keeps the endings of sources that would otherwise share a name: `a.png` and `a.jpg`.
-fn distinguish(sources: &mut [Source], converter: &Converter) -> anyhow::Result<()> {
+fn distinguish(sources: &mut [Source], kind: &MediaKind) -> anyhow::Result<()> {
     // Some disks do not distinguish letters by case.
     let key = |source: &Source| match source.stem.to_str() {
         Some(stem) => source.directory.join(stem.to_lowercase()),
@@ -301,7 +295,7 @@ fn distinguish(sources: &mut [Source], converter: &Converter) -> anyhow::Result<
             bail!(
                 "the new {} of `{}` and `{}` would have the same names; convert them with different \
                 --out",
-                converter.plural,
+                kind.plural,
                 other.display(),
                 source.file.display()
             );
@@ -313,9 +307,9 @@ fn distinguish(sources: &mut [Source], converter: &Converter) -> anyhow::Result<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::made_files::MadeFiles;
+    use compute_batch::MadeFiles;
 
-    /// Returns the paths of the new pictures of `files`, relative to their common directory.
+    /// Returns the paths of the new images of `files`, relative to their common directory.
     fn targets(files: &[&str], out: Option<&str>, to: &str) -> Vec<String> {
         let top = tempfile::tempdir().unwrap();
         for file in files {
@@ -334,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn new_pictures_have_the_names_and_directories_of_the_old_ones() {
+    fn new_images_have_the_names_and_directories_of_the_old_ones() {
         for (to, expected) in [
             ("webp", "a.webp"),
             ("WEBP 800", "a.webp"),
@@ -376,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn only_sounds_of_a_mixed_directory_become_sounds() {
+    fn only_audio_of_a_mixed_directory_become_audio() {
         let files = ["cover.jpg", "one.mp3", "two.FLAC", "notes.txt"];
         assert_eq!(targets(&files, None, "opus 24k"), ["one.opus", "two.opus"]);
         assert_eq!(targets(&files, None, "short.wav"), ["one-short.wav", "two-short.wav"]);
@@ -384,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn no_new_picture_replaces_one_that_is_to_be_converted() {
+    fn no_new_image_replaces_one_that_is_to_be_converted() {
         let top = tempfile::tempdir().unwrap();
         let [one, other] = ["a.png", "b.jpg"].map(|name| top.path().join(name));
         std::fs::write(&one, "one").unwrap();

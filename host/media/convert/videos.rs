@@ -1,4 +1,4 @@
-//! `node compute convert` for films. `compute_films` makes them, and this command places them.
+//! `node compute convert` for videos. `compute_media` makes them, and this command places them.
 
 mod known;
 mod progress;
@@ -13,31 +13,29 @@ use futures_util::{StreamExt as _, stream};
 use indicatif::HumanBytes;
 use serde_json::json;
 
-use self::known::KnownFilms;
+use self::known::KnownVideos;
 use self::progress::FrameBar;
-use super::batch::{self, JobRunner};
-use super::new_files::NewFiles;
-use super::{ExitStatus, print, print_error};
-use crate::node_dir::NodeDir;
+use crate::video::converter::{
+    GuestFailure, PARTS_AHEAD, StepRun, StepRunner, VideoConverter, VideoOrder,
+};
+use crate::video::proof::VideoProof;
 use compute_base::binary::Binary;
 use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
 use compute_base::storage::digest_of;
-use compute_films::{
-    FilmOrder, FilmProof, GuestFailure, PARTS_AHEAD, StepRun, StepRunner, Workshop,
-};
-use compute_sandbox::WorldSettings;
-use compute_slices::batch::{BatchFile, BatchRequest, GuestSource};
-use compute_slices::job::{PolicyChoice, included_named};
-use compute_slices::modules::{ModuleKey, StoredModules};
+use compute_batch::NewFiles;
+use compute_batch::NodeDir;
+use compute_batch::{self as batch, JobRunner};
+use compute_interface::terminal::{ExitStatus, print, print_error};
+use compute_slices::batch::{BatchFile, BatchRequest};
 use compute_slices::runner::RunAnswer;
 
-/// Films that are converted at once: while one is joined, the parts of the next keep all cores
+/// Videos that are converted at once: while one is joined, the parts of the next keep all cores
 /// busy.
-const FILMS_AT_ONCE: usize = 2;
+const VIDEOS_AT_ONCE: usize = 2;
 
-/// A film to make.
-pub struct NewFilm {
+/// A video to make.
+pub struct NewVideo {
     pub source: PathBuf,
     /// Format and words, such as `webm 720`.
     pub to: String,
@@ -46,12 +44,12 @@ pub struct NewFilm {
 
 /// Options of a conversion, which do not decide its result.
 #[derive(Clone, Copy)]
-pub struct FilmOptions {
+pub struct VideoOptions {
     pub jobs: Option<u64>,
     pub proof: bool,
     pub no_cache: bool,
     pub json: bool,
-    /// Whether the new film may replace another of this node.
+    /// Whether the new video may replace another of this node.
     pub may_replace: bool,
 }
 
@@ -64,26 +62,25 @@ struct Converted {
 }
 
 /// All that the conversions of a command share.
-struct FilmCommand<'a> {
-    workshop: Workshop<CommandSteps>,
-    options: FilmOptions,
+struct VideoCommand<'a> {
+    converter: VideoConverter<CommandSteps>,
+    options: VideoOptions,
     new_files: &'a NewFiles,
-    known: KnownFilms,
+    known: KnownVideos,
     bar: FrameBar,
 }
 
-/// Runs the steps of films by the running node, or by this process.
+/// Runs the steps of videos by the running node, or by this process.
 struct CommandSteps {
     runner: JobRunner,
-    stored: StoredModules,
     no_cache: bool,
 }
 
-/// Converts the films, and reports each to the user.
+/// Converts the videos, and reports each to the user.
 pub fn convert(
     data_dir: &dyn NodeDir,
-    films: &[NewFilm],
-    options: FilmOptions,
+    videos: &[NewVideo],
+    options: VideoOptions,
     new_files: &NewFiles,
 ) -> anyhow::Result<ExitStatus> {
     let bar = FrameBar::default();
@@ -95,18 +92,17 @@ pub fn convert(
             }
             JobRunner::Node(_) => PARTS_AHEAD,
         };
-        let steps =
-            CommandSteps { runner, stored: data_dir.modules()?, no_cache: options.no_cache };
-        let workshop = Workshop::new(steps, parts_ahead);
-        let known = KnownFilms::of(data_dir);
-        let command = FilmCommand { workshop, options, new_files, known, bar: bar.clone() };
+        let steps = CommandSteps { runner, no_cache: options.no_cache };
+        let converter = VideoConverter::new(steps, parts_ahead);
+        let known = KnownVideos::of(data_dir);
+        let command = VideoCommand { converter, options, new_files, known, bar: bar.clone() };
         let command = &command;
-        let mut ended = stream::iter(films)
-            .map(|film| async move { (film, command.convert(film).await) })
-            .buffered(FILMS_AT_ONCE);
+        let mut ended = stream::iter(videos)
+            .map(|video| async move { (video, command.convert(video).await) })
+            .buffered(VIDEOS_AT_ONCE);
         let mut end = ExitStatus::Done;
-        while let Some((film, converted)) = ended.next().await {
-            end = end.max(report(film, converted, options.json, &bar)?);
+        while let Some((video, converted)) = ended.next().await {
+            end = end.max(report(video, converted, options.json, &bar)?);
         }
         Ok(end)
     };
@@ -119,18 +115,18 @@ pub fn convert(
 }
 
 fn report(
-    film: &NewFilm,
+    video: &NewVideo,
     converted: anyhow::Result<Converted>,
     json: bool,
     bar: &FrameBar,
 ) -> anyhow::Result<ExitStatus> {
-    let (old, new) = (film.source.display(), film.path.display());
+    let (old, new) = (video.source.display(), video.path.display());
     bar.suspend(|| match converted {
         Err(error) => {
             print_error("error", &format_args!("`{old}`: {error:#}"));
             if json {
                 let line = json!({
-                    "file": film.source.to_string_lossy(),
+                    "file": video.source.to_string_lossy(),
                     "error": format!("{error:#}"),
                 });
                 print(format!("{line}\n").as_bytes())?;
@@ -143,9 +139,9 @@ fn report(
         Ok(Converted { bytes, frames, was_there, notes }) => {
             notes.iter().for_each(|note| print_error("note", &format_args!("`{old}`: {note}")));
             let line = if json {
-                let new = json!([{ "file": film.path.to_string_lossy(), "bytes": bytes }]);
-                let old = film.source.to_string_lossy();
-                json!({ "file": old, "films": new, "frames": frames, "was_known": was_there })
+                let new = json!([{ "file": video.path.to_string_lossy(), "bytes": bytes }]);
+                let old = video.source.to_string_lossy();
+                json!({ "file": old, "videos": new, "films": new, "frames": frames, "was_known": was_there })
                     .to_string()
             } else {
                 let note = if was_there { ", there already" } else { "" };
@@ -157,62 +153,62 @@ fn report(
     })
 }
 
-impl FilmCommand<'_> {
-    async fn convert(&self, film: &NewFilm) -> anyhow::Result<Converted> {
-        let source = digest_at(&film.source).await?;
-        let conversion = KnownFilms::conversion(&source, &film.to);
-        let there = digest_at(&film.path).await.ok();
+impl VideoCommand<'_> {
+    async fn convert(&self, video: &NewVideo) -> anyhow::Result<Converted> {
+        let source = digest_at(&video.source).await?;
+        let conversion = KnownVideos::conversion(&source, &video.to);
+        let there = digest_at(&video.path).await.ok();
         if let Some(there) = there
-            && let Some(known) = self.known_film(film, &conversion, &there)?
+            && let Some(known) = self.known_video(video, &conversion, &there)?
         {
             return Ok(known);
         }
-        let order = FilmOrder {
-            source: &film.source,
-            to: &film.to,
-            // Where there is room for the new film, there is room for its parts.
-            directory: film.path.parent().unwrap_or(Path::new("")),
-            name: film.path.file_name().unwrap_or_default(),
+        let order = VideoOrder {
+            source: &video.source,
+            to: &video.to,
+            // Where there is room for the new video, there is room for its parts.
+            directory: video.path.parent().unwrap_or(Path::new("")),
+            name: video.path.file_name().unwrap_or_default(),
             uses_parts: !self.options.no_cache,
             bytes_max: u64::MAX,
         };
         let bar = &self.bar;
-        let joined = self.workshop.convert(order, &|event| bar.show(event)).await?;
-        let new = self.new_files.begin(&film.path)?;
+        let joined = self.converter.convert(order, &|event| bar.show(event)).await?;
+        let new = self.new_files.begin(&video.path)?;
         let mut to = BufWriter::new(new.as_file());
         let written = joined.write(&mut to).and_then(|written| to.flush().map(|()| written));
         let (digest, bytes) =
-            written.with_context(|| format!("cannot write `{}`", film.path.display()))?;
+            written.with_context(|| format!("cannot write `{}`", video.path.display()))?;
         drop(to);
-        let proof_path = with_ending(&film.path, ".proof");
+        let proof_path = with_ending(&video.path, ".proof");
         if self.options.proof {
             self.new_files.write(&proof_path, &joined.proof()?.to_bytes()?)?;
         } else if there != Some(digest) {
             self.new_files.remove(&proof_path)?;
         }
-        self.new_files.place(new, &film.path, &digest)?;
-        // Without this line, the same command only converts the film again.
+        self.new_files.place(new, &video.path, &digest)?;
+        // Without this line, the same command only converts the video again.
         let _ = self.known.add(&conversion, &digest);
         joined.remove_parts();
         Ok(Converted { bytes, frames: joined.frames, was_there: false, notes: joined.notes })
     }
 
-    /// Returns the film that is there, if an earlier command has made it in the same way.
-    fn known_film(
+    /// Returns the video that is there, if an earlier command has made it in the same way.
+    fn known_video(
         &self,
-        film: &NewFilm,
+        video: &NewVideo,
         conversion: &Digest,
         there: &Digest,
     ) -> anyhow::Result<Option<Converted>> {
         let is_same = self.known.find(conversion).as_ref() == Some(there);
         ensure!(
             is_same || self.options.may_replace,
-            "`{}` exists, and is another film; choose another directory with --out",
-            film.path.display()
+            "`{}` exists, and is another video; choose another directory with --out",
+            video.path.display()
         );
-        let has_proof = || FilmProof::is_at(&with_ending(&film.path, ".proof"));
+        let has_proof = || VideoProof::is_at(&with_ending(&video.path, ".proof"));
         let is_enough = is_same && !self.options.no_cache && (!self.options.proof || has_proof());
-        let bytes = film.path.metadata()?.len();
+        let bytes = video.path.metadata()?.len();
         let notes = BTreeSet::new();
         Ok(is_enough.then_some(Converted { bytes, frames: 0, was_there: true, notes }))
     }
@@ -220,42 +216,19 @@ impl FilmCommand<'_> {
 
 impl StepRunner for CommandSteps {
     async fn run(&self, run: StepRun<'_>) -> anyhow::Result<RunAnswer> {
-        let StepRun { step, film, slice, known_output } = run;
+        let StepRun { step, video, slice, known_output } = run;
         let absolute = |path: &Path| std::path::absolute(path).map(Binary::of_path);
         let file = BatchFile {
-            path: absolute(film)?,
+            path: absolute(video)?,
             copy: slice.map(absolute).transpose()?,
             known_output,
         };
         let request = BatchRequest {
-            files: vec![file],
-            guest: self.guest(&step.workload)?,
-            guest_name: step.workload.clone(),
-            args: Binary(step.args()),
-            assets: Vec::new(),
-            gas: Some(batch::AMPLE_GAS),
-            memory_bytes: Some(batch::AMPLE_MEMORY_BYTES),
-            world: WorldSettings::default(),
-            timeout_ms: Some(batch::AMPLE_TIMEOUT_MS),
-            id: None,
             no_cache: self.no_cache,
-            policy: PolicyChoice::default(),
-            with_output: true,
             with_compiling: false,
-            is_heard: false,
+            ..batch::of_workload(step.module()?, vec![file], &step.args)
         };
         self.runner.run(request).await
-    }
-}
-
-impl CommandSteps {
-    /// Finds the program of a step: one that comes with the node, or else a stored module with that
-    /// name.
-    fn guest(&self, name: &str) -> anyhow::Result<GuestSource> {
-        match included_named(name) {
-            Some(_) => Ok(GuestSource::Named(name.to_owned())),
-            None => Ok(GuestSource::Stored(self.stored.find(&name.parse::<ModuleKey>()?)?)),
-        }
     }
 }
 

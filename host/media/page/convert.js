@@ -1,16 +1,16 @@
 "use strict";
 
-// Converter of pictures and sound. The node converts each file in its sandbox and proves it. The new
-// files are shown as pictures or sound only, whatever their bytes are.
+// Converter of images and audio. The node converts each file in its sandbox and proves it. The new
+// files are shown as images or audio only, whatever their bytes are.
 (() => {
-    // Older pictures are removed, because each uses memory.
+    // Older images are removed, because each uses memory.
     const SHOWN_MAX = 60;
 
     const { acceptDrops, announce, at, byId, bytes, element, offers, printable, workOnAll } =
         globalThis.page;
 
     function show(item) {
-        const results = byId("picture-results");
+        const results = byId("image-results");
         results.prepend(item);
         while (results.children.length > SHOWN_MAX) {
             const oldest = results.lastElementChild;
@@ -19,7 +19,7 @@
         }
     }
 
-    const SOUNDS = ["wav", "flac", "opus"];
+    const AUDIO_FILES = ["wav", "flac", "opus"];
     const ENDINGS = { "image/jpeg": "jpg", "audio/ogg": "opus" };
 
     // Returns the name of the new file: that of the old one with another ending.
@@ -45,12 +45,12 @@
     async function convert(file, to) {
         try {
             // `to` begins with a format, or with a name that ends in one.
-            const isSound = SOUNDS.includes(to.trim().split(/\s/u)[0].split(".").pop().toLowerCase());
-            const query = new URLSearchParams({ workload: isSound ? "sound" : "media", arg: to });
+            const isAudio = AUDIO_FILES.includes(to.trim().split(/\s/u)[0].split(".").pop().toLowerCase());
+            const query = new URLSearchParams({ workload: isAudio ? "audio" : "image", arg: to });
             const response = await fetch(at(`/v1/slices?${query}`), {
                 method: "POST",
                 headers: {
-                    accept: isSound ? "audio/*" : "image/*",
+                    accept: isAudio ? "audio/*" : "image/*",
                     "content-type": "application/octet-stream",
                 },
                 body: file,
@@ -71,17 +71,17 @@
     }
 
     async function convertAll(files) {
-        const to = byId("picture-to").value;
+        const to = byId("image-to").value;
         const report = (done, failed) => {
             const failures = failed > 0 ? `, ${failed} failed` : "";
-            announce("picture-status", `${done} of ${files.length} converted${failures}.`);
+            announce("image-status", `${done} of ${files.length} converted${failures}.`);
         };
         await workOnAll(files, (file) => convert(file, to), report);
     }
 
-    const [chosen, drop] = [byId("picture-files"), byId("picture-drop")];
+    const [chosen, drop] = [byId("image-files"), byId("image-drop")];
     if (chosen && drop) {
-        byId("picture-choose").addEventListener("click", () => chosen.click());
+        byId("image-choose").addEventListener("click", () => chosen.click());
         chosen.addEventListener("change", () => {
             convertAll([...chosen.files]);
             // Without this, a second choice of the same files would be no change.
@@ -90,7 +90,7 @@
         acceptDrops(drop, convertAll);
         for (const [type, to] of [["image/", "webp 800"], ["audio/", "opus"]]) {
             const convertTo = (files) => {
-                byId("picture-to").value = to;
+                byId("image-to").value = to;
                 return convertAll(files);
             };
             offers.push({ title: `Convert to ${to}`, takes: (file) => file.type.startsWith(type), use: convertTo });

@@ -1,4 +1,4 @@
-//! Conversion of a film, until its end is on disk.
+//! Conversion of a video, until its end is on disk.
 
 use std::ffi::OsStr;
 use std::sync::Arc;
@@ -6,29 +6,29 @@ use std::sync::atomic::Ordering;
 
 use anyhow::ensure;
 
-use super::{FilmQueue, FilmState, tenant_of};
-use crate::progress::FilmProgress;
-use crate::steps::{NodeSteps, is_transient};
-use crate::task::{FilmEnding, FilmTask};
-use crate::workshop::{FilmEvent, FilmOrder, FilmTooLarge, Workshop};
+use super::progress::VideoProgress;
+use super::steps::{NodeSteps, is_transient};
+use super::task::{VideoEnding, VideoTask};
+use super::{VideoQueue, VideoState, tenant_of};
+use crate::video::converter::{VideoConverter, VideoEvent, VideoOrder, VideoTooLarge};
 use compute_base::blocking::blocking;
 use compute_slices::runner::RunError;
 use compute_slices::tasks::{TaskId, TaskOutcome, retry};
 
-impl FilmQueue {
-    /// Converts a film on a task of its own, unless that has begun.
+impl VideoQueue {
+    /// Converts a video on a task of its own, unless that has begun.
     pub(super) fn start(self: &Arc<Self>, id: TaskId) {
         let mut state = self.state.lock();
-        let Some(film) = state.films.get_mut(&id) else { return };
-        if let FilmState::Live(live) = &mut film.state
+        let Some(video) = state.videos.get_mut(&id) else { return };
+        if let VideoState::Live(live) = &mut video.state
             && live.conversion.is_none()
         {
-            let (task, progress) = (film.task.clone(), live.progress.clone());
+            let (task, progress) = (video.task.clone(), live.progress.clone());
             live.conversion = Some(tokio::spawn(self.clone().run(id, task, progress)));
         }
     }
 
-    async fn run(self: Arc<Self>, id: TaskId, task: Arc<FilmTask>, progress: Arc<FilmProgress>) {
+    async fn run(self: Arc<Self>, id: TaskId, task: Arc<VideoTask>, progress: Arc<VideoProgress>) {
         let ending = self.ending(id, &task, &progress).await;
         let mut tries = 0;
         loop {
@@ -39,7 +39,7 @@ impl FilmQueue {
                 Err(_) => return,
                 // The end must not be reported before it is on disk.
                 Ok(Err(error)) => {
-                    tracing::error!(film = %id, "cannot record that the film ended; retrying: \
+                    tracing::error!(video = %id, "cannot record that the video ended; retrying: \
                     {error}");
                 }
             }
@@ -47,22 +47,22 @@ impl FilmQueue {
             tokio::time::sleep(retry::delay(tries)).await;
         }
         match &ending {
-            FilmEnding::Done { frames, film, .. } => {
-                tracing::debug!(film = %id, frames, bytes = film.bytes, "film converted");
+            VideoEnding::Done { frames, video, .. } => {
+                tracing::debug!(video = %id, frames, bytes = video.bytes, "video converted");
             }
-            FilmEnding::Failed { code, message } => {
-                tracing::debug!(film = %id, code, "film not converted: {message}");
+            VideoEnding::Failed { code, message } => {
+                tracing::debug!(video = %id, code, "video not converted: {message}");
             }
         }
         for evicted in self.end(&id, ending) {
             if let Err(error) = self.delete(evicted).await {
-                tracing::warn!(film = %evicted, "cannot delete a film: {error}");
+                tracing::warn!(video = %evicted, "cannot delete a video: {error}");
             }
         }
     }
 
-    /// Converts a film, with some attempts if the host fails.
-    async fn ending(&self, id: TaskId, task: &FilmTask, progress: &FilmProgress) -> FilmEnding {
+    /// Converts a video, with some attempts if the host fails.
+    async fn ending(&self, id: TaskId, task: &VideoTask, progress: &VideoProgress) -> VideoEnding {
         let mut attempts = 0;
         loop {
             let converted = match self.permits.acquire(&tenant_of(task)).await {
@@ -80,7 +80,7 @@ impl FilmQueue {
             if !is_transient(&error) || attempts >= retry::ATTEMPTS_MAX {
                 return failed(&id, &error);
             }
-            tracing::warn!(film = %id, "the conversion is tried again: {error:#}");
+            tracing::warn!(video = %id, "the conversion is tried again: {error:#}");
             progress.pause();
             tokio::time::sleep(retry::delay(attempts)).await;
         }
@@ -89,14 +89,14 @@ impl FilmQueue {
     async fn convert(
         &self,
         id: TaskId,
-        task: &FilmTask,
-        progress: &FilmProgress,
-    ) -> anyhow::Result<FilmEnding> {
+        task: &VideoTask,
+        progress: &VideoProgress,
+    ) -> anyhow::Result<VideoEnding> {
         let (runner, defaults) = (self.runner.clone(), self.defaults.clone());
         let steps = NodeSteps { runner, defaults, tenant: tenant_of(task) };
         let (source, parts) = (self.store.source(&id), self.store.parts(&id));
         let bytes_max = self.settings.finished_bytes_max;
-        let order = FilmOrder {
+        let order = VideoOrder {
             source: &source,
             to: &task.to,
             directory: &parts,
@@ -107,39 +107,40 @@ impl FilmQueue {
         let report = |event| {
             progress.report(event);
             match event {
-                FilmEvent::Finished { frames, was_there: false } => {
+                VideoEvent::Finished { frames, was_there: false } => {
                     self.frames.fetch_add(frames, Ordering::Relaxed);
                 }
-                FilmEvent::Stored { bytes } => self.state.lock().count_parts(&id, bytes),
+                VideoEvent::Stored { bytes } => self.state.lock().count_parts(&id, bytes),
                 _ => {}
             }
         };
-        let mut joined = Workshop::new(steps, self.parts_ahead).convert(order, &report).await?;
+        let mut joined =
+            VideoConverter::new(steps, self.parts_ahead).convert(order, &report).await?;
         let (frames, notes) = (joined.frames, std::mem::take(&mut joined.notes));
-        let (film, proof) = tokio::task::block_in_place(|| self.store.write(&id, &joined))?;
-        let ending = FilmEnding::done(frames, film, proof, notes.into_iter());
-        ensure!(ending.bytes() <= bytes_max, FilmTooLarge(bytes_max));
+        let (video, proof) = tokio::task::block_in_place(|| self.store.write(&id, &joined))?;
+        let ending = VideoEnding::done(frames, video, proof, notes.into_iter());
+        ensure!(ending.bytes() <= bytes_max, VideoTooLarge(bytes_max));
         Ok(ending)
     }
 }
 
 /// Returns the ending after the last attempt. The message does not reveal the host's files to the
 /// client.
-fn failed(id: &TaskId, error: &anyhow::Error) -> FilmEnding {
-    if let Some(FilmTooLarge(max)) = error.downcast_ref() {
+fn failed(id: &TaskId, error: &anyhow::Error) -> VideoEnding {
+    if let Some(VideoTooLarge(max)) = error.downcast_ref() {
         let message = format!(
-            "the new film has more than the {max} bytes that `films.finished_bytes_max` in \
+            "the new video has more than the {max} bytes that `videos.finished_bytes_max` in \
             config.toml allows; ask for a smaller one, or for a lower quality"
         );
-        return FilmEnding::failed("film_too_large", &message);
+        return VideoEnding::failed("film_too_large", &message);
     }
     match error.downcast_ref::<RunError>().map(|error| retry::ending(id, error)) {
-        Some(TaskOutcome::Failed { code, message }) => FilmEnding::failed(&code, &message),
+        Some(TaskOutcome::Failed { code, message }) => VideoEnding::failed(&code, &message),
         _ if is_transient(error) => {
-            tracing::error!(film = %id, "a film is not converted: {error:#}");
-            let message = "the node could not convert this film; send it again later";
-            FilmEnding::failed("store", message)
+            tracing::error!(video = %id, "a video is not converted: {error:#}");
+            let message = "the node could not convert this video; send it again later";
+            VideoEnding::failed("store", message)
         }
-        _ => FilmEnding::failed("guest_failed", &format!("{error:#}")),
+        _ => VideoEnding::failed("guest_failed", &format!("{error:#}")),
     }
 }

@@ -1,14 +1,14 @@
-//! Progress of a film, for those who wait for it.
+//! Progress of a video, for those who wait for it.
 
 use std::time::Instant;
 
 use parking_lot::Mutex;
 
-use super::workshop::FilmEvent;
+use crate::video::converter::VideoEvent;
 
-/// Frames of a film, as its conversion reports them.
+/// Frames of a video, as its conversion reports them.
 #[derive(Default)]
-pub struct FilmProgress(Mutex<Option<Conversion>>);
+pub struct VideoProgress(Mutex<Option<Conversion>>);
 
 struct Conversion {
     since: Instant,
@@ -21,14 +21,14 @@ struct Conversion {
 /// Progress at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct FrameCounts {
-    /// 0 until the film is cut.
+    /// 0 until the video is cut.
     pub frames: u64,
     pub finished: u64,
     /// `None` until a part is converted.
     pub per_second: Option<f64>,
 }
 
-impl FilmProgress {
+impl VideoProgress {
     /// Begins a conversion.
     pub fn begin(&self) {
         let since = Instant::now();
@@ -40,23 +40,23 @@ impl FilmProgress {
         *self.0.lock() = None;
     }
 
-    pub fn report(&self, event: FilmEvent) {
+    pub fn report(&self, event: VideoEvent) {
         let mut conversion = self.0.lock();
         let Some(conversion) = &mut *conversion else { return };
         match event {
-            FilmEvent::Planned { frames } => {
+            VideoEvent::Planned { frames } => {
                 conversion.frames = frames;
                 conversion.since = Instant::now();
             }
-            FilmEvent::Finished { frames, was_there } => {
+            VideoEvent::Finished { frames, was_there } => {
                 conversion.finished += frames;
                 conversion.converted += if was_there { 0 } else { frames };
             }
-            FilmEvent::Stored { .. } => {}
+            VideoEvent::Stored { .. } => {}
         }
     }
 
-    /// Returns `None` while the film waits.
+    /// Returns `None` while the video waits.
     pub fn counts(&self) -> Option<FrameCounts> {
         self.0.lock().as_ref().map(|Conversion { since, frames, finished, converted }| {
             let rate = *converted as f64 / since.elapsed().as_secs_f64().max(f64::EPSILON);
@@ -72,15 +72,15 @@ mod tests {
 
     #[test]
     fn frames_that_were_there_do_not_count_as_speed() {
-        let progress = FilmProgress::default();
+        let progress = VideoProgress::default();
         assert_eq!(progress.counts(), None);
         progress.begin();
         assert_eq!(progress.counts(), Some(FrameCounts::default()));
-        progress.report(FilmEvent::Planned { frames: 100 });
-        progress.report(FilmEvent::Finished { frames: 40, was_there: true });
+        progress.report(VideoEvent::Planned { frames: 100 });
+        progress.report(VideoEvent::Finished { frames: 40, was_there: true });
         let counts = progress.counts();
         assert_eq!(counts, Some(FrameCounts { frames: 100, finished: 40, per_second: None }));
-        progress.report(FilmEvent::Finished { frames: 10, was_there: false });
+        progress.report(VideoEvent::Finished { frames: 10, was_there: false });
         let counts = progress.counts().unwrap();
         assert_eq!(counts.finished, 50);
         assert!(counts.per_second.is_some_and(|rate| rate > 0.0));

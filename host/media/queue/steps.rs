@@ -1,16 +1,15 @@
-//! `NodeSteps`: runs the steps of a film for a client of the node, as its slices run.
+//! `NodeSteps`: runs the steps of a video for a client of the node, as its slices run.
 
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::workshop::{StepRun, StepRunner};
+use crate::video::converter::{StepRun, StepRunner};
 use compute_base::storage::StorageError;
 use compute_base::tenant::Tenant;
 use compute_slices::defaults::RunDefaults;
 use compute_slices::job::{
     Allowance, JobSpec, PolicyChoice, RunOptions, RunRequest, RunSettings, Slice, Workload,
-    included_named,
 };
 use compute_slices::runner::{RunAnswer, RunError, WorkloadRunner};
 use compute_slices::tasks::retry;
@@ -24,11 +23,8 @@ pub struct NodeSteps {
 impl StepRunner for NodeSteps {
     async fn run(&self, run: StepRun<'_>) -> anyhow::Result<RunAnswer> {
         let Self { runner, defaults, tenant } = self;
-        let StepRun { step, film, slice, known_output } = run;
-        let included = included_named(&step.workload).and_then(|it| Workload::named(it.name));
-        let workload = included.ok_or_else(|| {
-            anyhow::anyhow!("this film needs the program `{}`, which no node has", step.workload)
-        })?;
+        let StepRun { step, video, slice, known_output } = run;
+        let workload = Workload::Stored(step.module()?.digest());
         let Allowance { limits, timeout_ms } = defaults.allowance(&workload);
         let settings = RunSettings { args: step.args().into(), limits, ..RunSettings::default() };
         let options = RunOptions {
@@ -37,14 +33,14 @@ impl StepRunner for NodeSteps {
             policy: defaults.policy(tenant, &PolicyChoice::default(), runner)?,
             ..RunOptions::default()
         };
-        let slice = Slice::from_file(slice.unwrap_or(film), u64::MAX).map_err(RunError::from)?;
+        let slice = Slice::from_file(slice.unwrap_or(video), u64::MAX).map_err(RunError::from)?;
         let job = JobSpec { workload, settings }.completed();
         let request = RunRequest { job, slice, options };
         Ok(runner.run_for_other_output(request, known_output).await?)
     }
 }
 
-/// Returns whether another attempt may succeed: the host has failed, and not the film.
+/// Returns whether another attempt may succeed: the host has failed, and not the video.
 pub fn is_transient(error: &anyhow::Error) -> bool {
     match error.downcast_ref::<RunError>() {
         Some(error) => retry::is_transient(error),

@@ -1,16 +1,16 @@
-//! Films that clients have sent, and the new ones until their clients remove them. Each has a
+//! Videos that clients have sent, and the new ones until their clients remove them. Each has a
 //! directory with the name of its id:
 //!
 //! | name      |                                                                     |
 //! |-----------|---------------------------------------------------------------------|
-//! | `source`  | the film as it was sent, until it is converted                      |
-//! | `task`    | `FilmTask`. Without this file, the film was not accepted            |
-//! | `parts/`  | finished parts, until the film is converted                         |
-//! | `film`    | the new film                                                        |
+//! | `source`  | the video as it was sent, until it is converted                      |
+//! | `task`    | `VideoTask`. Without this file, the video was not accepted            |
+//! | `parts/`  | finished parts, until the video is converted                         |
+//! | `video`    | the new video                                                        |
 //! | `proof`   | its proof                                                           |
-//! | `ending`  | `FilmEnding`. Without this file, the film is still to be converted  |
+//! | `ending`  | `VideoEnding`. Without this file, the video is still to be converted  |
 //!
-//! `staged/` beside them has films that are being sent.
+//! `staged/` beside them has videos that are being sent.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufWriter, Write as _};
@@ -18,8 +18,8 @@ use std::path::{Path, PathBuf};
 
 use serde::de::DeserializeOwned;
 
-use super::task::{FilmEnding, FilmTask};
-use super::workshop::JoinedFilm;
+use super::task::{VideoEnding, VideoTask};
+use crate::video::converter::JoinedVideo;
 use compute_base::digest::Digest;
 use compute_base::private_file;
 use compute_base::storage::{
@@ -35,53 +35,53 @@ const REMOVED: &str = "removed-";
 /// Longest record, with some room for later versions.
 const RECORD_BYTES_MAX: u64 = 64 << 10;
 
-pub struct FilmStore {
+pub struct VideoStore {
     directory: PathBuf,
     staging: StagingDirectory,
 }
 
-/// A film that was accepted, and how it has ended.
-pub struct StoredFilm {
+/// A video that was accepted, and how it has ended.
+pub struct StoredVideo {
     pub id: TaskId,
-    pub task: FilmTask,
-    pub ending: Option<FilmEnding>,
+    pub task: VideoTask,
+    pub ending: Option<VideoEnding>,
 }
 
 /// A file that a client can fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FilmFile {
-    Film,
+pub enum VideoFile {
+    Video,
     Proof,
 }
 
-impl FilmStore {
-    /// Opens the store, and returns its films in the order of their acceptance. No other process
-    /// may have it open. New films leave `reserve` free.
+impl VideoStore {
+    /// Opens the store, and returns its videos in the order of their acceptance. No other process
+    /// may have it open. New videos leave `reserve` free.
     pub fn open(
         directory: PathBuf,
         reserve: Reserve,
-    ) -> Result<(Self, Vec<StoredFilm>), StorageError> {
+    ) -> Result<(Self, Vec<StoredVideo>), StorageError> {
         let staging = StagingDirectory::new(directory.clone());
         staging.set_reserve(reserve);
         staging.remove_leftovers()?;
         let store = Self { directory, staging };
-        let mut films = Vec::new();
+        let mut videos = Vec::new();
         for entry in entries(&store.directory)? {
             let path = entry.map_err(StorageError::at(&store.directory))?.path();
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             if let Ok(id) = name.parse::<TaskId>() {
-                films.extend(store.read(id)?);
+                videos.extend(store.read(id)?);
             } else if name.starts_with(REMOVED) {
                 fs::remove_dir_all(&path).map_err(StorageError::at(&path))?;
             }
         }
-        films.sort_by_key(|film| film.task.number);
-        Ok((store, films))
+        videos.sort_by_key(|video| video.task.number);
+        Ok((store, videos))
     }
 
-    /// Reads a film. Removes what a killed process has left of one that was not accepted, or is
+    /// Reads a video. Removes what a killed process has left of one that was not accepted, or is
     /// converted.
-    fn read(&self, id: TaskId) -> Result<Option<StoredFilm>, StorageError> {
+    fn read(&self, id: TaskId) -> Result<Option<StoredVideo>, StorageError> {
         let directory = self.directory_of(&id);
         let Some(task) = record(&directory.join("task"))? else {
             self.remove(&id)?;
@@ -91,20 +91,20 @@ impl FilmStore {
         if let Some(ending) = &ending {
             remove_rest(&directory, ending);
         }
-        Ok(Some(StoredFilm { id, task, ending }))
+        Ok(Some(StoredVideo { id, task, ending }))
     }
 
-    /// Begins to write a film that a client sends.
+    /// Begins to write a video that a client sends.
     pub fn stage(&self) -> Result<StagedFile, StorageError> {
         self.staging.stage()
     }
 
-    /// Returns when the film is on disk, together with what its client wants.
+    /// Returns when the video is on disk, together with what its client wants.
     pub fn accept(
         &self,
         id: &TaskId,
         source: WrittenFile,
-        task: &FilmTask,
+        task: &VideoTask,
     ) -> Result<(), StorageError> {
         let directory = self.directory_of(id);
         let write = || {
@@ -125,9 +125,9 @@ impl FilmStore {
         self.directory_of(id).join("parts")
     }
 
-    /// Returns when the new film and its proof are on disk.
-    pub fn write(&self, id: &TaskId, joined: &JoinedFilm) -> io::Result<(Blob, Blob)> {
-        let path = self.path(id, FilmFile::Film);
+    /// Returns when the new video and its proof are on disk.
+    pub fn write(&self, id: &TaskId, joined: &JoinedVideo) -> io::Result<(Blob, Blob)> {
+        let path = self.path(id, VideoFile::Video);
         let options = &mut OpenOptions::new();
         let file = private_file::open(&path, options.write(true).create(true).truncate(true))?;
         let mut to = BufWriter::new(file);
@@ -135,14 +135,14 @@ impl FilmStore {
         to.flush()?;
         to.get_ref().sync_all()?;
         let proof = joined.proof()?.to_bytes()?;
-        private_file::replace(&self.path(id, FilmFile::Proof), &proof)?;
+        private_file::replace(&self.path(id, VideoFile::Proof), &proof)?;
         let proof = Blob { blake3: Digest::of(&proof), bytes: proof.len() as u64 };
         Ok((Blob { blake3, bytes }, proof))
     }
 
-    /// Returns when the end is on disk. The film that was sent is deleted then, and so are its
+    /// Returns when the end is on disk. The video that was sent is deleted then, and so are its
     /// parts.
-    pub fn finish(&self, id: &TaskId, ending: &FilmEnding) -> Result<(), StorageError> {
+    pub fn finish(&self, id: &TaskId, ending: &VideoEnding) -> Result<(), StorageError> {
         let directory = self.directory_of(id);
         let path = directory.join("ending");
         private_file::replace(&path, &encode(ending)).map_err(StorageError::at(&path))?;
@@ -150,12 +150,12 @@ impl FilmStore {
         Ok(())
     }
 
-    pub fn open_file(&self, id: &TaskId, file: FilmFile) -> Result<File, StorageError> {
+    pub fn open_file(&self, id: &TaskId, file: VideoFile) -> Result<File, StorageError> {
         let path = self.path(id, file);
         File::open(&path).map_err(StorageError::at(&path))
     }
 
-    /// Deletes all of a film.
+    /// Deletes all of a video.
     pub fn remove(&self, id: &TaskId) -> Result<(), StorageError> {
         let removed = self.directory.join(format!("{REMOVED}{id}"));
         let renamed = if_exists(fs::rename(self.directory_of(id), &removed))
@@ -167,21 +167,21 @@ impl FilmStore {
         self.directory.join(id.to_string())
     }
 
-    fn path(&self, id: &TaskId, file: FilmFile) -> PathBuf {
+    fn path(&self, id: &TaskId, file: VideoFile) -> PathBuf {
         self.directory_of(id).join(match file {
             FilmFile::Film => "film",
-            FilmFile::Proof => "proof",
+            VideoFile::Proof => "proof",
         })
     }
 }
 
-/// Deletes what only a conversion needs, and a new film that is too large. The next start tries
+/// Deletes what only a conversion needs, and a new video that is too large. The next start tries
 /// again what fails here.
-fn remove_rest(directory: &Path, ending: &FilmEnding) {
+fn remove_rest(directory: &Path, ending: &VideoEnding) {
     let _ = fs::remove_dir_all(directory.join("parts"));
     let made: &[&str] = match ending {
-        FilmEnding::Done { .. } => &[],
-        FilmEnding::Failed { .. } => &["film", "proof"],
+        VideoEnding::Done { .. } => &[],
+        VideoEnding::Failed { .. } => &["film", "proof"],
     };
     for name in ["source"].iter().chain(made) {
         let _ = fs::remove_file(directory.join(name));
@@ -194,7 +194,7 @@ fn record<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, StorageError> {
     let bytes = bytes.map_err(StorageError::at(path))?;
     let decoded = bytes.map(|bytes| decode(&bytes)).transpose();
     decoded.map_err(|error| {
-        let cause = format!("{error}; delete its directory to do without this film");
+        let cause = format!("{error}; delete its directory to do without this video");
         StorageError::at(path)(io::Error::other(cause))
     })
 }
@@ -203,44 +203,44 @@ fn record<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, StorageError> {
 mod tests {
     use super::*;
 
-    fn open(directory: &Path) -> (FilmStore, Vec<StoredFilm>) {
-        FilmStore::open(directory.join("films"), Reserve::new(Vec::new(), 0)).unwrap()
+    fn open(directory: &Path) -> (VideoStore, Vec<StoredVideo>) {
+        VideoStore::open(directory.join("videos"), Reserve::new(Vec::new(), 0)).unwrap()
     }
 
-    fn accept(store: &FilmStore, number: u64) -> TaskId {
+    fn accept(store: &VideoStore, number: u64) -> TaskId {
         let id = TaskId::from_bytes([number as u8; 16]);
         let mut staged = store.stage().unwrap();
-        staged.write(b"a film").unwrap();
+        staged.write(b"a video").unwrap();
         let task =
-            FilmTask { number, token: None, to: "webm".to_owned(), bytes: 6, accepted_ms: number };
+            VideoTask { number, token: None, to: "webm".to_owned(), bytes: 6, accepted_ms: number };
         store.accept(&id, staged.finish().unwrap(), &task).unwrap();
         id
     }
 
     /// Each `return` stands for a kill.
     #[test]
-    fn a_killed_process_leaves_whole_films_or_nothing() {
+    fn a_killed_process_leaves_whole_videos_or_nothing() {
         let top = tempfile::tempdir().unwrap();
         let (store, _) = open(top.path());
         let [second, first, cut_off, ended] = [2, 1, 3, 4].map(|number| accept(&store, number));
         fs::remove_file(store.directory_of(&cut_off).join("task")).unwrap();
-        let failed = FilmEnding::failed("guest_failed", "no film");
+        let failed = VideoEnding::failed("guest_failed", "no video");
         store.finish(&ended, &failed).unwrap();
-        let film = store.path(&ended, FilmFile::Film);
-        for left in [&store.source(&ended), &film] {
+        let video = store.path(&ended, VideoFile::Video);
+        for left in [&store.source(&ended), &video] {
             fs::write(left, "left").unwrap();
         }
-        fs::create_dir(top.path().join("films").join(format!("{REMOVED}x"))).unwrap();
+        fs::create_dir(top.path().join("videos").join(format!("{REMOVED}x"))).unwrap();
         let unfinished = store.stage().unwrap();
         std::mem::forget(unfinished);
 
-        let (store, films) = open(top.path());
+        let (store, videos) = open(top.path());
         let found: Vec<(TaskId, bool)> =
-            films.iter().map(|film| (film.id, film.ending.is_some())).collect();
+            videos.iter().map(|video| (video.id, video.ending.is_some())).collect();
         assert_eq!(found, [(first, false), (second, false), (ended, true)]);
-        assert_eq!(fs::read(store.source(&first)).unwrap(), b"a film");
-        assert!(!store.source(&ended).exists() && !film.exists());
-        assert_eq!(entries(&store.directory).unwrap().count(), 4, "three films and `staged`");
+        assert_eq!(fs::read(store.source(&first)).unwrap(), b"a video");
+        assert!(!store.source(&ended).exists() && !video.exists());
+        assert_eq!(entries(&store.directory).unwrap().count(), 4, "three videos and `staged`");
         store.remove(&first).unwrap();
         store.remove(&first).unwrap();
         assert_eq!(open(top.path()).1.len(), 2);

@@ -1,36 +1,36 @@
-//! Film that a client has sent to be converted, and how that ended.
+//! Video that a client has sent to be converted, and how that ended.
 
 use serde::{Deserialize, Serialize};
 
 use compute_base::tenant::Tenant;
 use compute_proof::Blob;
 
-/// Longest words for a new film.
+/// Longest words for a new video.
 pub const WORDS_BYTES_MAX: usize = 500;
 
 /// Longest text about the end of a conversion: its error, or all of its notes.
 const MESSAGE_BYTES_MAX: usize = 2_000;
 
-/// Wish of a client for its film.
+/// Wish of a client for its video.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FilmTask {
-    /// Grows with each accepted film.
+pub struct VideoTask {
+    /// Grows with each accepted video.
     pub number: u64,
     /// Name of the token; `None` for the node's owner.
     pub token: Option<String>,
-    /// Words for the new film.
+    /// Words for the new video.
     pub to: String,
-    /// Length of the film that was sent.
+    /// Length of the video that was sent.
     pub bytes: u64,
     pub accepted_ms: u64,
 }
 
 /// End of a conversion.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum FilmEnding {
+pub enum VideoEnding {
     Done {
         frames: u64,
-        film: Blob,
+        video: Blob,
         proof: Blob,
         /// Remarks of the guests.
         notes: Vec<String>,
@@ -39,13 +39,13 @@ pub enum FilmEnding {
     Failed { code: String, message: String },
 }
 
-impl FilmTask {
+impl VideoTask {
     pub fn is_of(&self, tenant: &Tenant) -> bool {
         self.token.as_deref() == tenant.token()
     }
 }
 
-impl FilmEnding {
+impl VideoEnding {
     /// Creates a failure, whose message is cut to its limit.
     pub fn failed(code: &str, message: &str) -> Self {
         let message = message[..message.floor_char_boundary(MESSAGE_BYTES_MAX)].to_owned();
@@ -53,20 +53,25 @@ impl FilmEnding {
     }
 
     /// Creates a success. Notes beyond their limit are left out.
-    pub fn done(frames: u64, film: Blob, proof: Blob, notes: impl Iterator<Item = String>) -> Self {
+    pub fn done(
+        frames: u64,
+        video: Blob,
+        proof: Blob,
+        notes: impl Iterator<Item = String>,
+    ) -> Self {
         let mut left = MESSAGE_BYTES_MAX;
         let fits = |note: &String| {
             let rest = left.checked_sub(note.len());
             left = rest.unwrap_or(0);
             rest.is_some()
         };
-        Self::Done { frames, film, proof, notes: notes.take_while(fits).collect() }
+        Self::Done { frames, video, proof, notes: notes.take_while(fits).collect() }
     }
 
     /// Returns the bytes that are kept for the client.
     pub const fn bytes(&self) -> u64 {
         match self {
-            Self::Done { film, proof, .. } => film.bytes.saturating_add(proof.bytes),
+            Self::Done { video, proof, .. } => video.bytes.saturating_add(proof.bytes),
             Self::Failed { .. } => 0,
         }
     }
@@ -82,10 +87,10 @@ mod tests {
     fn an_ending_with_long_texts_fits_its_record() {
         let blob = Blob { blake3: Digest::of(b""), bytes: 0 };
         let notes = || (0..50).map(|number| format!("{number:090}"));
-        let done = FilmEnding::done(1, blob, blob, notes());
-        let FilmEnding::Done { notes: kept, .. } = &done else { panic!("{done:?}") };
+        let done = VideoEnding::done(1, blob, blob, notes());
+        let VideoEnding::Done { notes: kept, .. } = &done else { panic!("{done:?}") };
         assert_eq!(kept.len(), 22);
-        let failed = FilmEnding::failed("guest_failed", &format!("x{}", "ä".repeat(3_000)));
+        let failed = VideoEnding::failed("guest_failed", &format!("x{}", "ä".repeat(3_000)));
         for ending in [done, failed] {
             assert_eq!(decode(&encode(&ending)), Ok(ending));
         }

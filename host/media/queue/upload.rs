@@ -1,27 +1,27 @@
-//! Upload of a film: its bytes as they arrive. The film's id is returned when all of it is on disk.
+//! Upload of a video: its bytes as they arrive. The video's id is returned when all of it is on disk.
 
 use std::io;
 use std::sync::Arc;
 
-use super::{FilmQueue, tenant_of};
-use crate::task::FilmTask;
+use super::task::VideoTask;
+use super::{VideoQueue, tenant_of};
 use compute_base::random::random_bytes;
 use compute_base::shares::Share;
 use compute_base::storage::{StagedFile, StorageError};
 use compute_base::tenant::Tenant;
 use compute_slices::tasks::TaskId;
 
-/// The reason why a film is not accepted. Nothing of it is stored then.
+/// The reason why a video is not accepted. Nothing of it is stored then.
 #[derive(Debug, thiserror::Error)]
-pub enum FilmRefused {
+pub enum VideoRefused {
     #[error(
-        "your films that wait or are converted have filled your share of this node; try again when \
-        one has ended, or ask this node's owner to raise `films.entries_max` or `films.bytes_max` \
+        "your videos that wait or are converted have filled your share of this node; try again when \
+        one has ended, or ask this node's owner to raise `videos.entries_max` or `videos.bytes_max` \
         in config.toml"
     )]
     Full,
     #[error(
-        "the film has more than the {max} bytes that `films.bytes_max` in config.toml allows you"
+        "the video has more than the {max} bytes that `videos.bytes_max` in config.toml allows you"
     )]
     TooLarge { max: u64 },
     #[error(transparent)]
@@ -31,37 +31,37 @@ pub enum FilmRefused {
 }
 
 /// An upload in progress. If it is dropped, nothing of it is stored.
-pub struct FilmUpload {
-    queue: Arc<FilmQueue>,
+pub struct VideoUpload {
+    queue: Arc<VideoQueue>,
     tenant: Tenant,
     entry: Share<Tenant>,
     bytes: Share<Tenant>,
     staged: StagedFile,
 }
 
-impl FilmQueue {
-    /// Starts the upload of a film from `tenant`.
-    pub fn begin(self: &Arc<Self>, tenant: &Tenant) -> Result<FilmUpload, FilmRefused> {
-        let entry = self.entries.reserve(tenant, 1).map_err(|_| FilmRefused::Full)?;
-        let bytes = self.bytes.reserve(tenant, 0).map_err(|_| FilmRefused::Full)?;
+impl VideoQueue {
+    /// Starts the upload of a video from `tenant`.
+    pub fn begin(self: &Arc<Self>, tenant: &Tenant) -> Result<VideoUpload, VideoRefused> {
+        let entry = self.entries.reserve(tenant, 1).map_err(|_| VideoRefused::Full)?;
+        let bytes = self.bytes.reserve(tenant, 0).map_err(|_| VideoRefused::Full)?;
         let (queue, tenant) = (self.clone(), tenant.clone());
-        Ok(FilmUpload { queue, tenant, entry, bytes, staged: self.store.stage()? })
+        Ok(VideoUpload { queue, tenant, entry, bytes, staged: self.store.stage()? })
     }
 }
 
-impl FilmUpload {
-    /// Reserves space for the whole film, before any byte of it is received.
-    pub fn reserve(&mut self, bytes: u64) -> Result<(), FilmRefused> {
+impl VideoUpload {
+    /// Reserves space for the whole video, before any byte of it is received.
+    pub fn reserve(&mut self, bytes: u64) -> Result<(), VideoRefused> {
         let max = self.queue.bytes.max_of(&self.tenant);
         if bytes > max {
-            return Err(FilmRefused::TooLarge { max });
+            return Err(VideoRefused::TooLarge { max });
         }
         let more = bytes.saturating_sub(self.bytes.amount());
-        self.bytes.grow(more).map_err(|_| FilmRefused::Full)
+        self.bytes.grow(more).map_err(|_| VideoRefused::Full)
     }
 
-    /// Appends bytes to the film. Writes to disk.
-    pub fn write(&mut self, bytes: &[u8]) -> Result<(), FilmRefused> {
+    /// Appends bytes to the video. Writes to disk.
+    pub fn write(&mut self, bytes: &[u8]) -> Result<(), VideoRefused> {
         self.reserve(self.staged.bytes().saturating_add(bytes.len() as u64))?;
         Ok(self.staged.write(bytes)?)
     }
@@ -71,14 +71,14 @@ impl FilmUpload {
         self.staged.bytes()
     }
 
-    /// Makes the film durable and returns its id. From then on it will be converted, whatever
+    /// Makes the video durable and returns its id. From then on it will be converted, whatever
     /// happens to the process.
-    pub fn finish(self, to: String) -> Result<TaskId, FilmRefused> {
+    pub fn finish(self, to: String) -> Result<TaskId, VideoRefused> {
         let Self { queue, tenant, entry, mut bytes, staged } = self;
-        let id = TaskId::from_bytes(random_bytes().map_err(FilmRefused::Random)?);
+        let id = TaskId::from_bytes(random_bytes().map_err(VideoRefused::Random)?);
         let source = staged.finish()?;
         bytes.shrink_to(source.bytes());
-        let task = FilmTask {
+        let task = VideoTask {
             number: queue.state.lock().next_number(),
             token: tenant.token().map(str::to_owned),
             to,

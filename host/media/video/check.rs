@@ -1,4 +1,4 @@
-//! Check of a film against its proof: the cut, the sound and the joining run again, and so do all
+//! Check of a video against its proof: the cut, the audio and the joining run again, and so do all
 //! parts or some that are drawn. Of the others, digests say whether they fit together.
 
 use std::collections::{BTreeSet, HashMap};
@@ -12,23 +12,24 @@ use anyhow::{Context as _, ensure};
 use parking_lot::Mutex;
 use tempfile::NamedTempFile;
 
-use super::proof::{self, FilmProof};
+use super::proof::{self, VideoProof};
 use super::recipe::{Plan, PlannedStep, Recipe};
 use compute_base::digest::{Digest, Hasher};
 use compute_base::key::PublicKey;
 use compute_base::random::random_below;
 use compute_proof::SliceProof;
+use compute_sandbox::EngineKind;
 use compute_sandbox::limits::Limits;
-use compute_sandbox::{EngineKind, MeterFor};
-use compute_slices::job::{RunSettings, included_named};
-use compute_slices::modules::ModuleKey;
-use compute_slices::verify::{self, Case, GuestReader, NamedGuest, SliceSource, Verdict, Verifier};
+use compute_slices::job::{RunSettings, limits_of};
+use compute_slices::verify::{
+    self, GuestReader, JobInputs, NamedGuest, SliceSource, Verdict, Verifier,
+};
 
 /// Bytes that are hashed at once.
 const BUFFER_BYTES: u64 = 1 << 20;
 
 /// Tools and options of a check.
-pub struct FilmChecker<'a> {
+pub struct VideoChecker<'a> {
     pub reader: &'a GuestReader,
     pub verifier: &'a Verifier,
     pub engines: &'a [EngineKind],
@@ -36,48 +37,50 @@ pub struct FilmChecker<'a> {
     pub limits: Limits,
     /// Number of parts that run again; `None` for all.
     pub parts: Option<u64>,
+    /// The conversion that the buyer ordered, such as `webm 720`; `None` accepts the proof's own.
+    pub ordered: Option<&'a [u8]>,
 }
 
 /// Result of a check.
-pub struct FilmVerdict {
+pub struct VideoVerdict {
     pub verdict: Verdict,
-    /// Number of the film's parts.
+    /// Number of the video's parts.
     pub parts: usize,
     /// Numbers of the parts that ran again, from 1 on.
     pub run_again: Vec<usize>,
     pub signer: PublicKey,
 }
 
-impl FilmChecker<'_> {
-    /// Checks the proof of the film beside it, which was made from `source`.
-    pub fn check(&self, proof_path: &Path, source: &Path) -> anyhow::Result<FilmVerdict> {
+impl VideoChecker<'_> {
+    /// Checks the proof of the video beside it, which was made from `source`.
+    pub fn check(&self, proof_path: &Path, source: &Path) -> anyhow::Result<VideoVerdict> {
         let name = proof_path.display();
         let proof =
-            FilmProof::read(proof_path).with_context(|| format!("cannot read proof `{name}`"))?;
-        let film = film_beside(proof_path)?;
+            VideoProof::read(proof_path).with_context(|| format!("cannot read proof `{name}`"))?;
+        let video = video_beside(proof_path)?;
         source.metadata().with_context(|| format!("cannot open `{}`", source.display()))?;
-        // Of the film that the proof names. The first job finds out whether `source` is this film.
+        // Of the video that the proof names. The first job finds out whether `source` is this video.
         let plan = proof.plan(proof.cut.job().input.bytes)?;
         let drawn = drawn(&plan, self.parts);
         let guests = Mutex::default();
         let check = Check { checker: self, proof: &proof, plan: &plan, source, guests: &guests };
-        let verdict = check.all(&film, &drawn)?;
+        let verdict = check.all(&video, &drawn)?;
         let parts = plan.jobs.iter().filter(|job| job.frames > 0).count();
         let run_again = drawn.iter().map(|index| index + 1).collect();
-        Ok(FilmVerdict { verdict, parts, run_again, signer: proof.last.signer() })
+        Ok(VideoVerdict { verdict, parts, run_again, signer: proof.last.signer() })
     }
 }
 
-/// Returns the film to which a proof belongs: the file with its name without the ending.
-fn film_beside(proof: &Path) -> anyhow::Result<PathBuf> {
-    let film = proof.with_extension("");
+/// Returns the video to which a proof belongs: the file with its name without the ending.
+fn video_beside(proof: &Path) -> anyhow::Result<PathBuf> {
+    let video = proof.with_extension("");
     ensure!(
-        proof.extension().is_some_and(|ending| ending == "proof") && film.is_file(),
-        "the new film is needed too: put it beside its proof `{}`, with the same name but for \
+        proof.extension().is_some_and(|ending| ending == "proof") && video.is_file(),
+        "the new video is needed too: put it beside its proof `{}`, with the same name but for \
         `.proof`",
         proof.display()
     );
-    Ok(film)
+    Ok(video)
 }
 
 /// Draws the parts that run again, so that nobody knows them before.
@@ -90,17 +93,21 @@ fn drawn(plan: &Plan, count: Option<u64>) -> BTreeSet<usize> {
 
 #[derive(Clone, Copy)]
 struct Check<'a> {
-    checker: &'a FilmChecker<'a>,
-    proof: &'a FilmProof,
+    checker: &'a VideoChecker<'a>,
+    proof: &'a VideoProof,
     plan: &'a Plan,
     source: &'a Path,
     /// Metered programs of the steps.
-    guests: &'a Mutex<HashMap<String, NamedGuest>>,
+    guests: &'a Mutex<HashMap<Digest, NamedGuest>>,
 }
 
 impl Check<'_> {
-    fn all(&self, film: &Path, drawn: &BTreeSet<usize>) -> anyhow::Result<Verdict> {
+    fn all(&self, video: &Path, drawn: &BTreeSet<usize>) -> anyhow::Result<Verdict> {
         let Self { proof, plan, .. } = *self;
+        if self.checker.ordered.is_some_and(|ordered| ordered != proof.to.as_bytes()) {
+            let why = format!("the proof is of another conversion: `{}`", proof.to);
+            return Ok(Verdict::NotComparable(why));
+        }
         let cut = PlannedStep::cut(&proof.to);
         let verdict = self.job(&proof.cut, &cut, self.source)?;
         if verdict != Verdict::Agree {
@@ -110,10 +117,10 @@ impl Check<'_> {
             return Ok(disagrees("the plan of the parts is not what the cut returned"));
         }
         if plan.jobs.len() != proof.jobs.len() {
-            return Ok(disagrees("the proof has another number of parts than the film"));
+            return Ok(disagrees("the proof has another number of parts than the video"));
         }
-        let joined = self.joined(film)?;
-        for verdict in [self.outputs(joined.as_file())?, self.joining(film, &joined)?] {
+        let joined = self.joined(video)?;
+        for verdict in [self.outputs(joined.as_file())?, self.joining(video, &joined)?] {
             if verdict != Verdict::Agree {
                 return Ok(verdict);
             }
@@ -123,50 +130,60 @@ impl Check<'_> {
 
     /// Runs the job of a proof again.
     fn job(&self, proof: &SliceProof, step: &PlannedStep, slice: &Path) -> anyhow::Result<Verdict> {
-        let limits = proof.job().limits;
         let settings = RunSettings {
             args: step.args().into(),
-            limits: Limits {
-                gas: limits.gas,
-                memory_bytes: limits.memory_bytes,
-                output_bytes: limits.output_bytes,
-                ..self.checker.limits
-            },
+            limits: limits_of(proof.job().limits, self.checker.limits),
             ..RunSettings::default()
         };
-        let case = Case { slice: SliceSource::File(slice.to_owned()), settings, timeout_ms: None };
-        let guest = self.guest(&step.workload)?;
-        let FilmChecker { verifier, engines, .. } = self.checker;
+        let case =
+            JobInputs { slice: SliceSource::File(slice.to_owned()), settings, timeout_ms: None };
+        let guest = match self.guest(proof, step) {
+            Ok(guest) => guest,
+            Err(error) => return Ok(Verdict::Unverifiable(format!("{error:#}"))),
+        };
+        let VideoChecker { verifier, engines, .. } = self.checker;
         Ok(verify::recheck(verifier, proof, &guest, &case, engines))
     }
 
-    fn guest(&self, name: &str) -> anyhow::Result<NamedGuest> {
+    /// Returns whether `proof` names a module that some version of this program had for `step`.
+    /// Any other module could return anything.
+    fn has_workload(&self, proof: &SliceProof, step: &PlannedStep) -> anyhow::Result<bool> {
+        let module = &proof.job().module;
+        Ok(step.module()?.has_version(module) || self.checker.reader.was_included(module))
+    }
+
+    /// Meters the module that `proof` names.
+    fn guest(&self, proof: &SliceProof, step: &PlannedStep) -> anyhow::Result<NamedGuest> {
+        let digest = proof.job().module;
+        ensure!(
+            self.has_workload(proof, step)?,
+            "the module {digest} is no known version of the workload `{}`; verify the proof with \
+            the release that made it",
+            step.workload
+        );
         let mut guests = self.guests.lock();
-        if let Some(guest) = guests.get(name) {
+        if let Some(guest) = guests.get(&digest) {
             return Ok(guest.clone());
         }
-        let reader = self.checker.reader;
-        let module = match included_named(name) {
-            Some(module) => reader.meter(MeterFor::Runs, module.wasm())?,
-            None => {
-                let digest = reader.stored().find(&name.parse::<ModuleKey>()?)?;
-                reader.stored_module(MeterFor::Runs, &digest)?
-            }
-        };
-        let guest = NamedGuest::new("module", module);
-        guests.insert(name.to_owned(), guest.clone());
-        Ok(guest)
+        let module = self.checker.reader.of_job(proof.job()).with_context(|| {
+            format!(
+                "the proof needs the module {digest} of an earlier release; write it to a file \
+                with `compute module export` on the node that ran it, and store it here with \
+                `compute module add`"
+            )
+        })?;
+        Ok(guests.entry(digest).or_insert(NamedGuest::new("module", module)).clone())
     }
 
     /// Makes the slice of the last job again.
-    fn joined(&self, film: &Path) -> anyhow::Result<NamedTempFile> {
+    fn joined(&self, video: &Path) -> anyhow::Result<NamedTempFile> {
         let joined = NamedTempFile::new()?;
         match &self.proof.recipe {
             Some(recipe) => {
                 let bytes = self.proof.last.job().input.bytes;
                 let recipe = Recipe::read(recipe, bytes)?;
-                let film = File::open(film)?;
-                proof::restore(&recipe, &film, &self.proof.rest, bytes, joined.as_file())?;
+                let video = File::open(video)?;
+                proof::restore(&recipe, &video, &self.proof.rest, bytes, joined.as_file())?;
             }
             None => joined.as_file().write_all_at(&self.proof.rest, 0)?,
         }
@@ -185,24 +202,24 @@ impl Check<'_> {
             };
             if !is_there {
                 let number = index + 1;
-                return Ok(disagrees(&format!("part {number} of the film is not the proven one")));
+                return Ok(disagrees(&format!("part {number} of the video is not the proven one")));
             }
             at += output.bytes;
         }
         Ok(match at == length {
             true => Verdict::Agree,
-            false => disagrees("the film has more than the proven parts"),
+            false => disagrees("the video has more than the proven parts"),
         })
     }
 
-    fn joining(&self, film: &Path, joined: &NamedTempFile) -> anyhow::Result<Verdict> {
+    fn joining(&self, video: &Path, joined: &NamedTempFile) -> anyhow::Result<Verdict> {
         let Self { proof, plan, .. } = *self;
         let verdict = self.job(&proof.last, &plan.last, joined.path())?;
         if verdict != Verdict::Agree {
             return Ok(verdict);
         }
-        let film = File::open(film)?;
-        let found = digest_of_range(&film, 0, film.metadata()?.len())?;
+        let video = File::open(video)?;
+        let found = digest_of_range(&video, 0, video.metadata()?.len())?;
         let output = proof.last.output().blake3;
         let is_made = match &proof.recipe {
             Some(recipe) => {
@@ -214,11 +231,11 @@ impl Check<'_> {
         };
         Ok(match is_made {
             true => Verdict::Agree,
-            false => disagrees("the film is not the one that was joined"),
+            false => disagrees("the video is not the one that was joined"),
         })
     }
 
-    /// Runs the drawn parts and the sound again, on all cores. Of the other parts, the digests of
+    /// Runs the drawn parts and the audio again, on all cores. Of the other parts, the digests of
     /// slice, program and arguments are compared.
     fn parts(&self, drawn: &BTreeSet<usize>) -> anyhow::Result<Verdict> {
         let next = AtomicUsize::new(0);
@@ -251,7 +268,7 @@ impl Check<'_> {
         let claimed = proof.job();
         let is_same = claimed.input.blake3 == digest
             && claimed.args == Digest::of(&job.step.args())
-            && claimed.module == self.guest(&job.step.workload)?.digest;
+            && self.has_workload(proof, &job.step)?;
         Ok(match is_same {
             true => Verdict::Agree,
             false => disagrees(&format!("the proof of part {} is of another part", index + 1)),

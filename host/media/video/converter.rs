@@ -1,4 +1,4 @@
-//! `Workshop`: converts films by jobs, wherever these run.
+//! `VideoConverter`: converts videos by jobs, wherever these run.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -11,21 +11,21 @@ use anyhow::Context as _;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::sync::Semaphore;
 
-use super::parts::PartFiles;
-use super::proof::{self, FilmProof};
+use super::proof::{self, VideoProof};
 use super::recipe::{Plan, PlannedStep, Recipe};
+use super::segments::PartFiles;
 use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
 use compute_base::storage::digest_of;
 use compute_proof::SliceProof;
-use compute_slices::job::FILM;
+use compute_slices::job::MUX;
 use compute_slices::runner::{CacheSource, RunAnswer};
 
 /// Parts that run or wait: enough for the machines of a cluster. Each has its slice on disk, some
 /// megabytes.
 pub const PARTS_AHEAD: usize = 64;
 
-/// Runs the jobs of a film.
+/// Runs the jobs of a video.
 pub trait StepRunner: Sync {
     /// Runs a step, and returns its output. A guest that fails is an answer.
     fn run(&self, run: StepRun<'_>) -> impl Future<Output = anyhow::Result<RunAnswer>> + Send;
@@ -35,23 +35,23 @@ pub trait StepRunner: Sync {
 #[derive(Clone, Copy)]
 pub struct StepRun<'a> {
     pub step: &'a PlannedStep,
-    pub film: &'a Path,
-    /// File with the bytes to work on, if these are not the film itself.
+    pub video: &'a Path,
+    /// File with the bytes to work on, if these are not the video itself.
     pub slice: Option<&'a Path>,
     /// Digest of an output that is there already. If this is the result, it may be missing in the
     /// answer.
     pub known_output: Option<Digest>,
 }
 
-/// A film to convert.
+/// A video to convert.
 #[derive(Clone, Copy)]
-pub struct FilmOrder<'a> {
+pub struct VideoOrder<'a> {
     pub source: &'a Path,
     /// Format and words, such as `webm 720`.
     pub to: &'a str,
     /// Directory for the finished parts, which a later conversion to the same finds there.
     pub directory: &'a Path,
-    /// Name of the new film there. Copies of one film have parts of their own, because each
+    /// Name of the new video there. Copies of one video have parts of their own, because each
     /// conversion deletes its parts.
     pub name: &'a OsStr,
     /// Whether finished parts count. Their proofs must be known to the runner, too.
@@ -62,8 +62,8 @@ pub struct FilmOrder<'a> {
 
 /// Progress of a conversion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FilmEvent {
-    /// The film is cut into parts with so many frames in all.
+pub enum VideoEvent {
+    /// The video is cut into parts with so many frames in all.
     Planned { frames: u64 },
     /// A part with so many frames is done. It may have been there already.
     Finished { frames: u64, was_there: bool },
@@ -71,24 +71,24 @@ pub enum FilmEvent {
     Stored { bytes: u64 },
 }
 
-/// The reason why a film cannot be converted, as a guest says it.
+/// The reason why a video cannot be converted, as a guest says it.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct GuestFailure(String);
 
-/// The parts of the new film have more bytes than its order allows.
+/// The parts of the new video have more bytes than its order allows.
 #[derive(Debug, thiserror::Error)]
-#[error("the new film has more than the {0} bytes that are allowed")]
-pub struct FilmTooLarge(pub u64);
+#[error("the new video has more than the {0} bytes that are allowed")]
+pub struct VideoTooLarge(pub u64);
 
-/// Converts films, whose parts share its limit.
-pub struct Workshop<R> {
+/// Converts videos, whose parts share its limit.
+pub struct VideoConverter<R> {
     runner: R,
     parts: Semaphore,
 }
 
-/// The result of the last job: a film that only has to be written.
-pub struct JoinedFilm {
+/// The result of the last job: a video that only has to be written.
+pub struct JoinedVideo {
     pub frames: u64,
     /// Remarks of the guests.
     pub notes: BTreeSet<String>,
@@ -97,7 +97,7 @@ pub struct JoinedFilm {
     plan: Vec<u8>,
     jobs: Vec<SliceProof>,
     last: SliceProof,
-    /// Output of the last job: the film, or its recipe.
+    /// Output of the last job: the video, or its recipe.
     output: Vec<u8>,
     recipe: Option<Recipe>,
     /// The outputs of all parts, one after another.
@@ -111,61 +111,61 @@ struct FinishedPart {
     log: Vec<u8>,
 }
 
-impl<R: StepRunner> Workshop<R> {
+impl<R: StepRunner> VideoConverter<R> {
     /// At most `parts_ahead` parts run or wait at once.
     pub fn new(runner: R, parts_ahead: usize) -> Self {
-        // No owner: the films of a workshop belong to one.
+        // No owner: the videos of a converter belong to one.
         Self { runner, parts: Semaphore::new(parts_ahead) }
     }
 
-    /// Converts a film, and tells `report` how far it is.
+    /// Converts a video, and tells `report` how far it is.
     pub async fn convert(
         &self,
-        film: FilmOrder<'_>,
-        report: &(dyn Fn(FilmEvent) + Sync),
-    ) -> anyhow::Result<JoinedFilm> {
+        video: VideoOrder<'_>,
+        report: &(dyn Fn(VideoEvent) + Sync),
+    ) -> anyhow::Result<JoinedVideo> {
         let mut notes = BTreeSet::new();
 
-        // 1. The index of the film decides the parts.
-        let cut = PlannedStep::cut(film.to);
-        let cut = self.run(film, &cut, None, None).await?;
+        // 1. The index of the video decides the parts.
+        let cut = PlannedStep::cut(video.to);
+        let cut = self.run(video, &cut, None, None).await?;
         add_notes(&mut notes, &cut.result.log);
         let plan_bytes = cut.result.output.clone().context("the node returned no plan")?;
-        let plan = Plan::read(&plan_bytes, film.source.metadata()?.len())?;
-        report(FilmEvent::Planned { frames: plan.frames() });
+        let plan = Plan::read(&plan_bytes, video.source.metadata()?.len())?;
+        report(VideoEvent::Planned { frames: plan.frames() });
 
         // 2. The parts run beside each other.
-        let directory = film.directory.to_owned();
-        let conversion = Digest::of(&[&plan_bytes, film.name.as_bytes()].concat());
+        let directory = video.directory.to_owned();
+        let conversion = Digest::of(&[&plan_bytes, video.name.as_bytes()].concat());
         let files = blocking(move || PartFiles::open(&directory, &conversion)).await??;
         let jobs = stream::iter(0..plan.jobs.len())
-            .map(|index| self.convert_part(film, &files, &plan, index, report));
-        let mut bytes_left = film.bytes_max;
+            .map(|index| self.convert_part(video, &files, &plan, index, report));
+        let mut bytes_left = video.bytes_max;
         let jobs = jobs.buffered(PARTS_AHEAD).map(|job| {
             let job = job?;
             let left = bytes_left.checked_sub(job.proof.output().bytes);
-            bytes_left = left.ok_or(FilmTooLarge(film.bytes_max))?;
+            bytes_left = left.ok_or(VideoTooLarge(video.bytes_max))?;
             anyhow::Ok(job)
         });
         let jobs: Vec<FinishedPart> = jobs.try_collect().await?;
         jobs.iter().for_each(|job| add_notes(&mut notes, &job.log));
 
-        // 3. The last job reads all outputs, and returns the new film or its recipe.
+        // 3. The last job reads all outputs, and returns the new video or its recipe.
         let outputs = files.clone();
         let count = plan.jobs.len();
         let slice_path = blocking(move || outputs.join(count)).await??;
-        let last = self.run(film, &plan.last, Some(&slice_path), None).await?;
+        let last = self.run(video, &plan.last, Some(&slice_path), None).await?;
         add_notes(&mut notes, &last.result.log);
-        let output = last.result.output.clone().context("the node returned no film")?;
+        let output = last.result.output.clone().context("the node returned no video")?;
         let slice = File::open(&slice_path)?;
-        let recipe = match plan.last.workload == FILM.name {
+        let recipe = match plan.last.module()?.name == MUX.name {
             true => Some(Recipe::read(&output, slice.metadata()?.len())?),
             false => None,
         };
-        Ok(JoinedFilm {
+        Ok(JoinedVideo {
             frames: plan.frames(),
             notes,
-            to: film.to.to_owned(),
+            to: video.to.to_owned(),
             cut: cut.result.proof.clone(),
             plan: plan_bytes,
             jobs: jobs.into_iter().map(|job| job.proof).collect(),
@@ -180,28 +180,29 @@ impl<R: StepRunner> Workshop<R> {
     /// Converts a part, unless an interrupted conversion has done so.
     async fn convert_part(
         &self,
-        film: FilmOrder<'_>,
+        video: VideoOrder<'_>,
         files: &PartFiles,
         plan: &Plan,
         index: usize,
-        report: &(dyn Fn(FilmEvent) + Sync),
+        report: &(dyn Fn(VideoEvent) + Sync),
     ) -> anyhow::Result<FinishedPart> {
         let _permit = self.parts.acquire().await?;
         let job = &plan.jobs[index];
-        let (slice, source, is_used) = (job.slice.clone(), film.source.to_owned(), film.uses_parts);
+        let (slice, source, is_used) =
+            (job.slice.clone(), video.source.to_owned(), video.uses_parts);
         let to = files.clone();
         let written = blocking(move || -> std::io::Result<Option<Digest>> {
             to.write_slice(index, &slice, &source)?;
             let there = || File::open(to.output(index)).and_then(|mut file| digest_of(&mut file));
             Ok(is_used.then(|| there().ok()).flatten())
         });
-        let known = written.await?.context("cannot write a part of the film")?;
-        report(FilmEvent::Stored { bytes: files.bytes() });
-        let answer = self.run(film, &job.step, Some(&files.slice(index)), known).await;
+        let known = written.await?.context("cannot write a part of the video")?;
+        report(VideoEvent::Stored { bytes: files.bytes() });
+        let answer = self.run(video, &job.step, Some(&files.slice(index)), known).await;
         files.remove_slice(index);
         let answer = match answer {
             Err(error) if job.frames == 0 => {
-                let hint = "its sound cannot be converted; `sound=no` leaves it out";
+                let hint = "its audio cannot be converted; `audio=no` leaves it out";
                 return Err(error.context(hint));
             }
             answer => answer?,
@@ -213,21 +214,21 @@ impl<R: StepRunner> Workshop<R> {
         })
         .await?
         .context("cannot write a converted part")?;
-        report(FilmEvent::Stored { bytes: files.bytes() });
+        report(VideoEvent::Stored { bytes: files.bytes() });
         let was_there = answer.source != CacheSource::Run;
-        report(FilmEvent::Finished { frames: job.frames.into(), was_there });
+        report(VideoEvent::Finished { frames: job.frames.into(), was_there });
         Ok(FinishedPart { proof: answer.result.proof.clone(), log: answer.result.log.clone() })
     }
 
-    /// Runs a step on a slice, or else on the film itself.
+    /// Runs a step on a slice, or else on the video itself.
     async fn run(
         &self,
-        film: FilmOrder<'_>,
+        video: VideoOrder<'_>,
         step: &PlannedStep,
         slice: Option<&Path>,
         known_output: Option<Digest>,
     ) -> anyhow::Result<RunAnswer> {
-        let run = StepRun { step, film: film.source, slice, known_output };
+        let run = StepRun { step, video: video.source, slice, known_output };
         let answer = self.runner.run(run).await?;
         match answer.result.outcome.is_done() {
             true => Ok(answer),
@@ -236,8 +237,8 @@ impl<R: StepRunner> Workshop<R> {
     }
 }
 
-impl JoinedFilm {
-    /// Writes the new film, and returns its digest and length.
+impl JoinedVideo {
+    /// Writes the new video, and returns its digest and length.
     pub fn write(&self, to: &mut impl Write) -> std::io::Result<(Digest, u64)> {
         match &self.recipe {
             Some(recipe) => recipe.write(&self.slice, to),
@@ -248,10 +249,10 @@ impl JoinedFilm {
         }
     }
 
-    /// Returns the proof of the whole film.
-    pub fn proof(&self) -> std::io::Result<FilmProof> {
+    /// Returns the proof of the whole video.
+    pub fn proof(&self) -> std::io::Result<VideoProof> {
         let nothing = Recipe::default();
-        Ok(FilmProof {
+        Ok(VideoProof {
             to: self.to.clone(),
             cut: self.cut.clone(),
             plan: self.plan.clone(),
@@ -262,7 +263,7 @@ impl JoinedFilm {
         })
     }
 
-    /// Deletes the parts, when the film is written.
+    /// Deletes the parts, when the video is written.
     pub fn remove_parts(&self) {
         self.files.remove();
     }

@@ -1,6 +1,6 @@
-//! Proof of a film: the proofs of all its jobs, and what is needed to check that they fit together.
+//! Proof of a video: the proofs of all its jobs, and what is needed to check that they fit together.
 //!
-//! The file is [`MAGIC`], and then the [`StoredFilmProof`] in the form of postcard, compressed by
+//! The file is [`MAGIC`], and then the [`StoredVideoProof`] in the form of postcard, compressed by
 //! gzip. The last byte of the magic is the version.
 
 use std::fs::File;
@@ -19,14 +19,14 @@ use compute_proof::SliceProof;
 
 const MAGIC: [u8; 8] = *b"FLMPROF1";
 
-/// Longest contents: a day of film has some ten million frames and packets.
+/// Longest contents: a day of video has some ten million frames and packets.
 const BYTES_MAX: u64 = 512 << 20;
 
 /// Bytes that are copied at once.
 const BUFFER_BYTES: u64 = 1 << 20;
 
 #[derive(Serialize, Deserialize)]
-struct StoredFilmProof {
+struct StoredVideoProof {
     to: String,
     cut: Vec<u8>,
     plan: Vec<u8>,
@@ -36,10 +36,10 @@ struct StoredFilmProof {
     rest: Vec<u8>,
 }
 
-pub struct FilmProof {
-    /// Words for the new film.
+pub struct VideoProof {
+    /// Words for the new video.
     pub to: String,
-    /// Proof of the job that read the index of the film, and returned `plan`.
+    /// Proof of the job that read the index of the video, and returned `plan`.
     pub cut: SliceProof,
     pub plan: Vec<u8>,
     /// Proofs of the planned jobs, in their order.
@@ -53,9 +53,9 @@ pub struct FilmProof {
     pub rest: Vec<u8>,
 }
 
-impl FilmProof {
+impl VideoProof {
     pub fn to_bytes(&self) -> io::Result<Vec<u8>> {
-        let contents = StoredFilmProof {
+        let contents = StoredVideoProof {
             to: self.to.clone(),
             cut: self.cut.to_bytes(),
             plan: self.plan.clone(),
@@ -70,7 +70,7 @@ impl FilmProof {
         bytes.finish()
     }
 
-    /// Returns whether a file begins like the proof of a film.
+    /// Returns whether a file begins like the proof of a video.
     pub fn is_at(path: &Path) -> bool {
         let mut start = [0; MAGIC.len()];
         File::open(path).and_then(|mut file| file.read_exact(&mut start)).is_ok() && start == MAGIC
@@ -82,7 +82,7 @@ impl FilmProof {
         let mut contents = Vec::new();
         GzDecoder::new(file).take(BYTES_MAX + 1).read_to_end(&mut contents)?;
         ensure!(contents.len() as u64 <= BYTES_MAX, "it has more than {BYTES_MAX} bytes");
-        let StoredFilmProof { to, cut, plan, jobs, last, recipe, rest } =
+        let StoredVideoProof { to, cut, plan, jobs, last, recipe, rest } =
             postcard::from_bytes(&contents).context("it is damaged")?;
         Ok(Self {
             to,
@@ -95,7 +95,7 @@ impl FilmProof {
         })
     }
 
-    /// Returns the plan for a film of `source_bytes`.
+    /// Returns the plan for a video of `source_bytes`.
     pub fn plan(&self, source_bytes: u64) -> anyhow::Result<Plan> {
         Plan::read(&self.plan, source_bytes)
     }
@@ -130,7 +130,7 @@ pub fn restore(
                 let (mut done, bytes) = (0, *bytes);
                 while done < bytes {
                     let part = &mut buffer[..(bytes - done).min(BUFFER_BYTES) as usize];
-                    made.read_exact_at(part, at + done).context("the new film ends too early")?;
+                    made.read_exact_at(part, at + done).context("the new video ends too early")?;
                     to.write_all_at(part, offset + done)?;
                     done += part.len() as u64;
                 }
@@ -141,7 +141,7 @@ pub fn restore(
     let mut rest = rest;
     for (start, end) in gaps(recipe, bytes) {
         let gap = rest.split_at_checked((end - start) as usize);
-        let (gap, others) = gap.context("the proof of the film is damaged: bytes are missing")?;
+        let (gap, others) = gap.context("the proof of the video is damaged: bytes are missing")?;
         to.write_all_at(gap, start)?;
         rest = others;
     }
@@ -171,18 +171,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slice_is_made_again_from_its_film_and_the_rest() {
-        let [slice, film, again] = [(); 3].map(|()| tempfile::tempfile().unwrap());
+    fn a_slice_is_made_again_from_its_video_and_the_rest() {
+        let [slice, video, again] = [(); 3].map(|()| tempfile::tempfile().unwrap());
         slice.write_all_at(b"HEADframesHEADmoreTAIL", 0).unwrap();
         let bytes = b"recipe 1\x04\x01\x0e\x04\0\x03abc\x01\x04\x06\0\x01z";
         let recipe = Recipe::read(bytes, 22).unwrap();
-        recipe.write(&slice, &mut &film).unwrap();
+        recipe.write(&slice, &mut &video).unwrap();
         let rest = rest_of(&recipe, &slice).unwrap();
         assert_eq!(rest, b"HEADHEADTAIL");
-        restore(&recipe, &film, &rest, 22, &again).unwrap();
+        restore(&recipe, &video, &rest, 22, &again).unwrap();
         let mut made = [0; 22];
         again.read_exact_at(&mut made, 0).unwrap();
         assert_eq!(&made, b"HEADframesHEADmoreTAIL");
-        assert!(restore(&recipe, &film, &rest[1..], 22, &again).is_err());
+        assert!(restore(&recipe, &video, &rest[1..], 22, &again).is_err());
     }
 }

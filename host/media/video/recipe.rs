@@ -1,5 +1,5 @@
-//! Recipes and plans, as the guest `film` returns them (`guest-workloads/rust/film/src/recipe.rs`).
-//! This process copies bytes as they say, and reads nothing of a film itself.
+//! Recipes and plans, as the workload `mux` returns them (`workloads/lib/container`).
+//! This process copies bytes as they say, and reads nothing of a video itself.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -9,18 +9,18 @@ use anyhow::{Context as _, ensure};
 use serde::{Deserialize, Serialize};
 
 use compute_base::digest::{Digest, Hasher};
-use compute_slices::job::FILM;
+use compute_included::{IncludedModule, MUX, included_named};
 
 const RECIPE_MAGIC: [u8; 8] = *b"recipe 1";
 const PLAN_MAGIC: [u8; 8] = *b"filmpln1";
 
-/// Longest recipe or plan: that of a day of film has some ten million pieces.
+/// Longest recipe or plan: that of a day of video has some ten million pieces.
 const BYTES_MAX: usize = 128 << 20;
 
 /// Most jobs of a plan: a week in parts of some seconds.
 const JOBS_MAX: usize = 200_000;
 
-/// Bytes of all slices of a plan, in multiples of the film, and some for short ones. Only a damaged
+/// Bytes of all slices of a plan, in multiples of the video, and some for short ones. Only a damaged
 /// index names the same bytes again and again.
 const COPIES_MAX: u64 = 4;
 const COPIES_BYTES_MIN: u64 = 64 << 20;
@@ -42,7 +42,7 @@ pub enum Piece {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recipe(Vec<Piece>);
 
-/// Jobs that convert a film: several beside each other, and a last one on their outputs.
+/// Jobs that convert a video: several beside each other, and a last one on their outputs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
     pub jobs: Vec<PlannedJob>,
@@ -52,7 +52,7 @@ pub struct Plan {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlannedJob {
     pub step: PlannedStep,
-    /// Frames that it converts; 0 for sound.
+    /// Frames that it converts; 0 for audio.
     pub frames: u32,
     pub slice: Recipe,
 }
@@ -64,9 +64,15 @@ pub struct PlannedStep {
 }
 
 impl PlannedStep {
-    /// Returns the first step: it reads the index of a film, and returns the plan.
+    /// Returns the first step: it reads the index of a video, and returns the plan.
     pub fn cut(to: &str) -> Self {
-        Self { workload: FILM.name.to_owned(), args: vec!["cut".to_owned(), to.to_owned()] }
+        Self { workload: MUX.name.to_owned(), args: vec!["cut".to_owned(), to.to_owned()] }
+    }
+
+    /// Returns the built-in workload that runs the step.
+    pub fn module(&self) -> anyhow::Result<&'static IncludedModule> {
+        let name = &self.workload;
+        included_named(name).with_context(|| format!("the plan names an unknown workload `{name}`"))
     }
 
     pub fn args(&self) -> Vec<u8> {
@@ -75,7 +81,7 @@ impl PlannedStep {
 }
 
 impl Plan {
-    /// Reads the plan for a film of `source_bytes`.
+    /// Reads the plan for a video of `source_bytes`.
     pub fn read(bytes: &[u8], source_bytes: u64) -> anyhow::Result<Self> {
         let plan: Self = read(PLAN_MAGIC, bytes)?;
         ensure!(plan.jobs.len() <= JOBS_MAX, "the plan has more than {JOBS_MAX} jobs");
@@ -86,7 +92,7 @@ impl Plan {
         let bytes_max = source_bytes.saturating_mul(COPIES_MAX).max(COPIES_BYTES_MIN);
         ensure!(
             all <= bytes_max,
-            "the film is damaged: its index names the same frames many times"
+            "the video is damaged: its index names the same frames many times"
         );
         Ok(plan)
     }
@@ -154,8 +160,8 @@ impl Recipe {
 
 fn read<'a, T: Deserialize<'a>>(magic: [u8; 8], bytes: &'a [u8]) -> anyhow::Result<T> {
     let content = bytes.strip_prefix(&magic).filter(|content| content.len() <= BYTES_MAX);
-    let content = content.context("the program `film` returned no recipe of this version")?;
-    postcard::from_bytes(content).context("the program `film` returned a damaged recipe")
+    let content = content.context("the workload `mux` returned no recipe of this version")?;
+    postcard::from_bytes(content).context("the workload `mux` returned a damaged recipe")
 }
 
 #[cfg(test)]
@@ -181,14 +187,14 @@ mod tests {
     }
 
     #[test]
-    fn a_film_that_names_its_frames_again_and_again_is_refused() {
+    fn a_video_that_names_its_frames_again_and_again_is_refused() {
         let step = PlannedStep { workload: "video".to_owned(), args: Vec::new() };
         let slice = Recipe(vec![Piece::Range { offset: 0, bytes: COPIES_BYTES_MIN }]);
         let job = PlannedJob { step: step.clone(), frames: 1, slice };
         let plan = |count| Plan { jobs: vec![job.clone(); count], last: step.clone() };
         let read = |count| Plan::read(&bytes_of(PLAN_MAGIC, &plan(count)), COPIES_BYTES_MIN);
         assert_eq!(read(4).unwrap().frames(), 4);
-        assert!(read(5).unwrap_err().to_string().contains("the film is damaged"));
+        assert!(read(5).unwrap_err().to_string().contains("the video is damaged"));
         let endless = Piece::Range { offset: u64::MAX, bytes: 2 };
         let recipe = bytes_of(RECIPE_MAGIC, &Recipe(vec![endless]));
         assert!(Recipe::read(&recipe, u64::MAX).is_err());

@@ -1,4 +1,4 @@
-//! Files of a conversion until its film is finished: the slices of the parts that run, and the
+//! Files of a conversion until its video is finished: the slices of the parts that run, and the
 //! outputs of those that are done.
 
 use std::fs::{self, File, OpenOptions};

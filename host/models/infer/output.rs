@@ -16,7 +16,7 @@ const NUMBERS_SHOWN: usize = 8;
 
 /// An answer in JSON.
 pub enum ModelAnswer {
-    /// The best classes of each row, or the objects in a picture.
+    /// The best classes of each row, or the objects in an image.
     Classes(Vec<Vec<Class>>),
     /// Tensors, as the protocol of KServe has them, and the objects that they describe.
     Outputs(Outputs),
@@ -29,12 +29,12 @@ pub struct Class {
     label: String,
     index: u64,
     score: Option<f64>,
-    /// Place of an object in its picture.
+    /// Place of an object in its image.
     #[serde(rename = "box", skip_serializing_if = "Option::is_none")]
     place: Option<BoundingBox>,
 }
 
-/// Sides of a box, in pixels of the upright picture.
+/// Sides of a box, in pixels of the upright image.
 #[derive(Deserialize, Serialize)]
 pub struct BoundingBox {
     xmin: u32,

@@ -7,16 +7,17 @@ use anyhow::Context as _;
 use indicatif::HumanBytes;
 use serde_json::json;
 
-use super::answer::{self, ModelAnswer};
-use super::live_words::LiveWords;
-use super::model::Model;
+use super::output::{self, ModelAnswer};
+use super::terminal_stream::TerminalStream;
 use super::{InferArgs, NOTES_MAX};
-use crate::batch::BatchReporter;
-use crate::new_files::NewFiles;
-use crate::progress::BatchProgress;
-use crate::summary::{FileEnd, FilesSummary};
-use crate::{ExitStatus, files, print};
+use crate::model::Model;
 use compute_base::digest::Digest;
+use compute_batch::BatchProgress;
+use compute_batch::BatchReporter;
+use compute_batch::NewFiles;
+use compute_batch::files;
+use compute_batch::{FileEnd, FilesSummary};
+use compute_interface::terminal::{ExitStatus, print};
 use compute_slices::batch::SliceReport;
 use compute_slices::runner::{CacheSource, RunAnswer};
 
@@ -30,7 +31,7 @@ pub struct InferReporter<'a> {
     /// Whether there is only one question, whose answer needs no name.
     is_only: bool,
     /// Words of the only answer, if somebody reads along.
-    pub live: Option<LiveWords>,
+    pub live: Option<TerminalStream>,
     /// Notes that are on the screen. Many answers have the same.
     noted: HashSet<String>,
     summary: FilesSummary,
@@ -41,10 +42,10 @@ impl<'a> InferReporter<'a> {
         let summary = FilesSummary::new(total, "questions", "answered");
         let has_tokenizer =
             model.kind.is_some() || model.assets.iter().any(|(name, _)| name == "tokenizer");
-        let ending = model.kind.map(|_| answer::ending_of_form(&args.statements()));
+        let ending = model.kind.map(|_| output::ending_of_form(&args.statements()));
         let (noted, is_only) = (HashSet::new(), total == 1);
         let shows_words = is_only && args.out.is_none() && !args.batch.json && !args.describe;
-        let live = if shows_words { LiveWords::of(model.kind) } else { None };
+        let live = if shows_words { TerminalStream::of(model.kind) } else { None };
         Self { args, new_files, has_tokenizer, ending, is_only, live, noted, summary }
     }
 
@@ -60,7 +61,7 @@ impl<'a> InferReporter<'a> {
     /// Returns path and digest of an answer that is there already.
     pub fn existing(&self, file: &Path) -> Option<(PathBuf, Digest)> {
         let out = self.args.out.as_ref().filter(|_| !self.args.batch.no_cache)?;
-        let paths = answer::ENDINGS.iter().map(|ending| answer::path(out, file, ending));
+        let paths = output::ENDINGS.iter().map(|ending| output::path(out, file, ending));
         let mut there = paths.filter(|path| !self.new_files.uses(path));
         there.find_map(|path| Some((path.clone(), Digest::of(&std::fs::read(path).ok()?))))
     }
@@ -80,11 +81,11 @@ impl<'a> InferReporter<'a> {
             (None, output) => {
                 let output = output.as_ref().context("the node returned no answer")?;
                 let ending = match self.ending {
-                    Some("txt") if self.args.is_table() => answer::ending_of_table(file),
+                    Some("txt") if self.args.is_table() => output::ending_of_table(file),
                     Some(ending) => ending,
-                    None => answer::ending(output),
+                    None => output::ending(output),
                 };
-                let path = answer::path(out, file, ending);
+                let path = output::path(out, file, ending);
                 self.new_files.write(&path, output)?;
                 path
             }
@@ -132,7 +133,7 @@ impl<'a> InferReporter<'a> {
                 (text, output.len() as u64, false)
             }
         };
-        let notes = answer::notes(&run.result.log);
+        let notes = output::notes(&run.result.log);
         if !notes.is_empty() {
             object["notes"] = json!(notes);
         }
@@ -142,13 +143,13 @@ impl<'a> InferReporter<'a> {
 
     /// Ends the line with words that got no proof.
     fn end_line(&self) -> anyhow::Result<()> {
-        let has_begun = self.live.as_ref().is_some_and(LiveWords::has_begun);
+        let has_begun = self.live.as_ref().is_some_and(TerminalStream::has_begun);
         if has_begun { print(b"\n") } else { Ok(()) }
     }
 
     /// Prints what the model says beside an answer.
     fn note(&mut self, file: &Path, run: &RunAnswer) {
-        for note in answer::notes(&run.result.log) {
+        for note in output::notes(&run.result.log) {
             if self.noted.len() < NOTES_MAX && self.noted.insert(note.clone()) {
                 self.summary.note(&format_args!("`{}`: {note}", file.display()));
             }
@@ -169,7 +170,7 @@ impl BatchReporter for InferReporter<'_> {
                 let description = run.result.output.as_deref().unwrap_or_default();
                 return match self.args.batch.json {
                     true => print(description),
-                    false => print(answer::description(description)?.as_bytes()),
+                    false => print(output::description(description)?.as_bytes()),
                 };
             }
             Ok(run) => self
@@ -206,7 +207,7 @@ impl BatchReporter for InferReporter<'_> {
 
     fn progress(&mut self, progress: BatchProgress) {
         // A bar has no place in a line with words.
-        if !self.live.as_ref().is_some_and(LiveWords::has_begun) {
+        if !self.live.as_ref().is_some_and(TerminalStream::has_begun) {
             self.summary.progress(progress);
         }
     }

@@ -2,20 +2,20 @@
 
 use std::io::IsTerminal as _;
 
-use super::language::ModelKind;
+use crate::streamed_text::StreamedText;
+use crate::transformers::ModelKind;
 use compute_base::text::printable;
-use compute_slices::models::GrowingText;
 
 #[derive(Default)]
-pub struct LiveWords {
-    text: GrowingText,
+pub struct TerminalStream {
+    text: StreamedText,
     shown: String,
 }
 
-impl LiveWords {
+impl TerminalStream {
     /// Returns `None` if nobody reads along: programs get an answer with its proof, or none.
     pub fn of(kind: Option<ModelKind>) -> Option<Self> {
-        let writes = matches!(kind, Some(ModelKind::Writer | ModelKind::Listener));
+        let writes = matches!(kind, Some(ModelKind::Generator | ModelKind::Transcriber));
         (writes && std::io::stdout().is_terminal()).then(Self::default)
     }
 
@@ -60,12 +60,12 @@ mod tests {
 
     #[test]
     fn each_word_is_shown_once() {
-        let mut words = LiveWords::default();
+        let mut words = TerminalStream::default();
         let parts = [&br#"{"text":"One\ntw"#[..], br"o\u001b[2J", b" three"];
         let shown: String = parts.map(|part| words.add(part)).concat();
         assert_eq!(shown, "One\ntwo\\u{1b}[2J three");
         assert_eq!(words.rest("One\ntwo\u{1b}[2J three four"), " four\n");
         assert_eq!(words.rest("Other"), "\nOther\n");
-        assert_eq!(LiveWords::default().rest("All"), "All\n");
+        assert_eq!(TerminalStream::default().rest("All"), "All\n");
     }
 }

@@ -8,16 +8,16 @@ use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 
 use self::body::{ChatAnswer, ChatBody, TokenUsage};
-use super::parts::{AnswerParts, EventForm};
-use super::question::{self, AskedModel};
+use super::job::{self, ModelJob};
+use super::stream::{AnswerParts, EventForm};
 use super::{now_seconds, proof_headers};
-use crate::job::{Slice, SliceId};
-use crate::models::ModelTask;
-use crate::proof::Blob;
-use crate::service::SliceService;
+use crate::service::ModelService;
+use crate::store::ModelTask;
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::problem::HttpProblem;
+use compute_proof::Blob;
+use compute_slices::job::{Slice, SliceId};
 
 /// Continues a conversation.
 ///
@@ -34,7 +34,7 @@ use compute_interface::problem::HttpProblem;
             ),
             content((ChatAnswer = "application/json"), (String = "text/event-stream"))),
         (status = 400, description = "The body is invalid, or asks for what no model here has, such \
-            as tools or pictures; `param` names it."),
+            as tools or images; `param` names it."),
         (status = 403, description = "The token lacks the right `run`."),
         (status = 404, description = "No model with this name is stored."),
         (status = 413, description = "The conversation is too long for this node."),
@@ -44,20 +44,21 @@ use compute_interface::problem::HttpProblem;
     ),
 )]
 pub async fn chat(
-    State(service): State<SliceService>,
+    State(service): State<ModelService>,
     caller: Caller,
     request: Request,
 ) -> Result<Response, HttpProblem> {
     caller.require(Permission::Run)?;
-    let run = service.pools.runs.reserve(&caller.tenant, 1)?;
-    let mut memory = service.pools.memory_of(&caller.tenant)?;
-    let body: ChatBody = question::read(&service, &caller, request, &mut memory).await?;
+    let run = service.slices.pools.runs.reserve(&caller.tenant, 1)?;
+    let mut memory = service.slices.pools.memory_of(&caller.tenant)?;
+    let body: ChatBody = job::read(&service, &caller, request, &mut memory).await?;
     let slice = body.slice()?;
     let (name, stream) = (body.model, body.stream.unwrap_or(false));
     // One prepared model answers all conversations, so all differences are in the slice.
     let args = ["output=json".to_owned()];
-    let model = AskedModel::find(&service, &caller, name, &[ModelTask::Write], &args).await?;
-    let input = Blob { blake3: crate::digest::Digest::of(&slice), bytes: slice.len() as u64 };
+    let model = ModelJob::find(&service, &caller, name, &[ModelTask::Generate], &args).await?;
+    let input =
+        Blob { blake3: compute_base::digest::Digest::of(&slice), bytes: slice.len() as u64 };
     let request = model.on(Slice::from_bytes(slice));
     let id = SliceId::derived(request.job.on(input).digest());
     drop(memory);
@@ -65,11 +66,11 @@ pub async fn chat(
     if stream {
         let has_usage = body.stream_options.is_some_and(|options| options.include_usage);
         let form = ChatEvents { id: id.clone(), created, model: name, has_usage };
-        let _shares = [run, service.pools.event_streams.reserve(&caller.tenant, 1)?];
-        let run = service.runner.run_heard(request);
+        let _shares = [run, service.slices.pools.event_streams.reserve(&caller.tenant, 1)?];
+        let run = service.slices.runner.run_streaming(request);
         return AnswerParts { model, run, form, _shares }.respond(&id).await;
     }
-    let answer = model.answered(service.runner.run_for_output(request).await)?;
+    let answer = model.answered(service.slices.runner.run_for_output(request).await)?;
     let output = answer.result.output.as_deref().unwrap_or_default();
     let output = serde_json::from_slice(output)
         .map_err(|error| HttpProblem::internal(format!("the answer is no JSON: {error}")))?;

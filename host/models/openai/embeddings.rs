@@ -10,14 +10,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
+use super::job::{self, ModelJob, unsupported};
 use super::proof_headers;
-use super::question::{self, AskedModel, unsupported};
-use crate::job::{LANGUAGE, Slice};
-use crate::models::ModelTask;
-use crate::service::SliceService;
+use crate::service::ModelService;
+use crate::store::ModelTask;
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::problem::HttpProblem;
+use compute_slices::job::{LANGUAGE, Slice};
 
 /// Most texts of a request, as at OpenAI.
 const TEXTS_MAX: usize = 2_048;
@@ -175,18 +175,18 @@ impl VectorBody {
     ),
 )]
 pub async fn embed(
-    State(service): State<SliceService>,
+    State(service): State<ModelService>,
     caller: Caller,
     request: Request,
 ) -> Result<Response, HttpProblem> {
     caller.require(Permission::Run)?;
-    let _run = service.pools.runs.reserve(&caller.tenant, 1)?;
-    let mut memory = service.pools.memory_of(&caller.tenant)?;
-    let body: EmbeddingsBody = question::read(&service, &caller, request, &mut memory).await?;
+    let _run = service.slices.pools.runs.reserve(&caller.tenant, 1)?;
+    let mut memory = service.slices.pools.memory_of(&caller.tenant)?;
+    let body: EmbeddingsBody = job::read(&service, &caller, request, &mut memory).await?;
     let (texts, form) = (body.input.texts()?, body.encoding_format.unwrap_or_default());
     let args = ["output=json".to_owned()];
-    let model = AskedModel::find(&service, &caller, body.model, &[ModelTask::Read], &args).await?;
-    let (runner, model) = (&service.runner, &model);
+    let model = ModelJob::find(&service, &caller, body.model, &[ModelTask::Encode], &args).await?;
+    let (runner, model) = (&service.slices.runner, &model);
     // The first text prepares the model, which the others then use.
     let answers = stream::iter(texts.into_iter().map(|text| async move {
         let ran = runner.run_for_output(model.on(slice_of(model, text))).await;
@@ -216,7 +216,7 @@ pub async fn embed(
 
 /// Returns the slice for a text. The workload `language` reads JSON too, so a text that looks like
 /// that must be quoted.
-fn slice_of(model: &AskedModel, text: String) -> Slice {
+fn slice_of(model: &ModelJob, text: String) -> Slice {
     let slice = match model.record.workload == LANGUAGE.name {
         true => serde_json::json!({ "text": text }).to_string(),
         false => text,

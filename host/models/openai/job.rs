@@ -6,31 +6,34 @@ use std::time::Duration;
 use axum::extract::Request;
 use serde::de::DeserializeOwned;
 
-use super::super::remedy::Remedies;
-use super::super::slices::{guest_failed, of_run};
 use super::QUESTION_BYTES_MAX;
-use crate::base::text::explained;
-use crate::job::{
-    Allowance, JobSpec, Placement, Policy, RunOptions, RunRequest, RunSettings, Slice, Workload,
-};
-use crate::models::{ModelRecord, ModelTask};
-use crate::runner::{RunAnswer, RunError};
-use crate::sandbox::WorldSettings;
-use crate::service::SliceService;
+use crate::service::ModelService;
+use crate::store::{ModelRecord, ModelTask};
+use compute_base::text::explained;
 use compute_interface::auth::Caller;
 use compute_interface::pools::RequestMemory;
 use compute_interface::problem::HttpProblem;
 use compute_interface::spool::BodySpool;
+use compute_sandbox::WorldSettings;
+use compute_slices::job::{
+    Allowance, JobSpec, Placement, Policy, RunOptions, RunRequest, RunSettings, Slice, Workload,
+};
+use compute_slices::routes::remedy::Remedies;
+use compute_slices::routes::slices::{guest_failed, of_run};
+use compute_slices::runner::{RunAnswer, RunError};
 
 /// Reads a question in JSON. `memory` counts its bytes.
 pub async fn read<T: DeserializeOwned>(
-    service: &SliceService,
+    service: &ModelService,
     caller: &Caller,
     request: Request,
     memory: &mut RequestMemory,
 ) -> Result<T, HttpProblem> {
-    let spool =
-        BodySpool { pools: &service.pools, owner: &caller.tenant, bytes_max: QUESTION_BYTES_MAX };
+    let spool = BodySpool {
+        pools: &service.slices.pools,
+        owner: &caller.tenant,
+        bytes_max: QUESTION_BYTES_MAX,
+    };
     let body = spool.collect(request, memory).await?;
     serde_json::from_slice(&body).map_err(|error| {
         HttpProblem::new(400, "malformed", format!("the body: {}", explained(&error.to_string())))
@@ -43,24 +46,24 @@ pub fn unsupported(param: &'static str, detail: impl Into<String>) -> HttpProble
 }
 
 /// A stored model that is ready to be asked.
-pub struct AskedModel {
+pub struct ModelJob {
     pub record: ModelRecord,
     job: JobSpec,
     options: RunOptions,
     allowance: Allowance,
 }
 
-impl AskedModel {
+impl ModelJob {
     /// Finds the model `name`, which must do one of `tasks`. `args` are the statements for its
     /// workload.
     pub async fn find(
-        service: &SliceService,
+        service: &ModelService,
         caller: &Caller,
         name: String,
         tasks: &'static [ModelTask],
         args: &[String],
     ) -> Result<Self, HttpProblem> {
-        let (models, defaults) = (service.models.clone(), service.defaults.clone());
+        let (models, defaults) = (service.models.clone(), service.slices.defaults.clone());
         let (tenant, args) = (caller.tenant.clone(), args.join("\0"));
         let find = move || {
             let record = models.find(&name)?;
@@ -93,7 +96,7 @@ impl AskedModel {
             let job = JobSpec { workload, settings }.completed();
             Ok(Self { record, job, options, allowance })
         };
-        service.pools.on_disk(&caller.tenant, find).await?
+        service.slices.pools.on_disk(&caller.tenant, find).await?
     }
 
     /// Returns the run that answers the question in `slice`.

@@ -5,8 +5,8 @@ use axum::extract::{Path, State};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::models::{ModelRecord, ModelTask, bytes_of};
-use crate::service::SliceService;
+use crate::service::ModelService;
+use crate::store::{ModelRecord, ModelTask, bytes_of};
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::problem::HttpProblem;
@@ -59,12 +59,12 @@ fn describe(record: &ModelRecord) -> ModelBody {
     ),
 )]
 pub async fn list(
-    State(service): State<SliceService>,
+    State(service): State<ModelService>,
     caller: Caller,
 ) -> Result<Json<ModelListBody>, HttpProblem> {
     caller.require(Permission::Run)?;
     let models = service.models.clone();
-    let records = service.pools.on_disk(&caller.tenant, move || models.list()).await??;
+    let records = service.slices.pools.on_disk(&caller.tenant, move || models.list()).await??;
     Ok(Json(ModelListBody { object: "list", data: records.iter().map(describe).collect() }))
 }
 
@@ -79,12 +79,12 @@ pub async fn list(
     ),
 )]
 pub async fn show(
-    State(service): State<SliceService>,
+    State(service): State<ModelService>,
     caller: Caller,
     Path(name): Path<String>,
 ) -> Result<Json<ModelBody>, HttpProblem> {
     caller.require(Permission::Run)?;
     let models = service.models.clone();
-    let record = service.pools.on_disk(&caller.tenant, move || models.find(&name)).await??;
+    let record = service.slices.pools.on_disk(&caller.tenant, move || models.find(&name)).await??;
     Ok(Json(describe(&record)))
 }

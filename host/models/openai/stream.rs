@@ -7,14 +7,14 @@ use axum::response::{IntoResponse, Response};
 use futures_util::{StreamExt as _, stream};
 use serde_json::{Value, json};
 
-use super::super::slices::events::{HEARTBEAT, OF_STREAMS};
-use super::question::AskedModel;
+use super::job::ModelJob;
 use super::{error_of, proof_headers};
-use crate::base::shares::Share;
-use crate::job::{SliceId, Tenant};
-use crate::models::GrowingText;
-use crate::runner::{HeardRun, RunPart};
+use crate::streamed_text::StreamedText;
+use compute_base::shares::Share;
 use compute_interface::problem::HttpProblem;
+use compute_slices::job::{SliceId, Tenant};
+use compute_slices::routes::slices::events::{HEARTBEAT, OF_STREAMS};
+use compute_slices::runner::{RunPart, StreamingRun};
 
 /// Marks the end of a stream.
 const LAST: &str = "[DONE]";
@@ -34,8 +34,8 @@ pub trait EventForm: Send + 'static {
 
 /// A run whose answer a client reads while the model writes it.
 pub struct AnswerParts<F> {
-    pub model: AskedModel,
-    pub run: HeardRun,
+    pub model: ModelJob,
+    pub run: StreamingRun,
     pub form: F,
     /// Shares of the node that the run holds.
     pub _shares: [Share<Tenant>; 2],
@@ -43,7 +43,7 @@ pub struct AnswerParts<F> {
 
 struct OpenParts<F> {
     parts: AnswerParts<F>,
-    text: GrowingText,
+    text: StreamedText,
     sent: String,
 }
 
@@ -56,7 +56,7 @@ impl<F: EventForm> AnswerParts<F> {
             first => first,
         };
         let begun = self.form.begin().iter().map(event).collect();
-        let open = OpenParts { parts: self, text: GrowingText::default(), sent: String::new() };
+        let open = OpenParts { parts: self, text: StreamedText::default(), sent: String::new() };
         let first = stream::once(async { begun }).chain(stream::unfold(
             (open, first),
             async |(mut open, first)| {

@@ -9,17 +9,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
-use super::super::slices::of_run;
-use super::super::slices::upload::{ReceivedSlice, RunSink, SliceSink as _};
-use super::parts::{AnswerParts, EventForm};
+use super::job::{ModelJob, unsupported};
 use super::proof_headers;
-use super::question::{AskedModel, unsupported};
-use crate::digest::HashThreads;
-use crate::job::{Slice, SliceError, SliceId};
-use crate::models::ModelTask;
-use crate::proof::Blob;
-use crate::sandbox::Input as _;
-use crate::service::SliceService;
+use super::stream::{AnswerParts, EventForm};
+use crate::service::ModelService;
+use crate::store::ModelTask;
+use compute_base::digest::HashThreads;
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::body::{FormReader, UploadSource, is_form};
@@ -27,6 +22,11 @@ use compute_interface::negotiate::JSON;
 use compute_interface::problem::HttpProblem;
 use compute_interface::schema::BinarySchema;
 use compute_interface::spool::SpooledFile;
+use compute_proof::Blob;
+use compute_sandbox::Input as _;
+use compute_slices::job::{Slice, SliceError, SliceId};
+use compute_slices::routes::slices::of_run;
+use compute_slices::routes::slices::upload::{ReceivedSlice, RunSink, SliceSink as _};
 
 /// Most parts of the form, and the longest part that is no file.
 const PARTS_MAX: usize = 32;
@@ -36,7 +36,7 @@ const FIELD_BYTES_MAX: u64 = 4 << 10;
 #[derive(Deserialize, Serialize, ToSchema)]
 #[schema(as = TranscriptionForm)]
 pub struct TranscriptionFormSchema {
-    /// A file of sound in any common format.
+    /// A file of audio in any common format.
     file: BinarySchema,
     /// Name of a stored model that listens.
     model: String,
@@ -161,18 +161,18 @@ impl TranscriptionFields {
         (status = 403, description = "The token lacks the right `run`."),
         (status = 404, description = "No model with this name is stored."),
         (status = 413, description = "The file is too long for this node."),
-        (status = 422, description = "The body is no form, or its file is no sound that the node \
+        (status = 422, description = "The body is no form, or its file is no audio that the node \
             can read."),
         (status = 504, description = "The time limit passed before the transcript ended."),
     ),
 )]
 pub async fn transcribe(
-    State(service): State<SliceService>,
+    State(service): State<ModelService>,
     caller: Caller,
     request: Request,
 ) -> Result<Response, HttpProblem> {
     caller.require(Permission::Run)?;
-    let run = service.pools.runs.reserve(&caller.tenant, 1)?;
+    let run = service.slices.pools.runs.reserve(&caller.tenant, 1)?;
     let (fields, file) = receive(&service, &caller, request).await?;
     let missing = |name: &'static str| {
         let detail = format!("the form must have a part `{name}`");
@@ -183,17 +183,18 @@ pub async fn transcribe(
     let (output, media_type) = fields.form.output();
     let language = fields.language.map(|code| format!("language={code}"));
     let args: Vec<String> = [output.to_owned()].into_iter().chain(language).collect();
-    let model = AskedModel::find(&service, &caller, name, &[ModelTask::Listen], &args).await?;
+    let model = ModelJob::find(&service, &caller, name, &[ModelTask::Transcribe], &args).await?;
     let ReceivedSlice { slice, file } = file;
     let input = blob_of(&service, &caller, slice.clone()).await?;
     let request = model.on(slice);
     let id = SliceId::derived(request.job.on(input).digest());
     if fields.stream && matches!(fields.form, TranscriptForm::Json | TranscriptForm::Verbose) {
-        let _shares = [run, service.pools.event_streams.reserve(&caller.tenant, 1)?];
-        let (run, form) = (service.runner.run_heard(request), SpeechEvents { _file: file });
+        let _shares = [run, service.slices.pools.event_streams.reserve(&caller.tenant, 1)?];
+        let (run, form) =
+            (service.slices.runner.run_streaming(request), SpeechEvents { _file: file });
         return AnswerParts { model, run, form, _shares }.respond(&id).await;
     }
-    let ran = service.runner.run_for_output(request).await;
+    let ran = service.slices.runner.run_for_output(request).await;
     drop(file);
     let answer = model.answered(ran)?;
     let output = answer.result.output.as_deref().unwrap_or_default();
@@ -213,7 +214,7 @@ pub async fn transcribe(
 
 /// Receives the parts of the form, in any order.
 async fn receive(
-    service: &SliceService,
+    service: &ModelService,
     caller: &Caller,
     request: Request,
 ) -> Result<(TranscriptionFields, Option<ReceivedSlice>), HttpProblem> {
@@ -221,14 +222,14 @@ async fn receive(
     if !is_form(&parts.headers) {
         return Err(HttpProblem::malformed("the body must be a form, `multipart/form-data`"));
     }
-    let mut memory = service.pools.memory_of(&caller.tenant)?;
+    let mut memory = service.slices.pools.memory_of(&caller.tenant)?;
     let mut form = FormReader::new(&parts.headers, body)?;
     let (mut fields, mut file) = (TranscriptionFields::default(), None);
     for _ in 0..PARTS_MAX {
         let Some(name) = form.next_part().await? else { return Ok((fields, file)) };
         let mut source = UploadSource::Part(&mut form);
         if name == "file" {
-            let sink = RunSink { service, tenant: &caller.tenant };
+            let sink = RunSink { service: &service.slices, tenant: &caller.tenant };
             file = Some(sink.store(&mut source, &mut memory).await?);
         } else {
             let value = source.collect(FIELD_BYTES_MAX, &mut memory).await?;
@@ -240,7 +241,7 @@ async fn receive(
 
 /// Returns length and digest of a file, from which the id of its run follows.
 async fn blob_of(
-    service: &SliceService,
+    service: &ModelService,
     caller: &Caller,
     slice: Slice,
 ) -> Result<Blob, HttpProblem> {
@@ -248,7 +249,7 @@ async fn blob_of(
         let slice = slice.open(&HashThreads::new(1), &AtomicU64::new(0))?;
         Ok::<_, SliceError>(Blob { blake3: slice.digest(), bytes: slice.len() })
     };
-    let blob = service.pools.on_disk(&caller.tenant, read).await?;
+    let blob = service.slices.pools.on_disk(&caller.tenant, read).await?;
     blob.map_err(|error| of_run(&error.into()))
 }
 

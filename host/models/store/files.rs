@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use parking_lot::Mutex;
 
 use super::{ModelRecord, ModelsError, StoredFile, has_file};
-use crate::base::private_file;
-use crate::digest::{Digest, Hasher};
-use crate::sandbox::{Asset, FileMap, SharedBytes};
+use compute_base::digest::{Digest, Hasher};
+use compute_base::private_file;
+use compute_sandbox::{Asset, FileMap, SharedBytes};
 
 /// Prefix of the names of unfinished files.
 const TEMPORARY: &str = ".new-";

@@ -4,8 +4,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::base::text::name_type;
-use crate::digest::Digest;
+use compute_base::digest::Digest;
+use compute_base::text::name_type;
 
 const VERSION: u32 = 1;
 
@@ -54,15 +54,18 @@ impl FromStr for ModelName {
 
 /// Task of a stored model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
 pub enum ModelTask {
-    /// Writes an answer.
-    Write,
-    /// Writes down speech.
-    Listen,
-    /// Classifies a text, finds names or passages in it, or makes its vector.
-    Read,
-    /// Answers about pictures or tensors.
+    /// Text generation.
+    #[serde(rename = "write")]
+    Generate,
+    /// Speech recognition.
+    #[serde(rename = "listen")]
+    Transcribe,
+    /// Embeddings, text and token classification, and extractive question answering.
+    #[serde(rename = "read")]
+    Encode,
+    /// Inference on images or tensors.
+    #[serde(rename = "other")]
     Other,
 }
 

@@ -1,11 +1,26 @@
 //! Limits of a run: what its caller chooses, and what it may use otherwise.
 
 use clap::Args;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use utoipa::IntoParams;
 
 use crate::base::quantity::{counts, duration_ms, sizes};
 use crate::limits::Limits;
+use crate::proof::JobLimits;
+
+/// Limits of a built-in workload, unless the config sets another: enough for anything that users
+/// bring. A phone's photo can have 200 megapixels; each pixel needs up to 10 bytes of memory, and
+/// as AVIF some 10,000 gas. An hour of audio can have a gibibyte. The timeout allows ten
+/// nanoseconds per unit of gas, so that a slow machine finishes too.
+pub const AMPLE: Allowance = Allowance {
+    limits: Limits {
+        gas: 10_000_000_000_000,
+        memory_bytes: Limits::MEMORY_BYTES_MAX,
+        output_bytes: 1 << 30,
+        ..Limits::DEFAULT
+    },
+    timeout_ms: 10_000_000_000_000 / 100_000,
+};
 
 /// Limits of a run whose caller sets none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,7 +30,7 @@ pub struct Allowance {
 }
 
 /// Limits that a caller sets. The defaults decide whatever is missing.
-#[derive(Args, Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, IntoParams)]
+#[derive(Args, Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct LimitsChoice {
     /// Gas limit of a run, such as 500M or 2e9 [default: that of the proof, or `limits.gas` in the
@@ -54,4 +69,10 @@ impl LimitsChoice {
             ..default
         }
     }
+}
+
+/// Returns the limits that a proof names. The limit on the log is `own`, because no proof has it.
+pub const fn limits_of(claimed: JobLimits, own: Limits) -> Limits {
+    let JobLimits { gas, memory_bytes, output_bytes } = claimed;
+    Limits { gas, memory_bytes, output_bytes, ..own }
 }

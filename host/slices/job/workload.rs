@@ -7,10 +7,8 @@
 use std::path::Path;
 use std::sync::LazyLock;
 
-use super::included::{
-    FILM, FILM_NAME, LANGUAGE, LANGUAGE_NAME, MEDIA, MEDIA_NAME, ONNX, ONNX_NAME, SOUND,
-    SOUND_NAME, VIDEO, VIDEO_NAME,
-};
+use compute_included::{INCLUDED, included_named};
+
 use crate::digest::Digest;
 use crate::sandbox::{Admitted, GateLimits, NotAModule, Refusal, binary_form};
 
@@ -34,16 +32,18 @@ const INFERENCE_WASM: &[u8] = include_bytes!("../../../guest-workloads/inference
 const REFERENCE_NAMES: [&str; 2] = ["transcode", "inference"];
 
 /// Names that a user can give for [`Workload::named`].
-pub const USER_NAMES: [&str; 8] = [
-    "transcode",
-    "inference",
-    MEDIA_NAME,
-    SOUND_NAME,
-    FILM_NAME,
-    VIDEO_NAME,
-    ONNX_NAME,
-    LANGUAGE_NAME,
-];
+pub static USER_NAMES: [&str; REFERENCE_NAMES.len() + INCLUDED.len()] = {
+    let mut names = [""; _];
+    let mut at = 0;
+    while at < names.len() {
+        names[at] = match at.checked_sub(REFERENCE_NAMES.len()) {
+            Some(module) => INCLUDED[module].name,
+            None => REFERENCE_NAMES[at],
+        };
+        at += 1;
+    }
+    names
+};
 
 impl Workload {
     /// Reads a module in text or binary form, within the node's default limits.
@@ -62,18 +62,12 @@ impl Workload {
         REFERENCE_NAMES.into_iter().find(begins).and_then(Self::named)
     }
 
-    /// Returns the workload with one of the [`USER_NAMES`].
+    /// Returns the workload with one of the [`USER_NAMES`], or with an alias of one.
     pub fn named(name: &str) -> Option<Self> {
         match name {
             "transcode" => Some(Self::Transcode),
             "inference" => Some(Self::Inference),
-            MEDIA_NAME => Some(Self::Stored(MEDIA.digest())),
-            SOUND_NAME => Some(Self::Stored(SOUND.digest())),
-            FILM_NAME => Some(Self::Stored(FILM.digest())),
-            VIDEO_NAME => Some(Self::Stored(VIDEO.digest())),
-            ONNX_NAME => Some(Self::Stored(ONNX.digest())),
-            LANGUAGE_NAME => Some(Self::Stored(LANGUAGE.digest())),
-            _ => None,
+            _ => included_named(name).map(|module| Self::Stored(module.digest())),
         }
     }
 

@@ -68,8 +68,8 @@ impl ProofParts {
     }
 
     /// Keeps a question to a model, and its answer, for the page of the proof.
-    pub fn keep_talk(&self, question: &[u8], answer: &[u8]) {
-        for text in [question, answer] {
+    pub fn keep_completion(&self, prompt: &[u8], completion: &[u8]) {
+        for text in [prompt, completion] {
             if (1..=TEXT_BYTES_MAX).contains(&(text.len() as u64)) {
                 let _ = self.texts.keep(&Digest::of(text), text);
             }
@@ -80,6 +80,10 @@ impl ProofParts {
     pub fn text(&self, digest: &Digest) -> Option<Vec<u8>> {
         let text = private_file::read(&self.texts.path(digest), TEXT_BYTES_MAX).ok()?;
         (Digest::of(&text) == *digest).then_some(text)
+    }
+
+    pub fn has_module(&self, digest: &Digest) -> bool {
+        self.modules.path(digest).exists()
     }
 
     /// Returns a module that came with an earlier program, and its compressed form.
@@ -148,7 +152,7 @@ impl Folder {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::job::{MEDIA, RunSettings, Workload};
+    use crate::job::{IMAGE, RunSettings, Workload};
     use crate::proof::Blob;
 
     #[test]
@@ -156,13 +160,13 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let parts = ProofParts::new(directory.path());
         let settings = RunSettings { args: b"webp 400"[..].into(), ..RunSettings::default() };
-        let spec = JobSpec { workload: Workload::named("media").unwrap(), settings };
+        let spec = JobSpec { workload: Workload::named("image").unwrap(), settings };
         let job = spec.on(Blob { blake3: Digest::of(b""), bytes: 0 });
         assert_eq!(parts.text(&job.args), None);
         parts.keep(&spec, &job);
         assert_eq!(parts.text(&job.args).as_deref(), Some(&b"webp 400"[..]));
         let (wasm, gzip) = parts.module(&job.module).unwrap();
-        assert_eq!((Digest::of(&wasm), &*gzip), (MEDIA.digest(), MEDIA.gzip()));
+        assert_eq!((Digest::of(&wasm), &*gzip), (IMAGE.digest(), IMAGE.gzip()));
 
         // Bytes that are not those of the digest are no part, and are replaced.
         fs::write(parts.texts.path(&job.args), "jpg").unwrap();

@@ -87,24 +87,24 @@ mod tests {
     use std::process::Command;
 
     use super::*;
-    use crate::job::{MEDIA, SOUND};
+    use crate::job::{AUDIO, IMAGE};
 
     #[test]
     fn a_section_has_the_code_of_one_module_and_gate() {
         let gate = GateLimits::DEFAULT;
         let Some(settings) = portable_settings() else {
-            let read = read_by(&MEDIA, &gate, |_, len| io::Result::Ok(len));
+            let read = read_by(&IMAGE, &gate, |_, len| io::Result::Ok(len));
             assert!(read.is_none(), "this processor lacks instructions");
             return;
         };
         let scratch = tempfile::tempdir().unwrap();
-        let name = code_name(&MEDIA.digest(), &settings, &gate);
+        let name = code_name(&IMAGE.digest(), &settings, &gate);
         let section = scratch.path().join("section");
         fs::write(&section, [name.as_bytes(), &b"native code"[..]].concat()).unwrap();
         let program = scratch.path().join("program");
         // Another module has the same section, which is not its own.
         let mut add = Command::new("objcopy");
-        for module in [&MEDIA, &SOUND] {
+        for module in [&IMAGE, &AUDIO] {
             let added = format!("{}={}", section_of(module), section.display());
             add.arg("--add-section").arg(added);
         }
@@ -116,10 +116,10 @@ mod tests {
                 code.read_to_end(&mut bytes).map(|_| bytes)
             })
         };
-        assert_eq!(read(&program, &MEDIA, &gate).as_deref(), Some(&b"native code"[..]));
-        assert_eq!(read(&program, &SOUND, &gate), None);
+        assert_eq!(read(&program, &IMAGE, &gate).as_deref(), Some(&b"native code"[..]));
+        assert_eq!(read(&program, &AUDIO, &gate), None);
         let tighter = GateLimits { functions: gate.functions - 1, ..gate };
-        assert_eq!(read(&program, &MEDIA, &tighter), None);
-        assert_eq!(read(Path::new("/bin/true"), &MEDIA, &gate), None);
+        assert_eq!(read(&program, &IMAGE, &tighter), None);
+        assert_eq!(read(Path::new("/bin/true"), &IMAGE, &gate), None);
     }
 }

@@ -1,4 +1,4 @@
-//! Output of a guest on the page, shown as what it is: a picture, sound, JSON or text. It never
+//! Output of a guest on the page, shown as what it is: an image, audio, JSON or text. It never
 //! becomes a part of the document: text is escaped, and media have the type of media.
 
 use axum::http::HeaderMap;
@@ -44,14 +44,14 @@ pub fn show(id: &str, length: u64, found: Result<ContentLocation, HttpProblem>) 
     html! {
         @match (media, &text) {
             (Some(media), _) if media.starts_with("image/") => {
-                p .pictures { img src=(source) alt="The output, a picture"; }
+                p .images { img src=(source) alt="The output, an image"; }
             }
             (Some(media), _) if media.starts_with("video/") => {
-                p .pictures { video controls preload="metadata" src=(source) {} }
+                p .images { video controls preload="metadata" src=(source) {} }
             }
             (Some(_), _) => p { audio controls preload="metadata" src=(source) {} }
             (None, Some(text)) => (self::text(text)),
-            (None, None) => p .none { "These bytes are neither text, nor a picture, nor sound." }
+            (None, None) => p .none { "These bytes are neither text, nor an image, nor audio." }
         }
         p { a href=(source) download { "Download the output" } " (" (bytes(length)) ")" }
     }

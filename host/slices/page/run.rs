@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 
-use super::{output, proof, runs, talk};
+use super::{output, proof, runs};
 use crate::base::program;
 use crate::base::text::printable;
 use crate::digest::Digest;
@@ -100,9 +100,9 @@ fn content(
         }
         @if let Some(task) = repeatable_task(service, tenant, run)? {
             p .actions.scripted {
-                button type="button" data-again={ "/v1/slices/" (task) "/again" } { "Run again" }
+                button type="button" data-retry={ "/v1/slices/" (task) "/retry" } { "Run again" }
             }
-            p #again-status .note role="status" {}
+            p #retry-status .note role="status" {}
         }
         (facts(run, service.now_ms()))
         @if let Some((proof, _)) = &logged { (result(service, tenant, run, proof)) }
@@ -145,7 +145,7 @@ fn result(service: &SliceService, tenant: &Tenant, run: &RunSummary, proof: &Sli
     let id = proof.slice_id().as_str();
     let ended = EndedRun::of(service, tenant, proof);
     html! {
-        @if let Some(talk) = talk::question_and_answer(service, proof) { (talk) }
+        @if let Some(section) = (service.run_section)(service, proof) { (section) }
         section aria-labelledby="output-title" {
             h2 #output-title { "Output" }
             (output::show(id, ended.output.bytes, ended.read(service, tenant)))

@@ -77,9 +77,12 @@ pub struct RemovedModuleBody {
 pub enum ReferenceWorkloadSchema {
     Transcode,
     Inference,
-    Media,
-    Sound,
+    Image,
+    Audio,
+    Video,
+    Mux,
     Onnx,
+    Language,
 }
 
 /// Form with the parts of a job.
@@ -114,7 +117,7 @@ pub struct TaskBody {
     #[schema(value_type = TaskIdSchema)]
     pub task: String,
     pub state: RunState,
-    /// `transcode`, `inference`, `media`, `sound`, `onnx`, or the digest of a module.
+    /// `transcode`, `inference`, `media`, `audio`, `onnx`, or the digest of a module.
     pub workload: String,
     pub slice_bytes: u64,
     pub accepted_unix_ms: u64,

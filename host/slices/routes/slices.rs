@@ -1,13 +1,12 @@
 //! `/v1/slices`: runs a guest on a slice, and returns the output and its proof.
 
 pub mod upload;
-mod weights;
 mod query;
 pub mod media;
 pub mod output;
 pub mod tasks;
 pub mod events;
-pub mod again;
+pub mod retry;
 
 use std::sync::Arc;
 
@@ -86,14 +85,14 @@ const PROOF_HEADER_BYTES_MAX: usize = 3 << 10;
         (status = 403, description = "The token lacks the right `run`."),
         (status = 404, description = "No stored module has this digest or name."),
         (status = 406, description = "The `Accept` header allows neither JSON, nor the proof's \
-            bytes, nor the output's; or it allows only pictures or sound, and the output is none."),
+            bytes, nor the output's; or it allows only images or audio, and the output is none."),
         (status = 409, description = "The slice id already stands for another job."),
         (status = 413, description = "The slice, the arguments or the assets are too long, or \
             longer than one token may hold in memory or on disk."),
         (status = 422, description = "A parameter or the form is invalid, a limit is higher than \
             that of the node (which needs the right `admin`), the workload is unknown, there are \
             too many assets, or the module is refused; or the guest failed, and `fail` is `true` \
-            or the `Accept` header allows only pictures or sound."),
+            or the `Accept` header allows only images or audio."),
         (status = 429, description = "The token has reached a rate or a share, or the queue is \
             full; retry after the seconds in `Retry-After`."),
         (status = 504, description = "The time limit passed before the guest ended."),
@@ -122,13 +121,8 @@ async fn run_now(
     request: Request,
     remedies: &Remedies,
 ) -> Result<Response, HttpProblem> {
-    let forms = [
-        MediaForm::Json,
-        MediaForm::Output,
-        MediaForm::Proof,
-        MediaForm::Picture,
-        MediaForm::Sound,
-    ];
+    let forms =
+        [MediaForm::Json, MediaForm::Output, MediaForm::Proof, MediaForm::Image, MediaForm::Audio];
     let form = negotiate::negotiate(request.headers(), &forms)?;
     let tenant = head.options.tenant.clone();
     let _run = service.pools.runs.reserve(&tenant, 1)?;
@@ -138,12 +132,12 @@ async fn run_now(
     let Upload { slice, args, assets, memory } =
         upload::receive(service, &tenant, memory, request, sink).await?;
     let ReceivedSlice { slice, file } = slice;
-    let must_succeed = head.must_succeed || matches!(form, MediaForm::Picture | MediaForm::Sound);
+    let must_succeed = head.must_succeed || matches!(form, MediaForm::Image | MediaForm::Audio);
     let (job, options) = head.with_body(args, assets);
     check_tree(&job.settings)?;
     let request = RunRequest { job, slice, options };
     let runner = &service.runner;
-    let ran = if matches!(form, MediaForm::Output | MediaForm::Picture | MediaForm::Sound) {
+    let ran = if matches!(form, MediaForm::Output | MediaForm::Image | MediaForm::Audio) {
         runner.run_for_output(request).await
     } else {
         runner.run(request).await
@@ -238,7 +232,7 @@ fn respond(
     let RunAnswer { result, source } = answer;
     Ok(match form {
         MediaForm::Output => describe(&result, content_of(result.clone(), negotiate::BYTES))?,
-        MediaForm::Picture | MediaForm::Sound => media::respond(&result, form)?,
+        MediaForm::Image | MediaForm::Audio => media::respond(&result, form)?,
         MediaForm::Proof => proof_response(&result.proof, form),
         MediaForm::Json | MediaForm::Certificate | MediaForm::Wasm => {
             let log = (!result.log.is_empty())

@@ -33,7 +33,7 @@ impl fmt::Debug for RunProgress {
 
 impl RunProgress {
     /// Creates the counters of a run whose output `listener` hears while the guest writes it.
-    pub(super) fn heard_by(listener: OutputListener) -> Self {
+    pub(super) fn with_listener(listener: OutputListener) -> Self {
         Self(Arc::new(Counters { listener: Some(listener), ..Counters::default() }))
     }
 

@@ -151,8 +151,7 @@ impl RunResult {
     /// outcome is left.
     pub(super) fn from_proof(proof: SliceProof) -> Self {
         let output = (proof.output().bytes == 0).then(Vec::new);
-        let JobLimits { gas, memory_bytes, output_bytes } = proof.job().limits;
-        let limits = Limits { gas, memory_bytes, output_bytes, ..Limits::DEFAULT };
+        let limits = crate::job::limits_of(proof.job().limits, Limits::DEFAULT);
         Self {
             outcome: proof.outcome(),
             output,

@@ -9,7 +9,7 @@ use super::answer::{CacheSource, RunAnswer, RunError, RunResult, UnsignedResult}
 use super::{ResultKey, RunnerCore};
 use crate::digest::Digest;
 use crate::job::{
-    LANGUAGE, OpenSlice, Reuse, RunRequest, SliceError, SliceId, Workload, is_reference,
+    Conventions, OpenSlice, Reuse, RunRequest, SliceError, SliceId, Workload, is_reference,
 };
 use crate::modules::TEXT_BYTES_MAX;
 use crate::proof::{Job, Observed};
@@ -97,7 +97,7 @@ impl RunnerCore {
     ) -> Result<UnsignedResult, RunError> {
         let RunRequest { job: spec, slice: source, options } = request;
         let (OpenedSlice { mut slice, opening }, CallerLink { control, listener }) = (opened, link);
-        let question = self.question(&job, &mut slice);
+        let prompt = self.prompt(&job, &mut slice);
         let program = self.modules.program_for(spec.workload.module(), &options.tenant)?;
         let baseline = match program.tier() {
             CodeTier::Baseline => {
@@ -133,8 +133,8 @@ impl RunnerCore {
         if let Some(run) = baseline {
             run.count(execution.usage.gas);
         }
-        if let (Some(question), Some(parts)) = (question, self.modules.parts()) {
-            parts.keep_talk(&question, &execution.output);
+        if let (Some(prompt), Some(parts)) = (prompt, self.modules.parts()) {
+            parts.keep_completion(&prompt, &execution.output);
         }
         let engine = program.tier().engine();
         let hashing = hashing_of(&spec.workload, opening);
@@ -145,14 +145,14 @@ impl RunnerCore {
 }
 
 impl RunnerCore {
-    /// Returns the question in a slice for a model of text, if the node keeps it.
-    fn question(&self, job: &Job, slice: &mut OpenSlice) -> Option<Vec<u8>> {
+    /// Returns the prompt in a slice for a model of text, if the node keeps it.
+    fn prompt(&self, job: &Job, slice: &mut OpenSlice) -> Option<Vec<u8>> {
         let is_kept = self.modules.parts().is_some()
-            && job.module == LANGUAGE.digest()
+            && Conventions::of(&job.module).completes_prompts
             && slice.len() <= TEXT_BYTES_MAX;
-        let mut question = vec![0; if is_kept { slice.len() as usize } else { return None }];
-        slice.read(0, &mut question).ok()?;
-        str::from_utf8(&question).is_ok().then_some(question)
+        let mut prompt = vec![0; if is_kept { slice.len() as usize } else { return None }];
+        slice.read(0, &mut prompt).ok()?;
+        str::from_utf8(&prompt).is_ok().then_some(prompt)
     }
 }
 

@@ -1,4 +1,4 @@
-//! `HeardRun`: a run whose output the caller gets while the guest writes it.
+//! `StreamingRun`: a run whose output the caller gets while the guest writes it.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ pub enum RunPart {
 }
 
 /// A run in parts. Dropping it cancels the run.
-pub struct HeardRun {
+pub struct StreamingRun {
     run: Option<AnswerFuture>,
     output: LiveOutput,
 }
@@ -70,7 +70,7 @@ impl LiveOutput {
     }
 }
 
-impl HeardRun {
+impl StreamingRun {
     /// Returns the next part, and `None` after the last one.
     pub async fn next(&mut self) -> Option<RunPart> {
         let run = self.run.as_mut()?;
@@ -85,15 +85,20 @@ impl HeardRun {
 }
 
 impl WorkloadRunner {
+    #[doc(hidden)]
+    pub fn run_heard(&self, request: RunRequest) -> StreamingRun {
+        self.run_streaming(request)
+    }
+
     /// Answers like [`WorkloadRunner::run_for_output`], in parts. Only a guest that runs on this
     /// machine is heard; any other answer comes as a whole.
-    pub fn run_heard(&self, request: RunRequest) -> HeardRun {
+    pub fn run_streaming(&self, request: RunRequest) -> StreamingRun {
         let (runner, output) = (self.clone(), LiveOutput::default());
         let heard = output.clone();
         let listener: OutputListener = Arc::new(move |part: &[u8]| heard.add(part));
-        let progress = RunProgress::heard_by(listener);
+        let progress = RunProgress::with_listener(listener);
         let run = async move { runner.output_of(request, None, &progress).await };
-        HeardRun { run: Some(Box::pin(run)), output }
+        StreamingRun { run: Some(Box::pin(run)), output }
     }
 }
 

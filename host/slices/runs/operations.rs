@@ -104,7 +104,7 @@ pub struct CancelRun {
 
 #[derive(Args, Clone, Debug, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub struct RepeatRun {
+pub struct RetryRun {
     /// The failed task: its id, or the beginning of it
     #[arg(value_name = "TASK")]
     #[serde(skip)]
@@ -146,10 +146,10 @@ impl Operation for CancelRun {
     }
 }
 
-impl Operation for RepeatRun {
+impl Operation for RetryRun {
     type Answer = ShownRun;
     const METHOD: Method = Method::POST;
-    const PATH: &str = "/v1/runs/{id}/again";
+    const PATH: &str = "/v1/runs/{id}/retry";
 
     fn name(&self) -> Option<String> {
         Some(self.id.clone())

@@ -11,13 +11,13 @@ use compute_interface::problem::HttpProblem;
 use compute_interface::query::Parameters;
 use utoipa::OpenApi;
 
-use super::{CancelRun, ListRuns, RepeatRun, RunPage, ShowRun, ShownRun};
+use super::{CancelRun, ListRuns, RetryRun, RunPage, ShowRun, ShownRun};
 use crate::job::{Allowance, LimitsChoice, Tenant};
 use crate::service::SliceService;
 
 /// OpenAPI description of the routes.
 #[derive(OpenApi)]
-#[openapi(paths(list, show, cancel, again))]
+#[openapi(paths(list, show, cancel, retry))]
 pub struct RunApi;
 
 /// Returns the routes.
@@ -26,7 +26,8 @@ pub fn routes(service: SliceService) -> Router {
         .at(ListRuns::PATH, get(list))
         .at(ShowRun::PATH, get(show))
         .at(CancelRun::PATH, post(cancel))
-        .at(RepeatRun::PATH, post(again))
+        .at(RetryRun::PATH, post(retry))
+        .at("/v1/runs/{id}/again", post(retry))
         .with_state(service)
 }
 
@@ -136,8 +137,8 @@ async fn cancel(
 
 /// Submits a failed task once more, also with other limits.
 #[utoipa::path(
-    post, path = "/v1/runs/{id}/again", operation_id = "repeatRun", tag = "slices",
-    params(("id" = String, Path, description = "Task id, or the beginning of one."), RepeatRun),
+    post, path = "/v1/runs/{id}/retry", operation_id = "retryRun", tag = "slices",
+    params(("id" = String, Path, description = "Task id, or the beginning of one."), RetryRun),
     responses(
         (status = 200, body = ShownRun, description = "The new task, which is on disk."),
         (status = 403, description = "The token lacks the right `run`, or `admin` for `token`."),
@@ -148,18 +149,18 @@ async fn cancel(
             higher than this node allows."),
     ),
 )]
-async fn again(
+async fn retry(
     State(service): State<SliceService>,
     caller: Caller,
     Path(id): Path<String>,
-    Parameters(query): Parameters<RepeatRun>,
+    Parameters(query): Parameters<RetryRun>,
 ) -> Result<Json<ShownRun>, HttpProblem> {
     let tenant = tenant_of(&caller, query.token.as_deref())?;
     let SliceService { queue, pools, defaults, .. } = service;
     let owner = caller.tenant.clone();
     let submit = move || {
         super::repeat(&queue, &tenant, &id, |workload| {
-            let RepeatRun { gas, timeout_ms, .. } = query;
+            let RetryRun { gas, timeout_ms, .. } = query;
             let limits = LimitsChoice { gas, timeout_ms, ..LimitsChoice::default() };
             check_limits(&caller, &limits, &defaults.allowance(workload))?;
             Ok::<_, HttpProblem>(limits)

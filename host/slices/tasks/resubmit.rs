@@ -16,7 +16,7 @@ use crate::sandbox::Input as _;
 const PIECE_BYTES: u64 = 256 << 10;
 
 #[derive(Debug, thiserror::Error)]
-pub enum AgainError {
+pub enum RetryError {
     #[error("there is no task `{0}`")]
     NoSuchTask(TaskId),
     #[error("the task has not ended; cancel it first, or wait")]
@@ -37,16 +37,16 @@ pub enum AgainError {
 impl TaskQueue {
     /// Submits the job of a failed task once more, with other limits if `limits` has some, and
     /// returns the new task's id. It runs even if the result is known. Reads the disk.
-    pub fn submit_again(
+    pub fn resubmit(
         self: &Arc<Self>,
         tenant: &Tenant,
         id: &TaskId,
         limits: LimitsChoice,
-    ) -> Result<TaskId, AgainError> {
+    ) -> Result<TaskId, RetryError> {
         match self.store.task(id)?.filter(|known| known.task.options.tenant == *tenant) {
-            None => return Err(AgainError::NoSuchTask(*id)),
-            Some(TaskInfo { ending: None, .. }) => return Err(AgainError::NotEnded),
-            Some(TaskInfo { keeps_input: false, .. }) => return Err(AgainError::NoInput),
+            None => return Err(RetryError::NoSuchTask(*id)),
+            Some(TaskInfo { ending: None, .. }) => return Err(RetryError::NotEnded),
+            Some(TaskInfo { keeps_input: false, .. }) => return Err(RetryError::NoInput),
             Some(_) => {}
         }
         let RunRequest { mut job, slice, options } = self.request(*id)?;

@@ -162,7 +162,7 @@ impl TaskQueue {
                 return Attempt::failed(retry::damaged(&id));
             }
             Ok(Err(error)) => return self.failed(waiting, &StorageError::from(error).into()),
-            Err(_) => return Attempt::Again,
+            Err(_) => return Attempt::Retry,
         };
         let answered = match self.runner.run_watched(request.clone(), progress).await {
             Ok(answer) if self.lacks_output(&answer) => {
@@ -224,7 +224,7 @@ impl TaskQueue {
 
     fn failed(&self, waiting: &WaitingTask, error: &RunError) -> Attempt {
         if self.is_tried_again(waiting, error) {
-            return Attempt::Again;
+            return Attempt::Retry;
         }
         Attempt::failed(retry::ending(&waiting.id, error))
     }

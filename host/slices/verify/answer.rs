@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use super::guest::NamedGuest;
-use super::job::{Case, EngineJob, EngineResult};
+use super::job::{EngineJob, EngineResult, JobInputs};
 use super::recheck::{Verdict, in_its_world, other_job};
 use super::verifier::Verifier;
 use crate::digest::Digest;
-use crate::job::{Asset, LANGUAGE};
+use crate::job::{Asset, Conventions};
 use crate::proof::{Blob, SliceProof};
 use crate::sandbox::{Claimed, EngineKind, Outcome};
 
@@ -26,13 +26,13 @@ pub fn check_answer(
     verifier: &Verifier,
     proof: &SliceProof,
     guest: &NamedGuest,
-    case: &Case,
+    case: &JobInputs,
     answer: Vec<u8>,
 ) -> Verdict {
     if let Some(why) = other_job(proof, guest.digest, case) {
         return Verdict::NotComparable(why);
     }
-    if guest.digest != LANGUAGE.digest() {
+    if !Conventions::of(&guest.digest).completes_prompts {
         let why = "only answers of the workload `language` can be checked without a run; leave \
                    --answer out";
         return Verdict::NotComparable(why.to_owned());

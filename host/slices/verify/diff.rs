@@ -8,7 +8,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::guest::NamedGuest;
-use super::job::{Case, EngineJob, EngineResult, EngineRun};
+use super::job::{EngineJob, EngineResult, EngineRun, JobInputs};
 use super::verifier::Verifier;
 use crate::base::text::explained;
 use crate::digest::Digest;
@@ -81,7 +81,7 @@ const VERSION: u16 = 3;
 pub fn trace(
     verifier: &Verifier,
     guest: &NamedGuest,
-    case: &Case,
+    case: &JobInputs,
     engine: EngineKind,
 ) -> Result<TraceFile, TraceError> {
     let side = DiffSide { engine, module: guest.module.clone() };
@@ -155,7 +155,7 @@ impl Difference {
 /// Finds where the runs of `case` on two sides diverge; `None` if they do not.
 pub fn diff(
     verifier: &Verifier,
-    case: &Case,
+    case: &JobInputs,
     sides: [&DiffSide; 2],
 ) -> Result<Option<Difference>, TraceError> {
     let both = |window: TraceWindow| -> Result<[DiffRun; 2], TraceError> {
@@ -214,7 +214,7 @@ type DiffRun = (EngineRun, Option<Vec<u8>>);
 
 fn run(
     verifier: &Verifier,
-    case: &Case,
+    case: &JobInputs,
     side: &DiffSide,
     window: TraceWindow,
 ) -> Result<DiffRun, TraceError> {

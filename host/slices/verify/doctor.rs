@@ -2,7 +2,7 @@
 //! fingerprint agree on everything that the battery tests.
 
 use super::guest::NamedGuest;
-use super::job::{Case, SliceSource};
+use super::job::{JobInputs, SliceSource};
 use super::matrix::{Matrix, RunCount};
 use super::verifier::Verifier;
 use crate::digest::{Digest, Hasher};
@@ -101,8 +101,8 @@ fn facts(found: &super::job::EngineRun) -> Digest {
     Digest::of(text.as_bytes())
 }
 
-fn case() -> Case {
-    Case {
+fn case() -> JobInputs {
+    JobInputs {
         slice: SliceSource::Bytes((*b"the quick brown fox jumps over the lazy dog").into()),
         settings: RunSettings {
             limits: Limits { gas: 200_000_000, memory_bytes: 1 << 20, ..Limits::DEFAULT },

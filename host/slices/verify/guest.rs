@@ -104,6 +104,11 @@ impl GuestReader {
         Ok(self.meter(purpose, self.stored.read(digest)?)?)
     }
 
+    /// Returns whether an earlier program of this node had this module built in, and has run it.
+    pub fn was_included(&self, module: &Digest) -> bool {
+        self.parts.as_ref().is_some_and(|parts| parts.has_module(module))
+    }
+
     /// Meters the guest that a proof names, which must be stored here.
     pub fn of_job(&self, job: &Job) -> Result<MeteredModule, GuestError> {
         let workload = Workload::named(&job.workload).unwrap_or(Workload::Stored(job.module));

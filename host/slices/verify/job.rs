@@ -43,7 +43,7 @@ pub struct EngineJob {
     pub code: Option<Arc<[u8]>>,
     /// Whether the answer begins with the code, if the child had to compile it.
     pub returns_code: bool,
-    pub case: Case,
+    pub case: JobInputs,
     /// Key of the random bytes of a WASI program: the digest of the job that a proof names.
     pub random_key: Option<Digest>,
     /// Number of runs, one after the other.
@@ -59,7 +59,7 @@ pub struct EngineJob {
 
 /// A job without its guest: what each engine and each guest of a comparison gets.
 #[derive(Clone)]
-pub struct Case {
+pub struct JobInputs {
     pub slice: SliceSource,
     pub settings: RunSettings,
     pub timeout_ms: Option<u64>,
@@ -180,7 +180,7 @@ impl EngineRun {
 
 impl EngineJob {
     /// Creates a job whose runs are compared by the digest of all their checkpoints.
-    pub fn new(engine: EngineKind, module: &Arc<[u8]>, case: &Case, runs: u32) -> Self {
+    pub fn new(engine: EngineKind, module: &Arc<[u8]>, case: &JobInputs, runs: u32) -> Self {
         Self {
             engine,
             module: module.clone(),
@@ -210,7 +210,7 @@ impl EngineJob {
     }
 
     pub fn write(&self, to: &mut impl Write) -> io::Result<()> {
-        let Case { slice, settings, timeout_ms } = &self.case;
+        let JobInputs { slice, settings, timeout_ms } = &self.case;
         let slice_bytes = match slice {
             SliceSource::File(path) => path.as_os_str().as_bytes(),
             SliceSource::Bytes(bytes) => bytes,
@@ -245,7 +245,7 @@ impl EngineJob {
         let mut blobs = blobs?.into_iter();
         let mut next = || blobs.next().ok_or_else(|| invalid("the job has too few blobs"));
         let (module, code, slice, args) = (next()?, next()?, next()?, next()?);
-        let case = Case {
+        let case = JobInputs {
             slice: if header.slice_is_file {
                 SliceSource::File(OsString::from_vec(slice).into())
             } else {

@@ -2,7 +2,7 @@
 //! the results.
 
 use super::guest::NamedGuest;
-use super::job::{Case, EngineJob, EngineResult, EngineRun};
+use super::job::{EngineJob, EngineResult, EngineRun, JobInputs};
 use super::verifier::Verifier;
 use crate::sandbox::EngineKind;
 
@@ -60,7 +60,7 @@ impl Matrix {
         verifier: &Verifier,
         guests: &[NamedGuest],
         engines: &[EngineKind],
-        case: &Case,
+        case: &JobInputs,
         RunCount { runs, jobs }: RunCount,
         progress: &(dyn Fn() + Sync),
     ) -> Self {

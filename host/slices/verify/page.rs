@@ -27,7 +27,7 @@ pub const PACKED_BYTES_MAX: u64 = 256 << 20;
 /// Name of a module in a page, if it has none.
 const MODULE_NAME: &str = "program.wasm";
 
-/// Returns the ending of a file's name for a type of pictures or sounds.
+/// Returns the ending of a file's name for a type of images or audio.
 pub fn ending_of(media_type: &str) -> &str {
     match media_type {
         "image/jpeg" => "jpg",

@@ -1,6 +1,6 @@
 //! Gas profile of a run: by function, and by host call.
 
-use super::job::{Case, EngineJob, EngineResult};
+use super::job::{EngineJob, EngineResult, JobInputs};
 use super::verifier::Verifier;
 use crate::sandbox::{EngineKind, MeteredModule, Outcome, TRACED_START, TraceWindow};
 
@@ -33,7 +33,11 @@ pub enum ProfileEntry {
 
 /// Runs `guest`, which counts the gas of each function, on `case`, and returns the parts that used
 /// gas, the largest first. Returns a message if there is no result.
-pub fn profile(verifier: &Verifier, guest: &MeteredModule, case: &Case) -> Result<Profile, String> {
+pub fn profile(
+    verifier: &Verifier,
+    guest: &MeteredModule,
+    case: &JobInputs,
+) -> Result<Profile, String> {
     let job = EngineJob {
         window: Some(TraceWindow::NONE),
         tells_trace: true,

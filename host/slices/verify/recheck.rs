@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::guest::NamedGuest;
-use super::job::{Case, EngineJob, EngineResult, EngineRun};
+use super::job::{EngineJob, EngineResult, EngineRun, JobInputs};
 use super::verifier::Verifier;
 use crate::digest::Digest;
 use crate::job::Workload;
@@ -49,7 +49,7 @@ pub fn recheck(
     verifier: &Verifier,
     proof: &SliceProof,
     guest: &NamedGuest,
-    case: &Case,
+    case: &JobInputs,
     engines: &[EngineKind],
 ) -> Verdict {
     if let Some(why) = other_job(proof, guest.digest, case) {
@@ -100,7 +100,7 @@ fn checked(claimed: (Blob, Claimed), job: EngineJob) -> EngineJob {
 }
 
 /// Returns the case in the world of the proof, or the reason why it has none here.
-pub fn in_its_world(proof: &SliceProof, case: &Case) -> Result<Case, String> {
+pub fn in_its_world(proof: &SliceProof, case: &JobInputs) -> Result<JobInputs, String> {
     let rules = proof.job().profile;
     let version = world_of(&rules).ok_or_else(|| {
         format!("the proof names the execution profile {rules}, which this program does not know")
@@ -111,7 +111,7 @@ pub fn in_its_world(proof: &SliceProof, case: &Case) -> Result<Case, String> {
 }
 
 /// Returns the reason why these inputs are not the ones that the proof names.
-pub fn other_job(proof: &SliceProof, module: Digest, case: &Case) -> Option<String> {
+pub fn other_job(proof: &SliceProof, module: Digest, case: &JobInputs) -> Option<String> {
     let job = proof.job();
     let has = Job {
         limits: job.limits,
@@ -153,7 +153,7 @@ mod tests {
     fn a_false_claim_costs_its_gas_and_one_quantum() {
         let blob = Blob { blake3: Digest::of(b""), bytes: 0 };
         for gas_max in [0, 7, 1_000_000_000, 1 << 63, u64::MAX] {
-            let case = Case {
+            let case = JobInputs {
                 slice: SliceSource::Bytes(Arc::default()),
                 settings: RunSettings {
                     limits: Limits { gas: gas_max, ..Limits::DEFAULT },

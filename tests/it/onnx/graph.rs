@@ -71,7 +71,7 @@ pub fn flowers() -> Vec<u8> {
     [vec![8, 8], field(8, &[16, 14]), domain, field(7, &graph)].concat()
 }
 
-/// Returns a model that answers with the picture that it gets, of any size.
+/// Returns a model that answers with the image that it gets, of any size.
 pub fn mirror() -> Vec<u8> {
     let sides = [&[8, 1][..], &[8, 3], &field(2, b"height"), &field(2, b"width")];
     let sides: Vec<u8> = sides.iter().flat_map(|side| field(1, side)).collect();

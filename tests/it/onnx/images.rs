@@ -1,4 +1,4 @@
-//! Pictures for a model as a hub has it: `preprocessor_config.json` says how they become tensors.
+//! Images for a model as a hub has it: `preprocessor_config.json` says how they become tensors.
 //! `tests/onnx/processors.py` compares more of them with Transformers.
 
 use data_encoding::BASE64;
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::graph;
 use crate::support::{Workplace, root};
 
-/// Returns a picture of 8x4 pixels in the format BMP. The columns have the red 0, 10, 20 and so on,
+/// Returns an image of 8x4 pixels in the format BMP. The columns have the red 0, 10, 20 and so on,
 /// and no other colour.
 pub fn columns() -> Vec<u8> {
     let row: Vec<u8> = (0..8).flat_map(|column| [0, 0, column * 10]).collect();
@@ -20,7 +20,7 @@ pub fn columns() -> Vec<u8> {
 /// Each class of Transformers has an order of steps of its own. The filter 0 takes pixels as they
 /// are.
 #[test]
-fn pictures_are_prepared_as_their_image_processor_does_it() {
+fn images_are_prepared_as_their_image_processor_does_it() {
     let here = Workplace::new();
     here.file("model/model.onnx", graph::mirror());
     here.file("columns.bmp", columns());
@@ -80,7 +80,7 @@ fn pictures_are_prepared_as_their_image_processor_does_it() {
 /// Browsers and old programs have other endings for a JPEG, phones save HEIC, web pages a data URL,
 /// and a Mac writes a second file beside each on a foreign drive.
 #[test]
-fn a_folder_of_saved_pictures_is_answered_whole() {
+fn a_folder_of_saved_images_is_answered_whole() {
     let here = Workplace::new();
     here.file("model.onnx", graph::mirror());
     let lake = std::fs::read(root().join("examples/pictures/lake.jpg")).unwrap();

@@ -1,9 +1,9 @@
-//! Detectors: objects in a picture, by name and place.
+//! Detectors: objects in an image, by name and place.
 
 use serde_json::{Value, json};
 
 use super::graph;
-use super::pictures::columns;
+use super::images::columns;
 use crate::support::{Ran, Workplace};
 
 /// Returns label, score in percent and place of each object.
@@ -23,14 +23,14 @@ fn objects(ran: &Ran) -> Value {
 #[test]
 fn a_detector_of_a_hub_names_objects_and_places() {
     let here = Workplace::new();
-    here.file("picture.bmp", columns());
+    here.file("image.bmp", columns());
     let labels = json!({ "0": "cat", "1": "dog" });
     let config = json!({ "architectures": ["DetrForObjectDetection"], "id2label": labels });
     here.file("model/config.json", config.to_string());
     let size = json!({ "shortest_edge": 8, "longest_edge": 12 });
     let steps = json!({ "image_processor_type": "DetrImageProcessor", "size": size });
     here.file("model/preprocessor_config.json", steps.to_string());
-    // The picture has 8x4 pixels, and becomes 12x6: 16 would be too long.
+    // The image has 8x4 pixels, and becomes 12x6: 16 would be too long.
     let inputs: [(&str, &[u8]); 2] =
         [("pixel_values", &[1, 3, 6, 12]), ("pixel_mask", &[1, 6, 12])];
     let scores = [0.0, 5.0, 0.0, 0.0, 0.0, 5.0, 9.0, 0.0, 0.0];
@@ -38,20 +38,20 @@ fn a_detector_of_a_hub_names_objects_and_places() {
     let outputs: [(&str, &[u8], &[f32]); 2] =
         [("logits", &[1, 3, 3], &scores), ("pred_boxes", &[1, 3, 4], &boxes)];
     here.file("model/model.onnx", graph::constant(&inputs, &outputs, &[]));
-    let found = objects(&here.run("compute infer model picture.bmp --json"));
+    let found = objects(&here.run("compute infer model image.bmp --json"));
     assert_eq!(found, json!([["cat", 100.0, [0, 0, 1, 2]], ["dog", 99.0, [2, 0, 6, 4]]]));
-    let ran = here.run("compute infer model picture.bmp --top 1");
+    let ran = here.run("compute infer model image.bmp --top 1");
     assert!(ran.stdout.ends_with("cat 1.000 at 0,0,1x2\n"), "{ran:?}");
-    let ran = here.run("compute infer model picture.bmp --arg softmax");
-    assert!(ran.code != 0 && ran.stderr.contains("finds objects in pictures"), "{ran:?}");
+    let ran = here.run("compute infer model image.bmp --arg softmax");
+    assert!(ran.code != 0 && ran.stderr.contains("finds objects in images"), "{ran:?}");
 }
 
-/// YOLO rates a grid of places, so it finds each object several times. It sees the whole picture,
+/// YOLO rates a grid of places, so it finds each object several times. It sees the whole image,
 /// with bars above and below.
 #[test]
 fn a_detector_of_a_grid_finds_each_object_once() {
     let here = Workplace::new();
-    here.file("picture.bmp", columns());
+    here.file("image.bmp", columns());
     let places = [
         // Middle, size, and scores of a cat and a dog.
         [4.0, 4.0, 4.0, 4.0, 0.1, 0.8],
@@ -67,7 +67,7 @@ fn a_detector_of_a_grid_finds_each_object_once() {
     let model =
         graph::constant(&[("images", &[1, 3, 8, 8])], &[("output0", &[1, 6, 7], &rows)], &metadata);
     here.file("yolo.onnx", model);
-    let answer = here.run("compute infer yolo.onnx picture.bmp --json");
+    let answer = here.run("compute infer yolo.onnx image.bmp --json");
     let tensor = answer.json()[0]["answer"]["outputs"][0]["data"].clone();
     assert_eq!(serde_json::from_value::<Vec<f32>>(tensor).unwrap(), rows);
     let found = objects(&answer);
@@ -77,13 +77,12 @@ fn a_detector_of_a_grid_finds_each_object_once() {
         ["dog", 50.0, [0, 0, 2, 2]]
     ]);
     assert_eq!(found, expected);
-    let found =
-        objects(&here.run("compute infer yolo.onnx picture.bmp --json --arg threshold=0.7"));
+    let found = objects(&here.run("compute infer yolo.onnx image.bmp --json --arg threshold=0.7"));
     assert_eq!(found, json!([["dog", 90.0, [2, 0, 6, 4]]]));
-    let ran = here.run("compute infer yolo.onnx picture.bmp --arg threshold=0.95");
-    assert!(ran.stdout.ends_with("picture.bmp  nothing\n"), "{ran:?}");
-    let ran = here.run("compute infer yolo.onnx picture.bmp --out tensors --arg output=npy");
+    let ran = here.run("compute infer yolo.onnx image.bmp --arg threshold=0.95");
+    assert!(ran.stdout.ends_with("image.bmp  nothing\n"), "{ran:?}");
+    let ran = here.run("compute infer yolo.onnx image.bmp --out tensors --arg output=npy");
     assert_eq!(ran.code, 0, "{ran:?}");
-    let tensor = std::fs::read(here.path("tensors/picture.bmp.npy")).unwrap();
+    let tensor = std::fs::read(here.path("tensors/image.bmp.npy")).unwrap();
     assert_eq!(super::numbers(&tensor), rows);
 }

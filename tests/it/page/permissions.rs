@@ -4,7 +4,7 @@
 use std::fmt::Write as _;
 
 use compute_host::access::Secret;
-use compute_host::job::{MEDIA, Workload};
+use compute_host::job::{IMAGE, Workload};
 
 use super::markup::Markup;
 use super::{PARTS, parse};
@@ -43,8 +43,8 @@ fn anybody_can_check_a_proof() {
     let page = node.get("/verify");
     assert_eq!(page.status(), 200);
     assert!(page.text().contains("<title>Check a proof</title>"));
-    let module = node.get(&format!("/verify?module={}", MEDIA.digest()));
-    assert_eq!((module.status(), &*module.body), (200, &*MEDIA.wasm()));
+    let module = node.get(&format!("/verify?module={}", IMAGE.digest()));
+    assert_eq!((module.status(), &*module.body), (200, &*IMAGE.wasm()));
     let stored = Workload::named("transcode").unwrap().digest();
     assert_eq!(node.get(&format!("/verify?module={stored}")).status(), 404);
     assert_eq!(node.get("/verify?module=x").status(), 422);

@@ -1,4 +1,4 @@
-//! Films over HTTP: the node accepts them, converts them later, and goes on after a kill.
+//! Videos over HTTP: the node accepts them, converts them later, and goes on after a kill.
 
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -15,10 +15,10 @@ fn lake() -> Vec<u8> {
     std::fs::read(root().join("examples/films/lake.mp4")).unwrap()
 }
 
-/// Sends a film, and returns the path of its status.
+/// Sends a video, and returns the path of its status.
 #[track_caller]
-fn send(node: &TestNode, headers: &[(&str, &str)], query: &str, film: &[u8]) -> String {
-    accepted(&node.request(&format!("POST /v1/films?{query}"), headers, film))
+fn send(node: &TestNode, headers: &[(&str, &str)], query: &str, video: &[u8]) -> String {
+    accepted(&node.request(&format!("POST /v1/videos?{query}"), headers, video))
 }
 
 #[track_caller]
@@ -30,14 +30,14 @@ fn accepted(answer: &Message) -> String {
     path
 }
 
-/// Returns the names of the node's directories of films.
+/// Returns the names of the node's directories of videos.
 fn stored(here: &Workplace) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(here.path("node-data/state/film-tasks"));
     let paths = entries.into_iter().flatten().map(|entry| entry.unwrap().path());
     paths.filter(|path| !path.ends_with("staged")).collect()
 }
 
-/// Returns the files of the parts of the only film.
+/// Returns the files of the parts of the only video.
 fn files_of_parts(here: &Workplace) -> Vec<PathBuf> {
     let entries = |path: PathBuf| std::fs::read_dir(path).into_iter().flatten().flatten();
     let below = entries(stored(here)[0].join("parts"));
@@ -51,29 +51,29 @@ fn finished(here: &Workplace) -> usize {
 }
 
 #[test]
-fn a_sent_film_becomes_the_same_as_by_command() {
+fn a_sent_video_becomes_the_same_as_by_command() {
     let node = TestNode::start();
     node.here.file("lake.mp4", lake());
     let path = send(&node, &[], "to=webm+96+to%3D5s", &lake());
     let status = node.finished_task(&[], &path);
     assert_eq!((&status["state"], &status["frames"]), (&"done".into(), &75.into()), "{status}");
     let output = status["output"].as_str().unwrap();
-    let film = node.get(output);
-    assert_eq!((film.status(), &*film.headers["content-type"]), (200, "video/webm"));
-    assert_eq!(status["output_bytes"], film.body.len());
+    let video = node.get(output);
+    assert_eq!((video.status(), &*video.headers["content-type"]), (200, "video/webm"));
+    assert_eq!(status["output_bytes"], video.body.len());
     let part = node.request(&format!("GET {output}"), &[("range", "bytes=100-")], b"");
-    assert_eq!((part.status(), &*part.body), (206, &film.body[100..]));
-    assert_eq!(node.metric("node_film_frames_total"), 75.0);
+    assert_eq!((part.status(), &*part.body), (206, &video.body[100..]));
+    assert_eq!(node.metric("node_video_frames_total"), 75.0);
 
     let convert = ["compute", "convert", "lake.mp4", "--to", "webm 96 to=5s", "--proof"];
     node.here.node(convert).output();
     let by_command = |name: &str| std::fs::read(node.here.path(name)).unwrap();
-    assert!(film.body == by_command("lake.webm"), "the film differs");
+    assert!(video.body == by_command("lake.webm"), "the video differs");
     let proof = node.get(status["proof"].as_str().unwrap());
     assert!(proof.body == by_command("lake.webm.proof"), "the proof differs");
 
-    let list = node.get("/v1/films").json();
-    assert_eq!(list, serde_json::json!({ "films": [status] }));
+    let list = node.get("/v1/videos").json();
+    assert_eq!(list, serde_json::json!({ "videos": [status] }));
     assert_eq!(node.request(&format!("DELETE {path}"), &[], b"").status(), 204);
     node.get(&path).is_error(404, "no_such_film");
     assert_eq!(stored(&node.here).len(), 0);
@@ -85,15 +85,15 @@ fn a_killed_node_goes_on_with_the_parts_that_are_there() {
     let node = TestNode::with_config("[compute]\njobs = 1\n");
     let here = node.here.clone();
     // This speed takes seconds for each part.
-    let path = send(&node, &[], "to=webm+speed%3D2+sound%3Dno", &lake());
+    let path = send(&node, &[], "to=webm+speed%3D2+audio%3Dno", &lake());
     wait_until("the first part", || finished(&here) > 0);
     drop(node);
     let kept = finished(&here);
-    assert!(kept < 3, "the film was converted before the node was killed");
+    assert!(kept < 3, "the video was converted before the node was killed");
     let node = TestNode::start_in(&here);
     let status = node.finished_task(&[], &path);
     assert_eq!((&status["state"], &status["frames"]), (&"done".into(), &180.into()), "{status}");
-    assert_eq!(node.count("node_film_frames_total") as usize, 180 - kept * FRAMES_OF_PART);
+    assert_eq!(node.count("node_video_frames_total") as usize, 180 - kept * FRAMES_OF_PART);
     assert!(!stored(&here)[0].join("parts").exists(), "the parts are left");
     let node = node.restart();
     assert_eq!(node.get(&path).json(), status);
@@ -104,9 +104,9 @@ fn a_node_that_is_killed_while_it_joins_parts_uses_them_again() {
     let node = TestNode::with_config("[compute]\njobs = 1\n");
     let here = node.here.clone();
     node.add_module("endless", ENDLESS);
-    let path = send(&node, &[], "to=webm+speed%3D2+sound%3Dno", &lake());
+    let path = send(&node, &[], "to=webm+speed%3D2+audio%3Dno", &lake());
     wait_until("the first part", || finished(&here) > 0);
-    // The last job of the film waits behind this one.
+    // The last job of the video waits behind this one.
     let _endless = send_head(node.address, "POST /v1/slices?module=endless", &[], 0);
     let is_joined = || files_of_parts(&here).iter().any(|file| file.ends_with("joined"));
     wait_until("the parts to be joined", || is_joined() && finished(&here) == 0);
@@ -114,64 +114,64 @@ fn a_node_that_is_killed_while_it_joins_parts_uses_them_again() {
     let node = TestNode::start_in(&here);
     let status = node.finished_task(&[], &path);
     assert_eq!((&status["state"], &status["frames"]), (&"done".into(), &180.into()), "{status}");
-    assert_eq!(node.count("node_film_frames_total"), 0, "parts were converted again");
+    assert_eq!(node.count("node_video_frames_total"), 0, "parts were converted again");
 }
 
 #[test]
-fn the_parts_of_a_film_count_for_its_sender() {
+fn the_parts_of_a_video_count_for_its_sender() {
     let bytes = lake().len();
-    let limits = format!("[compute]\njobs = 1\n[films]\nbytes_max = {}\n", 2 * bytes);
+    let limits = format!("[compute]\njobs = 1\n[videos]\nbytes_max = {}\n", 2 * bytes);
     let node = TestNode::with_config(&limits);
-    let path = send(&node, &[], "to=webm+speed%3D2+sound%3Dno", &lake());
+    let path = send(&node, &[], "to=webm+speed%3D2+audio%3Dno", &lake());
     wait_until("the first part", || finished(&node.here) > 0);
-    assert!(node.metric("node_films_bytes") > bytes as f64);
-    let full = node.request("POST /v1/films?to=webm", &[], &lake());
+    assert!(node.metric("node_videos_bytes") > bytes as f64);
+    let full = node.request("POST /v1/videos?to=webm", &[], &lake());
     full.is_error(429, "queue_full");
     assert_eq!(node.request(&format!("DELETE {path}"), &[], b"").status(), 204);
-    assert_eq!(node.metric("node_films_bytes"), 0.0);
+    assert_eq!(node.metric("node_videos_bytes"), 0.0);
     send(&node, &[], "to=jpg+64", &lake());
 }
 
 #[test]
-fn a_film_that_becomes_too_large_is_given_up() {
-    let node = TestNode::with_config("[films]\nfinished_bytes_max = 10000\n");
+fn a_video_that_becomes_too_large_is_given_up() {
+    let node = TestNode::with_config("[videos]\nfinished_bytes_max = 10000\n");
     let path = send(&node, &[], "to=webm+96", &lake());
     let status = node.finished_task(&[], &path);
     assert_eq!(status["error"]["code"], "film_too_large", "{status}");
-    assert!(!stored(&node.here)[0].join("film").exists(), "the new film is left");
+    assert!(!stored(&node.here)[0].join("video").exists(), "the new video is left");
 }
 
 #[test]
-fn what_is_no_film_or_no_wish_is_refused_or_fails() {
+fn what_is_no_video_or_no_wish_is_refused_or_fails() {
     let node = TestNode::start();
     let long = "w".repeat(501);
     for (query, body, expected) in [
-        ("to=webm", &b""[..], "the film is missing"),
-        ("", b"film", "`to` is missing"),
-        ("to=+", b"film", "`to` is empty"),
-        (&*format!("to={long}"), b"film", "`to` has 501 bytes"),
-        ("to=webm&size=720", b"film", "size"),
+        ("to=webm", &b""[..], "the video is missing"),
+        ("", b"video", "`to` is missing"),
+        ("to=+", b"video", "`to` is empty"),
+        (&*format!("to={long}"), b"video", "`to` has 501 bytes"),
+        ("to=webm&size=720", b"video", "size"),
     ] {
-        let refused = node.post(&format!("/v1/films?{query}"), body);
+        let refused = node.post(&format!("/v1/videos?{query}"), body);
         refused.is_error(422, "malformed");
         assert!(refused.text().contains(expected), "{query}: {}", refused.text());
     }
     for query in ["max=0", "max=1001", "first=1"] {
-        node.get(&format!("/v1/films?{query}")).is_error(422, "malformed");
+        node.get(&format!("/v1/videos?{query}")).is_error(422, "malformed");
     }
-    let mut cut_off = send_head(node.address, "POST /v1/films?to=webm", &[], 1_000_000);
+    let mut cut_off = send_head(node.address, "POST /v1/videos?to=webm", &[], 1_000_000);
     cut_off.write_all(&[0; 600_000]).unwrap();
     drop(cut_off);
-    wait_until("its share to be free", || node.metric("node_films_bytes") == 0.0);
+    wait_until("its share to be free", || node.metric("node_videos_bytes") == 0.0);
     assert_eq!(stored(&node.here).len(), 0);
-    assert_eq!(node.get("/v1/films").json()["films"], Value::Array(Vec::new()));
+    assert_eq!(node.get("/v1/videos").json()["videos"], Value::Array(Vec::new()));
 
-    for (to, film, expected) in [
-        ("webm", b"<!doctype html>".to_vec(), "no film"),
+    for (to, video, expected) in [
+        ("webm", b"<!doctype html>".to_vec(), "no video"),
         ("docx", lake(), "docx"),
         ("webm+from%3Dnow", lake(), "now"),
     ] {
-        let path = send(&node, &[], &format!("to={to}"), &film);
+        let path = send(&node, &[], &format!("to={to}"), &video);
         let status = node.finished_task(&[], &path);
         let message = status["error"]["message"].as_str().unwrap_or_default();
         assert!(message.contains(expected), "{to}: {status}");
@@ -179,14 +179,14 @@ fn what_is_no_film_or_no_wish_is_refused_or_fails() {
     }
     for id in ["0".repeat(32), "x".to_owned(), "..%2f..".to_owned()] {
         for path in ["", "/output", "/proof"] {
-            node.get(&format!("/v1/films/{id}{path}")).is_error(404, "no_such_film");
+            node.get(&format!("/v1/videos/{id}{path}")).is_error(404, "no_such_film");
         }
-        node.request(&format!("DELETE /v1/films/{id}"), &[], b"").is_error(404, "no_such_film");
+        node.request(&format!("DELETE /v1/videos/{id}"), &[], b"").is_error(404, "no_such_film");
     }
 }
 
 #[test]
-fn a_form_has_the_wish_before_the_film() {
+fn a_form_has_the_wish_before_the_video() {
     let node = TestNode::start();
     let form = |parts: &[(&str, &[u8])]| {
         let mut body = Vec::new();
@@ -196,28 +196,30 @@ fn a_form_has_the_wish_before_the_film() {
         }
         body.extend(b"--b--\r\n");
         let headers = [("content-type", "multipart/form-data; boundary=b")];
-        node.request("POST /v1/films", &headers, &body)
+        node.request("POST /v1/videos", &headers, &body)
     };
-    let status = node.get(&accepted(&form(&[("to", b"jpg 64 at=3s"), ("film", &lake())]))).json();
+    let status = node.get(&accepted(&form(&[("to", b"jpg 64 at=3s"), ("video", &lake())]))).json();
     let expected = (&"jpg 64 at=3s".into(), &lake().len().into());
     assert_eq!((&status["to"], &status["source_bytes"]), expected);
-    let (to, film) = (("to", &b"webm"[..]), ("film", &b"film"[..]));
-    for parts in [&[film, to][..], &[to, film, to], &[to, to, film], &[to], &[("slice", b"film")]] {
+    let (to, video) = (("to", &b"webm"[..]), ("video", &b"video"[..]));
+    for parts in
+        [&[video, to][..], &[to, video, to], &[to, to, video], &[to], &[("slice", b"video")]]
+    {
         form(parts).is_error(422, "malformed");
     }
 }
 
 #[test]
-fn each_token_has_its_own_films_and_a_share() {
+fn each_token_has_its_own_videos_and_a_share() {
     let [alice, bob, carol] =
         [("alice", "run"), ("bob", "run"), ("carol", "price")].map(|(name, it)| token(name, it));
-    let limits = "[films]\nentries_max = 10\nbytes_max = 1000000\nfinished_max = 2\n";
+    let limits = "[videos]\nentries_max = 10\nbytes_max = 1000000\nfinished_max = 2\n";
     let node = TestNode::with_config(&format!("{limits}{}\n{}\n{}", alice.1, bob.1, carol.1));
     let [alice, bob, carol] = [alice, bob, carol].map(|(secret, _)| bearer(&secret));
     let [alice, bob, carol] = [&alice, &bob, &carol].map(|it| [("authorization", &**it)]);
-    // These films fail at once. They are kept as others are.
+    // These videos fail at once. They are kept as others are.
     let convert = |headers: &[(&str, &str)]| {
-        let path = send(&node, headers, "to=webm", b"no film");
+        let path = send(&node, headers, "to=webm", b"no video");
         node.finished_task(headers, &path);
         path
     };
@@ -228,31 +230,31 @@ fn each_token_has_its_own_films_and_a_share() {
         node.request(&line, &carol, b"").is_error(403, "forbidden");
     }
     node.request(&format!("DELETE {}", paths[0]), &bob, b"").is_error(404, "no_such_film");
-    assert_eq!(node.request("GET /v1/films", &bob, b"").json()["films"], Value::Array(vec![]));
-    let page = node.request("GET /v1/films?max=1", &alice, b"").json();
+    assert_eq!(node.request("GET /v1/videos", &bob, b"").json()["videos"], Value::Array(vec![]));
+    let page = node.request("GET /v1/videos?max=1", &alice, b"").json();
     let next = page["next"].as_str().unwrap();
     assert!(paths[1].ends_with(next), "the newest is first: {page}");
-    let rest = node.request(&format!("GET /v1/films?after={next}"), &alice, b"").json();
-    assert_eq!((&rest["films"][0]["status"], &rest["next"]), (&(&*paths[0]).into(), &Value::Null));
+    let rest = node.request(&format!("GET /v1/videos?after={next}"), &alice, b"").json();
+    assert_eq!((&rest["videos"][0]["status"], &rest["next"]), (&(&*paths[0]).into(), &Value::Null));
 
-    // The one with the most films makes room.
+    // The one with the most videos makes room.
     convert(&bob);
-    wait_until("alice to lose her oldest film", || {
+    wait_until("alice to lose her oldest video", || {
         node.request(&format!("GET {}", paths[0]), &alice, b"").status() == 404
     });
     assert_eq!(node.request(&format!("GET {}", paths[1]), &alice, b"").status(), 200);
 
-    let long = node.request("POST /v1/films?to=webm", &alice, &vec![0; 900_001]);
+    let long = node.request("POST /v1/videos?to=webm", &alice, &vec![0; 900_001]);
     long.is_error(413, "too_large");
-    assert!(long.text().contains("`films.bytes_max`"), "{}", long.text());
-    let mut waits = send_head(node.address, "POST /v1/films?to=webm", &alice, 800_000);
+    assert!(long.text().contains("`videos.bytes_max`"), "{}", long.text());
+    let mut waits = send_head(node.address, "POST /v1/videos?to=webm", &alice, 800_000);
     wait_until("the space to be reserved", || {
-        node.series(&alice, "node_films_bytes") == Some(800_000.0)
+        node.series(&alice, "node_videos_bytes") == Some(800_000.0)
     });
-    let full = node.request("POST /v1/films?to=webm", &alice, &vec![0; 150_000]);
+    let full = node.request("POST /v1/videos?to=webm", &alice, &vec![0; 150_000]);
     full.is_error(429, "queue_full");
-    assert!(full.headers.contains_key("retry-after") && full.text().contains("`films.bytes_max`"));
-    let other = node.request("POST /v1/films?to=webm", &bob, &vec![0; 150_000]);
+    assert!(full.headers.contains_key("retry-after") && full.text().contains("`videos.bytes_max`"));
+    let other = node.request("POST /v1/videos?to=webm", &bob, &vec![0; 150_000]);
     assert_eq!(other.status(), 202, "{}", other.text());
     waits.write_all(&vec![0; 800_000]).unwrap();
     assert_eq!(read_status(&mut waits), 202);

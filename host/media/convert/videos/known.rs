@@ -1,30 +1,30 @@
-//! Films that this node has made, so that a command does not convert one again that is there
+//! Videos that this node has made, so that a command does not convert one again that is there
 //! already.
 
 use std::fs::OpenOptions;
 use std::io::{self, Write as _};
 use std::path::PathBuf;
 
-use crate::node_dir::NodeDir;
 use compute_base::digest::{Digest, Hasher};
 use compute_base::private_file;
+use compute_batch::NodeDir;
 use compute_slices::job::INCLUDED;
 
 /// Length of a line: two digests in hexadecimal digits, a space, and the line's end.
 const LINE_BYTES: usize = 130;
 
-/// Most films that are known. Above that, the older half is forgotten.
-const FILMS_MAX: usize = 100_000;
+/// Most videos that are known. Above that, the older half is forgotten.
+const VIDEOS_MAX: usize = 100_000;
 
-/// A text file with the digests of a conversion and of its new film on each line, the newest last.
-pub struct KnownFilms(PathBuf);
+/// A text file with the digests of a conversion and of its new video on each line, the newest last.
+pub struct KnownVideos(PathBuf);
 
-impl KnownFilms {
+impl KnownVideos {
     pub fn of(data_dir: &dyn NodeDir) -> Self {
         Self(data_dir.state().join("films"))
     }
 
-    /// Returns the digest of a conversion: the film, the words for the new one, and the programs.
+    /// Returns the digest of a conversion: the video, the words for the new one, and the programs.
     pub fn conversion(source: &Digest, to: &str) -> Digest {
         let mut hasher = Hasher::default();
         hasher.update(source.as_bytes());
@@ -33,7 +33,7 @@ impl KnownFilms {
         hasher.finish()
     }
 
-    /// Returns the digest of the new film. A damaged line counts as none.
+    /// Returns the digest of the new video. A damaged line counts as none.
     pub fn find(&self, conversion: &Digest) -> Option<Digest> {
         let bytes = self.bytes().unwrap_or_default();
         let text = String::from_utf8_lossy(&bytes);
@@ -42,10 +42,10 @@ impl KnownFilms {
         line?.trim_start().parse().ok()
     }
 
-    pub fn add(&self, conversion: &Digest, film: &Digest) -> io::Result<()> {
+    pub fn add(&self, conversion: &Digest, video: &Digest) -> io::Result<()> {
         let mut file = private_file::open(&self.0, OpenOptions::new().append(true).create(true))?;
-        file.write_all(format!("{conversion} {film}\n").as_bytes())?;
-        if file.metadata()?.len() > (FILMS_MAX * LINE_BYTES) as u64 {
+        file.write_all(format!("{conversion} {video}\n").as_bytes())?;
+        if file.metadata()?.len() > (VIDEOS_MAX * LINE_BYTES) as u64 {
             let lines = self.bytes()?;
             private_file::replace(&self.0, &lines[lines.len() / LINE_BYTES / 2 * LINE_BYTES..])?;
         }
@@ -53,6 +53,6 @@ impl KnownFilms {
     }
 
     fn bytes(&self) -> io::Result<Vec<u8>> {
-        private_file::read(&self.0, 2 * (FILMS_MAX * LINE_BYTES) as u64)
+        private_file::read(&self.0, 2 * (VIDEOS_MAX * LINE_BYTES) as u64)
     }
 }

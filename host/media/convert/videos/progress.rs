@@ -1,10 +1,10 @@
-//! Progress bar of films: frames, how many a second, and the time left.
+//! Progress bar of videos: frames, how many a second, and the time left.
 
 use std::fmt::Write;
 use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 
-use compute_films::FilmEvent;
+use crate::video::converter::VideoEvent;
 use indicatif::{HumanDuration, ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 /// Interval at which the time in the bar changes.
@@ -37,14 +37,14 @@ impl Default for FrameBar {
 }
 
 impl FrameBar {
-    pub fn show(&self, event: FilmEvent) {
+    pub fn show(&self, event: VideoEvent) {
         match event {
-            FilmEvent::Planned { frames } => {
+            VideoEvent::Planned { frames } => {
                 self.0.inc_length(frames);
                 self.0.enable_steady_tick(TICK_EVERY);
             }
-            FilmEvent::Finished { frames, .. } => self.0.inc(frames),
-            FilmEvent::Stored { .. } => {}
+            VideoEvent::Finished { frames, .. } => self.0.inc(frames),
+            VideoEvent::Stored { .. } => {}
         }
     }
 

@@ -4,10 +4,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use utoipa::ToSchema;
 
-use super::super::question::unsupported;
-use crate::base::random::random_bytes;
-use crate::job::SliceId;
+use super::super::job::unsupported;
+use compute_base::random::random_bytes;
 use compute_interface::problem::HttpProblem;
+use compute_slices::job::SliceId;
 
 /// Most tokens of an answer if the client names no number: a small model that runs in a circle
 /// would go on to the end of its context.
@@ -323,13 +323,13 @@ mod tests {
 
     #[test]
     fn a_client_learns_what_no_model_here_has() {
-        let picture = json!([{ "type": "image_url", "image_url": { "url": "data:," } }]);
+        let image = json!([{ "type": "image_url", "image_url": { "url": "data:," } }]);
         for (param, more) in [
             ("n", json!({ "n": 2 })),
             ("tools", json!({ "tools": [{ "type": "function" }] })),
             ("response_format", json!({ "response_format": { "type": "json_object" } })),
             ("logprobs", json!({ "logprobs": true })),
-            ("messages", json!({ "messages": [{ "role": "user", "content": picture }] })),
+            ("messages", json!({ "messages": [{ "role": "user", "content": image }] })),
         ] {
             let refused = slice(&more).unwrap_err();
             assert_eq!(

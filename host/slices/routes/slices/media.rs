@@ -1,4 +1,4 @@
-//! Output of a guest as a picture or as sound, for clients that accept these.
+//! Output of a guest as an image or as audio, for clients that accept these.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use crate::runner::RunResult;
 use compute_interface::negotiate::MediaForm;
 use compute_interface::problem::HttpProblem;
 
-/// Returns the media type of a picture, of sound or of a film, by its first bytes. There is none
+/// Returns the media type of an image, of audio or of a video, by its first bytes. There is none
 /// for SVG, which may contain scripts.
 pub fn media_type(bytes: &[u8]) -> Option<&'static str> {
     Some(match bytes {
@@ -33,7 +33,7 @@ pub fn respond(result: &Arc<RunResult>, form: MediaForm) -> Result<Response, Htt
     let (kind, _) = form.media_type().split_once('/').unwrap_or_default();
     let own = media_type(result.output.as_deref().unwrap_or_default());
     let own = own.filter(|own| own.starts_with(kind)).ok_or_else(|| {
-        let what = if form == MediaForm::Sound { "sound" } else { "picture" };
+        let what = if form == MediaForm::Audio { "audio" } else { "image" };
         let detail = format!("the output is no {what}; request it as `application/octet-stream`");
         HttpProblem::new(406, "not_acceptable", detail)
     })?;

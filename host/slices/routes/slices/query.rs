@@ -13,15 +13,15 @@ use super::super::modules::parse_key;
 use super::super::remedy::Remedies;
 use super::super::schema::ReferenceWorkloadSchema;
 use super::upload::FormAsset;
-use super::weights;
 use crate::job::{
-    Allowance, JobSpec, LimitsChoice, ONNX, PolicyChoice, PolicyError, Reuse, RunOptions,
-    RunSettings, SliceId, USER_NAMES, Workload, WorldChoice,
+    Allowance, JobSpec, LimitsChoice, PolicyChoice, PolicyError, Reuse, RunOptions, RunSettings,
+    SliceId, USER_NAMES, Workload, WorldChoice,
 };
 use crate::proof::{self, world_of};
 use crate::runs::check_limits;
 use crate::sandbox::{Priority, WorldSettings};
 use crate::service::SliceService;
+use compute_included::{AssetNames, Conventions, UploadedFile};
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::problem::HttpProblem;
@@ -173,26 +173,30 @@ impl RequestHead {
         known.module == self.job.workload.digest()
             && known.limits == self.job.settings.limits.into()
             && (self.job.may_be_incomplete()
-                || self.names_may_follow()
+                || self.asset_names().is_some()
                 || known.world == (&*self.job.settings.world).into())
             && world_of(&known.profile).is_some()
             && input_bytes.is_none_or(|bytes| known.input.bytes == bytes)
     }
 
-    /// Returns whether the body may name the assets.
-    fn names_may_follow(&self) -> bool {
-        self.job.settings.world.asset_names.is_empty()
-            && self.job.workload.digest() == ONNX.digest()
+    /// Returns the rule by which the body names the assets, unless the query has named them.
+    fn asset_names(&self) -> Option<AssetNames> {
+        let rule = Conventions::of(&self.job.workload.digest()).asset_names;
+        rule.filter(|_| self.job.settings.world.asset_names.is_empty())
     }
 
     /// Adds the arguments and assets of the body. A guest reads its arguments one after another,
     /// separated by a zero byte.
     pub fn with_body(self, args: Vec<Vec<u8>>, assets: Vec<FormAsset>) -> (JobSpec, RunOptions) {
-        let names_may_follow = self.names_may_follow();
+        let asset_names = self.asset_names().filter(|_| assets.len() > 1);
         let Self { mut job, options, args: mut all_args, .. } = self;
         all_args.extend(args);
-        if names_may_follow && assets.len() > 1 {
-            let names = block_in_place(|| weights::names(&assets));
+        if let Some(asset_names) = asset_names {
+            let files = assets.iter().map(|asset| UploadedFile {
+                file_name: asset.file_name.as_deref(),
+                bytes: asset.content.bytes(),
+            });
+            let names = block_in_place(|| asset_names(&files.collect::<Vec<_>>()));
             Arc::make_mut(&mut job.settings.world).asset_names = names;
         }
         let assets = assets.into_iter().map(|asset| asset.content).collect();

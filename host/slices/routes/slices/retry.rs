@@ -17,7 +17,7 @@ use compute_interface::schema::TaskIdSchema;
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub struct AgainQuery {
+pub struct RetryQuery {
     /// Gas limit in place of that of the failed task.
     #[param(minimum = 1, maximum = 9_223_372_036_854_775_807_u64)]
     gas: Option<u64>,
@@ -30,9 +30,9 @@ pub struct AgainQuery {
 ///
 /// The new task has the same module, arguments and input, and runs even if the result is known.
 #[utoipa::path(
-    post, path = "/v1/slices/{task}/again", operation_id = "repeatTask",
+    post, path = "/v1/slices/{task}/retry", operation_id = "retryTask",
     params(("task" = TaskIdSchema, Path,
-        description = "Task id: the member `task` of the response 202."), AgainQuery),
+        description = "Task id: the member `task` of the response 202."), RetryQuery),
     responses(
         (status = 202, body = TaskBody, description = "The new task is accepted, and on disk."),
         (status = 403, description = "The token lacks the right `run`."),
@@ -47,11 +47,11 @@ pub struct AgainQuery {
             the seconds in `Retry-After`."),
     ),
 )]
-pub async fn again(
+pub async fn retry(
     State(service): State<SliceService>,
     caller: Caller,
     Path(task): Path<String>,
-    Parameters(AgainQuery { gas, timeout_ms }): Parameters<AgainQuery>,
+    Parameters(RetryQuery { gas, timeout_ms }): Parameters<RetryQuery>,
 ) -> Result<Response, HttpProblem> {
     let (tenant, id) = parse_task(&caller, &task)?;
     let status = service.queue.status(&tenant, &id);
@@ -60,7 +60,7 @@ pub async fn again(
     let limits = LimitsChoice { gas, timeout_ms, ..LimitsChoice::default() };
     check_limits(&caller, &limits, &service.defaults.allowance(&workload))?;
     let (queue, owner) = (service.queue.clone(), tenant.clone());
-    let submit = move || queue.submit_again(&owner, &id, limits);
+    let submit = move || queue.resubmit(&owner, &id, limits);
     let new = service.pools.on_disk(&tenant, submit).await??;
     accepted(&service, tenant, new, "../../..").await
 }

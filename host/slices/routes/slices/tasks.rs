@@ -153,9 +153,8 @@ pub fn describe(id: &TaskId, status: &Status, log: Option<String>) -> TaskBody {
     let workload = match task.workload {
         TaskWorkload::Transcode => "transcode".to_owned(),
         TaskWorkload::Inference => "inference".to_owned(),
-        TaskWorkload::Stored(digest) => {
-            included(&digest).map_or_else(|| digest.to_string(), |module| module.name.to_owned())
-        }
+        TaskWorkload::Stored(digest) => included(&digest)
+            .map_or_else(|| digest.to_string(), |module| module.released_name.to_owned()),
     };
     let body = TaskBody {
         task: id.to_string(),

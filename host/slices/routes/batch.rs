@@ -11,8 +11,8 @@ use futures_util::StreamExt as _;
 use tokio::sync::mpsc;
 use tokio::task::block_in_place;
 
-use super::{Batch, BatchEvent, BatchPart, BatchRequest, BatchRunner, Failure, send_answer};
 use crate::base::binary::Binary;
+use crate::batch::{Batch, BatchEvent, BatchPart, BatchRequest, BatchRunner, Failure, send_answer};
 use crate::service::SliceService;
 use compute_interface::event_stream;
 
@@ -39,8 +39,8 @@ async fn run(
             }
         })
     });
-    let SliceService { runner, models, defaults, .. } = service.clone();
-    let node = BatchRunner { runner, models, defaults };
+    let SliceService { runner, stored_assets, defaults, .. } = service.clone();
+    let node = BatchRunner { runner, stored_assets, defaults };
     // Reading assets and compiling block on the disk.
     let batch = block_in_place(|| Batch::open(request, &node));
     if let Some(compiling) = compiling {

@@ -6,25 +6,23 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use clap::Args;
 
-use super::files;
-use super::spool::Spool;
-use super::tree;
-use crate::node_dir::SliceConfig;
 use compute_base::digest::Digest;
 use compute_base::node_files::NodeFiles;
+use compute_batch::SliceConfig;
+use compute_batch::Spool;
+use compute_batch::files;
+use compute_batch::tree;
 use compute_sandbox::limits::Limits;
 use compute_sandbox::{ROOT_TREE, WorldSettings, is_asset_name};
-use compute_slices::job::{
-    ASSETS_BYTES_MAX, Asset, LimitsChoice, RunSettings, WORLD_HEADING, WorldChoice,
-};
-use compute_slices::verify::{Case, SliceSource};
+use compute_slices::job::{Asset, LimitsChoice, RunSettings, WORLD_HEADING, WorldChoice};
+use compute_slices::verify::{JobInputs, SliceSource};
 
 /// Path of this very program.
 pub const PROGRAM: &str = "/proc/self/exe";
 
 /// Arguments of a guest.
 #[derive(Args)]
-pub struct CaseArgs {
+pub struct JobInputArgs {
     /// A parameter for the guest; several are joined with a zero byte between them
     #[arg(long = "arg", value_name = "TEXT", allow_hyphen_values = true)]
     args: Vec<OsString>,
@@ -59,7 +57,7 @@ impl JobDefaults {
     }
 }
 
-impl CaseArgs {
+impl JobInputArgs {
     /// Adds a script as an asset, and its path as an argument of the interpreter, behind `options`.
     pub fn add_script(&mut self, script: &Path, options: &[&str]) {
         let name = script.file_name().and_then(OsStr::to_str).filter(|name| is_asset_name(name));
@@ -90,12 +88,12 @@ impl CaseArgs {
         config: &SliceConfig,
         defaults: JobDefaults,
         spool: &mut Spool,
-    ) -> anyhow::Result<Case> {
+    ) -> anyhow::Result<JobInputs> {
         let JobDefaults { limits, world, assets: named, args } = defaults;
         let named = named.into_iter().map(Some).chain(std::iter::repeat(None));
         let assets = self.assets().zip(named).map(|((name, path), named)| match name {
             ROOT_TREE => Ok(Asset::new(tree::read(path, named)?.into_bytes())),
-            _ => read_asset(name, path).map(Asset::new),
+            _ => files::read_asset(name, path).map(Asset::new),
         });
         let asset_names = self.assets().map(|(name, _)| name.to_owned()).collect();
         let copy = spool.copy_of(file, config.slice_bytes_max)?;
@@ -105,7 +103,7 @@ impl CaseArgs {
         std::fs::metadata(&file)
             .and(allowed)
             .with_context(|| format!("cannot open slice `{}`", file.display()))?;
-        Ok(Case {
+        Ok(JobInputs {
             slice: SliceSource::File(file),
             settings: RunSettings {
                 args: if self.args.is_empty() { args } else { self.joined() }.into(),
@@ -116,12 +114,6 @@ impl CaseArgs {
             timeout_ms: self.limits.timeout_ms,
         })
     }
-}
-
-/// Reads an asset that is not a tree.
-pub fn read_asset(name: &str, path: &Path) -> anyhow::Result<Vec<u8>> {
-    let bytes = files::read_up_to(path, ASSETS_BYTES_MAX);
-    bytes.with_context(|| format!("cannot read asset `{name}`, `{}`", path.display()))
 }
 
 /// Parses `NAME=FILE`.

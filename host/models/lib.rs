@@ -1,0 +1,25 @@
+//! Models: the store, the Hugging Face Hub client, the OpenAI-compatible routes, the chat form, and
+//! the commands `infer` and `model`. The workloads `language` and `onnx` do the inference.
+//!
+//! The modules are in reading order, and each uses only those above it.
+
+mod store;
+mod sentence_transformers;
+mod transformers;
+mod onnx;
+mod hub;
+mod model;
+mod streamed_text;
+mod service;
+mod openai;
+/// Parts of the web UI.
+pub mod page;
+mod command_line;
+mod infer;
+
+pub use self::command_line::{MODEL_EXAMPLES, ModelCommand, ModelDir, main as model};
+pub use self::infer::{INFER_EXAMPLES, InferArgs, infer};
+pub use self::model::Model;
+pub use self::openai::{OpenAiApi, add_errors};
+pub use self::service::ModelService;
+pub use self::store::Models;

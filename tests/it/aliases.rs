@@ -1,0 +1,65 @@
+//! Released names that stay as aliases of the standard ones (docs/aliases.md).
+
+use crate::image::bmp;
+use crate::support::{TestNode, Workplace};
+
+#[test]
+fn a_workload_and_its_alias_are_one_module() {
+    let node = TestNode::start();
+    node.here.file("a.bmp", bmp(8, 8));
+    let hashes = ["image", "media"].map(|name| {
+        node.here.run(&format!("compute run --workload {name} --arg png a.bmp")).output()
+    });
+    assert_eq!(hashes[0], hashes[1]);
+    let digest = |name: &str| node.get(&format!("/v1/modules/{name}")).json()["digest"].clone();
+    for (name, alias) in [("image", "media"), ("audio", "sound"), ("mux", "film")] {
+        assert!(digest(name).is_string(), "{name}");
+        assert_eq!(digest(name), digest(alias));
+    }
+    let task = node.submit(&[], "workload=media&arg=png", &bmp(8, 8));
+    assert_eq!(node.finished_task(&[], &task)["workload"], "media");
+
+    let converted = node.here.run("compute convert a.bmp --to png --json").json().remove(0);
+    assert_eq!(converted["images"][0]["file"], "a.png");
+    assert_eq!(converted["pictures"], converted["images"]);
+}
+
+#[test]
+fn the_routes_of_videos_answer_at_their_released_paths() {
+    let node = TestNode::with_config("[films]\nbytes_max = 1000");
+    node.post("/v1/films?to=webm", &[0; 2_000]).is_error(413, "too_large");
+    let accepted = node.post("/v1/films?to=webm", b"no video");
+    let id = accepted.json()["film"].as_str().unwrap().to_owned();
+    assert_eq!(accepted.headers["location"], format!("films/{id}"));
+    let path = format!("/v1/films/{id}");
+    assert_eq!(node.finished_task(&[], &path)["status"], path);
+    assert_eq!(node.get(&format!("/v1/videos/{id}")).json()["video"], id);
+    assert_eq!(node.get("/v1/films").json()["films"][0]["film"], id);
+    for file in ["output", "proof"] {
+        node.get(&format!("{path}/{file}")).is_error(409, "not_done");
+    }
+    assert_eq!(node.request(&format!("DELETE {path}"), &[], b"").status(), 204);
+    assert_eq!(node.metric("node_film_frames_total"), 0.0);
+}
+
+#[test]
+fn again_retries_a_task() {
+    let node = TestNode::start();
+    let task = node.submit(&[], "workload=transcode&gas=10", &[7; 100_000]);
+    node.finished_task(&[], &task);
+    let id = &task["/v1/slices/".len()..];
+    assert_eq!(node.post(&format!("{task}/again"), b"").status(), 202);
+    assert_eq!(node.post(&format!("/v1/runs/{id}/again"), b"").status(), 200);
+    assert!(node.here.run(&format!("compute again {id}")).output().contains("transcode"));
+}
+
+#[test]
+fn rights_are_permissions() {
+    let token = Workplace::new().run("token new a --right run --json").json().remove(0);
+    assert_eq!(token["rights"][0], "run");
+    assert_eq!(token["permissions"], token["rights"]);
+    let config = format!("[tokens.a]\nhash = {}\nrights = ['run']", token["hash"]);
+    let bearer = format!("Bearer {}", token["secret"].as_str().unwrap());
+    let node = TestNode::with_config(&config);
+    assert_eq!(node.request("GET /v1/slices", &[("authorization", &bearer)], b"").status(), 200);
+}
