@@ -40,7 +40,7 @@ use crate::verify::{VERIFY_COMMAND, serve_one_job};
 use compute_batch::NewFiles;
 use compute_batch::deferred::Deferred;
 
-/// Runs untrusted WebAssembly on slices of data and returns proofs that anyone can check again.
+/// Runs untrusted WebAssembly on slices of data and returns proofs that anyone can verify.
 #[derive(Parser)]
 #[command(name = "node", version, after_help = EXAMPLES, max_term_width = 100)]
 struct Cli {
@@ -97,10 +97,10 @@ enum NodeCommand {
     /// Run slices for the nodes of a cluster, until stopped by a signal
     #[command(after_help = WORK_EXAMPLES)]
     Work(Deferred<WorkArgs>),
-    /// Make a cluster, invite others, and show the members
+    /// Create a cluster, invite others, and show the members
     #[command(subcommand)]
     Cluster(Deferred<ClusterCommand>),
-    /// Ask the running node whether it accepts work
+    /// Check whether the running node accepts work
     #[command(after_help = HEALTH_EXAMPLES)]
     Health,
     /// Show, rotate, back up and trust the keys that sign proofs

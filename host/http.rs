@@ -49,7 +49,7 @@ use crate::slices::incidents::log_failed_guest;
 use crate::slices::service::SliceService;
 use crate::storage::Reserve;
 
-/// Time for the last answers of a node that stops.
+/// Time for the last responses of a node that stops.
 const LAST_ANSWER_TIME: Duration = Duration::from_secs(1);
 
 /// The subjects of a serving node.
@@ -184,7 +184,7 @@ fn routes(state: AppState) -> Router {
         .layer(map_response(nosniff))
 }
 
-/// Answers a request that the node has not finished when it stops, while there is still time.
+/// Responds to a request that the node has not finished when it stops, while there is still time.
 async fn answer_before_the_end(
     State(mut stopping): State<watch::Receiver<bool>>,
     request: Request,
@@ -199,7 +199,7 @@ async fn answer_before_the_end(
     tokio::select! {
         response = next.run(request) => response,
         () = too_late => {
-            let detail = "this node is stopping; send the request again in a while";
+            let detail = "this node is stopping; send the request again later";
             HttpProblem::new(503, "stopping", detail).after(Some(HOST_RETRY)).into_response()
         }
     }

@@ -210,7 +210,7 @@ impl LockedDataDir {
             let workers = WorkerPool::new(PROGRAM, settings, config.sandbox.isolation);
             let workers = workers.keeping(config.sandbox.kept_bytes_max.unwrap_or(u64::MAX));
             modules = modules.with_workers(Arc::new(workers));
-            // A processor without a baseline compiler is no error.
+            // A CPU without a baseline compiler is no error.
             if let Some(reason) = recompile
                 && let Ok(baseline) = Compiler::baseline_child(PROGRAM)
             {

@@ -65,12 +65,12 @@ pub struct BatchArgs {
 pub trait BatchReporter {
     /// Reports the result of a file. The files come in their order in the batch.
     fn report(&mut self, file: &Path, result: SliceReport) -> anyhow::Result<()>;
-    /// Shows output of the only file, if the batch [is heard](BatchRequest::is_streamed).
+    /// Shows streamed output of the only file; see [`BatchRequest::is_streamed`].
     fn written(&mut self, _output: &[u8]) -> anyhow::Result<()> {
         Ok(())
     }
     fn progress(&mut self, progress: BatchProgress);
-    /// Says how far the batch came before a signal.
+    /// Reports how far the batch got before a signal.
     fn interrupted(&mut self);
     /// Reports the end, and returns the command's status.
     fn end(&mut self) -> ExitStatus;
@@ -186,7 +186,7 @@ pub enum JobRunner {
 }
 
 impl JobRunner {
-    /// Runs a batch of one slice. A guest's failure is an answer.
+    /// Runs a batch of one slice. A guest's failure is not an `Err`.
     pub async fn run(&self, request: BatchRequest) -> anyhow::Result<RunAnswer> {
         let results = match self {
             Self::InProcess(node) => {
@@ -232,7 +232,7 @@ pub fn with_runner<T>(
     end
 }
 
-/// Warns that the compiler ran a stranger's module with less confinement than SECURITY.md promises.
+/// Warns that the compiler ran an untrusted module with less confinement than SECURITY.md promises.
 pub fn warn_of_weak_confinement<T: AsRef<str>>(lacks: &[T]) {
     if !lacks.is_empty() {
         let lacks: Vec<&str> = lacks.iter().map(AsRef::as_ref).collect();

@@ -22,34 +22,34 @@ pub const AUDIO_EXTENSIONS: &[&str] = &[
 /// Limit on files in one command. More is a mistake, such as the path of the whole disk.
 const FILES_MAX: usize = 1_000_000;
 
-/// Ending of slices in a directory.
+/// Extension of slices in a directory.
 pub const SLICES: &[&str] = &["slice"];
 
-/// Stands for all endings of visible files.
+/// Matches the extension of every visible file.
 const ANY: &[&str] = &["*"];
 
 /// Returns the named files, and all files below the named directories that have one of these
-/// endings, each directory's in the order of their names. Leaves out the data of nodes, which has
-/// slices of others.
-pub fn expand(paths: &[PathBuf], endings: &[&str]) -> anyhow::Result<Vec<PathBuf>> {
-    Ok(expand_first(paths, &[endings])?.0)
+/// extensions, each directory's in the order of their names. Leaves out the data of nodes, which
+/// has slices of others.
+pub fn expand(paths: &[PathBuf], extensions: &[&str]) -> anyhow::Result<Vec<PathBuf>> {
+    Ok(expand_first(paths, &[extensions])?.0)
 }
 
-/// Does the same, and returns the other visible files of the directories too.
+/// Like [`expand`], and also returns the other visible files of the directories.
 pub fn expand_with_others(
     paths: &[PathBuf],
-    endings: &[&str],
+    extensions: &[&str],
 ) -> anyhow::Result<(Vec<PathBuf>, Vec<String>)> {
-    expand_first(paths, &[endings])
+    expand_first(paths, &[extensions])
 }
 
-/// Does the same, but takes all files of a directory where none has such an ending.
-pub fn expand_or_all(paths: &[PathBuf], endings: &[&str]) -> anyhow::Result<Vec<PathBuf>> {
-    Ok(expand_first(paths, &[endings, ANY])?.0)
+/// Like [`expand`], but takes all files of a directory where none has such an extension.
+pub fn expand_or_all(paths: &[PathBuf], extensions: &[&str]) -> anyhow::Result<Vec<PathBuf>> {
+    Ok(expand_first(paths, &[extensions, ANY])?.0)
 }
 
-/// Takes the first of these lists of endings by which there are files in a directory. Also returns
-/// the others if there is one list; otherwise prints them.
+/// Takes the first of these lists of extensions by which there are files in a directory. Also
+/// returns the others if there is one list; otherwise prints them.
 fn expand_first(
     paths: &[PathBuf],
     choices: &[&[&str]],
@@ -62,10 +62,10 @@ fn expand_first(
                 .check_path(path)
                 .with_context(|| format!("cannot take slices from `{}`", path.display()))?;
             let mut left_out = LeftOut::default();
-            for endings in choices {
+            for extensions in choices {
                 if files.len() == before {
                     left_out = LeftOut::default();
-                    walk(path, endings, &nodes, &mut files, &mut left_out)?;
+                    walk(path, extensions, &nodes, &mut files, &mut left_out)?;
                 }
             }
             if choices.len() == 1 {
@@ -73,8 +73,8 @@ fn expand_first(
             }
             left_out.print(path);
             if files.len() == before {
-                let (path, endings) = (path.display(), choices[0].join("`, `."));
-                bail!("no file below `{path}` has a name that ends in `.{endings}`");
+                let (path, extensions) = (path.display(), choices[0].join("`, `."));
+                bail!("no file below `{path}` has a name that ends in `.{extensions}`");
             }
         } else {
             files.push(path.clone());
@@ -89,7 +89,7 @@ fn expand_first(
 /// Enters directories but not links to directories, because a link can make a cycle.
 fn walk(
     directory: &Path,
-    endings: &[&str],
+    extensions: &[&str],
     nodes: &NodeFiles,
     files: &mut Vec<PathBuf>,
     left_out: &mut LeftOut,
@@ -107,11 +107,11 @@ fn walk(
             if nodes.is_data(&path) {
                 left_out.data.push(path.display().to_string());
             } else {
-                walk(&path, endings, nodes, files, left_out)?;
+                walk(&path, extensions, nodes, files, left_out)?;
             }
-        } else if has_ending(&path, endings) {
+        } else if has_extension(&path, extensions) {
             files.push(path);
-        } else if has_ending(&path, ANY) {
+        } else if has_extension(&path, ANY) {
             left_out.others.push(path.display().to_string());
         }
         if files.len() > FILES_MAX {
@@ -124,19 +124,19 @@ fn walk(
     Ok(())
 }
 
-fn has_ending(path: &Path, endings: &[&str]) -> bool {
-    if endings == ANY {
+fn has_extension(path: &Path, extensions: &[&str]) -> bool {
+    if extensions == ANY {
         let name = path.file_name().unwrap_or_default();
         return !name.as_bytes().starts_with(b".");
     }
     let own = path.extension().unwrap_or_default();
-    endings.iter().any(|ending| own.eq_ignore_ascii_case(ending))
+    extensions.iter().any(|extension| own.eq_ignore_ascii_case(extension))
 }
 
-/// Returns the path in `out` for data of `file` with this ending.
-pub fn path_beside(out: &Path, file: &Path, ending: &str) -> PathBuf {
+/// Returns the path in `out` that has the name of `file` followed by `suffix`.
+pub fn path_beside(out: &Path, file: &Path, suffix: &str) -> PathBuf {
     let mut name = file.file_name().unwrap_or_default().to_owned();
-    name.push(ending);
+    name.push(suffix);
     out.join(name)
 }
 
@@ -154,9 +154,9 @@ pub fn is_case_sensitive(directory: &Path) -> anyhow::Result<bool> {
     Ok(!directory.join(name).exists())
 }
 
-/// Returns the form that a name shares with all that are equal to it where case does not matter.
-/// Some file systems treat letters as equal when they agree in upper case or in lower case.
-pub fn in_one_case(name: &str) -> String {
+/// Folds the case of a name. Some file systems treat letters as equal when they agree in upper case
+/// or in lower case.
+pub fn fold_case(name: &str) -> String {
     name.to_uppercase().to_lowercase()
 }
 
@@ -166,7 +166,7 @@ pub fn check_distinct(files: &[PathBuf], is_case_sensitive: bool) -> anyhow::Res
     for file in files {
         let name = file.file_name().unwrap_or_default();
         let key = match name.to_str() {
-            Some(name) if !is_case_sensitive => OsString::from(in_one_case(name)),
+            Some(name) if !is_case_sensitive => OsString::from(fold_case(name)),
             _ => name.to_owned(),
         };
         if let Some(other) = seen.insert(key, file) {

@@ -5,17 +5,17 @@ use std::path::Path;
 
 use compute_interface::terminal::print_error;
 
-/// Names or endings in one note.
+/// Names or extensions in one note.
 const NAMED_MAX: usize = 5;
 
-/// Paths of files that a tree or a list of slices is without.
+/// Paths of the files that are skipped in a tree or a list of slices.
 #[derive(Default)]
 pub struct LeftOut {
     /// Files of a node.
     pub data: Vec<String>,
     /// Sockets, pipes and devices.
     pub special: Vec<String>,
-    /// Visible files whose names have other endings than those of slices.
+    /// Visible files whose names have other extensions than those of slices.
     pub others: Vec<String>,
 }
 
@@ -25,7 +25,7 @@ impl LeftOut {
         for (paths, reason) in [
             (&self.data, "the files of a node never enter a job"),
             (&self.special, "a job has only files, directories and links"),
-            (&self.others, "their names have other endings; name them to take them"),
+            (&self.others, "they have other extensions; name them to include them"),
         ] {
             if paths.is_empty() {
                 continue;
@@ -42,21 +42,21 @@ impl LeftOut {
     }
 }
 
-/// Counts files by their endings, the most frequent first: `12 .nef, 3 .pdf`.
-pub fn count_by_ending(paths: &[String]) -> String {
+/// Counts files by their extensions, the most frequent first: `12 .nef, 3 .pdf`.
+pub fn count_by_extension(paths: &[String]) -> String {
     let mut counts: HashMap<String, usize> = HashMap::new();
     for path in paths {
-        let ending = Path::new(path).extension().unwrap_or_default().to_string_lossy();
-        *counts.entry(ending.to_lowercase()).or_default() += 1;
+        let extension = Path::new(path).extension().unwrap_or_default().to_string_lossy();
+        *counts.entry(extension.to_lowercase()).or_default() += 1;
     }
     let mut counts: Vec<(String, usize)> = counts.into_iter().collect();
-    counts.sort_by(|(ending, count), other| other.1.cmp(count).then(ending.cmp(&other.0)));
+    counts.sort_by(|(extension, count), other| other.1.cmp(count).then(extension.cmp(&other.0)));
     let mut parts: Vec<String> = counts
         .iter()
         .take(NAMED_MAX)
-        .map(|(ending, count)| match ending.as_str() {
-            "" => format!("{count} without an ending"),
-            ending => format!("{count} .{ending}"),
+        .map(|(extension, count)| match extension.as_str() {
+            "" => format!("{count} without an extension"),
+            extension => format!("{count} .{extension}"),
         })
         .collect();
     let more: usize = counts.iter().skip(NAMED_MAX).map(|(_, count)| count).sum();
@@ -69,9 +69,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_are_counted_by_their_endings() {
+    fn files_are_counted_by_their_extensions() {
         let paths = ["a.nef", "b/c.NEF", "b.pdf", "README", "d.a", "e.b", "f.c", "g.d", "h.d"];
-        let counted = count_by_ending(&paths.map(str::to_owned));
-        assert_eq!(counted, "2 .d, 2 .nef, 1 without an ending, 1 .a, 1 .b, 2 more");
+        let counted = count_by_extension(&paths.map(str::to_owned));
+        assert_eq!(counted, "2 .d, 2 .nef, 1 without an extension, 1 .a, 1 .b, 2 more");
     }
 }

@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_with_lines_has_the_same_names_in_each_form() {
+    fn a_list_with_lines_has_the_same_names_in_each_encoding() {
         let names = ["a b.slice", "é.slice"];
         let text = format!("{}\n{}\n", names[0], names[1]);
         let windows = text.replace('\n', "\r\n");

@@ -45,8 +45,7 @@ impl MadeFiles {
         String::from_utf8_lossy(&bytes).lines().filter_map(|line| line.parse().ok()).collect()
     }
 
-    /// Creates the list with what a program without one has written: the outputs that it has
-    /// proved.
+    /// Creates the list from the outputs in the proofs of an earlier release, which kept no list.
     pub fn create(&self, proved: impl Iterator<Item = Digest>) -> io::Result<()> {
         if self.path.exists() {
             return Ok(());

@@ -238,7 +238,7 @@ struct UsedFiles {
     is_case_sensitive: fn(&Path) -> bool,
     /// Device and inode.
     ids: HashSet<[u64; 2]>,
-    /// The directory of each, and its name in one case.
+    /// The directory of each, and its case-folded name.
     names: HashSet<([u64; 2], String)>,
 }
 
@@ -264,7 +264,7 @@ impl UsedFiles {
 
     fn name_of(path: &Path) -> Option<([u64; 2], String)> {
         let name = path.file_name().and_then(OsStr::to_str)?;
-        Some((id_of(directory_of(path))?, files::in_one_case(name)))
+        Some((id_of(directory_of(path))?, files::fold_case(name)))
     }
 }
 
@@ -276,7 +276,7 @@ fn directory_of(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-/// Returns the form of new files before they are finished.
+/// Returns the builder for unfinished files.
 fn temporary() -> tempfile::Builder<'static, 'static> {
     let mut builder = tempfile::Builder::new();
     builder.prefix(TEMPORARY).permissions(Permissions::from_mode(0o666));

@@ -1,5 +1,5 @@
 //! `NodeDir`: the data directory of a command's node, and the ways to the node itself. The program
-//! opens them, because it also knows the other subjects.
+//! opens them, because it depends on all packages.
 
 use std::path::PathBuf;
 

@@ -51,7 +51,7 @@ impl WorkBar {
         self.finished
     }
 
-    /// Counts a file, whether its end is good or bad.
+    /// Counts a file, whether it succeeded or failed.
     pub fn finish_one(&mut self) {
         self.finished += 1;
         self.bar.inc(1);

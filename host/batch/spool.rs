@@ -83,7 +83,7 @@ impl Spool {
 }
 
 /// Returns true for a pipe that a shell made, as for `<(command)`. A named pipe in a file system
-/// may have no writer, and reading it would block for ever. It is refused later, like everything
+/// may have no writer, and reading it would block forever. It is refused later, like everything
 /// else that is not a regular file.
 fn is_shells_pipe(file: &Path) -> bool {
     file.metadata().is_ok_and(|metadata| metadata.file_type().is_fifo())

@@ -8,7 +8,7 @@ use indicatif::HumanBytes;
 use super::progress::{BatchProgress, WorkBar};
 use compute_interface::terminal::{ExitStatus, print, print_error};
 
-/// The end of the work on a file.
+/// The result for one file.
 pub enum FileEnd {
     Done,
     /// An earlier command has made the same.
@@ -19,7 +19,7 @@ pub enum FileEnd {
 pub struct FilesSummary {
     /// The files, such as `images`.
     noun: &'static str,
-    /// The word for their good end, such as `converted`.
+    /// The verb for a success, such as `converted`.
     verb: &'static str,
     total: usize,
     done: u64,
@@ -72,10 +72,10 @@ impl FilesSummary {
         })
     }
 
-    /// Prints a part of a line, which the bar gives way to.
-    pub fn say(&self, words: &str) -> anyhow::Result<()> {
+    /// Prints a part of a line, and clears the bar for it.
+    pub fn say(&self, text: &str) -> anyhow::Result<()> {
         self.bar.clear();
-        print(words.as_bytes())
+        print(text.as_bytes())
     }
 
     pub fn note(&self, note: &impl Display) {
@@ -89,7 +89,8 @@ impl FilesSummary {
     pub fn interrupted(&self) {
         self.bar.clear();
         let (done, total, noun) = (self.bar.finished(), self.total, self.noun);
-        let message = format_args!("{done} of {total} {noun} are done; the same command goes on");
+        let message =
+            format_args!("{done} of {total} {noun} are done; repeat the command to resume");
         print_error("interrupted", &message);
     }
 

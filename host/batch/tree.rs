@@ -44,7 +44,7 @@ pub fn read(path: &Path, named: Option<Digest>) -> anyhow::Result<PackedTree> {
     let mut left_out = LeftOut::default();
     let tree = if path.is_dir() {
         let packed = pack(path, &files::is_of_system, &mut left_out);
-        // The first releases took the files of systems too.
+        // The first releases took system files such as `.DS_Store` too.
         let is_other = |packed: &Vec<u8>| named.is_some_and(|named| named != Digest::of(packed));
         match packed {
             Ok(packed) if is_other(&packed) => {

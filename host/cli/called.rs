@@ -105,7 +105,7 @@ mod tests {
     /// Options whose values are times, or that no command about a guest defines.
     const OTHERS: [&str; 3] = ["time_unix_ms", "timeout_ms", "max"];
 
-    /// Adds each option of `command` that takes a number or a duration, with its text form.
+    /// Adds each option of `command` that takes a number or a duration, with its text format.
     fn quantities(command: &Command, found: &mut Vec<(Arg, &'static str)>) {
         let numbers = [
             TypeId::of::<u8>(),

@@ -9,17 +9,16 @@ use super::{ExitStatus, executor, print};
 use crate::interface::local_api::ApiError;
 use crate::node::DataDir;
 
-/// Longest wait for the answer. A node that has not answered by then
-/// counts as not ready.
-const ANSWER_WAIT_MAX: Duration = Duration::from_secs(10);
+/// Longest wait for the response. A node that has not responded by then counts as not ready.
+const RESPONSE_WAIT_MAX: Duration = Duration::from_secs(10);
 
 pub const HEALTH_EXAMPLES: &str = "\
 Examples:
   node health
   node --data-dir /var/lib/compute-node health
 
-The command uses the node's own socket, so it needs no token and no certificate. The answer is that
-of `/readyz`.
+The command uses the node's own socket, so it needs no token and no certificate. The response is
+that of `/readyz`.
 
 Exit codes: 0 the node accepts work, 1 it does not, or no node serves, 2 an error.";
 
@@ -28,7 +27,7 @@ Exit codes: 0 the node accepts work, 1 it does not, or no node serves, 2 an erro
 pub fn health(data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
     let runtime = executor::runtime()?;
     let answer = runtime.block_on(async {
-        let ask = async {
+        let probe = async {
             match executor::connect(data_dir).await? {
                 Some(node) => {
                     let request = Request::get("/readyz").body(Body::empty())?;
@@ -41,7 +40,7 @@ pub fn health(data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
                 None => anyhow::Ok(None),
             }
         };
-        tokio::time::timeout(ANSWER_WAIT_MAX, ask).await
+        tokio::time::timeout(RESPONSE_WAIT_MAX, probe).await
     });
     let (end, line) = match answer {
         Ok(answer) => match answer? {
@@ -50,8 +49,8 @@ pub fn health(data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
             None => (ExitStatus::No, format!("no node serves `{}`", data_dir.path().display())),
         },
         Err(_) => {
-            let seconds = ANSWER_WAIT_MAX.as_secs();
-            (ExitStatus::No, format!("not ready: the node has not answered for {seconds} s"))
+            let seconds = RESPONSE_WAIT_MAX.as_secs();
+            (ExitStatus::No, format!("not ready: the node has not responded for {seconds} s"))
         }
     };
     print(format!("{}\n", super::printable(&line)).as_bytes())?;

@@ -15,7 +15,7 @@ use super::{ExitStatus, NodeCommand, print_error};
 use crate::base::program::{self, NODE};
 use crate::commands::nodejs::{all_on_path, id};
 
-/// Endings that Node.js adds to the name of a script.
+/// Extensions that Node.js adds to the name of a script.
 const SCRIPTS: [&str; 4] = ["js", "cjs", "mjs", "json"];
 
 /// Starts Node.js in place of this process if only Node.js understands the command line. Returns if
@@ -55,7 +55,7 @@ fn is_refused(error: &clap::Error, first: &OsStr) -> bool {
     }
 }
 
-/// Returns whether a word is a script, and not a misspelt command.
+/// Returns whether an argument is a script, and not a misspelt command.
 fn is_script(word: &str) -> bool {
     let has_file = || SCRIPTS.iter().any(|end| Path::new(&format!("{word}.{end}")).exists());
     word == "inspect" || word.contains(['/', '.']) || Path::new(word).exists() || has_file()

@@ -45,7 +45,7 @@ const REMOTE_JOBS: usize = 256;
 
 #[derive(clap::Args)]
 pub struct ServeArgs {
-    /// Address to listen at; a name means all its addresses [default: `serve.listen` in the config]
+    /// Address to listen on; a name means all its addresses [default: `serve.listen` in the config]
     #[arg(long, value_name = "ADDRESS:PORT")]
     listen: Option<ListenAddress>,
     /// Accept clients from the network through a proxy that does TLS

@@ -63,12 +63,16 @@ pub fn parse_proof_engines(text: &str) -> Result<ProofEngines, String> {
     Ok(ProofEngines { own, v8: !v8.is_empty() })
 }
 
-/// Runs the job of `proof` in Node.js. `wasm` is its module in binary form.
+/// Runs the job of `proof` in Node.js. `wasm` is its module in the binary format.
 ///
 /// # Errors
 ///
 /// Node.js is missing, or the files for it cannot be written.
-pub fn recheck_in_v8(proof: &SliceProof, wasm: &[u8], case: &JobInputs) -> anyhow::Result<Verdict> {
+pub fn recheck_in_v8(
+    proof: &SliceProof,
+    wasm: &[u8],
+    inputs: &JobInputs,
+) -> anyhow::Result<Verdict> {
     let nodejs = nodejs::first_on_path().context(
         "the engine `v8` needs Node.js, which is not on the PATH; install it, or leave `v8` out",
     )?;
@@ -87,22 +91,23 @@ pub fn recheck_in_v8(proof: &SliceProof, wasm: &[u8], case: &JobInputs) -> anyho
     write("verify.wasm", &code.finish()?)?;
 
     let mut files = vec![write("job.proof", &proof.to_bytes())?, write("job.wasm", wasm)?];
-    files.push(match &case.slice {
+    files.push(match &inputs.slice {
         SliceSource::File(path) => path.clone(),
         SliceSource::Bytes(bytes) => write("job.slice", bytes)?,
     });
-    for (index, asset) in case.settings.assets.iter().enumerate() {
+    for (index, asset) in inputs.settings.assets.iter().enumerate() {
         files.push(write(&format!("{index}.asset"), asset.bytes())?);
     }
-    let options = [("--arg=", &*case.settings.args), ("--env=", &*case.settings.world.environment)];
+    let options =
+        [("--arg=", &*inputs.settings.args), ("--env=", &*inputs.settings.world.environment)];
     let options = options.into_iter().flat_map(|(option, values)| {
         let values = values.split(|byte| *byte == 0).filter(|_| !values.is_empty());
         values.map(|value| OsString::from_vec([option.as_bytes(), value].concat()))
     });
-    let timeout = case.timeout_ms.map(|timeout| format!("--timeout={timeout}"));
+    let timeout = inputs.timeout_ms.map(|timeout| format!("--timeout={timeout}"));
     let mut command = Command::new(&nodejs);
     command.arg(folder.path().join("cli.js")).args(files).args(options).args(timeout);
-    // A thread of its own loses its rights, and Node.js inherits what is left.
+    // A separate thread drops its privileges, and Node.js inherits the restrictions.
     let run = || deny_changes().and_then(|()| command.output());
     let ran = std::thread::scope(|scope| scope.spawn(run).join());
     let ran = ran.map_err(|_| anyhow::anyhow!("the thread of Node.js panicked"))?;

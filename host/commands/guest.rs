@@ -23,7 +23,7 @@ const READ_BYTES_MAX: u64 = 4 * LimitName::ModuleBytes.limit().highest;
 
 pub enum NamedModule {
     Stored(Digest),
-    /// A module in binary or text form, as it was read.
+    /// A module in the binary or text format, as it was read.
     File(Vec<u8>),
 }
 
@@ -103,7 +103,7 @@ fn first(report: &GateReport) -> String {
     })
 }
 
-/// Reads a module in any form, and says if it is in a component.
+/// Reads a module in any format, and prints a note if it is in a component.
 pub fn read(file: &Path) -> anyhow::Result<Vec<u8>> {
     let bytes = files::read_up_to(file, READ_BYTES_MAX)
         .with_context(|| format!("cannot read `{}`", file.display()))?;

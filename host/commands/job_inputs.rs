@@ -26,8 +26,8 @@ pub struct JobInputArgs {
     /// A parameter for the guest; several are joined with a zero byte between them
     #[arg(long = "arg", value_name = "TEXT", allow_hyphen_values = true)]
     args: Vec<OsString>,
-    /// A file that the guest may read beside its slice; the guest refers to it by its position,
-    /// from 0 on
+    /// A file that the guest may read besides its slice; the guest refers to it by its index, from
+    /// 0
     #[arg(long = "asset", value_name = "NAME=FILE", value_parser = parse_asset)]
     assets: Vec<(String, PathBuf)>,
     #[command(flatten)]
@@ -80,9 +80,9 @@ impl JobInputArgs {
         assets.chain(self.root.iter().map(|path| (ROOT_TREE, &**path)))
     }
 
-    /// Builds the case: the slice in `file` with its arguments. Data from a pipe is copied into
-    /// `spool`.
-    pub fn case(
+    /// Builds the inputs of a job: the slice in `file` with its arguments. Data from a pipe is
+    /// copied into `spool`.
+    pub fn resolve(
         &self,
         file: &Path,
         config: &SliceConfig,

@@ -44,10 +44,10 @@ pub enum SliceCommand {
     Logs(Deferred<LogsArgs>),
     /// Cancel tasks that wait or run
     Cancel(Deferred<CancelArgs>),
-    /// Submit a failed task once more, also with other limits
+    /// Retry a failed task, optionally with other limits
     #[command(alias = "again")]
     Retry(Deferred<RetryRun>),
-    /// Ask a model about texts, audio, images or tensors, with a proof of each answer
+    /// Run a model on text, audio, images or tensors, with a proof of each output
     #[command(after_help = INFER_EXAMPLES)]
     Infer(Deferred<InferArgs>),
     /// Convert images, audio and videos, with a proof of each conversion

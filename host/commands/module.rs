@@ -61,7 +61,7 @@ pub enum ModuleCommand {
         #[arg(value_name = "FILE")]
         file: PathBuf,
         #[command(flatten)]
-        case: JobInputArgs,
+        inputs: JobInputArgs,
         /// Number of functions to show
         #[arg(long, value_name = "N", default_value_t = 20)]
         #[arg(value_parser = counts::<usize>(0..=u64::MAX))]
@@ -87,7 +87,7 @@ pub enum ModuleCommand {
         /// Output file; - for standard output
         #[arg(value_name = "FILE")]
         file: PathBuf,
-        /// Write the metered form: the module that counts its own gas, which the engines run
+        /// Write the metered module, which counts its own gas and which the engines run
         #[arg(long)]
         metered: bool,
     },
@@ -125,8 +125,8 @@ pub fn main(
     match command {
         ModuleCommand::Add { file, name } => add(&file, name.as_ref(), json, data_dir),
         ModuleCommand::Get { program } => get(&program, json, data_dir),
-        ModuleCommand::Profile { module, file, case, top } => {
-            profile(&module, &file, &case, top, json, data_dir)
+        ModuleCommand::Profile { module, file, inputs, top } => {
+            profile(&module, &file, &inputs, top, json, data_dir)
         }
         ModuleCommand::Check { file } => check(&file, json, data_dir),
         ModuleCommand::List => list(json, data_dir),
@@ -187,7 +187,7 @@ fn add_read(
         Ok(answer) => answer,
     };
     let ModuleAnswer::Added { digest, bytes, is_new, renamed, lacks } = added else {
-        bail!("the running node sent an answer to another command")
+        bail!("the running node sent a response to another command")
     };
     warn_of_weak_confinement(&lacks);
     if let (Some(name), Some(before)) = (name, renamed) {
@@ -218,7 +218,7 @@ fn refusal(error: &anyhow::Error) -> Option<&ReceivedProblem> {
 fn profile(
     module: &OsStr,
     file: &Path,
-    case: &JobInputArgs,
+    inputs: &JobInputArgs,
     top: usize,
     json: bool,
     data_dir: &dyn NodeDir,
@@ -226,9 +226,9 @@ fn profile(
     let config = data_dir.config()?;
     let guest = guest::meter(&guest::reader(data_dir)?, MeterFor::Profiles, module)?;
     let mut spool = Spool::default();
-    let case = case.case(file, &config, JobDefaults::of(&config), &mut spool)?;
+    let inputs = inputs.resolve(file, &config, JobDefaults::of(&config), &mut spool)?;
     let profiled =
-        while_showing("running", || verify::profile(&guest::verifier(data_dir), &guest, &case));
+        while_showing("running", || verify::profile(&guest::verifier(data_dir), &guest, &inputs));
     let profile = profiled.map_err(|why| anyhow::anyhow!("`{}`: {why}", file.display()))?;
     let shown = if json {
         format!("{}\n", report::profile_json(&profile))
@@ -273,12 +273,12 @@ fn list(json: bool, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
             Some(node) => node.call(&ModuleRequest::List { after })?,
         };
         let ModuleAnswer::Listed { modules, next } = answer else {
-            bail!("the running node sent an answer to another command");
+            bail!("the running node sent a response to another command");
         };
         for ListedModule { digest, names, record } in modules {
             match record {
                 Ok(record) => {
-                    let line = format!("{digest}  {:>9}  {}", record.bytes, words(&names));
+                    let line = format!("{digest}  {:>9}  {}", record.bytes, joined(&names));
                     print_one(json, &object(&digest, &record, &names), line.trim_end())?;
                 }
                 Err(error) => {
@@ -294,7 +294,7 @@ fn list(json: bool, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
     }
 }
 
-fn words(names: &[ModuleName]) -> String {
+fn joined(names: &[ModuleName]) -> String {
     names.iter().map(ModuleName::as_str).collect::<Vec<_>>().join(" ")
 }
 
@@ -312,7 +312,7 @@ fn show(module: &ModuleKey, json: bool, data_dir: &dyn NodeDir) -> anyhow::Resul
     let report = reader.report(&wasm);
     let report = report.map_err(|error| anyhow::anyhow!("cannot check {digest}: {error}"))?;
     let adders = record.adders().map(String::as_str).collect::<Vec<_>>().join(", ");
-    let known = format!("names      {}\nadded      {added}, by {adders}\n", words(&names));
+    let known = format!("names      {}\nadded      {added}, by {adders}\n", joined(&names));
     print(
         (known + &report::text(Path::new(&digest.to_string()), &report, &config.gate)).as_bytes(),
     )?;
@@ -323,7 +323,7 @@ fn remove(module: &ModuleKey, json: bool, data_dir: &dyn NodeDir) -> anyhow::Res
     let removed = execute(&ModuleRequest::Remove { module: module.clone() }, data_dir);
     let (digest, gone) = match removed {
         Ok(ModuleAnswer::Removed { digest, module_removed }) => (digest, module_removed),
-        Ok(_) => bail!("the running node sent an answer to another command"),
+        Ok(_) => bail!("the running node sent a response to another command"),
         Err(error) if refusal(&error).is_some_and(|problem| problem.code == "no_such_module") => {
             return Err(guest::no_module(module, &data_dir.modules()?));
         }
@@ -352,7 +352,7 @@ fn stored(module: &OsStr, data_dir: &dyn NodeDir) -> anyhow::Result<(Digest, Vec
     Ok((digest, stored.read(&digest)?))
 }
 
-/// Writes `wasm`, the module `digest` or its metered form, which comes from `module`, to `file`.
+/// Writes `wasm`, the module `digest` or its metered version, which comes from `module`, to `file`.
 fn export(
     digest: &Digest,
     wasm: &[u8],

@@ -28,17 +28,17 @@ use compute_slices::job::OwnerName;
 
 #[derive(Subcommand)]
 pub enum ProofCommand {
-    /// Say who signed a proof, what was run, and whether your files are those of the run
+    /// Show who signed a proof, what was run, and whether your files match it
     #[command(after_help = CHECK_EXAMPLES)]
     Check(CheckArgs),
     /// Print the content of a proof file
     #[command(after_help = "Examples:\n  node compute proof show proofs/transcode.slice.proof\n  \
         node compute proof show --json proofs/transcode.slice.proof > PROOF.json")]
     Show {
-        /// A proof in binary or JSON form, or a certificate
+        /// A proof in binary or JSON format, or a certificate
         #[arg(value_name = "FILE")]
         file: PathBuf,
-        /// Print the JSON form
+        /// Print the proof as JSON
         #[arg(long)]
         json: bool,
     },
@@ -49,7 +49,7 @@ pub enum ProofCommand {
     /// is run
     #[command(after_help = VALIDATE_EXAMPLES)]
     Validate {
-        /// A proof in binary or JSON form, or a certificate
+        /// A proof in binary or JSON format, or a certificate
         #[arg(required = true, value_name = "FILE")]
         files: Vec<PathBuf>,
         /// The required signer: a public key, the name of a trusted key, or `self` for this node
@@ -74,8 +74,8 @@ Examples:
   node compute proof validate --signer self proofs/transcode.slice.proof
   node compute proof validate --signer studio-b --json PROOF.json
 
-A valid proof is what its signer has signed, to the bit. Whether its claim is true is another
-question: to answer it, run the slice again and compare the claims.
+A valid proof is exactly what its signer signed. To check that its claim is true, run the job again
+with `node compute verify`.
 
 Exit codes: 0 all valid, 1 some are not, 2 an error.";
 
@@ -254,7 +254,7 @@ impl FileVerdict {
             Some(wanted) if !wanted.keys.contains(&signer) => {
                 let why = format!(
                     "it is signed by {signer} ({}), not by `{}`",
-                    words(&owner),
+                    describe_owner(&owner),
                     wanted.said
                 );
                 Self::NotValid { code: "other_signer", why }
@@ -281,7 +281,7 @@ impl FileVerdict {
                     true => String::new(),
                     false => format!("; it is the result of {}", machines.join(" and ")),
                 };
-                format!("valid, signed by {signer} ({}){agreed}", words(owner))
+                format!("valid, signed by {signer} ({}){agreed}", describe_owner(owner))
             }
             Self::NotValid { why, .. } => format!("not valid: {why}"),
             Self::Unreadable(_) => return String::new(),
@@ -325,7 +325,7 @@ impl FileVerdict {
     }
 }
 
-fn words(owner: &KeyOwner) -> String {
+fn describe_owner(owner: &KeyOwner) -> String {
     match owner {
         KeyOwner::ThisNode => "this node".to_owned(),
         KeyOwner::ThisNodeFormerly => "this node, with a former key".to_owned(),

@@ -52,7 +52,7 @@ pub struct RunArgs {
     #[arg(long, value_name = "SCRIPT", conflicts_with_all = ["module", "workload", "python"])]
     javascript: Option<PathBuf>,
     #[command(flatten)]
-    case: JobInputArgs,
+    inputs: JobInputArgs,
     #[command(flatten)]
     batch: BatchArgs,
     /// The id of the (single) slice [default: derived from its content]
@@ -61,8 +61,8 @@ pub struct RunArgs {
     #[command(flatten)]
     policy: PolicyChoice,
     /// Write each proof to DIR as the slice's name followed by `.proof`, and the guest's output
-    /// with `.output`, an image or audio also with the ending of its format; a slice with an error
-    /// leaves existing files unchanged
+    /// with `.output`; an image or audio file also gets the extension of its format. A slice with
+    /// an error leaves existing files unchanged
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
 }
@@ -85,20 +85,20 @@ In --memory, K, M and G are powers of 1024 (64MiB, 500k). In --gas and other num
 powers of 1000 (100M, 2e9).
 
 The proof of the reference workloads is BLAKE3 of the slice. If a guest fails, its line begins with
-the code of the failure. A slice that was run before is answered from its proof.
+the code of the failure. A slice that was run before is served from the cache.
 
-Exit codes: 0 all done, 1 a guest failed, 2 an error, 130 interrupted (the finished proofs are stored).";
+Exit codes: 0 all done, 1 a guest failed, 2 an error, 130 interrupted (finished proofs are kept).";
 
 impl RunArgs {
     /// Turns a script into an asset of its interpreter.
     fn with_interpreter(mut self) -> Self {
         if let Some(script) = self.python.take() {
             self.module = Some(PYTHON.into());
-            self.case.add_script(&script, &[]);
+            self.inputs.add_script(&script, &[]);
         }
         if let Some(script) = self.javascript.take() {
             self.module = Some(QUICKJS.into());
-            self.case.add_script(&script, &["--std"]);
+            self.inputs.add_script(&script, &["--std"]);
         }
         self
     }
@@ -151,7 +151,7 @@ fn request(
     files: Vec<BatchFile>,
     guest: GuestSource,
 ) -> anyhow::Result<BatchRequest> {
-    let case: &JobInputArgs = &args.case;
+    let inputs: &JobInputArgs = &args.inputs;
     Ok(BatchRequest {
         files,
         guest,
@@ -159,10 +159,10 @@ fn request(
             (Some(module), _) => module.to_string_lossy().into_owned(),
             (None, workload) => workload.clone().unwrap_or_default(),
         },
-        args: Binary(case.joined()),
-        assets: batch::assets(case.assets())?,
-        limits: case.limits,
-        world: case.world.or(WorldSettings::default()),
+        args: Binary(inputs.joined()),
+        assets: batch::assets(inputs.assets())?,
+        limits: inputs.limits,
+        world: inputs.world.or(WorldSettings::default()),
         id: args.id.as_ref().map(ToString::to_string),
         no_cache: args.batch.no_cache,
         policy: args.policy.clone(),
@@ -278,7 +278,7 @@ fn text_line(file: &Path, result: &Result<RunAnswer, Failure>) -> Vec<u8> {
     line
 }
 
-/// Formats one object: the file, and either the proof in JSON form with its source, or the error.
+/// Formats one object: the file, and either the proof in JSON format with its source, or the error.
 fn json_line(file: &Path, result: &Result<RunAnswer, Failure>) -> Vec<u8> {
     let mut object = json!({ "file": file.to_string_lossy() });
     match result {
@@ -304,25 +304,26 @@ fn json_line(file: &Path, result: &Result<RunAnswer, Failure>) -> Vec<u8> {
 struct ResultFiles<'a> {
     out: &'a Path,
     new_files: NewFiles,
-    /// Ending of the new images or audio, if the guest is one of the converters.
+    /// Extension of the output files, if the guest is one of the converters.
     format: Option<String>,
 }
 
 impl<'a> ResultFiles<'a> {
     fn new(args: &RunArgs, out: &'a Path, slices: &[PathBuf], data_dir: &dyn NodeDir) -> Self {
         let read = slices.iter().map(PathBuf::as_path);
-        let read = read.chain(args.case.assets().map(|(_, path)| path));
+        let read = read.chain(args.inputs.assets().map(|(_, path)| path));
         let read = read.chain(args.module.as_ref().map(Path::new));
         let new_files =
             NewFiles::new(data_dir.made_files(), read, "choose another directory with --out");
-        let world = args.case.world.or(WorldSettings::default());
+        let world = args.inputs.world.or(WorldSettings::default());
         let new_files = new_files.with_time(world.time_unix_ms / 1_000);
         let is_converter = args
             .workload
             .as_deref()
             .and_then(included_named)
             .is_some_and(|module| module.conventions.file_per_argument);
-        let format = is_converter.then(|| format_of(&String::from_utf8_lossy(&args.case.joined())));
+        let format =
+            is_converter.then(|| format_of(&String::from_utf8_lossy(&args.inputs.joined())));
         let format = format.filter(|format| !format.is_empty());
         Self { out, new_files, format }
     }
@@ -344,21 +345,21 @@ impl<'a> ResultFiles<'a> {
             false => NewContent::File(output),
         });
         // The output is first, because it fails most often. The former proof then stays.
-        for (ending, content) in [
+        for (suffix, content) in [
             (".output", content),
             (".certificate", certificate.map(NewContent::File)),
             (".proof", Some(NewContent::File(&proof))),
         ] {
-            let path = files::path_beside(self.out, file, ending);
+            let path = files::path_beside(self.out, file, suffix);
             match content {
                 Some(content) => self.new_files.put(&path, content)?,
                 None => self.new_files.remove(&path)?,
             }
         }
-        // Viewers know an image by the ending of its name, and other programs read `.output`.
+        // Viewers recognize an image by its extension, and other programs read `.output`.
         if let (Some(format), Some(output), false) = (&self.format, output, is_tree) {
             let [first, named] = [".output", &format!(".{format}")]
-                .map(|ending| files::path_beside(self.out, file, ending));
+                .map(|suffix| files::path_beside(self.out, file, suffix));
             self.new_files.link(&first, &named, output)?;
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! `node compute list`, `logs`, `cancel` and `again`: tasks and runs.
+//! `node compute list`, `logs`, `cancel` and `retry`: tasks and runs.
 
 use std::path::Path;
 use std::time::Duration;
@@ -33,7 +33,7 @@ pub struct ListArgs {
 
 #[derive(Args)]
 pub struct LogsArgs {
-    /// The run: its slice id or the beginning of it, the id of a task, or a file with its proof
+    /// The run: its slice id or a prefix of it, the id of a task, or a file with its proof
     #[arg(value_name = "SLICE|TASK|PROOF")]
     run: String,
     #[command(flatten)]
@@ -42,7 +42,7 @@ pub struct LogsArgs {
 
 #[derive(Args)]
 pub struct CancelArgs {
-    /// The tasks: their ids, or the beginnings of them
+    /// The tasks: their ids, or prefixes of them
     #[arg(value_name = "TASK", required = true)]
     tasks: Vec<String>,
     #[command(flatten)]
@@ -55,7 +55,7 @@ Examples:
   node compute list --failed
   node compute logs 3f7a
   node compute cancel 91c0
-  node compute again 91c0 --gas 10G
+  node compute retry 91c0 --gas 10G
 
 The list has the tasks that wait or run, and then all that has ended.
 The end of each log is kept beside the proof.";

@@ -38,26 +38,26 @@ pub struct VerifyArgs {
     paths: Vec<PathBuf>,
     #[command(flatten)]
     job: JobArgs,
-    /// The model of `compute infer` whose answer the proof is about, in place of an --asset for
-    /// each of its files
+    /// The model that `compute infer` ran for the proof, instead of an --asset for each of its
+    /// files
     #[arg(long, value_name = "MODEL")]
     model: Option<PathBuf>,
-    /// The answer of a language model. The model then reads question and answer at once, which
-    /// takes a part of the time, and the run is not repeated
+    /// The completion of a language model. It is verified in one forward pass over prompt and
+    /// completion, which is faster than generating it again
     #[arg(long, value_name = "FILE", conflicts_with = "engines")]
     answer: Option<PathBuf>,
     /// The engines: all, or some of cranelift, winch, pulley and wasmi, separated by commas; and
     /// for a proof also v8, that of Node.js [default: all for a slice, cranelift for a proof]
     #[arg(long, value_name = "ENGINES", value_parser = parse_proof_engines)]
     engines: Option<ProofEngines>,
-    /// Number of parts of a video that run again, drawn at random; only with the proof of a video
+    /// For the proof of a video: the number of randomly sampled segments to transcode again
     /// [default: all]
     #[arg(long, value_name = "N", value_parser = counts::<u64>(1..=1_000_000))]
     parts: Option<u64>,
     /// Number of runs of each guest on each engine, one after another
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = counts::<u32>(1..=1000))]
     runs: u32,
-    /// Number of further runs at the same time
+    /// Number of additional runs in parallel
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = counts::<u64>(1..=64))]
     jobs: u64,
     /// Print JSON instead
@@ -74,7 +74,7 @@ struct JobArgs {
     #[arg(long = "module", value_name = "NAME|DIGEST|FILE")]
     modules: Vec<OsString>,
     #[command(flatten)]
-    case: JobInputArgs,
+    inputs: JobInputArgs,
 }
 
 #[derive(Args)]
@@ -114,13 +114,13 @@ Examples:
   node compute verify transcode.slice
   node compute verify clip.raw --module transcode.wat --module transcode-streaming.wat
   node compute verify lake.webp.proof lake.jpg
-  node compute verify video.webm.proof video.mp4 --parts 5
+  node compute verify clip.webm.proof clip.mp4 --parts 5
   node compute verify proofs/transcode.slice.proof transcode.slice
   node compute verify PROOF.json data --module word-count --engines all
-  node compute verify answers/question.txt.proof question.txt --answer answers/question.txt \
+  node compute verify out/prompt.txt.proof prompt.txt --answer out/prompt.txt \
     --model HuggingFaceTB/SmolLM2-135M-Instruct
 
-With a proof, the answer is one of four: agree, disagree, not comparable (the proof is of another
+With a proof, the verdict is one of four: agree, disagree, not comparable (the proof is of another
 job than what is given here) or unverifiable (it could not be run).
 
 Exit codes: 0 all agree, 1 something disagrees, 2 not comparable, unverifiable, or an error.";
@@ -132,14 +132,14 @@ Examples:
   node compute diff data --module m.wasm --engines cranelift --keep trace.json
   node compute diff data --module m.wasm --engines pulley --with trace.json
 
-Exit codes: 0 the runs are the same, 1 they part, 2 an error.";
+Exit codes: 0 the runs are the same, 1 they differ, 2 an error.";
 
 pub const DOCTOR_EXAMPLES: &str = "\
 Examples:
   node compute doctor
   node compute doctor --json | jq -r .fingerprint
 
-Two machines with the same fingerprint came to the same in all that is tried.
+Two machines with the same fingerprint computed bit-identical results in all tests.
 Exit codes: 0 all engines agree, 1 some do not.";
 
 pub fn verify(args: &VerifyArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
@@ -148,21 +148,20 @@ pub fn verify(args: &VerifyArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitS
     let verifier = guest::verifier(data_dir);
     match args.paths.as_slice() {
         [proof, source] if VideoProof::is_at(proof) => {
-            let (engines, ordered) = (args.engines.as_ref(), args.job.case.joined());
+            let (engines, ordered) = (args.engines.as_ref(), args.job.inputs.joined());
             let checker = VideoChecker {
                 reader: &reader,
                 verifier: &verifier,
                 engines: engines.map_or(&[EngineKind::Cranelift], |given| &given.own),
                 limits: config.limits,
-                parts: args.parts,
+                segments: args.parts,
                 ordered: Some(&ordered[..]).filter(|ordered| !ordered.is_empty()),
             };
             report_video(&checker.check(proof, source)?, args.json)
         }
-        [file] if VideoProof::is_at(file) => bail!(
-            "`{}` is the proof of a video; name the video that was converted after it",
-            file.display()
-        ),
+        [file] if VideoProof::is_at(file) => {
+            bail!("`{}` is the proof of a video; name the source video after it", file.display())
+        }
         [proof, file] => {
             recheck::recheck(args, (proof, file), data_dir, (&config, &reader), &verifier)
         }
@@ -177,22 +176,26 @@ pub fn verify(args: &VerifyArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitS
 }
 
 fn report_video(found: &VideoVerdict, json: bool) -> anyhow::Result<ExitStatus> {
-    let VideoVerdict { verdict, parts, run_again, signer } = found;
+    let VideoVerdict { verdict, segments, run_again, signer } = found;
     let (word, why) = (verdict.word(), verdict.why());
     let line = if json {
-        json!({ "verdict": word, "why": why, "parts": parts, "run_again": run_again, "signer": signer })
-            .to_string()
+        json!({
+            "verdict": word, "why": why, "parts": segments, "run_again": run_again,
+            "signer": signer,
+        })
+        .to_string()
     } else {
         match why {
             Some(why) => format!("{word}: {}", printable(why)),
-            None if run_again.len() == *parts => {
-                format!("{word}: all {parts} parts, cut, audio and joining were run again")
+            None if run_again.len() == *segments => {
+                format!("{word}: ran split, audio, concatenation and all {segments} segments again")
             }
             None => {
                 let again: Vec<String> = run_again.iter().map(usize::to_string).collect();
                 let again = again.join(", ");
                 format!(
-                    "{word}: cut, audio and joining were run again, and of {parts} parts {again}"
+                    "{word}: ran split, audio and concatenation again, and of {segments} \
+                     segments: {again}"
                 )
             }
         }
@@ -219,7 +222,7 @@ fn all_agree(
     }
     let guests = guests(&args.job, file, reader)?;
     let mut spool = Spool::default();
-    let case = args.job.case.case(file, config, JobDefaults::of(config), &mut spool)?;
+    let inputs = args.job.inputs.resolve(file, config, JobDefaults::of(config), &mut spool)?;
     let (engines, jobs) = (
         args.engines.as_ref().map_or(EngineKind::ALL.as_slice(), |given| &given.own),
         args.jobs as usize,
@@ -231,7 +234,7 @@ fn all_agree(
         verifier,
         &guests,
         engines,
-        &case,
+        &inputs,
         RunCount { runs: args.runs, jobs },
         &progress,
     );
@@ -293,7 +296,8 @@ pub fn diff(args: &DiffArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatu
     let mut guests = guests(&args.job, &args.file, &guest::reader(data_dir)?)?;
     let (Some(guest), true) = (guests.pop(), guests.is_empty()) else { bail!("give one --module") };
     let mut spool = Spool::default();
-    let case = args.job.case.case(&args.file, &config, JobDefaults::of(&config), &mut spool)?;
+    let inputs =
+        args.job.inputs.resolve(&args.file, &config, JobDefaults::of(&config), &mut spool)?;
     let verifier = guest::verifier(data_dir);
     let sides: Vec<DiffSide> = args
         .engines
@@ -309,7 +313,7 @@ pub fn diff(args: &DiffArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatu
     };
     let difference = match (sides.as_slice(), &args.keep, &args.with) {
         ([side], Some(file), _) => {
-            let trace = verify::trace(&verifier, &guest, &case, side.engine)?;
+            let trace = verify::trace(&verifier, &guest, &inputs, side.engine)?;
             let is_trace = |path: &Path, _: &_| {
                 let json = files::read_up_to(path, TRACE_BYTES_MAX);
                 json.is_ok_and(|json| TraceFile::from_json(&json).is_ok())
@@ -324,10 +328,10 @@ pub fn diff(args: &DiffArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatu
         }
         ([side], None, Some(file)) => {
             let kept = kept(file)?;
-            let new = verify::trace(&verifier, &guest, &case, side.engine)?;
+            let new = verify::trace(&verifier, &guest, &inputs, side.engine)?;
             kept.diff(&new).with_context(|| format!("cannot compare with `{}`", file.display()))?
         }
-        ([one, other], None, None) => verify::diff(&verifier, &case, [one, other])?,
+        ([one, other], None, None) => verify::diff(&verifier, &inputs, [one, other])?,
         _ => bail!("give two --engines to compare, or one with --keep or --with"),
     };
     let shown = if args.json {

@@ -27,8 +27,7 @@ impl Config {
         Some(Allowance { limits, timeout_ms }).filter(|allowance| *allowance != AMPLE)
     }
 
-    /// Returns the decisions of this file about all runs. A module that comes with this program may
-    /// use more than one of a stranger.
+    /// Returns the defaults for all runs. A built-in module may use more than an untrusted one.
     pub fn run_defaults(&self) -> RunDefaults {
         let (limits, timeout_ms) = (self.limits, self.compute.timeout_ms);
         let placement = self.cluster.quorum.map_or(Placement::Anywhere, Placement::Quorum);
@@ -50,16 +49,16 @@ mod tests {
 
     #[test]
     fn modules_of_this_program_obey_limits_that_the_file_sets() {
-        let [image, stranger] = ["image", "transcode"].map(|name| Workload::named(name).unwrap());
+        let [image, untrusted] = ["image", "transcode"].map(|name| Workload::named(name).unwrap());
         let config = Config::parse("[serve]\nlisten = '127.0.0.1:0'").unwrap();
         assert_eq!(config.run_defaults().allowance(&image), AMPLE);
-        assert_eq!(config.run_defaults().allowance(&stranger).limits, Limits::DEFAULT);
+        assert_eq!(config.run_defaults().allowance(&untrusted).limits, Limits::DEFAULT);
         // The default value, but the owner has decided on it.
         let set = "[limits]\ngas = '100G'\n[compute]\ntimeout_ms = '1m'";
         let config = Config::parse(set).unwrap();
         let Allowance { limits, timeout_ms } = config.run_defaults().allowance(&image);
         assert_eq!((limits.gas, timeout_ms), (Limits::DEFAULT.gas, 60_000));
         assert_eq!(limits.memory_bytes, AMPLE.limits.memory_bytes);
-        assert_eq!(config.run_defaults().allowance(&stranger).timeout_ms, 60_000);
+        assert_eq!(config.run_defaults().allowance(&untrusted).timeout_ms, 60_000);
     }
 }

@@ -17,7 +17,7 @@ pub struct TokenEntry {
     pub hash: Digest,
     #[serde(alias = "rights")]
     pub permissions: BTreeSet<Permission>,
-    /// Rate limit. Requests above it wait for up to a second; beyond that they are answered with
+    /// Rate limit. Requests above it wait for up to a second; beyond that they get the status
     /// 429.
     #[serde(default = "requests_per_second")]
     pub requests_per_second: NonZeroU32,

@@ -73,7 +73,7 @@ const OF_ALL: [(&str, &str); 3] = [
     ),
     (
         "421",
-        "The `Host` is a name that this node does not answer to; its owner can add it to \
+        "The `Host` is a name that this node does not serve; its owner can add it to \
         `serve.hosts`.",
     ),
     ("503", "This node failed; its log has the cause. Retry after the seconds in `Retry-After`."),
@@ -103,8 +103,8 @@ const OF_BODIES: [(&str, &str); 5] = [
 ];
 
 /// Reasons for which every request may be forbidden.
-const FOREIGN: &str = "the request comes from a web page of another origin, or through a proxy to a \
-                       node without tokens.";
+const FOREIGN: &str = "the request comes from a web page of another origin, or through a proxy to \
+                       a node without tokens.";
 
 /// Statuses whose responses may have a `Retry-After`.
 const RETRIED: [&str; 3] = ["429", "503", "507"];

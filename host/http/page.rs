@@ -1,9 +1,9 @@
 //! `/`: the dashboard, which shows people the state of the node.
 //!
 //! One function renders each part, both for the whole page and for the script that refreshes the
-//! part. So the page is complete without the script. Parts that the caller has no permission to see
-//! are left out. maud escapes text from strangers, and [`printable`] escapes characters that change
-//! the direction of writing.
+//! part. So the state can be read without the script; the forms need it. Parts that the caller has
+//! no permission to see are left out. maud escapes untrusted text, and [`printable`] escapes
+//! bidirectional control characters.
 //!
 //! [`printable`]: crate::base::text::printable
 
@@ -134,7 +134,7 @@ async fn part(
         .into_iter()
         .find(|part| part.name() == name && part.is_visible_to(&caller, &state));
     let part = part.ok_or_else(|| {
-        HttpProblem::new(404, "not_found", "the page has no part with this name for this token")
+        HttpProblem::new(404, "not_found", "the web UI has no part with this name for this token")
     })?;
     let (pools, tenant) = (state.pools.clone(), caller.tenant.clone());
     let part = pools.on_disk(&tenant, move || part.render(&state, &caller)).await??;

@@ -76,7 +76,7 @@ pub struct Token {
     /// Hash of the secret, by [`Secret::hash`].
     hash: Digest,
     pub permissions: BTreeSet<Permission>,
-    /// Rate limit. Requests above it wait for up to a second; beyond that they are answered with
+    /// Rate limit. Requests above it wait for up to a second; beyond that they get the status
     /// 429.
     pub requests_per_second: NonZeroU32,
 }
@@ -91,7 +91,7 @@ pub enum TokensError {
     Name { name: String, cause: NotATokenName },
     #[error("no token can have the name `{0}`: the price board uses it for the node's owner")]
     Reserved(String),
-    #[error("`tokens.{0}.rights` is empty; a token needs at least one permission")]
+    #[error("`tokens.{0}.permissions` is empty; a token needs at least one permission")]
     NoPermissions(String),
     #[error(
         "`tokens.{one}` and `tokens.{other}` have the same hash; each token needs its own secret"
@@ -305,7 +305,9 @@ mod tests {
                 .starts_with("`tokens.Alice`: ")
         );
         assert!(
-            tokens(&[("alice", "a", &[])]).unwrap_err().contains("`tokens.alice.rights` is empty")
+            tokens(&[("alice", "a", &[])])
+                .unwrap_err()
+                .contains("`tokens.alice.permissions` is empty")
         );
         assert!(tokens(&[("local", "a", &[Permission::Price])]).unwrap_err().contains("`local`"));
         let twice = tokens(&[("alice", "a", &[Permission::Run]), ("bob", "a", &[Permission::Run])]);

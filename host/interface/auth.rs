@@ -73,7 +73,7 @@ impl Caller {
         if self.may(permission) {
             return Ok(());
         }
-        let detail = format!("this token lacks the right `{permission}`");
+        let detail = format!("this token lacks the permission `{permission}`");
         Err(HttpProblem::new(403, "forbidden", detail))
     }
 
@@ -221,7 +221,7 @@ impl Authenticator {
         if is_here || hosts.iter().any(|host| host.eq_ignore_ascii_case(name)) {
             return Ok(());
         }
-        let detail = "this node does not answer to the name in `Host`; its owner can add the name \
+        let detail = "this node does not serve the name in `Host`; its owner can add the name \
             to `serve.hosts`, or start the node with --behind-proxy if a proxy forwards requests";
         Err(HttpProblem::new(421, "misdirected", detail))
     }

@@ -1,5 +1,5 @@
-//! Streams of events: requests of the node's owner that take long, or send a file. The answer has
-//! one line of JSON for each event. The last line can be a failure.
+//! Event streams: requests of the node's owner that take long, or send a file. The response has one
+//! line of JSON for each event. The last line can be a failure.
 //!
 //! A body has the length of the request as a `u32`, little-endian, that many bytes of JSON, and
 //! then the bytes of the file, if the request sends one.
@@ -30,7 +30,7 @@ const EVENT_BYTES_MAX: usize = 16 << 20;
 /// Bytes of a file for each piece of a body: each read of a file is a task for another thread.
 const PIECE_BYTES: usize = 256 << 10;
 
-/// A request whose answer is a stream of events.
+/// A request whose response is a stream of events.
 pub trait LongOperation: Serialize + DeserializeOwned {
     type Event: Serialize + DeserializeOwned + Send + 'static;
 
@@ -57,7 +57,7 @@ impl Failure {
 /// The file that follows a request.
 pub type FollowingFile = Box<dyn AsyncRead + Send + Unpin>;
 
-/// Answers a request with the events that `work` sends, in a task of its own.
+/// Responds to a request with the events that `work` sends, in a task of its own.
 pub async fn respond<O: LongOperation, F>(
     request: Request<Body>,
     work: impl FnOnce(O, FollowingFile, mpsc::Sender<O::Event>) -> F,

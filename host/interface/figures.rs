@@ -8,8 +8,8 @@ use maud::{Markup, html};
 use crate::base::text::printable;
 use crate::base::time::timestamp;
 
-/// Longest name in a table. A longer name is cut, and is complete in its `title` and on the linked
-/// page.
+/// Longest name in a table. A longer name is truncated, and is complete in its `title` and on the
+/// linked page.
 const SHORT_CHARS: usize = 16;
 
 /// Ages change in steps of this length, so that the text does not change with each refresh.
@@ -50,7 +50,7 @@ pub fn ago(then_ms: u64, now_ms: u64) -> Markup {
     html! { time datetime=(exact) title=(exact) { (text) } }
 }
 
-/// Formats a digest or an id, cut if it is long.
+/// Formats a digest or an id, truncated if it is long.
 pub fn short(text: &str) -> Markup {
     let text = printable(text);
     match text.char_indices().nth(SHORT_CHARS) {
@@ -93,8 +93,8 @@ mod tests {
     #[test]
     fn a_long_id_is_cut_and_control_characters_are_escaped() {
         assert_eq!(short("seventeen-letters").into_string(), "<code>seventeen-letters</code>");
-        let cut = short("eighteen-letters-x").into_string();
-        assert_eq!(cut, "<code title=\"eighteen-letters-x\">eighteen-letters…</code>");
+        let truncated = short("eighteen-letters-x").into_string();
+        assert_eq!(truncated, "<code title=\"eighteen-letters-x\">eighteen-letters…</code>");
         assert_eq!(short("<\u{202e}b>").into_string(), "<code>&lt;\\u{202e}b&gt;</code>");
     }
 }

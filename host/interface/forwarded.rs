@@ -1,5 +1,5 @@
 //! Requests that a proxy has forwarded. Without tokens, the node takes each caller for its owner,
-//! and a proxy on this machine connects for strangers.
+//! and a proxy on this machine connects for untrusted clients.
 
 use std::net::{IpAddr, SocketAddr};
 

@@ -10,7 +10,7 @@ use axum::{Json, Router};
 use tokio::task::block_in_place;
 
 use super::log::Routes as _;
-use super::operation::{Members, Operation};
+use super::operation::{FieldLocation, Operation};
 use super::problem::HttpProblem;
 use crate::base::key::commands::{KeyAnswer, KeyRequest, execute};
 use crate::base::key::{Keyring, Signer};
@@ -26,7 +26,7 @@ pub struct KeyService {
 impl Operation for KeyRequest {
     type Answer = KeyAnswer;
     const METHOD: Method = Method::POST;
-    const MEMBERS: Members = Members::Body;
+    const FIELDS: FieldLocation = FieldLocation::Body;
     const PATH: &str = "/v1/local/key";
 }
 

@@ -1,4 +1,4 @@
-//! Interface: what each subject needs to serve people and programs, over HTTP and in the terminal.
+//! Interface: what each package needs to serve people and programs, over HTTP and in the terminal.
 //!
 //! On its way to its route, a request passes `log`, `auth`, `negotiate`, `response` and `disk`.
 //! `query` reads its parameters, `body` and `spool` receive its body within the shares of `pools`,

@@ -1,6 +1,6 @@
 //! `LocalApi`: the HTTP API of this machine's node, for the commands of its owner. The running node
-//! answers over a socket that only its user can reach. Without one, this process answers, by the
-//! same routes.
+//! responds over a socket that only its user can reach. Without one, this process serves the same
+//! routes.
 
 use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd};
@@ -24,7 +24,7 @@ use tower::ServiceExt as _;
 
 use super::auth::owner_layer;
 use super::negotiate::JSON;
-use super::operation::{Members, Operation};
+use super::operation::{FieldLocation, Operation};
 use super::query;
 use crate::base::process;
 
@@ -46,7 +46,7 @@ pub struct LocalApi {
     pub server: ApiServer,
 }
 
-/// The process that answers.
+/// The process that responds.
 #[derive(Clone)]
 pub enum ApiServer {
     /// The running node, by its state directory.
@@ -63,7 +63,7 @@ pub enum ApiError {
     NotUnderstood,
     #[error("{}", .0.detail)]
     Refused(ReceivedProblem),
-    /// A request failed after its answer had begun.
+    /// A request failed after its response had begun.
     #[error("{message}")]
     Failed { code: String, message: String },
 }
@@ -102,7 +102,7 @@ impl LocalApi {
         }
     }
 
-    /// Sends an operation, and waits for its answer.
+    /// Sends an operation, and waits for its response.
     pub fn call<O: Operation>(&self, operation: &O) -> Result<O::Answer, ApiError> {
         self.runtime.block_on(self.server.call(operation))
     }
@@ -131,7 +131,7 @@ impl ApiServer {
             }
             _ => O::PATH.to_owned(),
         };
-        let request = if O::MEMBERS == Members::Query {
+        let request = if O::FIELDS == FieldLocation::Query {
             let query = query::format(operation).map_err(|error| invalid(&error))?;
             Request::builder().uri(format!("{path}?{query}")).body(Body::empty())
         } else {

@@ -30,7 +30,7 @@ const PATH_CHARS_MAX: usize = 256;
 /// Route label of requests that match no route, or were refused before routing.
 const NO_ROUTE: &str = "none";
 
-/// Pattern of the route that answered.
+/// Pattern of the route that responded.
 #[derive(Clone, Copy)]
 struct Route(&'static str);
 
@@ -40,7 +40,7 @@ pub struct RequestToken(pub Tenant);
 
 /// Extension of routers that attaches the route's pattern to each response.
 pub trait Routes<S> {
-    /// [`Router::route`], counted under `pattern`. Counting by path would let a stranger create any
+    /// [`Router::route`], counted under `pattern`. Counting by path would let any client create any
     /// number of counters.
     fn at(self, pattern: &'static str, methods: MethodRouter<S>) -> Self;
 }
@@ -101,9 +101,9 @@ fn log_response(
     let is_server_error = status.is_server_error();
     let status = status.as_u16();
     if is_server_error {
-        tracing::warn!(status, code, cause, duration_seconds, "answered a request");
+        tracing::warn!(status, code, cause, duration_seconds, "served a request");
     } else {
-        tracing::debug!(status, code, duration_seconds, "answered a request");
+        tracing::debug!(status, code, duration_seconds, "served a request");
     }
 }
 

@@ -16,7 +16,7 @@ use super::problem::HttpProblem;
 
 const PREFER: HeaderName = HeaderName::from_static("prefer");
 
-/// Preference of a client that wants its answer later (RFC 7240, section 4.1).
+/// Preference of a client that wants an asynchronous response (RFC 7240, section 4.1).
 pub const RESPOND_ASYNC: &str = "respond-async";
 
 pub const BYTES: &str = "application/octet-stream";
@@ -27,7 +27,7 @@ pub const CERTIFICATE: &str = "application/vnd.compute-host.certificate";
 
 /// Media types of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MediaForm {
+pub enum ResponseFormat {
     Json,
     Proof,
     Certificate,
@@ -40,7 +40,7 @@ pub enum MediaForm {
     Wasm,
 }
 
-impl MediaForm {
+impl ResponseFormat {
     pub const fn media_type(self) -> &'static str {
         match self {
             Self::Json => JSON,
@@ -72,9 +72,10 @@ impl<'a> Range<'a> {
         Some(Self { kind, subkind, weight: (weight.clamp(0.0, 1.0) * 1000.0) as u16 })
     }
 
-    /// Returns how specifically the range matches `form`, from 0 to 2; `None` if it does not match.
-    fn specificity(&self, form: MediaForm) -> Option<u8> {
-        let (kind, subkind) = form.media_type().split_once('/')?;
+    /// Returns how specifically the range matches `format`, from 0 to 2; `None` if it does not
+    /// match.
+    fn specificity(&self, format: ResponseFormat) -> Option<u8> {
+        let (kind, subkind) = format.media_type().split_once('/')?;
         let is_kind = self.kind.eq_ignore_ascii_case(kind);
         match (self.kind, self.subkind) {
             ("*", "*") => Some(0),
@@ -85,34 +86,39 @@ impl<'a> Range<'a> {
     }
 }
 
-/// Returns the form that the client prefers: by weight, then by how specific and how early its
-/// range is, then by the order of `forms`. Without an `Accept` header, returns the first of
-/// `forms`.
-pub fn negotiate(headers: &HeaderMap, forms: &[MediaForm]) -> Result<MediaForm, HttpProblem> {
+/// Returns the format that the client prefers: by weight, then by how specific and how early its
+/// range is, then by the order of `formats`. Without an `Accept` header, returns the first of
+/// `formats`.
+pub fn negotiate(
+    headers: &HeaderMap,
+    formats: &[ResponseFormat],
+) -> Result<ResponseFormat, HttpProblem> {
     let accept = headers.get_all(ACCEPT);
     if accept.iter().next().is_none() {
-        return Ok(forms[0]);
+        return Ok(formats[0]);
     }
     let texts = accept.iter().filter_map(|value| value.to_str().ok());
     let ranges: Vec<Range<'_>> =
         texts.flat_map(|value| split_unquoted(value, ',')).filter_map(Range::parse).collect();
-    let preference = |form: MediaForm| {
-        let matches = ranges
-            .iter()
-            .enumerate()
-            .filter_map(|(at, range)| Some((range.specificity(form)?, Reverse(at), range.weight)));
+    let preference = |format: ResponseFormat| {
+        let matches = ranges.iter().enumerate().filter_map(|(at, range)| {
+            Some((range.specificity(format)?, Reverse(at), range.weight))
+        });
         let (specificity, at, weight) = matches.max()?;
         (weight > 0).then_some((weight, specificity, at))
     };
-    let acceptable = forms
+    let acceptable = formats
         .iter()
         .enumerate()
-        .filter_map(|(at, form)| Some(((preference(*form)?, Reverse(at)), *form)));
-    acceptable.max_by_key(|(preference, _)| *preference).map(|(_, form)| form).ok_or_else(|| {
-        let types = forms.iter().map(|form| form.media_type()).collect::<Vec<_>>().join(", ");
-        let detail = format!("`Accept` must allow one of the media types {types}");
-        HttpProblem::new(406, "not_acceptable", detail)
-    })
+        .filter_map(|(at, format)| Some(((preference(*format)?, Reverse(at)), *format)));
+    acceptable.max_by_key(|(preference, _)| *preference).map(|(_, format)| format).ok_or_else(
+        || {
+            let types =
+                formats.iter().map(|format| format.media_type()).collect::<Vec<_>>().join(", ");
+            let detail = format!("`Accept` must allow one of the media types {types}");
+            HttpProblem::new(406, "not_acceptable", detail)
+        },
+    )
 }
 
 /// Splits the value of a header at each `separator` outside of quoted strings (RFC 9110, section
@@ -194,51 +200,54 @@ mod tests {
 
     use super::*;
 
-    fn negotiated(range: &'static str) -> Option<MediaForm> {
+    fn negotiated(range: &'static str) -> Option<ResponseFormat> {
         let headers = HeaderMap::from_iter([(ACCEPT, HeaderValue::from_static(range))]);
-        negotiate(&headers, &[MediaForm::Json, MediaForm::Proof]).ok()
+        negotiate(&headers, &[ResponseFormat::Json, ResponseFormat::Proof]).ok()
     }
 
     #[test]
     fn the_form_with_the_highest_weight_is_chosen() {
         assert_eq!(
-            negotiate(&HeaderMap::new(), &[MediaForm::Json, MediaForm::Proof]).ok(),
-            Some(MediaForm::Json)
+            negotiate(&HeaderMap::new(), &[ResponseFormat::Json, ResponseFormat::Proof]).ok(),
+            Some(ResponseFormat::Json)
         );
-        for (range, form) in [
-            ("*/*", Some(MediaForm::Json)),
-            ("application/*", Some(MediaForm::Json)),
-            (PROOF, Some(MediaForm::Proof)),
-            ("text/html, application/vnd.compute-host.proof;q=0.5, */*", Some(MediaForm::Json)),
+        for (range, format) in [
+            ("*/*", Some(ResponseFormat::Json)),
+            ("application/*", Some(ResponseFormat::Json)),
+            (PROOF, Some(ResponseFormat::Proof)),
+            (
+                "text/html, application/vnd.compute-host.proof;q=0.5, */*",
+                Some(ResponseFormat::Json),
+            ),
             (
                 "application/json;q=0.1, application/vnd.compute-host.proof; Q=0.2",
-                Some(MediaForm::Proof),
+                Some(ResponseFormat::Proof),
             ),
-            ("application/vnd.compute-host.proof, application/json", Some(MediaForm::Proof)),
-            ("*/*, application/json;q=0", Some(MediaForm::Proof)),
-            ("application/json;q=0, application/*;q=0.001", Some(MediaForm::Proof)),
-            ("application/json;x=\"a;q=0, */*;b\\\"\", text/html", Some(MediaForm::Json)),
+            ("application/vnd.compute-host.proof, application/json", Some(ResponseFormat::Proof)),
+            ("*/*, application/json;q=0", Some(ResponseFormat::Proof)),
+            ("application/json;q=0, application/*;q=0.001", Some(ResponseFormat::Proof)),
+            ("application/json;x=\"a;q=0, */*;b\\\"\", text/html", Some(ResponseFormat::Json)),
             ("application/json;q=0", None),
             ("*/*;q=0", None),
             ("application/json;q=x", None),
             ("text/html", None),
             ("", None),
         ] {
-            assert_eq!(negotiated(range), form, "{range}");
+            assert_eq!(negotiated(range), format, "{range}");
         }
     }
 
     #[test]
     fn a_client_that_accepts_an_image_gets_one() {
-        let forms = [MediaForm::Json, MediaForm::Image];
-        for (range, form) in [
-            ("image/webp", MediaForm::Image),
-            ("Image/*;q=0.5, text/html", MediaForm::Image),
-            ("image/avif, */*;q=0.8", MediaForm::Image),
-            ("*/*", MediaForm::Json),
+        let formats = [ResponseFormat::Json, ResponseFormat::Image];
+        for (range, format) in [
+            ("image/webp", ResponseFormat::Image),
+            ("Image/*;q=0.5, text/html", ResponseFormat::Image),
+            ("image/avif, */*;q=0.8", ResponseFormat::Image),
+            ("*/*", ResponseFormat::Json),
         ] {
             let headers = HeaderMap::from_iter([(ACCEPT, HeaderValue::from_static(range))]);
-            assert_eq!(negotiate(&headers, &forms).unwrap(), form, "{range}");
+            assert_eq!(negotiate(&headers, &formats).unwrap(), format, "{range}");
         }
     }
 

@@ -5,9 +5,9 @@ use axum::http::Method;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Place of the members of an operation in its request.
+/// Location of the fields of an operation in its request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Members {
+pub enum FieldLocation {
     Query,
     /// The body, as JSON.
     Body,
@@ -19,7 +19,7 @@ pub trait Operation: Serialize {
     type Answer: DeserializeOwned;
 
     const METHOD: Method = Method::GET;
-    const MEMBERS: Members = Members::Query;
+    const FIELDS: FieldLocation = FieldLocation::Query;
 
     /// Pattern of the route, such as `/v1/modules/{module}`.
     const PATH: &'static str;

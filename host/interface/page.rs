@@ -1,4 +1,4 @@
-//! Documents of the page. Subjects write them, and the program puts each into the same frame.
+//! Documents of the web UI. Packages render them, and the program puts each into the same frame.
 
 use axum::http::StatusCode;
 use axum::http::header::{
@@ -13,7 +13,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; c
                       img-src 'self' data: blob:; media-src 'self' blob:; form-action 'self'; \
                       frame-ancestors 'none'; base-uri 'none'";
 
-/// A document of the page.
+/// A document of the web UI.
 pub struct Document {
     pub title: String,
     /// The way from the document to `/` of the node. All addresses are relative, so that a proxy

@@ -101,7 +101,7 @@ impl HttpProblem {
         self
     }
 
-    /// Changes the body, for members that programs read.
+    /// Changes the body, for fields that programs read.
     pub fn with(mut self, change: impl FnOnce(&mut ProblemBody)) -> Self {
         change(&mut self.0.body);
         self

@@ -114,7 +114,7 @@ fn range(object: &Object) -> RangeInclusive<u64> {
     bound(&object.minimum).unwrap_or(0)..=bound(&object.maximum).unwrap_or(u64::MAX)
 }
 
-/// Formats a query with the members of `parameters`, without those that are null.
+/// Formats a query with the fields of `parameters`, without those that are null.
 pub fn format(parameters: &impl Serialize) -> serde_json::Result<String> {
     let mut query = form_urlencoded::Serializer::new(String::new());
     let values: Map<String, Value> = serde_json::from_value(serde_json::to_value(parameters)?)?;

@@ -3,7 +3,7 @@
 //! * `...Body` types are what the handlers send and receive.
 //! * `...Schema` types describe values that other modules write. A test reads real JSON with them.
 //!
-//! `deny_unknown_fields` also states in a schema that there are no other members.
+//! `deny_unknown_fields` also states in a schema that there are no other fields.
 
 use std::borrow::Cow;
 
@@ -32,7 +32,7 @@ pub struct SliceIdSchema(String);
 #[schema(as = TaskId, pattern = "^[0-9a-f]{32}$")]
 pub struct TaskIdSchema(String);
 
-/// Bytes as they are.
+/// Raw bytes.
 #[derive(Deserialize, Serialize, ToSchema)]
 #[schema(as = Binary, format = Binary)]
 pub struct BinarySchema(String);
@@ -57,7 +57,7 @@ pub struct ProblemBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, format = Byte)]
     pub refusal: Option<String>,
-    /// Member of the request that is at fault, for some errors of stored models.
+    /// Field of the request that is at fault, for some errors of stored models.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub param: Option<&'static str>,
@@ -79,20 +79,20 @@ pub struct ProblemBody {
     pub log: Option<String>,
 }
 
-/// Answer of a probe.
+/// Response of a probe.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Health)]
 pub struct HealthBody {
     pub status: &'static str,
 }
 
-/// Asserts that `T` has exactly the members of `json`. For tests of the schemas of each subject.
+/// Asserts that `T` has exactly the fields of `json`. For tests of the schemas of each subject.
 ///
 /// # Panics
-/// If a member is missing or unknown.
+/// If a field is missing or unknown.
 #[doc(hidden)]
 #[track_caller]
 pub fn assert_describes<T: DeserializeOwned + Serialize>(json: &Value) {
-    let parsed: T = serde_json::from_value(json.clone()).expect("the schema has all members");
+    let parsed: T = serde_json::from_value(json.clone()).expect("the schema has all fields");
     assert_eq!(serde_json::to_value(parsed).expect("a schema is JSON"), *json);
 }

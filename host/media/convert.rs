@@ -1,5 +1,5 @@
-//! `node compute convert`: new images by the workload `image`, new audio by `audio`, and new
-//! videos by many jobs.
+//! `node compute convert`: an image or an audio file is one job of the workload `image` or `audio`,
+//! and a video is many jobs.
 
 mod kind;
 mod targets;
@@ -14,7 +14,7 @@ use indicatif::HumanBytes;
 use serde_json::{Value, json};
 
 use self::kind::MediaKind;
-pub use self::targets::format_of;
+pub use self::kind::format_of;
 use self::targets::{NewFile, Source, Sources};
 use self::videos::{NewVideo, VideoOptions};
 use compute_base::digest::Digest;
@@ -31,19 +31,19 @@ use compute_slices::runner::{CacheSource, RunAnswer};
 
 #[derive(Args)]
 pub struct ConvertArgs {
-    /// Images, audio or videos (`-` is standard input), or directories: all files of the kind
-    /// below them
+    /// Images, audio files or videos (`-` is standard input), or directories, which are searched
+    /// recursively for files of that kind
     #[arg(required_unless_present_any = ["files_from", "files0_from"], value_name = "FILE|DIR")]
     paths: Vec<PathBuf>,
     #[command(flatten)]
     lists: FileLists,
-    /// The new file: a format or a name, then options, such as `webp 800`, `jpg 300x200 fit=cover`,
-    /// `small.avif 480 quality=60`, `opus mono 24k` or `webm 720 from=10s to=25s`; repeat it for
-    /// several new files
+    /// The output: a format or a file name, then options, such as `webp 800`, `jpg 300x200
+    /// fit=cover`, `small.avif 480 quality=60`, `opus mono 24k` or `webm 720 from=10s to=25s`;
+    /// repeat it for several outputs
     #[arg(long, required = true, value_name = "NEW")]
     to: Vec<String>,
-    /// Directory for the new files, where they replace those of earlier commands [default: that of
-    /// each old one, where they replace none]; `-` writes the new file to standard output
+    /// Output directory, where files of earlier commands are replaced [default: that of each input,
+    /// where nothing is replaced]; `-` writes the output to standard output
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
     /// Also write the proof of each conversion, as the file's name followed by `.proof`
@@ -60,16 +60,16 @@ Examples:
   node compute convert --files-from names.txt --to 'jpg 1600'
   node compute convert logo.png --to 'small.png 64' --to 'large.avif 1600x900 fit=cover'
   node compute convert songs/ --to 'opus mono 24k' --out small
-  node compute convert talk.mp3 --to 'wav rate=16000 mono' --to 'flac loudness=-16'
+  node compute convert speech.mp3 --to 'wav rate=16000 mono' --to 'flac loudness=-16'
   node compute convert - --to 'webp 400' --out - < photo.jpg > new.webp
-  node compute convert video.mp4 --to 'webm 720' --proof
+  node compute convert clip.mp4 --to 'webm 720' --proof
   node compute convert holiday/ --to 'mp4 1080' --to 'jpg 640 at=3s' --out web
 
-Images are read in the formats JPEG, HEIC, PNG, WebP, GIF, BMP, QOI and TIFF, and written as
-jpg, png, webp or avif. They are turned upright, lose their metadata, and never grow. Audio are
-read in the formats WAV, FLAC, MP3, Ogg Vorbis, Opus, M4A, AAC and AIFF, and written as wav, flac or
-opus. Videos are read in the formats MP4, MOV, MKV and WebM, and written as webm or mp4. A file that
-is there already, made by the same conversion, is skipped.
+Images: reads JPEG, HEIC, PNG, WebP, GIF, BMP, QOI and TIFF; writes jpg, png, webp or avif. They are
+auto-oriented, their metadata is removed, and they are upscaled only with enlarge=yes.
+Audio: reads WAV, FLAC, MP3, Ogg Vorbis, Opus, M4A, AAC and AIFF; writes wav, flac or opus.
+Video: reads MP4, MOV, MKV and WebM; writes webm or mp4.
+An output that the same conversion has already written is skipped.
 
 Exit codes: 0 all done, 1 a file cannot be converted, 2 an error, 130 interrupted.";
 
@@ -111,7 +111,7 @@ impl ConvertArgs {
     fn videos(&self, sources: &Sources) -> anyhow::Result<Vec<NewVideo>> {
         ensure!(
             sources.iter().all(|source| source.file != Path::new("-")),
-            "a video is read from any place, which a pipe has not; write it to a file first"
+            "a video needs a seekable input, and a pipe is not seekable; write it to a file first"
         );
         let of_source =
             |source: &Source| {
@@ -138,9 +138,9 @@ impl ConvertArgs {
     fn is_for_stdout(&self, kind: &MediaKind) -> bool {
         let is_redirected = || {
             let file = std::fs::read_link("/proc/self/fd/1").unwrap_or_default();
-            let ending = file.extension().unwrap_or_default().to_ascii_lowercase();
-            let is_new = |ending: &str| self.to.iter().any(|to| format_of(to) == ending);
-            ending.to_str().is_some_and(|it| kind.endings.contains(&it) || is_new(it))
+            let extension = file.extension().unwrap_or_default().to_ascii_lowercase();
+            let is_new = |extension: &str| self.to.iter().any(|to| format_of(to) == extension);
+            extension.to_str().is_some_and(|it| kind.extensions.contains(&it) || is_new(it))
         };
         match &self.out {
             Some(out) => out == Path::new("-"),
@@ -148,7 +148,7 @@ impl ConvertArgs {
         }
     }
 
-    /// Refuses what standard output has no place for.
+    /// Rejects options that need more than one output file.
     fn check_stdout(&self, files: &[PathBuf]) -> anyhow::Result<()> {
         ensure!(
             files.len() == 1 && self.to.len() == 1 && !self.proof && !self.batch.json,
@@ -180,7 +180,7 @@ impl<'a> ConvertReporter<'a> {
         Self { args, sources, new_files, to_stdout, next: 0, summary }
     }
 
-    /// Returns the digest of the output that is at the places of the new files.
+    /// Returns the digest of the output whose files already exist.
     fn existing(&self, source: &Source) -> Option<Digest> {
         let is_wanted = !self.args.batch.no_cache && !self.to_stdout;
         is_wanted.then(|| self.sources.output_there(source).ok()).flatten()

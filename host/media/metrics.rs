@@ -9,7 +9,7 @@ compute_interface::metrics! {
     VIDEOS: Gauge "node_videos" ["state"],
         "videos of clients by state: `waiting`, or `running` while they are converted";
     VIDEO_BYTES: Gauge "node_videos_bytes" [],
-        "bytes of these videos, of their parts, and of those being sent";
+        "bytes of these videos, of their segments, and of those being sent";
     FINISHED_BYTES: Gauge "node_videos_finished_bytes" [],
         "bytes of the converted videos that are kept for clients, and of their proofs";
     FRAMES: Counter "node_video_frames_total" [],

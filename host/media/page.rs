@@ -15,7 +15,7 @@ pub fn convert_form() -> Markup {
                 label for="image-to" { "Convert files to " }
                 input #image-to type="text" value="webp 800" maxlength="200"
                     autocomplete="off" autocapitalize="none" spellcheck="false"
-                    aria-describedby="image-words";
+                    aria-describedby="image-options";
             }
             p {
                 button #image-choose type="button" { "Choose files…" }
@@ -23,7 +23,7 @@ pub fn convert_form() -> Markup {
                     aria-label="Images or audio";
                 span .note { " or drop them here" }
             }
-            p #image-words .note {
+            p #image-options .note {
                 "For images " code { "webp 800" } " or " code { "avif 1600x900 fit=cover" }
                 ", for audio " code { "opus mono 24k" } " or " code { "flac" }
             }
@@ -41,7 +41,7 @@ pub fn video_form() -> Markup {
                 label for="video-to" { "Convert videos to " }
                 input #video-to type="text" value="webm 720" maxlength="500"
                     autocomplete="off" autocapitalize="none" spellcheck="false"
-                    aria-describedby="video-words";
+                    aria-describedby="video-options";
             }
             p {
                 button #video-choose type="button" { "Choose videos…" }
@@ -49,7 +49,7 @@ pub fn video_form() -> Markup {
                     aria-label="Videos";
                 span .note { " or drop them here" }
             }
-            p #video-words .note {
+            p #video-options .note {
                 "For example " code { "mp4 1080" } " or " code { "jpg 640 at=3s" }
             }
         }

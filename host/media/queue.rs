@@ -1,6 +1,5 @@
-//! `VideoQueue`: videos that the node has accepted from its clients. Each is converted to an end: one
-//! that had not ended when the process died goes on at the next start, with the parts that are
-//! there.
+//! `VideoQueue`: videos that the node has accepted from its clients. A conversion that a crash
+//! interrupts resumes at the next start, with its finished segments.
 
 pub mod task;
 pub mod store;
@@ -20,9 +19,9 @@ use tokio::task::JoinHandle;
 
 use self::progress::{FrameCounts, VideoProgress};
 use self::store::{StoredVideo, VideoStore};
-use self::task::{VideoEnding, VideoTask};
+use self::task::{VideoOutcome, VideoTask};
 pub use self::upload::{VideoRefused, VideoUpload};
-use crate::video::converter::PARTS_AHEAD;
+use crate::video::converter::SEGMENTS_AHEAD;
 use compute_base::blocking::blocking;
 use compute_base::semaphore::FairSemaphore;
 use compute_base::shares::{Pool, Share};
@@ -33,15 +32,15 @@ use compute_slices::defaults::RunDefaults;
 use compute_slices::runner::WorkloadRunner;
 use compute_slices::tasks::TaskId;
 
-/// Videos that are converted at once: while one is joined, the parts of the next keep all cores
-/// busy.
+/// Videos that are converted in parallel: while one is concatenated, the segments of the next keep
+/// all cores busy.
 const VIDEOS_AT_ONCE: usize = 2;
 
-/// Additional videos, each of a token of which none is converted.
+/// Additional conversions, each for a token that has none running.
 const VIDEOS_SPARE: usize = 8;
 
-/// Parts that run or wait for each job at once, so that no core waits for the next slice.
-const PARTS_FOR_JOB: usize = 2;
+/// Segments that run or wait for each job at once, so that no core waits for the next slice.
+const SEGMENTS_FOR_JOB: usize = 2;
 
 /// Videos that wait for their turn. [`Settings::entries_max`] bounds them before, by tenant.
 const WAITING_MAX: u64 = 1 << 32;
@@ -52,7 +51,7 @@ const WAITING_MAX: u64 = 1 << 32;
 pub struct Settings {
     /// Maximum number of videos that wait or are converted.
     pub entries_max: u64,
-    /// Maximum size of these videos, in bytes. While a video is converted, its parts count, too.
+    /// Maximum size of these videos, in bytes. While a video is converted, its segments count, too.
     pub bytes_max: u64,
     /// Maximum number of new videos that clients can still fetch. Beyond it, the tenant with the
     /// most such videos loses its oldest one.
@@ -82,8 +81,8 @@ pub struct VideoQueue {
     store: VideoStore,
     runner: WorkloadRunner,
     defaults: Arc<RunDefaults>,
-    /// Parts of one video that run or wait.
-    parts_ahead: usize,
+    /// Segments of one video that run or wait.
+    segments_ahead: usize,
     settings: Settings,
     clock: Clock,
     state: Mutex<VideosState>,
@@ -110,7 +109,7 @@ struct Video {
 
 enum VideoState {
     Live(LiveVideo),
-    Ended(VideoEnding),
+    Ended(VideoOutcome),
 }
 
 /// A video that waits or is converted.
@@ -120,7 +119,7 @@ struct LiveVideo {
     conversion: Option<JoinHandle<()>>,
     /// Both are released when the video has ended.
     _entry: Share<Tenant>,
-    /// Bytes of the video, and of its parts.
+    /// Bytes of the video, and of its segments.
     bytes: Share<Tenant>,
 }
 
@@ -136,7 +135,7 @@ pub struct VideoStatus {
 pub enum VideoPhase {
     Waiting,
     Running(FrameCounts),
-    Ended(VideoEnding),
+    Ended(VideoOutcome),
 }
 
 /// Figures of the queue.
@@ -144,7 +143,7 @@ pub enum VideoPhase {
 pub struct VideoStats {
     pub waiting: u64,
     pub running: u64,
-    /// Bytes of these videos, of their parts, and of those that are being sent.
+    /// Bytes of these videos, of their segments, and of those that are being sent.
     pub bytes: u64,
     /// Bytes of the new videos that are kept.
     pub finished_bytes: u64,
@@ -168,7 +167,7 @@ impl VideoQueue {
             store,
             runner,
             defaults,
-            parts_ahead: jobs.saturating_mul(PARTS_FOR_JOB).min(PARTS_AHEAD),
+            segments_ahead: jobs.saturating_mul(SEGMENTS_FOR_JOB).min(SEGMENTS_AHEAD),
             settings,
             clock,
             state: Mutex::default(),
@@ -177,19 +176,18 @@ impl VideoQueue {
             permits: FairSemaphore::new(VIDEOS_AT_ONCE, VIDEOS_SPARE, WAITING_MAX),
             frames: AtomicU64::new(0),
         };
-        for StoredVideo { id, task, ending } in videos {
+        for StoredVideo { id, task, outcome } in videos {
             let tenant = tenant_of(&task);
             let shares =
                 [queue.entries.restore(&tenant, 1), queue.bytes.restore(&tenant, task.bytes)];
             queue.state.lock().add(id, task, shares);
-            let evicted = ending.map(|ending| queue.end(&id, ending)).unwrap_or_default();
+            let evicted = outcome.map(|outcome| queue.end(&id, outcome)).unwrap_or_default();
             evicted.iter().try_for_each(|id| queue.store.remove(id))?;
         }
         Ok(Arc::new(queue))
     }
 
-    /// Converts videos until `stop` is ready. Those that have not ended then go on at the next
-    /// start.
+    /// Converts videos until `stop` is ready. Unfinished ones resume at the next start.
     pub async fn work(self: Arc<Self>, stop: impl Future<Output = ()>) {
         let mut waiting = self.state.lock().unstarted();
         waiting.sort_unstable();
@@ -254,10 +252,10 @@ impl VideoQueue {
         deleted.unwrap_or(Ok(()))
     }
 
-    /// Reports the end of a video, which is on disk, and returns the videos that have to make room.
-    fn end(&self, id: &TaskId, ending: VideoEnding) -> Vec<TaskId> {
+    /// Publishes the outcome of a video, which is on disk, and returns the videos to evict.
+    fn end(&self, id: &TaskId, outcome: VideoOutcome) -> Vec<TaskId> {
         let mut state = self.state.lock();
-        state.end(id, ending);
+        state.end(id, outcome);
         let Settings { finished_max, finished_bytes_max, .. } = self.settings;
         let mut evicted = Vec::new();
         while let Some(mut victim) = state.ended.next_victim(finished_max, finished_bytes_max) {
@@ -291,9 +289,9 @@ impl VideosState {
         })
     }
 
-    /// Counts the parts of a video for its tenant. They may exceed its share: an accepted video is
-    /// converted, and only new ones have to wait.
-    fn count_parts(&mut self, id: &TaskId, bytes: u64) {
+    /// Counts the segments of a video for its tenant. They may exceed its share: an accepted video
+    /// is converted, and only new ones have to wait.
+    fn count_segments(&mut self, id: &TaskId, bytes: u64) {
         if let Some(Video { task, state: VideoState::Live(live) }) = self.videos.get_mut(id) {
             live.bytes.set(task.bytes.saturating_add(bytes));
         }
@@ -308,10 +306,10 @@ impl VideosState {
         videos.map(|(id, video)| (video.task.number, *id)).collect()
     }
 
-    fn end(&mut self, id: &TaskId, ending: VideoEnding) {
+    fn end(&mut self, id: &TaskId, outcome: VideoOutcome) {
         let Some(video) = self.videos.get_mut(id) else { return };
-        self.ended.add(&tenant_of(&video.task), video.task.number, *id, ending.bytes());
-        video.state = VideoState::Ended(ending);
+        self.ended.add(&tenant_of(&video.task), video.task.number, *id, outcome.bytes());
+        video.state = VideoState::Ended(outcome);
     }
 
     fn take(&mut self, tenant: &Tenant, id: &TaskId) -> Option<Video> {
@@ -328,7 +326,7 @@ impl Video {
             VideoState::Live(live) => {
                 live.progress.counts().map_or(VideoPhase::Waiting, VideoPhase::Running)
             }
-            VideoState::Ended(ending) => VideoPhase::Ended(ending.clone()),
+            VideoState::Ended(outcome) => VideoPhase::Ended(outcome.clone()),
         };
         VideoStatus { id, task: self.task.clone(), phase }
     }

@@ -1,4 +1,4 @@
-//! `/v1/videos`: converts videos for clients, which ask later for the result.
+//! `/v1/videos`: converts videos for clients, which poll for the result.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use serde::Deserialize;
 use utoipa::{IntoParams, OpenApi};
 
 use super::queue::store::VideoFile;
-use super::queue::task::{VideoEnding, WORDS_BYTES_MAX};
+use super::queue::task::{OPTIONS_BYTES_MAX, VideoOutcome};
 use super::queue::{VideoPhase, VideoQueue, VideoRefused, VideoStatus, VideoUpload};
 use super::schema::{Collection, VideoBody, VideoFormSchema, VideoPageBody};
 use compute_base::tenant::Tenant;
@@ -81,7 +81,7 @@ impl VideoService {
         headers: &HeaderMap,
     ) -> Result<Response, HttpProblem> {
         let VideoStatus { id, phase, .. } = self.find(caller, id)?;
-        let VideoPhase::Ended(VideoEnding::Done { video, proof, .. }) = phase else {
+        let VideoPhase::Ended(VideoOutcome::Done { video, proof, .. }) = phase else {
             let detail = "there is no new video; the status says whether it is still being \
                 converted or has failed";
             return Err(HttpProblem::new(409, "not_done", detail));
@@ -103,7 +103,7 @@ impl VideoService {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct NewVideoQuery {
-    /// The new video: a format, a size and words, such as `webm 720`. A form may have them instead.
+    /// Output format, size and options, such as `webm 720`. A form may have them instead.
     to: Option<String>,
 }
 
@@ -119,9 +119,9 @@ pub struct NewVideoQuery {
             description = "The video is on disk and will be converted; `Location` is the path of \
                 its status.",
             headers(("Location" = String, description = "Path of the video's status."))),
-        (status = 403, description = "The token lacks the right `run`."),
+        (status = 403, description = "The token lacks the permission `run`."),
         (status = 413, description = "The video is longer than one token may have here."),
-        (status = 422, description = "The words for the new video are missing or too long, the \
+        (status = 422, description = "The output options are missing or too long, the \
             video is missing, or the form is invalid."),
         (status = 429, description = "The token has reached a rate or a share; retry after the \
             seconds in `Retry-After`."),
@@ -138,7 +138,7 @@ pub async fn convert(
 ) -> Result<Response, HttpProblem> {
     caller.require(Permission::Run)?;
     let tenant = &caller.tenant;
-    to.as_deref().map_or(Ok(()), check_words)?;
+    to.as_deref().map_or(Ok(()), check_options)?;
     let upload = service.queue.begin(tenant)?;
     let mut memory = service.pools.memory_of(tenant)?;
     let (to, upload) = receive(to, upload, request, &mut memory).await?;
@@ -155,18 +155,15 @@ pub async fn convert(
         .into_response())
 }
 
-/// Receives the video, and the words for the new one unless the query has them.
+/// Receives the video, and the output options unless the query has them.
 async fn receive(
     mut to: Option<String>,
     mut upload: VideoUpload,
     request: Request,
     memory: &mut RequestMemory,
 ) -> Result<(String, VideoUpload), HttpProblem> {
-    let missing = || {
-        HttpProblem::malformed(
-            "`to` is missing: say what to make of the video, as in `?to=webm+720`",
-        )
-    };
+    let missing =
+        || HttpProblem::malformed("`to` is missing: name the output format, as in `?to=webm+720`");
     if !is_form(request.headers()) {
         let to = to.ok_or_else(missing)?;
         upload.reserve(content_length(request.headers()).unwrap_or(0))?;
@@ -180,10 +177,10 @@ async fn receive(
         let mut source = UploadSource::Part(&mut form);
         match part.as_deref() {
             Some("to") if to.is_none() => {
-                let words = source.collect(WORDS_BYTES_MAX as u64, memory).await?;
-                let words = String::from_utf8_lossy(&words).into_owned();
-                check_words(&words)?;
-                to = Some(words);
+                let options = source.collect(OPTIONS_BYTES_MAX as u64, memory).await?;
+                let options = String::from_utf8_lossy(&options).into_owned();
+                check_options(&options)?;
+                to = Some(options);
             }
             Some("video" | "film") => {
                 let to = to.ok_or_else(missing)?;
@@ -213,13 +210,14 @@ async fn write(
     source.write_to(Vec::new(), memory, upload, write, Ok).await
 }
 
-fn check_words(to: &str) -> Result<(), HttpProblem> {
+fn check_options(to: &str) -> Result<(), HttpProblem> {
     match to.len() {
         _ if to.trim().is_empty() => {
             Err(HttpProblem::malformed("`to` is empty; `webm 720` is an example"))
         }
-        length if length > WORDS_BYTES_MAX => {
-            let detail = format!("`to` has {length} bytes; at most {WORDS_BYTES_MAX} are allowed");
+        length if length > OPTIONS_BYTES_MAX => {
+            let detail =
+                format!("`to` has {length} bytes; at most {OPTIONS_BYTES_MAX} are allowed");
             Err(HttpProblem::malformed(detail))
         }
         _ => Ok(()),
@@ -233,7 +231,7 @@ pub struct VideosQuery {
     /// Maximum number of videos in the response; 100 by default, and at most 1,000.
     #[param(minimum = 1, maximum = 1000)]
     max: Option<usize>,
-    /// Id of the last video of the page before.
+    /// Id of the last video of the previous page.
     #[param(value_type = Option<TaskIdSchema>)]
     after: Option<String>,
 }
@@ -243,7 +241,7 @@ pub struct VideosQuery {
     get, path = "/v1/videos", operation_id = "listVideos", tag = "videos", params(VideosQuery),
     responses(
         (status = 200, body = VideoPageBody, description = "A page of the list."),
-        (status = 403, description = "The token lacks the right `run`."),
+        (status = 403, description = "The token lacks the permission `run`."),
         (status = 404, description = "The caller has no video with the id `after` any more."),
         (status = 422, description = "A parameter is invalid or unknown."),
     ),
@@ -272,12 +270,11 @@ pub async fn list(
 /// Shows the status of a video.
 #[utoipa::path(
     get, path = "/v1/videos/{video}", operation_id = "showVideo", tag = "videos",
-    params(("video" = TaskIdSchema, Path, description = "The member `video` of the response 202.")),
+    params(("video" = TaskIdSchema, Path, description = "The field `video` of the response 202.")),
     responses(
         (status = 200, body = VideoBody, description = "The status of the video at this moment."),
-        (status = 403, description = "The token lacks the right `run`."),
-        (status = 404, description = "The caller has no video with this id, or it had to make room \
-            for newer ones."),
+        (status = 403, description = "The token lacks the permission `run`."),
+        (status = 404, description = "The caller has no video with this id, or it was evicted."),
     ),
 )]
 pub async fn status(
@@ -292,10 +289,10 @@ pub async fn status(
 /// Stops the conversion of a video, and deletes the video, the new one and its proof.
 #[utoipa::path(
     delete, path = "/v1/videos/{video}", operation_id = "removeVideo", tag = "videos",
-    params(("video" = TaskIdSchema, Path, description = "The member `video` of the response 202.")),
+    params(("video" = TaskIdSchema, Path, description = "The field `video` of the response 202.")),
     responses(
         (status = 204, description = "Nothing of the video is left."),
-        (status = 403, description = "The token lacks the right `run`."),
+        (status = 403, description = "The token lacks the permission `run`."),
         (status = 404, description = "The caller has no video with this id."),
     ),
 )]
@@ -311,7 +308,7 @@ pub async fn remove(
     if removed? { Ok(StatusCode::NO_CONTENT) } else { Err(no_such_video()) }
 }
 
-/// Removes a video to its end, also if the client leaves meanwhile.
+/// Removes a video completely, even if the client disconnects.
 async fn remove_whole(
     queue: &Arc<VideoQueue>,
     tenant: &Tenant,
@@ -322,11 +319,11 @@ async fn remove_whole(
     removed.map_err(|error| of_storage("store", &error))
 }
 
-/// Returns the new video, or a part of it, so that players can begin anywhere.
+/// Returns the converted video, or a byte range of it, so that players can seek.
 #[utoipa::path(
     get, path = "/v1/videos/{video}/output", operation_id = "showNewVideo", tag = "videos",
     params(
-        ("video" = TaskIdSchema, Path, description = "The member `video` of the response 202."),
+        ("video" = TaskIdSchema, Path, description = "The field `video` of the response 202."),
         ("Range" = Option<String>, Header, nullable = false,
             description = "One range of bytes, such as `bytes=100-`. Several ranges return the \
                 whole."),
@@ -337,7 +334,7 @@ async fn remove_whole(
         (status = 206, description = "The bytes of the new video that `Range` selects.",
             content((BinarySchema = "video/*"), (BinarySchema = "image/*"))),
         (status = 304, description = "The video is unchanged: `If-None-Match` has its `ETag`."),
-        (status = 403, description = "The token lacks the right `run`."),
+        (status = 403, description = "The token lacks the permission `run`."),
         (status = 404, description = "The caller has no video with this id."),
         (status = 409, description = "The video is not converted yet, or that has failed."),
         (status = 416, description = "The range begins after the last byte of the video."),
@@ -355,12 +352,13 @@ pub async fn output(
 /// Returns the proof of the new video, for `node compute verify`.
 #[utoipa::path(
     get, path = "/v1/videos/{video}/proof", operation_id = "showVideoProof", tag = "videos",
-    params(("video" = TaskIdSchema, Path, description = "The member `video` of the response 202.")),
+    params(("video" = TaskIdSchema, Path, description = "The field `video` of the response 202.")),
     responses(
         (status = 200, body = BinarySchema, content_type = "application/octet-stream",
-            description = "The proof: that of each part, of the audio, the cut and the joining."),
+            description = "The proofs of the split, each segment, the audio and the \
+                concatenation."),
         (status = 304, description = "The proof is unchanged: `If-None-Match` has its `ETag`."),
-        (status = 403, description = "The token lacks the right `run`."),
+        (status = 403, description = "The token lacks the permission `run`."),
         (status = 404, description = "The caller has no video with this id."),
         (status = 409, description = "The video is not converted yet, or that has failed."),
     ),
@@ -375,7 +373,7 @@ pub async fn proof(
 }
 
 fn no_such_video() -> HttpProblem {
-    let detail = "this token has no video with this id, or it had to make room for newer ones";
+    let detail = "this token has no video with this id, or it was evicted for newer ones";
     HttpProblem::new(404, "no_such_film", detail)
 }
 

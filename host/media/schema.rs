@@ -3,13 +3,13 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::queue::task::VideoEnding;
+use super::queue::task::VideoOutcome;
 use super::queue::{VideoPhase, VideoStatus};
 use compute_interface::schema::{BinarySchema, TaskIdSchema};
 use compute_slices::routes::schema::TaskErrorBody;
 use compute_slices::runs::RunState;
 
-/// Status of a video. Members that are not required depend on the state.
+/// Status of a video. Fields that are not required depend on the state.
 #[derive(Clone, Default, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = Video)]
@@ -21,14 +21,14 @@ pub struct VideoBody {
     #[schema(value_type = TaskIdSchema, deprecated)]
     pub released_key: String,
     pub state: RunState,
-    /// Words for the new video.
+    /// Output format and options.
     pub to: String,
     /// Length of the video that was sent.
     pub source_bytes: u64,
     pub accepted_unix_ms: u64,
     /// Path of this status.
     pub status: String,
-    /// `running` and `done`: number of frames to convert; absent until the video is cut into parts.
+    /// `running` and `done`: number of frames to convert; absent until the video is split.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub frames: Option<u64>,
@@ -36,7 +36,7 @@ pub struct VideoBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub frames_done: Option<u64>,
-    /// `running`: frames converted each second; absent until a part is converted.
+    /// `running`: frames converted per second; absent until a segment is transcoded.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub frames_per_second: Option<f64>,
@@ -52,7 +52,7 @@ pub struct VideoBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub proof: Option<String>,
-    /// `done`: remarks on the video, for example that it was cut off.
+    /// `done`: remarks on the video, for example that it was truncated.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub notes: Option<Vec<String>>,
@@ -84,7 +84,7 @@ pub struct VideoPageBody {
 #[serde(deny_unknown_fields)]
 #[schema(as = VideoForm)]
 pub struct VideoFormSchema {
-    /// Words for the new video, unless the query has them.
+    /// Output format and options, unless the query has them.
     #[serde(default)]
     to: Option<String>,
     /// The video, as the last part of the form.
@@ -120,7 +120,7 @@ impl Collection {
                 frames_per_second: counts.per_second,
                 ..body
             },
-            VideoPhase::Ended(VideoEnding::Done { frames, video, notes, .. }) => VideoBody {
+            VideoPhase::Ended(VideoOutcome::Done { frames, video, notes, .. }) => VideoBody {
                 state: RunState::Done,
                 frames: Some(*frames),
                 output: Some(format!("{status}/output")),
@@ -129,7 +129,7 @@ impl Collection {
                 notes: Some(notes.clone()).filter(|notes| !notes.is_empty()),
                 ..body
             },
-            VideoPhase::Ended(VideoEnding::Failed { code, message }) => {
+            VideoPhase::Ended(VideoOutcome::Failed { code, message }) => {
                 let error = TaskErrorBody { code: code.clone(), message: message.clone() };
                 VideoBody { state: RunState::Failed, error: Some(error), ..body }
             }

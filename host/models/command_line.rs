@@ -25,12 +25,12 @@ pub trait ModelDir: NodeDir {
 
 #[derive(Subcommand)]
 pub enum ModelCommand {
-    /// Store a model, and fetch it first if it is the name of one on a hub
+    /// Store a model; download it first if it is on the Hugging Face Hub
     Add {
-        /// The model, as `compute infer` takes it: a file, a folder, or its name on a hub
+        /// The model, as for `compute infer`: a file, a folder, or its name on the Hugging Face Hub
         #[arg(value_name = "MODEL")]
         model: PathBuf,
-        /// Name for the model [default: that on the hub, or that of the file or folder]
+        /// Name for the model [default: that on the Hub, or that of the file or folder]
         #[arg(long, value_name = "NAME")]
         name: Option<ModelName>,
     },
@@ -47,10 +47,10 @@ pub const MODEL_EXAMPLES: &str = "\
 Examples:
   node compute model add HuggingFaceTB/SmolLM2-135M-Instruct --name chat
   node compute model add models/resnet.onnx
-  node compute infer chat question.txt
+  node compute infer chat prompt.txt
   node compute model remove chat
 
-Clients of OpenAI can ask stored models over HTTP; see docs/openai.md.
+OpenAI-compatible clients can use stored models over HTTP; see docs/models.md.
 
 Exit codes: 0 done, 2 an error.";
 
@@ -102,7 +102,7 @@ fn add(
     print_one(json, &object(&record), &format!("stored {} ({size})", record.name))
 }
 
-/// Returns the name of a model: as it is on a hub, or that of its file or folder.
+/// Returns the name of a model: as it is on the Hub, or that of its file or folder.
 fn name_of(model: &Path) -> anyhow::Result<ModelName> {
     let path = if model.exists() { model.canonicalize()? } else { model.to_owned() };
     let name = if model.exists() { path.file_stem().unwrap_or_default() } else { path.as_os_str() };

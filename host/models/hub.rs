@@ -1,8 +1,8 @@
-//! Models by their names on a hub, such as `openai/whisper-tiny`. Their files are fetched once,
-//! into the cache that the hub's own programs use, so either finds what the other has fetched:
+//! Models on the Hugging Face Hub, such as `openai/whisper-tiny`. Their files are downloaded once,
+//! into the cache of `huggingface_hub`, so either client finds what the other has downloaded:
 //! `models--OWNER--NAME/snapshots/COMMIT/FILE`, and the commit in `refs/main`.
 //!
-//! Some mirrors answer GET and not HEAD, so only GET is used.
+//! Some mirrors support GET and not HEAD, so only GET is used.
 
 mod cache;
 mod download;
@@ -25,23 +25,23 @@ use compute_interface::terminal::print_error;
 
 const ENDPOINT: &str = "https://huggingface.co";
 
-/// Time limit between two pieces of a file. Some hubs are slow at the first request for a file.
+/// Read timeout. Some mirrors are slow at the first request for a file.
 const PAUSE_MAX: Duration = Duration::from_secs(120);
 
-/// Longest list of a model's files, or answer with an error.
+/// Maximum size of the list of a model's files, or of an error response.
 const LIST_BYTES_MAX: usize = 16 << 20;
 
-/// Endings of the small files that say how to use a model.
+/// Extensions of a model's configuration and tokenizer files.
 const SETTINGS: [&str; 4] = ["json", "txt", "jinja", "model"];
 
-/// The name of a model on a hub.
+/// The name of a model on the Hub.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HubName {
     owner: String,
     name: String,
 }
 
-/// The answer of a hub about a model.
+/// The Hub's response about a model.
 #[derive(Deserialize)]
 struct Listing {
     /// The newest commit.
@@ -55,22 +55,22 @@ struct Sibling {
 }
 
 impl HubName {
-    /// Returns the name if `model` has its form, and is no file or folder here.
+    /// Parses `OWNER/NAME`. Returns `None` if a local file or folder has that path.
     pub fn of(model: &Path) -> Option<Self> {
         let (owner, name) = model.to_str()?.split_once('/')?;
-        let is_word = |word: &str| {
+        let is_component = |word: &str| {
             let is_allowed = |next: char| next.is_ascii_alphanumeric() || "-_.".contains(next);
             !word.is_empty() && !word.starts_with('.') && word.chars().all(is_allowed)
         };
-        let is_file = Path::new(name).extension().is_some_and(|ending| ending == "onnx");
-        (is_word(owner) && is_word(name) && !is_file && !model.exists())
+        let is_file = Path::new(name).extension().is_some_and(|extension| extension == "onnx");
+        (is_component(owner) && is_component(name) && !is_file && !model.exists())
             .then(|| Self { owner: owner.to_owned(), name: name.to_owned() })
     }
 
     /// Returns the folder of the model, whose files are fetched if they are missing.
     pub fn folder(&self) -> anyhow::Result<PathBuf> {
         let cache = HubCache::of_user(self)?;
-        if let Some(folder) = cache.folder().filter(|folder| is_whole(folder)) {
+        if let Some(folder) = cache.folder().filter(|folder| is_complete(folder)) {
             return Ok(folder);
         }
         if cache::is_offline() {
@@ -93,7 +93,7 @@ impl HubName {
         let hub = Hub { client, endpoint: endpoint.trim_end_matches('/').to_owned() };
         let list = hub.get(&format!("api/models/{self}"), None).await?;
         let list: Listing = serde_json::from_slice(&short_body(list).await?)
-            .context("the hub's list of its files cannot be read")?;
+            .context("the Hub's list of its files cannot be read")?;
         let folder = cache.new_folder(&list.sha)?;
         let files: Vec<&str> = list.siblings.iter().map(|file| &*file.rfilename).collect();
         let mut fetched = 0;
@@ -144,15 +144,15 @@ impl std::fmt::Display for HubName {
 }
 
 /// Returns whether a folder has weights. They are fetched last.
-fn is_whole(folder: &Path) -> bool {
+fn is_complete(folder: &Path) -> bool {
     ModelKind::in_folder(folder).is_some() || onnx::in_folder(folder).is_some()
 }
 
 fn is_setting(file: &str) -> bool {
-    let ending = Path::new(file).extension().unwrap_or_default().to_string_lossy();
+    let extension = Path::new(file).extension().unwrap_or_default().to_string_lossy();
     // A model without a list of its layers may still have a pooling layer.
     let is_here = !file.contains('/') || file.starts_with("1_Pooling/");
-    is_here && SETTINGS.contains(&&*ending)
+    is_here && SETTINGS.contains(&&*extension)
 }
 
 struct Hub {
@@ -172,10 +172,10 @@ impl Hub {
         let Some(download) = Download::begin(folder, file)? else { return Ok(0) };
         let path = format!("{model}/resolve/{commit}/{file}");
         let fetched = download.run(|from| self.get(&path, Some(from))).await;
-        fetched.with_context(|| format!("the file `{file}` has not come whole"))
+        fetched.with_context(|| format!("the file `{file}` is incomplete"))
     }
 
-    /// Requests a path, from a byte on. Any answer but success is an error with a remedy.
+    /// Requests a path from a byte offset. Any status but success is an error with a remedy.
     async fn get(&self, path: &str, from: Option<u64>) -> anyhow::Result<Response> {
         let mut request = self.client.get(format!("{}/{path}", self.endpoint));
         if let Some(token) = cache::token() {
@@ -184,31 +184,31 @@ impl Hub {
         if let Some(from) = from.filter(|from| *from > 0) {
             request = request.header("range", format!("bytes={from}-"));
         }
-        let answer = request.send().await.with_context(|| {
-            format!("`{}` cannot be reached; HF_ENDPOINT names another hub", self.endpoint)
+        let response = request.send().await.with_context(|| {
+            format!("`{}` cannot be reached; set HF_ENDPOINT to use a mirror", self.endpoint)
         })?;
-        match answer.status() {
+        match response.status() {
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND => bail!(
-                "`{}` answers {}: it has no such model, or only for those who have accepted its \
-                terms on its page; then set HF_TOKEN",
+                "`{}` responded with {}: the model does not exist or is gated; accept its terms \
+                 on its page, then set HF_TOKEN",
                 self.endpoint,
-                answer.status()
+                response.status()
             ),
             // The download begins again.
-            StatusCode::RANGE_NOT_SATISFIABLE if from.is_some() => Ok(answer),
-            status if status.is_success() => Ok(answer),
-            status => bail!("`{}` answers {status}; try again in a while", self.endpoint),
+            StatusCode::RANGE_NOT_SATISFIABLE if from.is_some() => Ok(response),
+            status if status.is_success() => Ok(response),
+            status => bail!("`{}` responded with {status}; try again later", self.endpoint),
         }
     }
 }
 
-/// Reads an answer of limited length.
-async fn short_body(mut answer: Response) -> anyhow::Result<Vec<u8>> {
+/// Reads a response body of limited length.
+async fn short_body(mut response: Response) -> anyhow::Result<Vec<u8>> {
     let mut body = Vec::new();
-    while let Some(piece) = answer.chunk().await? {
+    while let Some(piece) = response.chunk().await? {
         body.extend_from_slice(&piece);
         if body.len() > LIST_BYTES_MAX {
-            bail!("the answer has more than {}", HumanBytes(LIST_BYTES_MAX as u64));
+            bail!("the response has more than {}", HumanBytes(LIST_BYTES_MAX as u64));
         }
     }
     Ok(body)
@@ -219,14 +219,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_two_words_are_the_name_of_a_model() {
+    fn only_owner_and_name_are_the_name_of_a_model() {
         let name = |model: &str| HubName::of(Path::new(model)).map(|name| name.to_string());
         assert_eq!(name("openai/whisper-tiny").as_deref(), Some("openai/whisper-tiny"));
         for other in ["model.onnx", "models/net.onnx", "a/b/c", "./net", "../net", "/net", "a/", ""]
         {
             assert_eq!(name(other), None, "{other}");
         }
-        // A folder goes before a name.
+        // A local folder takes precedence.
         assert_eq!(name("infer/hub"), None);
     }
 

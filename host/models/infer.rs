@@ -1,5 +1,4 @@
-//! `node compute infer`: questions in, the answers of a model out, by the workload `onnx` or
-//! `language`.
+//! `node compute infer`: runs a model on input files, with the workload `onnx` or `language`.
 
 mod output;
 mod terminal_stream;
@@ -24,32 +23,32 @@ use compute_batch::{self as batch, BatchArgs};
 use compute_interface::terminal::ExitStatus;
 use compute_slices::batch::BatchRequest;
 
-/// Endings of the questions in a directory.
-const QUESTIONS: &[&str] = &[
+/// Extensions of the inputs in a directory, for an ONNX model without a tokenizer.
+const ONNX_INPUTS: &[&str] = &[
     "npy", "npz", "json", "jpg", "jpeg", "jpe", "jfif", "png", "webp", "gif", "bmp", "qoi", "tif",
     "tiff", "heic", "heif", "hif",
 ];
 
-/// Endings of the questions in a directory, for a model that reads text.
-const TEXTS: &[&str] = &["txt", "md", "npy", "npz"];
+/// The same for an ONNX model with a tokenizer.
+const ONNX_TEXT_INPUTS: &[&str] = &["txt", "md", "npy", "npz"];
 
-/// Endings of the questions in a directory, for a model of text that is not in ONNX.
-const WORDS: &[&str] = &["txt", "md", "json"];
+/// The same for a text model of the workload `language`.
+const LANGUAGE_INPUTS: &[&str] = &["txt", "md", "json"];
 
-/// Endings of the tables in a directory.
+/// Extensions of the tables in a directory.
 const TABLES: &[&str] = &["csv", "tsv", "txt"];
 
-/// Most notes of one command: more would hide the answers. `--json` has all.
+/// Most notes of one command: more would hide the outputs. `--json` has all.
 const NOTES_MAX: usize = 20;
 
 #[derive(Args)]
 pub struct InferArgs {
-    /// The model: a file in the format ONNX, or a folder as a model hub has it, or its name there,
-    /// such as `openai/whisper-tiny`, which is fetched once, or that of a stored model
+    /// The model: an ONNX file, a Hugging Face model folder, the name of a stored model, or a name
+    /// on the Hugging Face Hub such as `openai/whisper-tiny`, which is downloaded once
     #[arg(value_name = "MODEL")]
     model: PathBuf,
-    /// Questions (`-` is standard input): texts, audio, images, tensors (.npy, .npz) or JSON; or
-    /// directories: all questions below them
+    /// Inputs (`-` is standard input): prompts or other text, audio, images, tensors (.npy, .npz)
+    /// or JSON; or directories, which are searched recursively
     #[arg(value_name = "FILE|DIR")]
     #[arg(required_unless_present_any = ["describe", "files_from", "files0_from"])]
     paths: Vec<PathBuf>,
@@ -58,30 +57,30 @@ pub struct InferArgs {
     /// Print the inputs and outputs of the model instead
     #[arg(long, conflicts_with_all = ["paths", "files_from", "files0_from", "out", "top"])]
     describe: bool,
-    /// Answer with the N best classes
+    /// Print the N classes with the highest scores
     #[arg(long, value_name = "N", value_parser = counts::<u32>(1..=u32::MAX.into()))]
     top: Option<u32>,
-    /// Answer each row of a table by its texts in this column; two for models that read a pair. The
-    /// table comes back with the answers in further columns
+    /// Run the model on this column of each row of a table; name two for models that take a text
+    /// pair. The outputs are appended as further columns
     #[arg(long = "column", value_name = "NAME", conflicts_with_all = ["describe", "top"])]
     columns: Vec<String>,
-    /// Answer each line of a text, and write a table
+    /// Run the model on each line of a text, and write a table
     #[arg(long, conflicts_with_all = ["columns", "describe", "top"])]
     lines: bool,
-    /// Names of the classes, one a line or in JSON [default: those in the model]
+    /// Class labels, one per line or in JSON [default: those in the model]
     #[arg(long, value_name = "FILE")]
     labels: Option<PathBuf>,
     /// The file `tokenizer.json` of a model that reads text [default: the one in its folder]
     #[arg(long, value_name = "FILE")]
     tokenizer: Option<PathBuf>,
-    /// A statement for the workload, such as `softmax` or `image 224x224 imagenet`; docs/models.md
-    /// has all
+    /// An argument for the workload, such as `softmax` or `image 224x224 imagenet`; see
+    /// docs/models.md
     #[arg(long = "arg", value_name = "TEXT")]
     args: Vec<String>,
-    /// Write each answer to DIR, as the question's name with the answer's ending
+    /// Write each output to DIR, as the input's name with the extension of the output format
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
-    /// Also write the proof of each answer, as the answer's name followed by `.proof`
+    /// Also write the proof of each output, as the output's name followed by `.proof`
     #[arg(long, requires = "out")]
     proof: bool,
     #[command(flatten)]
@@ -90,35 +89,34 @@ pub struct InferArgs {
 
 pub const INFER_EXAMPLES: &str = "\
 Examples:
-  node compute infer HuggingFaceTB/SmolLM2-135M-Instruct question.txt
-  node compute infer openai/whisper-tiny talk.mp3 --arg srt --out text
+  node compute infer HuggingFaceTB/SmolLM2-135M-Instruct prompt.txt
+  node compute infer openai/whisper-tiny speech.mp3 --arg srt --out text
   node compute infer distilbert/distilbert-base-uncased-finetuned-sst-2-english reviews.csv \
     --column review --out rated
   node compute infer net.onnx --describe
   node compute infer digits.onnx seven.png
   node compute infer resnet.onnx photos/ --arg 'image imagenet' --labels names.txt --top 3
   node compute infer vad.onnx audio/*.npz --out speech
-  node compute infer all-MiniLM-L6-v2/ notes/*.txt --out vectors
+  node compute infer all-MiniLM-L6-v2/ notes/*.txt --out embeddings
 
-Images are turned upright and scaled to the model's input. Tensors are read as numpy saves them,
-or in the JSON of KServe and Triton. Texts need the model's tokenizer.json.
-
-Exit codes: 0 all done, 1 a question has no answer, 2 an error, 130 interrupted.";
+Images are auto-oriented and resized to the model's input. Tensors are read in NumPy's formats, or
+in the JSON of KServe and Triton. Text needs the model's tokenizer.json.
+Exit codes: 0 all done, 1 the model failed on an input, 2 an error, 130 interrupted.";
 
 pub fn infer(args: &InferArgs, data_dir: &dyn ModelDir) -> anyhow::Result<ExitStatus> {
     args.check_order()?;
     let model = args.model(&data_dir.models()?)?;
-    let endings = match model.kind {
+    let extensions = match model.kind {
         _ if args.is_table() => TABLES,
         Some(ModelKind::Transcriber) => files::AUDIO_EXTENSIONS,
-        Some(_) => WORDS,
-        None if model.assets.iter().any(|(name, _)| name == "tokenizer") => TEXTS,
-        None => QUESTIONS,
+        Some(_) => LANGUAGE_INPUTS,
+        None if model.assets.iter().any(|(name, _)| name == "tokenizer") => ONNX_TEXT_INPUTS,
+        None => ONNX_INPUTS,
     };
     let mut spool = Spool::default();
     let files = match args.describe {
         true => vec![spool.empty()?],
-        false => files::expand(&args.lists.named(&args.paths)?, endings)?,
+        false => files::expand(&args.lists.named(&args.paths)?, extensions)?,
     };
     if args.is_table() && args.out.is_none() && files.len() > 1 {
         bail!("several tables need a directory; name one with --out");
@@ -132,29 +130,29 @@ pub fn infer(args: &InferArgs, data_dir: &dyn ModelDir) -> anyhow::Result<ExitSt
     let new_files =
         NewFiles::new(data_dir.made_files(), read, "choose another directory with --out");
     let mut reporter = InferReporter::new(args, files.len(), new_files, &model);
-    let mut questions = spool.batch(&files, data_dir.config()?.slice_bytes_max)?;
-    for (question, file) in questions.iter_mut().zip(&files) {
-        question.known_output = reporter.existing(file).map(|(_, digest)| digest);
+    let mut inputs = spool.batch(&files, data_dir.config()?.slice_bytes_max)?;
+    for (input, file) in inputs.iter_mut().zip(&files) {
+        input.known_output = reporter.existing(file).map(|(_, digest)| digest);
     }
     let assets = model.assets.iter().map(|(name, path)| (name.as_str(), path.as_path()));
     let request = BatchRequest {
         assets: batch::assets(assets)?,
         no_cache: args.batch.no_cache,
-        is_streamed: reporter.live.is_some(),
-        ..batch::of_workload(model.module, questions, &args.statements())
+        is_streamed: reporter.stream.is_some(),
+        ..batch::of_workload(model.module, inputs, &args.arguments())
     };
     batch::execute(data_dir, args.batch.jobs, request, &mut spool, &mut reporter)
 }
 
 impl InferArgs {
-    /// Refuses a question in the place of the model.
+    /// Rejects an input in the position of the model.
     fn check_order(&self) -> anyhow::Result<()> {
         let is_model = |path: &&PathBuf| {
-            path.extension().is_some_and(|ending| ending.eq_ignore_ascii_case("onnx"))
+            path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("onnx"))
         };
         match self.paths.iter().find(is_model) {
             Some(model) if !is_model(&&self.model) && !self.model.is_dir() => bail!(
-                "`{}` is no .onnx file, and `{}` is one; name the model first, then the questions",
+                "`{}` is not an .onnx file, and `{}` is one; name the model first, then the inputs",
                 self.model.display(),
                 model.display()
             ),
@@ -166,21 +164,21 @@ impl InferArgs {
         self.lines || !self.columns.is_empty()
     }
 
-    /// Returns the statements for the guest.
-    fn statements(&self) -> Vec<String> {
-        let mut statements = self.args.clone();
-        statements.extend(self.top.map(|top| format!("top={top}")));
-        statements.extend(self.columns.iter().map(|name| format!("column={name}")));
-        statements.extend(self.lines.then(|| "lines".to_owned()));
+    /// Returns the arguments for the guest.
+    fn arguments(&self) -> Vec<String> {
+        let mut arguments = self.args.clone();
+        arguments.extend(self.top.map(|top| format!("top={top}")));
+        arguments.extend(self.columns.iter().map(|name| format!("column={name}")));
+        arguments.extend(self.lines.then(|| "lines".to_owned()));
         if self.describe {
-            statements.push("describe".to_owned());
+            arguments.push("describe".to_owned());
         } else if self.is_table() {
-            // The answer is a table, whatever the form of one answer is.
-        } else if self.out.is_none() && !statements.iter().any(|one| one.starts_with("output=")) {
+            // The output is a table, whatever the format for one row is.
+        } else if self.out.is_none() && !arguments.iter().any(|one| one.starts_with("output=")) {
             // The terminal shows only text.
-            statements.push("output=json".to_owned());
+            arguments.push("output=json".to_owned());
         }
-        statements
+        arguments
     }
 
     /// Finds the model. A file with an option of its own replaces the one in the model's folder.

@@ -1,4 +1,4 @@
-//! The files of a model: one in the format ONNX, or a folder as a model hub has it.
+//! The files of a model: an ONNX file, or a Hugging Face model folder.
 
 use std::path::{Component, Path, PathBuf};
 
@@ -10,7 +10,7 @@ use super::{onnx, sentence_transformers};
 use crate::store::{ModelTask, Models};
 use compute_slices::job::{IncludedModule, LANGUAGE, ONNX, included_named};
 
-/// Files in a folder that say how to ask the model, below their names as assets.
+/// Configuration files of a model folder, with their names as assets.
 const SETTINGS: [(&str, &str); 7] = [
     ("tokenizer", "tokenizer.json"),
     ("config", "config.json"),
@@ -31,7 +31,7 @@ pub struct Model {
 }
 
 impl Model {
-    /// Returns the model that a node has stored under this name. A file or folder goes before it.
+    /// Returns the model that a node has stored under this name. A local path takes precedence.
     pub fn stored(name: &Path, models: &Models) -> Option<Self> {
         let record = models.find(name.to_str().filter(|_| !name.exists())?).ok()?;
         let module = included_named(&record.workload)?;
@@ -45,13 +45,13 @@ impl Model {
         Some(Self { module, kind, assets: assets.collect() })
     }
 
-    /// Finds the files of a model: of a file, of a folder, or of a name on a hub.
+    /// Finds the files of a model: of a file, of a folder, or of a name on the Hub.
     pub fn find(model: &Path) -> anyhow::Result<Self> {
         let fetched = HubName::of(model).map(|name| name.folder()).transpose()?;
         let model = fetched.as_deref().unwrap_or(model);
         let kind = ModelKind::in_folder(model);
         match (onnx::in_folder(model), kind) {
-            // ONNX has an answer for a text, too, and none in words.
+            // The ONNX workload runs encoders, but does not generate text.
             (Some(_), None | Some(ModelKind::Encoder)) | (None, None) => {
                 Ok(Self { module: &ONNX, kind: None, assets: assets(model)? })
             }
@@ -59,14 +59,14 @@ impl Model {
         }
     }
 
-    /// Finds a model that answers the texts of a table, which only the workload `language` does.
+    /// Finds a model for the rows of a table, which only the workload `language` reads.
     pub fn for_tables(model: &Path) -> anyhow::Result<Self> {
         let fetched = HubName::of(model).map(|name| name.folder()).transpose()?;
         let folder = fetched.as_deref().unwrap_or(model);
         let Some(kind) = ModelKind::in_folder(folder) else {
             bail!(
                 "`{}` reads no tables; they need the folder of a model of text with `{}`, or its \
-                name on a hub",
+                name on the Hub",
                 model.display(),
                 transformers::WEIGHTS
             );
@@ -115,7 +115,7 @@ fn weights_asset(model: &Path, name: &str) -> anyhow::Result<(String, PathBuf)> 
 }
 
 /// Returns the settings beside a model, or else those one folder up if the model is in `onnx/`, as
-/// hubs have it.
+/// on the Hub.
 fn settings_near(model: &Path) -> Option<Vec<(String, PathBuf)>> {
     let folder = model.canonicalize().ok()?.parent()?.to_owned();
     let beside = settings(&folder);

@@ -28,7 +28,7 @@ enum OnnxMessage {
     Operator,
     Attribute,
     Tensor,
-    /// A key and a value about the numbers of a tensor.
+    /// A key and a value about the data of a tensor.
     Entry,
 }
 

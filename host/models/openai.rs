@@ -1,8 +1,7 @@
-//! Routes as clients of OpenAI speak them: they ask stored models. The answers come from ordinary
-//! jobs, and each names the slice id of its proof.
+//! OpenAI-compatible routes for the stored models. Each response comes from an ordinary job, and
+//! names the slice id of its proof.
 //!
-//! `job` finds the model and makes the job, and `errors` adds the form in which these clients
-//! read errors.
+//! `job` finds the model and builds the job, and `errors` adds OpenAI's error format.
 
 mod errors;
 mod job;
@@ -26,8 +25,8 @@ use crate::service::ModelService;
 use compute_slices::job::SliceId;
 use compute_slices::routes::slices::{SLICE_ID, tasks};
 
-/// Longest body of a question in JSON.
-const QUESTION_BYTES_MAX: u64 = 8 << 20;
+/// Maximum size of a JSON request body.
+const REQUEST_BYTES_MAX: u64 = 8 << 20;
 
 /// OpenAPI description of the routes.
 #[derive(OpenApi)]
@@ -52,7 +51,7 @@ impl ModelService {
     }
 }
 
-/// Returns the headers that name the proof of an answer.
+/// Returns the headers that name the proof of a response.
 fn proof_headers(id: &SliceId) -> HeaderMap {
     let link = format!("<..{}>; rel=\"describedby\"", tasks::proof_path(id));
     let headers = [(SLICE_ID, id.as_str()), (LINK, &link)];

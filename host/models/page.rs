@@ -1,5 +1,5 @@
-//! Questions to models, and their answers: the form that asks a stored model, and the texts on the
-//! page of a run.
+//! Models in the web UI: the chat form, the ONNX form, and the prompt and completion on the page of
+//! a run.
 
 use maud::{Markup, html};
 use serde_json::Value;
@@ -19,14 +19,14 @@ pub const ONNX_SCRIPT: (&str, &str) = ("/page/onnx.js", include_str!("page/onnx.
 /// Most models that the forms offer.
 const MODELS_MAX: usize = 100;
 
-/// Renders the form with which people ask a stored model, and the place for any file.
+/// Renders the chat form, and the drop zone for any file.
 pub fn chat_form(service: &ModelService) -> Markup {
     let models = service.models.list().unwrap_or_default();
     let of = |task: ModelTask| {
         let those = models.iter().filter(|record| record.task == task).take(MODELS_MAX);
         those.collect::<Vec<&ModelRecord>>()
     };
-    let (writers, listeners) = (of(ModelTask::Generate), of(ModelTask::Transcribe));
+    let (generators, transcribers) = (of(ModelTask::Generate), of(ModelTask::Transcribe));
     html! {
         div #any-drop .drop.scripted {
             p {
@@ -37,31 +37,31 @@ pub fn chat_form(service: &ModelService) -> Markup {
             p #any-offers {}
         }
         p #any-status role="status" {}
-        @if !writers.is_empty() {
-            form #talk .drop.scripted {
+        @if !generators.is_empty() {
+            form #chat .drop.scripted {
                 p {
-                    label for="talk-model" { "Ask " }
-                    select #talk-model {
-                        @for model in &writers { option { (model.name) } }
+                    label for="chat-model" { "Chat with " }
+                    select #chat-model {
+                        @for model in &generators { option { (model.name) } }
                     }
                 }
                 p .long-field {
-                    label .unseen for="talk-question" { "Your question" }
-                    input #talk-question type="text" maxlength="10000" required
-                        autocomplete="off" placeholder="Your question";
-                    " " button type="submit" { "Ask" }
+                    label .unseen for="chat-prompt" { "Your prompt" }
+                    input #chat-prompt type="text" maxlength="10000" required
+                        autocomplete="off" placeholder="Your prompt";
+                    " " button type="submit" { "Send" }
                 }
             }
-            p #talk-status role="status" {}
+            p #chat-status role="status" {}
         }
-        @if !listeners.is_empty() {
+        @if !transcribers.is_empty() {
             p .scripted hidden {
-                select #speech-model aria-label="Model that writes down speech" {
-                    @for model in &listeners { option { (model.name) } }
+                select #speech-model aria-label="Speech recognition model" {
+                    @for model in &transcribers { option { (model.name) } }
                 }
             }
         }
-        ol #talk-answers .talk {}
+        ol #chat-completions .chat {}
     }
 }
 
@@ -70,17 +70,17 @@ pub fn onnx_form() -> Markup {
     html! {
         div #model-drop .drop.scripted {
             p {
-                label for="model-file" { "Ask the model " }
+                label for="model-file" { "Run the model " }
                 input #model-file type="file" accept=".onnx";
             }
             p {
-                label for="model-questions" { "about images or tensors " }
-                input #model-questions type="file" multiple accept="image/*,.npy,.npz,.json";
+                label for="model-inputs" { "on images or tensors " }
+                input #model-inputs type="file" multiple accept="image/*,.npy,.npz,.json";
                 span .note { " or drop them here" }
             }
             p {
-                label for="model-words" { "Statements " }
-                input #model-words type="text" maxlength="500" autocomplete="off"
+                label for="model-args" { "Arguments " }
+                input #model-args type="text" maxlength="500" autocomplete="off"
                     autocapitalize="none" spellcheck="false" aria-describedby="model-examples";
             }
             p #model-examples .note {
@@ -88,53 +88,53 @@ pub fn onnx_form() -> Markup {
             }
         }
         p #model-status role="status" {}
-        ul #model-answers .images {}
+        ul #model-outputs .images {}
     }
 }
 
-/// Renders the question of a run and the model's answer, if the node has kept them.
+/// Renders the prompt and the completion of a run, if the node has kept them.
 pub fn prompt_and_completion(service: &SliceService, proof: &SliceProof) -> Option<Markup> {
     let job = proof.job();
     let parts = service.runner.modules().parts();
     let parts = parts.filter(|_| Conventions::of(&job.module).completes_prompts)?;
-    let question = String::from_utf8(parts.text(&job.input.blake3)?).ok()?;
-    let answer = String::from_utf8(parts.text(&proof.output().blake3)?).ok()?;
-    let messages = messages(&question);
+    let prompt = String::from_utf8(parts.text(&job.input.blake3)?).ok()?;
+    let completion = String::from_utf8(parts.text(&proof.output().blake3)?).ok()?;
+    let messages = messages(&prompt);
     Some(html! {
-        section aria-labelledby="talk-title" {
-            h2 #talk-title { "Question and answer" }
-            dl .talk {
+        section aria-labelledby="chat-title" {
+            h2 #chat-title { "Prompt and completion" }
+            dl .chat {
                 @for (role, text) in &messages {
                     dt { (printable(role)) }
                     dd { (lines(text)) }
                 }
-                dt { "answer" }
-                dd { (lines(&words(&answer))) }
+                dt { "completion" }
+                dd { (lines(&text_of(&completion))) }
             }
             p .note {
-                "The answer is proven to be that of the model. Whether it is true is another matter."
+                "The proof shows that the model generated this completion, not that it is true."
             }
         }
     })
 }
 
-/// Returns the messages of a question, each with its role.
-fn messages(question: &str) -> Vec<(String, String)> {
-    let json: Value = serde_json::from_str(question).unwrap_or_default();
+/// Returns the messages of a prompt, each with its role.
+fn messages(prompt: &str) -> Vec<(String, String)> {
+    let json: Value = serde_json::from_str(prompt).unwrap_or_default();
     let text = |value: &Value| value.as_str().map(str::to_owned);
     let message = |message: &Value| Some((text(&message["role"])?, text(&message["content"])?));
     let messages = json["messages"].as_array().or_else(|| json.as_array());
     let messages = messages.and_then(|all| all.iter().map(message).collect::<Option<Vec<_>>>());
     messages.filter(|messages| !messages.is_empty()).unwrap_or_else(|| {
         let own = text(&json["question"]).or_else(|| text(&json["text"]));
-        vec![("question".to_owned(), own.unwrap_or_else(|| question.to_owned()))]
+        vec![("prompt".to_owned(), own.unwrap_or_else(|| prompt.to_owned()))]
     })
 }
 
-/// Returns the words of an answer, or all of it.
-fn words(answer: &str) -> String {
-    let json: Value = serde_json::from_str(answer).unwrap_or_default();
-    json["text"].as_str().unwrap_or(answer).to_owned()
+/// Returns the text of a completion, or else the whole output.
+fn text_of(output: &str) -> String {
+    let json: Value = serde_json::from_str(output).unwrap_or_default();
+    json["text"].as_str().unwrap_or(output).to_owned()
 }
 
 fn lines(text: &str) -> String {
@@ -146,17 +146,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_question_is_shown_as_people_wrote_it() {
-        let shown = |question: &str| {
-            let messages = messages(question).into_iter();
+    fn a_prompt_is_shown_as_people_wrote_it() {
+        let shown = |prompt: &str| {
+            let messages = messages(prompt).into_iter();
             messages.map(|(role, text)| format!("{role}: {text}")).collect::<Vec<_>>()
         };
-        assert_eq!(shown("What now?"), ["question: What now?"]);
-        assert_eq!(shown(r#"{"question": "What now?"}"#), ["question: What now?"]);
-        let talk = r#"{"messages": [{"role": "system", "content": "Be kind."},
+        assert_eq!(shown("What now?"), ["prompt: What now?"]);
+        assert_eq!(shown(r#"{"question": "What now?"}"#), ["prompt: What now?"]);
+        let chat = r#"{"messages": [{"role": "system", "content": "Be kind."},
             {"role": "user", "content": "Hi"}], "seed": 1}"#;
-        assert_eq!(shown(talk), ["system: Be kind.", "user: Hi"]);
-        assert_eq!(shown("[1, 2]"), ["question: [1, 2]"]);
-        assert_eq!(words(r#"{"text": "Yes.", "prompt_tokens": 3}"#), "Yes.");
+        assert_eq!(shown(chat), ["system: Be kind.", "user: Hi"]);
+        assert_eq!(shown("[1, 2]"), ["prompt: [1, 2]"]);
+        assert_eq!(text_of(r#"{"text": "Yes.", "prompt_tokens": 3}"#), "Yes.");
     }
 }

@@ -1,48 +1,48 @@
-//! `StreamedText`: the text in an answer that a model still writes.
+//! `StreamedText`: extracts the text from a model's streamed JSON output.
 
 /// Beginning of an answer of the workload `language` in JSON.
 const HEAD: &[u8] = br#"{"text":""#;
 
-/// Reads the first member of an answer in JSON, `text`, from its parts.
+/// Incremental parser for the first field of a JSON output, `text`.
 #[derive(Debug, Default)]
 pub struct StreamedText {
     /// Bytes that are no whole character yet.
     rest: Vec<u8>,
-    place: TextPlace,
+    position: TextPosition,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum TextPlace {
+enum TextPosition {
     #[default]
     Before,
     Inside,
     /// The text has ended, or the answer has none.
-    Behind,
+    After,
 }
 
 impl StreamedText {
-    /// Adds the next part of the answer, and returns the text in it.
-    pub fn add(&mut self, part: &[u8]) -> String {
-        if self.place == TextPlace::Behind {
+    /// Adds the next chunk of the answer, and returns the text in it.
+    pub fn add(&mut self, chunk: &[u8]) -> String {
+        if self.position == TextPosition::After {
             return String::new();
         }
-        self.rest.extend_from_slice(part);
-        if self.place == TextPlace::Before {
+        self.rest.extend_from_slice(chunk);
+        if self.position == TextPosition::Before {
             if self.rest.len() < HEAD.len() {
                 return String::new();
             }
             if !self.rest.starts_with(HEAD) {
-                self.place = TextPlace::Behind;
+                self.position = TextPosition::After;
                 return String::new();
             }
-            self.place = TextPlace::Inside;
+            self.position = TextPosition::Inside;
             self.rest.drain(..HEAD.len());
         }
         let end = self.end();
         let text: Vec<u8> = self.rest.drain(..end).collect();
         let quoted = [b"\"", &*text, b"\""].concat();
         serde_json::from_slice(&quoted).unwrap_or_else(|_| {
-            self.place = TextPlace::Behind;
+            self.position = TextPosition::After;
             String::new()
         })
     }
@@ -57,7 +57,7 @@ impl StreamedText {
         while at < valid {
             let length = match self.rest[at] {
                 b'"' => {
-                    self.place = TextPlace::Behind;
+                    self.position = TextPosition::After;
                     return at;
                 }
                 b'\\' if self.rest.get(at + 1) == Some(&b'u') => "\\u0000".len(),
@@ -80,20 +80,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_text_of_an_answer_comes_whole_in_any_parts() {
+    fn the_text_is_the_same_for_any_chunk_size() {
         let text = "Zoë said: \"Hi\" \\ \u{1}\n\t😀.";
-        let answer = json!({ "text": text, "tokens": 3, "more": "\"text\"" }).to_string();
-        for length in 1..answer.len() {
-            let mut growing = StreamedText::default();
-            let parts = answer.as_bytes().chunks(length).map(|part| growing.add(part));
+        let output = json!({ "text": text, "tokens": 3, "more": "\"text\"" }).to_string();
+        for length in 1..output.len() {
+            let mut streamed = StreamedText::default();
+            let parts = output.as_bytes().chunks(length).map(|part| streamed.add(part));
             assert_eq!(parts.collect::<String>(), text, "in parts of {length} bytes");
         }
     }
 
     #[test]
-    fn an_answer_without_text_has_none() {
-        for answer in [&br#"{"outputs":[{"text":"a"}]}"#[..], b"[1, 2, 3, 4, 5]", b"\"", b"{}"] {
-            assert_eq!(StreamedText::default().add(answer), "");
+    fn an_output_without_text_has_none() {
+        for output in [&br#"{"outputs":[{"text":"a"}]}"#[..], b"[1, 2, 3, 4, 5]", b"\"", b"{}"] {
+            assert_eq!(StreamedText::default().add(output), "");
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Models of text and speech that run from the files of a hub as they are, by the workload
-//! `language`.
+//! Text and speech models in the Hugging Face Transformers format, which the workload `language`
+//! runs without conversion.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -31,14 +31,14 @@ const SETTINGS: [(&str, &str); 10] = [
     (INDEX, INDEX),
 ];
 
-/// Kinds of models, by their answer to a question.
+/// Kinds of models, by their task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ModelKind {
-    /// Writes an answer.
+    /// Generates text.
     Generator,
-    /// Writes down speech.
+    /// Transcribes speech.
     Transcriber,
-    /// Classifies a text, finds names or passages in it, or makes its vector.
+    /// Classifies a text, extracts entities or answers from it, or computes its embedding.
     Encoder,
 }
 

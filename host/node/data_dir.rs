@@ -15,8 +15,8 @@
 //! | `state/node.key`, `state/keys/` | the node's keys, and trusted ones (`key::ring`) |
 //! | `state/expelled/`               | evidence against members (`cluster::expelled`)  |
 //! | `state/made`                    | files written for the owner (`made_files`)      |
-//! | `state/videos`                   | videos made for the owner (`commands::videos`)    |
-//! | `state/film-tasks/`             | videos of clients (`videos::store`)               |
+//! | `state/films`                   | videos converted for the owner (`media`)        |
+//! | `state/film-tasks/`             | videos of clients (`media`)                     |
 //! | `state/node.sock`               | the owner's socket (`interface::local_api`)     |
 //! | `state/lock`, `state/cache.key` | the lock, and the secret of `cache/`            |
 

@@ -32,7 +32,7 @@ use compute_interface::event_stream::LongOperation;
 /// Size of one piece of an output in the events.
 const PIECE_BYTES: usize = 32 << 10;
 
-/// Slices that run or wait for earlier answers. Enough for the proofs of many small slices to share
+/// Slices that run or wait for earlier results. Enough for the proofs of many small slices to share
 /// one write to disk. Each costs one handle.
 const AHEAD: usize = 256;
 
@@ -99,7 +99,7 @@ pub enum BatchPart {
     Ended(SliceReport),
 }
 
-/// The answer to a slice, and the certificate of several owners, if there is one.
+/// The result of a slice, and the certificate of several owners, if there is one.
 pub type SliceReport = (Result<RunAnswer, Failure>, Option<Vec<u8>>);
 
 /// A slice file, under its name in messages.
@@ -221,7 +221,7 @@ impl Batch {
         let nodes = NodeFiles::default();
         let assets = read_assets(request.assets, node, &nodes)?;
         let defaults = &node.defaults;
-        // The names of files only choose workloads that have the limits of strangers.
+        // The names of files only choose workloads that have the limits of untrusted modules.
         let allowance = workload
             .as_ref()
             .map_or(defaults.of_strangers, |workload| defaults.allowance(workload));
@@ -271,7 +271,7 @@ impl Batch {
             .sum()
     }
 
-    /// Runs the slices, several at once, and returns the answers in the order of the files.
+    /// Runs the slices, several at once, and returns the results in the order of the files.
     pub fn run(self) -> impl Stream<Item = BatchPart> {
         let Self { runner, mut slices, with_output, is_streamed } = self;
         if is_streamed
@@ -357,7 +357,7 @@ fn slice_failure(file: &Path, error: &RunError) -> Failure {
 fn unknown_workload(file: &Path) -> Failure {
     let workloads = USER_NAMES.join(" or --workload ");
     let message = format!(
-        "the name of `{}` does not begin with a workload; say --workload {workloads}, or give a \
+        "the name of `{}` does not begin with a workload; pass --workload {workloads}, or give a \
         --module",
         file.display()
     );

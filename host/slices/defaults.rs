@@ -15,7 +15,7 @@ pub const JOBS_MAX: usize = 1024;
 pub struct RunDefaults {
     /// Longest slice of a command.
     pub slice_bytes_max: u64,
-    /// Use of a module of a stranger.
+    /// Allowance of an untrusted module.
     pub of_strangers: Allowance,
     /// Use of a module that comes with this program.
     pub of_included: Allowance,

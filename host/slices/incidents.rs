@@ -10,7 +10,7 @@ use compute_interface::line_limit::{AdmittedLine, LineLimit};
 /// Longest reason of a failure in the log, in characters. The log of the run has all of it.
 const REASON_CHARS_MAX: usize = 256;
 
-/// Logs a run whose guest failed. Answers from a cache are not logged.
+/// Logs a run whose guest failed. Results from a cache are not logged.
 pub fn log_failed_guest(limit: &LineLimit, modules: &Arc<Modules>, observation: &Observation<'_>) {
     let Ok(answer) = observation.result else { return };
     if answer.source != CacheSource::Run || answer.result.outcome.is_done() {

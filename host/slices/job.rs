@@ -71,8 +71,8 @@ pub struct RunOptions {
     /// If `None`, the id is the digest of everything that decides the result.
     pub id: Option<SliceId>,
     pub reuse: Reuse,
-    /// Maximum time of the guest, without that for which it waits for a processor; `None` lets it
-    /// run until its gas is spent. A run that ends by its timeout proves nothing.
+    /// Maximum time of the guest, not counting its wait for a CPU; `None` lets it run until its gas
+    /// is spent. A run that ends by its timeout proves nothing.
     pub timeout: Option<Duration>,
     pub policy: Policy,
     /// Whether a command waits for the result.
@@ -109,9 +109,9 @@ pub enum JobError {
     #[error("two assets have the name `{0}`")]
     RepeatedName(String),
     #[error(
-        "the archive of the tree has `{0}` in a form that a program would misread, such as a sparse \
-        file; make it without them (`bsdtar --no-read-sparse`, or `tar` without `-S`), or run the \
-        slice on the command line, where `--root` takes each form"
+        "the archive of the tree has `{0}` in a format that a program would misread, such as a \
+        sparse file; make it without them (`bsdtar --no-read-sparse`, or `tar` without `-S`), or \
+        run the slice on the command line, where `--root` takes each format"
     )]
     MisreadTree(String),
     #[error("the {what} have {bytes} bytes; at most {max} are allowed")]
@@ -218,7 +218,7 @@ impl RunSettings {
         self.tree().is_some()
     }
 
-    /// Refuses a tree that a program would find in another form than tar programs extract. Reads
+    /// Refuses a tree that a program would find to differ from what tar programs extract. Reads
     /// the headers of the archive, once for each upload: [`RunSettings::check`] is for each run.
     pub fn check_tree(&self) -> Result<(), JobError> {
         let Some(root) = self.tree() else { return Ok(()) };

@@ -21,7 +21,7 @@ pub mod tasks;
 pub mod defaults;
 /// Batches: the slices of a command, run by the running node or by the command itself.
 pub mod batch;
-/// `SliceService`: what the routes and the page need.
+/// `SliceService`: what the routes and the web UI need.
 pub mod service;
 /// Runs: lists of tasks and of runs that have ended, with the reason of each failure.
 pub mod runs;
@@ -35,5 +35,5 @@ pub mod problems;
 pub mod incidents;
 /// Routes of the HTTP API.
 pub mod routes;
-/// Parts of the page, and its documents about runs.
+/// Parts of the web UI, and its documents about runs.
 pub mod page;

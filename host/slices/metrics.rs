@@ -32,8 +32,8 @@ compute_interface::metrics! {
         "time that the guest itself ran";
     GAS: Histogram "node_slice_gas" ["workload"], "gas that a run used";
     CACHE_HITS: Counter "node_cache_hits_total" ["cache"],
-        "answers from memory, and from the proof store";
-    CACHE_MISSES: Counter "node_cache_misses_total" [], "answers for which a guest was run";
+        "results from memory, and from the proof store";
+    CACHE_MISSES: Counter "node_cache_misses_total" [], "results for which a guest was run";
     GUESTS_RUNNING: Gauge "node_guests_running" [], "requests that have a thread for guests";
     GUESTS_WAITING: Gauge "node_guests_waiting" [], "requests that wait for a thread for guests";
     WORKERS: Gauge "node_workers" ["state"],

@@ -1,4 +1,4 @@
-//! Module store: admitted modules by their digest, and their compiled forms. Each module is
+//! Module store: admitted modules by their digest, and their compiled code. Each module is
 //! compiled once. The result stays in memory while it is in use, and on disk for the next start.
 
 mod names;
@@ -220,7 +220,7 @@ impl Modules {
         self.prepare_with(&CompilerPermit { _permit: permit, tenant: Tenant::OWNER }, bytes)
     }
 
-    /// Checks and compiles `bytes`, a module in its text or binary form. Its program is then in
+    /// Checks and compiles `bytes`, a module in its text or binary format. Its program is then in
     /// memory. Concurrent callers with the same binary share one compilation.
     pub fn prepare_with(
         &self,

@@ -1,7 +1,6 @@
-//! Parts of the page about slices, runs and modules, and the documents about single runs.
+//! Parts of the web UI about slices, runs and modules, and the documents about single runs.
 //!
-//! maud escapes text from strangers, and [`printable`] escapes characters that change the direction
-//! of writing.
+//! maud escapes untrusted text, and [`printable`] escapes bidirectional control characters.
 //!
 //! [`printable`]: crate::base::text::printable
 

@@ -44,7 +44,7 @@ use crate::{modules as stored, runs};
 pub struct SliceApi;
 
 impl SliceService {
-    /// Returns the routes for everybody with the right permissions.
+    /// Returns the routes for everybody with the required permissions.
     pub fn routes(self) -> Router {
         Router::new()
             .at("/v1/modules", get(modules::list).post(modules::add).put(modules::add))

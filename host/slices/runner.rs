@@ -1,10 +1,10 @@
-//! `WorkloadRunner`: the route of a slice from a request to its answer.
+//! `WorkloadRunner`: the path of a slice from a request to its result.
 //!
 //! Each result is made once (single flight). The first caller looks in memory, then in the store,
 //! and otherwise runs the guest. Callers that arrive meanwhile wait for the first caller's result.
 //! Runs use blocking threads, whose number is limited. Within its tenant, a slice id
 //! stands for everything that decides the result. If the same id returns with other content, the
-//! only answer is `RunError::SliceIdConflict`.
+//! result is `RunError::SliceIdConflict`.
 
 mod capacity;
 mod threads;
@@ -251,13 +251,13 @@ impl WorkloadRunner {
         self.0.results.get(&(tenant.clone(), id.clone()))
     }
 
-    /// Answers like [`WorkloadRunner::run`], and includes the guest's output. If only the proof is
+    /// Runs like [`WorkloadRunner::run`], and includes the guest's output. If only the proof is
     /// stored, the guest runs again.
     pub async fn run_for_output(&self, request: RunRequest) -> Result<RunAnswer, RunError> {
         self.run_for_other_output(request, None).await
     }
 
-    /// Answers like [`WorkloadRunner::run_for_output`]. The output may be missing if its digest is
+    /// Runs like [`WorkloadRunner::run_for_output`]. The output may be missing if its digest is
     /// `known`.
     pub async fn run_for_other_output(
         &self,
@@ -280,14 +280,14 @@ impl WorkloadRunner {
         if is_enough { Ok(answer) } else { self.run_watched(again, progress).await }
     }
 
-    /// Answers `request`. A waiting slice is only a handle. If the future is dropped, the run is
+    /// Runs `request`. A waiting slice is only a handle. If the future is dropped, the run is
     /// cancelled at its next poll point, or never starts. Another caller that waited for the same
     /// result then runs it again.
     pub async fn run(&self, request: RunRequest) -> Result<RunAnswer, RunError> {
         self.run_watched(request, &RunProgress::default()).await
     }
 
-    /// Answers like [`WorkloadRunner::run`], and reports to `progress`. Use one `RunProgress` for
+    /// Runs like [`WorkloadRunner::run`], and reports to `progress`. Use one `RunProgress` for
     /// one run at a time.
     pub async fn run_watched(
         &self,
@@ -435,7 +435,7 @@ fn run_step(
             return drop(reply.send(step));
         }
     };
-    // Before an answer is sent, the run is removed from the list of active runs.
+    // Before a result is sent, the run is removed from the list of active runs.
     let known = match reply.core.known(&key, &job, job_digest) {
         Ok(Some(answer)) if *reuse == Reuse::Allowed && answer.result.is_enough_for(policy) => {
             drop(active);

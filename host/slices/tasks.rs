@@ -1,7 +1,7 @@
 //! Tasks: slices that the node has accepted to run later. `TaskQueue` runs each of them to an end.
 //! A task is on disk before its id is returned. A task that had not ended when the process died
 //! starts again at the next start. If the task had already run, the proof store provides the
-//! answer.
+//! result.
 
 mod task;
 mod quota;

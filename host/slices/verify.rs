@@ -21,7 +21,9 @@ pub use self::guest::{GuestError, GuestReader, NamedGuest};
 pub use self::job::JobInputs as Case;
 pub use self::job::{EngineResult, EngineRun, JobInputs, SliceSource};
 pub use self::matrix::{Cell, Matrix, RunCount};
-pub use self::page::{CHECKER, PACKED_BYTES_MAX, Packed, PackedFile, ending_of, page};
+#[doc(hidden)]
+pub use self::page::extension_of as ending_of;
+pub use self::page::{CHECKER, PACKED_BYTES_MAX, Packed, PackedFile, extension_of, page};
 pub use self::profile::{FunctionGas, Profile, ProfileEntry, profile};
 pub use self::recheck::{Verdict, recheck};
 pub use self::verifier::Verifier;

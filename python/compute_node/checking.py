@@ -14,7 +14,7 @@ from .rules import contradiction
 from .sources import Source, decode, digest_of, opener
 from .tree import archive, files_in
 
-# Members that an answer of the node, or a line of `run --json`, has beside the proof.
+# Fields that a response of the node, or a line of `run --json`, has beside the proof.
 BESIDE_PROOF = ("file", "source", "log")
 BASE64_BEGIN = b64encode(MAGIC[:6]).decode()
 
@@ -34,7 +34,7 @@ class Checked:
     is_by_signer: bool | None
     """Whether the given key has signed the proof; None if none was given."""
     fields: dict[str, Any]
-    """All fields of the proof, in its JSON form."""
+    """All fields of the proof, in its JSON format."""
 
     def __bool__(self) -> bool:
         return False not in (self.input, self.output, self.is_by_signer)
@@ -49,7 +49,7 @@ def check(
 ) -> Checked:
     """Checks the signature of a proof, and whether it belongs to the given files.
 
-    The proof is a file or its bytes, in binary or JSON form, an answer of the node, or the text of
+    The proof is a file or its bytes, in binary or JSON, a response of the node, or the text of
     a header `Slice-Proof`. Raises `InvalidProof` if its signer has not signed it.
 
     If the program wrote several files, `output` is their folder, or a dictionary with the name that
@@ -89,7 +89,7 @@ def is_output(output: Source | Mapping[str, Source], fields: dict[str, Any]) -> 
 def read_any(proof: Source | dict[str, Any]) -> Fields:
     """Reads a proof in any of its forms."""
     if isinstance(proof, dict):
-        return read_answer(proof)
+        return read_response(proof)
     if isinstance(proof, str) and proof.startswith(BASE64_BEGIN):
         proof = proof.encode()
     data = b""
@@ -103,20 +103,20 @@ def read_any(proof: Source | dict[str, Any]) -> Fields:
         text = decode(data).strip()
         if text.startswith(BASE64_BEGIN):
             return read_proof(b64decode(text, validate=True))
-        return read_answer(json.loads(text, object_pairs_hook=without_repetition))
+        return read_response(json.loads(text, object_pairs_hook=without_repetition))
     except (ValueError, TypeError, RecursionError):
-        raise InvalidProof("the data is neither the binary nor the JSON form of a proof") from None
+        raise InvalidProof("the data is not a proof in the binary or JSON format") from None
 
 
-def read_answer(answer: object) -> Fields:
-    """Reads the JSON form of a proof, also as the node answers to a run."""
-    if not isinstance(answer, dict):
-        raise InvalidProof("the data is not the JSON form of a proof")
-    return read_json({key: answer[key] for key in answer if key not in BESIDE_PROOF})
+def read_response(response: object) -> Fields:
+    """Reads the JSON format of a proof, also in the node's response to a run."""
+    if not isinstance(response, dict):
+        raise InvalidProof("the data is not the JSON format of a proof")
+    return read_json({key: response[key] for key in response if key not in BESIDE_PROOF})
 
 
-def without_repetition(members: list[tuple[str, Any]]) -> dict[str, Any]:
-    found = dict(members)
-    if len(found) < len(members):
-        raise InvalidProof("a member of the JSON form is repeated")
+def without_repetition(fields: list[tuple[str, Any]]) -> dict[str, Any]:
+    found = dict(fields)
+    if len(found) < len(fields):
+        raise InvalidProof("a field of the JSON format is repeated")
     return found

@@ -121,7 +121,7 @@ class Connection:
             is_safe = can_repeat or isinstance(cause, (httpx.ConnectError, httpx.ConnectTimeout))
             is_unknown = "certificate verify failed" in str(cause)
             remedy = "name its `certificate`" if is_unknown else "check the address; start the node"
-            detail = f"{self.url} does not answer: {cause}; {remedy}"
+            detail = f"{self.url} does not respond: {cause}; {remedy}"
             problem = {"code": "unreachable", "detail": detail}
             retry_after = RESTART_SECONDS if self.was_reached and is_safe else None
             raise NodeError(problem, retry_after=retry_after) from cause
@@ -141,7 +141,7 @@ class Connection:
                     raise
 
     def read(self, method: str, path: str, **request: Any) -> bytes:  # noqa: ANN401
-        """Returns the body of an answer."""
+        """Returns the body of a response."""
 
         def attempt() -> bytes:
             with self.open(method, path, **request) as response:
@@ -151,13 +151,13 @@ class Connection:
 
 
 def error_of(response: httpx.Response) -> Exception:
-    """Returns the error that an answer describes."""
+    """Returns the error that a response describes."""
     try:
         problem = response.json()
         detail, code = problem["detail"], problem["code"]
     except (ValueError, LookupError, TypeError):
-        # Another program has answered, such as a proxy.
-        text = f"{response.url.copy_with(query=None)} answers {response.status_code}"
+        # Another program has responded, such as a proxy.
+        text = f"{response.url.copy_with(query=None)} responded with {response.status_code}"
         problem = {"code": "no_problem", "detail": f"{text}: {response.text[:200]}".rstrip(": ")}
         detail, code = problem["detail"], problem["code"]
     if code == "guest_failed":

@@ -13,7 +13,7 @@ class ComputeError(Exception):
 class GuestFailed(ComputeError):
     """The guest ended in another way than `done`.
 
-    `outcome` is the code of its ending, such as `failed` or `out_of_gas`; `log` is what it wrote to
+    `outcome` is a code such as `failed` or `out_of_gas`; `log` is what the guest wrote to
     its log.
     """
 
@@ -26,7 +26,7 @@ class NodeError(ComputeError):
     """The node has refused a request, or cannot be reached.
 
     The message names the object, the rule and the remedy. `code` is the same for programs, and
-    `problem` has the whole answer (RFC 9457). `status` is 0 if no node has answered. `retry_after`
+    `problem` has the whole response (RFC 9457). `status` is 0 without a response. `retry_after`
     is the delay in seconds after which the request may succeed, or None.
     """
 

@@ -26,7 +26,7 @@ STATUSES_OF_ONE = (408, 409, 413, 422, 504)
 # Settings of a WASI program's world, and their defaults.
 WORLD = {"time_unix_ms": 946_684_800_000, "seed": None, "input_name": "slice", "output": "stdout"}
 BAR_CHARS = 30
-# Ending of outputs, unless the caller chooses another.
+# Extension of outputs, unless the caller chooses another.
 OUTPUT = ".output"
 # Workloads whose argument begins with the format of the output.
 CONVERTERS = ("image", "audio", "media", "sound")
@@ -55,8 +55,8 @@ def run_files(
     if out is None:
         items = [Item(file) for _, file in listed]
     else:
-        ending = format_of(guest, job) if suffix == OUTPUT else None
-        items = place(listed, Path(out), suffix, ending)
+        extension = format_of(guest, job) if suffix == OUTPUT else None
+        items = place(listed, Path(out), suffix, extension)
     job = hold_assets(job)
     wanted = {} if out is None else expected(connection, guest, job)
     own = connection.another()
@@ -134,8 +134,8 @@ def format_of(guest: str, job: Job) -> str | None:
     args = arguments(job)
     if guest not in CONVERTERS or len(args) != 1:
         return None
-    words = args[0].decode(errors="replace").split()
-    return words[0].rpartition(".")[2].lower() if words else None
+    options = args[0].decode(errors="replace").split()
+    return options[0].rpartition(".")[2].lower() if options else None
 
 
 def is_same_file(one: Path, other: Path) -> bool:
@@ -143,12 +143,12 @@ def is_same_file(one: Path, other: Path) -> bool:
 
 
 def place(
-    listed: list[tuple[str, Path]], out: Path, suffix: str, ending: str | None = None
+    listed: list[tuple[str, Path]], out: Path, suffix: str, extension: str | None = None
 ) -> list[Item]:
     """Returns each file with those of its result. None of them may replace another file."""
 
     def item_of(name: str, file: Path) -> Item:
-        named = None if ending is None else out / f"{name}.{ending}"
+        named = None if extension is None else out / f"{name}.{extension}"
         return Item(file, out / f"{name}{suffix}", out / f"{name}.proof", named)
 
     items = [item_of(name, file) for name, file in listed]

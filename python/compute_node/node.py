@@ -69,7 +69,7 @@ class Node:
         self._connection.client.close()
 
     def add_module(self, module: Source, name: str | None = None) -> str:
-        """Stores a module, in binary or text form, and returns its digest."""
+        """Stores a module, in binary or text format, and returns its digest."""
         params = [("name", name)] if name else []
         record = self._connection.read("POST", "/v1/modules", params=params, body=opener(module))
         return str(json.loads(record)["digest"])
@@ -137,7 +137,7 @@ class Node:
     def convert_video(self, video: Source, to: str) -> Video:
         """Lets the node convert a video, and returns as soon as the video is on its disk.
 
-        `to` has the format of the new video, its size and other words, such as `webm 720`.
+        `to` has the format of the new video, its size and other options, such as `webm 720`.
         """
         status = self._connection.read(
             "POST", "/v1/videos", params=[("to", to)], body=opener(video), can_repeat=False
@@ -169,7 +169,7 @@ class Node:
         """Lists tasks and runs: those that have not ended first, then the newest.
 
         `failed` selects what ended otherwise than with the outcome `done`. `id` is the beginning of
-        the id of a slice or a task. `token` names another token, which needs the right `admin`. The
+        the id of a slice or a task. `token` names another token, and needs `admin`. The
         pages of the list are fetched as they are needed.
         """
         wanted = {

@@ -1,6 +1,6 @@
 """Reads and writes proofs: docs/design/formats.md, version 2.
 
-The fields of a proof have the names and values of its JSON form. `job.limits.gas` is the member
+The fields of a proof have the names and values of its JSON format. `job.limits.gas` is the field
 `gas` of `limits` of `job`. Digests are hexadecimal digits.
 """
 
@@ -191,14 +191,14 @@ ORDER_8 = 0x7A03AC9277FDC74EC6CC392CFA53202A0F67100D760B3CBA4FD84D3D706A17C7
 SMALL_ORDER = {0, 1, FIELD_PRIME - 1, ORDER_8, FIELD_PRIME - ORDER_8}
 
 
-def is_sound_point(point: bytes) -> bool:
-    """Returns whether the bytes are the only form of a point, and its order is not small."""
+def is_valid_point(point: bytes) -> bool:
+    """Returns whether the bytes canonically encode a point whose order is not small."""
     y = int.from_bytes(point, "little") & ~(1 << 255)
     return y < FIELD_PRIME and y not in SMALL_ORDER
 
 
 def verifies(signer: bytes, message: bytes, signature: bytes) -> bool:
-    """Verifies strictly: each key and each signature has one form.
+    """Verifies strictly: each key and each signature has one encoding.
 
     `cryptography` refuses second forms of signatures, but accepts points of small order, and second
     forms of keys.
@@ -207,13 +207,13 @@ def verifies(signer: bytes, message: bytes, signature: bytes) -> bool:
         Ed25519PublicKey.from_public_bytes(signer).verify(signature, message)
     except InvalidSignature:
         return False
-    return is_sound_point(signer) and is_sound_point(signature[:32])
+    return is_valid_point(signer) and is_valid_point(signature[:32])
 
 
 def read_proof(data: bytes) -> Fields:
-    """Reads the binary form of a proof, and checks its structure and its signature."""
+    """Reads the binary format of a proof, and checks its structure and its signature."""
     if len(data) > PROOF_BYTES_MAX or not data.startswith(MAGIC):
-        raise InvalidProof("the file is not a proof in binary form")
+        raise InvalidProof("the file is not a proof in binary format")
     reader = Reader(data)
     reader.take(len(MAGIC))
     if (version := U16.read(reader)) != VERSION:
@@ -243,30 +243,30 @@ def read_proof(data: bytes) -> Fields:
 
 
 def to_json(fields: Fields) -> Fields:
-    """Returns the JSON form."""
-    form: Fields = {}
+    """Returns the JSON format."""
+    document: Fields = {}
     for name, value in fields.items():
         *path, last = name.split(".")
-        reduce(lambda place, part: place.setdefault(part, {}), path, form)[last] = value
-    return form
+        reduce(lambda place, part: place.setdefault(part, {}), path, document)[last] = value
+    return document
 
 
-def read_json(form: Fields) -> Fields:
-    """Reads the JSON form. Each value must be written as the node writes it."""
+def read_json(document: Fields) -> Fields:
+    """Reads the JSON format. Each value must be written as the node writes it."""
     names = [*CLAIM, *OBSERVED, *PLACE, "batch.path", "signer", "signature"]
-    if form.get("version", VERSION) != VERSION:
+    if document.get("version", VERSION) != VERSION:
         raise InvalidProof(
-            f"the proof has version {form['version']}, and this program reads {VERSION}"
+            f"the proof has version {document['version']}, and this program reads {VERSION}"
         )
     try:
-        fields: Fields = {name: reduce(getitem, name.split("."), form) for name in names}
+        fields: Fields = {name: reduce(getitem, name.split("."), document) for name in names}
         path = b"".join(map(DIGEST.write, fields["batch.path"]))
         data = signed_part(fields) + write_table(PLACE, fields) + path
         data = close(data + bytes.fromhex(fields["signature"]))
     except (LookupError, TypeError, ValueError, AttributeError, OverflowError):
-        raise InvalidProof("the data is not the JSON form of a proof") from None
+        raise InvalidProof("the data is not the JSON format of a proof") from None
     read = read_proof(data)
     # As texts, 1 differs from 1.0 and from true.
-    if json.dumps(to_json(read), sort_keys=True) != json.dumps(form, sort_keys=True):
-        raise InvalidProof("a value differs from the JSON form that the node writes")
+    if json.dumps(to_json(read), sort_keys=True) != json.dumps(document, sort_keys=True):
+        raise InvalidProof("a value differs from the JSON format that the node writes")
     return read

@@ -17,7 +17,7 @@ PROFILES = (
 WORKLOADS = ("transcode", "inference", "module")
 EMPTY = digest(b"").hex()
 
-# Each ending of a guest but `failed`, which has a code: docs/outcomes.md.
+# Each outcome of a guest but `failed`, which has a code: docs/outcomes.md.
 OUTCOMES = """
     done trap_unreachable trap_memory_out_of_bounds trap_table_out_of_bounds
     trap_indirect_call_to_null trap_indirect_call_signature trap_integer_overflow
@@ -28,7 +28,7 @@ OUTCOMES = """
 
 
 def contradiction(proof: Fields) -> str | None:
-    """Returns the first rule that a proof in JSON form breaks."""
+    """Returns the first rule that a proof in JSON format breaks."""
     job, output, gas, engine = (
         proof["job"],
         proof["output"],

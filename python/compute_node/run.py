@@ -29,7 +29,7 @@ class Result:
     outcome: str
     """How the guest ended: `done`, or the code of its failure."""
     proof: bytes = field(repr=False)
-    """The signed proof, in binary form."""
+    """The signed proof, in binary format."""
     path: Path | None
     """The file with the output, if one was wanted."""
     _content: bytes = field(repr=False)
@@ -65,15 +65,15 @@ def run_slice(
             is_done = response.headers["Slice-Outcome"] == "done"
             return response.headers, *receive(response, out if is_done else None)
 
-    answer, path, content = connection.repeat(attempt)
-    slice_id, header = answer["Slice-Id"], answer.get("Slice-Proof")
+    headers, path, content = connection.repeat(attempt)
+    slice_id, header = headers["Slice-Id"], headers.get("Slice-Proof")
     # The node leaves out the header if it would be long.
     proof = b64decode(header) if header else read_proof(connection, slice_id)
-    return Result(answer["Slice-Outcome"], proof, path, content, slice_id, connection)
+    return Result(headers["Slice-Outcome"], proof, path, content, slice_id, connection)
 
 
 def receive(response: httpx.Response, out: FileName | None) -> tuple[Path | None, bytes]:
-    """Returns the body of an answer, or writes it to a file if one is given."""
+    """Returns the body of a response, or writes it to a file if one is given."""
     if out is None:
         return None, response.read()
     with replace_file(out) as file:
@@ -83,7 +83,7 @@ def receive(response: httpx.Response, out: FileName | None) -> tuple[Path | None
 
 
 def read_proof(connection: Connection, slice_id: str) -> bytes:
-    """Returns the stored proof of a slice, in binary form."""
+    """Returns the stored proof of a slice, in binary format."""
     path = f"/v1/proofs/{quote(slice_id, safe='')}"
     return connection.read("GET", path, headers={"Accept": PROOF})
 

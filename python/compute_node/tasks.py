@@ -19,7 +19,7 @@ POLL_SECONDS_MIN, POLL_SECONDS_MAX = 0.01, 1.0
 
 @dataclass(frozen=True)
 class Run:
-    """A task, or a run that has ended. Members that do not apply to it are None."""
+    """A task, or a run that has ended. Fields that do not apply to it are None."""
 
     state: str
     """`waiting`, `running`, `done` or `failed`. A run is `done` even if its guest has failed."""
@@ -65,8 +65,8 @@ class Task:
         limits = {"gas": gas, "timeout_ms": None if timeout is None else round(1000 * timeout)}
         given = [(name, limit) for name, limit in limits.items() if limit is not None]
         path = f"/v1/slices/{self.id}/retry"
-        answer = self._connection.read("POST", path, params=given, can_repeat=False)
-        return Task(self._connection, json.loads(answer)["task"])
+        response = self._connection.read("POST", path, params=given, can_repeat=False)
+        return Task(self._connection, json.loads(response)["task"])
 
     again = retry
 

@@ -13,7 +13,7 @@ NAME_BYTES_MAX = 100
 
 
 def header(name: str, size: int, time_s: int) -> bytes:
-    """Returns a header in the form of GNU tar, without owners."""
+    """Returns a header in the format of GNU tar, without owners."""
     path = os.fsencode(name)
     if len(path) > NAME_BYTES_MAX:
         raise ValueError(f"the name `{name}` is too long to compare it; run the program again")

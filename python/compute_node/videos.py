@@ -22,7 +22,7 @@ class NewVideo:
 
     frames: int
     notes: list[str]
-    """Remarks of the node, for example that the video was cut off."""
+    """Remarks of the node, for example that the video was truncated."""
     path: Path | None
     """The file with the new video, if one was wanted."""
     proof: bytes = field(repr=False)
@@ -51,8 +51,8 @@ class Video:
     def progress(self) -> Iterator[dict[str, Any]]:
         """Yields the status at each change, up to the end of the conversion.
 
-        While the video is `running`, it has `frames`, `frames_done` and `frames_per_second`, each as
-        soon as it is known.
+        While the video is `running`, it has `frames`, `frames_done` and `frames_per_second`, each
+        as soon as it is known.
         """
         status: dict[str, Any] = {}
         pause = POLL_SECONDS_MIN

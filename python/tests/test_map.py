@@ -74,13 +74,13 @@ class MapTest(NodeTest):
         self.node.map("word-count", files, out=out, gas=10_000_000)
         self.assertFalse(set(before.items()) & set(self.results().items()))
 
-    def test_a_new_picture_has_the_ending_of_its_format(self) -> None:
+    def test_a_new_image_has_the_extension_of_its_format(self) -> None:
         files, out = self.write_files(1), self.here / "out"
         with patch("compute_node.mapping.CONVERTERS", ("echo",)):
             for args, name in [("webp 400", "0.txt.webp"), ("webp 400", "0.txt.webp")]:
                 (result,) = self.node.map("echo", files, out=out, args=args)
                 self.assertEqual((result.path, result.output), (out / name, files[0].read_bytes()))
-                files[0].write_text("another picture")
+                files[0].write_text("another image")
             self.assertTrue((out / "0.txt.output").samefile(out / "0.txt.webp"))
             # A file that no run has made stays.
             (out / "0.txt.jpg").write_text("a photograph")
@@ -179,8 +179,9 @@ class MapTest(NodeTest):
     def test_a_busy_node_is_asked_again(self) -> None:
         data, files = self.here / "data", self.write_files(12)
         data.mkdir()
-        rights = ["--right", "run", "--right", "upload", "--right", "admin"]
-        secret, _, config = run_program(data, "token", "new", "a", *rights).stdout.partition("\n")
+        permissions = ["--permission", "run", "--permission", "upload", "--permission", "admin"]
+        made = run_program(data, "token", "new", "a", *permissions).stdout
+        secret, _, config = made.partition("\n")
         (data / "config.toml").write_text(f"{config}\nrequests_per_second = 4\n")
         server = Server(data)
         self.addCleanup(server.kill)

@@ -169,7 +169,7 @@ class RunTest(NodeTest):
         self.assertEqual(raised.exception.problem["title"], "Unprocessable Entity")
         stopped = Server(self.here / "stopped")
         stopped.kill()
-        with self.assertRaisesRegex(NodeError, "does not answer.*start the node"):
+        with self.assertRaisesRegex(NodeError, "does not respond.*start the node"):
             Node(stopped.url).run("echo", b"")
 
     def test_a_refusal_ends_a_long_upload(self) -> None:
@@ -192,7 +192,7 @@ class RunTest(NodeTest):
         self.assertEqual(failed.wait(fail=False).outcome, "trap_unreachable")
         starved = self.node.submit("word-count", b"two words", gas=10)
         self.assertEqual(starved.wait(fail=False).outcome, "out_of_gas")
-        self.assertEqual(starved.again(gas=10**9, timeout=60).wait().outcome, "done")
+        self.assertEqual(starved.retry(gas=10**9, timeout=60).wait().outcome, "done")
 
     def test_a_task_is_followed_and_cancelled(self) -> None:
         task = self.node.submit("echo", b"spin")
@@ -226,8 +226,8 @@ class RunTest(NodeTest):
         request = api["paths"]["/v1/slices"]["get"]
         names = {each["name"] for each in request["parameters"]} - {"max", "after"}
         self.assertEqual(set(Node.runs.__annotations__) - {"return"}, names)
-        members = api["components"]["schemas"]["RunSummary"]["properties"]
-        self.assertEqual(set(Run.__annotations__), set(members))
+        fields = api["components"]["schemas"]["RunSummary"]["properties"]
+        self.assertEqual(set(Run.__annotations__), set(fields))
 
     def test_a_task_survives_the_node(self) -> None:
         server = Server(self.here / "data")
@@ -248,7 +248,7 @@ class AccessTest(NodeTest):
     def test_tokens_and_certificates_are_used(self) -> None:
         data = self.here / "data"
         data.mkdir()
-        made = run_program(data, "token", "new", "alice", "--right", "run").stdout
+        made = run_program(data, "token", "new", "alice", "--permission", "run").stdout
         secret, _, config = made.partition("\n")
         key = VECTORS / "tls/key.pem"
         (self.here / "key.pem").write_bytes(key.read_bytes())

@@ -103,10 +103,10 @@ class ProofTest(unittest.TestCase):
             text = (VECTORS / f"proof-v2-{name}.json").read_text()
             checked = check(data)
             self.assertEqual(checked.fields, json.loads(text))
-            answer = {**json.loads(text), "file": "a", "source": "run", "log": "a line\n"}
+            response = {**json.loads(text), "file": "a", "source": "run", "log": "a line\n"}
             header = base64.b64encode(data).decode()
             forms = [VECTORS / f"proof-v2-{name}.json", text.encode(), text.encode("utf-16")]
-            for form in [*forms, text.encode("utf-8-sig"), answer, header, header.encode()]:
+            for form in [*forms, text.encode("utf-8-sig"), response, header, header.encode()]:
                 self.assertEqual(check(form), checked)
 
     def test_files_and_signer_are_compared_with_the_proof(self) -> None:
@@ -202,11 +202,11 @@ class ProofTest(unittest.TestCase):
             for file, data in zip(files, forged):
                 file.write_bytes(data)
             ran = run_program(Path(folder), "compute", "proof", "validate", "--json", *files)
-        answers = [json.loads(line) for line in ran.stdout.splitlines()]
-        self.assertEqual(len(answers), len(forged), ran.stderr)
-        for answer in answers:
-            self.assertIn(answer.get("code"), codes, answer)
-        return [answer["message"] for answer in answers]
+        responses = [json.loads(line) for line in ran.stdout.splitlines()]
+        self.assertEqual(len(responses), len(forged), ran.stderr)
+        for response in responses:
+            self.assertIn(response.get("code"), codes, response)
+        return [response["message"] for response in responses]
 
     def test_outcomes_and_rules_are_those_of_the_documents(self) -> None:
         table = (ROOT / "docs/outcomes.md").read_text().split("## Errors")[0]

@@ -2,7 +2,7 @@
 
 use crate::support::{Ran, TestNode, Workplace, root};
 
-/// Returns a WAV file of one channel with 16 bits, whose samples rise and fall.
+/// Returns a mono 16-bit WAV file, whose samples rise and fall.
 fn wav(rate: u32, length: u32) -> Vec<u8> {
     let mut file = b"RIFF".to_vec();
     file.extend((36 + 2 * length).to_le_bytes());
@@ -20,7 +20,7 @@ fn convert(here: &Workplace, arguments: &[&str]) -> Ran {
 }
 
 #[test]
-fn only_the_audio_of_a_folder_become_audio() {
+fn only_the_audio_files_of_a_folder_are_converted() {
     let here = Workplace::new();
     here.file("songs/a.wav", wav(8_000, 800));
     here.file("songs/live/b.WAV", wav(44_100, 4_410));
@@ -36,7 +36,7 @@ fn only_the_audio_of_a_folder_become_audio() {
 }
 
 #[test]
-fn audio_of_people_are_converted_to_their_end() {
+fn real_audio_files_are_converted_to_their_end() {
     let here = Workplace::new();
     let file = |name: &str| std::fs::read(root().join("tests/sound/files").join(name)).unwrap();
     let radio = file("radio.aac");
@@ -62,7 +62,7 @@ fn audio_of_people_are_converted_to_their_end() {
 }
 
 #[test]
-fn a_song_keeps_its_names() {
+fn a_song_keeps_its_tags() {
     let here = Workplace::new();
     here.file("a.mp3", std::fs::read(root().join("tests/sound/files/show.mp3")).unwrap());
     let to = ["--to", "opus", "--to", "plain.opus keep=none"];
@@ -76,7 +76,7 @@ fn a_song_keeps_its_names() {
 }
 
 #[test]
-fn several_new_audio_come_from_one_run_with_a_proof() {
+fn several_audio_files_come_from_one_run_with_a_proof() {
     let here = Workplace::new();
     let old = wav(8_000, 800);
     here.file("a.wav", &old);
@@ -98,11 +98,11 @@ fn audio_and_images_need_a_command_each() {
     here.file("a.wav", wav(8_000, 80));
     let ran = convert(&here, &["a.wav", "--to", "opus", "--to", "webp"]);
     assert_eq!(ran.code, 2, "{ran:?}");
-    assert!(ran.stderr.contains("`opus` is an audio file and `webp` is none"), "{ran:?}");
+    assert!(ran.stderr.contains("`opus` is an audio format and `webp` is not"), "{ran:?}");
 }
 
 #[test]
-fn a_file_that_is_no_audio_is_named_with_its_fault() {
+fn a_file_that_is_not_audio_is_named_with_its_fault() {
     let here = Workplace::new();
     here.file("a.mp3", "<!doctype html>");
     let ran = convert(&here, &["a.mp3", "--to", "opus"]);
@@ -115,8 +115,8 @@ fn a_file_that_is_no_audio_is_named_with_its_fault() {
 fn a_client_converts_audio_over_http() {
     let node = TestNode::start();
     let line = "POST /v1/slices?workload=audio&arg=flac+rate%3D16000";
-    let answer = node.request(line, &[("accept", "audio/*")], &wav(8_000, 800));
-    assert_eq!(answer.status(), 200, "{}", answer.text());
-    assert_eq!(answer.headers["content-type"], "audio/flac");
-    assert!(answer.body.starts_with(b"fLaC"));
+    let response = node.request(line, &[("accept", "audio/*")], &wav(8_000, 800));
+    assert_eq!(response.status(), 200, "{}", response.text());
+    assert_eq!(response.headers["content-type"], "audio/flac");
+    assert!(response.body.starts_with(b"fLaC"));
 }

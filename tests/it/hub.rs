@@ -1,4 +1,4 @@
-//! `compute infer` with the name of a model on a hub, which the test serves itself.
+//! `compute infer` with the name of a model on the Hugging Face Hub, which the test mocks.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -8,10 +8,10 @@ use crate::support::{Ran, Workplace, root};
 
 const COMMIT: &str = "0123456789abcdef";
 
-/// A hub with one model. It breaks off the first answer with the weights.
+/// A mock Hub with one model. It truncates the first response with the weights.
 struct Hub {
     address: String,
-    /// Paths of the requests, and the byte from which each asks.
+    /// Paths of the requests, and the offset of each range.
     requests: Arc<Mutex<Vec<(String, usize)>>>,
 }
 
@@ -23,20 +23,20 @@ impl Hub {
         let seen = requests.clone();
         std::thread::spawn(move || {
             for stream in listener.incoming() {
-                answer(stream.unwrap(), &seen);
+                respond(stream.unwrap(), &seen);
             }
         });
         Self { address, requests }
     }
 
-    fn requests_for(&self, ending: &str) -> Vec<usize> {
+    fn requests_for(&self, suffix: &str) -> Vec<usize> {
         let requests = self.requests.lock().unwrap();
-        let found = requests.iter().filter(|(path, _)| path.ends_with(ending));
+        let found = requests.iter().filter(|(path, _)| path.ends_with(suffix));
         found.map(|(_, from)| *from).collect()
     }
 }
 
-fn answer(mut stream: TcpStream, seen: &Mutex<Vec<(String, usize)>>) {
+fn respond(mut stream: TcpStream, seen: &Mutex<Vec<(String, usize)>>) {
     let mut lines = BufReader::new(stream.try_clone().unwrap()).lines().map(Result::unwrap);
     let path = lines.next().unwrap().split(' ').nth(1).unwrap().to_owned();
     let headers: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
@@ -69,36 +69,36 @@ fn a_model_is_fetched_once_by_its_name() {
     let (here, hub) = (Workplace::new(), Hub::start());
     let image = root().join("examples/digits/drawn-7.png");
     let home = here.path("hub");
-    let ask = |offline: &str| {
-        let mut ask = here.command(["compute", "infer", "some/digits", "--top", "1"]);
-        ask.arg(&image).env("HF_ENDPOINT", &hub.address).env("HF_HOME", &home);
-        ask.env("HF_HUB_OFFLINE", offline);
-        Ran::of(ask)
+    let infer = |offline: &str| {
+        let mut infer = here.command(["compute", "infer", "some/digits", "--top", "1"]);
+        infer.arg(&image).env("HF_ENDPOINT", &hub.address).env("HF_HOME", &home);
+        infer.env("HF_HUB_OFFLINE", offline);
+        Ran::of(infer)
     };
-    let refused = ask("1");
+    let refused = infer("1");
     assert_eq!(refused.code, 2, "{refused:?}");
     assert!(refused.stderr.contains("HF_HUB_OFFLINE forbids"), "{refused:?}");
 
-    let fetched = ask("");
+    let fetched = infer("");
     assert_eq!(fetched.code, 0, "{fetched:?}");
     assert!(fetched.stdout.contains("seven 0.991"), "{fetched:?}");
     let froms = hub.requests_for(".onnx");
     assert!(
         froms.len() == 2 && froms[0] == 0 && froms[1] > 0,
-        "a broken answer goes on: {froms:?}"
+        "a truncated download resumes: {froms:?}"
     );
 
-    assert_eq!(ask("1").stdout, fetched.stdout);
-    assert_eq!(hub.requests_for("").len(), 3, "a fetched model is not asked for again");
+    assert_eq!(infer("1").stdout, fetched.stdout);
+    assert_eq!(hub.requests_for("").len(), 3, "a fetched model is not requested again");
 }
 
 #[test]
 fn a_model_that_the_hub_lacks_is_an_error_with_a_remedy() {
     let (here, hub) = (Workplace::new(), Hub::start());
-    here.file("question.txt", "Hello");
-    let mut ask = here.command(["compute", "infer", "some/other", "question.txt"]);
-    ask.env("HF_ENDPOINT", &hub.address).env("HF_HOME", here.path("hub"));
-    let ran = Ran::of(ask);
+    here.file("prompt.txt", "Hello");
+    let mut infer = here.command(["compute", "infer", "some/other", "prompt.txt"]);
+    infer.env("HF_ENDPOINT", &hub.address).env("HF_HOME", here.path("hub"));
+    let ran = Ran::of(infer);
     assert_eq!(ran.code, 2, "{ran:?}");
     assert!(ran.stderr.contains("cannot fetch the model `some/other`"), "{ran:?}");
     assert!(ran.stderr.contains("HF_TOKEN"), "{ran:?}");

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use crate::support::{Ran, TestNode, Workplace, blake3, root};
 
-/// Returns an image in the format BMP, whose bytes are plain enough to write here.
+/// Returns a BMP image, whose bytes are plain enough to write here.
 pub fn bmp(width: u32, height: u32) -> Vec<u8> {
     let row = (width * 3).next_multiple_of(4);
     let bytes = row * height;
@@ -175,7 +175,7 @@ fn images_of_phones_and_scanners_are_converted() {
 }
 
 #[test]
-fn a_moving_image_becomes_a_still_one_with_a_note() {
+fn an_animated_image_becomes_a_still_one_with_a_note() {
     let here = Workplace::new();
     let frame = b",\0\0\0\0\x01\0\x01\0\0\x02\x02L\x01\0";
     let head = b"GIF89a\x01\0\x01\0\x80\0\0\0\0\0\xff\xff\xff";
@@ -200,11 +200,11 @@ fn a_client_that_accepts_images_gets_one_or_an_error() {
     let node = TestNode::start();
     let line = "POST /v1/slices?workload=image&arg=png+8";
     let accept = [("accept", "image/png")];
-    let answer = node.request(line, &accept, &bmp(16, 16));
-    assert_eq!(answer.status(), 200, "{}", answer.text());
-    assert_eq!(answer.headers["content-type"], "image/png");
-    assert_eq!(png_size(&answer.body), (8, 8));
-    assert_eq!(answer.headers["slice-outcome"], "done");
+    let response = node.request(line, &accept, &bmp(16, 16));
+    assert_eq!(response.status(), 200, "{}", response.text());
+    assert_eq!(response.headers["content-type"], "image/png");
+    assert_eq!(png_size(&response.body), (8, 8));
+    assert_eq!(response.headers["slice-outcome"], "done");
     node.request(line, &accept, b"no image").is_error(422, "guest_failed");
     node.request("POST /v1/slices?workload=transcode", &accept, b"x")
         .is_error(406, "not_acceptable");

@@ -1,5 +1,5 @@
-//! Stored models, and the routes by which clients of OpenAI ask them. `tests/openai/check.py` asks
-//! published models by the packages of these clients.
+//! Stored models, and the routes that OpenAI clients use. `tests/openai/check.py` runs published
+//! models through those clients.
 
 use std::path::PathBuf;
 
@@ -9,12 +9,12 @@ use crate::support::{Message, TestNode, Workplace, root};
 
 const ALPHABET: &str = "abcdefghijklmnopqrstuvwxyz";
 
-/// Sides of the model: a number for each token, rounded up to whole groups of weights.
+/// Hidden size of the model: one dimension per token, rounded up to whole groups of weights.
 const TOKENS: usize = 259;
 const WIDTH: usize = 320;
 const INNER: usize = 64;
 
-/// Writes a model that answers each question with the alphabet: each token leads to the next one.
+/// Writes a model that completes each prompt with the alphabet: each token leads to the next one.
 fn alphabet(here: &Workplace) -> PathBuf {
     let one_in_row = |column_of: &dyn Fn(usize) -> Option<usize>| {
         let mut numbers = vec![0.0_f32; TOKENS * WIDTH];
@@ -78,8 +78,8 @@ fn alphabet(here: &Workplace) -> PathBuf {
 }
 
 /// Returns a tokenizer whose tokens are the 256 bytes, under the names that GPT-2 gives them, and
-/// marks.
-fn tokenizer(marks: &[&str]) -> String {
+/// special tokens.
+fn tokenizer(special_tokens: &[&str]) -> String {
     let is_printed = |byte: u8| matches!(byte, b'!'..=b'~' | 0xa1..=0xac | 0xae..=0xff);
     let mut others = (0x100_u32..).filter_map(char::from_u32);
     let name = |byte: u8| if is_printed(byte) { Some(char::from(byte)) } else { others.next() };
@@ -98,7 +98,7 @@ fn tokenizer(marks: &[&str]) -> String {
     });
     json!({
         "version": "1.0",
-        "added_tokens": marks.iter().zip(256..).map(mark).collect::<Vec<_>>(),
+        "added_tokens": special_tokens.iter().zip(256..).map(mark).collect::<Vec<_>>(),
         "pre_tokenizer": bytes,
         "decoder": bytes,
         "model": { "type": "BPE", "vocab": vocabulary, "merges": [] },
@@ -116,7 +116,7 @@ fn chat(node: &TestNode, more: &Value) -> Message {
 }
 
 #[test]
-fn a_stored_model_answers_by_its_name() {
+fn a_stored_model_runs_by_its_name() {
     let here = Workplace::new();
     let folder = alphabet(&here);
     let digits = root().join("examples/digits");
@@ -127,17 +127,17 @@ fn a_stored_model_answers_by_its_name() {
     add(digits.join("digits.onnx").to_str().unwrap(), "digits");
     add(folder.to_str().unwrap(), "some/alphabet");
     std::fs::remove_dir_all(folder).unwrap();
-    here.file("question.txt", "Spell the alphabet.");
+    here.file("prompt.txt", "Spell the alphabet.");
     let image = digits.join("drawn-7.png");
-    let ask = || {
+    let infer = || {
         let seen = here.node(["compute", "infer", "digits", image.to_str().unwrap(), "--top=1"]);
         assert!(seen.stdout.ends_with("seven 0.991\n"), "{seen:?}");
-        let spelled = here.run("compute infer some/alphabet question.txt");
+        let spelled = here.run("compute infer some/alphabet prompt.txt");
         assert_eq!(spelled.stdout, format!("{ALPHABET}\n"), "{spelled:?}");
     };
-    ask();
+    infer();
     let node = TestNode::start_in(&here);
-    ask();
+    infer();
     let listed = node.get("/v1/models").json();
     let name = |model: &Value| format!("{} {}", model["id"], model["task"]).replace('"', "");
     let names: Vec<String> = listed["data"].as_array().unwrap().iter().map(name).collect();
@@ -149,15 +149,15 @@ fn a_stored_model_answers_by_its_name() {
 }
 
 #[test]
-fn a_conversation_has_an_answer_with_a_proof() {
+fn a_conversation_has_a_completion_with_a_proof() {
     let here = Workplace::new();
     let folder = alphabet(&here);
     let added = here.node(["compute", "model", "add", folder.to_str().unwrap()]);
     assert_eq!(added.code, 0, "{added:?}");
     let node = TestNode::start_in(&here);
-    let answer = chat(&node, &json!({}));
-    assert_eq!(answer.status(), 200, "{answer:?}");
-    let (id, body) = (answer.headers["slice-id"].clone(), answer.json());
+    let response = chat(&node, &json!({}));
+    assert_eq!(response.status(), 200, "{response:?}");
+    let (id, body) = (response.headers["slice-id"].clone(), response.json());
     assert_eq!(body["choices"][0]["message"]["content"], ALPHABET);
     assert_eq!(
         (&body["choices"][0]["finish_reason"], &body["slice_id"]),
@@ -168,19 +168,19 @@ fn a_conversation_has_an_answer_with_a_proof() {
     let page = node.get(&format!("/runs/{id}")).text();
     assert!(page.contains("<dd>Spell the alphabet.</dd>") && page.contains(ALPHABET), "{page}");
 
-    let parts = chat(&node, &json!({ "stream": true, "stop": "xyz", "max_tokens": 99 }));
-    assert_eq!(parts.headers["content-type"], "text/event-stream");
-    let text = parts.text();
+    let streamed = chat(&node, &json!({ "stream": true, "stop": "xyz", "max_tokens": 99 }));
+    assert_eq!(streamed.headers["content-type"], "text/event-stream");
+    let text = streamed.text();
     let events: Vec<&str> =
         text.split("\n\n").filter_map(|event| event.strip_prefix("data: ")).collect();
     let (last, events) = events.split_last().unwrap();
     let events: Vec<Value> =
         events.iter().map(|event| serde_json::from_str(event).unwrap()).collect();
-    let words = events.iter().filter_map(|event| event["choices"][0]["delta"]["content"].as_str());
-    assert_eq!(words.collect::<String>(), ALPHABET[..23]);
+    let deltas = events.iter().filter_map(|event| event["choices"][0]["delta"]["content"].as_str());
+    assert_eq!(deltas.collect::<String>(), ALPHABET[..23]);
     assert_eq!(events.last().unwrap()["choices"][0]["finish_reason"], "stop");
     assert_eq!(*last, "[DONE]");
-    assert_eq!(events[0]["slice_id"], parts.headers["slice-id"]);
+    assert_eq!(events[0]["slice_id"], streamed.headers["slice-id"]);
 }
 
 #[test]
@@ -197,18 +197,18 @@ fn clients_of_openai_read_each_error() {
         (json!({ "messages": "Hello" }), 400, "malformed", ""),
         (json!({ "temperature": "hot" }), 400, "malformed", ""),
     ] {
-        let answer = chat(&node, &more);
-        answer.is_error(status, code);
-        let error = &answer.json()["error"];
+        let response = chat(&node, &more);
+        response.is_error(status, code);
+        let error = &response.json()["error"];
         assert_eq!(error["code"], code);
         assert_eq!(error["param"].as_str().unwrap_or_default(), param, "{error}");
-        assert_eq!(error["message"], answer.json()["detail"]);
+        assert_eq!(error["message"], response.json()["detail"]);
         assert_eq!(error["type"], "invalid_request_error");
     }
     let tokens = json!({ "model": "alphabet", "input": [[1, 2]] });
     let refused = node.post("/v1/embeddings", tokens.to_string().as_bytes());
     assert_eq!(refused.json()["error"]["param"], "input");
     node.post("/v1/audio/transcriptions", b"x").is_error(422, "malformed");
-    // Other routes have no such member.
+    // Other routes have no such field.
     assert!(node.get("/v1/proofs/none").json()["error"].is_null());
 }

@@ -1,5 +1,5 @@
-//! The workload `onnx`: questions in, answers of a model out, on the command line and over HTTP.
-//! `tests/onnx/check.py` compares the answers of real models with those of another program.
+//! The workload `onnx`: inference, on the command line and over HTTP.
+//! `tests/onnx/check.py` compares the outputs of real models with those of another program.
 
 mod classical;
 mod graph;
@@ -28,10 +28,10 @@ fn infer(here: &Workplace, arguments: &[&str]) -> Ran {
 }
 
 /// Returns an .npy file.
-fn npy(kind: &str, shape: &str, numbers: &[u8]) -> Vec<u8> {
+fn npy(kind: &str, shape: &str, elements: &[u8]) -> Vec<u8> {
     let header = format!("{{'descr': '{kind}', 'fortran_order': False, 'shape': ({shape}), }}\n");
     let length = u16::try_from(header.len()).unwrap().to_le_bytes();
-    [b"\x93NUMPY\x01\x00", &length[..], header.as_bytes(), numbers].concat()
+    [b"\x93NUMPY\x01\x00", &length[..], header.as_bytes(), elements].concat()
 }
 
 /// Draws a one: a vertical stroke on a square of 28 pixels.
@@ -40,36 +40,36 @@ fn stroke() -> Vec<f32> {
     (0..28 * 28).map(|at| f32::from(u8::from(is_ink(at)))).collect()
 }
 
-fn bytes(numbers: &[f32]) -> Vec<u8> {
-    numbers.iter().flat_map(|number| number.to_le_bytes()).collect()
+fn bytes(elements: &[f32]) -> Vec<u8> {
+    elements.iter().flat_map(|number| number.to_le_bytes()).collect()
 }
 
-/// Returns the numbers of an .npy file, behind its header.
-fn numbers(npy: &[u8]) -> Vec<f32> {
+/// Returns the elements of an .npy file, behind its header.
+fn elements(npy: &[u8]) -> Vec<f32> {
     let header = usize::from(u16::from_le_bytes([npy[8], npy[9]]));
-    let (numbers, []) = npy[10 + header..].as_chunks() else { panic!("{npy:?}") };
-    numbers.iter().map(|number| f32::from_le_bytes(*number)).collect()
+    let (elements, []) = npy[10 + header..].as_chunks() else { panic!("{npy:?}") };
+    elements.iter().map(|number| f32::from_le_bytes(*number)).collect()
 }
 
 #[test]
-fn an_image_is_answered_by_names() {
+fn an_image_is_classified_with_labels() {
     let here = Workplace::new();
     let examples = root().join("examples/digits");
     let ran = infer(&here, &[examples.to_str().unwrap(), "--top", "1"]);
     assert_eq!(ran.code, 0, "{ran:?}");
     assert!(ran.stdout.lines().count() > 1, "{ran:?}");
     for line in ran.stdout.lines() {
-        let (file, answer) = line.split_once("  ").unwrap();
+        let (file, output) = line.split_once("  ").unwrap();
         let digit = file.strip_suffix(".png").unwrap().split('-').next_back().unwrap();
         let name = NAMES[digit.parse::<usize>().unwrap()];
-        assert_eq!(answer.split(' ').next(), Some(name), "{line}");
+        assert_eq!(output.split(' ').next(), Some(name), "{line}");
     }
 }
 
-/// The table in the manual has the answer to each example, and the digest of its file. They are the
-/// same on every machine. `BLESS=1` writes the table.
+/// The table in the manual has the output for each example, and the digest of its file. They are
+/// the same on every machine. `BLESS=1` writes the table.
 #[test]
-fn each_example_has_the_answer_in_the_manual() {
+fn each_example_has_the_output_in_the_manual() {
     const HEAD: &str = "|---|---|---|\n| `drawn-2.png`";
     let path = root().join("docs/models.md");
     let manual = std::fs::read_to_string(&path).unwrap();
@@ -79,13 +79,13 @@ fn each_example_has_the_answer_in_the_manual() {
     let examples = root().join("examples/digits");
     let arguments = [examples.to_str().unwrap(), "--top", "1"];
     let shown = infer(&here, &arguments).stdout;
-    assert_eq!(infer(&here, &[&arguments[..], &["--out", "answers"]].concat()).code, 0);
+    assert_eq!(infer(&here, &[&arguments[..], &["--out", "outputs"]].concat()).code, 0);
     let mut expected = String::new();
     for line in shown.lines() {
-        let (file, answer) = line.split_once("  ").unwrap();
+        let (file, output) = line.split_once("  ").unwrap();
         let name = file.rsplit('/').next().unwrap();
-        let digest = blake3(std::fs::read(here.path(format!("answers/{name}.json"))).unwrap());
-        expected += &format!("| `{name}` | {answer} | `{digest}` |\n");
+        let digest = blake3(std::fs::read(here.path(format!("outputs/{name}.json"))).unwrap());
+        expected += &format!("| `{name}` | {output} | `{digest}` |\n");
     }
     if std::env::var_os("BLESS").is_some() {
         std::fs::write(&path, manual.replace(table, expected.trim_end())).unwrap();
@@ -95,39 +95,39 @@ fn each_example_has_the_answer_in_the_manual() {
 }
 
 #[test]
-fn the_answer_has_the_form_and_the_rows_of_the_question() {
+fn the_output_has_the_format_and_the_rows_of_the_input() {
     let here = Workplace::new();
     let rows = [stroke(), stroke().into_iter().rev().collect(), vec![0.25; 28 * 28]];
     here.file("one.npy", npy("<f4", "1, 1, 28, 28", &bytes(&rows[0])));
     here.file("all.npy", npy("<f4", "3, 1, 28, 28", &bytes(&rows.concat())));
-    // numpy makes numbers of 64 bits by default, and people leave out a batch of one.
+    // numpy uses float64 by default, and people leave out a batch of one.
     let wide = rows[0].iter().flat_map(|number| f64::from(*number).to_le_bytes());
     here.file("wide.npy", npy("<f8", "1, 28, 28", &wide.collect::<Vec<u8>>()));
     let list: Vec<Vec<Vec<&[f32]>>> = vec![vec![rows[0].chunks(28).collect()]];
     here.file("list.json", serde_json::to_vec(&list).unwrap());
-    let questions = ["one.npy", "all.npy", "list.json", "wide.npy"];
-    let ran = infer(&here, &[&questions[..], &["--out", "answers"]].concat());
+    let inputs = ["one.npy", "all.npy", "list.json", "wide.npy"];
+    let ran = infer(&here, &[&inputs[..], &["--out", "outputs"]].concat());
     assert_eq!(ran.code, 0, "{ran:?}");
-    let answer = |name: &str| std::fs::read(here.path("answers").join(name)).unwrap();
-    let (one, all) = (numbers(&answer("one.npy")), numbers(&answer("all.npy")));
+    let output = |name: &str| std::fs::read(here.path("outputs").join(name)).unwrap();
+    let (one, all) = (elements(&output("one.npy")), elements(&output("all.npy")));
     assert_eq!((one.len(), all.len()), (10, 30));
-    assert_eq!(one, all[..10], "each row has the answer that it has alone");
-    assert_eq!(numbers(&answer("wide.npy")), one);
+    assert_eq!(one, all[..10], "each row has the output that it has alone");
+    assert_eq!(elements(&output("wide.npy")), one);
     assert!(one[1] > 0.5, "{one:?}");
-    let json: Value = serde_json::from_slice(&answer("list.json")).unwrap();
+    let json: Value = serde_json::from_slice(&output("list.json")).unwrap();
     let output = &json["outputs"][0];
     assert_eq!(
         (&output["datatype"], output["shape"][1].as_u64()),
         (&Value::from("FP32"), Some(10))
     );
     let listed = output["data"].as_array().unwrap().iter().map(|one| one.as_f64().unwrap() as f32);
-    assert_eq!(listed.collect::<Vec<_>>(), one, "the same tensor has the same answer");
-    let again = infer(&here, &[&questions[..], &["--out", "answers"]].concat());
-    assert!(again.stderr.contains("done: 0 answered, 4 were there already; "), "{again:?}");
+    assert_eq!(listed.collect::<Vec<_>>(), one, "the same tensor has the same output");
+    let again = infer(&here, &[&inputs[..], &["--out", "outputs"]].concat());
+    assert!(again.stderr.contains("done: 0 processed, 4 were there already; "), "{again:?}");
 }
 
 #[test]
-fn a_question_that_does_not_fit_is_named_with_its_fault() {
+fn an_input_that_does_not_fit_is_named_with_its_fault() {
     let here = Workplace::new();
     here.file("short.npy", npy("<f4", "1, 5", &[0; 20]));
     here.file("cut.npy", npy("<f4", "1, 1, 28, 28", &[0; 20]));
@@ -177,15 +177,15 @@ fn form(assets: &[&[u8]], slice: &[u8]) -> Vec<u8> {
 const FORM: [(&str, &str); 2] =
     [("content-type", "multipart/form-data; boundary=x"), ("accept", "application/octet-stream")];
 
-/// A damaged model is an answer with a reason, whatever it contains.
+/// A damaged model ends in an outcome with a reason, whatever it contains.
 #[test]
 fn damaged_models_end_in_an_outcome() {
     let node = TestNode::start();
-    let (model, question) = (std::fs::read(digits()).unwrap(), npy("<f4", "1, 28, 28", &[0; 3136]));
+    let (model, input) = (std::fs::read(digits()).unwrap(), npy("<f4", "1, 28, 28", &[0; 3136]));
     let line = "POST /v1/slices?workload=onnx&arg=top%3D1";
-    let answer = node.request(line, &FORM, &form(&[&model], &question));
-    assert_eq!((answer.status(), &*answer.headers["slice-outcome"]), (200, "done"));
-    assert!(answer.text().starts_with("[{\"label\":\""), "{}", answer.text());
+    let response = node.request(line, &FORM, &form(&[&model], &input));
+    assert_eq!((response.status(), &*response.headers["slice-outcome"]), (200, "done"));
+    assert!(response.text().starts_with("[{\"label\":\""), "{}", response.text());
     let mut failed = 0;
     for seed in 0..60 {
         let places = noise(seed, 12);
@@ -199,9 +199,9 @@ fn damaged_models_end_in_an_outcome() {
         if seed % 10 == 0 {
             damaged.truncate(damaged.len() / (1 + seed as usize / 10));
         }
-        let answer = node.request(line, &FORM, &form(&[&damaged], &question));
-        assert_eq!(answer.status(), 200, "seed {seed}: {}", answer.text());
-        failed += u32::from(answer.headers["slice-outcome"] != "done");
+        let response = node.request(line, &FORM, &form(&[&damaged], &input));
+        assert_eq!(response.status(), 200, "seed {seed}: {}", response.text());
+        failed += u32::from(response.headers["slice-outcome"] != "done");
     }
     assert!(failed > 5, "only {failed} models were damaged where it matters");
 }
@@ -210,7 +210,7 @@ fn damaged_models_end_in_an_outcome() {
 fn labels_have_a_name_for_each_class() {
     let here = Workplace::new();
     let drawn = root().join("examples/digits/drawn-2.png");
-    let asked = |labels: &str| {
+    let classify = |labels: &str| {
         here.file("labels.txt", labels);
         infer(&here, &[drawn.to_str().unwrap(), "--top", "1", "--labels", "labels.txt"])
     };
@@ -219,10 +219,10 @@ fn labels_have_a_name_for_each_class() {
         lines.lines().enumerate().map(|(index, name)| format!("{index},{name}")).collect();
     let numbered = numbered.join("\r\n");
     for labels in [&format!("\n{lines}\n\n"), &numbered, &format!("index,name\n{numbered}")] {
-        let ran = asked(labels);
+        let ran = classify(labels);
         assert!(ran.code == 0 && ran.stdout.contains("TWO"), "{labels}: {ran:?}");
     }
-    let ran = asked(&format!("{lines}\nTEN"));
+    let ran = classify(&format!("{lines}\nTEN"));
     assert!(ran.stderr.contains("has 11 names, and the model has 10 classes"), "{ran:?}");
     assert_eq!(ran.code, 1, "{ran:?}");
 }
@@ -233,28 +233,28 @@ fn language() -> PathBuf {
 }
 
 #[test]
-fn a_folder_from_a_hub_answers_texts_by_names() {
+fn a_model_folder_classifies_texts_with_labels() {
     let (here, model) = (Workplace::new(), language());
     let texts = model.join("texts");
     let arguments = ["compute", "infer", model.to_str().unwrap(), texts.to_str().unwrap()];
     let ran = here.node(arguments);
     assert_eq!((ran.code, ran.stdout.lines().count()), (0, 5), "{ran:?}");
     for line in ran.stdout.lines() {
-        let (file, answer) = line.split_once("  ").unwrap();
+        let (file, output) = line.split_once("  ").unwrap();
         let name = file.rsplit('/').next().unwrap().strip_suffix(".txt").unwrap();
         assert_eq!(
-            answer.split(' ').next().map(str::to_lowercase).as_deref(),
+            output.split(' ').next().map(str::to_lowercase).as_deref(),
             Some(name),
             "{line}"
         );
-        assert!(answer.contains(" 1.000, "), "the scores are probabilities: {line}");
+        assert!(output.contains(" 1.000, "), "the scores are probabilities: {line}");
     }
     let ran = here.node(["compute", "infer", texts.to_str().unwrap(), "a.txt"]);
     assert!(ran.stderr.contains("neither model.onnx nor onnx/model.onnx"), "{ran:?}");
 }
 
 #[test]
-fn a_text_has_one_answer_however_it_is_saved() {
+fn a_text_has_one_output_however_it_is_saved() {
     let here = Workplace::new();
     let wide = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
     let (text, windows) = ("für\ndas", "für\r\ndas\r\n");
@@ -267,10 +267,10 @@ fn a_text_has_one_answer_however_it_is_saved() {
     let files =
         ["compute", "infer", model.to_str().unwrap(), "--tokenizer", tokenizer.to_str().unwrap()];
     let ran = here.node([&files[..], &["unix.txt", "notepad.txt", "utf-16.txt"]].concat());
-    let answers = ran.stdout.lines().map(|line| line.split_once("  ").unwrap().1);
-    let answers: Vec<&str> = answers.collect();
-    assert!(answers.len() == 3 && answers[0].starts_with("German 0.9"), "{ran:?}");
-    assert_eq!([answers[0]; 3], answers[..]);
+    let outputs = ran.stdout.lines().map(|line| line.split_once("  ").unwrap().1);
+    let outputs: Vec<&str> = outputs.collect();
+    assert!(outputs.len() == 3 && outputs[0].starts_with("German 0.9"), "{ran:?}");
+    assert_eq!([outputs[0]; 3], outputs[..]);
     for (file, reason) in [("latin.txt", "no text in UTF-8"), ("empty.txt", "the text is empty")] {
         let ran = here.node([&files[..], &[file]].concat());
         assert!(ran.code == 1 && ran.stderr.contains(reason), "{ran:?}");
@@ -278,31 +278,31 @@ fn a_text_has_one_answer_however_it_is_saved() {
 }
 
 #[test]
-fn a_text_is_answered_over_http() {
+fn a_text_is_classified_over_http() {
     let node = TestNode::start();
     let read = |name: &str| std::fs::read(language().join(name)).unwrap();
     let (model, tokenizer, config) =
         (read("model.onnx"), read("tokenizer.json"), read("config.json"));
     let line = "POST /v1/slices?workload=onnx&arg=top%3D1";
     for assets in [[&*model, &*tokenizer, &*config], [&*model, &*config, &*tokenizer]] {
-        let answer = node.request(line, &FORM, &form(&assets, "Il sole è già alto.".as_bytes()));
-        assert!(answer.text().starts_with("[{\"label\":\"Italian\""), "{}", answer.text());
+        let response = node.request(line, &FORM, &form(&assets, "Il sole è già alto.".as_bytes()));
+        assert!(response.text().starts_with("[{\"label\":\"Italian\""), "{}", response.text());
     }
     let damaged = &tokenizer[..tokenizer.len() / 2];
     let line = format!("{line}&fail=true");
-    let answer = node.request(&line, &FORM, &form(&[&model, damaged], b"x"));
-    assert_eq!(answer.status(), 422);
-    assert!(answer.text().contains("no usable tokenizer.json"), "{}", answer.text());
+    let response = node.request(&line, &FORM, &form(&[&model, damaged], b"x"));
+    assert_eq!(response.status(), 422);
+    assert!(response.text().contains("no usable tokenizer.json"), "{}", response.text());
 }
 
-/// The question for each small model, and what an answer is of each number.
+/// The input of each small model, and the function from an input element to its output.
 const X: [f32; 4] = [-4.0, -1.0, 0.5, 7.0];
 type Function = fn(f32) -> f32;
 
-/// Some exporters write the activation HardSwish as four operators. The guest puts them together
-/// again, and leaves alone what only looks alike.
+/// Some exporters write the activation HardSwish as four operators. The guest fuses them,
+/// and leaves alone what only looks alike.
 #[test]
-fn operators_that_are_put_together_have_the_same_answer() {
+fn fused_operators_have_the_same_output() {
     const SUM: Operator = ("Add", ["x", "three", ""]);
     const CLIP: Operator = ("Clip", ["0", "zero", "six"]);
     const PRODUCT: Operator = ("Mul", ["x", "1", ""]);
@@ -336,7 +336,7 @@ fn operators_that_are_put_together_have_the_same_answer() {
 /// Factors and terms behind an operator become a part of it. Nothing else that reads its result or
 /// its weights changes.
 #[test]
-fn numbers_that_join_an_operator_have_the_same_answer() {
+fn folded_constants_have_the_same_output() {
     const CONV: Operator = ("Conv", ["x", "weights", ""]);
     const CONV_WITH_TERMS: Operator = ("Conv", ["x", "weights", "terms"]);
     const TWICE: Operator = ("Mul", ["0", "two", ""]);
@@ -396,7 +396,7 @@ fn small_scores_and_infinite_numbers_keep_their_size() {
     assert_close(&here, (&masked, &constants), &[-10.0]);
 }
 
-/// Asserts the answer of a model to `X`.
+/// Asserts the output of a model for `X`.
 #[track_caller]
 fn assert_close(
     here: &Workplace,
@@ -407,9 +407,9 @@ fn assert_close(
     here.file("net.onnx", graph::model(operators, constants));
     let ran = here.node(["compute", "infer", "net.onnx", "x.npy", "--out", "out"]);
     assert_eq!(ran.code, 0, "{operators:?}: {ran:?}");
-    let answer = here.path("out/x.npy");
-    let found = numbers(&std::fs::read(&answer).unwrap());
-    std::fs::remove_file(answer).unwrap();
+    let output = here.path("out/x.npy");
+    let found = elements(&std::fs::read(&output).unwrap());
+    std::fs::remove_file(output).unwrap();
     let is_close = |(found, expected): (&f32, &f32)| (found - expected).abs() < 1e-5;
     assert!(
         found.len() == expected.len() && found.iter().zip(expected).all(is_close),

@@ -107,9 +107,9 @@ pub fn confinement(modules: &Modules) {
     }
 }
 
-/// Writes each event as one line. Control characters are escaped, so that strangers' text cannot
-/// begin another line or control a terminal. There are no colours, so that no escape sequence has
-/// to pass.
+/// Writes each event as one line. Control characters are escaped, so that untrusted text cannot
+/// begin another line or control a terminal. There are no colors, so that no escape sequence has to
+/// pass.
 fn lines<S, W>(
     format: LogFormat,
     sink: impl Fn() -> W + Send + Sync + 'static,
@@ -188,7 +188,7 @@ mod tests {
             + "\r\n{\"level\":\"ERROR\"}\n\u{1b}[2J"
     }
 
-    /// Returns the line of an event with a stranger's text in every field.
+    /// Returns the line of an event with untrusted text in every field.
     fn written(format: LogFormat) -> String {
         let bytes = Arc::<Mutex<Vec<u8>>>::default();
         let sink = bytes.clone();

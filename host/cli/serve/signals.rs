@@ -24,7 +24,7 @@ pub const SIGNALS: [(c_int, SignalEffect); 15] = [
     (libc::SIGINT, SignalEffect::End),
     (libc::SIGTERM, SignalEffect::End),
     (libc::SIGQUIT, SignalEffect::End),
-    // Power failure; limit of processor time.
+    // Power failure; limit of CPU time.
     (libc::SIGPWR, SignalEffect::End),
     (libc::SIGXCPU, SignalEffect::End),
     // Also sent when the terminal hangs up.

@@ -1,4 +1,4 @@
-//! `node compute proof check`: answers a buyer's questions about a proof in sentences.
+//! `node compute proof check`: explains a proof to a buyer, and compares files with it.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -10,7 +10,7 @@ use indicatif::{HumanBytes, HumanCount};
 use serde_json::{Value, json};
 
 use super::outputs::{Fit, compare, digest_at};
-use super::{known_args, read, words};
+use super::{describe_owner, known_args, read};
 use crate::{ExitStatus, print, printable};
 use compute_base::key::KeyOwner;
 use compute_base::program;
@@ -28,13 +28,13 @@ const HEAD_BYTES: u64 = 16;
 
 #[derive(Args)]
 pub struct CheckArgs {
-    /// A proof in binary or JSON form, or a certificate
+    /// A proof in binary or JSON format, or a certificate
     #[arg(value_name = "PROOF")]
     proof: PathBuf,
-    /// The file that the program is said to have read
+    /// The input file to compare with the proof
     #[arg(long, value_name = "FILE")]
     input: Option<PathBuf>,
-    /// The file that it is said to have written; repeat it for several
+    /// An output file to compare with the proof; repeat it for several
     #[arg(long = "output", value_name = "FILE")]
     outputs: Vec<PathBuf>,
     /// Print one JSON object instead
@@ -47,13 +47,13 @@ Examples:
   node compute proof check lake.webp.proof --output lake.webp
   node compute proof check lake.webp.proof --input lake.jpg --output lake.webp
 
-Exit codes: 0 signed, and the files fit; 1 not signed, or a file does not fit; 2 an error, or only a
-run can tell.";
+Exit codes: 0 signed, and the files match; 1 not signed, or a file does not match; 2 an error, or
+only a run can tell.";
 
 /// A file of the buyer, compared with the proof.
 struct OwnFile<'a> {
     path: &'a Path,
-    /// The part of the file in the run, as the proof has it.
+    /// The role of the file in the run: `read` or `wrote`.
     did: &'static str,
     fit: Fit,
 }
@@ -91,14 +91,14 @@ pub fn check(args: &CheckArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitSta
         let said = json!({
             "valid": true,
             "signer": proof.signer(),
-            "owner": words(&owner),
+            "owner": describe_owner(&owner),
             "outcome": proof.outcome().code().0,
             "input": fit_of(&files, "read"),
             "output": fit_of(&files, "wrote"),
         });
         said.to_string() + "\n"
     } else {
-        // A named file is the question, so its answer comes first.
+        // The user asks about the named files, so their lines come first.
         let mut lines: Vec<String> = files.iter().map(told).collect();
         lines.extend([signature(&proof, &owner), run(&proof, known_args.as_deref())]);
         let input = args.input.as_deref().map_or("INPUT".into(), Path::to_string_lossy);
@@ -110,7 +110,7 @@ pub fn check(args: &CheckArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitSta
             (None, false) => ", with the arguments and assets of the run",
         };
         lines.push(format!(
-            "Whether all this is true, another run tells: {program} compute verify {name} \
+            "To verify the claim, run it again: {program} compute verify {name} \
             {input}{needs}"
         ));
         lines.iter().map(|line| printable(line) + "\n").collect()
@@ -142,7 +142,7 @@ fn signature(proof: &SliceProof, owner: &KeyOwner) -> String {
             "The proof is signed by {signer}, a key that you have not trusted yet. If you know \
             whose it is: node key trust add NAME {signer}"
         ),
-        owner => format!("The proof is signed by {}: {signer}.", words(owner)),
+        owner => format!("The proof is signed by {}: {signer}.", describe_owner(owner)),
     }
 }
 
@@ -178,14 +178,14 @@ fn told(own: &OwnFile<'_>) -> String {
         Fit::No => format!("`{path}` is NOT the {kind} that the program {did}."),
         Fit::Unknown => format!(
             "`{path}` is NOT shown to be what the program wrote: it wrote several files together, \
-            and the others are missing, or one of them is another one. A run tells them apart: open \
-            the page that `{} compute proof page` writes.",
+            and the others are missing, or one of them is another one. A run tells them apart: \
+            open the page that `{} compute proof page` writes.",
             program::name()
         ),
     }
 }
 
-/// Returns the word for a file: an image or an audio file has its own.
+/// Returns the noun for a file: `image`, `audio` or `file`.
 fn kind_of(path: &Path) -> &'static str {
     let mut head = Vec::new();
     let read = File::open(path).and_then(|file| file.take(HEAD_BYTES).read_to_end(&mut head));

@@ -20,7 +20,7 @@ const FILES_MAX: usize = 10_000;
 /// Most files among which the new ones of a conversion are searched.
 const BESIDE_MAX: usize = 16;
 
-/// Bytes of a block, in which each file of an archive begins, and of the two at its end.
+/// Size of a tar block, at which each file begins, and of the two blocks that end an archive.
 const BLOCK_BYTES: u64 = 512;
 const END_BYTES: u64 = 2 * BLOCK_BYTES;
 

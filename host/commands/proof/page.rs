@@ -18,22 +18,21 @@ use compute_proof::{Blob, Job, SliceProof};
 use compute_sandbox::MeterFor;
 use compute_slices::verify::{PACKED_BYTES_MAX, Packed, PackedFile, page};
 
-/// Beginning of the digest of its script, which differs between the pages of several versions.
+/// Prefix of the hash of the page's script, which differs between versions.
 const SCRIPT: &str = "'sha256-";
 
 #[derive(Args)]
 pub struct PageArgs {
-    /// A proof, which the page then has with all its files; or else the page to write, for any
-    /// proof
+    /// A proof to embed in the page with all its files; or the path of an empty page for any proof
     #[arg(default_value = "verify.html", value_name = "PROOF|PAGE")]
     file: PathBuf,
     /// The page to write; `-` for standard output [default: beside the proof]
     #[arg(value_name = "PAGE")]
     page: Option<PathBuf>,
-    /// The file that the program has read [default: the one beside the proof, if it is there]
+    /// The input file of the run [default: the one beside the proof, if it is there]
     #[arg(long, value_name = "FILE")]
     input: Option<PathBuf>,
-    /// A file that it has written; repeat it for several [default: those beside the proof]
+    /// An output file of the run; repeat it for several [default: those beside the proof]
     #[arg(long = "output", value_name = "FILE")]
     outputs: Vec<PathBuf>,
     /// An argument of the program [default: as this node has run it]
@@ -53,8 +52,8 @@ Examples:
   node compute proof page answer.proof mail.html --input photo.jpg --asset model.onnx
   node compute proof page verify.html
 
-With a proof, the page has all that a buyer needs: the proof, the files, the arguments and the
-program. It runs the program again in his browser, without a network. Without a proof, he drops the
+With a proof, the page embeds all that a buyer needs: the proof, the files, the arguments and the
+program. It runs the program again in the browser, offline. Without a proof, the buyer drops the
 files on it.";
 
 pub fn write(args: &PageArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {

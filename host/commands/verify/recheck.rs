@@ -22,8 +22,8 @@ use compute_slices::modules::StoredError;
 use compute_slices::verify::{self, GuestError, GuestReader, NamedGuest, Verdict, Verifier};
 
 /// Result of a check without a run.
-const AT_ONCE: &str = "the model gives this answer; it has read question and answer at once, and the \
-                       run was not repeated";
+const ONE_PASS: &str = "the model generates this completion; it was verified in one forward pass, \
+                        without repeating the run";
 
 pub fn recheck(
     args: &VerifyArgs,
@@ -57,19 +57,19 @@ pub fn recheck(
             let run_args = proof::known_args(&proof, data_dir).unwrap_or_default();
             let assets = proof.job().assets.clone();
             let defaults = JobDefaults { limits, world, assets, args: run_args };
-            let mut case = args.job.case.case(file, config, defaults, &mut spool)?;
+            let mut inputs = args.job.inputs.resolve(file, config, defaults, &mut spool)?;
             if let Some(model) = &args.model {
-                add_model(&mut case.settings, model, &proof)?;
+                add_model(&mut inputs.settings, model, &proof)?;
             }
             let verdict = match &args.answer {
                 Some(answer) => {
                     let answer = read_asset("answer", answer)?;
-                    verify::check_answer(verifier, &proof, &guest, &case, answer)
+                    verify::check_answer(verifier, &proof, &guest, &inputs, answer)
                 }
-                None => verify::recheck(verifier, &proof, &guest, &case, engines),
+                None => verify::recheck(verifier, &proof, &guest, &inputs, engines),
             };
             match (verdict, wasm) {
-                (Verdict::Agree, Some(wasm)) => engines::recheck_in_v8(&proof, &wasm, &case)?,
+                (Verdict::Agree, Some(wasm)) => engines::recheck_in_v8(&proof, &wasm, &inputs)?,
                 (verdict, _) => verdict,
             }
         }
@@ -96,8 +96,8 @@ pub fn recheck(
         });
         print(format!("{object}\n").as_bytes())?;
     } else {
-        let agrees_at_once = args.answer.as_ref().filter(|_| verdict == Verdict::Agree);
-        let why = why.or_else(|| agrees_at_once.map(|_| AT_ONCE));
+        let one_pass = args.answer.as_ref().filter(|_| verdict == Verdict::Agree);
+        let why = why.or_else(|| one_pass.map(|_| ONE_PASS));
         let why = why.map(|why| format!(": {}", printable(why))).unwrap_or_default();
         print(format!("{word}{why}\n").as_bytes())?;
     }
@@ -146,8 +146,8 @@ fn claimed_guest(
     match job.modules.as_slice() {
         [] => reader.of_job(proof.job()).map_err(|error| match error {
             GuestError::Stored(StoredError::NotFound(key)) => anyhow::anyhow!(
-                "the program of this proof, {key}, is not here. The node that ran it writes it to a \
-                file: `compute module export {key} program.wasm`. Then add --module program.wasm"
+                "the program of this proof, {key}, is not here. The node that ran it writes it to \
+                a file: `compute module export {key} program.wasm`. Then add --module program.wasm"
             ),
             error => error.into(),
         }),

@@ -1,5 +1,5 @@
-//! Style and scripts of the page. The address of each contains its digest. So a browser may cache
-//! the file for ever, and still loads a new version at once.
+//! Style sheet and scripts of the web UI. The URL of each contains its digest, so a browser may
+//! cache the file forever, and still loads a new version at once.
 
 use std::sync::LazyLock;
 
@@ -40,10 +40,10 @@ pub static ASSETS: LazyLock<[PageAsset; 7]> = LazyLock::new(|| {
     })
 });
 
-/// Answers the request for an asset.
+/// Serves an asset.
 pub async fn asset(uri: Uri, headers: HeaderMap) -> Result<Response, HttpProblem> {
     let asset = ASSETS.iter().find(|asset| asset.path == uri.path());
-    let asset = asset.ok_or_else(|| HttpProblem::internal("the page has no such asset"))?;
+    let asset = asset.ok_or_else(|| HttpProblem::internal("the web UI has no such asset"))?;
     Ok(asset.respond(&uri, &headers))
 }
 

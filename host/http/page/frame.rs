@@ -1,4 +1,4 @@
-//! HTML frame of the page: the document, its navigation for keyboards and screen readers, and the
+//! HTML frame of the web UI: the document, its navigation for keyboards and screen readers, and the
 //! response headers.
 
 use maud::{DOCTYPE, Markup, html};

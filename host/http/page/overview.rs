@@ -48,7 +48,7 @@ pub fn render(state: &AppState, caller: &Caller) -> Markup {
                 dd {
                     (caller.name())
                     @if !is_admin {
-                        ", with the rights " (permissions.join(", "))
+                        ", with the permissions " (permissions.join(", "))
                     }
                 }
             }

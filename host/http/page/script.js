@@ -1,6 +1,6 @@
 "use strict";
 
-// Script of the page, which is complete without it. The script refreshes the parts, uploads and
+// Script of the web UI, which can be read without it. The script refreshes the parts, uploads and
 // removes modules, and copies and saves proofs. It sends requests to the page's own node only, and
 // none while the page is hidden.
 (() => {
@@ -118,8 +118,7 @@
             failing.delete(name);
         } catch (error) {
             failing.add(name);
-            const isOffline = error instanceof TypeError;
-            const reason = isOffline ? "the node does not answer" : error.message;
+            const reason = reasonOf(error);
             announce("freshness", `Not up to date: ${reason}.`);
         }
         if (failing.size === 0) {
@@ -215,7 +214,7 @@
                 showReport(file, answer);
             }
         } catch {
-            const reason = "the node does not answer, or the file cannot be read";
+            const reason = "the node does not respond, or the file cannot be read";
             announce("upload-status", `${fileName} is not added: ${reason}.`);
         } finally {
             button.disabled = false;
@@ -240,7 +239,7 @@
             announce("upload-status", `${name} ${result}${reason}.`);
             await refreshModules();
         } catch {
-            announce("upload-status", `${name} is not removed: the node does not answer.`);
+            announce("upload-status", `${name} is not removed: the node does not respond.`);
         } finally {
             button.disabled = false;
         }
@@ -259,7 +258,7 @@
             const reason = response.ok ? "The task has ended." : printable(answer.detail);
             announce("cancel-status", reason);
         } catch {
-            announce("cancel-status", "The task is not cancelled: the node does not answer.");
+            announce("cancel-status", "The task is not cancelled: the node does not respond.");
             button.disabled = false;
         }
     }
@@ -276,7 +275,7 @@
             }
             announce("retry-status", printable(answer.detail));
         } catch {
-            announce("retry-status", "The task is not submitted: the node does not answer.");
+            announce("retry-status", "The task is not submitted: the node does not respond.");
         }
         button.disabled = false;
     }
@@ -297,6 +296,25 @@
                 use(files);
             }
         });
+    }
+
+    // Passes the files that are chosen in the form `name`, or dropped on it, to `use`.
+    function acceptFiles(name, use) {
+        const chosen = byId(`${name}-files`);
+        byId(`${name}-choose`).addEventListener("click", () => chosen.click());
+        chosen.addEventListener("change", () => {
+            if (chosen.files.length > 0) {
+                use([...chosen.files]);
+            }
+            // Without this, a second choice of the same files would be no change.
+            chosen.value = "";
+        });
+        acceptDrops(byId(`${name}-drop`), use);
+    }
+
+    // Returns the message for a failed request. `fetch` throws a TypeError if the node is offline.
+    function reasonOf(error) {
+        return error instanceof TypeError ? "the node does not respond" : error.message;
     }
 
     // Works on files, some at once. `work` returns whether it succeeded. `report` gets the numbers
@@ -440,6 +458,7 @@
     // For the other scripts of the page.
     globalThis.page = {
         acceptDrops,
+        acceptFiles,
         announce,
         at,
         byId,
@@ -447,6 +466,7 @@
         element,
         offers,
         printable,
+        reasonOf,
         workOnAll,
     };
 })();

@@ -44,7 +44,7 @@ impl TokenCounters {
     /// Counts what a request has used: gas, and bytes that were read and hashed.
     pub fn usage(&self, tenant: &Tenant, gas: u64, bytes: u64) {
         let label = self.label(tenant);
-        // A request that used no gas was answered from a cache.
+        // A request that used no gas was served from a cache.
         if gas > 0 {
             self.runs.with_label_values(&[label]).inc();
         }

@@ -7,15 +7,15 @@ use compute_slices::job::{AUDIO, IMAGE, IncludedModule, MUX};
 
 pub struct MediaKind {
     pub module: &'static IncludedModule,
-    /// The word for one file, and for several.
+    /// The noun for one file, and for several.
     pub noun: &'static str,
     pub plural: &'static str,
     /// Name that the guest gives to a new file if its argument names only a format.
     pub stem: &'static str,
     /// Keys of the new files in `--json`: the standard one, and its released alias.
     pub json_keys: [&'static str; 2],
-    /// Endings of its files in a directory.
-    pub endings: &'static [&'static str],
+    /// Extensions of its files in a directory.
+    pub extensions: &'static [&'static str],
 }
 
 static IMAGES: MediaKind = MediaKind {
@@ -24,7 +24,7 @@ static IMAGES: MediaKind = MediaKind {
     plural: "images",
     stem: "picture",
     json_keys: ["images", "pictures"],
-    endings: &[
+    extensions: &[
         "jpg", "jpeg", "png", "webp", "gif", "bmp", "qoi", "tif", "tiff", "jfif", "jpe", "heic",
         "heif", "hif", "apng",
     ],
@@ -36,7 +36,7 @@ static AUDIO_FILES: MediaKind = MediaKind {
     plural: "audio files",
     stem: "sound",
     json_keys: ["audio", "sounds"],
-    endings: AUDIO_EXTENSIONS,
+    extensions: AUDIO_EXTENSIONS,
 };
 
 static VIDEOS: MediaKind = MediaKind {
@@ -45,7 +45,7 @@ static VIDEOS: MediaKind = MediaKind {
     plural: "videos",
     stem: "film",
     json_keys: ["videos", "films"],
-    endings: &["mp4", "m4v", "mov", "qt", "mkv", "webm", "3gp", "3g2"],
+    extensions: &["mp4", "m4v", "mov", "qt", "mkv", "webm", "3gp", "3g2"],
 };
 
 const VIDEO_FORMATS: [&str; 2] = ["webm", "mp4"];
@@ -60,43 +60,45 @@ impl MediaKind {
 
     /// Returns the kind that writes the formats of all new files.
     pub fn of(to: &[String]) -> anyhow::Result<&'static Self> {
-        let format = |to: &str| {
-            let name = to.split_whitespace().next().unwrap_or_default();
-            name.rsplit('.').next().unwrap_or_default().to_lowercase()
-        };
-        let is_video = |to: &String| VIDEO_FORMATS.contains(&&*format(to));
-        // One image of a video has a time, and a moving one a range.
+        let is_video = |to: &String| VIDEO_FORMATS.contains(&&*format_of(to));
+        // A frame of a video has a time, and an animation has a range.
         let has = |to: &String, key| to.split_whitespace().any(|word| word.starts_with(key));
         let has_range =
             |to| ["from=", "to=", "start=", "length="].into_iter().any(|key| has(to, key));
-        let is_frame = |to| has(to, "at=") || format(to) == "webp" && has_range(to);
+        let is_frame = |to| has(to, "at=") || format_of(to) == "webp" && has_range(to);
         if to.iter().any(|to| is_video(to) || is_frame(to)) {
             return match to.iter().find(|to| !is_video(to) && !is_frame(to)) {
                 None => Ok(&VIDEOS),
                 Some(other) => bail!(
-                    "`{other}` is no video; for an image of the video, add its time, as in --to \
-                    'jpg 640 at=3s', and convert audio with another command"
+                    "`{other}` is not a video format; to extract a frame, add its time, as in \
+                     --to 'jpg 640 at=3s', and convert audio with a separate command"
                 ),
             };
         }
-        let is_audio = |to: &&String| AUDIO_FORMATS.contains(&&*format(to));
-        let is_known = |to: &&String| is_audio(to) || IMAGE_FORMATS.contains(&&*format(to));
+        let is_audio = |to: &&String| AUDIO_FORMATS.contains(&&*format_of(to));
+        let is_known = |to: &&String| is_audio(to) || IMAGE_FORMATS.contains(&&*format_of(to));
         if let Some(to) = to.iter().find(|to| !is_known(to)) {
             bail!(
-                "`{to}` names no format of new files: images become jpg, png, webp or avif, \
-                audio wav, flac or opus, and videos webm or mp4"
+                "`{to}` names no output format: images become jpg, png, webp or avif, \
+                 audio wav, flac or opus, and videos webm or mp4"
             );
         }
         let (audio, images): (Vec<_>, Vec<_>) = to.iter().partition(is_audio);
         match (audio.first(), images.first()) {
             (Some(audio), Some(image)) => bail!(
-                "`{audio}` is an audio file and `{image}` is none; convert audio and images with a \
-                command for each"
+                "`{audio}` is an audio format and `{image}` is not; convert audio and images with \
+                 separate commands"
             ),
             (Some(_), None) => Ok(&AUDIO_FILES),
             _ => Ok(&IMAGES),
         }
     }
+}
+
+/// Returns the format of the output that `to` describes, which is also its extension.
+pub fn format_of(to: &str) -> String {
+    let name = to.split_whitespace().next().unwrap_or_default();
+    name.rsplit('.').next().unwrap_or_default().to_lowercase()
 }
 
 #[cfg(test)]
@@ -118,6 +120,6 @@ mod tests {
         let error = noun_of(&["mp3"]).unwrap_err();
         assert!(error.contains("audio wav, flac or opus"), "{error}");
         let error = noun_of(&["opus", "webp"]).unwrap_err();
-        assert!(error.starts_with("`opus` is an audio file and `webp` is none"), "{error}");
+        assert!(error.starts_with("`opus` is an audio format and `webp` is not"), "{error}");
     }
 }

@@ -1,4 +1,4 @@
-//! Names and places of new files.
+//! Names and paths of the output files.
 
 use std::collections::{HashMap, HashSet};
 use std::ffi::OsString;
@@ -13,7 +13,7 @@ use super::kind::MediaKind;
 use compute_base::digest::Digest;
 use compute_base::storage::digest_of;
 use compute_batch::NewFiles;
-use compute_batch::left_out::count_by_ending;
+use compute_batch::left_out::count_by_extension;
 use compute_batch::{files, tree};
 use compute_sandbox::{ArchiveContent, ArchiveEntry, is_file_name, read_archive};
 
@@ -55,7 +55,7 @@ impl Deref for Sources {
 }
 
 impl Sources {
-    /// Finds the files, and decides the places of the new ones. Below `out`, these have the same
+    /// Finds the files, and decides the paths of the new ones. Below `out`, these have the same
     /// directories as the files of a named directory. `to` describes the new files.
     pub fn find(paths: &[PathBuf], out: Option<&Path>, to: &[String]) -> anyhow::Result<Self> {
         let kind = MediaKind::of(to)?;
@@ -64,7 +64,7 @@ impl Sources {
         for path in paths {
             check_argument(path, to)?;
             let path_alone = std::slice::from_ref(path);
-            let (found, others) = files::expand_with_others(path_alone, kind.endings)?;
+            let (found, others) = files::expand_with_others(path_alone, kind.extensions)?;
             unreadable.extend(others);
             for file in found {
                 if !seen.insert(file.clone()) {
@@ -101,7 +101,7 @@ impl Sources {
         self.names.iter().map(|name| (name.as_str(), source.target(name, self.kind)))
     }
 
-    /// Returns the digest of the output whose files are at the places of the new ones.
+    /// Returns the digest of the output whose files already exist.
     pub fn output_there(&self, source: &Source) -> io::Result<Digest> {
         let mut targets = self.targets(source);
         match &self.names[..] {
@@ -115,7 +115,7 @@ impl Sources {
         }
     }
 
-    /// Returns the files at the places of the new ones.
+    /// Returns the output files that already exist.
     pub fn files_there(&self, source: &Source) -> io::Result<Vec<NewFile>> {
         let there = |(_, path): (_, PathBuf)| {
             let bytes = path.metadata()?.len();
@@ -135,10 +135,10 @@ impl Sources {
     }
 
     fn would_replace(&self, path: &Path) -> String {
-        let ending = path.extension().unwrap_or_default().display();
+        let extension = path.extension().unwrap_or_default().display();
         format!(
             "the new {} would replace `{}`, which is to be converted; choose another directory \
-            with --out, or name the new one, as in --to 'small.{ending}'",
+            with --out, or name the new one, as in --to 'small.{extension}'",
             self.kind.noun,
             path.display()
         )
@@ -147,7 +147,7 @@ impl Sources {
     /// Returns a remark about the files in directories that cannot be read, if there are any.
     pub fn left_out(&self) -> Option<String> {
         let is_any = !self.unreadable.is_empty();
-        let counts = || count_by_ending(&self.unreadable);
+        let counts = || count_by_extension(&self.unreadable);
         is_any.then(|| format!("left out {}: no {} that can be read", counts(), self.kind.plural))
     }
 
@@ -261,22 +261,16 @@ fn check_targets(sources: &[Source], names: &[String], kind: &MediaKind) -> anyh
     Ok(())
 }
 
-/// Returns the format of the new file that `to` describes, which is also the ending of its name.
-pub fn format_of(to: &str) -> String {
-    let word = to.split_whitespace().next().unwrap_or_default();
-    word.rsplit('.').next().unwrap_or_default().to_lowercase()
-}
-
 /// Returns the file name that the guest gives to the new file that `to` describes.
 fn name_of(to: &str, kind: &MediaKind) -> String {
-    let word = to.split_whitespace().next().unwrap_or_default();
-    match word.contains('.') {
-        true => word.to_owned(),
-        false => format!("{}.{}", kind.stem, word.to_lowercase()),
+    let name = to.split_whitespace().next().unwrap_or_default();
+    match name.contains('.') {
+        true => name.to_owned(),
+        false => format!("{}.{}", kind.stem, name.to_lowercase()),
     }
 }
 
-/// Keeps the endings of sources that would otherwise share a name: `a.png` and `a.jpg`.
+/// Keeps the extensions of sources that would otherwise share a name: `a.png` and `a.jpg`.
 fn distinguish(sources: &mut [Source], kind: &MediaKind) -> anyhow::Result<()> {
     // Some disks do not distinguish letters by case.
     let key = |source: &Source| match source.stem.to_str() {
@@ -293,8 +287,8 @@ fn distinguish(sources: &mut [Source], kind: &MediaKind) -> anyhow::Result<()> {
         }
         if let Some(other) = seen.insert(key(source), source.file.clone()) {
             bail!(
-                "the new {} of `{}` and `{}` would have the same names; convert them with different \
-                --out",
+                "the new {} of `{}` and `{}` would have the same names; convert them with \
+                different --out",
                 kind.plural,
                 other.display(),
                 source.file.display()
@@ -370,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn only_audio_of_a_mixed_directory_become_audio() {
+    fn only_audio_files_are_converted_to_audio() {
         let files = ["cover.jpg", "one.mp3", "two.FLAC", "notes.txt"];
         assert_eq!(targets(&files, None, "opus 24k"), ["one.opus", "two.opus"]);
         assert_eq!(targets(&files, None, "short.wav"), ["one-short.wav", "two-short.wav"]);

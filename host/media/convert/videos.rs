@@ -1,4 +1,4 @@
-//! `node compute convert` for videos. `compute_media` makes them, and this command places them.
+//! `node compute convert` for videos: runs the `VideoConverter`, and writes its output files.
 
 mod known;
 mod progress;
@@ -16,7 +16,7 @@ use serde_json::json;
 use self::known::KnownVideos;
 use self::progress::FrameBar;
 use crate::video::converter::{
-    GuestFailure, PARTS_AHEAD, StepRun, StepRunner, VideoConverter, VideoOrder,
+    GuestFailure, SEGMENTS_AHEAD, StepRun, StepRunner, VideoConverter, VideoOrder,
 };
 use crate::video::proof::VideoProof;
 use compute_base::binary::Binary;
@@ -30,14 +30,14 @@ use compute_interface::terminal::{ExitStatus, print, print_error};
 use compute_slices::batch::{BatchFile, BatchRequest};
 use compute_slices::runner::RunAnswer;
 
-/// Videos that are converted at once: while one is joined, the parts of the next keep all cores
-/// busy.
+/// Videos that are converted in parallel: while one is concatenated, the segments of the next keep
+/// all cores busy.
 const VIDEOS_AT_ONCE: usize = 2;
 
 /// A video to make.
 pub struct NewVideo {
     pub source: PathBuf,
-    /// Format and words, such as `webm 720`.
+    /// Format and options, such as `webm 720`.
     pub to: String,
     pub path: PathBuf,
 }
@@ -85,15 +85,15 @@ pub fn convert(
 ) -> anyhow::Result<ExitStatus> {
     let bar = FrameBar::default();
     let work = async |runner: JobRunner| {
-        let parts_ahead = match runner {
+        let segments_ahead = match runner {
             JobRunner::InProcess(_) => {
                 let cores = std::thread::available_parallelism().map_or(1, usize::from);
                 2 * options.jobs.map_or(cores, |jobs| jobs as usize)
             }
-            JobRunner::Node(_) => PARTS_AHEAD,
+            JobRunner::Node(_) => SEGMENTS_AHEAD,
         };
         let steps = CommandSteps { runner, no_cache: options.no_cache };
-        let converter = VideoConverter::new(steps, parts_ahead);
+        let converter = VideoConverter::new(steps, segments_ahead);
         let known = KnownVideos::of(data_dir);
         let command = VideoCommand { converter, options, new_files, known, bar: bar.clone() };
         let command = &command;
@@ -109,7 +109,7 @@ pub fn convert(
     let end = batch::with_runner(data_dir, options.jobs, work);
     bar.clear();
     Ok(end?.unwrap_or_else(|| {
-        print_error("interrupted", &"the finished parts stay; the same command goes on");
+        print_error("interrupted", &"finished segments are kept; repeat the command to resume");
         ExitStatus::Interrupted
     }))
 }
@@ -141,8 +141,11 @@ fn report(
             let line = if json {
                 let new = json!([{ "file": video.path.to_string_lossy(), "bytes": bytes }]);
                 let old = video.source.to_string_lossy();
-                json!({ "file": old, "videos": new, "films": new, "frames": frames, "was_known": was_there })
-                    .to_string()
+                json!({
+                    "file": old, "videos": new, "films": new, "frames": frames,
+                    "was_known": was_there,
+                })
+                .to_string()
             } else {
                 let note = if was_there { ", there already" } else { "" };
                 format!("{old} -> {new} ({}{note})", HumanBytes(bytes))
@@ -166,31 +169,36 @@ impl VideoCommand<'_> {
         let order = VideoOrder {
             source: &video.source,
             to: &video.to,
-            // Where there is room for the new video, there is room for its parts.
+            // A disk with space for the output has space for its segments.
             directory: video.path.parent().unwrap_or(Path::new("")),
             name: video.path.file_name().unwrap_or_default(),
-            uses_parts: !self.options.no_cache,
+            uses_segments: !self.options.no_cache,
             bytes_max: u64::MAX,
         };
         let bar = &self.bar;
-        let joined = self.converter.convert(order, &|event| bar.show(event)).await?;
+        let concatenated = self.converter.convert(order, &|event| bar.show(event)).await?;
         let new = self.new_files.begin(&video.path)?;
         let mut to = BufWriter::new(new.as_file());
-        let written = joined.write(&mut to).and_then(|written| to.flush().map(|()| written));
+        let written = concatenated.write(&mut to).and_then(|written| to.flush().map(|()| written));
         let (digest, bytes) =
             written.with_context(|| format!("cannot write `{}`", video.path.display()))?;
         drop(to);
-        let proof_path = with_ending(&video.path, ".proof");
+        let proof_path = with_suffix(&video.path, ".proof");
         if self.options.proof {
-            self.new_files.write(&proof_path, &joined.proof()?.to_bytes()?)?;
+            self.new_files.write(&proof_path, &concatenated.proof()?.to_bytes()?)?;
         } else if there != Some(digest) {
             self.new_files.remove(&proof_path)?;
         }
         self.new_files.place(new, &video.path, &digest)?;
         // Without this line, the same command only converts the video again.
         let _ = self.known.add(&conversion, &digest);
-        joined.remove_parts();
-        Ok(Converted { bytes, frames: joined.frames, was_there: false, notes: joined.notes })
+        concatenated.remove_segments();
+        Ok(Converted {
+            bytes,
+            frames: concatenated.frames,
+            was_there: false,
+            notes: concatenated.notes,
+        })
     }
 
     /// Returns the video that is there, if an earlier command has made it in the same way.
@@ -206,7 +214,7 @@ impl VideoCommand<'_> {
             "`{}` exists, and is another video; choose another directory with --out",
             video.path.display()
         );
-        let has_proof = || VideoProof::is_at(&with_ending(&video.path, ".proof"));
+        let has_proof = || VideoProof::is_at(&with_suffix(&video.path, ".proof"));
         let is_enough = is_same && !self.options.no_cache && (!self.options.proof || has_proof());
         let bytes = video.path.metadata()?.len();
         let notes = BTreeSet::new();
@@ -238,8 +246,8 @@ async fn digest_at(path: &Path) -> anyhow::Result<Digest> {
     digest.await?.with_context(|| format!("cannot read `{name}`"))
 }
 
-fn with_ending(path: &Path, ending: &str) -> PathBuf {
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut path = path.as_os_str().to_owned();
-    path.push(ending);
+    path.push(suffix);
     path.into()
 }

@@ -6,7 +6,7 @@
     // Older images are removed, because each uses memory.
     const SHOWN_MAX = 60;
 
-    const { acceptDrops, announce, at, byId, bytes, element, offers, printable, workOnAll } =
+    const { acceptFiles, announce, at, byId, bytes, element, offers, printable, reasonOf, workOnAll } =
         globalThis.page;
 
     function show(item) {
@@ -20,11 +20,11 @@
     }
 
     const AUDIO_FILES = ["wav", "flac", "opus"];
-    const ENDINGS = { "image/jpeg": "jpg", "audio/ogg": "opus" };
+    const EXTENSIONS = { "image/jpeg": "jpg", "audio/ogg": "opus" };
 
-    // Returns the name of the new file: that of the old one with another ending.
+    // Returns the name of the new file: that of the old one with another extension.
     const newName = (file, type) =>
-        `${file.name.replace(/\.[^.]*$/u, "")}.${ENDINGS[type] ?? type.split("/")[1]}`;
+        `${file.name.replace(/\.[^.]*$/u, "")}.${EXTENSIONS[type] ?? type.split("/")[1]}`;
 
     function result(file, converted, proof) {
         const name = newName(file, converted.type);
@@ -63,8 +63,7 @@
             show(result(file, await response.blob(), proof));
             return true;
         } catch (error) {
-            const isOffline = error instanceof TypeError;
-            const reason = isOffline ? "the node does not answer" : error.message;
+            const reason = reasonOf(error);
             show(element("li", { className: "bad" }, printable(`${file.name}: ${reason}`)));
             return false;
         }
@@ -79,15 +78,8 @@
         await workOnAll(files, (file) => convert(file, to), report);
     }
 
-    const [chosen, drop] = [byId("image-files"), byId("image-drop")];
-    if (chosen && drop) {
-        byId("image-choose").addEventListener("click", () => chosen.click());
-        chosen.addEventListener("change", () => {
-            convertAll([...chosen.files]);
-            // Without this, a second choice of the same files would be no change.
-            chosen.value = "";
-        });
-        acceptDrops(drop, convertAll);
+    if (byId("image-drop")) {
+        acceptFiles("image", convertAll);
         for (const [type, to] of [["image/", "webp 800"], ["audio/", "opus"]]) {
             const convertTo = (files) => {
                 byId("image-to").value = to;

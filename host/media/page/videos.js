@@ -1,15 +1,16 @@
 "use strict";
 
-// Converter of videos. The node goes on when this page is closed, and the page shows the videos again.
+// Video converter. The node continues when this page is closed, and the page lists the videos
+// again.
 (() => {
     const SHOWN_MAX = 20;
     const POLL_MS = 1000;
     const IMAGES = ["avif", "jpg", "png", "webp"];
 
-    const { acceptDrops, announce, at, byId, bytes, element, offers, printable, workOnAll } =
+    const { acceptFiles, announce, at, byId, bytes, element, offers, printable, reasonOf, workOnAll } =
         globalThis.page;
 
-    async function ask(path, options) {
+    async function request(path, options) {
         const response = await fetch(at(path), options);
         if (!response.ok) {
             throw new Error((await response.json()).detail);
@@ -17,10 +18,7 @@
         return response.status === 204 ? null : response.json();
     }
 
-    const reasonOf = (error) =>
-        error instanceof TypeError ? "the node does not answer" : error.message;
-
-    // Shows a video whose name is that of its file, or the words for the new one.
+    // Shows a video under its file name, or under its output options.
     function addItem(name) {
         const item = element("li", {}, printable(name));
         const results = byId("video-results");
@@ -41,7 +39,7 @@
         const button = element("button", { type: "button" }, "Delete");
         button.addEventListener("click", async () => {
             try {
-                await ask(video.status, { method: "DELETE" });
+                await request(video.status, { method: "DELETE" });
                 item.remove();
                 announce("video-status", "The video is deleted.");
                 byId("video-choose").focus();
@@ -56,7 +54,7 @@
         const { frames, frames_done: done = 0, frames_per_second: rate } = video;
         const label = `Progress of ${printable(name)}`;
         const bar = element("progress", { ariaLabel: label, ...(frames && { max: frames, value: done }) });
-        const speed = rate ? `, ${rate.toFixed(1)} a second` : "";
+        const speed = rate ? `, ${rate.toFixed(1)} fps` : "";
         const text = frames ? `${done} of ${frames} frames${speed}` : video.state;
         const details = element("p", {}, bar, ` ${text} `);
         // The button stays as it is, so that it keeps the focus.
@@ -99,7 +97,7 @@
             if (!item.isConnected) {
                 return false;
             }
-            video = await ask(video.status);
+            video = await request(video.status);
         }
         showEnd(item, name, video);
         return video.state === "done";
@@ -108,7 +106,7 @@
     async function convert(file, to) {
         const item = addItem(`Sending ${file.name} (${bytes(file.size)})…`);
         try {
-            const video = await ask(`/v1/videos?${new URLSearchParams({ to })}`, {
+            const video = await request(`/v1/videos?${new URLSearchParams({ to })}`, {
                 method: "POST",
                 headers: { "content-type": "application/octet-stream" },
                 body: file,
@@ -132,7 +130,7 @@
     // Shows the videos that were sent before, the newest first.
     async function showFormer() {
         try {
-            const { videos } = await ask(`/v1/videos?max=${SHOWN_MAX}`);
+            const { videos } = await request(`/v1/videos?max=${SHOWN_MAX}`);
             for (const video of videos.reverse()) {
                 const name = `video to ${video.to}`;
                 const item = addItem(name);
@@ -143,15 +141,8 @@
         }
     }
 
-    const [chosen, drop] = [byId("video-files"), byId("video-drop")];
-    if (chosen && drop) {
-        byId("video-choose").addEventListener("click", () => chosen.click());
-        chosen.addEventListener("change", () => {
-            convertAll([...chosen.files]);
-            // Without this, a second choice of the same files would be no change.
-            chosen.value = "";
-        });
-        acceptDrops(drop, convertAll);
+    if (byId("video-drop")) {
+        acceptFiles("video", convertAll);
         const isVideo = ({ name, type }) => type.startsWith("video/") || /\.mkv$/iu.test(name);
         const toWebm = (files) => {
             byId("video-to").value = "webm 720";

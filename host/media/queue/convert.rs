@@ -8,7 +8,7 @@ use anyhow::ensure;
 
 use super::progress::VideoProgress;
 use super::steps::{NodeSteps, is_transient};
-use super::task::{VideoEnding, VideoTask};
+use super::task::{VideoOutcome, VideoTask};
 use super::{VideoQueue, VideoState, tenant_of};
 use crate::video::converter::{VideoConverter, VideoEvent, VideoOrder, VideoTooLarge};
 use compute_base::blocking::blocking;
@@ -29,10 +29,10 @@ impl VideoQueue {
     }
 
     async fn run(self: Arc<Self>, id: TaskId, task: Arc<VideoTask>, progress: Arc<VideoProgress>) {
-        let ending = self.ending(id, &task, &progress).await;
+        let outcome = self.outcome(id, &task, &progress).await;
         let mut tries = 0;
         loop {
-            let (queue, stored) = (self.clone(), ending.clone());
+            let (queue, stored) = (self.clone(), outcome.clone());
             match blocking(move || queue.store.finish(&id, &stored)).await {
                 Ok(Ok(())) => break,
                 // The node stops, and the next start goes on.
@@ -46,15 +46,15 @@ impl VideoQueue {
             tries += 1;
             tokio::time::sleep(retry::delay(tries)).await;
         }
-        match &ending {
-            VideoEnding::Done { frames, video, .. } => {
+        match &outcome {
+            VideoOutcome::Done { frames, video, .. } => {
                 tracing::debug!(video = %id, frames, bytes = video.bytes, "video converted");
             }
-            VideoEnding::Failed { code, message } => {
+            VideoOutcome::Failed { code, message } => {
                 tracing::debug!(video = %id, code, "video not converted: {message}");
             }
         }
-        for evicted in self.end(&id, ending) {
+        for evicted in self.end(&id, outcome) {
             if let Err(error) = self.delete(evicted).await {
                 tracing::warn!(video = %evicted, "cannot delete a video: {error}");
             }
@@ -62,7 +62,12 @@ impl VideoQueue {
     }
 
     /// Converts a video, with some attempts if the host fails.
-    async fn ending(&self, id: TaskId, task: &VideoTask, progress: &VideoProgress) -> VideoEnding {
+    async fn outcome(
+        &self,
+        id: TaskId,
+        task: &VideoTask,
+        progress: &VideoProgress,
+    ) -> VideoOutcome {
         let mut attempts = 0;
         loop {
             let converted = match self.permits.acquire(&tenant_of(task)).await {
@@ -73,7 +78,7 @@ impl VideoQueue {
                 Err(full) => Err(full.into()),
             };
             let error = match converted {
-                Ok(ending) => return ending,
+                Ok(outcome) => return outcome,
                 Err(error) => error,
             };
             attempts += 1;
@@ -91,17 +96,17 @@ impl VideoQueue {
         id: TaskId,
         task: &VideoTask,
         progress: &VideoProgress,
-    ) -> anyhow::Result<VideoEnding> {
+    ) -> anyhow::Result<VideoOutcome> {
         let (runner, defaults) = (self.runner.clone(), self.defaults.clone());
         let steps = NodeSteps { runner, defaults, tenant: tenant_of(task) };
-        let (source, parts) = (self.store.source(&id), self.store.parts(&id));
+        let (source, segments) = (self.store.source(&id), self.store.segments(&id));
         let bytes_max = self.settings.finished_bytes_max;
         let order = VideoOrder {
             source: &source,
             to: &task.to,
-            directory: &parts,
+            directory: &segments,
             name: OsStr::new(""),
-            uses_parts: true,
+            uses_segments: true,
             bytes_max,
         };
         let report = |event| {
@@ -110,37 +115,37 @@ impl VideoQueue {
                 VideoEvent::Finished { frames, was_there: false } => {
                     self.frames.fetch_add(frames, Ordering::Relaxed);
                 }
-                VideoEvent::Stored { bytes } => self.state.lock().count_parts(&id, bytes),
+                VideoEvent::Stored { bytes } => self.state.lock().count_segments(&id, bytes),
                 _ => {}
             }
         };
-        let mut joined =
-            VideoConverter::new(steps, self.parts_ahead).convert(order, &report).await?;
-        let (frames, notes) = (joined.frames, std::mem::take(&mut joined.notes));
-        let (video, proof) = tokio::task::block_in_place(|| self.store.write(&id, &joined))?;
-        let ending = VideoEnding::done(frames, video, proof, notes.into_iter());
-        ensure!(ending.bytes() <= bytes_max, VideoTooLarge(bytes_max));
-        Ok(ending)
+        let mut concatenated =
+            VideoConverter::new(steps, self.segments_ahead).convert(order, &report).await?;
+        let (frames, notes) = (concatenated.frames, std::mem::take(&mut concatenated.notes));
+        let (video, proof) = tokio::task::block_in_place(|| self.store.write(&id, &concatenated))?;
+        let outcome = VideoOutcome::done(frames, video, proof, notes.into_iter());
+        ensure!(outcome.bytes() <= bytes_max, VideoTooLarge(bytes_max));
+        Ok(outcome)
     }
 }
 
-/// Returns the ending after the last attempt. The message does not reveal the host's files to the
+/// Returns the outcome after the last attempt. The message does not reveal the host's files to the
 /// client.
-fn failed(id: &TaskId, error: &anyhow::Error) -> VideoEnding {
+fn failed(id: &TaskId, error: &anyhow::Error) -> VideoOutcome {
     if let Some(VideoTooLarge(max)) = error.downcast_ref() {
         let message = format!(
             "the new video has more than the {max} bytes that `videos.finished_bytes_max` in \
             config.toml allows; ask for a smaller one, or for a lower quality"
         );
-        return VideoEnding::failed("film_too_large", &message);
+        return VideoOutcome::failed("film_too_large", &message);
     }
     match error.downcast_ref::<RunError>().map(|error| retry::ending(id, error)) {
-        Some(TaskOutcome::Failed { code, message }) => VideoEnding::failed(&code, &message),
+        Some(TaskOutcome::Failed { code, message }) => VideoOutcome::failed(&code, &message),
         _ if is_transient(error) => {
             tracing::error!(video = %id, "a video is not converted: {error:#}");
             let message = "the node could not convert this video; send it again later";
-            VideoEnding::failed("store", message)
+            VideoOutcome::failed("store", message)
         }
-        _ => VideoEnding::failed("guest_failed", &format!("{error:#}")),
+        _ => VideoOutcome::failed("guest_failed", &format!("{error:#}")),
     }
 }

@@ -21,10 +21,10 @@ struct Conversion {
 /// Progress at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct FrameCounts {
-    /// 0 until the video is cut.
+    /// 0 until the video is split.
     pub frames: u64,
     pub finished: u64,
-    /// `None` until a part is converted.
+    /// `None` until a segment is converted.
     pub per_second: Option<f64>,
 }
 

@@ -1,14 +1,14 @@
 //! Videos that clients have sent, and the new ones until their clients remove them. Each has a
 //! directory with the name of its id:
 //!
-//! | name      |                                                                     |
-//! |-----------|---------------------------------------------------------------------|
-//! | `source`  | the video as it was sent, until it is converted                      |
-//! | `task`    | `VideoTask`. Without this file, the video was not accepted            |
-//! | `parts/`  | finished parts, until the video is converted                         |
-//! | `video`    | the new video                                                        |
-//! | `proof`   | its proof                                                           |
-//! | `ending`  | `VideoEnding`. Without this file, the video is still to be converted  |
+//! | name     | content                                                      |
+//! |----------|--------------------------------------------------------------|
+//! | `source` | the uploaded video, until it is converted                    |
+//! | `task`   | `VideoTask`. Without this file, the video was not accepted   |
+//! | `parts/` | finished segments, until the video is converted              |
+//! | `film`   | the output                                                   |
+//! | `proof`  | its proof                                                    |
+//! | `ending` | `VideoOutcome`. Without this file, the video is not finished |
 //!
 //! `staged/` beside them has videos that are being sent.
 
@@ -18,8 +18,8 @@ use std::path::{Path, PathBuf};
 
 use serde::de::DeserializeOwned;
 
-use super::task::{VideoEnding, VideoTask};
-use crate::video::converter::JoinedVideo;
+use super::task::{VideoOutcome, VideoTask};
+use crate::video::converter::ConcatenatedVideo;
 use compute_base::digest::Digest;
 use compute_base::private_file;
 use compute_base::storage::{
@@ -32,7 +32,7 @@ use compute_slices::tasks::TaskId;
 /// Beginning of the name of a directory that is being deleted.
 const REMOVED: &str = "removed-";
 
-/// Longest record, with some room for later versions.
+/// Longest record, with some margin for later versions.
 const RECORD_BYTES_MAX: u64 = 64 << 10;
 
 pub struct VideoStore {
@@ -44,7 +44,7 @@ pub struct VideoStore {
 pub struct StoredVideo {
     pub id: TaskId,
     pub task: VideoTask,
-    pub ending: Option<VideoEnding>,
+    pub outcome: Option<VideoOutcome>,
 }
 
 /// A file that a client can fetch.
@@ -87,11 +87,11 @@ impl VideoStore {
             self.remove(&id)?;
             return Ok(None);
         };
-        let ending = record(&directory.join("ending"))?;
-        if let Some(ending) = &ending {
-            remove_rest(&directory, ending);
+        let outcome = record(&directory.join("ending"))?;
+        if let Some(outcome) = &outcome {
+            remove_rest(&directory, outcome);
         }
-        Ok(Some(StoredVideo { id, task, ending }))
+        Ok(Some(StoredVideo { id, task, outcome }))
     }
 
     /// Begins to write a video that a client sends.
@@ -120,33 +120,33 @@ impl VideoStore {
         self.directory_of(id).join("source")
     }
 
-    /// Returns the directory for finished parts.
-    pub fn parts(&self, id: &TaskId) -> PathBuf {
+    /// Returns the directory for finished segments.
+    pub fn segments(&self, id: &TaskId) -> PathBuf {
         self.directory_of(id).join("parts")
     }
 
     /// Returns when the new video and its proof are on disk.
-    pub fn write(&self, id: &TaskId, joined: &JoinedVideo) -> io::Result<(Blob, Blob)> {
+    pub fn write(&self, id: &TaskId, concatenated: &ConcatenatedVideo) -> io::Result<(Blob, Blob)> {
         let path = self.path(id, VideoFile::Video);
         let options = &mut OpenOptions::new();
         let file = private_file::open(&path, options.write(true).create(true).truncate(true))?;
         let mut to = BufWriter::new(file);
-        let (blake3, bytes) = joined.write(&mut to)?;
+        let (blake3, bytes) = concatenated.write(&mut to)?;
         to.flush()?;
         to.get_ref().sync_all()?;
-        let proof = joined.proof()?.to_bytes()?;
+        let proof = concatenated.proof()?.to_bytes()?;
         private_file::replace(&self.path(id, VideoFile::Proof), &proof)?;
         let proof = Blob { blake3: Digest::of(&proof), bytes: proof.len() as u64 };
         Ok((Blob { blake3, bytes }, proof))
     }
 
     /// Returns when the end is on disk. The video that was sent is deleted then, and so are its
-    /// parts.
-    pub fn finish(&self, id: &TaskId, ending: &VideoEnding) -> Result<(), StorageError> {
+    /// segments.
+    pub fn finish(&self, id: &TaskId, outcome: &VideoOutcome) -> Result<(), StorageError> {
         let directory = self.directory_of(id);
         let path = directory.join("ending");
-        private_file::replace(&path, &encode(ending)).map_err(StorageError::at(&path))?;
-        remove_rest(&directory, ending);
+        private_file::replace(&path, &encode(outcome)).map_err(StorageError::at(&path))?;
+        remove_rest(&directory, outcome);
         Ok(())
     }
 
@@ -169,7 +169,7 @@ impl VideoStore {
 
     fn path(&self, id: &TaskId, file: VideoFile) -> PathBuf {
         self.directory_of(id).join(match file {
-            FilmFile::Film => "film",
+            VideoFile::Video => "film",
             VideoFile::Proof => "proof",
         })
     }
@@ -177,11 +177,11 @@ impl VideoStore {
 
 /// Deletes what only a conversion needs, and a new video that is too large. The next start tries
 /// again what fails here.
-fn remove_rest(directory: &Path, ending: &VideoEnding) {
+fn remove_rest(directory: &Path, outcome: &VideoOutcome) {
     let _ = fs::remove_dir_all(directory.join("parts"));
-    let made: &[&str] = match ending {
-        VideoEnding::Done { .. } => &[],
-        VideoEnding::Failed { .. } => &["film", "proof"],
+    let made: &[&str] = match outcome {
+        VideoOutcome::Done { .. } => &[],
+        VideoOutcome::Failed { .. } => &["film", "proof"],
     };
     for name in ["source"].iter().chain(made) {
         let _ = fs::remove_file(directory.join(name));
@@ -222,9 +222,9 @@ mod tests {
     fn a_killed_process_leaves_whole_videos_or_nothing() {
         let top = tempfile::tempdir().unwrap();
         let (store, _) = open(top.path());
-        let [second, first, cut_off, ended] = [2, 1, 3, 4].map(|number| accept(&store, number));
-        fs::remove_file(store.directory_of(&cut_off).join("task")).unwrap();
-        let failed = VideoEnding::failed("guest_failed", "no video");
+        let [second, first, unaccepted, ended] = [2, 1, 3, 4].map(|number| accept(&store, number));
+        fs::remove_file(store.directory_of(&unaccepted).join("task")).unwrap();
+        let failed = VideoOutcome::failed("guest_failed", "no video");
         store.finish(&ended, &failed).unwrap();
         let video = store.path(&ended, VideoFile::Video);
         for left in [&store.source(&ended), &video] {
@@ -236,7 +236,7 @@ mod tests {
 
         let (store, videos) = open(top.path());
         let found: Vec<(TaskId, bool)> =
-            videos.iter().map(|video| (video.id, video.ending.is_some())).collect();
+            videos.iter().map(|video| (video.id, video.outcome.is_some())).collect();
         assert_eq!(found, [(first, false), (second, false), (ended, true)]);
         assert_eq!(fs::read(store.source(&first)).unwrap(), b"a video");
         assert!(!store.source(&ended).exists() && !video.exists());

@@ -1,33 +1,33 @@
-//! Video that a client has sent to be converted, and how that ended.
+//! A conversion that a client has requested, and its outcome.
 
 use serde::{Deserialize, Serialize};
 
 use compute_base::tenant::Tenant;
 use compute_proof::Blob;
 
-/// Longest words for a new video.
-pub const WORDS_BYTES_MAX: usize = 500;
+/// Maximum length of the output options.
+pub const OPTIONS_BYTES_MAX: usize = 500;
 
 /// Longest text about the end of a conversion: its error, or all of its notes.
 const MESSAGE_BYTES_MAX: usize = 2_000;
 
-/// Wish of a client for its video.
+/// A requested conversion.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VideoTask {
     /// Grows with each accepted video.
     pub number: u64,
     /// Name of the token; `None` for the node's owner.
     pub token: Option<String>,
-    /// Words for the new video.
+    /// Output format and options.
     pub to: String,
     /// Length of the video that was sent.
     pub bytes: u64,
     pub accepted_ms: u64,
 }
 
-/// End of a conversion.
+/// Outcome of a conversion.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum VideoEnding {
+pub enum VideoOutcome {
     Done {
         frames: u64,
         video: Blob,
@@ -45,8 +45,8 @@ impl VideoTask {
     }
 }
 
-impl VideoEnding {
-    /// Creates a failure, whose message is cut to its limit.
+impl VideoOutcome {
+    /// Creates a failure, whose message is truncated to its limit.
     pub fn failed(code: &str, message: &str) -> Self {
         let message = message[..message.floor_char_boundary(MESSAGE_BYTES_MAX)].to_owned();
         Self::Failed { code: code.to_owned(), message }
@@ -84,15 +84,15 @@ mod tests {
     use compute_base::storage::{decode, encode};
 
     #[test]
-    fn an_ending_with_long_texts_fits_its_record() {
+    fn an_outcome_with_long_texts_fits_its_record() {
         let blob = Blob { blake3: Digest::of(b""), bytes: 0 };
         let notes = || (0..50).map(|number| format!("{number:090}"));
-        let done = VideoEnding::done(1, blob, blob, notes());
-        let VideoEnding::Done { notes: kept, .. } = &done else { panic!("{done:?}") };
+        let done = VideoOutcome::done(1, blob, blob, notes());
+        let VideoOutcome::Done { notes: kept, .. } = &done else { panic!("{done:?}") };
         assert_eq!(kept.len(), 22);
-        let failed = VideoEnding::failed("guest_failed", &format!("x{}", "ä".repeat(3_000)));
-        for ending in [done, failed] {
-            assert_eq!(decode(&encode(&ending)), Ok(ending));
+        let failed = VideoOutcome::failed("guest_failed", &format!("x{}", "ä".repeat(3_000)));
+        for outcome in [done, failed] {
+            assert_eq!(decode(&encode(&outcome)), Ok(outcome));
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Check of a video against its proof: the cut, the audio and the joining run again, and so do all
-//! parts or some that are drawn. Of the others, digests say whether they fit together.
+//! Verification of a video against its proof: the split, the audio and the concatenation run again,
+//! and so do all segments or a random sample. The other segments are checked by their digests.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fs::File;
@@ -35,8 +35,8 @@ pub struct VideoChecker<'a> {
     pub engines: &'a [EngineKind],
     /// Limits of this node, for what no proof names.
     pub limits: Limits,
-    /// Number of parts that run again; `None` for all.
-    pub parts: Option<u64>,
+    /// Number of segments that run again; `None` for all.
+    pub segments: Option<u64>,
     /// The conversion that the buyer ordered, such as `webm 720`; `None` accepts the proof's own.
     pub ordered: Option<&'a [u8]>,
 }
@@ -44,9 +44,9 @@ pub struct VideoChecker<'a> {
 /// Result of a check.
 pub struct VideoVerdict {
     pub verdict: Verdict,
-    /// Number of the video's parts.
-    pub parts: usize,
-    /// Numbers of the parts that ran again, from 1 on.
+    /// Number of the video's segments.
+    pub segments: usize,
+    /// Numbers of the segments that ran again, from 1 on.
     pub run_again: Vec<usize>,
     pub signer: PublicKey,
 }
@@ -59,34 +59,35 @@ impl VideoChecker<'_> {
             VideoProof::read(proof_path).with_context(|| format!("cannot read proof `{name}`"))?;
         let video = video_beside(proof_path)?;
         source.metadata().with_context(|| format!("cannot open `{}`", source.display()))?;
-        // Of the video that the proof names. The first job finds out whether `source` is this video.
-        let plan = proof.plan(proof.cut.job().input.bytes)?;
-        let drawn = drawn(&plan, self.parts);
+        // Of the video that the proof names. The first job finds out whether `source` is this
+        // video.
+        let plan = proof.plan(proof.split.job().input.bytes)?;
+        let sampled = sampled(&plan, self.segments);
         let guests = Mutex::default();
         let check = Check { checker: self, proof: &proof, plan: &plan, source, guests: &guests };
-        let verdict = check.all(&video, &drawn)?;
-        let parts = plan.jobs.iter().filter(|job| job.frames > 0).count();
-        let run_again = drawn.iter().map(|index| index + 1).collect();
-        Ok(VideoVerdict { verdict, parts, run_again, signer: proof.last.signer() })
+        let verdict = check.all(&video, &sampled)?;
+        let segments = plan.jobs.iter().filter(|job| job.frames > 0).count();
+        let run_again = sampled.iter().map(|index| index + 1).collect();
+        Ok(VideoVerdict { verdict, segments, run_again, signer: proof.last.signer() })
     }
 }
 
-/// Returns the video to which a proof belongs: the file with its name without the ending.
+/// Returns the video to which a proof belongs: its path without the extension.
 fn video_beside(proof: &Path) -> anyhow::Result<PathBuf> {
     let video = proof.with_extension("");
     ensure!(
-        proof.extension().is_some_and(|ending| ending == "proof") && video.is_file(),
-        "the new video is needed too: put it beside its proof `{}`, with the same name but for \
-        `.proof`",
+        proof.extension().is_some_and(|extension| extension == "proof") && video.is_file(),
+        "the converted video is needed too: put it beside its proof `{}`, with the same name \
+         without `.proof`",
         proof.display()
     );
     Ok(video)
 }
 
-/// Draws the parts that run again, so that nobody knows them before.
-fn drawn(plan: &Plan, count: Option<u64>) -> BTreeSet<usize> {
-    let parts = plan.jobs.iter().enumerate().filter(|(_, job)| job.frames > 0);
-    let mut left: Vec<usize> = parts.map(|(index, _)| index).collect();
+/// Samples the segments that run again, so that the prover cannot predict them.
+fn sampled(plan: &Plan, count: Option<u64>) -> BTreeSet<usize> {
+    let segments = plan.jobs.iter().enumerate().filter(|(_, job)| job.frames > 0);
+    let mut left: Vec<usize> = segments.map(|(index, _)| index).collect();
     let count = count.map_or(left.len(), |count| left.len().min(count as usize));
     (0..count).map(|_| left.swap_remove(random_below(left.len()))).collect()
 }
@@ -102,30 +103,32 @@ struct Check<'a> {
 }
 
 impl Check<'_> {
-    fn all(&self, video: &Path, drawn: &BTreeSet<usize>) -> anyhow::Result<Verdict> {
+    fn all(&self, video: &Path, sampled: &BTreeSet<usize>) -> anyhow::Result<Verdict> {
         let Self { proof, plan, .. } = *self;
         if self.checker.ordered.is_some_and(|ordered| ordered != proof.to.as_bytes()) {
             let why = format!("the proof is of another conversion: `{}`", proof.to);
             return Ok(Verdict::NotComparable(why));
         }
-        let cut = PlannedStep::cut(&proof.to);
-        let verdict = self.job(&proof.cut, &cut, self.source)?;
+        let split = PlannedStep::split(&proof.to);
+        let verdict = self.job(&proof.split, &split, self.source)?;
         if verdict != Verdict::Agree {
             return Ok(verdict);
         }
-        if Digest::of(&proof.plan) != proof.cut.output().blake3 {
-            return Ok(disagrees("the plan of the parts is not what the cut returned"));
+        if Digest::of(&proof.plan) != proof.split.output().blake3 {
+            return Ok(disagrees("the plan of the segments is not the output of the split"));
         }
         if plan.jobs.len() != proof.jobs.len() {
-            return Ok(disagrees("the proof has another number of parts than the video"));
+            return Ok(disagrees("the proof has another number of segments than the video"));
         }
-        let joined = self.joined(video)?;
-        for verdict in [self.outputs(joined.as_file())?, self.joining(video, &joined)?] {
+        let concatenated = self.concatenated(video)?;
+        for verdict in
+            [self.outputs(concatenated.as_file())?, self.concatenation(video, &concatenated)?]
+        {
             if verdict != Verdict::Agree {
                 return Ok(verdict);
             }
         }
-        self.parts(drawn)
+        self.segments(sampled)
     }
 
     /// Runs the job of a proof again.
@@ -135,14 +138,14 @@ impl Check<'_> {
             limits: limits_of(proof.job().limits, self.checker.limits),
             ..RunSettings::default()
         };
-        let case =
+        let inputs =
             JobInputs { slice: SliceSource::File(slice.to_owned()), settings, timeout_ms: None };
         let guest = match self.guest(proof, step) {
             Ok(guest) => guest,
             Err(error) => return Ok(Verdict::Unverifiable(format!("{error:#}"))),
         };
         let VideoChecker { verifier, engines, .. } = self.checker;
-        Ok(verify::recheck(verifier, proof, &guest, &case, engines))
+        Ok(verify::recheck(verifier, proof, &guest, &inputs, engines))
     }
 
     /// Returns whether `proof` names a module that some version of this program had for `step`.
@@ -175,29 +178,29 @@ impl Check<'_> {
         Ok(guests.entry(digest).or_insert(NamedGuest::new("module", module)).clone())
     }
 
-    /// Makes the slice of the last job again.
-    fn joined(&self, video: &Path) -> anyhow::Result<NamedTempFile> {
-        let joined = NamedTempFile::new()?;
+    /// Reconstructs the slice of the last job.
+    fn concatenated(&self, video: &Path) -> anyhow::Result<NamedTempFile> {
+        let concatenated = NamedTempFile::new()?;
         match &self.proof.recipe {
             Some(recipe) => {
                 let bytes = self.proof.last.job().input.bytes;
                 let recipe = Recipe::read(recipe, bytes)?;
                 let video = File::open(video)?;
-                proof::restore(&recipe, &video, &self.proof.rest, bytes, joined.as_file())?;
+                proof::restore(&recipe, &video, &self.proof.rest, bytes, concatenated.as_file())?;
             }
-            None => joined.as_file().write_all_at(&self.proof.rest, 0)?,
+            None => concatenated.as_file().write_all_at(&self.proof.rest, 0)?,
         }
-        Ok(joined)
+        Ok(concatenated)
     }
 
-    /// Compares the outputs of all parts with their proofs.
-    fn outputs(&self, joined: &File) -> anyhow::Result<Verdict> {
-        let (mut at, length) = (0_u64, joined.metadata()?.len());
+    /// Compares the outputs of all segments with their proofs.
+    fn outputs(&self, concatenated: &File) -> anyhow::Result<Verdict> {
+        let (mut at, length) = (0_u64, concatenated.metadata()?.len());
         for (index, proof) in self.proof.jobs.iter().enumerate() {
             let output = proof.output();
             let end = at.checked_add(output.bytes).filter(|end| *end <= length);
             let is_there = match end {
-                Some(end) => digest_of_range(joined, at, end)? == output.blake3,
+                Some(end) => digest_of_range(concatenated, at, end)? == output.blake3,
                 None => false,
             };
             if !is_there {
@@ -208,13 +211,13 @@ impl Check<'_> {
         }
         Ok(match at == length {
             true => Verdict::Agree,
-            false => disagrees("the video has more than the proven parts"),
+            false => disagrees("the video has more than the proven segments"),
         })
     }
 
-    fn joining(&self, video: &Path, joined: &NamedTempFile) -> anyhow::Result<Verdict> {
+    fn concatenation(&self, video: &Path, concatenated: &NamedTempFile) -> anyhow::Result<Verdict> {
         let Self { proof, plan, .. } = *self;
-        let verdict = self.job(&proof.last, &plan.last, joined.path())?;
+        let verdict = self.job(&proof.last, &plan.last, concatenated.path())?;
         if verdict != Verdict::Agree {
             return Ok(verdict);
         }
@@ -223,21 +226,21 @@ impl Check<'_> {
         let output = proof.last.output().blake3;
         let is_made = match &proof.recipe {
             Some(recipe) => {
-                let made = Recipe::read(recipe, joined.as_file().metadata()?.len())?;
-                let (digest, _) = made.write(joined.as_file(), &mut io::sink())?;
+                let made = Recipe::read(recipe, concatenated.as_file().metadata()?.len())?;
+                let (digest, _) = made.write(concatenated.as_file(), &mut io::sink())?;
                 Digest::of(recipe) == output && digest == found
             }
             None => found == output,
         };
         Ok(match is_made {
             true => Verdict::Agree,
-            false => disagrees("the video is not the one that was joined"),
+            false => disagrees("the video is not the output of the concatenation"),
         })
     }
 
-    /// Runs the drawn parts and the audio again, on all cores. Of the other parts, the digests of
-    /// slice, program and arguments are compared.
-    fn parts(&self, drawn: &BTreeSet<usize>) -> anyhow::Result<Verdict> {
+    /// Runs the sampled segments and the audio again, on all cores. Of the other segments, the
+    /// digests of slice, program and arguments are compared.
+    fn segments(&self, sampled: &BTreeSet<usize>) -> anyhow::Result<Verdict> {
         let next = AtomicUsize::new(0);
         let found = Mutex::new(Ok(Verdict::Agree));
         let work = || loop {
@@ -246,7 +249,7 @@ impl Check<'_> {
             if is_over || !matches!(*found.lock(), Ok(Verdict::Agree)) {
                 return;
             }
-            match self.part(index, drawn.contains(&index)) {
+            match self.segment(index, sampled.contains(&index)) {
                 Ok(Verdict::Agree) => {}
                 other => *found.lock() = other,
             }
@@ -256,10 +259,10 @@ impl Check<'_> {
         found.into_inner()
     }
 
-    fn part(&self, index: usize, is_drawn: bool) -> anyhow::Result<Verdict> {
+    fn segment(&self, index: usize, is_sampled: bool) -> anyhow::Result<Verdict> {
         let (job, proof) = (&self.plan.jobs[index], &self.proof.jobs[index]);
         let source = File::open(self.source)?;
-        if is_drawn || job.frames == 0 {
+        if is_sampled || job.frames == 0 {
             let slice = NamedTempFile::new()?;
             job.slice.write(&source, &mut slice.as_file())?;
             return self.job(proof, &job.step, slice.path());
@@ -271,7 +274,9 @@ impl Check<'_> {
             && self.has_workload(proof, &job.step)?;
         Ok(match is_same {
             true => Verdict::Agree,
-            false => disagrees(&format!("the proof of part {} is of another part", index + 1)),
+            false => {
+                disagrees(&format!("the proof of segment {} is of another segment", index + 1))
+            }
         })
     }
 }
@@ -284,10 +289,10 @@ fn digest_of_range(file: &File, start: u64, end: u64) -> io::Result<Digest> {
     let (mut hasher, mut buffer, mut at) =
         (Hasher::default(), vec![0; BUFFER_BYTES as usize], start);
     while at < end {
-        let part = &mut buffer[..(end - at).min(BUFFER_BYTES) as usize];
-        file.read_exact_at(part, at)?;
-        hasher.update(part);
-        at += part.len() as u64;
+        let chunk = &mut buffer[..(end - at).min(BUFFER_BYTES) as usize];
+        file.read_exact_at(chunk, at)?;
+        hasher.update(chunk);
+        at += chunk.len() as u64;
     }
     Ok(hasher.finish())
 }

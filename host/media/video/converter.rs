@@ -13,7 +13,7 @@ use tokio::sync::Semaphore;
 
 use super::proof::{self, VideoProof};
 use super::recipe::{Plan, PlannedStep, Recipe};
-use super::segments::PartFiles;
+use super::segments::SegmentFiles;
 use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
 use compute_base::storage::digest_of;
@@ -21,13 +21,13 @@ use compute_proof::SliceProof;
 use compute_slices::job::MUX;
 use compute_slices::runner::{CacheSource, RunAnswer};
 
-/// Parts that run or wait: enough for the machines of a cluster. Each has its slice on disk, some
-/// megabytes.
-pub const PARTS_AHEAD: usize = 64;
+/// Segments that run or wait: enough for the machines of a cluster. Each has its slice on disk,
+/// some megabytes.
+pub const SEGMENTS_AHEAD: usize = 64;
 
 /// Runs the jobs of a video.
 pub trait StepRunner: Sync {
-    /// Runs a step, and returns its output. A guest that fails is an answer.
+    /// Runs a step, and returns its output. A guest's failure is not an `Err`.
     fn run(&self, run: StepRun<'_>) -> impl Future<Output = anyhow::Result<RunAnswer>> + Send;
 }
 
@@ -38,8 +38,7 @@ pub struct StepRun<'a> {
     pub video: &'a Path,
     /// File with the bytes to work on, if these are not the video itself.
     pub slice: Option<&'a Path>,
-    /// Digest of an output that is there already. If this is the result, it may be missing in the
-    /// answer.
+    /// Digest of an output that already exists. If this is the result, the runner may omit it.
     pub known_output: Option<Digest>,
 }
 
@@ -47,27 +46,27 @@ pub struct StepRun<'a> {
 #[derive(Clone, Copy)]
 pub struct VideoOrder<'a> {
     pub source: &'a Path,
-    /// Format and words, such as `webm 720`.
+    /// Format and options, such as `webm 720`.
     pub to: &'a str,
-    /// Directory for the finished parts, which a later conversion to the same finds there.
+    /// Directory for the finished segments, from which an interrupted conversion resumes.
     pub directory: &'a Path,
-    /// Name of the new video there. Copies of one video have parts of their own, because each
-    /// conversion deletes its parts.
+    /// Name of the new video there. Copies of one video have segments of their own, because each
+    /// conversion deletes its segments.
     pub name: &'a OsStr,
-    /// Whether finished parts count. Their proofs must be known to the runner, too.
-    pub uses_parts: bool,
-    /// Most bytes of all finished parts.
+    /// Whether finished segments are reused. The runner must have their proofs, too.
+    pub uses_segments: bool,
+    /// Most bytes of all finished segments.
     pub bytes_max: u64,
 }
 
 /// Progress of a conversion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VideoEvent {
-    /// The video is cut into parts with so many frames in all.
+    /// The video is split into segments with this many frames in total.
     Planned { frames: u64 },
-    /// A part with so many frames is done. It may have been there already.
+    /// A segment with so many frames is done. It may have been there already.
     Finished { frames: u64, was_there: bool },
-    /// The parts now have so many bytes on disk.
+    /// The segments now have so many bytes on disk.
     Stored { bytes: u64 },
 }
 
@@ -76,46 +75,46 @@ pub enum VideoEvent {
 #[error("{0}")]
 pub struct GuestFailure(String);
 
-/// The parts of the new video have more bytes than its order allows.
+/// The segments of the new video have more bytes than its order allows.
 #[derive(Debug, thiserror::Error)]
 #[error("the new video has more than the {0} bytes that are allowed")]
 pub struct VideoTooLarge(pub u64);
 
-/// Converts videos, whose parts share its limit.
+/// Converts videos, whose segments share its limit.
 pub struct VideoConverter<R> {
     runner: R,
-    parts: Semaphore,
+    segments: Semaphore,
 }
 
 /// The result of the last job: a video that only has to be written.
-pub struct JoinedVideo {
+pub struct ConcatenatedVideo {
     pub frames: u64,
     /// Remarks of the guests.
     pub notes: BTreeSet<String>,
     to: String,
-    cut: SliceProof,
+    split: SliceProof,
     plan: Vec<u8>,
     jobs: Vec<SliceProof>,
     last: SliceProof,
     /// Output of the last job: the video, or its recipe.
     output: Vec<u8>,
     recipe: Option<Recipe>,
-    /// The outputs of all parts, one after another.
+    /// The outputs of all segments, one after another.
     slice: File,
-    files: PartFiles,
+    files: SegmentFiles,
 }
 
-/// A converted part, whose output is on disk.
-struct FinishedPart {
+/// A converted segment, whose output is on disk.
+struct FinishedSegment {
     proof: SliceProof,
     log: Vec<u8>,
 }
 
 impl<R: StepRunner> VideoConverter<R> {
-    /// At most `parts_ahead` parts run or wait at once.
-    pub fn new(runner: R, parts_ahead: usize) -> Self {
+    /// At most `segments_ahead` segments run or wait at once.
+    pub fn new(runner: R, segments_ahead: usize) -> Self {
         // No owner: the videos of a converter belong to one.
-        Self { runner, parts: Semaphore::new(parts_ahead) }
+        Self { runner, segments: Semaphore::new(segments_ahead) }
     }
 
     /// Converts a video, and tells `report` how far it is.
@@ -123,37 +122,37 @@ impl<R: StepRunner> VideoConverter<R> {
         &self,
         video: VideoOrder<'_>,
         report: &(dyn Fn(VideoEvent) + Sync),
-    ) -> anyhow::Result<JoinedVideo> {
+    ) -> anyhow::Result<ConcatenatedVideo> {
         let mut notes = BTreeSet::new();
 
-        // 1. The index of the video decides the parts.
-        let cut = PlannedStep::cut(video.to);
-        let cut = self.run(video, &cut, None, None).await?;
-        add_notes(&mut notes, &cut.result.log);
-        let plan_bytes = cut.result.output.clone().context("the node returned no plan")?;
+        // 1. Split: the index of the video decides the segments.
+        let split = PlannedStep::split(video.to);
+        let split = self.run(video, &split, None, None).await?;
+        add_notes(&mut notes, &split.result.log);
+        let plan_bytes = split.result.output.clone().context("the node returned no plan")?;
         let plan = Plan::read(&plan_bytes, video.source.metadata()?.len())?;
         report(VideoEvent::Planned { frames: plan.frames() });
 
-        // 2. The parts run beside each other.
+        // 2. Transcode the segments in parallel.
         let directory = video.directory.to_owned();
         let conversion = Digest::of(&[&plan_bytes, video.name.as_bytes()].concat());
-        let files = blocking(move || PartFiles::open(&directory, &conversion)).await??;
+        let files = blocking(move || SegmentFiles::open(&directory, &conversion)).await??;
         let jobs = stream::iter(0..plan.jobs.len())
-            .map(|index| self.convert_part(video, &files, &plan, index, report));
+            .map(|index| self.convert_segment(video, &files, &plan, index, report));
         let mut bytes_left = video.bytes_max;
-        let jobs = jobs.buffered(PARTS_AHEAD).map(|job| {
+        let jobs = jobs.buffered(SEGMENTS_AHEAD).map(|job| {
             let job = job?;
             let left = bytes_left.checked_sub(job.proof.output().bytes);
             bytes_left = left.ok_or(VideoTooLarge(video.bytes_max))?;
             anyhow::Ok(job)
         });
-        let jobs: Vec<FinishedPart> = jobs.try_collect().await?;
+        let jobs: Vec<FinishedSegment> = jobs.try_collect().await?;
         jobs.iter().for_each(|job| add_notes(&mut notes, &job.log));
 
-        // 3. The last job reads all outputs, and returns the new video or its recipe.
+        // 3. Concatenate: the last job reads all outputs, and returns the new video or its recipe.
         let outputs = files.clone();
         let count = plan.jobs.len();
-        let slice_path = blocking(move || outputs.join(count)).await??;
+        let slice_path = blocking(move || outputs.concatenate(count)).await??;
         let last = self.run(video, &plan.last, Some(&slice_path), None).await?;
         add_notes(&mut notes, &last.result.log);
         let output = last.result.output.clone().context("the node returned no video")?;
@@ -162,11 +161,11 @@ impl<R: StepRunner> VideoConverter<R> {
             true => Some(Recipe::read(&output, slice.metadata()?.len())?),
             false => None,
         };
-        Ok(JoinedVideo {
+        Ok(ConcatenatedVideo {
             frames: plan.frames(),
             notes,
             to: video.to.to_owned(),
-            cut: cut.result.proof.clone(),
+            split: split.result.proof.clone(),
             plan: plan_bytes,
             jobs: jobs.into_iter().map(|job| job.proof).collect(),
             last: last.result.proof.clone(),
@@ -177,26 +176,26 @@ impl<R: StepRunner> VideoConverter<R> {
         })
     }
 
-    /// Converts a part, unless an interrupted conversion has done so.
-    async fn convert_part(
+    /// Converts a segment, unless an interrupted conversion has done so.
+    async fn convert_segment(
         &self,
         video: VideoOrder<'_>,
-        files: &PartFiles,
+        files: &SegmentFiles,
         plan: &Plan,
         index: usize,
         report: &(dyn Fn(VideoEvent) + Sync),
-    ) -> anyhow::Result<FinishedPart> {
-        let _permit = self.parts.acquire().await?;
+    ) -> anyhow::Result<FinishedSegment> {
+        let _permit = self.segments.acquire().await?;
         let job = &plan.jobs[index];
         let (slice, source, is_used) =
-            (job.slice.clone(), video.source.to_owned(), video.uses_parts);
+            (job.slice.clone(), video.source.to_owned(), video.uses_segments);
         let to = files.clone();
         let written = blocking(move || -> std::io::Result<Option<Digest>> {
             to.write_slice(index, &slice, &source)?;
             let there = || File::open(to.output(index)).and_then(|mut file| digest_of(&mut file));
             Ok(is_used.then(|| there().ok()).flatten())
         });
-        let known = written.await?.context("cannot write a part of the video")?;
+        let known = written.await?.context("cannot write a segment of the video")?;
         report(VideoEvent::Stored { bytes: files.bytes() });
         let answer = self.run(video, &job.step, Some(&files.slice(index)), known).await;
         files.remove_slice(index);
@@ -213,11 +212,11 @@ impl<R: StepRunner> VideoConverter<R> {
             None => Ok(()),
         })
         .await?
-        .context("cannot write a converted part")?;
+        .context("cannot write a converted segment")?;
         report(VideoEvent::Stored { bytes: files.bytes() });
         let was_there = answer.source != CacheSource::Run;
         report(VideoEvent::Finished { frames: job.frames.into(), was_there });
-        Ok(FinishedPart { proof: answer.result.proof.clone(), log: answer.result.log.clone() })
+        Ok(FinishedSegment { proof: answer.result.proof.clone(), log: answer.result.log.clone() })
     }
 
     /// Runs a step on a slice, or else on the video itself.
@@ -237,7 +236,7 @@ impl<R: StepRunner> VideoConverter<R> {
     }
 }
 
-impl JoinedVideo {
+impl ConcatenatedVideo {
     /// Writes the new video, and returns its digest and length.
     pub fn write(&self, to: &mut impl Write) -> std::io::Result<(Digest, u64)> {
         match &self.recipe {
@@ -254,7 +253,7 @@ impl JoinedVideo {
         let nothing = Recipe::default();
         Ok(VideoProof {
             to: self.to.clone(),
-            cut: self.cut.clone(),
+            split: self.split.clone(),
             plan: self.plan.clone(),
             jobs: self.jobs.clone(),
             last: self.last.clone(),
@@ -263,8 +262,8 @@ impl JoinedVideo {
         })
     }
 
-    /// Deletes the parts, when the video is written.
-    pub fn remove_parts(&self) {
+    /// Deletes the segments, when the video is written.
+    pub fn remove_segments(&self) {
         self.files.remove();
     }
 }

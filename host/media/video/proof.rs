@@ -1,6 +1,7 @@
-//! Proof of a video: the proofs of all its jobs, and what is needed to check that they fit together.
+//! Proof of a video: the proofs of all its jobs, and what is needed to check that they fit
+//! together.
 //!
-//! The file is [`MAGIC`], and then the [`StoredVideoProof`] in the form of postcard, compressed by
+//! The file is [`MAGIC`], and then the [`StoredVideoProof`] serialized by postcard, compressed by
 //! gzip. The last byte of the magic is the version.
 
 use std::fs::File;
@@ -28,7 +29,7 @@ const BUFFER_BYTES: u64 = 1 << 20;
 #[derive(Serialize, Deserialize)]
 struct StoredVideoProof {
     to: String,
-    cut: Vec<u8>,
+    split: Vec<u8>,
     plan: Vec<u8>,
     jobs: Vec<Vec<u8>>,
     last: Vec<u8>,
@@ -37,10 +38,10 @@ struct StoredVideoProof {
 }
 
 pub struct VideoProof {
-    /// Words for the new video.
+    /// Output format and options.
     pub to: String,
     /// Proof of the job that read the index of the video, and returned `plan`.
-    pub cut: SliceProof,
+    pub split: SliceProof,
     pub plan: Vec<u8>,
     /// Proofs of the planned jobs, in their order.
     pub jobs: Vec<SliceProof>,
@@ -57,7 +58,7 @@ impl VideoProof {
     pub fn to_bytes(&self) -> io::Result<Vec<u8>> {
         let contents = StoredVideoProof {
             to: self.to.clone(),
-            cut: self.cut.to_bytes(),
+            split: self.split.to_bytes(),
             plan: self.plan.clone(),
             jobs: self.jobs.iter().map(SliceProof::to_bytes).collect(),
             last: self.last.to_bytes(),
@@ -82,11 +83,11 @@ impl VideoProof {
         let mut contents = Vec::new();
         GzDecoder::new(file).take(BYTES_MAX + 1).read_to_end(&mut contents)?;
         ensure!(contents.len() as u64 <= BYTES_MAX, "it has more than {BYTES_MAX} bytes");
-        let StoredVideoProof { to, cut, plan, jobs, last, recipe, rest } =
+        let StoredVideoProof { to, split, plan, jobs, last, recipe, rest } =
             postcard::from_bytes(&contents).context("it is damaged")?;
         Ok(Self {
             to,
-            cut: SliceProof::read(&cut)?,
+            split: SliceProof::read(&split)?,
             plan,
             jobs: jobs.iter().map(|job| SliceProof::read(job)).collect::<Result<_, _>>()?,
             last: SliceProof::read(&last)?,
@@ -129,10 +130,10 @@ pub fn restore(
             Piece::Range { offset, bytes } => {
                 let (mut done, bytes) = (0, *bytes);
                 while done < bytes {
-                    let part = &mut buffer[..(bytes - done).min(BUFFER_BYTES) as usize];
-                    made.read_exact_at(part, at + done).context("the new video ends too early")?;
-                    to.write_all_at(part, offset + done)?;
-                    done += part.len() as u64;
+                    let chunk = &mut buffer[..(bytes - done).min(BUFFER_BYTES) as usize];
+                    made.read_exact_at(chunk, at + done).context("the new video ends too early")?;
+                    to.write_all_at(chunk, offset + done)?;
+                    done += chunk.len() as u64;
                 }
                 at += bytes;
             }
@@ -148,7 +149,7 @@ pub fn restore(
     Ok(())
 }
 
-/// Returns the stretches of a source of `bytes` that no range of `recipe` has.
+/// Returns the ranges of a source of `bytes` that no range of `recipe` has.
 fn gaps(recipe: &Recipe, bytes: u64) -> Vec<(u64, u64)> {
     let range = |piece: &Piece| match piece {
         Piece::Literal(_) => None,

@@ -17,11 +17,11 @@ const PLAN_MAGIC: [u8; 8] = *b"filmpln1";
 /// Longest recipe or plan: that of a day of video has some ten million pieces.
 const BYTES_MAX: usize = 128 << 20;
 
-/// Most jobs of a plan: a week in parts of some seconds.
+/// Most jobs of a plan: a week in segments of some seconds.
 const JOBS_MAX: usize = 200_000;
 
-/// Bytes of all slices of a plan, in multiples of the video, and some for short ones. Only a damaged
-/// index names the same bytes again and again.
+/// Bytes of all slices of a plan, in multiples of the video, and some for short ones. Only a
+/// damaged index names the same bytes again and again.
 const COPIES_MAX: u64 = 4;
 const COPIES_BYTES_MIN: u64 = 64 << 20;
 
@@ -42,7 +42,7 @@ pub enum Piece {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recipe(Vec<Piece>);
 
-/// Jobs that convert a video: several beside each other, and a last one on their outputs.
+/// Jobs that convert a video: several in parallel, and a last one on their outputs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
     pub jobs: Vec<PlannedJob>,
@@ -65,7 +65,7 @@ pub struct PlannedStep {
 
 impl PlannedStep {
     /// Returns the first step: it reads the index of a video, and returns the plan.
-    pub fn cut(to: &str) -> Self {
+    pub fn split(to: &str) -> Self {
         Self { workload: MUX.name.to_owned(), args: vec!["cut".to_owned(), to.to_owned()] }
     }
 

@@ -1,4 +1,4 @@
-//! Files of a conversion until its video is finished: the slices of the parts that run, and the
+//! Files of a conversion until its video is finished: the slices of the segments that run, and the
 //! outputs of those that are done.
 
 use std::fs::{self, File, OpenOptions};
@@ -18,13 +18,13 @@ const DIGITS: usize = 16;
 
 /// A directory that the same conversion finds again after an interruption.
 #[derive(Clone)]
-pub struct PartFiles {
+pub struct SegmentFiles {
     directory: PathBuf,
     /// Bytes of all files.
     bytes: Arc<AtomicU64>,
 }
 
-impl PartFiles {
+impl SegmentFiles {
     /// Opens the directory for a conversion, and creates it if it is missing. Each output of an
     /// interrupted one has its own file again.
     pub fn open(parent: &Path, conversion: &Digest) -> anyhow::Result<Self> {
@@ -55,11 +55,11 @@ impl PartFiles {
     }
 
     /// The outputs, one after another.
-    fn joined(&self) -> PathBuf {
+    fn concatenated(&self) -> PathBuf {
         self.directory.join("joined")
     }
 
-    /// The length of each output in `joined`.
+    /// The length of each output in `concatenated`.
     fn lengths(&self) -> PathBuf {
         self.directory.join("lengths")
     }
@@ -99,7 +99,7 @@ impl PartFiles {
 
     /// Writes the first `count` outputs into one file, one after another, and returns its path.
     /// Each is deleted when it is copied, so that the disk has them once.
-    pub fn join(&self, count: usize) -> anyhow::Result<PathBuf> {
+    pub fn concatenate(&self, count: usize) -> anyhow::Result<PathBuf> {
         let length = |index| {
             let output = self.output(index);
             let found = output.metadata().map(|found| found.len());
@@ -107,23 +107,25 @@ impl PartFiles {
         };
         let lengths = (0..count).map(length).collect::<anyhow::Result<Vec<u64>>>()?;
         fs::write(self.lengths(), postcard::to_allocvec(&lengths)?)?;
-        let path = self.joined();
-        let mut joined = File::create(&path)?;
+        let path = self.concatenated();
+        let mut concatenated = File::create(&path)?;
         for index in 0..count {
             let output = self.output(index);
-            let copied = File::open(&output).and_then(|mut part| io::copy(&mut part, &mut joined));
+            let copied = File::open(&output)
+                .and_then(|mut segment| io::copy(&mut segment, &mut concatenated));
             copied.with_context(|| format!("cannot copy `{}`", output.display()))?;
             fs::remove_file(output)?;
         }
-        joined.flush()?;
+        concatenated.flush()?;
         Ok(path)
     }
 
-    /// Undoes [`PartFiles::join`], however far that came. It begins at the end, so that the disk
-    /// has each output once. What is damaged has another digest, and is converted again.
+    /// Undoes [`SegmentFiles::concatenate`], however far that came. It begins at the end, so that
+    /// the disk has each output once. What is damaged has another digest, and is converted again.
     fn separate(&self) -> io::Result<()> {
         let options = &mut OpenOptions::new();
-        let Some(mut joined) = if_exists(options.read(true).write(true).open(self.joined()))?
+        let Some(mut concatenated) =
+            if_exists(options.read(true).write(true).open(self.concatenated()))?
         else {
             return Ok(());
         };
@@ -131,18 +133,18 @@ impl PartFiles {
         let lengths: Vec<u64> = postcard::from_bytes(&lengths).unwrap_or_default();
         let sum = |sum: u64, length: &u64| sum.checked_add(*length);
         let Some(mut end) = lengths.iter().try_fold(0, sum) else {
-            return fs::remove_file(self.joined());
+            return fs::remove_file(self.concatenated());
         };
         for (index, length) in lengths.into_iter().enumerate().rev() {
             let start = end - length;
-            if end <= joined.metadata()?.len() && !self.output(index).exists() {
-                joined.seek(SeekFrom::Start(start))?;
-                self.write_output(index, (&joined).take(length))?;
-                joined.set_len(start)?;
+            if end <= concatenated.metadata()?.len() && !self.output(index).exists() {
+                concatenated.seek(SeekFrom::Start(start))?;
+                self.write_output(index, (&concatenated).take(length))?;
+                concatenated.set_len(start)?;
             }
             end = start;
         }
-        fs::remove_file(self.joined())
+        fs::remove_file(self.concatenated())
     }
 
     /// Deletes all files. Whatever cannot be deleted stays for the user.
@@ -160,48 +162,48 @@ fn length_of(path: &Path) -> u64 {
 mod tests {
     use super::*;
 
-    fn open(top: &Path) -> PartFiles {
-        PartFiles::open(top, &Digest::of(b"plan")).unwrap()
+    fn open(top: &Path) -> SegmentFiles {
+        SegmentFiles::open(top, &Digest::of(b"plan")).unwrap()
     }
 
     #[test]
-    fn outputs_are_joined_in_their_order_and_deleted() {
+    fn outputs_are_concatenated_in_their_order_and_deleted() {
         let top = tempfile::tempdir().unwrap();
         let files = open(top.path());
         for index in [2, 0, 1] {
-            files.write_output(index, format!("part {index}.").as_bytes()).unwrap();
+            files.write_output(index, format!("segment {index}.").as_bytes()).unwrap();
         }
-        files.write_output(1, &b"part 1."[..]).unwrap();
-        assert_eq!(files.bytes(), 21);
-        let joined = files.join(3).unwrap();
-        assert_eq!(fs::read(joined).unwrap(), b"part 0.part 1.part 2.");
-        assert!(!files.output(0).exists() && files.join(1).is_err());
+        files.write_output(1, &b"segment 1."[..]).unwrap();
+        assert_eq!(files.bytes(), 30);
+        let concatenated = files.concatenate(3).unwrap();
+        assert_eq!(fs::read(concatenated).unwrap(), b"segment 0.segment 1.segment 2.");
+        assert!(!files.output(0).exists() && files.concatenate(1).is_err());
         files.remove();
         assert_eq!(fs::read_dir(top.path()).unwrap().count(), 0);
     }
 
-    /// A kill leaves some outputs joined, half of one more, and the others.
+    /// A kill leaves some outputs concatenated, half of one more, and the others.
     #[test]
-    fn outputs_are_there_again_after_a_kill_while_they_were_joined() {
+    fn outputs_survive_a_kill_during_concatenation() {
         let top = tempfile::tempdir().unwrap();
         let outputs = ["first", "", "the third", "4"];
-        for joined in 0..=outputs.len() {
+        for concatenated in 0..=outputs.len() {
             let files = open(top.path());
             for (index, output) in outputs.iter().enumerate() {
                 files.write_output(index, output.as_bytes()).unwrap();
             }
-            let path = files.join(outputs.len()).unwrap();
-            for (index, output) in outputs.iter().enumerate().skip(joined) {
+            let path = files.concatenate(outputs.len()).unwrap();
+            for (index, output) in outputs.iter().enumerate().skip(concatenated) {
                 files.write_output(index, output.as_bytes()).unwrap();
             }
-            let half = outputs.get(joined).map_or(0, |output| output.len() / 2);
-            let length = outputs[..joined].concat().len() + half;
+            let half = outputs.get(concatenated).map_or(0, |output| output.len() / 2);
+            let length = outputs[..concatenated].concat().len() + half;
             File::options().write(true).open(&path).unwrap().set_len(length as u64).unwrap();
 
             let files = open(top.path());
             assert!(!path.exists());
             let found = [0, 1, 2, 3].map(|index| fs::read_to_string(files.output(index)).unwrap());
-            assert_eq!(found, outputs, "{joined} were joined");
+            assert_eq!(found, outputs, "{concatenated} were concatenated");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The cache of the hub's programs, and their variables.
+//! The cache and the environment variables of `huggingface_hub`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -33,7 +33,7 @@ impl HubCache {
     /// Makes the folder for the files of a commit.
     pub fn new_folder(&self, commit: &str) -> anyhow::Result<PathBuf> {
         if commit.is_empty() || !commit.chars().all(|next| next.is_ascii_alphanumeric()) {
-            bail!("the hub names a commit `{commit}`, which is none");
+            bail!("the Hub returned the invalid commit id `{commit}`");
         }
         let folder = self.0.join("snapshots").join(commit);
         fs::create_dir_all(&folder)
@@ -58,7 +58,7 @@ pub fn is_offline() -> bool {
     is_set("HF_HUB_OFFLINE") || is_set("TRANSFORMERS_OFFLINE")
 }
 
-/// Returns the user's token: from the environment, or as the hub's program has stored it.
+/// Returns the user's token: from the environment, or as the Hub's CLI has stored it.
 pub fn token() -> Option<String> {
     let stored = || {
         let path = variable("HF_TOKEN_PATH").map(PathBuf::from);

@@ -1,5 +1,4 @@
-//! One file from a hub. It grows under another name until it is whole, so that a later command goes
-//! on where this one was interrupted.
+//! Resumable download of one file from the Hub. It has a temporary name until it is complete.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{IsTerminal as _, Seek as _, SeekFrom, Write as _};
@@ -25,9 +24,9 @@ impl Download {
     /// Opens the unfinished file, and waits while another command fetches it. Returns `None` if the
     /// whole file is there.
     pub fn begin(folder: &Path, name: &str) -> anyhow::Result<Option<Self>> {
-        // The hub names the files.
+        // The Hub names the files.
         if !Path::new(name).components().all(|part| matches!(part, Component::Normal(_))) {
-            bail!("the hub names a file `{name}`, which lies outside of the model's folder");
+            bail!("the Hub names a file `{name}`, which lies outside of the model's folder");
         }
         let path = folder.join(name);
         let mut unfinished = path.clone().into_os_string();
@@ -63,7 +62,7 @@ impl Download {
         loop {
             let before = at;
             let ended = match get(at).await {
-                Ok(answer) => self.append(answer, &mut at, &bar).await,
+                Ok(response) => self.append(response, &mut at, &bar).await,
                 Err(error) => Err(error),
             };
             match ended {
@@ -84,25 +83,25 @@ impl Download {
         Ok(at - began.min(at))
     }
 
-    /// Writes an answer behind byte `at`, and moves `at` on.
+    /// Appends a response body at byte `at`, and advances `at`.
     async fn append(
         &mut self,
-        mut answer: Response,
+        mut response: Response,
         at: &mut u64,
         bar: &ProgressBar,
     ) -> anyhow::Result<()> {
-        if answer.status() != StatusCode::PARTIAL_CONTENT {
-            // The hub sends the file from its beginning.
+        if response.status() != StatusCode::PARTIAL_CONTENT {
+            // The Hub sends the file from its beginning.
             *at = 0;
             self.file.set_len(0)?;
             self.file.seek(SeekFrom::Start(0))?;
         }
-        if answer.status() == StatusCode::RANGE_NOT_SATISFIABLE {
-            bail!("the hub has another file of this name");
+        if response.status() == StatusCode::RANGE_NOT_SATISFIABLE {
+            bail!("the Hub has another file of this name");
         }
-        let whole = answer.content_length().map(|rest| *at + rest);
+        let whole = response.content_length().map(|rest| *at + rest);
         bar.set_length(whole.unwrap_or_default());
-        while let Some(piece) = answer.chunk().await? {
+        while let Some(piece) = response.chunk().await? {
             self.file.write_all(&piece).context("the disk is full, or fails")?;
             *at += piece.len() as u64;
             bar.set_position(*at);

@@ -1,4 +1,4 @@
-//! Answers of the workload `onnx`: their files, and their form for people.
+//! Outputs of models: their files, and their format for the terminal.
 
 use std::path::{Path, PathBuf};
 
@@ -8,20 +8,20 @@ use serde_json::{Value, json};
 
 use compute_base::text::printable;
 
-/// Endings of files with an answer.
-pub const ENDINGS: [&str; 8] = ["json", "npy", "npz", "txt", "srt", "vtt", "csv", "tsv"];
+/// Extensions of output files.
+pub const EXTENSIONS: [&str; 8] = ["json", "npy", "npz", "txt", "srt", "vtt", "csv", "tsv"];
 
-/// Numbers of a tensor that people see.
-const NUMBERS_SHOWN: usize = 8;
+/// Elements of a tensor that are printed.
+const ELEMENTS_SHOWN: usize = 8;
 
-/// An answer in JSON.
-pub enum ModelAnswer {
+/// An output in JSON.
+pub enum ModelOutput {
     /// The best classes of each row, or the objects in an image.
     Classes(Vec<Vec<Class>>),
     /// Tensors, as the protocol of KServe has them, and the objects that they describe.
     Outputs(Outputs),
-    /// A text, and what the model says beside it.
-    Words(String, Value),
+    /// A text, and the whole JSON output that contains it.
+    Text(String, Value),
 }
 
 #[derive(Deserialize, Serialize)]
@@ -29,12 +29,12 @@ pub struct Class {
     label: String,
     index: u64,
     score: Option<f64>,
-    /// Place of an object in its image.
+    /// Bounding box of a detected object.
     #[serde(rename = "box", skip_serializing_if = "Option::is_none")]
-    place: Option<BoundingBox>,
+    bounding_box: Option<BoundingBox>,
 }
 
-/// Sides of a box, in pixels of the upright image.
+/// Edges of a box, in pixels of the auto-oriented image.
 #[derive(Deserialize, Serialize)]
 pub struct BoundingBox {
     xmin: u32,
@@ -44,7 +44,7 @@ pub struct BoundingBox {
 }
 
 impl BoundingBox {
-    /// Formats the place as `convert` takes it for `crop`.
+    /// Formats the box as `convert` takes it for `crop`.
     fn text(&self) -> String {
         let Self { xmin, ymin, xmax, ymax } = self;
         format!("{xmin},{ymin},{}x{}", xmax.saturating_sub(*xmin), ymax.saturating_sub(*ymin))
@@ -59,7 +59,7 @@ pub struct Output {
     data: Vec<Value>,
 }
 
-/// Inputs and outputs of a model, in the words of KServe.
+/// Inputs and outputs of a model, in the format of KServe.
 #[derive(Deserialize)]
 struct Description {
     inputs: Vec<Port>,
@@ -70,7 +70,7 @@ struct Description {
 struct Port {
     name: String,
     datatype: String,
-    /// -1 is a side of any length. `None` is a shape that the model leaves open.
+    /// -1 is a dynamic dimension. `None` is an unspecified shape.
     shape: Option<Vec<i64>>,
 }
 
@@ -82,13 +82,16 @@ pub struct Outputs {
 }
 
 /// Formats a line for each input and output of a model.
-pub fn description(answer: &[u8]) -> anyhow::Result<String> {
-    let model: Description = serde_json::from_slice(answer).context("the answer is no JSON")?;
+pub fn description(output: &[u8]) -> anyhow::Result<String> {
+    let model: Description = serde_json::from_slice(output).context("the output is not JSON")?;
     let line = |kind: &str, port: &Port| {
-        let side = |side: &i64| if *side < 0 { "?".to_owned() } else { side.to_string() };
-        let sides = port.shape.as_ref().map(|shape| shape.iter().map(side).collect::<Vec<_>>());
-        let sides = sides.map_or("any shape".to_owned(), |sides| sides.join("x"));
-        format!("{kind:7} {}  {} {sides}\n", printable(&port.name), port.datatype)
+        let dimension =
+            |dimension: &i64| if *dimension < 0 { "?".to_owned() } else { dimension.to_string() };
+        let dimensions =
+            port.shape.as_ref().map(|shape| shape.iter().map(dimension).collect::<Vec<_>>());
+        let dimensions =
+            dimensions.map_or("any shape".to_owned(), |dimensions| dimensions.join("x"));
+        format!("{kind:7} {}  {} {dimensions}\n", printable(&port.name), port.datatype)
     };
     let inputs = model.inputs.iter().map(|port| line("input", port));
     Ok(inputs.chain(model.outputs.iter().map(|port| line("output", port))).collect())
@@ -100,49 +103,48 @@ pub fn notes(log: &[u8]) -> Vec<String> {
     log.lines().filter_map(|line| line.strip_prefix("note: ")).map(str::to_owned).collect()
 }
 
-/// Returns the ending for the name of an answer, by its first bytes.
-pub fn ending(answer: &[u8]) -> &'static str {
-    match answer {
+/// Returns the extension for an output, by its magic bytes.
+pub fn extension(output: &[u8]) -> &'static str {
+    match output {
         [0x93, b'N', b'U', b'M', b'P', b'Y', ..] => "npy",
         [b'P', b'K', ..] => "npz",
         _ => "json",
     }
 }
 
-/// Returns the ending for the answers of the workload `language`, by the form that its statements
-/// ask for.
-pub fn ending_of_form(statements: &[String]) -> &'static str {
-    let form = |statement: &String| {
-        let form = statement.strip_prefix("output=").unwrap_or(statement);
-        ENDINGS.into_iter().find(|ending| *ending == form)
+/// Returns the extension for the outputs of the workload `language`, by the format that its
+/// arguments select.
+pub fn extension_of_format(arguments: &[String]) -> &'static str {
+    let format = |argument: &String| {
+        let format = argument.strip_prefix("output=").unwrap_or(argument);
+        EXTENSIONS.into_iter().find(|extension| *extension == format)
     };
-    statements.iter().rev().find_map(form).unwrap_or("txt")
+    arguments.iter().rev().find_map(format).unwrap_or("txt")
 }
 
-/// Returns the ending for a table with answers: that of its old file, if programs know it.
-pub fn ending_of_table(file: &Path) -> &'static str {
+/// Returns the extension for an output table: `tsv` if its input has that, otherwise `csv`.
+pub fn extension_of_table(file: &Path) -> &'static str {
     match file.extension() {
-        Some(ending) if ending.eq_ignore_ascii_case("tsv") => "tsv",
+        Some(extension) if extension.eq_ignore_ascii_case("tsv") => "tsv",
         _ => "csv",
     }
 }
 
-/// Returns the path of the answer to `file`: the same name, with another ending behind it if it has
-/// not that one already.
-pub fn path(out: &Path, file: &Path, ending: &str) -> PathBuf {
+/// Returns the output path for `file`: the same name, with `extension` appended unless it has it.
+pub fn path(out: &Path, file: &Path, extension: &str) -> PathBuf {
     let name = if file == Path::new("-") { Path::new("answer") } else { file };
     let mut path = out.join(name.file_name().unwrap_or_default());
-    if path.extension().is_none_or(|own| !own.eq_ignore_ascii_case(ending)) {
-        path.as_mut_os_string().push(format!(".{ending}"));
+    if path.extension().is_none_or(|own| !own.eq_ignore_ascii_case(extension)) {
+        path.as_mut_os_string().push(format!(".{extension}"));
     }
     path
 }
 
-impl ModelAnswer {
+impl ModelOutput {
     pub fn parse(output: &[u8]) -> anyhow::Result<Self> {
-        let wrong = "the answer is no JSON; write it to a file with --out";
-        if let Some((words, answer)) = words(output) {
-            return Ok(Self::Words(words, answer));
+        let wrong = "the output is not JSON; write it to a file with --out";
+        if let Some((text, json)) = text_of(output) {
+            return Ok(Self::Text(text, json));
         }
         if output.starts_with(b"[") {
             let rows = serde_json::Deserializer::from_slice(output).into_iter();
@@ -151,17 +153,17 @@ impl ModelAnswer {
         serde_json::from_slice(output).map(Self::Outputs).context(wrong)
     }
 
-    /// Returns the answer in words, if it has any.
-    pub fn words(&self) -> Option<&str> {
+    /// Returns the text of the output, if it has any.
+    pub fn as_text(&self) -> Option<&str> {
         match self {
-            Self::Words(words, _) => Some(words),
+            Self::Text(text, _) => Some(text),
             _ => None,
         }
     }
 
     pub fn json(&self) -> Value {
         match self {
-            Self::Words(_, answer) => answer.clone(),
+            Self::Text(_, json) => json.clone(),
             Self::Classes(rows) => json!({ "classes": rows }),
             Self::Outputs(outputs) => json!(outputs),
         }
@@ -169,8 +171,8 @@ impl ModelAnswer {
 
     /// Formats a line for each row or output, which begins with the name of the file.
     pub fn text(&self, file: &Path) -> String {
-        let line = |answer: String| {
-            format!("{}  {}\n", printable(&file.to_string_lossy()), printable(&answer))
+        let line = |text: String| {
+            format!("{}  {}\n", printable(&file.to_string_lossy()), printable(&text))
         };
         match self {
             Self::Classes(rows) => rows.iter().map(|row| line(names(row))).collect(),
@@ -178,16 +180,16 @@ impl ModelAnswer {
                 [] => outputs.iter().map(|output| line(output.text())).collect(),
                 rows => rows.iter().map(|row| line(names(row))).collect(),
             },
-            Self::Words(words, _) => line(words.trim().to_owned()),
+            Self::Text(text, _) => line(text.trim().to_owned()),
         }
     }
 }
 
-/// Formats classes or objects, the surest first.
+/// Formats classes or objects, the highest score first.
 fn names(row: &[Class]) -> String {
     let class = |class: &Class| {
         let score = class.score.map_or("?".to_owned(), |score| format!("{score:.3}"));
-        let place = class.place.as_ref().map(|place| format!(" at {}", place.text()));
+        let place = class.bounding_box.as_ref().map(|place| format!(" at {}", place.text()));
         format!("{} {score}{}", class.label, place.unwrap_or_default())
     };
     match row {
@@ -196,32 +198,33 @@ fn names(row: &[Class]) -> String {
     }
 }
 
-/// Returns the words in an answer of the workload `language`: a text, a passage, or names with
-/// their kinds.
-fn words(output: &[u8]) -> Option<(String, Value)> {
-    let answer: Value = serde_json::from_slice(output).ok()?;
+/// Returns the text in an output of the workload `language`: a completion, an extracted answer, or
+/// entities with their labels.
+fn text_of(output: &[u8]) -> Option<(String, Value)> {
+    let json: Value = serde_json::from_slice(output).ok()?;
     let text = |value: &Value| Some(value["text"].as_str()?.to_owned());
-    let words = match &answer {
-        Value::Array(names) if !names.is_empty() => {
-            let name = |name: &Value| Some(format!("{} {}", name["label"].as_str()?, text(name)?));
-            names.iter().map(name).collect::<Option<Vec<_>>>()?.join(", ")
+    let shown = match &json {
+        Value::Array(entities) if !entities.is_empty() => {
+            let entity =
+                |entity: &Value| Some(format!("{} {}", entity["label"].as_str()?, text(entity)?));
+            entities.iter().map(entity).collect::<Option<Vec<_>>>()?.join(", ")
         }
         Value::Object(fields) if !fields.contains_key("outputs") => {
-            let passage = || Some(answer["answer"].as_str()?.to_owned());
-            text(&answer).or_else(passage).unwrap_or_else(|| answer.to_string())
+            let passage = || Some(json["answer"].as_str()?.to_owned());
+            text(&json).or_else(passage).unwrap_or_else(|| json.to_string())
         }
         _ => return None,
     };
-    Some((words, answer))
+    Some((shown, json))
 }
 
 impl Output {
-    /// Formats name, type, shape and the first numbers.
+    /// Formats name, type, shape and the first elements.
     fn text(&self) -> String {
         let shape: Vec<String> = self.shape.iter().map(ToString::to_string).collect();
         let first: Vec<String> =
-            self.data.iter().take(NUMBERS_SHOWN).map(ToString::to_string).collect();
-        let more = if self.data.len() > NUMBERS_SHOWN { " ..." } else { "" };
+            self.data.iter().take(ELEMENTS_SHOWN).map(ToString::to_string).collect();
+        let more = if self.data.len() > ELEMENTS_SHOWN { " ..." } else { "" };
         format!("{} {} {}: {}{more}", self.name, self.datatype, shape.join("x"), first.join(" "))
     }
 }
@@ -231,36 +234,36 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_has_the_name_of_its_question() {
-        for (file, ending, expected) in [
+    fn an_output_has_the_name_of_its_input() {
+        for (file, extension, expected) in [
             ("in/cat.jpg", "json", "out/cat.jpg.json"),
             ("x.npy", "npy", "out/x.npy"),
             ("x.NPY", "npy", "out/x.NPY"),
             ("x.npy", "npz", "out/x.npy.npz"),
             ("-", "json", "out/answer.json"),
         ] {
-            assert_eq!(path(Path::new("out"), Path::new(file), ending), Path::new(expected));
+            assert_eq!(path(Path::new("out"), Path::new(file), extension), Path::new(expected));
         }
     }
 
     #[test]
-    fn each_form_of_answer_has_a_line_for_people() {
+    fn each_output_format_has_a_line_for_the_terminal() {
         let file = Path::new("a.png");
         let classes =
             br#"[{"label":"seven","index":7,"score":0.9871},{"label":"one","index":1,"score":null}]
 "#;
-        assert_eq!(ModelAnswer::parse(classes).unwrap().text(file), "a.png  seven 0.987, one ?\n");
+        assert_eq!(ModelOutput::parse(classes).unwrap().text(file), "a.png  seven 0.987, one ?\n");
         let objects =
             br#"[{"label":"cat","index":0,"score":0.9,"box":{"xmin":3,"ymin":0,"xmax":9,"ymax":4}}]
 "#;
-        let text = ModelAnswer::parse(objects).unwrap().text(file);
+        let text = ModelOutput::parse(objects).unwrap().text(file);
         assert_eq!(text, "a.png  cat 0.900 at 3,0,6x4\n");
         let objects = br#"{"model_name":"model","outputs":[],"classes":[[]]}"#;
-        assert_eq!(ModelAnswer::parse(objects).unwrap().text(file), "a.png  nothing\n");
+        assert_eq!(ModelOutput::parse(objects).unwrap().text(file), "a.png  nothing\n");
         let tensors = br#"{"model_name":"model","outputs":[
             {"name":"y","datatype":"FP32","shape":[1,9],"data":[1,2,3,4,5,6,7,8,9]}]}"#;
-        let text = ModelAnswer::parse(tensors).unwrap().text(file);
+        let text = ModelOutput::parse(tensors).unwrap().text(file);
         assert_eq!(text, "a.png  y FP32 1x9: 1 2 3 4 5 6 7 8 ...\n");
-        assert!(ModelAnswer::parse(b"\x93NUMPY").is_err());
+        assert!(ModelOutput::parse(b"\x93NUMPY").is_err());
     }
 }

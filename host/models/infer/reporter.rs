@@ -1,4 +1,4 @@
-//! Reports of the answers of a model: on the screen, or in files.
+//! Reports of the outputs of a model: on the screen, or in files.
 
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use indicatif::HumanBytes;
 use serde_json::json;
 
-use super::output::{self, ModelAnswer};
+use super::output::{self, ModelOutput};
 use super::terminal_stream::TerminalStream;
 use super::{InferArgs, NOTES_MAX};
 use crate::model::Model;
@@ -21,52 +21,53 @@ use compute_interface::terminal::{ExitStatus, print};
 use compute_slices::batch::SliceReport;
 use compute_slices::runner::{CacheSource, RunAnswer};
 
-/// Prints the answers, or writes them.
+/// Prints the outputs, or writes them.
 pub struct InferReporter<'a> {
     args: &'a InferArgs,
     new_files: NewFiles,
     has_tokenizer: bool,
-    /// Ending of the answers, if their own bytes do not tell.
-    ending: Option<&'static str>,
-    /// Whether there is only one question, whose answer needs no name.
+    /// Extension of the outputs, if their magic bytes do not tell.
+    extension: Option<&'static str>,
+    /// Whether there is only one input, whose output needs no name.
     is_only: bool,
-    /// Words of the only answer, if somebody reads along.
-    pub live: Option<TerminalStream>,
-    /// Notes that are on the screen. Many answers have the same.
+    /// Streams the text of the only output, if standard output is a terminal.
+    pub stream: Option<TerminalStream>,
+    /// Notes that are on the screen. Many outputs have the same.
     noted: HashSet<String>,
     summary: FilesSummary,
 }
 
 impl<'a> InferReporter<'a> {
     pub fn new(args: &'a InferArgs, total: usize, new_files: NewFiles, model: &Model) -> Self {
-        let summary = FilesSummary::new(total, "questions", "answered");
+        let summary = FilesSummary::new(total, "inputs", "processed");
         let has_tokenizer =
             model.kind.is_some() || model.assets.iter().any(|(name, _)| name == "tokenizer");
-        let ending = model.kind.map(|_| output::ending_of_form(&args.statements()));
+        let extension = model.kind.map(|_| output::extension_of_format(&args.arguments()));
         let (noted, is_only) = (HashSet::new(), total == 1);
-        let shows_words = is_only && args.out.is_none() && !args.batch.json && !args.describe;
-        let live = if shows_words { TerminalStream::of(model.kind) } else { None };
-        Self { args, new_files, has_tokenizer, ending, is_only, live, noted, summary }
+        let shows_text = is_only && args.out.is_none() && !args.batch.json && !args.describe;
+        let stream = if shows_text { TerminalStream::of(model.kind) } else { None };
+        Self { args, new_files, has_tokenizer, extension, is_only, stream, noted, summary }
     }
 
     /// Returns what helps against a failure, if the file is a text for a model without tokenizer.
     fn remedy(&self, file: &Path) -> &'static str {
-        let is_text = file.extension().is_some_and(|ending| ending == "txt" || ending == "md");
+        let is_text =
+            file.extension().is_some_and(|extension| extension == "txt" || extension == "md");
         match is_text && !self.has_tokenizer {
             true => "; for a text, name the model's folder, or its tokenizer.json with --tokenizer",
             false => "",
         }
     }
 
-    /// Returns path and digest of an answer that is there already.
+    /// Returns path and digest of an output that is there already.
     pub fn existing(&self, file: &Path) -> Option<(PathBuf, Digest)> {
         let out = self.args.out.as_ref().filter(|_| !self.args.batch.no_cache)?;
-        let paths = output::ENDINGS.iter().map(|ending| output::path(out, file, ending));
+        let paths = output::EXTENSIONS.iter().map(|extension| output::path(out, file, extension));
         let mut there = paths.filter(|path| !self.new_files.uses(path));
         there.find_map(|path| Some((path.clone(), Digest::of(&std::fs::read(path).ok()?))))
     }
 
-    /// Writes an answer, and returns its path, its length, and whether it was there.
+    /// Writes an output, and returns its path, its length, and whether it was there.
     fn write(
         &self,
         out: &Path,
@@ -79,13 +80,13 @@ impl<'a> InferReporter<'a> {
         let path = match (there, &run.result.output) {
             (Some((path, _)), _) => path,
             (None, output) => {
-                let output = output.as_ref().context("the node returned no answer")?;
-                let ending = match self.ending {
-                    Some("txt") if self.args.is_table() => output::ending_of_table(file),
-                    Some(ending) => ending,
-                    None => output::ending(output),
+                let output = output.as_ref().context("the node returned no output")?;
+                let extension = match self.extension {
+                    Some("txt") if self.args.is_table() => output::extension_of_table(file),
+                    Some(extension) => extension,
+                    None => output::extension(output),
                 };
-                let path = output::path(out, file, ending);
+                let path = output::path(out, file, extension);
                 self.new_files.write(&path, output)?;
                 path
             }
@@ -97,9 +98,9 @@ impl<'a> InferReporter<'a> {
         Ok((path, claimed.bytes, was_there))
     }
 
-    /// Returns the line about an answer, the bytes that were written, and whether that was done
+    /// Returns the line about an output, the bytes that were written, and whether that was done
     /// earlier.
-    fn answered(&self, file: &Path, run: &RunAnswer) -> anyhow::Result<(String, u64, bool)> {
+    fn processed(&self, file: &Path, run: &RunAnswer) -> anyhow::Result<(String, u64, bool)> {
         let mut object = json!({
             "file": file.to_string_lossy(),
             "slice_id": run.result.proof.slice_id().as_str(),
@@ -114,21 +115,21 @@ impl<'a> InferReporter<'a> {
                 (format!("{file} -> {path} ({}{note})\n", HumanBytes(bytes)), bytes, was_there)
             }
             None if self.args.is_table() => {
-                let output = run.result.output.as_ref().context("the node returned no answer")?;
+                let output = run.result.output.as_ref().context("the node returned no output")?;
                 let table = String::from_utf8_lossy(output).into_owned();
                 object["answer"] = json!({ "table": table });
                 (table, output.len() as u64, false)
             }
             None => {
-                let output = run.result.output.as_ref().context("the node returned no answer")?;
-                let answer = ModelAnswer::parse(output)?;
-                object["answer"] = answer.json();
-                let text = match answer.words().filter(|_| self.is_only) {
-                    Some(words) => match &self.live {
-                        Some(live) => live.rest(words.trim_end()),
-                        None => format!("{}\n", words.trim_end()),
+                let output = run.result.output.as_ref().context("the node returned no output")?;
+                let parsed = ModelOutput::parse(output)?;
+                object["answer"] = parsed.json();
+                let text = match parsed.as_text().filter(|_| self.is_only) {
+                    Some(text) => match &self.stream {
+                        Some(stream) => stream.rest(text.trim_end()),
+                        None => format!("{}\n", text.trim_end()),
                     },
-                    None => answer.text(file),
+                    None => parsed.text(file),
                 };
                 (text, output.len() as u64, false)
             }
@@ -141,13 +142,13 @@ impl<'a> InferReporter<'a> {
         Ok((line, bytes, was_there))
     }
 
-    /// Ends the line with words that got no proof.
+    /// Ends a line of streamed text that got no proof.
     fn end_line(&self) -> anyhow::Result<()> {
-        let has_begun = self.live.as_ref().is_some_and(TerminalStream::has_begun);
+        let has_begun = self.stream.as_ref().is_some_and(TerminalStream::has_begun);
         if has_begun { print(b"\n") } else { Ok(()) }
     }
 
-    /// Prints what the model says beside an answer.
+    /// Prints the model's notes about an output.
     fn note(&mut self, file: &Path, run: &RunAnswer) {
         for note in output::notes(&run.result.log) {
             if self.noted.len() < NOTES_MAX && self.noted.insert(note.clone()) {
@@ -160,7 +161,7 @@ impl<'a> InferReporter<'a> {
 impl BatchReporter for InferReporter<'_> {
     fn report(&mut self, file: &Path, (result, _): SliceReport) -> anyhow::Result<()> {
         let name = if self.args.describe { &self.args.model } else { file }.display();
-        let answered = match &result {
+        let processed = match &result {
             Err(failure) => Err((ExitStatus::Error, failure.message.clone())),
             Ok(run) if !run.result.outcome.is_done() => {
                 let reason = run.result.reason();
@@ -174,10 +175,10 @@ impl BatchReporter for InferReporter<'_> {
                 };
             }
             Ok(run) => self
-                .answered(file, run)
+                .processed(file, run)
                 .map_err(|error| (ExitStatus::Error, format!("`{name}`: {error:#}"))),
         };
-        let (end, line, bytes) = match &answered {
+        let (end, line, bytes) = match &processed {
             Ok((line, bytes, was_there)) => {
                 let end = if *was_there { FileEnd::WasThere } else { FileEnd::Done };
                 (end, line.clone(), *bytes)
@@ -188,26 +189,26 @@ impl BatchReporter for InferReporter<'_> {
                 (FileEnd::Failed(*end), line, 0)
             }
         };
-        if let (Ok(run), Ok(_)) = (&result, &answered) {
+        if let (Ok(run), Ok(_)) = (&result, &processed) {
             self.note(file, run);
         }
-        if answered.is_err() {
+        if processed.is_err() {
             self.end_line()?;
         }
         self.summary.count(&end, file.metadata().map_or(0, |metadata| metadata.len()), bytes);
-        self.summary.print(answered.as_ref().err().map(|(_, message)| message.as_str()), &line)
+        self.summary.print(processed.as_ref().err().map(|(_, message)| message.as_str()), &line)
     }
 
     fn written(&mut self, output: &[u8]) -> anyhow::Result<()> {
-        match self.live.as_mut().map(|live| live.add(output)) {
-            Some(words) if !words.is_empty() => self.summary.say(&words),
+        match self.stream.as_mut().map(|stream| stream.add(output)) {
+            Some(text) if !text.is_empty() => self.summary.say(&text),
             _ => Ok(()),
         }
     }
 
     fn progress(&mut self, progress: BatchProgress) {
-        // A bar has no place in a line with words.
-        if !self.live.as_ref().is_some_and(TerminalStream::has_begun) {
+        // A bar must not interrupt a line of streamed text.
+        if !self.stream.as_ref().is_some_and(TerminalStream::has_begun) {
             self.summary.progress(progress);
         }
     }

@@ -1,4 +1,4 @@
-//! Words of an answer, shown in the terminal while the model still writes them.
+//! Streams generated text to the terminal.
 
 use std::io::IsTerminal as _;
 
@@ -13,33 +13,30 @@ pub struct TerminalStream {
 }
 
 impl TerminalStream {
-    /// Returns `None` if nobody reads along: programs get an answer with its proof, or none.
+    /// Returns `None` unless standard output is a terminal: programs get only proven output.
     pub fn of(kind: Option<ModelKind>) -> Option<Self> {
         let writes = matches!(kind, Some(ModelKind::Generator | ModelKind::Transcriber));
         (writes && std::io::stdout().is_terminal()).then(Self::default)
     }
 
-    /// Returns the words in the next part of the answer, for a terminal.
-    pub fn add(&mut self, answer: &[u8]) -> String {
-        let text = self.text.add(answer);
+    /// Returns the text in the next chunk of the output, escaped for a terminal.
+    pub fn add(&mut self, chunk: &[u8]) -> String {
+        let text = self.text.add(chunk);
         self.shown += &text;
         for_terminal(&text)
     }
 
-    /// Returns whether a line has begun, in which a message has no place.
+    /// Returns whether a line has begun, which a message must not interrupt.
     pub fn has_begun(&self) -> bool {
         !self.shown.is_empty()
     }
 
-    /// Returns what is left of the words once the proof is there, with the end of the line.
-    pub fn rest(&self, words: &str) -> String {
-        let rest = words.strip_prefix(&*self.shown);
-        // The end of the words has no space.
-        let rest = rest.or_else(|| words.strip_prefix(self.shown.trim_end()));
-        rest.map_or_else(
-            || format!("\n{}\n", for_terminal(words)),
-            |rest| for_terminal(rest) + "\n",
-        )
+    /// Returns the rest of the text once the proof exists, with a line break.
+    pub fn rest(&self, text: &str) -> String {
+        let rest = text.strip_prefix(&*self.shown);
+        // The final text has no trailing space.
+        let rest = rest.or_else(|| text.strip_prefix(self.shown.trim_end()));
+        rest.map_or_else(|| format!("\n{}\n", for_terminal(text)), |rest| for_terminal(rest) + "\n")
     }
 }
 
@@ -59,13 +56,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_word_is_shown_once() {
-        let mut words = TerminalStream::default();
+    fn streamed_text_is_shown_once() {
+        let mut stream = TerminalStream::default();
         let parts = [&br#"{"text":"One\ntw"#[..], br"o\u001b[2J", b" three"];
-        let shown: String = parts.map(|part| words.add(part)).concat();
+        let shown: String = parts.map(|part| stream.add(part)).concat();
         assert_eq!(shown, "One\ntwo\\u{1b}[2J three");
-        assert_eq!(words.rest("One\ntwo\u{1b}[2J three four"), " four\n");
-        assert_eq!(words.rest("Other"), "\nOther\n");
+        assert_eq!(stream.rest("One\ntwo\u{1b}[2J three four"), " four\n");
+        assert_eq!(stream.rest("Other"), "\nOther\n");
         assert_eq!(TerminalStream::default().rest("All"), "All\n");
     }
 }

@@ -7,9 +7,9 @@ use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 
-use self::body::{ChatAnswer, ChatBody, TokenUsage};
+use self::body::{ChatBody, ChatCompletion, TokenUsage};
 use super::job::{self, ModelJob};
-use super::stream::{AnswerParts, EventForm};
+use super::stream::{EventFormat, StreamedResponse};
 use super::{now_seconds, proof_headers};
 use crate::service::ModelService;
 use crate::store::ModelTask;
@@ -19,28 +19,28 @@ use compute_interface::problem::HttpProblem;
 use compute_proof::Blob;
 use compute_slices::job::{Slice, SliceId};
 
-/// Continues a conversation.
+/// Creates a chat completion.
 ///
-/// The answer is that of an ordinary job: its proof is at `/v1/proofs/{slice_id}`.
+/// The completion is the output of an ordinary job: its proof is at `/v1/proofs/{slice_id}`.
 #[utoipa::path(
     post, path = "/v1/chat/completions", operation_id = "chat", tag = "models",
     request_body = ChatBody,
     responses(
-        (status = 200, description = "The answer; or with `stream`, its words as the model writes \
-            them, as server-sent events up to `[DONE]`.",
+        (status = 200, description = "The completion; or with `stream`, its tokens as server-sent \
+                                      events, ending with `[DONE]`.",
             headers(
-                ("Slice-Id" = String, description = "Slice id of the answer's proof."),
+                ("Slice-Id" = String, description = "Slice id of the completion's proof."),
                 ("Link" = String, description = "Path of the proof, with `rel=\"describedby\"`."),
             ),
-            content((ChatAnswer = "application/json"), (String = "text/event-stream"))),
-        (status = 400, description = "The body is invalid, or asks for what no model here has, such \
-            as tools or images; `param` names it."),
-        (status = 403, description = "The token lacks the right `run`."),
+            content((ChatCompletion = "application/json"), (String = "text/event-stream"))),
+        (status = 400, description = "The body is invalid, or uses an unsupported feature such as \
+                                      tool calls or image input; `param` names it."),
+        (status = 403, description = "The token lacks the permission `run`."),
         (status = 404, description = "No model with this name is stored."),
         (status = 413, description = "The conversation is too long for this node."),
-        (status = 422, description = "The model refuses the conversation, for example because it \
-            is longer than it can read."),
-        (status = 504, description = "The time limit passed before the answer ended."),
+        (status = 422, description = "The model rejects the conversation, for example because it \
+                                      exceeds the context length."),
+        (status = 504, description = "The time limit passed before the completion ended."),
     ),
 )]
 pub async fn chat(
@@ -54,7 +54,7 @@ pub async fn chat(
     let body: ChatBody = job::read(&service, &caller, request, &mut memory).await?;
     let slice = body.slice()?;
     let (name, stream) = (body.model, body.stream.unwrap_or(false));
-    // One prepared model answers all conversations, so all differences are in the slice.
+    // One model snapshot serves all conversations, so all parameters are in the slice.
     let args = ["output=json".to_owned()];
     let model = ModelJob::find(&service, &caller, name, &[ModelTask::Generate], &args).await?;
     let input =
@@ -65,19 +65,19 @@ pub async fn chat(
     let (created, name) = (now_seconds(), model.record.name.to_string());
     if stream {
         let has_usage = body.stream_options.is_some_and(|options| options.include_usage);
-        let form = ChatEvents { id: id.clone(), created, model: name, has_usage };
+        let format = ChatEvents { id: id.clone(), created, model: name, has_usage };
         let _shares = [run, service.slices.pools.event_streams.reserve(&caller.tenant, 1)?];
         let run = service.slices.runner.run_streaming(request);
-        return AnswerParts { model, run, form, _shares }.respond(&id).await;
+        return StreamedResponse { model, run, format, _shares }.respond(&id).await;
     }
-    let answer = model.answered(service.slices.runner.run_for_output(request).await)?;
+    let answer = model.succeeded(service.slices.runner.run_for_output(request).await)?;
     let output = answer.result.output.as_deref().unwrap_or_default();
     let output = serde_json::from_slice(output)
-        .map_err(|error| HttpProblem::internal(format!("the answer is no JSON: {error}")))?;
-    Ok((proof_headers(&id), Json(ChatAnswer::of(&id, name, created, output))).into_response())
+        .map_err(|error| HttpProblem::internal(format!("the output is not JSON: {error}")))?;
+    Ok((proof_headers(&id), Json(ChatCompletion::of(&id, name, created, output))).into_response())
 }
 
-/// Events of an answer in parts.
+/// Events of a streamed completion.
 struct ChatEvents {
     id: SliceId,
     created: u64,
@@ -106,20 +106,20 @@ impl ChatEvents {
     }
 }
 
-impl EventForm for ChatEvents {
+impl EventFormat for ChatEvents {
     fn begin(&self) -> Vec<Value> {
         vec![self.chunk(&json!({ "role": "assistant", "content": "" }), &Value::Null)]
     }
 
-    fn words(&self, words: &str) -> Value {
-        self.chunk(&json!({ "content": words }), &Value::Null)
+    fn delta(&self, text: &str) -> Value {
+        self.chunk(&json!({ "content": text }), &Value::Null)
     }
 
-    fn end(&self, answer: &Value) -> Vec<Value> {
-        let mut events = vec![self.chunk(&json!({}), &answer["finish_reason"])];
+    fn end(&self, output: &Value) -> Vec<Value> {
+        let mut events = vec![self.chunk(&json!({}), &output["finish_reason"])];
         if self.has_usage {
             let mut last = self.with(&json!([]));
-            last["usage"] = json!(TokenUsage::of(answer));
+            last["usage"] = json!(TokenUsage::of(output));
             events.push(last);
         }
         events

@@ -1,4 +1,4 @@
-//! `/v1/embeddings`: vectors of texts, by a stored model.
+//! `/v1/embeddings`: text embeddings by a stored model.
 
 use axum::Json;
 use axum::extract::{Request, State};
@@ -25,16 +25,16 @@ const TEXTS_MAX: usize = 2_048;
 /// Texts of one request that wait for a thread at once.
 const AT_ONCE: usize = 8;
 
-/// Texts whose vectors are wanted.
+/// A request for embeddings.
 #[derive(Deserialize, ToSchema)]
 #[schema(as = EmbeddingsQuestion)]
 pub struct EmbeddingsBody {
-    /// Name of a stored model that makes vectors of texts.
+    /// Name of a stored embedding model.
     model: String,
     input: EmbeddedInput,
     /// `float` for lists of numbers, which is the default, or `base64`.
-    encoding_format: Option<VectorForm>,
-    /// Length of the vectors: always that of the model.
+    encoding_format: Option<EncodingFormat>,
+    /// Number of dimensions: always that of the model.
     dimensions: Option<u64>,
 }
 
@@ -48,35 +48,36 @@ enum EmbeddedInput {
     Tokens(Vec<Value>),
 }
 
-/// Form of the vectors in an answer.
+/// Encoding of the embeddings in a response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
-enum VectorForm {
+#[schema(as = VectorForm)]
+enum EncodingFormat {
     #[default]
     Float,
     /// Floats of 32 bits, little-endian, in base64.
     Base64,
 }
 
-/// Vectors of texts, in their order.
+/// Embeddings, in the order of the inputs.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Embeddings)]
-pub struct EmbeddingsAnswer {
-    /// Always the word `list`.
+pub struct EmbeddingsResponse {
+    /// Always `list`.
     object: &'static str,
     data: Vec<EmbeddingBody>,
     model: String,
     usage: EmbeddingsUsage,
 }
 
-/// The vector of a text.
+/// The embedding of a text.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Embedding)]
 struct EmbeddingBody {
-    /// Always the word `embedding`.
+    /// Always `embedding`.
     object: &'static str,
     index: usize,
-    embedding: VectorBody,
+    embedding: EmbeddingValues,
     /// Slice id of the proof.
     slice_id: String,
 }
@@ -84,7 +85,8 @@ struct EmbeddingBody {
 /// Numbers, or their bytes in base64.
 #[derive(Serialize, ToSchema)]
 #[serde(untagged)]
-enum VectorBody {
+#[schema(as = VectorBody)]
+enum EmbeddingValues {
     Numbers(Vec<f32>),
     Base64(String),
 }
@@ -96,22 +98,22 @@ struct EmbeddingsUsage {
     total_tokens: u64,
 }
 
-/// Answer of a model in the JSON of KServe.
+/// Output of a model in the JSON of KServe.
 #[derive(Deserialize)]
-struct VectorAnswer {
-    outputs: Vec<VectorOutput>,
+struct KserveResponse {
+    outputs: Vec<KserveOutput>,
     #[serde(default)]
-    parameters: VectorParameters,
+    parameters: KserveParameters,
 }
 
 #[derive(Deserialize)]
-struct VectorOutput {
+struct KserveOutput {
     shape: Vec<u64>,
     data: Vec<f32>,
 }
 
 #[derive(Default, Deserialize)]
-struct VectorParameters {
+struct KserveParameters {
     #[serde(default)]
     tokens: u64,
 }
@@ -123,8 +125,8 @@ impl EmbeddedInput {
             Self::Texts(texts) => texts,
             Self::Tokens(tokens) => {
                 let detail = format!(
-                    "`input` has {} lists of tokens or tokens, and the models here read text; send \
-                    the texts themselves (LangChain: `check_embedding_ctx_length=False`)",
+                    "`input` has {} tokens or token arrays, but only text is supported; send the \
+                     texts themselves (LangChain: `check_embedding_ctx_length=False`)",
                     tokens.len()
                 );
                 return Err(unsupported("input", detail));
@@ -139,39 +141,39 @@ impl EmbeddedInput {
     }
 }
 
-impl VectorBody {
-    fn of(vector: Vec<f32>, form: VectorForm) -> Self {
-        match form {
-            VectorForm::Float => Self::Numbers(vector),
-            VectorForm::Base64 => {
+impl EmbeddingValues {
+    fn of(values: Vec<f32>, format: EncodingFormat) -> Self {
+        match format {
+            EncodingFormat::Float => Self::Numbers(values),
+            EncodingFormat::Base64 => {
                 let bytes: Vec<u8> =
-                    vector.iter().flat_map(|number| number.to_le_bytes()).collect();
+                    values.iter().flat_map(|number| number.to_le_bytes()).collect();
                 Self::Base64(BASE64.encode(&bytes))
             }
         }
     }
 }
 
-/// Makes vectors of texts.
+/// Creates embeddings of texts.
 ///
-/// Each vector is the answer of an ordinary job: its proof is at `/v1/proofs/{slice_id}`.
+/// Each embedding is the output of an ordinary job: its proof is at `/v1/proofs/{slice_id}`.
 #[utoipa::path(
     post, path = "/v1/embeddings", operation_id = "embed", tag = "models",
     request_body = EmbeddingsBody,
     responses(
-        (status = 200, body = EmbeddingsAnswer, description = "A vector for each text.",
+        (status = 200, body = EmbeddingsResponse, description = "An embedding for each text.",
             headers(
                 ("Slice-Id" = String, description = "Slice id of the proof, for a single text."),
                 ("Link" = String, description = "Path of this proof, with \
                     `rel=\"describedby\"`."),
             )),
-        (status = 400, description = "The body is invalid, or the model makes no vectors of texts; \
-            `param` names the member that is at fault."),
-        (status = 403, description = "The token lacks the right `run`."),
+        (status = 400, description = "The body is invalid, or the model is not an embedding model; \
+                                      `param` names the field that is at fault."),
+        (status = 403, description = "The token lacks the permission `run`."),
         (status = 404, description = "No model with this name is stored."),
         (status = 413, description = "The texts are too long for this node."),
         (status = 422, description = "The model refuses a text, for example because it is empty."),
-        (status = 504, description = "The time limit passed before the answer ended."),
+        (status = 504, description = "The time limit passed before the job ended."),
     ),
 )]
 pub async fn embed(
@@ -183,35 +185,35 @@ pub async fn embed(
     let _run = service.slices.pools.runs.reserve(&caller.tenant, 1)?;
     let mut memory = service.slices.pools.memory_of(&caller.tenant)?;
     let body: EmbeddingsBody = job::read(&service, &caller, request, &mut memory).await?;
-    let (texts, form) = (body.input.texts()?, body.encoding_format.unwrap_or_default());
+    let (texts, format) = (body.input.texts()?, body.encoding_format.unwrap_or_default());
     let args = ["output=json".to_owned()];
     let model = ModelJob::find(&service, &caller, body.model, &[ModelTask::Encode], &args).await?;
     let (runner, model) = (&service.slices.runner, &model);
     // The first text prepares the model, which the others then use.
-    let answers = stream::iter(texts.into_iter().map(|text| async move {
+    let results = stream::iter(texts.into_iter().map(|text| async move {
         let ran = runner.run_for_output(model.on(slice_of(model, text))).await;
-        let answer = model.answered(ran)?;
-        let vector = vector_of(answer.result.output.as_deref().unwrap_or_default())?;
-        Ok::<_, HttpProblem>((answer.result.proof.slice_id().clone(), vector))
+        let answer = model.succeeded(ran)?;
+        let values = embedding_of(answer.result.output.as_deref().unwrap_or_default())?;
+        Ok::<_, HttpProblem>((answer.result.proof.slice_id().clone(), values))
     }));
-    let answers: Vec<_> = answers.buffered(AT_ONCE).try_collect().await?;
-    let headers = match &*answers {
+    let results: Vec<_> = results.buffered(AT_ONCE).try_collect().await?;
+    let headers = match &*results {
         [(id, _)] => proof_headers(id),
         _ => HeaderMap::new(),
     };
     let (mut data, mut tokens) = (Vec::new(), 0);
-    for (index, (id, (vector, read))) in answers.into_iter().enumerate() {
-        if body.dimensions.is_some_and(|wanted| wanted != vector.len() as u64) {
-            let detail = format!("the vectors of this model have {} numbers", vector.len());
+    for (index, (id, (values, read))) in results.into_iter().enumerate() {
+        if body.dimensions.is_some_and(|wanted| wanted != values.len() as u64) {
+            let detail = format!("this model's embeddings have {} dimensions", values.len());
             return Err(unsupported("dimensions", detail));
         }
         tokens += read;
-        let (embedding, slice_id) = (VectorBody::of(vector, form), id.as_str().to_owned());
+        let (embedding, slice_id) = (EmbeddingValues::of(values, format), id.as_str().to_owned());
         data.push(EmbeddingBody { object: "embedding", index, embedding, slice_id });
     }
     let usage = EmbeddingsUsage { prompt_tokens: tokens, total_tokens: tokens };
     let model = model.record.name.to_string();
-    Ok((headers, Json(EmbeddingsAnswer { object: "list", data, model, usage })).into_response())
+    Ok((headers, Json(EmbeddingsResponse { object: "list", data, model, usage })).into_response())
 }
 
 /// Returns the slice for a text. The workload `language` reads JSON too, so a text that looks like
@@ -224,18 +226,18 @@ fn slice_of(model: &ModelJob, text: String) -> Slice {
     Slice::from_bytes(slice.into_bytes())
 }
 
-/// Returns the vector in the answer of a model, and the number of tokens that it read.
-fn vector_of(answer: &[u8]) -> Result<(Vec<f32>, u64), HttpProblem> {
-    let answer: Option<VectorAnswer> = serde_json::from_slice(answer).ok();
-    let tokens = answer.as_ref().map_or(0, |answer| answer.parameters.tokens);
-    let vector = answer.and_then(|answer| {
-        let [VectorOutput { shape, data }] = <[_; 1]>::try_from(answer.outputs).ok()?;
+/// Returns the embedding in the output of a model, and the number of input tokens.
+fn embedding_of(output: &[u8]) -> Result<(Vec<f32>, u64), HttpProblem> {
+    let output: Option<KserveResponse> = serde_json::from_slice(output).ok();
+    let tokens = output.as_ref().map_or(0, |output| output.parameters.tokens);
+    let values = output.and_then(|output| {
+        let [KserveOutput { shape, data }] = <[_; 1]>::try_from(output.outputs).ok()?;
         (shape.last() == Some(&(data.len() as u64))).then_some(data)
     });
-    let vector = vector.ok_or_else(|| {
-        unsupported("model", "this model makes no vectors of texts; `compute infer` asks it")
+    let values = values.ok_or_else(|| {
+        unsupported("model", "this is not an embedding model; run it with `compute infer`")
     })?;
-    Ok((vector, tokens))
+    Ok((values, tokens))
 }
 
 #[cfg(test)]
@@ -243,17 +245,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_vector_of_a_text_is_an_embedding() {
-        let answer = br#"{"outputs": [{"shape": [1, 2], "data": [0.5, -1]}],
+    fn only_a_single_vector_is_an_embedding() {
+        let output = br#"{"outputs": [{"shape": [1, 2], "data": [0.5, -1]}],
             "parameters": {"tokens": 7}}"#;
-        assert_eq!(vector_of(answer).unwrap(), (vec![0.5, -1.0], 7));
+        assert_eq!(embedding_of(output).unwrap(), (vec![0.5, -1.0], 7));
         for other in [
             &br#"[{"label": "POSITIVE", "index": 1, "score": 0.9}]"#[..],
             br#"{"outputs": [{"shape": [2, 2], "data": [1, 2, 3, 4]}]}"#,
             br#"{"outputs": []}"#,
             b"",
         ] {
-            assert_eq!(vector_of(other).unwrap_err().code(), "unsupported");
+            assert_eq!(embedding_of(other).unwrap_err().code(), "unsupported");
         }
     }
 }

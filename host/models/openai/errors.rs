@@ -1,4 +1,4 @@
-//! Errors for clients of OpenAI, which read the member `error` and ignore all others.
+//! Errors for clients of OpenAI, which read the field `error` and ignore all others.
 
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
@@ -16,7 +16,7 @@ const PATHS: [&str; 4] = ["/v1/chat/", "/v1/embeddings", "/v1/audio/", "/v1/mode
 /// Longest error: one with the log of a guest.
 const ERROR_BYTES_MAX: usize = 1 << 20;
 
-/// Middleware that adds the member `error` to each problem of these routes, also to those that the
+/// Middleware that adds the field `error` to each problem of these routes, also to those that the
 /// layers around them cause.
 pub async fn add_errors(request: Request, next: Next) -> Response {
     let is_own = PATHS.iter().any(|path| request.uri().path().starts_with(path));
@@ -34,7 +34,7 @@ pub async fn add_errors(request: Request, next: Next) -> Response {
     Response::from_parts(parts, Body::from(problem.to_string()))
 }
 
-/// Returns an error in the form of OpenAI. `param` is the member of the request that is at fault.
+/// Returns an error in OpenAI's format. `param` is the field of the request that is at fault.
 pub fn error_of(status: StatusCode, code: &str, message: &str, param: Option<&str>) -> Value {
     let kind = match status.as_u16() {
         401 => "authentication_error",

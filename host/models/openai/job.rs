@@ -1,4 +1,4 @@
-//! A question for a stored model, and the job that answers it.
+//! A request to a stored model, and its job.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::extract::Request;
 use serde::de::DeserializeOwned;
 
-use super::QUESTION_BYTES_MAX;
+use super::REQUEST_BYTES_MAX;
 use crate::service::ModelService;
 use crate::store::{ModelRecord, ModelTask};
 use compute_base::text::explained;
@@ -22,7 +22,7 @@ use compute_slices::routes::remedy::Remedies;
 use compute_slices::routes::slices::{guest_failed, of_run};
 use compute_slices::runner::{RunAnswer, RunError};
 
-/// Reads a question in JSON. `memory` counts its bytes.
+/// Reads a JSON request body. `memory` counts its bytes.
 pub async fn read<T: DeserializeOwned>(
     service: &ModelService,
     caller: &Caller,
@@ -32,7 +32,7 @@ pub async fn read<T: DeserializeOwned>(
     let spool = BodySpool {
         pools: &service.slices.pools,
         owner: &caller.tenant,
-        bytes_max: QUESTION_BYTES_MAX,
+        bytes_max: REQUEST_BYTES_MAX,
     };
     let body = spool.collect(request, memory).await?;
     serde_json::from_slice(&body).map_err(|error| {
@@ -40,12 +40,12 @@ pub async fn read<T: DeserializeOwned>(
     })
 }
 
-/// Returns the error of a request that asks for what this node does not have.
+/// Returns the error for an unsupported feature.
 pub fn unsupported(param: &'static str, detail: impl Into<String>) -> HttpProblem {
     HttpProblem::new(400, "unsupported", detail.into()).with(|body| body.param = Some(param))
 }
 
-/// A stored model that is ready to be asked.
+/// A stored model that is ready to run.
 pub struct ModelJob {
     pub record: ModelRecord,
     job: JobSpec,
@@ -54,7 +54,7 @@ pub struct ModelJob {
 }
 
 impl ModelJob {
-    /// Finds the model `name`, which must do one of `tasks`. `args` are the statements for its
+    /// Finds the model `name`, which must do one of `tasks`. `args` are the arguments for its
     /// workload.
     pub async fn find(
         service: &ModelService,
@@ -89,7 +89,7 @@ impl ModelJob {
             let options = RunOptions {
                 tenant,
                 timeout: Some(Duration::from_millis(allowance.timeout_ms)),
-                // Other machines would need the model, and nobody would hear them.
+                // Other machines would need the model, and cannot stream their output.
                 policy: Policy { placement: Placement::Here, ..Policy::default() },
                 ..RunOptions::default()
             };
@@ -99,13 +99,13 @@ impl ModelJob {
         service.slices.pools.on_disk(&caller.tenant, find).await?
     }
 
-    /// Returns the run that answers the question in `slice`.
+    /// Returns the run of the model on `slice`.
     pub fn on(&self, slice: Slice) -> RunRequest {
         RunRequest { job: self.job.clone(), slice, options: self.options.clone() }
     }
 
-    /// Returns the answer, or the reason why there is none.
-    pub fn answered(&self, ran: Result<RunAnswer, RunError>) -> Result<RunAnswer, HttpProblem> {
+    /// Returns the result of a successful run, or the problem of a failed one.
+    pub fn succeeded(&self, ran: Result<RunAnswer, RunError>) -> Result<RunAnswer, HttpProblem> {
         let remedies = Remedies {
             // A request cannot raise the limits.
             is_admin: false,

@@ -15,16 +15,16 @@ use compute_interface::problem::HttpProblem;
 #[derive(Serialize, ToSchema)]
 #[schema(as = Model)]
 pub struct ModelBody {
-    /// Name by which requests ask the model.
+    /// Name of the model in requests.
     id: String,
-    /// Always the word `model`.
+    /// Always `model`.
     object: &'static str,
     /// Time at which the model was stored, in seconds since 1970.
     created: u64,
-    /// Always the word `owner`: the node's owner has stored it.
+    /// Always `owner`: the node's owner has stored it.
     owned_by: &'static str,
-    /// `write` for answers, `listen` for speech, `read` for vectors and classes of texts, or
-    /// `other`.
+    /// `write` for text generation, `listen` for speech recognition, `read` for embeddings and text
+    /// classification, or `other`.
     #[schema(value_type = String)]
     task: ModelTask,
     bytes: u64,
@@ -34,7 +34,7 @@ pub struct ModelBody {
 #[derive(Serialize, ToSchema)]
 #[schema(as = ModelList)]
 pub struct ModelListBody {
-    /// Always the word `list`.
+    /// Always `list`.
     object: &'static str,
     data: Vec<ModelBody>,
 }
@@ -55,7 +55,7 @@ fn describe(record: &ModelRecord) -> ModelBody {
     get, path = "/v1/models", operation_id = "listModels", tag = "models",
     responses(
         (status = 200, body = ModelListBody, description = "The stored models, by their names."),
-        (status = 403, description = "The token lacks the right `run`."),
+        (status = 403, description = "The token lacks the permission `run`."),
     ),
 )]
 pub async fn list(
@@ -74,7 +74,7 @@ pub async fn list(
     params(("model" = String, Path, description = "Name of the model; a `/` in it may stay.")),
     responses(
         (status = 200, body = ModelBody, description = "The model with this name."),
-        (status = 403, description = "The token lacks the right `run`."),
+        (status = 403, description = "The token lacks the permission `run`."),
         (status = 404, description = "No model with this name is stored."),
     ),
 )]

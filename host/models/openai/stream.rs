@@ -1,4 +1,4 @@
-//! Answers in parts, as server-sent events. The last one is `[DONE]`.
+//! Streamed responses, as server-sent events. The last event is `[DONE]`.
 
 use std::convert::Infallible;
 
@@ -19,50 +19,51 @@ use compute_slices::runner::{RunPart, StreamingRun};
 /// Marks the end of a stream.
 const LAST: &str = "[DONE]";
 
-/// Forms of the events for one kind of answer.
-pub trait EventForm: Send + 'static {
-    /// Returns the events before the first word.
+/// Format of the events of one route.
+pub trait EventFormat: Send + 'static {
+    /// Returns the events before the first token.
     fn begin(&self) -> Vec<Value> {
         Vec::new()
     }
 
-    fn words(&self, words: &str) -> Value;
+    fn delta(&self, text: &str) -> Value;
 
-    /// Returns the events after the last word. `answer` is the whole answer of the model.
-    fn end(&self, answer: &Value) -> Vec<Value>;
+    /// Returns the events after the last token. `output` is the model's whole output.
+    fn end(&self, output: &Value) -> Vec<Value>;
 }
 
-/// A run whose answer a client reads while the model writes it.
-pub struct AnswerParts<F> {
+/// A run whose output is streamed to a client.
+pub struct StreamedResponse<F> {
     pub model: ModelJob,
     pub run: StreamingRun,
-    pub form: F,
+    pub format: F,
     /// Shares of the node that the run holds.
     pub _shares: [Share<Tenant>; 2],
 }
 
-struct OpenParts<F> {
-    parts: AnswerParts<F>,
+struct OpenStream<F> {
+    response: StreamedResponse<F>,
     text: StreamedText,
     sent: String,
 }
 
-impl<F: EventForm> AnswerParts<F> {
+impl<F: EventFormat> StreamedResponse<F> {
     /// Responds when the model begins to write. An earlier failure is an ordinary error.
     pub async fn respond(mut self, id: &SliceId) -> Result<Response, HttpProblem> {
         let first = self.run.next().await;
         let first = match first {
-            Some(RunPart::Ended(ended)) => Some(RunPart::Ended(Ok(self.model.answered(ended)?))),
+            Some(RunPart::Ended(ended)) => Some(RunPart::Ended(Ok(self.model.succeeded(ended)?))),
             first => first,
         };
-        let begun = self.form.begin().iter().map(event).collect();
-        let open = OpenParts { parts: self, text: StreamedText::default(), sent: String::new() };
+        let begun = self.format.begin().iter().map(event).collect();
+        let open =
+            OpenStream { response: self, text: StreamedText::default(), sent: String::new() };
         let first = stream::once(async { begun }).chain(stream::unfold(
             (open, first),
             async |(mut open, first)| {
                 let part = match first {
                     Some(part) => part,
-                    None => open.parts.run.next().await?,
+                    None => open.response.run.next().await?,
                 };
                 let events = open.events(part);
                 Some((events, (open, None)))
@@ -77,15 +78,15 @@ impl<F: EventForm> AnswerParts<F> {
     }
 }
 
-impl<F: EventForm> OpenParts<F> {
+impl<F: EventFormat> OpenStream<F> {
     fn events(&mut self, part: RunPart) -> Vec<Event> {
         let ended = match part {
             RunPart::Written(output) => {
-                let words = self.text.add(&output);
-                self.sent += &words;
-                return self.words(&words).into_iter().collect();
+                let text = self.text.add(&output);
+                self.sent += &text;
+                return self.delta(&text).into_iter().collect();
             }
-            RunPart::Ended(ended) => self.parts.model.answered(ended),
+            RunPart::Ended(ended) => self.response.model.succeeded(ended),
         };
         let output = ended.map(|answer| {
             let output = answer.result.output.as_deref().unwrap_or_default();
@@ -93,10 +94,10 @@ impl<F: EventForm> OpenParts<F> {
         });
         let mut events = Vec::new();
         match output {
-            Ok(answer) => {
-                let text = answer["text"].as_str().unwrap_or_default();
-                events.extend(text.strip_prefix(&*self.sent).and_then(|rest| self.words(rest)));
-                events.extend(self.parts.form.end(&answer).iter().map(event));
+            Ok(output) => {
+                let text = output["text"].as_str().unwrap_or_default();
+                events.extend(text.strip_prefix(&*self.sent).and_then(|rest| self.delta(rest)));
+                events.extend(self.response.format.end(&output).iter().map(event));
             }
             Err(problem) => {
                 let error = error_of(problem.status(), problem.code(), problem.detail(), None);
@@ -107,8 +108,8 @@ impl<F: EventForm> OpenParts<F> {
         events
     }
 
-    fn words(&self, words: &str) -> Option<Event> {
-        (!words.is_empty()).then(|| event(&self.parts.form.words(words)))
+    fn delta(&self, text: &str) -> Option<Event> {
+        (!text.is_empty()).then(|| event(&self.response.format.delta(text)))
     }
 }
 

@@ -1,4 +1,4 @@
-//! `/v1/audio/transcriptions`: speech as text, by a stored model.
+//! `/v1/audio/transcriptions`: speech recognition by a stored model.
 
 use std::sync::atomic::AtomicU64;
 
@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 
 use super::job::{ModelJob, unsupported};
 use super::proof_headers;
-use super::stream::{AnswerParts, EventForm};
+use super::stream::{EventFormat, StreamedResponse};
 use crate::service::ModelService;
 use crate::store::ModelTask;
 use compute_base::digest::HashThreads;
@@ -32,26 +32,26 @@ use compute_slices::routes::slices::upload::{ReceivedSlice, RunSink, SliceSink a
 const PARTS_MAX: usize = 32;
 const FIELD_BYTES_MAX: u64 = 4 << 10;
 
-/// Speech that is to be written down.
+/// A request for a transcription.
 #[derive(Deserialize, Serialize, ToSchema)]
 #[schema(as = TranscriptionForm)]
 pub struct TranscriptionFormSchema {
-    /// A file of audio in any common format.
+    /// An audio file in any common format.
     file: BinarySchema,
-    /// Name of a stored model that listens.
+    /// Name of a stored speech recognition model.
     model: String,
-    /// Code of the language, such as `de`. Without it, the model finds out.
+    /// Language code, such as `de`; detected by default.
     #[serde(default)]
     language: Option<String>,
-    /// `json`, `verbose_json` with the time of each sentence, `text`, `srt` or `vtt`.
+    /// `json`, `verbose_json` with segment timestamps, `text`, `srt` or `vtt`.
     #[serde(default)]
     response_format: Option<String>,
-    /// `true` sends the words as the model hears them, as server-sent events.
+    /// `true` streams the text as server-sent events.
     #[serde(default)]
     stream: Option<bool>,
 }
 
-/// The words of a recording.
+/// The transcript of a recording.
 #[derive(Serialize, ToSchema)]
 pub struct Transcription {
     text: String,
@@ -59,17 +59,17 @@ pub struct Transcription {
     slice_id: String,
 }
 
-/// Members of the form, besides the file.
+/// Fields of the form, besides the file.
 #[derive(Default)]
 struct TranscriptionFields {
     model: Option<String>,
     language: Option<String>,
-    form: TranscriptForm,
+    format: TranscriptFormat,
     stream: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum TranscriptForm {
+enum TranscriptFormat {
     #[default]
     Json,
     Verbose,
@@ -78,7 +78,7 @@ enum TranscriptForm {
     Vtt,
 }
 
-impl TranscriptForm {
+impl TranscriptFormat {
     fn named(name: &str) -> Option<Self> {
         Some(match name {
             "json" => Self::Json,
@@ -90,7 +90,7 @@ impl TranscriptForm {
         })
     }
 
-    /// Returns the form that the workload writes, and the media type of the answer.
+    /// Returns the workload's argument for the format, and the media type of the response.
     const fn output(self) -> (&'static str, &'static str) {
         match self {
             Self::Json | Self::Verbose => ("output=json", JSON),
@@ -102,7 +102,7 @@ impl TranscriptForm {
 }
 
 impl TranscriptionFields {
-    /// Sets a member of the form.
+    /// Sets a field of the form.
     fn set(&mut self, name: &str, value: String) -> Result<(), HttpProblem> {
         match (name, &*value) {
             ("model", _) => self.model = Some(value),
@@ -114,22 +114,19 @@ impl TranscriptionFields {
             ("language", _) => {
                 return Err(unsupported("language", "`language` is a code such as `de`"));
             }
-            ("response_format", form) => {
-                self.form = TranscriptForm::named(form).ok_or_else(|| {
+            ("response_format", format) => {
+                self.format = TranscriptFormat::named(format).ok_or_else(|| {
                     let detail = "`response_format` is json, verbose_json, text, srt or vtt";
                     unsupported("response_format", detail)
                 })?;
             }
             ("stream", flag) => self.stream = flag.eq_ignore_ascii_case("true"),
             ("timestamp_granularities[]" | "timestamp_granularities", "word") => {
-                let detail = "the models here say when a sentence begins, and not each word";
+                let detail = "word timestamps are not supported, only segment timestamps";
                 return Err(unsupported("timestamp_granularities", detail));
             }
             ("prompt", text) if !text.is_empty() => {
-                return Err(unsupported(
-                    "prompt",
-                    "the models here hear speech without a `prompt`",
-                ));
+                return Err(unsupported("prompt", "`prompt` is not supported for transcriptions"));
             }
             // Others change nothing here, such as the temperature: the model tries several.
             _ => {}
@@ -138,15 +135,15 @@ impl TranscriptionFields {
     }
 }
 
-/// Writes down speech.
+/// Transcribes speech.
 ///
-/// The transcript is the answer of an ordinary job: its proof is at `/v1/proofs/{slice_id}`.
+/// The transcript is the output of an ordinary job: its proof is at `/v1/proofs/{slice_id}`.
 #[utoipa::path(
     post, path = "/v1/audio/transcriptions", operation_id = "transcribe", tag = "models",
     request_body(content((TranscriptionFormSchema = "multipart/form-data"))),
     responses(
-        (status = 200, description = "The transcript in the form that `response_format` names; or \
-            with `stream`, its words as server-sent events up to `[DONE]`.",
+        (status = 200, description = "The transcript in the format that `response_format` names; \
+            or with `stream`, its text as server-sent events up to `[DONE]`.",
             headers(
                 ("Slice-Id" = String, description = "Slice id of the transcript's proof."),
                 ("Link" = String, description = "Path of the proof, with `rel=\"describedby\"`."),
@@ -156,13 +153,13 @@ impl TranscriptionFields {
                 (String = "application/x-subrip"), (String = "text/vtt"),
                 (String = "text/event-stream"),
             )),
-        (status = 400, description = "The form is invalid, or asks for what no model here has; \
+        (status = 400, description = "The form is invalid, or uses an unsupported feature; \
             `param` names it."),
-        (status = 403, description = "The token lacks the right `run`."),
+        (status = 403, description = "The token lacks the permission `run`."),
         (status = 404, description = "No model with this name is stored."),
         (status = 413, description = "The file is too long for this node."),
-        (status = 422, description = "The body is no form, or its file is no audio that the node \
-            can read."),
+        (status = 422, description = "The body is not a multipart form, or its file is not in a \
+                                      supported audio format."),
         (status = 504, description = "The time limit passed before the transcript ended."),
     ),
 )]
@@ -180,7 +177,7 @@ pub async fn transcribe(
     };
     let name = fields.model.ok_or_else(|| missing("model"))?;
     let file = file.ok_or_else(|| missing("file"))?;
-    let (output, media_type) = fields.form.output();
+    let (output, media_type) = fields.format.output();
     let language = fields.language.map(|code| format!("language={code}"));
     let args: Vec<String> = [output.to_owned()].into_iter().chain(language).collect();
     let model = ModelJob::find(&service, &caller, name, &[ModelTask::Transcribe], &args).await?;
@@ -188,20 +185,21 @@ pub async fn transcribe(
     let input = blob_of(&service, &caller, slice.clone()).await?;
     let request = model.on(slice);
     let id = SliceId::derived(request.job.on(input).digest());
-    if fields.stream && matches!(fields.form, TranscriptForm::Json | TranscriptForm::Verbose) {
+    if fields.stream && matches!(fields.format, TranscriptFormat::Json | TranscriptFormat::Verbose)
+    {
         let _shares = [run, service.slices.pools.event_streams.reserve(&caller.tenant, 1)?];
-        let (run, form) =
+        let (run, format) =
             (service.slices.runner.run_streaming(request), SpeechEvents { _file: file });
-        return AnswerParts { model, run, form, _shares }.respond(&id).await;
+        return StreamedResponse { model, run, format, _shares }.respond(&id).await;
     }
     let ran = service.slices.runner.run_for_output(request).await;
     drop(file);
-    let answer = model.answered(ran)?;
+    let answer = model.succeeded(ran)?;
     let output = answer.result.output.as_deref().unwrap_or_default();
-    let body = match fields.form {
-        TranscriptForm::Json | TranscriptForm::Verbose => {
+    let body = match fields.format {
+        TranscriptFormat::Json | TranscriptFormat::Verbose => {
             let mut transcript: Value = serde_json::from_slice(output).unwrap_or_default();
-            if fields.form == TranscriptForm::Json {
+            if fields.format == TranscriptFormat::Json {
                 transcript = json!({ "text": transcript["text"] });
             }
             transcript["slice_id"] = id.as_str().into();
@@ -253,18 +251,18 @@ async fn blob_of(
     blob.map_err(|error| of_run(&error.into()))
 }
 
-/// Events of a transcript in parts.
+/// Events of a streamed transcript.
 struct SpeechEvents {
     /// The file that the run reads.
     _file: Option<SpooledFile>,
 }
 
-impl EventForm for SpeechEvents {
-    fn words(&self, words: &str) -> Value {
-        json!({ "type": "transcript.text.delta", "delta": words })
+impl EventFormat for SpeechEvents {
+    fn delta(&self, text: &str) -> Value {
+        json!({ "type": "transcript.text.delta", "delta": text })
     }
 
-    fn end(&self, answer: &Value) -> Vec<Value> {
-        vec![json!({ "type": "transcript.text.done", "text": answer["text"] })]
+    fn end(&self, output: &Value) -> Vec<Value> {
+        vec![json!({ "type": "transcript.text.done", "text": output["text"] })]
     }
 }

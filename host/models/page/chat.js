@@ -1,12 +1,13 @@
 "use strict";
 
-// Questions to stored models. The words appear as the model writes them, and have a link to their
-// proof when it is there. Also offers what can be done with any file.
+// Chat with stored models. The tokens are streamed, and a link to the proof follows. Also offers
+// actions for any dropped file.
 (() => {
-    // Older answers are removed.
+    // Older completions are removed.
     const SHOWN_MAX = 50;
 
-    const { acceptDrops, announce, at, byId, element, offers, printable } = globalThis.page;
+    const { acceptFiles, announce, at, byId, element, offers, printable, reasonOf } =
+        globalThis.page;
 
     // Calls `use` with the data of each event of a stream.
     async function readEvents(response, use) {
@@ -28,72 +29,70 @@
         }
     }
 
-    // Shows an answer that grows. `send` returns the response with its parts, and `words` those in
-    // a part.
-    async function showAnswer(title, send, words) {
-        const text = element("p", { className: "growing" });
+    // Shows a streamed completion. `send` returns the response, and `textOf` the text in an event.
+    async function showCompletion(title, send, textOf) {
+        const text = element("p", { className: "streaming" });
         const state = element("p", { className: "note" }, "not proven yet");
-        const item = element("li", {}, element("p", { className: "asked" }, printable(title)), text, state);
-        const answers = byId("talk-answers");
-        answers.prepend(item);
-        while (answers.children.length > SHOWN_MAX) {
-            answers.lastElementChild.remove();
+        const item = element("li", {}, element("p", { className: "prompt" }, printable(title)), text, state);
+        const completions = byId("chat-completions");
+        completions.prepend(item);
+        while (completions.children.length > SHOWN_MAX) {
+            completions.lastElementChild.remove();
         }
         try {
             const response = await send();
             if (!response.ok) {
                 throw new Error((await response.json()).detail);
             }
-            await readEvents(response, (part) => {
-                if (part.error) {
-                    throw new Error(part.error.message);
+            await readEvents(response, (chunk) => {
+                if (chunk.error) {
+                    throw new Error(chunk.error.message);
                 }
-                text.textContent += words(part) ?? "";
+                text.textContent += textOf(chunk) ?? "";
             });
             const id = response.headers.get("slice-id");
             state.replaceChildren(element("a", { href: at(`/runs/${encodeURIComponent(id)}`) }, "Proof"));
-            text.classList.remove("growing");
+            text.classList.remove("streaming");
             return true;
         } catch (error) {
-            const isOffline = error instanceof TypeError;
-            const reason = isOffline ? "the node does not answer" : error.message;
+            const reason = reasonOf(error);
             state.replaceChildren(element("span", { className: "bad" }, printable(reason)));
             return false;
         }
     }
 
-    async function ask(model, question) {
-        const body = { model, messages: [{ role: "user", content: question }], stream: true };
+    async function complete(model, prompt) {
+        const body = { model, messages: [{ role: "user", content: prompt }], stream: true };
         const send = () =>
             fetch(at("/v1/chat/completions"), {
                 method: "POST",
                 headers: { "content-type": "application/json" },
                 body: JSON.stringify(body),
             });
-        announce("talk-status", "The model writes…");
-        const isDone = await showAnswer(question, send, (part) => part.choices?.[0]?.delta.content);
-        announce("talk-status", isDone ? "The answer is proven." : "There is no answer.");
+        announce("chat-status", "Generating…");
+        const isDone = await showCompletion(prompt, send, (chunk) => chunk.choices?.[0]?.delta.content);
+        announce("chat-status", isDone ? "The completion is proven." : "There is no completion.");
     }
 
-    async function writeDown(model, file) {
+    async function transcribe(model, file) {
         const form = new FormData();
         form.append("model", model);
         form.append("stream", "true");
         form.append("file", file);
         const send = () => fetch(at("/v1/audio/transcriptions"), { method: "POST", body: form });
-        await showAnswer(file.name, send, (part) => part.delta);
+        await showCompletion(file.name, send, (chunk) => chunk.delta);
     }
 
-    const talk = byId("talk");
-    talk?.addEventListener("submit", async (event) => {
+    const chat = byId("chat");
+    chat?.addEventListener("submit", async (event) => {
         event.preventDefault();
-        const [question, button] = [byId("talk-question"), talk.querySelector("button")];
+        const [prompt, button] = [byId("chat-prompt"), chat.querySelector("button")];
         button.disabled = true;
-        const text = question.value;
-        question.value = "";
-        await ask(byId("talk-model").value, text);
+        const text = prompt.value;
+        prompt.value = "";
+        await complete(byId("chat-model").value, text);
         button.disabled = false;
-        question.focus();
+        prompt.focus();
     });
 
     // ---- Any files
@@ -101,22 +100,22 @@
     const ofType = (...types) => (file) => types.some((type) => file.type.startsWith(type));
     for (const { value: model } of byId("speech-model")?.options ?? []) {
         offers.push({
-            title: `Write down the speech (${model})`,
+            title: `Transcribe (${model})`,
             takes: ofType("audio/", "video/"),
             use: async (files) => {
                 for (const file of files) {
-                    await writeDown(model, file);
+                    await transcribe(model, file);
                 }
             },
         });
     }
-    for (const { value: model } of byId("talk-model")?.options ?? []) {
+    for (const { value: model } of byId("chat-model")?.options ?? []) {
         offers.push({
-            title: `Ask ${model} with this text`,
+            title: `Send this text to ${model}`,
             takes: ofType("text/"),
             use: async (files) => {
                 for (const file of files) {
-                    await ask(model, await file.text());
+                    await complete(model, await file.text());
                 }
             },
         });
@@ -134,16 +133,7 @@
         byId("any-offers").replaceChildren(...possible.flatMap((offer) => [button(offer), " "]));
     }
 
-    const [chosen, drop] = [byId("any-files"), byId("any-drop")];
-    if (chosen && drop) {
-        byId("any-choose").addEventListener("click", () => chosen.click());
-        chosen.addEventListener("change", () => {
-            if (chosen.files.length > 0) {
-                offerFor([...chosen.files]);
-            }
-            // Without this, a second choice of the same files would be no change.
-            chosen.value = "";
-        });
-        acceptDrops(drop, offerFor);
+    if (byId("any-drop")) {
+        acceptFiles("any", offerFor);
     }
 })();

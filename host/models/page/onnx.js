@@ -1,44 +1,46 @@
 "use strict";
 
-// Questions for a model. The node runs the model in its sandbox, and proves the answers.
+// ONNX inference. The node runs the model in its sandbox, and proves the outputs.
 (() => {
-    // Older answers are removed.
+    // Older outputs are removed.
     const SHOWN_MAX = 60;
-    const NUMBERS_SHOWN = 8;
+    const ELEMENTS_SHOWN = 8;
 
-    const { acceptDrops, announce, at, byId, element, offers, printable } = globalThis.page;
+    const { acceptDrops, announce, at, byId, element, offers, printable, reasonOf } =
+        globalThis.page;
 
     const cell = (text, name = "td") => element(name, {}, printable(text));
 
-    // Returns the rows of an answer: classes with their scores, or outputs with their first numbers.
-    function rows(answer) {
-        if (answer.startsWith("[")) {
-            const classes = answer.trim().split("\n").flatMap((line) => JSON.parse(line));
+    // Returns the rows of an output: classes with their scores, or outputs with their first
+    // elements.
+    function rows(output) {
+        if (output.startsWith("[")) {
+            const classes = output.trim().split("\n").flatMap((line) => JSON.parse(line));
             return classes.map(({ label, score }) => [label, score?.toFixed(3) ?? "?"]);
         }
-        return JSON.parse(answer).outputs.map(({ name, shape, data }) => {
-            const more = data.length > NUMBERS_SHOWN ? " …" : "";
-            return [`${name} ${shape.join("x")}`, data.slice(0, NUMBERS_SHOWN).join(" ") + more];
+        return JSON.parse(output).outputs.map(({ name, shape, data }) => {
+            const more = data.length > ELEMENTS_SHOWN ? " …" : "";
+            return [`${name} ${shape.join("x")}`, data.slice(0, ELEMENTS_SHOWN).join(" ") + more];
         });
     }
 
     function show(item) {
-        const answers = byId("model-answers");
-        answers.prepend(item);
-        while (answers.children.length > SHOWN_MAX) {
-            answers.lastElementChild.remove();
+        const outputs = byId("model-outputs");
+        outputs.prepend(item);
+        while (outputs.children.length > SHOWN_MAX) {
+            outputs.lastElementChild.remove();
         }
     }
 
-    // Asks about one file, and returns whether there is an answer.
-    async function ask(model, file) {
+    // Runs the model on one file, and returns whether there is an output.
+    async function infer(model, file) {
         try {
             const form = new FormData();
             form.append("asset", model);
             form.append("slice", file);
-            const words = byId("model-words").value.split(",").map((word) => word.trim());
-            const statements = ["output=json", ...words.filter(Boolean)].map((word) => ["arg", word]);
-            const query = new URLSearchParams([["workload", "onnx"], ["fail", "true"], ...statements]);
+            const typed = byId("model-args").value.split(",").map((arg) => arg.trim());
+            const args = ["output=json", ...typed.filter(Boolean)].map((arg) => ["arg", arg]);
+            const query = new URLSearchParams([["workload", "onnx"], ["fail", "true"], ...args]);
             const response = await fetch(at(`/v1/slices?${query}`), {
                 method: "POST",
                 headers: { accept: "application/octet-stream" },
@@ -59,44 +61,43 @@
             show(element("li", {}, table));
             return true;
         } catch (error) {
-            const isOffline = error instanceof TypeError;
-            const reason = isOffline ? "the node does not answer" : error.message;
+            const reason = reasonOf(error);
             show(element("li", { className: "bad" }, printable(`${file.name}: ${reason}`)));
             return false;
         }
     }
 
-    async function askAll(files) {
+    async function inferAll(files) {
         const [model] = byId("model-file").files;
         if (!model) {
             announce("model-status", "Choose a model first.");
             return;
         }
-        let [answered, failed] = [0, 0];
+        let [done, failed] = [0, 0];
         for (const file of files) {
-            if (await ask(model, file)) {
-                answered += 1;
+            if (await infer(model, file)) {
+                done += 1;
             } else {
                 failed += 1;
             }
             const failures = failed > 0 ? `, ${failed} failed` : "";
-            announce("model-status", `${answered} of ${files.length} answered${failures}.`);
+            announce("model-status", `${done} of ${files.length} done${failures}.`);
         }
     }
 
-    const [questions, drop] = [byId("model-questions"), byId("model-drop")];
-    if (questions && drop) {
-        questions.addEventListener("change", async () => {
-            await askAll([...questions.files]);
+    const [inputs, drop] = [byId("model-inputs"), byId("model-drop")];
+    if (inputs && drop) {
+        inputs.addEventListener("change", async () => {
+            await inferAll([...inputs.files]);
             // Without this, a second choice of the same files would be no change.
-            questions.value = "";
+            inputs.value = "";
         });
-        acceptDrops(drop, askAll);
+        acceptDrops(drop, inferAll);
         offers.push({
-            title: "Ask the chosen ONNX model",
+            title: "Run the chosen ONNX model",
             takes: ({ name, type }) =>
                 byId("model-file").files.length > 0 && (type.startsWith("image/") || /\.np[yz]$/u.test(name)),
-            use: askAll,
+            use: inferAll,
         });
     }
 })();

@@ -9,7 +9,7 @@ use compute_base::text::name_type;
 
 const VERSION: u32 = 1;
 
-/// Name of a stored model: a word, or two as on a hub.
+/// Name of a stored model: `NAME`, or `OWNER/NAME` as on the Hugging Face Hub.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ModelName(String);
 
@@ -41,13 +41,13 @@ impl FromStr for ModelName {
 
     fn from_str(text: &str) -> Result<Self, NotAModelName> {
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-        let is_word = |word: &str| {
+        let is_component = |word: &str| {
             word.starts_with(|first: char| first.is_ascii_alphanumeric())
                 && word.bytes().all(is_allowed)
         };
         let is_name = text.len() <= Self::BYTES_MAX
             && text.split('/').count() <= 2
-            && text.split('/').all(is_word);
+            && text.split('/').all(is_component);
         if is_name { Ok(Self(text.to_owned())) } else { Err(NotAModelName) }
     }
 }
@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_model_has_a_name_as_on_a_hub() {
+    fn a_model_has_a_name_as_on_the_hub() {
         for name in ["whisper", "openai/whisper-tiny", "HuggingFaceTB/SmolLM2-135M", "a.b_c/1"] {
             let parsed: ModelName = name.parse().unwrap();
             assert_eq!(ModelName::of_file(&parsed.file_name()), Some(parsed), "{name}");

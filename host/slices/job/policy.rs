@@ -29,7 +29,7 @@ pub struct Policy {
     pub placement: Placement,
     /// Owners whose machines may get the slice; all of them if there is none.
     pub owners: Vec<OwnerName>,
-    /// One result in so many is audited, or more if the node's config says so.
+    /// One result in N is audited, or more if the node's config says so.
     pub audit_one_in: Option<NonZeroU64>,
     /// Highest price for 10^9 gas at which others may get the slice.
     pub price_max: Option<u64>,
@@ -50,7 +50,7 @@ pub struct PolicyChoice {
     /// Run each slice on this node, and on no other machine of its cluster
     #[arg(long, num_args = 0, default_missing_value = "true")]
     pub here: Option<bool>,
-    /// Let members of so many owners run each slice, and accept only a result on which they agree
+    /// Let members of this many owners run each slice, and accept only a result on which they agree
     #[arg(long, value_name = "N", conflicts_with = "here")]
     #[arg(value_parser = quorum)]
     #[param(value_type = Option<u8>, minimum = 1, maximum = 7)]
@@ -59,12 +59,12 @@ pub struct PolicyChoice {
     #[arg(long, value_name = "OWNER", value_delimiter = ',', conflicts_with = "here")]
     #[param(value_type = Option<Vec<String>>, style = Form, explode = false)]
     pub owners: Option<Vec<OwnerName>>,
-    /// Let this node run one in so many slices again, if members ran them [default: as the config
-    /// says]
+    /// Audit one in this many slices that members ran, by running it on this node [default: from
+    /// the config]
     #[arg(long, value_name = "N", value_parser = one_in)]
     #[param(value_type = Option<u64>, minimum = 1)]
     pub audit_one_in: Option<NonZeroU64>,
-    /// Give the slices to no member that asks for a higher price for 10^9 gas
+    /// Exclude members whose price for 10^9 gas is higher
     #[arg(long, value_name = "PRICE", value_parser = count)]
     pub price_max: Option<u64>,
 }
@@ -90,8 +90,8 @@ pub enum PolicyError {
     #[error("`here` keeps the slice on this node; leave out `quorum` and `owners`")]
     Here,
     #[error(
-        "this node is in no cluster, so nobody else can run the slice; leave out `quorum`, or start \
-         the node with `--cluster`"
+        "this node is in no cluster, so nobody else can run the slice; leave out `quorum`, or \
+         start the node with `--cluster`"
     )]
     NoCluster,
 }
@@ -148,7 +148,7 @@ impl PolicyChoice {
 mod tests {
     use super::*;
 
-    /// Parses the members of an object.
+    /// Parses the fields of an object.
     fn choice(text: &str) -> PolicyChoice {
         serde_json::from_str(&format!("{{{text}}}")).unwrap()
     }

@@ -46,7 +46,7 @@ pub static USER_NAMES: [&str; REFERENCE_NAMES.len() + INCLUDED.len()] = {
 };
 
 impl Workload {
-    /// Reads a module in text or binary form, within the node's default limits.
+    /// Reads a module in text or binary format, within the node's default limits.
     pub fn from_module(bytes: &[u8]) -> Result<Self, ModuleError> {
         Ok(Self::Module(Admitted::within(&GateLimits::DEFAULT, &*binary_form(bytes)?)?))
     }
@@ -113,7 +113,7 @@ pub enum WorkloadGuest<'a> {
     Stored(Digest),
 }
 
-/// Returns whether a module is a reference guest: code of this program, and not of a stranger.
+/// Returns whether a module is a reference guest: trusted code of this program.
 pub fn is_reference(module: &Digest) -> bool {
     [Workload::Transcode, Workload::Inference].iter().any(|guest| guest.digest() == *module)
 }

@@ -1,5 +1,5 @@
 //! Commands of a node's owner that change its module store, and their route. A command is one
-//! value, and so is its answer.
+//! value, and so is its response.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use axum::http::Method;
 use axum::routing::post;
 use axum::{Json, Router};
 use compute_interface::log::Routes as _;
-use compute_interface::operation::{Members, Operation};
+use compute_interface::operation::{FieldLocation, Operation};
 use compute_interface::problem::HttpProblem;
 use serde::{Deserialize, Serialize};
 use tokio::task::block_in_place;
@@ -26,7 +26,7 @@ use crate::sandbox::{Confinement, GateReport};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ModuleRequest {
-    /// Check, compile and store a module, in its text or binary form. `by` is the adder.
+    /// Check, compile and store a module, in its text or binary format. `by` is the adder.
     Add { wasm: Binary, name: Option<ModuleName>, by: String },
     /// Remove a name, and the module with its last name. With a digest, remove the module and all
     /// its names.
@@ -35,7 +35,7 @@ pub enum ModuleRequest {
     List { after: Option<Digest> },
 }
 
-/// Modules in one answer: each may have a thousand adders, and an answer is a line of bounded
+/// Modules in one response: each may have a thousand adders, and a response is a line of bounded
 /// length.
 pub const LISTED_MAX: usize = 100;
 
@@ -72,7 +72,7 @@ pub struct ListedModule {
     pub record: Result<ModuleRecord, String>,
 }
 
-/// Returns the answer to [`ModuleRequest::List`].
+/// Returns the response to [`ModuleRequest::List`].
 pub fn list(stored: &StoredModules, after: Option<&Digest>) -> Result<ModuleAnswer, StoredError> {
     let Page { modules, next } = stored.page(after, LISTED_MAX)?;
     let modules = modules.into_iter().map(|Listed { digest, names, record }| ListedModule {
@@ -131,7 +131,7 @@ pub fn execute(
 impl Operation for ModuleRequest {
     type Answer = ModuleAnswer;
     const METHOD: Method = Method::POST;
-    const MEMBERS: Members = Members::Body;
+    const FIELDS: FieldLocation = FieldLocation::Body;
     const PATH: &str = "/v1/local/modules";
 }
 

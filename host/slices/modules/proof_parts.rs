@@ -1,6 +1,6 @@
-//! Parts of jobs that proofs name by their digests alone. The node keeps them for those who check
-//! the proofs: arguments, environments, questions to models with their answers, and the modules of
-//! this program, since later ones have others.
+//! Parts of jobs that proofs name by their digests alone. The node keeps them for verifiers:
+//! arguments, environments, prompts with their completions, and the built-in modules, which change
+//! between releases.
 
 use std::collections::HashSet;
 use std::fs;
@@ -67,7 +67,7 @@ impl ProofParts {
         }
     }
 
-    /// Keeps a question to a model, and its answer, for the page of the proof.
+    /// Keeps a prompt and its completion for the page of the proof.
     pub fn keep_completion(&self, prompt: &[u8], completion: &[u8]) {
         for text in [prompt, completion] {
             if (1..=TEXT_BYTES_MAX).contains(&(text.len() as u64)) {
@@ -76,7 +76,7 @@ impl ProofParts {
         }
     }
 
-    /// Returns the arguments, environment, question or answer with this digest.
+    /// Returns the arguments, environment, prompt or completion with this digest.
     pub fn text(&self, digest: &Digest) -> Option<Vec<u8>> {
         let text = private_file::read(&self.texts.path(digest), TEXT_BYTES_MAX).ok()?;
         (Digest::of(&text) == *digest).then_some(text)
@@ -86,7 +86,7 @@ impl ProofParts {
         self.modules.path(digest).exists()
     }
 
-    /// Returns a module that came with an earlier program, and its compressed form.
+    /// Returns a module that came with an earlier program, and its compressed bytes.
     pub fn module(&self, digest: &Digest) -> Option<(Vec<u8>, Vec<u8>)> {
         let bytes_max = LimitName::ModuleBytes.limit().highest;
         let gzip = private_file::read(&self.modules.path(digest), bytes_max).ok()?;

@@ -26,7 +26,7 @@ fn section_of(module: &IncludedModule) -> String {
 }
 
 /// Lets `load` read the code of a module that was admitted by `gate`, and returns its result.
-/// Returns `None` if the program's file has no code for it, or if this processor lacks some of its
+/// Returns `None` if the program's file has no code for it, or if this CPU lacks some of its
 /// instructions.
 pub fn read_by<T, E>(
     module: &IncludedModule,
@@ -94,7 +94,7 @@ mod tests {
         let gate = GateLimits::DEFAULT;
         let Some(settings) = portable_settings() else {
             let read = read_by(&IMAGE, &gate, |_, len| io::Result::Ok(len));
-            assert!(read.is_none(), "this processor lacks instructions");
+            assert!(read.is_none(), "this CPU lacks instructions");
             return;
         };
         let scratch = tempfile::tempdir().unwrap();

@@ -144,7 +144,7 @@ impl Modules {
         };
         match compile(first.0) {
             // Some code takes the optimising compiler more time or memory than its bounds allow,
-            // and the baseline compiler lacks some instructions on some processors.
+            // and the baseline compiler lacks some instructions on some CPUs.
             Err(ModulesError::Sandbox(
                 SandboxError::Compile(_) | SandboxError::CompileLimit { .. },
             )) => Ok((compile(second.0)?, second.1)),

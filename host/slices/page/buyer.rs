@@ -10,7 +10,7 @@ use crate::job::Tenant;
 use crate::routes::slices::media::media_type;
 use crate::routes::slices::output::EndedRun;
 use crate::service::SliceService;
-use crate::verify::{Packed, PackedFile, ending_of};
+use crate::verify::{Packed, PackedFile, extension_of};
 use compute_interface::problem::HttpProblem;
 
 /// Longest output in a page that the node makes; `compute proof page` takes longer ones.
@@ -38,7 +38,7 @@ pub fn page(service: &SliceService, tenant: &Tenant, id: &str) -> Result<Respons
             .first(run.output.bytes as usize)
             .map_err(|error| HttpProblem::of_host("store", &error))?;
         let name = match media_type(&output) {
-            Some(media) => format!("output.{}", ending_of(media)),
+            Some(media) => format!("output.{}", extension_of(media)),
             None => "output".to_owned(),
         };
         add(name, output);

@@ -28,8 +28,8 @@ pub fn form(service: &SliceService) -> Markup {
                 }
             }
             p {
-                label for="guest-words" { "Arguments " }
-                input #guest-words type="text" maxlength="1000" autocomplete="off"
+                label for="guest-args" { "Arguments " }
+                input #guest-args type="text" maxlength="1000" autocomplete="off"
                     autocapitalize="none" spellcheck="false" placeholder="separated by spaces";
             }
             p {

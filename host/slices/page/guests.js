@@ -4,7 +4,8 @@
 (() => {
     const SHOWN_MAX = 50;
 
-    const { acceptDrops, announce, at, byId, element, offers, printable, workOnAll } = globalThis.page;
+    const { acceptFiles, announce, at, byId, element, offers, printable, reasonOf, workOnAll } =
+        globalThis.page;
 
     function show(...content) {
         const results = byId("guest-results");
@@ -34,8 +35,7 @@
             show(element("a", { href }, name), " ", outcome);
             return isDone;
         } catch (error) {
-            const isOffline = error instanceof TypeError;
-            const reason = isOffline ? "the node does not answer" : error.message;
+            const reason = reasonOf(error);
             show(element("span", { className: "bad" }, `${name}: ${printable(reason)}`));
             return false;
         }
@@ -43,8 +43,8 @@
 
     async function runAll(files) {
         const query = new URLSearchParams(byId("guest-module").value);
-        for (const word of byId("guest-words").value.split(" ").filter(Boolean)) {
-            query.append("arg", word);
+        for (const arg of byId("guest-args").value.split(" ").filter(Boolean)) {
+            query.append("arg", arg);
         }
         const report = (done, failed) => {
             const failures = failed > 0 ? `, ${failed} failed` : "";
@@ -53,8 +53,8 @@
         await workOnAll(files, (file) => run(file, query), report);
     }
 
-    const [chosen, drop] = [byId("guest-files"), byId("guest-drop")];
-    if (chosen && drop) {
+    const drop = byId("guest-drop");
+    if (drop) {
         // The page of a run links here with the name of its module.
         const wanted = new URLSearchParams(location.search).get("module");
         const options = [...byId("guest-module").options];
@@ -63,13 +63,7 @@
             option.selected = true;
             drop.scrollIntoView();
         }
-        byId("guest-choose").addEventListener("click", () => chosen.click());
-        chosen.addEventListener("change", () => {
-            runAll([...chosen.files]);
-            // Without this, a second choice of the same files would be no change.
-            chosen.value = "";
-        });
-        acceptDrops(drop, runAll);
+        acceptFiles("guest", runAll);
         offers.push({ title: "Run the chosen module", takes: () => true, use: runAll });
     }
 })();

@@ -1,5 +1,5 @@
-//! Output of a guest on the page, shown as what it is: an image, audio, JSON or text. It never
-//! becomes a part of the document: text is escaped, and media have the type of media.
+//! Output of a guest in the web UI, shown by its type: an image, audio, video, JSON or text. It
+//! never becomes a part of the document: text is escaped, and media get a media type.
 
 use axum::http::HeaderMap;
 use axum::http::header::{CONTENT_DISPOSITION, HeaderValue};

@@ -15,7 +15,7 @@ use compute_interface::negotiate::{JSON, PROOF};
 /// Digits of a digest in a file name; enough to distinguish files.
 const FILE_NAME_DIGITS: usize = 16;
 
-/// Returns the name of files about a proof, without an ending.
+/// Returns the name of files about a proof, without an extension.
 pub fn file_name(proof: &SliceProof) -> String {
     format!("proof-{:.FILE_NAME_DIGITS$}", proof.claim_digest().to_string())
 }
@@ -86,7 +86,7 @@ pub fn details(proof: &SliceProof) -> Markup {
         p .note {
             "Anyone can check this proof. "
             code { (program::name()) " compute proof validate " (file) ".proof" }
-            " checks its form and its signature. " code { (program::name()) " compute verify" }
+            " checks its format and its signature. " code { (program::name()) " compute verify" }
             " runs the slice again and compares the results."
         }
     }

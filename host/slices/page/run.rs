@@ -150,8 +150,8 @@ fn result(service: &SliceService, tenant: &Tenant, run: &RunSummary, proof: &Sli
             h2 #output-title { "Output" }
             (output::show(id, ended.output.bytes, ended.read(service, tenant)))
         }
-        section aria-labelledby="again-title" {
-            h2 #again-title { "Next" }
+        section aria-labelledby="next-title" {
+            h2 #next-title { "Next" }
             ul {
                 // The form offers modules by name.
                 @if run.module != proof.job().module.to_string() {

@@ -16,7 +16,7 @@ use compute_interface::auth::Caller;
 use compute_interface::figures::{ago, bar, bytes, count, short};
 use compute_interface::problem::HttpProblem;
 
-/// Limit on the waiting slices that the page shows.
+/// Limit on the waiting slices that the web UI shows.
 const WAITING_MAX: usize = 10;
 
 pub fn render(service: &SliceService, caller: &Caller) -> Result<Markup, HttpProblem> {

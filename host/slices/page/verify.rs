@@ -28,8 +28,8 @@ use compute_interface::problem::HttpProblem;
 /// The page, compressed once. Most of it is compressed code in base64.
 static COMPRESSED: LazyLock<Vec<u8>> = LazyLock::new(|| {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
-    encoder.write_all(page().as_bytes()).expect("a vector takes all bytes");
-    encoder.finish().expect("a vector takes all bytes")
+    encoder.write_all(page().as_bytes()).expect("writing to a Vec cannot fail");
+    encoder.finish().expect("writing to a Vec cannot fail")
 });
 
 #[derive(Deserialize)]
@@ -78,7 +78,7 @@ pub async fn verify(
     })
 }
 
-/// Returns a module and its compressed form.
+/// Returns a module and its compressed bytes.
 async fn find(
     service: SliceService,
     digest: Digest,

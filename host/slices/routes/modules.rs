@@ -19,7 +19,7 @@ use crate::sandbox::FILE_BYTES_MAX;
 use crate::service::SliceService;
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
-use compute_interface::negotiate::{self, MediaForm};
+use compute_interface::negotiate::{self, ResponseFormat};
 use compute_interface::problem::HttpProblem;
 use compute_interface::query::Parameters;
 use compute_interface::response::{ContentLocation, ImmutableContent, with_reservation};
@@ -62,13 +62,13 @@ pub struct ModuleNameQuery {
         (status = 201, body = ModuleBody,
             description = "The module is stored now; the response is its record.",
             headers(("Location" = String, description = "Path of the module's record."))),
-        (status = 403, description = "The token lacks the right `upload`, or the name belongs to \
-            another."),
+        (status = 403, description = "The token lacks the permission `upload`, or the name belongs \
+            to another."),
         (status = 413, description = "The module is longer than this node can admit, or than one \
             token may hold in memory."),
         (status = 415, description = "The `Content-Type` is not `application/wasm`, \
-            `application/octet-stream`, `text/plain` or `application/x-www-form-urlencoded` (as curl \
-            calls all data), or the body has a `Content-Encoding`."),
+            `application/octet-stream`, `text/plain` or `application/x-www-form-urlencoded` (as \
+            curl calls all data), or the body has a `Content-Encoding`."),
         (status = 422, description = "The name is invalid, the body is not a module, the gate \
             refused it (`report` lists the broken rules), or it cannot be compiled."),
         (status = 429, description = "The token has reached a rate or a share, or too many \
@@ -143,7 +143,7 @@ pub struct ModulePageQuery {
     responses(
         (status = 200, body = ModulePageBody,
             description = "One page of the stored modules, ordered by digest."),
-        (status = 403, description = "The token lacks the right `run` or `upload`."),
+        (status = 403, description = "The token lacks the permission `run` or `upload`."),
         (status = 422, description = "`after` is not a digest, `limit` is not from 1 to 1000, or \
             the query has an unknown parameter."),
     ),
@@ -193,7 +193,7 @@ pub async fn list(
         (status = 206, body = BinarySchema, content_type = "application/wasm",
             description = "The bytes of the module that `Range` selects."),
         (status = 304, description = "The bytes are unchanged: `If-None-Match` has their `ETag`."),
-        (status = 403, description = "The token lacks the right `run` or `upload`."),
+        (status = 403, description = "The token lacks the permission `run` or `upload`."),
         (status = 404, description = "No stored module has this digest or name."),
         (status = 406, description = "The `Accept` header allows neither JSON nor WebAssembly."),
         (status = 416, description = "The range begins after the last byte of the module."),
@@ -207,14 +207,14 @@ pub async fn show(
     headers: HeaderMap,
 ) -> Result<Response, HttpProblem> {
     caller.require(Permission::Run).or_else(|_| caller.require(Permission::Upload))?;
-    let form = negotiate::negotiate(&headers, &[MediaForm::Json, MediaForm::Wasm])?;
+    let format = negotiate::negotiate(&headers, &[ResponseFormat::Json, ResponseFormat::Wasm])?;
     let key = parse_key(&key)?;
     let (pools, tenant) = (service.pools.clone(), caller.tenant.clone());
     let response = pools.on_disk(&tenant, move || {
         let stored = service.runner.modules().store()?;
         let digest = stored.find(&key)?;
         let record = stored.record(&digest)?;
-        if form == MediaForm::Wasm {
+        if format == ResponseFormat::Wasm {
             let reservation = service.pools.reserve_response(&caller.tenant, record.bytes)?;
             let bytes = ContentLocation::Memory(stored.read(&digest)?.into());
             let content = ImmutableContent { media_type: negotiate::WASM, digest, bytes };
@@ -233,8 +233,8 @@ pub async fn show(
     responses(
         (status = 200, body = RemovedModuleBody,
             description = "The digest of the module, and whether the module itself was removed."),
-        (status = 403, description = "The token lacks the right `upload`, or the name or module \
-            belongs to another."),
+        (status = 403, description = "The token lacks the permission `upload`, or the name or \
+            module belongs to another."),
         (status = 404, description = "No stored module has this digest or name."),
         (status = 422, description = "The path is neither a digest nor a valid name."),
     ),

@@ -1,5 +1,5 @@
 //! Remedies in messages about limits: a message of the runner names all ways to raise a limit, and
-//! the answer to a request only the one that its caller has.
+//! the response to a request only the one that its caller has.
 
 use crate::job::Allowance;
 use crate::proof::JobLimits;

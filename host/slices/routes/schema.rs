@@ -3,7 +3,7 @@
 //! * `...Body` types are what the handlers send and receive.
 //! * `...Schema` types describe values that other modules write. A test reads real JSON with them.
 //!
-//! `deny_unknown_fields` also states in a schema that there are no other members.
+//! `deny_unknown_fields` also states in a schema that there are no other fields.
 
 mod proof;
 
@@ -38,12 +38,12 @@ pub struct ModuleBody {
     pub added_by: String,
     /// Other callers that added the module. The module is removed when its last adder removes it.
     pub also_added_by: Vec<String>,
-    /// True if this request has stored the module. Only the response to an upload has this member.
+    /// True if this request has stored the module. Only the response to an upload has this field.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub new: Option<bool>,
     /// Digest of the module that had the name before; null if there was none. Only the response to
-    /// an upload has this member.
+    /// an upload has this field.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<DigestSchema>)]
     pub renamed: Option<Option<Digest>>,
@@ -102,14 +102,14 @@ pub struct SliceFormSchema {
 #[derive(Serialize)]
 pub struct RunBody<'a> {
     pub source: CacheSource,
-    /// JSON form of the proof.
+    /// JSON format of the proof.
     #[serde(flatten)]
     pub proof: Value,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub log: Option<Cow<'a, str>>,
 }
 
-/// Status of a task. Members that are not required depend on the state.
+/// Status of a task. Fields that are not required depend on the state.
 #[derive(Default, PartialEq, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = Task)]
@@ -117,7 +117,8 @@ pub struct TaskBody {
     #[schema(value_type = TaskIdSchema)]
     pub task: String,
     pub state: RunState,
-    /// `transcode`, `inference`, `media`, `audio`, `onnx`, or the digest of a module.
+    /// `transcode`, `inference`, the released name of a built-in workload, such as `media`, `sound`
+    /// or `onnx`, or the digest of a module.
     pub workload: String,
     pub slice_bytes: u64,
     pub accepted_unix_ms: u64,

@@ -34,7 +34,7 @@ use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::body::{content_length, is_form};
 use compute_interface::disk::of_storage;
-use compute_interface::negotiate::{self, MediaForm};
+use compute_interface::negotiate::{self, ResponseFormat};
 use compute_interface::problem::HttpProblem;
 use compute_interface::query::Parameters;
 use compute_interface::response::{ContentLocation, ImmutableContent};
@@ -44,9 +44,9 @@ pub const SLICE_ID: HeaderName = HeaderName::from_static("slice-id");
 const SLICE_OUTCOME: HeaderName = HeaderName::from_static("slice-outcome");
 const SLICE_PROOF: HeaderName = HeaderName::from_static("slice-proof");
 
-/// Longest `Slice-Proof`: proofs of jobs with some tens of assets are longer. With this limit, the
-/// whole head of an answer fits 4 KiB. Behind nginx, whose default that is, a client would get 502
-/// instead of a longer one.
+/// Longest `Slice-Proof`: proofs of jobs with some tens of assets are longer. With this limit, all
+/// response headers fit in 4 KiB. Behind nginx, whose default that is, longer headers would cause a
+/// 502.
 const PROOF_HEADER_BYTES_MAX: usize = 3 << 10;
 
 /// Runs a guest on a slice, now or later.
@@ -82,7 +82,7 @@ const PROOF_HEADER_BYTES_MAX: usize = 3 << 10;
             description = "The slice is on disk and will run later; `Location` is the path of its \
                 status.",
             headers(("Location" = String, description = "Path of the task's status."))),
-        (status = 403, description = "The token lacks the right `run`."),
+        (status = 403, description = "The token lacks the permission `run`."),
         (status = 404, description = "No stored module has this digest or name."),
         (status = 406, description = "The `Accept` header allows neither JSON, nor the proof's \
             bytes, nor the output's; or it allows only images or audio, and the output is none."),
@@ -90,9 +90,9 @@ const PROOF_HEADER_BYTES_MAX: usize = 3 << 10;
         (status = 413, description = "The slice, the arguments or the assets are too long, or \
             longer than one token may hold in memory or on disk."),
         (status = 422, description = "A parameter or the form is invalid, a limit is higher than \
-            that of the node (which needs the right `admin`), the workload is unknown, there are \
-            too many assets, or the module is refused; or the guest failed, and `fail` is `true` \
-            or the `Accept` header allows only images or audio."),
+            that of the node (which needs the permission `admin`), the workload is unknown, there \
+            are too many assets, or the module is refused; or the guest failed, and `fail` is \
+            `true` or the `Accept` header allows only images or audio."),
         (status = 429, description = "The token has reached a rate or a share, or the queue is \
             full; retry after the seconds in `Retry-After`."),
         (status = 504, description = "The time limit passed before the guest ended."),
@@ -121,9 +121,14 @@ async fn run_now(
     request: Request,
     remedies: &Remedies,
 ) -> Result<Response, HttpProblem> {
-    let forms =
-        [MediaForm::Json, MediaForm::Output, MediaForm::Proof, MediaForm::Image, MediaForm::Audio];
-    let form = negotiate::negotiate(request.headers(), &forms)?;
+    let formats = [
+        ResponseFormat::Json,
+        ResponseFormat::Output,
+        ResponseFormat::Proof,
+        ResponseFormat::Image,
+        ResponseFormat::Audio,
+    ];
+    let format = negotiate::negotiate(request.headers(), &formats)?;
     let tenant = head.options.tenant.clone();
     let _run = service.pools.runs.reserve(&tenant, 1)?;
     let memory = service.pools.memory_of(&tenant)?;
@@ -132,16 +137,19 @@ async fn run_now(
     let Upload { slice, args, assets, memory } =
         upload::receive(service, &tenant, memory, request, sink).await?;
     let ReceivedSlice { slice, file } = slice;
-    let must_succeed = head.must_succeed || matches!(form, MediaForm::Image | MediaForm::Audio);
+    let must_succeed =
+        head.must_succeed || matches!(format, ResponseFormat::Image | ResponseFormat::Audio);
     let (job, options) = head.with_body(args, assets);
     check_tree(&job.settings)?;
     let request = RunRequest { job, slice, options };
     let runner = &service.runner;
-    let ran = if matches!(form, MediaForm::Output | MediaForm::Image | MediaForm::Audio) {
-        runner.run_for_output(request).await
-    } else {
-        runner.run(request).await
-    };
+    let ran =
+        if matches!(format, ResponseFormat::Output | ResponseFormat::Image | ResponseFormat::Audio)
+        {
+            runner.run_for_output(request).await
+        } else {
+            runner.run(request).await
+        };
     // Frees the memory of the request before the response reserves its own.
     drop((memory, file));
     let answer = ran.map_err(|error| {
@@ -151,12 +159,12 @@ async fn run_now(
         slice_id = %answer.result.proof.slice_id(),
         outcome = answer.result.outcome.code().0,
         claim = %answer.result.proof.claim_digest(),
-        "answered a slice"
+        "served a slice"
     );
     if must_succeed && !answer.result.outcome.is_done() {
         return Err(guest_failed(&answer.result, remedies));
     }
-    respond(answer, form, remedies)
+    respond(answer, format, remedies)
 }
 
 /// Refuses a tree that a program would misread. Only a job that has one keeps this thread for so
@@ -205,8 +213,8 @@ async fn check_id(
     }
 }
 
-/// Answers with a task's id, for clients that fetch the result later. The slice is on disk before
-/// the answer names the id.
+/// Responds with a task's id, for clients that fetch the result later. The slice is on disk before
+/// the response is sent.
 async fn enqueue(
     service: &SliceService,
     head: RequestHead,
@@ -226,15 +234,15 @@ async fn enqueue(
 
 fn respond(
     answer: RunAnswer,
-    form: MediaForm,
+    format: ResponseFormat,
     remedies: &Remedies,
 ) -> Result<Response, HttpProblem> {
     let RunAnswer { result, source } = answer;
-    Ok(match form {
-        MediaForm::Output => describe(&result, content_of(result.clone(), negotiate::BYTES))?,
-        MediaForm::Image | MediaForm::Audio => media::respond(&result, form)?,
-        MediaForm::Proof => proof_response(&result.proof, form),
-        MediaForm::Json | MediaForm::Certificate | MediaForm::Wasm => {
+    Ok(match format {
+        ResponseFormat::Output => describe(&result, content_of(result.clone(), negotiate::BYTES))?,
+        ResponseFormat::Image | ResponseFormat::Audio => media::respond(&result, format)?,
+        ResponseFormat::Proof => proof_response(&result.proof, format),
+        ResponseFormat::Json | ResponseFormat::Certificate | ResponseFormat::Wasm => {
             let log = (!result.log.is_empty())
                 .then(|| remedies.in_message(&String::from_utf8_lossy(&result.log)).into());
             Json(RunBody { source, proof: result.proof.to_json(), log }).into_response()
@@ -280,9 +288,11 @@ impl AsRef<[u8]> for OutputBytes {
     }
 }
 
-fn proof_response(proof: &SliceProof, form: MediaForm) -> Response {
-    match form {
-        MediaForm::Proof => ([(CONTENT_TYPE, negotiate::PROOF)], proof.to_bytes()).into_response(),
+fn proof_response(proof: &SliceProof, format: ResponseFormat) -> Response {
+    match format {
+        ResponseFormat::Proof => {
+            ([(CONTENT_TYPE, negotiate::PROOF)], proof.to_bytes()).into_response()
+        }
         _ => Json(proof.to_json()).into_response(),
     }
 }
@@ -290,8 +300,8 @@ fn proof_response(proof: &SliceProof, form: MediaForm) -> Response {
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct TenantQuery {
-    /// Name of the token whose proof is meant; needs the right `admin`. The default is the caller's
-    /// own.
+    /// Name of the token whose proof is meant; needs the permission `admin`. The default is the
+    /// caller's own.
     #[param(value_type = Option<NameSchema>)]
     token: Option<String>,
 }
@@ -312,8 +322,8 @@ pub struct TenantQuery {
                 (BinarySchema = "application/vnd.compute-host.proof"),
                 (BinarySchema = "application/vnd.compute-host.certificate"),
             )),
-        (status = 403, description = "The token lacks the right `run`, or `admin` for another's \
-            proof."),
+        (status = 403, description = "The token lacks the permission `run`, or `admin` for \
+            another's proof."),
         (status = 404, description = "No proof, or no certificate, is stored under this slice \
             id."),
         (status = 406, description = "The `Accept` header allows neither JSON nor the bytes of a \
@@ -337,12 +347,12 @@ pub async fn proof(
             name.parse::<Tenant>().map_err(|error| HttpProblem::malformed(error.to_string()))?
         }
     };
-    let forms = [MediaForm::Json, MediaForm::Proof, MediaForm::Certificate];
-    let form = negotiate::negotiate(&headers, &forms)?;
+    let formats = [ResponseFormat::Json, ResponseFormat::Proof, ResponseFormat::Certificate];
+    let format = negotiate::negotiate(&headers, &formats)?;
     let id: Result<SliceId, NotASliceId> = id.parse();
     let id = id.map_err(|error| HttpProblem::malformed(error.to_string()))?;
     let runner = service.runner.clone();
-    if form == MediaForm::Certificate {
+    if format == ResponseFormat::Certificate {
         let find = move || runner.certificate(&tenant, &id);
         let found = service.pools.on_disk(&caller.tenant, find).await?;
         let found = found.map_err(|error| HttpProblem::of_host("store", &error))?;
@@ -357,7 +367,7 @@ pub async fn proof(
     let proof = proof.ok_or_else(|| {
         HttpProblem::new(404, "no_such_proof", "this node has no proof for this slice id")
     })?;
-    Ok(proof_response(&proof, form))
+    Ok(proof_response(&proof, format))
 }
 
 /// Returns the response to a request whose run failed.

@@ -13,7 +13,7 @@ use crate::job::{RunRequest, SliceId, Tenant};
 use crate::sandbox::OutputListener;
 
 /// Resources that one run has used so far. All clones share the same counters. The gas stays 0 if
-/// another caller's run or an earlier run provides the answer.
+/// another caller's run or an earlier run provides the result.
 #[derive(Clone, Default)]
 pub struct RunProgress(Arc<Counters>);
 
@@ -32,7 +32,7 @@ impl fmt::Debug for RunProgress {
 }
 
 impl RunProgress {
-    /// Creates the counters of a run whose output `listener` hears while the guest writes it.
+    /// Creates the counters of a run whose output is streamed to `listener`.
     pub(super) fn with_listener(listener: OutputListener) -> Self {
         Self(Arc::new(Counters { listener: Some(listener), ..Counters::default() }))
     }

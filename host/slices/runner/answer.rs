@@ -1,4 +1,4 @@
-//! Answers of the runner, and its errors.
+//! Results of the runner, and its errors.
 
 mod reason;
 
@@ -60,7 +60,7 @@ pub struct RunAnswer {
     pub source: CacheSource,
 }
 
-/// The reason why there is no answer. A guest's own failure is an answer, not an error.
+/// The reason why there is no result. A guest's own failure is a result, not an error.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
     #[error(
@@ -120,7 +120,7 @@ impl RunError {
 }
 
 impl RunAnswer {
-    /// Returns an error if the answer belongs to another job.
+    /// Returns an error if the result belongs to another job.
     pub(super) fn of_job(self, id: &SliceId, job: Digest) -> Result<Self, RunError> {
         if self.result.job == job { Ok(self) } else { Err(RunError::SliceIdConflict(id.clone())) }
     }

@@ -27,7 +27,7 @@ pub struct OpenedSlice {
 pub struct CallerLink {
     /// Ends the run early, and counts its work.
     pub control: RunControl,
-    /// Hears the output while the guest writes it.
+    /// Receives the output while the guest writes it.
     pub listener: Option<OutputListener>,
 }
 

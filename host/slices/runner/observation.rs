@@ -8,7 +8,7 @@ use super::active_runs::RunProgress;
 use super::answer::{CacheSource, RunAnswer, RunError};
 use crate::job::Tenant;
 
-/// Number of answers since the start, by source.
+/// Number of results since the start, by source.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SourceCounts {
     pub runs: u64,
@@ -22,7 +22,7 @@ pub struct Observation<'a> {
     /// `transcode`, `inference` or `module`.
     pub workload: &'static str,
     pub tenant: &'a Tenant,
-    /// Time from the request to its answer, including all waiting.
+    /// Time from the request to its result, including all waiting.
     pub duration: Duration,
     pub result: Result<&'a RunAnswer, &'a RunError>,
 }

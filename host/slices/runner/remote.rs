@@ -23,7 +23,7 @@ pub struct RemoteRun {
     pub slice: OpenSlice,
 }
 
-/// The answer of other machines to a run.
+/// The result of a run on other machines.
 pub enum RemoteAnswer {
     /// The result. Its proof has been checked: it is signed, and it is for this slice and this job.
     Ran(Box<RunResult>),
@@ -42,7 +42,7 @@ pub trait RemoteRunner: Send + Sync {
     /// Returns whether a machine is there to run something.
     fn is_ready(&self) -> bool;
 
-    /// Runs a guest elsewhere. A caller that drops the future wants no answer any more.
+    /// Runs a guest elsewhere. A caller that drops the future cancels the run.
     fn run(&self, run: RemoteRun) -> RemoteAnswerFuture<'_>;
 }
 

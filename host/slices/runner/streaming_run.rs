@@ -10,7 +10,7 @@ use super::{RunAnswer, RunError, RunProgress, WorkloadRunner};
 use crate::job::RunRequest;
 use crate::sandbox::OutputListener;
 
-/// Most bytes that wait for a caller. A caller that falls behind gets the rest with the answer.
+/// Most bytes that wait for a caller. A caller that falls behind gets the rest with the result.
 const WAITING_BYTES_MAX: usize = 256 << 10;
 
 /// A part of a run.
@@ -18,7 +18,7 @@ const WAITING_BYTES_MAX: usize = 256 << 10;
 pub enum RunPart {
     /// Output that the guest has just written. It counts when the proof is there.
     Written(Vec<u8>),
-    /// The last part. The output of the answer includes all that was written.
+    /// The last part. The output of the result includes all that was written.
     Ended(Result<RunAnswer, RunError>),
 }
 
@@ -90,12 +90,12 @@ impl WorkloadRunner {
         self.run_streaming(request)
     }
 
-    /// Answers like [`WorkloadRunner::run_for_output`], in parts. Only a guest that runs on this
-    /// machine is heard; any other answer comes as a whole.
+    /// Runs like [`WorkloadRunner::run_for_output`], and streams the output. Only a guest on this
+    /// machine is streamed; any other output comes as a whole.
     pub fn run_streaming(&self, request: RunRequest) -> StreamingRun {
         let (runner, output) = (self.clone(), LiveOutput::default());
-        let heard = output.clone();
-        let listener: OutputListener = Arc::new(move |part: &[u8]| heard.add(part));
+        let streamed = output.clone();
+        let listener: OutputListener = Arc::new(move |part: &[u8]| streamed.add(part));
         let progress = RunProgress::with_listener(listener);
         let run = async move { runner.output_of(request, None, &progress).await };
         StreamingRun { run: Some(Box::pin(run)), output }

@@ -44,11 +44,11 @@ pub struct ListRuns {
     #[arg(skip)]
     #[param(minimum = 1, maximum = 1_000)]
     pub max: Option<usize>,
-    /// The member `next` of the page before.
+    /// The field `next` of the previous page.
     #[arg(skip)]
     #[param(value_type = Option<String>)]
     pub after: Option<RunPosition>,
-    /// Show what this token has requested, which needs the right `admin` [default: your own
+    /// Show what this token has requested, which needs the permission `admin` [default: your own
     /// requests]
     #[arg(long, value_name = "NAME")]
     #[param(value_type = Option<NameSchema>)]
@@ -72,7 +72,7 @@ pub struct ShowRun {
     #[serde(skip)]
     #[param(ignore)]
     pub id: String,
-    /// The token that has requested it, which needs the right `admin` [default: yourself]
+    /// The token that has requested it, which needs the permission `admin` [default: yourself]
     #[arg(long, value_name = "NAME")]
     #[param(value_type = Option<NameSchema>)]
     pub token: Option<String>,
@@ -96,7 +96,8 @@ pub struct CancelRun {
     #[serde(skip)]
     #[param(ignore)]
     pub id: String,
-    /// The token that has requested the task, which needs the right `admin` [default: yourself]
+    /// The token that has requested the task, which needs the permission `admin` [default:
+    /// yourself]
     #[arg(long, value_name = "NAME")]
     #[param(value_type = Option<NameSchema>)]
     pub token: Option<String>,
@@ -116,7 +117,8 @@ pub struct RetryRun {
     /// Time limit in place of that of the failed task, such as 30s; as a parameter, in milliseconds
     #[arg(long = "timeout", value_name = "TIME", value_parser = duration_ms)]
     pub timeout_ms: Option<u64>,
-    /// The token that has requested the task, which needs the right `admin` [default: yourself]
+    /// The token that has requested the task, which needs the permission `admin` [default:
+    /// yourself]
     #[arg(long, value_name = "NAME")]
     #[param(value_type = Option<NameSchema>)]
     pub token: Option<String>,

@@ -31,7 +31,7 @@ impl fmt::Display for RunPosition {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("a position in the list is the member `next` of the page before")]
+#[error("a position in the list is the field `next` of the previous page")]
 pub struct NotAPosition;
 
 impl FromStr for RunPosition {

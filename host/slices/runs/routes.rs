@@ -40,7 +40,7 @@ fn tenant_of(caller: &Caller, token: Option<&str>) -> Result<Tenant, HttpProblem
 }
 
 /// Refuses limits above `max`, which are those of the config. A higher limit needs a token with the
-/// admin right.
+/// permission `admin`.
 pub fn check_limits(
     caller: &Caller,
     choice: &LimitsChoice,
@@ -73,7 +73,7 @@ pub fn check_limits(
     responses(
         (status = 200, body = RunPage, description = "A page of the list. With a filter it \
             may be short or empty although others follow."),
-        (status = 403, description = "The token lacks the right `run`."),
+        (status = 403, description = "The token lacks the permission `run`."),
         (status = 404, description = "No stored module has this name."),
         (status = 422, description = "A parameter is invalid or unknown."),
         (status = 429, description = "The token has reached a rate or a share; retry after the \
@@ -94,12 +94,13 @@ async fn list(
 #[utoipa::path(
     get, path = "/v1/runs/{id}", operation_id = "showRun", tag = "slices",
     params(("id" = String, Path,
-        description = "Slice id or task id, or the beginning of one."), ShowRun),
+        description = "Slice id or task id, or a prefix of one."), ShowRun),
     responses(
         (status = 200, body = ShownRun, description = "The task or run."),
-        (status = 403, description = "The token lacks the right `run`, or `admin` for `token`."),
+        (status = 403, description = "The token lacks the permission `run`, or `admin` for \
+            `token`."),
         (status = 404, description = "No task or run has this id."),
-        (status = 422, description = "Several ids begin so, or a parameter is invalid."),
+        (status = 422, description = "The prefix is ambiguous, or a parameter is invalid."),
     ),
 )]
 async fn show(
@@ -116,13 +117,14 @@ async fn show(
 /// Cancels a task that waits or runs.
 #[utoipa::path(
     post, path = "/v1/runs/{id}/cancel", operation_id = "cancelRun", tag = "slices",
-    params(("id" = String, Path, description = "Task id, or the beginning of one."), CancelRun),
+    params(("id" = String, Path, description = "Task id, or a prefix of one."), CancelRun),
     responses(
         (status = 200, body = ShownRun, description = "The task, which has ended."),
-        (status = 403, description = "The token lacks the right `run`, or `admin` for `token`."),
+        (status = 403, description = "The token lacks the permission `run`, or `admin` for \
+            `token`."),
         (status = 404, description = "No task has this id."),
-        (status = 422, description = "The task has ended, several ids begin so, or a parameter is \
-            invalid."),
+        (status = 422, description = "The task has ended, the prefix is ambiguous, or a parameter \
+            is invalid."),
     ),
 )]
 async fn cancel(
@@ -138,15 +140,16 @@ async fn cancel(
 /// Submits a failed task once more, also with other limits.
 #[utoipa::path(
     post, path = "/v1/runs/{id}/retry", operation_id = "retryRun", tag = "slices",
-    params(("id" = String, Path, description = "Task id, or the beginning of one."), RetryRun),
+    params(("id" = String, Path, description = "Task id, or a prefix of one."), RetryRun),
     responses(
         (status = 200, body = ShownRun, description = "The new task, which is on disk."),
-        (status = 403, description = "The token lacks the right `run`, or `admin` for `token`."),
+        (status = 403, description = "The token lacks the permission `run`, or `admin` for \
+            `token`."),
         (status = 404, description = "No task has this id."),
         (status = 409, description = "The task has not ended."),
         (status = 410, description = "The node has no copy of the input."),
-        (status = 422, description = "Several ids begin so, a parameter is invalid, or a limit is \
-            higher than this node allows."),
+        (status = 422, description = "The prefix is ambiguous, a parameter is invalid, or a limit \
+            is higher than this node allows."),
     ),
 )]
 async fn retry(

@@ -14,7 +14,7 @@ pub struct QueueLimits {
     pub entries_max: u64,
     /// Maximum size of their slices, arguments and assets, in bytes.
     pub bytes_max: u64,
-    /// Maximum number of ended tasks that clients can still ask for. Beyond it, the tenant with the
+    /// Maximum number of ended tasks that clients can still fetch. Beyond it, the tenant with the
     /// most such tasks loses the one that ended first.
     pub finished_max: u64,
     /// Maximum size of what ended tasks hold, in bytes: output, or the input of a failed task.

@@ -1,4 +1,4 @@
-//! Submission of a failed task once more, with the input that the store has kept.
+//! Retry of a failed task, with the input that the store has kept.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -22,7 +22,7 @@ pub enum RetryError {
     #[error("the task has not ended; cancel it first, or wait")]
     NotEnded,
     #[error(
-        "the node keeps the input of a task only if it failed, and not for ever; submit the \
+        "the node keeps the input of a task only if it failed, and not forever; submit the \
     slice again"
     )]
     NoInput,

@@ -225,7 +225,7 @@ impl TaskStore {
         (entries, bytes)
     }
 
-    /// Returns the task and, if it has ended, its ending.
+    /// Returns the task and, if it has ended, its outcome.
     pub fn task(&self, id: &TaskId) -> Result<Option<TaskInfo>, TaskStoreError> {
         let Some((_, record)) = self.record(id)? else { return Ok(None) };
         let task = record.task().ok_or(TaskStoreError::TaskDamaged { id: *id })?;
@@ -377,11 +377,11 @@ enum TaskEnd {
     Before(TaskOutcome),
 }
 
-// Ending of a task: the ending and the guest's output are on disk before they are reported.
+// End of a task: the outcome and the guest's output are on disk before they are reported.
 // Evictions run when the quota is exceeded.
 impl TaskStore {
-    /// Ends a task and returns its ending when that is on disk. If the task had already ended, its
-    /// first ending counts. Stores the guest's output if `output` contains it and the quota has
+    /// Ends a task and returns its outcome when that is on disk. If the task had already ended, its
+    /// first outcome counts. Stores the guest's output if `output` contains it and the quota has
     /// space for it. Keeps the input of a failed task as it would keep an output, if that is not
     /// too long, and deletes any other input.
     pub fn finish(

@@ -116,7 +116,7 @@ pub enum TaskOutput {
     Gone,
 }
 
-/// Ending of a task.
+/// Outcome of a task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TaskOutcome {
     /// Success: a proof exists under this id in the task's tenant. The guest's output may or may
@@ -132,10 +132,10 @@ impl TaskOutcome {
 
     /// Creates a failure. The code and the message are truncated to their limits.
     pub fn failed(code: &str, message: &str) -> Self {
-        let cut = |text: &str, max: usize| text[..text.floor_char_boundary(max)].to_owned();
+        let truncate = |text: &str, max: usize| text[..text.floor_char_boundary(max)].to_owned();
         Self::Failed {
-            code: cut(code, Self::CODE_BYTES_MAX),
-            message: cut(message, Self::MESSAGE_BYTES_MAX),
+            code: truncate(code, Self::CODE_BYTES_MAX),
+            message: truncate(message, Self::MESSAGE_BYTES_MAX),
         }
     }
 }

@@ -132,7 +132,7 @@ impl TaskQueue {
             tokio::time::sleep(retry::delay(tries.min(retry::STORE_ATTEMPTS))).await;
             if tries == retry::ATTEMPTS_MAX {
                 // Drop the output: the outcome alone may fit on a full disk. No caller should wait
-                // for ever.
+                // forever.
                 stored = None;
             }
         };
@@ -284,7 +284,7 @@ fn cancelled() -> TaskOutcome {
     TaskOutcome::failed("cancelled", "the task was cancelled by its client")
 }
 
-/// Waits until `due`, or for ever if there is none.
+/// Waits until `due`, or forever if there is none.
 async fn until(due: Option<Instant>) {
     match due {
         Some(due) => tokio::time::sleep_until(due.into()).await,

@@ -1,5 +1,5 @@
-//! A cheap check of an answer of a language model: the model reads question and answer at once, and
-//! says whether it would write the same.
+//! Cheap verification of a language model's completion: one forward pass over prompt and completion
+//! shows whether the model would generate the same tokens.
 
 use std::sync::Arc;
 
@@ -12,40 +12,40 @@ use crate::job::{Asset, Conventions};
 use crate::proof::{Blob, SliceProof};
 use crate::sandbox::{Claimed, EngineKind, Outcome};
 
-/// Argument and asset by which the workload `language` checks an answer.
+/// Argument and asset by which the workload `language` checks a completion.
 const CHECK: &[u8] = b"check";
 const ANSWER: &str = "answer";
 
-/// Output of the workload if the answer is that of the model, and the most that it writes else.
+/// Output of the workload if the model generates the completion, and the limit of any other output.
 const IS_ANSWER: &[u8] = b"{\"is_answer\":true}\n";
 const OUTPUT_BYTES_MAX: u64 = 1 << 16;
 
-/// Checks that `answer` is the output that `proof` claims, and that the model gives it. The run is
-/// not repeated, so its gas is not checked.
+/// Checks that `answer` is the completion that `proof` claims, and that the model generates it. The
+/// run is not repeated, so its gas is not checked.
 pub fn check_answer(
     verifier: &Verifier,
     proof: &SliceProof,
     guest: &NamedGuest,
-    case: &JobInputs,
+    inputs: &JobInputs,
     answer: Vec<u8>,
 ) -> Verdict {
-    if let Some(why) = other_job(proof, guest.digest, case) {
+    if let Some(why) = other_job(proof, guest.digest, inputs) {
         return Verdict::NotComparable(why);
     }
     if !Conventions::of(&guest.digest).completes_prompts {
-        let why = "only answers of the workload `language` can be checked without a run; leave \
+        let why = "only outputs of the workload `language` can be checked without a run; leave \
                    --answer out";
         return Verdict::NotComparable(why.to_owned());
     }
     let found = Blob { blake3: Digest::of(&answer), bytes: answer.len() as u64 };
     if proof.outcome() != Outcome::Done || proof.output() != found {
-        return Verdict::NotComparable("the proof is of another answer".to_owned());
+        return Verdict::NotComparable("the proof is of another completion".to_owned());
     }
-    let mut case = match in_its_world(proof, case) {
-        Ok(case) => case,
+    let mut inputs = match in_its_world(proof, inputs) {
+        Ok(inputs) => inputs,
         Err(why) => return Verdict::NotComparable(why),
     };
-    let settings = &mut case.settings;
+    let settings = &mut inputs.settings;
     let separator: &[u8] = if settings.args.is_empty() { b"" } else { b"\0" };
     settings.args = [&*settings.args, separator, CHECK].concat().into();
     settings.assets.push(Asset::new(answer));
@@ -55,25 +55,25 @@ pub fn check_answer(
         random_key: Some(proof.job().digest()),
         window: None,
         claimed: Some((proof.job().input, claimed)),
-        ..EngineJob::new(EngineKind::Cranelift, &guest.module, &case, 1)
+        ..EngineJob::new(EngineKind::Cranelift, &guest.module, &inputs, 1)
     };
     match verifier.run(&job).pop() {
         Some((EngineResult::Found(found), _)) => match found.outcome() {
             Some(Outcome::Done) if found.output.blake3 == Digest::of(IS_ANSWER) => Verdict::Agree,
-            Some(Outcome::Done) => {
-                Verdict::Disagree("the model gives another answer to this question".to_owned())
-            }
+            Some(Outcome::Done) => Verdict::Disagree(
+                "the model generates another completion for this prompt".to_owned(),
+            ),
             _ => Verdict::Unverifiable(
-                "this model has no answer that can be checked without a run; leave --answer out"
+                "this model has no output that can be checked without a run; leave --answer out"
                     .to_owned(),
             ),
         },
         Some((EngineResult::OtherSlice(_), _)) => {
-            Verdict::NotComparable("the proof is of another question".to_owned())
+            Verdict::NotComparable("the proof is of another prompt".to_owned())
         }
         Some((EngineResult::Failed { message, .. }, _)) => Verdict::Unverifiable(message),
         Some((EngineResult::Beyond(_), _)) | None => {
-            Verdict::Unverifiable("the check did not answer".to_owned())
+            Verdict::Unverifiable("the check did not respond".to_owned())
         }
     }
 }

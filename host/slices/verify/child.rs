@@ -34,11 +34,11 @@ const MEMORY_BYTES: u64 = 12 << 30;
 const GAS_A_SECOND: u64 = 1_000_000;
 const CPU_SECONDS: u64 = 300;
 
-/// The answer of a run, with the memory if it was requested.
+/// The result of a run, with the memory if it was requested.
 pub type JobAnswer = (EngineResult, Option<Vec<u8>>);
 
 /// Runs `job` in a child process of `program`, which must be the same binary as this `node`.
-/// Returns the answer of each run, with the memory if it was requested; and the code of the module,
+/// Returns the result of each run, with the memory if it was requested; and the code of the module,
 /// if it was requested and the child compiled it.
 pub fn run(program: &Path, job: &EngineJob) -> (Vec<JobAnswer>, Option<Vec<u8>>) {
     let failed = |message: String| {
@@ -46,7 +46,7 @@ pub fn run(program: &Path, job: &EngineJob) -> (Vec<JobAnswer>, Option<Vec<u8>>)
         (vec![(failed, None)], None)
     };
     let mut job = job.clone();
-    if let SliceSource::File(path) = &mut job.case.slice
+    if let SliceSource::File(path) = &mut job.inputs.slice
         && let Ok(absolute) = std::path::absolute(&*path)
     {
         // The child starts in the root directory.
@@ -108,7 +108,9 @@ fn bounds(job: &EngineJob) -> Bounds {
     Bounds {
         cpu_seconds: CPU_SECONDS.saturating_add(gas_seconds),
         memory_bytes: MEMORY_BYTES
-            .saturating_add(2 * job.case.settings.limits.memory_bytes.min(Limits::MEMORY_BYTES_MAX))
+            .saturating_add(
+                2 * job.inputs.settings.limits.memory_bytes.min(Limits::MEMORY_BYTES_MAX),
+            )
             .saturating_add(job.output_bytes_max().saturating_mul(2)),
     }
 }
@@ -117,7 +119,7 @@ fn bounds(job: &EngineJob) -> Bounds {
 pub fn serve_one_job() -> io::Result<()> {
     worker::enter()?;
     let job = EngineJob::read(&mut io::stdin().lock())?;
-    let slice = match &job.case.slice {
+    let slice = match &job.inputs.slice {
         SliceSource::File(path) => Slice::from_file(path, u64::MAX),
         SliceSource::Bytes(bytes) => Ok(Slice::from_bytes(bytes.clone())),
     };
@@ -194,16 +196,19 @@ fn run_once(
 ) -> Result<(EngineRun, Option<Vec<u8>>), EngineResult> {
     let clock = Instant::now();
     let work = Invocation {
-        args: job.case.settings.args.clone(),
-        assets: job.case.settings.assets.as_slice().into(),
+        args: job.inputs.settings.args.clone(),
+        assets: job.inputs.settings.assets.as_slice().into(),
         control: RunControl {
-            deadline: job.case.timeout_ms.map(|timeout| clock + Duration::from_millis(timeout)),
+            deadline: job.inputs.timeout_ms.map(|timeout| clock + Duration::from_millis(timeout)),
             claimed: job.claimed.map(|(_, claimed)| claimed),
             ..RunControl::default()
         },
         trace: job.window,
-        world: WorldStart { settings: job.case.settings.world.clone(), random_key: job.random_key },
-        ..Invocation::new(Box::new(slice), job.case.settings.limits)
+        world: WorldStart {
+            settings: job.inputs.settings.world.clone(),
+            random_key: job.random_key,
+        },
+        ..Invocation::new(Box::new(slice), job.inputs.settings.limits)
     };
     let execution = reference.run(work).map_err(|error| failed(&error))?;
     let duration_us = u64::try_from(clock.elapsed().as_micros()).unwrap_or(u64::MAX);

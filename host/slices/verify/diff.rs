@@ -77,25 +77,25 @@ pub struct TraceFile {
 
 const VERSION: u16 = 3;
 
-/// Runs `guest` on `case` on one engine, and returns its checkpoints.
+/// Runs `guest` on `inputs` on one engine, and returns its checkpoints.
 pub fn trace(
     verifier: &Verifier,
     guest: &NamedGuest,
-    case: &JobInputs,
+    inputs: &JobInputs,
     engine: EngineKind,
 ) -> Result<TraceFile, TraceError> {
     let side = DiffSide { engine, module: guest.module.clone() };
-    let (found, _) = run(verifier, case, &side, TraceWindow::WHOLE)?;
+    let (found, _) = run(verifier, inputs, &side, TraceWindow::WHOLE)?;
     Ok(TraceFile {
         version: VERSION,
         engine: engine.full_name().to_owned(),
         profile: profile().digest(),
         module: guest.digest,
         input: found.input,
-        args: Digest::of(&case.settings.args),
-        assets: case.settings.assets.iter().map(Asset::digest).collect(),
-        world: JobWorld::from(&*case.settings.world),
-        limits: case.settings.limits.into(),
+        args: Digest::of(&inputs.settings.args),
+        assets: inputs.settings.assets.iter().map(Asset::digest).collect(),
+        world: JobWorld::from(&*inputs.settings.world),
+        limits: inputs.settings.limits.into(),
         gas: found.gas,
         end: found.trace,
         kept_every: found.kept_every,
@@ -152,14 +152,14 @@ impl Difference {
     }
 }
 
-/// Finds where the runs of `case` on two sides diverge; `None` if they do not.
+/// Finds where the runs of `inputs` on two sides diverge; `None` if they do not.
 pub fn diff(
     verifier: &Verifier,
-    case: &JobInputs,
+    inputs: &JobInputs,
     sides: [&DiffSide; 2],
 ) -> Result<Option<Difference>, TraceError> {
     let both = |window: TraceWindow| -> Result<[DiffRun; 2], TraceError> {
-        Ok([run(verifier, case, sides[0], window)?, run(verifier, case, sides[1], window)?])
+        Ok([run(verifier, inputs, sides[0], window)?, run(verifier, inputs, sides[1], window)?])
     };
     let [(left, _), (right, _)] = both(TraceWindow::WHOLE)?;
     let ends = super::matrix::differs(&left, &right);
@@ -214,21 +214,21 @@ type DiffRun = (EngineRun, Option<Vec<u8>>);
 
 fn run(
     verifier: &Verifier,
-    case: &JobInputs,
+    inputs: &JobInputs,
     side: &DiffSide,
     window: TraceWindow,
 ) -> Result<DiffRun, TraceError> {
     let job = EngineJob {
         window: Some(window),
         tells_trace: true,
-        ..EngineJob::new(side.engine, &side.module, case, 1)
+        ..EngineJob::new(side.engine, &side.module, inputs, 1)
     };
     match verifier.run(&job).pop() {
         Some((EngineResult::Found(found), memory)) => Ok((*found, memory)),
         Some((EngineResult::Failed { message, .. }, _)) => {
             Err(TraceError::Run(format!("{}: {message}", side.engine)))
         }
-        _ => Err(TraceError::Run(format!("{} did not answer", side.engine))),
+        _ => Err(TraceError::Run(format!("{} did not respond", side.engine))),
     }
 }
 

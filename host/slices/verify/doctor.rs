@@ -71,7 +71,7 @@ pub fn doctor(
                 verifier,
                 &[guest],
                 engines,
-                &case(),
+                &inputs(),
                 RunCount { runs: 1, jobs: 1 },
                 progress,
             )
@@ -101,7 +101,7 @@ fn facts(found: &super::job::EngineRun) -> Digest {
     Digest::of(text.as_bytes())
 }
 
-fn case() -> JobInputs {
+fn inputs() -> JobInputs {
     JobInputs {
         slice: SliceSource::Bytes((*b"the quick brown fox jumps over the lazy dog").into()),
         settings: RunSettings {

@@ -1,5 +1,5 @@
-//! Guests for engines that verify. Their authors are strangers: a confined child parses and meters
-//! the modules, and this process handles only the result.
+//! Guests for the verifying engines. They are untrusted: a confined child parses and meters the
+//! modules, and this process handles only the result.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -73,12 +73,12 @@ impl GuestReader {
         &self.compiler
     }
 
-    /// Checks a module in binary or text form against all rules of the gate.
+    /// Checks a module in binary or text format against all rules of the gate.
     pub fn report(&self, wasm: &[u8]) -> Result<GateReport, PrepareError> {
         self.compiler.report(&self.gate, wasm)
     }
 
-    /// Meters a module in binary or text form.
+    /// Meters a module in binary or text format.
     pub fn meter(&self, purpose: MeterFor, wasm: Vec<u8>) -> Result<MeteredModule, PrepareError> {
         self.compiler.meter(purpose, &self.gate, wasm)
     }

@@ -41,9 +41,9 @@ pub struct EngineJob {
     pub module: Arc<[u8]>,
     /// Code of the module, which this engine compiled before.
     pub code: Option<Arc<[u8]>>,
-    /// Whether the answer begins with the code, if the child had to compile it.
+    /// Whether the result begins with the code, if the child had to compile it.
     pub returns_code: bool,
-    pub case: JobInputs,
+    pub inputs: JobInputs,
     /// Key of the random bytes of a WASI program: the digest of the job that a proof names.
     pub random_key: Option<Digest>,
     /// Number of runs, one after the other.
@@ -53,7 +53,7 @@ pub struct EngineJob {
     /// The claim that each run is checked against. No run starts on another slice, and no run
     /// continues beyond the claim.
     pub claimed: Option<(Blob, Claimed)>,
-    /// Whether the answer contains the whole trace, or only its digest.
+    /// Whether the result contains the whole trace, or only its digest.
     pub tells_trace: bool,
 }
 
@@ -129,7 +129,7 @@ pub struct EngineRun {
 }
 
 impl EngineRun {
-    /// Creates the answer for a run of `input`, with the whole trace or only its digest. The second
+    /// Creates the result for a run of `input`, with the whole trace or only its digest. The second
     /// value is the memory, if it was traced.
     pub fn new(
         input: Blob,
@@ -180,13 +180,13 @@ impl EngineRun {
 
 impl EngineJob {
     /// Creates a job whose runs are compared by the digest of all their checkpoints.
-    pub fn new(engine: EngineKind, module: &Arc<[u8]>, case: &JobInputs, runs: u32) -> Self {
+    pub fn new(engine: EngineKind, module: &Arc<[u8]>, inputs: &JobInputs, runs: u32) -> Self {
         Self {
             engine,
             module: module.clone(),
             code: None,
             returns_code: false,
-            case: case.clone(),
+            inputs: inputs.clone(),
             random_key: None,
             runs,
             window: Some(TraceWindow::WHOLE),
@@ -198,19 +198,19 @@ impl EngineJob {
     /// Returns the maximum gas that a run can use.
     pub fn gas_max(&self) -> u64 {
         let claimed = self.claimed.map(|(_, claimed)| claimed.gas.saturating_add(QUANTUM));
-        let limit = self.case.settings.limits.gas;
+        let limit = self.inputs.settings.limits.gas;
         claimed.map_or(limit, |claimed| claimed.min(limit))
     }
 
     /// Returns the maximum output bytes that a run holds in memory.
     pub fn output_bytes_max(&self) -> u64 {
         let claimed = self.claimed.map(|(_, claimed)| claimed.output_bytes);
-        let limit = self.case.settings.limits.output_bytes;
+        let limit = self.inputs.settings.limits.output_bytes;
         claimed.map_or(limit, |claimed| claimed.min(limit))
     }
 
     pub fn write(&self, to: &mut impl Write) -> io::Result<()> {
-        let JobInputs { slice, settings, timeout_ms } = &self.case;
+        let JobInputs { slice, settings, timeout_ms } = &self.inputs;
         let slice_bytes = match slice {
             SliceSource::File(path) => path.as_os_str().as_bytes(),
             SliceSource::Bytes(bytes) => bytes,
@@ -245,7 +245,7 @@ impl EngineJob {
         let mut blobs = blobs?.into_iter();
         let mut next = || blobs.next().ok_or_else(|| invalid("the job has too few blobs"));
         let (module, code, slice, args) = (next()?, next()?, next()?, next()?);
-        let case = JobInputs {
+        let inputs = JobInputs {
             slice: if header.slice_is_file {
                 SliceSource::File(OsString::from_vec(slice).into())
             } else {
@@ -265,7 +265,7 @@ impl EngineJob {
             module: module.into(),
             code: (!code.is_empty()).then(|| code.into()),
             returns_code: header.returns_code,
-            case,
+            inputs,
             random_key: header.random_key,
             runs: header.runs,
             window: header.window,
@@ -284,7 +284,7 @@ impl EngineResult {
         memory.map_or(Ok(()), |memory| frame::write(to, BLOB, memory))
     }
 
-    /// Reads an answer, and the memory if it was requested.
+    /// Reads a result, and the memory if it was requested.
     pub fn read(from: &mut impl Read) -> io::Result<(Self, Option<Vec<u8>>)> {
         let answer: Self = frame::read_json(from, JSON, JSON_BYTES_MAX)?;
         let has_memory = matches!(&answer, Self::Found(found) if found.has_memory);

@@ -15,7 +15,7 @@ pub struct RunCount {
     pub jobs: usize,
 }
 
-/// The answers of one guest on one engine, run by run.
+/// The results of one guest on one engine, run by run.
 pub struct Cell {
     pub guest: usize,
     pub engine: EngineKind,
@@ -60,7 +60,7 @@ impl Matrix {
         verifier: &Verifier,
         guests: &[NamedGuest],
         engines: &[EngineKind],
-        case: &JobInputs,
+        inputs: &JobInputs,
         RunCount { runs, jobs }: RunCount,
         progress: &(dyn Fn() + Sync),
     ) -> Self {
@@ -68,7 +68,7 @@ impl Matrix {
         for (index, guest) in guests.iter().enumerate() {
             for engine in engines {
                 let answers =
-                    answers(verifier, &EngineJob::new(*engine, &guest.module, case, runs));
+                    answers(verifier, &EngineJob::new(*engine, &guest.module, inputs, runs));
                 cells.push(Cell { guest: index, engine: *engine, answers });
                 progress();
             }
@@ -81,7 +81,7 @@ impl Matrix {
                         let take = || next.lock().next();
                         while let Some(cell) = take() {
                             let module = &guests[cell.guest].module;
-                            let job = EngineJob::new(cell.engine, module, case, 1);
+                            let job = EngineJob::new(cell.engine, module, inputs, 1);
                             cell.answers.extend(answers(verifier, &job));
                             progress();
                         }
@@ -115,7 +115,7 @@ fn failures(names: &[String], cells: &[Cell]) -> Vec<String> {
                 EngineResult::Found(_) => continue,
                 EngineResult::Failed { message, .. } => message,
                 EngineResult::Beyond(_) | EngineResult::OtherSlice(_) => {
-                    "it sent another answer than that to its job"
+                    "it sent a result that is not for its job"
                 }
             };
             let failure = format!("{} on {}: {message}", names[cell.guest], cell.engine);

@@ -27,8 +27,8 @@ pub const PACKED_BYTES_MAX: u64 = 256 << 20;
 /// Name of a module in a page, if it has none.
 const MODULE_NAME: &str = "program.wasm";
 
-/// Returns the ending of a file's name for a type of images or audio.
-pub fn ending_of(media_type: &str) -> &str {
+/// Returns the file extension for an image or audio media type.
+pub fn extension_of(media_type: &str) -> &str {
     match media_type {
         "image/jpeg" => "jpg",
         "audio/ogg" => "opus",
@@ -50,7 +50,7 @@ impl PackedFile<'_> {
     pub fn of_module(wasm: &[u8]) -> Self {
         let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
         let written = encoder.write_all(wasm).and_then(|()| encoder.finish());
-        Self::compressed(MODULE_NAME, written.expect("a vector takes all bytes"))
+        Self::compressed(MODULE_NAME, written.expect("writing to a Vec cannot fail"))
     }
 
     /// Returns the module with this digest, if it comes with this program or an earlier one, or is
@@ -85,7 +85,7 @@ pub struct Packed<'a> {
     pub environment: Vec<u8>,
 }
 
-/// Places in the page that a proof with its files fills.
+/// Placeholders in the page for a proof and its files.
 const TITLE: &str = "<title>Check a proof</title>";
 const FILES: &str = "<!-- files -->";
 
@@ -95,8 +95,7 @@ pub fn page() -> &'static str {
         let script = include_str!("../../../javascript/page/page.js");
         // A page on a disk can have no module as a worker, and a plain script exports nothing.
         let check = include_str!("../../../javascript/check.js").replace("\nexport ", "\n");
-        // From the last place to the first. So each place that is found is one of the page, and not
-        // of what it contains.
+        // From the last placeholder to the first, so that inserted content is never searched.
         let parts = [
             ("{script}", script.to_owned()),
             ("{code}", BASE64.encode(CHECKER)),
@@ -121,8 +120,8 @@ impl Packed<'_> {
         job.assets.iter().any(|asset| !digests.contains(asset))
     }
 
-    /// Returns a page with these files. Names and arguments of strangers are in attributes, and
-    /// files in letters of base64, so that neither can become a part of the document.
+    /// Returns a page with these files. Untrusted names and arguments are in attributes, and files
+    /// are in base64, so that neither can become a part of the document.
     pub fn page(&self) -> String {
         let text = |values: &[u8]| String::from_utf8_lossy(values).into_owned();
         let args = text(&self.args);

@@ -31,17 +31,17 @@ pub enum ProfileEntry {
     Forfeited,
 }
 
-/// Runs `guest`, which counts the gas of each function, on `case`, and returns the parts that used
-/// gas, the largest first. Returns a message if there is no result.
+/// Runs `guest`, which counts the gas of each function, on `inputs`, and returns the parts that
+/// used gas, the largest first. Returns a message if there is no result.
 pub fn profile(
     verifier: &Verifier,
     guest: &MeteredModule,
-    case: &JobInputs,
+    inputs: &JobInputs,
 ) -> Result<Profile, String> {
     let job = EngineJob {
         window: Some(TraceWindow::NONE),
         tells_trace: true,
-        ..EngineJob::new(EngineKind::Cranelift, &guest.metered, case, 1)
+        ..EngineJob::new(EngineKind::Cranelift, &guest.metered, inputs, 1)
     };
     let found = match verifier.run(&job).pop() {
         Some((EngineResult::Found(found), _)) => found,

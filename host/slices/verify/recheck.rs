@@ -25,7 +25,7 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    /// Returns the verdict in the form for programs.
+    /// Returns the verdict as a stable code.
     pub const fn word(&self) -> &'static str {
         match self {
             Self::Agree => "agree",
@@ -49,21 +49,21 @@ pub fn recheck(
     verifier: &Verifier,
     proof: &SliceProof,
     guest: &NamedGuest,
-    case: &JobInputs,
+    inputs: &JobInputs,
     engines: &[EngineKind],
 ) -> Verdict {
-    if let Some(why) = other_job(proof, guest.digest, case) {
+    if let Some(why) = other_job(proof, guest.digest, inputs) {
         return Verdict::NotComparable(why);
     }
-    let case = match in_its_world(proof, case) {
-        Ok(case) => case,
+    let inputs = match in_its_world(proof, inputs) {
+        Ok(inputs) => inputs,
         Err(why) => return Verdict::NotComparable(why),
     };
     let (named, output) = (proof.job().input, proof.output());
     let claimed = Claimed { gas: proof.claim().gas(), output_bytes: output.bytes };
     for engine in engines {
         let random_key = Some(proof.job().digest());
-        let job = EngineJob { random_key, ..EngineJob::new(*engine, &guest.module, &case, 1) };
+        let job = EngineJob { random_key, ..EngineJob::new(*engine, &guest.module, &inputs, 1) };
         let what = match verifier.run(&checked((named, claimed), job)).pop() {
             Some((EngineResult::Found(found), _)) => differs(proof, &found),
             Some((EngineResult::Beyond(ClaimedAmount::Gas), _)) => Some(format!(
@@ -84,7 +84,7 @@ pub fn recheck(
             Some((EngineResult::Failed { message, .. }, _)) => {
                 return Verdict::Unverifiable(format!("{engine}: {message}"));
             }
-            None => return Verdict::Unverifiable(format!("{engine} did not answer")),
+            None => return Verdict::Unverifiable(format!("{engine} did not respond")),
         };
         if let Some(what) = what {
             return Verdict::Disagree(format!("{engine} gives {what}"));
@@ -99,29 +99,29 @@ fn checked(claimed: (Blob, Claimed), job: EngineJob) -> EngineJob {
     EngineJob { window: None, claimed: Some(claimed), ..job }
 }
 
-/// Returns the case in the world of the proof, or the reason why it has none here.
-pub fn in_its_world(proof: &SliceProof, case: &JobInputs) -> Result<JobInputs, String> {
+/// Returns the inputs in the world of the proof, or the reason why that is impossible.
+pub fn in_its_world(proof: &SliceProof, inputs: &JobInputs) -> Result<JobInputs, String> {
     let rules = proof.job().profile;
     let version = world_of(&rules).ok_or_else(|| {
         format!("the proof names the execution profile {rules}, which this program does not know")
     })?;
-    let mut case = case.clone();
-    Arc::make_mut(&mut case.settings.world).version = version;
-    Ok(case)
+    let mut inputs = inputs.clone();
+    Arc::make_mut(&mut inputs.settings.world).version = version;
+    Ok(inputs)
 }
 
 /// Returns the reason why these inputs are not the ones that the proof names.
-pub fn other_job(proof: &SliceProof, module: Digest, case: &JobInputs) -> Option<String> {
+pub fn other_job(proof: &SliceProof, module: Digest, inputs: &JobInputs) -> Option<String> {
     let job = proof.job();
     let has = Job {
         limits: job.limits,
         profile: job.profile,
-        ..case.settings.job(&job.workload, module, job.input)
+        ..inputs.settings.job(&job.workload, module, job.input)
     };
     if let Some(what) = job.difference(&has) {
         return Some(what);
     }
-    if job.limits != JobLimits::from(case.settings.limits) {
+    if job.limits != JobLimits::from(inputs.settings.limits) {
         return Some(
             "the proof names the limits of its job; leave --gas and --memory out".to_owned(),
         );
@@ -153,7 +153,7 @@ mod tests {
     fn a_false_claim_costs_its_gas_and_one_quantum() {
         let blob = Blob { blake3: Digest::of(b""), bytes: 0 };
         for gas_max in [0, 7, 1_000_000_000, 1 << 63, u64::MAX] {
-            let case = JobInputs {
+            let inputs = JobInputs {
                 slice: SliceSource::Bytes(Arc::default()),
                 settings: RunSettings {
                     limits: Limits { gas: gas_max, ..Limits::DEFAULT },
@@ -163,7 +163,7 @@ mod tests {
             };
             for gas in [0, 7, QUANTUM, u64::MAX] {
                 let claimed = Claimed { gas, output_bytes: 0 };
-                let job = EngineJob::new(EngineKind::Wasmi, &Arc::default(), &case, 1);
+                let job = EngineJob::new(EngineKind::Wasmi, &Arc::default(), &inputs, 1);
                 let job = checked((blob, claimed), job);
                 assert_eq!(job.gas_max(), gas.saturating_add(QUANTUM).min(gas_max));
                 assert!(job.window.is_none(), "nothing is hashed that nothing compares");

@@ -26,7 +26,7 @@ impl Verifier {
         Self { program: program.into(), code }
     }
 
-    /// Returns the answer of each run, with the memory if it was requested.
+    /// Returns the result of each run, with the memory if it was requested.
     pub(super) fn run(&self, job: &EngineJob) -> Vec<JobAnswer> {
         let is_kept = job.engine != EngineKind::Wasmi && job.module.len() >= KEPT_BYTES_MIN;
         let Some(files) = self.code.as_ref().filter(|_| is_kept) else {
@@ -44,7 +44,7 @@ impl Verifier {
 }
 
 /// Names the code of a module for one engine. An engine refuses code for other settings or another
-/// processor, and then its process compiles the module again.
+/// CPU, and then its process compiles the module again.
 fn code_name(job: &EngineJob) -> Digest {
     let mut hasher = Hasher::default();
     hasher.update(job.engine.full_name().as_bytes());

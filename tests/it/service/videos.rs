@@ -10,7 +10,7 @@ use crate::raw_http::{read_status, send_head};
 use crate::support::fixtures::ENDLESS;
 use crate::support::{Message, TestNode, Workplace, root, wait_until};
 
-/// Twelve seconds with 180 frames, in three parts.
+/// Twelve seconds with 180 frames, in three segments.
 fn lake() -> Vec<u8> {
     std::fs::read(root().join("examples/films/lake.mp4")).unwrap()
 }
@@ -22,11 +22,11 @@ fn send(node: &TestNode, headers: &[(&str, &str)], query: &str, video: &[u8]) ->
 }
 
 #[track_caller]
-fn accepted(answer: &Message) -> String {
-    assert_eq!(answer.status(), 202, "{}", answer.text());
-    let path = answer.task_path();
+fn accepted(response: &Message) -> String {
+    assert_eq!(response.status(), 202, "{}", response.text());
+    let path = response.task_path();
     // Relative to the path of the request.
-    assert_eq!(format!("/v1/{}", answer.headers["location"]), path);
+    assert_eq!(format!("/v1/{}", response.headers["location"]), path);
     path
 }
 
@@ -37,16 +37,16 @@ fn stored(here: &Workplace) -> Vec<PathBuf> {
     paths.filter(|path| !path.ends_with("staged")).collect()
 }
 
-/// Returns the files of the parts of the only video.
-fn files_of_parts(here: &Workplace) -> Vec<PathBuf> {
+/// Returns the files of the segments of the only video.
+fn files_of_segments(here: &Workplace) -> Vec<PathBuf> {
     let entries = |path: PathBuf| std::fs::read_dir(path).into_iter().flatten().flatten();
     let below = entries(stored(here)[0].join("parts"));
     below.flat_map(|entry| entries(entry.path())).map(|file| file.path()).collect()
 }
 
-/// Returns the number of finished parts that are not joined.
+/// Returns the number of finished segments that are not concatenated.
 fn finished(here: &Workplace) -> usize {
-    let files = files_of_parts(here);
+    let files = files_of_segments(here);
     files.iter().filter(|file| file.extension().is_some_and(|it| it == "done")).count()
 }
 
@@ -80,50 +80,50 @@ fn a_sent_video_becomes_the_same_as_by_command() {
 }
 
 #[test]
-fn a_killed_node_goes_on_with_the_parts_that_are_there() {
-    const FRAMES_OF_PART: usize = 60;
+fn a_killed_node_resumes_with_its_finished_segments() {
+    const FRAMES_OF_SEGMENT: usize = 60;
     let node = TestNode::with_config("[compute]\njobs = 1\n");
     let here = node.here.clone();
-    // This speed takes seconds for each part.
+    // This speed takes seconds for each segment.
     let path = send(&node, &[], "to=webm+speed%3D2+audio%3Dno", &lake());
-    wait_until("the first part", || finished(&here) > 0);
+    wait_until("the first segment", || finished(&here) > 0);
     drop(node);
     let kept = finished(&here);
     assert!(kept < 3, "the video was converted before the node was killed");
     let node = TestNode::start_in(&here);
     let status = node.finished_task(&[], &path);
     assert_eq!((&status["state"], &status["frames"]), (&"done".into(), &180.into()), "{status}");
-    assert_eq!(node.count("node_video_frames_total") as usize, 180 - kept * FRAMES_OF_PART);
-    assert!(!stored(&here)[0].join("parts").exists(), "the parts are left");
+    assert_eq!(node.count("node_video_frames_total") as usize, 180 - kept * FRAMES_OF_SEGMENT);
+    assert!(!stored(&here)[0].join("parts").exists(), "the segments are left");
     let node = node.restart();
     assert_eq!(node.get(&path).json(), status);
 }
 
 #[test]
-fn a_node_that_is_killed_while_it_joins_parts_uses_them_again() {
+fn a_node_killed_while_concatenating_reuses_the_segments() {
     let node = TestNode::with_config("[compute]\njobs = 1\n");
     let here = node.here.clone();
     node.add_module("endless", ENDLESS);
     let path = send(&node, &[], "to=webm+speed%3D2+audio%3Dno", &lake());
-    wait_until("the first part", || finished(&here) > 0);
+    wait_until("the first segment", || finished(&here) > 0);
     // The last job of the video waits behind this one.
     let _endless = send_head(node.address, "POST /v1/slices?module=endless", &[], 0);
-    let is_joined = || files_of_parts(&here).iter().any(|file| file.ends_with("joined"));
-    wait_until("the parts to be joined", || is_joined() && finished(&here) == 0);
+    let is_concatenated = || files_of_segments(&here).iter().any(|file| file.ends_with("joined"));
+    wait_until("the segments to be concatenated", || is_concatenated() && finished(&here) == 0);
     drop(node);
     let node = TestNode::start_in(&here);
     let status = node.finished_task(&[], &path);
     assert_eq!((&status["state"], &status["frames"]), (&"done".into(), &180.into()), "{status}");
-    assert_eq!(node.count("node_video_frames_total"), 0, "parts were converted again");
+    assert_eq!(node.count("node_video_frames_total"), 0, "segments were converted again");
 }
 
 #[test]
-fn the_parts_of_a_video_count_for_its_sender() {
+fn the_segments_of_a_video_count_for_its_sender() {
     let bytes = lake().len();
     let limits = format!("[compute]\njobs = 1\n[videos]\nbytes_max = {}\n", 2 * bytes);
     let node = TestNode::with_config(&limits);
     let path = send(&node, &[], "to=webm+speed%3D2+audio%3Dno", &lake());
-    wait_until("the first part", || finished(&node.here) > 0);
+    wait_until("the first segment", || finished(&node.here) > 0);
     assert!(node.metric("node_videos_bytes") > bytes as f64);
     let full = node.request("POST /v1/videos?to=webm", &[], &lake());
     full.is_error(429, "queue_full");
@@ -142,7 +142,7 @@ fn a_video_that_becomes_too_large_is_given_up() {
 }
 
 #[test]
-fn what_is_no_video_or_no_wish_is_refused_or_fails() {
+fn invalid_videos_and_options_are_refused_or_fail() {
     let node = TestNode::start();
     let long = "w".repeat(501);
     for (query, body, expected) in [
@@ -186,7 +186,7 @@ fn what_is_no_video_or_no_wish_is_refused_or_fails() {
 }
 
 #[test]
-fn a_form_has_the_wish_before_the_video() {
+fn a_form_has_the_options_before_the_video() {
     let node = TestNode::start();
     let form = |parts: &[(&str, &[u8])]| {
         let mut body = Vec::new();
@@ -237,7 +237,7 @@ fn each_token_has_its_own_videos_and_a_share() {
     let rest = node.request(&format!("GET /v1/videos?after={next}"), &alice, b"").json();
     assert_eq!((&rest["videos"][0]["status"], &rest["next"]), (&(&*paths[0]).into(), &Value::Null));
 
-    // The one with the most videos makes room.
+    // The token with the most videos loses one.
     convert(&bob);
     wait_until("alice to lose her oldest video", || {
         node.request(&format!("GET {}", paths[0]), &alice, b"").status() == 404

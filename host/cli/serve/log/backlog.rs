@@ -53,7 +53,7 @@ impl Backlog {
         self.0.dropped.load(Ordering::Relaxed)
     }
 
-    /// Writes to `sink` for ever. Calls `report` with the number of dropped lines when it can write
+    /// Writes to `sink` forever. Calls `report` with the number of dropped lines when it can write
     /// again.
     pub fn write_to(&self, mut sink: impl Write, report: impl Fn(u64)) {
         loop {

@@ -24,7 +24,7 @@ impl KnownVideos {
         Self(data_dir.state().join("films"))
     }
 
-    /// Returns the digest of a conversion: the video, the words for the new one, and the programs.
+    /// Returns the digest of a conversion: the source, the options and the modules.
     pub fn conversion(source: &Digest, to: &str) -> Digest {
         let mut hasher = Hasher::default();
         hasher.update(source.as_bytes());

@@ -1,4 +1,4 @@
-//! Progress bar of videos: frames, how many a second, and the time left.
+//! Progress bar of videos: frames, frames per second, and the time left.
 
 use std::fmt::Write;
 use std::io::{self, IsTerminal as _};

@@ -1,4 +1,4 @@
-//! Bodies of conversations: what clients send, and what they get.
+//! Request and response bodies of chat completions.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -9,64 +9,62 @@ use compute_base::random::random_bytes;
 use compute_interface::problem::HttpProblem;
 use compute_slices::job::SliceId;
 
-/// Most tokens of an answer if the client names no number: a small model that runs in a circle
-/// would go on to the end of its context.
+/// Default of `max_tokens`: a small model that repeats itself would otherwise fill its context.
 const TOKENS: u64 = 1_024;
 
-/// Digits of the slice id that are in the id of an answer.
+/// Digits of the slice id that are in the id of a completion.
 const ID_DIGITS: usize = 24;
 
-/// Members that change the answer of other servers, and that no model here knows.
+/// Unsupported fields that would change the completion.
 const UNSUPPORTED: [(&str, &str); 13] = [
-    ("tools", "no model here calls tools"),
-    ("functions", "no model here calls functions"),
-    ("tool_choice", "no model here calls tools"),
-    ("function_call", "no model here calls functions"),
-    ("response_format", "a model here answers in text only"),
-    ("modalities", "a model here answers in text only"),
-    ("audio", "a model here answers in text only"),
-    ("logprobs", "the probabilities of words are not returned"),
-    ("top_logprobs", "the probabilities of words are not returned"),
-    ("logit_bias", "words cannot be made likelier"),
+    ("tools", "the models cannot call tools"),
+    ("functions", "the models cannot call functions"),
+    ("tool_choice", "the models cannot call tools"),
+    ("function_call", "the models cannot call functions"),
+    ("response_format", "the output is always plain text"),
+    ("modalities", "the output is always plain text"),
+    ("audio", "the output is always plain text"),
+    ("logprobs", "log probabilities are not returned"),
+    ("top_logprobs", "log probabilities are not returned"),
+    ("logit_bias", "logits cannot be biased"),
     ("presence_penalty", "set `repetition_penalty` in its place"),
     ("frequency_penalty", "set `repetition_penalty` in its place"),
-    ("web_search_options", "a model here reaches no network"),
+    ("web_search_options", "the models have no network access"),
 ];
 
-/// A conversation.
+/// A request for a chat completion.
 ///
-/// Members that are not listed here are ignored, unless they ask for what no model here has.
+/// Unlisted fields are ignored, unless they request an unsupported feature.
 #[derive(Deserialize, ToSchema)]
 #[schema(as = ChatQuestion)]
 pub struct ChatBody {
-    /// Name of a stored model that writes answers.
+    /// Name of a stored text generation model.
     pub model: String,
     /// The conversation so far.
     #[schema(min_items = 1)]
     messages: Vec<ChatMessage>,
-    /// Whether the words come as the model writes them.
+    /// Whether to stream the tokens as server-sent events.
     pub stream: Option<bool>,
     pub stream_options: Option<StreamOptions>,
-    /// Most tokens of the answer; 1,024 by default.
+    /// Maximum number of tokens to generate; 1,024 by default.
     #[schema(minimum = 1)]
     max_tokens: Option<u64>,
     /// The newer name of `max_tokens`.
     #[schema(minimum = 1)]
     max_completion_tokens: Option<u64>,
-    /// How freely words are drawn. Without `temperature`, `top_p` and `seed`, the likeliest words
-    /// are taken.
+    /// Sampling temperature. Without `temperature`, `top_p` and `seed`, decoding is greedy.
     #[schema(minimum = 0, maximum = 2)]
     temperature: Option<f64>,
     #[schema(minimum = 0, maximum = 1)]
     top_p: Option<f64>,
-    /// Number that decides which words are drawn. Without it, the node draws one.
+    /// Seed for sampling; random by default.
     seed: Option<i64>,
-    /// Makes words rarer that are there already; 1 changes nothing.
+    /// Penalty for repeated tokens; 1 disables it.
     #[schema(minimum = 0.1, maximum = 10)]
     repetition_penalty: Option<f64>,
-    /// Texts before which the answer ends.
+    /// Stop sequences.
     stop: Option<StopTexts>,
-    /// Number of answers: always 1.
+    /// Number of completions: always 1.
     #[schema(minimum = 1, maximum = 1)]
     n: Option<u64>,
     #[serde(flatten)]
@@ -82,10 +80,10 @@ enum StopTexts {
     Several(Vec<String>),
 }
 
-/// Settings of an answer in parts.
+/// Options of a streamed completion.
 #[derive(Deserialize, ToSchema)]
 pub struct StreamOptions {
-    /// Whether the last part has the number of tokens.
+    /// Whether the last chunk reports the token usage.
     #[serde(default)]
     pub include_usage: bool,
 }
@@ -115,23 +113,23 @@ struct MessagePart {
 }
 
 impl ChatBody {
-    /// Returns the slice for the workload `language`. Equal questions have equal slices.
+    /// Returns the slice for the workload `language`. Equal requests have equal slices.
     pub fn slice(&self) -> Result<Vec<u8>, HttpProblem> {
         self.check()?;
         let mut slice = Map::new();
         let messages: Result<Vec<Value>, _> = self.messages.iter().map(ChatMessage::json).collect();
         slice.insert("messages".to_owned(), messages?.into());
         let tokens = self.max_completion_tokens.or(self.max_tokens).unwrap_or(TOKENS);
-        let is_drawn =
+        let is_sampled =
             self.temperature.map_or(self.top_p.is_some(), |temperature| temperature > 0.0);
-        let drawn = || {
+        let random_seed = || {
             let seed = random_bytes().map(u32::from_le_bytes);
             seed.map(u64::from).map_err(|error| HttpProblem::of_host("no_randomness", &error))
         };
         let seed = match self.seed {
-            // The workload knows no numbers below zero.
+            // The workload accepts no negative seed.
             Some(seed) => Some(seed.cast_unsigned()),
-            None if is_drawn => Some(drawn()?),
+            None if is_sampled => Some(random_seed()?),
             None => None,
         };
         let stop = self.stop.as_ref().map(|stop| match stop {
@@ -153,7 +151,7 @@ impl ChatBody {
 
     fn check(&self) -> Result<(), HttpProblem> {
         if self.n.is_some_and(|n| n != 1) {
-            let detail = "`n` must be 1: ask again with another `seed` for another answer";
+            let detail = "`n` must be 1: send another request with another `seed`";
             return Err(unsupported("n", detail));
         }
         for (name, reason) in UNSUPPORTED {
@@ -165,7 +163,7 @@ impl ChatBody {
     }
 }
 
-/// Returns whether a client only repeats what is so anyway.
+/// Returns whether a value has the same effect as the default.
 fn changes_nothing(name: &str, value: &Value) -> bool {
     let is_text = |value: &Value| value == "text";
     match value {
@@ -175,7 +173,7 @@ fn changes_nothing(name: &str, value: &Value) -> bool {
         Value::Array(items) => {
             items.is_empty() || name == "modalities" && items.iter().all(is_text)
         }
-        Value::Object(members) => members.is_empty() || value["type"] == "text",
+        Value::Object(fields) => fields.is_empty() || value["type"] == "text",
         Value::Bool(true) => false,
     }
 }
@@ -203,22 +201,23 @@ impl MessagePart {
     }
 }
 
-/// Answer of the workload `language` in JSON.
+/// JSON output of the workload `language`.
 #[derive(Deserialize)]
-pub struct WrittenAnswer {
+pub struct GeneratedText {
     text: String,
     prompt_tokens: u64,
     completion_tokens: u64,
     finish_reason: String,
 }
 
-/// Answer of a model to a conversation.
+/// A chat completion.
 #[derive(Serialize, ToSchema)]
-pub struct ChatAnswer {
+#[schema(as = ChatAnswer)]
+pub struct ChatCompletion {
     id: String,
-    /// Always the word `chat.completion`.
+    /// Always `chat.completion`.
     object: &'static str,
-    /// Time of the answer in seconds since 1970.
+    /// Creation time in seconds since 1970.
     created: u64,
     model: String,
     choices: [ChatChoice; 1],
@@ -227,24 +226,24 @@ pub struct ChatAnswer {
     slice_id: String,
 }
 
-/// The only answer to a question.
+/// The only choice of a completion.
 #[derive(Serialize, ToSchema)]
 struct ChatChoice {
     index: u32,
     message: ChatReply,
-    /// `stop` if the model has ended the answer, or `length` at the most tokens.
+    /// `stop` if the model ended the completion, or `length` at `max_tokens`.
     finish_reason: String,
 }
 
 /// A message of the model.
 #[derive(Serialize, ToSchema)]
 struct ChatReply {
-    /// Always the word `assistant`.
+    /// Always `assistant`.
     role: &'static str,
     content: String,
 }
 
-/// Numbers of tokens.
+/// Token usage.
 #[derive(Clone, Copy, Debug, Default, Serialize, ToSchema)]
 pub struct TokenUsage {
     pub prompt_tokens: u64,
@@ -253,9 +252,9 @@ pub struct TokenUsage {
 }
 
 impl TokenUsage {
-    /// Returns the numbers in an answer of the workload.
-    pub fn of(answer: &Value) -> Self {
-        let number = |name: &str| answer[name].as_u64().unwrap_or_default();
+    /// Returns the token counts in an output of the workload.
+    pub fn of(output: &Value) -> Self {
+        let number = |name: &str| output[name].as_u64().unwrap_or_default();
         Self::new(number("prompt_tokens"), number("completion_tokens"))
     }
 
@@ -265,9 +264,9 @@ impl TokenUsage {
     }
 }
 
-impl ChatAnswer {
-    pub fn of(id: &SliceId, model: String, created: u64, answer: WrittenAnswer) -> Self {
-        let WrittenAnswer { text, prompt_tokens, completion_tokens, finish_reason } = answer;
+impl ChatCompletion {
+    pub fn of(id: &SliceId, model: String, created: u64, output: GeneratedText) -> Self {
+        let GeneratedText { text, prompt_tokens, completion_tokens, finish_reason } = output;
         let message = ChatReply { role: "assistant", content: text };
         Self {
             id: chat_id(id),
@@ -281,7 +280,7 @@ impl ChatAnswer {
     }
 }
 
-/// Returns the id of an answer in the form of OpenAI.
+/// Returns the id of a completion in OpenAI's format.
 pub fn chat_id(id: &SliceId) -> String {
     format!("chatcmpl-{:.ID_DIGITS$}", id.as_str())
 }
@@ -300,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_questions_have_equal_slices() {
+    fn equal_requests_have_equal_slices() {
         let expected = json!({
             "messages": [{ "role": "user", "content": "Hi" }], "max_tokens": 1_024,
         });
@@ -313,8 +312,8 @@ mod tests {
         ] {
             assert_eq!(slice(&same).unwrap(), expected, "{same}");
         }
-        let drawn = slice(&json!({ "temperature": 0.5 })).unwrap();
-        assert!(drawn["seed"].is_u64(), "{drawn}");
+        let sampled = slice(&json!({ "temperature": 0.5 })).unwrap();
+        assert!(sampled["seed"].is_u64(), "{sampled}");
         let chosen =
             slice(&json!({ "seed": 7, "stop": "\n", "max_completion_tokens": 3 })).unwrap();
         let values = [&chosen["seed"], &chosen["stop"], &chosen["max_tokens"]];
@@ -322,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_learns_what_no_model_here_has() {
+    fn unsupported_features_are_rejected() {
         let image = json!([{ "type": "image_url", "image_url": { "url": "data:," } }]);
         for (param, more) in [
             ("n", json!({ "n": 2 })),

@@ -1,11 +1,11 @@
-//! JSON form of a proof, as `proof::json` writes it.
+//! JSON format of a proof, as `proof::json` writes it.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{DigestSchema, SliceIdSchema};
 
-/// Signed proof of a run, in JSON form; docs/proofs.md explains its fields.
+/// Signed proof of a run, in JSON format; docs/proofs.md explains its fields.
 #[derive(Deserialize, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = Proof)]
@@ -37,7 +37,7 @@ pub struct ProofSchema {
     log: Option<String>,
 }
 
-/// Source of an answer: a run, or the cache in memory or on disk.
+/// Source of a result: a run, or the cache in memory or on disk.
 #[derive(Deserialize, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 #[schema(as = Source)]
@@ -105,7 +105,7 @@ struct OutcomeSchema {
     failure: Option<i32>,
 }
 
-/// Place among the proofs that have the same signature; docs/proofs.md explains it.
+/// Position among the proofs that have the same signature; docs/proofs.md explains it.
 #[derive(Deserialize, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = BatchPlace)]

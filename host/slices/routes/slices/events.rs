@@ -24,8 +24,8 @@ use compute_interface::schema::TaskIdSchema;
 
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 
-/// Headers of a stream of events. nginx would otherwise collect an answer before it passes it on,
-/// and other proxies would collect it to compress it.
+/// Headers of an event stream. nginx would otherwise buffer the response, and other proxies would
+/// buffer it to compress it.
 pub const OF_STREAMS: [(HeaderName, HeaderValue); 2] = [
     (CACHE_CONTROL, HeaderValue::from_static("no-cache, no-transform")),
     (HeaderName::from_static("x-accel-buffering"), HeaderValue::from_static("no")),
@@ -36,7 +36,7 @@ pub const OF_STREAMS: [(HeaderName, HeaderValue); 2] = [
 pub const HEARTBEAT: Duration = Duration::from_secs(15);
 
 /// Id of the event that ends a stream. A browser's `EventSource` then connects again and sends this
-/// id. The answer 204 tells it to stop (HTML standard, section 9.2.1).
+/// id. The status 204 tells it to stop (HTML standard, section 9.2.1).
 const LAST_EVENT: &str = "ended";
 
 /// Interval of progress events. It counts from the last event of a stream, so that the streams of
@@ -49,7 +49,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
     tag = "tasks",
     params(
         ("task" = TaskIdSchema, Path,
-                description = "Task id: the member `task` of the response 202."),
+                description = "Task id: the field `task` of the response 202."),
         ("Last-Event-ID" = Option<String>, Header, nullable = false,
             description = "Id of the last event that the client has, as browsers send it."),
     ),
@@ -59,7 +59,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
                 event shows how the task ended, and has the id `ended`."),
         (status = 204, description = "The client has the last event already: `Last-Event-ID` is \
             `ended`."),
-        (status = 403, description = "The token lacks the right `run`."),
+        (status = 403, description = "The token lacks the permission `run`."),
         (status = 404, description = "The caller has no task with this id, or the task ended long \
             ago and was forgotten."),
     ),

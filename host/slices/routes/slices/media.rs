@@ -1,4 +1,4 @@
-//! Output of a guest as an image or as audio, for clients that accept these.
+//! Output of a guest as an image or as audio, for clients that accept these media types.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use axum::response::Response;
 
 use super::{content_of, describe};
 use crate::runner::RunResult;
-use compute_interface::negotiate::MediaForm;
+use compute_interface::negotiate::ResponseFormat;
 use compute_interface::problem::HttpProblem;
 
 /// Returns the media type of an image, of audio or of a video, by its first bytes. There is none
@@ -28,12 +28,12 @@ pub fn media_type(bytes: &[u8]) -> Option<&'static str> {
     })
 }
 
-/// Returns the output with its own media type, if it is in the form that the client accepts.
-pub fn respond(result: &Arc<RunResult>, form: MediaForm) -> Result<Response, HttpProblem> {
-    let (kind, _) = form.media_type().split_once('/').unwrap_or_default();
+/// Returns the output with its own media type, if it is in the format that the client accepts.
+pub fn respond(result: &Arc<RunResult>, format: ResponseFormat) -> Result<Response, HttpProblem> {
+    let (kind, _) = format.media_type().split_once('/').unwrap_or_default();
     let own = media_type(result.output.as_deref().unwrap_or_default());
     let own = own.filter(|own| own.starts_with(kind)).ok_or_else(|| {
-        let what = if form == MediaForm::Audio { "audio" } else { "image" };
+        let what = if format == ResponseFormat::Audio { "audio" } else { "image" };
         let detail = format!("the output is no {what}; request it as `application/octet-stream`");
         HttpProblem::new(406, "not_acceptable", detail)
     })?;

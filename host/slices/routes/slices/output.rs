@@ -101,7 +101,7 @@ fn output_gone(reason: &str) -> HttpProblem {
     get, path = "/v1/slices/{task}/output", operation_id = "showOutput", tag = "tasks",
     params(
         ("task" = SliceIdSchema, Path,
-            description = "Task id, the member `task` of the response 202; or a slice id, \
+            description = "Task id, the field `task` of the response 202; or a slice id, \
                 percent-encoded."),
         ("Range" = Option<String>, Header, nullable = false,
             description = "One range of bytes, such as `bytes=100-`. Several ranges return the \
@@ -113,7 +113,7 @@ fn output_gone(reason: &str) -> HttpProblem {
         (status = 206, body = BinarySchema, content_type = "application/octet-stream",
             description = "The bytes of the output that `Range` selects."),
         (status = 304, description = "The output is unchanged: `If-None-Match` has its `ETag`."),
-        (status = 403, description = "The token lacks the right `run`."),
+        (status = 403, description = "The token lacks the permission `run`."),
         (status = 404, description = "The caller has no task or run with this id, or it ended \
             long ago and was forgotten."),
         (status = 409, description = "The task has not ended yet, or it failed and has no output."),
@@ -143,14 +143,14 @@ pub async fn output(
 #[utoipa::path(
     get, path = "/v1/slices/{task}/log", operation_id = "showLog", tag = "tasks",
     params(("task" = SliceIdSchema, Path,
-        description = "Task id, the member `task` of the response 202; or a slice id, \
+        description = "Task id, the field `task` of the response 202; or a slice id, \
             percent-encoded.")),
     responses(
         (status = 200, body = String, content_type = "text/plain",
             description = "The text that the guest logged."),
         (status = 204, description = "No log is stored: the guest logged nothing, or the log was \
             evicted."),
-        (status = 403, description = "The token lacks the right `run`."),
+        (status = 403, description = "The token lacks the permission `run`."),
         (status = 404, description = "The caller has no task or run with this id."),
         (status = 409, description = "The task has not ended yet, or it failed without a run."),
     ),

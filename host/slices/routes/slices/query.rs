@@ -66,8 +66,8 @@ struct GuestQuery {
     asset_names: Vec<String>,
     /// `true` runs the guest again even if the result is known.
     no_cache: Option<bool>,
-    /// `true` answers with an error (422, `guest_failed`) if the guest fails, so that no client
-    /// takes its empty output for a result.
+    /// `true` responds with an error (422, `guest_failed`) if the guest fails, so that no client
+    /// mistakes its empty output for a result.
     fail: Option<bool>,
 }
 

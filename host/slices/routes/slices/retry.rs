@@ -1,4 +1,4 @@
-//! Submission of a failed task once more.
+//! Retry of a failed task.
 
 use axum::extract::{Path, State};
 use axum::response::Response;
@@ -32,15 +32,15 @@ pub struct RetryQuery {
 #[utoipa::path(
     post, path = "/v1/slices/{task}/retry", operation_id = "retryTask",
     params(("task" = TaskIdSchema, Path,
-        description = "Task id: the member `task` of the response 202."), RetryQuery),
+        description = "Task id: the field `task` of the response 202."), RetryQuery),
     responses(
         (status = 202, body = TaskBody, description = "The new task is accepted, and on disk."),
-        (status = 403, description = "The token lacks the right `run`."),
+        (status = 403, description = "The token lacks the permission `run`."),
         (status = 404, description = "The caller has no task with this id, or the task ended long \
             ago and was forgotten."),
         (status = 409, description = "The task has not ended."),
         (status = 410, description = "The node has no copy of the input: it keeps only that of \
-            failed tasks, and not for ever. Submit the slice again."),
+            failed tasks, and not forever. Submit the slice again."),
         (status = 422, description = "A parameter is invalid, unknown, or higher than this node \
             allows."),
         (status = 429, description = "The queue or the token's share of it is full; retry after \

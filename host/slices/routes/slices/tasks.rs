@@ -42,10 +42,10 @@ pub async fn accepted(
 #[utoipa::path(
     get, path = "/v1/slices/{task}", operation_id = "showTask",
     params(("task" = TaskIdSchema, Path,
-        description = "Task id: the member `task` of the response 202.")),
+        description = "Task id: the field `task` of the response 202.")),
     responses(
         (status = 200, body = TaskBody, description = "The status of the task at this moment."),
-        (status = 403, description = "The token lacks the right `run`."),
+        (status = 403, description = "The token lacks the permission `run`."),
         (status = 404, description = "The caller has no task with this id, or the task ended long \
             ago and was forgotten."),
     ),
@@ -63,11 +63,11 @@ pub async fn status(
 #[utoipa::path(
     post, path = "/v1/slices/{task}/cancel", operation_id = "cancelTask",
     params(("task" = TaskIdSchema, Path,
-        description = "Task id: the member `task` of the response 202.")),
+        description = "Task id: the field `task` of the response 202.")),
     responses(
         (status = 200, body = TaskBody, description = "The ended task. Its error code is \
             `cancelled`, unless it ended by itself first."),
-        (status = 403, description = "The token lacks the right `run`."),
+        (status = 403, description = "The token lacks the permission `run`."),
         (status = 404, description = "The caller has no task with this id, or the task ended long \
             ago and was forgotten."),
     ),

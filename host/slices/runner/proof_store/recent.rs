@@ -12,7 +12,7 @@ use crate::storage::{LogRecord, RecordIter, RecordLog};
 /// Most proofs in the file. The command that finds it full moves them to the table.
 const PROOFS_MAX: u64 = 256;
 
-/// The table has room for this many times the proofs in the file.
+/// The table has space for this many times the proofs in the file.
 const SHARE_OF_TABLE: u64 = 16;
 
 /// Longest record: a proof with some assets, and the end of a log. Longer ones go to the table.
@@ -83,7 +83,7 @@ impl RecentProofs {
         &self.proofs
     }
 
-    /// Adds proofs, and returns when they are on disk. Returns `false` if they have no room here.
+    /// Adds proofs, and returns when they are on disk. Returns `false` if they do not fit.
     pub fn add(&mut self, new: Vec<RecentProof>) -> io::Result<bool> {
         let records: Vec<Vec<u8>> = new.iter().map(RecentProof::to_bytes).collect();
         let is_long = records.iter().any(|record| record.len() > RECORD_BYTES_MAX);

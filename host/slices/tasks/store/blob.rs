@@ -238,7 +238,7 @@ const WITH_WORLD: u64 = u64::MAX;
 /// Encodes arguments and assets: the number of assets and the length of each, as u64,
 /// little-endian; then the assets; then the arguments. The encoding is empty if there are neither.
 /// Unless the settings of the world are the default, [`WITH_WORLD`] precedes all that, and the
-/// length and the JSON form of the settings.
+/// length and the JSON format of the settings.
 pub fn encode_arguments(input: &RunSettings) -> Vec<std::borrow::Cow<'_, [u8]>> {
     let RunSettings { args, assets, world, limits: _ } = input;
     let is_default = **world == WorldSettings::default();
@@ -355,7 +355,7 @@ mod tests {
 
     use super::*;
 
-    /// Tasks that were accepted before jobs had a world are in this form.
+    /// Tasks that were accepted before jobs had a world are in this format.
     #[test]
     fn arguments_without_a_world_are_decoded() {
         let numbers: Vec<u8> = [2_u64, 1, 3].into_iter().flat_map(u64::to_le_bytes).collect();

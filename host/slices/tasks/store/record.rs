@@ -174,7 +174,7 @@ impl TaskRecord {
 }
 
 impl EndRecord {
-    /// Creates the record of an ending. Its output starts as not stored.
+    /// Creates the record of an outcome. Its output starts as not stored.
     pub fn new(order: u64, ending: &TaskOutcome) -> Self {
         let how = match ending {
             TaskOutcome::Done { slice_id, outcome, output } => {

@@ -57,7 +57,7 @@ fn each_truncated_copy_of_a_queue_is_detected() {
         file.set_len((end * part / 16) as u64).unwrap();
         assert!(TaskStore::open(&copied, QUOTA).is_err(), "{part} of 16");
     }
-    assert_eq!(open(&directory).waiting.len(), 26, "the whole is audio");
+    assert_eq!(open(&directory).waiting.len(), 26, "the whole log is intact");
 }
 
 /// A store from before the journal existed: without a journal, and without a count of changes.
