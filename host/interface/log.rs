@@ -101,9 +101,9 @@ fn log_response(
     let is_server_error = status.is_server_error();
     let status = status.as_u16();
     if is_server_error {
-        tracing::warn!(status, code, cause, duration_seconds, "served a request");
+        tracing::warn!(status, code, cause, duration_seconds, "answered a request");
     } else {
-        tracing::debug!(status, code, duration_seconds, "served a request");
+        tracing::debug!(status, code, duration_seconds, "answered a request");
     }
 }
 

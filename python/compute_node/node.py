@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 from .connection import Connection, Params
-from .videos import Video
 from .job import Job, body, given, query
 from .mapping import OUTPUT, run_files
 from .run import Result, run_slice
 from .sources import FileName, Source, decode, opener
 from .tasks import Run, Task
+from .videos import Video
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack

@@ -215,7 +215,7 @@ fn a_client_that_accepts_images_gets_one_or_an_error() {
 #[test]
 fn each_example_gives_the_bytes_in_the_manual() {
     const BEGIN: &str = "|---|---|---|\n| `jpg 400`";
-    let path = root().join("docs/media.md");
+    let path = root().join("docs/images.md");
     let manual = std::fs::read_to_string(&path).unwrap();
     let begin = manual.find(BEGIN).expect("the manual has the table") + "|---|---|---|\n".len();
     let table = manual[begin..].split("\n\n").next().unwrap();

@@ -6,8 +6,9 @@
     // Older images are removed, because each uses memory.
     const SHOWN_MAX = 60;
 
-    const { acceptFiles, announce, at, byId, bytes, element, offers, printable, reasonOf, workOnAll } =
-        globalThis.page;
+    const {
+        acceptFiles, announce, at, byId, bytes, element, offers, printable, reasonOf, workOnAll,
+    } = globalThis.page;
 
     function show(item) {
         const results = byId("image-results");

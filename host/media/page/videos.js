@@ -7,8 +7,9 @@
     const POLL_MS = 1000;
     const IMAGES = ["avif", "jpg", "png", "webp"];
 
-    const { acceptFiles, announce, at, byId, bytes, element, offers, printable, reasonOf, workOnAll } =
-        globalThis.page;
+    const {
+        acceptFiles, announce, at, byId, bytes, element, offers, printable, reasonOf, workOnAll,
+    } = globalThis.page;
 
     async function request(path, options) {
         const response = await fetch(at(path), options);

@@ -159,7 +159,7 @@ async fn run_now(
         slice_id = %answer.result.proof.slice_id(),
         outcome = answer.result.outcome.code().0,
         claim = %answer.result.proof.claim_digest(),
-        "served a slice"
+        "answered a slice"
     );
     if must_succeed && !answer.result.outcome.is_done() {
         return Err(guest_failed(&answer.result, remedies));

@@ -8,7 +8,7 @@ use crate::support::Workplace;
 const FLOWERS: [f32; 6] = [20.0, 18.0, 8.0, 22.0, 6.0, 19.0];
 
 #[test]
-fn a_classifier_of_scikit_learn_answers_by_name() {
+fn a_classifier_of_scikit_learn_returns_labels() {
     let here = Workplace::new();
     here.file("flowers.onnx", graph::flowers());
     here.file("x.npy", npy("<f4", "3, 2", &bytes(&FLOWERS)));

@@ -3,11 +3,11 @@
 /// Name and inputs.
 pub type Operator = (&'static str, [&'static str; 3]);
 
-/// Name, sides and numbers.
+/// Name, dimensions and numbers.
 pub type Constant = (&'static str, &'static [u8], &'static [f32]);
 
-/// Returns a model with the input `x`, which has the sides 1, 1 and 4. The output of each operator
-/// is called by its position, such as `0`. The last one is the answer.
+/// Returns a model with the input `x`, which has the dimensions 1, 1 and 4. The output of each
+/// operator is called by its position, such as `0`. The last one is the output.
 pub fn model(operators: &[Operator], constants: &[Constant]) -> Vec<u8> {
     let nodes = operators.iter().enumerate().map(|(index, (name, inputs))| {
         let inputs = inputs.iter().filter(|input| !input.is_empty());
@@ -15,21 +15,21 @@ pub fn model(operators: &[Operator], constants: &[Constant]) -> Vec<u8> {
         let output = field(2, index.to_string().as_bytes());
         field(1, &[inputs, output, field(4, name.as_bytes())].concat())
     });
-    let constants = constants.iter().map(|(name, sides, numbers)| {
-        let sides: Vec<u8> = sides.iter().flat_map(|side| [8, *side]).collect();
+    let constants = constants.iter().map(|(name, dims, numbers)| {
+        let dims: Vec<u8> = dims.iter().flat_map(|dim| [8, *dim]).collect();
         let numbers: Vec<u8> = numbers.iter().flat_map(|number| number.to_le_bytes()).collect();
-        field(5, &[sides, FLOAT.into(), field(8, name.as_bytes()), field(9, &numbers)].concat())
+        field(5, &[dims, FLOAT.into(), field(8, name.as_bytes()), field(9, &numbers)].concat())
     });
-    let answer = (operators.len() - 1).to_string();
-    let sides = [1, 1, 4].map(|side| field(1, &[8, side])).concat();
-    let ports = [field(11, &port("x", &field(2, &sides))), field(12, &port(&answer, &[]))];
+    let output = (operators.len() - 1).to_string();
+    let dims = [1, 1, 4].map(|dim| field(1, &[8, dim])).concat();
+    let ports = [field(11, &port("x", &field(2, &dims))), field(12, &port(&output, &[]))];
     let graph: Vec<u8> = nodes.chain(constants).chain(ports).flatten().collect();
     // The versions of the format and of its operators.
     [vec![8, 8], field(8, &[16, 14]), field(7, &graph)].concat()
 }
 
 /// Returns a classifier of flowers, as the exporter of scikit-learn writes it: two columns are
-/// scaled, and the answer is the name of a flower, with a dictionary of probabilities.
+/// scaled, and the output is the name of a flower, with a dictionary of probabilities.
 pub fn flowers() -> Vec<u8> {
     let floats = |name: &str, numbers: &[f32]| {
         let numbers: Vec<u8> = numbers.iter().flat_map(|number| number.to_le_bytes()).collect();
@@ -56,13 +56,13 @@ pub fn flowers() -> Vec<u8> {
         node("LinearClassifier", "scaled", &["label", "scores"], &linear.concat()),
         node("ZipMap", "scores", &["probabilities"], &names),
     ];
-    let sides = field(2, &[field(1, &field(2, b"rows")), field(1, &[8, 2])].concat());
+    let dims = field(2, &[field(1, &field(2, b"rows")), field(1, &[8, 2])].concat());
     let label = field(2, &field(1, &[8, 8]));
     // A sequence of dictionaries, from names to numbers.
     let dictionary = field(5, &[vec![8, 8], field(2, &field(1, &[8, 1]))].concat());
     let dictionaries = field(2, &field(4, &field(1, &dictionary)));
     let ports = [
-        field(11, &port("x", &sides)),
+        field(11, &port("x", &dims)),
         field(12, &[field(1, b"label"), label].concat()),
         field(12, &[field(1, b"probabilities"), dictionaries].concat()),
     ];
@@ -71,34 +71,34 @@ pub fn flowers() -> Vec<u8> {
     [vec![8, 8], field(8, &[16, 14]), domain, field(7, &graph)].concat()
 }
 
-/// Returns a model that answers with the image that it gets, of any size.
+/// Returns a model that returns the image that it gets, of any size.
 pub fn mirror() -> Vec<u8> {
-    let sides = [&[8, 1][..], &[8, 3], &field(2, b"height"), &field(2, b"width")];
-    let sides: Vec<u8> = sides.iter().flat_map(|side| field(1, side)).collect();
+    let dims = [&[8, 1][..], &[8, 3], &field(2, b"height"), &field(2, b"width")];
+    let dims: Vec<u8> = dims.iter().flat_map(|dim| field(1, dim)).collect();
     let names = [field(1, b"x"), field(2, b"y"), field(4, b"Identity")].concat();
-    let ports = [field(11, &port("x", &field(2, &sides))), field(12, &port("y", &[]))];
+    let ports = [field(11, &port("x", &field(2, &dims))), field(12, &port("y", &[]))];
     let graph = [field(1, &names), ports.concat()].concat();
     [vec![8, 8], field(8, &[16, 14]), field(7, &graph)].concat()
 }
 
-/// Returns a model with these outputs, their sides and numbers for each question. Its metadata are
-/// names and values.
+/// Returns a model with these outputs, their dimensions and elements for each input. Its metadata
+/// are names and values.
 pub fn constant(
     inputs: &[(&str, &[u8])],
     outputs: &[(&str, &[u8], &[f32])],
     metadata: &[(&str, &str)],
 ) -> Vec<u8> {
-    let constant = |(name, sides, numbers): &(&str, &[u8], &[f32])| {
-        let sides: Vec<u8> = sides.iter().flat_map(|side| [8, *side]).collect();
+    let constant = |(name, dims, numbers): &(&str, &[u8], &[f32])| {
+        let dims: Vec<u8> = dims.iter().flat_map(|dim| [8, *dim]).collect();
         let numbers: Vec<u8> = numbers.iter().flat_map(|number| number.to_le_bytes()).collect();
         let own = format!("{name}.constant");
-        let tensor = [sides, FLOAT.into(), field(8, own.as_bytes()), field(9, &numbers)].concat();
+        let tensor = [dims, FLOAT.into(), field(8, own.as_bytes()), field(9, &numbers)].concat();
         let names = [field(1, own.as_bytes()), field(2, name.as_bytes()), field(4, b"Identity")];
         [field(1, &names.concat()), field(5, &tensor), field(12, &port(name, &[]))].concat()
     };
-    let input = |(name, sides): &(&str, &[u8])| {
-        let sides: Vec<u8> = sides.iter().flat_map(|side| field(1, &[8, *side])).collect();
-        field(11, &port(name, &field(2, &sides)))
+    let input = |(name, dims): &(&str, &[u8])| {
+        let dims: Vec<u8> = dims.iter().flat_map(|dim| field(1, &[8, *dim])).collect();
+        field(11, &port(name, &field(2, &dims)))
     };
     let graph: Vec<u8> =
         outputs.iter().map(constant).chain(inputs.iter().map(input)).flatten().collect();
@@ -108,25 +108,25 @@ pub fn constant(
     [vec![8, 8], field(8, &[16, 14]), field(7, &graph), metadata.collect()].concat()
 }
 
-/// Returns a model with the vector of each token: its number, and 1 for those of a second text.
+/// Returns a model with the embedding of each token: its number, and 1 for those of a second text.
 pub fn embedder() -> Vec<u8> {
     let node = |name: &str, inputs: &[&str], output: &str, attribute: &[u8]| {
         let inputs: Vec<u8> = inputs.iter().flat_map(|input| field(1, input.as_bytes())).collect();
         let output = field(2, output.as_bytes());
         field(1, &[inputs, output, field(4, name.as_bytes()), attribute.to_vec()].concat())
     };
-    let (real, side) = (whole_attribute("to", 1), whole_attribute("axis", 2));
+    let (real, dim) = (whole_attribute("to", 1), whole_attribute("axis", 2));
     let nodes = [
         node("Cast", &["input_ids"], "a", &real),
         node("Unsqueeze", &["a", "two"], "b", &[]),
         node("Cast", &["token_type_ids"], "c", &real),
         node("Unsqueeze", &["c", "two"], "d", &[]),
-        node("Concat", &["b", "d"], "last_hidden_state", &side),
+        node("Concat", &["b", "d"], "last_hidden_state", &dim),
     ];
     let two = [vec![8, 1, 16, 7], field(8, b"two"), field(9, &2_u64.to_le_bytes())].concat();
-    let sides = ["rows", "tokens"].map(|side| field(1, &field(2, side.as_bytes()))).concat();
+    let dims = ["rows", "tokens"].map(|dim| field(1, &field(2, dim.as_bytes()))).concat();
     let input = |name: &str| {
-        let kind = [vec![8, 7], field(2, &sides)].concat();
+        let kind = [vec![8, 7], field(2, &dims)].concat();
         field(11, &[field(1, name.as_bytes()), field(2, &field(1, &kind))].concat())
     };
     let ports =

@@ -1,4 +1,4 @@
-//! Images for a model as a hub has it: `preprocessor_config.json` says how they become tensors.
+//! Images for a Hugging Face model: `preprocessor_config.json` says how they become tensors.
 //! `tests/onnx/processors.py` compares more of them with Transformers.
 
 use data_encoding::BASE64;
@@ -80,7 +80,7 @@ fn images_are_prepared_as_their_image_processor_does_it() {
 /// Browsers and old programs have other endings for a JPEG, phones save HEIC, web pages a data URL,
 /// and a Mac writes a second file beside each on a foreign drive.
 #[test]
-fn a_folder_of_saved_images_is_answered_whole() {
+fn a_folder_of_saved_images_is_processed_whole() {
     let here = Workplace::new();
     here.file("model.onnx", graph::mirror());
     let lake = std::fs::read(root().join("examples/pictures/lake.jpg")).unwrap();

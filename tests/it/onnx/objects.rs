@@ -9,19 +9,19 @@ use crate::support::{Ran, Workplace};
 /// Returns label, score in percent and place of each object.
 fn objects(ran: &Ran) -> Value {
     assert_eq!(ran.code, 0, "{ran:?}");
-    let answer = &ran.json()[0]["answer"]["classes"][0];
+    let output = &ran.json()[0]["answer"]["classes"][0];
     let object = |object: &Value| {
         let place = &object["box"];
-        let sides = ["xmin", "ymin", "xmax", "ymax"].map(|side| place[side].clone());
+        let edges = ["xmin", "ymin", "xmax", "ymax"].map(|side| place[side].clone());
         let percent = (object["score"].as_f64().unwrap() * 100.0).round();
-        json!([object["label"], percent, sides])
+        json!([object["label"], percent, edges])
     };
-    answer.as_array().unwrap().iter().map(object).collect()
+    output.as_array().unwrap().iter().map(object).collect()
 }
 
-/// DETR answers a number of queries, of which most find nothing.
+/// DETR has a number of object queries, of which most find nothing.
 #[test]
-fn a_detector_of_a_hub_names_objects_and_places() {
+fn a_detector_returns_labels_and_bounding_boxes() {
     let here = Workplace::new();
     here.file("image.bmp", columns());
     let labels = json!({ "0": "cat", "1": "dog" });
@@ -67,10 +67,10 @@ fn a_detector_of_a_grid_finds_each_object_once() {
     let model =
         graph::constant(&[("images", &[1, 3, 8, 8])], &[("output0", &[1, 6, 7], &rows)], &metadata);
     here.file("yolo.onnx", model);
-    let answer = here.run("compute infer yolo.onnx image.bmp --json");
-    let tensor = answer.json()[0]["answer"]["outputs"][0]["data"].clone();
+    let output = here.run("compute infer yolo.onnx image.bmp --json");
+    let tensor = output.json()[0]["answer"]["outputs"][0]["data"].clone();
     assert_eq!(serde_json::from_value::<Vec<f32>>(tensor).unwrap(), rows);
-    let found = objects(&answer);
+    let found = objects(&output);
     let expected = json!([
         ["dog", 90.0, [2, 0, 6, 4]],
         ["cat", 60.0, [2, 0, 6, 4]],
@@ -84,5 +84,5 @@ fn a_detector_of_a_grid_finds_each_object_once() {
     let ran = here.run("compute infer yolo.onnx image.bmp --out tensors --arg output=npy");
     assert_eq!(ran.code, 0, "{ran:?}");
     let tensor = std::fs::read(here.path("tensors/image.bmp.npy")).unwrap();
-    assert_eq!(super::numbers(&tensor), rows);
+    assert_eq!(super::elements(&tensor), rows);
 }

@@ -1,5 +1,5 @@
-//! Texts for a model as a hub has it: how many tokens it reads, and the vector that its files want.
-//! The vector of each token is its number, and 1 for those of a second text.
+//! Texts for a Hugging Face model: how many tokens it reads, and the embedding that its files want.
+//! The embedding of each token is its number, and 1 for those of a second text.
 
 use serde_json::{Value, json};
 
@@ -13,9 +13,9 @@ fn model(here: &Workplace, files: &[(&str, Value)]) {
     let begin = json!({ "SpecialToken": { "id": "[CLS]", "type_id": 0 } });
     let end = |text: u32| json!({ "SpecialToken": { "id": "[SEP]", "type_id": text } });
     let text = |id: &str, text: u32| json!({ "Sequence": { "id": id, "type_id": text } });
-    let mut words: serde_json::Map<String, Value> =
+    let mut vocab: serde_json::Map<String, Value> =
         (0..100).map(|number| (format!("w{number}"), number.into())).collect();
-    words.extend([("[CLS]".to_owned(), 100.into()), ("[SEP]".to_owned(), 101.into())]);
+    vocab.extend([("[CLS]".to_owned(), 100.into()), ("[SEP]".to_owned(), 101.into())]);
     let added = |id: u32, content: &str| {
         json!({ "id": id, "content": content, "single_word": false, "lstrip": false,
             "rstrip": false, "normalized": false, "special": true })
@@ -36,7 +36,7 @@ fn model(here: &Workplace, files: &[(&str, Value)]) {
             "special_tokens": { "[CLS]": special("[CLS]", 100), "[SEP]": special("[SEP]", 101) },
         },
         "decoder": null,
-        "model": { "type": "WordLevel", "vocab": words, "unk_token": "w0" },
+        "model": { "type": "WordLevel", "vocab": vocab, "unk_token": "w0" },
     });
     let _ = std::fs::remove_dir_all(here.path("model"));
     here.file("model/onnx/model.onnx", graph::embedder());
@@ -46,15 +46,15 @@ fn model(here: &Workplace, files: &[(&str, Value)]) {
     }
 }
 
-fn ask(here: &Workplace, text: &str, arguments: &[&str]) -> Ran {
-    here.file("question.txt", text);
-    let command = ["compute", "infer", "model", "question.txt", "--json"];
+fn infer(here: &Workplace, text: &str, arguments: &[&str]) -> Ran {
+    here.file("input.txt", text);
+    let command = ["compute", "infer", "model", "input.txt", "--json"];
     here.node([&command[..], arguments].concat())
 }
 
-/// Asserts the vector of a text.
+/// Asserts the embedding of a text.
 #[track_caller]
-fn assert_vector(ran: &Ran, expected: &[f64]) {
+fn assert_embedding(ran: &Ran, expected: &[f64]) {
     assert_eq!(ran.code, 0, "{ran:?}");
     let output = &ran.json()[0]["answer"]["outputs"][0]["data"];
     let found: Vec<f64> =
@@ -83,21 +83,21 @@ fn a_text_is_cut_where_its_model_ends_and_says_so() {
         (vec![endless, ("config.json", roberta)], 7),
     ] {
         model(&here, &files);
-        let ran = ask(&here, &["w7"; 10].join(" "), &["--arg", "text raw"]);
-        let words = limit - 2;
-        let mean = f64::from(201 + 7 * words) / f64::from(limit);
-        assert_vector(&ran, &[mean, 0.0]);
+        let ran = infer(&here, &["w7"; 10].join(" "), &["--arg", "text raw"]);
+        let tokens = limit - 2;
+        let mean = f64::from(201 + 7 * tokens) / f64::from(limit);
+        assert_embedding(&ran, &[mean, 0.0]);
         let note = format!("the text has 12 tokens, and the model reads {limit}");
         assert!(ran.stderr.contains(&note), "{files:?}: {ran:?}");
         assert!(ran.json()[0]["notes"][0].as_str().unwrap().contains(&note), "{ran:?}");
     }
-    let whole = ask(&here, "w7 w8", &[]);
+    let whole = infer(&here, "w7 w8", &[]);
     assert!(whole.json()[0]["notes"].is_null() && whole.stderr.is_empty(), "{whole:?}");
 }
 
-/// Ways to make one vector of the tokens 100, 10, 20, 101, in both forms of the file.
+/// Ways to make one embedding of the tokens 100, 10, 20, 101, in both formats of the file.
 #[test]
-fn vectors_of_tokens_are_joined_as_the_file_says() {
+fn token_embeddings_are_pooled_as_configured() {
     let here = Workplace::new();
     let (mean, weighted) = (231.0 / 4.0, (100.0 + 20.0 + 60.0 + 404.0) / 10.0);
     for (pooling, expected) in [
@@ -112,7 +112,7 @@ fn vectors_of_tokens_are_joined_as_the_file_says() {
         ),
     ] {
         model(&here, &[("1_Pooling/config.json", pooling)]);
-        assert_vector(&ask(&here, "w10 w20", &["--arg", "text raw"]), &expected);
+        assert_embedding(&infer(&here, "w10 w20", &["--arg", "text raw"]), &expected);
     }
 }
 
@@ -124,10 +124,10 @@ fn safetensors(weights: &[f32]) -> Vec<u8> {
     [&(header.len() as u64).to_le_bytes()[..], header.as_bytes(), &bytes].concat()
 }
 
-/// Without `Normalize`, a vector keeps its length. `Dense` is a layer with weights of its own. The
-/// default prompt stands before each text.
+/// Without `Normalize`, an embedding keeps its norm. `Dense` is a layer with weights of its own.
+/// The default prompt stands before each text.
 #[test]
-fn the_modules_of_a_model_make_its_vector() {
+fn the_modules_of_a_model_make_its_embedding() {
     let here = Workplace::new();
     let module = |class: &str, path: &str| {
         let class = format!("sentence_transformers.models.{class}");
@@ -138,18 +138,18 @@ fn the_modules_of_a_model_make_its_vector() {
     let plain = json!([module("Transformer", ""), module("Pooling", "1_Pooling")]);
     let prompts = json!({ "prompts": { "query": "w50 " }, "default_prompt_name": "query" });
     model(&here, &[("modules.json", plain), pooling.clone()]);
-    assert_vector(&ask(&here, "w9", &[]), &[70.0, 0.0]);
+    assert_embedding(&infer(&here, "w9", &[]), &[70.0, 0.0]);
     here.file("model/config_sentence_transformers.json", prompts.to_string());
-    assert_vector(&ask(&here, "w9", &[]), &[(9.0 + 101.0) / 2.0, 0.0]);
+    assert_embedding(&infer(&here, "w9", &[]), &[(9.0 + 101.0) / 2.0, 0.0]);
 
     let dense = json!([module("Pooling", "1_Pooling"), module("Dense", "2_Dense")]);
     let layer = json!({ "activation_function": "torch.nn.modules.linear.Identity" });
     model(&here, &[("modules.json", dense), pooling, ("2_Dense/config.json", layer)]);
-    let ran = ask(&here, "w9", &[]);
+    let ran = infer(&here, "w9", &[]);
     assert!(ran.code == 1 && ran.stderr.contains("`2_Dense/model.safetensors`"), "{ran:?}");
-    assert_eq!(ask(&here, "w9", &["--arg", "text tokens"]).code, 0, "the remedy works");
+    assert_eq!(infer(&here, "w9", &["--arg", "text tokens"]).code, 0, "the remedy works");
     here.file("model/2_Dense/model.safetensors", safetensors(&[0.5, 1.0]));
-    assert_vector(&ask(&here, "w9", &[]), &[35.0]);
+    assert_embedding(&infer(&here, "w9", &[]), &[35.0]);
 }
 
 #[test]
@@ -162,8 +162,8 @@ fn two_texts_are_asked_together() {
         &[("config.json", reranker), ("tokenizer_config.json", json!({ "model_max_length": 9 }))],
     );
     let pair = json!({ "text": "w1 w2", "text_pair": "w3 w4 w5" }).to_string();
-    let ran = ask(&here, &pair, &["--arg", "text raw"]);
-    assert_vector(&ran, &[(100.0 + 3.0 + 101.0 + 12.0 + 101.0) / 8.0, 0.5]);
+    let ran = infer(&here, &pair, &["--arg", "text raw"]);
+    assert_embedding(&ran, &[(100.0 + 3.0 + 101.0 + 12.0 + 101.0) / 8.0, 0.5]);
     assert!(ran.stderr.is_empty(), "{ran:?}");
-    assert!(ask(&here, "w1", &[]).stderr.contains("text_pair"), "one text alone is explained");
+    assert!(infer(&here, "w1", &[]).stderr.contains("text_pair"), "one text alone is explained");
 }

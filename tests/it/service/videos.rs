@@ -159,9 +159,9 @@ fn invalid_videos_and_options_are_refused_or_fail() {
     for query in ["max=0", "max=1001", "first=1"] {
         node.get(&format!("/v1/videos?{query}")).is_error(422, "malformed");
     }
-    let mut cut_off = send_head(node.address, "POST /v1/videos?to=webm", &[], 1_000_000);
-    cut_off.write_all(&[0; 600_000]).unwrap();
-    drop(cut_off);
+    let mut truncated = send_head(node.address, "POST /v1/videos?to=webm", &[], 1_000_000);
+    truncated.write_all(&[0; 600_000]).unwrap();
+    drop(truncated);
     wait_until("its share to be free", || node.metric("node_videos_bytes") == 0.0);
     assert_eq!(stored(&node.here).len(), 0);
     assert_eq!(node.get("/v1/videos").json()["videos"], Value::Array(Vec::new()));
