@@ -24,7 +24,7 @@ class VideoTest(NodeTest):
             video.status()
 
     def test_a_video_that_cannot_be_converted_says_why(self) -> None:
-        with self.assertRaisesRegex(NodeError, "no video"):
+        with self.assertRaisesRegex(NodeError, "unknown video format"):
             self.node.convert_video(b"<!doctype html>", "webm").wait()
         with self.assertRaisesRegex(NodeError, "`to` is empty"):
             self.node.convert_video(LAKE, "")

@@ -167,7 +167,7 @@ fn invalid_videos_and_options_are_refused_or_fail() {
     assert_eq!(node.get("/v1/videos").json()["videos"], Value::Array(Vec::new()));
 
     for (to, video, expected) in [
-        ("webm", b"<!doctype html>".to_vec(), "no video"),
+        ("webm", b"<!doctype html>".to_vec(), "unknown video format"),
         ("docx", lake(), "docx"),
         ("webm+from%3Dnow", lake(), "now"),
     ] {
