@@ -7,7 +7,7 @@ use axum::http::Method;
 use axum::routing::post;
 use axum::{Json, Router};
 use compute_interface::log::Routes as _;
-use compute_interface::operation::{Members, Operation};
+use compute_interface::operation::{FieldLocation, Operation};
 use compute_interface::problem::HttpProblem;
 use tokio::task::block_in_place;
 
@@ -27,7 +27,7 @@ pub struct ClusterService {
 impl Operation for ClusterRequest {
     type Answer = ClusterAnswer;
     const METHOD: Method = Method::POST;
-    const MEMBERS: Members = Members::Body;
+    const FIELDS: FieldLocation = FieldLocation::Body;
     const PATH: &str = "/v1/local/cluster";
 }
 

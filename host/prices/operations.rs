@@ -2,7 +2,7 @@
 
 use axum::http::Method;
 use clap::Args;
-use compute_interface::operation::{Members, Operation};
+use compute_interface::operation::{FieldLocation, Operation};
 use serde::{Deserialize, Serialize};
 use utoipa::IntoParams;
 
@@ -83,7 +83,7 @@ pub struct ListOffers {
 impl Operation for OfferPrices {
     type Answer = Vec<RecordedOffer>;
     const METHOD: Method = Method::POST;
-    const MEMBERS: Members = Members::Body;
+    const FIELDS: FieldLocation = FieldLocation::Body;
     const PATH: &str = "/v1/prices";
 }
 

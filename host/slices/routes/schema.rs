@@ -177,7 +177,7 @@ pub struct TaskBody {
 }
 
 /// Reason why a task ended without a proof.
-#[derive(PartialEq, Serialize, ToSchema)]
+#[derive(Clone, PartialEq, Serialize, ToSchema)]
 #[schema(as = TaskError)]
 pub struct TaskErrorBody {
     pub code: String,

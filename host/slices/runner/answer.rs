@@ -14,8 +14,7 @@ use crate::key::NodeKey;
 use crate::limits::Limits;
 use crate::modules::ModulesError;
 use crate::proof::{
-    Agreement, Claim, Contradiction, DecodeError, Job, JobLimits, Observed, SliceProof,
-    UnsignedProof,
+    Agreement, Claim, Contradiction, DecodeError, Job, Observed, SliceProof, UnsignedProof,
 };
 use crate::sandbox::{Execution, Outcome, SandboxError, remark_on};
 use crate::storage::StorageError;

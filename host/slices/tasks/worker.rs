@@ -23,7 +23,7 @@ enum Attempt {
         /// Present if the run has a result.
         result: Option<Arc<RunResult>>,
     },
-    Again,
+    Retry,
 }
 
 /// Guard of an active task. If it is dropped before the task has ended, the task is requeued. On
