@@ -1,4 +1,4 @@
-//! Time of each operator on Cranelift, beside its price in the gas schedule.
+//! Time of each operator on Cranelift, compared with its price in the gas schedule.
 //!
 //! Each operator is measured as a chain in which each step waits for the one before, with its data
 //! in the L1 cache. The code is compiled without optimisation across operators, because the
@@ -98,8 +98,8 @@ impl Operators {
             if is_chain { operators.chains.push(row) } else { operators.streams.push(row) }
         }
         operators.streams.push(Row {
-            name: "a turn of a loop".to_owned(),
-            ns: lab.turn_ns(),
+            name: "an iteration of a loop".to_owned(),
+            ns: lab.iteration_ns(),
             gas: figure("turn-of-loop"),
         });
         operators

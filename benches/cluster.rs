@@ -6,8 +6,8 @@
 //! one slice alone within 8 ms, and 15 ms with a quorum; with 8 slow machines at least 0.9 of 8
 //! times the slices of one, and with 16 at least 0.8; while another tenant has thousands of slices
 //! waiting, a slice takes at most 3 times as long; 1,000 idle members cost at most a twentieth of a
-//! core and 200 MiB; a member behind a line of 100 Mbit/s runs all of its slices of a mebibyte, at
-//! 0.8 of the line's pace.
+//! core and 200 MiB; a member behind a link of 100 Mbit/s runs all of its slices of a mebibyte, at
+//! 0.8 of the link's bandwidth.
 
 #[path = "../tests/cluster/fake.rs"]
 #[allow(dead_code, reason = "the tests use the rest")]
@@ -220,10 +220,10 @@ async fn flood(server: &NatsServer, is_test: bool) {
     let _member = Member::join(&server.url());
     front.wait_for(1).await;
     let tenant = |name: &str| RunOptions { tenant: name.parse().unwrap(), ..RunOptions::default() };
-    println!("| slices of one tenant | median | 99 of 100 within |");
+    println!("| slices of one tenant | median | p99 |");
     println!("|---|---|---|");
     let mut from = 10_000_000;
-    for name in ["alone", "beside 2,000 of another tenant"] {
+    for name in ["alone", "with 2,000 of another tenant"] {
         let others = front.run_with(tenant("flood"), &Workload::Transcode, 0..u64::MAX, AT_ONCE);
         let own = async {
             // The first slices start the member's processes, or the flood.
@@ -251,7 +251,7 @@ async fn flood(server: &NatsServer, is_test: bool) {
     }
 }
 
-/// Runs slices of a mebibyte at a member behind a line of 100 Mbit/s.
+/// Runs slices of a mebibyte at a member behind a link of 100 Mbit/s.
 async fn slow_line(server: &NatsServer, is_test: bool) {
     const BYTES_PER_SECOND: u64 = 12_500_000;
     let count = if is_test { 8 } else { 300 };
@@ -272,7 +272,7 @@ async fn slow_line(server: &NatsServer, is_test: bool) {
     let there = stream::iter(0..count).map(run).buffer_unordered(256);
     let there = there.filter(|is_there| std::future::ready(*is_there)).count().await;
     let pace = (there << 20) as f64 / began.elapsed().as_secs_f64() / BYTES_PER_SECOND as f64;
-    println!("| slices of 1 MiB over 100 Mbit/s | at the member | part of the line's pace |");
+    println!("| slices of 1 MiB over 100 Mbit/s | at the member | part of the link's bandwidth |");
     println!("|---|---|---|");
     println!("| {count} | {there} | {pace:.2} |");
 }
@@ -296,7 +296,7 @@ async fn idle(server: &NatsServer, is_test: bool) {
         }));
     }
     tokio::task::block_in_place(|| server::wait_for_members(&node, count));
-    println!("| {count} idle members | processor time | memory |");
+    println!("| {count} idle members | CPU time | memory |");
     println!("|---|---|---|");
     let processes = [("node", node.child.id()), ("server", server.id())];
     let before = processes.map(|(_, id)| ticks_of(id));
@@ -308,7 +308,7 @@ async fn idle(server: &NatsServer, is_test: bool) {
     members.iter().for_each(tokio::task::JoinHandle::abort);
 }
 
-/// Returns the processor time of a process in hundredths of a second, by the fields 14 and 15 of
+/// Returns the CPU time of a process in hundredths of a second, by the fields 14 and 15 of
 /// `stat` in proc(5).
 fn ticks_of(process: u32) -> u64 {
     let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap();
@@ -339,7 +339,7 @@ async fn scale(server: &NatsServer, is_test: bool) {
         let slow: Option<Vec<SlowGroup>> =
             members.iter().map(|member| SlowGroup::of(member.id())).collect();
         if slow.is_none() {
-            println!("not measured: this user cannot limit the processor time of a group");
+            println!("not measured: this user cannot limit the CPU time of a group");
             return;
         }
         let (began, mut ended) = (Instant::now(), 0);

@@ -1,6 +1,6 @@
 //! Effect of one token's load on another: the latency of a well-behaved token's slices, alone and
-//! beside an attacking token. The attacker misbehaves as badly as it can, in one of thirteen ways.
-//! Both send their requests from this process, over loopback.
+//! concurrently with an attacking token. The attacker misbehaves as badly as it can, in one of
+//! thirteen ways. Both send their requests from this process, over loopback.
 //!
 //! Aim: the 99th percentile is at most three times the latency alone, and no refusal occurs that
 //! the well-behaved token did not cause.
@@ -49,20 +49,20 @@ fn main() {
         return runtime.block_on(soak::soak(Duration::from_secs(seconds)));
     }
     println!(
-        "| beside | alone: median, 99 % | beside: median, 99 % | ratio at 99 % | refused | requests \
+        "| attack | alone: median, p99 | attacked: median, p99 | ratio at p99 | refused | requests \
         of the other |"
     );
     println!("|---|---|---|---|---|---|");
     for (name, attack) in
         ATTACKS.iter().filter(|(name, _)| only.as_deref().is_none_or(|only| name.contains(only)))
     {
-        runtime.block_on(beside(name, *attack, is_test));
+        runtime.block_on(measure_attack(name, *attack, is_test));
     }
 }
 
 /// Returns a token's secret, and its lines for the config.
 fn token(name: &str) -> (String, String) {
-    let permissions = "--right run --right upload --right price";
+    let permissions = "--permission run --permission upload --permission price";
     let created = Workplace::new().run(&format!("token new {name} {permissions}")).output();
     let (secret, lines) = created.split_once("\n\n").unwrap();
     (secret.to_owned(), lines.to_owned())
@@ -77,7 +77,7 @@ fn node_for_two() -> (TestNode, String, String) {
     (node, good, bad)
 }
 
-async fn beside(name: &str, attack: Attack, is_test: bool) {
+async fn measure_attack(name: &str, attack: Attack, is_test: bool) {
     let (node, good, bad) = node_for_two();
     let count = if is_test { 20 } else { 1_000 };
     let mut client = client_of(&node, &good).await;
@@ -91,17 +91,17 @@ async fn beside(name: &str, attack: Attack, is_test: bool) {
         tokio::time::sleep(PAUSE).await;
     }
     tokio::time::sleep(if is_test { RAMP / 10 } else { RAMP }).await;
-    let beside = run_slices(&mut client, count).await;
+    let attacked = run_slices(&mut client, count).await;
     attacking.abort();
-    let ratio = beside.at(0.99) / alone.at(0.99);
-    let mark = if ratio > AIM || beside.refused > 0 { "**" } else { "" };
+    let ratio = attacked.at(0.99) / alone.at(0.99);
+    let mark = if ratio > AIM || attacked.refused > 0 { "**" } else { "" };
     println!(
         "| {name} | {:.2} ms, {:.2} ms | {:.2} ms, {:.2} ms | {mark}{ratio:.1}{mark} | {} | {} |",
         alone.at(0.5),
         alone.at(0.99),
-        beside.at(0.5),
-        beside.at(0.99),
-        beside.refused,
+        attacked.at(0.5),
+        attacked.at(0.99),
+        attacked.refused,
         requests.load(Ordering::Relaxed)
     );
 }

@@ -1,5 +1,5 @@
-//! Answers of published models, beside those of onnxruntime. `inference.py` measures them, because
-//! the peer is a Python package. It needs the packages that `tests/onnx/check.py` names.
+//! Inference time of published models, compared with onnxruntime. `inference.py` measures them,
+//! because the peer is a Python package. It needs the packages that `tests/onnx/check.py` names.
 //!
 //! Arguments select models. Without `--bench`, or with `--test`, nothing is measured: the first
 //! figure would wait minutes for the compiler.

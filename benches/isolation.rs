@@ -1,4 +1,4 @@
-//! Price of worker processes: the same runs in the process of the node and in workers, in turns.
+//! Price of worker processes: the same runs in the process of the node and in workers, interleaved.
 //! The guest reads its slice through its memory.
 
 #[allow(dead_code, reason = "each bench uses a part of it")]
@@ -50,7 +50,7 @@ fn alone(runtime: &Runtime, runner: &WorkloadRunner, bytes: usize, count: u32) -
     start.elapsed() / count
 }
 
-/// Returns the time of a short slice after a pause, in which the stock of new workers is filled.
+/// Returns the time of a short slice after a pause, in which spare workers are started.
 fn after_a_pause(runtime: &Runtime, runner: &WorkloadRunner, count: u32) -> Duration {
     let request = request(&common::noise(64));
     let mut time = Duration::ZERO;

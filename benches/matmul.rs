@@ -1,6 +1,6 @@
-//! Products of matrices: the host's kernels, a guest that calls `matmul_tile_f32`, and a guest that
-//! multiplies by itself with the vectors of WebAssembly; then the same for products of integers.
-//! Each figure is the best of several rounds, in turns.
+//! Matrix multiplication: the host's kernels, a guest that calls `matmul_tile_f32`, and a guest
+//! that multiplies by itself with WebAssembly SIMD; then the same for quantized matrix
+//! multiplication. Each figure is the best of several rounds, interleaved.
 
 #[allow(dead_code, reason = "the bench `metering` uses the rest")]
 #[path = "metering/guest.rs"]
@@ -15,10 +15,10 @@ use std::time::Duration;
 use compute_host::digest::HashThreads;
 use compute_host::job::Slice;
 use compute_host::limits::Limits;
-use compute_host::sandbox::product::{Kernel, Tile};
+use compute_host::sandbox::matmul::{Kernel, Tile};
 use compute_host::sandbox::{Admitted, Invocation, Outcome, Program, Sandbox, with_guest_stack};
 
-use self::guest::processor_time;
+use self::guest::cpu_time;
 
 /// Rows and columns of the tiles, and steps of each sum, as models need them.
 const TILES: [(usize, usize, usize); 4] = [(8, 32, 48), (8, 32, 576), (16, 32, 576), (32, 32, 576)];
@@ -86,13 +86,13 @@ fn multiply(
 ) -> Duration {
     let numbers = |count: usize| 0.001_f32.to_le_bytes().repeat(count);
     let (a, b, mut c) = (numbers(rows * steps), numbers(columns * steps), numbers(rows * columns));
-    let start = processor_time();
+    let start = cpu_time();
     for _ in 0..calls {
         let mut tile = Tile::read(kernel, (rows, columns), &c).unwrap();
         tile.add_product(&a, &b);
         tile.write(&mut c);
     }
-    processor_time() - start
+    cpu_time() - start
 }
 
 /// Two guests with the same work.
@@ -118,10 +118,10 @@ impl Guests {
     fn time(&self, program: &Program) -> Duration {
         let input = self.slice.open(&self.threads, &AtomicU64::new(0)).unwrap();
         let limits = Limits { gas: u64::MAX, ..Limits::DEFAULT };
-        let start = processor_time();
+        let start = cpu_time();
         let execution =
             self.sandbox.run(program, Invocation::new(Box::new(input), limits)).unwrap();
-        let time = processor_time() - start;
+        let time = cpu_time() - start;
         assert_eq!(execution.outcome, Outcome::Done);
         time
     }

@@ -1,5 +1,5 @@
-//! Pictures: the time of conversions, beside the programs that people would use instead. Each row
-//! is one job, and each time the median of several runs, in turns: of served pictures on one
+//! Images: the time of conversions, compared with the programs that people would use instead. Each
+//! row is one job, and each time the median of several runs, interleaved: of served images on one
 //! thread, and of a folder on all cores.
 //!
 //! The programs come with the Debian packages `imagemagick`, `libvips-tools` and `libavif-bin`.
@@ -15,7 +15,7 @@ use std::time::Instant;
 
 use self::support::{NODE, TestNode, Workplace, root};
 
-/// Pictures of the folder.
+/// Images of the folder.
 const PHOTOGRAPHS: usize = 200;
 
 /// A job: its name, and the arguments for the node, ImageMagick and libvips.
@@ -51,17 +51,17 @@ fn main() {
     let is_test = std::env::args().any(|argument| argument == "--test");
     let runs = if is_test { 1 } else { 9 };
     let node = TestNode::start();
-    let original = std::fs::read(root().join("examples/pictures/lake.jpg")).unwrap();
-    let picture = convert(&node, "jpg+4242+enlarge=yes+quality=90", &original).1;
-    let file = node.here.file("picture.jpg", &picture);
-    wait_for_optimised_code(&node, &picture);
-    println!("A picture of 12 megapixels, {} KB:\n", picture.len() / 1000);
+    let original = std::fs::read(root().join("examples/images/lake.jpg")).unwrap();
+    let image = convert(&node, "jpg+4242+enlarge=yes+quality=90", &original).1;
+    let file = node.here.file("image.jpg", &image);
+    wait_for_optimised_code(&node, &image);
+    println!("An image of 12 megapixels, {} KB:\n", image.len() / 1000);
     println!("| job | node | ImageMagick | libvips | over ImageMagick | over libvips |");
     println!("|---|---|---|---|---|---|");
     for Job { name, media, magick, vips } in JOBS {
         let mut times = [vec![], vec![], vec![]];
         for _ in 0..runs {
-            times[0].push(Some(convert(&node, media, &picture).0));
+            times[0].push(Some(convert(&node, media, &image).0));
             times[1].push(program("convert", &[file.to_str().unwrap()], magick));
             times[2].push(program("vipsthumbnail", &[file.to_str().unwrap()], vips));
         }
@@ -78,11 +78,11 @@ fn main() {
     }
     avif(&node, &original, runs);
     drop(node);
-    one_command(&picture, runs, is_test);
+    one_command(&image, runs, is_test);
     let here = Workplace::new();
     let program = if is_test { NODE.into() } else { installed(&here) };
     first_results(&program, runs);
-    folder(&program, &picture, if is_test { 2 } else { PHOTOGRAPHS }, runs.min(3));
+    folder(&program, &image, if is_test { 2 } else { PHOTOGRAPHS }, runs.min(3));
 }
 
 /// Writes the program as a package has it, with the native code of its modules.
@@ -108,16 +108,16 @@ fn time_of<'a>(
 
 /// Measures the first command of a new user.
 fn first_results(program: &Path, runs: usize) {
-    let [photograph, model, question] =
-        ["pictures/lake.jpg", "digits/digits.onnx", "digits/drawn-7.png"]
+    let [photograph, model, input] =
+        ["images/lake.jpg", "digits/digits.onnx", "digits/drawn-7.png"]
             .map(|file| root().join("examples").join(file).to_str().unwrap().to_owned());
     println!("\n| job | node |\n|---|---|");
     for (name, arguments) in [
         (
-            "the first picture after an installation",
+            "the first image after an installation",
             vec!["convert", &photograph, "--to", "webp 800", "--out", "web"],
         ),
-        ("the first answer of a model", vec!["infer", &model, &question]),
+        ("the first inference of a model", vec!["infer", &model, &input]),
     ] {
         let first = |_| {
             let arguments = ["compute"].iter().chain(&arguments).copied();
@@ -134,9 +134,9 @@ fn avif(node: &TestNode, original: &[u8], runs: usize) {
         ["reference.png", "own.avif", "other.avif", "read.png"].map(|name| node.here.path(name));
     let [reference, own, other, read] =
         [&reference, &own, &other, &read].map(|path| path.to_str().unwrap());
-    let picture = convert(node, "png+800", original).1;
-    std::fs::write(reference, &picture).unwrap();
-    std::fs::write(own, convert(node, "avif", &picture).1).unwrap();
+    let image = convert(node, "png+800", original).1;
+    std::fs::write(reference, &image).unwrap();
+    std::fs::write(own, convert(node, "avif", &image).1).unwrap();
     let decibels = |avif: &str| {
         program("avifdec", &[avif, read], &[])?;
         let compared = Command::new("compare")
@@ -162,7 +162,7 @@ fn avif(node: &TestNode, original: &[u8], runs: usize) {
             .min_by(|one, other| one.0.total_cmp(&other.0));
         let mut times = [vec![], vec![]];
         for _ in 0..runs {
-            times[0].push(Some(convert(node, "avif", &picture).0));
+            times[0].push(Some(convert(node, "avif", &image).0));
             times[1].push(nearest.as_ref().and_then(|(_, quantizer)| encode(quantizer)));
         }
         print_pair(&format!("to an AVIF of 800 pixels; avifenc at speed {speed}"), times);
@@ -171,9 +171,9 @@ fn avif(node: &TestNode, original: &[u8], runs: usize) {
 
 /// Compares one command with `vipsthumbnail`, for a program that is built from the sources: on the
 /// code of its first commands, and on the code that those leave behind.
-fn one_command(picture: &[u8], runs: usize, is_test: bool) {
+fn one_command(image: &[u8], runs: usize, is_test: bool) {
     let here = Workplace::new();
-    let photograph = here.file("photo.jpg", picture);
+    let photograph = here.file("photo.jpg", image);
     let photograph = photograph.to_str().unwrap();
     let convert = || {
         let to = ["compute", "convert", "--no-cache", "--to", "jpg 800", "--out", "web"];
@@ -186,9 +186,9 @@ fn one_command(picture: &[u8], runs: usize, is_test: bool) {
         files.filter(|file| file.path().extension().is_some_and(|it| it == "code")).count()
     };
     println!("\n| one command | node | vipsthumbnail | over vipsthumbnail |\n|---|---|---|---|");
-    let forms = [("on the first code", 1), ("on the code that commands leave", 2)];
+    let cases = [("on the first code", 1), ("on the code that commands leave", 2)];
     // The better code takes some twenty commands, and then a compiler.
-    for (name, codes) in forms.into_iter().take(if is_test { 1 } else { 2 }) {
+    for (name, codes) in cases.into_iter().take(if is_test { 1 } else { 2 }) {
         while code_files() < codes {
             convert();
         }
@@ -203,13 +203,13 @@ fn one_command(picture: &[u8], runs: usize, is_test: bool) {
 }
 
 /// Compares the command with `vipsthumbnail`, for a folder of different photographs.
-fn folder(program: &Path, picture: &[u8], photographs: usize, runs: usize) {
+fn folder(program: &Path, image: &[u8], photographs: usize, runs: usize) {
     let here = Workplace::new();
     let files: Vec<String> = (0..photographs)
         .map(|number| {
             // A comment after the first marker makes each file another one.
             let comment = format!("{number:04}");
-            let parts = [&picture[..2], b"\xff\xfe\0\x06", comment.as_bytes(), &picture[2..]];
+            let parts = [&image[..2], b"\xff\xfe\0\x06", comment.as_bytes(), &image[2..]];
             let file = here.file(format!("photos/{comment}.jpg"), parts.concat());
             file.to_str().unwrap().to_owned()
         })
@@ -233,23 +233,22 @@ fn print_pair(name: &str, times: [Vec<Option<f64>>; 2]) {
     println!("| {name} | {} ms | {} ms | {} |", cell(own, 0), cell(other, 0), cell(ratio, 2));
 }
 
-/// Converts a picture, and returns the time in milliseconds and the new picture.
-fn convert(node: &TestNode, to: &str, picture: &[u8]) -> (f64, Vec<u8>) {
+/// Converts an image, and returns the time in milliseconds and the new image.
+fn convert(node: &TestNode, to: &str, image: &[u8]) -> (f64, Vec<u8>) {
     let line = format!("POST /v1/slices?workload=media&no_cache=true&arg={to}");
     let began = Instant::now();
-    let answer = node.request(&line, &[("accept", "image/*")], picture);
+    let response = node.request(&line, &[("accept", "image/*")], image);
     let time = began.elapsed().as_secs_f64() * 1000.0;
-    assert_eq!(answer.status(), 200, "{}", answer.text());
-    (time, answer.body)
+    assert_eq!(response.status(), 200, "{}", response.text());
+    (time, response.body)
 }
 
 /// Runs jobs until the node has compiled the converter with the optimising compiler.
-fn wait_for_optimised_code(node: &TestNode, picture: &[u8]) {
+fn wait_for_optimised_code(node: &TestNode, image: &[u8]) {
     loop {
         let line = "POST /v1/slices?workload=media&no_cache=true&arg=jpg+8";
-        let engine =
-            node.post(line.split_once(' ').unwrap().1, picture).json()["observed"]["engine"]
-                .to_string();
+        let engine = node.post(line.split_once(' ').unwrap().1, image).json()["observed"]["engine"]
+            .to_string();
         if engine.contains("cranelift") {
             return;
         }

@@ -18,10 +18,10 @@ use std::time::Duration;
 
 use compute_host::sandbox::meter;
 
-use self::guest::{Guest, SETTINGS, Setting, processor_time};
+use self::guest::{Guest, SETTINGS, Setting, cpu_time};
 
 /// Number of runs of each setting. The best time counts, because every disturbance makes a run
-/// longer. All times are processor times, so other processes have little effect on them.
+/// longer. All times are CPU times, so other processes have little effect on them.
 const ROUNDS: usize = 15;
 
 /// Maximum cost of the meter relative to plain: as a geometric mean, and for any one kernel.
@@ -125,9 +125,9 @@ fn rewriting(kernels: &[(String, Vec<u8>)], is_timed: bool) {
         let mut best = Duration::MAX;
         let mut written = 0;
         for _ in 0..if is_timed { ROUNDS } else { 1 } {
-            let start = processor_time();
+            let start = cpu_time();
             written = modules.iter().map(|wasm| meter::rewrite(wasm).unwrap().len()).sum();
-            best = best.min(processor_time() - start);
+            best = best.min(cpu_time() - start);
         }
         if is_timed {
             let rate = bytes as f64 / best.as_secs_f64() / 1e6;

@@ -1,5 +1,5 @@
 //! Cost of a module when it is added and started: the gate, the first addition, and a run from the
-//! store, beside compiling each time.
+//! store, compared with compiling each time.
 
 #[path = "common/large.rs"]
 mod large;

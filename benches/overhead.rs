@@ -1,5 +1,5 @@
-//! Overhead of a slice of 64 bytes: in the sandbox, through the runner, and beside them an empty
-//! task of tokio's `spawn_blocking`. No cache answers, and there is no store.
+//! Overhead of a slice of 64 bytes: in the sandbox, through the runner, and for comparison an empty
+//! task of tokio's `spawn_blocking`. Each cache misses, and there is no store.
 
 #[allow(dead_code, reason = "each bench uses a part of it")]
 mod common;

@@ -28,7 +28,7 @@ fn parallel(criterion: &mut Criterion) {
                 bencher.iter(|| {
                     let results =
                         stream::iter(0..SLICES).map(|_| runner.run(request())).buffer_unordered(64);
-                    runtime.block_on(results.for_each(async |answer| drop(answer.unwrap())));
+                    runtime.block_on(results.for_each(async |result| drop(result.unwrap())));
                 });
             });
         }

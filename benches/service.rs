@@ -59,7 +59,7 @@ fn slice(number: u64, bytes: usize) -> Vec<u8> {
     slice
 }
 
-/// Latencies of the answers.
+/// Latencies of the responses.
 struct Load {
     took: Vec<Duration>,
     seconds: f64,
@@ -125,7 +125,7 @@ impl Load {
 }
 
 async fn slices(is_test: bool) {
-    println!("\n| slices | connections | | median | 99 % |\n|---|---|---|---|---|");
+    println!("\n| slices | connections | | median | p99 |\n|---|---|---|---|---|");
     for (name, bytes, count) in [("64 B", SMALL, 40_000), ("1 MiB", LARGE, 2_000)] {
         for connections in [1, 32, 256] {
             let node = TestNode::start();
@@ -146,9 +146,9 @@ async fn slices(is_test: bool) {
     }
 }
 
-/// Compares guests in the node's process and in workers, in turns.
+/// Compares guests in the node's process and in workers, interleaved.
 async fn workers(is_test: bool) {
-    println!("\n| 64 B, a stored module | connections | | median | 99 % |\n|---|---|---|---|---|");
+    println!("\n| 64 B, a stored module | connections | | median | p99 |\n|---|---|---|---|---|");
     for round in 0..if is_test { 1 } else { 3 } {
         for isolation in ["none", "tenant"] {
             let node = TestNode::with_config(&format!("[sandbox]\nisolation = \"{isolation}\""));

@@ -1,16 +1,16 @@
-//! Process time of `node compute run` on one small slice, with a warm cache; beside it a process
-//! that does nothing. At the end, its processor time over that of `b3sum`, which the Debian package
-//! of this name has.
+//! Process time of `node compute run` on one small slice, with a warm cache; for comparison a
+//! process that does nothing. At the end, its CPU time divided by that of `b3sum`, which the Debian
+//! package of this name has.
 
-#[path = "common/processor_time.rs"]
-mod processor_time;
+#[path = "common/cpu_time.rs"]
+mod cpu_time;
 
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use criterion::{Criterion, criterion_group};
 
-use self::processor_time::{medians, processor_time};
+use self::cpu_time::{cpu_time, medians};
 
 const NODE: &str = env!("CARGO_BIN_EXE_node");
 
@@ -21,7 +21,7 @@ fn start(criterion: &mut Criterion) {
     for (name, program, arguments) in [
         ("true", "true", &[][..]),
         ("node --version", NODE, &["--version"]),
-        ("answered from the store", NODE, &["compute", "run", "transcode.slice"]),
+        ("served from the store", NODE, &["compute", "run", "transcode.slice"]),
         ("run again", NODE, &["compute", "run", "--no-cache", "transcode.slice"]),
     ] {
         group.bench_function(name, |bencher| {
@@ -37,12 +37,12 @@ fn run(directory: &Path, program: &str, arguments: &[&str]) {
     assert!(status.unwrap().success());
 }
 
-/// Compares the processor time with that of `b3sum`, in turns.
+/// Compares the CPU time with that of `b3sum`, interleaved.
 fn over_b3sum(runs: usize) {
     let directory = tempfile::tempdir().unwrap();
     std::fs::write(directory.path().join("transcode.slice"), "a slice").unwrap();
     let time = |program: &str, arguments: &[&str]| {
-        processor_time(Command::new(program).args(arguments).current_dir(directory.path()))
+        cpu_time(Command::new(program).args(arguments).current_dir(directory.path()))
     };
     let slice = "transcode.slice";
     let known = ["compute", "run", slice];
@@ -51,9 +51,8 @@ fn over_b3sum(runs: usize) {
         runs,
         [&mut || time("b3sum", &[slice]), &mut || time(NODE, &known), &mut || time(NODE, &again)],
     );
-    println!("\n| processor time of a small slice | | over b3sum |\n|---|---|---|");
-    for (name, time) in [("b3sum", b3sum), ("answered from the store", known), ("run again", again)]
-    {
+    println!("\n| CPU time of a small slice | | / b3sum |\n|---|---|---|");
+    for (name, time) in [("b3sum", b3sum), ("served from the store", known), ("run again", again)] {
         let (Some(time), Some(b3sum)) = (time, b3sum) else { continue };
         println!("| {name} | {time:.1} ms | {:.1} |", time / b3sum);
     }

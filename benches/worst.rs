@@ -1,7 +1,8 @@
 //! Worst cases, found by hill climbing. `gas` finds the most expensive unit of gas: three hundred
-//! kernels run in a loop, on return from a deep recursion, and beside others. The climb goes on
-//! from the most expensive ones. `gas` also measures starts. `wasi` measures the functions of WASI.
-//! `verify` finds the most expensive check over its run. Each name alone runs that part.
+//! kernels run in a loop, on return from a deep recursion, and combined with others. The search
+//! continues from the most expensive ones. `gas` also measures starts. `wasi` measures the
+//! functions of WASI. `verify` finds the most expensive check over its run. Each name alone runs
+//! that part.
 //!
 //! Aims: a unit takes at most eight times the cheapest unit, except where the deadline is the bound
 //! (docs/design/metering.md), and never more than 8 ns.

@@ -7,7 +7,7 @@ const KINDS = { proof: 0, module: 1, slice: 2, args: 3, environment: 4, asset: 5
 
 /**
  * The outcomes that an engine's message for a trap can stand for. The first match applies. V8,
- * SpiderMonkey and JavaScriptCore have different words, and sometimes one for two traps.
+ * SpiderMonkey and JavaScriptCore have different messages, and sometimes one for two traps.
  * @type {[RegExp, string][]}
  */
 const TRAPS = [
@@ -86,10 +86,10 @@ async function run(
     const at = host.receive(KINDS[kind], bytes.length);
     own(at, bytes.length).set(bytes);
   };
-  const answer = () => own(host.answer(), host.answer_len());
+  const response = () => own(host.response(), host.response_len());
   const ask = (/** @type {() => void} */ step) => {
     step();
-    return JSON.parse(new TextDecoder().decode(answer()));
+    return JSON.parse(new TextDecoder().decode(response()));
   };
 
   send('proof', files.proof);
@@ -111,7 +111,7 @@ async function run(
   let result;
   try {
     host.metered();
-    const module = await WebAssembly.compile(answer());
+    const module = await WebAssembly.compile(response());
     result = await start(module);
   } catch (error) {
     // The engine refuses the module, or has no memory left.
@@ -120,7 +120,7 @@ async function run(
   const seconds = (performance.now() - began) / 1000;
   if (result.outcome) {
     host.output();
-    result.output = answer().slice();
+    result.output = response().slice();
   }
   return { ...said, args: plan.args, seconds, ...result };
 
@@ -198,7 +198,7 @@ function message(/** @type {unknown} */ error) {
 }
 
 /**
- * Answers the requests of `verify`, in a worker. `port` is the worker's side of the connection.
+ * Handles the requests of `verify`, in a worker. `port` is the worker's side of the connection.
  * @param {{ postMessage(message: unknown, moved?: any[]): void, addEventListener(kind: 'message', listener: (event: any) => void): void }} port
  */
 export function serve(port) {

@@ -1,10 +1,10 @@
 /** The files of a job. What the proof does not need can be left out. */
 export interface Files {
-  /** A proof in one of its two forms, or the certificate of a quorum. */
+  /** A proof in one of its two formats, or the certificate of a quorum. */
   proof: Uint8Array;
   /** The input of the run. */
   slice?: Uint8Array;
-  /** The program in binary form. `transcode` and `inference` need none. */
+  /** The program in binary format. `transcode` and `inference` need none. */
   module?: Uint8Array;
   /** Arguments, as `--arg` gives them to a run. */
   args?: string[];

@@ -19,16 +19,16 @@ function compiled() {
 }
 
 /** @returns {Promise<{ send(message: unknown): void, stop(): void }>} */
-async function start(/** @type {(message: any) => void} */ answer, /** @type {(error: any) => void} */ fail) {
+async function start(/** @type {(message: any) => void} */ onMessage, /** @type {(error: any) => void} */ fail) {
   if (globalThis.Worker) {
     const worker = new Worker(new URL('./worker.js', import.meta.url), { type: 'module' });
-    worker.onmessage = ({ data }) => answer(data);
+    worker.onmessage = ({ data }) => onMessage(data);
     worker.onerror = fail;
     return { send: (message) => worker.postMessage(message), stop: () => worker.terminate() };
   }
   const { Worker: Thread } = await import('node:worker_threads');
   const thread = new Thread(new URL('./worker.js', import.meta.url), { resourceLimits: { stackSizeMb: STACK_MB } });
-  thread.on('message', answer).on('error', fail);
+  thread.on('message', onMessage).on('error', fail);
   return { send: (message) => thread.postMessage(message), stop: () => void thread.terminate() };
 }
 
@@ -47,7 +47,7 @@ export async function verify(files, { signal, onProgress, onRead } = {}) {
   try {
     return await new Promise((resolve, reject) => {
       signal?.addEventListener('abort', () => reject(signal.reason), { once: true });
-      const answer = (/** @type {any} */ message) => {
+      const onMessage = (/** @type {any} */ message) => {
         if (message.verdict) resolve(message.verdict);
         else if (message.read) onRead?.(message.read);
         else onProgress?.(message.share);
@@ -55,7 +55,7 @@ export async function verify(files, { signal, onProgress, onRead } = {}) {
       // A worker that dies, or cannot start, says nothing about the proof.
       const fail = (/** @type {any} */ error) =>
         resolve({ verdict: 'unverifiable', why: `this engine ended the run: ${error.message}` });
-      start(answer, fail).then((started) => {
+      start(onMessage, fail).then((started) => {
         worker = started;
         // The caller has given up while the worker started, and nobody else would end it.
         if (signal?.aborted) worker.stop();

@@ -88,7 +88,7 @@ fn by_hand(name: &str) -> Option<Chain> {
         "select_typed" => {
             (format!("{x} local.get $y_i32 {x} select (result i32) local.set $x_i32"), 1.0, true)
         }
-        // Processors eliminate a single pair of them.
+        // CPUs eliminate a single pair of them.
         "global.get" | "global.set" => {
             (format!("{x} global.set $g global.get $g local.set $x_i32"), 2.0, false)
         }

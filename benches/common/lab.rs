@@ -129,7 +129,7 @@ impl Guests {
 
 /// Returns the CPU time of this thread in ns.
 pub fn cpu_ns() -> f64 {
-    // The kernel brings it up to date when the thread gives up the processor.
+    // The kernel brings it up to date when the thread gives up the CPU.
     std::thread::sleep(Duration::from_micros(50));
     let times = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap();
     times.split(' ').next().unwrap().parse().unwrap()
@@ -141,31 +141,31 @@ pub struct Bare {
     is_timed: bool,
 }
 
-/// An instance with a function of a number of turns.
+/// An instance with a function of a number of iterations.
 struct Loop {
     store: Store<()>,
     run: TypedFunc<i32, i32>,
 }
 
 impl Loop {
-    fn time(&mut self, turns: i32) -> Duration {
+    fn time(&mut self, iterations: i32) -> Duration {
         let start = Instant::now();
-        self.run.call(&mut self.store, turns).unwrap();
+        self.run.call(&mut self.store, iterations).unwrap();
         start.elapsed()
     }
 
-    /// How many turns a reading has.
-    fn turns(&mut self) -> i32 {
-        let mut turns = 16;
-        while self.time(turns) < READING && turns < 1 << 26 {
-            turns *= 2;
+    /// How many iterations a reading has.
+    fn iterations(&mut self) -> i32 {
+        let mut iterations = 16;
+        while self.time(iterations) < READING && iterations < 1 << 26 {
+            iterations *= 2;
         }
-        turns
+        iterations
     }
 }
 
 impl Bare {
-    /// With `is_timed` unset, everything runs for one turn.
+    /// With `is_timed` unset, everything runs for one iteration.
     pub fn new(is_timed: bool) -> Self {
         let mut config = Config::new();
         config
@@ -183,7 +183,7 @@ impl Bare {
     }
 
     /// Returns the time of one iteration of an empty loop.
-    pub fn turn_ns(&self) -> f64 {
+    pub fn iteration_ns(&self) -> f64 {
         self.least(&mut self.of(&bare("", 0)))
     }
 
@@ -217,20 +217,20 @@ impl Bare {
         if self.is_timed { BARE_READINGS } else { 1 }
     }
 
-    /// By how much a turn of one loop takes longer than one of the other.
+    /// By how much an iteration of one loop takes longer than one of the other.
     fn difference(&self, less: &mut Loop, more: &mut Loop) -> f64 {
-        let turns = if self.is_timed { more.turns() } else { 1 };
+        let iterations = if self.is_timed { more.iterations() } else { 1 };
         let mut best = [Duration::MAX; 2];
         for _ in 0..self.readings() {
-            best = [best[0].min(less.time(turns)), best[1].min(more.time(turns))];
+            best = [best[0].min(less.time(iterations)), best[1].min(more.time(iterations))];
         }
-        (best[1].as_secs_f64() - best[0].as_secs_f64()) * 1e9 / f64::from(turns)
+        (best[1].as_secs_f64() - best[0].as_secs_f64()) * 1e9 / f64::from(iterations)
     }
 
     fn least(&self, guest: &mut Loop) -> f64 {
-        let turns = if self.is_timed { guest.turns() } else { 1 };
-        let best = (0..self.readings()).map(|_| guest.time(turns)).min().unwrap_or_default();
-        best.as_secs_f64() * 1e9 / f64::from(turns)
+        let iterations = if self.is_timed { guest.iterations() } else { 1 };
+        let best = (0..self.readings()).map(|_| guest.time(iterations)).min().unwrap_or_default();
+        best.as_secs_f64() * 1e9 / f64::from(iterations)
     }
 
     fn cold(&self) -> f64 {
@@ -242,8 +242,8 @@ impl Bare {
             round()
         );
         let mut guest = self.of(&setting("", COLD_PAGES, &functions));
-        let turns = if self.is_timed { COLD_LINES as i32 } else { 1 };
-        guest.time(turns).as_secs_f64() * 1e9 / f64::from(turns)
+        let iterations = if self.is_timed { COLD_LINES as i32 } else { 1 };
+        guest.time(iterations).as_secs_f64() * 1e9 / f64::from(iterations)
     }
 
     fn new_page(&self) -> f64 {
@@ -365,7 +365,7 @@ fn setting(imports: &str, pages: u32, functions: &str) -> String {
     )
 }
 
-/// A module whose loop has `code` so many times in each turn.
+/// A module whose loop has `code` so many times in each iteration.
 fn bare(code: &str, times: usize) -> String {
     let (locals, begin) = operands();
     let body = format!("{code}\n").repeat(times);

@@ -50,7 +50,7 @@ pub fn warm_runner(runtime: &tokio::runtime::Runtime, jobs: usize) -> WorkloadRu
     runner
 }
 
-/// Returns a request with new content, so that no cache answers it.
+/// Returns a request with new content, so that it misses each cache.
 pub fn fresh(bytes: usize) -> RunRequest {
     static NEXT: AtomicU64 = AtomicU64::new(0);
     let mut content = vec![0; bytes];

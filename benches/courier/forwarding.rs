@@ -34,7 +34,7 @@ impl Forwarder for Timed {
 
 pub fn measure(bundles: u64) {
     println!(
-        "\n| {CONCURRENCY} at once, 4 KiB | receipts | median | 99 % | worst \
+        "\n| {CONCURRENCY} at once, 4 KiB | receipts | median | p99 | worst \
         |\n|---|---|---|---|---|"
     );
     let directory = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Soak test: all attacks at once beside a well-behaved token, for a given time, and a minute's
+//! Soak test: all attacks at once against a well-behaved token, for a given time, and a minute's
 //! rest.
 
 use std::sync::Arc;
@@ -21,7 +21,7 @@ pub async fn soak(time: Duration) {
     let mut client = client_of(&node, &good).await;
     run_slices(&mut client, BATCH / 10).await;
     println!(
-        "| after | requests by the other | refused | median, 99 % | resident | threads | files | \
+        "| after | requests by the other | refused | median, p99 | resident | threads | files | \
         children |"
     );
     println!("|---|---|---|---|---|---|---|---|");

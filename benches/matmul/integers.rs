@@ -1,17 +1,17 @@
-//! Products of integers: the host's kernels, a guest that calls `matmul_i8`, and a guest that does
-//! the same with the vectors of WebAssembly.
+//! Quantized matrix multiplication: the host's kernels, a guest that calls `matmul_i8`, and a guest
+//! that does the same with WebAssembly SIMD.
 
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use compute_host::sandbox::product::integers::{GROUP, IntegerKernel, IntegerProducts};
+use compute_host::sandbox::matmul::integers::{GROUP, IntegerKernel, IntegerProducts};
 
-use super::guest::processor_time;
+use super::guest::cpu_time;
 use super::{Guests, print_row};
 
-/// Groups in a row, rows, and vectors, as in a model of 135 million weights: one word, its scores,
+/// Groups in a row, rows, and vectors, as in a model of 135 million weights: one token, its logits,
 /// and a prompt. The weights of the scores fit in no cache.
-const SIDES: [[usize; 3]; 4] = [[9, 1_536, 1], [9, 49_152, 1], [9, 1_536, 8], [9, 1_536, 64]];
+const DIMENSIONS: [[usize; 3]; 4] = [[9, 1_536, 1], [9, 49_152, 1], [9, 1_536, 8], [9, 1_536, 64]];
 
 /// Times as many products as the tiles have, because the guests first fill their memory.
 const WORK_FACTOR: usize = 8;
@@ -32,16 +32,16 @@ pub fn print(work: usize, rounds: usize) {
     let names: String = kernels.iter().map(|kernel| format!(" {} |", kernel.name())).collect();
     println!("\n| 10^9 products a second |{names} guest with the host | guest alone | ratio |");
     println!("|---|{}---|---|---|", "---|".repeat(kernels.len()));
-    for sides @ [groups, rows, vectors] in SIDES {
+    for dimensions @ [groups, rows, vectors] in DIMENSIONS {
         let products = GROUP * groups * rows * vectors;
         let calls = (WORK_FACTOR * work / products).max(1);
         let call = [groups, WEIGHTS, SCALES, rows, VECTORS, VECTOR_SCALES, vectors, PRODUCTS]
             .map(|value| format!("i32.const {value} "));
-        let calling = module(&format!("{} call $matmul", call.concat()), sides, calls);
-        let guests = Guests::new(&calling, &module(&own_product(sides), sides, calls));
+        let calling = module(&format!("{} call $matmul", call.concat()), dimensions, calls);
+        let guests = Guests::new(&calling, &module(&own_product(dimensions), dimensions, calls));
         let mut best = vec![Duration::MAX; kernels.len() + 2];
         for _ in 0..rounds {
-            let hosts = kernels.iter().map(|kernel| multiply(*kernel, sides, calls));
+            let hosts = kernels.iter().map(|kernel| multiply(*kernel, dimensions, calls));
             let times = hosts.chain([guests.time(&guests.calling), guests.time(&guests.own)]);
             best = best.iter().zip(times).map(|(best, time)| time.min(*best)).collect();
         }
@@ -51,19 +51,19 @@ pub fn print(work: usize, rounds: usize) {
 }
 
 /// Returns the time of a kernel without a guest.
-fn multiply(kernel: IntegerKernel, sides: [usize; 3], calls: usize) -> Duration {
-    let [groups, rows, vectors] = sides;
+fn multiply(kernel: IntegerKernel, dimensions: [usize; 3], calls: usize) -> Duration {
+    let [groups, rows, vectors] = dimensions;
     let bytes = |count: usize| vec![BYTE; count];
     let (weights, scales) = (bytes(rows * groups * GROUP), bytes(rows * groups * 4));
     let (numbers, vector_scales) = (bytes(vectors * groups * 2 * GROUP), bytes(vectors * 4));
     let mut result = vec![0; rows * vectors * 4];
-    let start = processor_time();
+    let start = cpu_time();
     for _ in 0..calls {
-        let mut products = IntegerProducts::new(kernel, sides).unwrap();
+        let mut products = IntegerProducts::new(kernel, dimensions).unwrap();
         products.multiply((&weights, &scales), (&numbers, &vector_scales));
         products.write(&mut result);
     }
-    processor_time() - start
+    cpu_time() - start
 }
 
 /// Returns a guest that runs `code` so many times.

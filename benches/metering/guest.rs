@@ -53,7 +53,7 @@ struct Host {
 
 pub struct Run {
     pub output: Vec<u8>,
-    /// Processor time of the thread.
+    /// CPU time of the thread.
     pub time: Duration,
     pub gas: u64,
 }
@@ -99,7 +99,7 @@ impl<'a> Guest<'a> {
             store.set_epoch_deadline(1 << 40);
         }
         let instance = self.linker.instantiate(&mut store, &self.module).unwrap();
-        let start = processor_time();
+        let start = cpu_time();
         let (code, left) = if self.setting.metered {
             let run = instance.get_typed_func::<i64, (i32, i64)>(&mut store, "run").unwrap();
             let (code, state) = run.call(&mut store, MeterState::BEGIN.to_i64()).unwrap();
@@ -114,15 +114,15 @@ impl<'a> Guest<'a> {
             let run = instance.get_typed_func::<(), i32>(&mut store, "run").unwrap();
             (run.call(&mut store, ()).unwrap(), 0)
         };
-        let time = processor_time() - start;
+        let time = cpu_time() - start;
         assert_eq!(code, 0, "a kernel ends well");
         let Host { output, granted } = store.into_data();
         Run { output, time, gas: granted.wrapping_sub(left as u64) }
     }
 }
 
-/// Returns the thread's processor time. Time in which another thread runs does not count.
-pub fn processor_time() -> Duration {
+/// Returns the thread's CPU time. Time in which another thread runs does not count.
+pub fn cpu_time() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }

@@ -17,7 +17,7 @@ const RATIO_AIM: f64 = 1.5;
 const SECONDS_AIM: f64 = 1.0;
 
 const NODE: &str = env!("CARGO_BIN_EXE_node");
-/// Enough to be measured beside the start of two processes. Each loop runs until it is spent.
+/// Enough to be measured despite the start of two processes. Each loop runs until it is spent.
 const GAS: &str = "400000000";
 const ALONE_STEP: usize = 9;
 const STARTS: usize = 3;

@@ -28,8 +28,8 @@ const NS_MIN: f64 = 4e6;
 const SHARE_MIN: f64 = 0.5;
 const READINGS: usize = 4;
 
-/// Most turns of a loop, and of one that leaves an entry in a directory each time.
-const TURNS_MAX: usize = 4_000_000;
+/// Most iterations of a loop, and of one that leaves an entry in a directory each time.
+const ITERATIONS_MAX: usize = 4_000_000;
 const ENTRIES_MAX: usize = 60_000;
 
 /// Files in the archive that the guest finds, and the length of each. A call that changes one can
@@ -127,11 +127,11 @@ impl Texts {
     }
 }
 
-/// Returns a guest that makes the calls of `setup` once, and then those of `turn` as often as its
-/// first asset has bytes.
-fn guest(setup: &str, turn: &str) -> String {
+/// Returns a guest that makes the calls of `setup` once, and then those of `iteration` as often as
+/// its first asset has bytes.
+fn guest(setup: &str, iteration: &str) -> String {
     let mut texts = Texts::default();
-    let (setup, turn) = (texts.code(setup), texts.code(turn));
+    let (setup, iteration) = (texts.code(setup), texts.code(iteration));
     let names: String = ENDS
         .iter()
         .map(|(_, end, letter)| {
@@ -169,19 +169,19 @@ fn guest(setup: &str, turn: &str) -> String {
             (i32.store offset=65560 (i32.mul (local.get $n) (i32.const 48)) (i32.const 1))
             (local.set $n (i32.add (local.get $n) (i32.const 1)))
             (br_if $again (i32.lt_u (local.get $n) (i32.const 4096)))))))
-        (func (export "_start") (local $i i32) (local $n i32) (local $turns i32)
+        (func (export "_start") (local $i i32) (local $n i32) (local $iterations i32)
           (local $cookie i64) (local $group i64)
           {setup}
-          (local.set $turns (i32.wrap_i64 (call $asset_len (i32.const 0))))
+          (local.set $iterations (i32.wrap_i64 (call $asset_len (i32.const 0))))
           (loop $next
             (local.set $n (i32.rem_u (i32.mul (local.get $i) (i32.const 7919)) (i32.const 59000)))
             (local.set $cookie (i64.extend_i32_u (i32.add (local.get $n) (i32.const 200))))
             (local.set $group (i64.extend_i32_u
               (i32.shl (i32.and (local.get $i) (i32.const 15)) (i32.const 18))))
             (call $number (local.get $n))
-            {turn}
+            {iteration}
             (local.set $i (i32.add (local.get $i) (i32.const 1)))
-            (br_if $next (i32.lt_u (local.get $i) (local.get $turns))))))"#,
+            (br_if $next (i32.lt_u (local.get $i) (local.get $iterations))))))"#,
         imports(),
         texts.data,
         ends[0],
@@ -225,8 +225,8 @@ impl Readings {
         }
     }
 
-    /// Returns the ns and the gas of a run with so many turns.
-    fn run(&self, program: &Program, turns: usize, setup: &str) -> (f64, f64) {
+    /// Returns the ns and the gas of a run with so many iterations.
+    fn run(&self, program: &Program, iterations: usize, setup: &str) -> (f64, f64) {
         let text: &[u8] = if setup == "short-texts" { b"x\0" } else { b"x" };
         let slice = if setup == "long-slice" { &self.long_slice } else { &self.slice };
         let texts = |bytes: usize| text.repeat(bytes / text.len());
@@ -239,7 +239,7 @@ impl Readings {
             let input = slice.open(&self.threads, &AtomicU64::new(0)).unwrap();
             let work = Invocation {
                 args: texts(ARGS_BYTES).into(),
-                assets: [Asset::new(vec![0; turns]), self.tree.clone()].into(),
+                assets: [Asset::new(vec![0; iterations]), self.tree.clone()].into(),
                 world: WorldStart { settings: Arc::new(settings.clone()), random_key: None },
                 ..Invocation::new(Box::new(input), Limits { gas: 1 << 40, ..Limits::DEFAULT })
             };
@@ -255,26 +255,26 @@ impl Readings {
             .unwrap()
     }
 
-    /// Returns the time of a unit of gas in ns. Runs with few and with many turns differ by the
-    /// measured calls alone.
-    fn ns_per_gas(&self, setup: &str, turn: &str) -> f64 {
+    /// Returns the time of a unit of gas in ns. Runs with few and with many iterations differ by
+    /// the measured calls alone.
+    fn ns_per_gas(&self, setup: &str, iteration: &str) -> f64 {
         let (_, before) = SETUPS.iter().find(|(name, _)| *name == setup).expect(setup);
-        let wasm = wat::parse_str(guest(before, turn)).unwrap();
+        let wasm = wat::parse_str(guest(before, iteration)).unwrap();
         let program = self.sandbox.compile(&Admitted::new(wasm).unwrap()).unwrap();
-        let turns_max = match turn {
-            turn if turn.contains("NAME:5") => PACKED_FILES,
-            turn if turn.contains("$number (local.get $i)") => ENTRIES_MAX,
-            _ => TURNS_MAX,
+        let iterations_max = match iteration {
+            iteration if iteration.contains("NAME:5") => PACKED_FILES,
+            iteration if iteration.contains("$number (local.get $i)") => ENTRIES_MAX,
+            _ => ITERATIONS_MAX,
         };
         let (few_ns, few_gas) = self.run(&program, 1, setup);
-        let mut turns = if self.is_timed { 20 } else { 2 };
+        let mut iterations = if self.is_timed { 20 } else { 2 };
         loop {
-            let (ns, gas) = self.run(&program, turns, setup);
+            let (ns, gas) = self.run(&program, iterations, setup);
             let is_measured = ns - few_ns > NS_MIN.max(SHARE_MIN * ns);
-            if is_measured || turns == turns_max || !self.is_timed {
+            if is_measured || iterations == iterations_max || !self.is_timed {
                 return (ns - few_ns) / (gas - few_gas);
             }
-            turns = (turns * 20).min(turns_max);
+            iterations = (iterations * 20).min(iterations_max);
         }
     }
 }
@@ -286,11 +286,11 @@ pub fn measure(is_timed: bool) {
     let mut rows = Vec::new();
     for case in CASES.trim().lines() {
         let parts: Vec<&str> = case.split('|').map(str::trim).collect();
-        let [function, arguments, setup, turn] = parts[..] else { panic!("{case}") };
+        let [function, arguments, setup, iteration] = parts[..] else { panic!("{case}") };
         if function != "input_read" && !function.starts_with(&selected) {
             continue;
         }
-        let ns = with_guest_stack(|| readings.ns_per_gas(setup, turn)).unwrap();
+        let ns = with_guest_stack(|| readings.ns_per_gas(setup, iteration)).unwrap();
         rows.push((function, arguments, ns));
     }
     let is_expected = |name: &str| name != "proc_exit" && name.starts_with(&selected);

@@ -1,4 +1,4 @@
-//! Base: the ground on which each subject stands. Nothing here knows a job or a bundle.
+//! Base: the building blocks that all subjects share. Nothing here knows a job or a bundle.
 //!
 //! `storage` has the parts from which each store is built, `key` the node's keys, `private_file`
 //! the rules for files that others must not read, and `shares` those for what clients share. The
@@ -18,7 +18,7 @@ pub mod pace;
 pub mod http_client;
 pub mod shares;
 pub mod tenant;
-pub mod turns;
+pub mod round_robin;
 pub mod semaphore;
 pub mod process;
 pub mod private_file;

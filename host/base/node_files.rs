@@ -1,5 +1,5 @@
 //! Files of nodes: keys, tokens, proofs, and the data of others. They never enter a job or a
-//! message, because a guest is a stranger's code, and could write them to its output.
+//! message, because a guest is untrusted code, and could write them to its output.
 //!
 //! Many paths can lead to one file. So `NodeFiles` recognises a file
 //! 1. by the directories above it. The kernel knows the path of an open file, whatever links led
@@ -160,7 +160,7 @@ impl NodeFiles {
             "server.key" | "server.conf" => is_secret_at(&directory.join("node.access")),
             "state" => self.is_data_directory(directory),
             name => {
-                // A damaged board is moved aside under another ending.
+                // A damaged board is moved aside under another extension.
                 (DATA.contains(&name) || name.starts_with("price_board."))
                     && self.is_data_directory(directory)
             }

@@ -1,10 +1,11 @@
-//! Pace of a transfer: how long the next bytes may take. Both ends of a connection use the same
-//! rule, so neither waits in vain for the other. This module has no clock: the caller passes times.
+//! Minimum rate of a transfer: how long the next bytes may take. Both ends of a connection use the
+//! same rule, so neither waits in vain for the other. This module has no clock: the caller passes
+//! times.
 
 use std::time::Duration;
 
 /// Most bytes that a sender has handed over while none of them has arrived: a piece of the body,
-/// and the buffers of the client and of the system on a slow line.
+/// and the buffers of the client and of the system on a slow link.
 const UNDER_WAY_BYTES_MAX: u64 = 512 << 10;
 
 /// Minimum rate of a body, so that a slow peer cannot hold resources without a limit.
@@ -27,8 +28,8 @@ impl Pace {
     };
 
     /// Limits for bundles between nodes. A phone without a better network than GSM sends some 2
-    /// KiB/s. After a loss on a satellite line, TCP may wait for many seconds. The sender is a peer
-    /// that has signed its request, and a slow one occupies only its own share of the places.
+    /// KiB/s. After a loss on a satellite link, TCP may wait for many seconds. The sender is a peer
+    /// that has signed its request, and a slow one occupies only its own share of the slots.
     pub const DELIVERY: Self = Self {
         pause_max: Duration::from_secs(30),
         begin: Duration::from_secs(30),
@@ -43,10 +44,11 @@ impl Pace {
     }
 
     /// Returns how long the sender of a body of `bytes` bytes waits until it can hand over more of
-    /// them or gets the response. `answer` is its limit for a response to a request without a body.
-    /// If `answer` is at least [`Pace::begin`], the sender never gives up before the receiver does.
-    pub fn sender_wait(self, answer: Duration, bytes: u64) -> Duration {
-        answer.saturating_add(self.time_for(bytes.min(UNDER_WAY_BYTES_MAX)))
+    /// them or gets the response. `timeout` is its limit for a response to a request without a
+    /// body. If `timeout` is at least [`Pace::begin`], the sender never gives up before the
+    /// receiver does.
+    pub fn sender_wait(self, timeout: Duration, bytes: u64) -> Duration {
+        timeout.saturating_add(self.time_for(bytes.min(UNDER_WAY_BYTES_MAX)))
     }
 }
 
@@ -81,7 +83,7 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    /// Sends `bytes` over a line that delivers `rate` bytes a second, and after each `every` bytes
+    /// Sends `bytes` over a link that delivers `rate` bytes a second, and after each `every` bytes
     /// stands still for `pause`. Fails with the number of received bytes if the receiver gives up.
     fn receive(pace: Pace, bytes: u64, rate: u64, every: u64, pause: Duration) -> Result<(), u64> {
         const PACKET: u64 = 512;
@@ -95,7 +97,7 @@ mod tests {
             if wait > budget.next() {
                 return Err(received);
             }
-            // The sender's side of the same wait: it began when the line took the last bytes.
+            // The sender's side of the same wait: it began when the link took the last bytes.
             assert!(wait <= pace.sender_wait(pace.begin, bytes), "the sender gives up first");
             budget.spend(wait, packet);
             received += packet;
@@ -127,20 +129,20 @@ mod tests {
     #[test]
     fn bytes_add_time_up_to_the_initial_budget() {
         let (seconds, pace) = (Duration::from_secs, Pace::NETWORK);
-        let mut patience = TimeBudget::new(pace);
-        assert_eq!(patience.next(), seconds(10), "no pause is longer");
-        patience.spend(seconds(0), 1 << 40);
+        let mut budget = TimeBudget::new(pace);
+        assert_eq!(budget.next(), seconds(10), "no pause is longer");
+        budget.spend(seconds(0), 1 << 40);
         // An eighth of the lowest rate.
         for left in [30.0 - 7.0, 30.0 - 14.0, 30.0 - 21.0, 30.0 - 28.0] {
-            patience.spend(seconds(8), 16 << 10);
-            assert_eq!(patience.left, Duration::from_secs_f64(left));
+            budget.spend(seconds(8), 16 << 10);
+            assert_eq!(budget.left, Duration::from_secs_f64(left));
         }
-        assert_eq!(patience.next(), seconds(2));
+        assert_eq!(budget.next(), seconds(2));
         // A transfer at exactly the lowest rate may continue.
-        (0..100).for_each(|_| patience.spend(seconds(1), 16 << 10));
-        assert_eq!(patience.next(), seconds(2));
-        patience.spend(seconds(9), 1);
-        assert_eq!(patience.next(), Duration::from_secs(1) / (16 << 10));
+        (0..100).for_each(|_| budget.spend(seconds(1), 16 << 10));
+        assert_eq!(budget.next(), seconds(2));
+        budget.spend(seconds(9), 1);
+        assert_eq!(budget.next(), Duration::from_secs(1) / (16 << 10));
         assert_eq!(pace.time_for(u64::MAX).as_secs(), u64::MAX >> 14, "any length adds some time");
     }
 

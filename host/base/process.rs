@@ -70,8 +70,8 @@ pub fn connections_max(files_max: u64) -> Result<u64, ProcessError> {
     Ok(available - (available / 2).min(FILES_OF_BODIES_MAX))
 }
 
-/// Returns the number of cores that this process may use. The system is asked once, because its
-/// answer is in several files.
+/// Returns the number of cores that this process may use. The value is cached, because it is read
+/// from several files.
 pub fn cores() -> usize {
     static CORES: OnceLock<usize> = OnceLock::new();
     *CORES.get_or_init(|| std::thread::available_parallelism().map_or(1, usize::from))

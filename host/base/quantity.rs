@@ -1,5 +1,5 @@
 //! Quantities as people write them: sizes, counts, durations and times. The command line, the
-//! config and requests all read them here, so each takes the same forms.
+//! config and requests all read them here, so each accepts the same formats.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_size_has_the_forms_of_memory() {
+    fn a_size_has_the_units_of_memory() {
         for (text, bytes) in [
             ("65536", 65_536),
             ("64KiB", 65_536),
@@ -263,7 +263,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(256))]
 
         #[test]
-        fn each_number_is_read_in_each_form(number in any::<u64>(), spaces in " {0,3}") {
+        fn each_number_is_read_in_each_format(number in any::<u64>(), spaces in " {0,3}") {
             let grouped = number.to_string().chars().map(String::from).collect::<Vec<_>>().join("_");
             for text in [number.to_string(), grouped, format!("{number}e0")] {
                 let text = format!("{spaces}{text}{spaces}");

@@ -7,8 +7,8 @@ use std::sync::{Arc, mpsc};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
+use crate::round_robin::RoundRobin;
 use crate::shares::{Owner, Shares};
-use crate::turns::Turns;
 
 /// A number of permits, and the queue of callers that wait for one.
 pub struct FairSemaphore<K: Owner>(Arc<SemaphoreShared<K>>);
@@ -23,7 +23,7 @@ struct SemaphoreState<K: Owner> {
     in_use: usize,
     /// Number of permits of each owner that holds some.
     held: HashMap<K, usize>,
-    waiting: Turns<K, OnPermit<K>>,
+    waiting: RoundRobin<K, OnPermit<K>>,
     /// Callers in the queue, counted by the rule of [`Shares`].
     queued: Shares<K>,
 }
@@ -65,7 +65,7 @@ impl<K: Owner + Send + 'static> FairSemaphore<K> {
         let state = SemaphoreState {
             in_use: 0,
             held: HashMap::new(),
-            waiting: Turns::default(),
+            waiting: RoundRobin::default(),
             queued: Shares::new(waiting_max),
         };
         Self(Arc::new(SemaphoreShared { permits, spare, state: Mutex::new(state) }))

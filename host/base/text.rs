@@ -1,4 +1,4 @@
-//! Text of people and for people: decodes the files that they write, and escapes strangers' text
+//! Text handling: decodes the files that users write, and escapes untrusted text
 //! that could control a terminal or a page.
 
 mod encoding;

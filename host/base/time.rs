@@ -15,7 +15,7 @@ pub fn unix_ms(time: SystemTime) -> u64 {
     millis(time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default())
 }
 
-/// Converts a duration, which is cut to the longest that fits.
+/// Converts a duration, and saturates at the longest that fits.
 pub fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

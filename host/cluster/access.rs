@@ -45,7 +45,7 @@ pub struct ClusterAccess {
 pub struct Login {
     /// Certificate of the authority for the servers' certificates, in PEM.
     pub authority: String,
-    /// The user's rights, as a JWT of NATS, and the secret of its key.
+    /// The user's permissions, as a JWT of NATS, and the secret of its key.
     pub jwt: String,
     pub seed: String,
     /// The secret that signs invitations. Only nodes that accept slices have it.
@@ -102,7 +102,7 @@ impl ClusterAccess {
 
     /// Returns the one line of the file.
     pub fn to_line(&self) -> String {
-        serde_json::to_string(self).expect("an access has a form in JSON") + "\n"
+        serde_json::to_string(self).expect("an access serializes to JSON") + "\n"
     }
 }
 

@@ -1,4 +1,4 @@
-//! `node cluster`: commands that make a cluster, and ask or change that of the running node.
+//! `node cluster`: commands that make a cluster, and show or change that of the running node.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use super::access::ClusterAccess;
 use super::connection::ClusterAddress;
 use super::fleet::WaitingSlices;
 use super::setup::{CERTIFICATE_FILE, KEY_FILE, NewCluster, invite};
-use super::status::{ClusterAnswer, ClusterRequest, ClusterStatus};
+use super::status::{ClusterRequest, ClusterResponse, ClusterStatus};
 use crate::base::private_file;
 use crate::base::program;
 use crate::base::quantity::counts;
@@ -114,14 +114,14 @@ pub fn main(
             open()?.call(&ClusterRequest::Readmit(owner))?;
         }
         ClusterCommand::Status { json } => {
-            if let ClusterAnswer::Status(status) = open()?.call(&ClusterRequest::Status)? {
+            if let ClusterResponse::Status(status) = open()?.call(&ClusterRequest::Status)? {
                 let text =
                     if json { serde_json::to_string(&status)? + "\n" } else { text(&status) };
                 print(text.as_bytes())?;
             }
         }
         ClusterCommand::Why { task } => {
-            if let ClusterAnswer::Why(reasons) = open()?.call(&ClusterRequest::Why(task))? {
+            if let ClusterResponse::Why(reasons) = open()?.call(&ClusterRequest::Why(task))? {
                 let lines = reasons.iter().map(|reason| printable(reason) + "\n");
                 print(lines.collect::<String>().as_bytes())?;
             }

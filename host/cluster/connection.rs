@@ -24,7 +24,7 @@ use super::connection_log::ConnectionLog;
 use super::diagnosis::{self, Protection, ServerDescription};
 use super::message::MESSAGE_BYTES_MAX;
 
-/// Interval between checks that the server still answers. Two missed ones break the connection.
+/// Interval between checks that the server still replies. Two missed ones break the connection.
 const PING_EVERY: Duration = Duration::from_secs(5);
 
 /// Longest time between two attempts to connect.
@@ -37,7 +37,7 @@ const SEND_WAIT: Duration = Duration::from_secs(5);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// Messages of one subscription that wait for this program. Further ones are dropped, and their
-/// senders get no answer. A member of an owner asks for 32 contents at once.
+/// senders get no reply. A member of an owner asks for 32 contents at once.
 const WAITING_MAX: usize = 1_024;
 
 /// The servers of a cluster, such as `nats://127.0.0.1:4222`. Several are separated by commas.
@@ -114,9 +114,9 @@ impl ClusterAddress {
 #[error("cannot use the cluster's server: {0}")]
 pub struct ConnectionError(pub String);
 
-/// The reason why nobody answered.
+/// The reason why nobody replied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NoAnswer {
+pub enum NoReply {
     /// Nobody listens at the subject.
     NoListener,
     TimedOut,
@@ -143,7 +143,7 @@ pub struct ServerLogin {
     pub sign: Sign,
 }
 
-/// The answer to the challenge of a server.
+/// The response to the challenge of a server.
 pub struct SignedLogin {
     pub jwt: String,
     pub signature: Vec<u8>,
@@ -163,7 +163,7 @@ pub struct Listener(Subscriber);
 
 impl Connection {
     /// Connects to the servers, now or as soon as one of them can be reached. `owner` is a part of
-    /// the subjects at which answers come, so that other owners cannot listen there.
+    /// the subjects at which replies come, so that other owners cannot listen there.
     pub async fn open(
         servers: &ClusterAddress,
         owner: &str,
@@ -245,7 +245,7 @@ impl Connection {
         self.server().map(|server| server.version)
     }
 
-    /// Sends a message to all who listen at `subject`. Nobody answers, and it may be lost.
+    /// Sends a message to all who listen at `subject`. Nobody replies, and it may be lost.
     pub async fn publish(&self, subject: String, bytes: Bytes) {
         self.send(subject.into(), bytes).await;
     }
@@ -262,29 +262,29 @@ impl Connection {
         }
     }
 
-    /// Sends a message, and returns the answer.
-    pub async fn ask(
+    /// Sends a message, and returns the reply.
+    pub async fn request(
         &self,
         subject: String,
         bytes: Bytes,
         wait: Duration,
-    ) -> Result<Bytes, NoAnswer> {
+    ) -> Result<Bytes, NoReply> {
         // The library's own limit begins when the connection takes the message.
         let request = Request::new().payload(bytes).timeout(None);
-        let answer = async {
+        let reply = async {
             self.opened().await;
             self.client.send_request(subject, request).await
         };
-        let answer = tokio::time::timeout(wait, answer).await.map_err(|_| NoAnswer::TimedOut)?;
-        answer.map(|answer| answer.payload).map_err(|error| match error.kind() {
-            RequestErrorKind::NoResponders => NoAnswer::NoListener,
-            RequestErrorKind::TimedOut => NoAnswer::TimedOut,
-            _ => NoAnswer::Failed,
+        let reply = tokio::time::timeout(wait, reply).await.map_err(|_| NoReply::TimedOut)?;
+        reply.map(|reply| reply.payload).map_err(|error| match error.kind() {
+            RequestErrorKind::NoResponders => NoReply::NoListener,
+            RequestErrorKind::TimedOut => NoReply::TimedOut,
+            _ => NoReply::Failed,
         })
     }
 
-    /// Answers a message. The answer may be lost.
-    pub async fn answer(&self, to: IncomingMessage, bytes: Bytes) {
+    /// Replies to a message. The reply may be lost.
+    pub async fn reply(&self, to: IncomingMessage, bytes: Bytes) {
         if let Some(reply) = to.reply {
             self.send(reply, bytes).await;
         }
@@ -296,7 +296,7 @@ impl Connection {
         let _ = tokio::time::timeout(SEND_WAIT, self.client.flush()).await;
     }
 
-    /// Listens at `subject`, in which `*` stands for one word.
+    /// Listens at `subject`, in which `*` matches one token.
     pub async fn listen(&self, subject: String) -> Result<Listener, ConnectionError> {
         let subscriber = tokio::time::timeout(SEND_WAIT, self.client.subscribe(subject)).await;
         subscriber.map_err(failed)?.map(Listener).map_err(failed)

@@ -13,8 +13,8 @@ use tokio::fs::OpenOptions;
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::Mutex;
 
-use super::connection::{Connection, NoAnswer};
-use super::message::{self, Answer, BatchId, MemberId, NodeId, PIECE_BYTES, Report};
+use super::connection::{Connection, NoReply};
+use super::message::{self, BatchId, MemberId, MessageReply, NodeId, PIECE_BYTES, Report};
 use super::store::StoreReader;
 use super::window::Window;
 use crate::digest::Digest;
@@ -26,11 +26,11 @@ const KEPT_BYTES_MAX: u64 = 256 << 20;
 /// Pieces of one content that are asked for at once.
 const PIECES_AT_ONCE: usize = 4;
 const PIECE_WAIT: Duration = Duration::from_secs(15);
-/// Times that a piece is asked for. The server promises no delivery: a question or its answer may
+/// Times that a piece is asked for. The server promises no delivery: a request or its reply may
 /// be lost when a connection breaks, or when too many wait.
 const ATTEMPTS: usize = 3;
 
-/// A fetch that was broken off by a kill goes on from there, within this time.
+/// A fetch that was interrupted by a kill resumes from there, within this time.
 const PART_EXPIRES_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 
 #[derive(Debug, thiserror::Error)]
@@ -110,9 +110,9 @@ impl Contents {
         if let Some(known) = self.kept.get(&digest) {
             return Ok(known);
         }
-        let (bytes, first) = match self.ask(from, digest, 0, false).await? {
-            (Answer::Piece { bytes }, piece) => (bytes, piece),
-            (Answer::Stored { bytes, address }, _) if bytes <= ASSETS_BYTES_MAX => {
+        let (bytes, first) = match self.request(from, digest, 0, false).await? {
+            (MessageReply::Piece { bytes }, piece) => (bytes, piece),
+            (MessageReply::Stored { bytes, address }, _) if bytes <= ASSETS_BYTES_MAX => {
                 match self.stored(&address, bytes, digest).await {
                     Ok(content) => return Ok(content),
                     Err(why) => {
@@ -181,30 +181,30 @@ impl Contents {
         content: Digest,
         offset: u64,
     ) -> Result<(u64, Bytes), FetchError> {
-        match self.ask(from, content, offset, true).await? {
-            (Answer::Piece { bytes }, piece) => Ok((bytes, piece)),
+        match self.request(from, content, offset, true).await? {
+            (MessageReply::Piece { bytes }, piece) => Ok((bytes, piece)),
             _ => Err(FetchError::Missing(content)),
         }
     }
 
     /// Asks the node for a content.
-    async fn ask(
+    async fn request(
         &self,
         from: ContentSource<'_>,
         content: Digest,
         offset: u64,
         is_direct: bool,
-    ) -> Result<(Answer, Bytes), FetchError> {
+    ) -> Result<(MessageReply, Bytes), FetchError> {
         let report = Report::Content { batch: from.batch, content, offset, is_direct };
         let (subject, report) =
             (from.node.report_subject(&self.member), message::encode(&report, &[]));
         for _ in 0..ATTEMPTS {
-            let answer = self.connection.ask(subject.clone(), report.clone(), PIECE_WAIT);
-            match self.window.pass(PIECE_BYTES, answer).await {
-                Err(NoAnswer::TimedOut) => {}
+            let reply = self.connection.request(subject.clone(), report.clone(), PIECE_WAIT);
+            match self.window.pass(PIECE_BYTES, reply).await {
+                Err(NoReply::TimedOut) => {}
                 Err(_) => break,
-                Ok(answer) => {
-                    return message::decode(answer).map_err(|_| FetchError::Missing(content));
+                Ok(reply) => {
+                    return message::decode(reply).map_err(|_| FetchError::Missing(content));
                 }
             }
         }

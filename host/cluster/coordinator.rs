@@ -2,7 +2,7 @@
 //! caller can ask that members of several owners agree. Some results are audited: this node runs
 //! the job too.
 //!
-//! No member learns what another one has answered, because nothing is told before all have answered
+//! No member learns the result of another one, because nothing is revealed before all have reported
 //! and each owner reads only its own subjects. So an owner cannot copy a result.
 
 mod quorum;
@@ -23,13 +23,13 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::access::ClusterAccess;
-use super::connection::{ClusterAddress, Connection, ConnectionError, IncomingMessage, NoAnswer};
+use super::active_owners::ActiveOwners;
+use super::connection::{ClusterAddress, Connection, ConnectionError, IncomingMessage, NoReply};
 use super::expelled::ExpelledOwners;
 use super::fleet::{Assignment, FleetState};
-use super::heard_owners::HeardOwners;
 use super::message::{
-    self, Answer, BatchHead, BatchId, BatchSlice, DISCOVER, HEARTBEATS, Heartbeat, MemberId,
-    MemberMessage, NodeId,
+    self, BatchHead, BatchId, BatchSlice, DISCOVER, HEARTBEATS, Heartbeat, MemberId, MemberMessage,
+    MessageReply, NodeId,
 };
 use super::referee::Referee;
 use super::sent_run::{MemberEnd, SHORT_BYTES, SentRun};
@@ -183,7 +183,7 @@ impl Coordinator {
         stop: impl Future<Output = ()>,
     ) -> Result<(), ConnectionError> {
         let mut heartbeats = self.connection.listen(HEARTBEATS.to_owned()).await?;
-        let (mut owners, mut refused, mut is_open) = (HeardOwners::default(), None, false);
+        let (mut owners, mut refused, mut is_open) = (ActiveOwners::default(), None, false);
         let mut check = tokio::time::interval(CHECK_EVERY);
         let mut stop = pin!(stop);
         loop {
@@ -215,7 +215,7 @@ impl Coordinator {
     async fn note_heartbeat(
         self: &Arc<Self>,
         received: &IncomingMessage,
-        owners: &mut HeardOwners,
+        owners: &mut ActiveOwners,
     ) {
         let Some(member) = MemberId::at_end_of(&received.subject) else { return };
         if !owners.count_beat(&member.owner) {
@@ -225,8 +225,8 @@ impl Coordinator {
             Ok((heartbeat, _)) if heartbeat.profile == profile().digest() => {
                 let (owner, price) = (member.owner.clone(), heartbeat.price);
                 // Its first batch comes later, and so do its reports.
-                if self.hear_reports(&owner, owners).await.is_err() {
-                    // The connection hangs. The member will be heard again.
+                if self.receive_reports(&owner, owners).await.is_err() {
+                    // The connection hangs. The member's next heartbeat retries.
                     return;
                 }
                 let mut fleet = self.fleet.lock();
@@ -250,7 +250,7 @@ impl Coordinator {
         }
     }
 
-    async fn check(&self, owners: &mut HeardOwners) {
+    async fn check(&self, owners: &mut ActiveOwners) {
         let unwanted = {
             let mut fleet = self.fleet.lock();
             fleet.expire(Instant::now());
@@ -263,7 +263,7 @@ impl Coordinator {
         }
     }
 
-    /// Sends as many runs as there is room for.
+    /// Sends as many runs as there is capacity for.
     fn send_runs(self: &Arc<Self>) {
         loop {
             let (assigned, given_up) = {
@@ -282,16 +282,16 @@ impl Coordinator {
     async fn send(self: Arc<Self>, assignment: Assignment<Arc<SentRun>>) {
         let Assignment { batch, member, runs } = assignment;
         let message = self.batch_message(batch, &runs);
-        let answer = self.connection.ask(member.work_subject(), message, ACCEPT_WAIT).await;
-        let answer = answer.map(message::decode::<Answer>);
+        let reply = self.connection.request(member.work_subject(), message, ACCEPT_WAIT).await;
+        let reply = reply.map(message::decode::<MessageReply>);
         let mut fleet = self.fleet.lock();
-        match answer {
-            Ok(Ok((Answer::Done, _))) => return,
-            Ok(Ok((Answer::Busy, _))) => fleet.refuse(&batch),
-            Err(NoAnswer::NoListener) => fleet.remove_member(&member),
+        match reply {
+            Ok(Ok((MessageReply::Done, _))) => return,
+            Ok(Ok((MessageReply::Busy, _))) => fleet.refuse(&batch),
+            Err(NoReply::NoListener) => fleet.remove_member(&member),
             other => {
                 tracing::warn!(%member, "a member did not accept a batch: {other:?}");
-                fleet.note_no_answer(&batch, &member);
+                fleet.note_no_reply(&batch, &member);
             }
         }
         drop(fleet);
@@ -336,7 +336,7 @@ impl Coordinator {
                 ..(*settings.world).clone()
             },
             limits: Limits {
-                log_bytes: settings.limits.log_bytes.min(message::CUT_LOG_BYTES),
+                log_bytes: settings.limits.log_bytes.min(message::SENT_LOG_BYTES_MAX),
                 ..settings.limits
             },
             timeout_ms: options.timeout.map(millis),

@@ -1,5 +1,5 @@
 //! Diagnosis: why a node does not use a server that it has reached, and why it reaches none. Each
-//! answer says what to do.
+//! message names the remedy.
 
 use std::net::IpAddr;
 
@@ -78,8 +78,8 @@ fn is_old(version: &str) -> bool {
     numbers.is_none_or(|numbers| numbers[..] < VERSION_MIN[..])
 }
 
-/// Returns why a connection failed, in words for the owner of this machine. `error` is the text of
-/// the client library. The login, if there is one, expires at `expires_ms`.
+/// Returns why a connection failed, as a message for the owner of this machine. `error` is the text
+/// of the client library. The login, if there is one, expires at `expires_ms`.
 pub fn failure(
     error: &str,
     protection: Protection,

@@ -6,16 +6,16 @@
 //! is left for it, the node gets it back.
 
 mod assign;
-mod parts;
-mod place;
+mod shares;
+mod location;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 
-use self::parts::OwnerParts;
-pub use self::place::WaitingSlices;
+pub use self::location::WaitingSlices;
+use self::shares::OwnerShares;
 use super::message::{BYTES_PER_SECOND_MIN, BatchId, Heartbeat, MemberId, NodeId};
 use crate::digest::Digest;
 use crate::job::{OwnerName, Tenant};
@@ -35,7 +35,7 @@ const VERSION_BYTES_MAX: usize = 64;
 /// Longest time of a slice that counts, in microseconds: 12 days.
 const COST_US_MAX: u64 = 1 << 40;
 
-/// Time without a word after which the runs of a member are given to others. It says every two
+/// Time without a heartbeat after which the runs of a member are given to others. It says every two
 /// seconds that it is there, or every six seconds if it has no run.
 const SILENT_AFTER: Duration = Duration::from_secs(10);
 const IDLE_SILENT_AFTER: Duration = Duration::from_secs(20);
@@ -43,7 +43,7 @@ const IDLE_SILENT_AFTER: Duration = Duration::from_secs(20);
 const LISTED_AFTER: Duration = Duration::from_secs(5);
 
 /// A member keeps a batch for too long if it takes this time, that of the longest run, so many
-/// times the usual one of all its runs, and that of a slow line for their slices.
+/// times the usual one of all its runs, and that of a slow link for their slices.
 const LATE_AFTER: Duration = Duration::from_secs(30);
 const LATE_FACTOR: u32 = 10;
 
@@ -88,8 +88,8 @@ pub struct WaitingRun<R> {
 
 struct FleetMember {
     heartbeat: Heartbeat,
-    heard: Instant,
-    /// Whether it has refused a batch, or not answered, since its last heartbeat.
+    last_seen: Instant,
+    /// Whether it has refused a batch, or not replied, since its last heartbeat.
     is_busy: bool,
 }
 
@@ -138,10 +138,10 @@ pub struct FleetState<R> {
     members: BTreeMap<MemberId, FleetMember>,
     waiting: HashMap<QueueKey, VecDeque<WaitingRun<R>>>,
     /// The queues with waiting runs, in the order of their turns.
-    turns: VecDeque<QueueKey>,
+    round_robin: VecDeque<QueueKey>,
     /// The owners that have a copy of a slice, or have ended one.
     copies: HashMap<u64, Vec<OwnerName>>,
-    parts: OwnerParts,
+    shares: OwnerShares,
     /// Owners whose members get no work, with the reasons.
     expelled: BTreeMap<OwnerName, String>,
     /// Members with a higher price get no work.
@@ -159,9 +159,9 @@ impl<R: Wanted + Clone> FleetState<R> {
         Self {
             members: BTreeMap::new(),
             waiting: HashMap::new(),
-            turns: VecDeque::new(),
+            round_robin: VecDeque::new(),
             copies: HashMap::new(),
-            parts: OwnerParts::default(),
+            shares: OwnerShares::default(),
             expelled,
             price_max: price_max.unwrap_or(u64::MAX),
             sent: BTreeMap::new(),
@@ -194,7 +194,7 @@ impl<R: Wanted + Clone> FleetState<R> {
     pub fn add(&mut self, run: WaitingRun<R>) {
         let queue = self.waiting.entry(run.queue()).or_default();
         if queue.is_empty() {
-            self.turns.push_back(run.queue());
+            self.round_robin.push_back(run.queue());
         }
         queue.push_back(run);
     }
@@ -227,14 +227,15 @@ impl<R: Wanted + Clone> FleetState<R> {
         }
         heartbeat.batches = Vec::new();
         let price = heartbeat.price;
-        let former = self.members.insert(id, FleetMember { heartbeat, heard: now, is_busy: false });
+        let former =
+            self.members.insert(id, FleetMember { heartbeat, last_seen: now, is_busy: false });
         former.is_none_or(|former| former.heartbeat.price != price)
     }
 
     /// Removes the members that have fallen silent, and takes back the batches that a member keeps
     /// for too long. Their runs wait again.
     pub fn expire(&mut self, now: Instant) {
-        self.parts.forget(now);
+        self.shares.forget(now);
         let is_late = |sent: &SentBatch<R>| {
             let time_max = sent.runs.iter().flatten().next().and_then(|run| run.time_max);
             let expected = Duration::from_micros(sent.left * sent.cost_us);
@@ -249,7 +250,8 @@ impl<R: Wanted + Clone> FleetState<R> {
         late.iter().for_each(|(batch, member)| self.fail_batch(batch, member));
         let busy: BTreeSet<&MemberId> = self.sent.values().map(|sent| &sent.member).collect();
         let silent = self.members.iter().filter(|(id, member)| {
-            now > member.heard + if busy.contains(id) { SILENT_AFTER } else { IDLE_SILENT_AFTER }
+            now > member.last_seen
+                + if busy.contains(id) { SILENT_AFTER } else { IDLE_SILENT_AFTER }
         });
         for id in silent.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
             self.remove_member(&id);
@@ -338,8 +340,8 @@ impl<R: Wanted + Clone> FleetState<R> {
         Some(run)
     }
 
-    /// Notes that a member has not answered. It gets nothing until it is heard again.
-    pub fn note_no_answer(&mut self, batch: &BatchId, member: &MemberId) {
+    /// Notes that a member has not replied. It gets nothing until its next heartbeat.
+    pub fn note_no_reply(&mut self, batch: &BatchId, member: &MemberId) {
         if let Some(missed) = self.members.get_mut(member) {
             missed.is_busy = true;
         }
@@ -367,7 +369,7 @@ impl<R: Wanted + Clone> FleetState<R> {
         }
         let queue = self.waiting.entry(run.queue()).or_default();
         if queue.is_empty() {
-            self.turns.push_front(run.queue());
+            self.round_robin.push_front(run.queue());
         }
         queue.push_front(run);
     }

@@ -17,7 +17,7 @@ mod referee;
 mod expelled;
 mod status;
 mod store;
-mod heard_owners;
+mod active_owners;
 mod coordinator;
 mod contents;
 mod reporter;
@@ -35,7 +35,7 @@ pub use self::metrics::TABLE as METRICS;
 pub use self::referee::Referee;
 pub use self::routes::ClusterService;
 pub use self::setup::invite;
-use self::status::{ClusterAnswer, ClusterCounts, ClusterRequest};
+use self::status::{ClusterCounts, ClusterRequest, ClusterResponse};
 pub use self::store::StoreAddress;
 
 use compute_base::{self as base, key};

@@ -17,8 +17,8 @@ use super::access::ClusterAccess;
 use super::connection::{Connection, ConnectionError, IncomingMessage};
 use super::contents::{ContentSource, Contents, FetchError};
 use super::message::{
-    self, Answer, BatchHead, BatchId, BatchSlice, DISCOVER, Heartbeat, MemberId, MemberMessage,
-    NodeId, SliceEnd,
+    self, BatchHead, BatchId, BatchSlice, DISCOVER, Heartbeat, MemberId, MemberMessage,
+    MessageReply, NodeId, SliceEnd,
 };
 use super::reporter::{Ended, Reporter};
 use super::store::StoreReader;
@@ -138,7 +138,7 @@ impl Member {
         stop: impl Future<Output = ()>,
     ) -> Result<(), ConnectionError> {
         let mut work = self.connection.listen(self.id.work_subject()).await?;
-        let mut questions = self.connection.listen(DISCOVER.to_owned()).await?;
+        let mut discoveries = self.connection.listen(DISCOVER.to_owned()).await?;
         let (mut heartbeat, mut idle, mut is_open) =
             (tokio::time::interval(HEARTBEAT_EVERY), 0, false);
         let mut stop = pin!(stop);
@@ -149,7 +149,7 @@ impl Member {
                     self.heartbeat().await;
                 }
                 Some(message) = work.next() => self.clone().take(message).await,
-                Some(_) = questions.next() => self.heartbeat().await,
+                Some(_) = discoveries.next() => self.heartbeat().await,
                 () = self.connection.opened(), if !is_open => {
                     is_open = true;
                     self.heartbeat().await;
@@ -160,7 +160,7 @@ impl Member {
                         return Err(refusal);
                     }
                     idle = if self.batches.lock().is_empty() { idle + 1 } else { 0 };
-                    // The nodes hear at once that a busy member has room again.
+                    // The nodes learn at once that a busy member has capacity again.
                     if idle <= 1 || idle % IDLE_INTERVALS == 0 {
                         self.heartbeat().await;
                     }
@@ -191,31 +191,31 @@ impl Member {
     }
 
     async fn take(self: Arc<Self>, received: IncomingMessage) {
-        let answer = match message::decode::<MemberMessage>(received.bytes.clone()) {
+        let reply = match message::decode::<MemberMessage>(received.bytes.clone()) {
             Ok((MemberMessage::Run(head), body)) => self.clone().accept(*head, body),
             Ok((MemberMessage::Stop(from, batch), _)) => {
                 if let Some(running) = self.batches.lock().remove(&(from, batch)) {
                     running.abort();
                 }
-                Answer::Done
+                MessageReply::Done
             }
             Ok((MemberMessage::NoWork(why), _)) => {
                 if std::mem::replace(&mut *self.no_work.lock(), why.clone()) != why {
                     tracing::warn!("no work: {why}");
                 }
-                Answer::Done
+                MessageReply::Done
             }
-            Err(error) => Answer::Refused(error.to_string()),
+            Err(error) => MessageReply::Refused(error.to_string()),
         };
-        self.connection.answer(received, message::encode(&answer, &[])).await;
+        self.connection.reply(received, message::encode(&reply, &[])).await;
     }
 
-    /// Starts a batch, if there is room for it.
-    fn accept(self: Arc<Self>, head: BatchHead, body: Bytes) -> Answer {
+    /// Starts a batch, if there is capacity for it.
+    fn accept(self: Arc<Self>, head: BatchHead, body: Bytes) -> MessageReply {
         let mut batches = self.batches.lock();
         let is_full = batches.len() as u64 >= self.jobs * BATCHES_PER_JOB;
         if is_full || self.is_leaving.load(Ordering::Relaxed) {
-            return Answer::Busy;
+            return MessageReply::Busy;
         }
         let key = (head.from.clone(), head.batch);
         let (member, ended) = (self.clone(), key.clone());
@@ -225,7 +225,7 @@ impl Member {
             member.ended.notify_one();
         });
         batches.insert(key, running.abort_handle());
-        Answer::Done
+        MessageReply::Done
     }
 
     async fn run(&self, head: BatchHead, mut body: Bytes) {
@@ -331,10 +331,10 @@ impl Member {
             Ok(request) => request,
             Err(error) => return Ended::failed("slice", &error),
         };
-        let answer = self.runner.run_for_output(request).await;
+        let reply = self.runner.run_for_output(request).await;
         drop(file);
-        match answer {
-            Ok(answer) => Ended::Ran(answer.result),
+        match reply {
+            Ok(reply) => Ended::Ran(reply.result),
             Err(RunError::Sandbox(SandboxError::Deadline)) => Ended::Not(SliceEnd::Deadline),
             Err(error) => Ended::failed(error.code(), &error),
         }

@@ -1,11 +1,11 @@
 //! Messages of a cluster. Each has a head in JSON, which says what the bytes behind it are.
 //!
-//! | subject                          | from   | to          | head              | answer     |
-//! |----------------------------------|--------|-------------|-------------------|------------|
-//! | `cluster.who`                    | node   | all members | none              | none       |
-//! | `cluster.beat.OWNER.MEMBER`      | member | all nodes   | [`Heartbeat`]     | none       |
-//! | `cluster.member.OWNER.MEMBER`    | node   | the member  | [`MemberMessage`] | [`Answer`] |
-//! | `cluster.node.NODE.OWNER.MEMBER` | member | the node    | [`Report`]        | [`Answer`] |
+//! | subject                          | from   | to          | head              | reply            |
+//! |----------------------------------|--------|-------------|-------------------|------------------|
+//! | `cluster.who`                    | node   | all members | none              | none             |
+//! | `cluster.beat.OWNER.MEMBER`      | member | all nodes   | [`Heartbeat`]     | none             |
+//! | `cluster.member.OWNER.MEMBER`    | node   | the member  | [`MemberMessage`] | [`MessageReply`] |
+//! | `cluster.node.NODE.OWNER.MEMBER` | member | the node    | [`Report`]        | [`MessageReply`] |
 //!
 //! A member's credentials allow only the subjects with its owner's name, so the server vouches for
 //! that name.
@@ -38,7 +38,7 @@ pub const MESSAGE_BYTES_MAX: usize = 960 << 10;
 pub const PIECE_BYTES: usize = 512 << 10;
 
 /// Bytes of a log that fit into the message with its result.
-pub const CUT_LOG_BYTES: u64 = 256 << 10;
+pub const SENT_LOG_BYTES_MAX: u64 = 256 << 10;
 
 /// Slowest line of a member that counts: 2 Mbit/s. A transfer may take as long as over such a line.
 pub const BYTES_PER_SECOND_MIN: u64 = 256 << 10;
@@ -158,7 +158,7 @@ pub struct BatchHead {
     /// The contents in the body, in their order. The member asks for the others.
     pub contents: Vec<Blob>,
     /// Limit of the log, from a node that takes a long one in pieces, behind the output. That in
-    /// `limits` is at most [`CUT_LOG_BYTES`].
+    /// `limits` is at most [`SENT_LOG_BYTES_MAX`].
     #[serde(default)]
     pub log_bytes: Option<u64>,
 }
@@ -176,7 +176,7 @@ pub struct BatchSlice {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Report {
-    /// Asks for a content, from this offset on. Unless `is_direct`, the answer may be that it is in
+    /// Asks for a content, from this offset on. Unless `is_direct`, the reply may be that it is in
     /// a store.
     Content { batch: BatchId, content: Digest, offset: u64, is_direct: bool },
     /// A piece of an output that is too long for the results. The pieces come in order. A long log
@@ -206,7 +206,7 @@ pub enum SliceEnd {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Answer {
+pub enum MessageReply {
     /// The message has been understood and dealt with.
     Done,
     /// The member has enough work.
@@ -227,7 +227,7 @@ pub struct NotAMessage;
 
 pub fn encode(head: &impl Serialize, body: &[&[u8]]) -> Bytes {
     let mut bytes = vec![0; 4];
-    serde_json::to_writer(&mut bytes, head).expect("each head has a form in JSON");
+    serde_json::to_writer(&mut bytes, head).expect("each head serializes to JSON");
     let length = (bytes.len() - 4) as u32;
     bytes[..4].copy_from_slice(&length.to_le_bytes());
     body.iter().for_each(|part| bytes.extend_from_slice(part));

@@ -1,4 +1,4 @@
-//! The part of the page about the cluster: members, waiting slices, and earnings.
+//! The web UI's section about the cluster: members, waiting slices, and earnings.
 
 use compute_interface::figures::{count, counted, long};
 use compute_interface::problem::HttpProblem;

@@ -56,7 +56,7 @@ impl Referee {
         };
         let request = RunRequest { options, ..(*contents.request).clone() };
         match self.auditor.run(request).await {
-            Ok(answer) => answer.result.proof.claim() == proof.claim(),
+            Ok(own) => own.result.proof.claim() == proof.claim(),
             Err(error) => {
                 tracing::warn!("cannot audit a slice: {error}");
                 true

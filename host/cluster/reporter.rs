@@ -8,7 +8,7 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 
 use super::connection::Connection;
-use super::message::{self, Answer, BatchId, PIECE_BYTES, Report, SliceEnd, SliceResult};
+use super::message::{self, BatchId, MessageReply, PIECE_BYTES, Report, SliceEnd, SliceResult};
 use super::sent_run::FAILURE_CHARS_MAX;
 use super::window::Window;
 use crate::runner::RunResult;
@@ -19,10 +19,10 @@ const SHORT_PART_BYTES: usize = 64 << 10;
 /// Bytes that a result adds to the head of a message, without the text of a failure.
 const RESULT_HEAD_BYTES: usize = 128;
 
-/// Time within which the node must answer, after a break of the connection too. Then it has given
+/// Time within which the node must reply, after a break of the connection too. Then it has given
 /// the runs to others.
 const REPORT_WITHIN: Duration = Duration::from_secs(60);
-const ANSWER_WAIT: Duration = Duration::from_secs(10);
+const REPLY_WAIT: Duration = Duration::from_secs(10);
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 
 pub enum Ended {
@@ -50,7 +50,7 @@ struct Gathered {
 
 impl Gathered {
     /// Returns whether a result with a body of so many bytes still fits.
-    fn has_room(&self, bytes: usize) -> bool {
+    fn has_capacity(&self, bytes: usize) -> bool {
         let heads = (self.results.len() + 1) * RESULT_HEAD_BYTES;
         self.results.is_empty() || self.body.len() + bytes + heads <= PIECE_BYTES
     }
@@ -88,7 +88,7 @@ impl Reporter<'_> {
                 },
             };
             let (end, body) = self.parts(slice, end).await?;
-            if !gathered.has_room(body.len()) {
+            if !gathered.has_capacity(body.len()) {
                 self.send_results(&mut gathered).await?;
             }
             // The node keeps one long output until its result comes.
@@ -118,7 +118,7 @@ impl Reporter<'_> {
         let proof = body.len();
         let (output, mut log) = (result.output.as_deref().unwrap_or_default(), &*result.log);
         if !self.takes_long_logs {
-            log = &log[..log.len().min(message::CUT_LOG_BYTES as usize)];
+            log = &log[..log.len().min(message::SENT_LOG_BYTES_MAX as usize)];
         }
         let is_long_log = self.takes_long_logs && log.len() > SHORT_PART_BYTES;
         if output.len() <= SHORT_PART_BYTES && !is_long_log {
@@ -138,14 +138,14 @@ impl Reporter<'_> {
         Ok((SliceEnd::Ran { proof, output: None, log: log.len() }, body))
     }
 
-    /// Sends a message until the node answers.
+    /// Sends a message until the node replies.
     async fn send(&self, message: Bytes) -> Result<(), Unwanted> {
         let began = Instant::now();
         while began.elapsed() < REPORT_WITHIN {
-            let answer = self.connection.ask(self.subject.clone(), message.clone(), ANSWER_WAIT);
-            let answer = self.window.pass(message.len(), answer).await;
-            match answer.map(message::decode::<Answer>) {
-                Ok(Ok((Answer::Done, _))) => return Ok(()),
+            let reply = self.connection.request(self.subject.clone(), message.clone(), REPLY_WAIT);
+            let reply = self.window.pass(message.len(), reply).await;
+            match reply.map(message::decode::<MessageReply>) {
+                Ok(Ok((MessageReply::Done, _))) => return Ok(()),
                 Ok(_) => return Err(Unwanted),
                 Err(_) => tokio::time::sleep(RETRY_AFTER).await,
             }

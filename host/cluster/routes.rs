@@ -11,7 +11,7 @@ use compute_interface::operation::{Members, Operation};
 use compute_interface::problem::HttpProblem;
 use tokio::task::block_in_place;
 
-use super::{ClusterAnswer, ClusterRequest, Coordinator};
+use super::{ClusterRequest, ClusterResponse, Coordinator};
 use crate::runner::WorkloadRunner;
 use crate::tasks::TaskQueue;
 
@@ -25,7 +25,7 @@ pub struct ClusterService {
 }
 
 impl Operation for ClusterRequest {
-    type Answer = ClusterAnswer;
+    type Answer = ClusterResponse;
     const METHOD: Method = Method::POST;
     const MEMBERS: Members = Members::Body;
     const PATH: &str = "/v1/local/cluster";
@@ -37,7 +37,7 @@ impl ClusterService {
     }
 
     /// Reads the disk.
-    fn answer(&self, request: ClusterRequest) -> Result<ClusterAnswer, HttpProblem> {
+    fn respond(&self, request: ClusterRequest) -> Result<ClusterResponse, HttpProblem> {
         let Some(cluster) = &self.cluster else {
             let detail = "the running node is in no cluster; start it with --cluster";
             return Err(HttpProblem::new(409, "no_cluster", detail));
@@ -47,18 +47,18 @@ impl ClusterService {
             let why = why.map_err(|error| HttpProblem::of_host("store", &error))?;
             let missing =
                 || HttpProblem::new(404, "no_such_task", format!("the node has no task `{task}`"));
-            return why.map(ClusterAnswer::Why).ok_or_else(missing);
+            return why.map(ClusterResponse::Why).ok_or_else(missing);
         }
         cluster.execute(request).map_err(|error| HttpProblem::of_host("cluster", &error))?;
         let earnings = self.runner.store().map(|store| store.earnings()).transpose();
         let earnings = earnings.map_err(|error| HttpProblem::of_host("store", &error))?;
-        Ok(ClusterAnswer::Status(cluster.status(earnings.unwrap_or_default())))
+        Ok(ClusterResponse::Status(cluster.status(earnings.unwrap_or_default())))
     }
 }
 
 async fn execute(
     State(service): State<ClusterService>,
     Json(request): Json<ClusterRequest>,
-) -> Result<Json<ClusterAnswer>, HttpProblem> {
-    block_in_place(|| service.answer(request)).map(Json)
+) -> Result<Json<ClusterResponse>, HttpProblem> {
+    block_in_place(|| service.respond(request)).map(Json)
 }

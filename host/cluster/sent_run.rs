@@ -172,7 +172,7 @@ impl SentRun {
     /// Adds a piece to a long output. Returns whether it is the next one and not too long.
     pub fn add_output(&self, output: &mut Vec<u8>, offset: u64, piece: &[u8]) -> bool {
         if offset == 0 {
-            // The member may have lost the answer to the first piece.
+            // The member may have lost the reply to the first piece.
             output.clear();
         }
         let bytes = output.len() as u64;

@@ -151,16 +151,16 @@ pub fn invite(
     let issuer = own.and_then(|login| login.issuer.as_ref()).ok_or(SetupError::CannotInvite)?;
     let account = KeyPair::from_seed(issuer).map_err(keys)?;
     // The subjects of `message`. A member reads and writes only what its owner's members may.
-    let rights = json!({
+    let permissions = json!({
         "pub": { "allow": [format!("cluster.beat.{owner}.*"), format!("cluster.node.*.{owner}.*")] },
         "sub": {
             "allow": ["cluster.who", format!("cluster.member.{owner}.*"), format!("_INBOX_{owner}.>")],
         },
-        // The right to answer a message, once.
+        // The permission to reply to a message, once.
         "resp": { "max": 1, "ttl": 60_000_000_000_u64 },
     });
     let authority = own.map(|login| login.authority.clone()).unwrap_or_default();
-    let login = login(&account, &owner, Some(expires), rights, authority)?;
+    let login = login(&account, &owner, Some(expires), permissions, authority)?;
     Ok(ClusterAccess { servers: access.servers.clone(), owner, login: Some(login), file: None })
 }
 
@@ -168,15 +168,15 @@ fn login(
     account: &KeyPair,
     owner: &OwnerName,
     expires: Option<Duration>,
-    mut rights: Value,
+    mut permissions: Value,
     authority: String,
 ) -> Result<Login, SetupError> {
     let user = key(KeyPairType::User)?;
     let all = json!({ "type": "user", "version": 2, "subs": -1, "data": -1, "payload": -1 });
     for (name, value) in all.as_object().into_iter().flatten() {
-        rights[name] = value.clone();
+        permissions[name] = value.clone();
     }
-    let jwt = jwt(account, &user, &owner.to_string(), expires, &rights)?;
+    let jwt = jwt(account, &user, &owner.to_string(), expires, &permissions)?;
     Ok(Login { authority, jwt, seed: user.seed().map_err(keys)?, issuer: None })
 }
 
@@ -184,20 +184,20 @@ fn key(kind: KeyPairType) -> Result<KeyPair, SetupError> {
     KeyPair::new_from_raw(kind, random_bytes().map_err(keys)?).map_err(keys)
 }
 
-/// Returns a JWT in the form of NATS, signed with ed25519.
+/// Returns a JWT in the format of NATS, signed with ed25519.
 fn jwt(
     issuer: &KeyPair,
     subject: &KeyPair,
     name: &str,
     expires: Option<Duration>,
-    rights: &Value,
+    permissions: &Value,
 ) -> Result<String, SetupError> {
     let mut claims = json!({
         "iat": crate::base::time::system_clock() / 1_000,
         "iss": issuer.public_key(),
         "name": name,
         "sub": subject.public_key(),
-        "nats": rights,
+        "nats": permissions,
     });
     if let Some(expires) = expires {
         claims["exp"] = json!(expires.as_secs());

@@ -24,10 +24,10 @@ pub enum ClusterRequest {
     Why(TaskId),
 }
 
-/// The answer to a command.
+/// The response to a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum ClusterAnswer {
+pub enum ClusterResponse {
     Status(ClusterStatus),
     /// Why a task has not ended: a sentence for each reason.
     Why(Vec<String>),

@@ -5,7 +5,7 @@
 //! ("Amazon S3 data consistency model"). Proxies and wrong addresses promise nothing, so a content
 //! counts as stored when the store says that it has all its bytes.
 
-mod answer;
+mod response;
 
 use std::fmt;
 use std::io;
@@ -20,7 +20,7 @@ use reqwest::header::CONTENT_LENGTH;
 use reqwest::{Client, StatusCode, Url};
 use rusty_s3::{Bucket, Credentials, S3Action as _, UrlStyle};
 
-use self::answer::{S3Answer, StoreFailure};
+use self::response::{S3Response, StoreFailure};
 use super::connection::ClusterAddress;
 use super::message::BYTES_PER_SECOND_MIN;
 use crate::base::http_client;
@@ -187,7 +187,7 @@ impl ContentStore {
             self.client.put(put).timeout(time_for(bytes)).body(Bytes::from_owner(content));
         let response = request.send().await?;
         if !response.status().is_success() {
-            return Err(S3Answer::read(response).await.failure(&self.bucket, system_clock()));
+            return Err(S3Response::read(response).await.failure(&self.bucket, system_clock()));
         }
         if self.has(&key, bytes).await? { Ok(()) } else { Err(StoreFailure::Lost) }
     }
@@ -204,14 +204,14 @@ impl ContentStore {
         if found.status() == StatusCode::NOT_FOUND {
             return Ok(false);
         }
-        // The answer to HEAD has no text. That to GET says what is wrong, before all is sent.
+        // The response to HEAD has no text. That to GET says what is wrong, before all is sent.
         let get = self.bucket.get_object(credentials, key).sign(SIGNED_FOR);
         let response = self.client.get(get).timeout(REQUEST_TIME).send().await?;
-        let answer = S3Answer::read(response).await;
-        // Without the right to list, a missing object looks like a forbidden one.
-        match answer.is_missing() {
+        let response = S3Response::read(response).await;
+        // Without the permission to list, a missing object looks like a forbidden one.
+        match response.is_missing() {
             true => Ok(false),
-            false => Err(answer.failure(&self.bucket, system_clock())),
+            false => Err(response.failure(&self.bucket, system_clock())),
         }
     }
 }
@@ -244,7 +244,7 @@ pub enum DownloadError {
     Address,
     #[error("it has not the length that the node says")]
     Length,
-    #[error("the store answers with {0}")]
+    #[error("the store responds with {0}")]
     Status(StatusCode),
     #[error(transparent)]
     Http(reqwest::Error),

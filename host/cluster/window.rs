@@ -1,4 +1,4 @@
-//! Window: how much may be on its way over a line at once. A NATS server cuts off a client for
+//! Window: how many bytes may be in flight on a link. A NATS server disconnects a client for
 //! which more than 64 MiB wait, or that takes a message for more than 10 seconds. So a window grows
 //! while transfers are quick, and shrinks when they take long.
 
@@ -27,13 +27,13 @@ pub struct Window {
 
 impl Default for Window {
     fn default() -> Self {
-        // No owner: the line is that of one member, and whoever waits for longer goes first.
+        // No owner: the link belongs to one member, and the longest waiter goes first.
         Self { free: Semaphore::new(PIECES_MIN), pieces: Mutex::new(PIECES_MIN) }
     }
 }
 
 impl Window {
-    /// Runs `transfer` when there is room for so many bytes, after those that wait for longer.
+    /// Runs `transfer` when there is capacity for so many bytes, after those that wait for longer.
     pub async fn pass<T>(&self, bytes: usize, transfer: impl Future<Output = T>) -> T {
         let pieces = bytes.div_ceil(PIECE_BYTES).clamp(1, PIECES_MIN);
         let permit = self.free.acquire_many(pieces as u32).await;
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_transfer_waits_until_there_is_room() {
+    async fn a_transfer_waits_until_there_is_capacity() {
         let window = Window::default();
         let mut long = std::pin::pin!(window.pass(10 * PIECE_BYTES, std::future::pending::<()>()));
         assert!(long.as_mut().now_or_never().is_none());

@@ -109,7 +109,7 @@ impl AttemptFailure {
                 };
                 Self { retry_after, ..Self::of_destination(message + &remark) }
             }
-            ForwardError::Answer { .. } => {
+            ForwardError::InvalidResponse { .. } => {
                 Self { is_invalid_acknowledgement: true, ..Self::of_destination(message) }
             }
             ForwardError::Unreachable { .. } => Self::of_destination(message),

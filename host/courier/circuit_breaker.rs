@@ -73,8 +73,8 @@ impl CircuitBreaker {
         }
     }
 
-    /// Returns the kind of an attempt that may start now, beside `in_flight` others for the same
-    /// destination. Returns `None` if none may start.
+    /// Returns the kind of an attempt that may start now, in addition to `in_flight` others for the
+    /// same destination. Returns `None` if none may start.
     pub const fn admit(&self, now_ms: u64, in_flight: usize) -> Option<AttemptKind> {
         match self.state(now_ms) {
             BreakerState::Closed => Some(AttemptKind::Regular),

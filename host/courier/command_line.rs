@@ -230,7 +230,7 @@ fn export_acknowledgement(
     };
     let request = CourierRequest::ExportAcknowledgement { id };
     session.send(request, on_event, std::future::pending())?;
-    let Some(Binary(bytes)) = exported else { bail!("the running node did not answer") };
+    let Some(Binary(bytes)) = exported else { bail!("the running node did not respond") };
     let acknowledgement =
         Acknowledgement::from_bytes(&bytes).context("the acknowledgement is damaged")?;
     private_file::create(file, &bytes)
@@ -268,9 +268,9 @@ fn fsck(session: &mut CourierSession<'_>) -> anyhow::Result<ExitStatus> {
         }
     };
     session.send(CourierRequest::Fsck, on_event, std::future::pending())?;
-    let report = report.context("the running node did not answer")?;
+    let report = report.context("the running node did not respond")?;
     print(show::fsck(&report, session.json).as_bytes())?;
-    Ok(if report.is_sound() { ExitStatus::Done } else { ExitStatus::No })
+    Ok(if report.is_intact() { ExitStatus::Done } else { ExitStatus::No })
 }
 
 /// Formats a number for a summary.

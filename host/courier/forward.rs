@@ -89,7 +89,7 @@ pub enum ForwardError {
     /// This node's copy of the bundle does not match its digest. The peer did not get all of it.
     Damaged { message: Message },
     /// The peer reported success without a valid acknowledgement.
-    Answer { message: Message },
+    InvalidResponse { message: Message },
     /// A local file cannot be read or written.
     Io { message: Message },
     /// The transport does not reach the peer.

@@ -5,9 +5,9 @@
 //! the nodes that it knows. `send` accepts a bundle.
 //! A `flush` attempts all pending deliveries: `attempt` makes one attempt for one receipt through a
 //! `Forwarder`, and `circuit_breaker` and `backoff` limit their rate. `receive` is the receiving
-//! side, and `parts` goes on with an interrupted bundle there. `removable_media` moves bundles
+//! side, and `parts` resumes an interrupted bundle there. `removable_media` moves bundles
 //! between nodes without a network. `work` is the loop of a serving node.
-//! `commands` are those of the owner, and `events` the replies: `routes` answers them, and
+//! `commands` are those of the owner, and `events` the replies: `routes` handles them, and
 //! `command_line` sends them.
 
 pub mod wire;
@@ -51,7 +51,7 @@ pub use self::forward::{
 };
 use self::metrics::AttemptTimes;
 pub use self::metrics::TABLE as METRICS;
-use self::parts::{IncomingPart, PartialTurn, PartialTurns, ReceivedPart};
+use self::parts::{IncomingPart, PartialLease, PartialLeases, ReceivedPart};
 pub use self::peers::Peer;
 use self::peers::{AddedPeer, Address, NotAnAddress, Peers, PeersError};
 use self::quotas::CarrierQuotas;
@@ -102,7 +102,7 @@ pub struct Courier {
     clock: Clock,
     http: OnceLock<Arc<HttpForwarder>>,
     quotas: CarrierQuotas,
-    partial_turns: PartialTurns,
+    partial_leases: PartialLeases,
     /// Failures of the store that prevented a bundle from being received or forwarded, in this
     /// process.
     storage_failures: AtomicU64,
@@ -137,7 +137,7 @@ impl Courier {
             clock,
             http: OnceLock::new(),
             quotas,
-            partial_turns: PartialTurns::default(),
+            partial_leases: PartialLeases::default(),
             storage_failures: AtomicU64::new(0),
             attempts: AttemptTimes::default(),
             flushing: tokio::sync::Mutex::new(()),

@@ -31,7 +31,7 @@ compute_interface::metrics! {
         "duration of one attempt, in this process";
 }
 
-/// From loopback to a long bundle on a slow line.
+/// From loopback to a long bundle on a slow link.
 const ATTEMPT_BOUNDS: [f64; 15] =
     [0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.5, 2.0, 10.0, 30.0, 60.0, 300.0, 900.0, 3_600.0];
 

@@ -1,4 +1,4 @@
-//! The part of the page about the courier: its bundles, and the credit that it has earned.
+//! The web UI's section about the courier: its bundles, and the credit that it has earned.
 
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 //! and sends the rest. The bytes wait in [`PartialBundles`](super::store::PartialBundles), within
 //! the carrier's share of the quotas.
 
-mod turns;
+mod lease;
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use super::wire::{BundleName, Delivery, NotASignedName};
 use super::{Courier, CourierError, DeliveryRefusal};
 use crate::key::{PublicKey, Signature};
 
-pub use self::turns::{PartialTurn, PartialTurns};
+pub use self::lease::{PartialLease, PartialLeases};
 
 /// Time after its last byte at which a partial bundle is removed. By default, its carrier has given
 /// up by then.
@@ -34,7 +34,7 @@ pub struct IncomingPart {
     reservation: DeliveryReservation,
     name: Option<BundleName>,
     /// Dropped last: then the next request may continue.
-    turn: PartialTurn,
+    lease: PartialLease,
 }
 
 pub enum ReceivedPart {
@@ -57,13 +57,13 @@ impl Courier {
     /// Waits until no other request uses the partial bundle of `delivery`, which must be signed by
     /// its carrier. A former request ends: its connection is probably broken. Returns `None` if it
     /// does not end in time.
-    pub async fn take_partial(&self, delivery: &Delivery) -> Option<PartialTurn> {
-        self.partial_turns.take(PartialId::of(delivery)).await
+    pub async fn take_partial(&self, delivery: &Delivery) -> Option<PartialLease> {
+        self.partial_leases.take(PartialId::of(delivery)).await
     }
 
     /// Returns the number of bytes that have arrived, when they are on disk.
-    pub fn arrived_bytes(&self, turn: &PartialTurn) -> Result<u64, DeliveryRefusal> {
-        self.count_failure(self.store.partial().flush(turn.id()).map_err(DeliveryRefusal::from))
+    pub fn arrived_bytes(&self, lease: &PartialLease) -> Result<u64, DeliveryRefusal> {
+        self.count_failure(self.store.partial().flush(lease.id()).map_err(DeliveryRefusal::from))
     }
 
     /// Starts to receive a part that begins at byte `offset`. The delivery was checked.
@@ -71,9 +71,9 @@ impl Courier {
         self: &Arc<Self>,
         delivery: Delivery,
         offset: u64,
-        turn: PartialTurn,
+        lease: PartialLease,
     ) -> Result<IncomingPart, DeliveryRefusal> {
-        let bytes = self.arrived_bytes(&turn)?;
+        let bytes = self.arrived_bytes(&lease)?;
         if offset != bytes {
             return Err(DeliveryRefusal::WrongOffset { offset, bytes });
         }
@@ -82,10 +82,10 @@ impl Courier {
                 self.limit_partials(&delivery.carrier)?;
             }
             let reservation = self.reserve(&delivery, bytes)?;
-            Ok((reservation, self.store.partial().open(turn.id())?))
+            Ok((reservation, self.store.partial().open(lease.id())?))
         };
         let (reservation, file) = self.count_failure(open())?;
-        Ok(IncomingPart { courier: self.clone(), delivery, file, reservation, name: None, turn })
+        Ok(IncomingPart { courier: self.clone(), delivery, file, reservation, name: None, lease })
     }
 
     /// Reserves space for a bundle, of which `partial_bytes` are on disk. If the carrier's share is
@@ -147,7 +147,7 @@ impl Courier {
         if self.now_ms().abs_diff(partial.written_ms) < idle_ms_min {
             return Ok(false);
         }
-        let Some(_turn) = self.partial_turns.try_take(&partial.id) else { return Ok(false) };
+        let Some(_lease) = self.partial_leases.try_take(&partial.id) else { return Ok(false) };
         self.store.partial().remove(&partial.id)?;
         self.quotas.release_partial(&partial.id.carrier, partial.bytes);
         Ok(true)
@@ -164,7 +164,7 @@ impl IncomingPart {
 
     /// Completes when another request wants to continue with this bundle.
     pub fn superseded(&self) -> impl Future<Output = ()> + Send + use<> {
-        self.turn.superseded()
+        self.lease.superseded()
     }
 
     /// Appends bytes to the bundle. Writes to disk.
@@ -183,7 +183,7 @@ impl IncomingPart {
     /// [`IncomingBundle::finish`](super::IncomingBundle::finish) does. If the complete bundle does
     /// not match its digest, it is removed, and the next request begins with its first byte.
     pub fn finish(self) -> Result<ReceivedPart, DeliveryRefusal> {
-        let Self { courier, delivery, file, mut reservation, name, turn } = self;
+        let Self { courier, delivery, file, mut reservation, name, lease } = self;
         let finish = || {
             let bytes = file.bytes();
             if bytes < delivery.bundle.bytes {
@@ -196,7 +196,7 @@ impl IncomingPart {
             Ok(ReceivedPart::Stored { acknowledgement, is_new })
         };
         let finished = finish();
-        drop(turn);
+        drop(lease);
         courier.count_failure(finished)
     }
 }

@@ -45,7 +45,7 @@ pub enum DeliveryRefusal {
     WrongDigest,
     #[error(
         "the request begins at byte {offset} of the bundle, and this node has {bytes}; a `HEAD` \
-        request tells where to go on"
+        request tells where to resume"
     )]
     WrongOffset { offset: u64, bytes: u64 },
     #[error("this node is receiving the maximum number of bundles from this carrier; try again")]
@@ -273,7 +273,7 @@ impl IncomingBundle {
 
     /// Stores the bundle and then acknowledges it. Returns the acknowledgement's bytes, and whether
     /// the bundle is new. Of several concurrent deliveries the first one counts, and all get the
-    /// same answer.
+    /// same response.
     pub fn finish(self) -> Result<(Vec<u8>, bool), DeliveryRefusal> {
         let courier = self.courier.clone();
         courier.count_failure(self.store())

@@ -72,7 +72,7 @@ const ACKNOWLEDGEMENT: &str = "application/vnd.compute-host.acknowledgement";
         ("Idempotency-Key" = String, Header,
             description = "Id of the receipt: 32 lowercase hexadecimal digits."),
         ("Content-Digest" = String, Header,
-            description = "BLAKE3 digest of the bundle: `blake3=:BASE64:`, in the form of RFC \
+            description = "BLAKE3 digest of the bundle: `blake3=:BASE64:`, in the format of RFC \
                 9530."),
         ("Courier-Sender" = String, Header,
             description = "Sender of the bundle: 1 to 128 printable ASCII characters, no space."),
@@ -172,7 +172,7 @@ fn refusal_of(
 /// Tells which bundles this node can open, besides plain files.
 #[utoipa::path(
     options, path = "/v1/courier/bundles", operation_id = "showAccepted", security(()),
-    responses((status = 204, description = "The header names the forms of bundles.",
+    responses((status = 204, description = "The header names the formats of bundles.",
         headers(("Courier-Accepts" = String, description = "`sealed`: bundles that are encrypted \
             for this node.")))),
 )]
@@ -186,7 +186,7 @@ pub async fn accepted() -> (StatusCode, [(HeaderName, &'static str); 1]) {
     responses(
         (status = 200, body = CourierBody,
             description = "The courier's counts of receipts and bundles, and its credit."),
-        (status = 403, description = "The token lacks the right `courier`."),
+        (status = 403, description = "The token lacks the permission `courier`."),
     ),
 )]
 pub async fn status(
@@ -311,7 +311,7 @@ fn number(headers: &HeaderMap, name: &'static str) -> Result<u64, HttpProblem> {
 
 /// Parses `blake3=:BASE64:`, the format of digests in RFC 9530.
 fn content_digest(headers: &HeaderMap) -> Result<Digest, HttpProblem> {
-    const FORMAT: &str = "`blake3=:BASE64:`, with the base64 form of 32 bytes";
+    const FORMAT: &str = "`blake3=:BASE64:`, with the base64 encoding of 32 bytes";
     let text = header(headers, "content-digest", FORMAT)?;
     let base64 = text.strip_prefix("blake3=:").and_then(|rest| rest.strip_suffix(':'));
     let bytes = base64.and_then(|base64| BASE64.decode(base64.as_bytes()).ok());

@@ -13,7 +13,7 @@
 //! no name.
 //!
 //! HPKE is RFC 9180 in base mode, with X25519, HKDF-SHA256 and ChaCha20-Poly1305. The recipient's
-//! key is its ed25519 key in the form for X25519, as `age` uses SSH keys. `info` is the purpose
+//! key is its ed25519 key converted to X25519, as `age` uses SSH keys. `info` is the purpose
 //! `compute-host courier sealed v1` and the fields before the encapsulated key. The additional data
 //! of a piece is `more`, and empty for the last piece.
 

@@ -23,7 +23,7 @@ pub struct Settings {
     pub expires_ms: u64,
     /// Number of bundles that are forwarded at once.
     pub concurrency: u64,
-    /// Limit on the wait for an answer. The time that a bundle takes is added to it
+    /// Limit on the wait for a response. The time that a bundle takes is added to it
     /// ([`Pace::sender_wait`](crate::base::pace::Pace::sender_wait)).
     pub timeout_ms: u64,
     /// Credit per mebibyte, and per node that has carried the bundle, including this one.

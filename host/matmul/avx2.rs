@@ -1,4 +1,4 @@
-//! AVX2: 16 registers of eight numbers.
+//! AVX2: 16 registers of eight elements.
 
 use std::arch::x86_64::{
     __m256, _mm256_add_ps, _mm256_loadu_ps, _mm256_mul_ps, _mm256_set1_ps, _mm256_storeu_ps,

@@ -1,4 +1,4 @@
-//! AVX-512: 32 registers of sixteen numbers.
+//! AVX-512: 32 registers of sixteen elements.
 
 use std::arch::x86_64::{
     __m512, _mm512_add_ps, _mm512_loadu_ps, _mm512_mul_ps, _mm512_set1_ps, _mm512_storeu_ps,

@@ -1,22 +1,22 @@
-//! The loop over blocks, for instruction sets with vectors. A block is a part of C whose sums stay
+//! The loop over blocks, for SIMD instruction sets. A block is a part of C whose sums stay
 //! in registers for all steps.
 
 /// Defines `add_product` for one instruction set, like that of [`scalar`](super::scalar).
 ///
-/// A block has two vectors in each row, or one where no more columns are left. `rows` are the
-/// heights of blocks, the largest first. The largest is the one whose sums, with the factors of a
-/// step, fit in the registers.
+/// A block has two SIMD registers in each row, or one where no more columns are left. `rows` are
+/// the heights of blocks, the largest first. The largest is the one whose sums, with the factors of
+/// a step, fit in the registers.
 macro_rules! add_product_by_blocks {
     (
         feature: $feature:literal, vector: [$vector:ident; $lanes:literal],
         rows: [$($rows:literal),*], load: $load:ident, store: $store:ident, splat: $splat:ident,
         multiply: $multiply:ident, add: $add:ident $(,)?
     ) => {
-        use super::factors::{Factors, Number};
+        use super::factors::{Factors, Element};
 
         /// Adds the product of the factors to `sums`, which has the rows of A and the columns of B.
         #[target_feature(enable = $feature)]
-        pub fn add_product(factors: Factors<'_>, sums: &mut [Number]) {
+        pub fn add_product(factors: Factors<'_>, sums: &mut [Element]) {
             let mut column = 0;
             while column < factors.columns {
                 column += if factors.columns - column >= 2 * $lanes {
@@ -32,7 +32,7 @@ macro_rules! add_product_by_blocks {
         fn add_columns<const VECTORS: usize>(
             factors: Factors<'_>,
             column: usize,
-            sums: &mut [Number],
+            sums: &mut [Element],
         ) -> usize {
             let mut row = 0;
             while row < factors.rows {
@@ -49,7 +49,7 @@ macro_rules! add_product_by_blocks {
         fn add_block<const ROWS: usize, const VECTORS: usize>(
             factors: Factors<'_>,
             (row, column): (usize, usize),
-            sums: &mut [Number],
+            sums: &mut [Element],
         ) -> usize {
             let mut block = [[$splat(0.0); VECTORS]; ROWS];
             let rows = sums.chunks_exact(factors.columns).skip(row);
@@ -85,16 +85,16 @@ macro_rules! add_product_by_blocks {
 
         #[inline]
         #[target_feature(enable = $feature)]
-        fn load(numbers: &[Number; $lanes]) -> $vector {
+        fn load(elements: &[Element; $lanes]) -> $vector {
             // SAFETY: the array has all bytes of the vector, and the address need not be aligned.
-            unsafe { $load(numbers.as_ptr().cast()) }
+            unsafe { $load(elements.as_ptr().cast()) }
         }
 
         #[inline]
         #[target_feature(enable = $feature)]
-        fn store(numbers: &mut [Number; $lanes], vector: $vector) {
+        fn store(elements: &mut [Element; $lanes], vector: $vector) {
             // SAFETY: the array has all bytes of the vector, and the address need not be aligned.
-            unsafe { $store(numbers.as_mut_ptr().cast(), vector) }
+            unsafe { $store(elements.as_mut_ptr().cast(), vector) }
         }
     };
 }

@@ -1,19 +1,19 @@
-//! Products of integers: rows of weights of 8 bits with vectors of 16 bits.
+//! Quantized matrix multiplication: rows of int8 weights with vectors of int16 activations.
 //!
 //! Each group of [`GROUP`] weights in a row has a scale, and each vector has one. A product is one
 //! sum:
 //!
 //! 1. The products of a group are added as integers. Their sum is at most 2^28, so it is exact in
-//!    any order, and each processor can use its own vectors.
+//!    any order, and each CPU can use its own SIMD instructions.
 //! 2. The sum becomes an `f32`, and is multiplied by the group's scale.
 //! 3. These are added in ascending order of the groups, from zero on.
 //! 4. The last sum is multiplied by the vector's scale. A NaN becomes the canonical one.
 //!
 //! Each step with floats rounds, and none is fused with another.
 
-// Groups, and the plain loop over a row.
+// Groups, and the scalar loop over a row.
 mod row;
-// Several rows, in the order in which long vectors need them.
+// Several rows, in the order in which wide SIMD registers need them.
 mod panel;
 // Instruction sets.
 #[cfg(target_arch = "x86_64")]
@@ -26,7 +26,7 @@ mod neon;
 mod simd128;
 #[cfg(target_arch = "x86_64")]
 mod vnni;
-// The instruction sets that this processor has.
+// The instruction sets that this CPU has.
 mod kernel;
 // The products of all rows with all vectors.
 mod products;

@@ -2,16 +2,16 @@
 
 use std::sync::LazyLock;
 
-use super::factors::{Factors, Number};
+use super::factors::{Element, Factors};
 use super::scalar;
 
-/// An implementation of the product, for an instruction set that this processor has. All have the
-/// same results.
+/// An implementation of matrix multiplication, for an instruction set that this CPU has. All have
+/// the same results.
 #[derive(Clone, Copy, Debug)]
 pub struct Kernel {
     name: &'static str,
-    /// The caller must know that the processor has the instruction set.
-    add_product: unsafe fn(Factors<'_>, &mut [Number]),
+    /// The caller must know that the CPU has the instruction set.
+    add_product: unsafe fn(Factors<'_>, &mut [Element]),
 }
 
 impl Kernel {
@@ -21,7 +21,7 @@ impl Kernel {
         *FASTEST
     }
 
-    /// Returns all implementations that this processor can run, the fastest first.
+    /// Returns all implementations that this CPU can run, the fastest first.
     pub fn all() -> Vec<Self> {
         let mut all = Vec::new();
         #[cfg(target_arch = "x86_64")]
@@ -49,8 +49,8 @@ impl Kernel {
     }
 
     /// Adds the product of the factors to `sums`, which has the rows of A and the columns of B.
-    pub(super) fn add_product(self, factors: Factors<'_>, sums: &mut [Number]) {
-        // SAFETY: only `all` makes kernels, and only for instruction sets that the processor has.
+    pub(super) fn add_product(self, factors: Factors<'_>, sums: &mut [Element]) {
+        // SAFETY: only `all` makes kernels, and only for instruction sets that the CPU has.
         unsafe { (self.add_product)(factors, sums) }
     }
 }

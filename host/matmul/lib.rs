@@ -1,26 +1,26 @@
-//! Products of matrices, with the same bits on every processor: of small `f32` matrices, and of
-//! [`integers`].
+//! Matrix multiplication that is bit-identical on every CPU: of small `f32` matrices, and of
+//! quantized [`integers`].
 //!
-//! [`Tile`] is a matrix C of up to [`SIDE_MAX`] rows and columns. Products A * B are added to it.
-//! Each element of C is one sum:
+//! [`Tile`] is a matrix C of up to [`DIMENSION_MAX`] rows and columns. Products A * B are added to
+//! it. Each element of C is one sum:
 //!
 //! 1. The steps of the sum are in ascending order of k, the column of A and the row of B.
 //! 2. A step multiplies and rounds, then adds and rounds. No step uses a fused multiply-add, and
 //!    none flushes denormal numbers to zero.
 //! 3. At the end, a NaN becomes the canonical one.
 //!
-//! So a plain loop has the same bits as vectors of any length, because a vector computes sums of
+//! So a scalar loop is bit-identical to SIMD of any width, because a SIMD register holds sums of
 //! several elements, and never parts of one sum. [`Kernel`] selects the instruction set.
 //!
-//! Numbers are little-endian bytes at any address, as in the memory of a WebAssembly guest.
+//! Elements are little-endian bytes at any address, as in the memory of a WebAssembly guest.
 
 #![warn(missing_docs)]
 
-// Numbers as bytes, and the factors of a product.
+// Elements as bytes, and the factors of a product.
 mod factors;
-// The plain loop, for any processor.
+// The scalar loop, for any CPU.
 mod scalar;
-// The loop over blocks, for instruction sets with vectors.
+// The loop over blocks, for SIMD instruction sets.
 mod blocks;
 // Instruction sets.
 #[cfg(target_arch = "x86_64")]
@@ -33,14 +33,16 @@ mod neon;
 mod simd128;
 #[cfg(target_arch = "x86_64")]
 mod sse2;
-// The instruction sets that this processor has.
+// The instruction sets that this CPU has.
 mod kernel;
 // The matrix C.
 mod tile;
-// Products of integers.
+// Quantized matrix multiplication.
 pub mod integers;
 #[cfg(test)]
 mod tests;
 
 pub use self::kernel::Kernel;
-pub use self::tile::{SIDE_MAX, Tile};
+#[doc(hidden)]
+pub use self::tile::DIMENSION_MAX as SIDE_MAX;
+pub use self::tile::{DIMENSION_MAX, Tile};

@@ -1,4 +1,4 @@
-//! NEON, which each aarch64 processor has: 32 registers of four numbers.
+//! NEON, which each aarch64 CPU has: 32 registers of four elements.
 
 use std::arch::aarch64::{float32x4_t, vaddq_f32, vdupq_n_f32, vld1q_f32, vmulq_f32, vst1q_f32};
 

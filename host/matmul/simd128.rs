@@ -1,4 +1,4 @@
-//! The vectors of WebAssembly, for browsers: four numbers.
+//! WebAssembly SIMD, for browsers: four elements.
 
 use std::arch::wasm32::{f32x4_add, f32x4_mul, f32x4_splat, v128, v128_load, v128_store};
 

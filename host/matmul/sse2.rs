@@ -1,4 +1,4 @@
-//! SSE2, which each x86-64 processor has: 16 registers of four numbers.
+//! SSE2, which each x86-64 CPU has: 16 registers of four elements.
 
 use std::arch::x86_64::{__m128, _mm_add_ps, _mm_loadu_ps, _mm_mul_ps, _mm_set1_ps, _mm_storeu_ps};
 

@@ -1,11 +1,11 @@
-//! Each kernel against the plain loop over the definition, bit for bit.
+//! Each kernel against the scalar loop over the definition, bit for bit.
 
-use super::{Kernel, SIDE_MAX, Tile};
+use super::{DIMENSION_MAX, Kernel, Tile};
 
 /// The same numbers in each run (Knuth, MMIX).
-pub struct NumberStream(pub u64);
+pub struct Lcg(pub u64);
 
-impl NumberStream {
+impl Lcg {
     pub fn next(&mut self) -> u32 {
         self.0 =
             self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -48,7 +48,7 @@ const SPECIAL: [u32; 12] = [
 impl Kind {
     const ALL: [Self; 4] = [Self::Fractions, Self::Special, Self::Denormal, Self::Any];
 
-    fn number(self, random: &mut NumberStream) -> f32 {
+    fn number(self, random: &mut Lcg) -> f32 {
         let bits = random.next();
         let fraction = bits.cast_signed() as f32 / 2_147_483_648.0;
         match self {
@@ -61,7 +61,7 @@ impl Kind {
         }
     }
 
-    fn numbers(self, count: usize, random: &mut NumberStream) -> Vec<f32> {
+    fn numbers(self, count: usize, random: &mut Lcg) -> Vec<f32> {
         (0..count).map(|_| self.number(random)).collect()
     }
 }
@@ -88,16 +88,16 @@ fn unaligned(numbers: &[f32]) -> Vec<u8> {
 
 #[test]
 fn each_kernel_has_the_bits_of_the_definition() {
-    let mut random = NumberStream(7);
+    let mut random = Lcg(7);
     let (mut nans, mut denormals) = (0, 0);
     for round in 0..600 {
         let kind = Kind::ALL[round % Kind::ALL.len()];
-        // Every second tile has sides as a library for matrices has them.
-        let side = |random: &mut NumberStream| match round / Kind::ALL.len() % 2 {
+        // Every second tile has dimensions as a library for matrices has them.
+        let dimension = |random: &mut Lcg| match round / Kind::ALL.len() % 2 {
             0 => 8 << random.below(4),
-            _ => 1 + random.below(SIDE_MAX),
+            _ => 1 + random.below(DIMENSION_MAX),
         };
-        let sides @ (rows, columns) = (side(&mut random), side(&mut random));
+        let dimensions @ (rows, columns) = (dimension(&mut random), dimension(&mut random));
         let steps = random.below(100);
         let a = kind.numbers(steps * rows, &mut random);
         let b = kind.numbers(steps * columns, &mut random);
@@ -107,14 +107,14 @@ fn each_kernel_has_the_bits_of_the_definition() {
             _ => kind.numbers(rows * columns, &mut random),
         };
         let mut expected = c.clone();
-        add_by_definition(sides, &a, &b, &mut expected);
+        add_by_definition(dimensions, &a, &b, &mut expected);
         nans += expected.iter().filter(|sum| sum.is_nan()).count();
         denormals += expected.iter().filter(|sum| sum.is_subnormal()).count();
         let expected = unaligned(&expected);
         let (a, b, c) = (unaligned(&a), unaligned(&b), unaligned(&c));
         for kernel in Kernel::all() {
             let mut found = c.clone();
-            let mut tile = Tile::read(kernel, sides, &c[1..]).unwrap();
+            let mut tile = Tile::read(kernel, dimensions, &c[1..]).unwrap();
             // A product may be added in parts.
             let part = random.below(steps + 1);
             let ((a1, a2), (b1, b2)) =

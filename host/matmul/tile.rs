@@ -1,45 +1,45 @@
 //! The matrix C, to which products are added.
 
-use super::factors::{Factors, LANES_MAX, Number};
+use super::factors::{Element, Factors, LANES_MAX};
 use super::kernel::Kernel;
 
 /// Most rows and columns of a tile. Its sums then take 16 KiB, which fit in a level-1 cache.
-pub const SIDE_MAX: usize = 64;
+pub const DIMENSION_MAX: usize = 64;
 
 /// Steps whose factors a kernel gets at a time. It reads them once for each block of C. Those of
 /// 32 rows and columns take 16 KiB, which stay in the level-1 cache beside the sums.
 const STEPS: usize = 64;
 
 /// The canonical NaN of WebAssembly.
-const CANONICAL_NAN: Number = 0x7fc0_0000_u32.to_le_bytes();
+const CANONICAL_NAN: Element = 0x7fc0_0000_u32.to_le_bytes();
 
-/// Returns the number, or the canonical NaN for any NaN.
-pub fn canonical(number: Number) -> Number {
-    if f32::from_le_bytes(number).is_nan() { CANONICAL_NAN } else { number }
+/// Returns the element, or the canonical NaN for any NaN.
+pub fn canonical(element: Element) -> Element {
+    if f32::from_le_bytes(element).is_nan() { CANONICAL_NAN } else { element }
 }
 
-/// A matrix C in memory of its own. So A and B may overlap the place that C comes from.
+/// A matrix C in memory of its own. So A and B may overlap the memory that C comes from.
 pub struct Tile {
     kernel: Kernel,
     rows: usize,
     columns: usize,
-    /// Columns with padding: whole vectors, whose last sums nobody reads.
+    /// Columns with padding: whole SIMD registers, whose last sums nobody reads.
     padded_columns: usize,
-    sums: Vec<Number>,
+    sums: Vec<Element>,
 }
 
 impl Tile {
-    /// Reads C from `numbers`, row by row. Returns `None` unless there are from 1 to [`SIDE_MAX`]
-    /// rows and columns, and `numbers` has all of them.
-    pub fn read(kernel: Kernel, (rows, columns): (usize, usize), numbers: &[u8]) -> Option<Self> {
-        let is_side = |side| (1..=SIDE_MAX).contains(&side);
-        let (numbers, _) = numbers.as_chunks();
-        if !is_side(rows) || !is_side(columns) || numbers.len() != rows * columns {
+    /// Reads C from `elements`, row by row. Returns `None` unless there are from 1 to
+    /// [`DIMENSION_MAX`] rows and columns, and `elements` has all of them.
+    pub fn read(kernel: Kernel, (rows, columns): (usize, usize), elements: &[u8]) -> Option<Self> {
+        let is_dimension = |dimension| (1..=DIMENSION_MAX).contains(&dimension);
+        let (elements, _) = elements.as_chunks();
+        if !is_dimension(rows) || !is_dimension(columns) || elements.len() != rows * columns {
             return None;
         }
         let padded_columns = columns.next_multiple_of(LANES_MAX);
         let mut sums = Vec::with_capacity(rows * padded_columns);
-        for row in numbers.chunks_exact(columns) {
+        for row in elements.chunks_exact(columns) {
             sums.extend_from_slice(row);
             sums.resize(sums.len().next_multiple_of(LANES_MAX), [0; 4]);
         }
@@ -58,19 +58,19 @@ impl Tile {
         }
     }
 
-    /// Writes C to `numbers`, row by row, with canonical NaNs.
-    pub fn write(&self, numbers: &mut [u8]) {
-        let (numbers, _) = numbers.as_chunks_mut();
-        let rows = numbers.chunks_exact_mut(self.columns);
+    /// Writes C to `elements`, row by row, with canonical NaNs.
+    pub fn write(&self, elements: &mut [u8]) {
+        let (elements, _) = elements.as_chunks_mut();
+        let rows = elements.chunks_exact_mut(self.columns);
         for (row, sums) in rows.zip(self.sums.chunks_exact(self.padded_columns)) {
-            for (number, sum) in row.iter_mut().zip(sums) {
-                *number = canonical(*sum);
+            for (element, sum) in row.iter_mut().zip(sums) {
+                *element = canonical(*sum);
             }
         }
     }
 
-    fn add_with_padding(&mut self, a: &[Number], b: &[Number]) {
-        let mut padded = [[0; 4]; STEPS * SIDE_MAX];
+    fn add_with_padding(&mut self, a: &[Element], b: &[Element]) {
+        let mut padded = [[0; 4]; STEPS * DIMENSION_MAX];
         let rows = b.chunks_exact(self.columns);
         let count = rows.len();
         for (padded, row) in padded.chunks_exact_mut(self.padded_columns).zip(rows) {
@@ -79,7 +79,7 @@ impl Tile {
         self.add(a, &padded[..count * self.padded_columns]);
     }
 
-    fn add(&mut self, a: &[Number], b: &[Number]) {
+    fn add(&mut self, a: &[Element], b: &[Element]) {
         let factors = Factors { a, rows: self.rows, b, columns: self.padded_columns };
         self.kernel.add_product(factors, &mut self.sums);
     }

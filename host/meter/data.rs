@@ -1,4 +1,4 @@
-//! Data segments, joined. Go's linker leaves out each short stretch of zeros, so a program has tens
+//! Data segments, joined. Go's linker leaves out each short range of zeros, so a program has tens
 //! of thousands of segments, and engines need long for each. The memory is the same afterwards, and
 //! the start costs what it costs with the segments of the module.
 
@@ -22,15 +22,15 @@ pub struct JoinedData {
     pub section: DataSection,
 }
 
-/// Bytes that are copied to one place at the start.
-struct Stretch {
+/// Bytes that are copied to one address at the start.
+struct DataRange {
     start: usize,
     bytes: Vec<u8>,
 }
 
 impl JoinedData {
     /// Joins the segments of `wasm`. Returns `None` if the module must keep its own, because the
-    /// start could fail after some of them, or because their memory or place is not known here.
+    /// start could fail after some of them, or because their memory or offset is not known here.
     pub fn of(wasm: &[u8]) -> Result<Option<Self>, MeterError> {
         let mut memory_bytes = 0;
         for payload in Parser::new(0).parse_all(wasm) {
@@ -73,9 +73,9 @@ impl JoinedData {
                 DataKind::Active { .. } => return None,
             }
         }
-        let stretches = stretches(&placed);
+        let ranges = ranges(&placed);
         let mut section = DataSection::new();
-        for Stretch { start, bytes } in &stretches {
+        for DataRange { start, bytes } in &ranges {
             let start = ConstExpr::i32_const((*start as u32).cast_signed());
             section.active(0, &start, bytes.iter().copied());
         }
@@ -93,9 +93,9 @@ impl JoinedData {
     }
 }
 
-/// Returns the bytes that the segments leave in memory, each a place and its data. Later segments
+/// Returns the bytes that the segments leave in memory, each an offset and its data. Later segments
 /// overwrite earlier ones.
-fn stretches(segments: &[(usize, &[u8])]) -> Vec<Stretch> {
+fn ranges(segments: &[(usize, &[u8])]) -> Vec<DataRange> {
     let mut spans: Vec<(usize, usize)> =
         segments.iter().map(|(start, data)| (*start, start + data.len())).collect();
     spans.sort_unstable();
@@ -106,29 +106,29 @@ fn stretches(segments: &[(usize, &[u8])]) -> Vec<Stretch> {
         }
         is_near
     });
-    let mut stretches: Vec<Stretch> = spans
+    let mut ranges: Vec<DataRange> = spans
         .into_iter()
-        .map(|(start, end)| Stretch { start, bytes: vec![0; end - start] })
+        .map(|(start, end)| DataRange { start, bytes: vec![0; end - start] })
         .collect();
     for (start, data) in segments {
-        let after = stretches.partition_point(|stretch| stretch.start <= *start);
-        if let Some(stretch) = after.checked_sub(1).and_then(|at| stretches.get_mut(at)) {
-            let at = start - stretch.start;
-            stretch.bytes[at..at + data.len()].copy_from_slice(data);
+        let after = ranges.partition_point(|range| range.start <= *start);
+        if let Some(range) = after.checked_sub(1).and_then(|at| ranges.get_mut(at)) {
+            let at = start - range.start;
+            range.bytes[at..at + data.len()].copy_from_slice(data);
         }
     }
-    stretches
+    ranges
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Returns the places and lengths of the stretches, and all their bytes.
+    /// Returns the offsets and lengths of the ranges, and all their bytes.
     fn of(segments: &[(usize, &[u8])]) -> (Vec<(usize, usize)>, Vec<u8>) {
-        let stretches = stretches(segments);
-        let places = stretches.iter().map(|stretch| (stretch.start, stretch.bytes.len())).collect();
-        (places, stretches.into_iter().flat_map(|stretch| stretch.bytes).collect())
+        let ranges = ranges(segments);
+        let places = ranges.iter().map(|range| (range.start, range.bytes.len())).collect();
+        (places, ranges.into_iter().flat_map(|range| range.bytes).collect())
     }
 
     #[test]

@@ -17,7 +17,7 @@
 //! let metered = rewrite(b"\0asm\x01\0\0\0").unwrap();
 //! assert!(metered.len() > 8);
 //!
-//! // The host answers each call of `refill` with a state that has more gas.
+//! // Each call of `refill` returns a state that has more gas.
 //! let granted = MeterState::BEGIN.with_gas(QUANTUM as i64);
 //! assert_eq!(granted.gas(), 262_144);
 //! ```
@@ -159,9 +159,9 @@ pub fn lower(wasm: &[u8]) -> Result<Option<Vec<u8>>, MeterError> {
 
 /// Returns the metered form of `wasm`, without its custom sections.
 ///
-/// `wasm` is the binary form of a module, and must be valid. The features are those of WebAssembly
-/// 2.0, extended constant expressions, and those that [`lower`] removes. The output is the same
-/// each time.
+/// `wasm` is the binary format of a module, and must be valid. The features are those of
+/// WebAssembly 2.0, extended constant expressions, and those that [`lower`] removes. The output is
+/// the same each time.
 ///
 /// # Errors
 ///

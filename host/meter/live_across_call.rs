@@ -19,7 +19,7 @@ const LOCALS_MAX: usize = 16;
 
 /// Maximum floats and vectors to preserve if some of them are only read: half of the registers for
 /// them. With more, some are on the stack in any case. There, one that is only read is written
-/// once; but what a call returns is a new value, which a loop writes at each turn.
+/// once; but what a call returns is a new value, which a loop writes at each iteration.
 const FLOATS_MAX: usize = 8;
 
 /// Locals that pass through a refill call, in the order of their types.

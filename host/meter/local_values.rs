@@ -1,4 +1,4 @@
-//! The float value that each local holds at each place of a body, as in static single assignment.
+//! The float value that each local holds at each point of a body, as in static single assignment.
 //! Compilers keep unrelated values in one local, one after the other. Where edges meet, a local
 //! that was written on the way holds a join of what it held on each.
 

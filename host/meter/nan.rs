@@ -1,5 +1,5 @@
 //! Analysis of where the bits of a NaN can be observed. Arithmetic may produce a NaN with any bits,
-//! depending on the processor. A canonical NaN is the same everywhere, but making it takes time. So
+//! depending on the CPU. A canonical NaN is the same everywhere, but making it takes time. So
 //! a NaN is made canonical only where something other than arithmetic of the same shape reads it.
 //!
 //! The walk over a body numbers its float values, and records how each is read. A *join* is one of

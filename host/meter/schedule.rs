@@ -1,7 +1,7 @@
 //! `gas schedule v2`: the gas cost of each operator. One unit is the time of one to five dependent
 //! integer additions, the shortest operators. The code comes from Cranelift, and all data is in the
-//! first-level cache. So a unit is 0.25 ns to 1 ns on a processor of 3.9 GHz. No unit takes longer
-//! than 8 ns on the processors of either maker, except for memory that is in no cache
+//! first-level cache. So a unit is 0.25 ns to 1 ns on a CPU of 3.9 GHz. No unit takes longer
+//! than 8 ns on the CPUs of AMD and Intel, except for memory that is in no cache
 //! (docs/design/metering.md). `benches/calibration.rs` measures the schedule;
 //! `tests/vectors/gas-schedule-v2.txt` pins it.
 
@@ -62,10 +62,10 @@ pub const fn output_gas(bytes: u64) -> u64 {
 
 /// Returns the price of a host call that adds to `rows` * `columns` sums of `f32`, in `steps` steps
 /// each. A step multiplies and adds once, and costs 1. Reading and writing the sums costs as much
-/// as one more step. The host computes whole vectors, so `columns` is rounded up.
+/// as one more step. The host computes whole SIMD registers, so `columns` is rounded up.
 ///
 /// A step usually takes 0.04 to 0.15 ns. The price is higher because of denormal numbers, like that
-/// of the operators for floats. Intel's processors take some 40 ns for an operation on a vector
+/// of the operators for floats. Intel's CPUs take some 40 ns for an operation on a vector
 /// with such numbers. That makes 5 ns a step with AVX-512, and 10 ns with AVX2.
 ///
 /// [`table`](crate::table) does not have this price. So profiles and proofs from hosts without this
@@ -97,7 +97,7 @@ pub const HASH_SHORT_BYTES: u64 = 8 << 10;
 pub const HASH_SHORT_BYTES_PER_UNIT: u64 = 4;
 pub const OUTPUT_BYTES_PER_UNIT: u64 = 2;
 
-/// Columns of a product that are charged together: the lanes of the longest vector.
+/// Columns of a product that are charged together: the lanes of the widest SIMD register.
 pub const MATMUL_LANES: u64 = 16;
 
 /// Cost of reading 64 weights of 8 bits, and of their product with a vector.
@@ -188,7 +188,7 @@ const fn cost_of(op: Op) -> u64 {
         F32Eq | F32Ne | F32Lt | F32Gt | F32Le | F32Ge | F64Eq | F64Ne | F64Lt | F64Gt | F64Le
         | F64Ge | F32Copysign | F64Copysign => 2,
         F32x4Min | F32x4Max | F64x2Min | F64x2Max | I64x2Mul => 4,
-        // Intel's processors take 36 to 60 ns if an operand or the result of these is denormal.
+        // Intel's CPUs take 36 to 60 ns if an operand or the result of these is denormal.
         F32Add | F32Sub | F32Mul | F32Div | F32Sqrt | F64Add | F64Sub | F64Mul | F64Div
         | F64Sqrt | F32x4Add | F32x4Sub | F32x4Mul | F32x4Div | F32x4Sqrt | F64x2Add | F64x2Sub
         | F64x2Mul | F64x2Div | F64x2Sqrt | F32DemoteF64 | F64PromoteF32 | F32x4DemoteF64x2Zero
@@ -310,8 +310,8 @@ mod tests {
 
     /// The golden file of the schedule lacks these prices, so they have a test of their own.
     #[test]
-    fn the_prices_of_products_of_matrices_are_fixed() {
-        for (sides, gas) in [
+    fn the_prices_of_matrix_multiplication_are_fixed() {
+        for (dimensions, gas) in [
             ((0, 0, 0), 64),
             ((0, 1, 1), 64 + 16),
             ((48, 8, 32), 64 + 49 * 8 * 32),
@@ -319,25 +319,25 @@ mod tests {
             ((100, 3, 17), 64 + 101 * 3 * 32),
             ((u32::MAX, u32::MAX, u32::MAX), u64::MAX),
         ] {
-            let (steps, rows, columns) = sides;
+            let (steps, rows, columns) = dimensions;
             assert_eq!(
                 matmul_gas(steps, rows, columns),
                 gas,
-                "{sides:?}: a changed price needs a new SCHEDULE_VERSION"
+                "{dimensions:?}: a changed price needs a new SCHEDULE_VERSION"
             );
         }
-        for (sides, gas) in [
+        for (dimensions, gas) in [
             ((0, 0, 0), 64),
             ((1, 1, 1), 64 + 2 * 16 * 12),
             ((9, 576, 1), 64 + 10 * 576 * 12),
             ((9, 1_537, 32), 64 + 10 * 1_552 * 136),
             ((u32::MAX, u32::MAX, u32::MAX), u64::MAX),
         ] {
-            let (groups, rows, vectors) = sides;
+            let (groups, rows, vectors) = dimensions;
             assert_eq!(
                 matmul_i8_gas(groups, rows, vectors),
                 gas,
-                "{sides:?}: a changed price needs a new SCHEDULE_VERSION"
+                "{dimensions:?}: a changed price needs a new SCHEDULE_VERSION"
             );
         }
     }

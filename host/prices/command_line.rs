@@ -66,11 +66,11 @@ An offer counts in its own lane and in `all`: for up to 60 hours, and while it i
 `prices.window` offers of the lane.
 Exit codes: 0 done, 1 too few data (fewer than 5 offers or 3 providers), 2 an error.";
 
-/// Answer of the price board, as programs read it. Recorded offers have one each, and so has a
+/// Response of the price board, as programs read it. Recorded offers have one each, and so has a
 /// history.
 #[derive(Serialize)]
 #[serde(rename_all = "snake_case", tag = "answer")]
-pub enum PriceAnswer {
+pub enum PriceResponse {
     Recorded(RecordedOffer),
     Bands(Bands),
     Suggestion(Suggestion),
@@ -83,36 +83,36 @@ pub fn main(
     json: bool,
     open: impl FnOnce() -> anyhow::Result<LocalApi>,
 ) -> anyhow::Result<ExitStatus> {
-    let answers = match command {
+    let responses = match command {
         PriceCommand::Offer { price, file, lane, provider } => {
             let offers = match price {
                 Some(price) => vec![NewOffer { price, lane, provider }],
                 None => read_offers(&file.unwrap_or_default(), lane, &provider)?,
             };
             let recorded = open()?.call(&OfferPrices(offers))?;
-            recorded.into_iter().map(PriceAnswer::Recorded).collect()
+            recorded.into_iter().map(PriceResponse::Recorded).collect()
         }
-        PriceCommand::Bands(bands) => vec![PriceAnswer::Bands(open()?.call(&bands)?)],
-        PriceCommand::Suggest(suggest) => vec![PriceAnswer::Suggestion(open()?.call(&suggest)?)],
+        PriceCommand::Bands(bands) => vec![PriceResponse::Bands(open()?.call(&bands)?)],
+        PriceCommand::Suggest(suggest) => vec![PriceResponse::Suggestion(open()?.call(&suggest)?)],
         PriceCommand::History { list, plot: true } => {
             return draw(&open()?.call(&list)?, list.lane);
         }
         PriceCommand::History { list, plot: false } => {
-            open()?.call(&list)?.into_iter().map(PriceAnswer::Offer).collect()
+            open()?.call(&list)?.into_iter().map(PriceResponse::Offer).collect()
         }
     };
     let shown: Result<Vec<String>, serde_json::Error> = if json {
-        answers.iter().map(serde_json::to_string).collect()
+        responses.iter().map(serde_json::to_string).collect()
     } else {
-        Ok(answers.iter().map(show::text).collect())
+        Ok(responses.iter().map(show::text).collect())
     };
     print(shown?.into_iter().map(|text| text + "\n").collect::<String>().as_bytes())?;
-    let is_insufficient = |answer: &PriceAnswer| match answer {
-        PriceAnswer::Bands(bands) => bands.insufficient,
-        PriceAnswer::Suggestion(suggestion) => suggestion.bands.insufficient,
-        PriceAnswer::Recorded(_) | PriceAnswer::Offer(_) => false,
+    let is_insufficient = |response: &PriceResponse| match response {
+        PriceResponse::Bands(bands) => bands.insufficient,
+        PriceResponse::Suggestion(suggestion) => suggestion.bands.insufficient,
+        PriceResponse::Recorded(_) | PriceResponse::Offer(_) => false,
     };
-    Ok(if answers.iter().any(is_insufficient) { ExitStatus::No } else { ExitStatus::Done })
+    Ok(if responses.iter().any(is_insufficient) { ExitStatus::No } else { ExitStatus::Done })
 }
 
 /// Reads a list of offers. `lane` and `provider` are those of an offer that names none.

@@ -114,13 +114,13 @@ pub fn load(path: &Path, settings: &Settings, now_ms: u64) -> (PriceBoard, LoadR
     };
     let aside = unused_path(path, "damaged");
     let moved = std::fs::rename(path, &aside).and_then(|()| private_file::sync_directory_of(path));
-    let place = match moved {
+    let location = match moved {
         Ok(()) => format!("it was moved to `{}`", aside.display()),
         Err(error) => {
             format!("it could not be moved ({error}); move it before the next save replaces it")
         }
     };
-    let message = format!("the price board starts empty: `{}` {why}; {place}", path.display());
+    let message = format!("the price board starts empty: `{}` {why}; {location}", path.display());
     (PriceBoard::new(settings), LoadResult::Lost { name, message })
 }
 

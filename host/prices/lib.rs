@@ -2,7 +2,7 @@
 //!
 //! `PriceBoard` is pure: it reads no clock and no file. Each operation gets the time, and ignores
 //! offers that are too old by then. `SharedBoard` is for several threads, and stores the offers.
-//! `operations` are the requests and commands: `routes` answers them, and `command_line` sends
+//! `operations` are the requests and commands: `routes` handles them, and `command_line` sends
 //! them. The modules are in reading order.
 
 mod offer;

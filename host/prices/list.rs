@@ -22,7 +22,7 @@ use crate::base::text::{self, explained};
 /// lane, and 100 by default.
 pub const LISTED_OFFERS_MAX: usize = 10_000;
 
-/// Limit on the text of a list: the longest offers, with space to indent each of their members, and
+/// Limit on the text of a list: the longest offers, with space to indent each of their fields, and
 /// some more.
 pub const LIST_BYTES_MAX: u64 = 8 << 20;
 
@@ -33,7 +33,7 @@ const WORKBOOKS: [&[u8]; 2] = [b"PK\x03\x04", b"\xd0\xcf\x11\xe0"];
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ListedOffer {
-    #[serde(deserialize_with = "price_in_any_form")]
+    #[serde(deserialize_with = "price_in_any_format")]
     pub price: Price,
     #[serde(default, deserialize_with = "name_in_any_case")]
     pub lane: Option<Lane>,
@@ -52,7 +52,7 @@ impl ListedOffer {
 
 /// Reads a price as a number or as a text, such as `120`, `120.0` or `"120"`, because other
 /// programs write all of them.
-fn price_in_any_form<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Price, D::Error> {
+fn price_in_any_format<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Price, D::Error> {
     let value = Value::deserialize(deserializer)?;
     match value.as_str() {
         Some(text) => PriceText::new(text).price(None).map_err(D::Error::custom),
@@ -87,8 +87,8 @@ impl<'de> Visitor<'de> for OfferVisitor {
         f.write_str(r#"an offer such as {"price": 120}"#)
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, members: A) -> Result<ListedOffer, A::Error> {
-        ListedOffer::deserialize(MapAccessDeserializer::new(members))
+    fn visit_map<A: MapAccess<'de>>(self, fields: A) -> Result<ListedOffer, A::Error> {
+        ListedOffer::deserialize(MapAccessDeserializer::new(fields))
     }
 }
 
@@ -103,7 +103,7 @@ impl NotAList {
     }
 }
 
-/// Parses a list in any form.
+/// Parses a list in any format.
 pub fn parse(bytes: &[u8]) -> Result<OfferTable, NotAList> {
     match decode(bytes)?.trim_start().starts_with(['[', '{']) {
         true => Ok(OfferTable { offers: parse_json(bytes)?, ..OfferTable::default() }),
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_is_the_same_in_each_form() {
+    fn a_list_is_the_same_in_each_format() {
         let offer = |price, lane: Option<&str>, provider: Option<&str>| ListedOffer {
             price: Price::new(price).unwrap(),
             lane: lane.map(|lane| lane.parse().unwrap()),

@@ -125,7 +125,7 @@ pub struct ProviderName(Arc<str>);
 name_type!(ProviderName);
 
 impl ProviderName {
-    /// Length of a public key in text form.
+    /// Length of a public key in text format.
     pub const BYTES_MAX: usize = NAME_BYTES_MAX;
 
     /// Name of the node's owner. No token may have it, because its offers would count as the

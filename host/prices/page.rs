@@ -1,4 +1,4 @@
-//! The part of the page about prices: the bands of each lane, and a plot of the offers.
+//! The web UI's section about prices: the bands of each lane, and a plot of the offers.
 
 mod plot;
 

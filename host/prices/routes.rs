@@ -68,7 +68,7 @@ impl PriceService {
     }
 }
 
-/// Media types of lists beside JSON: an object on each line, and CSV.
+/// Media types of lists other than JSON: an object on each line, and CSV.
 const JSON_LINES: &str = "application/x-ndjson";
 const CSV: &str = "text/csv";
 
@@ -83,7 +83,7 @@ const CSV: &str = "text/csv";
         (status = 201, body = RecordedOffersSchema,
             description = "The offers are on disk; the response shows each with the counts of its \
                 lane. A list has a list as its response."),
-        (status = 403, description = "The token lacks the right `price`."),
+        (status = 403, description = "The token lacks the permission `price`."),
         (status = 413, description = "The body is longer than 8 MiB, or than one token may hold in \
             memory."),
         (status = 415, description = "The `Content-Type` is none of `application/json`, \
@@ -122,7 +122,7 @@ pub async fn offer(
             .parse()
             .map_err(|_| HttpProblem::malformed("the name of this token cannot name a provider"))?,
     };
-    // No member of a valid offer has a bracket, so only an array does.
+    // No field of a valid offer has a bracket, so only an array does.
     let is_list =
         offers.len() > 1 || matches!(media_type, Some(JSON_LINES | CSV)) || text.contains(&b'[');
     drop((text, memory));
@@ -146,7 +146,7 @@ pub async fn offer(
         (status = 200, body = BandsSchema,
             description = "The bands of the lane. With too few offers or providers, `insufficient` \
                 is true and there are no bands."),
-        (status = 403, description = "The token lacks the right `price` or `run`."),
+        (status = 403, description = "The token lacks the permission `price` or `run`."),
         (status = 422, description = "The lane or a quantile is invalid, there are more than 64 \
             quantiles, or the query has an unknown parameter."),
     ),
@@ -172,7 +172,7 @@ pub async fn bands(
     responses(
         (status = 200, body = SuggestionSchema,
             description = "The price, and the bands from which it was calculated."),
-        (status = 403, description = "The token lacks the right `price` or `run`."),
+        (status = 403, description = "The token lacks the permission `price` or `run`."),
         (status = 422, description = "A parameter is invalid, unknown or missing."),
     ),
 )]
@@ -190,7 +190,7 @@ pub async fn suggestion(
     get, path = "/v1/prices/history", operation_id = "listOffers", params(ListOffers),
     responses(
         (status = 200, body = Vec<CountedOfferSchema>, description = "The offers, the oldest first."),
-        (status = 403, description = "The token lacks the right `price` or `run`."),
+        (status = 403, description = "The token lacks the permission `price` or `run`."),
         (status = 422, description = "A parameter is invalid or unknown."),
     ),
 )]

@@ -1,4 +1,4 @@
-//! Schemas of the price board's requests and answers, for the OpenAPI description.
+//! Schemas of the price board's requests and responses, for the OpenAPI description.
 
 use compute_interface::schema::NameSchema;
 use serde::{Deserialize, Serialize};
@@ -128,7 +128,7 @@ mod tests {
     use crate::{Lane, Offer, Price, PriceBoard, Settings};
 
     #[test]
-    fn the_schemas_describe_real_answers() {
+    fn the_schemas_describe_real_responses() {
         let mut board = PriceBoard::new(&Settings::default());
         for provider in ["a", "b", "c", "d", "e"] {
             let (price, provider) = (Price::new(Price::MAX).unwrap(), provider.parse().unwrap());

@@ -3,11 +3,11 @@
 use super::Job;
 use compute_world::digest::Digest;
 
-/// Formats of pictures and sounds, as people give them to the converters.
+/// Image and audio formats, as people give them to the converters.
 const FORMATS: [&str; 8] = ["webp", "jpg", "jpeg", "png", "avif", "opus", "flac", "wav"];
 
-/// Most pixels of a side that are tried.
-const SIDE_MAX: u32 = 10_000;
+/// Largest dimension that is tried, in pixels.
+const DIMENSION_MAX: u32 = 10_000;
 
 /// Returns the arguments of a job if they are usual ones: none, the path of an asset, as a script
 /// has it, or a format and a size, such as `webp 400`. The digest decides, so that none is wrong.
@@ -15,9 +15,9 @@ const SIDE_MAX: u32 = 10_000;
 pub fn likely_args(job: &Job) -> Option<Vec<u8>> {
     let paths = job.world.asset_names.iter().map(|name| format!("/assets/{name}"));
     let formats = FORMATS.iter().map(|format| (*format).to_owned());
-    let sizes = FORMATS
-        .iter()
-        .flat_map(|format| (1..=SIDE_MAX).map(move |side| format!("{format} {side}")));
+    let sizes = FORMATS.iter().flat_map(|format| {
+        (1..=DIMENSION_MAX).map(move |dimension| format!("{format} {dimension}"))
+    });
     let mut usual = std::iter::once(String::new()).chain(paths).chain(formats).chain(sizes);
     usual.find(|args| Digest::of(args.as_bytes()) == job.args).map(String::into_bytes)
 }

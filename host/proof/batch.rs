@@ -1,5 +1,6 @@
-//! One signature for several proofs. The signer signs the root of a tree over the proofs that were
-//! finished at about the same time. Each proof has its place in the tree, so it needs no other one.
+//! One signature for several proofs. The signer signs the root of a Merkle tree over the proofs
+//! that were finished at about the same time. Each proof has its Merkle path, so it needs no other
+//! one.
 //!
 //! A leaf is the digest of a salt and of the proof's bytes before the salt. A node is the digest of
 //! its two children. A last node without a sibling goes up unchanged, as in RFC 9162. Leaves, nodes
@@ -18,7 +19,7 @@ const LEAF_DOMAIN: &str = "compute-host proof batch leaf v2";
 const NODE_DOMAIN: &str = "compute-host proof batch node v2";
 const SALT_DOMAIN: &str = "compute-host proof batch salt v2";
 
-/// The place of a proof in its batch.
+/// The position of a proof in its batch, with its Merkle path.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct BatchPlace {
@@ -61,8 +62,8 @@ impl BatchPlace {
         len
     }
 
-    /// Returns the root of the batch in which `content` has this place. `content` are the proof's
-    /// bytes before the salt.
+    /// Returns the root of the batch in which `content` has this position. `content` are the
+    /// proof's bytes before the salt.
     pub fn root(&self, content: &[u8]) -> Digest {
         let (mut index, mut size, mut path) = (self.index, self.size, self.path.iter());
         let mut digest = leaf(&self.salt, content);
@@ -85,23 +86,26 @@ pub fn statement(signer: &PublicKey, size: u32, root: &Digest) -> Vec<u8> {
 }
 
 /// Builds the tree over `contents`, the bytes of each proof before its salt. Returns the root and
-/// the place of each proof.
+/// the position of each proof.
 pub fn build(contents: &[Vec<u8>], key: &NodeKey) -> (Digest, Vec<BatchPlace>) {
     let size = contents.len() as u32;
-    let mut places: Vec<BatchPlace> = (0..size)
+    let mut positions: Vec<BatchPlace> = (0..size)
         .zip(contents)
         .map(|(index, content)| {
             let salt = Salt(key.salt(SALT_DOMAIN, content));
             BatchPlace { salt, size, index, path: Vec::new() }
         })
         .collect();
-    let mut level: Vec<Digest> =
-        places.iter().zip(contents).map(|(place, content)| leaf(&place.salt, content)).collect();
+    let mut level: Vec<Digest> = positions
+        .iter()
+        .zip(contents)
+        .map(|(position, content)| leaf(&position.salt, content))
+        .collect();
     let mut height = 0;
     while level.len() > 1 {
-        for place in &mut places {
-            let sibling = (place.index >> height) ^ 1;
-            place.path.extend(level.get(sibling as usize));
+        for position in &mut positions {
+            let sibling = (position.index >> height) ^ 1;
+            position.path.extend(level.get(sibling as usize));
         }
         let pairs = level.chunks(2);
         level = pairs
@@ -112,7 +116,7 @@ pub fn build(contents: &[Vec<u8>], key: &NodeKey) -> (Digest, Vec<BatchPlace>) {
             .collect();
         height += 1;
     }
-    (level[0], places)
+    (level[0], positions)
 }
 
 fn leaf(salt: &Salt, content: &[u8]) -> Digest {
@@ -128,31 +132,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_place_leads_to_the_root_and_no_other_does() {
+    fn each_merkle_path_leads_to_the_root_and_no_other_does() {
         let key = NodeKey::from_secret([1; 32]);
         for size in [1, 2, 3, 7, 8, 255, 256] {
             let contents: Vec<Vec<u8>> =
                 (0..size).map(|number: u32| number.to_le_bytes().to_vec()).collect();
-            let (root, places) = build(&contents, &key);
-            for (place, content) in places.iter().zip(&contents) {
-                let len = BatchPlace::path_len(place.index, place.size);
-                assert_eq!((place.root(content), place.path.len()), (root, len));
+            let (root, positions) = build(&contents, &key);
+            for (position, content) in positions.iter().zip(&contents) {
+                let len = BatchPlace::path_len(position.index, position.size);
+                assert_eq!((position.root(content), position.path.len()), (root, len));
                 let other = |change: &dyn Fn(&mut BatchPlace)| {
-                    let mut place = place.clone();
-                    change(&mut place);
-                    place.root(content)
+                    let mut position = position.clone();
+                    change(&mut position);
+                    position.root(content)
                 };
-                assert_ne!(other(&|place| place.salt.0[15] ^= 1), root);
+                assert_ne!(other(&|position| position.salt.0[15] ^= 1), root);
                 if size > 1 {
-                    assert_ne!(other(&|place| place.path[0] = Digest::of(b"")), root);
+                    assert_ne!(other(&|position| position.path[0] = Digest::of(b"")), root);
                 }
-                if place.index ^ 1 < size {
-                    assert_ne!(other(&|place| place.index ^= 1), root);
+                if position.index ^ 1 < size {
+                    assert_ne!(other(&|position| position.index ^= 1), root);
                 }
                 if len > 1 {
-                    assert_ne!(other(&|place| place.path.reverse()), root);
+                    assert_ne!(other(&|position| position.path.reverse()), root);
                 }
-                assert_ne!(place.root(b"another proof"), root);
+                assert_ne!(position.root(b"another proof"), root);
             }
         }
     }

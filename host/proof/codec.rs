@@ -81,7 +81,7 @@ pub const PROOF_BYTES_MAX: usize = 64 << 10;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     #[error(
-        "not a slice proof: it does not begin with `SLCPROOF`, nor with `{{` as its JSON form does"
+        "not a slice proof: it does not begin with `SLCPROOF`, nor with `{{` as its JSON format does"
     )]
     Magic,
     #[error(
@@ -93,7 +93,7 @@ pub enum DecodeError {
     Damaged(&'static str),
     #[error("a slice proof of {bytes} bytes; at most {max} are allowed")]
     TooLarge { bytes: usize, max: usize },
-    #[error("not the JSON form of a slice proof: {0}")]
+    #[error("not the JSON format of a slice proof: {0}")]
     Json(String),
     #[error("its signer has not signed it: it is forged, or it was changed after it was signed")]
     Signature,
@@ -242,7 +242,7 @@ impl Observed {
     }
 }
 
-/// Encodes the part of a proof before its place in a batch.
+/// Encodes the part of a proof before its position in a batch.
 pub fn content(claim: &Claim, observed: &Observed, signer: &PublicKey) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(1024);
     bytes.extend(MAGIC);
@@ -402,7 +402,7 @@ impl<'a> ProofReader<'a> {
     fn batch(&mut self) -> Result<BatchPlace, DecodeError> {
         let (salt, size, index) = (Salt(self.array()?), self.u32()?, self.u32()?);
         if size as usize > BATCH_MAX || index >= size {
-            return Err(DecodeError::Damaged("its place in its batch is impossible"));
+            return Err(DecodeError::Damaged("its position in its batch is impossible"));
         }
         let path = (0..BatchPlace::path_len(index, size)).map(|_| self.digest());
         Ok(BatchPlace { salt, size, index, path: path.collect::<Result<_, _>>()? })

@@ -1,4 +1,4 @@
-//! Comparison of a proof with files and with another run, in words.
+//! Comparison of a proof with files and with another run, with messages.
 
 use super::{Blob, Claim, Job, JobWorld, world_of};
 use compute_world::digest::Digest;
@@ -71,7 +71,7 @@ impl JobWorld {
         if named != given && given == Digest::of(b"") {
             return Some(format!("the proof names the environment {named}, and none is given"));
         }
-        let members = [
+        let fields = [
             ("environment", named.to_string(), given.to_string()),
             ("time", self.time_unix_ms.to_string(), has.time_unix_ms.to_string()),
             ("seed", seed(self.seed), seed(has.seed)),
@@ -79,7 +79,7 @@ impl JobWorld {
             ("name of the input", self.input_name.clone(), has.input_name.clone()),
             ("names of the assets", quoted(&self.asset_names), quoted(&has.asset_names)),
         ];
-        let (what, named, given) = members.into_iter().find(|(_, named, given)| named != given)?;
+        let (what, named, given) = fields.into_iter().find(|(_, named, given)| named != given)?;
         Some(format!("the proof has the {what} `{named}`, and this is `{given}`"))
     }
 }

@@ -6,9 +6,9 @@ pub fn explained(message: &str) -> String {
     let message = PREFIXES
         .iter()
         .fold(message, |message, prefix| message.strip_prefix(prefix).unwrap_or(message));
-    let (message, place) = match message.rsplit_once(" at line ") {
-        Some((message, place)) if is_place(place) => {
-            (message, format!("line {}: ", place.replace(" column", ", column")))
+    let (message, position) = match message.rsplit_once(" at line ") {
+        Some((message, position)) if is_position(position) => {
+            (message, format!("line {}: ", position.replace(" column", ", column")))
         }
         _ => (message, String::new()),
     };
@@ -17,7 +17,7 @@ pub fn explained(message: &str) -> String {
         Some((path, rest)) if is_path(path) => (format!("`{path}`: "), rest),
         _ => (String::new(), message),
     };
-    format!("{place}{path}{}", plain(message.trim_end_matches(|c: char| c.is_whitespace())))
+    format!("{position}{path}{}", plain(message.trim_end_matches(|c: char| c.is_whitespace())))
 }
 
 /// Prefixes that axum puts before the message.
@@ -27,8 +27,8 @@ const PREFIXES: [&str; 3] = [
     "Failed to deserialize query string: ",
 ];
 
-fn is_place(place: &str) -> bool {
-    place
+fn is_position(position: &str) -> bool {
+    position
         .split(" column ")
         .all(|number| !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit()))
 }
@@ -65,9 +65,9 @@ fn plain(message: &str) -> String {
             let found = if kind == "invalid length " {
                 format!("a list of {found}")
             } else {
-                found_in_words(found)
+                describe_found(found)
             };
-            return format!("{} is expected, not {found}", expected_in_words(expected));
+            return format!("{} is expected, not {found}", describe_expected(expected));
         }
     }
     let known = SYNTAX.iter().find(|(original, _)| message.starts_with(original));
@@ -98,7 +98,7 @@ const SYNTAX: [(&str, &str); 17] = [
     ("recursion limit exceeded", "values are nested too deeply"),
 ];
 
-fn found_in_words(found: &str) -> String {
+fn describe_found(found: &str) -> String {
     let value = |kind: &str| {
         found.strip_prefix(kind).and_then(|rest| rest.strip_suffix('`')).map(str::to_owned)
     };
@@ -118,7 +118,7 @@ fn found_in_words(found: &str) -> String {
     }
 }
 
-fn expected_in_words(expected: &str) -> String {
+fn describe_expected(expected: &str) -> String {
     let whole = |bits: u32| format!("a whole number from 0 to 2^{bits} - 1");
     match expected {
         "u8" => whole(8),

@@ -1,4 +1,4 @@
-//! The JSON form of a proof: the same content as the canonical bytes, for people and for programs
+//! The JSON format of a proof: the same content as the canonical bytes, for people and for programs
 //! that read JSON. Digests, keys and signatures are lowercase hexadecimal digits. Numbers are exact
 //! integers.
 
@@ -11,15 +11,15 @@ use crate::explain::explained;
 use compute_world::digest::Digest;
 use compute_world::outcome::Outcome;
 
-/// Maximum bytes of a JSON form. JSON text is at most six times as long as its canonical bytes;
+/// Maximum bytes of a JSON format. JSON text is at most six times as long as its canonical bytes;
 /// space between tokens is not content.
 pub const JSON_BYTES_MAX: usize = 512 << 10;
 
 /// Maximum characters of a parser's message about text that is not a proof.
 const SHOWN_CHARS_MAX: usize = 200;
 
-/// Members that `run --json` and the answers of a node have beside those of the proof.
-const BESIDE_PROOF: [&str; 3] = ["file", "source", "log"];
+/// Fields that `run --json` and the responses of a node have in addition to those of the proof.
+const RESPONSE_FIELDS: [&str; 3] = ["file", "source", "log"];
 
 /// The version, which is read first, because the content of other versions is unknown.
 #[derive(Deserialize)]
@@ -60,7 +60,7 @@ struct OutcomeForm {
 }
 
 impl SliceProof {
-    /// Returns the JSON form. [`SliceProof::from_json`] decodes it to the same proof.
+    /// Returns the JSON format. [`SliceProof::from_json`] decodes it to the same proof.
     pub fn to_json(&self) -> Value {
         let Claim { slice_id, job, outcome, proof, output, gas } = &self.claim;
         let (code, failure) = outcome.code();
@@ -84,10 +84,10 @@ impl SliceProof {
         })
     }
 
-    /// Decodes the JSON form, and makes all checks of [`SliceProof::from_bytes`]. Order and spacing
-    /// are free, and so is what an answer to a run has beside its proof. Otherwise the text must
-    /// match the proof's own JSON form: each key once, no other key, and each value written the
-    /// same way.
+    /// Decodes the JSON format, and makes all checks of [`SliceProof::from_bytes`]. Order and
+    /// spacing are free, and so is what the response to a run has besides its proof. Otherwise the
+    /// text must match the proof's own JSON format: each key once, no other key, and each value
+    /// written the same way.
     pub fn from_json(text: &[u8]) -> Result<Self, DecodeError> {
         if text.len() > JSON_BYTES_MAX {
             return Err(DecodeError::TooLarge { bytes: text.len(), max: JSON_BYTES_MAX });
@@ -97,14 +97,14 @@ impl SliceProof {
         let form: ProofJson = serde_json::from_slice(text).map_err(json_error)?;
         let proof = Self::from_bytes(&form.read()?.to_bytes())?;
         let mut found: Value = serde_json::from_slice(text).map_err(json_error)?;
-        if let Value::Object(members) = &mut found {
-            members.retain(|name, _| !BESIDE_PROOF.contains(&&**name));
+        if let Value::Object(fields) = &mut found {
+            fields.retain(|name, _| !RESPONSE_FIELDS.contains(&&**name));
         }
         if found == proof.to_json() {
             Ok(proof)
         } else {
             Err(DecodeError::Json(
-                "a value differs from the form that `node compute proof show --json` writes"
+                "a value differs from the text that `node compute proof show --json` writes"
                     .to_owned(),
             ))
         }
@@ -129,7 +129,7 @@ impl ProofJson {
     }
 }
 
-/// Cuts the error message, because it may contain a text of any length.
+/// Truncates the error message, because it may contain a text of any length.
 fn json_error(error: impl std::fmt::Display) -> DecodeError {
     DecodeError::Json(explained(&error.to_string()).chars().take(SHOWN_CHARS_MAX).collect())
 }

@@ -9,7 +9,7 @@ mod explain;
 // Keys of nodes, and their signatures.
 pub mod key;
 mod names;
-// Rules that decide a result beside the job.
+// Rules that decide a result in addition to the job.
 mod profile;
 // Rules that a proof cannot break.
 mod rules;
@@ -17,7 +17,7 @@ mod rules;
 mod batch;
 // The canonical bytes.
 mod codec;
-// The JSON form.
+// The JSON format.
 mod json;
 // Proofs of several owners.
 mod certificate;
@@ -50,7 +50,7 @@ pub use self::names::{
 pub use self::profile::{ExecutionProfile, profile, profile_of, world_of};
 pub use self::rules::Contradiction;
 
-/// Version of the format, in the canonical bytes and in the JSON form.
+/// Version of the format, in the canonical bytes and in the JSON format.
 pub const VERSION: u16 = 2;
 
 /// Everything that decides the result of a run. Equal jobs have equal results on any node.
@@ -71,7 +71,7 @@ pub struct Job {
     pub profile: Digest,
 }
 
-/// World of a WASI program, beside its arguments, its input and its assets.
+/// World of a WASI program, in addition to its arguments, its input and its assets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct JobWorld {
@@ -228,7 +228,7 @@ pub struct SliceProof {
     claim: Claim,
     observed: Observed,
     signer: PublicKey,
-    /// The place among the proofs that were signed together.
+    /// The position among the proofs that were signed together.
     batch: BatchPlace,
     signature: Signature,
 }
@@ -270,9 +270,9 @@ impl SliceProof {
         if contents.is_empty() {
             return Vec::new();
         }
-        let (root, places) = batch::build(&contents, key);
+        let (root, positions) = batch::build(&contents, key);
         let signature = key.sign(PROOF_CONTEXT, &statement(&signer, contents.len() as u32, &root));
-        let signed = results.into_iter().zip(places).map(|(result, batch)| {
+        let signed = results.into_iter().zip(positions).map(|(result, batch)| {
             let UnsignedProof { claim, observed } = result;
             Self { claim, observed, signer, batch, signature }
         });
@@ -317,7 +317,7 @@ impl SliceProof {
         self.signer
     }
 
-    /// Returns the place among the proofs that were signed together.
+    /// Returns the position among the proofs that were signed together.
     pub const fn batch(&self) -> &BatchPlace {
         &self.batch
     }
@@ -331,7 +331,7 @@ impl SliceProof {
         self.claim.digest()
     }
 
-    /// Reads a proof in either form, and checks its structure and its signature. Bytes that begin
+    /// Reads a proof in either format, and checks its structure and its signature. Bytes that begin
     /// with `{` are JSON; others are the canonical bytes.
     pub fn read(bytes: &[u8]) -> Result<Self, DecodeError> {
         if bytes.starts_with(b"{") { Self::from_json(bytes) } else { Self::from_bytes(bytes) }

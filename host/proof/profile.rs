@@ -1,5 +1,5 @@
-//! Execution profile: the rules that decide, beside the job, the result of a run. Two nodes with
-//! the same profile get the same result for the same job.
+//! Execution profile: the rules that decide, together with the job, the result of a run. Two nodes
+//! with the same profile get the same result for the same job.
 //!
 //! | profile      | type   |                                                             |
 //! |--------------|--------|-------------------------------------------------------------|
@@ -140,7 +140,7 @@ impl ExecutionProfile {
         bytes
     }
 
-    /// Returns the profile in readable form, with the digest.
+    /// Returns the profile as JSON, with the digest.
     pub fn to_json(&self) -> serde_json::Value {
         let mut object = serde_json::json!(self);
         object["digest"] = serde_json::json!(self.digest());

@@ -7,7 +7,7 @@
 
 mod bounds;
 mod pipe;
-mod answer;
+mod work;
 mod child;
 mod children;
 
@@ -21,10 +21,10 @@ use self::children::{Children, Reply};
 use self::pipe::PrepareGoal;
 use super::engine::{self, CodeTier, CompileEngine, IMAGE_BYTES_ALWAYS};
 use super::error::SandboxError;
-use super::text::binary_form;
+use super::text::to_binary;
 use super::worker::confine::Confinement;
 use crate::digest::Digest;
-use compute_world::form::NotAModule;
+use compute_world::format::NotAModule;
 use compute_world::gate::{Admitted, GateLimits, GateReport, Refusal};
 
 /// Maximum size of native code, as a multiple of its module. Usual code is about three times as
@@ -48,7 +48,7 @@ enum CompilerPlace {
 
 /// A module that was received, admitted and compiled.
 pub struct PreparedModule {
-    /// The module, in binary form.
+    /// The module, in binary format.
     pub admitted: Admitted,
     /// Native code for [`Sandbox::load`](super::Sandbox::load). Load it only if you trust this
     /// compiler.
@@ -57,7 +57,7 @@ pub struct PreparedModule {
 
 /// An admitted module, and its metered form.
 pub struct MeteredModule {
-    /// The module, in binary form.
+    /// The module, in binary format.
     pub admitted: Admitted,
     /// The output of [`meter::rewrite`], for [`Reference`](super::Reference).
     pub metered: Arc<[u8]>,
@@ -66,7 +66,7 @@ pub struct MeteredModule {
 /// The author of a module, on whom the time of its compilation depends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ModuleOrigin {
-    /// The compiler has a bound of processor time for each module of a stranger.
+    /// The compiler has a bound of CPU time for each untrusted module.
     Stranger,
     /// A module that comes with this program may take any time.
     Program,
@@ -178,7 +178,7 @@ impl Compiler {
         }
     }
 
-    /// Checks and compiles `bytes`, a module in text or binary form.
+    /// Checks and compiles `bytes`, a module in text or binary format.
     ///
     /// # Errors
     ///
@@ -206,7 +206,7 @@ impl Compiler {
         match &self.0 {
             CompilerPlace::InProcess(engine) => {
                 let admitted = admitted_here(limits, &bytes)?;
-                Ok(PreparedModule { code: answer::native_code(engine, &admitted)?, admitted })
+                Ok(PreparedModule { code: work::native_code(engine, &admitted)?, admitted })
             }
             CompilerPlace::Child(children) => {
                 match children.request(PrepareGoal::Code, limits, &bytes, origin)? {
@@ -221,7 +221,7 @@ impl Compiler {
         }
     }
 
-    /// Checks and meters `bytes`, a module in text or binary form, for the verification engines.
+    /// Checks and meters `bytes`, a module in text or binary format, for the verification engines.
     ///
     /// # Errors
     ///
@@ -264,15 +264,15 @@ impl Compiler {
         }
     }
 
-    /// Returns the full report on `bytes`, a module in text or binary form. A module that the gate
-    /// refuses is not an error here.
+    /// Returns the full report on `bytes`, a module in text or binary format. A module that the
+    /// gate refuses is not an error here.
     ///
     /// # Errors
     ///
     /// The same as [`Compiler::prepare`].
     pub fn report(&self, limits: &GateLimits, bytes: &[u8]) -> Result<GateReport, PrepareError> {
         match &self.0 {
-            CompilerPlace::InProcess(_) => Ok(GateReport::of(&binary_form(bytes)?, limits)),
+            CompilerPlace::InProcess(_) => Ok(GateReport::of(&to_binary(bytes)?, limits)),
             CompilerPlace::Child(children) => {
                 let origin = ModuleOrigin::Stranger;
                 match children.request(PrepareGoal::Report, limits, bytes, origin)? {
@@ -292,7 +292,7 @@ impl Compiler {
     /// [`SandboxError::Compiler`] if the child failed.
     pub fn compile(&self, admitted: &Admitted) -> Result<Vec<u8>, SandboxError> {
         match &self.0 {
-            CompilerPlace::InProcess(engine) => answer::native_code(engine, admitted),
+            CompilerPlace::InProcess(engine) => work::native_code(engine, admitted),
             CompilerPlace::Child(children) => {
                 let (limits, wasm) = (admitted.limits(), admitted.wasm());
                 match children.request(PrepareGoal::Code, limits, wasm, ModuleOrigin::Stranger) {
@@ -309,7 +309,7 @@ impl Compiler {
     }
 }
 
-/// Returns the digest of the settings of [`Compiler::portable`], if this processor can run its
+/// Returns the digest of the settings of [`Compiler::portable`], if this CPU can run its
 /// code.
 pub fn portable_settings() -> Option<Digest> {
     let engine = engine::runs_portable_code().then(CompileEngine::portable)?;
@@ -318,7 +318,7 @@ pub fn portable_settings() -> Option<Digest> {
 
 /// Checks a module in this process. Only for modules that the caller trusts.
 fn admitted_here(limits: &GateLimits, bytes: &[u8]) -> Result<Admitted, PrepareError> {
-    let admitted = Admitted::within(limits, &*binary_form(bytes)?);
+    let admitted = Admitted::within(limits, &*to_binary(bytes)?);
     admitted
         .map_err(|refusal| PrepareError::Refused(Box::new(GateReport::of_refusal(bytes, refusal))))
 }

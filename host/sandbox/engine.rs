@@ -147,7 +147,7 @@ impl CompileEngine {
     }
 
     /// Creates an engine that compiles like [`CompileEngine::on_threads`], to code that
-    /// [other processors](crate::portable_settings) run, too.
+    /// [other CPUs](crate::portable_settings) run, too.
     pub fn portable() -> Result<Self, SandboxError> {
         let mut config = settings(CodeTier::Optimised.strategy());
         config.parallel_compilation(true);
@@ -164,7 +164,7 @@ impl CompileEngine {
         wasmtime::Engine::new(config).map(Self).map_err(SandboxError::engine)
     }
 
-    /// Compiles `wasm` to native code in the form of [`wasmtime::Module::serialize`].
+    /// Compiles `wasm` to native code in the format of [`wasmtime::Module::serialize`].
     ///
     /// # Errors
     ///
@@ -180,8 +180,8 @@ impl CompileEngine {
     }
 }
 
-/// Returns whether this processor has all instructions of [`CompileEngine::portable`]. On x86-64,
-/// these are the ones of the level `x86-64-v3`, which processors have had since 2013.
+/// Returns whether this CPU has all instructions of [`CompileEngine::portable`]. On x86-64,
+/// these are the ones of the level `x86-64-v3`, which CPUs have had since 2013.
 pub fn runs_portable_code() -> bool {
     #[cfg(target_arch = "x86_64")]
     return is_x86_feature_detected!("avx2")
@@ -233,7 +233,7 @@ fn settings(compiler: Strategy) -> Config {
 }
 
 /// Computes a digest of everything except the module that compiled code depends on. These are the
-/// compiler's version and settings, the processor, and the meter's `OUTPUT_VERSION` and gas
+/// compiler's version and settings, the CPU, and the meter's `OUTPUT_VERSION` and gas
 /// schedule. Reason: wasmtime does not compare all of these when it loads code.
 fn settings_digest(engine: &wasmtime::Engine) -> Digest {
     let mut hasher = SettingsHasher::default();
@@ -261,7 +261,7 @@ impl std::hash::Hasher for SettingsHasher {
 /// The meaning of a wasmtime trap for a run.
 #[derive(Debug, PartialEq, Eq)]
 enum TrapMeaning {
-    Ending(Outcome),
+    Outcome(Outcome),
     /// The trap belongs to a feature that is off or that the gate refuses.
     Unreachable,
     /// The trap is newer than this list.
@@ -270,7 +270,7 @@ enum TrapMeaning {
 
 fn meaning(trap: wasmtime::Trap) -> TrapMeaning {
     use wasmtime::Trap as Native;
-    TrapMeaning::Ending(match trap {
+    TrapMeaning::Outcome(match trap {
         Native::UnreachableCodeReached => Outcome::Trap(Trap::Unreachable),
         Native::MemoryOutOfBounds => Outcome::Trap(Trap::MemoryOutOfBounds),
         Native::TableOutOfBounds => Outcome::Trap(Trap::TableOutOfBounds),
@@ -330,7 +330,7 @@ fn meaning(trap: wasmtime::Trap) -> TrapMeaning {
 /// Returns the outcome that a trap stands for; `None` if no admitted module can reach the trap.
 pub fn outcome_of(trap: wasmtime::Trap) -> Option<Outcome> {
     match meaning(trap) {
-        TrapMeaning::Ending(outcome) => Some(outcome),
+        TrapMeaning::Outcome(outcome) => Some(outcome),
         TrapMeaning::Unreachable | TrapMeaning::Unknown => None,
     }
 }

@@ -3,27 +3,27 @@
 
 use std::ops::{Deref, DerefMut};
 
-use super::heard::HeardOutput;
+use super::streaming::OutputStream;
 use compute_world::run::StoreData;
 
 /// The data of a run. `M` is the engine's handle of a memory.
 pub struct EngineData<M> {
     pub data: StoreData<M>,
-    /// `None` if nobody hears the output before its end.
-    heard: Option<HeardOutput>,
+    /// `None` if the output is not streamed.
+    stream: Option<OutputStream>,
 }
 
 impl<M> EngineData<M> {
     /// Creates the data of the next guest on this thread.
     pub fn new(data: StoreData<M>) -> Self {
-        Self { data, heard: HeardOutput::of_next_guest() }
+        Self { data, stream: OutputStream::of_next_guest() }
     }
 
-    /// Passes on new output to those who hear it.
+    /// Streams new output to the listener.
     #[inline]
-    pub fn pass_on_output(&mut self) {
-        if let Some(heard) = &mut self.heard {
-            heard.look(&self.data.run.output);
+    pub fn stream_output(&mut self) {
+        if let Some(stream) = &mut self.stream {
+            stream.flush(&self.data.run.output);
         }
     }
 }

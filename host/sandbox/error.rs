@@ -157,7 +157,7 @@ pub enum WorkerError {
     /// The process has other engine settings than this one.
     #[error("the worker belongs to another build; restart the node if its program was replaced")]
     OtherBuild,
-    /// The process exited, was killed, or sent an invalid answer.
+    /// The process exited, was killed, or sent an invalid response.
     #[error("the process of the guest failed: {cause} ({status}){stderr}")]
     Died {
         /// The error of its connection.
@@ -186,7 +186,7 @@ pub enum CompilerError {
     #[error("the compiler used {0} s of CPU before it received a module")]
     CpuTime(u64),
     /// The process did nothing for this many seconds.
-    #[error("the compiler hung: it has used no processor for {0} s")]
+    #[error("the compiler hung: it has used no CPU time for {0} s")]
     Hung(u64),
     /// The process exited or was killed.
     #[error("the compiler exited early: {cause} ({status}){stderr}")]

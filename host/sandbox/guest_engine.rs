@@ -23,7 +23,7 @@ use compute_world::invocation::Invocation;
 use compute_world::run::{GuestEnd, RunFailure, StoreData};
 
 /// Lets a run that begins on the calling thread lower the thread's priority when it is long, and
-/// count its time on a processor.
+/// count its CPU time.
 pub fn watch_thread(control: &mut RunControl) {
     control.when_long = Some(lower_long_run);
     control.processor_time = Some(thread_time);

@@ -1,4 +1,4 @@
-//! Huge pages for the memory of guests. A guest touches each page of a picture or a tensor for the
+//! Huge pages for the memory of guests. A guest touches each page of an image or a tensor for the
 //! first time, and in a virtual machine each such touch costs microseconds. A huge page costs a
 //! sixth of the 512 small ones in its place.
 

@@ -3,11 +3,11 @@
 //! A worker serves one module of one tenant at a time, and never another tenant's. So a guest that
 //! escapes from the engine finds the data of its own tenant only. The steps:
 //!
-//! 1. [`WorkerPool`] keeps a stock of workers that have run nothing. They are copies of a process
+//! 1. [`WorkerPool`] keeps spare workers that have run nothing. They are copies of a process
 //!    that has started before (`zygote`).
 //! 2. A worker receives the module's native code as a sealed file and maps it ([`CodeFile`]). Then
-//!    it gives up the right to make any other memory executable, and its access to the system.
-//! 3. The host sends a run, and answers the worker's requests for input. It treats everything from
+//!    it gives up the ability to make any other memory executable, and its access to the system.
+//! 3. The host sends a run, and serves the worker's requests for input. It treats everything from
 //!    a worker as untrusted bytes (`channel`).
 //! 4. The worker waits for the next run of the same module and tenant, or is replaced. Meanwhile it
 //!    can keep the state after the guest's start functions (`snapshot`). If that took long, further

@@ -38,7 +38,7 @@
 //! - The [`Outcome`], the output and the gas of a run are the same on each engine and machine.
 //! - No guest exceeds its [`Limits`](limits::Limits). A deadline or a cancellation ends a run
 //!   within milliseconds, apart from rare patterns of memory access.
-//! - An ending that the guest caused is an [`Outcome`]; a failure of the host is a
+//! - A termination that the guest caused is an [`Outcome`]; a failure of the host is a
 //!   [`SandboxError`], and proves nothing about the guest.
 //!
 //! # Limits
@@ -48,13 +48,13 @@
 //! - The confinement of child processes needs Linux with seccomp and Landlock. Without them the
 //!   children run, and [`Compiler::confinement`] says what is missing.
 //! - A program of [`Sandbox::compile`] runs in the calling process. A guest that escapes from the
-//!   engine then has the caller's rights. [`Program::isolated`] uses worker processes instead.
+//!   engine then has the caller's privileges. [`Program::isolated`] uses worker processes instead.
 
 #![warn(missing_docs)]
 
 // BLAKE3 digests, and trees over long inputs.
 pub mod digest;
-// Binary form of a module.
+// Binary format of a module.
 mod text;
 // Scheduling priorities.
 mod priority;
@@ -76,8 +76,8 @@ mod engine;
 mod threads;
 // Compiler, in this process or in child processes.
 mod compiler;
-// Output that somebody hears before the run has ended.
-mod heard;
+// Output that is streamed during a run.
+mod streaming;
 // Data of a run in an engine.
 mod engine_data;
 // Linker of wasmtime.
@@ -95,17 +95,17 @@ mod wasmi;
 // Verification engines.
 mod reference;
 
-/// Products of matrices, with the same bits on every processor.
-pub use compute_matmul as product;
+/// Matrix multiplication that is bit-identical on every CPU.
+pub use compute_matmul as matmul;
 /// Gas and stack metering.
 pub use compute_meter as meter;
 /// Limits of a run, and its usage.
 pub use compute_world::limits;
 
 pub use self::file_map::FileMap;
-pub use self::heard::{HEARD_BYTES_MAX, OutputListener};
+pub use self::streaming::{OutputListener, STREAMED_BYTES_MAX};
 pub use compute_world::asset::{Asset, SharedBytes};
-pub use compute_world::form::{ModuleForm, NotAModule, form_of};
+pub use compute_world::format::{ModuleFormat, NotAModule, format_of};
 pub use compute_world::gas_meter::{Claimed, RunControl, SharedCell};
 pub use compute_world::gate::{
     Admitted, FILE_BYTES_MAX, GateLimits, GateReport, LIMITS, Limit, LimitName, LongestFunction,
@@ -135,6 +135,14 @@ pub use self::priority::{Priority, had_long_run, lower_background_thread, priori
 pub use self::reference::{EngineKind, Reference, ReferenceEngine};
 pub use self::sandbox::{Program, Sandbox};
 pub use self::tar_tree::{TarTree, first_misread};
-pub use self::text::binary_form;
+pub use self::text::to_binary;
 pub use self::threads::{GUEST_STACK_BYTES, enter_guest_pool, with_guest_stack};
 pub use self::worker::confine::{Confinement, deny_changes};
+
+// Aliases that released programs use.
+#[doc(hidden)]
+pub use self::{
+    STREAMED_BYTES_MAX as HEARD_BYTES_MAX, matmul as product, to_binary as binary_form,
+};
+#[doc(hidden)]
+pub use compute_world::format::{ModuleFormat as ModuleForm, format_of as form_of};

@@ -14,7 +14,7 @@ use wasmtime::{CustomCodeMemory, Engine, Module};
 
 use super::huge_pages::HUGE_PAGE_BYTES;
 
-/// Other processors need an instruction cache flush for new code. wasmtime does that only for its
+/// Other CPUs need an instruction cache flush for new code. wasmtime does that only for its
 /// own memory.
 pub const IS_PUBLISHED_HERE: bool = cfg!(target_arch = "x86_64");
 

@@ -1,7 +1,7 @@
 //! Scheduling priorities of threads and processes. A command has the priority of its caller, with
-//! all that it starts: somebody waits for it. In a process that serves others, threads that answer
+//! all that it starts: somebody waits for it. In a process that serves others, threads that handle
 //! requests have the highest priority, then short runs, then compilers and long runs. What it does
-//! for a command of its owner has the priority of the answers.
+//! for a command of its owner has the priority of request handlers.
 //!
 //! The nice value decides how much of a core a thread gets. The time slice decides how soon another
 //! thread gets the core: Linux lets a thread that wakes wait until the running one has used its
@@ -19,7 +19,7 @@ use std::time::Duration;
 use rustix::process::{Pid, getpriority_pgrp, getpriority_process, setpriority_pgrp};
 
 /// Added to the nice value of a guest thread or process: it has a third of the weight of one that
-/// answers requests.
+/// handles requests.
 const NICE_GUEST: i32 = 5;
 /// Added to the nice value of a guest thread whose run is long: it has a third of the weight of one
 /// with a short run. So short runs of one token slow the long runs of another by no more than that.
@@ -30,7 +30,7 @@ const NICE_CHILD: i32 = 10;
 const NICE_BACKGROUND: i32 = 9;
 
 /// Time slice of a node's threads: the shortest that the system allows. It costs a node 6 % of its
-/// answers a second (`cargo bench --bench service -- slices`).
+/// responses a second (`cargo bench --bench service -- slices`).
 const SLICE: Duration = Duration::from_micros(100);
 
 /// Whether this process serves others, and lowers the priority of its work for them.
@@ -39,7 +39,7 @@ static IS_SERVER: AtomicBool = AtomicBool::new(false);
 /// The kind of caller for whom a thread works, and the processes that it starts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Priority {
-    /// Requests to a server: answers come first.
+    /// Requests to a server: responses come first.
     #[default]
     Background,
     /// A command for which somebody waits. Its work keeps the priority of the process.

@@ -20,7 +20,7 @@ use compute_world::run::Execution;
 pub enum EngineKind {
     /// wasmtime's optimising compiler, which also serves runs.
     Cranelift,
-    /// wasmtime's baseline compiler. It has no SIMD on processors without AVX, and runs only on
+    /// wasmtime's baseline compiler. It has no SIMD on CPUs without AVX, and runs only on
     /// x86-64 and arm64.
     Winch,
     /// wasmtime's interpreter of code from Cranelift.
@@ -116,7 +116,7 @@ impl ReferenceEngine {
     ///
     /// # Errors
     ///
-    /// [`SandboxError::Engine`] if the code is for other settings or another processor, or if this
+    /// [`SandboxError::Engine`] if the code is for other settings or another CPU, or if this
     /// engine compiles nothing.
     ///
     /// # Safety

@@ -7,9 +7,9 @@ use super::compiler::Compiler;
 use super::engine::{CodeTier, Engine};
 use super::error::SandboxError;
 use super::guest_engine::{GuestEngine, LoadedProgram};
-use super::heard::{OutputListener, heard_by};
 use super::isolation::{CodeFile, WorkerPool};
 use super::native::NativeCode;
+use super::streaming::{OutputListener, with_listener};
 use super::threads::with_guest_stack;
 use crate::digest::Digest;
 use compute_world::gate::Admitted;
@@ -121,7 +121,7 @@ impl Sandbox {
     }
 
     /// Returns a digest of everything except the module that native code depends on: the compiler,
-    /// its settings, the processor, and the meter. Code can be stored under it.
+    /// its settings, the CPU, and the meter. Code can be stored under it.
     pub fn settings_digest(&self) -> Digest {
         self.0.settings_digest()
     }
@@ -132,25 +132,25 @@ impl Sandbox {
     ///
     /// # Errors
     ///
-    /// Any ending that the guest causes is an [`Execution`]. A [`SandboxError`] is a failure of the
-    /// host, a deadline or a cancellation; it proves nothing about the guest.
+    /// Any termination that the guest causes is an [`Execution`]. A [`SandboxError`] is a failure
+    /// of the host, a deadline or a cancellation; it proves nothing about the guest.
     pub fn run(
         &self,
         program: &Program,
         invocation: Invocation,
     ) -> Result<Execution, SandboxError> {
-        self.run_heard(program, invocation, None)
+        self.run_streaming(program, invocation, None)
     }
 
-    /// Runs `program` like [`Sandbox::run`]. `listener` hears the first [`HEARD_BYTES_MAX`] bytes
-    /// of its standard output while the guest writes them.
+    /// Runs `program` like [`Sandbox::run`]. `listener` receives the first [`STREAMED_BYTES_MAX`]
+    /// bytes of its standard output while the guest writes them.
     ///
-    /// [`HEARD_BYTES_MAX`]: crate::HEARD_BYTES_MAX
+    /// [`STREAMED_BYTES_MAX`]: crate::STREAMED_BYTES_MAX
     ///
     /// # Errors
     ///
     /// The same as for [`Sandbox::run`].
-    pub fn run_heard(
+    pub fn run_streaming(
         &self,
         program: &Program,
         invocation: Invocation,
@@ -158,12 +158,23 @@ impl Sandbox {
     ) -> Result<Execution, SandboxError> {
         match &program.0 {
             ProgramPlace::Loaded(program) => {
-                let run = || heard_by(listener, || self.0.run(program, invocation));
+                let run = || with_listener(listener, || self.0.run(program, invocation));
                 Ok(with_guest_stack(run).map_err(SandboxError::Thread)??.into_execution())
             }
             ProgramPlace::Isolated { pool, code, module } => {
                 pool.run(code, *module, invocation, listener.as_ref())
             }
         }
+    }
+
+    /// Alias of [`Sandbox::run_streaming`] that released programs use.
+    #[doc(hidden)]
+    pub fn run_heard(
+        &self,
+        program: &Program,
+        invocation: Invocation,
+        listener: Option<OutputListener>,
+    ) -> Result<Execution, SandboxError> {
+        self.run_streaming(program, invocation, listener)
     }
 }

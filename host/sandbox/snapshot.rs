@@ -236,7 +236,7 @@ impl Snapshot {
         })
     }
 
-    /// Returns the host's side of a run that begins from this snapshot.
+    /// Returns the host's state of a run that begins from this snapshot.
     fn data(&self, mut invocation: Invocation) -> StoreData<Memory> {
         watch_thread(&mut invocation.control);
         let mut run = HostState::new(invocation);
@@ -253,7 +253,7 @@ impl Snapshot {
         StoreData { run, memory: None, interrupt: None, limiter }
     }
 
-    /// Writes the guest's side to a new instance, except for the content of its memory.
+    /// Writes the guest's state to a new instance, except for the content of its memory.
     fn restore(&self, guest: &mut GuestInstance<'_>) -> wasmtime::Result<()> {
         if let Err(interrupt) = guest.store.data().run.gas_meter.check_interrupt() {
             guest.store.data_mut().interrupt = Some(interrupt);

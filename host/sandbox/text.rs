@@ -1,25 +1,25 @@
-//! Binary form of a module that arrives as text, or in a component.
+//! Binary format of a module that arrives as text, or in a component.
 
 use std::borrow::Cow;
 
 use compute_world::component::{COMPONENT_PREAMBLE, command_of};
-use compute_world::form::{ModuleForm, NotAModule, form_of, without_mark};
+use compute_world::format::{ModuleFormat, NotAModule, format_of, without_bom};
 
-/// Returns the binary form of a module, as the gate reads it. Parsing text can cost the square of
+/// Returns the binary format of a module, as the gate reads it. Parsing text can cost the square of
 /// its length in time, and a hundred times its length in memory. So untrusted text must be parsed
 /// by [`Compiler::child`](crate::Compiler::child).
 ///
 /// # Errors
 ///
-/// [`NotAModule`] if the bytes are neither form of a module.
-pub fn binary_form(bytes: &[u8]) -> Result<Cow<'_, [u8]>, NotAModule> {
-    match form_of(bytes)? {
-        ModuleForm::Binary => Ok(Cow::Borrowed(bytes)),
-        ModuleForm::Component => {
+/// [`NotAModule`] if the bytes are a module in neither format.
+pub fn to_binary(bytes: &[u8]) -> Result<Cow<'_, [u8]>, NotAModule> {
+    match format_of(bytes)? {
+        ModuleFormat::Binary => Ok(Cow::Borrowed(bytes)),
+        ModuleFormat::Component => {
             Ok(command_of(bytes)
                 .map_or(Cow::Borrowed(bytes), |command| Cow::Owned(command.to_vec())))
         }
-        ModuleForm::Text => match wat::parse_bytes(without_mark(bytes)) {
+        ModuleFormat::Text => match wat::parse_bytes(without_bom(bytes)) {
             // The text can be that of a component.
             Ok(binary) => {
                 let command =
@@ -47,13 +47,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_has_a_binary_form() {
+    fn text_is_converted_to_binary() {
         for text in
             ["(module)", " \n;; a comment\n(module)", "(; one ;) (module)", "\u{feff}(module)"]
         {
-            assert_eq!(*binary_form(text.as_bytes()).unwrap(), *b"\0asm\x01\0\0\0", "{text}");
+            assert_eq!(*to_binary(text.as_bytes()).unwrap(), *b"\0asm\x01\0\0\0", "{text}");
         }
-        let error = binary_form(b"%PDF-1.7").unwrap_err().to_string();
+        let error = to_binary(b"%PDF-1.7").unwrap_err().to_string();
         assert!(error.contains("not WebAssembly"), "{error}");
     }
 }

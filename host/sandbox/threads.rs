@@ -17,7 +17,7 @@ thread_local! {
 }
 
 /// Makes the calling thread one of a pool that runs guests. From now on, [`Sandbox::run`] uses the
-/// thread itself, and the thread has a lower priority than threads that answer requests. Its stack
+/// thread itself, and the thread has a lower priority than threads that handle requests. Its stack
 /// must have [`GUEST_STACK_BYTES`]: on a smaller one, a guest with deep calls ends the process.
 ///
 /// [`Sandbox::run`]: crate::Sandbox::run

@@ -12,7 +12,7 @@
 
 mod system_calls;
 pub(super) mod confine;
-mod patience;
+mod watchdog;
 mod process;
 // Frames between a worker and its parent.
 pub mod frame;
@@ -21,9 +21,9 @@ mod hello;
 pub(super) use self::confine::close_files_from;
 pub use self::confine::{Bounds, Confinement, confine, deny_access};
 pub use self::hello::{Hello, HelloError};
-pub use self::patience::IDLE_MAX;
-pub(super) use self::patience::{Impatience, Patience, thread_time};
 pub use self::process::{ProcessExit, StartError, enter, start, supervise};
-pub(super) use self::process::{last_words, start_connected};
+pub(super) use self::process::{start_connected, stderr_excerpt};
 pub(super) use self::system_calls::PAGEMAP_SCAN;
 pub use self::system_calls::ProcessPurpose;
+pub use self::watchdog::IDLE_MAX;
+pub(super) use self::watchdog::{Timeout, Watchdog, thread_time};

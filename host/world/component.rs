@@ -6,7 +6,7 @@ use wasmparser::{BinaryReader, Parser, Payload};
 
 use crate::interface::COMMAND_START;
 
-/// Begins a component, as [`PREAMBLE`](crate::form) begins a module.
+/// Begins a component, as [`PREAMBLE`](crate::format) begins a module.
 pub const COMPONENT_PREAMBLE: &[u8; 8] = b"\0asm\x0d\0\x01\0";
 
 /// Number of the section that holds a core module.

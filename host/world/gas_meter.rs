@@ -21,9 +21,9 @@ const LONG_GAS: u64 = 16 * QUANTUM;
 #[derive(Clone, Debug, Default)]
 pub struct RunControl {
     /// Time at which the run ends with [`HostFailure::Deadline`](crate::interrupt::HostFailure), if
-    /// it had a processor all the time until then.
+    /// it had a CPU all the time until then.
     pub deadline: Option<Instant>,
-    /// Returns for how long the run's thread has had a processor. The time for which it waited for
+    /// Returns the CPU time of the run's thread. The time for which it waited for
     /// one then moves the deadline. The sandbox sets this.
     pub processor_time: Option<fn() -> Duration>,
     /// Set it to end the run with [`HostFailure::Cancelled`](crate::interrupt::HostFailure).
@@ -100,7 +100,7 @@ pub struct Claimed {
 #[derive(Debug)]
 struct RunDeadline {
     at: Instant,
-    /// Processor time that the run may use, counted by the clock of its thread.
+    /// CPU time that the run may use, counted by the clock of its thread.
     end: Option<(fn() -> Duration, Duration)>,
 }
 
@@ -321,12 +321,12 @@ mod tests {
 
     /// A run on a busy machine ends when it has had its time, and not when the clock shows it.
     #[test]
-    fn time_without_a_processor_moves_the_deadline() {
+    fn time_without_a_cpu_moves_the_deadline() {
         let is_over = |processor_time: fn() -> Duration| {
             let end = Some((processor_time, Duration::from_secs(8)));
             RunDeadline { at: Instant::now(), end }.has_passed()
         };
-        assert!(!is_over(|| Duration::from_secs(7)), "the run has waited for a processor");
+        assert!(!is_over(|| Duration::from_secs(7)), "the run has waited for a CPU");
         assert!(is_over(|| Duration::from_secs(8)));
         assert!(RunDeadline { at: Instant::now(), end: None }.has_passed());
     }

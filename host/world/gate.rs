@@ -54,7 +54,7 @@ pub struct Admitted {
 }
 
 impl Admitted {
-    /// Checks `wasm`, the binary form of a module, within [`GateLimits::DEFAULT`].
+    /// Checks `wasm`, the binary format of a module, within [`GateLimits::DEFAULT`].
     ///
     /// # Errors
     ///
@@ -63,7 +63,7 @@ impl Admitted {
         Self::within(&GateLimits::DEFAULT, wasm)
     }
 
-    /// Checks `wasm`, the binary form of a module, within `limits`.
+    /// Checks `wasm`, the binary format of a module, within `limits`.
     ///
     /// # Errors
     ///
@@ -101,7 +101,7 @@ impl Admitted {
         self.metered.clone().map_or_else(|| Ok(meter::rewrite(&self.wasm)?.into()), Ok)
     }
 
-    /// Returns the binary form of the module, without the meter.
+    /// Returns the binary format of the module, without the meter.
     pub fn wasm(&self) -> &[u8] {
         &self.wasm
     }

@@ -94,13 +94,13 @@ macro_rules! bind_wasi_functions {
     (
         $linker:ident, $guest:ty, $access:path:
         $($name:ident($($argument:ident: $type:ty),*))*;
-        $($ending:ident($($last:ident: $last_type:ty),*))*
+        $($terminator:ident($($last:ident: $last_type:ty),*))*
     ) => {
         $(bind_wasi_functions! {
             @ $linker, $guest, $access, errno_of, $name($($argument: $type),*)
         })*
         $(bind_wasi_functions! {
-            @ $linker, $guest, $access, no_result, $ending($($last: $last_type),*)
+            @ $linker, $guest, $access, no_result, $terminator($($last: $last_type),*)
         })*
     };
     (

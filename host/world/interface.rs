@@ -143,11 +143,11 @@ macro_rules! function_table {
     };
     (
         $($name:ident($($argument:ident: $type:ident),*))*;
-        $($ending:ident($($end_argument:ident: $end_type:ident),*))*
+        $($terminator:ident($($end_argument:ident: $end_type:ident),*))*
     ) => {
         &[
             $((stringify!($name), &[$(value_type!($type)),*], &[ValType::I32]),)*
-            $((stringify!($ending), &[$(value_type!($end_type)),*], &[]),)*
+            $((stringify!($terminator), &[$(value_type!($end_type)),*], &[]),)*
         ]
     };
 }

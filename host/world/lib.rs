@@ -17,7 +17,7 @@
 pub mod digest;
 // Limits of a run, and its usage.
 pub mod limits;
-// Endings that a guest causes.
+// Outcomes: terminations that a guest causes.
 pub mod outcome;
 // Reasons why the host ends a run early.
 pub mod interrupt;
@@ -25,8 +25,8 @@ pub mod interrupt;
 pub mod interface;
 // A command in a component.
 pub mod component;
-// Binary form, text form, or another type of file.
-pub mod form;
+// Binary format, text format, or another type of file.
+pub mod format;
 // Checks of a module, before any other code reads it.
 pub mod gate;
 // Checkpoints of a run, to compare two runs.
@@ -43,13 +43,13 @@ pub mod input;
 pub mod world;
 // Ways to raise a limit, as messages name them.
 pub mod remedies;
-// Limits that a run has met, in words.
+// Messages about the limits that a run has reached.
 pub mod remarks;
 // Everything that a host gives to a run.
 pub mod invocation;
 // The host functions.
 pub mod abi;
-// Products of matrices, as a host function.
+// Matrix multiplication, as a host function.
 mod matmul;
 // WASI, as host functions.
 mod wasi;

@@ -19,7 +19,7 @@ pub struct Limits {
     pub memory_bytes: u64,
     /// Output in bytes. One byte more ends the run.
     pub output_bytes: u64,
-    /// Log in bytes. Longer logs are cut, and the guest does not notice.
+    /// Log in bytes. Longer logs are truncated, and the guest does not notice.
     pub log_bytes: u64,
 }
 

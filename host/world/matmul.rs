@@ -1,5 +1,5 @@
-//! Products of matrices, as a host function. Inference spends most of its time in them, and the
-//! host has longer vectors than WebAssembly.
+//! Matrix multiplication, as a host function. Inference spends most of its time in it, and the host
+//! has wider SIMD registers than WebAssembly.
 
 use compute_matmul::integers::{GROUP, IntegerKernel, IntegerProducts};
 use compute_matmul::{Kernel, Tile};
@@ -9,8 +9,8 @@ use super::abi::{HostCall, HostResult};
 use super::memory::GuestMemory;
 use super::outcome::{Outcome, Trap};
 
-/// Bytes of a number.
-const NUMBER_BYTES: u64 = 4;
+/// Bytes of an element.
+const ELEMENT_BYTES: u64 = 4;
 
 /// Steps between two checks of the deadline. For the largest tile they take 0.1 ms, and some
 /// milliseconds if all numbers are denormal.
@@ -28,7 +28,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
     /// B has `nr` columns and is stored by rows, like C. All three are read before C is written, so
     /// they may overlap.
     ///
-    /// A side that no tile has ends the run as if the guest had checked it: `unreachable`.
+    /// A dimension that no tile has ends the run as if the guest had checked it: `unreachable`.
     pub fn matmul_tile_f32(
         &mut self,
         k: u32,
@@ -42,7 +42,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         let Self { memory, run, .. } = self;
         // A matrix that is longer than any memory is beyond its end, too.
         let bytes = |rows: u32, columns: u32| {
-            (u64::from(rows) * u64::from(columns)).saturating_mul(NUMBER_BYTES)
+            (u64::from(rows) * u64::from(columns)).saturating_mul(ELEMENT_BYTES)
         };
         let a = memory.part(a, bytes(k, mr))?;
         let b = memory.part(b, bytes(k, nr))?;
@@ -54,8 +54,8 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         while step < u64::from(k) {
             run.gas_meter.check_interrupt()?;
             let next = u64::from(k).min(step + PIECE_STEPS);
-            let piece = |start: u64, side: u32| {
-                let column_bytes = u64::from(side) * NUMBER_BYTES;
+            let piece = |start: u64, dimension: u32| {
+                let column_bytes = u64::from(dimension) * ELEMENT_BYTES;
                 start + step * column_bytes..start + next * column_bytes
             };
             let [a, b] = memory.read_all([piece(a.start, mr), piece(b.start, nr)]);
@@ -67,9 +67,9 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
     }
     /// Multiplies rows of integers with vectors, as [`compute_matmul::integers`] defines it. Each
     /// of the `rows` rows has `groups` groups of weights, and each of the `count` vectors as many
-    /// numbers. All is read before the products are written, so the parts may overlap.
+    /// activations. All is read before the products are written, so the parts may overlap.
     ///
-    /// Sides beyond the limits end the run as if the guest had checked them: `unreachable`.
+    /// Dimensions beyond the limits end the run as if the guest had checked them: `unreachable`.
     pub fn matmul_i8(
         &mut self,
         groups: u32,
@@ -88,12 +88,12 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
             (u64::from(one) * u64::from(other)).saturating_mul(each)
         };
         let weights = memory.part(weights, bytes(rows, groups, GROUP as u64))?;
-        let scales = memory.part(scales, bytes(rows, groups, NUMBER_BYTES))?;
+        let scales = memory.part(scales, bytes(rows, groups, ELEMENT_BYTES))?;
         let vectors = memory.part(vectors, bytes(count, groups, 2 * GROUP as u64))?;
-        let vector_scales = memory.part(vector_scales, bytes(count, 1, NUMBER_BYTES))?;
-        let target = memory.part(products, bytes(rows, count, NUMBER_BYTES))?;
-        let sides = [groups, rows, count].map(|side| side as usize);
-        let mut products = IntegerProducts::new(IntegerKernel::fastest(), sides)
+        let vector_scales = memory.part(vector_scales, bytes(count, 1, ELEMENT_BYTES))?;
+        let target = memory.part(products, bytes(rows, count, ELEMENT_BYTES))?;
+        let dimensions = [groups, rows, count].map(|dimension| dimension as usize);
+        let mut products = IntegerProducts::new(IntegerKernel::fastest(), dimensions)
             .ok_or(Outcome::Trap(Trap::Unreachable))?;
         let (groups, rows) = (u64::from(groups), u64::from(rows));
         let piece_rows = (PIECE_GROUPS / (groups * u64::from(count))).next_multiple_of(PIECE_ROWS);
@@ -105,7 +105,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
                 |start: u64, each: u64| start + row * groups * each..start + next * groups * each;
             let [weights, scales, vectors, vector_scales] = memory.read_all([
                 piece(weights.start, GROUP as u64),
-                piece(scales.start, NUMBER_BYTES),
+                piece(scales.start, ELEMENT_BYTES),
                 vectors.clone(),
                 vector_scales.clone(),
             ]);

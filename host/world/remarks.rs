@@ -9,7 +9,8 @@ use super::remedies::{GAS, LOG, MEMORY, OUTPUT};
 use super::world::{DESCRIPTORS_MAX, FILE_BYTES_MAX, NODES_MAX};
 use crate::limits::{Limits, TABLE_GROWTH_MAX};
 
-/// Limits at which the guest got an error and could go on, and what it wrote instead of its output.
+/// Limits at which the guest got an error and could continue, and what it wrote instead of its
+/// output.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct MetLimits {
     /// The memory would have exceeded the job's limit.
@@ -24,7 +25,7 @@ pub struct MetLimits {
     pub written: Option<Vec<String>>,
 }
 
-/// Returns the remark on an ending at a limit, as a line.
+/// Returns the remark on an outcome at a limit, as a line.
 pub fn remark_on(outcome: Outcome, limits: &Limits) -> Option<String> {
     let Limits { gas, memory_bytes, output_bytes, .. } = limits;
     let remark = match outcome {
@@ -46,7 +47,7 @@ pub fn remark_on(outcome: Outcome, limits: &Limits) -> Option<String> {
     Some(line(remark))
 }
 
-/// Appends the remarks on a run to its log, and cuts the log to its limit. Its end is kept.
+/// Appends the remarks on a run to its log, and truncates the log to its limit. Its end is kept.
 pub fn append(log: &mut Vec<u8>, outcome: Outcome, limits: &Limits, met: &MetLimits) {
     let mut remarks = remark_on(outcome, limits).unwrap_or_default();
     // A program that succeeded has coped with the limits, but its output can be elsewhere.
@@ -59,17 +60,17 @@ pub fn append(log: &mut Vec<u8>, outcome: Outcome, limits: &Limits, met: &MetLim
     if !remarks.is_empty() && log.last().is_some_and(|last| *last != b'\n') {
         log.push(b'\n');
     }
-    let mut cut = String::new();
+    let mut notice = String::new();
     if met.log || log.len() + remarks.len() > bytes_max {
-        cut = line(format!("the log has only its last {bytes_max} bytes; {LOG}"));
+        notice = line(format!("the log has only its last {bytes_max} bytes; {LOG}"));
     }
     // A log that is too short for remarks has none.
-    if cut.len() + remarks.len() > bytes_max {
-        (cut, remarks) = (String::new(), String::new());
+    if notice.len() + remarks.len() > bytes_max {
+        (notice, remarks) = (String::new(), String::new());
     }
-    let space = bytes_max - cut.len() - remarks.len();
+    let space = bytes_max - notice.len() - remarks.len();
     let beginning = ..log.len().saturating_sub(space);
-    drop(log.splice(beginning, cut.into_bytes()));
+    drop(log.splice(beginning, notice.into_bytes()));
     log.extend_from_slice(remarks.as_bytes());
 }
 

@@ -1,5 +1,5 @@
-//! Remedies: the ways to raise each limit of a run, as messages name them. Whoever knows the caller
-//! can replace them by the one that the caller has.
+//! Remedies: the ways to raise each limit of a run, as messages name them. A layer that knows the
+//! caller can replace them by the one that the caller has.
 
 /// Ways to raise the limit of gas.
 pub const GAS: &str = "`--gas` raises it, or `gas` in a request, or `limits.gas` in config.toml";

@@ -17,7 +17,7 @@ use crate::limits::{Limits, TABLE_GROWTH_MAX, Usage};
 /// The result of a run.
 #[derive(Debug)]
 pub struct Execution {
-    /// The ending that the guest caused.
+    /// The outcome that the guest caused.
     pub outcome: Outcome,
     /// The digest that the guest committed, or else the digest of its output. `None` unless the
     /// outcome is [`Outcome::Done`].
@@ -129,13 +129,13 @@ impl<M> StoreData<M> {
         self.interrupt = Some(Outcome::Trap(trap).into());
     }
 
-    /// Returns the result of a run, from what its last call returned. Separates endings that the
-    /// guest caused from failures of the host, and computes the gas used.
+    /// Returns the result of a run, from what its last call returned. Separates terminations that
+    /// the guest caused from failures of the host, and computes the gas used.
     pub fn conclude(mut self, returned: RunReturn) -> Result<GuestEnd, HostFailure> {
         if self.limiter.host_failed {
             return Err(HostFailure::HostMemory);
         }
-        let ending = match (self.interrupt.take(), returned) {
+        let termination = match (self.interrupt.take(), returned) {
             (Some(HostInterrupt::Exit(code, state)), _) => {
                 self.run.finish(code, state).map(|gas| (code, gas))
             }
@@ -146,12 +146,15 @@ impl<M> StoreData<M> {
             (None, Err(RunFailure::Trap(outcome))) => Err(outcome.into()),
             (None, Err(RunFailure::Engine(message))) => return Err(HostFailure::Engine(message)),
         };
-        self.end(ending)
+        self.end(termination)
     }
 
     /// Returns the result of a run that returned a code and used so much gas, or was interrupted.
-    fn end(mut self, ending: Result<(i32, u64), HostInterrupt>) -> Result<GuestEnd, HostFailure> {
-        let (outcome, gas) = match ending {
+    fn end(
+        mut self,
+        termination: Result<(i32, u64), HostInterrupt>,
+    ) -> Result<GuestEnd, HostFailure> {
+        let (outcome, gas) = match termination {
             Ok((0, gas)) => (Outcome::Done, gas),
             Ok((code, gas)) => (Outcome::Failed(code), gas),
             Err(HostInterrupt::Guest(outcome)) => (outcome, self.run.gas_meter.forfeit()),

@@ -40,7 +40,8 @@ const TICK_NS: u64 = 1_000;
 /// The monotonic clock at the start of a run.
 const MONOTONIC_START_NS: u64 = 1_000_000_000;
 
-/// Settings of the world, beside the arguments, the input and the assets. They are part of the job.
+/// Settings of the world, in addition to the arguments, the input and the assets. They are part of
+/// the job.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct WorldSettings {

@@ -22,10 +22,10 @@ const MEDIA = [
   ['audio/ogg', 0, 'OggS'],
 ];
 
-/** Kinds of files by the endings of their names, for files that are damaged at their beginning. */
+/** Kinds of files by their extensions, for files that are damaged at their beginning. */
 const KINDS = [
-  ['picture', /\.(png|jpe?g|gif|webp|avif|bmp|tiff?|heic|svg)$/i],
-  ['sound', /\.(wav|flac|ogg|oga|opus|mp3|m4a|aac|aiff?)$/i],
+  ['image', /\.(png|jpe?g|gif|webp|avif|bmp|tiff?|heic|svg)$/i],
+  ['audio file', /\.(wav|flac|ogg|oga|opus|mp3|m4a|aac|aiff?)$/i],
   ['text', /\.(txt|csv|json|md|html?|xml)$/i],
 ];
 
@@ -71,7 +71,7 @@ async function unpacked(/** @type {string} */ base64, /** @type {boolean} */ isC
 
 const workerAddress = URL.createObjectURL(new Blob([find('worker').textContent], { type: 'text/javascript' }));
 
-/** Whether a file is a proof or a certificate, in one of their forms. */
+/** Whether a file is a proof or a certificate, in one of their formats. */
 function isProof(/** @type {Uint8Array} */ bytes) {
   const begin = new TextDecoder('latin1').decode(bytes.subarray(0, 4096)).trimStart();
   return /^SLC(PROOF|CERT)/.test(begin) || (begin.startsWith('{') && begin.includes('"slice_id"'));
@@ -149,8 +149,8 @@ async function fetched(/** @type {string} */ address) {
   return response?.ok ? new Uint8Array(await response.arrayBuffer()) : undefined;
 }
 
-function element(/** @type {string} */ name, /** @type {string} */ text = '', /** @type {object} */ members = {}) {
-  return Object.assign(document.createElement(name), { textContent: text }, members);
+function element(/** @type {string} */ name, /** @type {string} */ text = '', /** @type {object} */ properties = {}) {
+  return Object.assign(document.createElement(name), { textContent: text }, properties);
 }
 
 function say(/** @type {string} */ kind, /** @type {string} */ title, /** @type {string} */ text) {
@@ -158,35 +158,35 @@ function say(/** @type {string} */ kind, /** @type {string} */ title, /** @type 
   find('details').replaceChildren();
 }
 
-/** Shows characters that change the direction of writing, which could hide the end of a name. */
+/** Shows characters that change the direction of writing, which could hide the extension of a name. */
 const printable = (/** @type {string} */ name) =>
   name.replace(/[\p{Cc}\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069]/gu, (letter) => `\\u{${letter.codePointAt(0)?.toString(16)}}`);
 
-/** Returns the word for a file: `picture`, `sound`, `text` or `file`. */
+/** Returns the noun for a file: `image`, `audio file`, `text` or `file`. */
 function kindOf(/** @type {string} */ name, /** @type {Uint8Array} */ bytes) {
   const type = mediaType(bytes);
-  if (type) return type.startsWith('image/') ? 'picture' : 'sound';
-  const [kind] = KINDS.find(([, ending]) => /** @type {RegExp} */ (ending).test(name)) ?? [];
+  if (type) return type.startsWith('image/') ? 'image' : 'audio file';
+  const [kind] = KINDS.find(([, extension]) => /** @type {RegExp} */ (extension).test(name)) ?? [];
   return String(kind ?? (textOf(bytes) === undefined ? 'file' : 'text'));
 }
 
 /**
- * Answers what somebody asks who has got a file: whether it is the one of the proof. That needs no run.
+ * Tells whether a file is the one of the proof. That needs no run.
  * Returns `undefined` if no file can be meant, or only a run can tell.
  * @returns {[string, string, string] | undefined}
  */
-function answerOn(/** @type {any} */ result, /** @type {[string, Uint8Array][]} */ files) {
+function fileVerdict(/** @type {any} */ result, /** @type {[string, Uint8Array][]} */ files) {
   const placed = files.map(([name, bytes], index) => ({ name, kind: kindOf(name, bytes), place: result.places?.[index] }));
   const isUndecided = result.is_tree && !result.outcome;
-  const strangers = isUndecided ? [] : placed.filter(({ place }) => place === null);
+  const unmatched = isUndecided ? [] : placed.filter(({ place }) => place === null);
   const outputs = placed.filter(({ place }) => place?.startsWith('output'));
   const named = (/** @type {{ name: string }[]} */ some) => some.map(({ name }) => `“${printable(name)}”`).join(' and ');
-  const [first] = strangers.length ? strangers : outputs;
+  const [first] = unmatched.length ? unmatched : outputs;
   if (!first) return undefined;
-  if (strangers.length) {
-    const title = strangers.length === 1 ? `This is another ${first.kind}` : 'These are other files';
+  if (unmatched.length) {
+    const title = unmatched.length === 1 ? `This is another ${first.kind}` : 'These are other files';
     const rest = outputs.length ? ` ${named(outputs)} belongs to it.` : '';
-    return ['bad', title, `${named(strangers)}: not the ${first.kind} that this proof is about, nor any other file of it.${rest}`];
+    return ['bad', title, `${named(unmatched)}: not the ${first.kind} that this proof is about, nor any other file of it.${rest}`];
   }
   const [title, is] = outputs.length === 1 ? [`This is the ${first.kind} of the proof`, 'is'] : ['These are the files of the proof', 'are'];
   return ['good', title, `${named(outputs)} ${is}, to the last bit, what the signer says that the program made.`];
@@ -198,7 +198,7 @@ function runOf(/** @type {any} */ result) {
   const reason = why ? `${why[0].toUpperCase()}${why.slice(1)}.` : '';
   if (result.is_running) return ['', 'Running the program', 'This browser runs the program again, to see whether it makes the same.'];
   if (verdict === 'agree') {
-    const what = result.proof.outcome.code === 'done' ? 'the same output' : 'the same ending';
+    const what = result.proof.outcome.code === 'done' ? 'the same output' : 'the same outcome';
     return ['good', 'Agrees', `This browser ran the program again, and found ${what} with the same gas, to the last unit.`];
   }
   if (verdict === 'disagree') return ['bad', 'Disagrees', `${reason} So the claim of this proof is false.`];
@@ -211,15 +211,15 @@ function runOf(/** @type {any} */ result) {
 /** Says first whether the files are those of the proof, then what the run adds. */
 function show(/** @type {any} */ result, /** @type {[string, Uint8Array][]} */ files) {
   const [kind, title, text] = runOf(result);
-  const answer = kind === 'bad' ? undefined : answerOn(result, files);
-  if (!answer && result.is_running) {
+  const ofFiles = kind === 'bad' ? undefined : fileVerdict(result, files);
+  if (!ofFiles && result.is_running) {
     find('verdict').replaceChildren();
-  } else if (!answer) {
+  } else if (!ofFiles) {
     say(kind, title, text);
   } else {
-    say(...answer);
-    // No good word stands beside a file that does not fit.
-    const isOther = answer[0] === 'bad';
+    say(...ofFiles);
+    // A file that does not match never gets a positive verdict.
+    const isOther = ofFiles[0] === 'bad';
     const added = isOther && kind === 'good' ? ['', 'What the program made', 'The proof itself is true: this browser ran the program again, and it made what is shown below.'] : [kind, title, text];
     find('verdict').append(element('h3', added[1], { className: added[0] }), element('p', added[2]));
   }
@@ -253,7 +253,7 @@ function showProof(/** @type {any} */ result, /** @type {[string, Uint8Array][]}
     const unplaced = isUndecided ? 'only a run tells: this proof is about several files at once' : 'no part of this proof';
     row(printable(name), place ? `the ${place} of this proof` : unplaced);
   }
-  row('Claimed ending', outcome.code);
+  row('Claimed outcome', outcome.code);
   row('Claimed output', `${output.bytes} bytes, BLAKE3 ${output.blake3}`);
   row('Claimed gas', String(gas));
   if (result.seconds) row('Run here', `${result.seconds.toFixed(2)} s, ${result.gas ?? '–'} gas`);
@@ -273,7 +273,7 @@ function know(/** @type {string[]} */ args) {
   find('args').value = known.text;
 }
 
-/** Returns the type of a picture or a sound, by its first bytes. */
+/** Returns the type of an image or an audio file, by its first bytes. */
 function mediaType(/** @type {Uint8Array} */ bytes) {
   const begin = new TextDecoder('latin1').decode(bytes.subarray(0, 16));
   const [type] = MEDIA.find(([, at, magic]) => begin.startsWith(String(magic), Number(at))) ?? [];
@@ -299,8 +299,8 @@ function* shown(/** @type {Uint8Array} */ bytes, /** @type {string} */ name) {
   outputAddresses.push(address);
   const text = type ? undefined : textOf(bytes);
   if (type) {
-    const isPicture = type.startsWith('image/');
-    yield element(isPicture ? 'img' : 'audio', '', { src: address, alt: 'The output, a picture', controls: true });
+    const isImage = type.startsWith('image/');
+    yield element(isImage ? 'img' : 'audio', '', { src: address, alt: 'The output, an image', controls: true });
   } else if (text !== undefined) {
     if (bytes.length > TEXT_BYTES_MAX) yield element('p', `Its first ${TEXT_BYTES_MAX} bytes:`);
     yield element('pre', text);
@@ -377,7 +377,7 @@ document.ondrop = (event) => {
 
 const own = await packedIn(document);
 if (own.files.length) {
-  // Whoever got this page has a question, and no files to drop.
+  // The recipient of this page wants a verdict, and has no files to drop.
   find('details').after(find('settings'), find('intro'));
   await addPacked(own);
   await update();

@@ -1,4 +1,4 @@
-//! Files of a check, and their places in the job.
+//! Files of a check, and their roles in the job.
 
 use compute_proof::Claim;
 use compute_world::component::command_of;
@@ -14,7 +14,7 @@ enum FileKind {
     Args,
     Environment,
     Asset,
-    /// A file whose place in the job its digest tells.
+    /// A file whose role in the job its digest tells.
     Any,
     /// The codes of the outcomes that a trap can stand for, with a space between two.
     Traps,
@@ -46,7 +46,7 @@ pub struct Files {
     pub traps: Vec<u8>,
 }
 
-/// A file whose place in the job its digest tells.
+/// A file whose role in the job its digest tells.
 pub struct Placed {
     pub digest: Digest,
     /// What the file is; `None` if it is no part of the proof.
@@ -75,7 +75,7 @@ impl Files {
         file.as_mut_ptr()
     }
 
-    /// Gives each file without a place the one that its digest has in `claim`.
+    /// Gives each file without a role the one that its digest has in `claim`.
     pub fn place(&mut self, claim: &Claim) -> Vec<Placed> {
         let job = claim.job();
         let mut assets = vec![None; job.assets.len()];
@@ -111,14 +111,14 @@ impl Files {
     }
 }
 
-/// Gives files without a place the one that they have in `archive`, the output of a run.
+/// Gives files without a role the one that they have in `archive`, the output of a run.
 pub fn place_in_tree(placed: &mut [Placed], archive: &[u8]) {
     // The host has written the archive itself.
     let _ = read_archive::<ArchiveError>(archive, |entry| {
         if let ArchiveContent::File(part) = entry.content {
             let digest = Digest::of(&archive[part]);
-            let strangers = placed.iter_mut().filter(|it| it.place.is_none());
-            for file in strangers.filter(|it| it.digest == digest) {
+            let unmatched = placed.iter_mut().filter(|it| it.place.is_none());
+            for file in unmatched.filter(|it| it.digest == digest) {
                 file.place = Some(format!("output `{}`", String::from_utf8_lossy(&entry.path)));
             }
         }

@@ -1,5 +1,6 @@
-//! Host functions that the guest imports, exported under the names of its imports. The meter's state
-//! is the last argument of each. Its new value is the result of `meter_state`, or of `refill`.
+//! Host functions that the guest imports, exported under the names of its imports. The meter's
+//! state is the last argument of each. Its new value is the result of `meter_state`, or of
+//! `refill`.
 
 use std::cell::Cell;
 
@@ -77,10 +78,10 @@ with_compute_functions!(export_compute_functions);
 macro_rules! export_wasi_functions {
     (
         $($name:ident($($argument:ident: $type:ty),*))*;
-        $($ending:ident($($last:ident: $last_type:ty),*))*
+        $($terminator:ident($($last:ident: $last_type:ty),*))*
     ) => {
         $(export_wasi_functions!(@ errno_of, u32, $name($($argument: $type),*));)*
-        $(export_wasi_functions!(@ no_result, (), $ending($($last: $last_type),*));)*
+        $(export_wasi_functions!(@ no_result, (), $terminator($($last: $last_type),*));)*
     };
     (@ $result:ident, $value:ty, $name:ident($($argument:ident: $type:ty),*)) => {
         #[unsafe(export_name = concat!("wasi_snapshot_preview1.", stringify!($name)))]

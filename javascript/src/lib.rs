@@ -1,8 +1,8 @@
 //! The node's own code for proofs and for guests, for an engine of JavaScript. The engine runs the
 //! metered module, whose imports are functions of this module. `../check.js` connects the two.
 //!
-//! JavaScript puts files into this module's memory (`receive`), and takes answers as JSON or bytes
-//! out of it (`answer`, `answer_len`). The steps:
+//! JavaScript puts files into this module's memory (`receive`), and takes responses as JSON or
+//! bytes out of it (`response`, `response_len`). The steps:
 //!
 //! 1. `read_proof` reads the proof, and says what it claims.
 //! 2. `place` says what each file is in the proof: its output, its slice, or no part of it.
@@ -15,7 +15,7 @@
 mod lent_memory;
 // The metered module with the limits of its job.
 mod limited;
-// Files of a check, and their places in the job.
+// Files of a check, and their roles in the job.
 mod files;
 // The check: the run, and the verdict.
 mod session;
@@ -30,13 +30,13 @@ use self::session::Session;
 
 thread_local! {
     static SESSION: RefCell<Session> = RefCell::default();
-    static ANSWER: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
+    static RESPONSE: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Runs `step`, and answers with its result as JSON.
-fn answer_with(step: impl FnOnce(&mut Session) -> Value) {
+/// Runs `step`, and responds with its result as JSON.
+fn respond_with(step: impl FnOnce(&mut Session) -> Value) {
     let json = SESSION.with_borrow_mut(step);
-    ANSWER.set(json.to_string().into_bytes());
+    RESPONSE.set(json.to_string().into_bytes());
 }
 
 /// Reserves memory for a file of `len` bytes, which the caller then writes. `kind` is a
@@ -47,34 +47,34 @@ extern "C" fn receive(kind: u32, len: usize) -> *mut u8 {
 }
 
 #[unsafe(no_mangle)]
-extern "C" fn answer() -> *const u8 {
-    ANSWER.with_borrow(|answer| answer.as_ptr())
+extern "C" fn response() -> *const u8 {
+    RESPONSE.with_borrow(|response| response.as_ptr())
 }
 
 #[unsafe(no_mangle)]
-extern "C" fn answer_len() -> usize {
-    ANSWER.with_borrow(Vec::len)
+extern "C" fn response_len() -> usize {
+    RESPONSE.with_borrow(Vec::len)
 }
 
 #[unsafe(no_mangle)]
 extern "C" fn read_proof() {
-    answer_with(Session::read_proof);
+    respond_with(Session::read_proof);
 }
 
 #[unsafe(no_mangle)]
 extern "C" fn place() {
-    answer_with(Session::place);
+    respond_with(Session::place);
 }
 
 #[unsafe(no_mangle)]
 extern "C" fn prepare() {
-    answer_with(Session::prepare);
+    respond_with(Session::prepare);
 }
 
-/// Answers with the metered module.
+/// Responds with the metered module.
 #[unsafe(no_mangle)]
 extern "C" fn metered() {
-    ANSWER.set(SESSION.with_borrow_mut(Session::take_metered));
+    RESPONSE.set(SESSION.with_borrow_mut(Session::take_metered));
 }
 
 /// Begins the run. Returns the state of the meter for the guest's first function; or 0 if the run
@@ -88,24 +88,24 @@ extern "C" fn start() -> i64 {
 /// guest's pending exception.
 #[unsafe(no_mangle)]
 extern "C" fn returned(code: i32, state: i64, exception: i64) {
-    answer_with(|session| session.returned(code, state, exception));
+    respond_with(|session| session.returned(code, state, exception));
 }
 
 /// Ends a run whose guest trapped. The caller has sent the outcomes that the engine's message can
 /// stand for. `atomic` is the guest's global that tells more about a trap.
 #[unsafe(no_mangle)]
 extern "C" fn trapped(atomic: i64) {
-    answer_with(|session| session.trapped(atomic));
+    respond_with(|session| session.trapped(atomic));
 }
 
 /// Ends a run that a host function has interrupted.
 #[unsafe(no_mangle)]
 extern "C" fn interrupted() {
-    answer_with(Session::interrupted);
+    respond_with(Session::interrupted);
 }
 
-/// Answers with the output of the run.
+/// Responds with the output of the run.
 #[unsafe(no_mangle)]
 extern "C" fn output() {
-    ANSWER.set(SESSION.with_borrow_mut(Session::take_output));
+    RESPONSE.set(SESSION.with_borrow_mut(Session::take_output));
 }

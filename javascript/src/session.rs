@@ -10,7 +10,7 @@ use compute_proof::{
 use compute_world::asset::Asset;
 use compute_world::component::command_of;
 use compute_world::digest::Digest;
-use compute_world::form::{ModuleForm, form_of};
+use compute_world::format::{ModuleFormat, format_of};
 use compute_world::gas_meter::{Claimed, RunControl};
 use compute_world::gate::Admitted;
 use compute_world::input::Input;
@@ -49,7 +49,7 @@ pub struct Session {
     execution: Option<Execution>,
 }
 
-/// The answer to a step that ends the check.
+/// The response of a step that ends the check.
 fn verdict(word: &str, why: impl Into<Option<String>>) -> Value {
     json!({ "verdict": word, "why": why.into() })
 }
@@ -59,7 +59,7 @@ impl Session {
         self.files.receive(kind, len)
     }
 
-    /// Reads a proof or a certificate, and answers with what it says.
+    /// Reads a proof or a certificate, and responds with what it says.
     pub fn read_proof(&mut self) -> Value {
         let bytes = &self.files.proof;
         let (proof, certificate) = match Certificate::from_bytes(bytes) {
@@ -92,8 +92,8 @@ impl Session {
         }
     }
 
-    /// Compares each file whose place is unknown with the proof. Answers with their places, which
-    /// need no run; but if the output is several files, a run tells them apart.
+    /// Compares each file whose role is unknown with the proof. Responds with their roles
+    /// (`places`), which need no run; but if the output is several files, a run tells them apart.
     pub fn place(&mut self) -> Value {
         let Some(claim) = &self.claim else {
             return verdict("invalid", "there is no proof".to_owned());
@@ -106,7 +106,7 @@ impl Session {
         self.placed.iter().map(|placed| placed.place.as_deref()).collect()
     }
 
-    /// Compares the files with the proof. Answers with what the engine needs to run the module, or
+    /// Compares the files with the proof. Responds with what the engine needs to run the module, or
     /// with a verdict.
     pub fn prepare(&mut self) -> Value {
         let Some(claim) = self.claim.clone() else {
@@ -233,9 +233,9 @@ impl Session {
             return verdict("unverifiable", format!("this engine ended the run: {names}"));
         };
         let is_certain = traps.len() == 1 || run.interrupt.is_some() || likely.is_none();
-        let answer = self.judge(Some(run.conclude(Err(RunFailure::Trap(trap)))));
-        if is_certain || answer["verdict"] != "agree" {
-            return answer;
+        let response = self.judge(Some(run.conclude(Err(RunFailure::Trap(trap)))));
+        if is_certain || response["verdict"] != "agree" {
+            return response;
         }
         let others: Vec<String> = traps
             .iter()
@@ -275,7 +275,7 @@ impl Session {
         if difference.is_none() && is_tree(claim) {
             place_in_tree(&mut self.placed, &execution.output);
         }
-        let answer = json!({
+        let response = json!({
             "places": self.places(),
             "verdict": if difference.is_some() { "disagree" } else { "agree" },
             "why": difference,
@@ -284,7 +284,7 @@ impl Session {
             "log": String::from_utf8_lossy(&execution.log),
         });
         self.execution = Some(execution);
-        answer
+        response
     }
 
     pub fn take_output(&mut self) -> Vec<u8> {
@@ -299,12 +299,12 @@ fn is_tree(claim: &Claim) -> bool {
 
 /// The verdict on a proof whose files are not all there.
 fn missing(what: String) -> Value {
-    let mut answer = verdict("unverifiable", format!("a file is missing: {what}"));
-    answer["is_missing"] = true.into();
-    answer
+    let mut response = verdict("unverifiable", format!("a file is missing: {what}"));
+    response["is_missing"] = true.into();
+    response
 }
 
-/// Returns the binary form of the module that the proof names.
+/// Returns the binary format of the module that the proof names.
 fn module_of(job: &Job, file: Option<Vec<u8>>) -> Result<Vec<u8>, Value> {
     let unverifiable = |why: String| verdict("unverifiable", why);
     let Some(file) = file else {
@@ -313,11 +313,11 @@ fn module_of(job: &Job, file: Option<Vec<u8>>) -> Result<Vec<u8>, Value> {
             .map(|(_, wasm)| wasm.to_vec())
             .ok_or_else(|| missing(format!("the module ({})", job.module)));
     };
-    match form_of(&file).map_err(|error| unverifiable(error.to_string()))? {
-        ModuleForm::Binary => Ok(file),
-        ModuleForm::Component => Ok(command_of(&file).map(<[u8]>::to_vec).unwrap_or(file)),
-        ModuleForm::Text => Err(unverifiable(
-            "the module is in text form; convert it to the binary form (`wat2wasm`)".to_owned(),
+    match format_of(&file).map_err(|error| unverifiable(error.to_string()))? {
+        ModuleFormat::Binary => Ok(file),
+        ModuleFormat::Component => Ok(command_of(&file).map(<[u8]>::to_vec).unwrap_or(file)),
+        ModuleFormat::Text => Err(unverifiable(
+            "the module is in text format; convert it to the binary format (`wat2wasm`)".to_owned(),
         )),
     }
 }

@@ -28,7 +28,7 @@ const START_GAS_MAX: u64 = 24_000;
 const LIMITS: Limits =
     Limits { gas: GAS, memory_bytes: 20 << 16, output_bytes: 8 << 10, log_bytes: 200 };
 
-/// Threshold of the gas that a run uses beside its start. A run that does not end well forfeits a
+/// Threshold of the gas that a run uses besides its start. A run that does not end well forfeits a
 /// whole grant. The first grants are as small as this, so usage above it is still recognisable.
 pub const LITTLE_GAS: u64 = 1_000;
 

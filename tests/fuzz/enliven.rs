@@ -38,7 +38,7 @@ pub struct Manner {
     /// waits into a return.
     pub masks: bool,
     /// Whether a function that loops or calls for long returns early.
-    pub is_patient: bool,
+    pub has_fuel: bool,
     pub depth: Option<Depth>,
     /// Whether the new `run` returns a failure.
     pub fails: bool,
@@ -217,13 +217,13 @@ impl Enliven {
         self.driver() + 1 + self.wrapped.len() as u32
     }
 
-    /// Returns the index of the global that counts the remaining patience.
-    const fn patience(&self) -> u32 {
+    /// Returns the index of the global that counts the remaining fuel.
+    const fn fuel(&self) -> u32 {
         self.globals
     }
 }
 
-fn add_patience(globals: &mut GlobalSection) {
+fn add_fuel(globals: &mut GlobalSection) {
     globals.global(
         GlobalType { val_type: ValType::I32, mutable: true, shared: false },
         &ConstExpr::i32_const(0),
@@ -282,7 +282,7 @@ impl Reencode for Enliven {
         section: wasmparser::GlobalSectionReader<'_>,
     ) -> Result<(), Error<Self::Error>> {
         utils::parse_global_section(self, globals, section)?;
-        add_patience(globals);
+        add_fuel(globals);
         Ok(())
     }
 
@@ -295,7 +295,7 @@ impl Reencode for Enliven {
     ) -> Result<(), Error<Self::Error>> {
         if before == Some(SectionId::Export) && after != Some(SectionId::Global) {
             let mut globals = GlobalSection::new();
-            add_patience(&mut globals);
+            add_fuel(&mut globals);
             module.section(&globals);
         }
         if after == Some(SectionId::Export) && self.manner.start.has_section() {

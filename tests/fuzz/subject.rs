@@ -74,7 +74,7 @@ fn manner(kind: &mut Unstructured<'_>) -> Result<Option<Manner>> {
         seed: kind.arbitrary()?,
         rounds: kind.int_in_range(1..=40)?,
         masks: kind.arbitrary()?,
-        is_patient: !is_deep && kind.ratio(4, 5)?,
+        has_fuel: !is_deep && kind.ratio(4, 5)?,
         depth: if is_deep { Some(depth(kind)?) } else { None },
         fails: kind.ratio(1, 16)?,
         start: *kind.choose(&[

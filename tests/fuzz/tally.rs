@@ -27,7 +27,7 @@ pub struct Tally {
     with_atomics: u64,
     /// Modules on which wasmi showed a known fault.
     wasmi_failed: u64,
-    endings: BTreeMap<&'static str, u64>,
+    outcomes: BTreeMap<&'static str, u64>,
     operators: BTreeSet<String>,
 }
 
@@ -51,7 +51,7 @@ impl Tally {
         self.modules += 1;
         self.count_kinds(wasm);
         self.more_than_little += u64::from(facts.usage.gas - facts.start_gas > LITTLE_GAS);
-        *self.endings.entry(facts.outcome.code().0).or_default() += 1;
+        *self.outcomes.entry(facts.outcome.code().0).or_default() += 1;
     }
 
     /// Returns the kinds of which a minimum number of modules is required, with their counts.
@@ -124,8 +124,8 @@ impl Tally {
         for (rule, count) in other.refused {
             *self.refused.entry(rule).or_default() += count;
         }
-        for (ending, count) in other.endings {
-            *self.endings.entry(ending).or_default() += count;
+        for (outcome, count) in other.outcomes {
+            *self.outcomes.entry(outcome).or_default() += count;
         }
         self.operators.extend(other.operators);
     }
@@ -140,7 +140,7 @@ impl fmt::Display for Tally {
         }
         writeln!(
             f,
-            "{:.1} % used more than {LITTLE_GAS} gas beside their start",
+            "{:.1} % used more than {LITTLE_GAS} gas besides their start",
             share(self.more_than_little)
         )?;
         writeln!(f, "{} operators, in one module of {SAMPLED_EVERY}", self.operators.len())?;
@@ -148,10 +148,10 @@ impl fmt::Display for Tally {
             writeln!(f, "{:.1} % have {what}", share(count))?;
         }
         writeln!(f, "{} on which wasmi failed as it is known to", self.wasmi_failed)?;
-        let mut endings: Vec<_> = self.endings.iter().collect();
-        endings.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
-        for (ending, count) in endings {
-            writeln!(f, "{:5.1} % {ending}", share(*count))?;
+        let mut outcomes: Vec<_> = self.outcomes.iter().collect();
+        outcomes.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
+        for (outcome, count) in outcomes {
+            writeln!(f, "{:5.1} % {outcome}", share(*count))?;
         }
         Ok(())
     }

@@ -21,8 +21,8 @@ const FRAMES_WITH_WORK: [(&str, &str); 9] = [
     WORK) (call $count)"),
     ("in both arms", "(if (global.get $one) (then (call $deeper)) (else (nop))) WORK (call \
     $count)"),
-    ("in a loop", "(local $turn i32) (call $deeper)
-        (loop (br_if 0 (i32.lt_u (local.tee $turn (i32.add (local.get $turn) (i32.const 1))) (i32.const 200)))) (call $count)"),
+    ("in a loop", "(local $iteration i32) (call $deeper)
+        (loop (br_if 0 (i32.lt_u (local.tee $iteration (i32.add (local.get $iteration) (i32.const 1))) (i32.const 200)))) (call $count)"),
     // The calls themselves cost less than the amount after which code polls.
     ("in small functions", "(call $deeper) (call $small) (call $small) (call $small) (call \
     $count)"),

@@ -138,7 +138,7 @@ fn a_tree_of_calls_that_is_wide_and_not_deep() {
 /// A finite loop shows how soon it stops without gas. The test ends even if the loop does not stop.
 #[test]
 fn a_loop_that_would_end_stops_when_its_gas_is_spent() {
-    const TURNS: u32 = 200_000;
+    const ITERATIONS: u32 = 200_000;
     const NEXT: &str = "(local.tee 0 (i32.sub (local.get 0) (i32.const 1)))";
     for body in [
         "(loop (br_if 0 NEXT))",
@@ -158,7 +158,7 @@ fn a_loop_that_would_end_stops_when_its_gas_is_spent() {
         ))
         .unwrap();
         for total in [0, 1_000, QUANTUM] {
-            let observed = on_wasmtime(&wasm, "run", &[Value::I32(TURNS)], total);
+            let observed = on_wasmtime(&wasm, "run", &[Value::I32(ITERATIONS)], total);
             assert_eq!(observed.result.outcome, Err(CallError::OutOfGas), "{body} with {total}");
             let bound = 2 * UNCHECKED_MAX + 2 * SMALL_MAX;
             assert!(

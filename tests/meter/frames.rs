@@ -56,11 +56,11 @@ fn returned_frames_release_their_stack() {
             (block (block (br_table 0 1 0 (call $early_out (local.get 0)))) (return (i32.const 2)))
             (i32.const 3))
           (func $early_out (param i32) (result i32) (if (local.get 0) (then (return (i32.const 0)))) (i32.const 2))
-          (func (export "run") (result i32) (local $turns i32) (local $sum i32)
+          (func (export "run") (result i32) (local $iterations i32) (local $sum i32)
             (loop
               (local.set $sum (i32.add (local.get $sum) (call $deep (i32.const 5000))))
-              (local.set $sum (i32.add (local.get $sum) (call $early (i32.and (local.get $turns) (i32.const 1)))))
-              (br_if 0 (i32.lt_u (local.tee $turns (i32.add (local.get $turns) (i32.const 1))) (i32.const 40))))
+              (local.set $sum (i32.add (local.get $sum) (call $early (i32.and (local.get $iterations) (i32.const 1)))))
+              (br_if 0 (i32.lt_u (local.tee $iterations (i32.add (local.get $iterations) (i32.const 1))) (i32.const 40))))
             (local.get $sum)))"#,
     );
     let observed = on_all_engines(&wasm.unwrap(), "run", &[], 1 << 40);
@@ -83,12 +83,12 @@ fn large_frame() -> Vec<u8> {
     let text = format!(
         r#"(module
           (global $count (export "count") (mut i32) (i32.const 0))
-          (func $run (export "run") (param $a i64) (result i64) (local $sum i64) (local $turns i32)
+          (func $run (export "run") (param $a i64) (result i64) (local $sum i64) (local $iterations i32)
             (global.set $count (i32.add (global.get $count) (i32.const 1)))
             (loop
               {products}
               (local.set $sum (i64.add (local.get $sum) (call $run (local.get $sum))))
-              (br_if 0 (local.tee $turns (i32.eqz (local.get $turns)))))
+              (br_if 0 (local.tee $iterations (i32.eqz (local.get $iterations)))))
             (local.get $sum)))"#
     );
     wat::parse_str(text).unwrap()

@@ -97,7 +97,7 @@ fn gas_is_the_sum_over_executed_operators() {
         };
         for (export, [none, one, two]) in (0..).zip(zipped([used(0), used(1), used(2)])) {
             if [&none, &one, &two].iter().any(|result| result.outcome.is_err()) {
-                // The next call would find a different memory, because this one was cut off.
+                // The next call would find a different memory, because this one was interrupted.
                 break;
             }
             assert_eq!(

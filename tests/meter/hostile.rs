@@ -37,13 +37,14 @@ fn a_thousand_locals_survive_calls_and_refills() {
         _ => format!("({ty}.const {at})"),
     };
     let add = |ty: &str| if ty == "v128" { "i64x2.add".to_owned() } else { format!("{ty}.add") };
-    let (mut locals, mut sets, mut turns, mut sum) =
+    let (mut locals, mut sets, mut iterations, mut sum) =
         (String::new(), String::new(), String::new(), String::new());
     for at in 0..1_000 {
         let ty = types[at % 5];
         locals += &format!("(local $x{at} {ty})");
         sets += &format!("(local.set $x{at} {})\n", one(ty, at));
-        turns += &format!("(local.set $x{at} ({} (local.get $x{at}) {}))\n", add(ty), one(ty, 1));
+        iterations +=
+            &format!("(local.set $x{at} ({} (local.get $x{at}) {}))\n", add(ty), one(ty, 1));
         sum += &match ty {
             "i32" => format!("(i64.extend_i32_u (local.get $x{at})) i64.add\n"),
             "i64" => format!("(local.get $x{at}) i64.add\n"),
@@ -53,11 +54,11 @@ fn a_thousand_locals_survive_calls_and_refills() {
     }
     let wasm = wat(format!(
         r#"(module
-          (func $run (export "run") (param $n i32) (result i64) {locals} (local $turn i32)
+          (func $run (export "run") (param $n i32) (result i64) {locals} (local $iteration i32)
             {sets}
             (if (local.get $n) (then (local.set $x1 (call $run (i32.sub (local.get $n) (i32.const 1))))))
-            (loop {turns}
-              (br_if 0 (i32.lt_u (local.tee $turn (i32.add (local.get $turn) (i32.const 1))) (i32.const 400))))
+            (loop {iterations}
+              (br_if 0 (i32.lt_u (local.tee $iteration (i32.add (local.get $iteration) (i32.const 1))) (i32.const 400))))
             (i64.const 0) {sum}))"#
     ));
     assert!(gas(&wasm, "run", &[Value::I32(2)]) > QUANTUM, "the run needs more than one grant");
@@ -67,7 +68,7 @@ fn a_thousand_locals_survive_calls_and_refills() {
 #[test]
 fn live_values_survive_a_refill() {
     let wasm = wat(r#"(module
-      (func (export "run") (param $turns i32) (param $a i64) (result i64)
+      (func (export "run") (param $iterations i32) (param $a i64) (result i64)
         (local $b i64) (local $c f32) (local $d f64) (local $e v128) (local $f i32) (local $nan f64)
         (local.set $d (f64.const 1.5))
         (local.set $nan (f64.div (local.get $d) (f64.const 0)))
@@ -77,9 +78,9 @@ fn live_values_survive_a_refill() {
           (local.set $c (f32.add (local.get $c) (f32.const 0.5)))
           (local.set $d (f64.add (f64.sqrt (local.get $d)) (f64.convert_i32_u (local.get $f))))
           (local.set $e (i64x2.add (local.get $e) (i64x2.splat (local.get $b))))
-          (local.set $f (i32.add (i32.xor (local.get $f) (local.get $turns)) (i32.const 3)))
+          (local.set $f (i32.add (i32.xor (local.get $f) (local.get $iterations)) (i32.const 3)))
           (local.set $nan (f64.add (local.get $nan) (local.get $d)))
-          (br_if 0 (local.tee $turns (i32.sub (local.get $turns) (i32.const 1)))))
+          (br_if 0 (local.tee $iterations (i32.sub (local.get $iterations) (i32.const 1)))))
         (i64.add (i64.reinterpret_f64 (local.get $nan))
           (i64.add (i64.add (local.get $b) (i64.reinterpret_f64 (local.get $d)))
             (i64.add (i64x2.extract_lane 1 (local.get $e))

@@ -4,13 +4,14 @@ use compute_meter::QUANTUM;
 
 use crate::engines::{Value, on_all_engines};
 
-/// Makes some turns, and leaves the loop in one of several ways. The result says where it went.
+/// Makes some iterations, and leaves the loop in one of several ways. The result says where it
+/// went.
 const WAYS: &str = r#"(module
-  (func (export "run") (param $turns i32) (param $way i32) (result i32)
+  (func (export "run") (param $iterations i32) (param $way i32) (result i32)
     (block $far
       (block $near
-        (loop $turn
-          (br_if $turn (local.tee $turns (i32.sub (local.get $turns) (i32.const 1))))
+        (loop $iteration
+          (br_if $iteration (local.tee $iterations (i32.sub (local.get $iterations) (i32.const 1))))
           (if (i32.eq (local.get $way) (i32.const 3)) (then (return (i32.const 40))))
           (if (i32.eq (local.get $way) (i32.const 4)) (then (br $near)))
           (br_if $far (i32.eq (local.get $way) (i32.const 5)))
@@ -20,8 +21,9 @@ const WAYS: &str = r#"(module
     (i32.const 30)))"#;
 
 /// Returns the result and the gas, which all engines must agree on.
-fn run(turns: u64, way: u32) -> (Vec<Value>, u64) {
-    let (wasm, arguments) = (wat::parse_str(WAYS).unwrap(), [turns as u32, way].map(Value::I32));
+fn run(iterations: u64, way: u32) -> (Vec<Value>, u64) {
+    let (wasm, arguments) =
+        (wat::parse_str(WAYS).unwrap(), [iterations as u32, way].map(Value::I32));
     let result = on_all_engines(&wasm, "run", &arguments, 100 * QUANTUM).result;
     (result.values().to_vec(), result.gas)
 }
@@ -34,8 +36,8 @@ fn each_branch_out_of_a_loop_reaches_its_block() {
 }
 
 #[test]
-fn a_turn_that_begins_again_is_charged_once() {
-    let gas = |turns| run(turns, 0).1;
+fn an_iteration_that_begins_again_is_charged_once() {
+    let gas = |iterations| run(iterations, 0).1;
     let (first, each) = (gas(1), gas(2) - gas(1));
     assert!(each > 2, "the long run must need several refills");
     assert_eq!(gas(1 + QUANTUM), first + each * QUANTUM);

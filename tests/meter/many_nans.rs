@@ -1,4 +1,4 @@
-//! Modules whose bodies have many NaNs to canonicalise. The meter has a form of its own for such
+//! Modules whose bodies have many NaNs to canonicalise. The meter emits different code for such
 //! bodies.
 
 use std::convert::Infallible;

@@ -1,5 +1,5 @@
 //! NaNs. Observed results of arithmetic are canonical, all other values keep their bits, and the
-//! NaNs that the processor makes cannot be observed. The reference is the module without the meter,
+//! NaNs that the CPU makes cannot be observed. The reference is the module without the meter,
 //! on Cranelift with `cranelift_nan_canonicalization`.
 
 mod places;

@@ -1,4 +1,4 @@
-//! Emulation of a processor with other NaNs. After each operator of float arithmetic, and before
+//! Emulation of a CPU with other NaNs. After each operator of float arithmetic, and before
 //! the meter's code uses its result, a NaN becomes another NaN, of any sign and payload.
 
 use wasm_encoder::reencode::{Error, Reencode};
@@ -36,7 +36,7 @@ struct Scrambler {
     globals: u32,
 }
 
-/// Returns a metered module that behaves as on such a processor.
+/// Returns a metered module that behaves as on such a CPU.
 pub fn scrambled(metered: &[u8]) -> Vec<u8> {
     let mut scrambler = Scrambler::default();
     scrambler.count(metered);

@@ -85,7 +85,7 @@ fn a_metered_module_has_only_plain_constants() {
     assert!(!printed.contains("i64.mul") && !printed.contains("i32.add"), "{printed}");
 }
 
-/// Go's linker writes a segment for each stretch without zeros, 50,000 for a web server.
+/// Go's linker writes a segment for each range without zeros, 50,000 for a web server.
 #[test]
 fn near_data_segments_become_one() {
     let segments: String =

@@ -9,7 +9,7 @@
 //!
 //! Kubernetes gives the group of a volume access to all its files at each mount (`fsGroup`). It
 //! mounts secrets as files of root that a group may read. systemd does the same with credentials,
-//! whose access list appears as rights of the group.
+//! whose access list appears as permissions of the group.
 //!
 //! Another rule holds for secrets that an operator has made, such as the key of a certificate.
 //! Other services may read them by their group, as those of Debian's `ssl-cert` do, so the node
@@ -83,7 +83,7 @@ pub(super) fn check_shared_secret(path: &Path, metadata: &Metadata) -> io::Resul
     if metadata.mode() & OTHERS & !allowed == 0 {
         return Ok(());
     }
-    let change = format!("remove other access with `chmod g-wx,o= {}`", shell_word(path));
+    let change = format!("remove other access with `chmod g-wx,o= {}`", shell_quoted(path));
     Err(refusal_with(path, metadata, "its owner and a group", change))
 }
 
@@ -118,11 +118,11 @@ struct NotPrivate {
 /// Error of a file that cannot be private where it is.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "`{}` must be accessible to this user only, but its file system stores no access rights, and \
+    "`{}` must be accessible to this user only, but its file system stores no permissions, and \
     `chmod` has no effect (a Windows drive stores them with the mount option `metadata`)",
     path.display()
 )]
-struct NoAccessRights {
+struct NoPermissions {
     path: PathBuf,
 }
 
@@ -133,11 +133,13 @@ pub fn is_not_private(error: &io::Error) -> bool {
 }
 
 pub(super) fn refusal(path: &Path, metadata: &Metadata) -> io::Error {
-    let (uid, user, word) = (metadata.uid(), user(), shell_word(path));
+    let (uid, user, quoted) = (metadata.uid(), user(), shell_quoted(path));
     let change = if uid == user {
-        format!("remove the access of others with `chmod -R go= {word}`")
+        format!("remove the access of others with `chmod -R go= {quoted}`")
     } else {
-        format!("run the command as user {uid}, or change the owner with `chown -R {user} {word}`")
+        format!(
+            "run the command as user {uid}, or change the owner with `chown -R {user} {quoted}`"
+        )
     };
     refusal_with(path, metadata, "this user", change)
 }
@@ -150,10 +152,10 @@ fn refusal_with(path: &Path, metadata: &Metadata, who: &'static str, change: Str
         "the file system is read-only, so change that where the file comes from, for example with \
         `defaultMode: 0440` for a secret of Kubernetes"
             .to_owned()
-    } else if uid != user() || stores_access_rights(path) {
+    } else if uid != user() || stores_permissions(path) {
         change
     } else {
-        return io::Error::other(NoAccessRights { path: path.to_owned() });
+        return io::Error::other(NoPermissions { path: path.to_owned() });
     };
     io::Error::other(NotPrivate { path: path.to_owned(), who, uid, mode, remedy })
 }
@@ -162,9 +164,9 @@ fn is_read_only(path: &Path) -> bool {
     rustix::fs::statvfs(path).is_ok_and(|disk| disk.f_flag.contains(StatVfsMountFlags::RDONLY))
 }
 
-/// Returns whether a new file gets the access rights that it is created with. FAT, network drives
-/// and the Windows drives of WSL show the same rights for each file, and ignore `chmod`.
-fn stores_access_rights(path: &Path) -> bool {
+/// Returns whether a new file gets the permissions that it is created with. FAT, network drives
+/// and the Windows drives of WSL show the same permissions for each file, and ignore `chmod`.
+fn stores_permissions(path: &Path) -> bool {
     let directory = if path.is_dir() { path } else { directory_of(path) };
     let made = tempfile::NamedTempFile::new_in(directory);
     made.and_then(|file| file.as_file().metadata())
@@ -196,7 +198,7 @@ pub(super) fn explain(path: &Path, error: io::Error) -> io::Error {
     }
 }
 
-fn shell_word(path: &Path) -> String {
+fn shell_quoted(path: &Path) -> String {
     let text = path.display().to_string();
     let is_plain =
         text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-+,:@%=".contains(&byte));

@@ -386,7 +386,7 @@ fn sync_all_in(path: &Path) -> io::Result<()> {
 }
 
 /// Removes unfinished snapshots. If sled is killed while it opens, it leaves a partial snapshot. At
-/// the next open, it uses that snapshot as the latest one: the file name ending that it skips is
+/// the next open, it uses that snapshot as the latest one: the file name extension that it skips is
 /// not the one that it writes. The previous snapshot exists until the new one has its final name.
 fn remove_half_written_snapshots(path: &Path) -> io::Result<()> {
     let entries = match std::fs::read_dir(path) {

@@ -211,7 +211,7 @@ mod tests {
     /// The space that is missing is named: bytes, or inodes, of which `df` shows none.
     #[test]
     fn each_shortage_of_a_disk_has_its_own_message() {
-        let sound = || FreeSpace {
+        let healthy = || FreeSpace {
             free: 1 << 30,
             all: 1 << 40,
             free_inodes: 1 << 20,
@@ -221,12 +221,12 @@ mod tests {
         let refused = |disk: FreeSpace| {
             disk.check(Path::new("/data"), 1 << 20, 0).map_err(|error| error.to_string())
         };
-        assert_eq!(refused(sound()), Ok(()));
-        assert_eq!(refused(FreeSpace { free_inodes: 0, all_inodes: 0, ..sound() }), Ok(()));
+        assert_eq!(refused(healthy()), Ok(()));
+        assert_eq!(refused(FreeSpace { free_inodes: 0, all_inodes: 0, ..healthy() }), Ok(()));
         for (disk, expected) in [
-            (FreeSpace { free: 7, ..sound() }, "7 bytes are free"),
-            (FreeSpace { free_inodes: 7, ..sound() }, "7 inodes are free"),
-            (FreeSpace { is_read_only: true, ..sound() }, "read-only"),
+            (FreeSpace { free: 7, ..healthy() }, "7 bytes are free"),
+            (FreeSpace { free_inodes: 7, ..healthy() }, "7 inodes are free"),
+            (FreeSpace { is_read_only: true, ..healthy() }, "read-only"),
         ] {
             let error = refused(disk).unwrap_err();
             assert!(error.contains("`/data`") && error.contains(expected), "{error}");

@@ -51,7 +51,7 @@ pub fn decoded_of_windows(bytes: &[u8]) -> Result<String, NotText> {
     }
 }
 
-/// Returns text in its plain form, and other bytes as they are.
+/// Returns text as plain UTF-8, and other bytes as they are.
 pub fn plain(bytes: Vec<u8>) -> Vec<u8> {
     decoded(&bytes).map_or(bytes, String::into_bytes)
 }
@@ -62,7 +62,7 @@ pub fn filled_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
     (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| !line.is_empty())
 }
 
-/// Returns text in its plain form, with only its filled lines, and other bytes as they are.
+/// Returns text as plain UTF-8, with only its non-empty lines, and other bytes as they are.
 pub fn plain_lines(bytes: Vec<u8>) -> Vec<u8> {
     let lines = |text: String| filled_lines(&text).map(|(_, line)| format!("{line}\n")).collect();
     decoded(&bytes).map(lines).map_or(bytes, String::into_bytes)
@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_is_read_in_each_form_that_it_shows() {
+    fn text_is_read_in_each_encoding_that_it_shows() {
         let text = "name = \"é €\"\nnext = 1\n";
         let windows = text.replace('\n', "\r\n");
         let units = |text: &str, to_bytes: fn(u16) -> [u8; 2]| {

@@ -22,7 +22,7 @@ impl Coordinator {
         let status = queue.status(tenant, id)?;
         Ok(status.map(|status| match status.phase {
             TaskPhase::Ended(_) => vec!["it has ended".to_owned()],
-            TaskPhase::Running { progress } => self.places(tenant, &progress, runner),
+            TaskPhase::Running { progress } => self.locations(tenant, &progress, runner),
             TaskPhase::Waiting { ahead, .. } => match queue.last_failure(id) {
                 Some(why) => {
                     vec![format!("it waits for its next attempt; the last one failed: {why}")]
@@ -33,7 +33,7 @@ impl Coordinator {
     }
 
     /// Says where the run of a task is.
-    fn places(
+    fn locations(
         &self,
         tenant: &Tenant,
         progress: &RunProgress,
@@ -45,14 +45,14 @@ impl Coordinator {
         let is_meant = |run: &Arc<SentRun>| {
             run.contents.id == *id && run.contents.request.options.tenant == *tenant
         };
-        let places = self.fleet.lock().places(is_meant, Instant::now());
+        let locations = self.fleet.lock().locations(is_meant, Instant::now());
         let here = runner.running().into_iter();
         let here = here.filter(|run| run.id.as_ref() == Some(id) && run.tenant == *tenant);
         let here = here.map(|run| {
             let time = SystemTime::now().duration_since(run.since).unwrap_or_default();
             format!("this node has run it for {} s", time.as_secs())
         });
-        let reasons: Vec<_> = places.iter().map(ToString::to_string).chain(here).collect();
+        let reasons: Vec<_> = locations.iter().map(ToString::to_string).chain(here).collect();
         match reasons.is_empty() {
             true => vec!["this node checks or stores its result".to_owned()],
             false => reasons,

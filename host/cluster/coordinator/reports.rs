@@ -6,17 +6,17 @@ use bytes::Bytes;
 use tokio::sync::Semaphore;
 
 use super::Coordinator;
+use crate::active_owners::ActiveOwners;
 use crate::base::blocking::blocking;
 use crate::connection::{ConnectionError, IncomingMessage, Listener};
 use crate::digest::Digest;
-use crate::heard_owners::HeardOwners;
 use crate::job::OwnerName;
-use crate::message::{self, Answer, BatchId, MemberId, Report, SliceResult};
+use crate::message::{self, BatchId, MemberId, MessageReply, Report, SliceResult};
 use crate::proof::CheckedSignatures;
 use crate::sent_run::{MemberEnd, ReceivedEnd, Terms};
 
 /// Reports of one owner that are dealt with at once. Each keeps up to a mebibyte in memory until
-/// its answer is on its way.
+/// its reply is on its way.
 const REPORTS_MAX: usize = 32;
 
 /// Bytes of an owner's reports that wait for that. Further ones are dropped, and come again. Each
@@ -29,10 +29,10 @@ const AT_A_TIME: usize = 16;
 
 impl Coordinator {
     /// Takes the reports of an owner from now on.
-    pub(super) async fn hear_reports(
+    pub(super) async fn receive_reports(
         self: &Arc<Self>,
         owner: &OwnerName,
-        owners: &mut HeardOwners,
+        owners: &mut ActiveOwners,
     ) -> Result<(), ConnectionError> {
         if !owners.has_reports(owner) {
             let reports = self.connection.listen(self.id.reports_subject(owner)).await?;
@@ -44,11 +44,11 @@ impl Coordinator {
     async fn take_reports(self: Arc<Self>, mut reports: Listener) {
         // No owner: all of them are for one.
         let permits = Arc::new(Semaphore::new(REPORTS_MAX));
-        let room = Arc::new(Semaphore::new(WAITING_BYTES_MAX));
+        let capacity = Arc::new(Semaphore::new(WAITING_BYTES_MAX));
         while let Some(report) = reports.next().await {
             let bytes = report.bytes.len().max(REPORT_BYTES_MIN) as u32;
             // The client library keeps few messages, so none waits there.
-            let Ok(part) = room.clone().try_acquire_many_owned(bytes) else {
+            let Ok(part) = capacity.clone().try_acquire_many_owned(bytes) else {
                 tracing::debug!("too many reports of one owner wait; one is dropped");
                 continue;
             };
@@ -64,16 +64,16 @@ impl Coordinator {
     async fn take_report(self: Arc<Self>, report: IncomingMessage) {
         let Some(member) = MemberId::at_end_of(&report.subject) else { return };
         let mut piece = Vec::new();
-        let answer = match message::decode::<Report>(report.bytes.clone()) {
+        let reply = match message::decode::<Report>(report.bytes.clone()) {
             Ok((Report::Content { batch, content, offset, is_direct }, _)) => {
                 let node = self.clone();
                 let find = move || node.content(&batch, &member, (&content, offset), is_direct);
                 match blocking(find).await {
-                    Ok(Some((answer, found))) => {
+                    Ok(Some((reply, found))) => {
                         piece = found;
-                        answer
+                        reply
                     }
-                    _ => Answer::Unknown,
+                    _ => MessageReply::Unknown,
                 }
             }
             Ok((Report::Output { batch, slice, offset }, body)) => {
@@ -81,18 +81,18 @@ impl Coordinator {
                 let run = fleet.run(&batch, &member, slice).cloned();
                 let output = run.zip(fleet.output(&batch, &member, slice));
                 match output.is_some_and(|(run, output)| run.add_output(output, offset, &body)) {
-                    true => Answer::Done,
-                    false => Answer::Unknown,
+                    true => MessageReply::Done,
+                    false => MessageReply::Unknown,
                 }
             }
             Ok((Report::Results { batch, results }, body)) => {
                 self.take_results(batch, &member, results, body).await
             }
-            Err(error) => Answer::Refused(error.to_string()),
+            Err(error) => MessageReply::Refused(error.to_string()),
         };
-        self.connection.answer(report, message::encode(&answer, &[&piece])).await;
+        self.connection.reply(report, message::encode(&reply, &[&piece])).await;
         if !piece.is_empty() {
-            // On a slow line, pieces would else gather in memory, and members ask again.
+            // On a slow link, pieces would else gather in memory, and members ask again.
             self.connection.flush().await;
         }
     }
@@ -105,11 +105,11 @@ impl Coordinator {
         member: &MemberId,
         (digest, offset): (&Digest, u64),
         is_direct: bool,
-    ) -> Option<(Answer, Vec<u8>)> {
+    ) -> Option<(MessageReply, Vec<u8>)> {
         let runs = self.fleet.lock().runs(batch, member);
         if let Some(run) = runs.iter().find(|run| run.contents.job.input.blake3 == *digest) {
             let bytes = run.contents.job.input.bytes;
-            return Some((Answer::Piece { bytes }, run.contents.slice_piece(offset)?));
+            return Some((MessageReply::Piece { bytes }, run.contents.slice_piece(offset)?));
         }
         let first = runs.first()?;
         let is_shared = *digest == first.contents.job.module
@@ -129,22 +129,22 @@ impl Coordinator {
         if let Some(store) = self.store.as_ref().filter(|_| !is_direct)
             && let Some(address) = store.address_of(digest, &bytes)
         {
-            return Some((Answer::Stored { bytes: length, address }, Vec::new()));
+            return Some((MessageReply::Stored { bytes: length, address }, Vec::new()));
         }
         let rest = bytes.get(usize::try_from(offset).ok()?..)?;
         let piece = &rest[..rest.len().min(message::PIECE_BYTES)];
-        Some((Answer::Piece { bytes: length }, piece.to_vec()))
+        Some((MessageReply::Piece { bytes: length }, piece.to_vec()))
     }
 
-    /// Takes results, and answers the callers that wait for them.
+    /// Takes results, and passes them to the callers that wait for them.
     async fn take_results(
         &self,
         batch: BatchId,
         member: &MemberId,
         results: Vec<SliceResult>,
         mut body: Bytes,
-    ) -> Answer {
-        let (mut checked, mut answer) = (CheckedSignatures::default(), Answer::Unknown);
+    ) -> MessageReply {
+        let (mut checked, mut reply) = (CheckedSignatures::default(), MessageReply::Unknown);
         for (number, SliceResult { slice, end }) in results.into_iter().enumerate() {
             if number % AT_A_TIME == AT_A_TIME - 1 {
                 tokio::task::yield_now().await;
@@ -154,7 +154,7 @@ impl Coordinator {
                 Err(error) => {
                     self.fleet.lock().fail_batch(&batch, member);
                     self.changed.notify_one();
-                    return Answer::Refused(error.to_string());
+                    return MessageReply::Refused(error.to_string());
                 }
             };
             let (run, terms) = {
@@ -167,7 +167,7 @@ impl Coordinator {
                 (fleet.run(&batch, member, slice).cloned(), terms)
             };
             let (Some(run), Some(terms)) = (run, terms) else { continue };
-            answer = Answer::Done;
+            reply = MessageReply::Done;
             let ended = run.ended(member, terms, end, &mut checked);
             let mut fleet = self.fleet.lock();
             match ended {
@@ -190,6 +190,6 @@ impl Coordinator {
             }
         }
         self.changed.notify_one();
-        answer
+        reply
     }
 }

@@ -13,7 +13,7 @@ use crate::message::{BatchId, Heartbeat, MemberId};
 const AHEAD_US: u64 = 50_000;
 /// Batches that a member has at once, one of which travels. It gets more only if its cores would be
 /// idle: the fewer batches there are, the more slices each of them has. One batch of 32 at a time
-/// would halve the wait beside a flood of another tenant, and the slices a second too
+/// would halve the wait during a flood of another tenant, and the slices a second too
 /// (`cargo bench --bench cluster -- flood`).
 const BATCHES_AT_ONCE: u64 = 2;
 
@@ -24,7 +24,7 @@ const SLICES_MAX: usize = crate::proof::BATCH_MAX;
 /// Bytes of slices in a message. Longer slices are fetched by the member.
 pub const INLINE_BYTES_MAX: u64 = 192 << 10;
 /// Bytes that a member fetches for a batch, unless one slice alone is longer. A member can have
-/// several batches, and a NATS server cuts it off if more than 64 MiB wait for it.
+/// several batches, and a NATS server disconnects it if more than 64 MiB wait for it.
 pub const FETCHED_BYTES_MAX: u64 = 8 << 20;
 
 /// Members that may fail with a run.
@@ -46,8 +46,8 @@ struct MemberLoad {
 
 impl FleetMember {
     /// Returns whether the member can get one more batch. A tenant that has nothing there finds
-    /// room although others fill the member.
-    const fn has_room(&self, load: &MemberLoad) -> bool {
+    /// capacity although others fill the member.
+    const fn has_capacity(&self, load: &MemberLoad) -> bool {
         let factor = if load.has_tenant { 1 } else { 2 };
         let jobs = self.heartbeat.jobs * factor;
         let is_idle = load.batches < BATCHES_AT_ONCE * factor || load.slices < jobs;
@@ -63,9 +63,9 @@ impl<R: Wanted + Clone> FleetState<R> {
         now: Instant,
         mut choose: impl FnMut(usize) -> usize,
     ) -> Option<Assignment<R>> {
-        let mut turns = self.turns.len();
-        while turns > 0 {
-            let key = self.turns.pop_front()?;
+        let mut queues_left = self.round_robin.len();
+        while queues_left > 0 {
+            let key = self.round_robin.pop_front()?;
             let mut queue = self.waiting.remove(&key)?;
             while queue.front().is_some_and(|first| !first.run.is_wanted()) {
                 queue.pop_front();
@@ -79,17 +79,17 @@ impl<R: Wanted + Clone> FleetState<R> {
                 continue;
             }
             let loads = self.loads(&key.0);
-            let has_room = |(id, member): &(&MemberId, &FleetMember)| {
-                member.has_room(&loads.get(id).copied().unwrap_or_default())
+            let has_capacity = |(id, member): &(&MemberId, &FleetMember)| {
+                member.has_capacity(&loads.get(id).copied().unwrap_or_default())
             };
-            let mut free: Vec<_> = self.able_members(first).filter(has_room).collect();
+            let mut free: Vec<_> = self.able_members(first).filter(has_capacity).collect();
             if first.copy.is_some() {
                 let owners = owners_of(self.able_members(first)).len();
-                free.retain(|(id, _)| self.parts.has_room(&id.owner, owners));
+                free.retain(|(id, _)| self.shares.has_capacity(&id.owner, owners));
             }
             if free.is_empty() {
                 self.keep_waiting(key, queue);
-                turns -= 1;
+                queues_left -= 1;
                 continue;
             }
             // An owner with many members is as likely as one with few.
@@ -104,7 +104,7 @@ impl<R: Wanted + Clone> FleetState<R> {
                 self.note_copy(run, &member.owner);
             }
             if runs.iter().any(|run| run.copy.is_some()) {
-                self.parts.add(&member.owner, runs.len() as u64);
+                self.shares.add(&member.owner, runs.len() as u64);
             }
             let batch = BatchId(self.next_batch);
             self.next_batch += 1;
@@ -128,7 +128,7 @@ impl<R: Wanted + Clone> FleetState<R> {
 
     fn keep_waiting(&mut self, key: QueueKey, queue: VecDeque<WaitingRun<R>>) {
         if !queue.is_empty() {
-            self.turns.push_back(key.clone());
+            self.round_robin.push_back(key.clone());
             self.waiting.insert(key, queue);
         }
     }
@@ -149,7 +149,7 @@ impl<R: Wanted + Clone> FleetState<R> {
         self.costs.get(module).copied().unwrap_or(UNKNOWN_US)
     }
 
-    /// Returns the members that can get a run, whether they have room or not.
+    /// Returns the members that can get a run, whether they have capacity or not.
     pub(super) fn able_members<'a>(
         &'a self,
         run: &'a WaitingRun<R>,

@@ -3,7 +3,7 @@ mod late;
 use proptest::prelude::*;
 
 use super::assign::INLINE_BYTES_MAX;
-use super::place::FleetPlace;
+use super::location::RunLocation;
 use super::*;
 use crate::job::OwnerName;
 use crate::key::NodeKey;
@@ -49,7 +49,7 @@ fn run(run: u32, tenant: &str, group: &[u8]) -> WaitingRun<u32> {
     }
 }
 
-/// A fleet with members 1 to `members`, of one job each, and the time at which they were heard.
+/// A fleet with members 1 to `members`, of one job each, and the time of their heartbeats.
 fn fleet(members: u8) -> (FleetState<u32>, Instant) {
     let (mut fleet, now) = (FleetState::new(BTreeMap::new(), Some(5)), Instant::now());
     for member in 1..=members {
@@ -76,7 +76,7 @@ fn tenants_take_turns_and_share_no_batch() {
         fleet.add(run(number, "flood", b""));
     }
     fleet.add(run(11, "other", b""));
-    // By the time of an unknown guest, one core has room for four of them.
+    // By the time of an unknown guest, one core has capacity for four of them.
     let expected = [(id(1), vec![1, 2, 3, 4]), (id(1), vec![11])];
     assert_eq!(assigned(&mut fleet, now), expected);
     assert_eq!(waiting(&fleet), 6);
@@ -114,7 +114,7 @@ fn a_silent_members_runs_go_to_another_one() {
     let later = now + SILENT_AFTER;
     fleet.note_heartbeat(id(2), heartbeat(1, &[]), &NODE(), later);
     fleet.expire(later);
-    assert_eq!(assigned(&mut fleet, later), [], "the member may still answer");
+    assert_eq!(assigned(&mut fleet, later), [], "the member may still reply");
     fleet.expire(later + Duration::from_millis(1));
     assert_eq!(assigned(&mut fleet, later), [(id(2), vec![1])]);
     assert_eq!(fleet.finish(&BatchId(0), &id(1), 0, 1), None, "the first member is too late");
@@ -187,7 +187,7 @@ fn a_run_goes_only_to_the_owners_that_it_names() {
     assert_eq!(fleet.take_given_up(), [2], "bob has no member");
 }
 
-/// Two owners of ten lie together. They offer many machines that answer at once, while all honest
+/// Two owners of ten lie together. They offer many machines that reply at once, while all honest
 /// ones are busy. The control: without parts for owners, they alone run a third of the slices.
 #[test]
 fn two_owners_of_ten_cannot_get_most_quorums() {
@@ -266,19 +266,19 @@ fn a_quorum_does_not_wait_for_owners_that_take_nothing() {
 }
 
 #[test]
-fn the_place_of_a_run_is_known() {
+fn the_location_of_a_run_is_known() {
     let (mut fleet, now) = fleet(2);
     fleet.add(run(1, "a", b""));
-    let places = |fleet: &FleetState<u32>, now| fleet.places(|run| *run == 1, now);
-    assert_eq!(places(&fleet, now), [FleetPlace::Waits { able: 2, failed: 0 }]);
+    let locations = |fleet: &FleetState<u32>, now| fleet.locations(|run| *run == 1, now);
+    assert_eq!(locations(&fleet, now), [RunLocation::Waits { able: 2, failed: 0 }]);
     let waiting = WaitingSlices { token: Some("a".to_owned()), slices: 1, members: 2 };
     assert_eq!(fleet.queues(), [waiting]);
     assert_eq!(assigned(&mut fleet, now), [(id(1), vec![1])]);
     let time = Duration::from_secs(3);
-    assert_eq!(places(&fleet, now + time), [FleetPlace::At { member: id(1), time }]);
+    assert_eq!(locations(&fleet, now + time), [RunLocation::At { member: id(1), time }]);
     fleet.fail(&BatchId(0), &id(1), 0);
-    assert_eq!(places(&fleet, now), [FleetPlace::Waits { able: 1, failed: 1 }]);
-    assert_eq!(fleet.places(|run| *run == 2, now), []);
+    assert_eq!(locations(&fleet, now), [RunLocation::Waits { able: 1, failed: 1 }]);
+    assert_eq!(fleet.locations(|run| *run == 2, now), []);
 }
 
 #[test]
@@ -296,12 +296,12 @@ fn a_member_that_is_too_dear_gets_no_work() {
 }
 
 #[test]
-fn a_member_that_does_not_answer_gets_nothing_until_it_is_heard() {
+fn a_silent_member_gets_nothing_until_its_next_heartbeat() {
     let (mut fleet, now) = fleet(2);
     for number in 1..=2 {
         fleet.add(run(number, "a", b""));
         let batch = fleet.assign(now, |_| 0).unwrap();
-        fleet.note_no_answer(&batch.batch, &batch.member);
+        fleet.note_no_reply(&batch.batch, &batch.member);
         assert_eq!(assigned(&mut fleet, now), [(id(2), vec![number])]);
         assert_eq!(batch.member, id(1));
         fleet.note_heartbeat(id(1), heartbeat(1, &[]), &NODE(), now);
@@ -318,7 +318,7 @@ fn a_refused_run_has_not_failed() {
     for batch in 0..5 {
         assert_eq!(assigned(&mut fleet, now), [(id(1), vec![1])]);
         fleet.refuse(&BatchId(batch));
-        assert_eq!(assigned(&mut fleet, now), [], "until the member is heard again");
+        assert_eq!(assigned(&mut fleet, now), [], "until the member's next heartbeat");
         fleet.note_heartbeat(id(1), heartbeat(1, &[]), &NODE(), now);
     }
 }
@@ -377,7 +377,7 @@ proptest! {
             }
             left.extend(fleet.take_given_up());
         }
-        // A member that answers everything ends the rest.
+        // A member that reports all its results ends the rest.
         fleet.note_heartbeat(id(9), heartbeat(1_000, &[]), &NODE(), now);
         (0..4).for_each(|member| fleet.remove_member(&id(member)));
         while let Some(Assignment { batch, member, runs }) = fleet.assign(now, |free| free - 1) {
@@ -437,5 +437,5 @@ fn one_owner_fills_no_memory_with_members() {
     fleet.note_heartbeat(member("other", 0), heartbeat(1, &[]), &NODE(), now);
     assert_eq!(fleet.members().len(), OWNER_MEMBERS_MAX + 1);
     fleet.note_heartbeat(member("flood", 0), heartbeat(7, &[]), &NODE(), now);
-    assert_eq!(fleet.member(&member("flood", 0)).unwrap().jobs, 7, "a known member is heard");
+    assert_eq!(fleet.member(&member("flood", 0)).unwrap().jobs, 7, "a known member is accepted");
 }

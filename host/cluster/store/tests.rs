@@ -1,4 +1,4 @@
-//! Stores that answer as real ones do when something is wrong.
+//! Stores that respond as real ones do when something is wrong.
 
 use std::time::SystemTime;
 
@@ -48,7 +48,8 @@ async fn a_member_of_a_public_cluster_reads_only_with_tls() {
     }
 }
 
-/// A store that answers everything alike, and the methods of the requests that it got.
+/// A store that gives the same response to each request, and the methods of the requests that it
+/// got.
 struct Mock {
     status: u16,
     headers: String,
@@ -57,8 +58,8 @@ struct Mock {
 }
 
 impl Mock {
-    /// Reads a request, also its content, and answers it.
-    async fn answer(&self, client: TcpStream) -> std::io::Result<()> {
+    /// Reads a request, also its content, and responds.
+    async fn respond(&self, client: TcpStream) -> std::io::Result<()> {
         let (mut client, mut line, mut length) = (BufReader::new(client), String::new(), 0);
         client.read_line(&mut line).await?;
         let method = line.split(' ').next().unwrap().to_owned();
@@ -85,7 +86,7 @@ async fn start(mock: Arc<Mock>) -> StoreAddress {
     let address = format!("http://{}/cluster", listener.local_addr().unwrap());
     tokio::spawn(async move {
         while let Ok((client, _)) = listener.accept().await {
-            mock.answer(client).await.unwrap();
+            mock.respond(client).await.unwrap();
         }
     });
     address.parse().unwrap()
@@ -119,8 +120,8 @@ async fn only_what_the_store_has_counts_as_stored() {
         (403, &date, "<Error><Code>RequestTimeTooSkewed</Code></Error>", "60 minutes ahead"),
         (404, "", "<Error><Code>NoSuchBucket</Code></Error>", "does not exist"),
         (503, "", "<Error><Code>SlowDown</Code><Message>x</Message></Error>", "503 (SlowDown: x)"),
-        (500, "", "", "answers with 500"),
-        // A page to log in, or a proxy that answers everything.
+        (500, "", "", "responds with 500"),
+        // A page to log in, or a proxy that responds to everything.
         (200, "", "<html>", "does not have it"),
     ] {
         let (why, _) = failure(status, headers, body).await;

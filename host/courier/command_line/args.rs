@@ -180,4 +180,4 @@ Examples:
   node compute courier ack export 3f9a bundle.ack
   node compute courier ack verify bundle.ack
 
-Exit codes of verify: 0 all are sound, 1 one is not, 2 an error.";
+Exit codes of verify: 0 all are valid, 1 one is not, 2 an error.";

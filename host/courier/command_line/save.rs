@@ -28,7 +28,7 @@ use crate::wire::{BundleName, IdPrefix};
 /// Beginning of the temporary names in the directory.
 const TEMPORARY: &str = ".node-";
 
-/// Place and form of the copy.
+/// Destination and format of the copy.
 pub struct SaveOptions {
     /// `None` for the current directory.
     pub directory: Option<PathBuf>,
@@ -49,7 +49,7 @@ pub fn save(
         }
     };
     session.send(CourierRequest::FindReceived { id }, on_event, std::future::pending())?;
-    let Some(received) = found else { bail!("the running node did not answer") };
+    let Some(received) = found else { bail!("the running node did not respond") };
     // The paths of a running node may begin in another directory.
     let stored = received_path(&session.node.state, &received.bundle);
     // The command's signals are caught since the request.

@@ -1,4 +1,4 @@
-//! Formats the courier's answers for people and for programs.
+//! Formats the courier's events for people and for programs.
 
 use std::path::Path;
 use std::time::{Duration, SystemTime};
@@ -25,13 +25,13 @@ pub enum Table {
     Nothing,
 }
 
-/// Formats an answer for programs: each answer is one line.
-pub fn json(answer: &CourierEvent) -> Table {
-    serde_json::to_string(answer).map_or(Table::Nothing, Table::Line)
+/// Formats an event as one line of JSON.
+pub fn json(event: &CourierEvent) -> Table {
+    serde_json::to_string(event).map_or(Table::Nothing, Table::Line)
 }
 
-pub fn text(answer: &CourierEvent) -> Table {
-    let line = match answer {
+pub fn text(event: &CourierEvent) -> Table {
+    let line = match event {
         CourierEvent::Sent { id, was, sender, to, former_name, .. } => {
             // Standard output has the id alone, for scripts.
             let destination = match to {
@@ -277,7 +277,7 @@ pub fn verified(
     ];
     let lines: String =
         lines.iter().map(|(name, value)| format!("  {name:<11}{}\n", printable(value))).collect();
-    format!("{}: sound\n{lines}", printable(&name))
+    format!("{}: valid\n{lines}", printable(&name))
 }
 
 pub fn fsck(report: &FsckReport, json: bool) -> String {
@@ -296,8 +296,8 @@ fn fsck_lines(report: &FsckReport) -> String {
     )];
     lines.extend(report.problems.iter().map(|problem| printable(problem)));
     lines.extend(report.done.iter().map(|done| printable(done)));
-    lines.push(if report.is_sound() {
-        "sound".to_owned()
+    lines.push(if report.is_intact() {
+        "intact".to_owned()
     } else {
         "damaged; see above".to_owned()
     });

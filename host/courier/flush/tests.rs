@@ -197,5 +197,5 @@ async fn receipts_that_expired_by_a_fast_clock_are_retried() {
     assert_eq!(pending.expires_ms, TIME_MS + 8 * DAY_MS);
     set(TIME_MS + 8 * DAY_MS);
     assert_eq!(node.flush(ALL, true).await.dead, 1);
-    assert!(node.courier.store.check(|| false).unwrap().is_sound());
+    assert!(node.courier.store.check(|| false).unwrap().is_intact());
 }

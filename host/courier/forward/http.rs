@@ -5,11 +5,11 @@
 //! The client follows no redirect and uses no proxy, because either would give the bundle to a node
 //! that its owner did not name. The peer cannot extend an attempt: each request ends when nothing
 //! moves for the time that [`Pace::sender_wait`] gives. The attempt reads at most an
-//! acknowledgement or [`PROBLEM_BYTES_MAX`](answer::PROBLEM_BYTES_MAX) of a reply.
+//! acknowledgement or [`PROBLEM_BYTES_MAX`](response::PROBLEM_BYTES_MAX) of a reply.
 
-mod answer;
+mod response;
 mod offline;
-mod between;
+mod intermediary;
 mod peer;
 mod body;
 mod parts;
@@ -42,8 +42,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time limit to connect. TCP and TLS need three round trips, which take seconds over a satellite.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Time limit to ask a peer what it accepts. Whoever asks can go on without an answer.
-const ASK_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time limit to ask a peer what it accepts. The caller can continue without a response.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Failure to set up HTTP.
 #[derive(Debug, thiserror::Error)]
@@ -79,11 +79,11 @@ impl HttpForwarder {
         Ok(Self { client, timeout, offsets: Arc::default() })
     }
 
-    /// Asks a peer whether it can open sealed bundles. Returns `None` if there is no answer.
+    /// Asks a peer whether it can open sealed bundles. Returns `None` if there is no response.
     pub async fn opens_sealed(&self, peer: &Peer) -> Option<bool> {
         let address = peer.address.as_ref()?;
         let request = self.client.request(Method::OPTIONS, address.bundles_url().clone());
-        let response = request.timeout(ASK_TIMEOUT).send().await.ok()?;
+        let response = request.timeout(PROBE_TIMEOUT).send().await.ok()?;
         if response.headers().get(ACCEPTS_HEADER).is_some_and(|accepted| accepted == SEALED_NAME) {
             return Some(true);
         }

@@ -26,7 +26,7 @@ serde_as_text!(Address);
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "`{text}` is not the address of a node: {rule}; use the form `http://HOST:PORT`, \
+    "`{text}` is not the address of a node: {rule}; use the format `http://HOST:PORT`, \
     `https://HOST` or `https://HOST/PATH`"
 )]
 pub struct NotAnAddress {

@@ -1,4 +1,4 @@
-//! Bundles in parts: a carrier whose connection broke asks where to go on, and sends the rest.
+//! Bundles in parts: a carrier whose connection broke asks where to resume, and sends the rest.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::base::blocking::blocking;
 use crate::base::pace::Pace;
 use crate::key::Signature;
 use crate::wire::Delivery;
-use crate::{Courier, DeliveryRefusal, IncomingPart, PartialTurn, ReceivedPart};
+use crate::{Courier, DeliveryRefusal, IncomingPart, PartialLease, ReceivedPart};
 
 const OFFSET: HeaderName = HeaderName::from_static("upload-offset");
 
@@ -27,12 +27,12 @@ const OFFSET: HeaderName = HeaderName::from_static("upload-offset");
 /// was under way has arrived by then.
 const UNDER_WAY_MAX: Duration = Duration::from_millis(500);
 
-/// State of a delivery whose carrier wants to go on.
+/// State of a delivery whose carrier wants to resume.
 enum InterruptedDelivery {
     /// The bundle was received: the acknowledgement's bytes.
     Received(Vec<u8>),
     /// The next part may be received.
-    Open(PartialTurn),
+    Open(PartialLease),
 }
 
 /// Tells how much of a bundle has arrived.
@@ -65,7 +65,9 @@ pub async fn offset(
     let (delivery, signature) = parse(&headers, "upload-length")?;
     let bytes = match find(&courier, &delivery, signature).await? {
         InterruptedDelivery::Received(_) => delivery.bundle.bytes,
-        InterruptedDelivery::Open(turn) => blocking(move || courier.arrived_bytes(&turn)).await??,
+        InterruptedDelivery::Open(lease) => {
+            blocking(move || courier.arrived_bytes(&lease)).await??
+        }
     };
     Ok(partial(bytes))
 }
@@ -116,15 +118,15 @@ pub async fn append(
     let (Parts { headers, .. }, body) = request.into_parts();
     let (delivery, signature) = parse(&headers, "upload-length")?;
     let offset = number(&headers, "upload-offset")?;
-    let turn = match find(&courier, &delivery, signature).await? {
+    let lease = match find(&courier, &delivery, signature).await? {
         InterruptedDelivery::Received(acknowledgement) => {
             return Ok(acknowledged(StatusCode::OK, acknowledgement));
         }
-        InterruptedDelivery::Open(turn) => turn,
+        InterruptedDelivery::Open(lease) => lease,
     };
     let refuse = refusal_of(&courier, &delivery);
     let refuse_begin = refuse.clone();
-    let begin = move || courier.begin_part(delivery, offset, turn).map_err(refuse_begin);
+    let begin = move || courier.begin_part(delivery, offset, lease).map_err(refuse_begin);
     let mut incoming = blocking(begin).await??;
     if let Some(signed) = signed_name(&headers) {
         note_name(incoming.set_name(&signed));
@@ -158,12 +160,12 @@ async fn find(
     if let Some(acknowledgement) = check().await?.map_err(&refuse)? {
         return Ok(InterruptedDelivery::Received(acknowledgement));
     }
-    let turn = courier.take_partial(delivery).await;
-    let turn = turn.ok_or(DeliveryRefusal::Busy).map_err(&refuse)?;
+    let lease = courier.take_partial(delivery).await;
+    let lease = lease.ok_or(DeliveryRefusal::Busy).map_err(&refuse)?;
     // The former request may have completed the bundle.
     Ok(match check().await?.map_err(&refuse)? {
         Some(acknowledgement) => InterruptedDelivery::Received(acknowledgement),
-        None => InterruptedDelivery::Open(turn),
+        None => InterruptedDelivery::Open(lease),
     })
 }
 

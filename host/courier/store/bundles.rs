@@ -38,7 +38,7 @@ pub struct BundleFiles {
 /// Result of comparing a bundle with the digest in its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Health {
-    Sound,
+    Intact,
     Missing,
     Damaged,
 }
@@ -118,7 +118,7 @@ impl BundleFiles {
     }
 
     /// Moves the bundle aside for inspection, so that it is no longer used. Returns the new path.
-    /// A file that was moved there earlier is replaced: the bundle has been sound since.
+    /// A file that was moved there earlier is replaced: the bundle has been intact since.
     pub fn quarantine(&self, digest: &Digest) -> Result<PathBuf, CourierStoreError> {
         let (path, aside) = (self.path(digest), self.named(digest, "damaged"));
         let moved =
@@ -135,7 +135,7 @@ impl BundleFiles {
             return Ok(Health::Damaged);
         }
         Ok(if digest_of(&mut file).map_err(at)? == *digest {
-            Health::Sound
+            Health::Intact
         } else {
             Health::Damaged
         })

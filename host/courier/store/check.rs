@@ -52,7 +52,7 @@ pub struct FsckReport {
 
 impl FsckReport {
     /// Returns whether nothing is lost.
-    pub const fn is_sound(&self) -> bool {
+    pub const fn is_intact(&self) -> bool {
         self.problems_count == 0
     }
 
@@ -192,16 +192,16 @@ impl CourierStore {
             let Some(receipt) = self.receipt(&id)? else { continue };
             if checked.is_none_or(|(bundle, _)| bundle != receipt.bundle) {
                 let is_needed = || Ok(self.receipt(&id)?.is_some());
-                let is_sound = self.is_sound(
+                let is_intact = self.is_intact(
                     &self.bundles,
                     &receipt.bundle,
                     ("receipt", &id),
                     is_needed,
                     report,
                 )?;
-                checked = is_sound.map(|is_sound| (receipt.bundle, is_sound));
+                checked = is_intact.map(|is_intact| (receipt.bundle, is_intact));
             }
-            if checked.is_some_and(|(_, is_sound)| !is_sound)
+            if checked.is_some_and(|(_, is_intact)| !is_intact)
                 && receipt.state == ReceiptState::Pending
             {
                 self.give_up(&id, BUNDLE_LOST)?;
@@ -218,7 +218,7 @@ impl CourierStore {
                 }
                 let is_needed =
                     || Ok(self.received(carrier, id)?.is_some_and(|received| received.is_stored));
-                self.is_sound(
+                self.is_intact(
                     &self.received,
                     &received.bundle,
                     ("delivery", id),
@@ -231,7 +231,7 @@ impl CourierStore {
 
     /// Checks a bundle, and moves it aside if it is damaged. Returns `None` if no record needs the
     /// bundle any more.
-    pub(super) fn is_sound(
+    pub(super) fn is_intact(
         &self,
         files: &BundleFiles,
         bundle: &Blob,
@@ -239,7 +239,7 @@ impl CourierStore {
         is_needed: impl Fn() -> Result<bool, CourierStoreError>,
         report: &mut FsckReport,
     ) -> Result<Option<bool>, CourierStoreError> {
-        if files.verify(&bundle.blake3, bundle.bytes)? == Health::Sound {
+        if files.verify(&bundle.blake3, bundle.bytes)? == Health::Intact {
             return Ok(Some(true));
         }
         let _no_changes = self.bundle_gc.write();
@@ -247,7 +247,7 @@ impl CourierStore {
             return Ok(None);
         }
         match files.verify(&bundle.blake3, bundle.bytes)? {
-            Health::Sound => return Ok(Some(true)),
+            Health::Intact => return Ok(Some(true)),
             Health::Missing => report.problem(format!("the bundle of the {owner} {id} is missing")),
             Health::Damaged => {
                 let aside: PathBuf = files.quarantine(&bundle.blake3)?;

@@ -1,5 +1,5 @@
 //! Partial bundles: the bytes that have arrived of a bundle while its delivery was interrupted.
-//! Each is a file in `partial/`, and its name says which delivery may go on with it:
+//! Each is a file in `partial/`, and its name says which delivery may resume it:
 //!
 //! `<carrier>-<receipt>-<bundle>`: the carrier's public key, the receipt's id, and the bundle's
 //! digest, in hexadecimal.

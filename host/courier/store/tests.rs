@@ -245,7 +245,7 @@ fn the_store_and_its_model_agree_after_each_change() {
         std::fs::remove_dir_all(path.join("queue")).unwrap();
         assert!(matches!(CourierStore::open(&path), Err(CourierStoreError::Damaged { .. })));
         let report = CourierStore::fsck(&path).unwrap();
-        assert!(report.is_sound(), "{report:?}");
+        assert!(report.is_intact(), "{report:?}");
         for receipt in model.receipts.values_mut() {
             (receipt.state, receipt.attempts, receipt.attempted_ms) = (ReceiptState::Pending, 0, 0);
             (receipt.due_ms, receipt.last_error) = (receipt.created_ms, None);

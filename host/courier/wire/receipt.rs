@@ -296,12 +296,12 @@ mod tests {
         let times = |receipt: &Receipt| {
             (receipt.created_ms, receipt.expires_ms, receipt.attempted_ms, receipt.due_ms)
         };
-        let sound = [
+        let valid = [
             receipt(NOW_MS, 0, NOW_MS),
             receipt(NOW_MS - 9, NOW_MS, NOW_MS + 3_600_000),
             receipt(CLOCK_SET_MS, CLOCK_SET_MS, CLOCK_SET_MS),
         ];
-        for receipt in sound {
+        for receipt in valid {
             assert_eq!(receipt.with_corrected_times(NOW_MS), None, "{receipt:?}");
         }
         for ahead_ms in [1, 3_600_000, 365 * 86_400_000] {

@@ -18,10 +18,10 @@ use crate::key::{NodeKey, PublicKey, Signature};
 
 const VERSION: u16 = 1;
 
-/// Length of the fields that every kind has, beside the delivery and its own fields.
+/// Length of the fields that every kind has, in addition to the delivery and its own fields.
 pub const FRAME_BYTES: usize = 8 + 2 + 8 + Signature::BYTES;
 
-/// Fields of one kind of statement, beside the delivery and the time.
+/// Fields of one kind of statement, in addition to the delivery and the time.
 pub trait StatementFields: Sized {
     const MAGIC: &'static str;
     /// Purpose of the signature.

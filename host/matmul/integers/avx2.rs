@@ -1,4 +1,4 @@
-//! AVX2: 16 registers of 16 numbers. The products of two neighbours are added by `vpmaddwd`, which
+//! AVX2: 16 registers of 16 elements. The products of two neighbours are added by `vpmaddwd`, which
 //! is exact; `vpmaddubsw` would saturate.
 
 use std::arch::x86_64::{
@@ -11,7 +11,7 @@ use std::arch::x86_64::{
 };
 
 use super::panel::{PANEL_ROWS, Panel, PanelSums, add_products_of_panel};
-use super::row::{GroupNumbers, GroupWeights, NumberPair, WeightRow};
+use super::row::{ActivationPair, GroupActivations, GroupWeights, WeightRow};
 
 /// Lanes of a vector of `i32` or `f32`.
 const LANES: usize = 8;
@@ -22,15 +22,15 @@ const EXTENDED: usize = 16;
 /// Multiplies a row with a vector. Reads the weights in the order of memory, because a single
 /// vector waits for them.
 #[target_feature(enable = "avx2")]
-pub fn multiply(row: WeightRow<'_>, vector: &[GroupNumbers]) -> f32 {
+pub fn multiply(row: WeightRow<'_>, vector: &[GroupActivations]) -> f32 {
     let (weights, last_weights) = row.groups.as_chunks::<LANES>();
-    let (numbers, last_numbers) = vector.as_chunks::<LANES>();
+    let (activations, last_activations) = vector.as_chunks::<LANES>();
     let (scales, last_scales) = row.scales.as_chunks::<LANES>();
     let mut sum = 0.0;
-    for ((weights, numbers), scales) in weights.iter().zip(numbers).zip(scales) {
+    for ((weights, activations), scales) in weights.iter().zip(activations).zip(scales) {
         let mut exact = [_mm256_setzero_si256(); LANES];
-        for ((exact, weights), numbers) in exact.iter_mut().zip(weights).zip(numbers) {
-            *exact = multiply_group(weights, numbers);
+        for ((exact, weights), activations) in exact.iter_mut().zip(weights).zip(activations) {
+            *exact = multiply_group(weights, activations);
         }
         let mut scaled = [0.0; LANES];
         // SAFETY: both arrays have all lanes, and the addresses need not be aligned.
@@ -41,8 +41,10 @@ pub fn multiply(row: WeightRow<'_>, vector: &[GroupNumbers]) -> f32 {
         }
         sum = scaled.into_iter().fold(sum, |sum, group| sum + group);
     }
-    for ((weights, numbers), scale) in last_weights.iter().zip(last_numbers).zip(last_scales) {
-        let exact = sum_of(multiply_group(weights, numbers));
+    for ((weights, activations), scale) in
+        last_weights.iter().zip(last_activations).zip(last_scales)
+    {
+        let exact = sum_of(multiply_group(weights, activations));
         sum += exact as f32 * f32::from_le_bytes(*scale);
     }
     sum
@@ -51,12 +53,12 @@ pub fn multiply(row: WeightRow<'_>, vector: &[GroupNumbers]) -> f32 {
 /// Returns eight sums, whose sum is that of the group.
 #[inline]
 #[target_feature(enable = "avx2")]
-fn multiply_group(weights: &GroupWeights, numbers: &GroupNumbers) -> __m256i {
-    let (weights, numbers) = (weights.as_chunks().0, numbers.as_chunks().0);
+fn multiply_group(weights: &GroupWeights, activations: &GroupActivations) -> __m256i {
+    let (weights, activations) = (weights.as_chunks().0, activations.as_chunks().0);
     let mut sums = _mm256_setzero_si256();
-    for (weights, numbers) in weights.iter().zip(numbers) {
+    for (weights, activations) in weights.iter().zip(activations) {
         let weights = _mm256_cvtepi8_epi16(load_weights(weights));
-        sums = add_pairs(sums, weights, load_numbers(numbers));
+        sums = add_pairs(sums, weights, load_activations(activations));
     }
     sums
 }
@@ -85,8 +87,8 @@ fn sum_of(lanes: __m256i) -> i32 {
 
 #[inline]
 #[target_feature(enable = "avx2")]
-fn add_pairs(sums: __m256i, weights: __m256i, numbers: __m256i) -> __m256i {
-    _mm256_add_epi32(sums, _mm256_madd_epi16(weights, numbers))
+fn add_pairs(sums: __m256i, weights: __m256i, activations: __m256i) -> __m256i {
+    _mm256_add_epi32(sums, _mm256_madd_epi16(weights, activations))
 }
 
 #[inline]
@@ -98,9 +100,9 @@ fn load_weights(weights: &[u8; EXTENDED]) -> __m128i {
 
 #[inline]
 #[target_feature(enable = "avx2")]
-fn load_numbers(numbers: &[NumberPair; EXTENDED / 2]) -> __m256i {
+fn load_activations(activations: &[ActivationPair; EXTENDED / 2]) -> __m256i {
     // SAFETY: the array has 32 bytes, and the address need not be aligned.
-    unsafe { _mm256_loadu_si256(numbers.as_ptr().cast()) }
+    unsafe { _mm256_loadu_si256(activations.as_ptr().cast()) }
 }
 
 /// Fills a panel with the groups of its rows.
@@ -111,18 +113,18 @@ pub fn fill(panel: &mut Panel, rows: &[&[GroupWeights]; PANEL_ROWS]) {
         for group in 0..rows[0].len() {
             let (parts, _) = panel.weights[group].as_chunks_mut::<LANES>();
             for (part, pairs) in parts.iter_mut().enumerate() {
-                let mut turned = [_mm_setzero_si128(); LANES];
-                for (turned, row) in turned.iter_mut().zip(rows) {
-                    *turned = load_weights(&row[group].as_chunks().0[part]);
+                let mut transposed = [_mm_setzero_si128(); LANES];
+                for (transposed, row) in transposed.iter_mut().zip(rows) {
+                    *transposed = load_weights(&row[group].as_chunks().0[part]);
                 }
-                turn(&mut turned);
-                for (pairs, turned) in pairs.iter_mut().zip(turned) {
+                transpose(&mut transposed);
+                for (pairs, transposed) in pairs.iter_mut().zip(transposed) {
                     let (halves, _) = pairs.as_chunks_mut::<LANES>();
                     // SAFETY: the array has 32 bytes, and the address need not be aligned.
                     unsafe {
                         _mm256_storeu_si256(
                             halves[half].as_mut_ptr().cast(),
-                            _mm256_cvtepi8_epi16(turned),
+                            _mm256_cvtepi8_epi16(transposed),
                         );
                     }
                 }
@@ -131,11 +133,11 @@ pub fn fill(panel: &mut Panel, rows: &[&[GroupWeights]; PANEL_ROWS]) {
     }
 }
 
-/// Exchanges rows and columns of 8 times 8 pairs. In the binary number of a pair's place, the first
-/// three digits are the row, and the others the column. Each round rotates the number by one digit.
+/// Transposes 8 x 8 pairs. In a pair's index, the first three bits are the row, and the others the
+/// column. Each round rotates the index by one bit.
 #[inline]
 #[target_feature(enable = "avx2")]
-fn turn(rows: &mut [__m128i; LANES]) {
+fn transpose(rows: &mut [__m128i; LANES]) {
     for _ in 0..3 {
         let [a, b, c, d, e, f, g, h] = *rows;
         *rows = [

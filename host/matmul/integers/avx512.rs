@@ -1,4 +1,4 @@
-//! AVX-512: 32 registers of 32 numbers.
+//! AVX-512: 32 registers of 32 elements.
 
 use std::arch::x86_64::{
     __m512i, _mm512_add_epi32, _mm512_add_ps, _mm512_cvtepi32_ps, _mm512_loadu_ps,
@@ -7,12 +7,12 @@ use std::arch::x86_64::{
 };
 
 use super::panel::{PANEL_ROWS, Panel, PanelSums, add_products_of_panel};
-use super::row::GroupNumbers;
+use super::row::GroupActivations;
 
 #[inline]
 #[target_feature(enable = "avx512f,avx512bw")]
-fn add_pairs(sums: __m512i, weights: __m512i, numbers: __m512i) -> __m512i {
-    _mm512_add_epi32(sums, _mm512_madd_epi16(weights, numbers))
+fn add_pairs(sums: __m512i, weights: __m512i, activations: __m512i) -> __m512i {
+    _mm512_add_epi32(sums, _mm512_madd_epi16(weights, activations))
 }
 
 add_products_of_panel! {

@@ -1,18 +1,18 @@
-//! Choice of the instruction set for products of integers.
+//! Choice of the instruction set for quantized matrix multiplication.
 
 use std::sync::LazyLock;
 
 use super::panel::PanelKernel;
-use super::row::{self, GroupNumbers, WeightRow};
+use super::row::{self, GroupActivations, WeightRow};
 
-/// An implementation of products of integers, for an instruction set that this processor has. All
-/// have the same results.
+/// An implementation of quantized matrix multiplication, for an instruction set that this CPU has.
+/// All have the same results.
 #[derive(Clone, Copy, Debug)]
 pub struct IntegerKernel {
     name: &'static str,
-    /// Multiplies a row with a vector. The caller must know that the processor has the instruction
+    /// Multiplies a row with a vector. The caller must know that the CPU has the instruction
     /// set.
-    multiply: unsafe fn(WeightRow<'_>, &[GroupNumbers]) -> f32,
+    multiply: unsafe fn(WeightRow<'_>, &[GroupActivations]) -> f32,
     /// Functions for many vectors, if these are faster.
     pub(super) panels: Option<PanelKernel>,
 }
@@ -24,7 +24,7 @@ impl IntegerKernel {
         *FASTEST
     }
 
-    /// Returns all implementations that this processor can run, the fastest first.
+    /// Returns all implementations that this CPU can run, the fastest first.
     pub fn all() -> Vec<Self> {
         let mut all = Vec::new();
         #[cfg(target_arch = "x86_64")]
@@ -56,8 +56,8 @@ impl IntegerKernel {
     }
 
     /// Multiplies a row with a vector.
-    pub(super) fn multiply(self, row: WeightRow<'_>, vector: &[GroupNumbers]) -> f32 {
-        // SAFETY: only `all` makes kernels, and only for instruction sets that the processor has.
+    pub(super) fn multiply(self, row: WeightRow<'_>, vector: &[GroupActivations]) -> f32 {
+        // SAFETY: only `all` makes kernels, and only for instruction sets that the CPU has.
         unsafe { (self.multiply)(row, vector) }
     }
 }

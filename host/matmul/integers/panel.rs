@@ -1,9 +1,9 @@
 //! Panels: several rows, in the order in which a kernel for many vectors reads them. Each lane has
 //! a row of its own, so the sums of a group need no addition across lanes.
 
-use super::row::{GROUP, GroupNumbers, GroupWeights, WeightRow};
+use super::row::{GROUP, GroupActivations, GroupWeights, WeightRow};
 
-/// Rows of a panel: the lanes of the longest vector.
+/// Rows of a panel: the lanes of the widest SIMD register.
 pub const PANEL_ROWS: usize = 16;
 
 /// Most groups of a panel. Its weights then take 16 KiB, which fit in a level-1 cache.
@@ -26,11 +26,11 @@ pub struct Panel {
 /// The functions of an instruction set for panels.
 #[derive(Clone, Copy, Debug)]
 pub struct PanelKernel {
-    /// Fills a panel with the groups of its rows. The caller must know that the processor has the
+    /// Fills a panel with the groups of its rows. The caller must know that the CPU has the
     /// instruction set, as for the next function.
     pub fill: unsafe fn(&mut Panel, &[&[GroupWeights]; PANEL_ROWS]),
     /// Adds the products of a panel with parts of some vectors to the sums of these vectors.
-    pub add_products: unsafe fn(&Panel, &[&[GroupNumbers]], &mut [PanelSums]),
+    pub add_products: unsafe fn(&Panel, &[&[GroupActivations]], &mut [PanelSums]),
 }
 
 impl Panel {
@@ -44,7 +44,7 @@ impl Panel {
         &mut self,
         kernel: PanelKernel,
         rows: &[WeightRow<'_>; PANEL_ROWS],
-        vectors: &[&[GroupNumbers]],
+        vectors: &[&[GroupActivations]],
         sums: &mut [PanelSums],
     ) {
         let groups = rows[0].groups.len();
@@ -59,7 +59,7 @@ impl Panel {
             }
             let weights = rows.map(|row| &row.groups[columns.clone()]);
             // SAFETY: only `IntegerKernel::all` names these functions, and only for instruction
-            // sets that the processor has.
+            // sets that the CPU has.
             unsafe {
                 (kernel.fill)(self, &weights);
                 (kernel.add_products)(self, &parts, sums);
@@ -82,7 +82,11 @@ macro_rules! add_products_of_panel {
     ) => {
         /// Adds the products of a panel with parts of some vectors to the sums of these vectors.
         #[target_feature(enable = $feature)]
-        pub fn add_products(panel: &Panel, vectors: &[&[GroupNumbers]], sums: &mut [PanelSums]) {
+        pub fn add_products(
+            panel: &Panel,
+            vectors: &[&[GroupActivations]],
+            sums: &mut [PanelSums],
+        ) {
             let (blocks, last) = vectors.as_chunks::<$vectors>();
             let (block_sums, last_sums) = sums.as_chunks_mut::<$vectors>();
             for (vectors, sums) in blocks.iter().zip(block_sums) {
@@ -96,12 +100,13 @@ macro_rules! add_products_of_panel {
         #[target_feature(enable = $feature)]
         fn add_block<const VECTORS: usize>(
             panel: &Panel,
-            vectors: &[&[GroupNumbers]; VECTORS],
+            vectors: &[&[GroupActivations]; VECTORS],
             sums: &mut [PanelSums; VECTORS],
         ) {
             const PARTS: usize = PANEL_ROWS / $lanes;
             for group in 0..vectors[0].len() {
-                let numbers: [&GroupNumbers; VECTORS] = vectors.map(|vector| &vector[group]);
+                let activations: [&GroupActivations; VECTORS] =
+                    vectors.map(|vector| &vector[group]);
                 let mut exact = [[$zero(); PARTS]; VECTORS];
                 for (pair, weights) in panel.weights[group].iter().enumerate() {
                     let mut parts = [$zero(); PARTS];
@@ -109,10 +114,10 @@ macro_rules! add_products_of_panel {
                         // SAFETY: the array has all lanes, and the address need not be aligned.
                         *part = unsafe { $load(weights.as_ptr().cast::<$integers>().cast()) };
                     }
-                    for (exact, numbers) in exact.iter_mut().zip(numbers) {
-                        let numbers = $splat(i32::from_le_bytes(numbers[pair]));
+                    for (exact, activations) in exact.iter_mut().zip(activations) {
+                        let activations = $splat(i32::from_le_bytes(activations[pair]));
                         for (exact, weights) in exact.iter_mut().zip(parts) {
-                            *exact = $add_pairs(*exact, weights, numbers);
+                            *exact = $add_pairs(*exact, weights, activations);
                         }
                     }
                 }

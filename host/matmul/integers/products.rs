@@ -2,7 +2,7 @@
 
 use super::kernel::IntegerKernel;
 use super::panel::{PANEL_ROWS, Panel, PanelSums};
-use super::row::{GroupNumbers, WeightRow};
+use super::row::{GroupActivations, WeightRow};
 use crate::tile::canonical;
 
 /// Most groups in a row. The longest rows of known models have 900.
@@ -18,7 +18,7 @@ pub const PRODUCTS_MAX: usize = 1 << 20;
 const PANEL_VECTORS_MIN: usize = 5;
 
 /// Products of rows with vectors, in memory of their own. So the rows and vectors may overlap the
-/// place where the products go.
+/// output.
 pub struct IntegerProducts {
     kernel: IntegerKernel,
     groups: usize,
@@ -37,11 +37,11 @@ impl IntegerProducts {
     /// Prepares the products of some rows with some vectors, all with so many groups. Returns
     /// `None` unless there is at least one of each, and none of the limits is exceeded.
     pub fn new(kernel: IntegerKernel, [groups, rows, vectors]: [usize; 3]) -> Option<Self> {
-        let is_side = |side, max| (1..=max).contains(&side);
+        let is_dimension = |dimension, max| (1..=max).contains(&dimension);
         let products = rows.checked_mul(vectors)?;
-        if !is_side(groups, GROUPS_MAX)
-            || !is_side(vectors, VECTORS_MAX)
-            || !is_side(products, PRODUCTS_MAX)
+        if !is_dimension(groups, GROUPS_MAX)
+            || !is_dimension(vectors, VECTORS_MAX)
+            || !is_dimension(products, PRODUCTS_MAX)
         {
             return None;
         }
@@ -58,12 +58,12 @@ impl IntegerProducts {
     }
 
     /// Multiplies the next rows with all vectors. `rows` are their weights and the scale of each
-    /// group, and `vectors` the numbers and the scale of each vector.
+    /// group, and `vectors` the activations and the scale of each vector.
     pub fn multiply(&mut self, rows: (&[u8], &[u8]), vectors: (&[u8], &[u8])) {
         let ((weights, _), (scales, _)) = (rows.0.as_chunks(), rows.1.as_chunks());
         let (pairs, _) = vectors.0.as_chunks();
-        let (numbers, _): (&[GroupNumbers], _) = pairs.as_chunks();
-        let numbers: Vec<_> = numbers.chunks_exact(self.groups).collect();
+        let (elements, _): (&[GroupActivations], _) = pairs.as_chunks();
+        let elements: Vec<_> = elements.chunks_exact(self.groups).collect();
         let part = PANEL_ROWS * self.groups;
         for (weights, row_scales) in weights.chunks(part).zip(scales.chunks(part)) {
             let parts = weights.chunks_exact(self.groups).zip(row_scales.chunks_exact(self.groups));
@@ -72,13 +72,13 @@ impl IntegerProducts {
                 *row = WeightRow { groups, scales };
             }
             let count = weights.len() / self.groups;
-            self.multiply_some(&rows[..count], &numbers);
+            self.multiply_some(&rows[..count], &elements);
             self.keep_sums(count, vectors.1);
         }
     }
 
     /// Computes the sums of up to [`PANEL_ROWS`] rows.
-    fn multiply_some(&mut self, rows: &[WeightRow<'_>], vectors: &[&[GroupNumbers]]) {
+    fn multiply_some(&mut self, rows: &[WeightRow<'_>], vectors: &[&[GroupActivations]]) {
         let Self { kernel, panel, sums, .. } = self;
         if let (Some(panel), Some(panels), Ok(rows)) = (panel, kernel.panels, rows.try_into()) {
             sums.fill([0.0; PANEL_ROWS]);
@@ -102,11 +102,11 @@ impl IntegerProducts {
         self.rows_done += rows;
     }
 
-    /// Writes the products to `numbers`: for each vector, one for each row. NaNs are canonical.
-    pub fn write(&self, numbers: &mut [u8]) {
-        let (numbers, _) = numbers.as_chunks_mut();
-        for (number, product) in numbers.iter_mut().zip(&self.products) {
-            *number = canonical(product.to_le_bytes());
+    /// Writes the products to `elements`: for each vector, one for each row. NaNs are canonical.
+    pub fn write(&self, elements: &mut [u8]) {
+        let (elements, _) = elements.as_chunks_mut();
+        for (element, product) in elements.iter_mut().zip(&self.products) {
+            *element = canonical(product.to_le_bytes());
         }
     }
 }

@@ -1,6 +1,6 @@
-//! Groups of numbers, and the plain loop over a row, for any processor.
+//! Quantization groups, and the scalar loop over a row, for any CPU.
 
-use crate::factors::Number;
+use crate::factors::Element;
 
 /// Weights that share a scale.
 pub const GROUP: usize = 64;
@@ -9,28 +9,28 @@ pub const GROUP: usize = 64;
 pub type GroupWeights = [u8; GROUP];
 
 /// Two neighbours in a vector: signed, with 16 bits, little-endian.
-pub type NumberPair = [u8; 4];
+pub type ActivationPair = [u8; 4];
 
 /// The part of a vector that a group is multiplied with.
-pub type GroupNumbers = [NumberPair; GROUP / 2];
+pub type GroupActivations = [ActivationPair; GROUP / 2];
 
 /// A row of weights.
 #[derive(Clone, Copy)]
 pub struct WeightRow<'a> {
     pub groups: &'a [GroupWeights],
     /// The scale of each group.
-    pub scales: &'a [Number],
+    pub scales: &'a [Element],
 }
 
-/// Multiplies a row with a vector. The compiler may use vectors.
-pub fn multiply(row: WeightRow<'_>, vector: &[GroupNumbers]) -> f32 {
+/// Multiplies a row with a vector. The compiler may auto-vectorize it.
+pub fn multiply(row: WeightRow<'_>, vector: &[GroupActivations]) -> f32 {
     let groups = row.groups.iter().zip(vector).zip(row.scales);
-    groups.fold(0.0, |sum, ((weights, numbers), scale)| {
-        let (numbers, _) = numbers.as_flattened().as_chunks();
-        let products = weights.iter().zip(numbers).map(|(weight, number)| {
-            i32::from(weight.cast_signed()) * i32::from(i16::from_le_bytes(*number))
+    groups.fold(0.0, |sum, ((weights, activations), scale)| {
+        let (activations, _) = activations.as_flattened().as_chunks();
+        let products = weights.iter().zip(activations).map(|(weight, activation)| {
+            i32::from(weight.cast_signed()) * i32::from(i16::from_le_bytes(*activation))
         });
-        // A check for an overflow, which is impossible, would keep the compiler from vectors.
+        // A check for an overflow, which is impossible, would prevent auto-vectorization.
         let exact = products.fold(0, i32::wrapping_add);
         sum + exact as f32 * f32::from_le_bytes(*scale)
     })

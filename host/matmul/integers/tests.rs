@@ -1,7 +1,7 @@
 //! Each kernel against the definition, bit for bit.
 
 use super::{GROUP, GROUPS_MAX, IntegerKernel, IntegerProducts, PRODUCTS_MAX, VECTORS_MAX};
-use crate::tests::NumberStream;
+use crate::tests::Lcg;
 
 /// A matrix, vectors, and their products by the definition.
 struct IntegerCase {
@@ -9,14 +9,14 @@ struct IntegerCase {
     rows: usize,
     weights: Vec<i8>,
     scales: Vec<f32>,
-    numbers: Vec<i16>,
+    activations: Vec<i16>,
     vector_scales: Vec<f32>,
 }
 
 impl IntegerCase {
     /// Creates a case in which each number can be the largest or the least, and, if `is_special`, a
     /// scale can be denormal, infinite or a NaN.
-    fn new(random: &mut NumberStream, is_special: bool) -> Self {
+    fn new(random: &mut Lcg, is_special: bool) -> Self {
         let (groups, rows) = (1 + random.below(20), 1 + random.below(40));
         let vectors_max = [9, VECTORS_MAX][random.below(2)];
         let vectors = 1 + random.below(vectors_max);
@@ -27,7 +27,7 @@ impl IntegerCase {
             _ => min + random.below((max - min) as usize + 1) as i32,
         };
         let weights = (0..rows * groups * GROUP).map(|_| integer(-128, 127) as i8).collect();
-        let numbers =
+        let activations =
             (0..vectors * groups * GROUP).map(|_| integer(-32_768, 32_767) as i16).collect();
         let mut scale = || match random.below(if is_special { 8 } else { 1 }) {
             1 => f32::from_bits(random.next()),
@@ -36,14 +36,14 @@ impl IntegerCase {
         };
         let scales = (0..rows * groups).map(|_| scale()).collect();
         let vector_scales = (0..vectors).map(|_| scale()).collect();
-        Self { groups, rows, weights, scales, numbers, vector_scales }
+        Self { groups, rows, weights, scales, activations, vector_scales }
     }
 
     /// Returns the products by the definition. The sums of integers are added backwards.
     fn expected(&self) -> Vec<u8> {
         let width = self.groups * GROUP;
         let mut products = Vec::new();
-        for (vector, vector_scale) in self.numbers.chunks(width).zip(&self.vector_scales) {
+        for (vector, vector_scale) in self.activations.chunks(width).zip(&self.vector_scales) {
             for (row, scales) in self.weights.chunks(width).zip(self.scales.chunks(self.groups)) {
                 let mut sum = 0_f32;
                 for (at, scale) in scales.iter().enumerate() {
@@ -62,7 +62,8 @@ impl IntegerCase {
     /// Returns the products of a kernel, which gets the rows in two parts.
     fn found(&self, kernel: IntegerKernel, first_rows: usize) -> Vec<u8> {
         let weights: Vec<u8> = self.weights.iter().map(|weight| weight.cast_unsigned()).collect();
-        let numbers: Vec<u8> = self.numbers.iter().flat_map(|it| it.to_le_bytes()).collect();
+        let activations: Vec<u8> =
+            self.activations.iter().flat_map(|it| it.to_le_bytes()).collect();
         let floats = |floats: &[f32]| -> Vec<u8> {
             floats.iter().flat_map(|float| float.to_le_bytes()).collect()
         };
@@ -71,8 +72,8 @@ impl IntegerCase {
         let mut products = IntegerProducts::new(kernel, [self.groups, self.rows, count]).unwrap();
         let (first, rest) = weights.split_at(first_rows * self.groups * GROUP);
         let (first_scales, rest_scales) = scales.split_at(first_rows * self.groups * 4);
-        products.multiply((first, first_scales), (&numbers, &vector_scales));
-        products.multiply((rest, rest_scales), (&numbers, &vector_scales));
+        products.multiply((first, first_scales), (&activations, &vector_scales));
+        products.multiply((rest, rest_scales), (&activations, &vector_scales));
         let mut found = vec![1; 4 * self.rows * count];
         products.write(&mut found);
         found
@@ -81,7 +82,7 @@ impl IntegerCase {
 
 #[test]
 fn each_kernel_has_the_integer_products_of_the_definition() {
-    let mut random = NumberStream(11);
+    let mut random = Lcg(11);
     let mut nans = 0;
     for round in 0..200 {
         let case = IntegerCase::new(&mut random, round % 2 == 1);
@@ -98,7 +99,7 @@ fn each_kernel_has_the_integer_products_of_the_definition() {
 }
 
 #[test]
-fn the_sides_of_integer_products_have_limits() {
+fn the_dimensions_of_integer_products_have_limits() {
     let exists = |groups, rows, vectors| {
         IntegerProducts::new(IntegerKernel::fastest(), [groups, rows, vectors]).is_some()
     };

@@ -1,5 +1,5 @@
 //! AVX-512 with VNNI, which multiplies and adds pairs of 16 bits in one step. Its instructions for
-//! 8 bits need numbers without a sign, and are not used.
+//! 8 bits need unsigned activations, and are not used.
 
 use std::arch::x86_64::{
     __m512i, _mm512_add_ps, _mm512_cvtepi32_ps, _mm512_dpwssd_epi32, _mm512_loadu_ps,
@@ -7,7 +7,7 @@ use std::arch::x86_64::{
 };
 
 use super::panel::{PANEL_ROWS, Panel, PanelSums, add_products_of_panel};
-use super::row::GroupNumbers;
+use super::row::GroupActivations;
 
 add_products_of_panel! {
     feature: "avx512f,avx512vnni", integers: __m512i, lanes: 16, vectors: 8,

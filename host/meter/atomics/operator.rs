@@ -1,4 +1,4 @@
-//! The atomic operators, by their codes. All that access memory come in the same seven forms.
+//! The atomic operators, by their codes. All that access memory come in the same seven variants.
 
 use wasm_encoder::{Instruction, MemArg};
 use wasmparser::{BinaryReader, BinaryReaderError};

@@ -151,7 +151,7 @@ impl BodyLowering<'_> {
         self.depth(self.frame(depth).target)
     }
 
-    /// Returns the depth of the handler for an exception at this place.
+    /// Returns the depth of the handler for an exception at this point.
     fn handler(&self) -> u32 {
         self.depth(self.frame(0).handler)
     }

@@ -8,15 +8,15 @@ use crate::role::{F32, F32X4, F64, Shapes};
 const CANONICAL_F32: u32 = 0x7fc0_0000;
 const CANONICAL_F64: u64 = 0x7ff8_0000_0000_0000;
 
-/// Maximum places in a body that use a branch. A body with more places uses a `select` at each. A
+/// Maximum sites in a body that use a branch. A body with more sites uses a `select` at each. A
 /// branch that is never taken costs a run less time. But each branch is three basic blocks, and the
 /// compiler's work grows faster than their number.
 const BRANCHES_MAX: usize = 64;
 
 impl BodyWriter<'_> {
-    /// Makes the top value canonical, in a body with `places` such places.
-    pub fn canonicalise(&mut self, shape: Shapes, places: usize) {
-        let is_branch = places <= BRANCHES_MAX;
+    /// Makes the top value canonical, in a body with `sites` such sites.
+    pub fn canonicalise(&mut self, shape: Shapes, sites: usize) {
+        let is_branch = sites <= BRANCHES_MAX;
         let temporary = self.temporary(match shape {
             F32 => Temporary::F32,
             F64 => Temporary::F64,
@@ -65,7 +65,7 @@ impl BodyWriter<'_> {
     }
 }
 
-/// Writes the comparison that is false only for a NaN and that needs just one processor flag.
+/// Writes the comparison that is false only for a NaN and that needs just one CPU flag.
 fn compare(sink: &mut InstructionSink<'_>, shape: Shapes) {
     if shape == F32 {
         sink.f32_ge()

@@ -1,6 +1,6 @@
 //! Inner loops: those without a call or another loop. A call of `refill` at the head of one
 //! would make the compiler keep its values on the stack, although the call is rare. So the call
-//! stands behind the loop, and the turn begins again after it:
+//! stands behind the loop, and the iteration begins again after it:
 //!
 //! ```text
 //! block $done
@@ -17,7 +17,8 @@
 //! end
 //! ```
 //!
-//! `refill` sees the same state as at any other poll point, and the turn goes on with its result.
+//! `refill` sees the same state as at any other poll point, and the iteration continues with its
+//! result.
 
 use wasm_encoder::BlockType;
 use wasmparser::Operator;

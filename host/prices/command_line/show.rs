@@ -1,14 +1,14 @@
-//! Formats the price board's answers for people.
+//! Formats the price board's responses for people.
 
 use std::time::Duration;
 
-use super::PriceAnswer;
+use super::PriceResponse;
 use crate::base::time::timestamp;
 use crate::{Band, Bands, Quantile, RecordedOffer};
 
-pub fn text(answer: &PriceAnswer) -> String {
-    match answer {
-        PriceAnswer::Recorded(RecordedOffer { offer, samples, providers }) => {
+pub fn text(response: &PriceResponse) -> String {
+    match response {
+        PriceResponse::Recorded(RecordedOffer { offer, samples, providers }) => {
             let by = if *providers == 1 {
                 "1 provider".to_owned()
             } else {
@@ -19,9 +19,9 @@ pub fn text(answer: &PriceAnswer) -> String {
                 offer.price, offer.provider, offer.lane
             )
         }
-        PriceAnswer::Bands(bands) => table(bands),
-        PriceAnswer::Suggestion(suggestion) => suggestion.to_string(),
-        PriceAnswer::Offer(offer) => {
+        PriceResponse::Bands(bands) => table(bands),
+        PriceResponse::Suggestion(suggestion) => suggestion.to_string(),
+        PriceResponse::Offer(offer) => {
             format!("{}  {:>16}  {}", timestamp(offer.time_ms), offer.price, offer.provider)
         }
     }

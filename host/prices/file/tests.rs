@@ -57,7 +57,7 @@ fn a_board_of_version_1_has_all_its_offers() {
 }
 
 #[test]
-fn a_changed_or_cut_file_is_refused() {
+fn a_changed_or_truncated_file_is_refused() {
     let bytes = encode(&sample());
     for bit in 0..bytes.len() * 8 {
         let mut flipped = bytes.clone();

@@ -8,7 +8,7 @@ use super::price_text::{PriceText, is_currency};
 use super::{LISTED_OFFERS_MAX, ListedOffer, NotAList};
 use crate::offer::Price;
 
-/// Columns of a list, which are the members of an offer in JSON.
+/// Columns of a list, which are the fields of an offer in JSON.
 const COLUMNS: [&str; 3] = ["price", "lane", "provider"];
 
 /// Separators of columns. The earlier one is tried first.
@@ -36,8 +36,8 @@ struct TableHeader {
     /// Rows before and including this one.
     rows: usize,
     names: Vec<String>,
-    /// Places of [`COLUMNS`].
-    places: [Option<usize>; 3],
+    /// Positions of [`COLUMNS`].
+    positions: [Option<usize>; 3],
 }
 
 pub fn parse(text: &str) -> Result<OfferTable, NotAList> {
@@ -74,9 +74,9 @@ fn line_of(text: &str, position: &csv::Position) -> u64 {
 }
 
 fn offers(rows: &[(u64, csv::StringRecord)], header: &TableHeader) -> Result<OfferTable, NotAList> {
-    let [prices, lanes, providers] = header.places;
-    fn cell(row: &csv::StringRecord, place: Option<usize>) -> Option<&str> {
-        Some(unquoted(row.get(place?)?)).filter(|text| !text.is_empty())
+    let [prices, lanes, providers] = header.positions;
+    fn cell(row: &csv::StringRecord, position: Option<usize>) -> Option<&str> {
+        Some(unquoted(row.get(position?)?)).filter(|text| !text.is_empty())
     }
     let amounts: Vec<PriceText<'_>> =
         rows.iter().map(|(_, row)| PriceText::new(cell(row, prices).unwrap_or_default())).collect();
@@ -99,8 +99,8 @@ fn offers(rows: &[(u64, csv::StringRecord)], header: &TableHeader) -> Result<Off
             provider: cell(row, providers).map(|text| name(*line, text)).transpose()?,
         });
     }
-    let is_unused = |(place, name): &(usize, &String)| {
-        !name.is_empty() && !header.places.contains(&Some(*place))
+    let is_unused = |(position, name): &(usize, &String)| {
+        !name.is_empty() && !header.positions.contains(&Some(*position))
     };
     let unused = header.names.iter().enumerate().filter(is_unused);
     Ok(OfferTable { offers, unused_columns: unused.map(|(_, name)| name.clone()).collect() })
@@ -110,7 +110,7 @@ impl TableHeader {
     /// Finds the row with the names, with the separator that shows the most columns.
     fn find(text: &str) -> Result<Self, NotAList> {
         let found = SEPARATORS.iter().filter_map(|separator| Self::find_with(*separator, text));
-        let count = |header: &Self| (header.places.iter().flatten().count(), header.names.len());
+        let count = |header: &Self| (header.positions.iter().flatten().count(), header.names.len());
         let best = found.reduce(|best, next| if count(&next) > count(&best) { next } else { best });
         let Some(header) = best else {
             let known = COLUMNS.join("`, `");
@@ -139,13 +139,14 @@ impl TableHeader {
                 row.ok()?.iter().map(|name| unquoted(name).to_owned()).collect();
             names.iter().any(|name| !name.is_empty()).then_some((above, names))
         });
-        let place = |names: &[String], known| names.iter().position(|name| is_column(name, known));
-        let mut from_price = filled.skip_while(|(_, names)| place(names, COLUMNS[0]).is_none());
+        let position =
+            |names: &[String], known| names.iter().position(|name| is_column(name, known));
+        let mut from_price = filled.skip_while(|(_, names)| position(names, COLUMNS[0]).is_none());
         let (first, next) = (from_price.next()?, from_price.next());
-        let next = next.filter(|(_, names)| place(names, COLUMNS[0]).is_some());
+        let next = next.filter(|(_, names)| position(names, COLUMNS[0]).is_some());
         let (above, names) = next.unwrap_or(first);
-        let places = COLUMNS.map(|known| place(&names, known));
-        Some(Self { separator, rows: above + 1, names, places })
+        let positions = COLUMNS.map(|known| position(&names, known));
+        Some(Self { separator, rows: above + 1, names, positions })
     }
 }
 

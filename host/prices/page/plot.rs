@@ -22,7 +22,7 @@ const DIGIT_WIDTH: f64 = 9.0;
 const GAP: f64 = 8.0;
 
 /// Returns the figure. `offers` are pairs of time and price, the oldest first. The table next to
-/// the plot has the same data for readers who do not see the plot. Classes select the colours,
+/// the plot has the same data for readers who do not see the plot. Classes select the colors,
 /// which differ in light and dark mode.
 pub fn figure(offers: &[(u64, u64)], now_ms: u64) -> Markup {
     let prices = || offers.iter().map(|(_, price)| *price);

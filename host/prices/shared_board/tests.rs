@@ -62,7 +62,7 @@ fn a_board_of_a_release_opens_with_its_journal() {
 }
 
 #[test]
-fn offers_beside_saves_are_all_on_disk() {
+fn offers_during_saves_are_all_on_disk() {
     let directory = tempfile::tempdir().unwrap();
     let board = open(directory.path());
     std::thread::scope(|scope| {

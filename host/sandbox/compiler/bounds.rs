@@ -2,7 +2,7 @@
 //! module is too expensive to compile.
 
 use crate::worker::Bounds;
-use compute_world::form::ModuleForm;
+use compute_world::format::ModuleFormat;
 use compute_world::gate::{GateLimits, SectionBytes};
 
 /// Bounds of CPU time. Ordinary code costs the optimising compiler 0.8 to 3.3 s of CPU per MiB, and
@@ -23,15 +23,15 @@ const MEMORY_A_BYTE_OF_DATA: u64 = 8;
 /// Memory for each byte of text: 1.5 times what ordinary text takes while it is read.
 const MEMORY_A_BYTE_OF_TEXT: u64 = 32;
 
-/// Computes the bounds of a child that gets a module of one form, of which the gate admits what
+/// Computes the bounds of a child that gets a module of one format, of which the gate admits what
 /// `limits` allow.
-pub fn bounds(form: ModuleForm, bytes: &[u8], limits: &GateLimits) -> Bounds {
+pub fn bounds(format: ModuleFormat, bytes: &[u8], limits: &GateLimits) -> Bounds {
     let length = bytes.len() as u64;
-    let text_bytes = if form == ModuleForm::Text { length } else { 0 };
-    let parts = match form {
-        ModuleForm::Binary => SectionBytes::of(bytes),
+    let text_bytes = if format == ModuleFormat::Text { length } else { 0 };
+    let parts = match format {
+        ModuleFormat::Binary => SectionBytes::of(bytes),
         // Any part of them can be code or data.
-        ModuleForm::Text | ModuleForm::Component => {
+        ModuleFormat::Text | ModuleFormat::Component => {
             SectionBytes { code: length, data: length.min(limits.data_bytes), custom: 0 }
         }
     };
@@ -53,8 +53,8 @@ mod tests {
 
     #[test]
     fn bounds_grow_with_the_code_and_less_with_the_data() {
-        let of = |form, bytes: &[u8]| {
-            let bounds = bounds(form, bytes, &GateLimits::DEFAULT);
+        let of = |format, bytes: &[u8]| {
+            let bounds = bounds(format, bytes, &GateLimits::DEFAULT);
             (bounds.cpu_seconds, bounds.memory_bytes >> 20)
         };
         // A module with one section of `mib` MiB.
@@ -65,14 +65,14 @@ mod tests {
             [header, vec![0; mib << 20]].concat()
         };
         let (custom, code, data) = (0, 10, 11);
-        assert_eq!(of(ModuleForm::Binary, b""), (5, 768));
-        assert_eq!(of(ModuleForm::Binary, &module(code, 3)), (35, 768));
-        assert_eq!(of(ModuleForm::Binary, &module(code, 15)), (155, 768 + 12 * 64));
-        assert_eq!(of(ModuleForm::Binary, &module(data, 16)), (5, 768 + 16 * 8));
-        assert_eq!(of(ModuleForm::Binary, &module(custom, 16)), (5, 768 + 16 * 8));
+        assert_eq!(of(ModuleFormat::Binary, b""), (5, 768));
+        assert_eq!(of(ModuleFormat::Binary, &module(code, 3)), (35, 768));
+        assert_eq!(of(ModuleFormat::Binary, &module(code, 15)), (155, 768 + 12 * 64));
+        assert_eq!(of(ModuleFormat::Binary, &module(data, 16)), (5, 768 + 16 * 8));
+        assert_eq!(of(ModuleFormat::Binary, &module(custom, 16)), (5, 768 + 16 * 8));
         let text = vec![b'('; 16 << 20];
         assert_eq!(
-            of(ModuleForm::Text, &text),
+            of(ModuleFormat::Text, &text),
             (5 + 160 + 16, 768 + 12 * 64 + 16 * 8 + 16 * 32),
             "the module itself is at most as long as the limits"
         );

@@ -3,8 +3,8 @@
 
 use std::io;
 
-use super::answer::answer;
 use super::pipe::{self, CompileRequest};
+use super::work::respond;
 use crate::engine::{CodeTier, CompileEngine};
 use crate::worker::{self, Bounds, Hello, ProcessPurpose};
 
@@ -21,7 +21,7 @@ pub const THREADS: &str = "--threads";
 /// is unusable afterwards. Call it while the process has one thread.
 pub fn serve_one_module(bounds: Bounds, threads: usize, tier: CodeTier) -> io::Result<()> {
     worker::enter()?;
-    // Creating the engine queries the processor and installs signal handlers. Neither is possible
+    // Creating the engine queries the CPU and installs signal handlers. Neither is possible
     // after confinement.
     let engine =
         if threads > 1 { CompileEngine::on_threads(tier) } else { CompileEngine::new(tier) };
@@ -36,5 +36,5 @@ pub fn serve_one_module(bounds: Bounds, threads: usize, tier: CodeTier) -> io::R
     let confinement = process.confine()?;
     Hello { rules, confinement }.write(&mut output)?;
     let CompileRequest { goal, limits, bytes } = pipe::read_request(&mut input)?;
-    answer(&engine, goal, &limits, &bytes, |frame| pipe::write_frame(&mut output, &frame))
+    respond(&engine, goal, &limits, &bytes, |frame| pipe::write_frame(&mut output, &frame))
 }

@@ -18,7 +18,7 @@ use crate::engine::CodeTier;
 use crate::error::{CompilerError, SandboxError};
 use crate::worker::confine::Confinement;
 use crate::worker::{self, Bounds, Hello, HelloError, IDLE_MAX, ProcessExit};
-use compute_world::form::{ModuleForm, NotAModule, form_of};
+use compute_world::format::{ModuleFormat, NotAModule, format_of};
 use compute_world::gate::{GateLimits, GateReport, LongestFunction};
 
 /// Message of the runtime when an allocation fails. The usual reason is the bound on address space.
@@ -102,7 +102,7 @@ impl Children {
 
     /// Starts a child without a module.
     pub fn probe(&self) -> Result<(), SandboxError> {
-        let bounds = bounds(ModuleForm::Binary, &[], &GateLimits::NONE);
+        let bounds = bounds(ModuleFormat::Binary, &[], &GateLimits::NONE);
         let read_hello = |_: ChildStdin, mut output: ChildStdout| self.read_hello(&mut output);
         let (hello, exit) = worker::supervise(self.start(bounds)?, IDLE_MAX, read_hello)
             .map_err(CompilerError::Supervise)?;
@@ -110,7 +110,7 @@ impl Children {
     }
 
     /// Starts a child, and requests `goal` for `bytes`. For text or a component, the result
-    /// includes the module in binary form.
+    /// includes the module in binary format.
     pub fn request(
         &self,
         goal: PrepareGoal,
@@ -118,12 +118,12 @@ impl Children {
         bytes: &[u8],
         origin: ModuleOrigin,
     ) -> Result<(Reply, Option<Vec<u8>>), PrepareError> {
-        let form = form_of(bytes)?;
-        if form != ModuleForm::Text && bytes.len() as u64 > limits.file_bytes() {
+        let format = format_of(bytes)?;
+        if format != ModuleFormat::Text && bytes.len() as u64 > limits.file_bytes() {
             // The gate would refuse it for the same reason, without reading more of it.
             return Ok((Reply::Report(Box::new(GateReport::of(bytes, limits))), None));
         }
-        let mut bounds = bounds(form, bytes, limits);
+        let mut bounds = bounds(format, bytes, limits);
         if origin == ModuleOrigin::Program {
             bounds.cpu_seconds = u64::MAX;
         }
@@ -175,13 +175,13 @@ impl Children {
                     return Ok(Reply::Report(report));
                 }
                 ChildFrame::Code(code)
-                    if goal == PrepareGoal::Code && has_binary_form(bytes, limits, messages) =>
+                    if goal == PrepareGoal::Code && has_valid_binary(bytes, limits, messages) =>
                 {
                     return Ok(Reply::Code(code));
                 }
                 ChildFrame::Metered(metered)
                     if matches!(goal, PrepareGoal::Metered | PrepareGoal::MeteredWithCounters)
-                        && has_binary_form(bytes, limits, messages) =>
+                        && has_valid_binary(bytes, limits, messages) =>
                 {
                     return Ok(Reply::Metered(metered));
                 }
@@ -196,16 +196,16 @@ impl Children {
     }
 }
 
-/// Returns whether the child sent a binary form exactly if `bytes` have another one, and one within
-/// the limits.
-fn has_binary_form(bytes: &[u8], limits: &GateLimits, messages: &ChildMessages) -> bool {
-    let is_other = form_of(bytes).is_ok_and(|form| form != ModuleForm::Binary);
+/// Returns whether the child sent a binary format exactly if `bytes` have another one, and one
+/// within the limits.
+fn has_valid_binary(bytes: &[u8], limits: &GateLimits, messages: &ChildMessages) -> bool {
+    let is_other = format_of(bytes).is_ok_and(|format| format != ModuleFormat::Binary);
     let fits = messages.binary.as_ref().map(|binary| binary.len() as u64 <= limits.file_bytes());
     fits == is_other.then_some(true)
 }
 
 fn is_binary(bytes: &[u8]) -> bool {
-    form_of(bytes).is_ok_and(|form| form == ModuleForm::Binary)
+    format_of(bytes).is_ok_and(|format| format == ModuleFormat::Binary)
 }
 
 /// Maps the failure of a child to an error by its last stage. If the child exceeded a bound while

@@ -1,15 +1,15 @@
 //! Messages between the node and its compiler. After the worker's hello, the node sends one module
-//! and closes its pipe. The compiler answers in frames. All numbers are little-endian.
+//! and closes its pipe. The compiler responds in frames. All numbers are little-endian.
 
 use std::io::{self, Read, Write};
 
 use crate::worker::frame;
-use compute_world::form::TEXT_BYTES_MAX;
+use compute_world::format::TEXT_BYTES_MAX;
 use compute_world::gate::{
     FILE_BYTES_MAX, GateLimits, GateReport, LIMITS, LimitName, LongestFunction,
 };
 
-/// The kind of answer that the node requests.
+/// The kind of response that the node requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PrepareGoal {
     /// Native code, or a report with the reasons against it.
@@ -25,7 +25,7 @@ pub enum PrepareGoal {
 pub struct CompileRequest {
     pub goal: PrepareGoal,
     pub limits: GateLimits,
-    /// A module in text or binary form.
+    /// A module in text or binary format.
     pub bytes: Vec<u8>,
 }
 
@@ -40,7 +40,7 @@ pub enum CompileStage {
 /// One frame from the compiler.
 pub enum ChildFrame {
     Stage(CompileStage),
-    /// The binary form of a text module.
+    /// The binary format of a text module.
     Binary(Vec<u8>),
     /// The first rule that the module breaks. The full report follows, unless the compiler dies
     /// while writing it.
@@ -57,7 +57,7 @@ pub enum ChildFrame {
     NotCompilable(String),
 }
 
-/// Maximum frames in one answer; more are a protocol error.
+/// Maximum frames in one response; more are a protocol error.
 pub const FRAMES_MAX: usize = 16;
 /// Upper bounds of single messages.
 const MESSAGE_BYTES_MAX: u64 = 64 << 10;
@@ -67,7 +67,7 @@ const REPORT_BYTES_MAX: u64 = 8 << 20;
 const METERED_BYTES_MAX: u64 =
     2 * LimitName::MeteredBytes.limit().highest + LimitName::DataBytes.limit().highest;
 
-/// Returns the largest size of a request, and of the binary form of a text.
+/// Returns the largest size of a request, and of the binary format of a text.
 fn source_bytes_max() -> u64 {
     FILE_BYTES_MAX.max(TEXT_BYTES_MAX)
 }

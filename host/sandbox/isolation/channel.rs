@@ -29,7 +29,7 @@ const MESSAGE_BYTES_MAX: usize = 128 << 10;
 pub const INLINE_BYTES_MAX: u64 = 16 << 10;
 
 /// Most bytes of output in a message, while the guest still runs.
-pub const HEARD_PART_BYTES: usize = 32 << 10;
+pub const STREAMED_CHUNK_BYTES: usize = 32 << 10;
 
 /// Bytes of the first message, which comes with the files of the code and of the snapshot: the
 /// digest of the host's engine settings, and the bits below.
@@ -53,8 +53,8 @@ pub struct StartRun {
     pub has_first_part: bool,
     pub args_bytes: u64,
     pub assets: Vec<AssetHeader>,
-    /// Whether the host hears the output while the guest writes it.
-    pub is_heard: bool,
+    /// Whether the output is streamed to the host while the guest writes it.
+    pub is_streamed: bool,
     /// Absent for the default settings.
     pub world: Option<WorldSettings>,
     pub random_key: Option<[u8; 32]>,

@@ -15,7 +15,7 @@ pub struct CodeFile {
     tier: CodeTier,
 }
 
-/// Bytes that are copied at once. They stay in the processor's cache, so whoever hashes them on the
+/// Bytes that are copied at once. They stay in the CPU's cache, so whoever hashes them on the
 /// way reads the memory once.
 const PIECE_BYTES: usize = 128 << 10;
 

@@ -23,9 +23,9 @@ use super::zygote::{Zygote, ZygoteCopy};
 use crate::digest::Digest;
 use crate::engine::CodeTier;
 use crate::error::{SandboxError, WorkerError};
-use crate::heard::{HEARD_BYTES_MAX, OutputListener};
 use crate::priority::Priority;
 use crate::snapshot::{SNAPSHOT_BYTES_MAX, SnapshotKey, SnapshotWanted, snapshot_file};
+use crate::streaming::{OutputListener, STREAMED_BYTES_MAX};
 use crate::worker::{Hello, HelloError};
 use compute_world::asset::Asset;
 use compute_world::interrupt::InputError;
@@ -46,7 +46,7 @@ pub struct WorkerProcess {
     /// Assets that the worker has from its last run.
     assets: Vec<Digest>,
     assets_bytes: u64,
-    /// Whether the process is stopped, and uses no processor.
+    /// Whether the process is stopped, and uses no CPU time.
     is_stopped: bool,
     /// Whether the last guest read a longer input. Then the next one gets the first part at once.
     reads_input: bool,
@@ -148,7 +148,7 @@ impl WorkerProcess {
         self.is_stopped
     }
 
-    /// Lets a stopped process go on. Returns whether that was possible.
+    /// Resumes a stopped process. Returns whether that was possible.
     pub fn go_on(&mut self) -> bool {
         self.is_stopped = self.is_stopped && !self.process.signal(Signal::CONT);
         !self.is_stopped
@@ -172,7 +172,7 @@ impl WorkerProcess {
     }
 
     /// Runs the worker's module, which may leave a snapshot of `snapshot_max` bytes, while
-    /// `listener` hears its output. The second value says whether the worker can run it again.
+    /// `listener` receives its output. The second value says whether the worker can run it again.
     pub fn run(
         &mut self,
         invocation: Invocation,
@@ -256,7 +256,7 @@ impl WorkerProcess {
             has_first_part: false,
             args_bytes: args.len() as u64,
             assets: assets.iter().map(header).collect(),
-            is_heard: listener.is_some(),
+            is_streamed: listener.is_some(),
             world: (*world.settings != WorldSettings::default()).then(|| (*world.settings).clone()),
             random_key: world.random_key.map(|key| *key.as_bytes()),
             snapshot: may_use_snapshot.then_some(SnapshotWanted {
@@ -298,13 +298,13 @@ impl WorkerProcess {
         limits: Limits,
         listener: Option<&OutputListener>,
     ) -> Result<GuestEnd, WorkerFailure> {
-        let mut heard_bytes = 0;
+        let mut streamed_bytes = 0;
         loop {
             match self.channel.receive()? {
                 WorkerMessage::Wrote(output) => {
-                    heard_bytes += output.len();
-                    let listener = listener.filter(|_| heard_bytes <= HEARD_BYTES_MAX);
-                    let unwanted = || invalid("the worker sent output that nobody hears");
+                    streamed_bytes += output.len();
+                    let listener = listener.filter(|_| streamed_bytes <= STREAMED_BYTES_MAX);
+                    let unwanted = || invalid("the worker sent output that has no listener");
                     listener.ok_or_else(unwanted)?(&output);
                 }
                 WorkerMessage::ReadInput { offset, bytes, half } => {

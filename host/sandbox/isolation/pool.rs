@@ -1,4 +1,4 @@
-//! Pool of workers: keeps a stock of new ones, and decides who gets a used one.
+//! Pool of workers: keeps spare new ones, and decides who gets a used one.
 
 use std::collections::HashMap;
 use std::io;
@@ -20,9 +20,9 @@ use super::starter::Starter;
 use super::watch::CHECK_EVERY;
 use crate::digest::Digest;
 use crate::error::{SandboxError, WorkerError};
-use crate::heard::OutputListener;
 use crate::priority::Priority;
 use crate::snapshot::SnapshotKey;
+use crate::streaming::OutputListener;
 use compute_world::invocation::Invocation;
 use compute_world::run::Execution;
 
@@ -50,7 +50,7 @@ const IDLE_BYTES: u64 = 1 << 30;
 const SNAPSHOT_BYTES: u64 = 512 << 20;
 
 /// Longest time that a worker waits for another run. After [`AWAKE_TIME`] it is stopped, because a
-/// guest that has escaped could use the processor meanwhile. A worker without a snapshot ends then.
+/// guest that has escaped could use the CPU meanwhile. A worker without a snapshot ends then.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(60 * 60);
 const AWAKE_TIME: Duration = Duration::from_secs(10);
 
@@ -186,7 +186,7 @@ impl WorkerPool {
     }
 
     /// Sets the most bytes of assets and prepared guests that waiting workers keep. By default they
-    /// keep as much as the system has available beside them.
+    /// keep as much as the system has available besides them.
     #[must_use]
     pub fn keeping(self, bytes_max: u64) -> Self {
         Self { kept_bytes_max: bytes_max, ..self }
@@ -198,8 +198,8 @@ impl WorkerPool {
     /// # Errors
     ///
     /// The system cannot start a thread.
-    pub fn fill_stock(&self) -> Result<(), WorkerError> {
-        self.starter()?.fill_stock();
+    pub fn fill_spares(&self) -> Result<(), WorkerError> {
+        self.starter()?.fill_spares();
         Ok(())
     }
 
@@ -224,7 +224,7 @@ impl WorkerPool {
         }
     }
 
-    /// Runs the module `digest`, whose native code is `code`, in a worker. `listener` hears the
+    /// Runs the module `digest`, whose native code is `code`, in a worker. `listener` receives the
     /// output while the guest writes it.
     pub fn run(
         &self,

@@ -22,7 +22,7 @@ const WINDOW_OFFSET: usize = 4096;
 const FILE_BYTES: u64 = (WINDOW_OFFSET + WINDOW_BYTES) as u64;
 
 /// Time that a process waits for the other one without sleeping. To wake a process takes longer
-/// than most answers (`benches/isolation.rs`).
+/// than most responses (`benches/isolation.rs`).
 const BUSY_WAIT_TIME: Duration = Duration::from_micros(50);
 
 /// The numbers at the beginning of the memory.

@@ -1,4 +1,4 @@
-//! Starter of workers: keeps a stock of those that have run nothing.
+//! Starter of workers: keeps spare ones that have run nothing.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,8 +12,8 @@ use super::host::WorkerProcess;
 use super::zygote::Zygote;
 use crate::error::WorkerError;
 
-/// Workers in stock that have run nothing.
-const STOCK: usize = 2;
+/// Spare workers that have run nothing.
+const SPARE_WORKERS: usize = 2;
 
 /// The thread that starts workers. They die with the thread that has started their zygote, so that
 /// must be one that lives as long as the pool.
@@ -58,9 +58,9 @@ impl Starter {
         Ok(Self { requests, started, has_namespaces })
     }
 
-    /// Requests the first workers of the stock.
-    pub fn fill_stock(&self) {
-        self.request_workers(STOCK);
+    /// Requests the first spare workers.
+    pub fn fill_spares(&self) {
+        self.request_workers(SPARE_WORKERS);
     }
 
     /// Returns whether workers have namespaces of their own, once one has started.
@@ -75,11 +75,11 @@ impl Starter {
         }
     }
 
-    /// Returns a worker that has run nothing, and requests another one for the stock. A worker may
+    /// Returns a worker that has run nothing, and requests another spare one. A worker may
     /// have died since, or could not start at that time; then tries the next.
     pub fn take(&self) -> Result<WorkerProcess, WorkerError> {
         let mut taken = Err(WorkerError::Resources(io::ErrorKind::BrokenPipe.into()));
-        for _ in 0..=STOCK {
+        for _ in 0..=SPARE_WORKERS {
             self.request_workers(1);
             let Ok(started) = self.started.recv() else { return taken };
             taken = started;

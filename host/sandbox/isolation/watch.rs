@@ -1,4 +1,4 @@
-//! The host's watch over a worker: while it waits for an answer, it checks the run.
+//! The host's watch over a worker: while it waits for a response, it checks the run.
 
 use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
@@ -13,7 +13,7 @@ use super::shared::SharedMemory;
 use crate::error::SandboxError;
 use crate::priority::{Priority, lower_long_worker, lower_worker};
 use crate::snapshot::SNAPSHOT_BYTES_MAX;
-use crate::worker::{Impatience, Patience};
+use crate::worker::{Timeout, Watchdog};
 use compute_world::gas_meter::RunControl;
 
 /// Interval between the host's checks of a run.
@@ -23,10 +23,10 @@ pub const CHECK_EVERY: Duration = Duration::from_millis(5);
 const LONG_TIME: Duration = Duration::from_millis(10);
 
 /// Time that a worker has to end a run after its cancellation. Then it is killed. After the run's
-/// deadline, it has as much time on a processor.
+/// deadline, it has as much CPU time.
 const GRACE: Duration = Duration::from_millis(100);
 
-/// Processor time for a worker to load its module.
+/// CPU time for a worker to load its module.
 const LOAD_TIME: Duration = Duration::from_secs(30);
 
 /// The connection to a worker. While the host waits for the worker, it also checks the run.
@@ -35,7 +35,7 @@ pub struct WatchedStream {
     shared: Arc<SharedMemory>,
     /// The process group that consists of the worker.
     group: Pid,
-    /// Gas that the worker had granted to all its runs when the host last looked.
+    /// Gas that the worker had granted to all its runs when the host last checked.
     gas_seen: u64,
     priority: Priority,
     /// Whether a run in the background took longer than [`LONG_TIME`]. The worker has a lower
@@ -53,9 +53,9 @@ pub struct Watch {
     started: Instant,
     /// The common snapshot that other runs may wait for.
     preparing: Option<Arc<CommonSnapshot>>,
-    patience: Patience,
-    /// Time of the next look at the process.
-    look_at: Instant,
+    watchdog: Watchdog,
+    /// Time of the next check of the process.
+    check_at: Instant,
     /// Time at which the worker is killed, after a cancellation.
     kill_at: Option<Instant>,
     /// The reason why the worker had to be killed.
@@ -64,8 +64,8 @@ pub struct Watch {
 
 impl Watch {
     fn of_loading(worker: Pid) -> Self {
-        let patience = Patience::new(worker, Some(LOAD_TIME));
-        Self { patience, is_run: false, ..Self::of_run(worker, RunControl::default(), 0) }
+        let watchdog = Watchdog::new(worker, Some(LOAD_TIME));
+        Self { watchdog, is_run: false, ..Self::of_run(worker, RunControl::default(), 0) }
     }
 
     fn of_run(worker: Pid, control: RunControl, gas_max: u64) -> Self {
@@ -77,8 +77,8 @@ impl Watch {
             gas_left: gas_max,
             started: now,
             preparing: None,
-            patience: Patience::new(worker, timeout.map(|timeout| timeout.saturating_add(GRACE))),
-            look_at: now + GRACE,
+            watchdog: Watchdog::new(worker, timeout.map(|timeout| timeout.saturating_add(GRACE))),
+            check_at: now + GRACE,
             kill_at: None,
             error: None,
         }
@@ -147,13 +147,13 @@ impl WatchedStream {
             watch.error = Some(SandboxError::Cancelled);
             return Err(io::ErrorKind::TimedOut.into());
         }
-        if now >= watch.look_at {
-            watch.look_at = now + GRACE;
-            let impatience = watch.patience.look();
-            if impatience == Some(Impatience::Late) && watch.is_run {
+        if now >= watch.check_at {
+            watch.check_at = now + GRACE;
+            let timeout = watch.watchdog.check();
+            if timeout == Some(Timeout::Late) && watch.is_run {
                 watch.error = Some(SandboxError::Deadline);
             }
-            if impatience.is_some() {
+            if timeout.is_some() {
                 return Err(io::ErrorKind::TimedOut.into());
             }
         }
@@ -172,7 +172,7 @@ impl WatchedStream {
         }
     }
 
-    /// Adds the gas that the worker has granted since the last look to the progress of the run.
+    /// Adds the gas that the worker has granted since the last check to the progress of the run.
     fn report_gas(&mut self) {
         let granted = self.shared.numbers().gas_granted.load(Ordering::Relaxed);
         let more = granted.saturating_sub(self.gas_seen).min(self.watch.gas_left);
@@ -189,7 +189,7 @@ impl Read for WatchedStream {
             match self.socket.read(buffer) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 result => {
-                    // To answer the worker may take long, and other runs wait for its snapshot.
+                    // To respond to the worker may take long, and other runs wait for its snapshot.
                     self.report_preparation();
                     return result;
                 }

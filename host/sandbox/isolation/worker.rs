@@ -14,8 +14,8 @@ use parking_lot::Mutex;
 use sendfd::RecvWithFd as _;
 
 use super::channel::{
-    Channel, HAS_SNAPSHOT, HEARD_PART_BYTES, INLINE_BYTES_MAX, IS_BASELINE, LOAD_BYTES, RunEnd,
-    RunFault, StartRun, WindowHalf, WorkerMessage, input_part, invalid,
+    Channel, HAS_SNAPSHOT, INLINE_BYTES_MAX, IS_BASELINE, LOAD_BYTES, RunEnd, RunFault,
+    STREAMED_CHUNK_BYTES, StartRun, WindowHalf, WorkerMessage, input_part, invalid,
 };
 use super::shared::{SharedMemory, Side};
 use super::zygote::serve_copies;
@@ -24,9 +24,9 @@ use crate::digest::Digest;
 use crate::engine::{CodeTier, Engine};
 use crate::error::SandboxError;
 use crate::guest_engine::{GuestEngine, LoadedProgram};
-use crate::heard::{OutputListener, heard_by};
 use crate::native::NativeCode;
 use crate::snapshot::{SnapshotMemory, SnapshotProgram, SnapshotWanted};
+use crate::streaming::{OutputListener, with_listener};
 use crate::threads::with_guest_stack;
 use crate::worker::{self, Bounds, Hello, ProcessPurpose};
 use compute_world::asset::Asset;
@@ -39,9 +39,9 @@ use compute_world::limits::Limits;
 use compute_world::world::WorldStart;
 
 /// Limits of a worker. Its CPU time is unlimited, because it serves many runs. Of the memory, 8 GiB
-/// are for arguments, assets, output and log, beside the address space that the engines have
-/// reserved. The rest is for the memory of a run that begins from a snapshot, with its guards, and
-/// for two maps of the snapshot.
+/// are for arguments, assets, output and log, in addition to the address space that the engines
+/// have reserved. The rest is for the memory of a run that begins from a snapshot, with its guards,
+/// and for two maps of the snapshot.
 const BOUNDS: Bounds = Bounds { cpu_seconds: u64::MAX, memory_bytes: (8 + 5 + 2 * 4) << 30 };
 
 type WorkerChannel = Channel<File>;
@@ -52,7 +52,7 @@ const IDLER: &str =
 /// The engines of a worker, one for each kind of code.
 struct TierEngines {
     optimised: TierEngine,
-    /// `None` on processors without a baseline compiler.
+    /// `None` on CPUs without a baseline compiler.
     baseline: Option<TierEngine>,
     /// Settings by which worker and host recognise each other.
     settings: Digest,
@@ -77,7 +77,7 @@ impl TierEngine {
 }
 
 impl TierEngines {
-    /// Creating an engine queries the processor, reserves memory and installs signal handlers.
+    /// Creating an engine queries the CPU, reserves memory and installs signal handlers.
     fn new() -> Result<Self, SandboxError> {
         let optimised = TierEngine::new(CodeTier::Optimised)?;
         let settings = optimised.running.settings_digest();
@@ -248,7 +248,7 @@ impl Worker<'_> {
             }
             _ => (engine.run(program, invocation), false),
         };
-        let (result, is_restored) = heard_by(listener, run);
+        let (result, is_restored) = with_listener(listener, run);
         let mut channel = self.channel.lock();
         numbers.is_restored.store(is_restored.into(), Ordering::Relaxed);
         let snapshot_bytes = snapshots.as_ref().map_or(0, SnapshotProgram::bytes);
@@ -288,7 +288,7 @@ impl Worker<'_> {
         Ok(())
     }
 
-    /// Receives a run, and says which snapshot it may leave, and who hears its output.
+    /// Receives a run, and says which snapshot it may leave, and the listener of its output.
     fn receive_run(&mut self) -> io::Result<ReceivedRun> {
         let mut channel = self.channel.lock();
         let start: StartRun = channel.receive()?;
@@ -331,7 +331,7 @@ impl Worker<'_> {
             control: RunControl { deadline, ..self.control.clone() },
             ..Invocation::new(Box::new(input), start.limits)
         };
-        let listener = start.is_heard.then(|| {
+        let listener = start.is_streamed.then(|| {
             let channel = self.channel.clone();
             Arc::new(move |output: &[u8]| pass_on(&channel, output)) as OutputListener
         });
@@ -345,7 +345,7 @@ type ReceivedRun = (Invocation, Option<SnapshotWanted>, Option<OutputListener>);
 /// Sends output of a guest that still runs to the host.
 fn pass_on(channel: &Mutex<WorkerChannel>, output: &[u8]) {
     let mut channel = channel.lock();
-    for part in output.chunks(HEARD_PART_BYTES) {
+    for part in output.chunks(STREAMED_CHUNK_BYTES) {
         let message = WorkerMessage::Wrote(part.to_vec());
         // If the host has gone, the end of the run shows it.
         let _ = channel.queue(&message).and_then(|()| channel.flush());

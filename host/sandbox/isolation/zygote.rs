@@ -22,7 +22,7 @@ use sendfd::{RecvWithFd as _, SendWithFd as _};
 
 use super::channel::invalid;
 use crate::error::WorkerError;
-use crate::worker::{self, Patience};
+use crate::worker::{self, Watchdog};
 
 /// Hidden subcommand that runs a zygote, and its workers.
 pub const COMMAND: &str = "run-guests";
@@ -30,11 +30,11 @@ pub const COMMAND: &str = "run-guests";
 /// Time for the zygote to start, and to copy itself.
 const START_TIME: Duration = Duration::from_secs(30);
 
-/// Interval between two looks at a zygote that has not answered yet.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// Interval between two checks of a zygote that has not responded yet.
+const CHECK_EVERY: Duration = Duration::from_millis(500);
 
 /// The files of a new worker become its standard input, output and error: its connection to the
-/// host, the memory that both share, and a pipe for its last words.
+/// host, the memory that both share, and a pipe for its standard error.
 const FILES: usize = 3;
 
 /// The host's side of a zygote. Dropping it ends the zygote and all of its copies.
@@ -49,7 +49,7 @@ impl Zygote {
     /// Starts a zygote. It dies with the calling thread, and so do its copies.
     pub fn start(program: &Path) -> Result<Self, WorkerError> {
         let (connection, remote) = UnixStream::pair().map_err(WorkerError::Resources)?;
-        connection.set_read_timeout(Some(LOOK_EVERY)).map_err(WorkerError::Resources)?;
+        connection.set_read_timeout(Some(CHECK_EVERY)).map_err(WorkerError::Resources)?;
         let remote = OwnedFd::from(remote);
         let process = worker::start_connected(program, &[COMMAND], remote, Stdio::null())?;
         let mut zygote = Self { process, connection, has_namespaces: false };
@@ -77,13 +77,13 @@ impl Zygote {
         }
     }
 
-    /// Waits for an answer, which arrives whole.
-    fn receive(&mut self, answer: &mut [u8]) -> io::Result<()> {
-        let mut patience = Patience::new(Pid::from_child(&self.process), Some(START_TIME));
+    /// Waits for a response, which arrives whole.
+    fn receive(&mut self, response: &mut [u8]) -> io::Result<()> {
+        let mut watchdog = Watchdog::new(Pid::from_child(&self.process), Some(START_TIME));
         loop {
-            match self.connection.read_exact(answer) {
+            match self.connection.read_exact(response) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    if patience.look().is_some() {
+                    if watchdog.check().is_some() {
                         return Err(io::ErrorKind::TimedOut.into());
                     }
                 }
@@ -98,7 +98,7 @@ impl Zygote {
         match self.process.wait() {
             Ok(status) => {
                 let stderr =
-                    self.process.stderr.take().map_or_else(String::new, worker::last_words);
+                    self.process.stderr.take().map_or_else(String::new, worker::stderr_excerpt);
                 WorkerError::Zygote { cause, status, stderr }
             }
             Err(error) => WorkerError::Resources(error),
@@ -141,9 +141,11 @@ impl ZygoteCopy {
     pub fn death(&mut self, cause: io::Error) -> WorkerError {
         self.kill();
         match self.wait_with(WaitOptions::empty()) {
-            Ok(Some(status)) => {
-                WorkerError::Died { cause, status, stderr: worker::last_words(&mut self.stderr) }
-            }
+            Ok(Some(status)) => WorkerError::Died {
+                cause,
+                status,
+                stderr: worker::stderr_excerpt(&mut self.stderr),
+            },
             Ok(None) => WorkerError::Resources(io::ErrorKind::NotFound.into()),
             Err(error) => WorkerError::Resources(error),
         }

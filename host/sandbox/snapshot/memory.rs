@@ -19,7 +19,7 @@ use crate::worker::PAGEMAP_SCAN;
 const PAGE_BYTES: usize = 4_096;
 
 /// PageStretches of written pages that are found at once.
-const STRETCHES: usize = 512;
+const RANGES: usize = 512;
 
 /// Moves pages to another address, and leaves the first mapping in place without them.
 const MOVE: MremapFlags = MremapFlags::MAYMOVE.union(MremapFlags::DONTUNMAP);
@@ -132,7 +132,7 @@ impl SnapshotMemory {
             let (written, end) = match &self.pagemap {
                 Some(pagemap) => written_pages(pagemap, rest.start, rest.end)?,
                 None => (
-                    vec![PageStretch {
+                    vec![PageRange {
                         start: rest.start as u64,
                         end: rest.end as u64,
                         _categories: 0,
@@ -140,7 +140,7 @@ impl SnapshotMemory {
                     rest.end,
                 ),
             };
-            for PageStretch { start: from, end, .. } in written {
+            for PageRange { start: from, end, .. } in written {
                 let from = from as usize - start.addr();
                 let len = end as usize - start.addr() - from;
                 // SAFETY: the pages belong to the copy, and nothing refers to them.
@@ -155,7 +155,7 @@ impl SnapshotMemory {
 /// Pages that follow each other: `page_region` in `linux/fs.h`.
 #[repr(C)]
 #[derive(Clone, Default)]
-struct PageStretch {
+struct PageRange {
     start: u64,
     end: u64,
     _categories: u64,
@@ -184,12 +184,8 @@ const PRESENT_OR_SWAPPED: u64 = 1 << 3 | 1 << 4;
 
 /// Returns pages of a private mapping that are no longer those of its file, and the address at
 /// which the search ended.
-fn written_pages(
-    pagemap: &File,
-    start: usize,
-    end: usize,
-) -> io::Result<(Vec<PageStretch>, usize)> {
-    let mut found = vec![PageStretch::default(); STRETCHES];
+fn written_pages(pagemap: &File, start: usize, end: usize) -> io::Result<(Vec<PageRange>, usize)> {
+    let mut found = vec![PageRange::default(); RANGES];
     let mut scan = PageScan {
         size: size_of::<PageScan>() as u64,
         flags: 0,
@@ -197,7 +193,7 @@ fn written_pages(
         end: end as u64,
         walk_end: 0,
         found: found.as_mut_ptr().addr() as u64,
-        found_len: STRETCHES as u64,
+        found_len: RANGES as u64,
         pages_max: 0,
         category_inverted: FILE,
         category_mask: FILE,
@@ -227,7 +223,7 @@ mod tests {
             let mut memory = SnapshotMemory::new(file, pagemap).unwrap();
             for content in [&content[..], &content[page..]] {
                 memory.write(content).unwrap();
-                // Few written pages, all of them, and more stretches than are found at once.
+                // Few written pages, all of them, and more ranges than are found at once.
                 for step in [1_000, 1, 2, 5_000] {
                     let mut guest = MmapMut::map_anon(content.len()).unwrap();
                     // SAFETY: nothing refers to the memory while it is lent and taken back.

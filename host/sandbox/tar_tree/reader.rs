@@ -1,7 +1,7 @@
-//! Entries of a tar archive, in each form that tar programs write: old, ustar, GNU and pax.
+//! Entries of a tar archive, in each format that tar programs write: old, ustar, GNU and pax.
 //!
-//! The crate `tar` decodes the fields of a header. The rest is here, because the crate cuts the
-//! values of pax records at line breaks, and knows one of the four forms of a sparse file.
+//! The crate `tar` decodes the fields of a header. The rest is here, because the crate truncates
+//! the values of pax records at line breaks, and knows one of the four formats of a sparse file.
 
 use tar::Header;
 

@@ -1,7 +1,7 @@
-//! Sparse files in a tar archive: files whose long stretches of zeros are left out. GNU tar has
-//! written them in four forms, and the tar of macOS and FreeBSD writes the last one unasked.
+//! Sparse files in a tar archive: files whose long ranges of zeros are left out. GNU tar has
+//! written them in four formats, and the tar of macOS and FreeBSD writes the last one unasked.
 //!
-//! | form | the map of the parts |
+//! | format | the map of the parts |
 //! |------|----------------------|
 //! | GNU | in the header, and in blocks after it |
 //! | pax 0.0 | in records `GNU.sparse.offset` and `GNU.sparse.numbytes` |
@@ -106,7 +106,7 @@ fn leading_map(blocks: &mut Blocks<'_>, stored: u64) -> Result<Vec<u64>, Archive
     Ok(map)
 }
 
-/// Reads a file in GNU's old form.
+/// Reads a file in GNU's old format.
 pub fn gnu_file(
     blocks: &mut Blocks<'_>,
     header: &Header,

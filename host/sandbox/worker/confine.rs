@@ -1,5 +1,5 @@
-//! Confinement: removes a process's rights before it touches untrusted bytes. Confinement cannot be
-//! undone.
+//! Confinement: removes a process's privileges before it touches untrusted bytes. Confinement
+//! cannot be undone.
 
 use std::io;
 

@@ -20,7 +20,7 @@ pub fn write(to: &mut impl Write, tag: u8, bytes: &[u8]) -> io::Result<()> {
 /// # Errors
 ///
 /// `InvalidData` for a refused tag or a length over the limit; `UnexpectedEof` for a frame that is
-/// cut off.
+/// truncated.
 pub fn read(
     from: &mut impl Read,
     bytes_max: impl FnOnce(u8) -> Option<u64>,

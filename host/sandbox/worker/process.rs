@@ -12,7 +12,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process, set_parent_process_death_signal};
 
 use super::confine;
-use super::patience::{LOOK_EVERY, Patience};
+use super::watchdog::{CHECK_EVERY, Watchdog};
 use crate::priority;
 
 /// Maximum bytes of standard error that an error message shows of a process.
@@ -102,9 +102,9 @@ pub fn supervise<T, E>(
     let (finished, wait) = mpsc::channel::<()>();
     let result = std::thread::scope(|scope| {
         let watchdog = Builder::new().spawn_scoped(scope, move || {
-            let mut patience = Patience::new(pid, None).with_idle_max(idle_max);
-            while wait.recv_timeout(LOOK_EVERY.min(idle_max)) == Err(RecvTimeoutError::Timeout) {
-                if patience.look().is_some() {
+            let mut watchdog = Watchdog::new(pid, None).with_idle_max(idle_max);
+            while wait.recv_timeout(CHECK_EVERY.min(idle_max)) == Err(RecvTimeoutError::Timeout) {
+                if watchdog.check().is_some() {
                     // The child is reaped only after this thread has ended, so the process id is
                     // still its own.
                     return kill_process(pid, Signal::KILL).is_ok();
@@ -120,7 +120,7 @@ pub fn supervise<T, E>(
             // The child's further work is useless, and the child might wait for this process.
             let _ = kill_process(pid, Signal::KILL);
         }
-        let stderr = child.stderr.take().map_or_else(String::new, last_words);
+        let stderr = child.stderr.take().map_or_else(String::new, stderr_excerpt);
         drop(finished);
         Ok((result, stderr, watchdog.join().unwrap_or(true)))
     });
@@ -133,7 +133,7 @@ pub fn supervise<T, E>(
 
 /// Returns the beginning of the standard error of a process that has ended: on one line, with a
 /// colon before it.
-pub fn last_words(stderr: impl io::Read) -> String {
+pub fn stderr_excerpt(stderr: impl io::Read) -> String {
     let mut bytes = Vec::new();
     let _ = stderr.take(STDERR_BYTES_MAX).read_to_end(&mut bytes);
     let text = String::from_utf8_lossy(&bytes);

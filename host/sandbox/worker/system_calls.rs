@@ -2,7 +2,7 @@
 //! other call fails with `EPERM`.
 //!
 //! The libraries call the same on x86-64 and aarch64, with one exception: `membarrier`. The filters
-//! are equal on both, so that a test on one processor finds a mistake for the other.
+//! are equal on both, so that a test on one CPU finds a mistake for the other.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +33,7 @@ const ALLOWED: &[i64] = &[
     libc::SYS_munmap,
     libc::SYS_mremap,
     libc::SYS_madvise,
-    // Locks. A process that was stopped goes on with its timed waits by `restart_syscall`.
+    // Locks. A process that was stopped resumes its timed waits by `restart_syscall`.
     libc::SYS_futex,
     libc::SYS_restart_syscall,
     libc::SYS_sched_yield,
@@ -59,7 +59,7 @@ const TO_LOAD: &[i64] = &[
     libc::SYS_pread64,
     libc::SYS_pwrite64,
     libc::SYS_ioctl,
-    // The code arrives as a file. glibc has had both forms of `fstat`.
+    // The code arrives as a file. glibc has had both variants of `fstat`.
     libc::SYS_recvmsg,
     libc::SYS_close,
     libc::SYS_fcntl,
@@ -83,7 +83,7 @@ pub const PAGEMAP_SCAN: u64 = 0xc060_6610;
 /// Commands of `membarrier` (`linux/membarrier.h`): `PRIVATE_EXPEDITED_SYNC_CORE`, its
 /// registration, and `GLOBAL`, which serves on kernels without them.
 ///
-/// On aarch64, wasmtime uses them whenever it makes code executable. Otherwise a processor could
+/// On aarch64, wasmtime uses them whenever it makes code executable. Otherwise a CPU could
 /// execute what was in that memory before.
 const SYNC_CORE: [u64; 3] = [32, 64, 1];
 
@@ -189,7 +189,7 @@ mod tests {
         }
     }
 
-    /// Makes the calls by which wasmtime makes other processors forget old code on aarch64.
+    /// Makes the calls by which wasmtime makes other CPUs forget old code on aarch64.
     fn flush_pipelines() -> Result<usize, i32> {
         let membarrier = |command| call(libc::SYS_membarrier, [command, 0, 0, 0, 0, 0]);
         match membarrier(32) {

@@ -1,4 +1,4 @@
-//! Refusals: the rule that a module breaks, the value and place found, and a remedy.
+//! Refusals: the rule that a module breaks, the value and position found, and a remedy.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -8,19 +8,19 @@ use serde::{Deserialize, Serialize};
 use super::limits::LimitName;
 use crate::interface::{ABI_MODULE, WASI_MODULE};
 
-/// A rule that a module breaks, and the place where it does.
+/// A rule that a module breaks, and the position where it does.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Refusal {
     /// The broken rule.
     pub rule: Rule,
-    /// The place in the module.
+    /// The position in the module.
     pub position: Position,
 }
 
-/// A place in the module: its byte offset, and the function by index and by name, if it has one.
+/// A position in the module: its byte offset, and the function by index and by name, if it has one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Position {
-    /// Offset in the binary form, in bytes.
+    /// Offset in the binary format, in bytes.
     pub offset: Option<u64>,
     /// Index and name of the function.
     pub function: Option<(u32, Option<String>)>,
@@ -316,10 +316,10 @@ impl fmt::Display for Refusal {
 
 impl std::error::Error for Refusal {}
 
-/// Maximum bytes of a name in a report. Longer names are cut.
+/// Maximum bytes of a name in a report. Longer names are truncated.
 const NAME_BYTES_MAX: usize = 256;
 
-/// Returns a name from an untrusted module, cut to [`NAME_BYTES_MAX`].
+/// Returns a name from an untrusted module, truncated to [`NAME_BYTES_MAX`].
 pub fn shortened(name: &str) -> String {
     match name.len() {
         0..=NAME_BYTES_MAX => name.to_owned(),
@@ -331,7 +331,7 @@ pub fn shortened(name: &str) -> String {
 /// sequences for a terminal.
 pub(super) struct QuotedText<'a>(pub(super) &'a str);
 
-/// Maximum characters of a displayed name; longer names are cut.
+/// Maximum characters of a displayed name; longer names are truncated.
 const DISPLAYED_CHARS_MAX: usize = 80;
 
 impl fmt::Display for QuotedText<'_> {

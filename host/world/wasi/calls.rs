@@ -206,7 +206,7 @@ const fn length(first: &[u8], texts: &[u8]) -> usize {
 
 /// Returns the number of texts.
 fn number(first: &[u8], texts: &[u8]) -> usize {
-    // The compiler makes vector instructions from a sum of bytes that cannot panic.
+    // The compiler auto-vectorizes a sum of bytes that cannot panic.
     let ends =
         |part: &[u8]| part.iter().fold(0_u8, |sum, byte| sum.wrapping_add(u8::from(*byte == 0)));
     let inner: usize = texts.chunks(u8::MAX.into()).map(|part| usize::from(ends(part))).sum();

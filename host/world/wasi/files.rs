@@ -27,7 +27,7 @@ const LIST_RIGHT: u64 = 1 << 14;
 /// Bytes by which a file grows for each unit of gas. They need new memory of the host.
 pub const NEW_BYTES_PER_UNIT: u64 = 8;
 
-/// Gas to find the place in a directory where a listing begins.
+/// Gas to find the position in a directory where a listing begins.
 const LISTING_GAS: u64 = 256;
 /// Bytes of a listing for which memory is reserved at once.
 const LISTED_BYTES: u32 = 4_096;
@@ -47,7 +47,7 @@ const fn file_type(kind: ContentKind) -> u8 {
 impl HostState {
     /// Returns the length of a file, and 0 for a directory.
     pub fn size(&mut self, inode: Inode) -> u64 {
-        // The input notes each question for its length, so only a question for its size may ask it.
+        // The input notes each query of its length, so only a call for its size may query it.
         match &self.world().files.node(inode).content {
             // The length of the log depends on a limit that is not part of the job.
             Content::Directory(_) | Content::Log | Content::Null | Content::Random => 0,
@@ -74,7 +74,7 @@ impl HostState {
         self.world().files.node(inode).content.kind()
     }
 
-    /// Returns the status of a node in the form that guests read.
+    /// Returns the status of a node in the layout that guests read.
     pub fn status(&mut self, inode: Inode) -> [u8; 64] {
         let size = self.size(inode);
         let node = self.world().files.node(inode);
@@ -285,8 +285,8 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         self.write_bytes(ptr, name)
     }
 
-    /// Lists a directory from the position `cookie` on. The last entry is cut where the buffer
-    /// ends.
+    /// Lists a directory from the position `cookie` on. The last entry is truncated where the
+    /// buffer ends.
     pub fn fd_readdir(
         &mut self,
         fd: u32,

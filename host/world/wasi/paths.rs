@@ -25,8 +25,8 @@ const ONLY_DIRECTORY: u32 = 2;
 const EXCLUSIVE: u32 = 4;
 const TRUNCATE: u32 = 8;
 
-/// The place to which a path leads.
-struct Place {
+/// The directory entry to which a path resolves.
+struct ResolvedPath {
     parent: Inode,
     /// The last name of the path. Empty if the path ends with `.` or `..`.
     name: Vec<u8>,
@@ -36,7 +36,7 @@ struct Place {
     is_directory: bool,
 }
 
-impl Place {
+impl ResolvedPath {
     /// Returns the node, which must exist.
     fn existing(&self) -> WasiResult<Inode> {
         Ok(self.node.ok_or(Errno::NoEntry)?)
@@ -69,8 +69,8 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         if path.contains(&0) { Err(Errno::Invalid.into()) } else { Ok(path) }
     }
 
-    /// Finds the place of a path that begins at the directory `fd`.
-    fn lookup(&mut self, fd: u32, path: &[u8], is_followed: bool) -> WasiResult<Place> {
+    /// Resolves a path that begins at the directory `fd`.
+    fn lookup(&mut self, fd: u32, path: &[u8], is_followed: bool) -> WasiResult<ResolvedPath> {
         let start = self.run.world().descriptor(fd)?.inode;
         self.run.world().files.directory(start)?;
         if path.is_empty() {
@@ -84,7 +84,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
             let parent = *directories.last().unwrap_or(&start);
             let Some(name) = rest.pop() else {
                 let (name, node) = (Vec::new(), Some(parent));
-                return Ok(Place { parent, name, node, is_directory: true });
+                return Ok(ResolvedPath { parent, name, node, is_directory: true });
             };
             match &*name {
                 b"." => continue,
@@ -115,7 +115,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
                 continue;
             }
             if is_last {
-                return Ok(Place { parent, name, node, is_directory });
+                return Ok(ResolvedPath { parent, name, node, is_directory });
             }
             let node = node.ok_or(Errno::NoEntry)?;
             // Otherwise `file/..` would be a path.
@@ -124,12 +124,15 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         }
     }
 
-    /// Finds the place of an entry to create or to move. A slash at the end of its path does not
+    /// Resolves the path of an entry to create or to move. A slash at the end of its path does not
     /// lead through a symbolic link.
-    fn lookup_entry(&mut self, fd: u32, path: &[u8]) -> WasiResult<Place> {
+    fn lookup_entry(&mut self, fd: u32, path: &[u8]) -> WasiResult<ResolvedPath> {
         let name_end = path.iter().rposition(|byte| *byte != b'/').map_or(0, |last| last + 1);
-        let place = self.lookup(fd, &path[..name_end], false)?;
-        Ok(Place { is_directory: place.is_directory || name_end < path.len(), ..place })
+        let resolved = self.lookup(fd, &path[..name_end], false)?;
+        Ok(ResolvedPath {
+            is_directory: resolved.is_directory || name_end < path.len(),
+            ..resolved
+        })
     }
 
     /// Returns the names of a path, the last one first. Charges all that is done with each.
@@ -176,22 +179,22 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
             return Err(Errno::Invalid.into());
         }
         let is_followed = lookup & FOLLOW != 0 && !(is_created && is_exclusive);
-        let place = self.lookup(fd, &path, is_followed)?;
+        let resolved = self.lookup(fd, &path, is_followed)?;
         let (can_read, can_write) = (rights & READ_RIGHT != 0, rights & WRITE_RIGHT != 0);
         // Nothing changes if no descriptor is left for the file.
         self.run.world().free_descriptor()?;
-        let inode = match place.node {
+        let inode = match resolved.node {
             Some(_) if is_created && is_exclusive => return Err(Errno::Exists.into()),
             Some(inode) => inode,
             None if !is_created => return Err(Errno::NoEntry.into()),
-            None if place.is_directory => return Err(Errno::IsDirectory.into()),
+            None if resolved.is_directory => return Err(Errno::IsDirectory.into()),
             None => {
                 self.charge_gas(NODE_GAS)?;
                 let world = self.run.world();
                 let now = world.now();
                 world.files.create(
-                    place.parent,
-                    &place.name,
+                    resolved.parent,
+                    &resolved.name,
                     Content::File(FileBytes::Own(Vec::new())),
                     now,
                 )?
@@ -202,7 +205,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
                 return Err(Errno::IsDirectory.into());
             }
             ContentKind::Directory => {}
-            _ if only_directory || place.is_directory => return Err(Errno::NotDirectory.into()),
+            _ if only_directory || resolved.is_directory => return Err(Errno::NotDirectory.into()),
             ContentKind::Link => return Err(Errno::TooManyLinks.into()),
             ContentKind::File if is_truncated => {
                 let world = self.run.world();
@@ -236,9 +239,9 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
 
     /// Returns the existing node of a path.
     fn found(&mut self, fd: u32, path: &[u8], lookup: u32) -> WasiResult<Inode> {
-        let place = self.lookup(fd, path, lookup & FOLLOW != 0)?;
-        let inode = place.existing()?;
-        if place.is_directory && !self.run.world().files.node(inode).is_directory() {
+        let resolved = self.lookup(fd, path, lookup & FOLLOW != 0)?;
+        let inode = resolved.existing()?;
+        if resolved.is_directory && !self.run.world().files.node(inode).is_directory() {
             return Err(Errno::NotDirectory.into());
         }
         Ok(inode)
@@ -262,21 +265,21 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
     pub fn path_create_directory(&mut self, fd: u32, ptr: u32, len: u32) -> WasiResult<()> {
         let path = self.path(ptr, len)?;
         self.charge_gas(NODE_GAS)?;
-        let place = self.lookup_entry(fd, &path)?;
-        if place.node.is_some() {
+        let resolved = self.lookup_entry(fd, &path)?;
+        if resolved.node.is_some() {
             return Err(Errno::Exists.into());
         }
         let world = self.run.world();
         let now = world.now();
-        world.files.create_directory(place.parent, &place.name, now)?;
+        world.files.create_directory(resolved.parent, &resolved.name, now)?;
         Ok(())
     }
 
     pub fn path_remove_directory(&mut self, fd: u32, ptr: u32, len: u32) -> WasiResult<()> {
         let path = self.path(ptr, len)?;
-        let place = self.lookup(fd, &path, false)?;
-        let (parent, name) = place.entry()?;
-        let inode = place.existing()?;
+        let resolved = self.lookup(fd, &path, false)?;
+        let (parent, name) = resolved.entry()?;
+        let inode = resolved.existing()?;
         let world = self.run.world();
         if !world.files.node(inode).is_directory() {
             return Err(Errno::NotDirectory.into());
@@ -287,16 +290,16 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
 
     pub fn path_unlink_file(&mut self, fd: u32, ptr: u32, len: u32) -> WasiResult<()> {
         let path = self.path(ptr, len)?;
-        let place = self.lookup(fd, &path, false)?;
-        let inode = place.existing()?;
+        let resolved = self.lookup(fd, &path, false)?;
+        let inode = resolved.existing()?;
         let world = self.run.world();
         if world.files.node(inode).is_directory() {
             return Err(Errno::IsDirectory.into());
         }
-        if place.is_directory {
+        if resolved.is_directory {
             return Err(Errno::NotDirectory.into());
         }
-        let ((parent, name), now) = (place.entry()?, world.now());
+        let ((parent, name), now) = (resolved.entry()?, world.now());
         Ok(world.files.unlink(parent, name, now)?)
     }
 
@@ -378,16 +381,16 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         if target.is_empty() {
             return Err(Errno::NoEntry.into());
         }
-        let place = self.lookup(fd, &path, false)?;
-        if place.node.is_some() {
+        let resolved = self.lookup(fd, &path, false)?;
+        if resolved.node.is_some() {
             return Err(Errno::Exists.into());
         }
-        if place.is_directory {
+        if resolved.is_directory {
             return Err(Errno::NoEntry.into());
         }
         let world = self.run.world();
         let (content, now) = (Content::Link(target.into()), world.now());
-        world.files.create(place.parent, &place.name, content, now)?;
+        world.files.create(resolved.parent, &resolved.name, content, now)?;
         Ok(())
     }
 

@@ -183,8 +183,8 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         Ok(())
     }
 
-    /// Makes room for output up to `end`, of which the guest writes `count` bytes now. The output
-    /// never becomes shorter, so a run that repeats a proof can end as soon as it has more.
+    /// Allocates space for output up to `end`, of which the guest writes `count` bytes now. The
+    /// output never becomes shorter, so a run that repeats a proof can end as soon as it has more.
     pub fn grow_output(&mut self, end: u64, count: u64) -> WasiResult<()> {
         // The host hashes and passes on each byte of output.
         let more =

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use super::paths::{COMPONENT_GAS, NODE_GAS};
 use crate::abi::{HostCall, HostResult, HostState};
 use crate::asset::Asset;
-use crate::form::{NotAModule, form_of};
+use crate::format::{NotAModule, format_of};
 use crate::interrupt::HostInterrupt;
 use crate::memory::GuestMemory;
 use crate::outcome::Outcome;
@@ -70,7 +70,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         let message = match unpacked {
             Ok(()) => return Ok(()),
             Err(UnpackFailure::Interrupt(interrupt)) => return Err(interrupt),
-            Err(UnpackFailure::Archive(error)) => match form_of(root.bytes()) {
+            Err(UnpackFailure::Archive(error)) => match format_of(root.bytes()) {
                 Err(NotAModule::Known { what, .. }) if !what.contains("tar") => {
                     format!("this looks like {what}; a tar archive without compression is expected")
                 }

@@ -45,7 +45,7 @@ pub fn body(
         added: Vec::new(),
     };
     if calls {
-        writer.lose_patience(pass);
+        writer.consume_fuel(pass);
         if let Some(depth) = pass.manner.depth {
             writer.deepen(pass, function, depth);
         }
@@ -155,16 +155,16 @@ impl Writer {
         let is_loop = matches!(operator, Operator::Loop { .. });
         pass.instruction(operator)?.encode(&mut self.bytes);
         if is_loop {
-            self.lose_patience(pass);
+            self.consume_fuel(pass);
         }
         Ok(())
     }
 
-    /// Calls the same function with its own arguments, until the remaining patience is as low as
+    /// Calls the same function with its own arguments, until the remaining fuel is as low as
     /// the depth. A path that is never executed keeps many values across the call, so each frame
     /// has places for them.
     fn deepen(&mut self, pass: &Enliven, function: u32, depth: Depth) {
-        let (patience, signature) = (pass.patience(), pass.signature(function));
+        let (fuel, signature) = (pass.fuel(), pass.signature(function));
         let call = |sink: &mut InstructionSink<'_>| {
             (0..signature.params().len()).for_each(|param| {
                 sink.local_get(param as u32);
@@ -176,7 +176,7 @@ impl Writer {
         };
         let mut sink = self.sink();
         // The counter never gets as low as that.
-        sink.global_get(patience).i32_const(i32::MIN).i32_eq().if_(BlockType::Empty);
+        sink.global_get(fuel).i32_const(i32::MIN).i32_eq().if_(BlockType::Empty);
         (0..depth.values).for_each(|value| {
             // No compiler delays a load that may trap.
             sink.i32_const(0).v128_load(MemArg {
@@ -187,11 +187,11 @@ impl Writer {
         });
         call(&mut sink);
         (0..depth.values).for_each(|_| {
-            sink.i32x4_extract_lane(0).global_set(patience);
+            sink.i32x4_extract_lane(0).global_set(fuel);
         });
         sink.end();
-        sink.global_get(patience).i32_const(1).i32_sub().global_set(patience);
-        sink.global_get(patience).i32_const(-(depth.calls as i32)).i32_gt_s().if_(BlockType::Empty);
+        sink.global_get(fuel).i32_const(1).i32_sub().global_set(fuel);
+        sink.global_get(fuel).i32_const(-(depth.calls as i32)).i32_gt_s().if_(BlockType::Empty);
         call(&mut sink);
         sink.end();
     }
@@ -221,14 +221,14 @@ impl Writer {
     }
 
     /// Returns when loops and calls have exceeded the limit since the new `run` called.
-    fn lose_patience(&mut self, pass: &Enliven) {
-        if !pass.manner.is_patient {
+    fn consume_fuel(&mut self, pass: &Enliven) {
+        if !pass.manner.has_fuel {
             return;
         }
-        let patience = pass.patience();
+        let fuel = pass.fuel();
         let mut sink = self.sink();
-        sink.global_get(patience).i32_const(1).i32_sub().global_set(patience);
-        sink.global_get(patience).i32_const(0).i32_lt_s().if_(BlockType::Empty);
+        sink.global_get(fuel).i32_const(1).i32_sub().global_set(fuel);
+        sink.global_get(fuel).i32_const(0).i32_lt_s().if_(BlockType::Empty);
         self.give_up();
         self.sink().end();
     }

@@ -9,7 +9,7 @@ use super::numbers::{DOUBLES, INTEGERS, SINGLES, doubles, singles};
 use super::{ADDRESS_MASK, Enliven, SLOTS};
 
 /// Number of loops and calls that one call of a function may begin.
-const PATIENCE: i32 = 60;
+const FUEL: i32 = 60;
 
 /// Locals: the number of rounds, a random number, and one for a value of each type.
 const ROUND: u32 = 0;
@@ -75,7 +75,7 @@ fn begun(pass: &Enliven) -> Function {
 
 /// Calls one of the module's functions with arguments of all kinds, and stores the results.
 fn call(pass: &mut Enliven, own: u32, sink: &mut InstructionSink<'_>) {
-    sink.i32_const(PATIENCE).global_set(pass.patience());
+    sink.i32_const(FUEL).global_set(pass.fuel());
     sink.local_get(RANDOM)
         .i64_const(FACTOR)
         .i64_mul()

@@ -15,7 +15,7 @@ const SHORT_MASK: i32 = 0x1f;
 const OFFSET_MASK: i64 = 0x3ff;
 
 /// Mask of the rows and columns of a matrix, of which there is at least one.
-const SIDE_MASK: i32 = 0x3f;
+const DIMENSION_MASK: i32 = 0x3f;
 
 pub fn wrapper(pass: &Enliven, import: u32) -> Function {
     let mut function = Function::new([]);
@@ -32,7 +32,7 @@ pub fn wrapper(pass: &Enliven, import: u32) -> Function {
             (_, "matmul_tile_f32", 0) => sink.i32_const(SHORT_MASK).i32_and(),
             (_, "matmul_i8", 0) => sink.i32_const(0).i32_and().i32_const(1).i32_or(),
             (_, "matmul_tile_f32", 2 | 4) | (_, "matmul_i8", 3 | 6) => {
-                sink.i32_const(SIDE_MASK).i32_and().i32_const(1).i32_or()
+                sink.i32_const(DIMENSION_MASK).i32_and().i32_const(1).i32_or()
             }
             _ => sink.i32_const(POINTER_MASK).i32_and(),
         };

@@ -115,7 +115,7 @@ impl ProgramGenerator {
             {
                 text += &format!(" (local $l{local}{ty} {ty})");
             }
-            (0..self.loops).for_each(|at| text += &format!(" (local $turns{at} i32)"));
+            (0..self.loops).for_each(|at| text += &format!(" (local $iterations{at} i32)"));
             text += &format!("\n{body}{last})\n");
         }
         text += "(elem (i32.const 0)";
@@ -196,13 +196,13 @@ impl ProgramGenerator {
     }
 
     fn counted_loop(&mut self, depth: usize) -> String {
-        let turns = self.loops;
+        let iterations = self.loops;
         self.loops += 1;
         let body = self.block(depth, false);
         let last = 1 + self.below(4);
         format!(
-            "(local.set $turns{turns} (i32.const 0)) (loop {body} (br_if 0 (i32.lt_u (local.tee $turns{turns}
-              (i32.add (local.get $turns{turns}) (i32.const 1))) (i32.const {last}))))"
+            "(local.set $iterations{iterations} (i32.const 0)) (loop {body} (br_if 0 (i32.lt_u (local.tee $iterations{iterations}
+              (i32.add (local.get $iterations{iterations}) (i32.const 1))) (i32.const {last}))))"
         )
     }
 

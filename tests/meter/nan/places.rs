@@ -91,7 +91,7 @@ const SCALAR: &[(&str, &str)] = &[
     ),
     ("loop", "(R (loop (result T) X))"),
     ("parameter of a loop", "X (loop (param T) (result B) R)"),
-    ("parameter of a loop's second turn", SECOND_TURN),
+    ("parameter of a loop's second turn", SECOND_ITERATION),
     ("local", "(local.set $l X) (R (local.get $l))"),
     ("two locals", "(local.set $l X) (local.set $k (local.get $l)) (R (local.get $k))"),
     ("local that is a parameter", "(local.set $a X) (R (local.get $a))"),
@@ -122,7 +122,7 @@ const SCALAR: &[(&str, &str)] = &[
     ),
 ];
 
-const SECOND_TURN: &str =
+const SECOND_ITERATION: &str =
     "(S.const 1) (loop (param T) (result B) (if (param T) (result B) (i32.eqz (local.get $zero))
       (then drop (local.set $zero (i32.const 1)) X (br 1)) (else R)))";
 

@@ -1,4 +1,4 @@
-//! Members that keep their slices for long, and members on slow lines.
+//! Members that keep their slices for long, and members on slow links.
 
 use super::super::assign::FETCHED_BYTES_MAX;
 use super::*;

@@ -114,14 +114,14 @@ fn an_export_rewrites_only_damaged_files() {
 }
 
 #[test]
-fn an_export_that_was_cut_off_leaves_nothing_on_the_medium() {
+fn an_interrupted_export_leaves_nothing_on_the_medium() {
     let medium = tempfile::tempdir().unwrap();
     let name = ExportName::of(&delivery(b"bundle"));
-    let cut_off = || std::fs::write(medium.path().join(format!("{name}.bundle.part")), b"bun");
-    cut_off().unwrap();
+    let interrupt = || std::fs::write(medium.path().join(format!("{name}.bundle.part")), b"bun");
+    interrupt().unwrap();
     forward(medium.path(), outbound(b"bundle", b"bundle")).unwrap();
     assert_eq!(files(medium.path()), [format!("{name}.bundle"), format!("{name}.delivery")]);
-    cut_off().unwrap();
+    interrupt().unwrap();
     clear(medium.path(), &name).unwrap();
     assert!(files(medium.path()).is_empty());
 }

@@ -134,7 +134,7 @@ impl Exchange<'_> {
         if matches!(response.status().as_u16(), 429 | 500 | 502..=504) {
             return Err(self.peer.refusal(response).await);
         }
-        let offset = super::answer::offset(response.headers());
+        let offset = super::response::offset(response.headers());
         Ok(offset.filter(|offset| {
             response.status().is_success() && *offset <= self.delivery.bundle.bytes
         }))

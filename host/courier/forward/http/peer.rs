@@ -6,7 +6,7 @@ use reqwest::{Response, StatusCode};
 
 use super::super::checked::ReadFault;
 use super::super::{ForwardError, ForwardOutcome, Message, printable};
-use super::answer::{self, PROBLEM_BYTES_MAX};
+use super::response::{self, PROBLEM_BYTES_MAX};
 use super::{between, offline};
 use crate::Address;
 use crate::wire::{ACKNOWLEDGEMENT_BYTES_MAX, Delivery};
@@ -75,7 +75,7 @@ impl PeerName<'_> {
             PeerReply::Acknowledgement(bytes) => Ok(ForwardOutcome::Acknowledged(bytes)),
             PeerReply::Arrived(bytes) => {
                 let text = format!("has {bytes} bytes of the bundle, and got another number");
-                Err(ForwardError::Answer { message: self.message(&text) })
+                Err(ForwardError::InvalidResponse { message: self.message(&text) })
             }
         }
     }
@@ -85,20 +85,20 @@ impl PeerName<'_> {
         if !status.is_success() {
             return Err(self.refusal(response).await);
         }
-        let invalid = |reason: &str| ForwardError::Answer {
-            message: self.message(&format!("answers {status}, {reason}")),
+        let invalid = |reason: &str| ForwardError::InvalidResponse {
+            message: self.message(&format!("responds with {status}, {reason}")),
         };
-        match (status, answer::offset(response.headers())) {
+        match (status, response::offset(response.headers())) {
             (StatusCode::NO_CONTENT, Some(offset)) => return Ok(PeerReply::Arrived(offset)),
             (StatusCode::OK | StatusCode::CREATED, _) => {}
-            _ => return Err(invalid("but a node answers 200 or 201")),
+            _ => return Err(invalid("but a node responds with 200 or 201")),
         }
-        let is_page = between::is_page(response.headers());
-        let bytes = answer::read(&mut response, ACKNOWLEDGEMENT_BYTES_MAX)
+        let is_page = intermediary::is_page(response.headers());
+        let bytes = response::read(&mut response, ACKNOWLEDGEMENT_BYTES_MAX)
             .await
             .map_err(|error| self.unreachable(error))?;
         match bytes.len() {
-            _ if is_page => Err(invalid(between::PAGE)),
+            _ if is_page => Err(invalid(intermediary::PAGE)),
             0 => Err(invalid("without an acknowledgement")),
             1..=ACKNOWLEDGEMENT_BYTES_MAX => Ok(PeerReply::Acknowledgement(bytes)),
             _ => Err(invalid("with more bytes than an acknowledgement has")),
@@ -107,21 +107,22 @@ impl PeerName<'_> {
 
     pub async fn refusal(&self, mut response: Response) -> ForwardError {
         let status = response.status();
-        let retry_after = answer::retry_after(response.headers(), SystemTime::now());
+        let retry_after = response::retry_after(response.headers(), SystemTime::now());
         let location = response.headers().get("location").map(|url| {
             let url = String::from_utf8_lossy(url.as_bytes()).into_owned();
             format!(" with a redirect to {url}, which is not followed")
         });
         // The status alone makes it a refusal, even if the reason cannot be read.
-        let bytes = answer::read(&mut response, PROBLEM_BYTES_MAX).await.unwrap_or_default();
-        let answer::RefusalContent { code, text, signed } = answer::problem(&bytes);
+        let bytes = response::read(&mut response, PROBLEM_BYTES_MAX).await.unwrap_or_default();
+        let response::RefusalContent { code, text, signed } = response::problem(&bytes);
         let redirect = location.filter(|_| status.is_redirection()).unwrap_or_default();
         let in_brackets = code.as_deref().map(|code| format!(" ({code})")).unwrap_or_default();
         // A node always gives a code and a reason.
-        let text = text.or_else(|| between::explanation(status).map(str::to_owned));
+        let text = text.or_else(|| intermediary::explanation(status).map(str::to_owned));
         let reason = text.map(|text| format!(": {text}")).unwrap_or_default();
         ForwardError::Refused {
-            message: self.message(&format!("answers {status}{in_brackets}{redirect}{reason}")),
+            message: self
+                .message(&format!("responds with {status}{in_brackets}{redirect}{reason}")),
             status: status.as_u16(),
             code,
             signed,

@@ -1,12 +1,12 @@
 //! Tests of the transport against servers on loopback.
 
-mod answers;
+mod responses;
 
 use std::io::{BufRead, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::mpsc;
 
-use super::answer::PROBLEM_BYTES_MAX;
+use super::response::PROBLEM_BYTES_MAX;
 use super::*;
 use crate::digest::Digest;
 use crate::key::NodeKey;
@@ -244,7 +244,7 @@ fn an_endless_reply_is_not_read_completely() {
         });
         let error = forward(in_memory(address, b"bundle")).unwrap_err();
         assert_eq!(matches!(error, ForwardError::Refused { .. }), is_refusal, "{error}");
-        assert_eq!(matches!(error, ForwardError::Answer { .. }), !is_refusal, "{error}");
+        assert_eq!(matches!(error, ForwardError::InvalidResponse { .. }), !is_refusal, "{error}");
         is_closed.recv().expect("the connection is closed");
     }
 }

@@ -144,7 +144,7 @@ fn a_damaged_bundle_is_detected_and_replaced() {
         (0..3 * READ_BYTES as u32).map(|i| i.wrapping_mul(0x9e37_79b9).to_be_bytes()[0]).collect();
     let digest = stored(&files, &bytes);
     let health = || files.verify(&digest, bytes.len() as u64).unwrap();
-    assert_eq!(health(), Health::Sound);
+    assert_eq!(health(), Health::Intact);
     for at in [0, READ_BYTES, bytes.len() - 1] {
         let mut flipped = bytes.clone();
         flipped[at] ^= 1;
@@ -154,7 +154,7 @@ fn a_damaged_bundle_is_detected_and_replaced() {
     std::fs::write(files.path(&digest), &bytes[1..]).unwrap();
     assert_eq!(health(), Health::Damaged);
     assert_eq!(stored(&files, &bytes), digest);
-    assert_eq!(health(), Health::Sound);
+    assert_eq!(health(), Health::Intact);
     assert_eq!(
         files.verify(&digest, 1).unwrap(),
         Health::Damaged,
@@ -176,7 +176,7 @@ fn a_quarantined_bundle_keeps_its_bytes_and_is_not_opened() {
     assert_eq!(records(&files, &digest), [FIRST]);
     assert!(files.quarantine(&digest).is_err(), "the bundle was moved already");
     stored(&files, b"bundle");
-    assert_eq!((files.verify(&digest, 6).unwrap(), aside.exists()), (Health::Sound, true));
+    assert_eq!((files.verify(&digest, 6).unwrap(), aside.exists()), (Health::Intact, true));
 }
 
 #[test]
@@ -225,6 +225,6 @@ fn a_symbolic_link_is_not_opened_as_a_bundle() {
     assert_eq!(stored(&files, b"bundle"), digest);
     assert_eq!(
         (files.verify(&digest, 6).unwrap(), std::fs::read(&secret).unwrap()),
-        (Health::Sound, b"secret".to_vec())
+        (Health::Intact, b"secret".to_vec())
     );
 }

@@ -32,7 +32,7 @@ fn a_database_that_has_lost_its_latest_changes_is_not_opened() {
         "{error}"
     );
     let report = CourierStore::fsck(&path).unwrap();
-    assert_eq!((report.receipts, report.is_sound()), (2, true), "{report:?}");
+    assert_eq!((report.receipts, report.is_intact()), (2, true), "{report:?}");
 }
 
 /// A sidecar that cannot be read ends the first rebuild in the middle, as a kill would.
@@ -57,7 +57,7 @@ fn an_interrupted_rebuild_is_not_taken_for_a_whole_one() {
     let opened = CourierStore::open(directory.path()).map(|store| store.tally().pending);
     assert!(matches!(opened, Err(CourierStoreError::Damaged { .. })), "{opened:?}");
     let report = CourierStore::fsck(directory.path()).unwrap();
-    assert_eq!((report.receipts, report.is_sound()), (9, true), "{report:?}");
+    assert_eq!((report.receipts, report.is_intact()), (9, true), "{report:?}");
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn fsck_detects_a_missing_record_or_index_entry() {
         );
         drop(store);
         let report = CourierStore::fsck(directory.path()).unwrap();
-        assert_eq!((report.receipts, report.is_sound()), (5, true), "{report:?}");
+        assert_eq!((report.receipts, report.is_intact()), (5, true), "{report:?}");
         assert!(!report.done.is_empty());
     }
 }
@@ -101,7 +101,7 @@ fn a_check_during_changes_finds_only_real_losses() {
     // More records than one group of the scan, of either kind.
     let ids: Vec<ReceiptId> = (0..600).map(|sender| add(sender).id).collect();
     let is_over = AtomicBool::new(false);
-    let (sound, lossy) = std::thread::scope(|scope| {
+    let (intact, lossy) = std::thread::scope(|scope| {
         for thread in 1..4 {
             let (store, is_over, add) = (&store, &is_over, &add);
             scope.spawn(move || {
@@ -123,21 +123,21 @@ fn a_check_during_changes_finds_only_real_losses() {
                 }
             });
         }
-        let sound: Vec<_> = (0..CHECKS).map(|_| store.check(|| false)).collect();
+        let intact: Vec<_> = (0..CHECKS).map(|_| store.check(|| false)).collect();
         // A record that sled lost silently.
         let mut batch = Batch::default();
         batch.remove(keys::receipt(&ids[300]));
         let lossy = store.database.apply(batch).map(|()| store.check(|| false).unwrap());
         is_over.store(true, Ordering::Relaxed);
-        (sound, lossy.unwrap())
+        (intact, lossy.unwrap())
     });
-    for report in sound.into_iter().map(Result::unwrap) {
+    for report in intact.into_iter().map(Result::unwrap) {
         assert!(
-            report.is_sound() && report.done.is_empty() && report.receipts >= 600,
+            report.is_intact() && report.done.is_empty() && report.receipts >= 600,
             "{report:?}"
         );
     }
-    assert!(!lossy.is_sound() && lossy.problems[0].contains("stop the node first"), "{lossy:?}");
+    assert!(!lossy.is_intact() && lossy.problems[0].contains("stop the node first"), "{lossy:?}");
 }
 
 #[test]
@@ -145,15 +145,15 @@ fn a_bundle_that_is_removed_during_a_check_is_no_problem() {
     let directory = tempfile::tempdir().unwrap();
     let store = CourierStore::open(directory.path()).unwrap();
     let missing = receipt(b"bundle", 1, 1_000);
-    for (is_needed, is_sound, problems) in [(false, None, 0), (true, Some(false), 1)] {
+    for (is_needed, is_intact, problems) in [(false, None, 0), (true, Some(false), 1)] {
         let mut report = FsckReport::default();
-        let checked = store.is_sound(
+        let checked = store.is_intact(
             &store.bundles,
             &missing.bundle,
             ("receipt", &missing.id),
             || Ok(is_needed),
             &mut report,
         );
-        assert_eq!((checked.unwrap(), report.problems_count), (is_sound, problems));
+        assert_eq!((checked.unwrap(), report.problems_count), (is_intact, problems));
     }
 }

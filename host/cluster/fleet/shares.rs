@@ -1,5 +1,5 @@
-//! Parts: how many of the recent slices with a quorum each owner got. Without them, owners who work
-//! together could offer many machines that answer at once, get most slices, and lie.
+//! Shares: how many of the recent slices with a quorum each owner got. Without them, owners who
+//! work together could offer many machines that reply at once, get most slices, and lie.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -15,13 +15,13 @@ const FORGET_EVERY: Duration = Duration::from_secs(10);
 const AHEAD: u64 = crate::proof::BATCH_MAX as u64;
 
 #[derive(Default)]
-pub struct OwnerParts {
+pub struct OwnerShares {
     by_owner: HashMap<OwnerName, u64>,
     total: u64,
     halved: Option<Instant>,
 }
 
-impl OwnerParts {
+impl OwnerShares {
     pub fn add(&mut self, owner: &OwnerName, slices: u64) {
         *self.by_owner.entry(owner.clone()).or_default() += slices;
         self.total += slices;
@@ -45,7 +45,7 @@ impl OwnerParts {
     }
 
     /// Returns whether an owner can get more: at most twice an equal part, and one batch.
-    pub fn has_room(&self, owner: &OwnerName, owners: usize) -> bool {
+    pub fn has_capacity(&self, owner: &OwnerName, owners: usize) -> bool {
         let own = self.by_owner.get(owner).copied().unwrap_or_default();
         own <= 2 * self.total / owners.max(1) as u64 + AHEAD
     }

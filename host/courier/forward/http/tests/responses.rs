@@ -1,9 +1,9 @@
-//! Answers without an acknowledgement: refusals of the node, and answers of servers in between.
+//! Responses without an acknowledgement: refusals of the node, and responses of intermediaries.
 
 use super::*;
 
 /// Returns the result of a reply with this status line, these headers, and this body.
-fn answered(head: &str, body: &str) -> Result<ForwardOutcome, ForwardError> {
+fn forward_with_response(head: &str, body: &str) -> Result<ForwardOutcome, ForwardError> {
     let (address, _) = server_with_reply(format!(
         "HTTP/1.1 {head}\r\ncontent-length: {}\r\n\r\n{body}",
         body.len()
@@ -33,42 +33,53 @@ fn a_refusal_has_a_reason_a_pause_and_signed_bytes() {
     for (head, after) in cases {
         let body =
             r#"{"title":"No","detail":"not today","code":"quota_full","refusal":"YnllcyE="}"#;
-        let error = answered(head, body).unwrap_err();
+        let error = forward_with_response(head, body).unwrap_err();
         let ForwardError::Refused { message, status, code, signed, retry_after } = error else {
             panic!("{error}")
         };
         assert_eq!((retry_after, status.to_string().as_str()), (after, &head[..3]), "{head}");
         assert_eq!((code.as_deref(), signed.as_deref()), (Some("quota_full"), Some(&b"byes!"[..])));
         let line = head.split("\r\n").next().unwrap();
-        let end = format!("answers {line} (quota_full): not today");
+        let end = format!("responds with {line} (quota_full): not today");
         assert!(status == 413 || status == 422 || message.as_str().ends_with(&end), "{message}");
     }
 }
 
 #[test]
 fn the_reason_of_a_refusal_is_short_and_printable() {
-    let error = answered("404 Not Found", "{\"detail\":\"\\u001b[2Jgone\\nfor good \u{202e}\"}")
-        .unwrap_err();
+    let error = forward_with_response(
+        "404 Not Found",
+        "{\"detail\":\"\\u001b[2Jgone\\nfor good \u{202e}\"}",
+    )
+    .unwrap_err();
     assert!(
-        error.to_string().ends_with(r"answers 404 Not Found: \u{1b}[2Jgone\nfor good \u{202e}"),
+        error
+            .to_string()
+            .ends_with(r"responds with 404 Not Found: \u{1b}[2Jgone\nfor good \u{202e}"),
         "{error}"
     );
-    let long = answered("404 Not Found", &format!(r#"{{"detail":"{}"}}"#, "\\u0007".repeat(2000)))
-        .unwrap_err();
+    let long = forward_with_response(
+        "404 Not Found",
+        &format!(r#"{{"detail":"{}"}}"#, "\\u0007".repeat(2000)),
+    )
+    .unwrap_err();
     assert!(long.to_string().contains("404") && long.to_string().ends_with('…'), "{long}");
-    let longer =
-        answered("404 Not Found", &format!(r#"{{"detail":"{}"}}"#, "x".repeat(PROBLEM_BYTES_MAX)))
-            .unwrap_err();
+    let longer = forward_with_response(
+        "404 Not Found",
+        &format!(r#"{{"detail":"{}"}}"#, "x".repeat(PROBLEM_BYTES_MAX)),
+    )
+    .unwrap_err();
     assert!(
-        longer.to_string().contains("answers 404 Not Found: another server"),
+        longer.to_string().contains("responds with 404 Not Found: another server"),
         "a longer body is not parsed: {longer}"
     );
-    let nothing = answered("500 Internal Server Error", "<html>oh no</html>").unwrap_err();
-    assert!(nothing.to_string().ends_with("answers 500 Internal Server Error"), "{nothing}");
+    let nothing =
+        forward_with_response("500 Internal Server Error", "<html>oh no</html>").unwrap_err();
+    assert!(nothing.to_string().ends_with("responds with 500 Internal Server Error"), "{nothing}");
 }
 
 #[test]
-fn an_answer_from_between_is_reported_with_its_remedy() {
+fn a_response_of_an_intermediary_is_reported_with_its_remedy() {
     let page = "content-type: text/html\r\nserver: nginx";
     for (status, remedy) in [
         ("200 OK", "this network may ask for a login"),
@@ -84,7 +95,7 @@ fn an_answer_from_between_is_reported_with_its_remedy() {
         ("511 Network Authentication Required", "asks for a login"),
     ] {
         let body = format!("<html>{}</html>", "x".repeat(1_000));
-        let error = answered(&format!("{status}\r\n{page}"), &body).unwrap_err();
+        let error = forward_with_response(&format!("{status}\r\n{page}"), &body).unwrap_err();
         let text = error.to_string();
         assert!(text.contains(&status[..3]) && text.contains(remedy), "{text}");
         assert!(!text.ends_with('…'), "the remedy is complete: {text}");
@@ -103,7 +114,8 @@ fn a_redirect_is_not_followed() {
         "308 Permanent Redirect",
     ] {
         let error =
-            answered(&format!("{status}\r\nlocation: http://{elsewhere}/"), "").unwrap_err();
+            forward_with_response(&format!("{status}\r\nlocation: http://{elsewhere}/"), "")
+                .unwrap_err();
         assert!(matches!(error, ForwardError::Refused { signed: None, .. }), "{error}");
         assert!(error.to_string().contains(&elsewhere.to_string()), "{error}");
     }
@@ -119,17 +131,21 @@ fn a_success_without_an_acknowledgement_is_an_error() {
         ("206 Partial Content", "ack"),
         ("200 OK", &"x".repeat(ACKNOWLEDGEMENT_BYTES_MAX + 1)),
     ] {
-        let error = answered(head, body).unwrap_err();
+        let error = forward_with_response(head, body).unwrap_err();
         assert!(
-            matches!(error, ForwardError::Answer { .. }) && error.to_string().contains(head),
+            matches!(error, ForwardError::InvalidResponse { .. })
+                && error.to_string().contains(head),
             "{error}"
         );
     }
     let (address, _) = server_with_reply("HTTP/1.1 204 No Content\r\n\r\n");
-    assert!(matches!(forward(in_memory(address, b"bundle")), Err(ForwardError::Answer { .. })));
+    assert!(matches!(
+        forward(in_memory(address, b"bundle")),
+        Err(ForwardError::InvalidResponse { .. })
+    ));
     let longest = "x".repeat(ACKNOWLEDGEMENT_BYTES_MAX);
     assert_eq!(
-        answered("200 OK", &longest),
+        forward_with_response("200 OK", &longest),
         Ok(ForwardOutcome::Acknowledged(longest.clone().into()))
     );
 }

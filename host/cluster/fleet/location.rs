@@ -1,4 +1,4 @@
-//! Place: where the runs of a slice are at this moment.
+//! Location: where the runs of a slice are at this moment.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,7 +10,7 @@ use super::{FleetState, Wanted};
 use crate::message::MemberId;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum FleetPlace {
+pub enum RunLocation {
     /// The run waits. `able` members may have it, and `failed` have failed with it.
     Waits {
         able: usize,
@@ -22,7 +22,7 @@ pub enum FleetPlace {
     },
 }
 
-impl fmt::Display for FleetPlace {
+impl fmt::Display for RunLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Waits { able, failed } => {
@@ -68,18 +68,18 @@ impl<R: Wanted + Clone> FleetState<R> {
         queues.into_values().collect()
     }
 
-    /// Returns the places of all runs that `is_meant` accepts.
-    pub fn places(&self, is_meant: impl Fn(&R) -> bool, now: Instant) -> Vec<FleetPlace> {
+    /// Returns the locations of all runs that `is_meant` accepts.
+    pub fn locations(&self, is_meant: impl Fn(&R) -> bool, now: Instant) -> Vec<RunLocation> {
         let waiting = self.waiting.values().flatten().filter(|waiting| is_meant(&waiting.run));
         let waits = waiting.map(|run| {
             let able = self.able_members(run).count();
-            FleetPlace::Waits { able, failed: run.failed_at.len() }
+            RunLocation::Waits { able, failed: run.failed_at.len() }
         });
         let sent = self.sent.values().filter(|sent| {
             let mut runs = sent.runs.iter().flatten();
             runs.any(|waiting| is_meant(&waiting.run))
         });
-        let at = sent.map(|sent| FleetPlace::At {
+        let at = sent.map(|sent| RunLocation::At {
             member: sent.member.clone(),
             time: now.saturating_duration_since(sent.sent),
         });

@@ -1,5 +1,5 @@
-//! Answers of servers between this node and its peer, such as proxies and login pages. None counts
-//! as delivered. The message says who probably answers, and what to do.
+//! Responses of HTTP intermediaries, such as proxies and login pages. None counts
+//! as delivered. The message says which server probably responds, and what to do.
 
 use reqwest::StatusCode;
 use reqwest::header::{CONTENT_TYPE, HeaderMap};
@@ -15,7 +15,7 @@ pub fn is_page(headers: &HeaderMap) -> bool {
     ["text/html", "application/xhtml+xml"].iter().any(|page| kind.eq_ignore_ascii_case(page))
 }
 
-/// Explains a refusal that does not have the form of a node's. Returns `None` if the status says
+/// Explains a refusal that does not have the format of a node's. Returns `None` if the status says
 /// enough.
 pub fn explanation(status: StatusCode) -> Option<&'static str> {
     Some(match status.as_u16() {
@@ -23,17 +23,17 @@ pub fn explanation(status: StatusCode) -> Option<&'static str> {
             "this network may ask for a login; if the peer has moved, set its new address with \
             `node compute courier peer add`"
         }
-        400 => "another server answers; its address may need `https://`",
+        400 => "another server responds; its address may need `https://`",
         401 | 407 | 511 => {
             "a proxy or this network asks for a login, which a node does not have; let deliveries \
             pass without one"
         }
         403..=405 => {
-            "another server answers, or a proxy does not pass this request to the node; check the \
+            "another server responds, or a proxy does not pass this request to the node; check the \
             peer's address"
         }
         408 => {
-            "a proxy before the node waits too short for a slow line; raise its time limit (nginx: \
+            "a proxy before the node waits too short for a slow link; raise its time limit (nginx: \
             `client_body_timeout`)"
         }
         413 => {
@@ -41,11 +41,11 @@ pub fn explanation(status: StatusCode) -> Option<&'static str> {
             `client_max_body_size`)"
         }
         502 | 503 => {
-            "a proxy answers and does not reach the node behind it; start the node, or correct its \
+            "a proxy responds and does not reach the node behind it; start the node, or correct its \
             address in the proxy's settings"
         }
         504 => {
-            "a proxy got no answer from the node behind it in time; check the node, or raise the \
+            "a proxy got no response from the node behind it in time; check the node, or raise the \
             proxy's time limit (nginx: `proxy_read_timeout`)"
         }
         _ => return None,

@@ -1,11 +1,11 @@
-//! `Turns`: a queue for each owner, from which entries leave in turn. So an owner with few entries
+//! `RoundRobin`: a queue for each owner, served round-robin. So an owner with few entries
 //! does not wait behind one with many.
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
 
 #[derive(Clone)]
-pub struct Turns<K, T> {
+pub struct RoundRobin<K, T> {
     /// The queue of each owner that has entries.
     queues: HashMap<K, OwnerQueue<T>>,
     /// The same owners, in the order of their turns.
@@ -17,18 +17,18 @@ pub struct Turns<K, T> {
 
 #[derive(Clone)]
 struct OwnerQueue<T> {
-    /// Position of the owner in [`Turns::order`].
+    /// Position of the owner in [`RoundRobin::order`].
     turn: u64,
     entries: BTreeMap<u64, T>,
 }
 
-impl<K, T> Default for Turns<K, T> {
+impl<K, T> Default for RoundRobin<K, T> {
     fn default() -> Self {
         Self { queues: HashMap::new(), order: BTreeMap::new(), next: 0, len: 0 }
     }
 }
 
-impl<K: Clone + Eq + Hash, T> Turns<K, T> {
+impl<K: Clone + Eq + Hash, T> RoundRobin<K, T> {
     pub const fn len(&self) -> usize {
         self.len
     }
@@ -102,33 +102,33 @@ impl<K: Clone + Eq + Hash, T> Turns<K, T> {
 mod tests {
     use super::*;
 
-    fn pop_first(turns: &mut Turns<&str, ()>) -> Option<u64> {
-        let owner = *turns.owners().next()?;
-        turns.pop(&owner).map(|(number, ())| number)
+    fn pop_first(queues: &mut RoundRobin<&str, ()>) -> Option<u64> {
+        let owner = *queues.owners().next()?;
+        queues.pop(&owner).map(|(number, ())| number)
     }
 
     #[test]
-    fn owners_take_turns() {
-        let mut turns = Turns::default();
-        (0..4).for_each(|number| turns.push(&"anna", number, ()));
-        (10..13).for_each(|number| turns.push(&"bob", number, ()));
-        assert_eq!((pop_first(&mut turns), turns.len()), (Some(0), 6));
-        turns.push(&"carol", 20, ());
-        assert_eq!(turns.remove(&"bob", 11), Some(()));
-        assert_eq!(turns.remove(&"bob", 11), None);
+    fn owners_are_served_round_robin() {
+        let mut queues = RoundRobin::default();
+        (0..4).for_each(|number| queues.push(&"anna", number, ()));
+        (10..13).for_each(|number| queues.push(&"bob", number, ()));
+        assert_eq!((pop_first(&mut queues), queues.len()), (Some(0), 6));
+        queues.push(&"carol", 20, ());
+        assert_eq!(queues.remove(&"bob", 11), Some(()));
+        assert_eq!(queues.remove(&"bob", 11), None);
         // Out of turn.
-        assert_eq!(turns.pop(&"anna"), Some((1, ())));
-        let rest: Vec<u64> = std::iter::from_fn(|| pop_first(&mut turns)).collect();
+        assert_eq!(queues.pop(&"anna"), Some((1, ())));
+        let rest: Vec<u64> = std::iter::from_fn(|| pop_first(&mut queues)).collect();
         assert_eq!(rest, [10, 20, 2, 12, 3]);
-        assert_eq!((turns.len(), turns.queues.len(), turns.order.len()), (0, 0, 0));
+        assert_eq!((queues.len(), queues.queues.len(), queues.order.len()), (0, 0, 0));
     }
 
     #[test]
     fn an_entry_that_returns_gets_its_old_position() {
-        let mut turns = Turns::default();
-        (0..3).for_each(|number| turns.push(&"anna", number, ()));
-        let (first, ()) = turns.pop(&"anna").unwrap();
-        turns.push(&"anna", first, ());
-        assert_eq!(turns.pop(&"anna"), Some((first, ())));
+        let mut queues = RoundRobin::default();
+        (0..3).for_each(|number| queues.push(&"anna", number, ()));
+        let (first, ()) = queues.pop(&"anna").unwrap();
+        queues.push(&"anna", first, ());
+        assert_eq!(queues.pop(&"anna"), Some((first, ())));
     }
 }

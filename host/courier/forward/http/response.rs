@@ -1,4 +1,4 @@
-//! Parsing of HTTP replies.
+//! Parsing of HTTP responses.
 
 use std::time::{Duration, SystemTime};
 
@@ -46,7 +46,7 @@ pub fn offset(headers: &HeaderMap) -> Option<u64> {
     headers.get("upload-offset")?.to_str().ok()?.parse().ok()
 }
 
-/// The relevant fields of RFC 9457, and the extension member of a node.
+/// The relevant fields of RFC 9457, and the extension field of a node.
 #[derive(Default, serde::Deserialize)]
 #[serde(default)]
 struct ProblemFields {

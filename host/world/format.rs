@@ -1,17 +1,18 @@
-//! Form of a received module: binary, text, or another file type that is recognised by its first
+//! Format of a received module: binary, text, or another file type that is recognised by its first
 //! bytes.
 
 use super::component::COMPONENT_PREAMBLE;
 
-/// Maximum length of a module in text form. Text is about four times as long as the binary form.
+/// Maximum length of a module in text format. Text is about four times as long as the binary
+/// format.
 pub const TEXT_BYTES_MAX: u64 = 16 << 20;
 
 /// First bytes of a binary module: the magic number and the version of the format.
 const PREAMBLE: &[u8] = b"\0asm\x01\0\0\0";
 
-/// The form of a module.
+/// The format of a module.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ModuleForm {
+pub enum ModuleFormat {
     /// The binary format, which begins with `\0asm`.
     Binary,
     /// The text format, which begins with a parenthesis.
@@ -24,7 +25,7 @@ pub enum ModuleForm {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotAModule {
     /// The file has no bytes, or only white space.
-    #[error("the file is empty; a module in binary or text form is expected")]
+    #[error("the file is empty; a module in binary or text format is expected")]
     Empty,
     /// The file has only this many bytes of a module's header.
     #[error(
@@ -42,19 +43,19 @@ pub enum NotAModule {
     },
     /// The file has unknown first bytes.
     #[error(
-        "the file is not WebAssembly: the binary form begins with `\\0asm`, and the text form with \
+        "the file is not WebAssembly: the binary format begins with `\\0asm`, and the text format with \
         `(module`; build the module for wasm32-unknown-unknown"
     )]
     Unknown,
     /// The text has this many bytes, which is more than the maximum.
     #[error(
         "the text of the module has {0} bytes; the maximum is {TEXT_BYTES_MAX}; convert it to the \
-        binary form (`wat2wasm`)"
+        binary format (`wat2wasm`)"
     )]
     TextTooLarge(usize),
     /// Parsing the text exceeded this limit of the child process.
     #[error(
-        "reading the text of the module took more than {0}; convert it to the binary form \
+        "reading the text of the module took more than {0}; convert it to the binary format \
         (`wat2wasm`)"
     )]
     TextLimit(String),
@@ -79,11 +80,11 @@ const KNOWN: &[FormatHint] = &[
     (b"BZh", "data compressed with bzip2", DECOMPRESS),
     (b"\x04\x22\x4d\x18", "data compressed with lz4", DECOMPRESS),
     (b"7z\xbc\xaf\x27\x1c", "a 7z archive", "extract the module first"),
-    (b"\x7fELF", "a program or library for one processor (ELF)", BUILD),
-    (b"\xfe\xed\xfa\xce", "a program or library for one processor (Mach-O)", BUILD),
-    (b"\xfe\xed\xfa\xcf", "a program or library for one processor (Mach-O)", BUILD),
-    (b"\xce\xfa\xed\xfe", "a program or library for one processor (Mach-O)", BUILD),
-    (b"\xcf\xfa\xed\xfe", "a program or library for one processor (Mach-O)", BUILD),
+    (b"\x7fELF", "a native program or library (ELF)", BUILD),
+    (b"\xfe\xed\xfa\xce", "a native program or library (Mach-O)", BUILD),
+    (b"\xfe\xed\xfa\xcf", "a native program or library (Mach-O)", BUILD),
+    (b"\xce\xfa\xed\xfe", "a native program or library (Mach-O)", BUILD),
+    (b"\xcf\xfa\xed\xfe", "a native program or library (Mach-O)", BUILD),
     (b"\xca\xfe\xba\xbe", "a Mach-O or Java program", BUILD),
     (b"MZ", "a program or library for Windows", BUILD),
     (b"BC\xc0\xde", "LLVM bitcode", "link it with wasm-ld"),
@@ -94,7 +95,7 @@ const KNOWN: &[FormatHint] = &[
         "fetch the file with `git lfs pull`",
     ),
     (b"%PDF", "a PDF document", FETCH),
-    (b"\x89PNG", "a picture", FETCH),
+    (b"\x89PNG", "an image", FETCH),
     (b"SQLite format 3\0", "a database", FETCH),
     (b"#!", "a script", BUILD),
     (b"AGFzbQ", "a module in base64", "decode it first (`base64 -d`)"),
@@ -116,14 +117,14 @@ const TAR: (usize, &[u8]) = (257, b"ustar");
 /// UTF-8 byte order mark, which some editors write.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
-/// Returns the form of a module, from its first bytes. The time is linear in the length, even for
+/// Returns the format of a module, from its first bytes. The time is linear in the length, even for
 /// hostile bytes.
 ///
 /// # Errors
 ///
 /// [`NotAModule`] if the bytes are empty or begin like another type of file. Other bytes can still
 /// be no module.
-pub fn form_of(bytes: &[u8]) -> Result<ModuleForm, NotAModule> {
+pub fn format_of(bytes: &[u8]) -> Result<ModuleFormat, NotAModule> {
     if bytes.is_empty() {
         return Err(NotAModule::Empty);
     }
@@ -131,12 +132,12 @@ pub fn form_of(bytes: &[u8]) -> Result<ModuleForm, NotAModule> {
         return Err(NotAModule::CutOff(bytes.len()));
     }
     if bytes.starts_with(COMPONENT_PREAMBLE) {
-        return Ok(ModuleForm::Component);
+        return Ok(ModuleFormat::Component);
     }
     if bytes.starts_with(&PREAMBLE[..4]) {
-        return Ok(ModuleForm::Binary);
+        return Ok(ModuleFormat::Binary);
     }
-    let text = without_mark(bytes).trim_ascii_start();
+    let text = without_bom(bytes).trim_ascii_start();
     let known = |(magic, ..): &&FormatHint| bytes.starts_with(magic) || text.starts_with(magic);
     if let Some((_, what, remedy)) = KNOWN.iter().find(known) {
         return Err(NotAModule::Known { what, remedy });
@@ -152,13 +153,13 @@ pub fn form_of(bytes: &[u8]) -> Result<ModuleForm, NotAModule> {
     }
     match begins_text(text) {
         true if bytes.len() as u64 > TEXT_BYTES_MAX => Err(NotAModule::TextTooLarge(bytes.len())),
-        true => Ok(ModuleForm::Text),
+        true => Ok(ModuleFormat::Text),
         false => Err(NotAModule::Unknown),
     }
 }
 
 /// Returns the text without its byte order mark.
-pub fn without_mark(bytes: &[u8]) -> &[u8] {
+pub fn without_bom(bytes: &[u8]) -> &[u8] {
     bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes)
 }
 
@@ -179,7 +180,7 @@ mod tests {
     fn other_files_are_recognised_by_their_first_bytes() {
         for (magic, what, remedy) in KNOWN {
             let bytes = [magic, &b" and more"[..]].concat();
-            assert_eq!(form_of(&bytes), Err(NotAModule::Known { what, remedy }), "{what}");
+            assert_eq!(format_of(&bytes), Err(NotAModule::Known { what, remedy }), "{what}");
         }
         let mut tar = vec![b'x'; 512];
         tar[257..262].copy_from_slice(b"ustar");
@@ -191,31 +192,31 @@ mod tests {
             (b"\n  <!DOCTYPE html>", "HTML"),
             (b"\xef\xbb\xbf{\"message\": \"Not Found\"}", "JSON"),
             (&tar, "tar"),
-            (b"fn main() {}", "the text form with"),
-            (b";; only a comment", "the text form with"),
-            (b"\0\0\0\0", "the text form with"),
-            (b"\xde\xad\xbe\xef", "the text form with"),
+            (b"fn main() {}", "the text format with"),
+            (b";; only a comment", "the text format with"),
+            (b"\0\0\0\0", "the text format with"),
+            (b"\xde\xad\xbe\xef", "the text format with"),
         ] {
-            let error = form_of(bytes).unwrap_err().to_string();
+            let error = format_of(bytes).unwrap_err().to_string();
             assert!(error.contains(expected), "{bytes:?}: {error}");
         }
     }
 
     #[test]
-    fn each_form_of_a_module_is_recognised() {
+    fn each_format_of_a_module_is_recognised() {
         for text in [
             "(module)",
             " \n;; a comment\n  ;; another\n(module)",
             "(; one ;) (module)",
             "\u{feff}(module)",
         ] {
-            assert_eq!(form_of(text.as_bytes()), Ok(ModuleForm::Text), "{text}");
+            assert_eq!(format_of(text.as_bytes()), Ok(ModuleFormat::Text), "{text}");
         }
-        assert_eq!(form_of(PREAMBLE), Ok(ModuleForm::Binary));
+        assert_eq!(format_of(PREAMBLE), Ok(ModuleFormat::Binary));
         // A later version of the format: the gate refuses it.
-        assert_eq!(form_of(b"\0asm\x02\0\0\0"), Ok(ModuleForm::Binary));
-        assert_eq!(form_of(COMPONENT_PREAMBLE), Ok(ModuleForm::Component));
+        assert_eq!(format_of(b"\0asm\x02\0\0\0"), Ok(ModuleFormat::Binary));
+        assert_eq!(format_of(COMPONENT_PREAMBLE), Ok(ModuleFormat::Component));
         let large = vec![b'('; TEXT_BYTES_MAX as usize + 1];
-        assert_eq!(form_of(&large), Err(NotAModule::TextTooLarge(large.len())));
+        assert_eq!(format_of(&large), Err(NotAModule::TextTooLarge(large.len())));
     }
 }

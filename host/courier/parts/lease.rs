@@ -1,4 +1,4 @@
-//! Turns: only one request at a time uses a partial bundle. The latest one wins, because a carrier
+//! Leases: only one request at a time uses a partial bundle. The latest one wins, because a carrier
 //! sends it when it has given up the connection of the former one.
 
 use std::collections::HashMap;
@@ -17,31 +17,31 @@ const TAKE_OVER_MAX: Duration = Duration::from_secs(5);
 type BundlesInUse = HashMap<PartialId, watch::Sender<bool>>;
 
 #[derive(Default)]
-pub struct PartialTurns(Arc<Mutex<BundlesInUse>>);
+pub struct PartialLeases(Arc<Mutex<BundlesInUse>>);
 
 /// Permission to use a partial bundle, until this value is dropped.
-pub struct PartialTurn {
+pub struct PartialLease {
     id: PartialId,
     in_use: Arc<Mutex<BundlesInUse>>,
     superseded: watch::Receiver<bool>,
 }
 
-impl PartialTurns {
+impl PartialLeases {
     /// Returns `None` if another request uses the bundle.
-    pub fn try_take(&self, id: &PartialId) -> Option<PartialTurn> {
+    pub fn try_take(&self, id: &PartialId) -> Option<PartialLease> {
         self.take_or_wait(id).ok()
     }
 
     /// Ends the request that uses the bundle, and waits for it. Returns `None` if that takes too
     /// long.
-    pub async fn take(&self, id: PartialId) -> Option<PartialTurn> {
+    pub async fn take(&self, id: PartialId) -> Option<PartialLease> {
         let take = async {
             loop {
                 match self.take_or_wait(&id) {
-                    Ok(turn) => return turn,
+                    Ok(lease) => return lease,
                     Err(former) => {
                         former.send_replace(true);
-                        // The last receiver is that of the former turn.
+                        // The last receiver is that of the former lease.
                         former.closed().await;
                     }
                 }
@@ -50,30 +50,30 @@ impl PartialTurns {
         tokio::time::timeout(TAKE_OVER_MAX, take).await.ok()
     }
 
-    fn take_or_wait(&self, id: &PartialId) -> Result<PartialTurn, watch::Sender<bool>> {
+    fn take_or_wait(&self, id: &PartialId) -> Result<PartialLease, watch::Sender<bool>> {
         let mut in_use = self.0.lock();
         if let Some(former) = in_use.get(id) {
             return Err(former.clone());
         }
         let (supersede, superseded) = watch::channel(false);
         in_use.insert(id.clone(), supersede);
-        Ok(PartialTurn { id: id.clone(), in_use: self.0.clone(), superseded })
+        Ok(PartialLease { id: id.clone(), in_use: self.0.clone(), superseded })
     }
 }
 
-impl PartialTurn {
+impl PartialLease {
     pub const fn id(&self) -> &PartialId {
         &self.id
     }
 
-    /// Completes when another request waits for this turn.
+    /// Completes when another request waits for this lease.
     pub fn superseded(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut superseded = self.superseded.clone();
         async move { drop(superseded.wait_for(|superseded| *superseded).await) }
     }
 }
 
-impl Drop for PartialTurn {
+impl Drop for PartialLease {
     fn drop(&mut self) {
         self.in_use.lock().remove(&self.id);
     }
@@ -104,18 +104,18 @@ mod tests {
     fn the_latest_request_takes_over_a_partial_bundle() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
         runtime.block_on(async {
-            let turns = PartialTurns::default();
-            let first = turns.take(id(1)).await.unwrap();
-            assert!(turns.try_take(&id(1)).is_none());
-            assert!(turns.try_take(&id(2)).is_some(), "another bundle is free");
+            let leases = PartialLeases::default();
+            let first = leases.take(id(1)).await.unwrap();
+            assert!(leases.try_take(&id(1)).is_none());
+            assert!(leases.try_take(&id(2)).is_some(), "another bundle is free");
             let end_first = async {
                 first.superseded().await;
                 drop(first);
             };
-            let (second, ()) = tokio::join!(turns.take(id(1)), end_first);
-            assert!(turns.try_take(&id(1)).is_none());
+            let (second, ()) = tokio::join!(leases.take(id(1)), end_first);
+            assert!(leases.try_take(&id(1)).is_none());
             drop(second.unwrap());
-            assert!(turns.try_take(&id(1)).is_some());
+            assert!(leases.try_take(&id(1)).is_some());
         });
     }
 }

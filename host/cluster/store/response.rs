@@ -1,4 +1,4 @@
-//! Answers of an S3 server that are no success: what is wrong, and what to do. "Error responses"
+//! Error responses of an S3 server: what is wrong, and what to do. "Error responses"
 //! and "Request redirection" in the documentation of S3 have the codes.
 
 use std::time::Duration;
@@ -10,7 +10,7 @@ use rusty_s3::Bucket;
 
 use crate::base::time::unix_ms;
 
-/// Longest text of an answer that is read. Those of S3 have some hundred bytes.
+/// Longest text of a response that is read. Those of S3 have some hundred bytes.
 const TEXT_BYTES_MAX: usize = 16 << 10;
 
 /// Difference between two clocks from which on S3 refuses signatures.
@@ -34,7 +34,7 @@ pub enum StoreFailure {
     Credentials(String),
     #[error("the bucket does not exist")]
     NoBucket,
-    #[error("the store answers with {0}")]
+    #[error("the store responds with {0}")]
     Other(String),
     #[error("the store has accepted it, but does not have it")]
     Lost,
@@ -49,18 +49,18 @@ impl From<reqwest::Error> for StoreFailure {
     }
 }
 
-/// An answer without success.
-pub struct S3Answer {
+/// An error response.
+pub struct S3Response {
     status: u16,
     headers: HeaderMap,
     text: String,
 }
 
-impl S3Answer {
+impl S3Response {
     pub async fn read(response: Response) -> Self {
         let (status, headers) = (response.status().as_u16(), response.headers().clone());
         let (mut pieces, mut text) = (response.bytes_stream(), Vec::new());
-        // Half an answer can still have the code.
+        // Half a response can still have the code.
         while let Some(Ok(piece)) = pieces.next().await
             && text.len() < TEXT_BYTES_MAX
         {
@@ -70,7 +70,7 @@ impl S3Answer {
         Self { status, headers, text: String::from_utf8_lossy(&text).into_owned() }
     }
 
-    /// Returns the text of an element. The answers have no attributes, and no element twice.
+    /// Returns the text of an element. The responses have no attributes, and no element twice.
     fn element(&self, name: &str) -> Option<&str> {
         let (_, rest) = self.text.split_once(&format!("<{name}>"))?;
         rest.split_once("</").map(|(text, _)| text.trim())

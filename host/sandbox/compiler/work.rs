@@ -1,4 +1,4 @@
-//! Work of the compiler: turns a module in text or binary form into native code, or into the
+//! Work of the compiler: turns a module in text or binary format into native code, or into the
 //! reasons why it cannot.
 
 use std::borrow::Cow;
@@ -8,13 +8,13 @@ use super::code_bytes_max;
 use super::pipe::{ChildFrame, CompileStage, PrepareGoal};
 use crate::engine::CompileEngine;
 use crate::error::SandboxError;
-use crate::text::binary_form;
+use crate::text::to_binary;
 use compute_meter as meter;
-use compute_world::form::{ModuleForm, NotAModule, form_of};
+use compute_world::format::{ModuleFormat, NotAModule, format_of};
 use compute_world::gate::{Admitted, GateLimits, GateReport, LongestFunction};
 
-/// Works on `bytes` up to `goal`, and passes each frame of the answer to `send`.
-pub fn answer(
+/// Works on `bytes` up to `goal`, and passes each frame of the response to `send`.
+pub fn respond(
     engine: &CompileEngine,
     goal: PrepareGoal,
     limits: &GateLimits,
@@ -22,14 +22,14 @@ pub fn answer(
     mut send: impl FnMut(ChildFrame) -> io::Result<()>,
 ) -> io::Result<()> {
     send(ChildFrame::Stage(CompileStage::Text))?;
-    let binary = match binary_form(bytes) {
+    let binary = match to_binary(bytes) {
         Ok(binary) => binary,
         Err(NotAModule::Text(message)) => return send(ChildFrame::NotText(message)),
         Err(error) => return send(ChildFrame::NotText(error.to_string())),
     };
     // Text can also stand for a component or for other bytes, which the gate refuses.
     if let Cow::Owned(binary) = &binary
-        && form_of(binary) == Ok(ModuleForm::Binary)
+        && format_of(binary) == Ok(ModuleFormat::Binary)
     {
         send(ChildFrame::Binary(binary.clone()))?;
     }

@@ -1,4 +1,4 @@
-//! The owners of a cluster that a node hears, and the part of each in its attention.
+//! Active owners of a cluster: the subscription of each, and the rate limit of its heartbeats.
 
 use std::collections::HashMap;
 
@@ -6,36 +6,36 @@ use tokio::task::JoinSet;
 
 use crate::job::OwnerName;
 
-/// Beats of one owner that are heard in a second. Each member sends one every two seconds, and one
-/// for each node that starts.
+/// Heartbeats of one owner that are accepted in a second. Each member sends one every two seconds,
+/// and one for each node that starts.
 const BEATS_MAX: u32 = 2_000;
 
-/// The owners whose members a node hears. Each has a subscription of its own for its reports, so if
-/// one owner sends too many, the client library drops only that owner's.
+/// The owners whose members send heartbeats. Each has a subscription of its own for its reports, so
+/// if one owner sends too many, the client library drops only that owner's.
 #[derive(Default)]
-pub struct HeardOwners(HashMap<OwnerName, HeardOwner>);
+pub struct ActiveOwners(HashMap<OwnerName, ActiveOwner>);
 
 #[derive(Default)]
-struct HeardOwner {
+struct ActiveOwner {
     /// Beats since the last check.
     heartbeats: u32,
     /// The task that takes the reports. It ends when this is dropped.
     reports: JoinSet<()>,
 }
 
-impl HeardOwners {
-    /// Returns whether a heartbeat of `owner` is heard.
+impl ActiveOwners {
+    /// Returns whether a heartbeat of `owner` is accepted.
     pub fn count_beat(&mut self, owner: &OwnerName) -> bool {
-        let heard = self.0.entry(owner.clone()).or_default();
-        heard.heartbeats += 1;
-        if heard.heartbeats == BEATS_MAX {
+        let active = self.0.entry(owner.clone()).or_default();
+        active.heartbeats += 1;
+        if active.heartbeats == BEATS_MAX {
             tracing::warn!(%owner, "an owner's members send more than {BEATS_MAX} heartbeats a second");
         }
-        heard.heartbeats < BEATS_MAX
+        active.heartbeats < BEATS_MAX
     }
 
     pub fn has_reports(&self, owner: &OwnerName) -> bool {
-        self.0.get(owner).is_some_and(|heard| !heard.reports.is_empty())
+        self.0.get(owner).is_some_and(|active| !active.reports.is_empty())
     }
 
     /// Spawns the task that takes the reports of `owner`.
@@ -50,8 +50,9 @@ impl HeardOwners {
 
     /// Forgets the owners that have sent no heartbeat since the last check and that have no member.
     pub fn check(&mut self, has_member: impl Fn(&OwnerName) -> bool) {
-        self.0
-            .retain(|owner, heard| std::mem::take(&mut heard.heartbeats) > 0 || has_member(owner));
+        self.0.retain(|owner, active| {
+            std::mem::take(&mut active.heartbeats) > 0 || has_member(owner)
+        });
     }
 }
 
@@ -60,9 +61,9 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_owner_is_heard_up_to_its_part() {
+    async fn heartbeats_of_an_owner_are_rate_limited() {
         let (mut owners, [anna, bob]) =
-            (HeardOwners::default(), ["anna", "bob"].map(|owner| owner.parse().unwrap()));
+            (ActiveOwners::default(), ["anna", "bob"].map(|owner| owner.parse().unwrap()));
         let heartbeats = (0..2 * BEATS_MAX).filter(|_| owners.count_beat(&anna)).count();
         assert_eq!(heartbeats as u32, BEATS_MAX - 1);
         assert!(owners.count_beat(&bob));

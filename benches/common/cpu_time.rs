@@ -1,10 +1,10 @@
-//! Processor time of a command, and of processes that it waits for; workers are none of these.
-//! Other programs change it less than the time on the clock.
+//! CPU time of a command, and of processes that it waits for; workers are none of these.
+//! Other programs change it less than wall-clock time.
 
 use std::process::{Command, Stdio};
 
-/// Runs the command, and returns its processor time in milliseconds; `None` if it is not installed.
-pub fn processor_time(command: &mut Command) -> Option<f64> {
+/// Runs the command, and returns its CPU time in milliseconds; `None` if it is not installed.
+pub fn cpu_time(command: &mut Command) -> Option<f64> {
     let before = of_children();
     let status = command.stdout(Stdio::null()).stderr(Stdio::null()).status().ok()?;
     assert!(status.success(), "{command:?}");
@@ -22,7 +22,7 @@ fn of_children() -> f64 {
     parts.iter().map(|time| time.tv_sec as f64 * 1e3 + time.tv_usec as f64 / 1e3).sum()
 }
 
-/// Returns the medians of commands that run in turns.
+/// Returns the medians of commands that run interleaved.
 pub fn medians<const N: usize>(
     runs: usize,
     mut commands: [&mut dyn FnMut() -> Option<f64>; N],
