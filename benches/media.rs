@@ -21,7 +21,7 @@ const PHOTOGRAPHS: usize = 200;
 /// A job: its name, and the arguments for the node, ImageMagick and libvips.
 struct Job {
     name: &'static str,
-    media: &'static str,
+    options: &'static str,
     magick: &'static [&'static str],
     vips: &'static [&'static str],
 }
@@ -29,19 +29,19 @@ struct Job {
 const JOBS: [Job; 3] = [
     Job {
         name: "to a JPEG of 800 pixels",
-        media: "jpg+800",
+        options: "jpg+800",
         magick: &["-resize", "800", "-quality", "80", "jpg:/dev/null"],
         vips: &["--size", "800x", "-o", "/tmp/%s-bench.jpg[Q=80]"],
     },
     Job {
         name: "to a WebP of 800 pixels",
-        media: "webp+800",
+        options: "webp+800",
         magick: &["-resize", "800", "-quality", "80", "webp:/dev/null"],
         vips: &["--size", "800x", "-o", "/tmp/%s-bench.webp[Q=80]"],
     },
     Job {
         name: "to a JPEG of the same size",
-        media: "jpg",
+        options: "jpg",
         magick: &["-quality", "80", "jpg:/dev/null"],
         vips: &["--size", "4242x", "-o", "/tmp/%s-bench.jpg[Q=80]"],
     },
@@ -58,10 +58,10 @@ fn main() {
     println!("An image of 12 megapixels, {} KB:\n", image.len() / 1000);
     println!("| job | node | ImageMagick | libvips | over ImageMagick | over libvips |");
     println!("|---|---|---|---|---|---|");
-    for Job { name, media, magick, vips } in JOBS {
+    for Job { name, options, magick, vips } in JOBS {
         let mut times = [vec![], vec![], vec![]];
         for _ in 0..runs {
-            times[0].push(Some(convert(&node, media, &image).0));
+            times[0].push(Some(convert(&node, options, &image).0));
             times[1].push(program("convert", &[file.to_str().unwrap()], magick));
             times[2].push(program("vipsthumbnail", &[file.to_str().unwrap()], vips));
         }
@@ -235,7 +235,7 @@ fn print_pair(name: &str, times: [Vec<Option<f64>>; 2]) {
 
 /// Converts an image, and returns the time in milliseconds and the new image.
 fn convert(node: &TestNode, to: &str, image: &[u8]) -> (f64, Vec<u8>) {
-    let line = format!("POST /v1/slices?workload=media&no_cache=true&arg={to}");
+    let line = format!("POST /v1/slices?workload=image&no_cache=true&arg={to}");
     let began = Instant::now();
     let response = node.request(&line, &[("accept", "image/*")], image);
     let time = began.elapsed().as_secs_f64() * 1000.0;
@@ -246,7 +246,7 @@ fn convert(node: &TestNode, to: &str, image: &[u8]) -> (f64, Vec<u8>) {
 /// Runs jobs until the node has compiled the converter with the optimising compiler.
 fn wait_for_optimised_code(node: &TestNode, image: &[u8]) {
     loop {
-        let line = "POST /v1/slices?workload=media&no_cache=true&arg=jpg+8";
+        let line = "POST /v1/slices?workload=image&no_cache=true&arg=jpg+8";
         let engine = node.post(line.split_once(' ').unwrap().1, image).json()["observed"]["engine"]
             .to_string();
         if engine.contains("cranelift") {

@@ -44,10 +44,10 @@ export async function check(code, files, onProgress, onRead) {
   const found = await run(code, files, onProgress, onRead);
   // Only a run tells the files of a tree apart.
   const is_placed = !found.is_tree || found.outcome;
-  const stranger = is_placed ? (found.places ?? []).indexOf(null) : -1;
-  if (stranger < 0 || found.verdict === 'disagree') return found;
+  const unmatched = is_placed ? (found.places ?? []).indexOf(null) : -1;
+  if (unmatched < 0 || found.verdict === 'disagree') return found;
   // The claim may be true, but it is not about this file.
-  const why = `files[${stranger}] is neither the output of this proof nor another part of it`;
+  const why = `files[${unmatched}] is neither the output of this proof nor another part of it`;
   return { ...found, verdict: 'not comparable', why, run: { verdict: found.verdict, why: found.why } };
 }
 

@@ -187,25 +187,38 @@ impl Attacker {
     }
 }
 
-/// Sends bodies of 64 MiB at the lowest allowed rate.
-async fn slow_bodies(by: Attacker, width: usize) {
+/// Opens connections again and again, sends `head` on each, and passes it to `transfer`.
+async fn slow_transfers<F: Future<Output = ()> + Send + 'static>(
+    by: Attacker,
+    width: usize,
+    head: String,
+    transfer: fn(TcpStream) -> F,
+) {
     each(width, move |_| {
-        let by = by.clone();
+        let (by, head) = (by.clone(), head.clone());
         async move {
             loop {
                 let Ok(mut stream) = TcpStream::connect(by.address).await else { continue };
-                let head = format!(
-                    "POST /v1/slices?workload=transcode HTTP/1.1\r\nhost: \
-                    localhost\r\n{}\r\ncontent-length: {}\r\n\r\n",
-                    by.authorization(),
-                    64 << 20
-                );
                 by.count();
                 let _ = stream.write_all(head.as_bytes()).await;
-                while stream.write_all(&[0; 8 << 10]).await.is_ok() {
-                    tokio::time::sleep(Duration::from_millis(400)).await;
-                }
+                transfer(stream).await;
             }
+        }
+    })
+    .await;
+}
+
+/// Sends bodies of 64 MiB at the lowest allowed rate.
+async fn slow_bodies(by: Attacker, width: usize) {
+    let head = format!(
+        "POST /v1/slices?workload=transcode HTTP/1.1\r\nhost: localhost\r\n{}\r\n\
+         content-length: {}\r\n\r\n",
+        by.authorization(),
+        64 << 20
+    );
+    slow_transfers(by, width, head, |mut stream| async move {
+        while stream.write_all(&[0; 8 << 10]).await.is_ok() {
+            tokio::time::sleep(Duration::from_millis(400)).await;
         }
     })
     .await;
@@ -217,22 +230,14 @@ async fn slow_readers(by: Attacker, width: usize) {
         (memory (export "memory") 512) (func (export "run") (result i32)
         (call $write (i32.const 0) (i32.const 33554432)) (i32.const 0)))"#;
     by.add("long", &wat::parse_str(wat).unwrap()).await;
-    each(width, move |_| {
-        let by = by.clone();
-        async move {
-            loop {
-                let Ok(mut stream) = TcpStream::connect(by.address).await else { continue };
-                let head = format!(
-                    "POST /v1/slices?module=long HTTP/1.1\r\nhost: localhost\r\n{}\r\n\
-                     accept: application/octet-stream\r\ncontent-length: 0\r\n\r\n",
-                    by.authorization()
-                );
-                by.count();
-                let _ = stream.write_all(head.as_bytes()).await;
-                while matches!(stream.read(&mut [0; 4 << 10]).await, Ok(1..)) {
-                    tokio::time::sleep(Duration::from_millis(200)).await;
-                }
-            }
+    let head = format!(
+        "POST /v1/slices?module=long HTTP/1.1\r\nhost: localhost\r\n{}\r\n\
+         accept: application/octet-stream\r\ncontent-length: 0\r\n\r\n",
+        by.authorization()
+    );
+    slow_transfers(by, width, head, |mut stream| async move {
+        while matches!(stream.read(&mut [0; 4 << 10]).await, Ok(1..)) {
+            tokio::time::sleep(Duration::from_millis(200)).await;
         }
     })
     .await;

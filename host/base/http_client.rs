@@ -9,11 +9,11 @@ use rustls_platform_verifier::BuilderVerifierExt as _;
 /// Time limit to connect. A machine that needs longer counts as unreachable.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Redirects of one download. A hub gives a large file away to the servers of its storage.
+/// Redirects of one download. The Hugging Face Hub redirects a large file to its storage servers.
 const REDIRECTS_MAX: usize = 10;
 
 /// Returns a client that follows no redirect and uses no proxy, because either would bring the
-/// request to a machine that nobody has named. It tries nothing again. Reads the system's root
+/// request to a machine that nobody has named. It never retries. Reads the system's root
 /// certificates once; without any, `https` addresses cannot be reached.
 pub fn builder() -> Result<ClientBuilder, rustls::Error> {
     Ok(plain()?.redirect(reqwest::redirect::Policy::none()).no_proxy())

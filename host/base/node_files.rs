@@ -268,7 +268,7 @@ impl ArchivedData {
 }
 
 /// Returns whether the first bytes of a file are those of a secret.
-pub fn is_secret(beginning: &[u8]) -> bool {
+pub(crate) fn is_secret(beginning: &[u8]) -> bool {
     let beginning = &beginning[..beginning.len().min(BEGINNING_BYTES)];
     let [first, later] = ACCESS_PARTS;
     let has = |part: &[u8]| beginning.windows(part.len()).any(|found| found == part);

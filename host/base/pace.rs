@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-/// Most bytes that a sender has handed over while none of them has arrived: a piece of the body,
+/// Maximum bytes that a sender has handed over while none of them has arrived: a piece of the body,
 /// and the buffers of the client and of the system on a slow link.
 const UNDER_WAY_BYTES_MAX: u64 = 512 << 10;
 
@@ -19,7 +19,7 @@ pub struct Pace {
 }
 
 impl Pace {
-    /// Limits for network clients. The rate is lower than that of any usable line, and too high for
+    /// Limits for network clients. The rate is lower than that of any usable link, and too high for
     /// one attacker to sustain cheaply on thousands of connections.
     pub const NETWORK: Self = Self {
         pause_max: Duration::from_secs(10),
@@ -56,7 +56,7 @@ impl Pace {
 pub struct TimeBudget {
     pace: Pace,
     /// The time that is left. Bytes add the time that they take at the lowest rate, up to the
-    /// initial budget. So a quick start buys no long end.
+    /// initial budget. So a fast start does not allow a long stall.
     left: Duration,
 }
 

@@ -130,7 +130,7 @@ pub fn persist_new(file: NamedTempFile, path: &Path) -> io::Result<()> {
         let there = std::fs::symlink_metadata(path);
         there.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
     };
-    // Some drivers of memory sticks have no way to do both at once.
+    // Some drivers of USB drives have no way to do both at once.
     if error.kind() == io::ErrorKind::PermissionDenied && is_free() {
         return file.persist(path).map(drop).map_err(Into::into);
     }

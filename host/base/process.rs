@@ -16,7 +16,7 @@ use tokio::runtime::Runtime;
 const FILES_RESERVED: u64 = 96;
 
 /// Minimum of open files. With fewer, none are left for connections.
-pub const FILES_MIN: u64 = 160;
+pub(crate) const FILES_MIN: u64 = 160;
 
 /// Files for slices and outputs that are in use at once. Each of them also uses memory for bodies,
 /// which limits them to about this number. With fewer files in total, half of what remains is

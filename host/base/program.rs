@@ -28,12 +28,12 @@ pub fn name() -> &'static str {
     NAME.get().map_or(NODE, String::as_str)
 }
 
-/// Puts the name into the commands of a message or a help text, which have `node` there.
+/// Substitutes the name into the commands of a message or a help text, which have `node` there.
 pub fn named(text: &str) -> Cow<'_, str> {
     with_name(text, name())
 }
 
-/// A command stands in backquotes, on an indented line, or after a pipe.
+/// A command stands in backticks, on an indented line, or after a pipe.
 fn with_name<'a>(text: &'a str, name: &str) -> Cow<'a, str> {
     let is_command = |at: usize| ["`", "  ", "| "].iter().any(|begin| text[..at].ends_with(begin));
     let mut rest = 0;

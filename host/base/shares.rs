@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 
-/// Ratio between the most that an owner may hold and the amount that it leaves free.
+/// Ratio between the maximum that an owner may hold and the amount that it leaves free.
 const HELD_TO_FREE_MAX: u64 = 9;
 
 /// Step in which memory is reserved as bytes arrive. It is small compared to a body's limit, and

@@ -3,7 +3,7 @@
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
 
-/// Names that systems give to files and directories of their own in a user's directory: labels of
+/// Names that systems give to files and directories of their own in a user's directory: metadata of
 /// the Finder, previews, search indexes, and deleted files.
 const OF_SYSTEMS: [&str; 13] = [
     ".DS_Store",
@@ -21,8 +21,8 @@ const OF_SYSTEMS: [&str; 13] = [
     "@eaDir",
 ];
 
-/// Returns whether a system made this entry of a directory, and not its user. Where a drive has no
-/// place for the labels of macOS, those of `a.jpg` are in `._a.jpg`.
+/// Returns whether a system made this entry of a directory, and not its user. Where a drive cannot
+/// store the metadata of macOS, that of `a.jpg` is in `._a.jpg`.
 pub fn is_of_system(name: &OsStr) -> bool {
     name.as_bytes().starts_with(b"._")
         || OF_SYSTEMS.iter().any(|known| name.eq_ignore_ascii_case(known))

@@ -43,7 +43,7 @@ pub struct ClusterAccess {
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Login {
-    /// Certificate of the authority for the servers' certificates, in PEM.
+    /// CA certificate for the servers' certificates, in PEM.
     pub authority: String,
     /// The user's permissions, as a JWT of NATS, and the secret of its key.
     pub jwt: String,

@@ -17,7 +17,7 @@ pub struct ActiveOwners(HashMap<OwnerName, ActiveOwner>);
 
 #[derive(Default)]
 struct ActiveOwner {
-    /// Beats since the last check.
+    /// Heartbeats since the last check.
     heartbeats: u32,
     /// The task that takes the reports. It ends when this is dropped.
     reports: JoinSet<()>,

@@ -30,10 +30,10 @@ const PING_EVERY: Duration = Duration::from_secs(5);
 /// Longest time between two attempts to connect.
 const RETRY_MAX: Duration = Duration::from_secs(5);
 
-/// Longest wait until the client library takes a message. It takes none while the line hangs.
+/// Longest wait until the client library takes a message. It takes none while the link stalls.
 const SEND_WAIT: Duration = Duration::from_secs(5);
 
-/// Interval of looking whether the connection is there, for those who wait for it.
+/// Interval of polling for the connection, for those who wait for it.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// Messages of one subscription that wait for this program. Further ones are dropped, and their
@@ -137,7 +137,7 @@ pub type Sign = Box<dyn Fn(&[u8]) -> Result<SignedLogin, String> + Send + Sync>;
 
 /// A login for the servers of a cluster, by TLS.
 pub struct ServerLogin {
-    /// Certificate of the authority for the servers' certificates, in PEM.
+    /// CA certificate for the servers' certificates, in PEM.
     pub authority: String,
     /// Each new connection calls it.
     pub sign: Sign,

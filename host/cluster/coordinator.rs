@@ -49,7 +49,7 @@ use crate::sandbox::WorldSettings;
 /// Longest wait until a member accepts a batch.
 const ACCEPT_WAIT: Duration = Duration::from_secs(5);
 
-/// Interval of looking for members that have fallen silent, and for runs that nobody wants.
+/// Interval of checks for members that have fallen silent, and for runs that nobody wants.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 const TENANT_DOMAIN: &str = "compute-host cluster tenant v1";

@@ -35,8 +35,8 @@ const VERSION_BYTES_MAX: usize = 64;
 /// Longest time of a slice that counts, in microseconds: 12 days.
 const COST_US_MAX: u64 = 1 << 40;
 
-/// Time without a heartbeat after which the runs of a member are given to others. It says every two
-/// seconds that it is there, or every six seconds if it has no run.
+/// Time without a heartbeat after which the runs of a member are given to others. It sends one
+/// every two seconds, or every six seconds if it has no run.
 const SILENT_AFTER: Duration = Duration::from_secs(10);
 const IDLE_SILENT_AFTER: Duration = Duration::from_secs(20);
 /// Time after which a member must list a batch that it has accepted.

@@ -54,7 +54,7 @@ pub struct Member {
     jobs: u64,
     price: u64,
     contents: Contents,
-    /// The results that are on their way.
+    /// The results in flight.
     results: Window,
     modules: moka::sync::Cache<Digest, Workload>,
     /// The batches in progress.

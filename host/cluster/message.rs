@@ -40,7 +40,7 @@ pub const PIECE_BYTES: usize = 512 << 10;
 /// Bytes of a log that fit into the message with its result.
 pub const SENT_LOG_BYTES_MAX: u64 = 256 << 10;
 
-/// Slowest line of a member that counts: 2 Mbit/s. A transfer may take as long as over such a line.
+/// Slowest link of a member that counts: 2 Mbit/s. A transfer may take as long as over such a link.
 pub const BYTES_PER_SECOND_MIN: u64 = 256 << 10;
 
 /// Longest head, in bytes. The longest are those of 256 slices with long ids.

@@ -21,7 +21,7 @@ compute_interface::metrics! {
 }
 
 impl Coordinator {
-    /// Registers the figures of the cluster.
+    /// Registers the metrics of the cluster.
     pub fn read_metrics(&self, registry: &Registry) {
         read(self, registry);
     }

@@ -8,7 +8,7 @@ use super::{ClusterService, Coordinator};
 use crate::runner::WorkloadRunner;
 
 impl ClusterService {
-    /// Renders the part.
+    /// Renders the section.
     pub fn page(&self) -> Result<Markup, HttpProblem> {
         render(self.cluster.as_deref(), &self.runner)
     }

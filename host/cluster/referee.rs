@@ -13,7 +13,7 @@ use crate::runner::WorkloadRunner;
 use crate::sandbox::{EngineKind, MeterFor};
 use crate::verify::{Case, GuestReader, NamedGuest, SliceSource, Verdict, Verifier, recheck};
 
-/// Engines that must contradict a proof before its signer is called a liar. If only one of them
+/// Engines that must contradict a proof before it counts as false. If only one of them
 /// does, the fault is in an engine.
 const ENGINES: [EngineKind; 2] = [EngineKind::Cranelift, EngineKind::Wasmi];
 

@@ -58,7 +58,7 @@ impl Gathered {
 
 pub struct Reporter<'a> {
     pub connection: &'a Connection,
-    /// The messages that are on their way, for all batches.
+    /// The messages in flight, for all batches.
     pub window: &'a Window,
     pub subject: String,
     pub batch: BatchId,

@@ -102,7 +102,7 @@ impl NewCluster {
         );
         Ok(Self {
             server_config,
-            // The authority is there for the servers, which check each other.
+            // The CA is there for the servers, which check each other.
             server_certificate: server.pem() + &authority.pem(),
             server_key: server_key.serialize_pem(),
             access: ClusterAccess {

@@ -66,7 +66,7 @@ impl AttemptTimes {
 }
 
 impl Courier {
-    /// Registers the figures of the courier.
+    /// Registers the metrics of the courier.
     pub fn read_metrics(&self, registry: &Registry) -> Result<(), CourierError> {
         read(self, registry)
     }

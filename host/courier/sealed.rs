@@ -48,7 +48,7 @@ const SEALED_PIECE_BYTES: usize = PIECE_BYTES + 16;
 pub const SEALED_NAME: &str = "sealed";
 
 /// HTTP header by which a node tells that it can open sealed bundles. Its value is [`SEALED_NAME`].
-pub const ACCEPTS_HEADER: &str = "courier-accepts";
+pub(crate) const ACCEPTS_HEADER: &str = "courier-accepts";
 
 /// Additional data of each piece but the last. So no bundle can end too early.
 const MORE: &[u8] = b"more";
@@ -128,7 +128,7 @@ impl SealedHeader {
     }
 
     /// Returns the key of the node that can open the bundle.
-    pub const fn recipient(&self) -> &PublicKey {
+    pub(crate) const fn recipient(&self) -> &PublicKey {
         &self.recipient
     }
 

@@ -3,7 +3,7 @@
 use super::factors::{Element, Factors, LANES_MAX};
 use super::kernel::Kernel;
 
-/// Most rows and columns of a tile. Its sums then take 16 KiB, which fit in a level-1 cache.
+/// Maximum rows and columns of a tile. Its sums then take 16 KiB, which fit in a level-1 cache.
 pub const DIMENSION_MAX: usize = 64;
 
 /// Steps whose factors a kernel gets at a time. It reads them once for each block of C. Those of

@@ -2,7 +2,7 @@
 
 use wasm_encoder::{NameMap, NameSection, Section as _};
 
-/// Most bytes of names that are kept.
+/// Maximum bytes of names that are kept.
 const NAMES_BYTES_MAX: usize = 4 << 20;
 
 /// Returns `metered` with the names of its functions. `names` has the functions with a body, by

@@ -118,6 +118,8 @@ mod sections;
 // Names of functions, for messages.
 mod function_names;
 
+use wasmparser::WasmFeatures;
+
 pub use self::atomics::has_atomics;
 pub use self::calls::CALL_HEIGHT_MAX;
 pub use self::error::MeterError;
@@ -157,9 +159,25 @@ pub fn lower(wasm: &[u8]) -> Result<Option<Vec<u8>>, MeterError> {
     Ok(plain.or(caught))
 }
 
+/// Returns the WebAssembly features that compilers emit today and that every engine runs alike. All
+/// others are refused by the gate, except for those that the meter lowers: exceptions, and atomic
+/// operators. Floats are allowed; threads, relaxed SIMD and other features with more than one
+/// possible result are not.
+pub fn features() -> WasmFeatures {
+    WasmFeatures::MUTABLE_GLOBAL
+        | WasmFeatures::SATURATING_FLOAT_TO_INT
+        | WasmFeatures::SIGN_EXTENSION
+        | WasmFeatures::MULTI_VALUE
+        | WasmFeatures::BULK_MEMORY
+        | WasmFeatures::REFERENCE_TYPES
+        | WasmFeatures::SIMD
+        | WasmFeatures::FLOATS
+        | WasmFeatures::EXTENDED_CONST
+}
+
 /// Returns the metered form of `wasm`, without its custom sections.
 ///
-/// `wasm` is the binary format of a module, and must be valid. The features are those of
+/// `wasm` is a module in binary format, and must be valid. The features are those of
 /// WebAssembly 2.0, extended constant expressions, and those that [`lower`] removes. The output is
 /// the same each time.
 ///

@@ -311,34 +311,27 @@ mod tests {
     /// The golden file of the schedule lacks these prices, so they have a test of their own.
     #[test]
     fn the_prices_of_matrix_multiplication_are_fixed() {
-        for (dimensions, gas) in [
+        let floats = [
             ((0, 0, 0), 64),
             ((0, 1, 1), 64 + 16),
             ((48, 8, 32), 64 + 49 * 8 * 32),
             ((576, 32, 32), 64 + 577 * 32 * 32),
             ((100, 3, 17), 64 + 101 * 3 * 32),
             ((u32::MAX, u32::MAX, u32::MAX), u64::MAX),
-        ] {
-            let (steps, rows, columns) = dimensions;
-            assert_eq!(
-                matmul_gas(steps, rows, columns),
-                gas,
-                "{dimensions:?}: a changed price needs a new SCHEDULE_VERSION"
-            );
-        }
-        for (dimensions, gas) in [
+        ];
+        let integers = [
             ((0, 0, 0), 64),
             ((1, 1, 1), 64 + 2 * 16 * 12),
             ((9, 576, 1), 64 + 10 * 576 * 12),
             ((9, 1_537, 32), 64 + 10 * 1_552 * 136),
             ((u32::MAX, u32::MAX, u32::MAX), u64::MAX),
-        ] {
-            let (groups, rows, vectors) = dimensions;
-            assert_eq!(
-                matmul_i8_gas(groups, rows, vectors),
-                gas,
-                "{dimensions:?}: a changed price needs a new SCHEDULE_VERSION"
-            );
+        ];
+        let message = "a changed price needs a new SCHEDULE_VERSION";
+        for ((steps, rows, columns), gas) in floats {
+            assert_eq!(matmul_gas(steps, rows, columns), gas, "{message}");
+        }
+        for ((groups, rows, vectors), gas) in integers {
+            assert_eq!(matmul_i8_gas(groups, rows, vectors), gas, "{message}");
         }
     }
 }

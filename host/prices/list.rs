@@ -60,7 +60,7 @@ fn price_in_any_format<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Pri
     }
 }
 
-/// Reads a name. None has capitals, so those of a spreadsheet mean nothing.
+/// Reads a name. Names are lowercase, so the case in a spreadsheet is ignored.
 fn name_in_any_case<'de, D: Deserializer<'de>, T: FromStr<Err: fmt::Display>>(
     deserializer: D,
 ) -> Result<Option<T>, D::Error> {

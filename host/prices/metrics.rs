@@ -21,7 +21,7 @@ compute_interface::metrics! {
 const MODULE_LANES_MAX: usize = 16;
 
 impl SharedBoard {
-    /// Registers the figures of the board, as they are at `now_ms`.
+    /// Registers the metrics of the board, as they are at `now_ms`.
     pub fn read_metrics(&self, now_ms: u64, registry: &Registry) {
         read(self, now_ms, registry);
     }

@@ -16,7 +16,7 @@ const LANES_MAX: usize = 20;
 const PLOTTED_MAX: usize = 300;
 
 impl SharedBoard {
-    /// Renders the part, as it is at `now_ms`.
+    /// Renders the section, as it is at `now_ms`.
     pub fn page(&self, now_ms: u64) -> Markup {
         render(self, now_ms)
     }

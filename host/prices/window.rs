@@ -14,7 +14,7 @@ pub struct WindowLimits {
 
 impl WindowLimits {
     /// Returns how many of `offers` by `providers` one of these may hold: its percentage or an
-    /// equal part, whichever is more. A fraction of an offer is rounded up.
+    /// equal share, whichever is more. A fraction of an offer is rounded up.
     pub fn share(self, offers: usize, providers: usize) -> usize {
         (offers * self.share_percent).div_ceil(100).max(offers.div_ceil(providers.max(1)))
     }

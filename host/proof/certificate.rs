@@ -20,7 +20,7 @@ use crate::names::{OWNERS_MAX, OwnerName};
 const MAGIC: &[u8; 8] = b"SLCCERT1";
 const CONTEXT: &str = "compute-host certificate v1";
 
-/// Most bytes of a certificate.
+/// Maximum bytes of a certificate.
 pub const CERTIFICATE_BYTES_MAX: usize = OWNERS_MAX as usize * (PROOF_BYTES_MAX + 64) + 128;
 
 /// The proof of one owner.

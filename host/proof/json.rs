@@ -11,7 +11,7 @@ use crate::explain::explained;
 use compute_world::digest::Digest;
 use compute_world::outcome::Outcome;
 
-/// Maximum bytes of a JSON format. JSON text is at most six times as long as its canonical bytes;
+/// Maximum bytes of a proof in JSON. JSON text is at most six times as long as its canonical bytes;
 /// space between tokens is not content.
 pub const JSON_BYTES_MAX: usize = 512 << 10;
 
@@ -60,7 +60,7 @@ struct OutcomeForm {
 }
 
 impl SliceProof {
-    /// Returns the JSON format. [`SliceProof::from_json`] decodes it to the same proof.
+    /// Returns the proof as JSON. [`SliceProof::from_json`] decodes it to the same proof.
     pub fn to_json(&self) -> Value {
         let Claim { slice_id, job, outcome, proof, output, gas } = &self.claim;
         let (code, failure) = outcome.code();
@@ -86,7 +86,7 @@ impl SliceProof {
 
     /// Decodes the JSON format, and makes all checks of [`SliceProof::from_bytes`]. Order and
     /// spacing are free, and so is what the response to a run has besides its proof. Otherwise the
-    /// text must match the proof's own JSON format: each key once, no other key, and each value
+    /// text must match the proof's own JSON: each key once, no other key, and each value
     /// written the same way.
     pub fn from_json(text: &[u8]) -> Result<Self, DecodeError> {
         if text.len() > JSON_BYTES_MAX {

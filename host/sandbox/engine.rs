@@ -65,8 +65,8 @@ const MEMORY_KEEP_RESIDENT_BYTES: usize = 1 << 20;
 /// of the host.
 pub const NATIVE_STACK_BYTES: usize = 4 * STACK_BYTES as usize;
 
-/// Most bytes of an instance's own state: 32 for each function that a table or an export names, and
-/// 16 for each global. The limits of the gate allow no more.
+/// Maximum bytes of an instance's own state: 32 for each function that a table or an export names,
+/// and 16 for each global. The limits of the gate allow no more.
 const INSTANCE_BYTES_MAX: usize = 8 << 20;
 
 pub struct Engine(wasmtime::Engine);

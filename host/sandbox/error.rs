@@ -141,7 +141,7 @@ pub enum WorkerError {
     /// The process cannot start.
     #[error("cannot start the worker process {0}")]
     Start(#[from] StartError),
-    /// The system refused memory, a file number or a thread.
+    /// The system refused memory, a file descriptor or a thread.
     #[error("cannot provide a process for the guest: {0}")]
     Resources(io::Error),
     /// The process whose copies are the workers exited or was killed.

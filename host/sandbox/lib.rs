@@ -54,7 +54,7 @@
 
 // BLAKE3 digests, and trees over long inputs.
 pub mod digest;
-// Binary format of a module.
+// Conversion of a module to binary format.
 mod text;
 // Scheduling priorities.
 mod priority;

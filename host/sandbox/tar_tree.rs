@@ -18,7 +18,7 @@ use compute_world::world::{
     ArchiveContent, ArchiveEntry, ArchiveError, ArchiveWriter, read_archive,
 };
 
-/// Most entries of an archive that is written again. A world has fewer files.
+/// Maximum entries of an archive that is written again. A world has fewer files.
 const ENTRIES_MAX: usize = 1 << 20;
 
 /// The tree that tar programs extract from an archive.

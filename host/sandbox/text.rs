@@ -1,11 +1,11 @@
-//! Binary format of a module that arrives as text, or in a component.
+//! Conversion to binary of a module that arrives as text, or in a component.
 
 use std::borrow::Cow;
 
 use compute_world::component::{COMPONENT_PREAMBLE, command_of};
 use compute_world::format::{ModuleFormat, NotAModule, format_of, without_bom};
 
-/// Returns the binary format of a module, as the gate reads it. Parsing text can cost the square of
+/// Returns a module in binary format, as the gate reads it. Parsing text can cost the square of
 /// its length in time, and a hundred times its length in memory. So untrusted text must be parsed
 /// by [`Compiler::child`](crate::Compiler::child).
 ///

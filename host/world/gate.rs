@@ -15,8 +15,6 @@ mod report;
 
 use std::sync::Arc;
 
-use wasmparser::WasmFeatures;
-
 pub use self::limits::{FILE_BYTES_MAX, GateLimits, LIMITS, Limit, LimitName};
 pub use self::names::LongestFunction;
 use self::pass::{GatePass, PassMode};
@@ -24,23 +22,8 @@ pub use self::refusal::{Position, Refusal, Rule};
 pub use self::report::{GateReport, ProgramKind};
 pub use self::section_bytes::SectionBytes;
 use crate::digest::Digest;
+pub use compute_meter::features;
 use compute_meter::{self as meter, MeterError};
-
-/// Returns the WebAssembly features that compilers emit today and that every engine runs alike. All
-/// others are refused, except for those that the meter lowers: exceptions, and atomic operators.
-/// Floats are allowed; threads, relaxed SIMD and other features with more than one possible result
-/// are not.
-pub fn features() -> WasmFeatures {
-    WasmFeatures::MUTABLE_GLOBAL
-        | WasmFeatures::SATURATING_FLOAT_TO_INT
-        | WasmFeatures::SIGN_EXTENSION
-        | WasmFeatures::MULTI_VALUE
-        | WasmFeatures::BULK_MEMORY
-        | WasmFeatures::REFERENCE_TYPES
-        | WasmFeatures::SIMD
-        | WasmFeatures::FLOATS
-        | WasmFeatures::EXTENDED_CONST
-}
 
 /// A module that passed the gate, whose bytes can no longer change.
 #[derive(Clone)]
@@ -54,7 +37,7 @@ pub struct Admitted {
 }
 
 impl Admitted {
-    /// Checks `wasm`, the binary format of a module, within [`GateLimits::DEFAULT`].
+    /// Checks `wasm`, a module in binary format, within [`GateLimits::DEFAULT`].
     ///
     /// # Errors
     ///
@@ -63,7 +46,7 @@ impl Admitted {
         Self::within(&GateLimits::DEFAULT, wasm)
     }
 
-    /// Checks `wasm`, the binary format of a module, within `limits`.
+    /// Checks `wasm`, a module in binary format, within `limits`.
     ///
     /// # Errors
     ///
@@ -101,7 +84,7 @@ impl Admitted {
         self.metered.clone().map_or_else(|| Ok(meter::rewrite(&self.wasm)?.into()), Ok)
     }
 
-    /// Returns the binary format of the module, without the meter.
+    /// Returns the module in binary format, without the meter.
     pub fn wasm(&self) -> &[u8] {
         &self.wasm
     }

@@ -153,13 +153,13 @@ macro_rules! function_table {
 }
 
 /// The functions of the `compute` ABI.
-pub const ABI_FUNCTIONS: &[AbiFunction] = with_compute_functions!(function_table);
+pub(crate) const ABI_FUNCTIONS: &[AbiFunction] = with_compute_functions!(function_table);
 
 /// The functions of WASI preview 1.
 pub const WASI_FUNCTIONS: &[AbiFunction] = with_wasi_functions!(function_table);
 
 /// Returns the function that a guest may import under these names.
-pub fn known_import(module: &str, name: &str) -> Option<&'static AbiFunction> {
+pub(crate) fn known_import(module: &str, name: &str) -> Option<&'static AbiFunction> {
     let functions = match module {
         ABI_MODULE => ABI_FUNCTIONS,
         WASI_MODULE => WASI_FUNCTIONS,
@@ -176,6 +176,6 @@ pub const COMMAND_START: &str = "_start";
 
 /// Returns whether an export name is reserved: names for the meter and for later versions of the
 /// ABI, and names of functions that the host calls.
-pub fn is_reserved_export(name: &str) -> bool {
+pub(crate) fn is_reserved_export(name: &str) -> bool {
     matches!(name, COMMAND_START | "_initialize") || name.starts_with("compute_")
 }

@@ -10,10 +10,10 @@ use compute_meter::QUANTUM;
 
 /// Maximum checkpoints of one run. At this number, the trace drops every second one, and records
 /// only every second one from then on. So a trace has at most about 2 MiB of JSON.
-pub const CHECKPOINTS_MAX: usize = 1 << 12;
+pub(crate) const CHECKPOINTS_MAX: usize = 1 << 12;
 
 /// Maximum host calls that the trace of one run lists. Later calls are only counted.
-pub const CALLS_MAX: usize = 1 << 12;
+pub(crate) const CALLS_MAX: usize = 1 << 12;
 
 /// Memory bytes that the checkpoints of a run may hash without paying gas.
 const FREE_HASHED_BYTES: u64 = 64 << 20;

@@ -23,14 +23,14 @@ pub use self::version::WorldVersion;
 
 use crate::digest::Digest;
 
-/// Most bytes of the path of the output, which is in each proof.
+/// Maximum bytes of the path of the output, which is in each proof.
 const PATH_BYTES_MAX: usize = 1_024;
 
 /// Most open descriptors.
-pub const DESCRIPTORS_MAX: usize = 1_024;
+pub(crate) const DESCRIPTORS_MAX: usize = 1_024;
 
 /// Descriptor of the top directory, which programs find as preopened.
-pub const PREOPENED: u32 = 3;
+pub(crate) const PREOPENED: u32 = 3;
 
 /// Name of the asset whose archive has the files of the whole tree.
 pub const ROOT_TREE: &str = "/";

@@ -304,7 +304,7 @@ fn missing(what: String) -> Value {
     response
 }
 
-/// Returns the binary format of the module that the proof names.
+/// Returns the module that the proof names, in binary format.
 fn module_of(job: &Job, file: Option<Vec<u8>>) -> Result<Vec<u8>, Value> {
     let unverifiable = |why: String| verdict("unverifiable", why);
     let Some(file) = file else {

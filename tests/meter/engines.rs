@@ -7,7 +7,7 @@ use compute_meter::{
     self as meter, ATOMIC_TRAP, EXCEPTION, MeterState, QUANTUM, STACK_BYTES, UNALIGNED_ATOMIC,
     UNSHARED_WAIT,
 };
-use wasmparser::{Validator, WasmFeatures};
+use wasmparser::Validator;
 
 use crate::scramble;
 
@@ -250,24 +250,11 @@ impl Machine {
     }
 }
 
-/// Returns the features that the gate allows (`features` in `host/world/gate.rs`).
-pub fn features() -> WasmFeatures {
-    WasmFeatures::MUTABLE_GLOBAL
-        | WasmFeatures::SATURATING_FLOAT_TO_INT
-        | WasmFeatures::SIGN_EXTENSION
-        | WasmFeatures::MULTI_VALUE
-        | WasmFeatures::BULK_MEMORY
-        | WasmFeatures::REFERENCE_TYPES
-        | WasmFeatures::SIMD
-        | WasmFeatures::FLOATS
-        | WasmFeatures::EXTENDED_CONST
-}
-
 /// Returns whether the module is valid, after it is lowered.
 pub fn is_admissible(wasm: &[u8]) -> bool {
     let Ok(lowered) = meter::lower(wasm) else { return false };
     let plain = lowered.as_deref().unwrap_or(wasm);
-    Validator::new_with_features(features()).validate_all(plain).is_ok()
+    Validator::new_with_features(meter::features()).validate_all(plain).is_ok()
 }
 
 /// Returns the metered module. Asserts that the metered module is valid too.
@@ -275,7 +262,7 @@ pub fn is_admissible(wasm: &[u8]) -> bool {
 pub fn metered(wasm: &[u8]) -> Vec<u8> {
     assert!(is_admissible(wasm), "the module is not valid before metering");
     let metered = meter::rewrite(wasm).expect("the meter supports the module");
-    if let Err(error) = Validator::new_with_features(features()).validate_all(&metered) {
+    if let Err(error) = Validator::new_with_features(meter::features()).validate_all(&metered) {
         let text = wasmprinter::print_bytes(&metered).unwrap_or_default();
         panic!("the metered module is not valid: {error}\n{text}");
     }

@@ -4,6 +4,7 @@
 mod engines;
 mod script;
 mod start_export;
+mod bodies;
 mod many_nans;
 mod scramble;
 

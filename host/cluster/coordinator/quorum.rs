@@ -47,7 +47,7 @@ impl Coordinator {
     async fn run_at_one(&self, contents: Arc<RunContents>) -> RemoteAnswer {
         let (owner, result) = match self.run_copy(contents.clone(), None).await {
             MemberEnd::Ran { owner, result } => (owner, result),
-            // A member's clock is an opinion. If this node runs the slice, its own clock decides.
+            // A member's clock is not trusted. If this node runs the slice, its own clock decides.
             MemberEnd::Deadline | MemberEnd::Declined => return RemoteAnswer::Declined,
         };
         if !self.passes_audit(&contents, &result.proof).await {

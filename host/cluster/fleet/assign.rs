@@ -19,7 +19,7 @@ const BATCHES_AT_ONCE: u64 = 2;
 
 /// Assumed time of a slice for a guest that has not run yet, in microseconds.
 const UNKNOWN_US: u64 = AHEAD_US / 4;
-/// Most slices of a batch, as many as share a signature.
+/// Maximum slices of a batch, as many as share a signature.
 const SLICES_MAX: usize = crate::proof::BATCH_MAX;
 /// Bytes of slices in a message. Longer slices are fetched by the member.
 pub const INLINE_BYTES_MAX: u64 = 192 << 10;

@@ -11,7 +11,7 @@ const RECENT: u64 = 16_384;
 /// Time after which they are halved too. So slices wait a minute at most for owners that take none.
 const FORGET_EVERY: Duration = Duration::from_secs(10);
 
-/// Slices that an owner can get beyond its part: one batch.
+/// Slices that an owner can get beyond its share: one batch.
 const AHEAD: u64 = crate::proof::BATCH_MAX as u64;
 
 #[derive(Default)]
@@ -44,7 +44,7 @@ impl OwnerShares {
         self.total = self.by_owner.values().sum();
     }
 
-    /// Returns whether an owner can get more: at most twice an equal part, and one batch.
+    /// Returns whether an owner can get more: at most twice an equal share, and one batch.
     pub fn has_capacity(&self, owner: &OwnerName, owners: usize) -> bool {
         let own = self.by_owner.get(owner).copied().unwrap_or_default();
         own <= 2 * self.total / owners.max(1) as u64 + AHEAD

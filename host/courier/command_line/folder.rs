@@ -19,16 +19,16 @@ use crate::base::system_files::is_of_system;
 use crate::base::text::printable;
 use crate::wire::BundleName;
 
-/// Most files, folders and links in a bundle: each takes an inode of the receiver.
+/// Maximum files, folders and links in a bundle: each takes an inode of the receiver.
 const ENTRIES_MAX: usize = 100_000;
 
-/// Most links in a bundle. The receiver has them in memory until all files are there.
+/// Maximum links in a bundle. The receiver has them in memory until all files are there.
 const LINKS_MAX: usize = 10_000;
 
 /// Longest path, and longest target of a link. Linux accepts no longer ones.
 const PATH_BYTES_MAX: u64 = 4_095;
 
-/// Most folders in each other. Their removal takes an open file for each.
+/// Maximum depth of folders. Their removal takes an open file for each.
 const DEPTH_MAX: usize = 100;
 
 /// Bits of a mode that allow to execute a file.
@@ -61,7 +61,7 @@ impl FolderTally {
     }
 }
 
-/// Packs `folder` into `archive`, under `name`, without the files of systems. The others may have
+/// Packs `folder` into `archive`, under `name`, without system files. The others may have
 /// `bytes_max` bytes. Returns the archive at its beginning.
 pub fn pack(folder: &Path, name: &str, bytes_max: u64, archive: File) -> anyhow::Result<File> {
     let mut packer = Packer {

@@ -63,7 +63,7 @@ pub struct HttpForwarder {
 
 impl HttpForwarder {
     /// Creates a forwarder. `timeout` is the limit for a response, in addition to the time that the
-    /// bytes under way take at the pace of [`Pace::DELIVERY`]. Reads the system's root certificates
+    /// bytes in flight take at the rate of [`Pace::DELIVERY`]. Reads the system's root certificates
     /// once; without any, `https` addresses cannot be reached.
     pub fn new(timeout: Duration) -> Result<Self, HttpSetupError> {
         let builder = http_client::builder();

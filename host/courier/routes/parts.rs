@@ -23,8 +23,8 @@ use crate::{Courier, DeliveryRefusal, IncomingPart, PartialLease, ReceivedPart};
 
 const OFFSET: HeaderName = HeaderName::from_static("upload-offset");
 
-/// Time for which a request that was superseded still receives. If its connection is broken, what
-/// was under way has arrived by then.
+/// Time for which a request that was superseded still receives. If its connection is broken, the
+/// data in flight has arrived by then.
 const UNDER_WAY_MAX: Duration = Duration::from_millis(500);
 
 /// State of a delivery whose carrier wants to resume.

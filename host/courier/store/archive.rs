@@ -33,10 +33,10 @@ use crate::wire::{IdPrefix, ReceiptId};
 /// index of 6 MB.
 const SEGMENT_BYTES: u64 = 64 << 20;
 
-/// Most entries per append.
+/// Maximum entries per append.
 pub const ENTRIES_MAX: usize = 16 << 10;
 
-/// Most bytes that a process can have written before it died without recording them in the
+/// Maximum bytes that a process can have written before it died without recording them in the
 /// database: one append, in a segment that it created for that append.
 const UNRECORDED_BYTES_MAX: u64 = ENTRIES_MAX as u64 * ENTRY_BYTES_MAX + HEAD_BYTES;
 

@@ -15,7 +15,7 @@ const LIVE_DOMAIN: &str = "compute-host courier live record v1";
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CourierTally {
     pub changes: u64,
-    /// Current number of live records (receipts and received bundles), and the exclusive or of
+    /// Current number of live records (receipts and received bundles), and the XOR of
     /// their hashes.
     pub live: u64,
     pub checksum: u128,

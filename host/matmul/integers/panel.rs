@@ -6,7 +6,7 @@ use super::row::{GROUP, GroupActivations, GroupWeights, WeightRow};
 /// Rows of a panel: the lanes of the widest SIMD register.
 pub const PANEL_ROWS: usize = 16;
 
-/// Most groups of a panel. Its weights then take 16 KiB, which fit in a level-1 cache.
+/// Maximum groups of a panel. Its weights then take 16 KiB, which fit in a level-1 cache.
 pub const PANEL_GROUPS: usize = 8;
 
 /// Sums of one vector with the rows of a panel.

@@ -5,13 +5,13 @@ use super::panel::{PANEL_ROWS, Panel, PanelSums};
 use super::row::{GroupActivations, WeightRow};
 use crate::tile::canonical;
 
-/// Most groups in a row. The longest rows of known models have 900.
+/// Maximum groups in a row. The longest rows of known models have 900.
 pub const GROUPS_MAX: usize = 1_024;
 
-/// Most vectors. Weights that are read once for so many do not wait for the memory.
+/// Maximum vectors. Weights that are read once for so many do not wait for the memory.
 pub const VECTORS_MAX: usize = 64;
 
-/// Most products, which the host holds in 4 MiB.
+/// Maximum products, which the host holds in 4 MiB.
 pub const PRODUCTS_MAX: usize = 1 << 20;
 
 /// Fewest vectors for which it pays to bring the weights into the order of a panel.

@@ -76,7 +76,7 @@ impl AtomicLowering {
         InstructionSink::new(&mut self.bytes)
     }
 
-    /// Adds `operator`, whose binary format is `bytes`.
+    /// Adds `operator`, whose encoding is `bytes`.
     fn operator(&mut self, operator: &Operator<'_>, bytes: &[u8]) -> Result<(), MeterError> {
         match operator {
             _ if bytes[0] == PREFIX => {

@@ -43,7 +43,7 @@ const CURRENCIES: [(&str, &str); 36] = [
     ("¤", ""),
 ];
 
-/// Marks between thousands that never begin a fraction. Spaces are such marks, too.
+/// Thousands separators that are never decimal separators. Spaces are such separators, too.
 const GROUP_MARKS: [char; 3] = ['\'', '’', '_'];
 
 /// Returns whether a word names a currency.
@@ -91,7 +91,7 @@ impl<'a> PriceText<'a> {
         Self { number, currency }
     }
 
-    /// Returns the mark before a fraction, if the number shows it: `,` in `1.350,00`, `1.350.000`
+    /// Returns the decimal separator, if the number shows it: `,` in `1.350,00`, `1.350.000`
     /// and `2,5`, and `.` in `1,350.00`.
     pub fn decimal_mark(&self) -> Option<char> {
         let marks: Vec<(usize, char)> = self.marks().collect();

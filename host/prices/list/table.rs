@@ -174,7 +174,7 @@ fn unquoted(text: &str) -> &str {
     text.trim_matches('"').trim()
 }
 
-/// Parses a name. None has capitals, so those of a spreadsheet mean nothing.
+/// Parses a name. Names are lowercase, so the case in a spreadsheet is ignored.
 fn name<T: FromStr<Err: fmt::Display>>(line: u64, text: &str) -> Result<T, NotAList> {
     text.to_lowercase().parse().map_err(|error| refused(line, text, &error))
 }

@@ -196,7 +196,7 @@ impl Children {
     }
 }
 
-/// Returns whether the child sent a binary format exactly if `bytes` have another one, and one
+/// Returns whether the child sent a binary module exactly if `bytes` have another format, and one
 /// within the limits.
 fn has_valid_binary(bytes: &[u8], limits: &GateLimits, messages: &ChildMessages) -> bool {
     let is_other = format_of(bytes).is_ok_and(|format| format != ModuleFormat::Binary);

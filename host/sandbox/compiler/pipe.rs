@@ -40,7 +40,7 @@ pub enum CompileStage {
 /// One frame from the compiler.
 pub enum ChildFrame {
     Stage(CompileStage),
-    /// The binary format of a text module.
+    /// A text module, converted to binary.
     Binary(Vec<u8>),
     /// The first rule that the module breaks. The full report follows, unless the compiler dies
     /// while writing it.
@@ -67,7 +67,7 @@ const REPORT_BYTES_MAX: u64 = 8 << 20;
 const METERED_BYTES_MAX: u64 =
     2 * LimitName::MeteredBytes.limit().highest + LimitName::DataBytes.limit().highest;
 
-/// Returns the largest size of a request, and of the binary format of a text.
+/// Returns the largest size of a request, and of a text that was converted to binary.
 fn source_bytes_max() -> u64 {
     FILE_BYTES_MAX.max(TEXT_BYTES_MAX)
 }

@@ -25,10 +25,11 @@ use compute_world::world::WorldSettings;
 /// Largest message: the digests and names of a job's assets, and its environment.
 const MESSAGE_BYTES_MAX: usize = 128 << 10;
 
-/// Most bytes that follow a message directly. They fit a socket's buffer together with the message.
+/// Maximum bytes that follow a message directly. They fit a socket's buffer together with the
+/// message.
 pub const INLINE_BYTES_MAX: u64 = 16 << 10;
 
-/// Most bytes of output in a message, while the guest still runs.
+/// Maximum bytes of output in a message, while the guest still runs.
 pub const STREAMED_CHUNK_BYTES: usize = 32 << 10;
 
 /// Bytes of the first message, which comes with the files of the code and of the snapshot: the

@@ -64,7 +64,7 @@ pub struct WorkerPool {
     program: PathBuf,
     settings: Digest,
     isolation: Isolation,
-    /// Most bytes that waiting workers keep, also if the system has more.
+    /// Maximum bytes that waiting workers keep, also if the system has more.
     kept_bytes_max: u64,
     idle: Arc<Mutex<Vec<IdleWorker>>>,
     preparations: Preparations,

@@ -84,7 +84,7 @@ macro_rules! limits {
     };
 }
 
-/// Most bytes of a module's file on any node.
+/// Maximum bytes of a module's file on any node.
 pub const FILE_BYTES_MAX: u64 = LimitName::ModuleBytes.limit().highest
     + LimitName::DataBytes.limit().highest
     + LimitName::CustomBytes.limit().highest;

@@ -133,33 +133,18 @@ impl<'a> GatePass<'a> {
 
     /// Checks the counts in a section's header.
     fn check_counts(&mut self, payload: &Payload<'_>) -> Result<(), Abort> {
-        let counts: &[(LimitName, u32, usize)] = &match payload {
-            Payload::TypeSection(section) => {
-                [(LimitName::Types, section.count(), section.range().start)]
-            }
-            Payload::ImportSection(section) => {
-                [(LimitName::Imports, section.count(), section.range().start)]
-            }
-            Payload::ExportSection(section) => {
-                [(LimitName::Exports, section.count(), section.range().start)]
-            }
-            Payload::FunctionSection(section) => {
-                [(LimitName::Functions, section.count(), section.range().start)]
-            }
-            Payload::GlobalSection(section) => {
-                [(LimitName::Globals, section.count(), section.range().start)]
-            }
-            Payload::TableSection(section) => {
-                [(LimitName::Tables, section.count(), section.range().start)]
-            }
-            Payload::DataSection(section) => {
-                [(LimitName::DataSegments, section.count(), section.range().start)]
-            }
+        let (name, found) = match payload {
+            Payload::TypeSection(section) => (LimitName::Types, section.count()),
+            Payload::ImportSection(section) => (LimitName::Imports, section.count()),
+            Payload::ExportSection(section) => (LimitName::Exports, section.count()),
+            Payload::FunctionSection(section) => (LimitName::Functions, section.count()),
+            Payload::GlobalSection(section) => (LimitName::Globals, section.count()),
+            Payload::TableSection(section) => (LimitName::Tables, section.count()),
+            Payload::DataSection(section) => (LimitName::DataSegments, section.count()),
             _ => return Ok(()),
         };
-        counts
-            .iter()
-            .try_for_each(|(name, found, at)| self.count(*name, (*found).into(), at_offset(*at)))
+        let start = payload.as_section().map_or(0, |(_, range)| range.start);
+        self.count(name, found.into(), at_offset(start))
     }
 
     /// Checks the content of a valid section.

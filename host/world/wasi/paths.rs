@@ -7,7 +7,7 @@ use crate::world::{
     Content, ContentKind, Descriptor, Errno, FileBytes, Inode, NAME_BYTES_MAX, ROOT, WasiResult,
 };
 
-/// Most bytes of a path, and of a link's target.
+/// Maximum bytes of a path, and of a link's target.
 const PATH_BYTES_MAX: u64 = 4_096;
 /// Most symbolic links on the way of one path.
 const LINKS_MAX: usize = 40;

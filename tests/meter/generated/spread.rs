@@ -2,17 +2,10 @@
 //! with another. With each branch come as many free operators as make up a unit of gas. So the
 //! module's own operators still sum to as many units as before.
 
-use std::convert::Infallible;
-
 use compute_meter::table;
-use wasm_encoder::reencode::{Error, Reencode};
-use wasm_encoder::{BlockType, CodeSection, Instruction, Module};
-use wasmparser::{FunctionBody, Parser};
+use wasm_encoder::BlockType;
 
-struct Spreader {
-    branches: usize,
-    free_per_unit: usize,
-}
+use crate::bodies::with_inserted_code;
 
 /// Reads the number of free operators that cost one unit of gas from the schedule.
 fn free_operators_per_unit() -> usize {
@@ -24,35 +17,16 @@ fn free_operators_per_unit() -> usize {
 /// Returns the module with that many branches in front of each operator. The module behaves as
 /// before.
 pub fn spread(wasm: &[u8], branches: usize) -> Vec<u8> {
-    let mut module = Module::new();
-    let mut spreader = Spreader { branches, free_per_unit: free_operators_per_unit() };
-    spreader.parse_core_module(&mut module, Parser::new(0), wasm).expect("the module is valid");
-    module.finish()
-}
-
-impl Reencode for Spreader {
-    type Error = Infallible;
-
-    fn parse_function_body(
-        &mut self,
-        code: &mut CodeSection,
-        body: FunctionBody<'_>,
-    ) -> Result<(), Error> {
-        let mut function = self.new_function_with_parsed_locals(&body)?;
-        let mut reader = body.get_operators_reader()?;
-        while !reader.eof() {
-            for _ in 0..self.branches {
-                function.instruction(&Instruction::Block(BlockType::Empty));
-                // The block and the branch to its end are free too. The end itself is not reached.
-                for _ in 2..self.free_per_unit {
-                    function.instruction(&Instruction::Nop);
-                }
-                function.instruction(&Instruction::Br(0)).instruction(&Instruction::End);
+    let free_per_unit = free_operators_per_unit();
+    with_inserted_code(wasm, |function, _| {
+        let mut sink = function.instructions();
+        for _ in 0..branches {
+            sink.block(BlockType::Empty);
+            // The block and the branch to its end are free too. The end itself is not reached.
+            for _ in 2..free_per_unit {
+                sink.nop();
             }
-            let operator = reader.read()?;
-            function.instruction(&self.instruction(operator)?);
+            sink.br(0).end();
         }
-        code.function(&function);
-        Ok(())
-    }
+    })
 }

@@ -4,11 +4,11 @@
 use reqwest::StatusCode;
 use reqwest::header::{CONTENT_TYPE, HeaderMap};
 
-/// Explanation of a success whose body is a page for people.
+/// Explanation of a success whose body is an HTML page.
 pub const PAGE: &str = "with a web page and no acknowledgement: this network may ask for a login, \
     or another server has this address; open the address in a browser";
 
-/// Returns whether the body is a page for people. A node never sends one to a carrier.
+/// Returns whether the body is an HTML page. A node never sends one to a carrier.
 pub fn is_page(headers: &HeaderMap) -> bool {
     let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
     let kind = kind.split(';').next().unwrap_or_default().trim();

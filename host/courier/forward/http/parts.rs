@@ -21,7 +21,7 @@ use crate::base::blocking::blocking;
 use crate::forward::{BundleContent, ForwardError, ForwardOutcome, Message};
 use crate::wire::ReceiptId;
 
-/// Longest bundle that is sent without asking first. At the lowest pace of a delivery it takes two
+/// Longest bundle that is sent without asking first. At the minimum rate of a delivery it takes two
 /// minutes.
 pub const WHOLE_BYTES_MAX: u64 = 256 << 10;
 
