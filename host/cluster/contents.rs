@@ -14,7 +14,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::sync::Mutex;
 
 use super::connection::{Connection, NoReply};
-use super::message::{self, BatchId, MemberId, MessageReply, NodeId, PIECE_BYTES, Report};
+use super::message::{self, BatchId, MemberId, NatsReply, NodeId, PIECE_BYTES, Report};
 use super::store::StoreReader;
 use super::window::Window;
 use crate::digest::Digest;
@@ -111,8 +111,8 @@ impl Contents {
             return Ok(known);
         }
         let (bytes, first) = match self.request(from, digest, 0, false).await? {
-            (MessageReply::Piece { bytes }, piece) => (bytes, piece),
-            (MessageReply::Stored { bytes, address }, _) if bytes <= ASSETS_BYTES_MAX => {
+            (NatsReply::Piece { bytes }, piece) => (bytes, piece),
+            (NatsReply::Stored { bytes, address }, _) if bytes <= ASSETS_BYTES_MAX => {
                 match self.stored(&address, bytes, digest).await {
                     Ok(content) => return Ok(content),
                     Err(why) => {
@@ -182,7 +182,7 @@ impl Contents {
         offset: u64,
     ) -> Result<(u64, Bytes), FetchError> {
         match self.request(from, content, offset, true).await? {
-            (MessageReply::Piece { bytes }, piece) => Ok((bytes, piece)),
+            (NatsReply::Piece { bytes }, piece) => Ok((bytes, piece)),
             _ => Err(FetchError::Missing(content)),
         }
     }
@@ -194,7 +194,7 @@ impl Contents {
         content: Digest,
         offset: u64,
         is_direct: bool,
-    ) -> Result<(MessageReply, Bytes), FetchError> {
+    ) -> Result<(NatsReply, Bytes), FetchError> {
         let report = Report::Content { batch: from.batch, content, offset, is_direct };
         let (subject, report) =
             (from.node.report_subject(&self.member), message::encode(&report, &[]));

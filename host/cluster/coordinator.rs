@@ -29,7 +29,7 @@ use super::expelled::ExpelledOwners;
 use super::fleet::{Assignment, FleetState};
 use super::message::{
     self, BatchHead, BatchId, BatchSlice, DISCOVER, HEARTBEATS, Heartbeat, MemberId, MemberMessage,
-    MessageReply, NodeId,
+    NatsReply, NodeId,
 };
 use super::referee::Referee;
 use super::sent_run::{MemberEnd, SHORT_BYTES, SentRun};
@@ -283,11 +283,11 @@ impl Coordinator {
         let Assignment { batch, member, runs } = assignment;
         let message = self.batch_message(batch, &runs);
         let reply = self.connection.request(member.work_subject(), message, ACCEPT_WAIT).await;
-        let reply = reply.map(message::decode::<MessageReply>);
+        let reply = reply.map(message::decode::<NatsReply>);
         let mut fleet = self.fleet.lock();
         match reply {
-            Ok(Ok((MessageReply::Done, _))) => return,
-            Ok(Ok((MessageReply::Busy, _))) => fleet.refuse(&batch),
+            Ok(Ok((NatsReply::Done, _))) => return,
+            Ok(Ok((NatsReply::Busy, _))) => fleet.refuse(&batch),
             Err(NoReply::NoListener) => fleet.remove_member(&member),
             other => {
                 tracing::warn!(%member, "a member did not accept a batch: {other:?}");

@@ -88,7 +88,7 @@ pub struct WaitingRun<R> {
 
 struct FleetMember {
     heartbeat: Heartbeat,
-    last_seen: Instant,
+    seen: Instant,
     /// Whether it has refused a batch, or not replied, since its last heartbeat.
     is_busy: bool,
 }
@@ -227,8 +227,7 @@ impl<R: Wanted + Clone> FleetState<R> {
         }
         heartbeat.batches = Vec::new();
         let price = heartbeat.price;
-        let former =
-            self.members.insert(id, FleetMember { heartbeat, last_seen: now, is_busy: false });
+        let former = self.members.insert(id, FleetMember { heartbeat, seen: now, is_busy: false });
         former.is_none_or(|former| former.heartbeat.price != price)
     }
 
@@ -250,8 +249,7 @@ impl<R: Wanted + Clone> FleetState<R> {
         late.iter().for_each(|(batch, member)| self.fail_batch(batch, member));
         let busy: BTreeSet<&MemberId> = self.sent.values().map(|sent| &sent.member).collect();
         let silent = self.members.iter().filter(|(id, member)| {
-            now > member.last_seen
-                + if busy.contains(id) { SILENT_AFTER } else { IDLE_SILENT_AFTER }
+            now > member.seen + if busy.contains(id) { SILENT_AFTER } else { IDLE_SILENT_AFTER }
         });
         for id in silent.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
             self.remove_member(&id);

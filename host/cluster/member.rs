@@ -17,8 +17,8 @@ use super::access::ClusterAccess;
 use super::connection::{Connection, ConnectionError, IncomingMessage};
 use super::contents::{ContentSource, Contents, FetchError};
 use super::message::{
-    self, BatchHead, BatchId, BatchSlice, DISCOVER, Heartbeat, MemberId, MemberMessage,
-    MessageReply, NodeId, SliceEnd,
+    self, BatchHead, BatchId, BatchSlice, DISCOVER, Heartbeat, MemberId, MemberMessage, NatsReply,
+    NodeId, SliceEnd,
 };
 use super::reporter::{Ended, Reporter};
 use super::store::StoreReader;
@@ -197,25 +197,25 @@ impl Member {
                 if let Some(running) = self.batches.lock().remove(&(from, batch)) {
                     running.abort();
                 }
-                MessageReply::Done
+                NatsReply::Done
             }
             Ok((MemberMessage::NoWork(why), _)) => {
                 if std::mem::replace(&mut *self.no_work.lock(), why.clone()) != why {
                     tracing::warn!("no work: {why}");
                 }
-                MessageReply::Done
+                NatsReply::Done
             }
-            Err(error) => MessageReply::Refused(error.to_string()),
+            Err(error) => NatsReply::Refused(error.to_string()),
         };
         self.connection.reply(received, message::encode(&reply, &[])).await;
     }
 
     /// Starts a batch, if there is capacity for it.
-    fn accept(self: Arc<Self>, head: BatchHead, body: Bytes) -> MessageReply {
+    fn accept(self: Arc<Self>, head: BatchHead, body: Bytes) -> NatsReply {
         let mut batches = self.batches.lock();
         let is_full = batches.len() as u64 >= self.jobs * BATCHES_PER_JOB;
         if is_full || self.is_leaving.load(Ordering::Relaxed) {
-            return MessageReply::Busy;
+            return NatsReply::Busy;
         }
         let key = (head.from.clone(), head.batch);
         let (member, ended) = (self.clone(), key.clone());
@@ -225,7 +225,7 @@ impl Member {
             member.ended.notify_one();
         });
         batches.insert(key, running.abort_handle());
-        MessageReply::Done
+        NatsReply::Done
     }
 
     async fn run(&self, head: BatchHead, mut body: Bytes) {

@@ -1,11 +1,11 @@
 //! Messages of a cluster. Each has a head in JSON, which says what the bytes behind it are.
 //!
-//! | subject                          | from   | to          | head              | reply            |
-//! |----------------------------------|--------|-------------|-------------------|------------------|
-//! | `cluster.who`                    | node   | all members | none              | none             |
-//! | `cluster.beat.OWNER.MEMBER`      | member | all nodes   | [`Heartbeat`]     | none             |
-//! | `cluster.member.OWNER.MEMBER`    | node   | the member  | [`MemberMessage`] | [`MessageReply`] |
-//! | `cluster.node.NODE.OWNER.MEMBER` | member | the node    | [`Report`]        | [`MessageReply`] |
+//! | subject                          | from   | to      | head              | reply         |
+//! |----------------------------------|--------|---------|-------------------|---------------|
+//! | `cluster.who`                    | node   | members | none              | none          |
+//! | `cluster.beat.OWNER.MEMBER`      | member | nodes   | [`Heartbeat`]     | none          |
+//! | `cluster.member.OWNER.MEMBER`    | node   | member  | [`MemberMessage`] | [`NatsReply`] |
+//! | `cluster.node.NODE.OWNER.MEMBER` | member | node    | [`Report`]        | [`NatsReply`] |
 //!
 //! A member's credentials allow only the subjects with its owner's name, so the server vouches for
 //! that name.
@@ -206,7 +206,7 @@ pub enum SliceEnd {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum MessageReply {
+pub enum NatsReply {
     /// The message has been understood and dealt with.
     Done,
     /// The member has enough work.

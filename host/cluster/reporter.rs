@@ -8,7 +8,7 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 
 use super::connection::Connection;
-use super::message::{self, BatchId, MessageReply, PIECE_BYTES, Report, SliceEnd, SliceResult};
+use super::message::{self, BatchId, NatsReply, PIECE_BYTES, Report, SliceEnd, SliceResult};
 use super::sent_run::FAILURE_CHARS_MAX;
 use super::window::Window;
 use crate::runner::RunResult;
@@ -144,8 +144,8 @@ impl Reporter<'_> {
         while began.elapsed() < REPORT_WITHIN {
             let reply = self.connection.request(self.subject.clone(), message.clone(), REPLY_WAIT);
             let reply = self.window.pass(message.len(), reply).await;
-            match reply.map(message::decode::<MessageReply>) {
-                Ok(Ok((MessageReply::Done, _))) => return Ok(()),
+            match reply.map(message::decode::<NatsReply>) {
+                Ok(Ok((NatsReply::Done, _))) => return Ok(()),
                 Ok(_) => return Err(Unwanted),
                 Err(_) => tokio::time::sleep(RETRY_AFTER).await,
             }

@@ -127,8 +127,8 @@ mod tests {
     /// Returns the offsets and lengths of the ranges, and all their bytes.
     fn of(segments: &[(usize, &[u8])]) -> (Vec<(usize, usize)>, Vec<u8>) {
         let ranges = ranges(segments);
-        let places = ranges.iter().map(|range| (range.start, range.bytes.len())).collect();
-        (places, ranges.into_iter().flat_map(|range| range.bytes).collect())
+        let offsets = ranges.iter().map(|range| (range.start, range.bytes.len())).collect();
+        (offsets, ranges.into_iter().flat_map(|range| range.bytes).collect())
     }
 
     #[test]

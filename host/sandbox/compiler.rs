@@ -309,8 +309,7 @@ impl Compiler {
     }
 }
 
-/// Returns the digest of the settings of [`Compiler::portable`], if this CPU can run its
-/// code.
+/// Returns the digest of the settings of [`Compiler::portable`], if this CPU can run its code.
 pub fn portable_settings() -> Option<Digest> {
     let engine = engine::runs_portable_code().then(CompileEngine::portable)?;
     engine.ok().map(|engine| engine.settings_digest())

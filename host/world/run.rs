@@ -135,7 +135,7 @@ impl<M> StoreData<M> {
         if self.limiter.host_failed {
             return Err(HostFailure::HostMemory);
         }
-        let termination = match (self.interrupt.take(), returned) {
+        let end = match (self.interrupt.take(), returned) {
             (Some(HostInterrupt::Exit(code, state)), _) => {
                 self.run.finish(code, state).map(|gas| (code, gas))
             }
@@ -146,15 +146,12 @@ impl<M> StoreData<M> {
             (None, Err(RunFailure::Trap(outcome))) => Err(outcome.into()),
             (None, Err(RunFailure::Engine(message))) => return Err(HostFailure::Engine(message)),
         };
-        self.end(termination)
+        self.end(end)
     }
 
     /// Returns the result of a run that returned a code and used so much gas, or was interrupted.
-    fn end(
-        mut self,
-        termination: Result<(i32, u64), HostInterrupt>,
-    ) -> Result<GuestEnd, HostFailure> {
-        let (outcome, gas) = match termination {
+    fn end(mut self, end: Result<(i32, u64), HostInterrupt>) -> Result<GuestEnd, HostFailure> {
+        let (outcome, gas) = match end {
             Ok((0, gas)) => (Outcome::Done, gas),
             Ok((code, gas)) => (Outcome::Failed(code), gas),
             Err(HostInterrupt::Guest(outcome)) => (outcome, self.run.gas_meter.forfeit()),

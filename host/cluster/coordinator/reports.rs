@@ -11,7 +11,7 @@ use crate::base::blocking::blocking;
 use crate::connection::{ConnectionError, IncomingMessage, Listener};
 use crate::digest::Digest;
 use crate::job::OwnerName;
-use crate::message::{self, BatchId, MemberId, MessageReply, Report, SliceResult};
+use crate::message::{self, BatchId, MemberId, NatsReply, Report, SliceResult};
 use crate::proof::CheckedSignatures;
 use crate::sent_run::{MemberEnd, ReceivedEnd, Terms};
 
@@ -73,7 +73,7 @@ impl Coordinator {
                         piece = found;
                         reply
                     }
-                    _ => MessageReply::Unknown,
+                    _ => NatsReply::Unknown,
                 }
             }
             Ok((Report::Output { batch, slice, offset }, body)) => {
@@ -81,14 +81,14 @@ impl Coordinator {
                 let run = fleet.run(&batch, &member, slice).cloned();
                 let output = run.zip(fleet.output(&batch, &member, slice));
                 match output.is_some_and(|(run, output)| run.add_output(output, offset, &body)) {
-                    true => MessageReply::Done,
-                    false => MessageReply::Unknown,
+                    true => NatsReply::Done,
+                    false => NatsReply::Unknown,
                 }
             }
             Ok((Report::Results { batch, results }, body)) => {
                 self.take_results(batch, &member, results, body).await
             }
-            Err(error) => MessageReply::Refused(error.to_string()),
+            Err(error) => NatsReply::Refused(error.to_string()),
         };
         self.connection.reply(report, message::encode(&reply, &[&piece])).await;
         if !piece.is_empty() {
@@ -105,11 +105,11 @@ impl Coordinator {
         member: &MemberId,
         (digest, offset): (&Digest, u64),
         is_direct: bool,
-    ) -> Option<(MessageReply, Vec<u8>)> {
+    ) -> Option<(NatsReply, Vec<u8>)> {
         let runs = self.fleet.lock().runs(batch, member);
         if let Some(run) = runs.iter().find(|run| run.contents.job.input.blake3 == *digest) {
             let bytes = run.contents.job.input.bytes;
-            return Some((MessageReply::Piece { bytes }, run.contents.slice_piece(offset)?));
+            return Some((NatsReply::Piece { bytes }, run.contents.slice_piece(offset)?));
         }
         let first = runs.first()?;
         let is_shared = *digest == first.contents.job.module
@@ -129,11 +129,11 @@ impl Coordinator {
         if let Some(store) = self.store.as_ref().filter(|_| !is_direct)
             && let Some(address) = store.address_of(digest, &bytes)
         {
-            return Some((MessageReply::Stored { bytes: length, address }, Vec::new()));
+            return Some((NatsReply::Stored { bytes: length, address }, Vec::new()));
         }
         let rest = bytes.get(usize::try_from(offset).ok()?..)?;
         let piece = &rest[..rest.len().min(message::PIECE_BYTES)];
-        Some((MessageReply::Piece { bytes: length }, piece.to_vec()))
+        Some((NatsReply::Piece { bytes: length }, piece.to_vec()))
     }
 
     /// Takes results, and passes them to the callers that wait for them.
@@ -143,8 +143,8 @@ impl Coordinator {
         member: &MemberId,
         results: Vec<SliceResult>,
         mut body: Bytes,
-    ) -> MessageReply {
-        let (mut checked, mut reply) = (CheckedSignatures::default(), MessageReply::Unknown);
+    ) -> NatsReply {
+        let (mut checked, mut reply) = (CheckedSignatures::default(), NatsReply::Unknown);
         for (number, SliceResult { slice, end }) in results.into_iter().enumerate() {
             if number % AT_A_TIME == AT_A_TIME - 1 {
                 tokio::task::yield_now().await;
@@ -154,7 +154,7 @@ impl Coordinator {
                 Err(error) => {
                     self.fleet.lock().fail_batch(&batch, member);
                     self.changed.notify_one();
-                    return MessageReply::Refused(error.to_string());
+                    return NatsReply::Refused(error.to_string());
                 }
             };
             let (run, terms) = {
@@ -167,7 +167,7 @@ impl Coordinator {
                 (fleet.run(&batch, member, slice).cloned(), terms)
             };
             let (Some(run), Some(terms)) = (run, terms) else { continue };
-            reply = MessageReply::Done;
+            reply = NatsReply::Done;
             let ended = run.ended(member, terms, end, &mut checked);
             let mut fleet = self.fleet.lock();
             match ended {

@@ -11,7 +11,7 @@ use std::arch::x86_64::{
 };
 
 use super::panel::{PANEL_ROWS, Panel, PanelSums, add_products_of_panel};
-use super::row::{ActivationPair, GroupActivations, GroupWeights, WeightRow};
+use super::row::{GroupWeights, InputGroup, InputPair, WeightRow};
 
 /// Lanes of a vector of `i32` or `f32`.
 const LANES: usize = 8;
@@ -22,15 +22,15 @@ const EXTENDED: usize = 16;
 /// Multiplies a row with a vector. Reads the weights in the order of memory, because a single
 /// vector waits for them.
 #[target_feature(enable = "avx2")]
-pub fn multiply(row: WeightRow<'_>, vector: &[GroupActivations]) -> f32 {
+pub fn multiply(row: WeightRow<'_>, vector: &[InputGroup]) -> f32 {
     let (weights, last_weights) = row.groups.as_chunks::<LANES>();
-    let (activations, last_activations) = vector.as_chunks::<LANES>();
+    let (inputs, last_inputs) = vector.as_chunks::<LANES>();
     let (scales, last_scales) = row.scales.as_chunks::<LANES>();
     let mut sum = 0.0;
-    for ((weights, activations), scales) in weights.iter().zip(activations).zip(scales) {
+    for ((weights, inputs), scales) in weights.iter().zip(inputs).zip(scales) {
         let mut exact = [_mm256_setzero_si256(); LANES];
-        for ((exact, weights), activations) in exact.iter_mut().zip(weights).zip(activations) {
-            *exact = multiply_group(weights, activations);
+        for ((exact, weights), inputs) in exact.iter_mut().zip(weights).zip(inputs) {
+            *exact = multiply_group(weights, inputs);
         }
         let mut scaled = [0.0; LANES];
         // SAFETY: both arrays have all lanes, and the addresses need not be aligned.
@@ -41,10 +41,8 @@ pub fn multiply(row: WeightRow<'_>, vector: &[GroupActivations]) -> f32 {
         }
         sum = scaled.into_iter().fold(sum, |sum, group| sum + group);
     }
-    for ((weights, activations), scale) in
-        last_weights.iter().zip(last_activations).zip(last_scales)
-    {
-        let exact = sum_of(multiply_group(weights, activations));
+    for ((weights, inputs), scale) in last_weights.iter().zip(last_inputs).zip(last_scales) {
+        let exact = sum_of(multiply_group(weights, inputs));
         sum += exact as f32 * f32::from_le_bytes(*scale);
     }
     sum
@@ -53,12 +51,12 @@ pub fn multiply(row: WeightRow<'_>, vector: &[GroupActivations]) -> f32 {
 /// Returns eight sums, whose sum is that of the group.
 #[inline]
 #[target_feature(enable = "avx2")]
-fn multiply_group(weights: &GroupWeights, activations: &GroupActivations) -> __m256i {
-    let (weights, activations) = (weights.as_chunks().0, activations.as_chunks().0);
+fn multiply_group(weights: &GroupWeights, inputs: &InputGroup) -> __m256i {
+    let (weights, inputs) = (weights.as_chunks().0, inputs.as_chunks().0);
     let mut sums = _mm256_setzero_si256();
-    for (weights, activations) in weights.iter().zip(activations) {
+    for (weights, inputs) in weights.iter().zip(inputs) {
         let weights = _mm256_cvtepi8_epi16(load_weights(weights));
-        sums = add_pairs(sums, weights, load_activations(activations));
+        sums = add_pairs(sums, weights, load_inputs(inputs));
     }
     sums
 }
@@ -87,8 +85,8 @@ fn sum_of(lanes: __m256i) -> i32 {
 
 #[inline]
 #[target_feature(enable = "avx2")]
-fn add_pairs(sums: __m256i, weights: __m256i, activations: __m256i) -> __m256i {
-    _mm256_add_epi32(sums, _mm256_madd_epi16(weights, activations))
+fn add_pairs(sums: __m256i, weights: __m256i, inputs: __m256i) -> __m256i {
+    _mm256_add_epi32(sums, _mm256_madd_epi16(weights, inputs))
 }
 
 #[inline]
@@ -100,9 +98,9 @@ fn load_weights(weights: &[u8; EXTENDED]) -> __m128i {
 
 #[inline]
 #[target_feature(enable = "avx2")]
-fn load_activations(activations: &[ActivationPair; EXTENDED / 2]) -> __m256i {
+fn load_inputs(inputs: &[InputPair; EXTENDED / 2]) -> __m256i {
     // SAFETY: the array has 32 bytes, and the address need not be aligned.
-    unsafe { _mm256_loadu_si256(activations.as_ptr().cast()) }
+    unsafe { _mm256_loadu_si256(inputs.as_ptr().cast()) }
 }
 
 /// Fills a panel with the groups of its rows.

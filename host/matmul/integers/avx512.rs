@@ -7,12 +7,12 @@ use std::arch::x86_64::{
 };
 
 use super::panel::{PANEL_ROWS, Panel, PanelSums, add_products_of_panel};
-use super::row::GroupActivations;
+use super::row::InputGroup;
 
 #[inline]
 #[target_feature(enable = "avx512f,avx512bw")]
-fn add_pairs(sums: __m512i, weights: __m512i, activations: __m512i) -> __m512i {
-    _mm512_add_epi32(sums, _mm512_madd_epi16(weights, activations))
+fn add_pairs(sums: __m512i, weights: __m512i, inputs: __m512i) -> __m512i {
+    _mm512_add_epi32(sums, _mm512_madd_epi16(weights, inputs))
 }
 
 add_products_of_panel! {

@@ -3,16 +3,15 @@
 use std::sync::LazyLock;
 
 use super::panel::PanelKernel;
-use super::row::{self, GroupActivations, WeightRow};
+use super::row::{self, InputGroup, WeightRow};
 
 /// An implementation of quantized matrix multiplication, for an instruction set that this CPU has.
 /// All have the same results.
 #[derive(Clone, Copy, Debug)]
 pub struct IntegerKernel {
     name: &'static str,
-    /// Multiplies a row with a vector. The caller must know that the CPU has the instruction
-    /// set.
-    multiply: unsafe fn(WeightRow<'_>, &[GroupActivations]) -> f32,
+    /// Multiplies a row with a vector. The caller must know that the CPU has the instruction set.
+    multiply: unsafe fn(WeightRow<'_>, &[InputGroup]) -> f32,
     /// Functions for many vectors, if these are faster.
     pub(super) panels: Option<PanelKernel>,
 }
@@ -56,7 +55,7 @@ impl IntegerKernel {
     }
 
     /// Multiplies a row with a vector.
-    pub(super) fn multiply(self, row: WeightRow<'_>, vector: &[GroupActivations]) -> f32 {
+    pub(super) fn multiply(self, row: WeightRow<'_>, vector: &[InputGroup]) -> f32 {
         // SAFETY: only `all` makes kernels, and only for instruction sets that the CPU has.
         unsafe { (self.multiply)(row, vector) }
     }

@@ -5,25 +5,21 @@ use std::arch::aarch64::{
     vmlal_high_s16, vmlal_s16, vmovl_high_s8, vmovl_s8,
 };
 
-use super::row::{GroupActivations, WeightRow};
+use super::row::{InputGroup, WeightRow};
 
 /// Multiplies a row with a vector.
 #[target_feature(enable = "neon")]
-pub fn multiply(row: WeightRow<'_>, vector: &[GroupActivations]) -> f32 {
+pub fn multiply(row: WeightRow<'_>, vector: &[InputGroup]) -> f32 {
     let mut sum = 0.0;
-    for ((weights, activations), scale) in row.groups.iter().zip(vector).zip(row.scales) {
+    for ((weights, inputs), scale) in row.groups.iter().zip(vector).zip(row.scales) {
         let (weights, _) = weights.as_chunks::<16>();
-        let (activations, _) = activations.as_chunks::<8>();
+        let (inputs, _) = inputs.as_chunks::<8>();
         let [mut a, mut b, mut c, mut d] = [vdupq_n_s32(0); 4];
-        for (weights, activations) in weights.iter().zip(activations) {
-            let activations = activations.as_ptr().cast::<i16>();
+        for (weights, inputs) in weights.iter().zip(inputs) {
+            let inputs = inputs.as_ptr().cast::<i16>();
             // SAFETY: there are 16 weights and 16 elements, and the addresses need not be aligned.
             let (weights, first, last) = unsafe {
-                (
-                    vld1q_s8(weights.as_ptr().cast()),
-                    vld1q_s16(activations),
-                    vld1q_s16(activations.add(8)),
-                )
+                (vld1q_s8(weights.as_ptr().cast()), vld1q_s16(inputs), vld1q_s16(inputs.add(8)))
             };
             let (low, high) = (vmovl_s8(vget_low_s8(weights)), vmovl_high_s8(weights));
             a = vmlal_s16(a, vget_low_s16(low), vget_low_s16(first));

@@ -1,7 +1,7 @@
 //! Panels: several rows, in the order in which a kernel for many vectors reads them. Each lane has
 //! a row of its own, so the sums of a group need no addition across lanes.
 
-use super::row::{GROUP, GroupActivations, GroupWeights, WeightRow};
+use super::row::{GROUP, GroupWeights, InputGroup, WeightRow};
 
 /// Rows of a panel: the lanes of the widest SIMD register.
 pub const PANEL_ROWS: usize = 16;
@@ -30,7 +30,7 @@ pub struct PanelKernel {
     /// instruction set, as for the next function.
     pub fill: unsafe fn(&mut Panel, &[&[GroupWeights]; PANEL_ROWS]),
     /// Adds the products of a panel with parts of some vectors to the sums of these vectors.
-    pub add_products: unsafe fn(&Panel, &[&[GroupActivations]], &mut [PanelSums]),
+    pub add_products: unsafe fn(&Panel, &[&[InputGroup]], &mut [PanelSums]),
 }
 
 impl Panel {
@@ -44,7 +44,7 @@ impl Panel {
         &mut self,
         kernel: PanelKernel,
         rows: &[WeightRow<'_>; PANEL_ROWS],
-        vectors: &[&[GroupActivations]],
+        vectors: &[&[InputGroup]],
         sums: &mut [PanelSums],
     ) {
         let groups = rows[0].groups.len();
@@ -82,11 +82,7 @@ macro_rules! add_products_of_panel {
     ) => {
         /// Adds the products of a panel with parts of some vectors to the sums of these vectors.
         #[target_feature(enable = $feature)]
-        pub fn add_products(
-            panel: &Panel,
-            vectors: &[&[GroupActivations]],
-            sums: &mut [PanelSums],
-        ) {
+        pub fn add_products(panel: &Panel, vectors: &[&[InputGroup]], sums: &mut [PanelSums]) {
             let (blocks, last) = vectors.as_chunks::<$vectors>();
             let (block_sums, last_sums) = sums.as_chunks_mut::<$vectors>();
             for (vectors, sums) in blocks.iter().zip(block_sums) {
@@ -100,13 +96,12 @@ macro_rules! add_products_of_panel {
         #[target_feature(enable = $feature)]
         fn add_block<const VECTORS: usize>(
             panel: &Panel,
-            vectors: &[&[GroupActivations]; VECTORS],
+            vectors: &[&[InputGroup]; VECTORS],
             sums: &mut [PanelSums; VECTORS],
         ) {
             const PARTS: usize = PANEL_ROWS / $lanes;
             for group in 0..vectors[0].len() {
-                let activations: [&GroupActivations; VECTORS] =
-                    vectors.map(|vector| &vector[group]);
+                let inputs: [&InputGroup; VECTORS] = vectors.map(|vector| &vector[group]);
                 let mut exact = [[$zero(); PARTS]; VECTORS];
                 for (pair, weights) in panel.weights[group].iter().enumerate() {
                     let mut parts = [$zero(); PARTS];
@@ -114,10 +109,10 @@ macro_rules! add_products_of_panel {
                         // SAFETY: the array has all lanes, and the address need not be aligned.
                         *part = unsafe { $load(weights.as_ptr().cast::<$integers>().cast()) };
                     }
-                    for (exact, activations) in exact.iter_mut().zip(activations) {
-                        let activations = $splat(i32::from_le_bytes(activations[pair]));
+                    for (exact, inputs) in exact.iter_mut().zip(inputs) {
+                        let inputs = $splat(i32::from_le_bytes(inputs[pair]));
                         for (exact, weights) in exact.iter_mut().zip(parts) {
-                            *exact = $add_pairs(*exact, weights, activations);
+                            *exact = $add_pairs(*exact, weights, inputs);
                         }
                     }
                 }

@@ -2,7 +2,7 @@
 
 use super::kernel::IntegerKernel;
 use super::panel::{PANEL_ROWS, Panel, PanelSums};
-use super::row::{GroupActivations, WeightRow};
+use super::row::{InputGroup, WeightRow};
 use crate::tile::canonical;
 
 /// Maximum groups in a row. The longest rows of known models have 900.
@@ -62,8 +62,8 @@ impl IntegerProducts {
     pub fn multiply(&mut self, rows: (&[u8], &[u8]), vectors: (&[u8], &[u8])) {
         let ((weights, _), (scales, _)) = (rows.0.as_chunks(), rows.1.as_chunks());
         let (pairs, _) = vectors.0.as_chunks();
-        let (elements, _): (&[GroupActivations], _) = pairs.as_chunks();
-        let elements: Vec<_> = elements.chunks_exact(self.groups).collect();
+        let (inputs, _): (&[InputGroup], _) = pairs.as_chunks();
+        let inputs: Vec<_> = inputs.chunks_exact(self.groups).collect();
         let part = PANEL_ROWS * self.groups;
         for (weights, row_scales) in weights.chunks(part).zip(scales.chunks(part)) {
             let parts = weights.chunks_exact(self.groups).zip(row_scales.chunks_exact(self.groups));
@@ -72,13 +72,13 @@ impl IntegerProducts {
                 *row = WeightRow { groups, scales };
             }
             let count = weights.len() / self.groups;
-            self.multiply_some(&rows[..count], &elements);
+            self.multiply_some(&rows[..count], &inputs);
             self.keep_sums(count, vectors.1);
         }
     }
 
     /// Computes the sums of up to [`PANEL_ROWS`] rows.
-    fn multiply_some(&mut self, rows: &[WeightRow<'_>], vectors: &[&[GroupActivations]]) {
+    fn multiply_some(&mut self, rows: &[WeightRow<'_>], vectors: &[&[InputGroup]]) {
         let Self { kernel, panel, sums, .. } = self;
         if let (Some(panel), Some(panels), Ok(rows)) = (panel, kernel.panels, rows.try_into()) {
             sums.fill([0.0; PANEL_ROWS]);

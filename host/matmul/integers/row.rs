@@ -9,10 +9,10 @@ pub const GROUP: usize = 64;
 pub type GroupWeights = [u8; GROUP];
 
 /// Two neighbours in a vector: signed, with 16 bits, little-endian.
-pub type ActivationPair = [u8; 4];
+pub type InputPair = [u8; 4];
 
 /// The part of a vector that a group is multiplied with.
-pub type GroupActivations = [ActivationPair; GROUP / 2];
+pub type InputGroup = [InputPair; GROUP / 2];
 
 /// A row of weights.
 #[derive(Clone, Copy)]
@@ -23,12 +23,12 @@ pub struct WeightRow<'a> {
 }
 
 /// Multiplies a row with a vector. The compiler may auto-vectorize it.
-pub fn multiply(row: WeightRow<'_>, vector: &[GroupActivations]) -> f32 {
+pub fn multiply(row: WeightRow<'_>, vector: &[InputGroup]) -> f32 {
     let groups = row.groups.iter().zip(vector).zip(row.scales);
-    groups.fold(0.0, |sum, ((weights, activations), scale)| {
-        let (activations, _) = activations.as_flattened().as_chunks();
-        let products = weights.iter().zip(activations).map(|(weight, activation)| {
-            i32::from(weight.cast_signed()) * i32::from(i16::from_le_bytes(*activation))
+    groups.fold(0.0, |sum, ((weights, inputs), scale)| {
+        let (inputs, _) = inputs.as_flattened().as_chunks();
+        let products = weights.iter().zip(inputs).map(|(weight, input)| {
+            i32::from(weight.cast_signed()) * i32::from(i16::from_le_bytes(*input))
         });
         // A check for an overflow, which is impossible, would prevent auto-vectorization.
         let exact = products.fold(0, i32::wrapping_add);

@@ -9,7 +9,7 @@ struct IntegerCase {
     rows: usize,
     weights: Vec<i8>,
     scales: Vec<f32>,
-    activations: Vec<i16>,
+    inputs: Vec<i16>,
     vector_scales: Vec<f32>,
 }
 
@@ -27,7 +27,7 @@ impl IntegerCase {
             _ => min + random.below((max - min) as usize + 1) as i32,
         };
         let weights = (0..rows * groups * GROUP).map(|_| integer(-128, 127) as i8).collect();
-        let activations =
+        let inputs =
             (0..vectors * groups * GROUP).map(|_| integer(-32_768, 32_767) as i16).collect();
         let mut scale = || match random.below(if is_special { 8 } else { 1 }) {
             1 => f32::from_bits(random.next()),
@@ -36,14 +36,14 @@ impl IntegerCase {
         };
         let scales = (0..rows * groups).map(|_| scale()).collect();
         let vector_scales = (0..vectors).map(|_| scale()).collect();
-        Self { groups, rows, weights, scales, activations, vector_scales }
+        Self { groups, rows, weights, scales, inputs, vector_scales }
     }
 
     /// Returns the products by the definition. The sums of integers are added backwards.
     fn expected(&self) -> Vec<u8> {
         let width = self.groups * GROUP;
         let mut products = Vec::new();
-        for (vector, vector_scale) in self.activations.chunks(width).zip(&self.vector_scales) {
+        for (vector, vector_scale) in self.inputs.chunks(width).zip(&self.vector_scales) {
             for (row, scales) in self.weights.chunks(width).zip(self.scales.chunks(self.groups)) {
                 let mut sum = 0_f32;
                 for (at, scale) in scales.iter().enumerate() {
@@ -62,8 +62,7 @@ impl IntegerCase {
     /// Returns the products of a kernel, which gets the rows in two parts.
     fn found(&self, kernel: IntegerKernel, first_rows: usize) -> Vec<u8> {
         let weights: Vec<u8> = self.weights.iter().map(|weight| weight.cast_unsigned()).collect();
-        let activations: Vec<u8> =
-            self.activations.iter().flat_map(|it| it.to_le_bytes()).collect();
+        let inputs: Vec<u8> = self.inputs.iter().flat_map(|it| it.to_le_bytes()).collect();
         let floats = |floats: &[f32]| -> Vec<u8> {
             floats.iter().flat_map(|float| float.to_le_bytes()).collect()
         };
@@ -72,8 +71,8 @@ impl IntegerCase {
         let mut products = IntegerProducts::new(kernel, [self.groups, self.rows, count]).unwrap();
         let (first, rest) = weights.split_at(first_rows * self.groups * GROUP);
         let (first_scales, rest_scales) = scales.split_at(first_rows * self.groups * 4);
-        products.multiply((first, first_scales), (&activations, &vector_scales));
-        products.multiply((rest, rest_scales), (&activations, &vector_scales));
+        products.multiply((first, first_scales), (&inputs, &vector_scales));
+        products.multiply((rest, rest_scales), (&inputs, &vector_scales));
         let mut found = vec![1; 4 * self.rows * count];
         products.write(&mut found);
         found

@@ -7,7 +7,7 @@ use std::arch::x86_64::{
 };
 
 use super::panel::{PANEL_ROWS, Panel, PanelSums, add_products_of_panel};
-use super::row::GroupActivations;
+use super::row::InputGroup;
 
 add_products_of_panel! {
     feature: "avx512f,avx512vnni", integers: __m512i, lanes: 16, vectors: 8,

@@ -198,8 +198,8 @@ impl WorkerPool {
     /// # Errors
     ///
     /// The system cannot start a thread.
-    pub fn fill_spares(&self) -> Result<(), WorkerError> {
-        self.starter()?.fill_spares();
+    pub fn fill_stock(&self) -> Result<(), WorkerError> {
+        self.starter()?.fill_stock();
         Ok(())
     }
 

@@ -59,7 +59,7 @@ impl Starter {
     }
 
     /// Requests the first spare workers.
-    pub fn fill_spares(&self) {
+    pub fn fill_stock(&self) {
         self.request_workers(SPARE_WORKERS);
     }
 

@@ -97,8 +97,7 @@ impl Zygote {
         let _ = self.process.kill();
         match self.process.wait() {
             Ok(status) => {
-                let stderr =
-                    self.process.stderr.take().map_or_else(String::new, worker::stderr_excerpt);
+                let stderr = self.process.stderr.take().map_or_else(String::new, worker::excerpt);
                 WorkerError::Zygote { cause, status, stderr }
             }
             Err(error) => WorkerError::Resources(error),
@@ -141,11 +140,9 @@ impl ZygoteCopy {
     pub fn death(&mut self, cause: io::Error) -> WorkerError {
         self.kill();
         match self.wait_with(WaitOptions::empty()) {
-            Ok(Some(status)) => WorkerError::Died {
-                cause,
-                status,
-                stderr: worker::stderr_excerpt(&mut self.stderr),
-            },
+            Ok(Some(status)) => {
+                WorkerError::Died { cause, status, stderr: worker::excerpt(&mut self.stderr) }
+            }
             Ok(None) => WorkerError::Resources(io::ErrorKind::NotFound.into()),
             Err(error) => WorkerError::Resources(error),
         }

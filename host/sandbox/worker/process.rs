@@ -120,7 +120,7 @@ pub fn supervise<T, E>(
             // The child's further work is useless, and the child might wait for this process.
             let _ = kill_process(pid, Signal::KILL);
         }
-        let stderr = child.stderr.take().map_or_else(String::new, stderr_excerpt);
+        let stderr = child.stderr.take().map_or_else(String::new, excerpt);
         drop(finished);
         Ok((result, stderr, watchdog.join().unwrap_or(true)))
     });
@@ -133,7 +133,7 @@ pub fn supervise<T, E>(
 
 /// Returns the beginning of the standard error of a process that has ended: on one line, with a
 /// colon before it.
-pub fn stderr_excerpt(stderr: impl io::Read) -> String {
+pub fn excerpt(stderr: impl io::Read) -> String {
     let mut bytes = Vec::new();
     let _ = stderr.take(STDERR_BYTES_MAX).read_to_end(&mut bytes);
     let text = String::from_utf8_lossy(&bytes);

@@ -3,7 +3,7 @@
 use super::*;
 
 /// Returns the result of a reply with this status line, these headers, and this body.
-fn forward_with_response(head: &str, body: &str) -> Result<ForwardOutcome, ForwardError> {
+fn forwarded(head: &str, body: &str) -> Result<ForwardOutcome, ForwardError> {
     let (address, _) = server_with_reply(format!(
         "HTTP/1.1 {head}\r\ncontent-length: {}\r\n\r\n{body}",
         body.len()
@@ -33,7 +33,7 @@ fn a_refusal_has_a_reason_a_pause_and_signed_bytes() {
     for (head, after) in cases {
         let body =
             r#"{"title":"No","detail":"not today","code":"quota_full","refusal":"YnllcyE="}"#;
-        let error = forward_with_response(head, body).unwrap_err();
+        let error = forwarded(head, body).unwrap_err();
         let ForwardError::Refused { message, status, code, signed, retry_after } = error else {
             panic!("{error}")
         };
@@ -47,34 +47,25 @@ fn a_refusal_has_a_reason_a_pause_and_signed_bytes() {
 
 #[test]
 fn the_reason_of_a_refusal_is_short_and_printable() {
-    let error = forward_with_response(
-        "404 Not Found",
-        "{\"detail\":\"\\u001b[2Jgone\\nfor good \u{202e}\"}",
-    )
-    .unwrap_err();
+    let error = forwarded("404 Not Found", "{\"detail\":\"\\u001b[2Jgone\\nfor good \u{202e}\"}")
+        .unwrap_err();
     assert!(
         error
             .to_string()
             .ends_with(r"responds with 404 Not Found: \u{1b}[2Jgone\nfor good \u{202e}"),
         "{error}"
     );
-    let long = forward_with_response(
-        "404 Not Found",
-        &format!(r#"{{"detail":"{}"}}"#, "\\u0007".repeat(2000)),
-    )
-    .unwrap_err();
+    let long = forwarded("404 Not Found", &format!(r#"{{"detail":"{}"}}"#, "\\u0007".repeat(2000)))
+        .unwrap_err();
     assert!(long.to_string().contains("404") && long.to_string().ends_with('…'), "{long}");
-    let longer = forward_with_response(
-        "404 Not Found",
-        &format!(r#"{{"detail":"{}"}}"#, "x".repeat(PROBLEM_BYTES_MAX)),
-    )
-    .unwrap_err();
+    let longer =
+        forwarded("404 Not Found", &format!(r#"{{"detail":"{}"}}"#, "x".repeat(PROBLEM_BYTES_MAX)))
+            .unwrap_err();
     assert!(
         longer.to_string().contains("responds with 404 Not Found: another server"),
         "a longer body is not parsed: {longer}"
     );
-    let nothing =
-        forward_with_response("500 Internal Server Error", "<html>oh no</html>").unwrap_err();
+    let nothing = forwarded("500 Internal Server Error", "<html>oh no</html>").unwrap_err();
     assert!(nothing.to_string().ends_with("responds with 500 Internal Server Error"), "{nothing}");
 }
 
@@ -95,7 +86,7 @@ fn a_response_of_an_intermediary_is_reported_with_its_remedy() {
         ("511 Network Authentication Required", "asks for a login"),
     ] {
         let body = format!("<html>{}</html>", "x".repeat(1_000));
-        let error = forward_with_response(&format!("{status}\r\n{page}"), &body).unwrap_err();
+        let error = forwarded(&format!("{status}\r\n{page}"), &body).unwrap_err();
         let text = error.to_string();
         assert!(text.contains(&status[..3]) && text.contains(remedy), "{text}");
         assert!(!text.ends_with('…'), "the remedy is complete: {text}");
@@ -114,8 +105,7 @@ fn a_redirect_is_not_followed() {
         "308 Permanent Redirect",
     ] {
         let error =
-            forward_with_response(&format!("{status}\r\nlocation: http://{elsewhere}/"), "")
-                .unwrap_err();
+            forwarded(&format!("{status}\r\nlocation: http://{elsewhere}/"), "").unwrap_err();
         assert!(matches!(error, ForwardError::Refused { signed: None, .. }), "{error}");
         assert!(error.to_string().contains(&elsewhere.to_string()), "{error}");
     }
@@ -131,7 +121,7 @@ fn a_success_without_an_acknowledgement_is_an_error() {
         ("206 Partial Content", "ack"),
         ("200 OK", &"x".repeat(ACKNOWLEDGEMENT_BYTES_MAX + 1)),
     ] {
-        let error = forward_with_response(head, body).unwrap_err();
+        let error = forwarded(head, body).unwrap_err();
         assert!(
             matches!(error, ForwardError::InvalidResponse { .. })
                 && error.to_string().contains(head),
@@ -145,7 +135,7 @@ fn a_success_without_an_acknowledgement_is_an_error() {
     ));
     let longest = "x".repeat(ACKNOWLEDGEMENT_BYTES_MAX);
     assert_eq!(
-        forward_with_response("200 OK", &longest),
+        forwarded("200 OK", &longest),
         Ok(ForwardOutcome::Acknowledged(longest.clone().into()))
     );
 }
