@@ -23,6 +23,7 @@ use parking_lot::Mutex;
 
 use self::mounts::MountTable;
 pub use self::mounts::unescaped;
+use crate::private_file;
 
 /// Data directories that this process uses, and secrets that their configs name.
 static IN_USE: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
@@ -316,18 +317,11 @@ pub fn read_up_to(file: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
 
 /// Does the same for one of several files.
 pub fn read_input(file: &Path, bytes_max: u64, nodes: &NodeFiles) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
     if file == Path::new("-") {
         nodes.check(io::stdin())?;
-        io::stdin().lock().take(bytes_max + 1).read_to_end(&mut bytes)?;
-    } else {
-        let file = File::open(file)?;
-        nodes.check(&file)?;
-        file.take(bytes_max + 1).read_to_end(&mut bytes)?;
+        return private_file::read_up_to(io::stdin().lock(), bytes_max);
     }
-    if bytes.len() as u64 <= bytes_max {
-        Ok(bytes)
-    } else {
-        Err(io::Error::other(format!("it has more than {bytes_max} bytes")))
-    }
+    let file = File::open(file)?;
+    nodes.check(&file)?;
+    private_file::read_up_to(file, bytes_max)
 }

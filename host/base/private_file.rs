@@ -19,19 +19,19 @@ pub use self::tree::{check_below, close, is_not_a_file};
 pub fn read(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
     let file = open_regular(path)?;
     access::check_metadata(path, &file.metadata()?)?;
-    read_up_to(&file, bytes_max)
+    read_up_to(file, bytes_max)
 }
 
 /// Reads a secret that an operator has made, as [`read`] does. Its group may read it, too.
 pub fn read_shared_secret(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
     let file = open_regular(path)?;
     access::check_shared_secret(path, &file.metadata()?)?;
-    read_up_to(&file, bytes_max)
+    read_up_to(file, bytes_max)
 }
 
 /// Reads a file as [`read`] does, but accepts one that is not private.
 pub fn read_shared(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
-    read_up_to(&open_regular(path)?, bytes_max)
+    read_up_to(open_regular(path)?, bytes_max)
 }
 
 /// Opens a regular file. Does not block on a pipe.
@@ -59,7 +59,8 @@ pub fn open(path: &Path, options: &mut OpenOptions) -> io::Result<File> {
     }
 }
 
-fn read_up_to(file: &File, bytes_max: u64) -> io::Result<Vec<u8>> {
+/// Reads all of `file`. More than `bytes_max` bytes are an error.
+pub(crate) fn read_up_to(file: impl io::Read, bytes_max: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     file.take(bytes_max + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 <= bytes_max {

@@ -72,7 +72,8 @@ impl BundleFiles {
         let path = self.path(&blob.blake3);
         let _appending = self.shard(&blob.blake3)?;
         finished.rename(&path)?;
-        sidecar::append_with_names(&self.sidecar_path(&blob.blake3), &blob.blake3, record)?;
+        let sidecar = self.sidecar_path(&blob.blake3);
+        sidecar::append(sidecar::Names::All, &sidecar, &blob.blake3, record)?;
         Ok(blob)
     }
 
@@ -85,7 +86,7 @@ impl BundleFiles {
     /// Appends `record`, of 1 to [`RECORD_BYTES_MAX`] bytes, to the bundle's sidecar, durably.
     pub fn append_record(&self, digest: &Digest, record: &[u8]) -> Result<(), CourierStoreError> {
         let _appending = self.shard(digest)?;
-        sidecar::append(&self.sidecar_path(digest), digest, record)
+        sidecar::append(sidecar::Names::Own, &self.sidecar_path(digest), digest, record)
     }
 
     /// Returns the records of the bundle's sidecar.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::name::BundleName;
 use crate::base::text::name_type;
-use crate::digest::Digest;
+use crate::digest::{Digest, byte_id};
 use crate::key::{KeyName, PublicKey};
 use crate::proof::Blob;
 use crate::storage::default_at_end;
@@ -83,21 +83,11 @@ impl ReceiptId {
     }
 }
 
-impl From<[u8; ReceiptId::BYTES]> for ReceiptId {
-    fn from(bytes: [u8; Self::BYTES]) -> Self {
-        Self(bytes)
-    }
-}
+byte_id!(ReceiptId, ReceiptId::BYTES);
 
 impl fmt::Display for ReceiptId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         HEXLOWER.encode_display(&self.0).fmt(f)
-    }
-}
-
-impl fmt::Debug for ReceiptId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
     }
 }
 
@@ -111,26 +101,6 @@ impl FromStr for ReceiptId {
             }
             _ => Err(NotAReceiptId),
         }
-    }
-}
-
-impl Serialize for ReceiptId {
-    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        if serializer.is_human_readable() {
-            serializer.collect_str(self)
-        } else {
-            self.0.serialize(serializer)
-        }
-    }
-}
-
-impl<'de> Deserialize<'de> for ReceiptId {
-    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        if !deserializer.is_human_readable() {
-            return <[u8; Self::BYTES]>::deserialize(deserializer).map(Self);
-        }
-        let text = <std::borrow::Cow<'de, str>>::deserialize(deserializer)?;
-        text.parse().map_err(serde::de::Error::custom)
     }
 }
 

@@ -66,7 +66,7 @@ impl Iterator for SidecarRecords {
 
 /// Directory entries that must be durable together with a record.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Names {
+pub(super) enum Names {
     /// The sidecar's entry.
     Own,
     /// All entries of its directory: the bundle has just got its name.
@@ -75,20 +75,7 @@ enum Names {
 
 /// Appends `record` to the sidecar at `path`, durably. Callers must not append to one file
 /// concurrently.
-pub(super) fn append(path: &Path, digest: &Digest, record: &[u8]) -> Result<(), CourierStoreError> {
-    append_synced(Names::Own, path, digest, record)
-}
-
-/// Appends as [`append`] does, and syncs all names in the sidecar's directory.
-pub(super) fn append_with_names(
-    path: &Path,
-    digest: &Digest,
-    record: &[u8],
-) -> Result<(), CourierStoreError> {
-    append_synced(Names::All, path, digest, record)
-}
-
-fn append_synced(
+pub(super) fn append(
     names: Names,
     path: &Path,
     digest: &Digest,
@@ -167,7 +154,7 @@ mod tests {
         }
 
         fn append_record(&self, record: &[u8]) {
-            append(&self.path(), &self.digest, record).unwrap();
+            append(Names::Own, &self.path(), &self.digest, record).unwrap();
         }
 
         /// Returns all records, and the number of invalid bytes.
@@ -237,7 +224,8 @@ mod tests {
     fn a_record_has_1_to_4096_bytes() {
         let sidecar = TestSidecar::new();
         for wrong in [0, RECORD_BYTES_MAX + 1] {
-            let error = append(&sidecar.path(), &sidecar.digest, &vec![7; wrong]).unwrap_err();
+            let error =
+                append(Names::Own, &sidecar.path(), &sidecar.digest, &vec![7; wrong]).unwrap_err();
             assert!(
                 matches!(error, CourierStoreError::RecordLength { bytes, .. } if bytes == wrong),
                 "{error}"
