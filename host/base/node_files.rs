@@ -1,5 +1,5 @@
 //! Files of nodes: keys, tokens, proofs, and the data of others. They never enter a job or a
-//! message, because a guest is a stranger's code, and could write them to its output.
+//! message, because a guest is untrusted code, and could write them to its output.
 //!
 //! Many paths can lead to one file. So `NodeFiles` recognises a file
 //! 1. by the directories above it. The kernel knows the path of an open file, whatever links led
@@ -23,6 +23,7 @@ use parking_lot::Mutex;
 
 use self::mounts::MountTable;
 pub use self::mounts::unescaped;
+use crate::private_file;
 
 /// Data directories that this process uses, and secrets that their configs name.
 static IN_USE: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
@@ -160,7 +161,7 @@ impl NodeFiles {
             "server.key" | "server.conf" => is_secret_at(&directory.join("node.access")),
             "state" => self.is_data_directory(directory),
             name => {
-                // A damaged board is moved aside under another ending.
+                // A damaged board is moved aside under another extension.
                 (DATA.contains(&name) || name.starts_with("price_board."))
                     && self.is_data_directory(directory)
             }
@@ -268,7 +269,7 @@ impl ArchivedData {
 }
 
 /// Returns whether the first bytes of a file are those of a secret.
-pub fn is_secret(beginning: &[u8]) -> bool {
+pub(crate) fn is_secret(beginning: &[u8]) -> bool {
     let beginning = &beginning[..beginning.len().min(BEGINNING_BYTES)];
     let [first, later] = ACCESS_PARTS;
     let has = |part: &[u8]| beginning.windows(part.len()).any(|found| found == part);
@@ -316,18 +317,11 @@ pub fn read_up_to(file: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
 
 /// Does the same for one of several files.
 pub fn read_input(file: &Path, bytes_max: u64, nodes: &NodeFiles) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
     if file == Path::new("-") {
         nodes.check(io::stdin())?;
-        io::stdin().lock().take(bytes_max + 1).read_to_end(&mut bytes)?;
-    } else {
-        let file = File::open(file)?;
-        nodes.check(&file)?;
-        file.take(bytes_max + 1).read_to_end(&mut bytes)?;
+        return private_file::read_up_to(io::stdin().lock(), bytes_max);
     }
-    if bytes.len() as u64 <= bytes_max {
-        Ok(bytes)
-    } else {
-        Err(io::Error::other(format!("it has more than {bytes_max} bytes")))
-    }
+    let file = File::open(file)?;
+    nodes.check(&file)?;
+    private_file::read_up_to(file, bytes_max)
 }

@@ -1,4 +1,4 @@
-//! The part of the page about the cluster: members, waiting slices, and earnings.
+//! The web UI's section about the cluster: members, waiting slices, and earnings.
 
 use compute_interface::figures::{count, counted, long};
 use compute_interface::problem::HttpProblem;
@@ -8,7 +8,7 @@ use super::{ClusterService, Coordinator};
 use crate::runner::WorkloadRunner;
 
 impl ClusterService {
-    /// Renders the part.
+    /// Renders the section.
     pub fn page(&self) -> Result<Markup, HttpProblem> {
         render(self.cluster.as_deref(), &self.runner)
     }

@@ -13,7 +13,7 @@
 //! no name.
 //!
 //! HPKE is RFC 9180 in base mode, with X25519, HKDF-SHA256 and ChaCha20-Poly1305. The recipient's
-//! key is its ed25519 key in the form for X25519, as `age` uses SSH keys. `info` is the purpose
+//! key is its ed25519 key converted to X25519, as `age` uses SSH keys. `info` is the purpose
 //! `compute-host courier sealed v1` and the fields before the encapsulated key. The additional data
 //! of a piece is `more`, and empty for the last piece.
 
@@ -48,7 +48,7 @@ const SEALED_PIECE_BYTES: usize = PIECE_BYTES + 16;
 pub const SEALED_NAME: &str = "sealed";
 
 /// HTTP header by which a node tells that it can open sealed bundles. Its value is [`SEALED_NAME`].
-pub const ACCEPTS_HEADER: &str = "courier-accepts";
+pub(crate) const ACCEPTS_HEADER: &str = "courier-accepts";
 
 /// Additional data of each piece but the last. So no bundle can end too early.
 const MORE: &[u8] = b"more";
@@ -128,7 +128,7 @@ impl SealedHeader {
     }
 
     /// Returns the key of the node that can open the bundle.
-    pub const fn recipient(&self) -> &PublicKey {
+    pub(crate) const fn recipient(&self) -> &PublicKey {
         &self.recipient
     }
 

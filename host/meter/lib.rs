@@ -17,7 +17,7 @@
 //! let metered = rewrite(b"\0asm\x01\0\0\0").unwrap();
 //! assert!(metered.len() > 8);
 //!
-//! // The host answers each call of `refill` with a state that has more gas.
+//! // Each call of `refill` returns a state that has more gas.
 //! let granted = MeterState::BEGIN.with_gas(QUANTUM as i64);
 //! assert_eq!(granted.gas(), 262_144);
 //! ```
@@ -118,6 +118,8 @@ mod sections;
 // Names of functions, for messages.
 mod function_names;
 
+use wasmparser::WasmFeatures;
+
 pub use self::atomics::has_atomics;
 pub use self::calls::CALL_HEIGHT_MAX;
 pub use self::error::MeterError;
@@ -157,11 +159,27 @@ pub fn lower(wasm: &[u8]) -> Result<Option<Vec<u8>>, MeterError> {
     Ok(plain.or(caught))
 }
 
+/// Returns the WebAssembly features that compilers emit today and that every engine runs alike. All
+/// others are refused by the gate, except for those that the meter lowers: exceptions, and atomic
+/// operators. Floats are allowed; threads, relaxed SIMD and other features with more than one
+/// possible result are not.
+pub fn features() -> WasmFeatures {
+    WasmFeatures::MUTABLE_GLOBAL
+        | WasmFeatures::SATURATING_FLOAT_TO_INT
+        | WasmFeatures::SIGN_EXTENSION
+        | WasmFeatures::MULTI_VALUE
+        | WasmFeatures::BULK_MEMORY
+        | WasmFeatures::REFERENCE_TYPES
+        | WasmFeatures::SIMD
+        | WasmFeatures::FLOATS
+        | WasmFeatures::EXTENDED_CONST
+}
+
 /// Returns the metered form of `wasm`, without its custom sections.
 ///
-/// `wasm` is the binary form of a module, and must be valid. The features are those of WebAssembly
-/// 2.0, extended constant expressions, and those that [`lower`] removes. The output is the same
-/// each time.
+/// `wasm` is a module in binary format, and must be valid. The features are those of
+/// WebAssembly 2.0, extended constant expressions, and those that [`lower`] removes. The output is
+/// the same each time.
 ///
 /// # Errors
 ///

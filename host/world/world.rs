@@ -23,14 +23,14 @@ pub use self::version::WorldVersion;
 
 use crate::digest::Digest;
 
-/// Most bytes of the path of the output, which is in each proof.
+/// Maximum bytes of the path of the output, which is in each proof.
 const PATH_BYTES_MAX: usize = 1_024;
 
 /// Most open descriptors.
-pub const DESCRIPTORS_MAX: usize = 1_024;
+pub(crate) const DESCRIPTORS_MAX: usize = 1_024;
 
 /// Descriptor of the top directory, which programs find as preopened.
-pub const PREOPENED: u32 = 3;
+pub(crate) const PREOPENED: u32 = 3;
 
 /// Name of the asset whose archive has the files of the whole tree.
 pub const ROOT_TREE: &str = "/";
@@ -40,7 +40,8 @@ const TICK_NS: u64 = 1_000;
 /// The monotonic clock at the start of a run.
 const MONOTONIC_START_NS: u64 = 1_000_000_000;
 
-/// Settings of the world, beside the arguments, the input and the assets. They are part of the job.
+/// Settings of the world, in addition to the arguments, the input and the assets. They are part of
+/// the job.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct WorldSettings {

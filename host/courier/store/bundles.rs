@@ -38,7 +38,7 @@ pub struct BundleFiles {
 /// Result of comparing a bundle with the digest in its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Health {
-    Sound,
+    Intact,
     Missing,
     Damaged,
 }
@@ -72,7 +72,8 @@ impl BundleFiles {
         let path = self.path(&blob.blake3);
         let _appending = self.shard(&blob.blake3)?;
         finished.rename(&path)?;
-        sidecar::append_with_names(&self.sidecar_path(&blob.blake3), &blob.blake3, record)?;
+        let sidecar = self.sidecar_path(&blob.blake3);
+        sidecar::append(sidecar::Names::All, &sidecar, &blob.blake3, record)?;
         Ok(blob)
     }
 
@@ -85,7 +86,7 @@ impl BundleFiles {
     /// Appends `record`, of 1 to [`RECORD_BYTES_MAX`] bytes, to the bundle's sidecar, durably.
     pub fn append_record(&self, digest: &Digest, record: &[u8]) -> Result<(), CourierStoreError> {
         let _appending = self.shard(digest)?;
-        sidecar::append(&self.sidecar_path(digest), digest, record)
+        sidecar::append(sidecar::Names::Own, &self.sidecar_path(digest), digest, record)
     }
 
     /// Returns the records of the bundle's sidecar.
@@ -118,7 +119,7 @@ impl BundleFiles {
     }
 
     /// Moves the bundle aside for inspection, so that it is no longer used. Returns the new path.
-    /// A file that was moved there earlier is replaced: the bundle has been sound since.
+    /// A file that was moved there earlier is replaced: the bundle has been intact since.
     pub fn quarantine(&self, digest: &Digest) -> Result<PathBuf, CourierStoreError> {
         let (path, aside) = (self.path(digest), self.named(digest, "damaged"));
         let moved =
@@ -135,7 +136,7 @@ impl BundleFiles {
             return Ok(Health::Damaged);
         }
         Ok(if digest_of(&mut file).map_err(at)? == *digest {
-            Health::Sound
+            Health::Intact
         } else {
             Health::Damaged
         })

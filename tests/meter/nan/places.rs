@@ -91,7 +91,7 @@ const SCALAR: &[(&str, &str)] = &[
     ),
     ("loop", "(R (loop (result T) X))"),
     ("parameter of a loop", "X (loop (param T) (result B) R)"),
-    ("parameter of a loop's second turn", SECOND_TURN),
+    ("parameter of a loop's second iteration", SECOND_ITERATION),
     ("local", "(local.set $l X) (R (local.get $l))"),
     ("two locals", "(local.set $l X) (local.set $k (local.get $l)) (R (local.get $k))"),
     ("local that is a parameter", "(local.set $a X) (R (local.get $a))"),
@@ -108,7 +108,7 @@ const SCALAR: &[(&str, &str)] = &[
         "(local.set $k (S.load (i32.const 0))) (R (local.tee $k (local.tee $l X)))",
     ),
     ("local of a loop", LOOP),
-    ("local of a loop, stored at each turn", STORED),
+    ("local of a loop, stored in each iteration", STORED),
     ("arithmetic on it", "(R (S.add X (S.const 1)))"),
     ("arithmetic on a local", "(local.set $l X) (R (S.mul (local.get $l) (local.get $l)))"),
     ("under a call", "X (call $work) R"),
@@ -122,7 +122,7 @@ const SCALAR: &[(&str, &str)] = &[
     ),
 ];
 
-const SECOND_TURN: &str =
+const SECOND_ITERATION: &str =
     "(S.const 1) (loop (param T) (result B) (if (param T) (result B) (i32.eqz (local.get $zero))
       (then drop (local.set $zero (i32.const 1)) X (br 1)) (else R)))";
 

@@ -21,7 +21,7 @@ use crate::base::blocking::blocking;
 use crate::forward::{BundleContent, ForwardError, ForwardOutcome, Message};
 use crate::wire::ReceiptId;
 
-/// Longest bundle that is sent without asking first. At the lowest pace of a delivery it takes two
+/// Longest bundle that is sent without asking first. At the minimum rate of a delivery it takes two
 /// minutes.
 pub const WHOLE_BYTES_MAX: u64 = 256 << 10;
 
@@ -134,7 +134,7 @@ impl Exchange<'_> {
         if matches!(response.status().as_u16(), 429 | 500 | 502..=504) {
             return Err(self.peer.refusal(response).await);
         }
-        let offset = super::answer::offset(response.headers());
+        let offset = super::response::offset(response.headers());
         Ok(offset.filter(|offset| {
             response.status().is_success() && *offset <= self.delivery.bundle.bytes
         }))

@@ -1,5 +1,5 @@
-//! Parts: how many of the recent slices with a quorum each owner got. Without them, owners who work
-//! together could offer many machines that answer at once, get most slices, and lie.
+//! Shares: how many of the recent slices with a quorum each owner got. Without them, owners who
+//! work together could offer many machines that reply at once, get most slices, and lie.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -11,17 +11,17 @@ const RECENT: u64 = 16_384;
 /// Time after which they are halved too. So slices wait a minute at most for owners that take none.
 const FORGET_EVERY: Duration = Duration::from_secs(10);
 
-/// Slices that an owner can get beyond its part: one batch.
+/// Slices that an owner can get beyond its share: one batch.
 const AHEAD: u64 = crate::proof::BATCH_MAX as u64;
 
 #[derive(Default)]
-pub struct OwnerParts {
+pub struct OwnerShares {
     by_owner: HashMap<OwnerName, u64>,
     total: u64,
     halved: Option<Instant>,
 }
 
-impl OwnerParts {
+impl OwnerShares {
     pub fn add(&mut self, owner: &OwnerName, slices: u64) {
         *self.by_owner.entry(owner.clone()).or_default() += slices;
         self.total += slices;
@@ -44,8 +44,8 @@ impl OwnerParts {
         self.total = self.by_owner.values().sum();
     }
 
-    /// Returns whether an owner can get more: at most twice an equal part, and one batch.
-    pub fn has_room(&self, owner: &OwnerName, owners: usize) -> bool {
+    /// Returns whether an owner can get more: at most twice an equal share, and one batch.
+    pub fn has_capacity(&self, owner: &OwnerName, owners: usize) -> bool {
         let own = self.by_owner.get(owner).copied().unwrap_or_default();
         own <= 2 * self.total / owners.max(1) as u64 + AHEAD
     }
