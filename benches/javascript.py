@@ -24,7 +24,7 @@ sys.path.append(str(ROOT / "tests/page"))
 from click_through import Browser  # type: ignore[import-not-found]  # noqa: E402
 
 GUESTS = ROOT / "guest-workloads/dist"
-PICTURE = ROOT / "examples/pictures/lake.jpg"
+PICTURE = ROOT / "examples/images/lake.jpg"
 
 # Name, module, arguments, and the bytes of the slice.
 JOBS = [

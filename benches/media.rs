@@ -51,7 +51,7 @@ fn main() {
     let is_test = std::env::args().any(|argument| argument == "--test");
     let runs = if is_test { 1 } else { 9 };
     let node = TestNode::start();
-    let original = std::fs::read(root().join("examples/pictures/lake.jpg")).unwrap();
+    let original = std::fs::read(root().join("examples/images/lake.jpg")).unwrap();
     let picture = convert(&node, "jpg+4242+enlarge=yes+quality=90", &original).1;
     let file = node.here.file("picture.jpg", &picture);
     wait_for_optimised_code(&node, &picture);
@@ -109,7 +109,7 @@ fn time_of<'a>(
 /// Measures the first command of a new user.
 fn first_results(program: &Path, runs: usize) {
     let [photograph, model, question] =
-        ["pictures/lake.jpg", "digits/digits.onnx", "digits/drawn-7.png"]
+        ["images/lake.jpg", "digits/digits.onnx", "digits/drawn-7.png"]
             .map(|file| root().join("examples").join(file).to_str().unwrap().to_owned());
     println!("\n| job | node |\n|---|---|");
     for (name, arguments) in [

@@ -23,7 +23,7 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 NAME = "compute-node"
-PICTURE = HERE.parent / "examples/pictures/lake.jpg"
+PICTURE = HERE.parent / "examples/images/lake.jpg"
 DIGITS = HERE.parent / "examples/digits"
 # Longest time of one command: a wheel fetches its dependencies.
 PATIENCE_S = 300

@@ -6,7 +6,7 @@ from support import ROOT, NodeTest
 
 from compute_node import NodeError
 
-LAKE = ROOT / "examples/films/lake.mp4"
+LAKE = ROOT / "examples/videos/lake.mp4"
 
 
 class FilmTest(NodeTest):

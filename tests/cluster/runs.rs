@@ -146,7 +146,7 @@ fn members_convert_the_parts_of_a_film() {
     let node = serve(&Workplace::new(), &server.url());
     let _members = [Member::join(&server.url()), Member::join(&server.url())];
     wait_for_members(&node, 2);
-    let lake = std::fs::read(root().join("examples/films/lake.mp4")).unwrap();
+    let lake = std::fs::read(root().join("examples/videos/lake.mp4")).unwrap();
     let accepted = node.post("/v1/films?to=webm+96", &lake);
     let status = node.finished_task(&[], &accepted.task_path());
     assert_eq!((&status["state"], &status["frames"]), (&"done".into(), &180.into()), "{status}");

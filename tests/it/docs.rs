@@ -150,7 +150,7 @@ fn the_readme_shows_the_real_output() {
     let readme = std::fs::read_to_string(root().join("README.md")).unwrap();
     let here = Workplace::new();
     let out = here.path("web").display().to_string();
-    let arguments = ["compute", "convert", "examples/pictures", "--to", "webp 400", "--out", &out];
+    let arguments = ["compute", "convert", "examples/images", "--to", "webp 400", "--out", &out];
     let mut convert = here.command(arguments);
     convert.current_dir(root()).env("NODE_DATA_DIR", here.path("node-data"));
     let converted = Ran::of(convert);

@@ -162,11 +162,11 @@ fn a_file_that_is_no_picture_is_named_with_its_fault() {
     assert!(ran.stderr.contains("webpp"), "{ran:?}");
 }
 
-/// `tests/media/forms` has pictures as phones, scanners, faxes and print shops write them.
+/// `tests/image/forms` has pictures as phones, scanners, faxes and print shops write them.
 #[test]
 fn pictures_of_phones_and_scanners_are_converted() {
     let here = Workplace::new();
-    let forms = root().join("tests/media/forms");
+    let forms = root().join("tests/image/forms");
     let ran = convert(&here, &[forms.to_str().unwrap(), "--to", "png 24", "--out", "new"]);
     assert_eq!(ran.code, 0, "{ran:?}");
     assert!(!ran.stderr.contains("left out"), "{ran:?}");
@@ -220,7 +220,7 @@ fn each_example_gives_the_bytes_in_the_manual() {
     let begin = manual.find(BEGIN).expect("the manual has the table") + "|---|---|---|\n".len();
     let table = manual[begin..].split("\n\n").next().unwrap();
     let here = Workplace::new();
-    let picture = root().join("examples/pictures/lake.jpg");
+    let picture = root().join("examples/images/lake.jpg");
     let mut actual = String::new();
     for row in table.lines() {
         let to = row.split('`').nth(1).unwrap();

@@ -140,7 +140,7 @@ fn proofs_of_994d714_are_validated_and_verified() {
     let here = Workplace::new();
     let path = |name: &str| root().join(name).display().to_string();
     for (proof, module, slice, job) in [
-        ("lake", "media", "examples/pictures/lake.jpg", &["--arg=png 100"][..]),
+        ("lake", "media", "examples/images/lake.jpg", &["--arg=png 100"][..]),
         (
             "seven",
             "onnx",

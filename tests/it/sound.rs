@@ -38,7 +38,7 @@ fn only_the_sounds_of_a_folder_become_sounds() {
 #[test]
 fn sounds_of_people_are_converted_to_their_end() {
     let here = Workplace::new();
-    let file = |name: &str| std::fs::read(root().join("tests/sound/files").join(name)).unwrap();
+    let file = |name: &str| std::fs::read(root().join("tests/audio/files").join(name)).unwrap();
     let radio = file("radio.aac");
     here.file("in/episode.mp3", [file("advert.mp3"), file("show.mp3")].concat());
     here.file("in/film.m4a", file("film.m4a"));
@@ -64,7 +64,7 @@ fn sounds_of_people_are_converted_to_their_end() {
 #[test]
 fn a_song_keeps_its_names() {
     let here = Workplace::new();
-    here.file("a.mp3", std::fs::read(root().join("tests/sound/files/show.mp3")).unwrap());
+    here.file("a.mp3", std::fs::read(root().join("tests/audio/files/show.mp3")).unwrap());
     let to = ["--to", "opus", "--to", "plain.opus keep=none"];
     let ran = convert(&here, &[&["a.mp3"], &to[..]].concat());
     assert_eq!(ran.code, 0, "{ran:?}");

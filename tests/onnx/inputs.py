@@ -109,7 +109,7 @@ def captcha(_: Reference) -> Tensors:
 
 
 def photograph(_: Reference) -> Tensors:
-    with Image.open(ROOT / "examples/pictures/lake.jpg") as lake:
+    with Image.open(ROOT / "examples/images/lake.jpg") as lake:
         return {"images": planes(lake.resize((320, 320)), 0, 1)}
 
 

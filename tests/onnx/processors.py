@@ -17,7 +17,7 @@ from onnx import parser, save
 from PIL import Image
 
 HERE = Path(__file__).resolve().parent
-PICTURE = HERE.parents[1] / "examples/pictures/lake.jpg"
+PICTURE = HERE.parents[1] / "examples/images/lake.jpg"
 EXPECTED = HERE / "processors.json"
 
 # Modules of Transformers, and the names of their classes.

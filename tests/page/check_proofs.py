@@ -18,7 +18,7 @@ from click_through import Browser, Node
 from firefox import Firefox
 
 ROOT = Path(__file__).resolve().parents[2]
-PICTURE = ROOT / "examples/pictures/lake.jpg"
+PICTURE = ROOT / "examples/images/lake.jpg"
 
 ENDLESS = """(module (memory (export "memory") 1)
     (func (export "run") (result i32) (loop $again (br $again)) (i32.const 0)))"""

@@ -34,8 +34,8 @@ PATIENCE_S = 30
 COMPILING_S = 180
 
 EXAMPLES = Path(__file__).resolve().parents[2] / "examples"
-PICTURE = EXAMPLES / "pictures/lake.jpg"
-FILM = EXAMPLES / "films/lake.mp4"
+PICTURE = EXAMPLES / "images/lake.jpg"
+FILM = EXAMPLES / "videos/lake.mp4"
 DIGITS = EXAMPLES / "digits"
 
 # Default limits of a slice: more gas than an endless one can use while this script runs.

@@ -83,11 +83,11 @@ fn pictures_are_prepared_as_their_image_processor_does_it() {
 fn a_folder_of_saved_pictures_is_answered_whole() {
     let here = Workplace::new();
     here.file("model.onnx", graph::mirror());
-    let lake = std::fs::read(root().join("examples/pictures/lake.jpg")).unwrap();
+    let lake = std::fs::read(root().join("examples/images/lake.jpg")).unwrap();
     for name in ["a.jpg", "b.jfif", "c.JPE"] {
         here.file(format!("saved/{name}"), &lake);
     }
-    let photo = std::fs::read(root().join("tests/media/forms/iphone.heic")).unwrap();
+    let photo = std::fs::read(root().join("tests/image/forms/iphone.heic")).unwrap();
     for name in ["d.heic", "e.HIF"] {
         here.file(format!("saved/{name}"), &photo);
     }

@@ -13,7 +13,7 @@ use crate::support::{TestNode, Workplace, fixtures, root};
 
 /// Converts `lake.jpg` to new files with one proof.
 fn converted(here: &Workplace, to: &[&str]) {
-    here.file("lake.jpg", fs::read(root().join("examples/pictures/lake.jpg")).unwrap());
+    here.file("lake.jpg", fs::read(root().join("examples/images/lake.jpg")).unwrap());
     let to = to.iter().flat_map(|to| ["--to", to]);
     let command = ["compute", "convert", "lake.jpg", "--proof"].into_iter().chain(to);
     assert_eq!(here.node(command).code, 0);

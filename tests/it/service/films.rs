@@ -12,7 +12,7 @@ use crate::support::{Message, TestNode, Workplace, root, wait_until};
 
 /// Twelve seconds with 180 frames, in three parts.
 fn lake() -> Vec<u8> {
-    std::fs::read(root().join("examples/films/lake.mp4")).unwrap()
+    std::fs::read(root().join("examples/videos/lake.mp4")).unwrap()
 }
 
 /// Sends a film, and returns the path of its status.

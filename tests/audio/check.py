@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Converts sounds by the guest `sound` in a node, and reads the results with other programs.
 
-    tests/sound/check.py target/release/node
+    tests/audio/check.py target/release/node
 
 Debian has the programs in its packages ffmpeg, flac and opus-tools. Without one of them, the script
 says what it does not check. It takes a minute at most, if nothing else runs.

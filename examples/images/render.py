@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Renders the pictures of this folder: landscapes of layered ridges. Needs numpy and Pillow.
 
-    python3 examples/pictures/render.py
+    python3 examples/images/render.py
 
 `lake.jpg` is wide. `valley.jpg` is stored lying on its side, as phones store an upright photograph,
 and its EXIF data say how to turn it.

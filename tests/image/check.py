@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Converts pictures by the guest `media` in a node, and compares them with those of other programs.
 
-    tests/media/check.py target/release/node
+    tests/image/check.py target/release/node
 
 Debian has the programs in its packages imagemagick, webp and libavif-bin. Without one of them, the
 script says what it does not check. It takes a minute at most, if nothing else runs.
