@@ -3,12 +3,11 @@
 use std::process::Command;
 
 use crate::server::free_port;
-use crate::support::{NODE, Ran, Workplace, blake3, root};
+use crate::support::{NODE, Ran, Workplace, blake3, require, root};
 
 #[test]
 fn the_documented_trial_works() {
-    if Command::new("nats-server").arg("--version").output().is_err() {
-        eprintln!("skipped: the program `nats-server` is not installed");
+    if !require("nats-server") {
         return;
     }
     let document = std::fs::read_to_string(root().join("docs/cluster.md")).unwrap();

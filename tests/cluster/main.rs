@@ -1,5 +1,5 @@
 //! Cluster tests: nodes, members and a real NATS server, each a process of its own. Without the
-//! program `nats-server`, they report that they were skipped.
+//! program `nats-server`, they are skipped.
 
 #[allow(dead_code, unused_imports, reason = "other tests use the rest")]
 #[path = "../support/mod.rs"]

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use rustix::process::Signal;
 
-use crate::server::{Member, NatsServer, serve, status, wait_for_members};
+use crate::server::{Member, NatsServer, node_and_member, serve, status, wait_for_members};
 use crate::support::fixtures::{COPY, ENDLESS, long};
 use crate::support::{Workplace, blake3, noise, root, wait_until};
 
@@ -120,11 +120,7 @@ fn without_members_the_node_runs_its_slices_itself() {
 #[test]
 fn cancelled_tasks_end_at_their_member() {
     let Some(server) = NatsServer::start() else { return };
-    let here = Workplace::new();
-    here.config("[limits]\ngas = 1000000000000000\n");
-    let node = serve(&here, &server.url());
-    let member = Member::join(&server.url());
-    wait_for_members(&node, 1);
+    let (node, member) = node_and_member(&server, "[limits]\ngas = 1000000000000000\n");
     node.add_module("endless", ENDLESS);
     let tasks = [0, 1].map(|number| node.submit(&[], "module=endless", &noise(number, 9)));
     let slices = || status(&node)["members"][0]["slices"].as_u64();
@@ -139,9 +135,9 @@ fn cancelled_tasks_end_at_their_member() {
     assert_eq!(node.transcode(b"next")["signer"], member.public_key());
 }
 
-/// The members convert the parts of a film, and the node joins what they return.
+/// The members transcode the segments of a video, and the node concatenates them.
 #[test]
-fn members_convert_the_parts_of_a_film() {
+fn members_transcode_the_segments_of_a_video() {
     let Some(server) = NatsServer::start() else { return };
     let node = serve(&Workplace::new(), &server.url());
     let _members = [Member::join(&server.url()), Member::join(&server.url())];
@@ -150,7 +146,7 @@ fn members_convert_the_parts_of_a_film() {
     let accepted = node.post("/v1/films?to=webm+96", &lake);
     let status = node.finished_task(&[], &accepted.task_path());
     assert_eq!((&status["state"], &status["frames"]), (&"done".into(), &180.into()), "{status}");
-    // Three parts, the sound, the cut and the joining.
+    // Three segments, the audio, the split and the concatenation.
     let proved = node.series(&[], r#"node_cluster_runs_total{result="proved"}"#);
     assert_eq!(proved, Some(6.0));
 }

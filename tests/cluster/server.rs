@@ -8,7 +8,7 @@ use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, Stdio};
 
 use crate::support::node::SERVE;
-use crate::support::{TestNode, Workplace, wait_until};
+use crate::support::{TestNode, Workplace, require, wait_until};
 
 /// A running NATS server. It is killed on drop.
 pub struct NatsServer {
@@ -54,11 +54,11 @@ impl NatsServer {
     }
 
     fn spawn(port: u16, arguments: Vec<String>) -> Option<Self> {
-        let child = Command::new("nats-server").args(&arguments).stderr(Stdio::piped()).spawn();
-        let Ok(mut child) = child else {
-            eprintln!("skipped: the program `nats-server` is not installed");
+        if !require("nats-server") {
             return None;
-        };
+        }
+        let mut command = Command::new("nats-server");
+        let mut child = command.args(&arguments).stderr(Stdio::piped()).spawn().unwrap();
         let mut lines = BufReader::new(child.stderr.take().unwrap());
         let mut log = String::new();
         while !log.contains("Server is ready") {
@@ -174,6 +174,15 @@ impl Drop for Member {
 /// Starts a node that gives its slices to the cluster.
 pub fn serve(here: &Workplace, access: &str) -> TestNode {
     TestNode::spawn(here, here.command(SERVE.into_iter().chain(["--cluster", access])))
+}
+
+/// Starts a node with this config and one member, and waits until the node knows the member.
+pub fn node_and_member(server: &NatsServer, config: &str) -> (TestNode, Member) {
+    let here = Workplace::new();
+    here.config(config);
+    let (node, member) = (serve(&here, &server.url()), Member::join(&server.url()));
+    wait_for_members(&node, 1);
+    (node, member)
 }
 
 /// Returns the state of the cluster, as the node sees it.

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use crate::line::Line;
 use crate::server::{Member, NatsServer, free_port, status};
 use crate::support::node::SERVE;
-use crate::support::{TestNode, Workplace, blake3, noise, wait_until};
+use crate::support::{TestNode, Workplace, blake3, noise, require, wait_until};
 
 const KEY: [(&str, &str); 2] =
     [("AWS_ACCESS_KEY_ID", "the-key"), ("AWS_SECRET_ACCESS_KEY", "the-secret")];
@@ -32,20 +32,16 @@ struct S3Server {
 }
 
 impl S3Server {
-    /// Returns `None` if the program is not installed.
-    fn start() -> Option<Self> {
+    fn start() -> Self {
         let (here, port) = (Workplace::new(), free_port());
         std::fs::create_dir(here.path("cluster")).unwrap();
         let mut command = Command::new("nanio");
         command.args(["serve", "--host", "127.0.0.1", "--port", &port.to_string(), "--data-dir"]);
         command.arg(here.path("")).env("NANIO_ACCESS_KEY", KEY[0].1);
         command.env("NANIO_SECRET_KEY", KEY[1].1);
-        let Ok(child) = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn() else {
-            eprintln!("skipped: the program `nanio` is not installed");
-            return None;
-        };
+        let child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
         wait_until("the S3 server", || TcpStream::connect(("127.0.0.1", port)).is_ok());
-        Some(Self { port, here, child })
+        Self { port, here, child }
     }
 }
 
@@ -58,8 +54,11 @@ impl Drop for S3Server {
 
 #[test]
 fn members_read_long_assets_from_the_store() {
+    if !require("nanio") {
+        return;
+    }
     let Some(server) = NatsServer::start() else { return };
-    let Some(s3) = S3Server::start() else { return };
+    let s3 = S3Server::start();
     let line = Line::to(format!("127.0.0.1:{}", s3.port));
     let here = Workplace::new();
     here.config(format!("[cluster]\nstore = \"http://127.0.0.1:{}/cluster\"\n", line.port));

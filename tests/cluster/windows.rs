@@ -11,7 +11,7 @@ use futures_util::StreamExt as _;
 use serde_json::json;
 
 use crate::fake::{message, parts};
-use crate::server::{Member, NatsServer, serve, wait_for_members};
+use crate::server::{Member, NatsServer, node_and_member, serve, wait_for_members};
 use crate::support::{Workplace, noise};
 
 /// Longest pause between messages that a member sends one after another.
@@ -88,11 +88,7 @@ async fn a_member_asks_for_few_contents_at_once() {
 #[test]
 fn a_member_sends_all_of_a_long_log() {
     let Some(server) = NatsServer::start() else { return };
-    let here = Workplace::new();
-    here.config("[limits]\nlog_bytes = 2000000\n");
-    let node = serve(&here, &server.url());
-    let member = Member::join(&server.url());
-    wait_for_members(&node, 1);
+    let (node, member) = node_and_member(&server, "[limits]\nlog_bytes = 2000000\n");
     node.add_module("log", LOG);
     for number in 0..3 {
         let answer = node.post("/v1/slices?module=log", &noise(number, 9)).json();

@@ -12,7 +12,7 @@ use crate::nodes;
 use crate::queue_killed::QueueRole;
 use crate::role::{self, Role};
 use crate::support::node::SERVE;
-use crate::support::{NODE, TestNode, Workplace};
+use crate::support::{NODE, TestNode, Workplace, require};
 use crate::trace::{self, Call};
 
 const BUNDLE: &[u8] = b"a bundle that must survive a power failure";
@@ -152,13 +152,8 @@ impl Run {
     }
 }
 
-/// Returns true if strace works here; else prints why not.
 fn can_trace() -> bool {
-    let unavailable = trace::unavailable();
-    if let Some(why) = &unavailable {
-        println!("NOT RUN: {why}");
-    }
-    unavailable.is_none()
+    require("strace") && require("ptrace")
 }
 
 /// Returns a directory for a node, with the path that the kernel reports for it.

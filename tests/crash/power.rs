@@ -21,7 +21,9 @@ use parking_lot::MutexGuard;
 
 use crate::random::Random;
 use crate::support::node::SERVE;
-use crate::support::{Message, TestNode, Workplace, blake3, http, noise, wait_for, wait_until};
+use crate::support::{
+    Message, TestNode, Workplace, blake3, http, noise, require, wait_for, wait_until,
+};
 use crate::syncs::Syncs;
 
 /// Losses of the short form. `POWER_LOSSES` sets more.
@@ -57,12 +59,12 @@ const PIECE_BYTES: u64 = 64 << 10;
 struct Disk<'a>(&'a Path);
 
 impl<'a> Disk<'a> {
-    /// Returns `None` if this user may not mount images.
-    fn mount(image: &Path, at: &'a Path) -> Option<Self> {
+    fn mount(image: &Path, at: &'a Path) -> Self {
         std::fs::create_dir_all(at).unwrap();
         // Else the file system would sync by itself, every five seconds.
         let options = "loop,commit=86400";
-        run(Command::new("mount").args(["-o", options]).arg(image).arg(at)).then_some(Self(at))
+        assert!(run(Command::new("mount").args(["-o", options]).arg(image).arg(at)));
+        Self(at)
     }
 
     fn data_dir(&self) -> String {
@@ -145,8 +147,7 @@ struct Victim<'a> {
 }
 
 impl<'a> Victim<'a> {
-    /// Returns `None` if this user may not hold syncs back.
-    fn start(here: &'a Workplace, disk: &'a Disk<'a>) -> Option<Self> {
+    fn start(here: &'a Workplace, disk: &'a Disk<'a>) -> Self {
         let (mut authorizations, mut config) = (Vec::new(), String::new());
         for number in 0..SENDERS {
             let made = here.run(&format!("token new sender-{number} --right run")).output();
@@ -158,9 +159,9 @@ impl<'a> Victim<'a> {
         let mut file = File::create(disk.0.join("node-data/config.toml")).unwrap();
         file.write_all(config.as_bytes()).and_then(|()| file.sync_all()).unwrap();
         let start = || TestNode::spawn(here, here.command(disk.serve()));
-        let (syncs, node) = Syncs::of(start).ok()?;
+        let (syncs, node) = Syncs::of(start).expect("seccomp can notify this process");
         let (next, acknowledged) = (AtomicU64::new(0), Mutex::default());
-        Some(Self { here, disk, node, syncs, authorizations, next, acknowledged })
+        Self { here, disk, node, syncs, authorizations, next, acknowledged }
     }
 
     /// Submits tasks, and between them runs slices.
@@ -260,15 +261,14 @@ fn write_back(directory: &Path, random: &mut Random) {
     }
 }
 
-/// Cuts the power `losses` times while one node works. Returns how often something was lost, or
-/// `None` if this user cannot mount disks or hold syncs back.
-fn lost(losses: u64, random: &mut Random) -> Option<u64> {
+/// Cuts the power `losses` times while one node works. Returns how often something was lost.
+fn lost(losses: u64, random: &mut Random) -> u64 {
     let here = Workplace::new();
     let (image, copy) = (here.sparse("disk", DISK_BYTES), here.path("copy"));
     let (before, after) = (here.path("before"), here.path("after"));
-    let is_made = run(Command::new("mkfs.ext4").arg("-qF").arg(&image));
-    let disk = is_made.then(|| Disk::mount(&image, &before)).flatten()?;
-    let victim = Victim::start(&here, &disk)?;
+    assert!(run(Command::new("mkfs.ext4").arg("-qF").arg(&image)));
+    let disk = Disk::mount(&image, &before);
+    let victim = Victim::start(&here, &disk);
     let is_over = AtomicBool::new(false);
     let until_over = |send: &dyn Fn()| {
         while !is_over.load(Ordering::Relaxed) {
@@ -286,7 +286,7 @@ fn lost(losses: u64, random: &mut Random) -> Option<u64> {
             let control = format!("not-synced-{loss}");
             let (acknowledged, held) = victim.lose_power(&image, &copy, &control, random);
             let check = || {
-                let disk = Disk::mount(&copy, &after).unwrap();
+                let disk = Disk::mount(&copy, &after);
                 let control = std::fs::read(after.join(&control)).unwrap_or_default();
                 assert!(control.is_empty(), "the copy has more than the disk had");
                 acknowledged.is_on(&here, &disk);
@@ -295,19 +295,18 @@ fn lost(losses: u64, random: &mut Random) -> Option<u64> {
             drop(held);
         }
     });
-    Some(lost)
+    lost
 }
 
 #[test]
 fn acknowledged_records_survive_a_loss_of_power() {
+    if !["mount", "loop-devices", "mkfs.ext4"].into_iter().all(require) {
+        return;
+    }
     let losses = std::env::var("POWER_LOSSES").map_or(LOSSES, |text| text.parse().unwrap());
     let (mut random, mut all) = (Random(losses), 0);
     for first in (0..losses).step_by(LOSSES_EACH as usize) {
-        let Some(lost) = lost(LOSSES_EACH.min(losses - first), &mut random) else {
-            println!("NOT RUN: this user cannot mount a disk image, or hold syncs back");
-            return;
-        };
-        all += lost;
+        all += lost(LOSSES_EACH.min(losses - first), &mut random);
         println!("{all} lost of {}", losses.min(first + LOSSES_EACH));
     }
     assert_eq!(all, 0, "losses of power, of {losses}, that lost something");

@@ -67,7 +67,7 @@ pub fn program() -> PathBuf {
 pub fn prepare<'a>(command: &'a mut Command, role: &Role) -> &'a mut Command {
     let role = serde_json::to_string(role).expect("a role can be written as JSON");
     command
-        .args(["--exact", "role::run_role", "--nocapture", "--test-threads=1"])
+        .args(["--ignored", "--exact", "role::run_role", "--nocapture", "--test-threads=1"])
         .env(VARIABLE, role)
 }
 
@@ -83,10 +83,10 @@ pub fn print(line: &str) {
         .expect("the test reads the output");
 }
 
-/// In a process without a role, this tests nothing.
 #[test]
+#[ignore = "entry point of a child process"]
 fn run_role() {
-    let Ok(role) = std::env::var(VARIABLE) else { return };
+    let role = std::env::var(VARIABLE).expect("the parent test sets the role");
     match serde_json::from_str(&role).expect("the role is valid JSON") {
         Role::Carrier { state, bundles, destination, kill } => {
             let courier = nodes::open(&state, nodes::CARRIER);

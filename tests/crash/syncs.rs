@@ -1,4 +1,4 @@
-//! Syncs of a node, which the test can hold back. The kernel asks this process before each `fsync`
+//! Syncs of a node, which the test can hold back. The kernel notifies this process before each `fsync`
 //! and `fdatasync` of the node (`seccomp_unotify(2)`). All else goes on meanwhile, the start of
 //! threads too: a stopped `strace` would also stop those that start one.
 
@@ -14,12 +14,12 @@ use parking_lot::{Mutex, MutexGuard};
 pub struct Syncs(Arc<Mutex<()>>);
 
 impl Syncs {
-    /// Runs `start` in a thread whose children ask. Fails if this user may not do that.
+    /// Runs `start` in a thread whose children notify it. Fails if the kernel forbids that.
     pub fn of<T: Send>(start: impl FnOnce() -> T + Send) -> io::Result<(Self, T)> {
         let syncs = Self::default();
         let (listens, listener) = mpsc::channel();
         let may_sync = syncs.0.clone();
-        // This thread must not ask itself, so it starts first.
+        // This thread must not notify itself, so it starts first.
         std::thread::spawn(move || {
             if let Ok(listener) = listener.recv() {
                 answer(&listener, &may_sync);
@@ -39,7 +39,7 @@ impl Syncs {
     }
 }
 
-/// Installs a filter in this thread: its syncs, and those of its children, ask the listener.
+/// Installs a filter in this thread: its syncs, and those of its children, notify the listener.
 fn listen() -> io::Result<OwnedFd> {
     let step = |code, k, jt| libc::sock_filter { code: code as u16, jt, jf: 0, k };
     let skip_if = |call, steps| step(libc::BPF_JMP | libc::BPF_JEQ, call as u32, steps);
@@ -73,15 +73,17 @@ fn answer(listener: &OwnedFd, may_sync: &Mutex<()>) {
             return;
         }
         // SAFETY: all fields are numbers. The kernel wants zeros.
-        let mut asked: libc::seccomp_notif = unsafe { std::mem::zeroed() };
+        let mut notification: libc::seccomp_notif = unsafe { std::mem::zeroed() };
         // SAFETY: the kernel writes a value of this type.
-        if unsafe { libc::ioctl(handle, libc::SECCOMP_IOCTL_NOTIF_RECV, &raw mut asked) } != 0 {
+        if unsafe { libc::ioctl(handle, libc::SECCOMP_IOCTL_NOTIF_RECV, &raw mut notification) }
+            != 0
+        {
             // The process has been killed since.
             continue;
         }
         let _may_sync = may_sync.lock();
         let flags = libc::SECCOMP_USER_NOTIF_FLAG_CONTINUE as u32;
-        let mut answer = libc::seccomp_notif_resp { id: asked.id, val: 0, error: 0, flags };
+        let mut answer = libc::seccomp_notif_resp { id: notification.id, val: 0, error: 0, flags };
         // SAFETY: the kernel reads a value of this type. It fails if the process has been killed.
         unsafe { libc::ioctl(handle, libc::SECCOMP_IOCTL_NOTIF_SEND, &raw mut answer) };
     }

@@ -57,19 +57,6 @@ impl Call {
     }
 }
 
-/// Returns why no trace is possible, if that is so.
-pub fn unavailable() -> Option<String> {
-    let tried = Command::new("strace")
-        .args(["-f", "-o", "/dev/null", "true"])
-        .stderr(Stdio::null())
-        .status();
-    match tried {
-        Ok(status) if status.success() => None,
-        Ok(_) => Some("strace is here, and cannot trace".to_owned()),
-        Err(error) => Some(format!("strace cannot be started ({error}): apt-get install strace")),
-    }
-}
-
 /// Builds a command that starts `program` with its trace in `log`.
 pub fn traced(log: &Path, program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new("strace");

@@ -11,7 +11,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 
-use crate::support::{NODE, Ran, Workplace, blake3};
+use crate::full_disk::with_mounts;
+use crate::support::{NODE, Ran, Workplace, blake3, require};
 
 const EMPTY: &str = "af1349b9f5f9a1a6a0404dea36dcc9499bcb25c9adc112b7cc9a93cae41f3262";
 
@@ -296,6 +297,9 @@ fn two_slices_that_would_write_one_proof_file_are_refused() {
 /// The disk is a file system of 1 MiB in a mount namespace of the node's own.
 #[test]
 fn a_full_disk_loses_no_printed_proof() {
+    if !require("user-namespaces") {
+        return;
+    }
     let here = Workplace::new();
     std::fs::create_dir(here.path("small")).unwrap();
     for i in 0..40 {
@@ -309,11 +313,8 @@ fn a_full_disk_loses_no_printed_proof() {
         $NODE compute run --data-dir small/data in > full.out 2> full.err; echo $? > full.code
         rm small/filler
         $NODE compute run --data-dir small/data --json in > after.out 2> after.err; echo $? > after.code";
-    let mut command = Command::new("unshare");
-    command.args(["--map-root-user", "--mount", "sh", "-c", script]).current_dir(here.path(""));
-    command.env("NODE", NODE).env_remove("RUST_BACKTRACE");
-    let ran = Ran::of(command);
-    assert_eq!(ran.code, 0, "a mount namespace is needed: {ran:?}");
+    let ran = Ran::of(with_mounts(&here, script));
+    assert_eq!(ran.code, 0, "{ran:?}");
 
     let read = |name| std::fs::read_to_string(here.path(name)).unwrap();
     assert_eq!(read("full.code"), "2\n", "{}", read("full.err"));

@@ -58,7 +58,7 @@ fn a_named_guest_takes_all_visible_files_of_a_directory() {
     here.file("in/.hidden", "c");
     let expected = format!("{}  in/b.txt\n{}  in/deeper/a\n", blake3("b"), blake3("a"));
     here.run("compute run in --workload transcode").is(0, &expected, "");
-    // Files with the ending of slices go first, so the others may be notes beside them.
+    // Files with the extension of slices go first, so the others may be notes beside them.
     here.file("in/c.slice", "c");
     let expected = format!("{}  in/c.slice\n", blake3("c"));
     let ran = here.run("compute run in --workload transcode");

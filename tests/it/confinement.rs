@@ -17,12 +17,13 @@ const PURPOSE: &str = "CONFINED_TO";
 /// Attempts of code that has escaped. They run in a process of their own;
 /// `a_confined_process_can_reach_nothing` starts it.
 #[test]
+#[ignore = "entry point of a child process"]
 fn attempts_of_a_confined_process() {
     let purpose = match std::env::var(PURPOSE).as_deref() {
         Ok("compile") => ProcessPurpose::Compile,
         Ok("verify") => ProcessPurpose::Verify,
         Ok("run") => ProcessPurpose::RunGuests,
-        _ => return,
+        other => panic!("the parent test sets the purpose: {other:?}"),
     };
     let (myself, parent) = (rustix::process::getpid(), rustix::process::getppid().unwrap());
     let page_bytes = rustix::param::page_size();
@@ -80,7 +81,7 @@ fn io_uring_setup() -> io::Result<()> {
 
 /// Makes a raw system call.
 fn call(number: c_long, [first, second, third]: [c_long; 3]) -> io::Result<()> {
-    // SAFETY: each call either fails, or changes only the rights of this process, which ends soon.
+    // SAFETY: each call either fails, or changes only the privileges of this process, which ends soon.
     match unsafe { libc::syscall(number, first, second, third, 0, 0) } {
         -1 => Err(io::Error::last_os_error()),
         _ => Ok(()),
@@ -93,7 +94,9 @@ fn a_confined_process_can_reach_nothing() {
     for purpose in ["compile", "verify", "run"] {
         let mut command = Command::new(std::env::current_exe().unwrap());
         let test = "confinement::attempts_of_a_confined_process";
-        command.args(["--exact", test, "--nocapture", "--test-threads=1"]).env(PURPOSE, purpose);
+        command
+            .args(["--ignored", "--exact", test, "--nocapture", "--test-threads=1"])
+            .env(PURPOSE, purpose);
         let ran = Ran::of(command);
         let attempts = ran.stdout.lines().filter_map(|line| line.rsplit_once(' '));
         let attempts: Vec<(&str, &str)> =

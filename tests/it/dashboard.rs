@@ -8,7 +8,7 @@ use std::process::Command;
 use compute_host::metrics::{MetricFamily, MetricKind, TABLE};
 use serde_json::Value;
 
-use crate::support::{Ran, Workplace, root};
+use crate::support::{Ran, Workplace, require, root};
 
 /// The expressions of a dashboard, and the queries of its variables.
 struct Queries {
@@ -173,10 +173,9 @@ fn prometheus_accepts_the_documented_configuration() {
 /// Checks a file with `promtool`, if it is installed.
 #[track_caller]
 fn check(arguments: &[&str], file: &Path) {
-    let Ok(checked) = Command::new("promtool").args(arguments).arg(file).output() else {
-        println!("NOT CHECKED: promtool is not installed");
+    if !require("promtool") {
         return;
-    };
-    let ran = Ran::from(checked);
+    }
+    let ran = Ran::from(Command::new("promtool").args(arguments).arg(file).output().unwrap());
     assert_eq!(ran.code, 0, "{}{}", ran.stdout, ran.stderr);
 }

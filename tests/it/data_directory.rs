@@ -11,16 +11,13 @@ use std::process::{Command, Stdio};
 
 use crate::support::{NODE, Ran, Workplace};
 
-/// Builds a command of the node as another user. Returns `None` if the tester is not root.
+/// Builds a command of the node as another user. Only root can start it.
 pub fn as_user(
     here: &Workplace,
     user: u32,
     group: u32,
     arguments: impl IntoIterator<Item = impl AsRef<OsStr>>,
-) -> Option<Command> {
-    if !rustix::process::geteuid().is_root() {
-        return None;
-    }
+) -> Command {
     // Other users cannot reach the directory of root's programs.
     let node = here.path("node");
     if !node.exists() && fs::hard_link(NODE, &node).is_err() {
@@ -30,7 +27,7 @@ pub fn as_user(
     let mut command = Command::new(node);
     command.args(arguments).current_dir(here.path("")).uid(user).gid(group);
     command.env_remove("NODE_DATA_DIR").env_remove("RUST_BACKTRACE").stdin(Stdio::null());
-    Some(command)
+    command
 }
 
 /// The remedy must not change the directory, whatever its path, because another directory would be

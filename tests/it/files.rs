@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use crate::full_disk::with_mounts;
 use crate::media::bmp;
 use crate::support::wasi::{cat, program};
-use crate::support::{Ran, Workplace};
+use crate::support::{Ran, Workplace, require};
 
 /// Returns a program that writes a line to the file `path`, below `/`.
 fn writer(path: &str) -> String {
@@ -29,6 +29,9 @@ fn convert(here: &Workplace, arguments: &[&str]) -> Ran {
 
 #[test]
 fn no_photograph_is_replaced_below_another_name() {
+    if !require("user-namespaces") {
+        return;
+    }
     let here = Workplace::new();
     let photo = bmp(40, 20);
     let original = here.file("DCIM/a.png", &photo);
@@ -50,10 +53,13 @@ fn no_photograph_is_replaced_below_another_name() {
     is_whole(&Ran::of(with_mounts(&here, script)));
 }
 
-/// Mounts a drive as cameras format it, where `a.JPG` is `a.jpg`. Needs root, and the program
-/// `mount.exfat-fuse`.
+/// Mounts exFAT, as cameras use it, where `a.JPG` is `a.jpg`.
 #[test]
 fn photographs_on_the_card_of_a_camera_stay() {
+    if !["mount", "loop-devices", "fuse", "mkfs.exfat", "mount.exfat-fuse"].into_iter().all(require)
+    {
+        return;
+    }
     let here = Workplace::new();
     let photo = bmp(40, 20);
     here.file("photo", &photo);
@@ -62,17 +68,12 @@ fn photographs_on_the_card_of_a_camera_stay() {
     let script = "exec 2>&1; set -e; mkfs.exfat image >/dev/null
         loop=$(losetup --find --show image); trap 'umount card; losetup --detach $loop' EXIT
         mount.exfat-fuse $loop card >/dev/null; mkdir card/DCIM; cp photo card/DCIM/A.PNG
-        echo mounted
         $NODE compute convert card/DCIM --to 'png 4' || echo ended with $?
         $NODE compute convert card/DCIM --to 'png 4' --out card/DCIM || echo ended with $?
         cmp photo card/DCIM/A.PNG && echo whole";
     let mut shell = Command::new("sh");
     shell.args(["-c", script]).current_dir(here.path("")).env("NODE", crate::support::NODE);
     let ran = Ran::of(shell);
-    if !ran.stdout.contains("mounted\n") {
-        println!("not tried, for lack of a drive without case: {ran:?}");
-        return;
-    }
     assert_eq!(ran.stdout.matches("ended with 2\n").count(), 2, "{ran:?}");
     assert!(ran.stdout.ends_with("whole\n") && !ran.stdout.contains("remove"), "{ran:?}");
 }
@@ -176,7 +177,7 @@ fn several_new_files_are_made_once() {
 }
 
 #[test]
-fn a_picture_goes_through_a_pipe() {
+fn an_image_goes_through_a_pipe() {
     let here = Workplace::new();
     let photo = here.file("a.bmp", bmp(8, 4));
     fs::create_dir(here.path("empty")).unwrap();
@@ -189,7 +190,7 @@ fn a_picture_goes_through_a_pipe() {
     let ran = piped(&["--to", "png", "--out", "-"], Stdio::piped());
     assert!(ran.status.success() && ran.stdout.starts_with(b"\x89PNG"), "{ran:?}");
     assert!(ran.stderr.is_empty(), "{ran:?}");
-    // A shell has redirected the output to a picture.
+    // A shell has redirected the output to an image.
     let new = here.path("new.png");
     let ran = piped(&["--to", "png"], fs::File::create(&new).unwrap().into());
     assert!(ran.status.success() && fs::read(new).unwrap().starts_with(b"\x89PNG"), "{ran:?}");
@@ -201,7 +202,7 @@ fn a_picture_goes_through_a_pipe() {
 }
 
 #[test]
-fn an_output_that_is_a_picture_is_called_so() {
+fn an_image_output_gets_its_extension() {
     let here = Workplace::new();
     here.file("photo.bmp", bmp(8, 4));
     for size in ["4", "2"] {
@@ -209,7 +210,7 @@ fn an_output_that_is_a_picture_is_called_so() {
         let run = ["compute", "run", "--workload", "media", &arg, "--out", "out", "photo.bmp"];
         here.node(run).output();
         let [named, former] = ["png", "output"]
-            .map(|ending| fs::read(here.path(format!("out/photo.bmp.{ending}"))).unwrap());
+            .map(|extension| fs::read(here.path(format!("out/photo.bmp.{extension}"))).unwrap());
         assert!(named.starts_with(b"\x89PNG") && named == former);
     }
 }

@@ -14,7 +14,9 @@ use compute_host::key::{Keyring, NodeKey, PublicKey};
 use crate::courier::wire;
 use crate::modules::{digest, text};
 use crate::support::fixtures::returning;
-use crate::support::{Message, NODE, Ran, TestNode, Workplace, noise, wait_for, wait_until};
+use crate::support::{
+    Message, NODE, Ran, TestNode, Workplace, noise, require, wait_for, wait_until,
+};
 
 /// A guest that runs for a while, and outputs more bytes than may be free on the full disk.
 const SLOW: &str = r#"(module (import "compute" "output_write" (func $write (param i32 i32)))
@@ -173,6 +175,9 @@ fn carrier() -> NodeKey {
 
 #[test]
 fn a_full_disk_loses_no_acknowledged_work() {
+    if !require("user-namespaces") {
+        return;
+    }
     let node = SmallNode::start();
     node.0.add_module("slow", SLOW);
     node.run(&format!("compute courier peer add carrier {}", carrier().public())).output();
@@ -230,6 +235,9 @@ fn a_full_disk_loses_no_acknowledged_work() {
 /// partial file. The next run stores the code.
 #[test]
 fn code_that_does_not_fit_on_the_disk_is_compiled_again() {
+    if !require("user-namespaces") {
+        return;
+    }
     let here = Workplace::new();
     fs::create_dir(here.path("small")).unwrap();
     here.file("data", "a slice");
@@ -269,6 +277,9 @@ fn code_that_does_not_fit_on_the_disk_is_compiled_again() {
 
 #[test]
 fn a_full_disk_stores_no_partial_module() {
+    if !require("user-namespaces") {
+        return;
+    }
     let here = Workplace::new();
     fs::create_dir(here.path("small")).unwrap();
     here.file("one.wat", text("one"));

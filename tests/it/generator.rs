@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::support::{Ran, Workplace, root};
+use crate::support::{Ran, Workplace, require, root};
 
 fn generate(here: &Workplace, arguments: &[&str]) -> Ran {
     let mut command = Command::new("python3");
@@ -20,6 +20,9 @@ fn read(path: impl AsRef<Path>) -> Vec<u8> {
 
 #[test]
 fn the_script_generates_the_sample_slices() {
+    if !require("python3") {
+        return;
+    }
     let here = Workplace::new();
     for kind in ["transcode", "inference"] {
         generate(&here, &[kind]).is(0, &format!("{kind}.slice: {kind}, 49152 bytes, seed 0\n"), "");
@@ -33,6 +36,9 @@ fn the_script_generates_the_sample_slices() {
 
 #[test]
 fn a_generated_slice_has_the_requested_size() {
+    if !require("python3") {
+        return;
+    }
     let here = Workplace::new();
     for (kind, magic) in [("transcode", &b"P6\n"[..]), ("inference", b"\x93NUMPY\x01\x00")] {
         for (size, bytes) in [
@@ -58,6 +64,9 @@ fn a_generated_slice_has_the_requested_size() {
 
 #[test]
 fn another_seed_generates_another_slice() {
+    if !require("python3") {
+        return;
+    }
     let here = Workplace::new();
     for kind in ["transcode", "inference"] {
         generate(&here, &[kind, "--seed", "1", "--out", "a"]).output();
@@ -70,6 +79,9 @@ fn another_seed_generates_another_slice() {
 
 #[test]
 fn an_invalid_request_is_an_error_and_writes_no_file() {
+    if !require("python3") {
+        return;
+    }
     let here = Workplace::new();
     generate(&here, &["transcode", "--size", "15"]).is(
         1,

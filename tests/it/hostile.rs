@@ -148,12 +148,12 @@ fn run(body: &str) -> Execution {
 fn ends(attack: &str, body: &str, outcome: Outcome) {
     let execution = run(body);
     assert_eq!(execution.outcome, outcome, "{attack}: {body}");
-    has_sound_proof(attack, &execution);
+    has_valid_proof(attack, &execution);
 }
 
 /// Asserts that only a run that is done has a proof, and that its claim can be signed and read.
 #[track_caller]
-fn has_sound_proof(attack: &str, execution: &Execution) {
+fn has_valid_proof(attack: &str, execution: &Execution) {
     assert_eq!(execution.proof.is_some(), execution.outcome == Outcome::Done, "{attack}");
     let job = with(fixtures::job(SLICE), |job| job.limits = LIMITS.into());
     let proof = fixtures::proof(SliceId::derived(job.digest()), job, execution);

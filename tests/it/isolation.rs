@@ -20,7 +20,7 @@ use compute_host::sandbox::{
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::support::{NODE, Workplace, noise, wait_until};
+use crate::support::{NODE, Workplace, noise, require, wait_until};
 
 mod lies;
 mod scarce;
@@ -97,15 +97,15 @@ fn a_worker_gives_the_same_result_as_the_host() {
 }
 
 #[test]
-fn an_output_is_heard_while_its_guest_runs() {
+fn an_output_is_streamed_while_its_guest_runs() {
     let lab = Lab::new(NODE, Isolation::Tenant);
     let content = noise(7, 300_000);
     let slice = Slice::from_bytes(&*content);
     for program in &lab.programs(COPY) {
         let parts = Arc::new(Mutex::new(Vec::new()));
-        let heard = parts.clone();
+        let streamed = parts.clone();
         let listener: OutputListener =
-            Arc::new(move |part: &[u8]| heard.lock().unwrap().push(part.to_vec()));
+            Arc::new(move |part: &[u8]| streamed.lock().unwrap().push(part.to_vec()));
         let ran = lab.sandbox.run_heard(program, run_of(&slice), Some(listener)).unwrap();
         assert!(ran.output == content);
         let parts = std::mem::take(&mut *parts.lock().unwrap());
@@ -180,11 +180,12 @@ fn a_worker_gives_each_run_a_clean_memory() {
 
 #[test]
 fn workers_have_namespaces_of_their_own() {
+    if !require("user-namespaces") {
+        return;
+    }
     let here = Workplace::new();
     let lab = Lab::new(link_to_node(&here), Isolation::Tenant);
-    if !lab.pool.probe().unwrap() {
-        return eprintln!("not checked: this system allows no new namespaces");
-    }
+    assert!(lab.pool.probe().unwrap(), "workers enter new namespaces");
     let [_, program] = lab.programs(COPY);
     lab.sandbox.run(&program, run_of(&Slice::from_bytes(&b""[..]))).unwrap();
     let namespace = |process: &str, kind: &str| {
@@ -307,10 +308,9 @@ fn no_worker_has_data_of_another_tenant() {
             break (workers, found);
         }
     };
-    if fs::File::open(format!("/proc/{}/mem", workers[0].as_raw_nonzero())).is_ok() {
+    // Only root can read the memory of a worker.
+    if require("root") && require("ptrace") {
         assert_eq!(found, [1, 1], "two workers have the data of one tenant each");
-    } else {
-        eprintln!("not checked: only root can read the memory of a worker");
     }
 }
 

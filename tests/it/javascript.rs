@@ -18,7 +18,7 @@ use wast::core::WastArgCore;
 use wast::parser::{self, ParseBuffer};
 use wast::{Wast, WastArg, WastDirective, WastExecute, WastInvoke};
 
-use crate::support::{Ran, Workplace, fixtures, root};
+use crate::support::{Ran, Workplace, fixtures, require, root};
 
 const GAS: u64 = 100_000_000;
 
@@ -46,16 +46,6 @@ struct Tested {
     traps: Vec<(String, String)>,
 }
 
-/// Returns whether the program `node` on the PATH is Node.js, and says if not.
-fn has_nodejs() -> bool {
-    let version = Command::new("node").arg("--version").output();
-    let has_nodejs = version.is_ok_and(|version| version.stdout.starts_with(b"v"));
-    if !has_nodejs {
-        println!("NOT CHECKED: Node.js is not installed");
-    }
-    has_nodejs
-}
-
 #[test]
 fn v8_checks_proofs_for_the_command_line() {
     let here = Workplace::new();
@@ -77,7 +67,7 @@ fn v8_checks_proofs_for_the_command_line() {
         "error: the engine `v8` needs Node.js, which is not on the PATH; install it, or leave `v8` \
         out\n",
     );
-    if !has_nodejs() {
+    if !require("nodejs") {
         return;
     }
     verify(&format!("data.proof {job} --engines v8")).is(0, "agree\n", "");
@@ -100,7 +90,7 @@ fn v8_checks_proofs_for_the_command_line() {
 
 #[test]
 fn modules_of_the_official_suite_are_the_same_in_nodejs() {
-    if !has_nodejs() {
+    if !require("nodejs") {
         return;
     }
     let here = Workplace::new();

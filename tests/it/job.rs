@@ -10,6 +10,7 @@ use compute_host::limits::Limits;
 use compute_host::modules::{CompiledCode, ModuleKey, ModuleRecord, Modules, Quota, StoredModules};
 use compute_host::sandbox::{Admitted, Input, InputError, Invocation, Outcome, Sandbox};
 
+use crate::support::fixtures::ENDLESS;
 use crate::support::{Workplace, blake3};
 
 /// A guest that outputs its arguments, then its first and second asset, and logs the slice.
@@ -98,10 +99,7 @@ fn invalid_assets_are_named() {
 fn gas_and_memory_limits_are_enforced() {
     let here = Workplace::new();
     here.file("data", "");
-    here.file(
-        "loop.wat",
-        r#"(module (memory (export "memory") 1) (func (export "run") (result i32) (loop (br 0)) unreachable))"#,
-    );
+    here.file("loop.wat", ENDLESS);
     here.file(
         "two.wat",
         r#"(module (memory (export "memory") 2) (func (export "run") (result i32) (i32.const 0)))"#,
@@ -170,10 +168,7 @@ impl Input for Held {
 fn a_run_beyond_its_timeout_is_an_error() {
     let here = Workplace::new();
     here.file("data", "");
-    here.file(
-        "loop.wat",
-        r#"(module (memory (export "memory") 1) (func (export "run") (result i32) (loop (br 0)) unreachable))"#,
-    );
+    here.file("loop.wat", ENDLESS);
     let late = "error: `data`: the run reached its time limit; `--timeout` raises it, or \
                 `timeout_ms` in a request, or `compute.timeout_ms` in config.toml\n";
     let line = format!("compute run --module ./loop.wat --out . --gas {} data", i64::MAX);

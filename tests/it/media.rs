@@ -132,7 +132,8 @@ fn an_original_that_looks_like_a_result_is_named() {
 fn a_command_keeps_the_compiled_converter() {
     let here = Workplace::new();
     here.file("a.bmp", bmp(4, 4));
-    assert_eq!(convert(&here, &["a.bmp", "--to", "png"]).code, 0);
+    let ran = Ran::of(here.plain_command(["compute", "convert", "a.bmp", "--to", "png"]));
+    assert_eq!(ran.code, 0, "{ran:?}");
     let cache = std::fs::read_dir(here.path("node-data/cache")).unwrap();
     let names = cache.map(|entry| entry.unwrap().file_name().into_string().unwrap());
     assert_eq!(names.filter(|name| name.ends_with(".code")).count(), 1);

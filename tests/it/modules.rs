@@ -282,9 +282,9 @@ fn adding_a_damaged_module_again_repairs_it() {
 fn a_damaged_module_can_be_repaired_in_a_full_store() {
     let here = Workplace::new();
     let store = store(&here, Quota { modules_max: 1, bytes_max: wasm("one").len() as u64 });
-    for ending in ["wasm", "json"] {
+    for extension in ["wasm", "json"] {
         add(&store, "one").unwrap();
-        fs::write(here.path(format!("modules/{}.{ending}", digest("one"))), "damaged").unwrap();
+        fs::write(here.path(format!("modules/{}.{extension}", digest("one"))), "damaged").unwrap();
         assert_eq!(add(&store, "one").unwrap(), AddedModule::New);
         assert!(matches!(add(&store, "two"), Err(StoredError::TooMany { count: 1, .. })));
     }

@@ -48,7 +48,7 @@ struct Tally {
     refusals: BTreeMap<&'static str, u64>,
     /// The compiler's verdicts on admitted modules.
     verdicts: BTreeMap<String, u64>,
-    endings: BTreeMap<String, u64>,
+    outcomes: BTreeMap<String, u64>,
 }
 
 #[test]
@@ -72,12 +72,12 @@ fn no_mutated_module_harms_the_host() {
     println!("admitted by kind of change: {:?}", tally.kinds);
     println!("refused: {:?}", tally.refusals);
     println!("not compiled: {:?}", tally.verdicts);
-    println!("ended: {:?}", tally.endings);
+    println!("ended: {:?}", tally.outcomes);
     assert_eq!(tally.made, wanted / THREADS * THREADS);
     assert_eq!(tally.verdicts, BTreeMap::new(), "the compiler refuses an admitted module");
     assert!(tally.admitted * 5 >= tally.made, "fewer than a fifth are admitted");
     assert!(tally.kinds.values().all(|(made, _)| *made >= 20), "too few changes of a kind");
-    assert!(tally.endings.len() >= 5, "too few outcomes: {:?}", tally.endings);
+    assert!(tally.outcomes.len() >= 5, "too few outcomes: {:?}", tally.outcomes);
 }
 
 /// Runs one thread's share of the mutations. Each thread has its own modules, so its mutations do
@@ -164,7 +164,7 @@ fn attempt(
         );
         assert!(first.usage.memory_bytes <= LIMITS.memory_bytes && first.usage.gas <= LIMITS.gas);
         tally.run += 1;
-        *tally.endings.entry(first.outcome.code().0.to_owned()).or_default() += 1;
+        *tally.outcomes.entry(first.outcome.code().0.to_owned()).or_default() += 1;
     }
     true
 }
@@ -212,9 +212,9 @@ impl Tally {
             .into_iter()
             .for_each(|(verdict, count)| *self.verdicts.entry(verdict).or_default() += count);
         other
-            .endings
+            .outcomes
             .into_iter()
-            .for_each(|(name, count)| *self.endings.entry(name).or_default() += count);
+            .for_each(|(name, count)| *self.outcomes.entry(name).or_default() += count);
     }
 }
 

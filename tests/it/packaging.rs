@@ -7,30 +7,29 @@ use std::process::Command;
 use serde_json::Value;
 
 use crate::data_directory::as_user;
-use crate::support::{Ran, TestNode, Workplace, root};
+use crate::support::{Ran, TestNode, Workplace, require, root};
 
 fn packaged(name: &str) -> String {
     fs::read_to_string(root().join("packaging").join(name)).unwrap()
 }
 
-/// Returns the objects of the manifest, or `None` if Python cannot read YAML here.
-fn manifest() -> Option<Vec<Value>> {
+/// Returns the objects of the manifest.
+fn manifest() -> Vec<Value> {
     let script = "import json, sys, yaml; print(json.dumps(list(yaml.safe_load_all(sys.stdin))))";
     let mut python = Command::new("python3");
     let file = fs::File::open(root().join("packaging/kubernetes.yaml")).unwrap();
-    let ran = Ran::from(python.args(["-c", script]).stdin(file).output().ok()?);
-    if ran.stderr.contains("No module named") {
-        return None;
-    }
+    let ran = Ran::from(python.args(["-c", script]).stdin(file).output().unwrap());
     assert_eq!(ran.code, 0, "{ran:?}");
-    Some(serde_json::from_str(&ran.stdout).unwrap())
+    serde_json::from_str(&ran.stdout).unwrap()
 }
 
-/// Does what Kubernetes does to start the pod twice, with files in place of mounts. Needs root, and
-/// Python with a reader for YAML.
+/// Does what Kubernetes does to start the pod twice, with files in place of mounts.
 #[test]
 fn the_pod_of_the_manifest_starts_and_is_replaced() {
-    let Some(objects) = manifest() else { return };
+    if !require("root") || !require("pyyaml") {
+        return;
+    }
+    let objects = manifest();
     let pod = &objects[0]["spec"]["template"]["spec"];
     let container = &pod["containers"][0];
     let id = |name: &str| pod["securityContext"][name].as_u64().unwrap() as u32;
@@ -61,9 +60,7 @@ fn the_pod_of_the_manifest_starts_and_is_replaced() {
         let content = fs::read(root().join("tests/vectors/tls").join(vector)).unwrap();
         let file = here.file(format!("tls/{name}"), content);
         fs::set_permissions(&file, Permissions::from_mode(mode)).unwrap();
-        if chown(&file, Some(0), Some(group)).is_err() {
-            return;
-        }
+        chown(&file, Some(0), Some(group)).unwrap();
     }
     let arguments: Vec<&str> =
         container["args"].as_array().unwrap().iter().map(|word| word.as_str().unwrap()).collect();
@@ -77,11 +74,11 @@ fn the_pod_of_the_manifest_starts_and_is_replaced() {
         let mut kubelet = Command::new("sh");
         kubelet.args(["-c", script]).arg(&volume).arg(group.to_string());
         assert!(kubelet.status().unwrap().success());
-        let node = TestNode::spawn(&here, as_user(&here, user, group, &arguments).unwrap());
-        let health = as_user(&here, user, group, ["health"]).unwrap();
+        let node = TestNode::spawn(&here, as_user(&here, user, group, &arguments));
+        let health = as_user(&here, user, group, ["health"]);
         Ran::of(health).is(0, "ready\n", "");
         assert_eq!(node.stop(), 0);
-        keys.push(Ran::of(as_user(&here, user, group, ["key", "show"]).unwrap()).output());
+        keys.push(Ran::of(as_user(&here, user, group, ["key", "show"])).output());
     }
     assert_eq!(keys[0], keys[1], "the new pod is the same node");
 }

@@ -9,7 +9,7 @@ use crate::support::{TestNode, Workplace, wait_for};
 const ENDLESS: &str = r#"(module (memory (export "memory") 1)
     (func (export "run") (result i32) (loop (br 0)) unreachable))"#;
 
-/// Ticks of processor time, of 10 ms, from which a run is long.
+/// Ticks of CPU time, of 10 ms, from which a run is long.
 const LONG_TICKS: u64 = 5;
 
 /// Returns the fields of `stat` from the state on (`proc_pid_stat(5)`). A thread is `ID/task/ID`.

@@ -112,7 +112,7 @@ async fn end(queue: &TaskQueue, tenant: &Tenant, id: &TaskId) -> TaskOutcome {
         while changes.changed().await.is_ok() {}
     }
     match queue.status(tenant, id).unwrap().expect("the queue knows the task").phase {
-        TaskPhase::Ended(ending) => ending,
+        TaskPhase::Ended(outcome) => outcome,
         other => panic!("{other:?}"),
     }
 }
@@ -128,15 +128,15 @@ async fn until(condition: impl Fn() -> bool) {
     }
 }
 
-fn done(ending: &TaskOutcome) -> &str {
-    match ending {
+fn done(outcome: &TaskOutcome) -> &str {
+    match outcome {
         TaskOutcome::Done { slice_id, outcome: Outcome::Done, .. } => slice_id.as_str(),
         other => panic!("{other:?}"),
     }
 }
 
-fn failed(ending: &TaskOutcome) -> &str {
-    match ending {
+fn failed(outcome: &TaskOutcome) -> &str {
+    match outcome {
         TaskOutcome::Failed { code, .. } => code,
         other => panic!("{other:?}"),
     }
@@ -275,7 +275,7 @@ async fn a_task_that_cannot_run_ends_with_the_reason() {
     let worker = Worker::start(&queue);
     let codes = [end(&queue, &owner, &first).await, end(&queue, &owner, &other).await];
     let conflicts = codes.iter().filter(
-        |ending| matches!(ending, TaskOutcome::Failed { code, .. } if code == "slice_id_conflict"),
+        |outcome| matches!(outcome, TaskOutcome::Failed { code, .. } if code == "slice_id_conflict"),
     );
     assert_eq!(conflicts.count(), 1, "{codes:?}");
     assert_eq!(failed(&end(&queue, &owner, &unknown).await), "no_such_module");
@@ -392,15 +392,15 @@ async fn running_and_waiting_tasks_can_be_cancelled() {
     let worker = Worker::start(&queue);
     until(|| runner.gas_granted() > 0).await;
     for id in waits.iter().rev().chain([&runs]) {
-        let ending = queue.cancel(&owner, id).await.unwrap().unwrap();
-        assert_eq!(failed(&ending), "cancelled");
-        assert_eq!(queue.cancel(&owner, id).await.unwrap(), Some(ending));
+        let outcome = queue.cancel(&owner, id).await.unwrap().unwrap();
+        assert_eq!(failed(&outcome), "cancelled");
+        assert_eq!(queue.cancel(&owner, id).await.unwrap(), Some(outcome));
     }
     let after = submit_transcode(&queue, &owner, b"x");
-    let ending = end(&queue, &owner, &after).await;
+    let outcome = end(&queue, &owner, &after).await;
     assert_eq!(
         queue.cancel(&owner, &after).await.unwrap(),
-        Some(ending),
+        Some(outcome),
         "a finished task cannot be cancelled"
     );
     worker.stop().await;

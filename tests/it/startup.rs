@@ -11,7 +11,7 @@ use std::process::{Command, Stdio};
 use crate::raw_http::{connect, head};
 use crate::support::fixtures::returning;
 use crate::support::node::SERVE;
-use crate::support::{Message, NODE, Ran, TestNode, Workplace, noise};
+use crate::support::{Message, NODE, Ran, TestNode, Workplace, noise, require};
 
 fn pipe(path: &Path) {
     assert!(Command::new("mkfifo").arg(path).status().unwrap().success());
@@ -122,6 +122,9 @@ fn too_few_files_or_threads_are_an_error_with_a_remedy() {
         ran.code == 2 && ran.stderr.contains("100 files") && ran.stderr.contains("ulimit -Hn"),
         "{ran:?}"
     );
+    if !require("root") {
+        return;
+    }
     let message = "cannot start enough threads";
     here.file("transcode.slice", "x");
     for threads in [1, 2, 4, 8, 12] {
@@ -137,15 +140,10 @@ fn too_few_files_or_threads_are_an_error_with_a_remedy() {
                 .args(arguments)
                 .current_dir(here.path(""));
             shell.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-            let Ok(mut child) = shell.spawn() else { return };
+            let mut child = shell.spawn().unwrap();
             let mut stderr = String::new();
             child.stderr.take().unwrap().read_to_string(&mut stderr).unwrap();
             let code = child.wait().unwrap().code();
-            if stderr.contains("setpriv") || stderr.contains("unshare") || stderr.contains("chown")
-            {
-                // The tester may lack the permission to change users.
-                return;
-            }
             assert!(
                 code == Some(2) && stderr.contains(message) && stderr.contains("ulimit -u"),
                 "{threads}: {stderr}"

@@ -2,20 +2,13 @@
 
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::path::Path;
 use std::process::Command;
 
-use crate::support::{NODE, Ran, Workplace, root};
+use crate::support::{NODE, Ran, Workplace, require, root};
 
 /// Returns the blocks of the document, in their order: language and content.
 fn blocks(text: &str) -> Vec<(&str, &str)> {
     text.split("```").skip(1).step_by(2).filter_map(|block| block.split_once('\n')).collect()
-}
-
-fn has_wasm_target() -> bool {
-    let target = ["--print", "target-libdir", "--target", "wasm32-unknown-unknown"];
-    let printed = Command::new("rustc").args(target).output().expect("rustc can be started").stdout;
-    Path::new(String::from_utf8_lossy(&printed).trim()).is_dir()
 }
 
 #[test]
@@ -56,7 +49,7 @@ fn the_tutorial_works_step_by_step() {
                         "rustup target add wasm32-unknown-unknown" => String::new(),
                         command
                             if command.contains("--target wasm32-unknown-unknown")
-                                && !has_wasm_target() =>
+                                && !require("wasm32-unknown-unknown") =>
                         {
                             // Without the wasm target, the code is compiled for this machine only,
                             // and the prebuilt module is used.

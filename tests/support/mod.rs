@@ -4,6 +4,7 @@
 pub mod fixtures;
 pub mod http;
 pub mod node;
+mod require;
 pub mod wasi;
 pub mod workplace;
 
@@ -12,6 +13,7 @@ use std::time::{Duration, Instant};
 
 pub use self::http::Message;
 pub use self::node::TestNode;
+pub use self::require::require;
 pub use self::workplace::{Ran, Workplace};
 
 /// The program under test.

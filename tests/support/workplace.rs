@@ -59,7 +59,16 @@ impl Workplace {
     }
 
     /// Builds a command of the node in this directory, without the tester's environment settings.
+    ///
+    /// `PRECOMPILED_NODE` can name a copy of the program with the native code of the built-in
+    /// workloads (`packaging/add_code.sh`), so that no test compiles them again.
     pub fn command(&self, arguments: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Command {
+        let program = std::env::var_os("PRECOMPILED_NODE").unwrap_or_else(|| NODE.into());
+        self.prepared(Command::new(program), arguments)
+    }
+
+    /// Builds a command of the node as Cargo built it, which compiles a workload at its first use.
+    pub fn plain_command(&self, arguments: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Command {
         self.prepared(Command::new(NODE), arguments)
     }
 

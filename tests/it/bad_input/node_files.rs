@@ -4,8 +4,9 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::Command;
 
+use crate::full_disk::with_mounts;
 use crate::support::wasi::cat;
-use crate::support::{NODE, Ran, TestNode, Workplace};
+use crate::support::{NODE, Ran, TestNode, Workplace, require};
 
 /// Each tree has the file `kept`, and no file of a node.
 #[test]
@@ -105,6 +106,9 @@ fn slices_in_a_data_directory_are_not_run() {
 
 #[test]
 fn a_bind_mount_does_not_hide_the_files_of_a_node() {
+    if !require("user-namespaces") {
+        return;
+    }
     let here = Workplace::new();
     here.file("data", "a slice");
     here.file("cat.wat", cat("cache.key"));
@@ -121,11 +125,8 @@ fn a_bind_mount_does_not_hide_the_files_of_a_node() {
             $NODE compute run --workload transcode $file 2>> refused; echo $? >> codes
         done
         $NODE compute run --module cat.wat --root mounted/state data 2>> refused; echo $? >> codes";
-    let mut command = Command::new("unshare");
-    command.args(["--map-root-user", "--mount", "sh", "-c", script]).current_dir(here.path(""));
-    command.env("NODE", NODE).env_remove("RUST_BACKTRACE");
-    let ran = Ran::of(command);
-    assert_eq!(ran.code, 0, "a mount namespace is needed: {ran:?}");
+    let ran = Ran::of(with_mounts(&here, script));
+    assert_eq!(ran.code, 0, "{ran:?}");
     let read = |name| fs::read_to_string(here.path(name)).unwrap();
     assert_eq!(read("codes"), "2\n2\n2\n2\n", "{}", read("refused"));
     assert_eq!(read("refused").matches("never enter").count(), 4, "{}", read("refused"));

@@ -2,7 +2,7 @@
 
 use std::sync::Barrier;
 
-use super::proxy::{Fault, Forger, Proxy};
+use super::proxy::{Fault, Proxy};
 use super::wire::{delivery, request};
 use super::{Counters, Side};
 use crate::raw_http::exchange;
@@ -52,8 +52,7 @@ fn a_hundred_equal_deliveries_store_one_bundle() {
 fn a_delivery_with_a_lost_response_is_credited_once() {
     let (carrier, destination) = Side::pair("");
     let node = destination.serve();
-    let proxy = Proxy::before(node.address, Forger { destination: destination.node_key() });
-    carrier.add_peer("bob", &destination.key(), &format!("http://{}", proxy.address));
+    let proxy = Proxy::between(&carrier, &destination, &node);
     carrier.send(b"a bundle", "alice");
     proxy.set(Fault::DropReply);
     for _ in 0..5 {

@@ -36,8 +36,7 @@ struct Setup {
 fn setup() -> Setup {
     let (carrier, destination) = Side::pair("timeout_ms = 1500");
     let node = destination.serve();
-    let proxy = Proxy::before(node.address, Forger { destination: destination.node_key() });
-    carrier.add_peer("bob", &destination.key(), &format!("http://{}", proxy.address));
+    let proxy = Proxy::between(&carrier, &destination, &node);
     Setup { carrier, destination, _node: node, proxy }
 }
 

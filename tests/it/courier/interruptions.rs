@@ -2,13 +2,22 @@
 
 use super::Side;
 use super::link::Line;
-use super::proxy::{Fault, Forger, Proxy};
-use crate::support::noise;
+use super::proxy::{Fault, Proxy};
+use crate::support::{TestNode, noise};
 
 const BUNDLE_BYTES: usize = 5_000_000;
 
 /// The requests of some parts have less than this in all their heads.
 const HEADS_BYTES: u64 = 50_000;
+
+/// Returns a carrier, and a serving destination behind a link that breaks after `bytes`.
+fn connected(bytes: u64) -> (Side, Side, TestNode, Line) {
+    let (carrier, destination) = Side::pair("");
+    let node = destination.serve();
+    let line = Line::to(node.address, bytes);
+    carrier.add_peer("bob", &destination.key(), &format!("http://{}", line.address));
+    (carrier, destination, node, line)
+}
 
 /// Checks that the destination has exactly this bundle.
 #[track_caller]
@@ -21,10 +30,7 @@ fn has_received(destination: &Side, bundle: &[u8]) {
 
 #[test]
 fn a_bundle_arrives_over_a_line_that_breaks_before_its_end() {
-    let (carrier, destination) = Side::pair("");
-    let node = destination.serve();
-    let line = Line::to(node.address, 3_000_000);
-    carrier.add_peer("bob", &destination.key(), &format!("http://{}", line.address));
+    let (carrier, destination, _node, line) = connected(3_000_000);
     let bundle = noise(1, BUNDLE_BYTES);
     let id = carrier.send(&bundle, "alice");
     let ran = carrier.run("flush --retry-for 60s");
@@ -37,10 +43,7 @@ fn a_bundle_arrives_over_a_line_that_breaks_before_its_end() {
 
 #[test]
 fn a_bundle_goes_on_after_both_nodes_have_restarted() {
-    let (carrier, destination) = Side::pair("");
-    let node = destination.serve();
-    let line = Line::to(node.address, u64::MAX);
-    carrier.add_peer("bob", &destination.key(), &format!("http://{}", line.address));
+    let (carrier, destination, node, line) = connected(u64::MAX);
     let bundle = noise(2, BUNDLE_BYTES);
     let id = carrier.send(&bundle, "alice");
     line.limit(node.address, 2_000_000);
@@ -61,10 +64,7 @@ fn a_bundle_goes_on_after_both_nodes_have_restarted() {
 
 #[test]
 fn a_line_that_moves_little_at_a_time_is_tried_again_soon() {
-    let (carrier, destination) = Side::pair("");
-    let node = destination.serve();
-    let line = Line::to(node.address, u64::MAX);
-    carrier.add_peer("bob", &destination.key(), &format!("http://{}", line.address));
+    let (carrier, destination, node, line) = connected(u64::MAX);
     let bundle = noise(3, 1_000_000);
     let id = carrier.send(&bundle, "alice");
     for _ in 0..8 {
@@ -84,8 +84,7 @@ fn a_line_that_moves_little_at_a_time_is_tried_again_soon() {
 fn a_long_bundle_passes_a_proxy_with_the_limit_of_nginx() {
     let (carrier, destination) = Side::pair("");
     let node = destination.serve();
-    let proxy = Proxy::before(node.address, Forger { destination: destination.node_key() });
-    carrier.add_peer("bob", &destination.key(), &format!("http://{}", proxy.address));
+    let proxy = Proxy::between(&carrier, &destination, &node);
     proxy.set(Fault::BodyLimit(1 << 20));
     let bundle = noise(4, BUNDLE_BYTES);
     carrier.send(&bundle, "alice");
@@ -103,8 +102,7 @@ fn a_long_bundle_passes_a_proxy_with_the_limit_of_nginx() {
 fn a_long_bundle_is_sent_whole_where_parts_are_unknown() {
     let (carrier, destination) = Side::pair("");
     let node = destination.serve();
-    let proxy = Proxy::before(node.address, Forger { destination: destination.node_key() });
-    carrier.add_peer("bob", &destination.key(), &format!("http://{}", proxy.address));
+    let proxy = Proxy::between(&carrier, &destination, &node);
     // A node of the first version, and a proxy that passes only the common methods.
     let without: [&[&str]; 2] = [&["HEAD", "PATCH"], &["PATCH"]];
     for (seed, methods) in (6..).zip(without) {

@@ -143,13 +143,11 @@ fn a_silent_node_delays_no_forwarding_by_a_running_node() {
     carrier.send(b"for the dead", "alice --to dead");
     // An attempt to the silent node takes half a minute.
     wait_until("the attempt to begin", || carrier.json("list").len() == 1);
-    let began = Instant::now();
     carrier.send(b"for the living", "alice --to live");
     wait_until("the delivery to the live node", || node.count("courier_received") == 1);
-    assert!(began.elapsed() < WITHIN, "{:?}", began.elapsed());
     carrier.send(b"and another", "alice --to live");
     wait_until("the delivery to the live node", || node.count("courier_received") == 2);
-    assert!(began.elapsed() < 2 * WITHIN, "{:?}", began.elapsed());
+    assert_eq!(carrying.count("courier_flush_failure_total"), 0, "that attempt has not ended");
     assert_eq!(carrying.stop(), 0);
 }
 

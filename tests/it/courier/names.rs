@@ -33,11 +33,11 @@ fn a_file_keeps_its_name_on_each_node() {
     second.add_peer("carol", &third.key(), &last.url());
     first.add_peer("bob", &second.key(), &node.url());
     // The second file arrives in parts.
-    for (name, bytes) in [("Foto \u{e4}.jpg", 1_000), ("film.mkv", 300_000)] {
+    for (name, bytes) in [("Foto \u{e4}.jpg", 1_000), ("clip.mkv", 300_000)] {
         first.here.file(name, noise(1, bytes));
         send(&first, name, &[]).output();
     }
-    let expected = ["Foto \u{e4}.jpg", "film.mkv"];
+    let expected = ["Foto \u{e4}.jpg", "clip.mkv"];
     assert_eq!(names(&first, "--pending"), expected);
     first.run("flush").output();
     assert_eq!(names(&second, "--received"), expected);
@@ -46,7 +46,7 @@ fn a_file_keeps_its_name_on_each_node() {
     let id = &second.json("list --received")[1]["id"];
     second.run(&format!("onward {} --to carol", id.as_str().unwrap())).output();
     wait_until("the bundle to arrive", || !third.received().is_empty());
-    assert_eq!(names(&third, "--received"), ["film.mkv"]);
+    assert_eq!(names(&third, "--received"), ["clip.mkv"]);
 }
 
 #[test]

@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::support::Message;
+use super::Side;
+use crate::support::{Message, TestNode};
 
 /// Faults of a request.
 #[derive(Clone)]
@@ -41,14 +42,14 @@ pub struct Forger {
 }
 
 pub struct Proxy {
-    pub address: SocketAddr,
     fault: Arc<Mutex<Fault>>,
     requests: Arc<AtomicUsize>,
 }
 
 impl Proxy {
-    /// Starts a proxy in front of the node at `node`.
-    pub fn before(node: SocketAddr, forger: Forger) -> Self {
+    /// Starts a proxy in front of the destination's node, as the carrier's peer `bob`.
+    pub fn between(carrier: &Side, destination: &Side, node: &TestNode) -> Self {
+        let (node, forger) = (node.address, Forger { destination: destination.node_key() });
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let fault = Arc::new(Mutex::new(Fault::None));
@@ -60,7 +61,8 @@ impl Proxy {
                 std::thread::spawn(move || handle(stream, node, &what, &count, &forger));
             }
         });
-        Self { address, fault, requests }
+        carrier.add_peer("bob", &destination.key(), &format!("http://{address}"));
+        Self { fault, requests }
     }
 
     pub fn set(&self, fault: Fault) {

@@ -7,7 +7,7 @@ use compute_host::courier::wire::Delivery;
 use compute_host::key::NodeKey;
 
 use super::Side;
-use super::proxy::{Fault, Forger, Proxy};
+use super::proxy::{Fault, Proxy};
 use super::wire::{blob, deliver, delivery, head, headers, request};
 use crate::raw_http::{connect, exchange};
 use crate::support::{Message, TestNode, noise, wait_until};
@@ -218,8 +218,7 @@ fn a_flush_exits_with_1_while_a_dead_letter_exists() {
 fn bundles_wait_until_the_rotated_key_is_followed() {
     let (carrier, destination) = Side::pair("");
     let node = destination.serve();
-    let proxy = Proxy::before(node.address, Forger { destination: destination.node_key() });
-    carrier.add_peer("bob", &destination.key(), &format!("http://{}", proxy.address));
+    let proxy = Proxy::between(&carrier, &destination, &node);
     let first = carrier.send(b"first", "alice");
     proxy.set(Fault::DropReply);
     assert_eq!(carrier.run("flush --retry-for 0s").code, 1);

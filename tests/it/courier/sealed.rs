@@ -6,7 +6,7 @@ use std::path::Path;
 use compute_host::courier::sealed::SealedHeader;
 
 use super::names::receiver;
-use super::proxy::{Fault, Forger, Proxy, answer};
+use super::proxy::{Fault, Proxy, answer};
 use super::wire::{deliver, delivery};
 use super::{Side, pair};
 use crate::support::{noise, wait_until};
@@ -165,8 +165,7 @@ fn a_backup_opens_what_was_sealed_before_a_rotation() {
 #[test]
 fn an_older_peer_gets_no_sealed_bundle() {
     let (carrier, destination, node) = pair();
-    let proxy = Proxy::before(node.address, Forger { destination: destination.node_key() });
-    carrier.add_peer("bob", &destination.key(), &format!("http://{}", proxy.address));
+    let proxy = Proxy::between(&carrier, &destination, &node);
     carrier.here.file("house.txt", SECRET);
     // Answers of the first release, without and with tokens.
     for (status, code) in

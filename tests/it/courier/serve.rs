@@ -8,7 +8,7 @@ use compute_host::key::NodeKey;
 use rustix::process::Signal;
 
 use super::Side;
-use super::proxy::{Fault, Forger, Proxy};
+use super::proxy::{Fault, Proxy};
 use super::wire::{delivery, request};
 use crate::raw_http::connect;
 use crate::support::node::SERVE;
@@ -41,15 +41,21 @@ fn a_running_node_forwards_to_a_newly_added_peer() {
     wait_until("the receipt to be forwarded", || node.count("courier_received") == 1);
 }
 
-#[test]
-fn the_log_has_the_first_failure_and_the_recovery() {
+/// Returns a carrier with its node, which sends a bundle; the destination's node; and a proxy
+/// between them that drops the replies.
+fn sending_without_replies() -> (Side, TestNode, TestNode, Proxy) {
     let (carrier, destination) = Side::pair("");
     let node = destination.serve();
-    let proxy = Proxy::before(node.address, Forger { destination: destination.node_key() });
-    carrier.add_peer("bob", &destination.key(), &format!("http://{}", proxy.address));
+    let proxy = Proxy::between(&carrier, &destination, &node);
     proxy.set(Fault::DropReply);
     let carrying = carrier.serve();
     carrier.send(b"bundle", "alice");
+    (carrier, carrying, node, proxy)
+}
+
+#[test]
+fn the_log_has_the_first_failure_and_the_recovery() {
+    let (_carrier, carrying, _node, proxy) = sending_without_replies();
     wait_until("three attempts", || carrying.count("courier_flush_failure_total") >= 3);
     assert_eq!(carrying.count("courier_failing_destinations"), 1);
     proxy.set(Fault::None);
@@ -64,13 +70,7 @@ fn the_log_has_the_first_failure_and_the_recovery() {
 
 #[test]
 fn a_running_node_retries_a_failed_delivery() {
-    let (carrier, destination) = Side::pair("");
-    let node = destination.serve();
-    let proxy = Proxy::before(node.address, Forger { destination: destination.node_key() });
-    carrier.add_peer("bob", &destination.key(), &format!("http://{}", proxy.address));
-    proxy.set(Fault::DropReply);
-    let carrying = carrier.serve();
-    carrier.send(b"bundle", "alice");
+    let (carrier, carrying, _node, proxy) = sending_without_replies();
     wait_until("two attempts", || carrying.count("courier_flush_failure_total") >= 2);
     proxy.set(Fault::None);
     wait_until("the credit", || carrying.count("courier_credited_total") == 1);

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::as_user;
-use crate::support::{Ran, TestNode, Workplace};
+use crate::support::{Ran, TestNode, Workplace, require};
 
 /// Opens a volume to its group, as Kubernetes does at each mount for a pod with `fsGroup`.
 fn mount_for_group(volume: &Path) {
@@ -114,14 +114,15 @@ fn the_state_of_another_program_stays_as_it_is() {
 /// A member of the group can leave a file that stays under its control. Needs root.
 #[test]
 fn a_file_that_another_user_left_in_an_open_state_is_refused() {
+    if !require("root") {
+        return;
+    }
     let here = Workplace::new();
     here.file("transcode.slice", "a slice");
     here.run("compute run transcode.slice").output();
     let state = here.path("node-data/state");
     let left = here.file("node-data/state/modules/names/left", "");
-    if chown(&left, Some(54_321), None).is_err() {
-        return;
-    }
+    chown(&left, Some(54_321), None).unwrap();
     here.run("compute run transcode.slice").output();
     set_mode(&state, 0o770);
     for _ in 0..2 {
@@ -137,10 +138,13 @@ fn a_file_that_another_user_left_in_an_open_state_is_refused() {
 #[test]
 fn the_owner_of_a_restored_directory_is_named() {
     const FORMER: u32 = 54_321;
+    if !require("root") {
+        return;
+    }
     let here = Workplace::new();
     here.file("transcode.slice", "a slice");
     for foreign in ["node-data", "node-data/state"] {
-        let Some(node) = as_user(&here, 54_322, 54_322, ["key", "show"]) else { return };
+        let node = as_user(&here, 54_322, 54_322, ["key", "show"]);
         let _ = fs::remove_dir_all(here.path("node-data"));
         here.file("node-data/state/lock", "");
         set_mode(&here.path(foreign), 0o700);

@@ -6,7 +6,7 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown, symlink};
 use super::as_user;
 use crate::full_disk::with_mounts;
 use crate::support::node::SERVE;
-use crate::support::{Ran, TestNode, Workplace, root};
+use crate::support::{Ran, TestNode, Workplace, require, root};
 
 const CONFIG: &str = "[serve]\ntls_certificate = \"tls/tls.crt\"\ntls_key = \"tls/tls.key\"\n";
 
@@ -25,18 +25,18 @@ fn mount_secret(here: &Workplace) {
 #[test]
 fn a_key_of_root_is_used_if_only_a_group_may_read_it() {
     const GROUP: u32 = 54_000;
+    if !require("root") {
+        return;
+    }
     let here = Workplace::new();
     mount_secret(&here);
     let serve = || as_user(&here, 54_322, GROUP, SERVE);
-    if serve().is_none() {
-        return;
-    }
     chown(here.path("node-data"), Some(54_322), None).unwrap();
     let key = here.path("node-data/tls/..2026/tls.key");
     chown(&key, Some(0), Some(GROUP)).unwrap();
     for mode in [0o440, 0o640] {
         fs::set_permissions(&key, Permissions::from_mode(mode)).unwrap();
-        assert_eq!(TestNode::spawn(&here, serve().unwrap()).stop(), 0, "{mode:o}");
+        assert_eq!(TestNode::spawn(&here, serve()).stop(), 0, "{mode:o}");
     }
     for (mode, expected) in [
         (0o444, "is not private"),
@@ -44,7 +44,7 @@ fn a_key_of_root_is_used_if_only_a_group_may_read_it() {
         (0o400, "it belongs to user 0 and group 54000, and has mode 400"),
     ] {
         fs::set_permissions(&key, Permissions::from_mode(mode)).unwrap();
-        let ran = Ran::of(serve().unwrap());
+        let ran = Ran::of(serve());
         assert!(ran.code == 2 && ran.stderr.contains(expected), "{mode:o}: {ran:?}");
     }
 }
@@ -61,8 +61,8 @@ fn a_key_that_other_services_share_stays_as_it_is() {
         let before = fs::metadata(&key).unwrap();
         assert_eq!(TestNode::start_in(&here).stop(), 0);
         let after = fs::metadata(&key).unwrap();
-        let rights = |found: &fs::Metadata| (found.mode(), found.uid(), found.gid(), found.ctime());
-        assert_eq!(rights(&after), rights(&before), "{mode:o}");
+        let access = |found: &fs::Metadata| (found.mode(), found.uid(), found.gid(), found.ctime());
+        assert_eq!(access(&after), access(&before), "{mode:o}");
     }
 }
 
@@ -70,9 +70,12 @@ fn a_key_that_other_services_share_stays_as_it_is() {
 #[test]
 fn a_key_of_another_user_is_used_if_its_group_may_read_it() {
     const GROUP: u32 = 54_000;
+    if !require("root") {
+        return;
+    }
     let here = Workplace::new();
     mount_secret(&here);
-    let Some(serve) = as_user(&here, 54_322, GROUP, SERVE) else { return };
+    let serve = as_user(&here, 54_322, GROUP, SERVE);
     chown(here.path("node-data"), Some(54_322), None).unwrap();
     let key = here.path("node-data/tls/..2026/tls.key");
     chown(&key, Some(54_323), Some(GROUP)).unwrap();
@@ -83,6 +86,9 @@ fn a_key_of_another_user_is_used_if_its_group_may_read_it() {
 /// `chmod` cannot change a mounted secret, so the message names what can.
 #[test]
 fn the_remedy_for_a_read_only_key_is_where_it_comes_from() {
+    if !require("user-namespaces") {
+        return;
+    }
     let here = Workplace::new();
     mount_secret(&here);
     let script = "set -e

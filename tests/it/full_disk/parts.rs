@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 
 use super::{LATER, SmallNode, with_mounts};
-use crate::support::{Ran, Workplace, noise, wait_until};
+use crate::support::{Ran, Workplace, noise, require, wait_until};
 
 impl SmallNode {
     fn becomes_ready(&self) {
@@ -34,6 +34,9 @@ impl SmallNode {
 /// The disk has free space, and not enough for this request.
 #[test]
 fn the_log_says_what_a_refused_request_needs() {
+    if !require("user-namespaces") {
+        return;
+    }
     let node = SmallNode::start();
     node.becomes_ready();
     let slice = noise(1, 30 << 20);
@@ -48,6 +51,9 @@ fn the_log_says_what_a_refused_request_needs() {
 /// `df` shows free space on such a disk, so the log names the inodes.
 #[test]
 fn a_disk_without_inodes_is_full() {
+    if !require("user-namespaces") {
+        return;
+    }
     let node = SmallNode::start_on("size=64m,nr_inodes=400", "true");
     node.becomes_ready();
     fs::create_dir(node.path("many")).unwrap();
@@ -61,6 +67,9 @@ fn a_disk_without_inodes_is_full() {
 
 #[test]
 fn a_node_whose_cache_alone_is_full_is_not_ready() {
+    if !require("user-namespaces") {
+        return;
+    }
     let prepare = "mkdir disk/data/cache && mount -t tmpfs -o size=8m tmpfs disk/data/cache";
     let node = SmallNode::start_on("size=64m", prepare);
     node.becomes_ready();
@@ -74,6 +83,9 @@ fn a_node_whose_cache_alone_is_full_is_not_ready() {
 /// A database that cannot be opened for lack of inodes is not damaged.
 #[test]
 fn a_start_without_inodes_moves_no_store_aside() {
+    if !require("user-namespaces") {
+        return;
+    }
     let here = Workplace::new();
     fs::create_dir(here.path("small")).unwrap();
     here.file("transcode.slice", "a slice");

@@ -6,7 +6,7 @@ use compute_host::digest::{Digest, HashThreads};
 use compute_host::job::Slice;
 use compute_host::sandbox::{Input, Invocation, Outcome};
 
-use super::{ARGS, Everywhere, LIMITS, PRELUDE, admitted, ends, has_sound_proof, run, sandbox};
+use super::{ARGS, Everywhere, LIMITS, PRELUDE, admitted, ends, has_valid_proof, run, sandbox};
 
 /// A host call that is cheap for the guest must not be expensive for the host.
 #[test]
@@ -169,7 +169,7 @@ fn a_pointer_outside_of_memory_ends_the_run() {
                 let args = [pointer.to_le_bytes(), length.to_le_bytes()].concat();
                 let execution = guest.run(&args, LIMITS);
                 assert_eq!(execution.outcome, outcome, "{call}: {length} bytes at {pointer}");
-                has_sound_proof("a wild pointer", &execution);
+                has_valid_proof("a wild pointer", &execution);
             }
         }
     }

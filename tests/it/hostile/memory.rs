@@ -3,7 +3,7 @@
 use compute_host::limits::Limits;
 use compute_host::sandbox::{Outcome, Trap};
 
-use super::{LIMITS, ends, guest_file, has_sound_proof, run_module};
+use super::{LIMITS, ends, guest_file, has_valid_proof, run_module};
 
 #[test]
 fn memory_grows_to_its_limit_and_no_further() {
@@ -45,7 +45,7 @@ fn a_module_with_too_much_initial_memory_does_not_start() {
     (i32.const 0)))";
     let execution = run_module(wat, LIMITS);
     assert_eq!(execution.outcome, Outcome::MemoryLimit);
-    has_sound_proof("a page more than the job allows", &execution);
+    has_valid_proof("a page more than the job allows", &execution);
     let roomier = Limits { memory_bytes: 5 << 16, ..LIMITS };
     assert_eq!(run_module(wat, roomier).outcome, Outcome::Done);
     assert_eq!(

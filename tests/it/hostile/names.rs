@@ -7,7 +7,7 @@ use super::{MEMORY, RUN, refusal};
 /// Text that would mislead a terminal, a browser or a reader, and a part of it that must stay
 /// readable.
 const MISLEADING: &[(&str, &str)] = &[
-    ("a colour", "\x1b[31mred"),
+    ("a color", "\x1b[31mred"),
     ("a title", "\x1b]0;title\x07"),
     ("a cleared screen", "\x1b[2J\x1b[H"),
     ("an 8-bit escape", "\u{9b}2J"),

@@ -10,7 +10,7 @@ use compute_host::sandbox::{
 };
 
 use super::{
-    LIMITS, MEMORY, PRELUDE, RUN, admitted, has_sound_proof, open, refused, run_module, sandbox,
+    LIMITS, MEMORY, PRELUDE, RUN, admitted, has_valid_proof, open, refused, run_module, sandbox,
 };
 
 /// Runs a module of the prelude and `fields` on every engine.
@@ -74,7 +74,7 @@ fn a_start_function_ends_like_a_run() {
         ] {
             let execution = run(&format!("{RUN} {start}"));
             assert_eq!(execution.outcome, outcome, "{attack}");
-            has_sound_proof(attack, &execution);
+            has_valid_proof(attack, &execution);
         }
     }
     let of_run =

@@ -17,8 +17,9 @@ const LIE: &str = "LIE";
 
 /// A worker that has been taken over. `a_lying_worker_harms_only_its_own_run` starts it.
 #[test]
+#[ignore = "entry point of a child process"]
 fn a_worker_that_lies() {
-    let Ok(lie) = std::env::var(LIE) else { return };
+    let lie = std::env::var(LIE).expect("the parent test sets the lie");
     let settings = Sandbox::new(1).unwrap().settings_digest();
     if !serve_copies().unwrap() {
         return;
@@ -62,7 +63,8 @@ fn a_lying_worker_harms_only_its_own_run() {
     let run = |lie: &str| {
         let itself = std::env::current_exe().unwrap();
         let script = format!(
-            "{LIE}='{lie}' exec {} --exact isolation::lies::a_worker_that_lies --test-threads=1",
+            "{LIE}='{lie}' exec {} --ignored --exact isolation::lies::a_worker_that_lies \
+            --test-threads=1",
             itself.display()
         );
         let lab = Lab::new(script_file(&here, "node", &script), Isolation::Tenant);

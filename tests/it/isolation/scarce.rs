@@ -5,56 +5,63 @@ use std::process::Command;
 use compute_host::job::Slice;
 use compute_host::sandbox::isolation::Isolation;
 use compute_host::sandbox::{Invocation, SandboxError};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::{COPY, Lab, run_of};
-use crate::support::{NODE, Ran, Workplace};
+use crate::support::{NODE, Ran, Workplace, require, wait_until};
 
-/// Variable that marks the process with few resources.
-const SCARCE: &str = "SCARCE";
+const SLICES: usize = 100;
 
-/// Runs slices of two tenants. `each_slice_ends_when_resources_are_scarce` starts it.
+/// Runs slices of two tenants, and prints how many found no worker. Then lifts the soft limits,
+/// after which the same pool must run slices of both.
 #[test]
+#[ignore = "entry point of a child process"]
 fn slices_with_few_resources() {
-    if std::env::var_os(SCARCE).is_none() {
-        return;
-    }
     let lab = Lab::new(NODE, Isolation::Run);
     let [_, program] = lab.programs(COPY);
-    let (mut done, mut failed) = (0, 0);
-    for number in 0..100 {
+    let is_done = |number: usize| {
         let content = format!("{number}").repeat(20_000);
         let run = run_of(&Slice::from_bytes(content.as_bytes()));
         let tenant = ["alice", "bob"][number % 2].into();
         match lab.sandbox.run(&program, Invocation { tenant, ..run }) {
             Ok(execution) => {
                 assert!(execution.output == content.as_bytes());
-                done += 1;
+                true
             }
-            Err(SandboxError::Worker(_)) => failed += 1,
+            Err(SandboxError::Worker(_)) => false,
             Err(error) => panic!("{error}"),
         }
+    };
+    println!(
+        "
+failed: {}",
+        (0..SLICES).filter(|number| !is_done(*number)).count()
+    );
+    for resource in [Resource::Nofile, Resource::Nproc] {
+        let maximum = getrlimit(resource).maximum;
+        setrlimit(resource, Rlimit { current: maximum, maximum }).unwrap();
     }
-    println!("done {done}, failed {failed}");
+    // The pool holds a module back for a while after several of its workers have died.
+    wait_until("the pool to recover", || is_done(0) && is_done(1));
 }
 
-/// Runs the test above by `command`, which limits a resource.
-fn with_limit(command: &str) -> String {
+/// Runs the test above by `command`, which limits a resource. Returns the number of failed slices.
+fn failures_with(command: &str) -> usize {
     let here = Workplace::new();
     let mut shell = Command::new("sh");
     shell.args(["-c", &format!("exec {command} \"$@\""), "sh"]);
-    shell.arg(std::env::current_exe().unwrap());
-    shell.args(["--exact", "isolation::scarce::slices_with_few_resources", "--nocapture"]);
-    shell.env(SCARCE, "1").current_dir(here.path(""));
+    shell.arg(std::env::current_exe().unwrap()).args(["--ignored", "--nocapture", "--exact"]);
+    shell.arg("isolation::scarce::slices_with_few_resources").current_dir(here.path(""));
     let ran = Ran::of(shell);
-    assert!(ran.stdout.contains("done "), "{command}: {}{}", ran.stdout, ran.stderr);
-    ran.stdout
+    assert_eq!(ran.code, 0, "{command}: {}{}", ran.stdout, ran.stderr);
+    let failed = ran.stdout.lines().find_map(|line| line.strip_prefix("failed: "));
+    failed.unwrap_or_else(|| panic!("{ran:?}")).parse().unwrap()
 }
 
 #[test]
 fn each_slice_ends_when_files_are_scarce() {
-    assert!(with_limit("prlimit --nofile=64").contains("done 100, failed 0"));
-    // Some workers find no free file number.
-    with_limit("prlimit --nofile=14");
+    assert_eq!(failures_with("prlimit --nofile=64:"), 0);
+    assert!(failures_with("prlimit --nofile=14:") > 0, "a worker finds no free file descriptor");
 }
 
 #[test]
@@ -66,18 +73,15 @@ fn each_slice_ends_when_processes_are_scarce() {
          --inh-caps={capability} --ambient-caps={capability}"
     );
     let user = if rustix::process::getuid().is_root() { &other_user } else { "" };
-    let ended = with_limit(&format!("prlimit --nproc=3 {user}"));
-    assert!(!ended.contains("failed 0"), "{ended}");
+    assert!(failures_with(&format!("prlimit --nproc=3: {user}")) > 0);
 }
 
 #[test]
 fn a_full_memory_disk_stops_no_slice() {
     let full = "unshare --map-root-user --mount sh -c 'mount -t tmpfs -o size=4k none /dev/shm
         head -c 8192 /dev/zero > /dev/shm/full; exec \"$@\"' sh";
-    let can_mount = Command::new("sh").args(["-c", &format!("{full} true")]).output().unwrap();
-    // Some systems allow no user namespace, and so no disk of our own.
-    if can_mount.status.success() {
-        assert!(with_limit(full).contains("done 100, failed 0"));
+    if require("user-namespaces") {
+        assert_eq!(failures_with(full), 0);
     }
 }
 

@@ -15,9 +15,9 @@ use crate::support::{Message, TestNode, wait_until};
 /// name.
 fn node_with_tokens(tokens: &[(&str, &str)]) -> TestNode {
     let mut config = String::new();
-    for (name, rights) in tokens {
+    for (name, permissions) in tokens {
         let hash = Secret::hash(name);
-        let _ = writeln!(config, "[tokens.{name}]\nhash = \"{hash}\"\nrights = [{rights}]");
+        let _ = writeln!(config, "[tokens.{name}]\nhash = \"{hash}\"\nrights = [{permissions}]");
     }
     TestNode::with_config(&config)
 }

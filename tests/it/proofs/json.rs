@@ -92,7 +92,7 @@ fn a_json_value_has_one_valid_form() {
     }
 }
 
-/// Values of the right form that were not signed.
+/// Values of the right format that were not signed.
 #[test]
 fn a_changed_json_value_has_no_valid_signature() {
     for (from, to) in [

@@ -65,7 +65,7 @@ fn a_node_with_tokens_refuses_requests_without_one() {
 fn a_token_is_limited_to_its_permissions_and_its_data() {
     let tokens =
         [("alice", "run upload"), ("bob", "run upload"), ("carol", "price"), ("dora", "admin")]
-            .map(|(name, rights)| token(name, rights));
+            .map(|(name, permissions)| token(name, permissions));
     let node = TestNode::with_config(&tokens.each_ref().map(|(_, config)| &**config).join("\n"));
     let [alice, bob, carol, dora] = tokens.map(|(secret, _)| bearer(&secret));
     let request =

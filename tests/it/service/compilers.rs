@@ -2,9 +2,9 @@
 
 use std::io::Write as _;
 use std::net::TcpStream;
-use std::process::Command;
 
 use compute_host::sandbox::COMPILE_COMMAND;
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::access::{bearer, token};
 use crate::raw_http::send_head;
@@ -45,9 +45,14 @@ fn module(number: usize, functions: usize) -> Vec<u8> {
 /// A suspended compiler, which is killed on drop. It might outlive its node otherwise.
 struct Suspended(String);
 
+/// Returns `None` if the process has ended.
+fn signal(process: &str, signal: Signal) -> Option<()> {
+    kill_process(Pid::from_raw(process.parse().unwrap())?, signal).ok()
+}
+
 impl Drop for Suspended {
     fn drop(&mut self) {
-        let _ = Command::new("kill").args(["-KILL", &self.0]).status();
+        signal(&self.0, Signal::KILL);
     }
 }
 
@@ -58,7 +63,7 @@ fn suspend_a_compiler(node: &TestNode) -> Option<Suspended> {
             .is_ok_and(|line| line.contains(COMPILE_COMMAND))
     };
     let compiler = node.children().into_iter().find(is_compiler)?;
-    Command::new("kill").args(["-STOP", &compiler]).status().unwrap().success().then_some(())?;
+    signal(&compiler, Signal::STOP)?;
     // A compiler that has already exited cannot be suspended.
     let state = || {
         let stat = std::fs::read_to_string(format!("/proc/{compiler}/stat")).unwrap_or_default();

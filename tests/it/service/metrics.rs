@@ -11,7 +11,7 @@ use super::access::{bearer, token};
 use crate::courier::wire;
 use crate::raw_http::exchange;
 use crate::support::fixtures::{ECHO, ENDLESS};
-use crate::support::{TestNode, blake3, wait_for, wait_until};
+use crate::support::{TestNode, blake3, require, wait_for, wait_until};
 
 /// A module that the gate refuses, because it exports no memory.
 const REFUSED: &str = r#"(module (func (export "run") (result i32) (i32.const 0)))"#;
@@ -173,15 +173,15 @@ fn each_exported_metric_is_declared_and_valid() {
         declared.sort_unstable();
         assert_eq!(labels, declared, "{series}");
     }
-    let promtool = Command::new("promtool")
+    if !require("promtool") {
+        return;
+    }
+    let mut promtool = Command::new("promtool")
         .args(["check", "metrics"])
         .stdin(Stdio::piped())
         .stderr(Stdio::piped())
-        .spawn();
-    let Ok(mut promtool) = promtool else {
-        println!("NOT CHECKED: promtool is not installed");
-        return;
-    };
+        .spawn()
+        .unwrap();
     promtool.stdin.take().unwrap().write_all(scrape.0.as_bytes()).unwrap();
     let checked = promtool.wait_with_output().unwrap();
     let errors = String::from_utf8_lossy(&checked.stderr);

@@ -10,16 +10,15 @@ use crate::support::node::SERVE;
 use crate::support::{TIMEOUT, TestNode, Workplace, noise, wait_until};
 
 /// Signals that start a graceful shutdown.
-const ENDING: [u32; 5] = [2, 3, 15, 24, 30];
+const TERMINATING: [u32; 5] = [2, 3, 15, 24, 30];
 
 /// Signals that no process can catch, that report a fault in the process, that suspend it, or that
 /// the C library reserves.
 const OTHERS: [u32; 14] = [4, 5, 6, 7, 8, 9, 11, 19, 20, 21, 22, 31, 32, 33];
 
 fn send(node: &TestNode, signal: u32) {
-    let sent = Command::new("kill")
-        .arg(format!("-{signal}"))
-        .arg(node.child.id().to_string())
+    let sent = Command::new("sh")
+        .args(["-c", &format!("kill -{signal} {}", node.child.id())])
         .status()
         .unwrap();
     assert!(sent.success(), "{signal}");
@@ -28,11 +27,13 @@ fn send(node: &TestNode, signal: u32) {
 #[test]
 fn each_signal_stops_the_node_in_order_or_is_ignored() {
     let node = TestNode::start();
-    for signal in (1..=64).filter(|signal| !ENDING.contains(signal) && !OTHERS.contains(signal)) {
+    for signal in
+        (1..=64).filter(|signal| !TERMINATING.contains(signal) && !OTHERS.contains(signal))
+    {
         send(&node, signal);
     }
     assert_eq!(node.get("/healthz").status(), 200);
-    for signal in ENDING {
+    for signal in TERMINATING {
         let mut node = TestNode::start();
         send(&node, signal);
         assert_eq!(node.exit_code(), 0, "{signal}");

@@ -17,7 +17,7 @@ const MODEL: &[u8] =
     \x0d\x08\x01\x12\x09\x0a\x03\x12\x01n\x0a\x02\x08\x02B\x04\x0a\x00\x10\x11";
 
 /// Sends a form with files, the last of which is the slice.
-fn ask(node: &TestNode, query: &str, files: &[(&str, &[u8])]) -> Message {
+fn infer(node: &TestNode, query: &str, files: &[(&str, &[u8])]) -> Message {
     let mut form = Vec::new();
     for (number, (name, content)) in (1..).zip(files) {
         let part = if number == files.len() { "slice" } else { "asset" };
@@ -35,14 +35,15 @@ fn ask(node: &TestNode, query: &str, files: &[(&str, &[u8])]) -> Message {
 fn a_model_in_a_form_finds_its_weights() {
     let node = TestNode::start();
     let weights: Vec<u8> = (0..6_u8).flat_map(|number| f32::from(number).to_le_bytes()).collect();
-    let question =
+    let input =
         br#"{"inputs": [{"name": "x", "shape": [1, 3], "datatype": "FP32", "data": [1, 2, 3]}]}"#;
-    let (model, slice) = (("net.onnx", MODEL), ("x.json", &question[..]));
-    let answer = ask(&node, "fail=true", &[model, ("weights.bin", &weights), slice]).json();
+    let (model, slice) = (("net.onnx", MODEL), ("x.json", &input[..]));
+    let answer = infer(&node, "fail=true", &[model, ("weights.bin", &weights), slice]).json();
     assert_eq!(answer["outcome"]["code"], "done", "{answer}");
     let names = &answer["job"]["world"]["asset_names"];
     assert_eq!(*names, serde_json::json!(["0", "weights.bin"]), "{answer}");
-    let named = ask(&node, "asset_name=m&asset_name=n", &[model, ("weights.bin", &weights), slice]);
+    let named =
+        infer(&node, "asset_name=m&asset_name=n", &[model, ("weights.bin", &weights), slice]);
     let names = &named.json()["job"]["world"]["asset_names"];
     assert_eq!(*names, serde_json::json!(["m", "n"]), "the caller's names");
 }

@@ -11,7 +11,7 @@ use std::process::Command;
 use compute_host::sandbox::{ArchiveContent, ArchiveError, TarTree, first_misread, read_archive};
 
 use crate::support::wasi::cat;
-use crate::support::{TestNode, Workplace, noise};
+use crate::support::{TestNode, Workplace, noise, require};
 
 /// Files, links and directories by their paths.
 type Listing = BTreeMap<Vec<u8>, Item>;
@@ -129,7 +129,7 @@ fn a_program_finds_what_tar_extracts() {
         ("bsdtar", "--format=pax"),
         ("bsdtar", "--format=gnutar"),
     ];
-    let has_bsdtar = Command::new("bsdtar").arg("--version").output().is_ok();
+    let has_bsdtar = require("bsdtar");
     let mut rewritten = 0;
     for (seed, (program, form)) in (0..).zip(FORMS.iter().cycle().take(4 * FORMS.len())) {
         if *program == "bsdtar" && !has_bsdtar {
@@ -163,7 +163,7 @@ fn a_program_finds_what_tar_extracts() {
 
 /// Proofs name the digest of such an archive.
 #[test]
-fn an_archive_that_was_read_rightly_stays_as_it_is() {
+fn a_correctly_read_archive_is_not_repacked() {
     let here = Workplace::new();
     here.file("tree/lib/a", "a");
     here.file("tree/b", noise(1, 70_000));
