@@ -3,8 +3,8 @@
 
     python3 benches/inference.py target/release/node target/models [MODEL...]
 
-The models are those of `tests/onnx/check.py`, and stay in the directory. Each time is that of a further question
-about a prepared model: a batch of 20 takes longer than one of 4, and 16 questions are the difference.
+The models are those of `tests/onnx/check.py`, and stay in the directory. Each time is that of a further input
+of a prepared model: a batch of 20 takes longer than one of 4, and 16 inputs are the difference.
 """
 
 import json
@@ -36,10 +36,10 @@ gas = 10000000000000
 
 
 class Node:
-    """A serving node, and a directory for questions and answers."""
+    """A serving node, and a directory for inputs and outputs."""
 
     def __init__(self, program: Path, work: Path) -> None:
-        self.program, self.work, self.asked = program, work, 0
+        self.program, self.work, self.runs = program, work, 0
         self.settings = dict(os.environ, NODE_DATA_DIR=str(work / "data"))
         (work / "data").mkdir()
         (work / "data/config.toml").write_text(CONFIG)
@@ -53,32 +53,32 @@ class Node:
             sys.exit(ran.stderr)
         return ran.stdout
 
-    def wait_for_optimised_code(self, question: Path) -> None:
+    def wait_for_optimised_code(self, file: Path) -> None:
         model = ROOT / "examples/digits/digits.onnx"
         run = ["run", "--workload", "onnx", "--asset", f"model={model}", "--no-cache", "--json"]
-        while "cranelift" not in json.loads(self.run(*run, question))["observed"]["engine"]:
+        while "cranelift" not in json.loads(self.run(*run, file))["observed"]["engine"]:
             time.sleep(1)
 
     def seconds(self, model: Path, tensors: dict[str, Any], count: int) -> float:
-        """Asks `count` new questions. A repeated one would be answered from its proof."""
-        questions = []
+        """Runs `count` new inputs. A repeated one would be answered from its proof."""
+        files = []
         name = next(iter(tensors))
         for _ in range(count):
-            self.asked += 1
+            self.runs += 1
             changed = tensors[name].copy()
-            changed.flat[0], changed.flat[1] = self.asked % 100 + 1, self.asked // 100 + 1
-            np.savez(question := self.work / f"{self.asked}.npz", **(tensors | {name: changed}))
-            questions.append(question)
+            changed.flat[0], changed.flat[1] = self.runs % 100 + 1, self.runs // 100 + 1
+            np.savez(file := self.work / f"{self.runs}.npz", **(tensors | {name: changed}))
+            files.append(file)
         shapes = [(name, "x".join(map(str, tensor.shape))) for name, tensor in tensors.items()]
         shapes = [(name, shape) for name, shape in shapes if shape]
-        words = [word for name, shape in shapes for word in ("--arg", f"shape={name}:{shape}")]
+        options = [option for name, shape in shapes for option in ("--arg", f"shape={name}:{shape}")]
         begin = time.perf_counter()
-        self.run("infer", model, *questions, *words, "--out", self.work / "answers")
+        self.run("infer", model, *files, *options, "--out", self.work / "outputs")
         return time.perf_counter() - begin
 
 
 def milliseconds(node: Node, model: Path, tensors: dict[str, Any]) -> tuple[float, float]:
-    """Returns the medians of the node and of onnxruntime, which take turns."""
+    """Returns the medians of the node and of onnxruntime, in interleaved rounds."""
     options = onnxruntime.SessionOptions()
     options.intra_op_num_threads = 1
     options.log_severity_level = 3
@@ -96,23 +96,22 @@ def milliseconds(node: Node, model: Path, tensors: dict[str, Any]) -> tuple[floa
 
 
 def main(program: Path, models: Path, names: list[str]) -> None:
-    check.fetch(models)
     with tempfile.TemporaryDirectory() as work:
+        onnx = check.OnnxNode(program, Path(work))
+        onnx.fetch_models(models)
         node = Node(program, Path(work))
         try:
             node.wait_for_optimised_code(ROOT / "examples/digits/drawn-2.png")
-            bench = check.Bench(program, models, Path(work))
             print("| model | node, ms | onnxruntime, ms | ratio |\n|---|---|---|---|")
-            for name in names or check.QUESTIONS:
-                if (model := bench.path(name)).exists():
-                    ours, theirs = milliseconds(node, model, check.QUESTIONS[name](bench.reference))
-                    print(f"| {name} | {ours:.1f} | {theirs:.1f} | {ours / theirs:.1f} |", flush=True)
+            for name in names or check.INPUTS:
+                ours, theirs = milliseconds(node, onnx.path(name), check.INPUTS[name](onnx.reference))
+                print(f"| {name} | {ours:.1f} | {theirs:.1f} | {ours / theirs:.1f} |", flush=True)
         finally:
             node.process.terminate()
             node.process.wait()
 
 
 if __name__ == "__main__":
-    if len(sys.argv) < 3 or any(name not in check.QUESTIONS for name in sys.argv[3:]):
+    if len(sys.argv) < 3 or any(name not in check.INPUTS for name in sys.argv[3:]):
         sys.exit(__doc__)
     main(Path(sys.argv[1]).resolve(), Path(sys.argv[2]).resolve(), sys.argv[3:])

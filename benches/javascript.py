@@ -24,7 +24,8 @@ sys.path.append(str(ROOT / "tests/page"))
 from click_through import Browser  # type: ignore[import-not-found]  # noqa: E402
 
 GUESTS = ROOT / "guest-workloads/dist"
-PICTURE = ROOT / "examples/images/lake.jpg"
+WORKLOADS = ROOT / "workloads/dist"
+IMAGE = ROOT / "examples/images/lake.jpg"
 
 # Name, module, arguments, and the bytes of the slice.
 JOBS = [
@@ -33,7 +34,7 @@ JOBS = [
     ("hash in C, by pieces", "inference-c", [], 1 << 20),
     ("count words", "word-count-rust", [], 1 << 20),
     ("sort lines", "sort-lines-c", ["--arg=-r"], 1 << 18),
-    ("convert a picture", "media", ["--arg=webp 640"], 0),
+    ("convert an image", "image", ["--arg=webp 640"], 0),
 ]
 
 
@@ -82,14 +83,10 @@ def main() -> None:
         subprocess.run([ROOT / "javascript/pack.sh", work], check=True, capture_output=True)
         words = (ROOT / "LICENSE").read_bytes()
         for name, guest, job, size in JOBS:
-            module = work / f"{guest}.wasm"
+            module = (WORKLOADS if guest == "image" else GUESTS) / f"{guest}.wasm"
             data = work / "data"
-            data.write_bytes((words * (size // len(words) + 1))[:size] if size else PICTURE.read_bytes())
+            data.write_bytes((words * (size // len(words) + 1))[:size] if size else IMAGE.read_bytes())
             compute: list[str | Path] = [node, "--data-dir", work / "node", "compute"]
-            if guest == "media":
-                module.write_bytes(gzip.decompress((GUESTS / "media.wasm.gz").read_bytes()))
-            else:
-                module.write_bytes((GUESTS / f"{guest}.wasm").read_bytes())
             run = [*compute, "run", "--module", module, "--out", work, *job, data]
             subprocess.run(run, check=True, capture_output=True)
             proof = work / "data.proof"

@@ -3,10 +3,10 @@
 
     python3 benches/language.py target/release/node [ROW...]
 
-Prints a ratio of processor time for each row: chat, prompt, speech, reviews. Each is a median of rounds in which
-both take turns on one thread. What both do once, such as reading the model, is measured apart and subtracted. The row
-`first` is the time until the first word of a prepared model arrives over HTTP. Needs the packages ctranslate2,
-onnxruntime, torch and transformers, and espeak-ng for speech. The models stay in the hub's cache.
+Prints a ratio of CPU time for each row: chat, prompt, speech, reviews. Each is a median of interleaved
+rounds on one thread. What both do once, such as reading the model, is measured apart and subtracted. The row
+`first` is the time until the first token of a prepared model arrives over HTTP. Needs the packages ctranslate2,
+onnxruntime, torch and transformers, and espeak-ng for speech. The models stay in the Hub's cache.
 """
 
 import json
@@ -29,7 +29,7 @@ sys.path.insert(0, str(ROOT / "tests/language"))
 import check  # type: ignore[import-not-found]  # noqa: E402
 
 ROUNDS = 5
-ANSWER_TOKENS = 100
+COMPLETION_TOKENS = 100
 REVIEWS = 500
 
 Seconds = Callable[[], float]
@@ -51,9 +51,9 @@ class Node:
         cached = hub / f"models--{model.replace('/', '--')}"
         return cached / "snapshots" / (cached / "refs/main").read_text().strip()
 
-    def ask(self, model: str, question: str, *arguments: str) -> float:
-        """Returns the processor time of an answer, with all processes that worked for it."""
-        command = [self.program, "compute", "infer", model, self.work / question, "--no-cache", *arguments]
+    def infer(self, model: str, file: str, *arguments: str) -> float:
+        """Returns the CPU time of one run, with all processes that worked for it."""
+        command = [self.program, "compute", "infer", model, self.work / file, "--no-cache", *arguments]
         before = resource.getrusage(resource.RUSAGE_CHILDREN)
         ran = subprocess.run([*map(str, command)], capture_output=True, text=True, env=self.settings)
         after = resource.getrusage(resource.RUSAGE_CHILDREN)
@@ -61,11 +61,11 @@ class Node:
             sys.exit(ran.stderr)
         return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
 
-    def wait_for_optimised_code(self, model: str, question: str) -> None:
-        """Asks until the guest has the code that a node makes while it has nothing else to do."""
+    def wait_for_optimised_code(self, model: str, file: str) -> None:
+        """Runs the model until the node has compiled optimized code in the background."""
         out = self.work / "warm"
         while True:
-            self.ask(model, question, "--out", str(out), "--proof")
+            self.infer(model, file, "--out", str(out), "--proof")
             (proof,) = out.glob("*.proof")
             show = [str(self.program), "compute", "proof", "show", "--json", str(proof)]
             shown = subprocess.run(show, capture_output=True, check=True)
@@ -75,21 +75,21 @@ class Node:
             time.sleep(1)
 
 
-def processor(work: Callable[[], object]) -> float:
-    """Returns the processor time of some work in this process."""
+def cpu_time(work: Callable[[], object]) -> float:
+    """Returns the CPU time of some work in this process."""
     begin = time.process_time()
     work()
     return time.process_time() - begin
 
 
-def in_turns(ours: Seconds, theirs: Seconds) -> tuple[float, float]:
+def interleaved(ours: Seconds, theirs: Seconds) -> tuple[float, float]:
     """Returns the medians of both."""
     rounds = [(ours(), theirs()) for _ in range(ROUNDS)]
     return statistics.median(one for one, _ in rounds), statistics.median(other for _, other in rounds)
 
 
 def converted(folder: Path, work: Path) -> str:
-    """Returns the folder of a model in the form of ctranslate2, with 8 bits."""
+    """Returns the folder of a model in the format of ctranslate2, quantized to int8."""
     from ctranslate2.converters import TransformersConverter  # type: ignore[import-not-found]  # noqa: PLC0415
 
     to = work / folder.parents[1].name
@@ -97,43 +97,43 @@ def converted(folder: Path, work: Path) -> str:
 
 
 def generator(node: Node) -> tuple[Any, Any, list[str]]:
-    """Returns the chat model in ctranslate2, its tokenizer, and the tokens of the question."""
+    """Returns the chat model in ctranslate2, its tokenizer, and the tokens of the prompt."""
     import ctranslate2  # type: ignore[import-not-found]  # noqa: PLC0415
     from transformers import AutoTokenizer  # type: ignore[import-not-found]  # noqa: PLC0415
 
     folder = node.folder(check.CHAT)
-    words = AutoTokenizer.from_pretrained(folder)
+    tokenizer = AutoTokenizer.from_pretrained(folder)
     model = ctranslate2.Generator(converted(folder, node.work), compute_type="int8", intra_threads=1)
-    question = [{"role": "user", "content": check.QUESTION}]
-    chat = words.apply_chat_template(question, add_generation_prompt=True, return_dict=False)
-    return model, words, words.convert_ids_to_tokens(chat)
+    messages = [{"role": "user", "content": check.QUESTION}]
+    chat = tokenizer.apply_chat_template(messages, add_generation_prompt=True, return_dict=False)
+    return model, tokenizer, tokenizer.convert_ids_to_tokens(chat)
 
 
 def chat(node: Node) -> None:
     """Tokens a second of an answer."""
-    (node.work / "question.txt").write_text("Tell me a long story about a ship.")
-    node.wait_for_optimised_code(check.CHAT, "question.txt")
+    (node.work / "prompt.txt").write_text("Tell me a long story about a ship.")
+    node.wait_for_optimised_code(check.CHAT, "prompt.txt")
     model, _, tokens = generator(node)
 
     def ours() -> float:
-        long, short = (node.ask(check.CHAT, "question.txt", "--arg", f"tokens={n}") for n in (1 + ANSWER_TOKENS, 1))
+        long, short = (node.infer(check.CHAT, "prompt.txt", "--arg", f"tokens={n}") for n in (1 + COMPLETION_TOKENS, 1))
         return long - short
 
     def theirs() -> float:
         def write(count: int) -> float:
             options = {"max_length": count, "min_length": count, "sampling_topk": 1, "include_prompt_in_result": False}
-            return processor(lambda: model.generate_batch([tokens], **options))
+            return cpu_time(lambda: model.generate_batch([tokens], **options))
 
-        return write(1 + ANSWER_TOKENS) - write(1)
+        return write(1 + COMPLETION_TOKENS) - write(1)
 
-    our, their = in_turns(ours, theirs)
-    print(f"chat: {ANSWER_TOKENS / our:.1f} tokens a second, {their / our:.2f} of ctranslate2", flush=True)
+    our, their = interleaved(ours, theirs)
+    print(f"chat: {COMPLETION_TOKENS / our:.1f} tokens a second, {their / our:.2f} of ctranslate2", flush=True)
 
 
 def first(node: Node) -> None:
-    """Time from a question to the first word of the answer."""
-    (node.work / "question.txt").write_text(check.QUESTION)
-    node.wait_for_optimised_code(check.CHAT, "question.txt")
+    """Time from a prompt to the first token."""
+    (node.work / "prompt.txt").write_text(check.QUESTION)
+    node.wait_for_optimised_code(check.CHAT, "prompt.txt")
     program = str(node.program)
     subprocess.run([program, "compute", "model", "add", check.CHAT, "--name", "chat"], env=node.settings, check=True)
     serve = [program, "serve", "--listen", "127.0.0.1:0"]
@@ -142,10 +142,10 @@ def first(node: Node) -> None:
         lines = iter(serving.stderr.readline, "") if serving.stderr else iter([])
         address = next(found[0] for line in lines if (found := re.search(r"http://127[0-9.:]+", line)))
 
-        def ask(number: int) -> float:
-            # A repeated question would be answered from its proof.
-            question = {"role": "user", "content": f"{check.QUESTION} {number}"}
-            body = {"model": "chat", "messages": [question], "stream": True, "max_tokens": 20}
+        def time_to_first_token(number: int) -> float:
+            # A repeated prompt would be answered from its proof.
+            message = {"role": "user", "content": f"{check.QUESTION} {number}"}
+            body = {"model": "chat", "messages": [message], "stream": True, "max_tokens": 20}
             headers = {"Content-Type": "application/json"}
             request = urllib.request.Request(f"{address}/v1/chat/completions", json.dumps(body).encode(), headers)
             begin = time.perf_counter()
@@ -153,29 +153,30 @@ def first(node: Node) -> None:
                 for line in answer:
                     if b'"content":"' in line.replace(b" ", b"") and b'"content":""' not in line.replace(b" ", b""):
                         return time.perf_counter() - begin
-            sys.exit("the answer has no words")
+            sys.exit("the completion has no tokens")
 
-        ask(0)  # prepares the model
-        print(f"first: {statistics.median(ask(1 + number) for number in range(ROUNDS)):.2f} s", flush=True)
+        time_to_first_token(0)  # prepares the model
+        median = statistics.median(time_to_first_token(1 + number) for number in range(ROUNDS))
+        print(f"first: {median:.2f} s", flush=True)
     finally:
         serving.terminate()
         serving.communicate()
 
 
 def prompt(node: Node) -> None:
-    """Reading of a long question."""
+    """Prefill of a long prompt."""
     text = " ".join([check.ONE_LINE] * 8)
     (node.work / "long.txt").write_text(text)
     (node.work / "short.txt").write_text("Hello.")
     node.wait_for_optimised_code(check.CHAT, "short.txt")
-    model, words, _ = generator(node)
-    tokens = words.convert_ids_to_tokens(words(text)["input_ids"])
+    model, tokenizer, _ = generator(node)
+    tokens = tokenizer.convert_ids_to_tokens(tokenizer(text)["input_ids"])
 
     def ours() -> float:
-        long, short = (node.ask(check.CHAT, name, "--arg", "tokens=1") for name in ("long.txt", "short.txt"))
+        long, short = (node.infer(check.CHAT, name, "--arg", "tokens=1") for name in ("long.txt", "short.txt"))
         return long - short
 
-    our, their = in_turns(ours, lambda: processor(lambda: model.forward_batch([tokens])))
+    our, their = interleaved(ours, lambda: cpu_time(lambda: model.forward_batch([tokens])))
     print(f"prompt: {len(tokens) / our:.0f} tokens a second, {their / our:.2f} of ctranslate2", flush=True)
 
 
@@ -186,21 +187,19 @@ def speech(node: Node) -> None:
     from transformers import WhisperProcessor  # noqa: PLC0415
 
     spoken = check.speech(node.work)
-    if spoken is None:
-        return
     model = "openai/whisper-tiny"
     subprocess.run(
-        [node.program, "compute", "convert", spoken, "--to", "wav mono rate=16000", "--out", node.work / "sound"],
+        [node.program, "compute", "convert", spoken, "--to", "wav mono rate=16000", "--out", node.work / "audio"],
         capture_output=True, env=node.settings, check=True,
     )
-    with wave.open(str(node.work / "sound/spoken.wav")) as sound:
-        form, frames = sound.getparams(), sound.readframes(sound.getnframes())
+    with wave.open(str(node.work / "audio/spoken.wav")) as audio:
+        parameters, frames = audio.getparams(), audio.readframes(audio.getnframes())
     samples = np.frombuffer(frames, "<i2") / 32768
     # The time for a second hearing is that without the reading of the model.
     for name, times in (("once.wav", 1), ("twice.wav", 2)):
-        with wave.open(str(node.work / name), "wb") as sound:
-            sound.setparams(form)
-            sound.writeframes(frames * times)
+        with wave.open(str(node.work / name), "wb") as audio:
+            audio.setparams(parameters)
+            audio.writeframes(frames * times)
     node.wait_for_optimised_code(model, spoken.name)
     folder = node.folder(model)
     whisper = ctranslate2.models.Whisper(converted(folder, node.work), compute_type="int8", intra_threads=1)
@@ -214,10 +213,10 @@ def speech(node: Node) -> None:
             whisper.generate(ctranslate2.StorageView.from_array(moments), [start], beam_size=1)
 
     def ours() -> float:
-        both = (node.ask(model, name, "--arg", "language=en") for name in ("twice.wav", "once.wav"))
+        both = (node.infer(model, name, "--arg", "language=en") for name in ("twice.wav", "once.wav"))
         return next(both) - next(both)
 
-    our, their = in_turns(ours, lambda: processor(hear))
+    our, their = interleaved(ours, lambda: cpu_time(hear))
     seconds = len(samples) / 16_000
     print(f"speech: {seconds / our:.1f} times as fast as it is spoken, {their / our:.2f} of ctranslate2", flush=True)
 
@@ -234,10 +233,10 @@ def reviews(node: Node) -> None:
     (node.work / "one.txt").write_text(texts[0])
     node.wait_for_optimised_code(check.SENTIMENT, "one.txt")
     folder = node.folder(check.SENTIMENT)
-    words = AutoTokenizer.from_pretrained(folder)
+    tokenizer = AutoTokenizer.from_pretrained(folder)
     model = AutoModelForSequenceClassification.from_pretrained(folder).eval()
     exported = node.work / "reviews.onnx"
-    example = words(texts[0], return_tensors="pt")
+    example = tokenizer(texts[0], return_tensors="pt")
     names = ["input_ids", "attention_mask"]
     axes = {name: {0: "texts", 1: "tokens"} for name in names}
     with torch.no_grad():
@@ -250,14 +249,14 @@ def reviews(node: Node) -> None:
 
     def rate() -> None:
         for text in texts:
-            tokens = words(text, return_tensors="np")
+            tokens = tokenizer(text, return_tensors="np")
             session.run(None, {name: tokens[name] for name in names})
 
     def ours() -> float:
-        both = (node.ask(check.SENTIMENT, name, "--lines") for name in ("reviews.txt", "one.txt"))
+        both = (node.infer(check.SENTIMENT, name, "--lines") for name in ("reviews.txt", "one.txt"))
         return next(both) - next(both)
 
-    our, their = in_turns(ours, lambda: processor(rate))
+    our, their = interleaved(ours, lambda: cpu_time(rate))
     print(f"reviews: {REVIEWS / our:.1f} a second, {their / our:.2f} of onnxruntime", flush=True)
 
 
@@ -266,7 +265,7 @@ ROWS = {row.__name__: row for row in (chat, first, prompt, speech, reviews)}
 
 def main(program: Path, rows: list[str]) -> None:
     with tempfile.TemporaryDirectory() as folder:
-        (Path(folder) / "question.txt").write_text(check.QUESTION)
+        (Path(folder) / "prompt.txt").write_text(check.QUESTION)
         node = Node(program, Path(folder))
         for row in rows or ROWS:
             ROWS[row](node)

@@ -1,19 +1,19 @@
 #!/usr/bin/env python3
-"""Times the conversion of films in a node, beside that of ffmpeg.
+"""Times the conversion of videos in a node, beside that of ffmpeg.
 
-    python3 benches/films.py target/release/node [ROW...]
+    python3 benches/video.py target/release/node [ROW...]
 
-- vp9, h264: frames of 720p for each second of processor time, over ffmpeg on one thread. Both read H.264, and write
+- vp9, h264: frames of 720p for each second of CPU time, over ffmpeg on one thread. Both read H.264, and write
   VP9 by libvpx with the same settings, or H.264 by the default of `mp4` and by x264's preset veryfast. Their start
   counts too.
-- quality: likeness of both new films to the old one, at the same size of the files.
+- quality: PSNR and SSIM of both new videos to the old one, at the same size of the files.
 - cores: speed of a conversion with two jobs, over one job. Means something only while nothing else runs.
 - members: speed with two members of a cluster, over one. Each has one core to itself. Needs nats-server.
-- long: memory and disk for ten minutes of 1080p, with ten frames a second to save time. The new film has 144 lines.
+- long: memory and disk for ten minutes of 1080p, with ten frames a second to save time. The new video has 144 lines.
   Memory is that of all the node's processes, where shared pages count once. Disk is what the conversion adds, without
-  the new film.
+  the new video.
 
-Ratios are medians of rounds in which both take turns. Needs ffmpeg with libvpx and libx264.
+Ratios are medians of interleaved rounds. Needs ffmpeg with libvpx and libx264.
 """
 
 import contextlib
@@ -31,7 +31,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(ROOT / "tests/video"))
-import parts  # type: ignore[import-not-found]  # noqa: E402
+import segments  # type: ignore[import-not-found]  # noqa: E402
 
 ROUNDS = 5
 SCENE = "testsrc2=size={size}:rate={rate}:duration={seconds},noise=alls=6:allf=t:all_seed=5,gblur=sigma=0.6"
@@ -39,7 +39,7 @@ SOURCE = ["-c:v", "libx264", "-preset", "medium", "-bf", "2", "-g", "60", "-pix_
 # With these settings, ffmpeg writes files of the size of the node's.
 VP9 = ["-threads", "1", "-c:v", "libvpx-vp9", "-deadline", "realtime", "-cpu-used", "8", "-crf", "32", "-b:v", "0"]
 H264 = ["-threads", "1", "-c:v", "libx264", "-preset", "veryfast", "-crf", "21.2"]
-# Code of the second compiler from the first run on.
+# Optimized code from the first run on.
 CONFIG = "[modules]\ntiering = false\n"
 
 LONG_SECONDS = 600
@@ -50,7 +50,7 @@ Seconds = Callable[[], float]
 
 
 class Node:
-    """A node, and a directory for films."""
+    """A node, and a directory for videos."""
 
     def __init__(self, program: Path, work: Path) -> None:
         self.program, self.work, self.data = program, work, data_directory(work / "data")
@@ -64,13 +64,13 @@ class Node:
         if self.begin(*arguments).wait() != 0:
             sys.exit(f"the node failed: {arguments}")
 
-    def convert(self, film: Path, to: str, *options: str) -> Path:
-        """Returns the new film."""
+    def convert(self, video: Path, to: str, *options: str) -> Path:
+        """Returns the new video."""
         out = self.work / "out"
-        self.run("convert", film, "--to", to, "--out", out, *options)
-        return out / film.with_suffix(f".{to.split()[0]}").name
+        self.run("convert", video, "--to", to, "--out", out, *options)
+        return out / video.with_suffix(f".{to.split()[0]}").name
 
-    def film(self, name: str, size: str, seconds: int, rate: int = 30) -> Path:
+    def video(self, name: str, size: str, seconds: int, rate: int = 30) -> Path:
         path = self.work / name
         ffmpeg("-f", "lavfi", "-i", SCENE.format(size=size, rate=rate, seconds=seconds), *SOURCE, path)
         return path
@@ -89,7 +89,7 @@ def ffmpeg(*arguments: str | Path) -> str:
 
 
 def seconds_of_children() -> float:
-    """Returns the processor time of all processes that this one has started, when they have ended."""
+    """Returns the CPU time of all processes that this one has started, when they have ended."""
     with contextlib.suppress(ChildProcessError):
         while True:
             os.wait()
@@ -97,35 +97,36 @@ def seconds_of_children() -> float:
     return times.children_user + times.children_system
 
 
-def processor(work: Callable[[], object]) -> float:
+def cpu_time(work: Callable[[], object]) -> float:
     before = seconds_of_children()
     work()
     return seconds_of_children() - before
 
 
-def clock(work: Callable[[], object]) -> float:
+def wall_time(work: Callable[[], object]) -> float:
     before = time.monotonic()
     work()
     return time.monotonic() - before
 
 
-def in_turns(ours: Seconds, theirs: Seconds, rounds: int = ROUNDS) -> tuple[float, float]:
+def interleaved(ours: Seconds, theirs: Seconds, rounds: int = ROUNDS) -> tuple[float, float]:
     """Returns the medians of both."""
     pairs = [(ours(), theirs()) for _ in range(rounds)]
     return statistics.median(one for one, _ in pairs), statistics.median(other for _, other in pairs)
 
 
 def compare(node: Node, to: str, name: str, options: list[str]) -> None:
-    """Compares the speed of one part of a film."""
-    film, part, new = node.film("short.mp4", "1280x720", 2), node.work / "part", node.work / f"new.{to}"
-    made = parts.of_film(film)
-    part.write_bytes(made.to_bytes())
+    """Compares the speed of one segment of a video."""
+    video, segment, new = node.video("short.mp4", "1280x720", 2), node.work / "segment", node.work / f"new.{to}"
+    made = segments.of_video(video)
+    segment.write_bytes(made.to_bytes())
 
     def ours() -> float:
-        return processor(lambda: node.run("run", "--workload", "video", "--arg", to, "--out", node.work / "out", part))
+        run = ["run", "--workload", "video", "--arg", to]
+        return cpu_time(lambda: node.run(*run, "--out", node.work / "out", segment))
 
     ours()  # compiles the guest
-    our, their = in_turns(ours, lambda: processor(lambda: ffmpeg("-i", film, *options, new)))
+    our, their = interleaved(ours, lambda: cpu_time(lambda: ffmpeg("-i", video, *options, new)))
     frames = len(made.frames)
     print(f"{name}: {frames / our:.0f} frames a second, {their / our:.2f} of ffmpeg", flush=True)
 
@@ -138,8 +139,8 @@ def h264(node: Node) -> None:
     compare(node, "mp4", "h264", H264)
 
 
-def likeness(new: Path, old: Path) -> str:
-    """Returns the size of a film, and how like the old one it is."""
+def similarity(new: Path, old: Path) -> str:
+    """Returns the size of a video, and its PSNR and SSIM."""
     # By their numbers: rounded times would pair a frame with the next one.
     number = "settb=1/30,setpts=N,split"
     both = f"[0:v]{number}[a][b];[1:v]{number}[c][d];[a][c]psnr;[b][d]ssim"
@@ -149,27 +150,27 @@ def likeness(new: Path, old: Path) -> str:
 
 
 def quality(node: Node) -> None:
-    film = node.film("film.mp4", "1280x720", 10)
+    video = node.video("video.mp4", "1280x720", 10)
     for to, options in (("webm", VP9), ("mp4", H264)):
         theirs = node.work / f"theirs.{to}"
-        ffmpeg("-i", film, *options, theirs)
-        print(f"quality, {to}: {likeness(node.convert(film, to), film)}", flush=True)
-        print(f"  by ffmpeg: {likeness(theirs, film)}", flush=True)
+        ffmpeg("-i", video, *options, theirs)
+        print(f"quality, {to}: {similarity(node.convert(video, to), video)}", flush=True)
+        print(f"  by ffmpeg: {similarity(theirs, video)}", flush=True)
 
 
 def cores(node: Node) -> None:
-    film = node.film("film.mp4", "1280x720", 16)
-    node.convert(film, "webm 720")  # compiles the guests
+    video = node.video("video.mp4", "1280x720", 16)
+    node.convert(video, "webm 720")  # compiles the guests
 
     def convert(jobs: int) -> Seconds:
-        return lambda: clock(lambda: node.convert(film, "webm 720", "--jobs", str(jobs)))
+        return lambda: wall_time(lambda: node.convert(video, "webm 720", "--jobs", str(jobs)))
 
-    two, one = in_turns(convert(2), convert(1), rounds=3)
+    two, one = interleaved(convert(2), convert(1), rounds=3)
     print(f"cores: {one:.1f} s with one job, {two:.1f} s with two: {one / two:.2f} times as fast", flush=True)
 
 
 def members(node: Node) -> None:
-    film = node.film("film.mp4", "1280x720", 32)
+    video = node.video("video.mp4", "1280x720", 32)
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         port = str(probe.getsockname()[1])
@@ -184,8 +185,8 @@ def members(node: Node) -> None:
             data = data_directory(node.work / f"member-{core}")
             running.enter_context(background(member, dict(os.environ, NODE_DATA_DIR=str(data))))
             wait_for_members(node, len(seconds) + 1)
-            node.convert(film, "webm 720")  # compiles the guests
-            rounds = [clock(lambda: node.convert(film, "webm 720")) for _ in range(3)]
+            node.convert(video, "webm 720")  # compiles the guests
+            rounds = [wall_time(lambda: node.convert(video, "webm 720")) for _ in range(3)]
             seconds.append(statistics.median(rounds))
     one, two = seconds
     print(f"members: {one:.1f} s with one, {two:.1f} s with two: {one / two:.2f} times as fast", flush=True)
@@ -240,21 +241,21 @@ def disk_of(*directories: Path) -> int:
 
 
 def long(node: Node) -> None:
-    clip, film = node.film("clip.mp4", "1920x1080", 10, rate=10), node.work / "long.mp4"
+    clip, video = node.video("clip.mp4", "1920x1080", 10, rate=10), node.work / "long.mp4"
     node.convert(clip, "webm 144")  # compiles the guests
-    ffmpeg("-stream_loop", str(LONG_SECONDS // 10 - 1), "-i", clip, "-c", "copy", film)
+    ffmpeg("-stream_loop", str(LONG_SECONDS // 10 - 1), "-i", clip, "-c", "copy", video)
     out = node.work / "long"
     out.mkdir()
     before, memory, disk = disk_of(node.data), 0, 0
-    converting = node.begin("convert", film, "--to", "webm 144", "--out", out)
+    converting = node.begin("convert", video, "--to", "webm 144", "--out", out)
     while converting.poll() is None:
         memory = max(memory, memory_of_children())
-        # The parts are in a directory, and the new film is not.
+        # The segments are in a directory, and the new video is not.
         disk = max(disk, disk_of(node.data, *out.glob("*/")) - before)
         time.sleep(SAMPLE_SECONDS)
     if converting.returncode != 0:
-        sys.exit("the long film was not converted")
-    source = film.stat().st_size
+        sys.exit("the long video was not converted")
+    source = video.stat().st_size
     print(f"long: {memory / 1e6:.0f} MB of memory; {disk / 1e6:.1f} MB on disk, {disk / source:.3f} of the source")
 
 

@@ -8,7 +8,7 @@ file system with one volume.
 
     packaging/try_image.py target/debug/node --cache target/image
 
-The script needs root and debootstrap. Where something is missing, it says so and ends with 0.
+The script needs root and debootstrap.
 """
 
 import argparse
@@ -25,6 +25,9 @@ import urllib.request
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
+sys.path.append(str(HERE.parent / "tests/support"))
+from harness import require
+
 MIRROR = "http://deb.debian.org/debian"
 # Longest wait for any one event.
 PATIENCE_S = 60
@@ -47,11 +50,6 @@ shift 4
 exec setpriv --reuid "$user" --regid "$user" --clear-groups --no-new-privs --bounding-set=-all \
     --inh-caps=-all "$@"
 """
-
-
-def skip(reason):
-    print(f"not checked: {reason}")
-    sys.exit(0)
 
 
 def last_stage(dockerfile):
@@ -215,7 +213,7 @@ def base_of(suite, cache):
         )
         if made.returncode != 0:
             shutil.rmtree(new, ignore_errors=True)
-            skip(f"the base image cannot be had: {(made.stdout + made.stderr).strip()[-300:]}")
+            sys.exit(f"the base image cannot be had: {(made.stdout + made.stderr).strip()[-300:]}")
         new.rename(base)
     return base
 
@@ -225,12 +223,8 @@ def main():
     parser.add_argument("program", type=Path, help="the built program")
     parser.add_argument("--cache", type=Path, required=True, help="directory for the base image")
     arguments = parser.parse_args()
-    tools = ["debootstrap", "nsenter", "unshare"]
-    missing = [tool for tool in tools if not shutil.which(tool)]
-    if missing:
-        skip(f"there is no {', '.join(missing)} here")
-    if os.geteuid() != 0 or subprocess.run(["unshare", "--mount", "true"]).returncode != 0:
-        skip("this takes root, with the right to mount")
+    require("debootstrap", "mount")
+    subprocess.run([arguments.program, "--version"], check=True)
     suite = last_stage(HERE / "Dockerfile")[0][1].removeprefix("debian:").removesuffix("-slim")
     cache = arguments.cache.resolve()
     base = base_of(suite, cache)

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Tries packages as their users do: installs each outside of the sources and converts a picture.
+"""Tries packages as their users do: installs each outside of the sources and converts an image.
 
     packaging/try_packages.py target/packages --base target/image/trixie
 
@@ -21,45 +21,47 @@ import tempfile
 import time
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "tests/support"))
+from harness import require
+
 HERE = Path(__file__).resolve().parent
 NAME = "compute-node"
-PICTURE = HERE.parent / "examples/images/lake.jpg"
+IMAGE = HERE.parent / "examples/images/lake.jpg"
 DIGITS = HERE.parent / "examples/digits"
 # Longest time of one command: a wheel fetches its dependencies.
-PATIENCE_S = 300
+TIMEOUT_S = 300
 
 
 def run(
     *command: str | Path,
     cwd: Path | None = None,
     env: dict[str, str] | None = None,
-    patience_s: float = PATIENCE_S,
+    timeout_s: float = TIMEOUT_S,
 ) -> str:
     """Runs a command to its end, and returns what it printed."""
-    ran = subprocess.run(command, cwd=cwd, env=env, text=True, capture_output=True, timeout=patience_s)
+    ran = subprocess.run(command, cwd=cwd, env=env, text=True, capture_output=True, timeout=timeout_s)
     assert ran.returncode == 0, f"{command} ended with {ran.returncode}: {ran.stdout}{ran.stderr}"
     return ran.stdout
 
 
 def convert(programs: Path, home: Path) -> bytes:
-    """Converts a picture by the program in a folder, in an empty directory, for a new user, and asks
+    """Converts an image by the program in a folder, in an empty directory, for a new user, and runs
     a model."""
-    place = home / "pictures"
+    place = home / "images"
     place.mkdir(parents=True)
-    shutil.copy(PICTURE, place)
+    shutil.copy(IMAGE, place)
     env = {"HOME": str(home), "PATH": f"{programs}:{os.environ['PATH']}"}
-    run(NAME, "compute", "convert", PICTURE.name, "--to", "webp 400", cwd=place, env=env)
-    answer = run(NAME, "compute", "infer", DIGITS / "digits.onnx", DIGITS / "drawn-7.png", cwd=place, env=env)
-    assert "seven 0.99" in answer, answer
+    run(NAME, "compute", "convert", IMAGE.name, "--to", "webp 400", cwd=place, env=env)
+    output = run(NAME, "compute", "infer", DIGITS / "digits.onnx", DIGITS / "drawn-7.png", cwd=place, env=env)
+    assert "seven 0.99" in output, output
     data = home / ".local/share" / NAME
     assert (data / "state").is_dir(), "the data has its place at home"
     assert not list(data.glob("cache/*")), "the package brings the native code of both modules"
     assert sorted(file.name for file in place.iterdir()) == ["lake.jpg", "lake.webp"]
     usage = run(NAME, "--help", env=env)
     assert f"Usage: {NAME} " in usage and not re.search(r"(`|  )node ", usage), usage
-    if shutil.which("npm"):
-        version = run("npm", "--version", env=env)
-        assert re.fullmatch(r"[0-9.]+\n", version), f"npm still runs: {version}"
+    version = run("npm", "--version", env=env)
+    assert re.fullmatch(r"[0-9.]+\n", version), f"npm still runs: {version}"
     return (place / "lake.webp").read_bytes()
 
 
@@ -115,6 +117,7 @@ def main() -> None:
     parser.add_argument("packages", type=Path, help="directory that packaging/build.py has filled")
     parser.add_argument("--base", type=Path, help="root file system of a Debian")
     arguments = parser.parse_args()
+    require("dpkg-deb", "npm")
     run("sha256sum", "--check", "SHA256SUMS", cwd=arguments.packages)
     packages = [file for file in sorted(arguments.packages.iterdir()) if file.suffix in TRIALS]
     results = set()
@@ -123,8 +126,9 @@ def main() -> None:
             began = time.monotonic()
             results.add(TRIALS[package.suffix](package.resolve(), Path(scratch)))
             print(f"{time.monotonic() - began:5.1f} s  {package.name}")
-    assert len(results) == 1, "each package converts the picture to the same bytes"
+    assert len(results) == 1, "each package converts the image to the same bytes"
     if arguments.base:
+        require("mount")
         [package] = arguments.packages.glob("*.deb")
         with tempfile.TemporaryDirectory() as scratch:
             install_deb(package, arguments.base, Path(scratch))

@@ -5,37 +5,35 @@ the same node below a path.
     packaging/try_proxy.py target/debug/node
 
 The script starts nginx and the node on free ports of this machine, in a directory of its own, and needs no root. With
---long, one guest also runs for longer than a minute, after which nginx gives up by default. Without nginx, the script
-says so and ends with 0.
+--long, one guest also runs for longer than a minute, after which nginx gives up by default.
 """
 
 import argparse
 import base64
 import http.client
 import json
+import os
 import re
-import shutil
-import signal
 import socket
 import ssl
 import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
-from urllib.parse import urljoin
+from urllib.parse import urljoin, urlsplit
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "tests/support"))
+from harness import TIMEOUT_S, Node, require, wait_until
 
 HERE = Path(__file__).resolve().parent
 TLS = HERE.parent / "tests/vectors/tls"
-# Longest wait for any one event.
-PATIENCE_S = 60
 # More than nginx would accept, or keep in memory.
 UPLOAD_BYTES = 300_000_000
 CHUNK = bytes(range(256)) * 4096
-# Longer than nginx waits for an answer by default.
+# Longer than nginx waits for a response by default.
 LONG_RUN_MS = 65_000
 
 ENDLESS = b"""(module (memory (export "memory") 1)
@@ -57,9 +55,9 @@ class Client:
 
     def connect(self) -> http.client.HTTPConnection:
         if not self.tls:
-            return http.client.HTTPConnection("localhost", self.port, timeout=2 * PATIENCE_S)
+            return http.client.HTTPConnection("localhost", self.port, timeout=TIMEOUT_S)
         context = ssl.create_default_context(cafile=str(TLS / "certificate.pem"))
-        return http.client.HTTPSConnection("localhost", self.port, timeout=2 * PATIENCE_S, context=context)
+        return http.client.HTTPSConnection("localhost", self.port, timeout=TIMEOUT_S, context=context)
 
     def send(self, line: str, body: object = None, headers: Headers | None = None) -> http.client.HTTPResponse:
         method, path = line.split(" ", 1)
@@ -95,7 +93,7 @@ def try_uploads(proxied: Client, direct: Client) -> None:
     expect(refused["code"] == "no_such_module", "a long slice gets the node's refusal, and not one of nginx", refused)
 
 
-def try_heads(proxied: Client) -> None:
+def try_headers(proxied: Client) -> None:
     proxied.json("POST /v1/modules?name=empty", EMPTY)
     argument = "x" * 12_000
     ran = proxied.json(f"POST /v1/slices?module=empty&arg={argument}", b"")
@@ -106,7 +104,7 @@ def try_heads(proxied: Client) -> None:
     response = proxied.send("POST /v1/slices?module=empty&id=a//b", f"{form}--x--\r\n".encode(), headers)
     response.read()
     is_short = response.status == 200 and "Slice-Proof" not in response.headers
-    expect(is_short, "the answer to a job with 1000 assets has a short head", response.headers)
+    expect(is_short, "the response to a job with 1000 assets has short headers", response.headers)
     link = urljoin("/v1/slices", response.headers["Link"].split(">")[0].removeprefix("<"))
     proof = proxied.json(f"GET {link}")
     is_whole = proof["slice_id"] == "a//b" and len(proof["job"]["assets"]) == 1000
@@ -159,7 +157,7 @@ def try_path(proxied: Client) -> None:
 
 def try_long_run(proxied: Client) -> None:
     ended = proxied.json(f"POST /v1/slices?module=endless&timeout_ms={LONG_RUN_MS}", b"another")
-    expect(ended["code"] == "deadline", f"the answer to a run of {LONG_RUN_MS // 1000} s arrives", ended)
+    expect(ended["code"] == "deadline", f"the response to a run of {LONG_RUN_MS // 1000} s arrives", ended)
 
 
 def free_port() -> int:
@@ -187,47 +185,14 @@ def site(port: int, node_port: int) -> str:
     return text.replace(root, root + below)
 
 
+def is_listening(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
 @contextmanager
-def ended(process: subprocess.Popen[str], signal_number: int) -> Iterator[None]:
-    """Ends a process that this script has started."""
-    try:
-        yield
-    finally:
-        process.send_signal(signal_number)
-        process.wait(PATIENCE_S)
-
-
-def wait_for_nginx(port: int, process: subprocess.Popen[str]) -> None:
-    end = time.monotonic() + PATIENCE_S
-    while process.poll() is None and time.monotonic() < end:
-        try:
-            socket.create_connection(("127.0.0.1", port)).close()
-            return
-        except OSError:
-            time.sleep(0.05)
-    raise SystemExit("nginx does not listen")
-
-
-def start_node(program: Path, directory: Path) -> tuple[subprocess.Popen[str], int, str]:
-    """Returns a node behind a proxy, its port, and the secret of a token with all permissions."""
-    command = [str(program), "--data-dir", str(directory / "data")]
-    made = subprocess.run([*command, "token", "new", "alice", "--right", "admin"], capture_output=True, text=True)
-    secret, tokens = made.stdout.split("\n", 1)[0], made.stdout[made.stdout.index("[tokens") :]
-    (directory / "data").mkdir(exist_ok=True)
-    (directory / "data/config.toml").write_text(LIMITS + tokens)
-    log = directory / "node.log"
-    serve = [*command, "serve", "--listen", "127.0.0.1:0", "--behind-proxy"]
-    process = subprocess.Popen(serve, stderr=log.open("w"), text=True)
-    end = time.monotonic() + PATIENCE_S
-    while process.poll() is None and time.monotonic() < end:
-        if found := re.search(r"listening on http://[0-9.]+:(\d+)", log.read_text()):
-            return process, int(found[1]), secret
-        time.sleep(0.05)
-    raise SystemExit(f"the node does not listen: {log.read_text()}")
-
-
-def start_nginx(nginx: str, directory: Path, node_port: int) -> tuple[subprocess.Popen[str], int]:
-    """Returns nginx with Debian's settings and the site of nginx.conf, and its port."""
+def nginx(directory: Path, node_port: int) -> Iterator[int]:
+    """Runs nginx with Debian's settings and the site of nginx.conf, and yields its port."""
     port = free_port()
     (directory / "site.conf").write_text(site(port, node_port))
     kinds = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
@@ -237,10 +202,12 @@ def start_nginx(nginx: str, directory: Path, node_port: int) -> tuple[subprocess
         f"http {{ access_log off; gzip on;\n{paths}\ninclude {directory}/site.conf; }}\n"
     )
     log = directory / "nginx.log"
-    command = [nginx, "-p", str(directory), "-c", str(directory / "nginx.conf"), "-e", str(log)]
-    process = subprocess.Popen(command, text=True)
-    wait_for_nginx(port, process)
-    return process, port
+    with subprocess.Popen(["nginx", "-p", directory, "-c", directory / "nginx.conf", "-e", log]) as process:
+        try:
+            wait_until("nginx to listen", lambda: process.poll() is not None or is_listening(port))
+            yield port
+        finally:
+            process.terminate()
 
 
 def main() -> None:
@@ -248,24 +215,21 @@ def main() -> None:
     parser.add_argument("program", type=Path, help="the built program")
     parser.add_argument("--long", action="store_true", help="also run a guest for longer than a minute")
     arguments = parser.parse_args()
-    nginx = shutil.which("nginx", path="/usr/sbin:/usr/local/sbin:/usr/bin")
-    if nginx is None:
-        print("not checked: there is no nginx here")
-        sys.exit(0)
-    with tempfile.TemporaryDirectory(prefix="try-proxy-") as name:
-        directory = Path(name)
-        node, node_port, secret = start_node(arguments.program.resolve(), directory)
-        with ended(node, signal.SIGTERM):
-            server, port = start_nginx(nginx, directory, node_port)
-            with ended(server, signal.SIGTERM):
-                proxied, direct = Client(port, secret, tls=True), Client(node_port, secret, tls=False)
-                try_uploads(proxied, direct)
-                try_heads(proxied)
-                try_events(proxied)
-                try_page(proxied, secret)
-                try_path(proxied)
-                if arguments.long:
-                    try_long_run(proxied)
+    os.environ["PATH"] += ":/usr/sbin"
+    require("nginx")
+    with tempfile.TemporaryDirectory(prefix="try-proxy-") as work:
+        node = Node(arguments.program.resolve(), Path(work))
+        node.configure(LIMITS)
+        secret = node.add_token("alice", "admin")
+        with node.serving("--behind-proxy") as url, nginx(node.work, node_port := urlsplit(url).port or 0) as port:
+            proxied, direct = Client(port, secret, tls=True), Client(node_port, secret, tls=False)
+            try_uploads(proxied, direct)
+            try_headers(proxied)
+            try_events(proxied)
+            try_page(proxied, secret)
+            try_path(proxied)
+            if arguments.long:
+                try_long_run(proxied)
 
 
 if __name__ == "__main__":

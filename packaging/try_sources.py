@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Installs the program from a git URL, as its users do, and converts a picture with it.
+"""Installs the program from a git URL, as its users do, and converts an image with it.
 
     packaging/try_sources.py cargo pip
 
@@ -20,19 +20,19 @@ from pathlib import Path
 from try_packages import HERE, NAME, convert, run
 
 # Longest time of an installation: it may compile everything.
-PATIENCE_S = 3600
+TIMEOUT_S = 3600
 
 
 def by_cargo(url: str, scratch: Path) -> Path:
     options = ["--debug", "--locked", "--root", str(scratch)]
-    run("cargo", "install", *options, "--git", url, NAME, patience_s=PATIENCE_S)
+    run("cargo", "install", *options, "--git", url, NAME, timeout_s=TIMEOUT_S)
     return scratch / "bin"
 
 
 def by_pip(url: str, scratch: Path) -> Path:
     run(sys.executable, "-m", "venv", scratch)
     env = {**os.environ, "MATURIN_PEP517_ARGS": "--profile dev"}
-    run(scratch / "bin/pip", "install", "-q", f"git+{url}", env=env, patience_s=PATIENCE_S)
+    run(scratch / "bin/pip", "install", "-q", f"git+{url}", env=env, timeout_s=TIMEOUT_S)
     run(scratch / "bin/python", "-c", "import compute_node", cwd=scratch)
     return scratch / "bin"
 

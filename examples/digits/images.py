@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Makes the pictures of this folder: two samples of the data set, and digits drawn with strokes.
+"""Makes the images of this folder: two samples of the data set, and digits drawn with strokes.
 
-    python3 examples/digits/pictures.py
+    python3 examples/digits/images.py
 
 The names end with the digit. A test reads them.
 """
@@ -30,16 +30,16 @@ DRAWN = {
 
 def main() -> None:
     data = load_digits()
-    pictures = {name: samples.handwritten(data.images[number]) for name, number in WRITTEN.items()}
+    images = {name: samples.handwritten(data.images[number]) for name, number in WRITTEN.items()}
     random = np.random.default_rng(3)
-    for name, (digit, style, paper, colour, height, pen, place) in DRAWN.items():
+    for name, (digit, style, paper, color, height, pen, place) in DRAWN.items():
         lines = samples.shaken(samples.STYLES[digit][style], random, unrest=0.3)
         ink = samples.drawn(lines, 2 * SIDE, 2 * height, 2 * pen, np.array(place)).reduce(2)
-        pictures[name] = Image.composite(
-            Image.new("RGB", ink.size, colour), Image.new("RGB", ink.size, paper), ink
+        images[name] = Image.composite(
+            Image.new("RGB", ink.size, color), Image.new("RGB", ink.size, paper), ink
         )
-    for name, picture in pictures.items():
-        picture.save(HERE / f"{name}.png", optimize=True)
+    for name, image in images.items():
+        image.save(HERE / f"{name}.png", optimize=True)
 
 
 if __name__ == "__main__":

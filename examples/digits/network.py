@@ -1,4 +1,4 @@
-"""The network in ONNX: it finds the digit, makes it upright and as large as any, and reads it.
+"""The network in ONNX: it finds the digit, deskews and scales it, and reads it.
 
 Position, size, slant and contrast so need no training. The text form of ONNX has one operator a
 line. Shapes are [samples, channels, height, width], and N is the number of samples.
@@ -13,15 +13,15 @@ from onnx import numpy_helper, parser
 
 Floats = NDArray[np.float32]
 
-SIDE = 28  # pixels of the picture
-GRID = 20  # cells of the upright digit
+SIDE = 28  # pixels of the image
+GRID = 20  # cells of the deskewed digit
 REACH = 1.8  # standard deviations of the ink from its centre to the outermost cells
 DIRECTIONS = 8  # in which an edge can face
 
 # Features are how much edge of each direction lies in each of 5x5 overlapping squares.
 FEATURES = """<ir_version: 8, opset_import: ["": 13]>
 digits (float[N, 1, 28, 28] picture) => (float[N, 200] features) {
-    # The border has the colour of the paper. Ink is all that differs from it, lighter or darker.
+    # The border has the color of the paper. Ink is all that differs from it, lighter or darker.
     paper = Conv(picture, border)
     signed = Sub(picture, paper)
     contrast = Abs(signed)
@@ -138,7 +138,7 @@ def features() -> onnx.ModelProto:
 
 
 def whole(weights: Sequence[Floats], biases: Sequence[Floats]) -> onnx.ModelProto:
-    """Returns the network for one picture, with the trained weights of two layers."""
+    """Returns the network for one image, with the trained weights of two layers."""
     tensors = {f"weights_{layer}": value for layer, value in enumerate(weights, 1)}
     tensors |= {f"bias_{layer}": value for layer, value in enumerate(biases, 1)}
     trained = {name: value.astype(np.float32) for name, value in tensors.items()}

@@ -5,7 +5,7 @@ from numpy.typing import NDArray
 from PIL import Image, ImageDraw
 
 Floats = NDArray[np.float64]
-Pictures = NDArray[np.float32]
+Images = NDArray[np.float32]
 
 SIDE = 28  # pixels of a sample
 FINE = 4  # times as many pixels while a sample is made
@@ -122,20 +122,20 @@ def drawn(lines: list[Floats], side: int, height: float, pen: float, place: Floa
     low, size = points.min(axis=0), np.ptp(points, axis=0)
     scale = (height - pen) / size.max()
     begin = np.maximum(side - size * scale - pen, 0) * place + pen / 2
-    picture = Image.new("L", (side, side))
-    draw = ImageDraw.Draw(picture)
+    image = Image.new("L", (side, side))
+    draw = ImageDraw.Draw(image)
     for line in lines:
         dots = [(float(x), float(y)) for x, y in (line - low) * scale + begin]
         draw.line(dots, fill=255, width=max(1, round(pen)))
         for x, y in dots:
             draw.ellipse((x - pen / 2, y - pen / 2, x + pen / 2, y + pen / 2), fill=255)
-    return picture
+    return image
 
 
 def enlarged(cells: Floats, side: int, threshold: float, matrix: tuple[float, ...]) -> Image.Image:
     """Turns the 8x8 cells of the data set back into ink: their value says how much ink each has.
 
-    `matrix` maps each pixel of the new picture to the cells, which have two empty ones around them.
+    `matrix` maps each pixel of the new image to the cells, which have two empty ones around them.
     """
     padded = Image.fromarray(np.pad(cells / 16, 2).astype(np.float32))
     affine, bicubic = Image.Transform.AFFINE, Image.Resampling.BICUBIC
@@ -165,28 +165,28 @@ def distorted(cells: Floats, random: np.random.Generator) -> Image.Image:
     return enlarged(cells, side, threshold, (*turn[0], shift[0], *turn[1], shift[1]))
 
 
-def tinted(ink: Image.Image, random: np.random.Generator) -> Pictures:
-    """Shrinks a picture to 1x28x28, with dark ink on light paper or light ink on dark paper."""
+def tinted(ink: Image.Image, random: np.random.Generator) -> Images:
+    """Shrinks an image to 1x28x28, with dark ink on light paper or light ink on dark paper."""
     share = np.asarray(ink.reduce(FINE), np.float32)[None] / 255
-    paper, colour = random.permutation([random.uniform(0, 0.25), random.uniform(0.75, 1)])
-    return np.array(paper + (colour - paper) * share, np.float32)
+    paper, color = random.permutation([random.uniform(0, 0.25), random.uniform(0.75, 1)])
+    return np.array(paper + (color - paper) * share, np.float32)
 
 
-def from_strokes(each: int, random: np.random.Generator) -> tuple[Pictures, NDArray[np.int64]]:
+def from_strokes(each: int, random: np.random.Generator) -> tuple[Images, NDArray[np.int64]]:
     """Draws each digit this many times."""
     side = SIDE * FINE
-    pictures = []
+    images = []
     for styles in STYLES:
         for sample in range(each):
             height = random.uniform(0.4, 0.95) * side
             pen = max(random.uniform(0.05, 0.2) * height, FINE)
             lines = shaken(styles[sample % len(styles)], random)
             ink = drawn(lines, side, height, pen, random.uniform(0, 1, 2))
-            pictures.append(tinted(ink, random))
-    return np.stack(pictures), np.repeat(np.arange(10), each)
+            images.append(tinted(ink, random))
+    return np.stack(images), np.repeat(np.arange(10), each)
 
 
-def from_writers(cells: Floats, copies: int, random: np.random.Generator) -> Pictures:
+def from_writers(cells: Floats, copies: int, random: np.random.Generator) -> Images:
     """Distorts all samples this many times."""
-    pictures = [distorted(sample, random) for _ in range(copies) for sample in cells]
-    return np.stack([tinted(picture, random) for picture in pictures])
+    images = [distorted(sample, random) for _ in range(copies) for sample in cells]
+    return np.stack([tinted(image, random) for image in images])

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Trains `digits.onnx`, which reads a handwritten digit from any picture of one, and tests it.
+"""Trains `digits.onnx`, which reads a handwritten digit from any image of one, and tests it.
 
     pip install numpy pillow scikit-learn onnx
     python3 examples/digits/train.py
@@ -42,9 +42,9 @@ METADATA = {
 }
 
 
-def run(evaluator: ReferenceEvaluator, pictures: NDArray[np.float32]) -> NDArray[np.float32]:
+def run(evaluator: ReferenceEvaluator, images: NDArray[np.float32]) -> NDArray[np.float32]:
     """Returns the only output."""
-    [output] = evaluator.run(None, {"picture": pictures})
+    [output] = evaluator.run(None, {"picture": images})
     return np.array(output, np.float32)
 
 
@@ -52,10 +52,10 @@ def train(cells: NDArray[np.float64], digits: NDArray[np.int64]) -> onnx.ModelPr
     """Trains the two last layers, on samples of the data set and on drawn ones."""
     random = np.random.default_rng(0)
     drawn, drawn_digits = samples.from_strokes(DRAWN, random)
-    pictures = np.concatenate([samples.from_writers(cells, COPIES, random), drawn])
+    images = np.concatenate([samples.from_writers(cells, COPIES, random), drawn])
     answers = np.concatenate([np.tile(digits, COPIES), drawn_digits])
     first_part = ReferenceEvaluator(network.features())
-    batches = np.array_split(pictures, len(pictures) // 500)
+    batches = np.array_split(images, len(images) // 500)
     features = np.concatenate([run(first_part, batch) for batch in batches])
     pace = {"batch_size": 256, "learning_rate_init": 2e-3, "max_iter": 30, "tol": 0}
     reader = MLPClassifier(HIDDEN, **pace, random_state=0)
@@ -65,11 +65,11 @@ def train(cells: NDArray[np.float64], digits: NDArray[np.int64]) -> onnx.ModelPr
     return model
 
 
-def accuracy(model: onnx.ModelProto, pictures: list[Image.Image], digits: NDArray[np.int64]) -> str:
+def accuracy(model: onnx.ModelProto, images: list[Image.Image], digits: NDArray[np.int64]) -> str:
     reader = ReferenceEvaluator(model)
     right = 0
-    for picture, digit in zip(pictures, digits, strict=True):
-        small = picture.resize((network.SIDE, network.SIDE), Image.Resampling.BILINEAR)
+    for image, digit in zip(images, digits, strict=True):
+        small = image.resize((network.SIDE, network.SIDE), Image.Resampling.BILINEAR)
         scores = run(reader, np.array(small)[None, None] / np.float32(255))
         right += int(scores.argmax() == digit)
     return f"{right} of {len(digits)} are right ({right / len(digits):.1%})"
@@ -77,15 +77,15 @@ def accuracy(model: onnx.ModelProto, pictures: list[Image.Image], digits: NDArra
 
 def mnist(folder: Path) -> tuple[list[Image.Image], NDArray[np.int64]]:
     """Reads the samples that had no part in any choice."""
-    pictures: list[Image.Image] = []
+    images: list[Image.Image] = []
     digits: list[int] = []
     for digit in range(10):
         values = json.loads((folder / f"{digit}.json").read_text())["data"]
         pixels = (255 * np.array(values).reshape(-1, network.SIDE, network.SIDE)).astype(np.uint8)
         unseen = pixels[np.arange(len(pixels)) % CHOSEN_BY > 0]
-        pictures += map(Image.fromarray, unseen)
+        images += map(Image.fromarray, unseen)
         digits += [digit] * len(unseen)
-    return pictures, np.array(digits)
+    return images, np.array(digits)
 
 
 def main() -> None:

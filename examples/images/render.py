@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""Renders the pictures of this folder: landscapes of layered ridges. Needs numpy and Pillow.
+"""Renders the images of this folder: landscapes of layered ridges. Needs numpy and Pillow.
 
     python3 examples/images/render.py
 
-`lake.jpg` is wide. `valley.jpg` is stored lying on its side, as phones store an upright photograph,
+`lake.jpg` is wide. `valley.jpg` is stored lying on its side, as phones store a portrait photograph,
 and its EXIF data say how to turn it.
 """
 
@@ -35,16 +35,16 @@ def mixed(back: Array, front: Array, share: Array) -> Array:
 
 
 def land(random: np.random.Generator, height: int, width: int, ridges: int) -> Array:
-    """Paints a sky at sunset, and ridges from far to near. Far ones take the colour of the air."""
+    """Paints a sky at sunset, and ridges from far to near. Far ones take the color of the air."""
     down = np.linspace(0, 1, height)[:, None] * np.ones(width)
     air = np.array([244.0, 190.0, 140.0])
-    picture = mixed(np.array([58.0, 92.0, 150.0]) * np.ones((height, width, 3)), air, down**0.8)
+    image = mixed(np.array([58.0, 92.0, 150.0]) * np.ones((height, width, 3)), air, down**0.8)
     sun_x, sun_y = 0.68 * width, 0.52 * height
     x, y = np.meshgrid(np.arange(width), np.arange(height))
     distance = np.hypot(x - sun_x, y - sun_y) / height
     clouds = np.clip(noise(random, height, width, 3, 0.55) * 0.5 - 0.1, 0, 0.8) * (1 - down) ** 0.5
-    picture = mixed(picture, np.array([255.0, 214.0, 186.0]), clouds)
-    picture = mixed(picture, np.array([255.0, 240.0, 200.0]), np.exp(-((distance * 5) ** 2)) * 0.9)
+    image = mixed(image, np.array([255.0, 214.0, 186.0]), clouds)
+    image = mixed(image, np.array([255.0, 240.0, 200.0]), np.exp(-((distance * 5) ** 2)) * 0.9)
     for ridge in range(ridges):
         near = (ridge + 1) / ridges
         profile = noise(random, 1, width, 2 + ridge, 0.52)[0]
@@ -54,8 +54,8 @@ def land(random: np.random.Generator, height: int, width: int, ridges: int) -> A
         light = np.clip(1 + 22 * np.gradient(relief, axis=1) * (1.4 - near) + 0.1 * relief, 0.35, 1.9)
         ground = np.array([70.0, 84.0, 62.0]) * (1.15 - 0.55 * near) * light[..., None]
         haze = np.clip(0.85 * (1 - near) + 0.3 * (y - top) / height * (1 - near), 0, 1)
-        picture = mixed(picture, mixed(ground, air * 0.92, haze), np.clip(y - top, 0, 1))
-    return picture
+        image = mixed(image, mixed(ground, air * 0.92, haze), np.clip(y - top, 0, 1))
+    return image
 
 
 def lake(random: np.random.Generator) -> Array:
@@ -70,10 +70,10 @@ def lake(random: np.random.Generator) -> Array:
     return np.concatenate([above, water + np.array([0.0, 4.0, 12.0])])
 
 
-def saved(random: np.random.Generator, picture: Array, path: Path, orientation: int) -> None:
+def saved(random: np.random.Generator, image: Array, path: Path, orientation: int) -> None:
     """Adds the grain of a sensor, and writes a JPEG."""
-    grain = random.normal(0, 1.2, picture.shape)
-    pixels = Image.fromarray(np.clip(picture + grain, 0, 255).astype(np.uint8))
+    grain = random.normal(0, 1.2, image.shape)
+    pixels = Image.fromarray(np.clip(image + grain, 0, 255).astype(np.uint8))
     exif = Image.Exif()
     exif[ORIENTATION] = orientation
     pixels.save(path, quality=80, optimize=True, exif=exif)

@@ -23,19 +23,19 @@ GUEST = wat2wasm("""(module
   (func (export "divide") (result i32) (i32.div_u (i32.const 1) (i32.load (i32.const 5000))))
   (func (export "outside") (result i32) (i32.load (i32.const -8)))
   (func $deep (export "deep") (call $deep) (call $deep)))""")
-ENDINGS = ["integer divide by zero", "out of bounds memory access", "call stack exhausted"]
+TRAPS = ["integer divide by zero", "out of bounds memory access", "call stack exhausted"]
 
 
 def run(engine: Engine, module: Module) -> None:
     store = Store(engine)
     exports = Instance(store, module, []).exports(store)
     assert exports["run"](store) == ord("o")
-    for name, ending in zip(["divide", "outside", "deep"], ENDINGS, strict=True):
+    for name, message in zip(["divide", "outside", "deep"], TRAPS, strict=True):
         try:
             exports[name](store)
             sys.exit(f"{name} did not trap")
         except Trap as trap:
-            assert ending in str(trap), trap
+            assert message in str(trap), trap
 
 
 filters, purpose, code = ctypes.CDLL(sys.argv[1]), *sys.argv[2:]

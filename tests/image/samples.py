@@ -1,11 +1,11 @@
-"""Makes pictures for the checks: by ImageMagick, and byte by byte where it has no option."""
+"""Makes images for the checks: by ImageMagick, and byte by byte where it has no option."""
 
 import struct
 import subprocess
 from pathlib import Path
 
-# Curves of profiles. A single number is a gamma in 256ths, and many are a table.
-LINEAR, USUAL = [256], [round(2.2 * 256)]
+# Tone curves of ICC profiles. A single number is a gamma in 256ths, and many are a table.
+LINEAR, GAMMA_2_2 = [256], [round(2.2 * 256)]
 SRGB = [
     round(65535 * (x / 12.92 if x <= 0.04045 else ((x + 0.055) / 1.055) ** 2.4))
     for x in (i / 1023 for i in range(1024))
@@ -16,14 +16,14 @@ RED, GREEN, BLUE = (0.4361, 0.2225, 0.0139), (0.3851, 0.7169, 0.0971), (0.1431, 
 WHITE = (0.9642, 1.0, 0.8249)
 
 
-def magick(*words: object) -> str:
+def magick(*arguments: object) -> str:
     """Runs `convert` of ImageMagick, and returns what it prints."""
-    ran = subprocess.run(["convert", *map(str, words)], stdout=subprocess.PIPE, text=True, check=True)
+    ran = subprocess.run(["convert", *map(str, arguments)], stdout=subprocess.PIPE, text=True, check=True)
     return ran.stdout
 
 
 def photograph(path: Path, size: str) -> Path:
-    """Writes soft and sharp parts in many colours, the same in each run."""
+    """Writes soft and sharp parts in many colors, the same in each run."""
     shapes = "circle 90,90 90,150 rectangle 200,40 330,130 line 10,280 380,190"
     magick("-seed", 5, "-size", "400x300", "plasma:tomato-steelblue", "-blur", "0x1", "-fill", "gold", "-draw",
            shapes, "-resize", f"{size}!", "-alpha", "off", "-depth", 8, path)  # fmt: skip
@@ -39,7 +39,7 @@ def oriented(jpeg: Path, orientation: int) -> None:
 
 
 def profile(curve: list[int], *primaries: tuple[float, float, float]) -> bytes:
-    """Returns an ICC profile (version 2) for RGB, or without primaries for greys."""
+    """Returns an ICC profile (version 2) for RGB, or without primaries for grayscale."""
 
     def coordinates(xyz: tuple[float, float, float]) -> bytes:
         return b"XYZ \0\0\0\0" + struct.pack(">3i", *(round(value * 65536) for value in xyz))
@@ -48,8 +48,8 @@ def profile(curve: list[int], *primaries: tuple[float, float, float]) -> bytes:
     name = b"a test\0"
     description = b"desc\0\0\0\0" + struct.pack(">I", len(name)) + name + bytes(78)
     tags = {b"desc": description, b"cprt": b"text\0\0\0\0none\0", b"wtpt": coordinates(WHITE)}
-    for colour, xyz in zip([b"r", b"g", b"b"], primaries, strict=False):
-        tags |= {colour + b"XYZ": coordinates(xyz), colour + b"TRC": curves}
+    for color, xyz in zip([b"r", b"g", b"b"], primaries, strict=False):
+        tags |= {color + b"XYZ": coordinates(xyz), color + b"TRC": curves}
     if not primaries:
         tags[b"kTRC"] = curves
     table, body = struct.pack(">I", len(tags)), b""

@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
 """Check proofs of a node in Node.js, Chromium and Firefox: those of the Python verifier's test, and false ones.
 
-    tests/javascript/check.py NODE
+    tests/javascript/check.py NODE [--browsers]
 
-The package in `javascript/` is packed and installed in an empty project first. Selenium drives Chromium. A browser can
-be missing.
+The package in `javascript/` is packed and installed in an empty project first. Selenium drives Chromium. Without
+`--browsers`, only Node.js checks the proofs.
 """
 
 import argparse
@@ -23,14 +23,15 @@ from pathlib import Path
 from typing import Any, Protocol
 
 ROOT = Path(__file__).resolve().parents[2]
-sys.path[:0] = [str(ROOT / "examples/verifier"), str(ROOT / "tests/page")]
+sys.path[:0] = [str(ROOT / "examples/verifier"), str(ROOT / "tests/page"), str(ROOT / "tests/support")]
 
 import check as verifier  # noqa: E402
 from check_proofs import LARGE  # noqa: E402
 from firefox import Firefox  # noqa: E402
+from harness import require  # noqa: E402
 
 EXIT_CODES = {"disagree": 1}
-PATIENCE_S = 60
+TIMEOUT_S = 60
 
 # Fails if it does not get 4 GiB.
 CAREFUL = """(module (memory (export "memory") 1)
@@ -115,13 +116,13 @@ def chromium(program: str, driver: str, address: str, work: Path) -> Page:
                      "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]:
         options.add_argument(argument)
     browser = webdriver.Chrome(options, webdriver.ChromeService(driver))
-    browser.set_script_timeout(PATIENCE_S)
+    browser.set_script_timeout(TIMEOUT_S)
     browser.get(address)
     return Page("Chromium", browser.execute_script, work)
 
 
 class JavaScriptCheck(verifier.Check):
-    """Lets engines of JavaScript do what the Python verifier does."""
+    """Lets JavaScript engines do what the Python verifier does."""
 
     def __init__(self, node: Path, work: Path, engines: list[Engine]) -> None:
         super().__init__(node, sys.executable, work, 1)
@@ -182,13 +183,7 @@ class JavaScriptCheck(verifier.Check):
     def cpython(self) -> None:
         """CPython, with a script that prints the sum of many numbers."""
         data, script, module = self.work / "small", self.work / "sum.py", self.work / "python.wasm"
-        got = subprocess.run(
-            [self.node, "--data-dir", self.work / "data", "compute", "module", "get", "python"],
-            capture_output=True, text=True,
-        )
-        if "pip cannot fetch" in got.stderr:
-            print(f"not checked: {got.stderr.strip()}")
-            return
+        self.run_node("module", "get", "python")
         script.write_text("print(sum(range(10**5)))")
         self.run_node("module", "export", "python", module)
         self.run_node("run", "--python", script, "--out", self.work, data)
@@ -230,6 +225,7 @@ class JavaScriptCheck(verifier.Check):
             if code != 0:
                 sys.exit(f"{module}: {text}")
             agreed += 1
+        assert agreed > len(modules) / 2, f"the node ran only {agreed} of {len(modules)} modules"
         print(f"{agreed} of {len(modules)} modules agree")
 
     def reports(self, answer: tuple[int, str], expected: int, field: str) -> bool:
@@ -254,7 +250,8 @@ def served(folder: Path) -> Iterator[str]:
 
 def install(work: Path) -> Path:
     """Packs the package, and installs it in an empty project. Returns its folder there."""
-    subprocess.run([ROOT / "javascript/pack.sh", work], check=True, stdout=subprocess.DEVNULL)
+    sources = shutil.copytree(ROOT / "javascript", work / "sources", ignore=shutil.ignore_patterns("target"))
+    subprocess.run([sources / "pack.sh", work], check=True, stdout=subprocess.DEVNULL)
     (archive,) = work.glob("compute-verify-*.tgz")
     project = work / "project"
     project.mkdir()
@@ -280,38 +277,38 @@ def check_stops(project: Path) -> None:
         }"""
     (project / "stop.mjs").write_text(script)
     proof = ROOT / "tests/vectors/proof-v2-done.proof"
-    subprocess.run(["node", project / "stop.mjs", proof], check=True, timeout=PATIENCE_S)
+    subprocess.run(["node", project / "stop.mjs", proof], check=True, timeout=TIMEOUT_S)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("node", type=Path)
+    parser.add_argument("--browsers", action="store_true", help="also check in Chromium and Firefox")
     parser.add_argument("--chromium", default=shutil.which("chromium"))
     parser.add_argument("--chromedriver", default=shutil.which("chromedriver"))
-    parser.add_argument("--firefox", default=shutil.which("firefox-esr") or shutil.which("firefox"))
+    parser.add_argument("--firefox", default="firefox-esr")
     parser.add_argument("--modules", type=Path, help="a folder of modules, each of which also runs")
     parser.add_argument("--most", type=int, help="run only so many of them")
     arguments = parser.parse_args()
+    require("nodejs", "npm")
+    if arguments.browsers:
+        require(arguments.chromium or "chromium", arguments.chromedriver or "chromedriver", arguments.firefox)
     with tempfile.TemporaryDirectory() as directory, ExitStack() as stack:
         work = Path(directory)
         project = install(work)
-        check_stops(project)
         engines: list[Engine] = [NodeJs(project)]
+        check = JavaScriptCheck(arguments.node.resolve(), work, engines)
+        assert check.run_node("--help"), "the node does not run"
+        check_stops(project)
         (work / "package").symlink_to(project / "node_modules/compute-verify")
         (work / "package/index.html").write_text("<!DOCTYPE html><title>Test</title>")
         address = f"{stack.enter_context(served(work))}/package/index.html"
-        if arguments.chromium and arguments.chromedriver:
+        if arguments.browsers:
             engines.append(chromium(arguments.chromium, arguments.chromedriver, address, work))
-        else:
-            print("not checked in Chromium: it cannot be found")
-        if arguments.firefox:
             firefox = Firefox(arguments.firefox, work)
             stack.callback(firefox.quit)
             firefox.open(address)
             engines.append(Page("Firefox", firefox.js, work))
-        else:
-            print("not checked in Firefox: it cannot be found")
-        check = JavaScriptCheck(arguments.node.resolve(), work, engines)
         verifier.run(check)
         check.battery()
         check.script()

@@ -1,23 +1,23 @@
 #!/usr/bin/env python3
-"""Asks published models by their names on a hub, and compares the answers with those of Transformers.
+"""Runs models of the Hugging Face Hub, and compares their outputs with those of Transformers.
 
-    tests/language/check.py target/debug/node [full]
+    tests/language/check.py target/debug/node [large]
 
-The models stay in the hub's cache (`HF_HOME`): 0.9 GB, or 2.5 GB for `full`. A model that cannot be fetched is
-reported, and is no failure. Speech needs the program espeak-ng.
+The models stay in the Hub's cache (`HF_HOME`): 0.9 GB, and 1.6 GB for the other, `large` ones.
+Needs espeak-ng.
 """
 
 import json
 import math
-import os
-import shutil
 import subprocess
 import sys
-import tempfile
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
+from harness import Node, node_under_test, require
 
 TEXT = """
 Good morning, and welcome to the harbour. The first ferry leaves at nine o'clock from the northern pier. Please keep
@@ -27,7 +27,7 @@ bread in the dining room. If you feel sick, look at the horizon and breathe slow
 sunset. Thank you for travelling with us today.
 """
 
-# Thirty seconds and more, so that two parts follow each other. Whisper knows these words from a computer's voice, too.
+# Thirty seconds and more, so that Whisper needs two windows. It recognizes these words in synthesized speech.
 SPEECH = """
 Good morning, and welcome to the harbor. Please keep your ticket with you until the end of the journey. It may rain in
 the afternoon, so take a coat. The captain has worked on this ship for many years. He knows every rock and every
@@ -35,10 +35,10 @@ island on the way. If you feel sick, look at the horizon and breathe slowly. We 
 There is soup and bread in the kitchen. Please stay in your seat while the ship is moving. Thank you for your visit
 today.
 """
-WRONG_WORDS_MAX = 0.05
+WORD_ERROR_RATE_MAX = 0.05
 
 NEWS = "Angela Merkel met the board of Siemens in Munich, and flew to New York on Friday."
-NAMES = [("PER", "Angela Merkel", 0), ("ORG", "Siemens", 31), ("LOC", "Munich", 42), ("LOC", "New York", 62)]
+ENTITIES = [("PER", "Angela Merkel", 0), ("ORG", "Siemens", 31), ("LOC", "Munich", 42), ("LOC", "New York", 62)]
 
 FERRY = "The first ferry leaves at nine o'clock from the northern pier."
 FERRY_IN_GERMAN = "Die erste Fähre fährt um neun Uhr vom nördlichen Pier ab."
@@ -54,17 +54,17 @@ REVIEWS = """id;review
 """
 RATED = [("POSITIVE", 0.99989), ("POSITIVE", 0.97751), ("POSITIVE", 0.99972)]
 
-VECTOR, VECTOR_OFF = [-0.05857, 0.05335, 0.07162, 0.02014], 0.002
+EMBEDDING, EMBEDDING_TOLERANCE = [-0.05857, 0.05335, 0.07162, 0.02014], 0.002
 
-# Shares by which an answer may differ, as weights have 8 bits.
-PERPLEXITY_OFF, SCORE_OFF = 0.01, 0.02
+# Relative tolerances, because the weights are quantized to int8.
+PERPLEXITY_TOLERANCE, SCORE_TOLERANCE = 0.01, 0.02
 
 Test = Callable[[Any], bool]
 
 
 @dataclass
 class Case:
-    """A question, and whether the answer is that of Transformers 4.44 with floats."""
+    """An input, and a test of whether the output is that of Transformers 4.44 with floats."""
 
     model: str
     slice: str | Path
@@ -72,17 +72,17 @@ class Case:
     arguments: list[str] = field(default_factory=list)
 
 
-def near(expected: float, off: float) -> Callable[[float], bool]:
-    return lambda found: math.isclose(found, expected, rel_tol=off)
+def near(expected: float, tolerance: float) -> Callable[[float], bool]:
+    return lambda found: math.isclose(found, expected, rel_tol=tolerance)
 
 
-def is_written_down(answer: dict[str, Any]) -> bool:
-    """Counts the words that must be changed, added or left out."""
+def is_transcribed(output: dict[str, Any]) -> bool:
+    """Checks the word error rate."""
 
     def words(text: str) -> list[str]:
         return "".join(one for one in text.lower() if one.isalnum() or one.isspace()).split()
 
-    spoken, written = words(SPEECH), words(answer["text"])
+    spoken, written = words(SPEECH), words(output["text"])
     changes = list(range(len(written) + 1))
     for at, word in enumerate(spoken, start=1):
         before, changes[0] = changes[0], at
@@ -90,7 +90,7 @@ def is_written_down(answer: dict[str, Any]) -> bool:
             cheapest = min(before + (word != other), changes[index - 1] + 1, changes[index] + 1)
             before, changes[index] = changes[index], cheapest
     print(f"{changes[-1]} of {len(spoken)} words are wrong")
-    return changes[-1] <= WRONG_WORDS_MAX * len(spoken)
+    return changes[-1] <= WORD_ERROR_RATE_MAX * len(spoken)
 
 
 def rated(table: str) -> list[tuple[str, float]]:
@@ -99,25 +99,26 @@ def rated(table: str) -> list[tuple[str, float]]:
     return [(label, float(score)) for _, label, score in rows]
 
 
-def are_rated(answer: dict[str, Any]) -> bool:
-    pairs = list(zip(rated(answer["table"]), RATED, strict=True))
-    return all(one[0] == other[0] and near(other[1], SCORE_OFF)(one[1]) for one, other in pairs)
+def are_rated(output: dict[str, Any]) -> bool:
+    pairs = list(zip(rated(output["table"]), RATED, strict=True))
+    return all(one[0] == other[0] and near(other[1], SCORE_TOLERANCE)(one[1]) for one, other in pairs)
 
 
-def is_vector(answer: dict[str, Any]) -> bool:
-    return all(abs(a - b) < VECTOR_OFF for a, b in zip(answer["outputs"][0]["data"], VECTOR, strict=False))
+def is_embedding(output: dict[str, Any]) -> bool:
+    return all(abs(a - b) < EMBEDDING_TOLERANCE for a, b in zip(output["outputs"][0]["data"], EMBEDDING, strict=False))
 
 
-def are_names(answer: list[dict[str, Any]]) -> bool:
-    return [(name["label"], name["text"], name["start"]) for name in answer] == NAMES
+def are_entities(output: list[dict[str, Any]]) -> bool:
+    return [(name["label"], name["text"], name["start"]) for name in output] == ENTITIES
 
 
-# Each runs in a few seconds, and shows another kind of answer.
+# Each runs in a few seconds, and shows another task.
 SMALL = {
     "HuggingFaceTB/SmolLM2-135M-Instruct",
     "dslim/bert-base-NER",
     "cross-encoder/ms-marco-MiniLM-L6-v2",
     "openai/whisper-tiny",
+    "sentence-transformers/all-MiniLM-L6-v2",
 }
 
 CHAT, GPT2 = "HuggingFaceTB/SmolLM2-135M-Instruct", "openai-community/gpt2"
@@ -129,111 +130,91 @@ PAIR = ["How many people live in Berlin?", "Berlin has a population of 3,520,031
 ONE_LINE = " ".join(TEXT.split())
 
 CASES = [
-    Case(CHAT, QUESTION, lambda answer: (answer["text"], answer["finish_reason"]) == (ANSWER, "stop")),
+    Case(CHAT, QUESTION, lambda output: (output["text"], output["finish_reason"]) == (ANSWER, "stop")),
     Case(
         CHAT,
         json.dumps({"question": QUESTION, "answer": ANSWER}),
-        lambda answer: answer["is_answer"],
+        lambda output: output["is_answer"],
         ["check"],
     ),
     Case(
         CHAT,
         json.dumps({"question": QUESTION, "answer": ANSWER.replace("Paris", "Lyon")}),
-        lambda answer: answer["difference"]["expected"] == " Paris",
+        lambda output: output["difference"]["expected"] == " Paris",
         ["check"],
     ),
-    Case(CHAT, ONE_LINE, lambda answer: near(20.150, PERPLEXITY_OFF)(answer["perplexity"]), ["perplexity"]),
-    Case(GPT2, "The capital of France is", lambda answer: answer["text"].startswith(REPUBLIC), ["tokens=30"]),
-    Case(GPT2, ONE_LINE, lambda answer: near(26.607, PERPLEXITY_OFF)(answer["perplexity"]), ["perplexity"]),
-    Case("dslim/bert-base-NER", NEWS, are_names),
+    Case(CHAT, ONE_LINE, lambda output: near(20.150, PERPLEXITY_TOLERANCE)(output["perplexity"]), ["perplexity"]),
+    Case(GPT2, "The capital of France is", lambda output: output["text"].startswith(REPUBLIC), ["tokens=30"]),
+    Case(GPT2, ONE_LINE, lambda output: near(26.607, PERPLEXITY_TOLERANCE)(output["perplexity"]), ["perplexity"]),
+    Case("dslim/bert-base-NER", NEWS, are_entities),
     Case(
         "google-t5/t5-small",
         f"translate English to German: {FERRY}",
-        lambda answer: answer["text"] == FERRY_IN_GERMAN,
+        lambda output: output["text"] == FERRY_IN_GERMAN,
     ),
-    Case("google-t5/t5-small", ONE_LINE, lambda answer: answer["text"] == SUMMARY, ["system=summarize:"]),
+    Case("google-t5/t5-small", ONE_LINE, lambda output: output["text"] == SUMMARY, ["system=summarize:"]),
     Case(
         "google/flan-t5-small",
         "Translate to German: The house is wonderful.",
-        lambda answer: answer["text"] == "Das Haus ist schön.",
+        lambda output: output["text"] == "Das Haus ist schön.",
     ),
     Case(
         "sentence-transformers/all-MiniLM-L6-v2",
         "The captain has worked on this ship for twenty years.",
-        is_vector,
+        is_embedding,
     ),
     Case(SENTIMENT, REVIEWS, are_rated, ["column=review"]),
     Case(
         SENTIMENT,
         "Two hours of my life that nobody gives back.",
-        lambda answer: answer[0]["label"] == "POSITIVE" and near(0.97751, SCORE_OFF)(answer[0]["score"]),
+        lambda output: output[0]["label"] == "POSITIVE" and near(0.97751, SCORE_TOLERANCE)(output[0]["score"]),
     ),
     Case(
         SENTIMENT,
         "The film was long, but I enjoyed every minute of it.",
-        lambda answer: answer[0]["label"] == "POSITIVE" and near(0.99981, SCORE_OFF)(answer[0]["score"]),
+        lambda output: output[0]["label"] == "POSITIVE" and near(0.99981, SCORE_TOLERANCE)(output[0]["score"]),
     ),
     Case(
         "distilbert/distilbert-base-cased-distilled-squad",
         json.dumps({"question": "Where did Angela Merkel fly?", "context": NEWS}),
-        lambda answer: answer["answer"] == "New York" and near(0.98707, SCORE_OFF)(answer["score"]),
+        lambda output: output["answer"] == "New York" and near(0.98707, SCORE_TOLERANCE)(output["score"]),
     ),
     Case(
         "cross-encoder/ms-marco-MiniLM-L6-v2",
         json.dumps({"text": PAIR[0], "text_pair": PAIR[1]}),
-        lambda answer: near(8.7619, SCORE_OFF)(answer[0]["score"]),
+        lambda output: near(8.7619, SCORE_TOLERANCE)(output[0]["score"]),
     ),
 ]
 
 
-def speech(work: Path) -> Path | None:
-    """Returns a file in which a computer says the text."""
-    if shutil.which("espeak-ng") is None:
-        print("not checked: speech, because espeak-ng is not installed")
-        return None
+def speech(work: Path) -> Path:
+    """Returns a file with the text in synthesized speech."""
     (work / "speech.txt").write_text(SPEECH)
     spoken = work / "spoken.wav"
     subprocess.run(["espeak-ng", "-v", "en-us", "-s", "150", "-f", work / "speech.txt", "-w", spoken], check=True)
     return spoken
 
 
-def ask(node: Path, case: Case, work: Path) -> Any:  # noqa: ANN401
-    """Returns the answer in JSON, or the node's message."""
-    question = work / "question.txt"
+def infer(node: Node, case: Case) -> Any:  # noqa: ANN401
+    """Returns the parsed output."""
+    file = node.work / "input.txt"
     if isinstance(case.slice, Path):
-        question = case.slice
+        file = case.slice
     else:
-        question.write_text(case.slice)
-    command = [node, "compute", "infer", case.model, question, "--json"]
+        file.write_text(case.slice)
+    command = ["compute", "infer", case.model, file, "--json"]
     for one in case.arguments:
-        # The command itself must know that the answer is a table.
+        # The command itself must know that the output is a table.
         command += ["--column", one.removeprefix("column=")] if one.startswith("column=") else ["--arg", one]
-    ran = subprocess.run([*map(str, command)], capture_output=True, text=True)
-    if ran.returncode != 0:
-        return ran.stderr
-    answer = json.loads(ran.stdout)["answer"]
-    return answer["classes"][0] if "classes" in answer else answer
-
-
-def main(node: Path, models: set[str]) -> int:
-    faults = 0
-    with tempfile.TemporaryDirectory() as folder:
-        work = Path(folder)
-        os.environ["NODE_DATA_DIR"] = str(work / "data")
-        sound = speech(work)
-        heard = [] if sound is None else [Case("openai/whisper-tiny", sound, is_written_down)]
-        for case in [case for case in CASES + heard if case.model in models]:
-            answer = ask(node, case, work)
-            if isinstance(answer, str) and "cannot fetch the model" in answer:
-                print(f"not checked: {answer.strip()}")
-                continue
-            is_right = not isinstance(answer, str) and case.is_right(answer)
-            faults += not is_right
-            print(f"{'right' if is_right else 'WRONG'}: {case.model} {' '.join(case.arguments)}: {answer}", flush=True)
-    return 1 if faults else 0
+    output = json.loads(node.output(*command))["answer"]
+    return output["classes"][0] if "classes" in output else output
 
 
 if __name__ == "__main__":
-    if len(sys.argv) not in (2, 3):
-        sys.exit(__doc__)
-    sys.exit(main(Path(sys.argv[1]).resolve(), {case.model for case in CASES} | SMALL if sys.argv[2:] else SMALL))
+    require("espeak-ng")
+    with node_under_test() as node:
+        for case in [*CASES, Case("openai/whisper-tiny", speech(node.work), is_transcribed)]:
+            if (case.model not in SMALL) == (sys.argv[2:] == ["large"]):
+                output = infer(node, case)
+                print(message := f"{case.model} {' '.join(case.arguments)}: {output}", flush=True)
+                node.expect(case.is_right(output), message)

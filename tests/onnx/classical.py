@@ -1,12 +1,11 @@
-"""Models of scikit-learn, exported as their users do it. The answers must be those of onnxruntime."""
+"""Models of scikit-learn, exported as their users do it. The outputs must be those of onnxruntime."""
 
 import json
-import subprocess
-from collections.abc import Callable
 from pathlib import Path
 
 import numpy as np
 import onnxruntime  # type: ignore[import-untyped]
+from harness import Node
 from onnx import save
 from skl2onnx import to_onnx  # type: ignore[import-untyped]
 from sklearn import ensemble, impute, linear_model, naive_bayes, neighbors, preprocessing, svm  # type: ignore[import-untyped]
@@ -28,40 +27,39 @@ REGRESSORS = {
     "neighbors": neighbors.KNeighborsRegressor(3),
     "svm": svm.SVR(),
 }
-Expect = Callable[[bool, str], None]
 
 
 def export(folder: Path) -> list[str]:
-    """Trains the models: on flowers with their names, also on two kinds alone, and on numbers."""
+    """Trains the models: classifiers of three and of two classes with string labels, and regressors."""
     flowers, numbers = load_iris(), load_diabetes()
     kinds = flowers.target_names[flowers.target]
     rows = flowers.data.astype(np.float32)
-    questions = [(name, model, rows, kinds) for name, model in CLASSIFIERS.items()]
-    questions += [(f"{name}-of-two", model, rows[50:], kinds[50:]) for name, model in CLASSIFIERS.items()]
+    datasets = [(name, model, rows, kinds) for name, model in CLASSIFIERS.items()]
+    datasets += [(f"{name}-of-two", model, rows[50:], kinds[50:]) for name, model in CLASSIFIERS.items()]
     table = numbers.data.astype(np.float32)
-    questions += [(f"{name}-number", model, table, numbers.target) for name, model in REGRESSORS.items()]
-    for name, model, data, target in questions:
+    datasets += [(f"{name}-number", model, table, numbers.target) for name, model in REGRESSORS.items()]
+    for name, model, data, target in datasets:
         exported = to_onnx(model.fit(data, target), data[:1], target_opset={"": 18, "ai.onnx.ml": 3})
         save(exported, folder / f"{name}.onnx")
         np.save(folder / f"{name}.npy", data[::9])
-    return [name for name, *_ in questions]
+    return [name for name, *_ in datasets]
 
 
-def check(node: Path, work: Path, settings: dict[str, str], expect: Expect) -> None:
+def check(node: Node) -> None:
+    work, expect = node.work, node.expect
     folder = work / "classical"
     folder.mkdir()
     names = export(folder)
     for name in names:
-        model, question = folder / f"{name}.onnx", folder / f"{name}.npy"
-        command = map(str, [node, "compute", "infer", model, question, "--json"])
-        ran = subprocess.run([*command], capture_output=True, text=True, env=settings)
+        model, file = folder / f"{name}.onnx", folder / f"{name}.npy"
+        ran = node.run("compute", "infer", model, file, "--json")
         expect(ran.returncode == 0, f"{name} does not run:\n{ran.stderr}")
         if ran.returncode != 0:
             continue
         outputs = json.loads(ran.stdout)["answer"]["outputs"]
         ours = {output["name"]: output["data"] for output in outputs}
         session = onnxruntime.InferenceSession(model, providers=["CPUExecutionProvider"])
-        for output, theirs in zip(session.get_outputs(), session.run(None, {"X": np.load(question)}), strict=True):
+        for output, theirs in zip(session.get_outputs(), session.run(None, {"X": np.load(file)}), strict=True):
             if isinstance(theirs, list):  # dictionaries of probabilities
                 theirs = np.array([list(row.values()) for row in theirs])
             mine = np.array(ours[output.name])

@@ -1,17 +1,14 @@
-"""Convolutions and their neighbours in many forms, in one model. The answers must be those of onnxruntime."""
+"""Convolutions and related operators in many variants, in one model. The outputs must be those of onnxruntime."""
 
-import subprocess
-from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 import onnxruntime  # type: ignore[import-untyped]
+from harness import Node
 from numpy.typing import ArrayLike
 from onnx import TensorProto, helper, numpy_helper, save
-
-Expect = Callable[[bool, str], None]
 
 CHANNELS = 6
 # Shapes of the inputs. The host multiplies 16 to 64 positions at once: a row of `wide` has more, and `tiny` fewer.
@@ -141,20 +138,20 @@ def export(model: Path) -> None:
     save(helper.make_model(made, opset_imports=[helper.make_opsetid("", 18)], ir_version=8), model)
 
 
-def check(node: Path, work: Path, settings: dict[str, str], expect: Expect) -> None:
-    model, question, out = work / "convolutions.onnx", work / "convolutions.npz", work / "convolved"
+def check(node: Node) -> None:
+    work, expect = node.work, node.expect
+    model, file, out = work / "convolutions.onnx", work / "convolutions.npz", work / "convolved"
     export(model)
     random = np.random.default_rng(8)
     inputs: dict[str, Any] = {name: random.normal(size=shape).astype(np.float32) for name, shape in INPUTS.items()}
-    np.savez(question, **inputs)
-    command = [node, "compute", "run", "--workload", "onnx", "--asset", f"model={model}", "--out", out, question]
-    ran = subprocess.run([*map(str, command)], capture_output=True, text=True, env=settings)
+    np.savez(file, **inputs)
+    ran = node.run("compute", "run", "--workload", "onnx", "--asset", f"model={model}", "--out", out, file)
     expect(ran.returncode == 0, f"convolutions do not run:\n{ran.stderr}")
     if ran.returncode != 0:
         return
-    ours = np.load(out / f"{question.name}.output")
+    ours = np.load(out / f"{file.name}.output")
     session = onnxruntime.InferenceSession(model, providers=["CPUExecutionProvider"])
     for form, output, theirs in zip([*FORMS, *OTHERS], session.get_outputs(), session.run(None, inputs), strict=True):
         mine = ours[output.name]
         expect(mine.shape == theirs.shape and np.allclose(mine, theirs, 1e-4, 1e-4), f"{form} differs")
-    print(f"{len(FORMS)} forms of convolutions ran, and {len(OTHERS)} of other operators", flush=True)
+    print(f"{len(FORMS)} variants of convolutions ran, and {len(OTHERS)} of other operators", flush=True)

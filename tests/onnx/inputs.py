@@ -1,4 +1,4 @@
-"""Makes inputs like those that the models are used on: sounds, lines and pages of text, a file."""
+"""Makes inputs like those that the models are used on: audio, lines and pages of text, a file."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -42,8 +42,8 @@ def speech(samples: int) -> Floats:
 
 def speech_windows(_: Reference) -> Tensors:
     """Cuts speech into windows of 512 samples, each behind the last 64 of the window before."""
-    sound = speech(64 + 32 * 512)
-    windows = np.stack([sound[begin : begin + 576] for begin in range(0, 32 * 512, 512)])
+    audio = speech(64 + 32 * 512)
+    windows = np.stack([audio[begin : begin + 576] for begin in range(0, 32 * 512, 512)])
     state = np.zeros((1, 1, 128), np.float32)
     return {"input": windows, "h": state, "c": state}
 
@@ -60,16 +60,16 @@ def chords(_: Reference) -> Tensors:
     """Plays two chords of a plucked string, in the two seconds that the model takes."""
     # The model wants 22,050 samples a second.
     time = np.arange(43_844) / 22_050
-    sound = noise(len(time), 0.003)
+    audio = noise(len(time), 0.003)
     for start, notes in [(0.1, (220.0, 277.2, 329.6)), (1.0, (196.0, 246.9, 392.0))]:
         since = np.maximum(time - start, 0)
         for note in notes:
             for harmonic in range(1, 9):
                 decay = np.exp(-since * (1.5 + harmonic)) * (since > 0) / harmonic
-                sound += (0.08 * decay * np.sin(2 * np.pi * note * harmonic * since)).astype(
+                audio += (0.08 * decay * np.sin(2 * np.pi * note * harmonic * since)).astype(
                     np.float32
                 )
-    return {"serving_default_input_2:0": sound[None, :, None]}
+    return {"serving_default_input_2:0": audio[None, :, None]}
 
 
 def text(lines: str, width: int, height: int, size: int) -> Image.Image:
@@ -80,9 +80,9 @@ def text(lines: str, width: int, height: int, size: int) -> Image.Image:
     return paper
 
 
-def planes(picture: Image.Image, low: float = -1, high: float = 1) -> Floats:
-    """Returns the tensor 1x3xHxW of a picture, with values from `low` to `high`."""
-    pixels = np.asarray(picture, np.float32).transpose(2, 0, 1)[None] / 255
+def planes(image: Image.Image, low: float = -1, high: float = 1) -> Floats:
+    """Returns the tensor 1x3xHxW of an image, with values from `low` to `high`."""
+    pixels = np.asarray(image, np.float32).transpose(2, 0, 1)[None] / 255
     return (low + (high - low) * pixels).astype(np.float32)
 
 
@@ -114,9 +114,9 @@ def photograph(_: Reference) -> Tensors:
 
 
 def digit(file: Path) -> Tensors:
-    """Scales a picture as the node does it for a model that takes 28x28 grey pixels from 0 to 1."""
-    with Image.open(file) as picture:
-        small = picture.convert("L").resize((28, 28), Image.Resampling.BILINEAR)
+    """Scales an image as the node does it for a model that takes 28x28 gray pixels from 0 to 1."""
+    with Image.open(file) as image:
+        small = image.convert("L").resize((28, 28), Image.Resampling.BILINEAR)
     return {"picture": np.asarray(small, np.float32)[None, None] / 255}
 
 
@@ -156,8 +156,8 @@ def embeddings(run: Reference) -> Tensors:
 def voices(_: Reference) -> Tensors:
     """Returns the shapes that a filter of voices takes. It is refused before it reads them."""
     state = np.zeros((3, 1, 512), np.float32)
-    sound = {
+    audio = {
         "stacked_logmel": np.zeros((1, 10, 512), np.float32),
         "dvec": np.zeros((1, 256), np.float32),
     }
-    return sound | {"h0": state, "c0": state}
+    return audio | {"h0": state, "c0": state}

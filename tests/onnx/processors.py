@@ -1,23 +1,24 @@
 #!/usr/bin/env python3
-"""Pictures for models of a hub. Their tensors must be near those that Transformers makes.
+"""Image preprocessing for models of the Hugging Face Hub. Their tensors must be near those that Transformers makes.
 
 Without arguments, writes these anew into `processors.json`. That needs the Python package transformers.
 """
 
 import importlib
 import json
-import subprocess
-from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 from numpy.typing import NDArray
 from onnx import parser, save
 from PIL import Image
 
+if TYPE_CHECKING:
+    from harness import Node
+
 HERE = Path(__file__).resolve().parent
-PICTURE = HERE.parents[1] / "examples/images/lake.jpg"
+IMAGE = HERE.parents[1] / "examples/images/lake.jpg"
 EXPECTED = HERE / "processors.json"
 
 # Modules of Transformers, and the names of their classes.
@@ -41,7 +42,7 @@ CLASSES = {
     "vit": "ViT",
 }
 
-# This model answers with the picture that it gets.
+# This model outputs its input tensor.
 MIRROR = """<ir_version: 8, opset_import: ["": 13]>
 mirror (float[N, 3, H, W] pixel_values) => (float[N, 3, H, W] same) { same = Identity(pixel_values) }"""
 
@@ -55,11 +56,10 @@ OTHERS: list[tuple[str, dict[str, Any]]] = [
 PARTS = 6
 # Difference of a mean, in parts of the range of all. Programs read a JPEG a little differently.
 NEAR = 0.004
-Expect = Callable[[bool, str], None]
 
 
 def means(tensor: NDArray[np.float32]) -> NDArray[np.float32]:
-    """Returns the mean of each part, for each colour."""
+    """Returns the mean of each part, for each channel."""
     planes = [np.array_split(plane, PARTS) for plane in tensor[0]]
     return np.array([[[part.mean() for part in np.array_split(row, PARTS, 1)] for row in rows] for rows in planes])
 
@@ -70,32 +70,32 @@ def write() -> None:
     for module, changes in cases:
         found = importlib.import_module(f"transformers.models.{module}.image_processing_pil_{module}")
         processor = getattr(found, f"{CLASSES[module]}ImageProcessorPil")(**changes)
-        tensor = processor(Image.open(PICTURE).convert("RGB"), return_tensors="np")["pixel_values"]
+        tensor = processor(Image.open(IMAGE).convert("RGB"), return_tensors="np")["pixel_values"]
         numbers = means(tensor).astype(float).round(3).ravel().tolist()
         lines.append(json.dumps({"config": processor.to_dict(), "shape": tensor.shape, "means": numbers}))
     EXPECTED.write_text("[\n" + ",\n".join(lines) + "\n]\n")
 
 
-def check(node: Path, work: Path, settings: dict[str, str], expect: Expect) -> None:
+def check(node: "Node") -> None:
+    work, expect = node.work, node.expect
     worst, cases = 0.0, json.loads(EXPECTED.read_text())
     for place, case in enumerate(cases):
         folder, name = work / f"processor-{place}", case["config"]["image_processor_type"]
         folder.mkdir()
         save(parser.parse_model(MIRROR), folder / "model.onnx")
         (folder / "preprocessor_config.json").write_text(json.dumps(case["config"]))
-        command = [node, "compute", "infer", folder, PICTURE, "--out", folder / "out", "--arg", "output=npy"]
-        ran = subprocess.run([*map(str, command)], capture_output=True, text=True, env=settings)
-        expect(ran.returncode == 0, f"{name}: a picture fails:\n{ran.stderr}")
+        ran = node.run("compute", "infer", folder, IMAGE, "--out", folder / "out", "--arg", "output=npy")
+        expect(ran.returncode == 0, f"{name}: an image fails:\n{ran.stderr}")
         if ran.returncode != 0:
             continue
-        ours = np.load(folder / "out" / f"{PICTURE.name}.npy")
+        ours = np.load(folder / "out" / f"{IMAGE.name}.npy")
         expect([*ours.shape] == case["shape"], f"{name}: {ours.shape}, and not {case['shape']}")
         if [*ours.shape] == case["shape"]:
             theirs = np.array(case["means"])
             difference = float(np.abs(means(ours).ravel() - theirs).max() / np.ptp(theirs))
-            expect(difference <= NEAR, f"{name}: the numbers differ by {difference:.4f} of their range")
+            expect(difference <= NEAR, f"{name}: the elements differ by {difference:.4f} of their range")
             worst = max(worst, difference)
-    print(f"{len(cases)} processors of pictures: {worst / NEAR:.1%} of the difference that is allowed", flush=True)
+    print(f"{len(cases)} image processors: {worst / NEAR:.1%} of the difference that is allowed", flush=True)
 
 
 if __name__ == "__main__":

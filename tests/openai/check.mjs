@@ -1,4 +1,4 @@
-// Asks stored models by the package `openai` for JavaScript. `check.py` starts it.
+// Runs stored models through the package `openai` for JavaScript. `check.py` starts it.
 import assert from "node:assert/strict";
 import OpenAI from "openai";
 
@@ -14,7 +14,7 @@ for await (const part of await client.chat.completions.create({ model: "chat", m
 }
 assert.equal(words, answer.choices[0].message.content);
 
-const { data } = await client.embeddings.create({ model: "vectors", input: "A cat sits on the mat." });
+const { data } = await client.embeddings.create({ model: "embeddings", input: "A cat sits on the mat." });
 assert.equal(data[0].embedding.length, 384);
 
 await assert.rejects(client.chat.completions.create({ model: "other", messages }), (error) => {

@@ -1,22 +1,16 @@
 #!/usr/bin/env python3
-"""Asks stored models of a node by the packages `openai` for Python and JavaScript, as they are.
+"""Runs stored models of a node through the unmodified packages `openai` for Python and JavaScript.
 
-    tests/openai/check.py target/debug/node [FOLDER]
+    tests/openai/check.py target/debug/node FOLDER
 
-They get the address and a token of the node, and nothing else. FOLDER has `node_modules` with the package for
-JavaScript. The models stay in the hub's cache (`HF_HOME`): 0.5 GB. A model that cannot be fetched is reported, and is
-no failure. Speech needs the program espeak-ng.
+The clients get only the node's address and a token. FOLDER has `node_modules` with the package for JavaScript. The
+models stay in the Hub's cache (`HF_HOME`): 0.5 GB. Needs espeak-ng and Node.js.
 """
 
-import json
 import os
-import re
 import shutil
 import subprocess
 import sys
-import tempfile
-import time
-import urllib.request
 from array import array
 from collections.abc import Callable
 from pathlib import Path
@@ -24,82 +18,47 @@ from typing import Any
 
 import openai
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
+from harness import node_under_test, require
+
 HERE = Path(__file__).resolve().parent
 MODELS = {
     "chat": "HuggingFaceTB/SmolLM2-135M-Instruct",
-    "vectors": "sentence-transformers/all-MiniLM-L6-v2",
+    "embeddings": "sentence-transformers/all-MiniLM-L6-v2",
     "speech": "openai/whisper-tiny",
 }
-QUESTION = [{"role": "user", "content": "What is the capital of France?"}]
-ANSWER = "The capital of France is Paris."
+MESSAGES = [{"role": "user", "content": "What is the capital of France?"}]
+COMPLETION = "The capital of France is Paris."
 SPEECH = "Please keep your ticket with you until the end of the journey. He knows every island on the way."
 
-PATIENCE_S = 60
-
-Ask = Callable[..., Any]
-
-
-class Served:
-    """A node with a token, which serves the models that could be fetched."""
-
-    def __init__(self, node: Path, data: Path) -> None:
-        self.command = [str(node), "--data-dir", str(data)]
-        self.models = {name for name, model in MODELS.items() if self.has_stored(name, model)}
-        new = [*self.command, "token", "new", "client", "--right", "run", "--json"]
-        token = json.loads(subprocess.run(new, capture_output=True, check=True).stdout)
-        self.secret = token["secret"]
-        with (data / "config.toml").open("a") as config:
-            config.write(f'\n[tokens.client]\nhash = "{token["hash"]}"\nrights = ["run"]\n')
-        serve = [*self.command, "serve", "--listen", "127.0.0.1:0"]
-        self.process = subprocess.Popen(serve, stderr=subprocess.PIPE, text=True)
-        assert self.process.stderr is not None
-        self.url = next(found[0] for line in self.process.stderr if (found := re.search(r"http://127[\d.:]+", line)))
-        began = time.monotonic()
-        while not self.is_ready():
-            assert time.monotonic() < began + PATIENCE_S, "the node does not become ready"
-            time.sleep(0.1)
-
-    def has_stored(self, name: str, model: str) -> bool:
-        add = [*self.command, "compute", "model", "add", model, "--name", name]
-        stored = subprocess.run(add, capture_output=True, text=True)
-        assert stored.returncode == 0 or "cannot fetch the model" in stored.stderr, stored.stderr
-        if stored.returncode != 0:
-            print(f"not checked: {stored.stderr.strip()}")
-        return stored.returncode == 0
-
-    def is_ready(self) -> bool:
-        try:
-            with urllib.request.urlopen(f"{self.url}/readyz"):
-                return True
-        except OSError:
-            return False
+Create = Callable[..., Any]
 
 
 def check_chat(client: openai.OpenAI) -> None:
     # The types of the package have no `slice_id`.
-    ask: Ask = client.chat.completions.create
-    ask_raw: Ask = client.chat.completions.with_raw_response.create
-    raw = ask_raw(model="chat", messages=QUESTION)
-    answer = raw.parse()
-    assert answer.choices[0].message.content == ANSWER, answer
-    assert (answer.choices[0].finish_reason, answer.usage.completion_tokens) == ("stop", 7), answer
-    assert raw.headers["slice-id"] == answer.slice_id
-    proof: Any = client.get(f"/proofs/{answer.slice_id}", cast_to=object)
+    create: Create = client.chat.completions.create
+    create_raw: Create = client.chat.completions.with_raw_response.create
+    raw = create_raw(model="chat", messages=MESSAGES)
+    completion = raw.parse()
+    assert completion.choices[0].message.content == COMPLETION, completion
+    assert (completion.choices[0].finish_reason, completion.usage.completion_tokens) == ("stop", 7), completion
+    assert raw.headers["slice-id"] == completion.slice_id
+    proof: Any = client.get(f"/proofs/{completion.slice_id}", cast_to=object)
     assert proof["outcome"]["code"] == "done", proof
 
-    drawn = {"model": "chat", "messages": QUESTION, "seed": 7}
-    parts = list(ask(stream=True, stream_options={"include_usage": True}, **drawn))
-    words = [part.choices[0].delta.content for part in parts if part.choices and part.choices[0].delta.content]
-    assert len(words) > 1 and parts[-1].usage.completion_tokens > 1, parts
-    again = ask(**drawn)
-    assert again.choices[0].message.content == "".join(words), (again, words)
+    sampled = {"model": "chat", "messages": MESSAGES, "seed": 7}
+    chunks = list(create(stream=True, stream_options={"include_usage": True}, **sampled))
+    deltas = [chunk.choices[0].delta.content for chunk in chunks if chunk.choices and chunk.choices[0].delta.content]
+    assert len(deltas) > 1 and chunks[-1].usage.completion_tokens > 1, chunks
+    again = create(**sampled)
+    assert again.choices[0].message.content == "".join(deltas), (again, deltas)
 
-    stopped = ask(model="chat", messages=QUESTION, stop=" is")
+    stopped = create(model="chat", messages=MESSAGES, stop=" is")
     assert stopped.choices[0].message.content == "The capital of France", stopped
 
 
 def check_errors(client: openai.OpenAI, url: str) -> None:
-    ask: Ask = client.chat.completions.create
+    create: Create = client.chat.completions.create
     tool = {"type": "function", "function": {"name": "f"}}
     cases: list[tuple[type[openai.APIStatusError], str, dict[str, Any]]] = [
         (openai.BadRequestError, "n", {"n": 2}),
@@ -108,7 +67,7 @@ def check_errors(client: openai.OpenAI, url: str) -> None:
     ]
     for kind, param, more in cases:
         try:
-            ask(**{"model": "chat", "messages": QUESTION, **more})
+            create(**{"model": "chat", "messages": MESSAGES, **more})
         except kind as error:
             assert error.param == param and error.code, error
         else:
@@ -121,59 +80,46 @@ def check_errors(client: openai.OpenAI, url: str) -> None:
         raise AssertionError("a wrong token is no error")
 
 
-def check_vectors(client: openai.OpenAI) -> None:
+def check_embeddings(client: openai.OpenAI) -> None:
     texts = ["A cat sits on the mat.", "A kitten is lying on a rug.", "The share price fell by two percent."]
-    made = client.embeddings.create(model="vectors", input=texts)
+    made = client.embeddings.create(model="embeddings", input=texts)
     cat, kitten, price = (one.embedding for one in made.data)
     assert len(cat) == 384 and made.usage.prompt_tokens > 20, made.usage
 
-    def nearness(one: list[float], other: list[float]) -> float:
+    def similarity(one: list[float], other: list[float]) -> float:
         return sum(a * b for a, b in zip(one, other, strict=True))
 
-    assert nearness(cat, kitten) > 0.5 > 0.2 > nearness(cat, price), (nearness(cat, kitten), nearness(cat, price))
-    floats = client.embeddings.create(model="vectors", input=texts[0], encoding_format="float")
-    # Each number has 32 bits. The client reads some of them from text, and others from their bytes.
+    near, far = similarity(cat, kitten), similarity(cat, price)
+    assert near > 0.5 > 0.2 > far, (near, far)
+    floats = client.embeddings.create(model="embeddings", input=texts[0], encoding_format="float")
+    # Each element has 32 bits. The client reads some of them from text, and others from their bytes.
     assert array("f", floats.data[0].embedding) == array("f", cat)
 
 
 def check_speech(client: openai.OpenAI, work: Path) -> None:
-    if shutil.which("espeak-ng") is None:
-        print("not checked: speech, because espeak-ng is not installed")
-        return
-    sound = work / "speech.wav"
-    subprocess.run(["espeak-ng", "-v", "en-us", "-s", "150", "-w", sound, SPEECH], check=True)
-    heard = client.audio.transcriptions.create(model="speech", file=sound)
-    assert "ticket with you until the end of the journey" in heard.text, heard
-    subtitles = client.audio.transcriptions.create(model="speech", file=sound, response_format="srt", language="en")
+    audio = work / "speech.wav"
+    subprocess.run(["espeak-ng", "-v", "en-us", "-s", "150", "-w", audio, SPEECH], check=True)
+    transcript = client.audio.transcriptions.create(model="speech", file=audio)
+    assert "ticket with you until the end of the journey" in transcript.text, transcript
+    subtitles = client.audio.transcriptions.create(model="speech", file=audio, response_format="srt", language="en")
     assert str(subtitles).startswith("1\n00:00:00,000 --> "), subtitles
 
 
-def main(node: Path, packages: Path | None) -> None:
-    with tempfile.TemporaryDirectory() as folder:
-        work = Path(folder)
-        served = Served(node, work / "data")
-        try:
-            client = openai.OpenAI(base_url=f"{served.url}/v1", api_key=served.secret, max_retries=0)
-            assert {model.id for model in client.models.list()} == served.models
-            if "chat" in served.models:
-                check_chat(client)
-                check_errors(client, served.url)
-            if "vectors" in served.models:
-                check_vectors(client)
-            if "speech" in served.models:
-                check_speech(client, work)
-            print("the package for Python gets answers")
-            if packages is not None and {"chat", "vectors"} <= served.models:
-                shutil.copy(HERE / "check.mjs", work)
-                (work / "node_modules").symlink_to(packages / "node_modules")
-                settings = {"OPENAI_BASE_URL": f"{served.url}/v1", "OPENAI_API_KEY": served.secret}
-                subprocess.run(["node", "check.mjs"], cwd=work, env=os.environ | settings, check=True)
-        finally:
-            served.process.terminate()
-            served.process.wait()
-
-
 if __name__ == "__main__":
-    if len(sys.argv) not in (2, 3):
-        sys.exit(__doc__)
-    main(Path(sys.argv[1]).resolve(), Path(sys.argv[2]).resolve() if sys.argv[2:] else None)
+    require("espeak-ng", "nodejs")
+    with node_under_test() as node:
+        for name, model in MODELS.items():
+            node.output("compute", "model", "add", model, "--name", name)
+        secret = node.add_token("client", "run")
+        with node.serving() as url:
+            client = openai.OpenAI(base_url=f"{url}/v1", api_key=secret, max_retries=0)
+            assert {model.id for model in client.models.list()} == MODELS.keys()
+            check_chat(client)
+            check_errors(client, url)
+            check_embeddings(client)
+            check_speech(client, node.work)
+            print("the package for Python works")
+            shutil.copy(HERE / "check.mjs", node.work)
+            (node.work / "node_modules").symlink_to(Path(sys.argv[2]).resolve() / "node_modules")
+            env = os.environ | {"OPENAI_BASE_URL": f"{url}/v1", "OPENAI_API_KEY": secret}
+            subprocess.run(["node", "check.mjs"], cwd=node.work, env=env, check=True)

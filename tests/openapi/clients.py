@@ -2,23 +2,22 @@
 """Generate clients from the OpenAPI description, and run a slice and a task with each.
 
 Users generate theirs in the same way: openapi-python-client for Python, and openapi-typescript with openapi-fetch for
-TypeScript. Usage: clients.py NODE FOLDER, where FOLDER has a `node_modules` with the packages for TypeScript. Without
-it, only the client for Python is tested, and the script says so.
+TypeScript. Usage: clients.py NODE FOLDER, where FOLDER has a `node_modules` with the packages for TypeScript.
 """
 
 import importlib
-import re
 import shutil
 import subprocess
 import sys
-import tempfile
 import time
 import urllib.request
 from io import BytesIO
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
+from harness import TIMEOUT_S, node_under_test, require
+
 HERE = Path(__file__).resolve().parent
-PATIENCE_S = 30
 
 
 def generate_for_python(description: Path, folder: Path) -> None:
@@ -47,7 +46,7 @@ def use_from_python(url: str, folder: Path) -> None:
     task = run.sync(client=client, body=slice_of(b"a task"), workload=workload, prefer="respond-async")
     began = time.monotonic()
     while task.state not in ("done", "failed"):
-        assert time.monotonic() < began + PATIENCE_S, task
+        assert time.monotonic() < began + TIMEOUT_S, task
         time.sleep(0.05)
         task = show.sync(task.task, client=client)
     assert (task.outcome, task.output_bytes) == ("done", 0), task
@@ -67,32 +66,14 @@ def use_from_typescript(url: str, description: Path, packages: Path, folder: Pat
     subprocess.run(["node", "client.js", url], cwd=folder, check=True)
 
 
-def main() -> None:
-    program, packages = Path(sys.argv[1]).resolve(), Path(sys.argv[2]).resolve() / "node_modules"
-    with tempfile.TemporaryDirectory() as directory:
-        here = Path(directory)
-        command = [program, "--data-dir", here / "node-data", "serve", "--listen", "127.0.0.1:0"]
-        with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as node:
-            try:
-                assert node.stderr
-                found = (re.search(r"listening on (http://[0-9.:]+)", line) for line in node.stderr)
-                url = next(address[1] for address in found if address)
-                description = here / "openapi.json"
-                urllib.request.urlretrieve(url + "/v1/openapi.json", description)
-                client = here / "generated_client"
-                generate_for_python(description, client)
-                use_from_python(url, client)
-                print("a generated client for Python runs a slice and a task")
-                if (packages / "openapi-typescript").exists():
-                    folder = here / "typescript"
-                    folder.mkdir()
-                    use_from_typescript(url, description, packages, folder)
-                    print("generated types for TypeScript run a slice and a task")
-                else:
-                    print("not checked: openapi-typescript is not installed")
-            finally:
-                node.terminate()
-
-
 if __name__ == "__main__":
-    main()
+    require("nodejs")
+    with node_under_test() as node, node.serving() as url:
+        description, python, typescript = (node.work / name for name in ["openapi.json", "generated", "typescript"])
+        urllib.request.urlretrieve(url + "/v1/openapi.json", description)
+        generate_for_python(description, python)
+        use_from_python(url, python)
+        print("a generated client for Python runs a slice and a task")
+        typescript.mkdir()
+        use_from_typescript(url, description, Path(sys.argv[2]).resolve() / "node_modules", typescript)
+        print("generated types for TypeScript run a slice and a task")

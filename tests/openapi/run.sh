@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Runs schemathesis against a node: it sends all requests of the OpenAPI description, and many
 # invalid ones. A response that differs from the description is a failure. Usage:
-# tests/openapi/run.sh NODE SCHEMATHESIS
+# tests/openapi/run.sh NODE [SCHEMATHESIS]
 set -euo pipefail
-node=$(realpath "$1") schemathesis=$2
+node=$(realpath "$1") schemathesis=${2:-schemathesis}
 here=$(cd "$(dirname "$0")" && pwd)
 directory=$(mktemp -d)
 cleanup() {
@@ -11,12 +11,11 @@ cleanup() {
     wait "$served" 2>/dev/null || true
     rm -rf "$directory"
 }
-served=0
-trap cleanup EXIT
 
 printf '[limits]\ngas = 1000000\nmemory_bytes = 16777216\n' >"$directory/config.toml"
 "$node" --data-dir "$directory" serve --listen 127.0.0.1:0 2>"$directory/log" &
 served=$!
+trap cleanup EXIT
 until url=$(grep -o 'http://127.0.0.1:[0-9]*' "$directory/log"); do
     kill -0 "$served" || { cat "$directory/log"; exit 1; }
     sleep 0.1

@@ -3,13 +3,13 @@
 
     tests/page/check_proofs.py NODE [--screenshots FOLDER] [--axe AXE.min.js]
 
-Requirements: chromium, chromedriver (Debian: chromium-driver) and Python's selenium. Firefox (Debian: firefox-esr)
-can be missing.
+Requirements: the Debian packages chromium, chromium-driver and firefox-esr, and Python's selenium.
 """
 
 import argparse
 import shutil
 import subprocess
+import sys
 import tempfile
 from contextlib import ExitStack
 from pathlib import Path
@@ -17,8 +17,10 @@ from pathlib import Path
 from click_through import Browser, Node
 from firefox import Firefox
 
-ROOT = Path(__file__).resolve().parents[2]
-PICTURE = ROOT / "examples/images/lake.jpg"
+sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
+from harness import ROOT, require
+
+IMAGE = ROOT / "examples/images/lake.jpg"
 
 ENDLESS = """(module (memory (export "memory") 1)
     (func (export "run") (result i32) (loop $again (br $again)) (i32.const 0)))"""
@@ -161,47 +163,47 @@ def check(node: Path, browser: Browser, address: str, work: Path) -> None:
 
 
 def buyer(node: Path, browser: Browser, address: str, work: Path) -> None:
-    """Drops a picture and its proof, then a forged picture, as somebody does who got them."""
+    """Drops an image and its proof, then a forged image, as somebody does who got them."""
     folder = work / "sale"
     if not folder.exists():
-        convert = [node, "--data-dir", work / "data", "compute", "convert", PICTURE, "--proof", "--out", folder]
+        convert = [node, "--data-dir", work / "data", "compute", "convert", IMAGE, "--proof", "--out", folder]
         subprocess.run([*convert, "--to", "webp 640"], check=True, capture_output=True)
         subprocess.run([*convert, "--to", "small.png 64", "--to", "png 128"], check=True, capture_output=True)
-    picture, proof = folder / "lake.webp", folder / "lake.webp.proof"
+    image, proof = folder / "lake.webp", folder / "lake.webp.proof"
     forged = work / "forged" / "lake.webp"
     forged.parent.mkdir(exist_ok=True)
-    forged.write_bytes(picture.read_bytes()[:-1] + b"x")
+    forged.write_bytes(image.read_bytes()[:-1] + b"x")
 
     # The answer needs neither the original nor a run.
     page = Page(browser, address)
-    page.drop(picture, proof)
-    page.expect("This is the picture of the proof", "Signed; not run yet", "the output of this proof")
+    page.drop(image, proof)
+    page.expect("This is the image of the proof", "Signed; not run yet", "the output of this proof")
     page = Page(browser, address)
     page.drop(forged, proof)
-    page.expect("This is another picture", "no part of this proof")
+    page.expect("This is another image", "no part of this proof")
     assert browser.js("return document.querySelector('#verdict h2').className") == "bad"
 
     # With the original, the run comes second. Usual arguments need not be typed.
     if not address.startswith("file:"):
-        page.drop(picture, PICTURE)
+        page.drop(image, IMAGE)
         browser.until("the run", lambda: "Agrees" in browser.text("#verdict"))
-        page.expect("This is the picture of the proof", "the slice of this proof")
+        page.expect("This is the image of the proof", "the slice of this proof")
         assert browser.js("return document.querySelector('#args').value") == "webp 640"
         page = Page(browser, address)
-        page.drop(forged, proof, PICTURE)
+        page.drop(forged, proof, IMAGE)
         browser.until("the run", lambda: "What the program made" in browser.text("#verdict"))
-        page.expect("This is another picture")
+        page.expect("This is another image")
         assert "Agrees" not in browser.text("main")
 
         # Of several files, a run tells which are those of the proof.
         page = Page(browser, address)
         page.drop(folder / "lake.proof", folder / "lake-small.png")
         page.expect("Signed; not run yet", "only a run tells")
-        page.drop(PICTURE)
+        page.drop(IMAGE)
         browser.find("#args").send_keys("small.png 64\npng 128")
         page.check_again()
         browser.until("the run", lambda: "Agrees" in browser.text("#verdict"))
-        page.expect("This is the picture of the proof", "the output `small.png` of this proof")
+        page.expect("This is the image of the proof", "the output `small.png` of this proof")
 
 
 def packed(node: Path, browser: Browser, work: Path) -> None:
@@ -209,7 +211,7 @@ def packed(node: Path, browser: Browser, work: Path) -> None:
     sale = work / "one file"
     sale.mkdir()
     original = sale / "<img src=x onerror=document.title=1>.jpg"
-    shutil.copyfile(PICTURE, original)
+    shutil.copyfile(IMAGE, original)
     owner = [node, "--data-dir", work / "data", "compute"]
     # Unusual arguments, which only the node that ran them knows.
     convert = [*owner, "convert", original, "--to", "webp 320 quality=61", "--proof"]
@@ -219,16 +221,16 @@ def packed(node: Path, browser: Browser, work: Path) -> None:
     subprocess.run([*owner, "proof", "page", proof, one], check=True, capture_output=True)
     page = Page(browser, one.as_uri())
     browser.until("the run", lambda: "Agrees" in browser.text("#verdict"))
-    page.expect("This is the picture of the proof", "onerror", "the slice of this proof")
+    page.expect("This is the image of the proof", "onerror", "the slice of this proof")
     assert browser.js("return document.title") == f"{proof.stem} – Check a proof"
-    browser.until("the picture", lambda: browser.js("return document.querySelector('img')?.naturalWidth === 320"))
+    browser.until("the image", lambda: browser.js("return document.querySelector('img')?.naturalWidth === 320"))
     browser.look_over("buyer")
 
     # A page can say anything. Another one checks the files in it.
     page = Page(browser, (work / "verify.html").as_uri())
     page.drop(one)
     browser.until("the run", lambda: "Agrees" in browser.text("#verdict"))
-    page.expect("This is the picture of the proof")
+    page.expect("This is the image of the proof")
 
 
 def main() -> None:
@@ -238,21 +240,19 @@ def main() -> None:
     parser.add_argument("--axe")
     parser.add_argument("--chromium", default=shutil.which("chromium"))
     parser.add_argument("--chromedriver", default=shutil.which("chromedriver"))
-    parser.add_argument("--firefox", default=shutil.which("firefox-esr") or shutil.which("firefox"))
+    parser.add_argument("--firefox", default="firefox-esr")
     arguments = parser.parse_args()
+    require(arguments.chromium or "chromium", arguments.chromedriver or "chromedriver", arguments.firefox)
     with ExitStack() as stack:
-        browser = Browser(arguments)
-        stack.callback(browser.driver.quit)
         server = Node(arguments.node.resolve())
         stack.callback(server.stop)
+        browser = Browser(arguments)
+        stack.callback(browser.driver.quit)
         work = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         (work / "node").symlink_to(arguments.node.resolve())
         (work / "data").mkdir()
         (work / "data/config.toml").write_text(f"[limits]\noutput_bytes = {BOMB_BYTES}\n")
         try_page(work / "node", browser, server.url, work)
-        if not arguments.firefox:
-            print("not checked in Firefox: it cannot be found")
-            return
         firefox = Firefox(arguments.firefox, arguments.screenshots)
         stack.callback(firefox.quit)
         try_copies(work / "node", firefox, server.url, work)
@@ -260,12 +260,12 @@ def main() -> None:
 
 def try_page(node: Path, browser: Browser, url: str, work: Path) -> None:
     """Looks at the page of the node at `url`, and checks proofs there and on a copy of it."""
-    # The node has the program that converts pictures, so its page needs no module.
-    run(node, work, "--workload", "media", "--arg", "webp 640", PICTURE)
+    # The node has the program that converts images, so its page needs no module.
+    run(node, work, "--workload", "image", "--arg", "webp 640", IMAGE)
     served = Page(browser, f"{url}/verify")
-    served.drop(work / "lake.jpg.proof", PICTURE)
+    served.drop(work / "lake.jpg.proof", IMAGE)
     served.expect("Agrees", "the slice of this proof")
-    browser.until("the picture", lambda: browser.js("return document.querySelector('img')?.naturalWidth === 640"))
+    browser.until("the image", lambda: browser.js("return document.querySelector('img')?.naturalWidth === 640"))
     browser.look_over("verdict")
     browser.width(320)
     assert browser.is_as_wide_as_the_screen(), "the page scrolls to the side"

@@ -2,9 +2,8 @@
 """Test the dashboard in headless Chromium: with a mouse, with the keyboard alone, in light and dark mode, on a narrow
 screen, and without scripts.
 
-The script starts the given node in a directory of its own, and writes screenshots to the folder of --screenshots. With
---axe, a copy of axe.min.js (the package axe-core), axe also checks each state of the page; without it, the script
-prints that axe was not used.
+The script starts the given node in a directory of its own, and writes screenshots to the folder of --screenshots. axe
+checks each state of the page; --axe names a copy of axe.min.js (the package axe-core).
 
 Requirements: chromium, chromedriver (Debian: chromium-driver) and Python's selenium.
 """
@@ -589,7 +588,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("node", help="the built program")
     parser.add_argument("--screenshots", required=True, metavar="DIR")
-    parser.add_argument("--axe", metavar="FILE", help="axe.min.js")
+    parser.add_argument("--axe", required=True, metavar="FILE", help="axe.min.js")
     parser.add_argument("--chromium", default=shutil.which("chromium"), metavar="FILE")
     parser.add_argument("--chromedriver", default=shutil.which("chromedriver"), metavar="FILE")
     arguments = parser.parse_args()
@@ -626,10 +625,7 @@ def main():
         browser.check_requests(node.url)
         browser.requests.clear()
         with_a_token(browser, program)
-        if browser.axe:
-            print(f"axe found nothing in {browser.looked_at} states of the page")
-        else:
-            print("not checked by axe: it was not given")
+        print(f"axe found nothing in {browser.looked_at} states of the page")
     finally:
         if browser:
             browser.driver.quit()

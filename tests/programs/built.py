@@ -230,10 +230,7 @@ def main():
                     programs[name] = built(name, PROGRAMS[name], zig, folder)
                 slice_file = last if slice_file == LAST else ROOT / slice_file
                 output = check(places, programs[name], arguments, slice_file)
-            except Unavailable as error:
-                print(f"not checked: {name}: {error}")
-                continue
-            except (Difference, Failed) as error:
+            except (Difference, Failed, Unavailable) as error:
                 sys.exit(f"{' '.join([name, *arguments])}: {error}")
             last.write_bytes(output)
             print(f"{' '.join([name, *arguments])}: {len(output)} bytes of output are equal, also "
@@ -242,9 +239,7 @@ def main():
         try:
             result = check_ripgrep(places, folder, options.wasmtime)
             print(f"ripgrep: {result}, also on all engines ({time.monotonic() - start:.1f} s)")
-        except Unavailable as error:
-            print(f"not checked: ripgrep: {error}")
-        except Difference as error:
+        except (Difference, Unavailable) as error:
             sys.exit(f"ripgrep: {error}")
 
 

@@ -1,39 +1,22 @@
 #!/usr/bin/env python3
-"""Get CPython by the node's own command, and run a script of the examples on tables. Usage: script.py NODE"""
+"""Gets CPython by the node's own command, and runs an example script on CSV files. Usage: script.py NODE"""
 
 import json
-import subprocess
 import sys
-import tempfile
 from pathlib import Path
 
-SCRIPT = Path(__file__).resolve().parents[2] / "examples/programs/columns.py"
-
-
-def main() -> None:
-    node = Path(sys.argv[1]).resolve()
-    with tempfile.TemporaryDirectory() as directory:
-        here = Path(directory)
-
-        def run(*arguments: str) -> subprocess.CompletedProcess[str]:
-            return subprocess.run([node, "compute", *arguments], cwd=here, capture_output=True, text=True)
-
-        got = run("module", "get", "python")
-        if "pip cannot fetch" in got.stderr:
-            print(f"not checked: {got.stderr.strip()}")
-            return
-        assert got.returncode == 0, got.stderr
-        (here / "tables").mkdir()
-        (here / "tables/rain.csv").write_text("city,rain\nOslo,3\nRome,1\n")
-        ran = run("run", "--python", str(SCRIPT), "--out", "out", "tables")
-        assert ran.returncode == 0, ran.stderr
-        expected = [{"column": "rain", "rows": 2, "sum": 4, "mean": 2}]
-        assert json.loads((here / "out/rain.csv.output").read_text()) == expected
-        (here / "wrong.py").write_text("1 / 0")
-        failed = run("run", "--python", "wrong.py", "tables")
-        assert failed.returncode == 1 and "ZeroDivisionError" in failed.stderr, failed
-        print("a script runs in CPython, and its traceback reaches the user")
-
+sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
+from harness import ROOT, node_under_test
 
 if __name__ == "__main__":
-    main()
+    with node_under_test() as node:
+        node.output("compute", "module", "get", "python")
+        (node.work / "tables").mkdir()
+        (node.work / "tables/rain.csv").write_text("city,rain\nOslo,3\nRome,1\n")
+        node.output("compute", "run", "--python", ROOT / "examples/programs/columns.py", "--out", "out", "tables")
+        expected = [{"column": "rain", "rows": 2, "sum": 4, "mean": 2}]
+        assert json.loads((node.work / "out/rain.csv.output").read_text()) == expected
+        (node.work / "wrong.py").write_text("1 / 0")
+        failed = node.run("compute", "run", "--python", "wrong.py", "tables")
+        assert failed.returncode == 1 and "ZeroDivisionError" in failed.stderr, failed
+        print("a script runs in CPython, and its traceback reaches the user")

@@ -1,4 +1,4 @@
-"""Parts of films, as the guest `video` reads and writes them: `guest-workloads/rust/film/src/part.rs`."""
+"""Segments of videos, in the format that the workload `video` reads and writes (`workloads/lib/container`)."""
 
 import json
 import struct
@@ -23,7 +23,7 @@ class Frame:
 
 
 @dataclass
-class Part:
+class Segment:
     codec: str
     parameters: bytes
     size: tuple[int, int]
@@ -33,17 +33,17 @@ class Part:
     pixel_aspect: tuple[int, int] = (1, 1)
     orientation: int = 1
     # Primaries, transfer and matrix by ITU-T H.273, and whether the range is full.
-    colours: tuple[int, int, int] = (2, 2, 2)
+    colors: tuple[int, int, int] = (2, 2, 2)
     is_full_range: bool | None = None
 
     def to_bytes(self) -> bytes:
-        head = varint(CODECS.index(self.codec)) + varint(len(self.parameters)) + self.parameters
-        head += b"".join(map(varint, [*self.size, *self.pixel_aspect])) + bytes([self.orientation, *self.colours])
-        head += b"\0" if self.is_full_range is None else bytes([1, self.is_full_range])
-        head += varint(self.ticks_per_second) + signed(self.end) + varint(len(self.frames))
+        header = varint(CODECS.index(self.codec)) + varint(len(self.parameters)) + self.parameters
+        header += b"".join(map(varint, [*self.size, *self.pixel_aspect])) + bytes([self.orientation, *self.colors])
+        header += b"\0" if self.is_full_range is None else bytes([1, self.is_full_range])
+        header += varint(self.ticks_per_second) + signed(self.end) + varint(len(self.frames))
         for frame in self.frames:
-            head += varint(len(frame.data)) + signed(frame.time) + bytes([frame.is_key, frame.is_shown])
-        return MAGIC + struct.pack("<I", len(head)) + head + b"".join(frame.data for frame in self.frames)
+            header += varint(len(frame.data)) + signed(frame.time) + bytes([frame.is_key, frame.is_shown])
+        return MAGIC + struct.pack("<I", len(header)) + header + b"".join(frame.data for frame in self.frames)
 
 
 class Reader:
@@ -80,28 +80,28 @@ def signed(number: int) -> bytes:
     return varint(number << 1 if number >= 0 else ~number << 1 | 1)
 
 
-def read(data: bytes) -> Part:
-    """Reads a whole part."""
+def read(data: bytes) -> Segment:
+    """Reads a whole segment."""
     if data[:8] != MAGIC:
-        raise ValueError("this is no part of a film")
+        raise ValueError("this is not a video segment")
     (length,) = struct.unpack_from("<I", data, 8)
-    head, frames = Reader(data[12 : 12 + length]), Reader(data[12 + length :])
-    codec = CODECS[head.varint()]
-    parameters = head.take(head.varint())
-    size, aspect = (head.varint(), head.varint()), (head.varint(), head.varint())
-    orientation, *colours = head.take(4)
-    is_full_range = bool(head.take(1)[0]) if head.take(1)[0] else None
-    part = Part(codec, parameters, size, head.varint(), head.signed(), [], aspect, orientation)
-    part.colours, part.is_full_range = (colours[0], colours[1], colours[2]), is_full_range
-    for _ in range(head.varint()):
-        length, time = head.varint(), head.signed()
-        is_key, is_shown = head.take(2)
-        part.frames.append(Frame(frames.take(length), time, bool(is_key), bool(is_shown)))
-    return part
+    header, frames = Reader(data[12 : 12 + length]), Reader(data[12 + length :])
+    codec = CODECS[header.varint()]
+    parameters = header.take(header.varint())
+    size, aspect = (header.varint(), header.varint()), (header.varint(), header.varint())
+    orientation, *colors = header.take(4)
+    is_full_range = bool(header.take(1)[0]) if header.take(1)[0] else None
+    segment = Segment(codec, parameters, size, header.varint(), header.signed(), [], aspect, orientation)
+    segment.colors, segment.is_full_range = (colors[0], colors[1], colors[2]), is_full_range
+    for _ in range(header.varint()):
+        length, time = header.varint(), header.signed()
+        is_key, is_shown = header.take(2)
+        segment.frames.append(Frame(frames.take(length), time, bool(is_key), bool(is_shown)))
+    return segment
 
 
-def of_film(path: Path) -> Part:
-    """Makes one part of the picture of a whole film, which ffmpeg has written."""
+def of_video(path: Path) -> Segment:
+    """Makes one segment of the whole video track of a file, which ffmpeg has written."""
     shown = ["-show_packets", "-show_streams", "-select_streams", "v:0", "-of", "json"]
     ran = subprocess.run(["ffprobe", "-v", "error", *shown, path], check=True, capture_output=True)
     probed = json.loads(ran.stdout)
@@ -113,24 +113,24 @@ def of_film(path: Path) -> Part:
         parameters = data[start + 4 : start - 4 + length]
     ticks, per = map(int, stream["time_base"].split("/"))
     assert ticks == 1
-    part = Part(stream["codec_name"], parameters, (stream["width"], stream["height"]), per, 0)
+    segment = Segment(stream["codec_name"], parameters, (stream["width"], stream["height"]), per, 0)
     for packet in probed["packets"]:
         start, time = int(packet["pos"]), packet["pts"]
-        if path.suffix in (".webm", ".mkv"):  # ffprobe tells the place of the block, whose head is short
+        if path.suffix in (".webm", ".mkv"):  # ffprobe tells the position of the block, whose header is short
             start += data[start : start + 16].index(b"\x81") + 4
-        part.frames.append(Frame(data[start : start + int(packet["size"])], time, "K" in packet["flags"]))
-        part.end = max(part.end, time + packet.get("duration", 1))
-    return part
+        segment.frames.append(Frame(data[start : start + int(packet["size"])], time, "K" in packet["flags"]))
+        segment.end = max(segment.end, time + packet.get("duration", 1))
+    return segment
 
 
-def annex_b(part: Part) -> bytes:
+def annex_b(segment: Segment) -> bytes:
     """Returns H.264 as a stream that programs read without a container."""
     stream, at = b"", 5
-    for _ in range(2):  # one set for the film, and one for its pictures
-        (length,) = struct.unpack_from(">H", part.parameters, at + 1)
-        stream += START + part.parameters[at + 3 : at + 3 + length]
+    for _ in range(2):  # the SPS and the PPS
+        (length,) = struct.unpack_from(">H", segment.parameters, at + 1)
+        stream += START + segment.parameters[at + 3 : at + 3 + length]
         at += 3 + length
-    for frame in part.frames:
+    for frame in segment.frames:
         at = 0
         while at < len(frame.data):
             (length,) = struct.unpack_from(">I", frame.data, at)

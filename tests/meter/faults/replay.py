@@ -1,17 +1,13 @@
 #!/usr/bin/env python3
 """Plants faults in the meter, one patch at a time, and checks that its tests fail.
 
-    tests/meter/faults/replay.py [--changed | NAME...]
+    tests/meter/faults/replay.py [NAME...]
 
 The first line of each patch names the tests that must fail. The sources are copied below the target directory and
 patched there; the working tree does not change. Each NAME is a part of a patch's name and selects it; without a NAME,
 all patches are tried. A test that hangs counts as failed, because some of these faults let a guest run for ever.
-
-`caught.txt` has, for each fault that a test has found, a digest of the patch, the files that it changes and the tests
-that it names. `--changed` selects the patches whose digest is another one, or missing.
 """
 
-import hashlib
 import json
 import os
 import pathlib
@@ -20,6 +16,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import threading
 import time
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -27,8 +24,6 @@ ROOT = HERE.parents[2]
 TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve()
 SCRATCH = TARGET / "faults"
 PATCHED = pathlib.Path("host/meter")
-TESTS = pathlib.Path("tests/meter")
-CAUGHT = HERE / "caught.txt"
 
 # Characters of a test's message that are shown.
 MESSAGE_CHARS_MAX = 160
@@ -39,31 +34,6 @@ SECONDS_MAX = 300
 
 def tests_that_catch(patch: pathlib.Path) -> list[str]:
     return patch.read_text().splitlines()[0].removeprefix("Caught by: ").split()
-
-
-def digest(patch: pathlib.Path) -> str:
-    """Returns a digest of all that decides whether the tests named by a patch find its fault."""
-    changed = re.findall(r"^--- a/(\S+)", patch.read_text(), re.MULTILINE)
-    modules = {name.split("::")[0] for name in tests_that_catch(patch)}
-    tests = [ROOT / TESTS / f"{module}.rs" for module in modules]
-    tests += [test for module in modules for test in (ROOT / TESTS / module).rglob("*.*")]
-    hasher = hashlib.sha256()
-    for source in [patch, *sorted({ROOT / name for name in changed} | set(tests))]:
-        content = source.read_bytes()
-        hasher.update(f"{source.relative_to(ROOT)} {len(content)}\n".encode() + content)
-    return hasher.hexdigest()
-
-
-def read_caught() -> dict[str, str]:
-    """Returns the digest with which each fault was found, by the patch's name."""
-    if not CAUGHT.exists():
-        return {}
-    return {name: found for found, name in map(str.split, CAUGHT.read_text().splitlines())}
-
-
-def write_caught(caught: dict[str, str]) -> None:
-    patches = {patch.stem for patch in HERE.glob("*.patch")}
-    CAUGHT.write_text("".join(f"{found}  {name}\n" for name, found in sorted(caught.items()) if name in patches))
 
 
 def copy_sources():
@@ -93,7 +63,9 @@ def restore_meter():
 def build():
     """Returns the test program and an empty message, or None and the compiler's message."""
     command = ["cargo", "test", "--offline", "--test", "meter", "--no-run", "--message-format=json-render-diagnostics"]
-    environment = {**os.environ, "CARGO_TARGET_DIR": str(TARGET)}
+    # An incremental, unoptimized build of the meter and its tests takes seconds for each fault.
+    command += ["--config", "profile.dev.package.compute-meter.opt-level=0"]
+    environment = {**os.environ, "CARGO_TARGET_DIR": str(TARGET), "CARGO_INCREMENTAL": "1"}
     built = subprocess.run(command, cwd=SCRATCH, env=environment, capture_output=True, text=True)
     programs = [
         message["executable"]
@@ -104,37 +76,36 @@ def build():
 
 
 def run(program, filters):
-    """Returns the names of the tests that failed, and the message of one of them. Kills tests that hang."""
+    """Returns the first test that fails, if any, and its message. Kills the other tests, and tests that hang."""
     process = subprocess.Popen(
-        [program, *filters], cwd=SCRATCH, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-        start_new_session=True, env={**os.environ, "RUST_BACKTRACE": "0"},
+        [program, "--nocapture", *filters], cwd=SCRATCH, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+        env={**os.environ, "RUST_BACKTRACE": "0", "RUST_TEST_THREADS": "4"},
     )
-    try:
-        output, _ = process.communicate(timeout=SECONDS_MAX)
-    except subprocess.TimeoutExpired:
-        os.killpg(process.pid, signal.SIGKILL)
-        process.communicate()
-        return ["(hangs)"], ""
-    failed = re.findall(r"^test (\S+) \.\.\. FAILED$", output, re.MULTILINE)
-    ran = re.search(r"^running (\d+) tests?$", output, re.MULTILINE)
-    if process.returncode == 0:
-        return [] if ran and int(ran[1]) > 0 else ["(no such test)"], ""
+    timer = threading.Timer(SECONDS_MAX, process.kill)
+    timer.start()
+    output, failed = "", None
+    with process:
+        for line in process.stdout:
+            output += line
+            if failed := re.search(r"^test (\S+) \.\.\. FAILED$", line):
+                process.kill()
+                break
+    timer.cancel()
     message = re.search(r"^thread .* panicked at .*\n(.*)", output, re.MULTILINE)
-    return failed or ["(the test program died)"], message[1] if message else ""
+    if process.returncode == 0:
+        return [] if re.search(r"^running [1-9]", output, re.MULTILINE) else ["(no such test)"], ""
+    died = "(hangs)" if process.returncode == -signal.SIGKILL else "(the test program died)"
+    return [failed[1] if failed else died], message[1] if message else ""
 
 
 def main():
     began = time.monotonic()
     chosen = sys.argv[1:]
-    caught = read_caught()
     patches = sorted(HERE.glob("*.patch"))
-    if chosen == ["--changed"]:
-        patches = [patch for patch in patches if caught.get(patch.stem) != digest(patch)]
-        if not patches:
-            print(f"the tests have found all {len(caught)} faults in these sources")
-            return
-    elif chosen:
+    if chosen:
         patches = [patch for patch in patches if any(part in patch.name for part in chosen)]
+    if not patches:
+        sys.exit("no patch has such a name")
     copy_sources()
     program, error = build()
     if program is None:
@@ -156,15 +127,10 @@ def main():
         else:
             program, error = build()
             failed, message = run(program, filters[patch]) if program else ([], "")
-            verdict = f"caught by {failed[0]} and {len(failed) - 1} more" if len(failed) > 1 else "".join(failed)
+            verdict = "".join(failed)
             verdict = verdict or ("MISSED" if program else f"does not compile: {error[-400:]}")
         is_caught = applied.returncode == 0 and program is not None and failed and failed != ["(no such test)"]
         missed += not is_caught
-        if is_caught:
-            caught[patch.stem] = digest(patch)
-        else:
-            caught.pop(patch.stem, None)
-        write_caught(caught)
         print(f"{'ok    ' if is_caught else 'FAILED'}  {patch.stem:60}  {verdict}", flush=True)
         if is_caught and message:
             # A reader must decide whether the test failed for the right reason.
