@@ -3,9 +3,9 @@
 _default:
     @just --list
 
-# Everything that CI runs
-ci:
-    bash .ci/run
+# The steps of every CI run, `full`, or the named steps
+ci *steps:
+    .ci/run {{ steps }}
 
 # The tests
 test:
