@@ -17,5 +17,6 @@ case "${1:-}" in
 esac
 here=$(cd "$(dirname "$0")" && pwd)
 
+"$node" --version
 "$here/fetch.sh" "$programs"
 exec python3 "$here/$script.py" "$node" "$programs" "$programs/wasmtime/wasmtime_cli/wasmtime" "$@"
