@@ -14,8 +14,10 @@ use compute_host::sandbox::{
     Admitted, Compiler, GateLimits, GateReport, Input, Invocation, NativeCode, Outcome, Sandbox,
     SandboxError,
 };
+use compute_world::interface::{ABI_FUNCTIONS, ABI_MODULE};
 use libfuzzer_sys::{Corpus, fuzz_target};
 use wasm_smith::{Config, Module};
+use wasmparser::ValType;
 
 const LIMITS: Limits =
     Limits { gas: 200_000, memory_bytes: 4 << 16, output_bytes: 1000, log_bytes: 100 };
@@ -84,24 +86,15 @@ fn generated(choices: &[u8]) -> Option<Vec<u8>> {
 
 /// Returns the configuration with the WebAssembly features that the gate allows.
 fn shape() -> Config {
-    let wat = r#"(module
-        (import "compute" "input_len" (func (result i64)))
-        (import "compute" "input_read" (func (param i32 i64 i32) (result i32)))
-        (import "compute" "input_blake3" (func (param i64 i64 i32)))
-        (import "compute" "blake3" (func (param i32 i32 i32)))
-        (import "compute" "blake3_update" (func (param i32 i32)))
-        (import "compute" "blake3_finish" (func (param i32)))
-        (import "compute" "matmul_tile_f32" (func (param i32 i32 i32 i32 i32 i32)))
-        (import "compute" "matmul_i8" (func (param i32 i32 i32 i32 i32 i32 i32 i32)))
-        (import "compute" "args_len" (func (result i64)))
-        (import "compute" "args_read" (func (param i32 i64 i32) (result i32)))
-        (import "compute" "asset_len" (func (param i32) (result i64)))
-        (import "compute" "asset_read" (func (param i32 i32 i64 i32) (result i32)))
-        (import "compute" "output_write" (func (param i32 i32)))
-        (import "compute" "proof_commit" (func (param i32)))
-        (import "compute" "log" (func (param i32 i32)))
-        (memory (export "memory") 1)
-        (func (export "run") (result i32) unreachable))"#;
+    let list = |types: &[ValType]| types.iter().map(|ty| format!(" {ty}")).collect::<String>();
+    let imports = ABI_FUNCTIONS.iter().map(|(name, parameters, results)| {
+        let (parameters, results) = (list(parameters), list(results));
+        format!(r#"(import "{ABI_MODULE}" "{name}" (func (param{parameters}) (result{results})))"#)
+    });
+    let wat = format!(
+        r#"(module {} (memory (export "memory") 1) (func (export "run") (result i32) unreachable))"#,
+        imports.collect::<String>()
+    );
     Config {
         module_shape: Some(wat::parse_str(wat).expect("the shape is valid text")),
         allow_start_export: true,

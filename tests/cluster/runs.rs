@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use rustix::process::Signal;
 
-use crate::server::{Member, NatsServer, node_and_member, serve, status, wait_for_members};
+use crate::server::{Member, NatsServer, cluster, serve, status, wait_for_members};
 use crate::support::fixtures::{COPY, ENDLESS, long};
 use crate::support::{Workplace, blake3, noise, root, wait_until};
 
@@ -25,9 +25,7 @@ const TWICE: &str = r#"(module
 #[test]
 fn members_run_the_slices_and_sign_the_proofs() {
     let Some(server) = NatsServer::start() else { return };
-    let node = serve(&Workplace::new(), &server.url());
-    let members = [Member::join(&server.url()), Member::join(&server.url())];
-    wait_for_members(&node, 2);
+    let (node, members) = cluster::<2>(&server, "");
     let keys: BTreeSet<String> = members.iter().map(Member::public_key).collect();
     let mut signers = BTreeSet::new();
     for number in 0..40 {
@@ -58,9 +56,7 @@ fn a_member_without_tiers_begins_with_optimised_code() {
 #[test]
 fn the_metrics_of_a_cluster_are_exported() {
     let Some(server) = NatsServer::start() else { return };
-    let node = serve(&Workplace::new(), &server.url());
-    let _member = Member::join(&server.url());
-    wait_for_members(&node, 1);
+    let (node, [_member]) = cluster(&server, "");
     node.transcode(b"a slice");
     for (series, value) in [
         ("node_cluster_connected", 1.0),
@@ -80,9 +76,7 @@ fn the_metrics_of_a_cluster_are_exported() {
 #[test]
 fn long_contents_are_fetched_and_sent_in_pieces() {
     let Some(server) = NatsServer::start() else { return };
-    let node = serve(&Workplace::new(), &server.url());
-    let member = Member::join(&server.url());
-    wait_for_members(&node, 1);
+    let (node, [member]) = cluster(&server, "");
     let data = "x".repeat(1 << 20);
     node.add_module("twice", format!("{TWICE} (data (i32.const 12000000) \"{data}\"))"));
     for bytes in [0, 1, 70_000, 3_000_000] {
@@ -120,7 +114,7 @@ fn without_members_the_node_runs_its_slices_itself() {
 #[test]
 fn cancelled_tasks_end_at_their_member() {
     let Some(server) = NatsServer::start() else { return };
-    let (node, member) = node_and_member(&server, "[limits]\ngas = 1000000000000000\n");
+    let (node, [member]) = cluster(&server, "[limits]\ngas = 1000000000000000\n");
     node.add_module("endless", ENDLESS);
     let tasks = [0, 1].map(|number| node.submit(&[], "module=endless", &noise(number, 9)));
     let slices = || status(&node)["members"][0]["slices"].as_u64();
@@ -139,9 +133,7 @@ fn cancelled_tasks_end_at_their_member() {
 #[test]
 fn members_transcode_the_segments_of_a_video() {
     let Some(server) = NatsServer::start() else { return };
-    let node = serve(&Workplace::new(), &server.url());
-    let _members = [Member::join(&server.url()), Member::join(&server.url())];
-    wait_for_members(&node, 2);
+    let (node, _members) = cluster::<2>(&server, "");
     let lake = std::fs::read(root().join("examples/videos/lake.mp4")).unwrap();
     let accepted = node.post("/v1/films?to=webm+96", &lake);
     let status = node.finished_task(&[], &accepted.task_path());

@@ -176,13 +176,14 @@ pub fn serve(here: &Workplace, access: &str) -> TestNode {
     TestNode::spawn(here, here.command(SERVE.into_iter().chain(["--cluster", access])))
 }
 
-/// Starts a node with this config and one member, and waits until the node knows the member.
-pub fn node_and_member(server: &NatsServer, config: &str) -> (TestNode, Member) {
+/// Starts a node with this config and `N` members, and waits until the node knows them.
+pub fn cluster<const N: usize>(server: &NatsServer, config: &str) -> (TestNode, [Member; N]) {
     let here = Workplace::new();
     here.config(config);
-    let (node, member) = (serve(&here, &server.url()), Member::join(&server.url()));
-    wait_for_members(&node, 1);
-    (node, member)
+    let node = serve(&here, &server.url());
+    let members = std::array::from_fn(|_| Member::join(&server.url()));
+    wait_for_members(&node, N);
+    (node, members)
 }
 
 /// Returns the state of the cluster, as the node sees it.

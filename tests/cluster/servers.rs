@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use rustix::process::Signal;
 
-use crate::server::{Member, NatsServer, free_port, serve, status, wait_for_members};
+use crate::server::{Member, NatsServer, cluster, free_port, serve, status, wait_for_members};
 use crate::support::{Workplace, wait_until};
 
 /// A server on loopback that speaks as much of the protocol of NATS as a client needs to connect.
@@ -114,9 +114,7 @@ fn a_member_ends_although_its_server_is_away() {
 #[test]
 fn a_server_that_comes_back_finds_all_members_at_once() {
     let Some(server) = NatsServer::start() else { return };
-    let node = serve(&Workplace::new(), &server.url());
-    let _members = [Member::join(&server.url()), Member::join(&server.url())];
-    wait_for_members(&node, 2);
+    let (node, _members) = cluster::<2>(&server, "");
     let _server = server.kill_and_restart();
     wait_until("the connection", || !status(&node)["server_version"].is_null());
     wait_for_members(&node, 2);

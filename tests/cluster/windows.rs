@@ -11,8 +11,8 @@ use futures_util::StreamExt as _;
 use serde_json::json;
 
 use crate::fake::{message, parts};
-use crate::server::{Member, NatsServer, node_and_member, serve, wait_for_members};
-use crate::support::{Workplace, noise};
+use crate::server::{Member, NatsServer, cluster};
+use crate::support::noise;
 
 /// Longest pause between messages that a member sends one after another.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -88,7 +88,7 @@ async fn a_member_asks_for_few_contents_at_once() {
 #[test]
 fn a_member_sends_all_of_a_long_log() {
     let Some(server) = NatsServer::start() else { return };
-    let (node, member) = node_and_member(&server, "[limits]\nlog_bytes = 2000000\n");
+    let (node, [member]) = cluster(&server, "[limits]\nlog_bytes = 2000000\n");
     node.add_module("log", LOG);
     for number in 0..3 {
         let answer = node.post("/v1/slices?module=log", &noise(number, 9)).json();

@@ -224,7 +224,7 @@ fn state_that_others_may_write_is_refused() {
         let rule = format!(
             "`node-data/{name}` must be accessible to this user only, but belongs to user "
         );
-        assert!(ran.code == 2 && ran.stderr.contains(&rule), "{ran:?}");
+        ran.is_error(&rule);
         let remedy = format!(
             "has mode {mode:03o}; remove the access of others with `chmod -R go= node-data/{name}`"
         );

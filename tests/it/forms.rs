@@ -50,7 +50,7 @@ fn a_quantity_is_read_alike_wherever_it_is_written() {
         assert!(refused.status() == 422 && detail.contains(why), "{parameter}: {detail}");
     }
     let ran = here.run("compute run transcode.slice --memory much");
-    assert!(ran.code == 2 && ran.stderr.contains("'--memory <BYTES>': a size is"), "{ran:?}");
+    ran.is_error("'--memory <BYTES>': a size is");
 }
 
 #[test]
@@ -76,12 +76,12 @@ fn a_list_of_names_can_have_lines() {
             [("--files-from empty", "it has no names"), ("--files0-from list", "use --files-from")]
         {
             let ran = here.run(&format!("compute {command} {option}"));
-            assert!(ran.code == 2 && ran.stderr.contains(why), "{command}: {ran:?}");
+            ran.is_error(why);
         }
         let both = here.run(&format!("compute {command} --files-from list --files0-from list"));
-        assert!(both.code == 2 && both.stderr.contains("cannot be used with"), "{both:?}");
+        both.is_error("cannot be used with");
         let neither = here.run(&format!("compute {command}"));
-        assert!(neither.code == 2 && neither.stderr.contains("<FILE|DIR>"), "{neither:?}");
+        neither.is_error("<FILE|DIR>");
     }
 }
 
@@ -130,7 +130,7 @@ fn files_in_the_wrong_order_are_named() {
         ("infer seven.png digits.onnx", "`digits.onnx` is one; name the model first"),
     ] {
         let ran = here.run(&format!("compute {command}"));
-        assert!(ran.code == 2 && ran.stderr.contains(why), "{ran:?}");
+        ran.is_error(why);
     }
 }
 
@@ -141,5 +141,5 @@ fn an_offer_in_json_is_an_object() {
     here.run("compute price offer --file offers.json").output();
     here.file("offers.json", "[[120, \"all\", \"anna\"]]");
     let ran = here.run("compute price offer --file offers.json");
-    assert!(ran.code == 2 && ran.stderr.contains("an offer such as {\"price\": 120}"), "{ran:?}");
+    ran.is_error("an offer such as {\"price\": 120}");
 }

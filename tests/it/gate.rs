@@ -29,57 +29,43 @@ fn code(fields: &str) -> &'static str {
 
 #[test]
 fn the_gate_refuses_unknown_imports_and_exports() {
-    assert_eq!(code(MEMORY), "no_run_export");
-    assert_eq!(code(&format!("{MEMORY} (func (export \"run\"))")), "run_signature");
-    assert_eq!(
-        code(&format!("{MEMORY} (func (export \"run\") (param i32) (result i32) (i32.const 0))")),
-        "run_signature"
-    );
-    assert_eq!(
-        code(&format!("{MEMORY} (global (export \"run\") i32 (i32.const 0))")),
-        "no_run_export"
-    );
-    assert_eq!(code(RUN), "no_memory");
-    assert_eq!(code(&format!("(memory 1) {RUN}")), "no_memory_export");
-    assert_eq!(
-        code(&format!("(import \"compute\" \"memory\" (memory 1)) {RUN}")),
-        "unknown_import"
-    );
-    assert_eq!(
-        code(&format!("(import \"compute\" \"log\" (global i32)) {MEMORY} {RUN}")),
-        "unknown_import"
-    );
-    assert_eq!(
-        code(&format!("(import \"env\" \"log\" (func (param i32 i32))) {MEMORY} {RUN}")),
-        "unknown_import"
-    );
-    assert_eq!(
-        code(&format!("(import \"compute\" \"exec\" (func)) {MEMORY} {RUN}")),
-        "unknown_import"
-    );
-    assert_eq!(
-        code(&format!("(import \"compute\" \"log\" (func (param i32))) {MEMORY} {RUN}")),
-        "import_signature"
-    );
-    assert_eq!(code(&format!("{MEMORY} {RUN} (func (export \"_start\"))")), "reserved_export");
-    assert_eq!(
-        code(&format!("{MEMORY} {RUN} (global (export \"_initialize\") i32 (i32.const 0))")),
-        "reserved_export"
-    );
-    assert_eq!(
-        code(&format!("{MEMORY} {RUN} (func (export \"_initialize\") (param i32))")),
-        "initialize_signature"
-    );
-    assert_eq!(
-        code(&format!("{MEMORY} {RUN} (func (export \"compute_abi_2\"))")),
-        "reserved_export"
-    );
-    assert_eq!(code(&format!("{MEMORY} {RUN} (data (i32.const 65535) \"ab\")")), "segment_range");
-    assert_eq!(code(&format!("{MEMORY} {RUN} (data (i32.const -1) \"\")")), "segment_range");
-    assert_eq!(
-        code(&format!("{MEMORY} {RUN} (table 1 funcref) (elem (i32.const 1) func 0)")),
-        "segment_range"
-    );
+    for (expected, fields) in [
+        ("no_run_export", MEMORY.to_owned()),
+        ("run_signature", format!("{MEMORY} (func (export \"run\"))")),
+        (
+            "run_signature",
+            format!("{MEMORY} (func (export \"run\") (param i32) (result i32) (i32.const 0))"),
+        ),
+        ("no_run_export", format!("{MEMORY} (global (export \"run\") i32 (i32.const 0))")),
+        ("no_memory", RUN.to_owned()),
+        ("no_memory_export", format!("(memory 1) {RUN}")),
+        ("unknown_import", format!("(import \"compute\" \"memory\" (memory 1)) {RUN}")),
+        ("unknown_import", format!("(import \"compute\" \"log\" (global i32)) {MEMORY} {RUN}")),
+        (
+            "unknown_import",
+            format!("(import \"env\" \"log\" (func (param i32 i32))) {MEMORY} {RUN}"),
+        ),
+        ("unknown_import", format!("(import \"compute\" \"exec\" (func)) {MEMORY} {RUN}")),
+        (
+            "import_signature",
+            format!("(import \"compute\" \"log\" (func (param i32))) {MEMORY} {RUN}"),
+        ),
+        ("reserved_export", format!("{MEMORY} {RUN} (func (export \"_start\"))")),
+        (
+            "reserved_export",
+            format!("{MEMORY} {RUN} (global (export \"_initialize\") i32 (i32.const 0))"),
+        ),
+        (
+            "initialize_signature",
+            format!("{MEMORY} {RUN} (func (export \"_initialize\") (param i32))"),
+        ),
+        ("reserved_export", format!("{MEMORY} {RUN} (func (export \"compute_abi_2\"))")),
+        ("segment_range", format!("{MEMORY} {RUN} (data (i32.const 65535) \"ab\")")),
+        ("segment_range", format!("{MEMORY} {RUN} (data (i32.const -1) \"\")")),
+        ("segment_range", format!("{MEMORY} {RUN} (table 1 funcref) (elem (i32.const 1) func 0)")),
+    ] {
+        assert_eq!(code(&fields), expected, "{fields}");
+    }
     assert_eq!(refusal("(component)").code(), "component");
 }
 

@@ -178,10 +178,7 @@ fn a_run_beyond_its_timeout_is_an_error() {
     let printed = here.run(&format!("{line} --json")).json().remove(0);
     assert_eq!(printed["error"]["code"], "deadline", "{printed}");
     let ran = here.run(&format!("{line} --timeout soon"));
-    assert!(
-        ran.code == 2 && ran.stderr.contains("invalid value 'soon' for '--timeout <TIME>'"),
-        "{ran:?}"
-    );
+    ran.is_error("invalid value 'soon' for '--timeout <TIME>'");
 }
 
 #[test]

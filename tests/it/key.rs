@@ -159,7 +159,7 @@ fn a_backup_of_the_key_can_be_imported_elsewhere() {
     here.run("--data-dir third key import words.txt").is(2, "", none);
     std::fs::set_permissions(here.path("backup.key"), Permissions::from_mode(0o640)).unwrap();
     let ran = here.run("--data-dir third key import backup.key");
-    assert!(ran.code == 2 && ran.stderr.contains("`chmod -R go= "), "{ran:?}");
+    ran.is_error("`chmod -R go= ");
     assert!(!here.path("third/state/node.key").exists());
 }
 
@@ -215,10 +215,7 @@ fn others_can_follow_the_statement_of_a_rotation() {
     let text = std::fs::read_to_string(&statement).unwrap();
     let forged = here.file("forged", text.replace(&first, &key(&stranger)));
     let ran = there.run(&format!("key trust follow {}", forged.display()));
-    assert!(
-        ran.code == 2 && ran.stderr.contains("the signature of the former key is invalid"),
-        "{ran:?}"
-    );
+    ran.is_error("the signature of the former key is invalid");
 }
 
 #[test]
@@ -244,13 +241,10 @@ fn keys_are_trusted_by_name() {
     assert_eq!(list, [serde_json::json!({ "name": "a", "public_key": two, "former": [] })]);
     for wrong in [two.to_string().to_uppercase(), "00".repeat(32), "words".to_owned()] {
         let ran = here.run(&format!("key trust add c {wrong}"));
-        assert!(
-            ran.code == 2 && ran.stderr.contains("is not a public key: 64 lowercase hex"),
-            "{ran:?}"
-        );
+        ran.is_error("is not a public key: 64 lowercase hex");
     }
     let ran = here.run(&format!("key trust add self {one}"));
-    assert!(ran.code == 2 && ran.stderr.contains("neither a key nor `self`"), "{ran:?}");
+    ran.is_error("neither a key nor `self`");
 
     here.file("node-data/state/keys/trusted", "compute-host trusted keys v1\na nonsense\n");
     let damaged = "error: the list of trusted keys `node-data/state/keys/trusted` is damaged: line \

@@ -159,9 +159,9 @@ fn the_metered_form_of_a_module_is_exported() {
 
     here.file("bad.wat", "(module)");
     let refused = here.run("compute module export --metered bad.wat x.wasm");
-    assert!(refused.code == 2 && refused.stderr.contains("[no_memory]"), "{refused:?}");
+    refused.is_error("[no_memory]");
     let unstored = here.run("compute module export one.wat x.wasm");
-    assert!(unstored.code == 2 && unstored.stderr.contains("`one.wat`"), "{unstored:?}");
+    unstored.is_error("`one.wat`");
     assert!(!here.path("x.wasm").exists());
 }
 

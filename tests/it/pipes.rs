@@ -66,7 +66,7 @@ fn invalid_uses_of_standard_input_are_named() {
     let here = Workplace::new();
     let is_refused = |line: &str, stdin: &[u8], why: &str| {
         let ran = with_stdin(&here, line, stdin);
-        assert!(ran.code == 2 && ran.stderr.contains(why), "{line}: {ran:?}");
+        ran.is_error(why);
     };
     is_refused("compute run -", b"a slice", "the name of `-` does not begin with a workload");
     is_refused("compute run --workload transcode - -", b"a slice", "is named twice");
@@ -109,10 +109,7 @@ fn a_list_of_files_can_come_from_a_file_or_a_pipe() {
         assert!(ran.code == 2 && ran.stderr.contains(why), "{list:?}: {ran:?}");
     }
     let ran = here.run("compute run --files0-from missing");
-    assert!(
-        ran.code == 2 && ran.stderr.contains("cannot read the list of files `missing`"),
-        "{ran:?}"
-    );
+    ran.is_error("cannot read the list of files `missing`");
     assert_eq!(
         here.run("compute run --files0-from list transcode-a.slice").code,
         2,
@@ -133,12 +130,8 @@ fn a_node_can_listen_on_a_host_name() {
     assert_eq!(node.stop(), 0);
     for wrong in ["7700", ":7700", "localhost", "1.2.3:7700"] {
         let ran = here.run(&format!("serve --listen {wrong}"));
-        assert!(ran.code == 2 && ran.stderr.contains("such as 127.0.0.1:7700"), "{ran:?}");
+        ran.is_error("such as 127.0.0.1:7700");
     }
     let ran = here.run("serve --listen no-such-host.invalid:7700");
-    assert!(
-        ran.code == 2
-            && ran.stderr.contains("cannot resolve the address `no-such-host.invalid:7700`"),
-        "{ran:?}"
-    );
+    ran.is_error("cannot resolve the address `no-such-host.invalid:7700`");
 }

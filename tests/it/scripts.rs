@@ -38,7 +38,7 @@ fn a_script_is_an_asset_of_the_interpreter() {
     here.file("count.py", "print(1)");
     here.file("data", "some data");
     let missing = here.run("compute run --python count.py data");
-    assert!(missing.code == 2 && missing.stderr.contains("module get python"), "{missing:?}");
+    missing.is_error("module get python");
     here.file("python.wasm", returning_wasm(0));
     here.run("compute module add python.wasm --name python").output();
     let ran = here.run("compute run --json --python count.py --arg --all data").json();

@@ -96,7 +96,7 @@ fn invalid_verify_commands_are_named() {
         ("data --engines v9", "the engines are cranelift, winch, pulley, wasmi"),
     ] {
         let ran = here.run(&format!("compute verify {line}"));
-        assert!(ran.code == 2 && ran.stderr.contains(reason), "{line}: {ran:?}");
+        ran.is_error(reason);
     }
 }
 
@@ -302,7 +302,7 @@ fn a_run_can_be_compared_with_a_stored_trace() {
         "",
     );
     let ran = here.run("compute diff data --module ./n.wat --engines winch --with trace.json");
-    assert!(ran.code == 2 && ran.stderr.contains("it is of another module"), "{ran:?}");
+    ran.is_error("it is of another module");
     let trace = std::fs::read_to_string(here.path("trace.json")).unwrap();
     let mut changed: serde_json::Value = serde_json::from_str(&trace).unwrap();
     changed["checkpoints"][2]["memory"] = json!(Digest::of(b"other"));
@@ -316,10 +316,7 @@ fn a_run_can_be_compared_with_a_stored_trace() {
     );
     here.file("garbage.json", &trace[..100]);
     let ran = here.run("compute diff data --module ./m.wat --engines winch --with garbage.json");
-    assert!(
-        ran.code == 2 && ran.stderr.contains("cannot use trace `garbage.json`: it is no trace"),
-        "{ran:?}"
-    );
+    ran.is_error("cannot use trace `garbage.json`: it is no trace");
 }
 
 /// The fingerprint is the same on every machine as long as the rules of execution are the same.

@@ -128,6 +128,13 @@ impl Ran {
         assert_eq!(self, expected);
     }
 
+    /// Asserts the exit status 2, and a message that contains `text`.
+    #[track_caller]
+    pub fn is_error(&self, text: impl AsRef<str>) {
+        let text = text.as_ref();
+        assert!(self.code == 2 && self.stderr.contains(text), "no error with `{text}`: {self:?}");
+    }
+
     /// Returns the output of a successful run without messages. Notes that the running node
     /// executed the command, and on the destination of a bundle, are allowed.
     #[track_caller]

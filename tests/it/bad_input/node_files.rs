@@ -6,7 +6,7 @@ use std::process::Command;
 
 use crate::full_disk::with_mounts;
 use crate::support::wasi::cat;
-use crate::support::{NODE, Ran, TestNode, Workplace, require};
+use crate::support::{Ran, TestNode, Workplace, require};
 
 /// Each tree has the file `kept`, and no file of a node.
 #[test]

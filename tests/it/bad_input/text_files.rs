@@ -71,6 +71,6 @@ fn a_list_of_files_with_a_name_on_each_line_is_explained() {
     for list in [b"transcode.slice\nother.slice\n".to_vec(), utf_16("transcode.slice\n")] {
         here.file("list", list);
         let ran = here.run("compute run --files0-from list");
-        assert!(ran.code == 2 && ran.stderr.contains("use --files-from"), "{ran:?}");
+        ran.is_error("use --files-from");
     }
 }

@@ -60,7 +60,7 @@ fn a_run_that_ends_at_a_limit_names_it_and_its_option() {
     }
     here.file("program.wat", program(&start("(loop $l (br $l))")));
     let ran = here.run("compute run --module program.wat --timeout 1ms data");
-    assert!(ran.code == 2 && ran.stderr.contains("`--timeout`"), "{ran:?}");
+    ran.is_error("`--timeout`");
     let stored = "compute run --module program.wat --gas 5000000 data";
     let first = here.run(&format!("{stored} --no-cache"));
     assert_eq!(here.run(stored), first, "the stored answer says the same");

@@ -53,7 +53,7 @@ fn a_receipt_id_may_be_shortened_while_it_is_unique() {
     ids.sort();
     let two = ids.windows(2).find(|two| two[0][..1] == two[1][..1]).unwrap();
     let ran = carrier.run(&format!("show {}", &two[0][..1]));
-    assert!(ran.code == 2 && ran.stderr.contains("several ids begin with"), "{ran:?}");
+    ran.is_error("several ids begin with");
     let ran = carrier.run(&format!("drop {}", &two[0][..1]));
     assert!(ran.code == 2 && carrier.ids("").len() == 17, "{ran:?}");
     assert_eq!(carrier.json(&format!("show {}", &two[0][..12]))[0]["id"], *two[0]);

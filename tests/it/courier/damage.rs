@@ -125,7 +125,7 @@ fn a_missing_archive_is_detected() {
     let (carrier, pending) = carrier();
     std::fs::remove_dir_all(carrier.store().join("archive")).unwrap();
     let ran = carrier.run("list");
-    assert!(ran.code == 2 && ran.stderr.contains("archive"), "{ran:?}");
+    ran.is_error("archive");
     let ran = carrier.run("fsck");
     assert!(ran.code < 2, "{ran:?}");
     let mut found = carrier.ids("--pending");

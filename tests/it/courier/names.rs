@@ -59,7 +59,7 @@ fn a_name_that_is_no_file_name_is_left_out() {
     side.here.file("c", "two");
     for name in ["../c", "a/b", "..", "", "a\nb"] {
         let ran = send(&side, "c", &["--name", name]);
-        assert!(ran.code == 2 && ran.stderr.contains("the name of a bundle's file"), "{ran:?}");
+        ran.is_error("the name of a bundle's file");
     }
     send(&side, "c", &["--name", "d e.txt"]).output();
     assert_eq!(names(&side, ""), ["", "d e.txt"]);

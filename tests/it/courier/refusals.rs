@@ -337,6 +337,6 @@ fn a_full_carrier_refuses_bundles() {
     let carrier = Side::with("bundle_bytes_max = 1000");
     carrier.here.file("large.bin", [7; 1001]);
     let ran = carrier.run("send large.bin alice");
-    assert!(ran.code == 2 && ran.stderr.contains("1000"), "{ran:?}");
+    ran.is_error("1000");
     assert_eq!((carrier.files("bundles", "bundle").len(), carrier.staged().len()), (0, 0));
 }

@@ -42,7 +42,7 @@ fn a_received_bundle_is_saved_under_its_name() {
 
     destination.here.file("photo.jpg", "mine");
     let ran = destination.run(&format!("save {id}"));
-    assert!(ran.code == 2 && ran.stderr.contains("--force"), "{ran:?}");
+    ran.is_error("--force");
     assert_eq!(fs::read(destination.here.path("photo.jpg")).unwrap(), b"mine");
     assert_eq!(node.stop(), 0);
     destination.run(&format!("save {id} --force")).output();
@@ -72,7 +72,7 @@ fn a_bundle_without_a_name_is_saved_under_its_id() {
     destination.run(&format!("drop {id}")).output();
     for id in [&*id, "00"] {
         let ran = destination.run(&format!("save {id}"));
-        assert!(ran.code == 2 && ran.stderr.contains("no received bundle"), "{ran:?}");
+        ran.is_error("no received bundle");
     }
 }
 
@@ -83,7 +83,7 @@ fn a_damaged_bundle_is_not_saved() {
     let id = deliver(&carrier, "photo.jpg");
     fs::write(&destination.files("received", "bundle")[0], noise(2, 1_000)).unwrap();
     let ran = destination.run(&format!("save {id}"));
-    assert!(ran.code == 2 && ran.stderr.contains("damaged"), "{ran:?}");
+    ran.is_error("damaged");
     assert_eq!(names(&destination.here.path("")), Vec::<String>::new());
 }
 
@@ -114,7 +114,7 @@ fn a_folder_arrives_as_a_folder() {
     assert!(sent.duration_since(modified(saved("run.sh"))).unwrap().as_secs() < 1);
     for options in ["", "--force"] {
         let ran = destination.run(&format!("save {id} {options}"));
-        assert!(ran.code == 2 && ran.stderr.contains("`photos` exists"), "{ran:?}");
+        ran.is_error("`photos` exists");
     }
     assert_eq!(names(&destination.here.path("")), ["photos"]);
 }
@@ -140,11 +140,11 @@ fn a_folder_that_cannot_arrive_whole_is_not_sent() {
         ("socket", "neither a file nor a folder nor a link"),
     ] {
         let ran = side.run(&format!("send {folder} alice"));
-        assert!(ran.code == 2 && ran.stderr.contains(reason), "{folder}: {ran:?}");
+        ran.is_error(reason);
     }
     assert_eq!((side.ids("").len(), side.files("bundles", "").len()), (0, 0));
     let ran = Side::with("").run("send . alice");
-    assert!(ran.code == 2 && ran.stderr.contains("the files of a node never enter"), "{ran:?}");
+    ran.is_error("the files of a node never enter");
 }
 
 /// An entry of an archive: its type, its path, and its target or content.

@@ -74,7 +74,7 @@ fn no_carrier_can_read_a_sealed_bundle() {
     second.run(&format!("import {}", stick.display())).output();
     let id = second.ids("--received").remove(0);
     let ran = second.run(&format!("save {id}"));
-    assert!(ran.code == 2 && ran.stderr.contains("sealed for the peer `carol`"), "{ran:?}");
+    ran.is_error("sealed for the peer `carol`");
     second.run(&format!("onward {id} --to carol")).output();
     assert_eq!(second.run("flush").code, 0);
     wait_until("the bundle to arrive", || !third.received().is_empty());
@@ -127,13 +127,13 @@ fn a_damaged_sealed_bundle_is_not_saved() {
         assert!(ran.code == 2 && ran.stderr.contains("ask its sender"), "{what}: {ran:?}");
     }
     let ran = side.run(&format!("save {}", arrive(&flipped(8))));
-    assert!(ran.code == 2 && ran.stderr.contains("sealed in version 0"), "{ran:?}");
+    ran.is_error("sealed in version 0");
     let id = arrive(&sealed);
     let mut stored = side.files("received", "bundle").into_iter();
     let stored = stored.find(|path| fs::read(path).unwrap() == sealed).unwrap();
     fs::write(&stored, flipped(head)).unwrap();
     let ran = side.run(&format!("save {id}"));
-    assert!(ran.code == 2 && ran.stderr.contains("fsck"), "{ran:?}");
+    ran.is_error("fsck");
     assert!(!side.here.path("house.txt").exists());
     fs::write(&stored, &sealed).unwrap();
     side.run(&format!("save {id}")).output();
@@ -151,7 +151,7 @@ fn a_backup_opens_what_was_sealed_before_a_rotation() {
     destination.here.run("key export backup.key").output();
     destination.here.run("key rotate").output();
     let ran = destination.run(&format!("save {id}"));
-    assert!(ran.code == 2 && ran.stderr.contains("--key"), "{ran:?}");
+    ran.is_error("--key");
     destination.run(&format!("save {id} --key backup.key")).output();
     assert_eq!(fs::read(destination.here.path("house.txt")).unwrap(), SECRET);
 
@@ -174,7 +174,7 @@ fn an_older_peer_gets_no_sealed_bundle() {
         let problem = format!(r#"{{"type":"about:blank","code":"{code}"}}"#);
         proxy.set(Fault::Answer(answer(status, "", problem.as_bytes())));
         let ran = carrier.run("send house.txt alice --seal");
-        assert!(ran.code == 2 && ran.stderr.contains("earlier version"), "{ran:?}");
+        ran.is_error("earlier version");
         assert!(carrier.ids("--pending").is_empty());
     }
     proxy.set(Fault::DropReply);
@@ -182,7 +182,7 @@ fn an_older_peer_gets_no_sealed_bundle() {
     assert!(ran.code == 0 && ran.stderr.contains("cannot be asked"), "{ran:?}");
     for (options, reason) in [("--seal=dora", "no peer has the name `dora`"), ("--seal=..", "..")] {
         let ran = carrier.run(&format!("send house.txt alice {options}"));
-        assert!(ran.code == 2 && ran.stderr.contains(reason), "{ran:?}");
+        ran.is_error(reason);
     }
     let ran = Side::new().run("send house.txt alice --seal");
     assert!(ran.code == 2, "{ran:?}");

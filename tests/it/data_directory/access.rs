@@ -80,15 +80,12 @@ fn what_everybody_could_use_is_refused() {
     set_mode(&state, 0o755);
     set_mode(&key, 0o644);
     let ran = here.run("compute run transcode.slice");
-    assert!(
-        ran.code == 2 && ran.stderr.contains("node.key` must be accessible to this"),
-        "{ran:?}"
-    );
+    ran.is_error("node.key` must be accessible to this");
     set_mode(&key, 0o600);
     here.run("compute run transcode.slice").output();
     set_mode(&state, 0o777);
     let ran = here.run("compute run transcode.slice");
-    assert!(ran.code == 2 && ran.stderr.contains("state` must be accessible to this"), "{ran:?}");
+    ran.is_error("state` must be accessible to this");
 }
 
 /// Many programs have a directory of this name.
@@ -105,7 +102,7 @@ fn the_state_of_another_program_stays_as_it_is() {
     }
     let ran = here.run("--data-dir app compute run transcode.slice");
     let why = "`app/state/terraform.tfstate` belongs to another program; choose another with";
-    assert!(ran.code == 2 && ran.stderr.contains(why), "{ran:?}");
+    ran.is_error(why);
     for path in [&state, &file, &cache] {
         assert_eq!(fs::metadata(path).unwrap().mode() & 0o777, 0o750, "{}", path.display());
     }

@@ -90,7 +90,7 @@ fn the_page_for_a_buyer_has_all_that_he_needs() {
         ("missing.proof", "cannot read proof `missing.proof`"),
     ] {
         let ran = here.run(&format!("compute proof page {line}"));
-        assert!(ran.code == 2 && ran.stderr.contains(why), "{line}: {ran:?}");
+        ran.is_error(why);
     }
     // The page has the rest, and the command names what is missing.
     fs::remove_file(here.path("lake.jpg")).unwrap();

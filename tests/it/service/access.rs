@@ -162,7 +162,7 @@ fn a_public_address_needs_tokens_and_tls() {
     let here = Workplace::new();
     let refused = |here: &Workplace, line: &str, why: &str| {
         let ran = here.run(line);
-        assert!(ran.code == 2 && ran.stderr.contains(why), "{line}: {ran:?}");
+        ran.is_error(why);
     };
     refused(&here, "serve --listen 0.0.0.0:0", "no token is configured");
     refused(&here, "serve --listen 127.0.0.1:0 --behind-proxy", "no token is configured");

@@ -79,18 +79,12 @@ fn the_running_node_executes_module_commands() {
     let failed = by_node(here.run("compute run --module echo data"));
     assert_eq!((failed.code, &*failed.stdout), (1, "failed  data\n"));
     let unknown = here.run("compute run --module nothing data");
-    assert!(
-        unknown.code == 2 && unknown.stderr.contains("neither a stored module nor a file"),
-        "{unknown:?}"
-    );
+    unknown.is_error("neither a stored module nor a file");
 
     by_node(here.run("compute module remove echo")).is(0, &format!("removed {digest}\n"), "");
     assert_eq!(node.get("/v1/modules/echo").status(), 404);
     let unknown = by_node(here.run("compute module remove nothing"));
-    assert!(
-        unknown.code == 2 && unknown.stderr.contains("no module `nothing` is stored"),
-        "{unknown:?}"
-    );
+    unknown.is_error("no module `nothing` is stored");
 }
 
 #[test]
@@ -142,13 +136,10 @@ fn the_running_node_signs_with_a_rotated_key_at_once() {
     // The courier uses the same key: a peer with that key would be the node itself.
     let own = shown["public_key"].as_str().unwrap();
     let ran = by_node(here.run(&format!("compute courier peer add me {own}")));
-    assert!(ran.code == 2 && ran.stderr.contains("is this node's own"), "{ran:?}");
+    ran.is_error("is this node's own");
 
     let refused = by_node(here.run("key import backup.key"));
-    assert!(
-        refused.code == 2 && refused.stderr.contains("this node already has the key"),
-        "{refused:?}"
-    );
+    refused.is_error("this node already has the key");
     // The running node signs only with the key in its file; if they differ, it refuses to rotate.
     std::fs::rename(here.path("node-data/state/node.key"), here.path("moved.key")).unwrap();
     let replaced = by_node(here.run("key rotate"));

@@ -234,7 +234,7 @@ fn a_compressed_or_sparse_archive_is_a_tree() {
     }
     here.file("tree.tar.xz", b"\xfd7zXZ\0and more");
     let refused = here.run("compute run --module cat.wat --root tree.tar.xz data");
-    assert!(refused.code == 2 && refused.stderr.contains("compressed with xz"), "{refused:?}");
+    refused.is_error("compressed with xz");
 }
 
 /// Over HTTP, the proof names the archive as it was sent, so the node does not change it.
