@@ -117,7 +117,7 @@ def check_streams(node: VideoNode, vpxenc: Path) -> None:
 
 
 class SettingsH264(ctypes.Structure):
-    """`h264_settings` in `c/openh264.c`."""
+    """`h264_settings` in `workloads/lib/codecs-sys/openh264/shim.c`."""
 
     NAMES = ("width", "height", "quantizer", "complexity", "primaries", "transfer", "matrix", "is_full_range")
     _fields_ = [(name, ctypes.c_uint32) for name in NAMES]

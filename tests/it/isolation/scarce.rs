@@ -32,11 +32,8 @@ fn slices_with_few_resources() {
             Err(error) => panic!("{error}"),
         }
     };
-    println!(
-        "
-failed: {}",
-        (0..SLICES).filter(|number| !is_done(*number)).count()
-    );
+    let failed = (0..SLICES).filter(|number| !is_done(*number)).count();
+    println!("\nfailed: {failed}");
     for resource in [Resource::Nofile, Resource::Nproc] {
         let maximum = getrlimit(resource).maximum;
         setrlimit(resource, Rlimit { current: maximum, maximum }).unwrap();
