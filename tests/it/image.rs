@@ -132,7 +132,8 @@ fn an_original_that_looks_like_a_result_is_named() {
 fn a_command_keeps_the_compiled_converter() {
     let here = Workplace::new();
     here.file("a.bmp", bmp(4, 4));
-    assert_eq!(convert(&here, &["a.bmp", "--to", "png"]).code, 0);
+    let ran = Ran::of(here.plain_command(["compute", "convert", "a.bmp", "--to", "png"]));
+    assert_eq!(ran.code, 0, "{ran:?}");
     let cache = std::fs::read_dir(here.path("node-data/cache")).unwrap();
     let names = cache.map(|entry| entry.unwrap().file_name().into_string().unwrap());
     assert_eq!(names.filter(|name| name.ends_with(".code")).count(), 1);
@@ -166,7 +167,7 @@ fn a_file_that_is_no_image_is_named_with_its_fault() {
 #[test]
 fn images_of_phones_and_scanners_are_converted() {
     let here = Workplace::new();
-    let forms = root().join("tests/media/forms");
+    let forms = root().join("tests/image/forms");
     let ran = convert(&here, &[forms.to_str().unwrap(), "--to", "png 24", "--out", "new"]);
     assert_eq!(ran.code, 0, "{ran:?}");
     assert!(!ran.stderr.contains("left out"), "{ran:?}");

@@ -159,9 +159,9 @@ fn the_metered_form_of_a_module_is_exported() {
 
     here.file("bad.wat", "(module)");
     let refused = here.run("compute module export --metered bad.wat x.wasm");
-    assert!(refused.code == 2 && refused.stderr.contains("[no_memory]"), "{refused:?}");
+    refused.is_error("[no_memory]");
     let unstored = here.run("compute module export one.wat x.wasm");
-    assert!(unstored.code == 2 && unstored.stderr.contains("`one.wat`"), "{unstored:?}");
+    unstored.is_error("`one.wat`");
     assert!(!here.path("x.wasm").exists());
 }
 
@@ -282,9 +282,9 @@ fn adding_a_damaged_module_again_repairs_it() {
 fn a_damaged_module_can_be_repaired_in_a_full_store() {
     let here = Workplace::new();
     let store = store(&here, Quota { modules_max: 1, bytes_max: wasm("one").len() as u64 });
-    for ending in ["wasm", "json"] {
+    for extension in ["wasm", "json"] {
         add(&store, "one").unwrap();
-        fs::write(here.path(format!("modules/{}.{ending}", digest("one"))), "damaged").unwrap();
+        fs::write(here.path(format!("modules/{}.{extension}", digest("one"))), "damaged").unwrap();
         assert_eq!(add(&store, "one").unwrap(), AddedModule::New);
         assert!(matches!(add(&store, "two"), Err(StoredError::TooMany { count: 1, .. })));
     }

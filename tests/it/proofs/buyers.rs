@@ -13,7 +13,7 @@ use crate::support::{TestNode, Workplace, fixtures, root};
 
 /// Converts `lake.jpg` to new files with one proof.
 fn converted(here: &Workplace, to: &[&str]) {
-    here.file("lake.jpg", fs::read(root().join("examples/pictures/lake.jpg")).unwrap());
+    here.file("lake.jpg", fs::read(root().join("examples/images/lake.jpg")).unwrap());
     let to = to.iter().flat_map(|to| ["--to", to]);
     let command = ["compute", "convert", "lake.jpg", "--proof"].into_iter().chain(to);
     assert_eq!(here.node(command).code, 0);
@@ -90,7 +90,7 @@ fn the_page_for_a_buyer_has_all_that_he_needs() {
         ("missing.proof", "cannot read proof `missing.proof`"),
     ] {
         let ran = here.run(&format!("compute proof page {line}"));
-        assert!(ran.code == 2 && ran.stderr.contains(why), "{line}: {ran:?}");
+        ran.is_error(why);
     }
     // The page has the rest, and the command names what is missing.
     fs::remove_file(here.path("lake.jpg")).unwrap();
