@@ -1,5 +1,5 @@
-//! Documents: each command in them is run here or by `.ci/run`, and each table and list agrees with
-//! the code.
+//! Checks the manual against the program: the `sh` blocks of `DOCUMENTS` and two walk-throughs run,
+//! and reference tables match the code. Commands in `text` blocks are not run.
 
 use std::process::Command;
 
@@ -7,39 +7,36 @@ use compute_host::metrics::{MetricFamily, TABLE};
 use compute_host::prices::LoadResult;
 use compute_host::sandbox::{LIMITS, Limit};
 
-use crate::support::{Ran, Workplace, blake3, root};
+use crate::support::{Ran, Workplace, blake3, require, root};
 
-/// `docs/tutorial.md` has a test of its own.
-const DOCUMENTS: [&str; 18] = [
+/// Pages whose `sh` blocks run here, unless CI runs them. `docs/tutorial.md` and
+/// `examples/programs/README.md` have their own tests.
+const DOCUMENTS: [&str; 10] = [
     "README.md",
-    "ARCHITECTURE.md",
     "CONTRIBUTING.md",
-    "SECURITY.md",
     "benches/README.md",
-    "docs/courier.md",
+    "docs/audio.md",
     "docs/design/metering.md",
-    "docs/limits.md",
-    "docs/media.md",
+    "docs/images.md",
     "docs/models.md",
-    "docs/metrics.md",
-    "docs/outcomes.md",
     "docs/prices.md",
     "docs/proofs.md",
-    "docs/sound.md",
     "docs/wasi.md",
-    "guest-workloads/README.md",
-    "tests/README.md",
 ];
+
+fn read(path: &str) -> String {
+    std::fs::read_to_string(root().join(path)).unwrap()
+}
 
 /// Returns the lines of the `sh` blocks of a document.
 fn commands(document: &str) -> Vec<String> {
-    let text = std::fs::read_to_string(root().join(document)).unwrap();
+    let text = read(document);
     let blocks = text.split("```sh\n").skip(1).map(|rest| rest.split("```").next().unwrap());
     blocks.flat_map(|block| block.lines().map(str::to_owned).collect::<Vec<_>>()).collect()
 }
 
-/// Starts a shell as from a terminal. Cargo tells a test about its package. The build script of
-/// `ring` reads that, so a `cargo run` in the test would build it and all that needs it again.
+/// Creates a shell without the variables that Cargo sets for tests. The build script of `ring`
+/// reads them, so a nested `cargo run` would rebuild it and all its dependents.
 fn shell(program: &str) -> Command {
     let mut shell = Command::new(program);
     for (name, _) in std::env::vars() {
@@ -54,9 +51,9 @@ fn shell(program: &str) -> Command {
 /// Returns true for commands that CI runs itself, at least in its full form, because they contain
 /// this test or take too long for a test.
 fn is_run_by_ci(command: &str) -> bool {
-    let ci = std::fs::read_to_string(root().join(".ci/run")).unwrap();
+    let ci = read(".ci/run");
     let with_more = format!("{command} ");
-    command == "bash .ci/run"
+    command.contains(".ci/")
         || ci
             .lines()
             .map(str::trim_start)
@@ -75,22 +72,28 @@ fn each_file_has_the_version_of_the_program() {
         ("packaging/Dockerfile", "image.version=\""),
         ("javascript/package.json", "\"version\": \""),
     ] {
-        let text = std::fs::read_to_string(root().join(file)).unwrap();
+        let text = read(file);
         assert!(text.contains(&format!("{before}{version}")), "{file}: {before}{version}");
     }
 }
 
 #[test]
-fn each_command_in_the_documents_works() {
+fn each_sh_block_in_the_manual_works() {
     let here = Workplace::new();
     let mut tried = 0;
     for document in DOCUMENTS {
-        for command in commands(document) {
+        let commands = commands(document);
+        assert!(!commands.is_empty(), "{document} has no `sh` block");
+        for command in commands {
             if is_run_by_ci(&command) {
                 continue;
             }
+            if command.starts_with("python3 ") && !require("python3") {
+                // The rest of the document may need this command's output.
+                break;
+            }
             tried += 1;
-            // The new node replaces no files that another one has made.
+            // A node does not overwrite files that another node wrote.
             let command = command.replace("target/", &format!("{}/", here.path("").display()));
             let mut shell = shell("sh");
             shell.args(["-c", &command]).env("NODE_DATA_DIR", here.path("node-data"));
@@ -101,13 +104,10 @@ fn each_command_in_the_documents_works() {
     assert!(tried >= 5, "only {tried} commands were found");
 }
 
-/// Runs the steps that README has under `heading`, in the directory `here`, on a free port instead
-/// of `port`.
-fn follow(heading: &str, port: &str, here: &Workplace) -> Ran {
-    let readme = std::fs::read_to_string(root().join("README.md")).unwrap();
-    let section = readme.split(&format!("\n## {heading}\n")).nth(1).unwrap();
-    let script =
-        section.split("```bash\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
+/// Runs the first `bash` block of a document in `here`, on a free port instead of `port`.
+fn follow(document: &str, port: &str, here: &Workplace) -> Ran {
+    let text = read(document);
+    let script = text.split("```bash\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let own = listener.local_addr().unwrap().port();
     drop(listener);
@@ -123,20 +123,21 @@ fn follow(heading: &str, port: &str, here: &Workplace) -> Ran {
     ran
 }
 
-/// README's steps from an empty directory to a bundle on another node.
 #[test]
-fn the_readme_carries_a_bundle_to_another_node() {
+fn the_courier_walk_through_delivers_a_bundle() {
     let here = Workplace::new();
-    let ran = follow("Carry a bundle", "7700", &here);
+    let ran = follow("docs/courier.md", "7700", &here);
     let received = ran.stdout.lines().last().and_then(|line| line.rsplit("  ").next()).unwrap();
     assert_eq!(std::fs::read(received).unwrap(), std::fs::read(here.path("bundle.bin")).unwrap());
 }
 
-/// README's steps to send requests to a serving node.
 #[test]
-fn the_readme_sends_requests_to_a_serving_node() {
+fn the_http_walk_through_runs_three_slices() {
+    if !require("curl") {
+        return;
+    }
     let here = Workplace::new();
-    let ran = follow("Serve others", "7701", &here);
+    let ran = follow("docs/service.md", "7701", &here);
     let data = blake3(std::fs::read(here.path("data.bin")).unwrap());
     let last = ran.stdout.lines().last().unwrap();
     assert!(ran.stdout.contains("\"state\":") && last.starts_with(&data), "{ran:?}");
@@ -144,31 +145,31 @@ fn the_readme_sends_requests_to_a_serving_node() {
     assert!(modules.exists(), "the module is stored");
 }
 
-/// README shows the real output of its first commands.
 #[test]
 fn the_readme_shows_the_real_output() {
-    let readme = std::fs::read_to_string(root().join("README.md")).unwrap();
+    let readme = read("README.md");
     let here = Workplace::new();
     let out = here.path("web").display().to_string();
-    let arguments = ["compute", "convert", "examples/pictures", "--to", "webp 400", "--out", &out];
+    let arguments = ["compute", "convert", "examples/images", "--to", "webp 400", "--out", &out];
     let mut convert = here.command(arguments);
     convert.current_dir(root()).env("NODE_DATA_DIR", here.path("node-data"));
     let converted = Ran::of(convert);
     let shown = converted.stdout.replace(here.path("").to_str().unwrap(), "target/");
     assert!(shown.lines().count() == 2 && readme.contains(&shown), "{shown}");
-    let golden = std::fs::read_to_string(root().join("tests/vectors/samples.b3")).unwrap();
-    for line in golden.lines() {
+}
+
+#[test]
+fn the_proofs_page_shows_the_real_digests() {
+    let document = read("docs/proofs.md");
+    for line in read("tests/vectors/samples.b3").lines() {
         let (hash, name) = line.split_once("  ").unwrap();
-        assert!(readme.contains(&format!("{hash}  examples/workloads/{name}\n")), "{name}");
+        assert!(document.contains(&format!("{hash}  examples/workloads/{name}\n")), "{name}");
     }
 }
 
-/// Each outcome and error code is documented.
 #[test]
 fn each_outcome_and_error_code_is_documented() {
-    let documents: String = ["docs/outcomes.md", "docs/limits.md", "docs/proofs.md"]
-        .map(|name| std::fs::read_to_string(root().join(name)).unwrap())
-        .concat();
+    let documents = ["docs/outcomes.md", "docs/limits.md", "docs/proofs.md"].map(read).concat();
     let mut found = 0;
     for source in [
         "world/outcome",
@@ -196,10 +197,9 @@ fn each_outcome_and_error_code_is_documented() {
     assert!(found >= 40, "only {found} codes were found");
 }
 
-/// Each reason for refusing a delivery is documented.
 #[test]
 fn each_refusal_of_a_delivery_is_documented() {
-    let document = std::fs::read_to_string(root().join("docs/courier.md")).unwrap();
+    let document = read("docs/courier.md");
     let is_name = |text: &&str| {
         text.contains('_') && text.chars().all(|c| c.is_ascii_lowercase() || c == '_')
     };
@@ -219,10 +219,9 @@ fn each_refusal_of_a_delivery_is_documented() {
     }
 }
 
-/// Each error code of the HTTP service is documented.
 #[test]
 fn each_http_error_code_is_documented() {
-    let document = std::fs::read_to_string(root().join("docs/service.md")).unwrap();
+    let document = read("docs/service.md");
     let mut codes = Vec::new();
     for source in crate::tidy::sources(&root().join("host")) {
         let text = std::fs::read_to_string(source).unwrap();
@@ -239,10 +238,9 @@ fn each_http_error_code_is_documented() {
     }
 }
 
-/// Each result of loading a price board is documented.
 #[test]
 fn each_result_of_loading_a_price_board_is_documented() {
-    let document = std::fs::read_to_string(root().join("docs/prices.md")).unwrap();
+    let document = read("docs/prices.md");
     for name in LoadResult::NAMES {
         assert!(document.contains(&format!("\n| `{name}` | ")), "docs/prices.md lacks `{name}`");
     }
@@ -251,7 +249,7 @@ fn each_result_of_loading_a_price_board_is_documented() {
 /// Each metric is documented once, with its exact description.
 #[test]
 fn each_metric_is_documented() {
-    let document = std::fs::read_to_string(root().join("docs/metrics.md")).unwrap();
+    let document = read("docs/metrics.md");
     for MetricFamily { name, kind, labels, meaning } in TABLE.iter() {
         let labels: Vec<String> = labels.iter().map(|label| format!("`{label}`")).collect();
         let row = format!("| `{name}` | {} | {} | {meaning} |\n", kind.name(), labels.join(", "));
@@ -268,7 +266,7 @@ fn each_metric_is_documented() {
 /// The table of the gate's limits in the document is that of the code.
 #[test]
 fn each_gate_limit_is_documented() {
-    let document = std::fs::read_to_string(root().join("docs/limits.md")).unwrap();
+    let document = read("docs/limits.md");
     for Limit { key, default, what, reason, .. } in LIMITS {
         let row = format!("| `{key}` | {default} | {what} | {reason} |\n");
         assert!(document.contains(&row), "docs/limits.md lacks\n{row}");
