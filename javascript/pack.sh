@@ -3,5 +3,5 @@
 set -eu
 folder=$(mkdir -p "$1" && cd "$1" && pwd)
 cd "$(dirname "$0")"
-gunzip -c dist/verify.wasm.gz >verify.wasm
+cp dist/verify.wasm verify.wasm
 npm pack --pack-destination "$folder"

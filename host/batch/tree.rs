@@ -15,7 +15,7 @@ use compute_base::digest::{Digest, Hasher};
 use compute_base::node_files::{self, ArchivedData, NodeFiles};
 use compute_sandbox::limits::Limits;
 use compute_sandbox::{
-    ArchiveContent, ArchiveEntry, ArchiveWriter, NotAModule, TarTree, form_of, is_file_name,
+    ArchiveContent, ArchiveEntry, ArchiveWriter, NotAModule, TarTree, format_of, is_file_name,
     read_archive,
 };
 use compute_slices::job::ASSETS_BYTES_MAX;
@@ -69,7 +69,7 @@ pub fn read(path: &Path, named: Option<Digest>) -> anyhow::Result<PackedTree> {
 fn plain(bytes: Vec<u8>, left_out: &mut LeftOut) -> anyhow::Result<PackedTree> {
     let is_compressed = bytes.starts_with(GZIP);
     let archive = if is_compressed { decompress(&bytes)? } else { bytes };
-    let mut tree = match (TarTree::read(&archive), form_of(&archive)) {
+    let mut tree = match (TarTree::read(&archive), format_of(&archive)) {
         (Ok(tree), _) => tree,
         (Err(_), Err(NotAModule::Known { what, .. })) if !what.contains("tar") => bail!(
             "it looks like {what}; a directory or a tar archive is expected, plain or compressed \

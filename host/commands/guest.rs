@@ -12,7 +12,7 @@ use compute_base::digest::Digest;
 use compute_batch::NodeDir;
 use compute_batch::files;
 use compute_sandbox::{
-    GateReport, LimitName, MeterFor, MeteredModule, ModuleForm, PrepareError, form_of,
+    GateReport, LimitName, MeterFor, MeteredModule, ModuleFormat, PrepareError, format_of,
 };
 use compute_slices::modules::{ModuleKey, StoredError, StoredModules};
 use compute_slices::verify::{GuestError, GuestReader, Verifier};
@@ -107,7 +107,7 @@ fn first(report: &GateReport) -> String {
 pub fn read(file: &Path) -> anyhow::Result<Vec<u8>> {
     let bytes = files::read_up_to(file, READ_BYTES_MAX)
         .with_context(|| format!("cannot read `{}`", file.display()))?;
-    if form_of(&bytes) == Ok(ModuleForm::Component) {
+    if format_of(&bytes) == Ok(ModuleFormat::Component) {
         let what = "is a component; the node takes the command for WASI preview 1 out of it";
         print_error("note", &format_args!("`{}` {what}", file.display()));
     }

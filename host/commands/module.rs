@@ -22,7 +22,7 @@ use compute_batch::NewFiles;
 use compute_batch::NodeDir;
 use compute_batch::{Spool, warn_of_weak_confinement};
 use compute_interface::local_api::{ApiError, ReceivedProblem};
-use compute_sandbox::{GateReport, MeterFor, ModuleForm, form_of};
+use compute_sandbox::{GateReport, MeterFor, ModuleFormat, format_of};
 use compute_slices::modules::commands::{self, ListedModule, ModuleAnswer, ModuleRequest};
 use compute_slices::modules::{ModuleKey, ModuleName, ModuleRecord};
 use compute_slices::verify;
@@ -168,7 +168,7 @@ fn add_read(
     json: bool,
     data_dir: &dyn NodeDir,
 ) -> anyhow::Result<ExitStatus> {
-    form_of(&wasm).with_context(|| format!("cannot use `{}`", file.display()))?;
+    format_of(&wasm).with_context(|| format!("cannot use `{}`", file.display()))?;
     let by = format!("user {}", rustix::process::getuid().as_raw());
     let request = ModuleRequest::Add { wasm: Binary(wasm), name: name.cloned(), by };
     let added = match execute(&request, data_dir) {
@@ -371,7 +371,7 @@ fn export(
     let new_files = NewFiles::new(data_dir.made_files(), read, "name another file");
     // An earlier export may have been of another module.
     let is_module = |there: &Path, _: &Digest| {
-        std::fs::read(there).is_ok_and(|there| form_of(&there) == Ok(ModuleForm::Binary))
+        std::fs::read(there).is_ok_and(|there| format_of(&there) == Ok(ModuleFormat::Binary))
     };
     new_files.or_replace(is_module).write(file, wasm)?;
     let object = json!({ "digest": digest, "bytes": wasm.len(), "file": file.to_string_lossy() });

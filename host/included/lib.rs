@@ -120,6 +120,9 @@ pub static LANGUAGE: IncludedModule = IncludedModule {
 /// All modules that come with the program.
 pub static INCLUDED: [&IncludedModule; 6] = [&IMAGE, &AUDIO, &VIDEO, &MUX, &ONNX, &LANGUAGE];
 
+/// The verifier for JavaScript engines (`javascript/dist/verify.wasm`), compressed by gzip.
+pub static VERIFIER_GZIP: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/verify.gz"));
+
 impl IncludedModule {
     pub fn digest(&self) -> Digest {
         (*self.digest).into()

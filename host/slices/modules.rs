@@ -39,8 +39,8 @@ use crate::digest::Digest;
 use crate::job::{Tenant, WorkloadGuest, included, is_reference};
 use crate::sandbox::isolation::WorkerPool;
 use crate::sandbox::{
-    Admitted, CodeTier, Compiler, Confinement, GateLimits, ModuleForm, NativeCode, Program,
-    Sandbox, SandboxError, form_of,
+    Admitted, CodeTier, Compiler, Confinement, GateLimits, ModuleFormat, NativeCode, Program,
+    Sandbox, SandboxError, format_of,
 };
 
 /// Maximum size of the native code in memory, in bytes.
@@ -229,11 +229,11 @@ impl Modules {
     ) -> Result<Admitted, Arc<ModulesError>> {
         let (bytes, tenant) = (bytes.into(), &permit.tenant);
         let digest = Digest::of(&bytes);
-        let form = form_of(&bytes).map_err(|error| Arc::new(error.into()))?;
+        let form = format_of(&bytes).map_err(|error| Arc::new(error.into()))?;
         self.failures.check(&digest)?;
         match form {
             // The digest of the module itself is known only after compilation.
-            ModuleForm::Text | ModuleForm::Component => {
+            ModuleFormat::Text | ModuleFormat::Component => {
                 let prepared = self.compiled(|| self.compiler.prepare(&self.gate, bytes));
                 let prepared =
                     prepared.map_err(|error| self.failures.note(digest, Arc::new(error)))?;
@@ -243,7 +243,7 @@ impl Modules {
                 self.programs.insert(module, program.map_err(Arc::new)?);
                 Ok(prepared.admitted)
             }
-            ModuleForm::Binary => {
+            ModuleFormat::Binary => {
                 let compile = |compiler: &Compiler| {
                     let prepared = self.compiled(|| compiler.prepare(&self.gate, bytes.clone()))?;
                     Ok(prepared.code)

@@ -174,9 +174,9 @@ fn a_file_without_a_workload_in_its_name_needs_the_option() {
     here.run("compute run camera.raw").is(
         2,
         "",
-        "error: the name of `camera.raw` does not begin with a workload; say --workload transcode \
-        or --workload inference or --workload media or --workload sound or --workload film or \
-        --workload video or --workload onnx or --workload language, or give a --module\n",
+        "error: the name of `camera.raw` does not begin with a workload; pass --workload transcode \
+        or --workload inference or --workload image or --workload audio or --workload video or \
+        --workload mux or --workload onnx or --workload language, or give a --module\n",
     );
     here.run("compute run --workload transcode camera.raw").is(
         0,

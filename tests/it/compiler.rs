@@ -18,7 +18,7 @@ use compute_host::job::{Workload, WorkloadGuest};
 use compute_host::modules::{Modules, ModulesError};
 use compute_host::sandbox::{
     Admitted, COMPILE_COMMAND, Compiler, CompilerError, GateLimits, GateReport, LIMITS, Sandbox,
-    SandboxError, binary_form,
+    SandboxError, to_binary,
 };
 
 use crate::support::{NODE, Workplace, root};
@@ -110,7 +110,7 @@ fn text_is_refused_like_its_binary_form() {
         "(module binary \"\\00asm\\0d\\00\\01\\00\")",
     ] {
         let gate = GateLimits::DEFAULT;
-        let expected = GateReport::of(&binary_form(text.as_bytes()).unwrap(), &gate);
+        let expected = GateReport::of(&to_binary(text.as_bytes()).unwrap(), &gate);
         assert!(!expected.refusals.is_empty(), "{text}");
         assert_eq!(compiler.report(&gate, text.as_bytes()).unwrap(), expected, "{text}");
         let refused = compiler.prepare(&gate, text.as_bytes()).err().unwrap();
@@ -123,7 +123,7 @@ fn a_command_in_a_component_in_text_form_is_compiled() {
     let text =
         "(component (core module (memory (export \"memory\") 1) (func (export \"_start\"))))";
     let prepared = Compiler::child(NODE, settings()).prepare(&GateLimits::DEFAULT, text.as_bytes());
-    assert_eq!(prepared.unwrap().admitted.wasm(), &*binary_form(text.as_bytes()).unwrap());
+    assert_eq!(prepared.unwrap().admitted.wasm(), &*to_binary(text.as_bytes()).unwrap());
 }
 
 /// A command lets a child compile on several threads.

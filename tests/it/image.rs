@@ -163,7 +163,7 @@ fn a_file_that_is_no_image_is_named_with_its_fault() {
     assert!(ran.stderr.contains("webpp"), "{ran:?}");
 }
 
-/// `tests/media/forms` has images as phones, scanners, faxes and print shops write them.
+/// `tests/image/forms` has images as phones, scanners, faxes and print shops write them.
 #[test]
 fn images_of_phones_and_scanners_are_converted() {
     let here = Workplace::new();
@@ -221,7 +221,7 @@ fn each_example_gives_the_bytes_in_the_manual() {
     let begin = manual.find(BEGIN).expect("the manual has the table") + "|---|---|---|\n".len();
     let table = manual[begin..].split("\n\n").next().unwrap();
     let here = Workplace::new();
-    let image = root().join("examples/pictures/lake.jpg");
+    let image = root().join("examples/images/lake.jpg");
     let mut actual = String::new();
     for row in table.lines() {
         let to = row.split('`').nth(1).unwrap();

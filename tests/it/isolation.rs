@@ -106,7 +106,7 @@ fn an_output_is_streamed_while_its_guest_runs() {
         let streamed = parts.clone();
         let listener: OutputListener =
             Arc::new(move |part: &[u8]| streamed.lock().unwrap().push(part.to_vec()));
-        let ran = lab.sandbox.run_heard(program, run_of(&slice), Some(listener)).unwrap();
+        let ran = lab.sandbox.run_streaming(program, run_of(&slice), Some(listener)).unwrap();
         assert!(ran.output == content);
         let parts = std::mem::take(&mut *parts.lock().unwrap());
         assert!(parts.len() >= 4 && parts.concat() == content, "{}", parts.len());

@@ -187,7 +187,7 @@ fn files_that_are_no_proof_are_named() {
     is_refused("missing", "No such file or directory (os error 2)");
     is_refused(
         "text",
-        "not a slice proof: it does not begin with `SLCPROOF`, nor with `{` as its JSON form does",
+        "not a slice proof: it does not begin with `SLCPROOF`, nor with `{` as its JSON format does",
     );
     is_refused(
         "later",

@@ -4,10 +4,9 @@
 import { once } from 'node:events';
 import { readdirSync, readFileSync } from 'node:fs';
 import { Worker } from 'node:worker_threads';
-import { gunzipSync } from 'node:zlib';
 
 const sources = new URL('../../javascript/', import.meta.url);
-const code = await WebAssembly.compile(gunzipSync(readFileSync(new URL('dist/verify.wasm.gz', sources))));
+const code = await WebAssembly.compile(readFileSync(new URL('dist/verify.wasm', sources)));
 const worker = new Worker(new URL('worker.js', sources), { resourceLimits: { stackSizeMb: 256 } });
 const folder = process.argv[2];
 for (const file of readdirSync(folder).sort()) {

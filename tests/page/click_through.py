@@ -399,14 +399,14 @@ def read_a_proof(browser, node):
 def convert_pictures(browser, node):
     text = node.directory / "notes<b>.txt"
     text.write_text("no picture")
-    drop_file(browser, PICTURE, text, area="picture-drop")
+    drop_file(browser, PICTURE, text, area="image-drop")
     ended = "1 of 2 converted, 1 failed."
-    browser.until("both", lambda: browser.text("#picture-status") == ended, COMPILING_S)
-    width = "return document.querySelector('#picture-results img').naturalWidth"
+    browser.until("both", lambda: browser.text("#image-status") == ended, COMPILING_S)
+    width = "return document.querySelector('#image-results img').naturalWidth"
     browser.until("the picture to be shown", lambda: browser.js(width) == 800)
-    assert browser.find("#picture-results a[download]").get_attribute("download") == "lake.webp"
-    assert "notes<b>.txt: this is no picture" in browser.text("#picture-results .bad")
-    proof = browser.find("#picture-results a[href*='/runs/']").get_attribute("href")
+    assert browser.find("#image-results a[download]").get_attribute("download") == "lake.webp"
+    assert "notes<b>.txt: this is no picture" in browser.text("#image-results .bad")
+    proof = browser.find("#image-results a[href*='/runs/']").get_attribute("href")
     with urllib.request.urlopen(proof, timeout=PATIENCE_S) as page:
         assert b"Signed claim" in page.read()
     browser.look_over("pictures")
@@ -418,9 +418,9 @@ def convert_pictures(browser, node):
     with wave.open(str(tone), "wb") as file:
         file.setparams((1, 2, 8000, 0, "NONE", ""))
         file.writeframes(bytes(range(200)) * 80)
-    browser.js("document.querySelector('#picture-to').value = 'opus mono'")
-    drop_file(browser, tone, area="picture-drop")
-    length = "return document.querySelector('#picture-results audio')?.duration"
+    browser.js("document.querySelector('#image-to').value = 'opus mono'")
+    drop_file(browser, tone, area="image-drop")
+    length = "return document.querySelector('#image-results audio')?.duration"
     browser.until("the sound to be playable", lambda: 0.9 < (browser.js(length) or 0) < 1.1)
     said("pictures and sounds are converted where they are dropped, and what is none is named")
 
@@ -436,24 +436,24 @@ def is_clicked(element):
 def convert_films(browser, node):
     text = node.directory / "notes<b>.mp4"
     text.write_text("no film")
-    drop_file(browser, FILM, text, area="film-drop")
-    browser.until("the progress", lambda: browser.js("return document.querySelector('#film-results progress') !== null"))
+    drop_file(browser, FILM, text, area="video-drop")
+    browser.until("the progress", lambda: browser.js("return document.querySelector('#video-results progress') !== null"))
     browser.look_over("films-running")
     ended = "1 of 2 converted, 1 failed."
-    browser.until("both", lambda: browser.text("#film-status") == ended, COMPILING_S)
-    assert "notes<b>.mp4: " in browser.text("#film-results .bad")
-    length = "return document.querySelector('#film-results video')?.duration"
+    browser.until("both", lambda: browser.text("#video-status") == ended, COMPILING_S)
+    assert "notes<b>.mp4: " in browser.text("#video-results .bad")
+    length = "return document.querySelector('#video-results video')?.duration"
     browser.until("the film to be playable", lambda: 11.9 < (browser.js(length) or 0) < 12.1)
     # The player asks for a range of the bytes.
-    browser.js("document.querySelector('#film-results video').currentTime = 9")
-    place = "const v = document.querySelector('#film-results video'); return !v.seeking && v.readyState >= 2 && v.currentTime"
+    browser.js("document.querySelector('#video-results video').currentTime = 9")
+    place = "const v = document.querySelector('#video-results video'); return !v.seeking && v.readyState >= 2 && v.currentTime"
     browser.until("the player to be there", lambda: browser.js(place) == 9)
     browser.look_over("films")
     browser.driver.refresh()
     browser.until("the film after a reload", lambda: 11.9 < (browser.js(length) or 0) < 12.1)
     # Chromium scrolls to the old place, perhaps between its own scrolling to the button and the click.
-    browser.until("the button to be clicked", lambda: is_clicked(browser.find("#film-results li:not(.bad) button")))
-    browser.until("it to be deleted", lambda: browser.text("#film-status") == "The film is deleted.")
+    browser.until("the button to be clicked", lambda: is_clicked(browser.find("#video-results li:not(.bad) button")))
+    browser.until("it to be deleted", lambda: browser.text("#video-status") == "The video is deleted.")
     said("a film is converted where it is dropped, and plays from any place, also after a reload")
 
 
@@ -461,12 +461,12 @@ def ask_a_model(browser, node):
     text = node.directory / "page<b>.json"
     text.write_text("[1, 2]")
     browser.find("#model-file").send_keys(str(DIGITS / "digits.onnx"))
-    browser.find("#model-questions").send_keys(f"{DIGITS / 'drawn-2.png'}\n{text}")
-    answered = "1 of 2 answered, 1 failed."
+    browser.find("#model-inputs").send_keys(f"{DIGITS / 'drawn-2.png'}\n{text}")
+    answered = "1 of 2 done, 1 failed."
     browser.until("both", lambda: browser.text("#model-status") == answered, COMPILING_S)
-    assert "two" in browser.text("#model-answers tr"), "the best class is not the first"
-    assert "page<b>.json: the input `picture` takes" in browser.text("#model-answers .bad")
-    proof = browser.find("#model-answers a[href*='/runs/']").get_attribute("href")
+    assert "two" in browser.text("#model-outputs tr"), "the best class is not the first"
+    assert "page<b>.json: the input `picture` takes" in browser.text("#model-outputs .bad")
+    proof = browser.find("#model-outputs a[href*='/runs/']").get_attribute("href")
     with urllib.request.urlopen(proof, timeout=PATIENCE_S) as page:
         assert b"Signed claim" in page.read()
     browser.look_over("models")
@@ -478,7 +478,7 @@ def use_any_file(browser, node):
     offered = lambda: [button.text for button in browser.driver.find_elements(By.CSS_SELECTOR, "#any-offers button")]
     browser.until("the offers", lambda: "Convert to webp 800" in offered())
     assert "Add as a module" not in offered() and "Run the chosen module" in offered(), offered()
-    shown = "return document.querySelectorAll('#picture-results img').length"
+    shown = "return document.querySelectorAll('#image-results img').length"
     before = browser.js(shown)
     browser.find("#any-offers button").click()
     browser.until("the picture", lambda: browser.js(shown) == before + 1)
@@ -512,8 +512,8 @@ def run_files(browser, node):
     browser.until("it to run", lambda: "running" in browser.text(".outcome"))
     browser.find("[data-cancel]").click()
     browser.until("its end", lambda: "cancelled" in browser.text(".outcome"))
-    browser.until("the button", lambda: browser.js("return document.querySelector('[data-again]') !== null"))
-    browser.find("[data-again]").click()
+    browser.until("the button", lambda: browser.js("return document.querySelector('[data-retry]') !== null"))
+    browser.find("[data-retry]").click()
     browser.until("another task", lambda: task not in browser.driver.current_url and "running" in browser.text(".outcome"))
     browser.find("[data-cancel]").click()
     browser.until("its end", lambda: "cancelled" in browser.text(".outcome"))
@@ -579,7 +579,7 @@ def with_a_token(browser, program):
         browser.check_requests(node.url)
     finally:
         node.stop()
-    browser.until("that the node is gone", lambda: "does not answer" in browser.text("#freshness"))
+    browser.until("that the node is gone", lambda: "does not respond" in browser.text("#freshness"))
     browser.shot("gone")
     said("a token sees its own, and who looks hears that the node is gone")
 

@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 use compute_included::{INCLUDED, included_named};
 
 use crate::digest::Digest;
-use crate::sandbox::{Admitted, GateLimits, NotAModule, Refusal, binary_form};
+use crate::sandbox::{Admitted, GateLimits, NotAModule, Refusal, to_binary};
 
 /// The guest that runs on a slice.
 #[derive(Clone)]
@@ -48,7 +48,7 @@ pub static USER_NAMES: [&str; REFERENCE_NAMES.len() + INCLUDED.len()] = {
 impl Workload {
     /// Reads a module in text or binary format, within the node's default limits.
     pub fn from_module(bytes: &[u8]) -> Result<Self, ModuleError> {
-        Ok(Self::Module(Admitted::within(&GateLimits::DEFAULT, &*binary_form(bytes)?)?))
+        Ok(Self::Module(Admitted::within(&GateLimits::DEFAULT, &*to_binary(bytes)?)?))
     }
 
     /// Returns the workload named at the beginning of a file name: `transcode.slice`,

@@ -122,7 +122,7 @@ impl RunnerCore {
             may_use_snapshot: options.reuse == Reuse::Allowed,
         };
         let execution =
-            self.sandbox.run_heard(&program, invocation, listener).map_err(|error| {
+            self.sandbox.run_streaming(&program, invocation, listener).map_err(|error| {
                 match (error, source.path()) {
                     (SandboxError::Input(error), Some(path)) => {
                         SliceError::from_input(path, error).into()

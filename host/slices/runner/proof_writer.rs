@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use super::answer::{CacheSource, RunAnswer, RunError, RunResult, UnsignedResult};
 use super::single_flight::Leader;
 use super::{NewProof, ResultKey, RunStep, RunnerCore};
-use crate::base::turns::Turns;
+use crate::base::round_robin::RoundRobin;
 use crate::job::Tenant;
 use crate::proof::{BATCH_MAX, Claim};
 use crate::storage::StorageError;
@@ -108,7 +108,7 @@ pub struct ProofWriter(Mutex<ProofBatch>);
 
 #[derive(Default)]
 struct ProofBatch {
-    finished: Turns<Tenant, FinishedRun>,
+    finished: RoundRobin<Tenant, FinishedRun>,
     /// Whether a thread is active, which will take these results too.
     has_writer: bool,
 }

@@ -3,11 +3,11 @@
 //! task.
 
 use super::task::{TaskId, WaitingTask};
-use crate::base::turns::Turns;
+use crate::base::round_robin::RoundRobin;
 use crate::job::Tenant;
 
 #[derive(Default)]
-pub struct FairQueue(Turns<Tenant, TaskId>);
+pub struct FairQueue(RoundRobin<Tenant, TaskId>);
 
 impl FairQueue {
     pub fn push(&mut self, WaitingTask { number, tenant, id }: WaitingTask) {

@@ -9,7 +9,7 @@ use crate::digest::{Digest, Hasher};
 use crate::job::RunSettings;
 use crate::limits::Limits;
 use crate::proof::profile;
-use crate::sandbox::{EngineKind, binary_form, meter};
+use crate::sandbox::{EngineKind, meter, to_binary};
 
 /// Modules whose results must be equal on every engine.
 const BATTERY: [(&str, &str); 8] = [
@@ -113,7 +113,7 @@ fn inputs() -> JobInputs {
 }
 
 fn guest(name: &str, wat: &str) -> NamedGuest {
-    let wasm = binary_form(wat.as_bytes()).expect("the battery is valid text");
+    let wasm = to_binary(wat.as_bytes()).expect("the battery is valid text");
     let module = meter::rewrite(&wasm).expect("the battery can be metered").into();
     NamedGuest { name: name.to_owned(), digest: Digest::of(&wasm), module }
 }

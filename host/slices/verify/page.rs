@@ -16,9 +16,7 @@ use crate::digest::Digest;
 use crate::job::included;
 use crate::modules::{ProofParts, StoredModules};
 use crate::proof::Job;
-
-/// The node's own code for engines of JavaScript, compressed.
-pub static CHECKER: &[u8] = include_bytes!("../../../javascript/dist/verify.wasm.gz");
+pub use compute_included::VERIFIER_GZIP as CHECKER;
 
 /// Most bytes of the files in a page. Browsers have a limit on the length of a text, which is
 /// 512 MiB in Chromium.

@@ -52,13 +52,13 @@ fn each_of_several_new_files_is_compared_with_their_proof() {
     let check = |line: &str| here.run(&format!("compute proof check lake.proof --output {line}"));
     for file in ["lake-40.png", "lake-small.png", "lake-20.png --output lake-small.png"] {
         let said = check(file);
-        assert!(said.code == 0 && said.stdout.contains("is the picture that"), "{file}: {said:?}");
+        assert!(said.code == 0 && said.stdout.contains("is the image that"), "{file}: {said:?}");
     }
     let mut forged = fs::read(here.path("lake-small.png")).unwrap();
     *forged.last_mut().unwrap() ^= 1;
     here.file("forged.png", &forged);
     let said = check("forged.png");
-    assert!(said.code == 1 && said.stdout.contains("NOT the picture"), "{said:?}");
+    assert!(said.code == 1 && said.stdout.contains("NOT the image"), "{said:?}");
     // A forged file in the place of the true one.
     here.file("lake-small.png", &forged);
     let said = check("lake-small.png");

@@ -96,7 +96,7 @@ fn the_worst_file_decides_the_exit_code() {
     changed after it was signed\n";
     assert_eq!(run(&["forged.json"]), (1, forged.to_owned(), String::new()));
     let text = "text\\u{1b}[2J: not valid: not a slice proof: it does not begin with `SLCPROOF`, \
-    nor with `{` as its JSON form does\n";
+    nor with `{` as its JSON format does\n";
     assert_eq!(run(&["text\x1b[2J"]), (1, text.to_owned(), String::new()));
     let missing = "error: cannot read proof `missing`: No such file or directory (os error 2)\n";
     assert_eq!(run(&["missing", "forged.json"]), (2, forged.to_owned(), missing.to_owned()));

@@ -163,8 +163,8 @@ fn the_running_node_checks_the_couriers_store() {
         by_node(here.run("compute courier send bundle.bin alice")).output().trim_end().to_owned();
     here.file("bundle.bin", "another bundle");
     by_node(here.run("compute courier send bundle.bin alice")).output();
-    let sound = "2 receipts, 0 received, 0 acknowledgements\nsound\n";
-    by_node(here.run("compute courier fsck")).is(0, sound, "");
+    let intact = "2 receipts, 0 received, 0 acknowledgements\nintact\n";
+    by_node(here.run("compute courier fsck")).is(0, intact, "");
     let name = blake3("a bundle");
     let bundle = here.path(format!("node-data/state/courier/bundles/{}/{name}.bundle", &name[..2]));
     std::fs::write(&bundle, "a bundlf").unwrap();
@@ -182,7 +182,7 @@ fn the_running_node_checks_the_couriers_store() {
     by_node(here.run(&format!("compute courier drop {id}"))).output();
     here.file("bundle.bin", "a bundle");
     assert_eq!(by_node(here.run("compute courier send bundle.bin alice")).output().trim_end(), id);
-    by_node(here.run("compute courier fsck")).is(0, sound, "");
+    by_node(here.run("compute courier fsck")).is(0, intact, "");
 }
 
 /// The list is longer than one response. It is in the order of the digests, from the files and

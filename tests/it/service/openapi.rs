@@ -9,7 +9,7 @@ use crate::support::{TestNode, root};
 fn example(path: &str) -> String {
     path.replace("{module}", "none")
         .replace("{model}", "none")
-        .replace("{film}", &"0".repeat(32))
+        .replace("{video}", &"0".repeat(32))
         .replace("{task}", &"0".repeat(32))
         .replace("{slice_id}", "none")
 }
@@ -49,7 +49,7 @@ fn each_described_request_is_documented() {
         let path = path
             .replace("{module}", "MODULE")
             .replace("{model}", "MODEL")
-            .replace("{film}", "FILM")
+            .replace("{video}", "VIDEO")
             .replace("{task}", "TASK")
             .replace("{slice_id}", "SLICE_ID");
         for method in item.as_object().unwrap().keys().filter(|method| *method != "parameters") {
