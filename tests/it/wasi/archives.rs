@@ -130,7 +130,6 @@ fn a_program_finds_what_tar_extracts() {
         ("bsdtar", "--format=gnutar"),
     ];
     let has_bsdtar = require("bsdtar");
-    let mut rewritten = 0;
     for (seed, (program, form)) in (0..).zip(FORMS.iter().cycle().take(4 * FORMS.len())) {
         if *program == "bsdtar" && !has_bsdtar {
             continue;
@@ -155,10 +154,20 @@ fn a_program_finds_what_tar_extracts() {
                 "seed {seed}, {program} {form}, extracted by {extractor}"
             );
             assert!(matches!(first_misread(&packed), Ok(None)), "{form}");
-            rewritten += usize::from(matches!(first_misread(&archive), Ok(Some(_))));
         }
     }
-    assert!(rewritten > 0, "an archive that the world misreads is among them");
+}
+
+/// The world of a program knows no sparse files, and would unpack their map as their content.
+#[test]
+fn an_archive_that_the_world_misreads_is_repacked() {
+    let here = Workplace::new();
+    here.sparse("tree/holes", 900_000);
+    tar("tar", &here, "--format=posix -cSf tree.tar -C tree", &["."]);
+    let archive = fs::read(here.path("tree.tar")).unwrap();
+    assert!(matches!(first_misread(&archive), Ok(Some(_))));
+    let packed = TarTree::read(&archive).unwrap().pack(1 << 30).unwrap();
+    assert!(in_world(&packed) == on_disk(&here.path("tree")));
 }
 
 /// Proofs name the digest of such an archive.
