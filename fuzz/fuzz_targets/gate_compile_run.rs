@@ -92,7 +92,8 @@ fn shape() -> Config {
         format!(r#"(import "{ABI_MODULE}" "{name}" (func (param{parameters}) (result{results})))"#)
     });
     let wat = format!(
-        r#"(module {} (memory (export "memory") 1) (func (export "run") (result i32) unreachable))"#,
+        r#"(module {} (memory (export "memory") 1)
+            (func (export "run") (result i32) unreachable))"#,
         imports.collect::<String>()
     );
     Config {

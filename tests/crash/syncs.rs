@@ -1,4 +1,4 @@
-//! Syncs of a node, which the test can hold back. The kernel notifies this process before each `fsync`
+//! Syncs of a node, which a test can delay. The kernel notifies this process before each `fsync`
 //! and `fdatasync` of the node (`seccomp_unotify(2)`). All else goes on meanwhile, the start of
 //! threads too: a stopped `strace` would also stop those that start one.
 

@@ -81,7 +81,7 @@ fn io_uring_setup() -> io::Result<()> {
 
 /// Makes a raw system call.
 fn call(number: c_long, [first, second, third]: [c_long; 3]) -> io::Result<()> {
-    // SAFETY: each call either fails, or changes only the privileges of this process, which ends soon.
+    // SAFETY: each call either fails, or changes the privileges of this short-lived process.
     match unsafe { libc::syscall(number, first, second, third, 0, 0) } {
         -1 => Err(io::Error::last_os_error()),
         _ => Ok(()),

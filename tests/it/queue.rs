@@ -275,7 +275,7 @@ async fn a_task_that_cannot_run_ends_with_the_reason() {
     let worker = Worker::start(&queue);
     let codes = [end(&queue, &owner, &first).await, end(&queue, &owner, &other).await];
     let conflicts = codes.iter().filter(
-        |outcome| matches!(outcome, TaskOutcome::Failed { code, .. } if code == "slice_id_conflict"),
+        |end| matches!(end, TaskOutcome::Failed { code, .. } if code == "slice_id_conflict"),
     );
     assert_eq!(conflicts.count(), 1, "{codes:?}");
     assert_eq!(failed(&end(&queue, &owner, &unknown).await), "no_such_module");
