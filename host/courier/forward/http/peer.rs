@@ -7,7 +7,7 @@ use reqwest::{Response, StatusCode};
 use super::super::checked::ReadFault;
 use super::super::{ForwardError, ForwardOutcome, Message, printable};
 use super::response::{self, PROBLEM_BYTES_MAX};
-use super::{between, offline};
+use super::{intermediary, offline};
 use crate::Address;
 use crate::wire::{ACKNOWLEDGEMENT_BYTES_MAX, Delivery};
 
