@@ -20,20 +20,14 @@ from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).resolve().parent.parent
-WASM = "wasm32-unknown-unknown"
-# What is compiled in, and for which target.
+# The Cargo projects that are compiled in, and their targets.
 PROGRAMS = {
     "packaging/compute-node": "x86_64-unknown-linux-gnu",
-    "guest-workloads/rust/film": WASM,
-    "guest-workloads/rust/language": WASM,
-    "guest-workloads/rust/media": WASM,
-    "guest-workloads/rust/onnx": WASM,
-    "guest-workloads/rust/sound": WASM,
-    "guest-workloads/rust/video": WASM,
-    "javascript": WASM,
+    "workloads": "wasm32-wasip1",
+    "javascript": "wasm32-unknown-unknown",
 }
-# Licences of libraries in C, which are in no package of Rust.
-C_LIBRARIES = ROOT / "guest-workloads/rust/video/licenses"
+# Licences of the C libraries, which belong to no crate.
+C_LIBRARIES = ROOT / "workloads/lib/codecs-sys/licenses"
 LICENSE = re.compile(r"(un)?licen[cs]e|copying|copyright|notice|patents", re.IGNORECASE)
 # For packages whose authors have left out the text.
 MIT = """\
@@ -68,7 +62,9 @@ def libraries(program: str, target: str) -> Iterator[dict[str, Any]]:
     metadata = json.loads(printed.stdout)
     packages = {package["id"]: package for package in metadata["packages"]}
     needs = {node["id"]: node["deps"] for node in metadata["resolve"]["nodes"]}
-    waiting, seen = [metadata["resolve"]["root"]], set()
+    # A virtual workspace has no root package.
+    root = metadata["resolve"]["root"]
+    waiting, seen = [root] if root else list(metadata["workspace_members"]), set()
     while waiting:
         package = packages[waiting.pop()]
         is_macro = any("proc-macro" in target["kind"] for target in package["targets"])
@@ -78,7 +74,7 @@ def libraries(program: str, target: str) -> Iterator[dict[str, Any]]:
         if package["source"]:
             yield package
         for need in needs[package["id"]]:
-            # Others are for tests or for the build.
+            # The others are dev-dependencies and build dependencies.
             if any(kind["kind"] is None for kind in need["dep_kinds"]):
                 waiting.append(need["pkg"])
 
@@ -94,9 +90,9 @@ def texts(package: dict[str, Any]) -> Iterator[str]:
     for file in sorted(folder.rglob("*")):
         place = file.relative_to(folder).parts
         if LICENSE.match(file.name) and file.suffix != ".rs" and "tests" not in place and file.is_file():
-            # Code of others in the package has a licence of its own.
+            # Vendored code has its own licence.
             if len(place) > 1 or not is_apache(package) or file.name.upper().startswith("NOTICE"):
-                # Quotes of Windows are no UTF-8.
+                # Some files have Windows-1252 quotes.
                 yield file.read_text(errors="replace").replace("\ufffd", '"').strip()
 
 

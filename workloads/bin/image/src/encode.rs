@@ -1,24 +1,24 @@
-//! Writes a picture in the format of its output.
+//! Encodes an image in the format of its output.
 
 use crate::avif;
-use crate::failure::Failure;
 use crate::request::{Format, Output};
 use crate::webp;
 use image::{DynamicImage, Rgb, RgbImage};
+use image_decode::Resolution;
 use jpeg_encoder::{ChromaSubsamplingMethod, ColorType, Encoder, PixelDensity, PixelDensityUnit};
-use pictures::Resolution;
+use runtime::Failure;
 use std::borrow::Cow;
 
-/// Larger JPEGs have the standard's Huffman tables. Their own would make them some 4 % smaller, but
-/// need all coefficients in memory, which then exceeds the node's default limit.
+/// Larger JPEGs use the standard Huffman tables. Optimized tables would save about 4 %, but need
+/// all coefficients in memory, which would exceed the node's default limit.
 const OPTIMIZED_PIXELS_MAX: u32 = 1 << 24;
 
-/// Fast compression makes drawings and screenshots at least this many times smaller, and
-/// photographs less.
-const DRAWING: usize = 4;
+/// Fast PNG compression shrinks graphics and screenshots by at least this factor, and photos by
+/// less.
+const GRAPHICS_RATIO: usize = 4;
 
-/// The longest side that a format can have, in pixels.
-fn side_max(format: Format) -> u32 {
+/// Returns the maximum width and height of a format, in pixels.
+fn dimension_max(format: Format) -> u32 {
     match format {
         Format::Jpeg | Format::Avif => 65_535,
         Format::Webp => 16_383,
@@ -26,45 +26,43 @@ fn side_max(format: Format) -> u32 {
     }
 }
 
-/// What a new picture says of itself.
-pub struct Description<'a> {
+/// The metadata of an output.
+pub struct Metadata<'a> {
     pub exif: Option<&'a [u8]>,
-    /// EXIF data have it too; without them, only JPEG and PNG can.
+    /// Only JPEG and PNG can store a resolution outside the EXIF data.
     pub resolution: Option<Resolution>,
 }
 
 pub fn encode(
     pixels: Cow<'_, DynamicImage>,
-    description: &Description,
+    metadata: &Metadata,
     output: &Output,
 ) -> Result<Vec<u8>, Failure> {
     let (width, height) = (pixels.width(), pixels.height());
-    let (name, most) = (&output.name, side_max(output.format));
-    if width.max(height) > most {
-        return Err(Failure::Request(format!(
-            "{name} would have {width}x{height} pixels, and a side of that format has at most \
-             {most}; write a smaller size"
+    let (name, max) = (&output.name, dimension_max(output.format));
+    if width.max(height) > max {
+        return Err(Failure::Usage(format!(
+            "{name} would have {width}x{height} pixels, but its format allows at max {max} per \
+             dimension; request a smaller size"
         )));
     }
-    let mut exif = description.exif.map(<[u8]>::to_vec);
+    let mut exif = metadata.exif.map(<[u8]>::to_vec);
     if let Some(exif) = &mut exif {
-        pictures::exif::describe(exif, width, height);
+        image_decode::exif::set_geometry(exif, width, height);
     }
     let exif = exif.as_deref();
-    let pixels = if output.has_8_bits { eight_bits(pixels) } else { pixels };
+    let pixels = if output.is_8_bit { to_8_bit(pixels) } else { pixels };
     let written = match output.format {
-        Format::Jpeg => jpeg(&pixels, exif, description.resolution, output),
-        Format::Png => {
-            png(&pixels, exif, description.resolution).map_err(|error| error.to_string())
-        }
+        Format::Jpeg => jpeg(&pixels, exif, metadata.resolution, output),
+        Format::Png => png(&pixels, exif, metadata.resolution).map_err(|error| error.to_string()),
         Format::Webp => webp::encode(&pixels, exif, output),
         Format::Avif => avif::encode(&pixels, exif, output),
     };
-    written.map_err(|reason| Failure::Picture(format!("{name} cannot be written: {reason}")))
+    written.map_err(|reason| Failure::Input(format!("cannot encode {name}: {reason}")))
 }
 
-/// Reduces channels of 16 bits.
-fn eight_bits(pixels: Cow<'_, DynamicImage>) -> Cow<'_, DynamicImage> {
+/// Reduces 16-bit channels to 8 bits.
+fn to_8_bit(pixels: Cow<'_, DynamicImage>) -> Cow<'_, DynamicImage> {
     Cow::Owned(match &*pixels {
         DynamicImage::ImageLuma16(_) => pixels.to_luma8().into(),
         DynamicImage::ImageLumaA16(_) => pixels.to_luma_alpha8().into(),
@@ -85,25 +83,25 @@ fn jpeg(
     let mut encoder = Encoder::new(&mut file, output.quality.max(1));
     encoder.set_chroma_subsampling_method(ChromaSubsamplingMethod::Average);
     encoder.set_optimized_huffman_tables(pixels.width() * pixels.height() <= OPTIMIZED_PIXELS_MAX);
-    if let Some(Resolution { across, down }) = resolution {
-        let density = (across.round() as u16, down.round() as u16);
+    if let Some(Resolution { x, y }) = resolution {
+        let density = (x.round() as u16, y.round() as u16);
         encoder.set_density(PixelDensity { density, unit: PixelDensityUnit::Inches });
     }
     if let Some(exif) = exif {
         encoder.add_exif_metadata(exif).map_err(|error| error.to_string())?;
     }
     let written = match pixels {
-        DynamicImage::ImageLuma8(grey) => encoder.encode(grey, width, height, ColorType::Luma),
-        DynamicImage::ImageRgb8(colours) => encoder.encode(colours, width, height, ColorType::Rgb),
+        DynamicImage::ImageLuma8(gray) => encoder.encode(gray, width, height, ColorType::Luma),
+        DynamicImage::ImageRgb8(colors) => encoder.encode(colors, width, height, ColorType::Rgb),
         _ => {
-            let colours = flattened(pixels, output.background);
-            encoder.encode(&colours, width, height, ColorType::Rgb)
+            let colors = flattened(pixels, output.background);
+            encoder.encode(&colors, width, height, ColorType::Rgb)
         }
     };
     written.map(|()| file).map_err(|error| error.to_string())
 }
 
-/// Puts a background behind transparent pixels.
+/// Composites the pixels over a background color.
 fn flattened(pixels: &DynamicImage, background: [u8; 3]) -> RgbImage {
     let pixels = pixels.to_rgba8();
     let mut opaque = RgbImage::new(pixels.width(), pixels.height());
@@ -117,7 +115,8 @@ fn flattened(pixels: &DynamicImage, background: [u8; 3]) -> RgbImage {
     opaque
 }
 
-/// A photograph gains a tenth of its size from the slow compression, and a drawing two thirds.
+/// Uses slow compression only for graphics: it saves two thirds of their size, but a tenth of a
+/// photo's.
 fn png(
     pixels: &DynamicImage,
     exif: Option<&[u8]>,
@@ -133,7 +132,7 @@ fn png(
     };
     info.exif_metadata = exif.map(Cow::Borrowed);
     info.pixel_dims = resolution.map(|resolution| {
-        let (xppu, yppu) = resolution.on_metre();
+        let (xppu, yppu) = resolution.pixels_per_meter();
         png::PixelDimensions { xppu, yppu, unit: png::Unit::Meter }
     });
     let mut samples = Cow::Borrowed(pixels.as_bytes());
@@ -141,14 +140,14 @@ fn png(
         info.bit_depth = png::BitDepth::Sixteen;
         samples = wide.as_slice().iter().flat_map(|sample| sample.to_be_bytes()).collect();
     }
-    let fast = png_by(png::Compression::Fast, info.clone(), &samples)?;
-    if fast.len() > samples.len() / DRAWING {
+    let fast = compress_png(png::Compression::Fast, info.clone(), &samples)?;
+    if fast.len() > samples.len() / GRAPHICS_RATIO {
         return Ok(fast);
     }
-    png_by(png::Compression::Balanced, info, &samples)
+    compress_png(png::Compression::Balanced, info, &samples)
 }
 
-fn png_by(
+fn compress_png(
     compression: png::Compression,
     info: png::Info,
     samples: &[u8],

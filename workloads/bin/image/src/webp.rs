@@ -1,11 +1,11 @@
-//! Writes WebP by libwebp, which is C. With the same pixels, `cwebp` writes the same bytes.
+//! Encodes WebP with libwebp. Given the same pixels, `cwebp` writes the same bytes.
 
 use crate::request::Output;
 use image::DynamicImage;
 use libwebp_sys as libwebp;
 use std::ffi::c_int;
 
-/// Flags of a `VP8X` chunk, by the container's specification.
+/// Flags of the `VP8X` chunk.
 const HAS_EXIF: u8 = 0x08;
 const HAS_ALPHA: u8 = 0x10;
 
@@ -23,20 +23,20 @@ pub fn encode(
     let quality = (!lossless).then_some(output.quality);
     let file = if has_alpha {
         compressed(&pixels.to_rgba8(), width, height, quality)
-    } else if let DynamicImage::ImageRgb8(colours) = pixels {
-        compressed(colours, width, height, quality)
+    } else if let DynamicImage::ImageRgb8(colors) = pixels {
+        compressed(colors, width, height, quality)
     } else {
         compressed(&pixels.to_rgb8(), width, height, quality)
     };
-    let file = file.ok_or(pictures::MEMORY_IS_SHORT)?;
+    let file = file.ok_or(image_decode::OUT_OF_MEMORY)?;
     Ok(match exif {
         Some(exif) => with_exif(&file, exif, width, height, has_alpha),
         None => file,
     })
 }
 
-/// Compresses three or four channels, without loss if there is no quality. `None` means that
-/// memory is short: libwebp takes all sizes up to its longest side.
+/// Encodes three or four channels, losslessly if there is no quality. `None` means out of memory,
+/// because the dimensions have been checked.
 fn compressed(pixels: &[u8], width: u32, height: u32, quality: Option<u8>) -> Option<Vec<u8>> {
     let area = width as usize * height as usize;
     let channels = pixels.len() / area;
@@ -60,7 +60,7 @@ fn compressed(pixels: &[u8], width: u32, height: u32, quality: Option<u8>) -> Op
     }
 }
 
-/// Adds EXIF data. A file with metadata begins with a chunk `VP8X`, which has the size again.
+/// Adds EXIF data. A file with metadata starts with a `VP8X` chunk, which repeats the dimensions.
 fn with_exif(file: &[u8], exif: &[u8], width: u32, height: u32, has_alpha: bool) -> Vec<u8> {
     let mut chunks = &file[RIFF_BYTES..];
     if chunks.starts_with(b"VP8X") {
@@ -78,7 +78,7 @@ fn with_exif(file: &[u8], exif: &[u8], width: u32, height: u32, has_alpha: bool)
     file
 }
 
-/// Adds a chunk of RIFF: a name, a length, and the bytes, filled up to an even number.
+/// Appends a RIFF chunk: name, length and data, padded to an even length.
 fn add_chunk(file: &mut Vec<u8>, name: &[u8; 4], bytes: &[u8]) {
     file.extend_from_slice(name);
     file.extend_from_slice(&(bytes.len() as u32).to_le_bytes());

@@ -1,30 +1,30 @@
-//! Reads JPEG, at a half, a quarter or an eighth of its size if the outputs are that small.
+//! Decodes JPEG, at 1/2, 1/4 or 1/8 scale if the outputs are that small.
 //!
-//! That saves most of the work: a block of 64 pixels becomes 16, 4 or 1, and all later steps have
-//! fewer pixels.
+//! DCT scaling saves most of the work: a block of 64 pixels becomes 16, 4 or 1, and all later steps
+//! have fewer pixels.
 
-mod cut_short;
 pub mod segments;
+mod truncated;
 
-use crate::colour;
 use crate::resolution::Resolution;
-use crate::unreadable::Unreadable;
+use crate::{color, error};
 use image::{DynamicImage, GrayImage, ImageBuffer, Luma, RgbImage};
 use jpeg_decoder::{Decoder, Error, ImageInfo, PixelFormat};
 use moxcms::ColorProfile;
+use runtime::Failure;
 use std::io::ErrorKind;
 
 pub const MAGIC: &[u8] = &[0xff, 0xd8, 0xff];
 
-/// The reduced picture has at least this many pixels a side for each one of the output. A reduced
-/// block has no detail of its neighbours, so the last step needs some pixels more than it writes.
-const SPARE: f64 = 1.2;
+/// Minimum ratio of the decoded size to the output size. DCT scaling does not filter across blocks,
+/// so the resize needs some extra pixels.
+const OVERSAMPLING: f64 = 1.2;
 
-/// Narrower pictures are read at full size: little is gained, and an eighth has rounding errors.
-const SIDE_MIN: u16 = 64;
+/// Smaller images are decoded at full size: scaling would gain little, and has rounding errors.
+const DIMENSION_MIN: u16 = 64;
 
-const APPLICATION_0: u8 = 0xe0;
-const TABLES_OF_CODES: u8 = 0xc4;
+const APP0: u8 = 0xe0;
+const HUFFMAN_TABLES: u8 = 0xc4;
 
 pub struct Jpeg<'a> {
     input: &'a [u8],
@@ -39,11 +39,11 @@ struct Samples {
 }
 
 impl<'a> Jpeg<'a> {
-    /// Reads up to the header of the frame. EXIF data and profile stand before it.
-    pub fn open(input: &'a [u8]) -> Result<Self, Unreadable> {
+    /// Reads up to the frame header, which follows the EXIF data and the ICC profile.
+    pub fn open(input: &'a [u8]) -> Result<Self, Failure> {
         let mut decoder = Decoder::new(input);
-        decoder.read_info().map_err(explained)?;
-        let info = decoder.info().ok_or_else(|| damaged("it has no frame"))?;
+        decoder.read_info().map_err(failure)?;
+        let info = decoder.info().ok_or_else(|| corrupt("it has no frame"))?;
         Ok(Self { input, decoder, info })
     }
 
@@ -56,14 +56,14 @@ impl<'a> Jpeg<'a> {
     }
 
     pub fn profile(&self) -> Option<ColorProfile> {
-        colour::profile(self.decoder.icc_profile())
+        color::profile(self.decoder.icc_profile())
     }
 
-    /// Returns the resolution in the segment of JFIF.
+    /// Returns the resolution in the JFIF segment.
     pub fn resolution(&self) -> Option<Resolution> {
-        // It is one of the first. A segment with pixels would have to be searched for its end.
+        // JFIF is among the first segments. Stopping early avoids searching a scan for its end.
         let mut first = segments::segments(self.input).take(3);
-        let first = first.find(|segment| segment.marker == APPLICATION_0);
+        let first = first.find(|segment| segment.marker == APP0);
         let [unit, x1, x2, y1, y2] = *first?.body.strip_prefix(b"JFIF\0")?.get(2..7)? else {
             return None;
         };
@@ -76,27 +76,26 @@ impl<'a> Jpeg<'a> {
         Resolution::new(dots(x1, x2), dots(y1, y2))
     }
 
-    /// Reads the pixels with at least `scale` of each side. Takes the profile if it is for inks,
-    /// because the result has none. A file without its end is read as far as that makes sense, and
-    /// then there is a note.
+    /// Decodes the pixels at no less than `scale`. Consumes the profile of a CMYK image, because
+    /// the result is sRGB. A slightly truncated file is decoded with a note.
     pub fn decode(
         self,
         scale: f64,
         profile: &mut Option<ColorProfile>,
         notes: &mut Vec<String>,
-    ) -> Result<DynamicImage, Unreadable> {
-        let again = |jpeg: &[u8]| read(Decoder::new(jpeg), scale);
-        let with_tables = with_usual_tables(self.input);
+    ) -> Result<DynamicImage, Failure> {
+        let read_scaled = |jpeg: &[u8]| read(Decoder::new(jpeg), scale);
+        let with_tables = with_default_tables(self.input);
         let first = match &with_tables {
-            Some(jpeg) => again(jpeg),
+            Some(jpeg) => read_scaled(jpeg),
             None => read(self.decoder, scale),
         };
         let samples = match first {
             Ok(samples) => samples,
             Err(error) => {
                 let jpeg = with_tables.as_deref().unwrap_or(self.input);
-                let (samples, note) = cut_short::read(jpeg, &self.info, again)
-                    .unwrap_or_else(|| Err(explained(error)))?;
+                let (samples, note) = truncated::read(jpeg, &self.info, read_scaled)
+                    .unwrap_or_else(|| Err(failure(error)))?;
                 notes.push(note);
                 samples
             }
@@ -112,28 +111,29 @@ impl<'a> Jpeg<'a> {
             }
             PixelFormat::RGB24 => RgbImage::from_raw(width, height, bytes).map(DynamicImage::from),
             PixelFormat::CMYK32 => {
-                let colours = colour::from_inks(&bytes, profile.take().as_ref());
-                RgbImage::from_raw(width, height, colours).map(DynamicImage::from)
+                let colors = color::from_cmyk(&bytes, profile.take().as_ref());
+                RgbImage::from_raw(width, height, colors).map(DynamicImage::from)
             }
         };
-        pixels.ok_or_else(|| damaged("it has too few pixels"))
+        pixels.ok_or_else(|| corrupt("it has too few pixels"))
     }
 }
 
-/// Network cameras may leave out the tables of codes, as films of JPEGs do. With the mark of such a
-/// film, the decoder takes the usual ones.
-fn with_usual_tables(jpeg: &[u8]) -> Option<Vec<u8>> {
-    const MARK: &[u8] = b"\xff\xe0\x00\x10AVI1\0\0\0\0\0\0\0\0\0\0";
-    let has_tables = segments::segments(jpeg).any(|segment| segment.marker == TABLES_OF_CODES);
-    (!has_tables).then(|| [&jpeg[..2], MARK, &jpeg[2..]].concat())
+/// IP cameras may omit the Huffman tables, as Motion JPEG does. Given Motion JPEG's `AVI1` segment,
+/// the decoder uses the default tables.
+fn with_default_tables(jpeg: &[u8]) -> Option<Vec<u8>> {
+    const AVI1: &[u8] = b"\xff\xe0\x00\x10AVI1\0\0\0\0\0\0\0\0\0\0";
+    let has_tables = segments::segments(jpeg).any(|segment| segment.marker == HUFFMAN_TABLES);
+    (!has_tables).then(|| [&jpeg[..2], AVI1, &jpeg[2..]].concat())
 }
 
 fn read(mut decoder: Decoder<&[u8]>, scale: f64) -> Result<Samples, Error> {
     decoder.read_info()?;
     if let Some(ImageInfo { width, height, .. }) = decoder.info() {
-        let part = [8, 4, 2].into_iter().find(|part| scale * f64::from(*part) * SPARE <= 1.0);
-        if let Some(part) = part.filter(|_| width.min(height) >= SIDE_MIN) {
-            decoder.scale(width.div_ceil(part), height.div_ceil(part))?;
+        let divisor =
+            [8, 4, 2].into_iter().find(|divisor| scale * f64::from(*divisor) * OVERSAMPLING <= 1.0);
+        if let Some(divisor) = divisor.filter(|_| width.min(height) >= DIMENSION_MIN) {
+            decoder.scale(width.div_ceil(divisor), height.div_ceil(divisor))?;
         }
     }
     let bytes = decoder.decode()?;
@@ -141,19 +141,15 @@ fn read(mut decoder: Decoder<&[u8]>, scale: f64) -> Result<Samples, Error> {
     Ok(Samples { bytes, info })
 }
 
-fn damaged(reason: &str) -> Unreadable {
-    Unreadable(format!("the JPEG picture is damaged: {reason}"))
+fn corrupt(reason: &str) -> Failure {
+    error::corrupt("JPEG", reason)
 }
 
-pub fn explained(error: Error) -> Unreadable {
+pub fn failure(error: Error) -> Failure {
     match error {
-        Error::Io(error) if error.kind() == ErrorKind::UnexpectedEof => {
-            Unreadable("the JPEG picture ends too early; send the whole file".into())
-        }
-        Error::Unsupported(feature) => Unreadable(format!(
-            "the JPEG picture has a form that cannot be read: {feature:?}; save it again as PNG"
-        )),
-        Error::Format(reason) => damaged(&reason),
-        error => damaged(&error.to_string()),
+        Error::Io(error) if error.kind() == ErrorKind::UnexpectedEof => error::truncated("JPEG"),
+        Error::Unsupported(feature) => error::unsupported("JPEG", format!("{feature:?}")),
+        Error::Format(reason) => corrupt(&reason),
+        error => corrupt(&error.to_string()),
     }
 }

@@ -1,7 +1,7 @@
-//! Numbers of the tags that are read, by TIFF 6.0, EXIF 2.32 and DNG 1.6.
+//! Tag numbers of TIFF 6.0, EXIF 2.32 and DNG 1.6.
 
 pub const SUBFILE_TYPE: u16 = 254;
-/// The same by TIFF 5.0.
+/// The equivalent in TIFF 5.0.
 pub const OLD_SUBFILE_TYPE: u16 = 255;
 pub const WIDTH: u16 = 256;
 pub const HEIGHT: u16 = 257;
@@ -20,12 +20,12 @@ pub const PLANAR: u16 = 284;
 pub const GROUP_3_OPTIONS: u16 = 292;
 pub const RESOLUTION_UNIT: u16 = 296;
 pub const PREDICTOR: u16 = 317;
-pub const COLOUR_MAP: u16 = 320;
+pub const COLOR_MAP: u16 = 320;
 pub const TILE_WIDTH: u16 = 322;
 pub const TILE_HEIGHT: u16 = 323;
 pub const TILE_OFFSETS: u16 = 324;
 pub const TILE_BYTES: u16 = 325;
-pub const DIRECTORIES: u16 = 330;
+pub const SUB_IFDS: u16 = 330;
 pub const EXTRA_SAMPLES: u16 = 338;
 pub const SAMPLE_FORMAT: u16 = 339;
 pub const JPEG_TABLES: u16 = 347;
@@ -36,6 +36,6 @@ pub const REFERENCE_BLACK_WHITE: u16 = 532;
 pub const PROFILE: u16 = 34675;
 pub const EXIF: u16 = 34665;
 pub const GPS: u16 = 34853;
-pub const PIXELS_ACROSS: u16 = 40962;
-pub const PIXELS_DOWN: u16 = 40963;
+pub const PIXEL_X_DIMENSION: u16 = 40962;
+pub const PIXEL_Y_DIMENSION: u16 = 40963;
 pub const DNG_VERSION: u16 = 50706;

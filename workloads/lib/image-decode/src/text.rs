@@ -1,23 +1,24 @@
-//! Pictures that are sent as text: a data URL, as `canvas.toDataURL()` makes it, or base64 alone.
+//! Images that are sent as text: a data URL, as from `canvas.toDataURL()`, or plain base64.
 
 use data_encoding::{BASE64_NOPAD, Encoding};
 
-/// Characters of an unknown text that tell whether it is a picture in base64.
+/// Characters that are decoded to detect an image in plain base64.
 const SAMPLE_CHARS: usize = 64;
 
-/// Returns the bytes of a picture that came as text. Other files stay as they are.
-pub fn without_text(input: Vec<u8>) -> Vec<u8> {
+/// Decodes an image that was sent as text. Returns any other input unchanged.
+pub fn decode_text(input: Vec<u8>) -> Vec<u8> {
     decoded(&input).unwrap_or(input)
 }
 
 fn decoded(input: &[u8]) -> Option<Vec<u8>> {
-    // The shell of Windows writes text with two bytes a character.
+    // PowerShell writes UTF-16.
     let narrow: Option<Vec<u8>> =
         input.strip_prefix(b"\xff\xfe").map(|text| text.iter().step_by(2).copied().collect());
     let text = trimmed(narrow.as_deref().unwrap_or(input));
     if text.get(..5).is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"data:")) {
         let comma = text.iter().position(|byte| *byte == b',')?;
-        let (head, body) = (text[..comma].to_ascii_lowercase(), unescaped(&text[comma + 1..]));
+        let (head, body) =
+            (text[..comma].to_ascii_lowercase(), percent_decoded(&text[comma + 1..]));
         return if head.ends_with(b";base64") {
             base64()?.decode(unpadded(&body)).ok()
         } else {
@@ -31,24 +32,24 @@ fn decoded(input: &[u8]) -> Option<Vec<u8>> {
         .take(SAMPLE_CHARS)
         .copied()
         .collect();
-    let begin = base64()?.decode(unpadded(&sample)).ok()?;
-    let is_picture = begin.starts_with(crate::jpeg::MAGIC)
-        || crate::directory::Container::open(&begin).is_some()
-        || crate::heic::is_heic(&begin)
-        || image::guess_format(&begin).is_ok_and(|format| format.reading_enabled());
-    if !is_picture {
+    let start = base64()?.decode(unpadded(&sample)).ok()?;
+    let is_image = start.starts_with(crate::jpeg::MAGIC)
+        || crate::ifd::Container::open(&start).is_some()
+        || crate::heic::is_heic(&start)
+        || image::guess_format(&start).is_ok_and(|format| format.reading_enabled());
+    if !is_image {
         return None;
     }
     base64()?.decode(unpadded(text)).ok()
 }
 
-/// Leaves out a byte-order mark, and space and quotes on both sides.
+/// Removes a byte order mark, and surrounding whitespace and quotes.
 fn trimmed(input: &[u8]) -> &[u8] {
-    let is_frame = |byte: &u8| byte.is_ascii_whitespace() || matches!(byte, b'"' | b'\'');
+    let is_padding = |byte: &u8| byte.is_ascii_whitespace() || matches!(byte, b'"' | b'\'');
     let text = input.strip_prefix("\u{feff}".as_bytes()).unwrap_or(input);
-    let begin = text.iter().position(|byte| !is_frame(byte)).unwrap_or(text.len());
-    let end = text.iter().rposition(|byte| !is_frame(byte)).map_or(begin, |at| at + 1);
-    &text[begin..end]
+    let start = text.iter().position(|byte| !is_padding(byte)).unwrap_or(text.len());
+    let end = text.iter().rposition(|byte| !is_padding(byte)).map_or(start, |at| at + 1);
+    &text[start..end]
 }
 
 fn unpadded(text: &[u8]) -> &[u8] {
@@ -56,7 +57,7 @@ fn unpadded(text: &[u8]) -> &[u8] {
     &text[..end.map_or(0, |at| at + 1)]
 }
 
-/// Both alphabets of RFC 4648, in lines or not.
+/// Accepts both alphabets of RFC 4648, and line breaks.
 fn base64() -> Option<Encoding> {
     let mut specification = BASE64_NOPAD.specification();
     specification.check_trailing_bits = false;
@@ -66,8 +67,8 @@ fn base64() -> Option<Encoding> {
     specification.encoding().ok()
 }
 
-/// Replaces `%2B` by `+`, and so on.
-fn unescaped(text: &[u8]) -> Vec<u8> {
+/// Decodes percent-encoding.
+fn percent_decoded(text: &[u8]) -> Vec<u8> {
     let digit = |at: usize| text.get(at).and_then(|digit| (*digit as char).to_digit(16));
     let mut plain = Vec::with_capacity(text.len());
     let mut at = 0;

@@ -1,51 +1,49 @@
-//! Reads TIFF in the forms that scanners, faxes, print shops, archives and Macs write.
+//! Decodes the TIFF variants of scanners, faxes, print shops, archives and macOS.
 
-mod chroma;
-mod chunks;
+mod sample_format;
 mod fax;
-mod numbers;
+mod ycbcr;
+mod chunks;
 pub mod raw;
 
-use crate::colour;
-use crate::directory::{Container, Directory};
-use crate::levels::Level;
+use crate::color;
+use crate::ifd::{Container, Directory};
 use crate::resolution::Resolution;
-use crate::tags;
-use crate::unreadable::Unreadable;
+use crate::sample::Sample;
+use crate::{error, tags};
 use chunks::{Chunk, Compression};
 use image::DynamicImage;
 use moxcms::ColorProfile;
-use numbers::Numbers;
+use runtime::Failure;
+use sample_format::SampleFormat;
 
-/// The small form of another page, or a mask for it, by the bits of the tag `SUBFILE_TYPE`.
-const SMALL: u64 = 1;
+/// Bits of the tag `SUBFILE_TYPE`: a reduced-resolution version of another page, or a mask.
+const REDUCED: u64 = 1;
 const MASK: u64 = 4;
-const OLD_SMALL: u64 = 2;
+const OLD_REDUCED: u64 = 2;
 
-/// Directories within others that are looked at.
-const INNER_MAX: usize = 100;
+/// Maximum sub-IFDs that are searched.
+const SUB_IFDS_MAX: usize = 100;
 
-/// What the first samples of a pixel mean.
+/// The photometric interpretation: the meaning of a pixel's first samples.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Colours {
-    Grey {
+enum Photometric {
+    Gray {
         white_is_zero: bool,
     },
     Rgb,
     Palette,
-    Inks,
-    /// Brightness and two differences from it.
-    Chroma,
-    /// CIE L*a*b*; the last two have signs, or 128 for zero.
+    Cmyk,
+    YCbCr,
+    /// CIE L*a*b*. a* and b* are signed, or offset by 128.
     Lab {
-        has_signs: bool,
+        is_signed: bool,
     },
 }
 
 #[derive(Clone, Copy)]
 struct Alpha {
     sample: usize,
-    /// Whether the colours are darker by it already.
     is_premultiplied: bool,
 }
 
@@ -57,87 +55,89 @@ pub struct Page<'a> {
     height: usize,
     bits: usize,
     samples: usize,
-    numbers: Numbers,
-    colours: Colours,
+    format: SampleFormat,
+    photometric: Photometric,
     alpha: Option<Alpha>,
     compression: Compression,
     is_planar: bool,
 }
 
-/// Returns the pages. The small form of another page is none, unless there is nothing else.
+/// Returns the pages. Thumbnails and masks count only if there is nothing else.
 pub fn pages(container: &Container) -> Vec<Directory> {
-    let is_whole = |directory: &Directory| {
+    let is_page = |directory: &Directory| {
         let kind = |tag| container.number(*directory, tag).unwrap_or(0);
-        kind(tags::SUBFILE_TYPE) & (SMALL | MASK) == 0 && kind(tags::OLD_SUBFILE_TYPE) != OLD_SMALL
+        kind(tags::SUBFILE_TYPE) & (REDUCED | MASK) == 0
+            && kind(tags::OLD_SUBFILE_TYPE) != OLD_REDUCED
     };
     let chain = container.chain();
-    let whole: Vec<Directory> = chain.iter().copied().filter(is_whole).collect();
-    if !whole.is_empty() {
-        return whole;
+    let pages: Vec<Directory> = chain.iter().copied().filter(is_page).collect();
+    if !pages.is_empty() {
+        return pages;
     }
-    // A small first picture may have the whole one within its directory.
-    let inner = chain.iter().flat_map(|page| container.numbers(*page, tags::DIRECTORIES));
-    let inner = inner.take(INNER_MAX).filter_map(|at| container.directory(at)).filter(is_whole);
-    let inner: Vec<Directory> = inner.collect();
-    if inner.is_empty() { chain } else { inner }
+    // A thumbnail may have the full image as a sub-IFD.
+    let sub_ifds = chain.iter().flat_map(|page| container.numbers(*page, tags::SUB_IFDS));
+    let sub_ifds =
+        sub_ifds.take(SUB_IFDS_MAX).filter_map(|at| container.directory(at)).filter(is_page);
+    let sub_ifds: Vec<Directory> = sub_ifds.collect();
+    if sub_ifds.is_empty() { chain } else { sub_ifds }
 }
 
-pub fn damaged(reason: &str) -> Unreadable {
-    Unreadable(format!("the TIFF picture is damaged: {reason}"))
+pub fn corrupt(reason: &str) -> Failure {
+    error::corrupt("TIFF", reason)
 }
 
-pub fn too_short() -> Unreadable {
-    Unreadable("the TIFF picture ends too early; send the whole file".into())
+pub fn truncated() -> Failure {
+    error::truncated("TIFF")
 }
 
-fn unsupported(form: &str) -> Unreadable {
-    Unreadable(format!("the TIFF picture {form}, which cannot be read; save it again as PNG"))
+fn unsupported(feature: &str) -> Failure {
+    error::unsupported("TIFF", feature)
 }
 
 impl<'a> Page<'a> {
-    pub fn open(container: Container<'a>, directory: Directory) -> Result<Self, Unreadable> {
+    pub fn open(container: Container<'a>, directory: Directory) -> Result<Self, Failure> {
         let number = |tag| container.number(directory, tag);
-        let side = |tag| {
-            let side = number(tag).and_then(|side| u32::try_from(side).ok());
-            side.ok_or_else(|| damaged("it has no size")).map(|side| side as usize)
+        let dimension = |tag| {
+            let pixels = number(tag).and_then(|pixels| u32::try_from(pixels).ok());
+            pixels.ok_or_else(|| corrupt("it has no dimensions")).map(|pixels| pixels as usize)
         };
-        let (width, height) = (side(tags::WIDTH)?, side(tags::HEIGHT)?);
+        let (width, height) = (dimension(tags::WIDTH)?, dimension(tags::HEIGHT)?);
         let bits = container.numbers(directory, tags::BITS);
         if bits.iter().any(|other| *other != bits[0]) {
-            return Err(unsupported("has channels of several depths"));
+            return Err(unsupported("channels of different bit depths"));
         }
         let bits = bits.first().copied().unwrap_or(1) as usize;
         let samples = number(tags::SAMPLES).unwrap_or(1) as usize;
-        let numbers = match (number(tags::SAMPLE_FORMAT).unwrap_or(1), bits) {
-            (1 | 4, 1..=32) => Numbers::Whole,
-            (3, 16 | 32 | 64) => Numbers::Floating,
-            (2, 8 | 16 | 32) => Numbers::Signed,
-            (_, bits) => return Err(unsupported(&format!("has unusual numbers of {bits} bits"))),
+        let format = match (number(tags::SAMPLE_FORMAT).unwrap_or(1), bits) {
+            (1 | 4, 1..=32) => SampleFormat::Unsigned,
+            (3, 16 | 32 | 64) => SampleFormat::Float,
+            (2, 8 | 16 | 32) => SampleFormat::Signed,
+            (_, bits) => return Err(unsupported(&format!("this sample format with {bits} bits"))),
         };
         let compression = Compression::of(&container, directory)?;
-        let photometric = number(tags::PHOTOMETRIC).unwrap_or(match samples {
+        let code = number(tags::PHOTOMETRIC).unwrap_or(match samples {
             3.. => 2,
             _ => u64::from(!compression.is_fax()),
         });
-        let colours = match photometric {
-            0 | 1 => Colours::Grey { white_is_zero: photometric == 0 },
-            2 => Colours::Rgb,
-            3 => Colours::Palette,
-            5 => Colours::Inks,
-            6 => Colours::Chroma,
-            8 | 9 => Colours::Lab { has_signs: photometric == 8 },
-            other => return Err(unsupported(&format!("has colours of the type {other}"))),
+        let photometric = match code {
+            0 | 1 => Photometric::Gray { white_is_zero: code == 0 },
+            2 => Photometric::Rgb,
+            3 => Photometric::Palette,
+            5 => Photometric::Cmyk,
+            6 => Photometric::YCbCr,
+            8 | 9 => Photometric::Lab { is_signed: code == 8 },
+            other => return Err(unsupported(&format!("photometric interpretation {other}"))),
         };
-        if samples < colours.samples() {
-            return Err(damaged("its pixels have too few samples"));
+        if samples < photometric.samples() {
+            return Err(corrupt("its pixels have too few samples"));
         }
         let extra = container.numbers(directory, tags::EXTRA_SAMPLES);
         let alpha = match extra.iter().position(|kind| matches!(kind, 1 | 2)) {
             Some(at) => {
-                Some(Alpha { sample: colours.samples() + at, is_premultiplied: extra[at] == 1 })
+                Some(Alpha { sample: photometric.samples() + at, is_premultiplied: extra[at] == 1 })
             }
-            // Old programs write alpha without a word.
-            None if extra.is_empty() && samples == colours.samples() + 1 => {
+            // Old programs write alpha without declaring it.
+            None if extra.is_empty() && samples == photometric.samples() + 1 => {
                 Some(Alpha { sample: samples - 1, is_premultiplied: false })
             }
             None => None,
@@ -151,8 +151,8 @@ impl<'a> Page<'a> {
             height,
             bits,
             samples,
-            numbers,
-            colours,
+            format,
+            photometric,
             alpha,
             compression,
             is_planar,
@@ -169,11 +169,11 @@ impl<'a> Page<'a> {
 
     pub fn profile(&self) -> Option<ColorProfile> {
         let icc = self.container.value(self.directory, tags::PROFILE)?;
-        colour::profile(Some(icc.to_vec()))
+        color::profile(Some(icc.to_vec()))
     }
 
     pub fn exif(&self) -> Option<Vec<u8>> {
-        crate::exif::of_tiff(&self.container, self.directory)
+        crate::exif::from_tiff(&self.container, self.directory)
     }
 
     pub fn resolution(&self) -> Option<Resolution> {
@@ -183,86 +183,87 @@ impl<'a> Page<'a> {
             Some(_) => return None,
         };
         let dots = |tag| {
-            let dots = self.container.fractions(self.directory, tag);
+            let dots = self.container.rationals(self.directory, tag);
             dots.first().map(|dots| f64::from(*dots) / inches)
         };
         Resolution::new(dots(tags::X_RESOLUTION)?, dots(tags::Y_RESOLUTION)?)
     }
 
-    /// Reads the pixels. Takes the profile if it is for inks, because the result has none.
-    pub fn decode(&self, profile: &mut Option<ColorProfile>) -> Result<DynamicImage, Unreadable> {
-        let is_cut = || self.container.is_cut(self.directory);
-        self.pixels(profile).map_err(|fault| if is_cut() { too_short() } else { fault })
+    /// Decodes the pixels. Consumes the profile of a CMYK image, because the result is sRGB.
+    pub fn decode(&self, profile: &mut Option<ColorProfile>) -> Result<DynamicImage, Failure> {
+        let is_truncated = || self.container.is_truncated(self.directory);
+        self.pixels(profile).map_err(|failure| if is_truncated() { truncated() } else { failure })
     }
 
-    fn pixels(&self, profile: &mut Option<ColorProfile>) -> Result<DynamicImage, Unreadable> {
-        let is_wide = match self.numbers {
-            // Light of a screen has only few of 256 levels for dark parts.
-            Numbers::Floating => profile.is_some(),
+    fn pixels(&self, profile: &mut Option<ColorProfile>) -> Result<DynamicImage, Failure> {
+        let is_wide = match self.format {
+            // Linear light needs more than 8 bits in the shadows.
+            SampleFormat::Float => profile.is_some(),
             _ => self.bits > 8,
         };
-        let has_own_conversion = !matches!(self.colours, Colours::Grey { .. } | Colours::Rgb);
+        let has_own_conversion =
+            !matches!(self.photometric, Photometric::Gray { .. } | Photometric::Rgb);
         if is_wide && !has_own_conversion {
-            return self.image(self.levels::<u16>()?);
+            return self.image(self.read_scaled::<u16>()?);
         }
-        if self.colours == Colours::Palette {
-            return self.image(self.looked_up()?);
+        if self.photometric == Photometric::Palette {
+            return self.image(self.read_palette()?);
         }
-        let levels = self.levels::<u8>()?;
+        let values = self.read_scaled::<u8>()?;
         let channels = self.channels();
-        let colour_samples = self.colours.samples();
-        let colours: Vec<u8> = match self.colours {
-            Colours::Inks => {
+        let color_samples = self.photometric.samples();
+        let colors: Vec<u8> = match self.photometric {
+            Photometric::Cmyk => {
                 let profile = profile.take();
-                match channels == colour_samples {
-                    true => colour::from_inks(&levels, profile.as_ref()),
+                match channels == color_samples {
+                    true => color::from_cmyk(&values, profile.as_ref()),
                     false => {
-                        let inks = levels.chunks_exact(channels).flat_map(|pixel| &pixel[..4]);
-                        let inks: Vec<u8> = inks.copied().collect();
-                        colour::from_inks(&inks, profile.as_ref())
+                        let cmyk = values.chunks_exact(channels).flat_map(|pixel| &pixel[..4]);
+                        let cmyk: Vec<u8> = cmyk.copied().collect();
+                        color::from_cmyk(&cmyk, profile.as_ref())
                     }
                 }
             }
-            Colours::Lab { has_signs } => {
-                let zero = if has_signs { 0 } else { 128 };
-                let signed = |level: u8| f32::from(level.wrapping_sub(zero) as i8);
+            Photometric::Lab { is_signed } => {
+                let zero = if is_signed { 0 } else { 128 };
+                let signed = |value: u8| f32::from(value.wrapping_sub(zero) as i8);
                 *profile = None;
-                let lab = levels.chunks_exact(channels).map(|pixel| {
+                let lab = values.chunks_exact(channels).map(|pixel| {
                     let lightness = f32::from(pixel[0]) / 2.55;
-                    colour::from_lab(lightness, signed(pixel[1]), signed(pixel[2]))
+                    color::from_lab(lightness, signed(pixel[1]), signed(pixel[2]))
                 });
                 lab.flatten().collect()
             }
-            _ => return self.image(levels),
+            _ => return self.image(values),
         };
-        if channels == colour_samples {
-            return self.image(colours);
+        if channels == color_samples {
+            return self.image(colors);
         }
-        let alphas = levels.chunks_exact(channels).map(|pixel| pixel[channels - 1]);
-        let joined = colours.chunks_exact(3).zip(alphas);
+        let alphas = values.chunks_exact(channels).map(|pixel| pixel[channels - 1]);
+        let joined = colors.chunks_exact(3).zip(alphas);
         self.image(
-            joined.flat_map(|(colour, alpha)| [colour[0], colour[1], colour[2], alpha]).collect(),
+            joined.flat_map(|(color, alpha)| [color[0], color[1], color[2], alpha]).collect(),
         )
     }
 
-    /// Channels that are kept: colours, and alpha behind them.
+    /// Returns the number of channels that are kept: the colors, then alpha.
     fn channels(&self) -> usize {
-        self.colours.samples() + usize::from(self.alpha.is_some())
+        self.photometric.samples() + usize::from(self.alpha.is_some())
     }
 
     /// Returns the channel of a sample.
     fn channel(&self, sample: usize) -> Option<usize> {
         match self.alpha {
-            Some(alpha) if alpha.sample == sample => Some(self.colours.samples()),
-            _ => (sample < self.colours.samples()).then_some(sample),
+            Some(alpha) if alpha.sample == sample => Some(self.photometric.samples()),
+            _ => (sample < self.photometric.samples()).then_some(sample),
         }
     }
 
-    /// Reads all samples that are kept, as `convert` makes them of a number and its channel.
+    /// Reads all samples that are kept. `convert` receives a raw value and its channel.
     fn read<T: Copy + Default>(
         &self,
         convert: impl Fn(u32, usize) -> T,
-    ) -> Result<Vec<T>, Unreadable> {
+    ) -> Result<Vec<T>, Failure> {
         let channels = self.channels();
         let mut kept = vec![T::default(); self.width * self.height * channels];
         let mut numbers = vec![];
@@ -271,16 +272,16 @@ impl<'a> Page<'a> {
             let columns = chunk.width.min(self.width - chunk.left);
             let rows = chunk.height.min(self.height - chunk.top);
             for (row, bytes) in bytes.chunks_exact(chunk.row_bytes()).take(rows).enumerate() {
-                chunk.numbers(self, bytes, &mut numbers);
-                let begin = ((chunk.top + row) * self.width + chunk.left) * channels;
-                let line = &mut kept[begin..begin + columns * channels];
+                chunk.unpack_row(self, bytes, &mut numbers);
+                let start = ((chunk.top + row) * self.width + chunk.left) * channels;
+                let line = &mut kept[start..start + columns * channels];
                 for sample in 0..chunk.samples {
                     let Some(channel) = self.channel(chunk.plane + sample) else { continue };
-                    let places = line[channel..].iter_mut().step_by(channels);
-                    for (place, number) in
-                        places.zip(numbers[sample..].iter().step_by(chunk.samples))
+                    let targets = line[channel..].iter_mut().step_by(channels);
+                    for (target, number) in
+                        targets.zip(numbers[sample..].iter().step_by(chunk.samples))
                     {
-                        *place = convert(*number, channel);
+                        *target = convert(*number, channel);
                     }
                 }
             }
@@ -288,60 +289,60 @@ impl<'a> Page<'a> {
         Ok(kept)
     }
 
-    /// Reads levels of 8 or 16 bits, in which white is the highest one.
-    fn levels<T: Level>(&self) -> Result<Vec<T>, Unreadable> {
+    /// Reads samples of 8 or 16 bits, with white as the highest value.
+    fn read_scaled<T: Sample>(&self) -> Result<Vec<T>, Failure> {
         let bits = if self.compression.is_jpeg() { 8 } else { self.bits };
-        let white_is_zero = self.colours == Colours::Grey { white_is_zero: true };
-        let mut levels = match self.numbers {
-            // The commonest form needs no conversion.
-            Numbers::Whole if bits == T::BITS && !white_is_zero => {
-                self.read(|number, _| T::of(number, T::BITS))
+        let white_is_zero = self.photometric == Photometric::Gray { white_is_zero: true };
+        let mut values = match self.format {
+            // The most common case needs no conversion.
+            SampleFormat::Unsigned if bits == T::BITS && !white_is_zero => {
+                self.read(|number, _| T::from_bits(number, T::BITS))
             }
-            numbers => self.read(|number, channel| {
-                let level = numbers.level(number, bits);
-                if white_is_zero && channel == 0 { T::inverted(level) } else { level }
+            format => self.read(|number, channel| {
+                let value = format.convert(number, bits);
+                if white_is_zero && channel == 0 { T::inverted(value) } else { value }
             }),
         }?;
         if self.alpha.is_some_and(|alpha| alpha.is_premultiplied) {
-            for pixel in levels.chunks_exact_mut(self.channels()) {
-                T::divide_by_alpha(pixel);
+            for pixel in values.chunks_exact_mut(self.channels()) {
+                T::unpremultiply(pixel);
             }
         }
-        Ok(levels)
+        Ok(values)
     }
 
-    /// Reads the colours that a palette has for each pixel.
-    fn looked_up(&self) -> Result<Vec<u8>, Unreadable> {
-        let map = self.container.numbers(self.directory, tags::COLOUR_MAP);
-        let colours = map.len() / 3;
-        // Some old programs write colours of 8 bits.
-        let shift = if map.iter().all(|level| *level < 256) { 0 } else { 8 };
+    /// Looks up each pixel in the palette.
+    fn read_palette(&self) -> Result<Vec<u8>, Failure> {
+        let map = self.container.numbers(self.directory, tags::COLOR_MAP);
+        let colors = map.len() / 3;
+        // Some old programs write colors of 8 bits.
+        let shift = if map.iter().all(|value| *value < 256) { 0 } else { 8 };
         let channels = self.channels();
         let numbers = self.read(|number, _| number)?;
         let pixels = numbers.chunks_exact(channels).flat_map(|pixel| {
-            let level = |plane| {
-                let at = plane * colours + pixel[0] as usize;
+            let value = |plane| {
+                let at = plane * colors + pixel[0] as usize;
                 map.get(at)
-                    .filter(|_| (pixel[0] as usize) < colours)
-                    .map_or(0, |level| (level >> shift) as u8)
+                    .filter(|_| (pixel[0] as usize) < colors)
+                    .map_or(0, |value| (value >> shift) as u8)
             };
-            let alpha = pixel.get(1).map(|alpha| self.numbers.level::<u8>(*alpha, self.bits));
-            [0, 1, 2].map(level).into_iter().chain(alpha)
+            let alpha = pixel.get(1).map(|alpha| self.format.convert::<u8>(*alpha, self.bits));
+            [0, 1, 2].map(value).into_iter().chain(alpha)
         });
         Ok(pixels.collect())
     }
 
-    fn image<T: Level>(&self, levels: Vec<T>) -> Result<DynamicImage, Unreadable> {
-        T::image(self.size(), levels).ok_or_else(|| damaged("it has too few pixels"))
+    fn image<T: Sample>(&self, values: Vec<T>) -> Result<DynamicImage, Failure> {
+        T::image(self.size(), values).ok_or_else(|| corrupt("it has too few pixels"))
     }
 }
 
-impl Colours {
+impl Photometric {
     fn samples(self) -> usize {
         match self {
-            Self::Grey { .. } | Self::Palette => 1,
-            Self::Rgb | Self::Chroma | Self::Lab { .. } => 3,
-            Self::Inks => 4,
+            Self::Gray { .. } | Self::Palette => 1,
+            Self::Rgb | Self::YCbCr | Self::Lab { .. } => 3,
+            Self::Cmyk => 4,
         }
     }
 }

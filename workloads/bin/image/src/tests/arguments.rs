@@ -1,9 +1,9 @@
-//! The language of arguments, and what outputs become of it.
+//! Arguments, and the outputs that they describe.
 
-use super::{converted, scene, written};
-use crate::failure::Failure;
+use super::{converted, gradient, written};
 use crate::request::{Crop, Fit, Format, Output, parse};
 use image::ImageFormat;
+use runtime::Failure;
 
 fn parsed(arguments: &[&str]) -> Result<Vec<Output>, Failure> {
     parse(&arguments.iter().map(|argument| argument.to_string()).collect::<Vec<_>>())
@@ -30,10 +30,10 @@ fn an_argument_names_a_format_and_a_size() {
 }
 
 #[test]
-fn words_change_an_output_in_any_order() {
-    let words = "png fit=cover quality=7 300x200 speed=3 lossless=yes enlarge=yes keep=metadata \
+fn options_change_an_output_in_any_order() {
+    let options = "png fit=cover quality=7 300x200 speed=3 lossless=yes enlarge=yes keep=metadata \
                  background=#0a1Bff crop=1,2,30x40 depth=8 page=2";
-    let output = parsed(&[words]).unwrap().remove(0);
+    let output = parsed(&[options]).unwrap().remove(0);
     let expected = Output {
         name: "picture.png".into(),
         format: Format::Png,
@@ -44,54 +44,55 @@ fn words_change_an_output_in_any_order() {
         speed: 3,
         lossless: true,
         enlarge: true,
-        keep_metadata: true,
+        keep_exif: true,
         background: [10, 27, 255],
         crop: Some(Crop { left: 1, top: 2, width: 30, height: 40 }),
-        has_8_bits: true,
+        is_8_bit: true,
         page: Some(2),
     };
     assert_eq!(output, expected);
 }
 
 #[test]
-fn a_wrong_argument_is_refused_with_a_remedy() {
+fn an_invalid_argument_is_rejected_with_a_remedy() {
     for (argument, part) in [
-        ("", "is no format; there are jpg, png, webp, avif"),
-        ("webpp", "`webpp` is no format; there are jpg, png, webp, avif"),
-        ("800 webp", "`800` is no format"),
-        ("photo.gif", "`gif` is no format"),
+        ("", "the formats are jpg, jpeg, png, webp, avif"),
+        ("webpp", "unknown format `webpp`; the formats are jpg"),
+        ("800 webp", "unknown format `800`"),
+        ("photo.gif", "unknown format `gif`"),
         (".webp", "write `webp`"),
         ("a/b.webp", "is a path; write a name without a slash"),
-        ("webp 0", "`0` is no size; a size is 800"),
-        ("webp x", "`x` is no size"),
+        ("webp 0", "`0`; the options are a size (800 for the width"),
+        ("webp x", "unknown option `x`"),
         ("webp 70000", "up to 65535"),
-        ("webp 8e2", "`8e2` is no size"),
-        ("webp +800", "`+800` is unknown"),
-        ("webp large", "`large` is unknown; a size is 800"),
-        ("webp 800 600", "has a size twice"),
-        ("webp quality=5 quality=6", "has quality twice"),
-        ("webp quality=101", "quality cannot be `101`; it is 0 to 100"),
-        ("webp quality=+5", "quality cannot be `+5`"),
+        ("webp 8e2", "unknown option `8e2`"),
+        ("webp +800", "unknown option `+800`"),
+        ("webp large", "unknown option `large`"),
+        ("webp 800 600", "a size is given twice"),
+        ("webp quality=5 quality=6", "quality is given twice"),
+        ("webp quality=101", "invalid option `quality=101`; quality takes 0 to 100"),
+        ("webp quality=+5", "invalid option `quality=+5`"),
         ("webp speed=0", "1 (slow) to 10"),
         ("webp fit=fill", "inside or cover"),
-        ("webp 300 fit=cover", "write both, for example 300x200"),
+        ("webp 300 fit=cover", "needs a width and a height"),
         ("webp enlarge=true", "yes or no"),
-        ("webp keep=exif", "it is metadata"),
+        ("webp keep=exif", "keep takes metadata"),
         ("webp background=#ééé", "#rrggbb"),
         ("webp background=#+12345", "#rrggbb"),
         ("webp crop=1,2,3", "LEFT,TOP,WIDTHxHEIGHT"),
-        ("webp qualty=5", "`qualty` is unknown; the words are fit, quality"),
+        ("webp qualty=5", "unknown option `qualty=5`"),
+        ("webp qualty=5", "fit=, quality="),
         ("jpg lossless=yes", "use png or webp"),
     ] {
         match parsed(&[argument]) {
-            Err(failure @ Failure::Request(_)) => {
+            Err(failure @ Failure::Usage(_)) => {
                 let message = failure.to_string();
                 assert!(message.contains(part), "{argument}: {message}");
             }
             other => panic!("{argument}: {other:?}"),
         }
     }
-    assert!(parsed(&[]).unwrap_err().to_string().contains("for example `webp 800`"));
+    assert!(parsed(&[]).unwrap_err().to_string().contains("such as `webp 800`"));
 }
 
 #[test]
@@ -114,8 +115,8 @@ fn each_output_has_a_name_of_its_own() {
 }
 
 #[test]
-fn an_output_has_the_size_that_is_asked_for() {
-    let picture = written(&scene(120, 80).into(), ImageFormat::Png);
+fn an_output_has_the_requested_size() {
+    let image = written(&gradient(120, 80).into(), ImageFormat::Png);
     for (size, expected) in [
         ("", (120, 80)),
         ("60", (60, 40)),
@@ -124,7 +125,8 @@ fn an_output_has_the_size_that_is_asked_for() {
         ("60x20", (30, 20)),
         ("50x50 fit=cover", (50, 50)),
         ("1", (1, 1)),
-        // A picture stays as small as it is, and covers a larger size with the same proportions.
+        // Without `enlarge`, an image is not upscaled; `fit=cover` still crops it to the aspect
+        // ratio.
         ("600", (120, 80)),
         ("160x160 fit=cover", (80, 80)),
         ("240 enlarge=yes", (240, 160)),
@@ -132,23 +134,24 @@ fn an_output_has_the_size_that_is_asked_for() {
         ("crop=100,60,20x20", (20, 20)),
         ("10 crop=100,60,20x20", (10, 10)),
     ] {
-        let files = converted(&picture, &[&format!("png {size}")]).unwrap();
+        let files = converted(&image, &[&format!("png {size}")]).unwrap();
         let output = image::load_from_memory(&files[0].1).unwrap();
         assert_eq!((output.width(), output.height()), expected, "{size}");
     }
-    let outside = converted(&picture, &["png crop=101,60,20x20"]).unwrap_err();
+    let outside = converted(&image, &["png crop=101,60,20x20"]).unwrap_err();
     assert_eq!(outside.exit_code(), 2);
     assert!(outside.to_string().contains("which has 120x80 pixels"), "{outside}");
 }
 
 #[test]
 fn every_size_covers_and_fits() {
-    let picture = written(&scene(97, 61).into(), ImageFormat::Png);
+    let image = written(&gradient(97, 61).into(), ImageFormat::Png);
     for width in (1..140).step_by(13) {
         for height in (1..90).step_by(7) {
-            for words in ["fit=cover", "fit=cover enlarge=yes", "", "crop=30,11,67x50 fit=cover"] {
-                let argument = format!("png {width}x{height} {words}");
-                assert!(converted(&picture, &[&argument]).is_ok(), "{argument}");
+            for options in ["fit=cover", "fit=cover enlarge=yes", "", "crop=30,11,67x50 fit=cover"]
+            {
+                let argument = format!("png {width}x{height} {options}");
+                assert!(converted(&image, &[&argument]).is_ok(), "{argument}");
             }
         }
     }

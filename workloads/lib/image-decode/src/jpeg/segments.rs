@@ -1,10 +1,10 @@
-//! The parts of a JPEG: segments with a length, and scans with pixels.
+//! The structure of a JPEG: marker segments, and scans with entropy-coded data.
 
 pub const END: [u8; 2] = [0xff, 0xd9];
 
 const START_OF_SCAN: u8 = 0xda;
 
-/// A segment, or a scan with its pixels.
+/// A segment, or a scan with its data.
 pub struct Segment<'a> {
     pub marker: u8,
     /// Offset of the marker.
@@ -21,8 +21,8 @@ impl Segment<'_> {
     }
 }
 
-/// Iterates over a JPEG from its second marker on, up to its end or the first byte that is no part
-/// of it.
+/// Iterates over the segments after the start marker, up to the end marker or the first invalid
+/// byte.
 pub fn segments(jpeg: &[u8]) -> impl Iterator<Item = Segment<'_>> {
     let mut at = 2;
     std::iter::from_fn(move || {
@@ -35,24 +35,24 @@ pub fn segments(jpeg: &[u8]) -> impl Iterator<Item = Segment<'_>> {
             return None;
         }
         let length = jpeg.get(at + 2..at + 4)?;
-        let begin = at;
+        let start = at;
         at += 2 + usize::from(u16::from_be_bytes([length[0], length[1]])).max(2);
-        let body = jpeg.get(begin + 4..at)?;
+        let body = jpeg.get(start + 4..at)?;
         if marker == START_OF_SCAN {
-            at = end_of_pixels(jpeg, at);
+            at = end_of_scan(jpeg, at);
         }
-        Some(Segment { marker, at: begin, body, end: at })
+        Some(Segment { marker, at: start, body, end: at })
     })
 }
 
-/// Returns the offset of the first marker that does not belong to pixels.
-fn end_of_pixels(jpeg: &[u8], begin: usize) -> usize {
+/// Returns the offset of the first marker after the entropy-coded data.
+fn end_of_scan(jpeg: &[u8], start: usize) -> usize {
     let is_end = |pair: &[u8]| pair[0] == 0xff && !matches!(pair[1], 0 | 0xd0..=0xd7 | 0xff);
-    let rest = jpeg.get(begin..).unwrap_or_default();
-    rest.windows(2).position(is_end).map_or(jpeg.len(), |at| begin + at)
+    let rest = jpeg.get(start..).unwrap_or_default();
+    rest.windows(2).position(is_end).map_or(jpeg.len(), |at| start + at)
 }
 
-/// Returns the length of a JPEG that has pixels, with the marker of its end.
+/// Returns the length of a JPEG that has a scan, including its end marker.
 pub fn end(jpeg: &[u8]) -> Option<usize> {
     let end = segments(jpeg).filter(Segment::is_scan).last()?.end;
     Some(if jpeg[end..].starts_with(&END) { end + 2 } else { end })

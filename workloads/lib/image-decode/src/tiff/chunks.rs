@@ -1,12 +1,14 @@
-//! Strips and tiles of a TIFF: their places in the picture, and their bytes without compression.
+//! Strips and tiles of a TIFF: their positions, and their decompression.
 
 use super::fax::{self, Coding};
-use super::numbers::Numbers;
-use super::{Colours, Page, chroma, damaged, too_short, unsupported};
-use crate::directory::{Container, Directory};
-use crate::jpeg::{explained, segments};
-use crate::{PIXELS_MAX, tags, unreadable::Unreadable};
+use super::sample_format::SampleFormat;
+use super::{Page, Photometric, corrupt, truncated, unsupported, ycbcr};
+use crate::error::PIXELS_MAX;
+use crate::ifd::{Container, Directory};
+use crate::jpeg::{self, segments};
+use crate::tags;
 use jpeg_decoder::{ColorTransform, Decoder};
+use runtime::Failure;
 use std::borrow::Cow;
 use std::io::Read;
 use weezl::{BitOrder, decode::Decoder as Lzw};
@@ -17,23 +19,23 @@ pub enum Compression {
     Fax(Coding),
     Lzw,
     Deflate,
-    /// Runs of the same byte.
+    /// Run-length encoding.
     PackBits,
     Jpeg,
-    /// JPEG by TIFF 6.0 of 1992, which programs have understood in several ways.
+    /// Old-style JPEG (TIFF 6.0), which programs interpret in different ways.
     OldJpeg,
 }
 
 impl Compression {
-    pub fn of(container: &Container, directory: Directory) -> Result<Self, Unreadable> {
+    pub fn of(container: &Container, directory: Directory) -> Result<Self, Failure> {
         let name = match container.number(directory, tags::COMPRESSION).unwrap_or(1) {
             1 => return Ok(Self::None),
-            2 => return Ok(Self::Fax(Coding::Runs)),
+            2 => return Ok(Self::Fax(Coding::ModifiedHuffman)),
             3 => {
                 let options = container.number(directory, tags::GROUP_3_OPTIONS).unwrap_or(0);
-                return Ok(Self::Fax(Coding::Marked { has_differences: options & 1 == 1 }));
+                return Ok(Self::Fax(Coding::Group3 { allows_2d: options & 1 == 1 }));
             }
-            4 => return Ok(Self::Fax(Coding::Differences)),
+            4 => return Ok(Self::Fax(Coding::Group4)),
             5 => return Ok(Self::Lzw),
             6 => return Ok(Self::OldJpeg),
             7 => return Ok(Self::Jpeg),
@@ -45,9 +47,9 @@ impl Compression {
             50000 => "Zstandard",
             50001 => "WebP",
             50002 => "JPEG XL",
-            other => return Err(unsupported(&format!("has the compression {other}"))),
+            other => return Err(unsupported(&format!("compression {other}"))),
         };
-        Err(unsupported(&format!("is compressed by {name}")))
+        Err(unsupported(&format!("{name} compression")))
     }
 
     pub fn is_jpeg(self) -> bool {
@@ -63,10 +65,10 @@ impl Compression {
 pub struct Chunk {
     pub left: usize,
     pub top: usize,
-    /// Columns and rows that are stored. Those of a tile may go beyond the picture.
+    /// Columns and rows that are stored. Those of a tile may go beyond the image.
     pub width: usize,
     pub height: usize,
-    /// The first sample, if each has a plane of its own.
+    /// The plane's sample index in a planar image, otherwise 0.
     pub plane: usize,
     /// Samples of each pixel.
     pub samples: usize,
@@ -77,9 +79,9 @@ pub struct Chunk {
 
 impl Chunk {
     /// Returns all chunks of a page.
-    pub fn all(page: &Page) -> Result<Vec<Self>, Unreadable> {
+    pub fn all(page: &Page) -> Result<Vec<Self>, Failure> {
         let numbers = |tag| page.container.numbers(page.directory, tag);
-        let number = |tag| numbers(tag).first().and_then(|side| usize::try_from(*side).ok());
+        let number = |tag| numbers(tag).first().and_then(|value| usize::try_from(*value).ok());
         let is_tiled = number(tags::TILE_OFFSETS).is_some();
         let (width, height, offsets, lengths) = match is_tiled {
             true => (
@@ -96,18 +98,18 @@ impl Chunk {
             ),
         };
         if width == 0 || height == 0 || width.saturating_mul(height) as u64 > PIXELS_MAX {
-            return Err(damaged("its tiles have no size"));
+            return Err(corrupt("its tile size is invalid"));
         }
         let planes = if page.is_planar { page.samples } else { 1 };
-        let (across, down) = (page.width.div_ceil(width), page.height.div_ceil(height));
-        if offsets.len() < across * down * planes {
-            return Err(too_short());
+        let (columns, rows) = (page.width.div_ceil(width), page.height.div_ceil(height));
+        if offsets.len() < columns * rows * planes {
+            return Err(truncated());
         }
         let chunk = |(index, offset): (usize, u64)| {
-            let (plane, place) = (index / (across * down), index % (across * down));
-            let top = place / across * height;
+            let (plane, position) = (index / (columns * rows), index % (columns * rows));
+            let top = position / columns * height;
             Self {
-                left: place % across * width,
+                left: position % columns * width,
                 top,
                 width,
                 height: if is_tiled { height } else { height.min(page.height - top) },
@@ -119,22 +121,23 @@ impl Chunk {
                 length: lengths.get(index).copied().filter(|length| *length > 0),
             }
         };
-        Ok(offsets.into_iter().take(across * down * planes).enumerate().map(chunk).collect())
+        Ok(offsets.into_iter().take(columns * rows * planes).enumerate().map(chunk).collect())
     }
 
     pub fn row_bytes(&self) -> usize {
         (self.width * self.samples * self.bits).div_ceil(8)
     }
 
-    /// Returns the rows without compression.
-    pub fn bytes<'a>(&self, page: &Page<'a>) -> Result<Cow<'a, [u8]>, Unreadable> {
+    /// Returns the decompressed rows.
+    pub fn bytes<'a>(&self, page: &Page<'a>) -> Result<Cow<'a, [u8]>, Failure> {
         let input = page.container.bytes;
-        let begin = usize::try_from(self.offset).ok().filter(|begin| *begin < input.len());
-        let begin = begin.ok_or_else(too_short)?;
-        let subsampling = match page.colours == Colours::Chroma && !page.compression.is_jpeg() {
-            true => Some(chroma::Subsampling::of(page)?),
-            false => None,
-        };
+        let start = usize::try_from(self.offset).ok().filter(|start| *start < input.len());
+        let start = start.ok_or_else(truncated)?;
+        let subsampling =
+            match page.photometric == Photometric::YCbCr && !page.compression.is_jpeg() {
+                true => Some(ycbcr::Subsampling::new(page)?),
+                false => None,
+            };
         let expected = match &subsampling {
             Some(subsampling) => subsampling.bytes(self.width, self.height),
             None => self.row_bytes() * self.height,
@@ -145,14 +148,15 @@ impl Chunk {
         };
         let length = length.and_then(|length| usize::try_from(length).ok()).unwrap_or(usize::MAX);
         let mut stored =
-            Cow::Borrowed(&input[begin..begin.saturating_add(length).min(input.len())]);
+            Cow::Borrowed(&input[start..start.saturating_add(length).min(input.len())]);
         let is_reversed = page.container.number(page.directory, tags::FILL_ORDER) == Some(2);
         if is_reversed && !page.compression.is_jpeg() {
             stored.to_mut().iter_mut().for_each(|byte| *byte = byte.reverse_bits());
         }
         let bytes = match page.compression {
             Compression::None => stored,
-            // A black run has ones. Whether they are black is for the tag with the colours to say.
+            // Black runs decode to ones. The photometric interpretation says whether ones are
+            // black.
             Compression::Fax(coding) => {
                 Cow::Owned(fax::decode(&stored, self.width, self.height, coding))
             }
@@ -160,7 +164,7 @@ impl Chunk {
             Compression::Deflate => {
                 let mut bytes = vec![];
                 let limit = expected as u64;
-                let _ends_early =
+                let _checked_below =
                     flate2::read::ZlibDecoder::new(&*stored).take(limit).read_to_end(&mut bytes);
                 Cow::Owned(bytes)
             }
@@ -168,16 +172,16 @@ impl Chunk {
             Compression::Jpeg | Compression::OldJpeg => Cow::Owned(self.jpeg(page, &stored)?),
         };
         if bytes.len() < expected {
-            return Err(too_short());
+            return Err(truncated());
         }
         Ok(match subsampling {
-            Some(subsampling) => Cow::Owned(subsampling.colours(&bytes, self.width, self.height)),
+            Some(subsampling) => Cow::Owned(subsampling.to_rgb(&bytes, self.width, self.height)),
             None => bytes,
         })
     }
 
-    /// Decodes a strip or tile that is a JPEG, whose tables may stand elsewhere.
-    fn jpeg(&self, page: &Page, stored: &[u8]) -> Result<Vec<u8>, Unreadable> {
+    /// Decodes a JPEG strip or tile, whose tables may be in a separate tag.
+    fn jpeg(&self, page: &Page, stored: &[u8]) -> Result<Vec<u8>, Failure> {
         let whole = match page.compression {
             Compression::OldJpeg => old_jpeg(page, stored)?,
             _ => {
@@ -191,32 +195,32 @@ impl Chunk {
             }
         };
         let mut decoder = Decoder::new(&whole[..]);
-        decoder.set_color_transform(match page.colours {
-            Colours::Chroma => ColorTransform::YCbCr,
-            Colours::Inks => ColorTransform::CMYK,
+        decoder.set_color_transform(match page.photometric {
+            Photometric::YCbCr => ColorTransform::YCbCr,
+            Photometric::Cmyk => ColorTransform::CMYK,
             _ => ColorTransform::RGB,
         });
-        let mut decoded = decoder.decode().map_err(explained)?;
-        if page.colours == Colours::Inks && self.samples == 4 {
-            // The decoder takes them for light, as Adobe stores them in a JPEG.
-            decoded.iter_mut().for_each(|ink| *ink = !*ink);
+        let mut decoded = decoder.decode().map_err(jpeg::failure)?;
+        if page.photometric == Photometric::Cmyk && self.samples == 4 {
+            // The decoder assumes inverted CMYK, as Adobe writes it in JPEG files.
+            decoded.iter_mut().for_each(|value| *value = !*value);
         }
-        let info = decoder.info().ok_or_else(too_short)?;
+        let info = decoder.info().ok_or_else(truncated)?;
         if info.pixel_format.pixel_bytes() != self.samples || usize::from(info.width) < self.width {
-            return Err(damaged("its JPEG has another form than its tags say"));
+            return Err(corrupt("its JPEG data does not match its tags"));
         }
         let rows = decoded.chunks_exact(usize::from(info.width) * self.samples);
         Ok(rows.flat_map(|row| &row[..self.row_bytes()]).copied().collect())
     }
 
-    /// Reads the numbers of a row. Those of floats are the bits of an `f32`.
-    pub fn numbers(&self, page: &Page, row: &[u8], numbers: &mut Vec<u32>) {
+    /// Unpacks the samples of a row, and undoes the predictor. Floats become the bits of an `f32`.
+    pub fn unpack_row(&self, page: &Page, row: &[u8], numbers: &mut Vec<u32>) {
         numbers.clear();
         let predictor = page.container.number(page.directory, tags::PREDICTOR).unwrap_or(1);
-        let is_little = page.container.is_little;
+        let is_little_endian = page.container.is_little_endian;
         let count = self.width * self.samples;
-        if predictor == 3 && page.numbers == Numbers::Floating {
-            numbers.extend(floats_by_byte(row, self.samples, count, self.bits));
+        if predictor == 3 && page.format == SampleFormat::Float {
+            numbers.extend(predicted_floats(row, self.samples, count, self.bits));
             return;
         }
         match self.bits {
@@ -224,13 +228,13 @@ impl Chunk {
             16 | 32 | 64 => {
                 let width = self.bits / 8;
                 let add = |number: u64, byte: &u8| number << 8 | u64::from(*byte);
-                let number = |bytes: &[u8]| match is_little {
+                let number = |bytes: &[u8]| match is_little_endian {
                     true => bytes.iter().rev().fold(0, add),
                     false => bytes.iter().fold(0, add),
                 };
                 let all = row.chunks_exact(width).map(number);
-                match page.numbers {
-                    Numbers::Floating => numbers.extend(all.map(|bits| float(bits, self.bits))),
+                match page.format {
+                    SampleFormat::Float => numbers.extend(all.map(|bits| float(bits, self.bits))),
                     _ => numbers.extend(all.map(|number| number as u32)),
                 }
             }
@@ -264,9 +268,8 @@ fn float(bits: u64, width: usize) -> u32 {
     }
 }
 
-/// Reads floats whose first bytes stand together, then the second ones, each as its difference from
-/// the one before.
-fn floats_by_byte(row: &[u8], samples: usize, count: usize, bits: usize) -> Vec<u32> {
+/// Undoes the floating-point predictor: the bytes are grouped by significance and delta-coded.
+fn predicted_floats(row: &[u8], samples: usize, count: usize, bits: usize) -> Vec<u32> {
     let mut bytes = row.to_vec();
     for at in samples..bytes.len() {
         bytes[at] = bytes[at].wrapping_add(bytes[at - samples]);
@@ -278,7 +281,7 @@ fn floats_by_byte(row: &[u8], samples: usize, count: usize, bits: usize) -> Vec<
 }
 
 fn lzw(stored: &[u8], expected: usize) -> Vec<u8> {
-    // Programs before TIFF 6.0 began with the lowest bit.
+    // Programs before TIFF 6.0 wrote the least significant bit first.
     let mut decoder = match stored {
         [0, second, ..] if second & 1 == 1 => Lzw::new(BitOrder::Lsb, 8),
         _ => Lzw::with_tiff_size_switch(BitOrder::Msb, 8),
@@ -297,22 +300,21 @@ fn lzw(stored: &[u8], expected: usize) -> Vec<u8> {
     bytes
 }
 
-/// A count of up to 127 is followed by as many bytes and one, and a negative one by a byte that
-/// repeats.
+/// A count n from 0 to 127 precedes n + 1 literal bytes, and a negative count a repeated byte.
 fn pack_bits(mut stored: &[u8], expected: usize) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(expected);
     while let ([count, rest @ ..], true) = (stored, bytes.len() < expected) {
         let run = match *count as i8 {
             count @ 0.. => {
-                let (plain, behind) = rest.split_at((count as usize + 1).min(rest.len()));
-                bytes.extend(plain);
-                behind
+                let (literal, after) = rest.split_at((count as usize + 1).min(rest.len()));
+                bytes.extend(literal);
+                after
             }
             i8::MIN => rest,
             count => {
-                let Some((byte, behind)) = rest.split_first() else { break };
+                let Some((byte, after)) = rest.split_first() else { break };
                 bytes.resize(bytes.len() + 1 + usize::from(count.unsigned_abs()), *byte);
-                behind
+                after
             }
         };
         stored = run;
@@ -321,14 +323,14 @@ fn pack_bits(mut stored: &[u8], expected: usize) -> Vec<u8> {
     bytes
 }
 
-/// Returns the whole JPEG that the tags of 1992 point to, or that begins where the strip does.
-fn old_jpeg(page: &Page, stored: &[u8]) -> Result<Vec<u8>, Unreadable> {
+/// Returns the complete JPEG that starts at the strip, or at the old-style JPEG offset.
+fn old_jpeg(page: &Page, stored: &[u8]) -> Result<Vec<u8>, Failure> {
     let number =
         |tag| page.container.number(page.directory, tag).and_then(|at| usize::try_from(at).ok());
     let pointed = number(tags::JPEG_OFFSET).and_then(|at| page.container.bytes.get(at..));
     let whole = [Some(stored), pointed].into_iter().flatten().find_map(|jpeg| {
-        let jpeg = &jpeg[..segments::end(jpeg).filter(|_| jpeg.starts_with(crate::jpeg::MAGIC))?];
+        let jpeg = &jpeg[..segments::end(jpeg).filter(|_| jpeg.starts_with(jpeg::MAGIC))?];
         Some([jpeg, &segments::END].concat())
     });
-    whole.ok_or_else(|| unsupported("has a JPEG by the rules of 1992"))
+    whole.ok_or_else(|| unsupported("this variant of old-style JPEG"))
 }

@@ -1,21 +1,22 @@
-//! Lines of faxes, by ITU-T T.4 (Group 3) and T.6 (Group 4), with the codes of the crate `fax`.
+//! CCITT fax compression, ITU-T T.4 (Group 3) and T.6 (Group 4), with the code tables of the crate
+//! `fax`.
 
 use fax::maps::{Mode, black, mode, white};
 use fax::{BitReader, ByteReader};
 use std::convert::Infallible;
 
-/// Zeros behind the input: the tables of codes look at more bits than a code has.
+/// Appended to the input, because a table lookup reads more bits than a code has.
 const PADDING: [u8; 4] = [0; 4];
 
-/// How the lines of a fax are written.
+/// The coding scheme.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Coding {
-    /// Runs alone, and each line begins with a byte (TIFF's compression 2).
-    Runs,
-    /// Group 3: a mark between the lines. Some lines may name their differences from the last one.
-    Marked { has_differences: bool },
-    /// Group 4: all lines name their differences.
-    Differences,
+    /// One-dimensional coding with byte-aligned lines (TIFF compression 2).
+    ModifiedHuffman,
+    /// Lines are separated by EOL codes, and may use two-dimensional coding.
+    Group3 { allows_2d: bool },
+    /// All lines use two-dimensional coding.
+    Group4,
 }
 
 /// Decodes `height` lines of one bit a pixel, in which black is 1. Missing lines are white, as some
@@ -25,27 +26,27 @@ pub fn decode(input: &[u8], width: usize, height: usize, coding: Coding) -> Vec<
     let Ok(mut reader) = ByteReader::new(bytes);
     let row_bytes = width.div_ceil(8);
     let mut pixels = vec![0; row_bytes * height];
-    let mut last = vec![];
+    let mut previous = vec![];
     for row in pixels.chunks_exact_mut(row_bytes) {
         let line = match coding {
-            Coding::Runs => {
-                let line = runs(&mut reader, width);
+            Coding::ModifiedHuffman => {
+                let line = line_1d(&mut reader, width);
                 let _ = reader.consume(reader.bits_to_byte_boundary());
                 line
             }
-            Coding::Marked { has_differences } => {
-                let is_marked = next_line(&mut reader);
-                // The bit behind the mark says how the line is written.
-                match has_differences && is_marked && take(&mut reader, 1) == Some(0) {
-                    true => differences(&mut reader, &last, width),
-                    false => runs(&mut reader, width),
+            Coding::Group3 { allows_2d } => {
+                let has_eol = skip_eol(&mut reader);
+                // The bit after the EOL code selects the coding of the line.
+                match allows_2d && has_eol && take(&mut reader, 1) == Some(0) {
+                    true => line_2d(&mut reader, &previous, width),
+                    false => line_1d(&mut reader, width),
                 }
             }
-            Coding::Differences => differences(&mut reader, &last, width),
+            Coding::Group4 => line_2d(&mut reader, &previous, width),
         };
         let Some(line) = line else { break };
         paint(row, &line, width);
-        last = line;
+        previous = line;
     }
     pixels
 }
@@ -56,8 +57,8 @@ fn take(reader: &mut impl BitReader, bits: u8) -> Option<u16> {
     Some(value)
 }
 
-/// Skips zeros and the mark between lines, if they are next: no code begins with nine zeros.
-fn next_line(reader: &mut impl BitReader) -> bool {
+/// Skips fill bits and an EOL code, if they are next: no other code starts with nine zeros.
+fn skip_eol(reader: &mut impl BitReader) -> bool {
     if reader.peek(9) != Some(0) {
         return false;
     }
@@ -65,7 +66,7 @@ fn next_line(reader: &mut impl BitReader) -> bool {
     true
 }
 
-/// Reads the length of a run: any number of long codes, and a short one.
+/// Reads a run length: any number of make-up codes, then a terminating code.
 fn run(reader: &mut impl BitReader, is_black: bool) -> Option<usize> {
     let mut length = 0;
     loop {
@@ -77,13 +78,14 @@ fn run(reader: &mut impl BitReader, is_black: bool) -> Option<usize> {
     }
 }
 
-/// Returns where the colour changes in a line that is written as runs, beginning with white.
-fn runs(reader: &mut impl BitReader, width: usize) -> Option<Vec<usize>> {
+/// Decodes a one-dimensional line, which starts with white. Returns the positions of its color
+/// changes.
+fn line_1d(reader: &mut impl BitReader, width: usize) -> Option<Vec<usize>> {
     let mut changes = vec![];
     let mut at = 0;
     while at < width {
         let Some(length) = run(reader, changes.len() % 2 == 1) else {
-            // A damaged line ends here. The next one has its own mark.
+            // A corrupt line ends here. The next EOL code resynchronizes the decoder.
             return (!changes.is_empty()).then_some(changes);
         };
         at = (at + length).min(width);
@@ -92,25 +94,26 @@ fn runs(reader: &mut impl BitReader, width: usize) -> Option<Vec<usize>> {
     Some(changes)
 }
 
-/// Returns where the colour changes in a line that names its differences from the last one.
-fn differences(reader: &mut impl BitReader, last: &[usize], width: usize) -> Option<Vec<usize>> {
+/// Decodes a two-dimensional line, relative to the previous one. Returns the positions of its color
+/// changes.
+fn line_2d(reader: &mut impl BitReader, previous: &[usize], width: usize) -> Option<Vec<usize>> {
     let mut changes: Vec<usize> = vec![];
-    // The position in the line. Before the first pixel, the last line may change at the first one.
-    let (mut at, mut is_begin) = (0, true);
+    // Before the first pixel, a change at position 0 of the previous line counts.
+    let (mut at, mut is_start) = (0, true);
     let mut index = 0;
     while at < width {
         let is_black = changes.len() % 2 == 1;
-        // The next change of the last line to the other colour, and the one behind it.
-        while index > 0 && last[index - 1] > at {
+        // Find the previous line's next change to the opposite color (b1); b2 follows it.
+        while index > 0 && previous[index - 1] > at {
             index -= 1;
         }
-        while last.get(index).is_some_and(|change| *change < at || *change == at && !is_begin) {
+        while previous.get(index).is_some_and(|change| *change < at || *change == at && !is_start) {
             index += 1;
         }
         if index % 2 != usize::from(is_black) {
             index += 1;
         }
-        let change = |index: usize| last.get(index).copied().unwrap_or(width);
+        let change = |index: usize| previous.get(index).copied().unwrap_or(width);
         match mode::decode(reader)? {
             Mode::Pass => at = change(index + 1),
             Mode::Horizontal => {
@@ -125,8 +128,8 @@ fn differences(reader: &mut impl BitReader, last: &[usize], width: usize) -> Opt
             }
             Mode::Extension | Mode::EOF => return None,
         }
-        is_begin = false;
-        index = index.min(last.len());
+        is_start = false;
+        index = index.min(previous.len());
     }
     Some(changes)
 }

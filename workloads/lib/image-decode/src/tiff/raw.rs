@@ -1,12 +1,12 @@
-//! RAW files of cameras. Most are TIFFs whose first picture is a small one, which must not pass for
-//! the photograph.
+//! Detects camera RAW files. Most are TIFFs whose first image is a thumbnail, which must not be
+//! mistaken for the photo.
 
-use super::INNER_MAX;
-use crate::directory::{Container, Directory};
+use super::SUB_IFDS_MAX;
+use crate::ifd::{Container, Directory};
 use crate::tags;
-use crate::unreadable::Unreadable;
+use runtime::Failure;
 
-/// First bytes of RAW files that are no plain TIFF, and their offset.
+/// Offsets and magic bytes of RAW formats that are not plain TIFF.
 const MAGICS: &[(usize, &[u8])] = &[
     (0, b"IIRO"), // Olympus, OM System
     (0, b"IIRS"),
@@ -22,33 +22,32 @@ const MAGICS: &[(usize, &[u8])] = &[
     (8, b"MMMMRaw"),
 ];
 
-/// Colours of a sensor: a mosaic of filters, or one value of each colour before development.
+/// The photometric interpretations of sensor data: color filter array, and linear raw.
 const SENSOR: [u64; 2] = [32803, 34892];
 
-/// Refuses a RAW file.
-pub fn check(input: &[u8]) -> Result<(), Unreadable> {
+/// Rejects a RAW file.
+pub fn check(input: &[u8]) -> Result<(), Failure> {
     let starts =
         |(at, magic): &(usize, &[u8])| input.get(*at..).is_some_and(|rest| rest.starts_with(magic));
     let container = Container::open(input);
     if !MAGICS.iter().any(starts) && !container.is_some_and(|container| has_sensor(&container)) {
         return Ok(());
     }
-    Err(Unreadable(
-        "this is a RAW file of a camera, which holds no finished picture; develop it first, and \
-         save it as JPEG or TIFF"
-            .into(),
+    Err(Failure::input(
+        "this is a camera RAW file, which is not supported; develop it and export it as JPEG or TIFF",
     ))
 }
 
-/// Tells whether a TIFF has the data of a sensor in any of its directories.
+/// Returns whether any directory of a TIFF has sensor data.
 fn has_sensor(container: &Container) -> bool {
     let is_raw = |directory: &Directory| {
-        let colours = container.number(*directory, tags::PHOTOMETRIC).unwrap_or(0);
-        SENSOR.contains(&colours) || container.find(*directory, tags::DNG_VERSION).is_some()
+        let photometric = container.number(*directory, tags::PHOTOMETRIC).unwrap_or(0);
+        SENSOR.contains(&photometric) || container.find(*directory, tags::DNG_VERSION).is_some()
     };
-    container.chain().iter().take(INNER_MAX).any(|directory| {
-        let inner = container.numbers(*directory, tags::DIRECTORIES);
-        let inner = inner.into_iter().take(INNER_MAX).filter_map(|at| container.directory(at));
-        is_raw(directory) || inner.into_iter().any(|inner| is_raw(&inner))
+    container.chain().iter().take(SUB_IFDS_MAX).any(|directory| {
+        let sub_ifds = container.numbers(*directory, tags::SUB_IFDS);
+        let sub_ifds =
+            sub_ifds.into_iter().take(SUB_IFDS_MAX).filter_map(|at| container.directory(at));
+        is_raw(directory) || sub_ifds.into_iter().any(|sub_ifds| is_raw(&sub_ifds))
     })
 }

@@ -1,0 +1,154 @@
+// A shim over libvpx, with an ABI that does not depend on the library's version. A function that
+// can fail returns an error message, or NULL.
+
+#include <stdint.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <vpx/vp8cx.h>
+#include <vpx/vp8dx.h>
+#include <vpx/vpx_decoder.h>
+#include <vpx/vpx_encoder.h>
+
+// Lower speeds use the good-quality deadline and lookahead.
+#define REALTIME_SPEED_MIN 5
+
+struct video_settings {
+  uint32_t width, height;
+  uint32_t ticks_per_second;
+  uint32_t quantizer;
+  int32_t speed;
+  uint32_t color_space;
+  uint32_t is_full_range;
+};
+
+struct video_packet {
+  const uint8_t *data;
+  size_t length;
+  int64_t time;
+  uint32_t is_key;
+};
+
+struct video_image {
+  const uint8_t *planes[3];
+  uint32_t strides[3];
+  uint32_t width, height;
+  // Chroma subsampling, as a shift of the luma dimensions.
+  uint32_t chroma_shift_x, chroma_shift_y;
+  uint32_t bits;
+};
+
+struct video_encoder {
+  vpx_codec_ctx_t codec;
+  struct video_settings settings;
+  vpx_codec_iter_t packets;
+};
+
+static const char *message(vpx_codec_ctx_t *codec, vpx_codec_err_t error) {
+  if (error == VPX_CODEC_OK) return NULL;
+  const char *detail = vpx_codec_error_detail(codec);
+  return detail ? detail : vpx_codec_err_to_string(error);
+}
+
+const char *video_open_encoder(const struct video_settings *settings,
+                               struct video_encoder **opened) {
+  struct video_encoder *encoder = calloc(1, sizeof *encoder);
+  if (!encoder) return "out of memory";
+  *opened = encoder;
+  encoder->settings = *settings;
+  vpx_codec_iface_t *vp9 = vpx_codec_vp9_cx();
+  vpx_codec_enc_cfg_t config;
+  vpx_codec_err_t error = vpx_codec_enc_config_default(vp9, &config, 0);
+  if (error) return vpx_codec_err_to_string(error);
+  config.g_w = settings->width;
+  config.g_h = settings->height;
+  config.g_timebase.num = 1;
+  config.g_timebase.den = (int)settings->ticks_per_second;
+  config.g_threads = 1;
+  config.rc_end_usage = VPX_Q;
+  if (settings->speed >= REALTIME_SPEED_MIN) config.g_lag_in_frames = 0;
+  error = vpx_codec_enc_init(&encoder->codec, vp9, &config, 0);
+  if (!error) error = vpx_codec_control(&encoder->codec, VP8E_SET_CPUUSED, settings->speed);
+  if (!error) error = vpx_codec_control(&encoder->codec, VP8E_SET_CQ_LEVEL, settings->quantizer);
+  if (!error) {
+    error = vpx_codec_control(&encoder->codec, VP9E_SET_COLOR_SPACE, (int)settings->color_space);
+  }
+  if (!error) {
+    error = vpx_codec_control(&encoder->codec, VP9E_SET_COLOR_RANGE, (int)settings->is_full_range);
+  }
+  return message(&encoder->codec, error);
+}
+
+// Without planes, flushes the encoder.
+const char *video_encode(struct video_encoder *encoder, const uint8_t *const *planes, int64_t time,
+                         uint32_t ticks) {
+  const struct video_settings *settings = &encoder->settings;
+  vpx_image_t image;
+  if (planes) {
+    // The call sets all fields; the planes themselves need not be contiguous.
+    vpx_img_wrap(&image, VPX_IMG_FMT_I420, settings->width, settings->height, 1,
+                 (unsigned char *)planes[0]);
+    for (int plane = 0; plane < 3; plane++) {
+      image.planes[plane] = (unsigned char *)planes[plane];
+      image.stride[plane] = (int)(plane ? (settings->width + 1) / 2 : settings->width);
+    }
+  }
+  const unsigned long deadline =
+      settings->speed >= REALTIME_SPEED_MIN ? VPX_DL_REALTIME : VPX_DL_GOOD_QUALITY;
+  encoder->packets = NULL;
+  return message(&encoder->codec, vpx_codec_encode(&encoder->codec, planes ? &image : NULL, time,
+                                                   ticks, 0, deadline));
+}
+
+// Returns 0 if the encoder needs more frames. The data is valid until the next frame is encoded.
+int video_next_packet(struct video_encoder *encoder, struct video_packet *packet) {
+  const vpx_codec_cx_pkt_t *found;
+  while ((found = vpx_codec_get_cx_data(&encoder->codec, &encoder->packets))) {
+    if (found->kind != VPX_CODEC_CX_FRAME_PKT) continue;
+    packet->data = found->data.frame.buf;
+    packet->length = found->data.frame.sz;
+    packet->time = found->data.frame.pts;
+    packet->is_key = (found->data.frame.flags & VPX_FRAME_IS_KEY) != 0;
+    return 1;
+  }
+  return 0;
+}
+
+void video_close_encoder(struct video_encoder *encoder) {
+  if (encoder) vpx_codec_destroy(&encoder->codec);
+  free(encoder);
+}
+
+const char *video_open_decoder(int is_vp9, vpx_codec_ctx_t **opened) {
+  vpx_codec_ctx_t *codec = *opened = calloc(1, sizeof *codec);
+  if (!codec) return "out of memory";
+  const vpx_codec_dec_cfg_t config = {.threads = 1};
+  return message(codec, vpx_codec_dec_init(codec, is_vp9 ? vpx_codec_vp9_dx() : vpx_codec_vp8_dx(),
+                                           &config, 0));
+}
+
+// Sets the image's width to 0 if the frame is not shown.
+const char *video_decode(vpx_codec_ctx_t *codec, const uint8_t *frame, uint32_t length,
+                         struct video_image *image) {
+  memset(image, 0, sizeof *image);
+  const char *failure = message(codec, vpx_codec_decode(codec, frame, length, NULL, 0));
+  if (failure) return failure;
+  vpx_codec_iter_t images = NULL;
+  const vpx_image_t *found = vpx_codec_get_frame(codec, &images);
+  if (!found) return NULL;
+  for (int plane = 0; plane < 3; plane++) {
+    image->planes[plane] = found->planes[plane];
+    image->strides[plane] = (uint32_t)found->stride[plane];
+  }
+  image->width = found->d_w;
+  image->height = found->d_h;
+  image->chroma_shift_x = found->x_chroma_shift;
+  image->chroma_shift_y = found->y_chroma_shift;
+  image->bits = found->bit_depth;
+  return NULL;
+}
+
+void video_close_decoder(vpx_codec_ctx_t *codec) {
+  if (codec) vpx_codec_destroy(codec);
+  free(codec);
+}

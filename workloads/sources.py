@@ -1,0 +1,122 @@
+"""Finds the inputs that determine a workload's module, without running cargo."""
+
+import hashlib
+import json
+import tomllib
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import Any
+
+from toolchains import blake3
+
+Table = dict[str, Any]
+
+CODECS = "lib/codecs-sys"
+# Names of files and directories in a package that are not compiled into a module.
+NOT_COMPILED = {"tests", "tests.rs", "testdata", "README.md", "licenses", "target"}
+
+
+def read_toml(path: Path) -> Table:
+    return tomllib.loads(path.read_text())
+
+
+def digest(settings: object, files: Iterable[Path], root: Path) -> str:
+    """Returns one digest of settings, and of the names and contents of files below `root`."""
+    # BLAKE3 in Python is too slow for all the sources.
+    hashes = {str(file.relative_to(root)): hashlib.sha256(file.read_bytes()).hexdigest() for file in files}
+    return blake3(json.dumps([settings, hashes], sort_keys=True).encode())
+
+
+def source_files(directory: Path) -> Iterator[Path]:
+    """Yields the files below a directory, except for tests, documents, manifests and nested packages."""
+    for path in directory.iterdir():
+        if path.name in NOT_COMPILED or path.name == "Cargo.toml" or path.name.startswith("."):
+            continue
+        if path.is_file():
+            yield path
+        elif not (path / "Cargo.toml").exists():
+            yield from source_files(path)
+
+
+def library_files(script: Path) -> list[Path]:
+    """Returns the script that builds a C library, and the sources in the directory of the same name."""
+    return [script, *source_files(script.with_suffix(""))]
+
+
+class Workspace:
+    """The Cargo workspace, and the manifest of its modules."""
+
+    def __init__(self, root: Path) -> None:
+        self.root = root
+        self.cargo = read_toml(root / "Cargo.toml")
+        self.lock: list[Table] = read_toml(root / "Cargo.lock")["package"]
+        directories = (path for pattern in self.cargo["workspace"]["members"] for path in root.glob(pattern))
+        self.members = {read_toml(path / "Cargo.toml")["package"]["name"]: path for path in directories}
+        manifest = read_toml(root / "dist/manifest.toml")
+        self.toolchain: Table = manifest["toolchain"]
+        self.guests: dict[str, Table] = {guest["file"].removesuffix(".wasm"): guest for guest in manifest["guest"]}
+
+    def sources_digest(self, name: str) -> str:
+        """Returns the digest of all that determines a module: sources, dependencies, profile, toolchain and flags."""
+        guest = self.guests[name]
+        packages = self.reached(guest["package"])
+        members = [package["name"] for package in packages if "source" not in package]
+        settings = {
+            "toolchain": self.toolchain,
+            "guest": {key: value for key, value in guest.items() if key not in ("bytes", "blake3", "sources_blake3")},
+            "profiles": list(self.profiles(guest["profile"], {package["name"] for package in packages})),
+            "crates": sorted(package["checksum"] for package in packages if "source" in package),
+            "members": {member: self.manifest(member) for member in members},
+        }
+        files = {file for member in members for file in source_files(self.members[member])}
+        linked = {library.split()[0] for library in guest.get("libraries", [])}
+        for script in (self.root / CODECS).glob("*.sh"):
+            if script.stem not in linked and script.with_suffix("").is_dir():
+                files -= set(library_files(script))
+        return digest(settings, files, self.root)
+
+    def manifest(self, member: str) -> Table:
+        """Returns the parts of a member's manifest that affect its build, with the values that it inherits."""
+        manifest = read_toml(self.members[member] / "Cargo.toml")
+        for table in (manifest, *manifest.get("target", {}).values()):
+            table.pop("dev-dependencies", None)
+        manifest.pop("lints", None)
+        manifest["package"].pop("description", None)
+        shared = self.cargo["workspace"]
+        used = dependencies(manifest) & shared["dependencies"].keys()
+        return manifest | {"inherited": [shared["package"], {name: shared["dependencies"][name] for name in used}]}
+
+    def reached(self, member: str) -> list[Table]:
+        """Returns the entries of the lock file that a member depends on, and its own."""
+        found: list[Table] = []
+        waiting = [member]
+        while waiting:
+            # The lock file adds a version to a name only if it has several.
+            name, *version = waiting.pop().split()[:2]
+            package = next(it for it in self.lock if it["name"] == name and version in ([], [it["version"]]))
+            if package not in found:
+                found.append(package)
+                needs = package.get("dependencies", [])
+                if "source" not in package:  # a member's entry also lists its dev-dependencies
+                    wanted = dependencies(self.manifest(name))
+                    needs = [need for need in needs if need.split()[0] in wanted]
+                waiting += needs
+        return found
+
+    def profiles(self, name: str, packages: set[str]) -> Iterator[Table]:
+        """Yields a profile and those that it inherits, with only the overrides that apply to the packages."""
+        profile = self.cargo["profile"][name]
+        overrides = {key: value for key, value in profile.get("package", {}).items() if key in {"*", *packages}}
+        yield profile | {"package": overrides}
+        if "inherits" in profile:
+            yield from self.profiles(profile["inherits"], packages)
+
+
+def dependencies(manifest: Table) -> set[str]:
+    """Returns the names of a package's normal and build dependencies, for all targets."""
+    return {
+        value.get("package", name) if isinstance(value, dict) else name
+        for table in (manifest, *manifest.get("target", {}).values())
+        for kind in ("dependencies", "build-dependencies")
+        for name, value in table.get(kind, {}).items()
+    }
