@@ -1,99 +1,58 @@
-//! The samples of one output: decoded, cut, mixed, resampled and levelled, block by block.
+//! The pipeline of one output: decode, trim, downmix, resample and apply a gain, block by block.
 
-use crate::adts;
-use crate::decode::Depth;
-use crate::failure::Failure;
-use crate::fit::Fit;
-use crate::loudness::Level;
-use crate::mix;
-use crate::names::Names;
-use crate::opus;
-use crate::recording::Recording;
+use crate::gain::{Gain, Limiter};
 use crate::request::{Format, Output};
-use crate::sequence::Sequence;
+use audio_decode::block::{Block, frames, trim};
+use audio_decode::channels::DEFAULT_LAYOUTS;
+use audio_decode::{Converter, Decoder, Input, OPUS_RATE, Spec};
+use runtime::Failure;
 use std::ops::Range;
 
-/// Samples of a moment, one list for each channel. Full scale is -1 to 1. 64-bit floats hold
-/// 32-bit integers and floats exactly.
-pub type Block = Vec<Vec<f64>>;
-
-/// Returns the number of samples in each channel.
-pub fn frames(block: &Block) -> usize {
-    block.first().map_or(0, Vec::len)
-}
-
-/// Returns what a block at `position` has of a part of the sound, and moves the position on.
-pub fn cut(mut block: Block, position: &mut u64, part: &Range<u64>) -> Option<Block> {
-    let length = frames(&block) as u64;
-    let within = |limit: u64| limit.saturating_sub(*position).min(length) as usize;
-    let (first, end) = (within(part.start), within(part.end));
-    *position += length;
-    if first >= end {
-        return None;
-    }
-    for channel in &mut block {
-        channel.truncate(end);
-        channel.drain(..first);
-    }
-    Some(block)
-}
+/// AAC sample rates that every player supports. Other rates are resampled to the first.
+const AAC_RATES: [u32; 2] = [48_000, 44_100];
 
 pub struct Samples<'a> {
-    sequence: Sequence<'a>,
-    /// Position in the sound, and the part that is converted, in samples of its rate.
+    pub decoder: Decoder<'a>,
+    /// The decoder's position and the range that is kept, in input frames.
     position: u64,
-    part: Range<u64>,
-    fit: Fit,
-    level: Option<Level>,
+    range: Range<u64>,
+    converter: Converter,
+    gain: Option<Gain>,
     has_ended: bool,
-    /// Samples a second of the output.
-    pub rate: u32,
-    /// Speakers of the output, as in [`crate::decode::Source::speakers`].
-    pub speakers: u32,
-    /// Depth of the sound. Nothing that happens to samples needs more bits.
-    pub depth: Depth,
-    pub names: Names,
+    /// Sample rate and channel layout of the output.
+    pub spec: Spec,
 }
 
 impl<'a> Samples<'a> {
-    /// Reads the header, and prepares the steps that the output needs.
-    pub fn open(
-        recording: &'a Recording,
-        output: &Output,
-        level: Option<Level>,
-    ) -> Result<Self, Failure> {
-        let sequence = Sequence::open(recording)?;
-        let in_samples = |seconds: f64| (seconds * f64::from(sequence.rate)).round() as u64;
-        let start = in_samples(output.start);
-        let part = start..output.length.map_or(u64::MAX, |length| start + in_samples(length));
-        let speakers = mix::wanted(sequence.speakers, output);
-        let rate = match output.format {
-            Format::Opus => opus::RATE,
-            Format::Aac if adts::RATES.contains(&sequence.rate) => sequence.rate,
-            Format::Aac => adts::RATES[0],
-            Format::Wav | Format::Flac => output.rate.unwrap_or(sequence.rate),
-        };
-        let fit = Fit::new((sequence.rate, sequence.speakers), (rate, speakers))?;
-        let depth = sequence.depth;
-        let mut names = recording.names.clone();
-        names.append(sequence.names());
-        let (position, has_ended) = (0, false);
-        Ok(Self { sequence, position, part, fit, level, has_ended, rate, speakers, depth, names })
+    pub fn open(input: &'a Input, output: &Output, gain: Option<Gain>) -> Result<Self, Failure> {
+        let decoder = Decoder::open(input)?;
+        let to_frames = |seconds: f64| (seconds * f64::from(decoder.spec.rate)).round() as u64;
+        let start = to_frames(output.start);
+        let end = output.length.map(|length| start + to_frames(length));
+        // A `to` just after `start` may round to the same frame.
+        let end = end.or(output.to.map(|to| to_frames(to).max(start + 1)));
+        let range = start..end.unwrap_or(u64::MAX);
+        let spec = output_spec(decoder.spec, output);
+        let converter = Converter::new(decoder.spec, spec)?;
+        Ok(Self { decoder, position: 0, range, converter, gain, has_ended: false, spec })
     }
 
-    pub fn channels(&self) -> usize {
-        self.speakers.count_ones() as usize
+    /// Adds a limiter if the downmix can clip. Loudness normalization limits its own peaks.
+    pub fn without_clipping(mut self) -> Self {
+        if self.gain.is_none() && self.converter.can_clip() {
+            self.gain = Some(Gain { factor: 1.0, limiter: Some(Limiter::new(self.spec.rate)) });
+        }
+        self
     }
 
-    /// Returns the next samples, or `None` at the end.
+    /// Returns the next block, or `None` at the end.
     pub fn next(&mut self) -> Result<Option<Block>, Failure> {
         while !self.has_ended {
-            let block = self.next_of_part()?;
+            let block = self.next_trimmed()?;
             self.has_ended = block.is_none();
-            let silence = || vec![vec![]; self.sequence.speakers.count_ones() as usize];
-            let mut block = self.fit.apply(block.unwrap_or_else(silence), self.has_ended)?;
-            if let Some(level) = &mut self.level {
-                block = level.apply(block, self.has_ended);
+            let mut block = self.converter.apply(block)?;
+            if let Some(gain) = &mut self.gain {
+                block = gain.apply(block, self.has_ended);
             }
             if frames(&block) > 0 {
                 return Ok(Some(block));
@@ -102,32 +61,41 @@ impl<'a> Samples<'a> {
         Ok(None)
     }
 
-    /// Decodes the next samples that are in the converted part.
-    fn next_of_part(&mut self) -> Result<Option<Block>, Failure> {
-        while self.position < self.part.end {
-            let Some(block) = self.sequence.next()? else {
-                self.check_start()?;
-                return Ok(None);
-            };
-            if let Some(block) = cut(block, &mut self.position, &self.part) {
+    fn next_trimmed(&mut self) -> Result<Option<Block>, Failure> {
+        while self.position < self.range.end {
+            let Some(block) = self.decoder.next_block()? else { break };
+            if let Some(block) = trim(block, &mut self.position, &self.range) {
                 return Ok(Some(block));
             }
         }
-        Ok(None)
-    }
-
-    /// Checks, at the end of the sound, that the converted part begins before it.
-    fn check_start(&self) -> Result<(), Failure> {
-        if self.position == 0 {
-            return Err(Failure::Sound("the sound is empty: it has no samples".into()));
-        }
-        if self.part.start >= self.position {
-            return Err(Failure::Sound(format!(
-                "start={} is not in the sound, which has {:.3} seconds; write less",
-                self.sequence.seconds(self.part.start),
-                self.sequence.seconds(self.position)
+        if self.range.start >= self.position {
+            return Err(Failure::Input(format!(
+                "start={} is beyond the end of the audio, which lasts {:.3} seconds",
+                self.decoder.spec.seconds(self.range.start),
+                self.decoder.spec.seconds(self.position)
             )));
         }
-        Ok(())
+        Ok(None)
     }
+}
+
+/// Returns the sample rate and layout of an output. Opus and AAC are at most stereo.
+fn output_spec(input: Spec, output: &Output) -> Spec {
+    let (rate, channels) = match output.format {
+        Format::Wav | Format::Flac => (output.rate.unwrap_or(input.rate), input.channels()),
+        Format::Opus => (OPUS_RATE, input.channels().min(2)),
+        Format::Aac if AAC_RATES.contains(&input.rate) => (input.rate, input.channels().min(2)),
+        Format::Aac => (AAC_RATES[0], input.channels().min(2)),
+    };
+    match output.channels.unwrap_or(channels) {
+        channels if channels == input.channels() => Spec { rate, ..input },
+        channels => Spec { rate, layout: DEFAULT_LAYOUTS[channels - 1] },
+    }
+}
+
+/// Rounds a sample to an integer of a bit depth, without dither, so silence stays silent. A sample
+/// that was decoded from that bit depth is unchanged.
+pub fn quantize(sample: f64, bits: u32) -> i32 {
+    let full_scale = 2_f64.powi(bits as i32 - 1);
+    (sample * full_scale).round_ties_even().clamp(-full_scale, full_scale - 1.0) as i32
 }

@@ -1,58 +1,53 @@
-//! Cuts and joins films: `cut` and the words of a new film return a plan, `join` and a format the
-//! recipe of the finished one. README.md has both.
+//! The workload `mux`: splits a video into segments (`cut`), and concatenates the transcoded
+//! segments (`join`). README.md describes both steps.
 
-use film::failure::Failure;
-use film::request::{Container, Request};
-use film::slice::Slice;
+mod request;
+mod split;
+#[cfg(test)]
+mod tests;
+
+use container::slice::Slice;
+use request::{CONTAINERS, Request};
+use runtime::value::choice;
+use runtime::{Failure, outputs, process};
 use std::fs::File;
-use std::io::Write;
 use std::process::ExitCode;
 
-/// File with the slice. Unlike standard input, it can be read from any place.
+/// The slice as a file, which is seekable, unlike standard input.
 const SLICE: &str = "/in/slice";
 
 fn main() -> ExitCode {
-    match run() {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => {
-            eprintln!("{failure}");
-            ExitCode::from(failure.exit_code())
-        }
-    }
+    process::report(run()).into()
 }
 
 fn run() -> Result<(), Failure> {
-    let arguments: Vec<String> =
-        std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
-    let unreadable = |error| Failure::film(format!("the slice cannot be read: {error}"));
+    let unreadable = |error| Failure::input(format!("cannot read the slice: {error}"));
     let mut slice = Slice::new(File::open(SLICE).map_err(unreadable)?)?;
-    let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    let output = match arguments[..] {
-        ["cut", words] => {
-            let request = Request::parse(words)?;
-            let film = film::read(&mut slice)?;
-            film.notes.iter().for_each(|note| eprintln!("{note}"));
-            film::cut::plan(film, &request)?.to_bytes()
+    let arguments = process::arguments();
+    let output = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        ["cut", output] => {
+            let request = Request::parse(output)?;
+            let movie = container::demux(&mut slice)?;
+            movie.warnings.iter().for_each(|warning| eprintln!("{warning}"));
+            split::plan(movie, &request)?.to_bytes()
         }
-        ["join", container, ref options @ ..] => {
-            let container = Container::named(container)
-                .ok_or_else(|| Failure::request("a film is joined as webm, mp4 or webp"))?;
-            let sound_at = match options {
+        ["join", format, ref options @ ..] => {
+            let container = choice(format, &CONTAINERS)
+                .ok_or_else(|| Failure::usage("`join` takes webm, mp4 or webp"))?;
+            let audio_start = match options {
                 [] => Some(0.0),
                 [option] => option.strip_prefix("sound-at=").and_then(|time| time.parse().ok()),
                 _ => None,
             };
-            let sound_at = sound_at
-                .ok_or_else(|| Failure::request("write the start of the sound as sound-at=0.5"))?;
-            film::join(&mut slice, container, sound_at)?.to_bytes()
+            let audio_start = audio_start
+                .ok_or_else(|| Failure::usage("write the start of the audio as sound-at=0.5"))?;
+            container::mux(&mut slice, container, audio_start)?.to_bytes()
         }
         _ => {
-            return Err(Failure::request(
-                "write `cut` and the new film, such as `webm 720`, or `join` and its format",
+            return Err(Failure::usage(
+                "write `cut` and an output, such as `webm 720`, or `join` and a format",
             ));
         }
     };
-    std::io::stdout()
-        .write_all(&output)
-        .map_err(|error| Failure::film(format!("the result cannot be written: {error}")))
+    outputs::write("the output", &output, 1)
 }

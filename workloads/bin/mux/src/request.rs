@@ -1,218 +1,155 @@
-//! The language of arguments: one new film or picture, by a name or a format, and words.
+//! The argument of a split: one output, as a file name or a format, followed by options.
 
-use crate::failure::Failure;
-use crate::part::Codec;
+use container::Container;
+use container::segment::Codec;
+use runtime::Failure;
+use runtime::options::{Opt, Options, set};
+use runtime::value::{choice, seconds};
 
-/// The longest time: a year.
-const SECONDS_MAX: f64 = 366.0 * 86_400.0;
+/// File extensions of the containers, in the order of [`Container`].
+pub const CONTAINERS: [(&str, Container); 3] =
+    [("webm", Container::Webm), ("mp4", Container::Mp4), ("webp", Container::Webp)];
 
-/// Formats of pictures, by their endings.
-const PICTURES: [&str; 5] = ["jpg", "jpeg", "png", "webp", "avif"];
+/// File extensions of the formats for a single frame.
+const IMAGE_FORMATS: [&str; 5] = ["jpg", "jpeg", "png", "webp", "avif"];
 
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Container {
-    Webm,
-    Mp4,
-    /// A silent loop, as people use GIFs.
-    Webp,
-}
+const TIME: &str = "a time, such as 12.5s, 1m30s or 1:30";
 
-impl Container {
-    pub fn named(name: &str) -> Option<Self> {
-        match name {
-            "webm" => Some(Self::Webm),
-            "mp4" => Some(Self::Mp4),
-            "webp" => Some(Self::Webp),
-            _ => None,
-        }
-    }
+/// The options that the split needs. All others are left to the workloads `video` and `image`.
+const OPTIONS: Options<Given> = Options(&[
+    Opt::value("from", TIME, |it, text| set(&mut it.from, Some(seconds(text)?)))
+        .aliases(&["start"]),
+    Opt::value("to", TIME, |it, text| set(&mut it.to, Some(seconds(text)?))),
+    Opt::value("length", TIME, |it, text| set(&mut it.length, Some(seconds(text)?))),
+    Opt::value("at", TIME, |it, text| set(&mut it.at, Some(seconds(text)?))),
+    Opt::value("audio", "yes, no, or a bitrate such as 64k", |it, text| {
+        set(&mut it.audio, Some(AudioRequest::parse(text)?))
+    })
+    .aliases(&["sound"]),
+    Opt::value("codec", "h264 or vp9", |it, text| {
+        set(&mut it.codec, Some(choice(text, &[("h264", Codec::H264), ("vp9", Codec::Vp9)])?))
+    }),
+]);
 
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Webm => "webm",
-            Self::Mp4 => "mp4",
-            Self::Webp => "webp",
-        }
-    }
-
-    /// Returns the codec of its picture unless told: the one that most players of such files know.
-    fn usual_codec(self) -> Codec {
-        match self {
-            Self::Webm => Codec::Vp9,
-            Self::Mp4 => Codec::H264,
-            Self::Webp => Codec::Vp8,
-        }
-    }
+#[derive(Default)]
+struct Given {
+    from: Option<f64>,
+    to: Option<f64>,
+    length: Option<f64>,
+    at: Option<f64>,
+    audio: Option<AudioRequest>,
+    codec: Option<Codec>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Request {
     pub target: Target,
-    /// Words about the picture, which its converter reads.
-    pub words: Vec<String>,
+    /// The options for the workload `video` or `image`.
+    pub options: Vec<String>,
 }
 
+/// The output. Times are in seconds.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Target {
-    Film {
+    Video {
         container: Container,
-        /// That of the picture: H.264 or VP9, and VP8 in a WebP.
         codec: Codec,
-        /// Seconds of the film that are converted.
         from: f64,
         to: Option<f64>,
-        sound: SoundRequest,
+        audio: AudioRequest,
     },
-    /// The frame that is shown at a time. `name` is that of the new picture.
-    Picture { name: String, at: f64 },
+    /// The frame that is on screen at a time. `name` is the file name or format of the image.
+    Image {
+        name: String,
+        at: f64,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum SoundRequest {
+pub enum AudioRequest {
     None,
-    Usual,
-    /// Bits a second, as the converter of sound reads them.
+    Default,
+    /// A bitrate option of the workload `audio`.
     Bitrate(String),
+}
+
+impl AudioRequest {
+    fn parse(text: &str) -> Option<Self> {
+        match text {
+            "no" => Some(Self::None),
+            "yes" => Some(Self::Default),
+            _ => {
+                text.strip_suffix(['k', 'K'])?.parse().ok().map(|_: u16| Self::Bitrate(text.into()))
+            }
+        }
+    }
 }
 
 impl Request {
     pub fn parse(argument: &str) -> Result<Self, Failure> {
-        let refuse = |rule: String| Err(Failure::Request(rule));
-        let mut words = argument.split_whitespace();
-        let name = words.next().unwrap_or_default();
+        let mut options = argument.split_whitespace();
+        let name = options.next().unwrap_or_default();
         let format = name.rsplit('.').next().unwrap_or_default().to_ascii_lowercase();
-        let (mut from, mut to, mut at, mut sound, mut codec) = (None, None, None, None, None);
-        let mut others = vec![];
-        for word in words {
-            let (key, value) = word.split_once('=').unwrap_or((word, ""));
-            let time = match key {
-                "from" => &mut from,
-                "to" => &mut to,
-                "at" => &mut at,
-                "sound" if sound.is_some() => return refuse(twice(argument, key)),
-                "sound" => {
-                    sound = Some(sound_request(value)?);
-                    continue;
-                }
-                "codec" if codec.is_some() => return refuse(twice(argument, key)),
-                _ => {
-                    if key == "codec" {
-                        codec = Some(codec_named(value)?);
-                    }
-                    others.push(word.to_string());
-                    continue;
-                }
-            };
-            if time.is_some() {
-                return refuse(twice(argument, key));
-            }
-            *time = Some(seconds(value).ok_or_else(|| {
-                Failure::Request(format!(
-                    "{key} cannot be `{value}`; it is a time, such as 12.5s, 1m30s or 1:30"
-                ))
-            })?);
-        }
-        // Without a range, a WebP is one picture.
-        let has_range = from.is_some() || to.is_some();
-        let container = Container::named(&format);
+        let mut given = Given::default();
+        OPTIONS.apply_distinct(&mut given, options.clone().filter(|it| OPTIONS.contains(it)))?;
+        // Without a time range, `webp` means a single frame.
+        let has_range = given.from.or(given.to).or(given.length).is_some();
+        let container = choice(&format, &CONTAINERS);
         let target = match container.filter(|it| *it != Container::Webp || has_range) {
-            Some(_) if at.is_some() => {
-                return refuse(format!(
-                    "`at` selects one picture, and `{argument}` is a film; write from=10s to=25s, \
-                    or a format of pictures, such as jpg"
-                ));
+            Some(container) => given.video(container).map_err(Failure::usage)?,
+            None if has_range || given.audio.is_some() || given.codec.is_some() => {
+                return Err(Failure::Usage(format!(
+                    "`{format}` is not a video format; for a single frame, select it with `at`, \
+                     for example at=3s"
+                )));
             }
-            Some(Container::Webp)
-                if codec.is_some() || !matches!(sound, None | Some(SoundRequest::None)) =>
-            {
-                return refuse(
-                    "a webp has no sound and one codec; leave `sound` and `codec` out, or write webm"
-                        .into(),
-                );
+            None if !IMAGE_FORMATS.contains(&&*format) => {
+                return Err(Failure::Usage(format!(
+                    "unknown format `{format}`; the formats are webm and mp4, and for a single \
+                     frame {}",
+                    IMAGE_FORMATS.join(", ")
+                )));
             }
-            Some(container) => {
-                let usual_sound = match container {
-                    Container::Webp => SoundRequest::None,
-                    Container::Webm | Container::Mp4 => SoundRequest::Usual,
-                };
-                let (from, sound) = (from.unwrap_or(0.0), sound.unwrap_or(usual_sound));
-                if to.is_some_and(|to| to <= from) {
-                    return refuse(format!(
-                        "`{argument}` ends before it begins; write a later `to`"
-                    ));
-                }
-                let codec = codec.unwrap_or(container.usual_codec());
-                if (container, codec) == (Container::Webm, Codec::H264) {
-                    return refuse("webm has no H.264; write mp4, or leave `codec` out".into());
-                }
-                Target::Film { container, codec, from, to, sound }
-            }
-            None if from.is_some() || to.is_some() || sound.is_some() || codec.is_some() => {
-                return refuse(format!(
-                    "`{format}` is one picture of the film; select it with `at`, for example at=3s"
-                ));
-            }
-            None if !PICTURES.contains(&&*format) && container.is_none() => {
-                return refuse(format!(
-                    "`{format}` is no format; there are webm and mp4, and for one picture of a film \
-                    {}",
-                    PICTURES.join(", ")
-                ));
-            }
-            None => Target::Picture { name: name.to_string(), at: at.unwrap_or(0.0) },
+            None => Target::Image { name: name.to_string(), at: given.at.unwrap_or(0.0) },
         };
-        Ok(Self { target, words: others })
+        // The workload `video` needs the codec too.
+        let options = options.filter(|it| !OPTIONS.contains(it) || it.starts_with("codec="));
+        Ok(Self { target, options: options.map(str::to_string).collect() })
     }
 }
 
-fn twice(argument: &str, key: &str) -> String {
-    format!("`{argument}` has {key} twice; write it once")
-}
-
-fn codec_named(value: &str) -> Result<Codec, Failure> {
-    match value {
-        "h264" => Ok(Codec::H264),
-        "vp9" => Ok(Codec::Vp9),
-        _ => Err(Failure::Request(format!("codec cannot be `{value}`; it is h264 or vp9"))),
+impl Given {
+    /// Applies the defaults of a container, and rejects options that contradict it or each other.
+    fn video(self, container: Container) -> Result<Target, &'static str> {
+        // The default codec is the one that most players support in the container.
+        let (codec, audio) = match container {
+            Container::Webm => (Codec::Vp9, AudioRequest::Default),
+            Container::Mp4 => (Codec::H264, AudioRequest::Default),
+            Container::Webp => (Codec::Vp8, AudioRequest::None),
+        };
+        let (codec, audio) = (self.codec.unwrap_or(codec), self.audio.unwrap_or(audio));
+        let from = self.from.unwrap_or(0.0);
+        let to = self.to.or(self.length.map(|length| from + length));
+        Err(match container {
+            _ if self.at.is_some() => {
+                "`at` selects a single frame, but the output is a video; write from=10s to=25s, or \
+                 an image format such as jpg"
+            }
+            _ if self.to.is_some() && self.length.is_some() => {
+                "`length` and `to` both set the end; give only one of them"
+            }
+            _ if to.is_some_and(|to| to <= from) => {
+                "the output ends before it starts; write a later `to` or a longer `length`"
+            }
+            Container::Webp if self.codec.is_some() || audio != AudioRequest::None => {
+                "webp has no audio and only one codec; omit `audio` and `codec`, or write webm"
+            }
+            Container::Webm if codec == Codec::H264 => {
+                "webm does not support H.264; write mp4, or omit `codec`"
+            }
+            _ => return Ok(Target::Video { container, codec, from, to, audio }),
+        })
     }
-}
-
-fn sound_request(value: &str) -> Result<SoundRequest, Failure> {
-    let is_bitrate = value.strip_suffix(['k', 'K']).is_some_and(|rate| rate.parse::<u16>().is_ok());
-    match value {
-        "no" => Ok(SoundRequest::None),
-        "yes" => Ok(SoundRequest::Usual),
-        _ if is_bitrate => Ok(SoundRequest::Bitrate(value.to_string())),
-        _ => Err(Failure::Request(format!(
-            "sound cannot be `{value}`; it is yes, no, or a bitrate such as 64k"
-        ))),
-    }
-}
-
-/// Reads a time: seconds, hours, minutes and seconds with their letters, or with colons between
-/// them.
-fn seconds(text: &str) -> Option<f64> {
-    let is_plain = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
-    let number = |text: &str| text.parse::<f64>().ok().filter(|_| is_plain(text));
-    let sum = if text.contains(':') {
-        let parts = text.split(':').map(number).collect::<Option<Vec<f64>>>()?;
-        (parts.len() <= 3).then(|| parts.iter().fold(0.0, |sum, part| sum * 60.0 + part))?
-    } else if text.ends_with(['h', 'm', 's']) {
-        let parts = text.split_inclusive(['h', 'm', 's']).map(|part| {
-            let (value, unit) = part.split_at(part.len() - 1);
-            Some(
-                number(value)?
-                    * [("h", 3600.0), ("m", 60.0), ("s", 1.0)]
-                        .iter()
-                        .find(|(name, _)| *name == unit)?
-                        .1,
-            )
-        });
-        parts.sum::<Option<f64>>()?
-    } else {
-        number(text)?
-    };
-    (0.0..=SECONDS_MAX).contains(&sum).then_some(sum)
 }
 
 #[cfg(test)]
@@ -220,67 +157,64 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_have_the_forms_that_people_write() {
-        for (text, expected) in [
-            ("12.5", Some(12.5)),
-            ("10s", Some(10.0)),
-            ("1m30s", Some(90.0)),
-            ("2h", Some(7200.0)),
-            ("1:30", Some(90.0)),
-            ("1:00:01", Some(3601.0)),
-            ("", None),
-            ("-1", None),
-            ("1e3", None),
-            ("s", None),
-            ("ten", None),
-            ("1:2:3:4", None),
+    fn aliases_mean_the_same() {
+        let expected = Request::parse("mp4 720 from=10s to=25s audio=64k").unwrap();
+        for options in [
+            "from=10s to=25s sound=64k",
+            "start=10 length=15 audio=64k",
+            "start=0:10 to=25 audio=64k",
+            "length=15s from=10s audio=64k",
         ] {
-            assert_eq!(seconds(text), expected, "{text}");
+            assert_eq!(Request::parse(&format!("mp4 720 {options}")).unwrap(), expected);
         }
+        assert_eq!(Request::parse("webp length=3"), Request::parse("webp to=3"));
     }
 
     #[test]
-    fn words_of_the_picture_go_to_its_converter() {
-        let request = Request::parse("small.webm 720 from=10s to=25s quality=70 sound=no").unwrap();
-        assert_eq!(request.words, ["720", "quality=70"]);
-        let target = |container, codec, to| Target::Film {
+    fn other_options_are_passed_on() {
+        let request = Request::parse("small.webm 720 from=10s to=25s quality=70 audio=no").unwrap();
+        assert_eq!(request.options, ["720", "quality=70"]);
+        let target = |container, codec, to| Target::Video {
             container,
             codec,
             from: 10.0,
             to,
-            sound: SoundRequest::None,
+            audio: AudioRequest::None,
         };
         assert_eq!(request.target, target(Container::Webm, Codec::Vp9, Some(25.0)));
-        let request = Request::parse("mp4 from=10s sound=no").unwrap();
+        let request = Request::parse("mp4 from=10s audio=no").unwrap();
         assert_eq!(request.target, target(Container::Mp4, Codec::H264, None));
-        let request = Request::parse("mp4 from=10s sound=no codec=vp9").unwrap();
-        assert_eq!(request.words, ["codec=vp9"]);
+        let request = Request::parse("mp4 from=10s audio=no codec=vp9").unwrap();
+        assert_eq!(request.options, ["codec=vp9"]);
         assert_eq!(request.target, target(Container::Mp4, Codec::Vp9, None));
         let request = Request::parse("webp 480 from=10s").unwrap();
         assert_eq!(request.target, target(Container::Webp, Codec::Vp8, None));
         for format in ["jpg", "webp"] {
             let request = Request::parse(&format!("{format} 640 at=3s")).unwrap();
-            assert_eq!(request.target, Target::Picture { name: format.into(), at: 3.0 });
+            assert_eq!(request.target, Target::Image { name: format.into(), at: 3.0 });
         }
     }
 
     #[test]
-    fn wrong_words_are_refused_with_a_remedy() {
-        for (argument, part) in [
+    fn invalid_options_are_rejected_with_a_remedy() {
+        for (argument, message) in [
             ("webm at=3s", "write from=10s to=25s"),
             ("jpg from=3s", "select it with `at`"),
             ("webm from=3s to=2s", "a later `to`"),
-            ("webm from=3s from=4s", "from twice"),
+            ("webm length=0", "a longer `length`"),
+            ("webm to=3s length=2s", "`length` and `to` both set the end"),
+            ("webm from=3s start=4s", "from is given twice"),
+            ("webm audio=no sound=yes", "audio is given twice"),
             ("webm from=soon", "1m30s"),
             ("webm sound=loud", "64k"),
             ("webm codec=h264", "write mp4"),
             ("webp to=3s at=1s", "write from=10s to=25s"),
             ("webp to=3s sound=64k", "or write webm"),
             ("mp4 codec=av1", "h264 or vp9"),
-            ("mov 720", "there are webm and mp4"),
+            ("mov 720", "the formats are webm and mp4"),
         ] {
             let failure = Request::parse(argument).unwrap_err();
-            assert!(failure.to_string().contains(part), "{argument}: {failure}");
+            assert!(failure.to_string().contains(message), "{argument}: {failure}");
             assert_eq!(failure.exit_code(), 2);
         }
     }

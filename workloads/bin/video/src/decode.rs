@@ -1,52 +1,53 @@
-//! Decoders: from the frames of a part to pictures.
+//! A common interface of the decoders.
 
 mod av1;
 mod h264;
 mod hevc;
 
-use crate::order::Order;
+use crate::reorder::ReorderBuffer;
 use crate::vpx::{self, Generation};
-use film::failure::Failure;
-use film::part::{Codec, Coding, Colours};
+use container::segment::{Codec, CodecParams, ColorInfo};
+use runtime::Failure;
+
+/// An error means that the frame is corrupt.
+type DecodeResult = Result<(), String>;
 
 pub trait Decode {
-    /// Decodes a frame, and adds the pictures that are finished. `number` counts the frames of the
-    /// part. A message means that the frame is damaged.
-    fn decode(&mut self, number: usize, frame: &[u8], order: &mut Order) -> Result<(), String>;
+    /// Decodes frame `number` of the segment, and adds all finished pictures to `out`.
+    fn decode(&mut self, number: usize, frame: &[u8], out: &mut ReorderBuffer) -> DecodeResult;
 
-    /// Adds the pictures that are finished without a next frame.
-    fn finish(&mut self, _order: &mut Order) {}
+    /// Flushes the pictures that the decoder still holds.
+    fn finish(&mut self, _out: &mut ReorderBuffer) {}
 
-    /// Returns whether the decoder has toned down the light of HDR.
-    fn has_toned(&self) -> bool {
+    /// Returns whether the decoder tone-maps HDR itself.
+    fn is_tone_mapped(&self) -> bool {
         false
     }
 
-    /// Returns the colours that the stream itself names.
-    fn colours(&self) -> Colours {
-        Colours::UNSPECIFIED
+    /// Returns the color description of the bitstream.
+    fn color(&self) -> ColorInfo {
+        ColorInfo::UNSPECIFIED
     }
 }
 
-/// Returns the decoder of a film.
-pub fn open(coding: &Coding) -> Result<Box<dyn Decode>, Failure> {
+pub fn open(params: &CodecParams) -> Result<Box<dyn Decode>, Failure> {
     let vpx = |generation| {
-        let decoder = vpx::Decoder::open(generation).map_err(Failure::film)?;
+        let decoder = vpx::Decoder::open(generation).map_err(Failure::input)?;
         Ok(Box::new(decoder) as Box<dyn Decode>)
     };
-    match coding.codec {
-        Codec::H264 => Ok(Box::new(h264::Decoder::open(coding)?)),
+    match params.codec {
+        Codec::H264 => Ok(Box::new(h264::Decoder::open(params)?)),
         Codec::Vp8 => vpx(Generation::Vp8),
         Codec::Vp9 => vpx(Generation::Vp9),
-        Codec::Hevc => Ok(Box::new(hevc::Decoder::open(coding)?)),
-        Codec::Av1 => Ok(Box::new(av1::Decoder::open(coding)?)),
+        Codec::Hevc => Ok(Box::new(hevc::Decoder::open(params)?)),
+        Codec::Av1 => Ok(Box::new(av1::Decoder::open(params)?)),
     }
 }
 
 impl Decode for vpx::Decoder {
-    fn decode(&mut self, number: usize, frame: &[u8], order: &mut Order) -> Result<(), String> {
+    fn decode(&mut self, number: usize, frame: &[u8], out: &mut ReorderBuffer) -> DecodeResult {
         let picture = vpx::Decoder::decode(self, frame);
-        order.add(number, picture.as_ref().ok().cloned().flatten());
+        out.add(number, picture.as_ref().ok().cloned().flatten());
         picture.map(|_| ())
     }
 }

@@ -1,51 +1,49 @@
-//! Outputs: each gets all pictures in their order, and becomes a part of a new film, or a picture.
+//! Encodes the pictures of one output, in presentation order, as a segment or an image.
 
-use crate::geometry::Plan;
+use crate::geometry::Transform;
 use crate::openh264;
-use crate::order::Shown;
 use crate::picture::Picture;
 use crate::png;
-use crate::request::{Format, Output};
+use crate::reorder::TimedPicture;
+use crate::request::{Format, Output, QUALITY_DEFAULT};
 use crate::vpx::{self, Settings};
 use crate::webp;
-use film::failure::Failure;
-use film::part::{Codec, Coding, Colours, Head, PartWriter};
+use container::segment::{Codec, CodecParams, ColorInfo, SegmentHeader, SegmentWriter};
+use runtime::Failure;
 
-/// The worst quantizer of VP9, and the one of the usual quality: that which Google recommends for
-/// 720 lines.
+/// The largest VP9 quantizer, and that of the default quality, which Google recommends for 720p.
 const QUANTIZER_MAX: u32 = 63;
-const QUANTIZER_USUAL: u32 = 32;
-const QUALITY_USUAL: u32 = 80;
+const QUANTIZER_DEFAULT: u32 = 32;
 
-/// The same of H.264: a film then has the sharpness of one in VP9.
+/// The same for H.264, chosen to match the sharpness of VP9.
 const QUANTIZER_MAX_H264: u32 = 51;
-const QUANTIZER_USUAL_H264: u32 = 26;
+const QUANTIZER_DEFAULT_H264: u32 = 26;
 
-/// Slower speeds of H.264 search more.
+/// Speeds from which the H.264 encoder uses low and medium complexity.
 const FAST_SPEED: u32 = 8;
 const MEDIUM_SPEED: u32 = 5;
 
-/// Encoding of one output, which begins with the first picture.
-pub struct Encoding<'a> {
+/// The encoder of one output. It is configured by the first picture.
+pub struct OutputEncoder<'a> {
     output: &'a Output,
-    source: &'a Head,
+    source: &'a SegmentHeader,
     state: State,
 }
 
 enum State {
     Empty,
-    Film(Box<Film>),
-    Animation(Plan, Colours, Box<webp::Encoder>),
-    Picture(Vec<u8>),
-    Raw(Plan, Vec<u8>),
+    Segment(Box<SegmentEncoder>),
+    Animation(Transform, ColorInfo, Box<webp::Encoder>),
+    Image(Vec<u8>),
+    Raw(Transform, Vec<u8>),
 }
 
-struct Film {
-    plan: Plan,
+struct SegmentEncoder {
+    transform: Transform,
     encoder: Encoder,
-    part: PartWriter,
-    ticks_per_second: u32,
-    /// Time of the next picture at the earliest: encoders want a later one for each.
+    segment: SegmentWriter,
+    timescale: u32,
+    /// The earliest time of the next picture. Encoders require strictly increasing timestamps.
     earliest: i64,
 }
 
@@ -54,122 +52,119 @@ enum Encoder {
     H264(openh264::Encoder),
 }
 
-impl<'a> Encoding<'a> {
-    pub fn new(output: &'a Output, source: &'a Head) -> Self {
+impl<'a> OutputEncoder<'a> {
+    pub fn new(output: &'a Output, source: &'a SegmentHeader) -> Self {
         Self { output, source, state: State::Empty }
     }
 
-    pub fn add(&mut self, shown: &Shown, colours: Colours) -> Result<(), Failure> {
+    pub fn add(&mut self, timed: &TimedPicture, color: ColorInfo) -> Result<(), Failure> {
         if let State::Empty = self.state {
-            let size = (shown.picture.width, shown.picture.height);
-            let plan = Plan::new(size, &self.source.coding, self.output.size);
+            let size = (timed.picture.width, timed.picture.height);
+            let transform = Transform::new(size, &self.source.params, self.output.size);
             self.state = match self.output.format {
                 Format::Webm | Format::Mp4 => {
-                    State::Film(Box::new(self.film(plan, shown.time, colours)?))
+                    State::Segment(Box::new(self.segment_encoder(transform, timed.time, color)?))
                 }
                 Format::Webp => {
                     let Output { quality, speed, .. } = *self.output;
-                    let size = plan.upright_size();
+                    let size = transform.output_size();
                     let encoder = webp::Encoder::open(size, quality, speed, self.source);
-                    State::Animation(plan, colours, Box::new(encoder.map_err(not_webp)?))
+                    State::Animation(transform, color, Box::new(encoder.map_err(webp_failure)?))
                 }
-                Format::Png => State::Picture(png::encode(&plan.apply(&shown.picture), colours)?),
-                Format::Y4m => State::Raw(plan, self.y4m_head(plan, shown.ticks)),
+                Format::Png => State::Image(png::encode(&transform.apply(&timed.picture), color)?),
+                Format::Y4m => State::Raw(transform, self.y4m_header(transform, timed.ticks)),
             };
         }
         match &mut self.state {
-            State::Film(film) => film.add(shown),
-            State::Animation(plan, colours, encoder) => {
-                let rgb = png::rgb(&plan.apply(&shown.picture), *colours);
-                encoder.add(&rgb, shown.time, shown.ticks).map_err(not_webp)
+            State::Segment(encoder) => encoder.add(timed),
+            State::Animation(transform, color, encoder) => {
+                let rgb = png::rgb(&transform.apply(&timed.picture), *color);
+                encoder.add(&rgb, timed.time, timed.ticks).map_err(webp_failure)
             }
-            State::Raw(plan, file) => {
+            State::Raw(transform, file) => {
                 file.extend(b"FRAME\n");
-                plan.apply(&shown.picture).planes.iter().for_each(|plane| file.extend(plane));
+                transform.apply(&timed.picture).planes.iter().for_each(|plane| file.extend(plane));
                 Ok(())
             }
-            State::Empty | State::Picture(_) => Ok(()),
+            State::Empty | State::Image(_) => Ok(()),
         }
     }
 
-    fn film(&self, plan: Plan, start: i64, colours: Colours) -> Result<Film, Failure> {
-        let (width, height) = plan.upright_size();
-        let ticks_per_second = self.source.ticks_per_second;
+    fn segment_encoder(
+        &self,
+        transform: Transform,
+        start: i64,
+        color: ColorInfo,
+    ) -> Result<SegmentEncoder, Failure> {
+        let (width, height) = transform.output_size();
+        let timescale = self.source.timescale;
         let Output { codec, quality, speed, .. } = *self.output;
         let encoder = match codec {
             Codec::H264 => {
-                let quantizer = quantizer(quality, QUANTIZER_USUAL_H264, QUANTIZER_MAX_H264);
+                let quantizer = quantizer(quality, QUANTIZER_DEFAULT_H264, QUANTIZER_MAX_H264);
                 let complexity = match speed {
                     FAST_SPEED.. => 0,
                     MEDIUM_SPEED.. => 1,
                     _ => 2,
                 };
-                openh264::Encoder::open((width, height), quantizer, complexity, colours)
+                openh264::Encoder::open((width, height), quantizer, complexity, color)
                     .map(Encoder::H264)
             }
             _ => vpx::Encoder::open(&Settings {
                 width,
                 height,
-                ticks_per_second,
-                quantizer: quantizer(quality, QUANTIZER_USUAL, QUANTIZER_MAX),
+                timescale,
+                quantizer: quantizer(quality, QUANTIZER_DEFAULT, QUANTIZER_MAX),
                 speed: speed as i32,
-                colour_space: colour_space(colours.matrix),
-                is_full_range: u32::from(colours.is_full_range == Some(true)),
+                color_space: color_space(color.matrix),
+                is_full_range: u32::from(color.is_full_range == Some(true)),
             })
             .map(Encoder::Vp9),
         };
-        let encoder = encoder.map_err(|message| refused(codec, &message))?;
-        let coding = Coding {
-            codec,
-            parameters: vec![],
-            width,
-            height,
-            pixel_aspect: [1, 1],
-            orientation: 1,
-            colours,
-        };
-        let part = PartWriter::new(coding, self.source);
-        Ok(Film { plan, encoder, part, ticks_per_second, earliest: start })
+        let encoder = encoder.map_err(|message| codec_failure(codec, &message))?;
+        let params = CodecParams { color, ..CodecParams::new(codec, (width, height)) };
+        let segment = SegmentWriter::new(params, self.source);
+        Ok(SegmentEncoder { transform, encoder, segment, timescale, earliest: start })
     }
 
-    /// Returns the first line of a file of YUV4MPEG2, which knows only constant rates.
-    fn y4m_head(&self, plan: Plan, ticks: u32) -> Vec<u8> {
-        let ((width, height), rate) = (plan.upright_size(), self.source.ticks_per_second);
+    /// Returns the header of a YUV4MPEG2 file, which supports only a constant frame rate.
+    fn y4m_header(&self, transform: Transform, ticks: u32) -> Vec<u8> {
+        let ((width, height), rate) = (transform.output_size(), self.source.timescale);
         format!("YUV4MPEG2 W{width} H{height} F{rate}:{ticks} Ip A1:1 C420mpeg2\n").into_bytes()
     }
 
     /// Returns the bytes of the output.
     pub fn finish(self) -> Result<Vec<u8>, Failure> {
         match self.state {
-            State::Film(film) => film.finish(),
-            State::Animation(_, _, encoder) => encoder.finish().map_err(not_webp),
-            State::Picture(file) | State::Raw(_, file) => Ok(file),
-            State::Empty => Err(Failure::film("the part has no picture that can be shown")),
+            State::Segment(encoder) => encoder.finish(),
+            State::Animation(_, _, encoder) => encoder.finish().map_err(webp_failure),
+            State::Image(file) | State::Raw(_, file) => Ok(file),
+            State::Empty => Err(Failure::input("the segment has no frame to show")),
         }
     }
 }
 
-impl Film {
-    fn add(&mut self, shown: &Shown) -> Result<(), Failure> {
-        let picture = self.plan.apply(&shown.picture);
-        let time = shown.time.max(self.earliest);
+impl SegmentEncoder {
+    fn add(&mut self, timed: &TimedPicture) -> Result<(), Failure> {
+        let picture = self.transform.apply(&timed.picture);
+        let time = timed.time.max(self.earliest);
         self.earliest = time + 1;
-        let encoded = self.encode(&picture, time, shown.ticks);
-        encoded.map_err(|message| refused(self.part.coding().codec, &message))
+        let encoded = self.encode(&picture, time, timed.ticks);
+        encoded.map_err(|message| codec_failure(self.segment.params().codec, &message))
     }
 
     fn encode(&mut self, picture: &Picture, time: i64, ticks: u32) -> Result<(), String> {
-        let part = &mut self.part;
+        let segment = &mut self.segment;
         match &mut self.encoder {
             Encoder::Vp9(encoder) => encoder.encode(picture, time, ticks, |packet| {
-                part.push(packet.frame, packet.time, packet.is_key);
+                segment.push(packet.frame, packet.time, packet.is_keyframe);
             }),
             Encoder::H264(encoder) => {
-                let time_ms = time.saturating_mul(1000) / i64::from(self.ticks_per_second);
-                let (frame, is_key) = encoder.encode(picture, time_ms)?;
-                part.push(&frame, time, is_key);
-                if part.coding().parameters.is_empty() {
-                    part.coding().parameters = encoder.parameters().to_vec();
+                let time_ms = time.saturating_mul(1000) / i64::from(self.timescale);
+                let (frame, is_keyframe) = encoder.encode(picture, time_ms)?;
+                segment.push(&frame, time, is_keyframe);
+                if segment.params().extradata.is_empty() {
+                    segment.params().extradata = encoder.extradata().to_vec();
                 }
                 Ok(())
             }
@@ -177,39 +172,39 @@ impl Film {
     }
 
     fn finish(mut self) -> Result<Vec<u8>, Failure> {
-        let part = &mut self.part;
+        let segment = &mut self.segment;
         if let Encoder::Vp9(encoder) = &mut self.encoder {
             let finished = encoder.finish(|packet| {
-                part.push(packet.frame, packet.time, packet.is_key);
+                segment.push(packet.frame, packet.time, packet.is_keyframe);
             });
-            finished.map_err(|message| refused(Codec::Vp9, &message))?;
+            finished.map_err(|message| codec_failure(Codec::Vp9, &message))?;
         }
-        Ok(self.part.finish())
+        Ok(self.segment.finish())
     }
 }
 
-fn refused(codec: Codec, message: &str) -> Failure {
-    refused_by(codec.name(), message)
+fn codec_failure(codec: Codec, message: &str) -> Failure {
+    failure(codec.name(), message)
 }
 
-fn not_webp(message: String) -> Failure {
-    refused_by("WebP", &message)
+fn webp_failure(message: String) -> Failure {
+    failure("WebP", &message)
 }
 
-fn refused_by(encoder: &str, message: &str) -> Failure {
-    Failure::film(format!("the encoder of {encoder} refuses the film: {message}"))
+fn failure(encoder: &str, message: &str) -> Failure {
+    Failure::input(format!("cannot encode {encoder}: {message}"))
 }
 
-/// Returns the constant quality of a codec: 0 is the best.
-fn quantizer(quality: u32, usual: u32, most: u32) -> u32 {
-    match quality.checked_sub(QUALITY_USUAL) {
-        Some(better) => usual - better * usual / (100 - QUALITY_USUAL),
-        None => most - quality * (most - usual) / QUALITY_USUAL,
+/// Maps a quality from 0 to 100 to a quantizer from `max` to 0.
+fn quantizer(quality: u32, default: u32, max: u32) -> u32 {
+    match quality.checked_sub(QUALITY_DEFAULT) {
+        Some(better) => default - better * default / (100 - QUALITY_DEFAULT),
+        None => max - quality * (max - default) / QUALITY_DEFAULT,
     }
 }
 
-/// Returns the number of the VP9 specification (7.2.2) for one of ITU-T H.273.
-fn colour_space(matrix: u8) -> u32 {
+/// Maps matrix coefficients of ITU-T H.273 to the `color_space` of VP9 (7.2.2).
+fn color_space(matrix: u8) -> u32 {
     match matrix {
         5 => 1,
         1 => 2,

@@ -1,39 +1,38 @@
-//! Geometry: the size of the new picture.
+//! Scaling and auto-orientation of pictures.
 
-use crate::picture::{Picture, turned_size};
+use crate::picture::{Picture, oriented_size};
 use crate::request::Size;
-use film::part::Coding;
+use container::segment::CodecParams;
 use std::borrow::Cow;
 
-/// Steps from a decoded picture to an upright one with the new size. Pictures of one film can have
-/// several sizes, and all get this one.
+/// Scales and orients decoded pictures. A video may change its resolution, but its output does not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Plan {
-    /// Size before the picture is turned, which is done last because then it has fewer samples.
+pub struct Transform {
+    /// Size before orientation, which comes last so that it moves fewer samples.
     size: (u32, u32),
     orientation: u8,
 }
 
-impl Plan {
-    pub fn new((width, height): (u32, u32), coding: &Coding, size: Size) -> Self {
-        let orientation = coding.orientation;
-        let aspect = f64::from(coding.pixel_aspect[0]) / f64::from(coding.pixel_aspect[1]);
-        // A pixel becomes square by more samples, so that none is lost.
-        let shown = (f64::from(width) * aspect.max(1.0), f64::from(height) / aspect.min(1.0));
-        let is_sideways = turned_size((0, 1), orientation) != (0, 1);
-        let upright = if is_sideways { (shown.1, shown.0) } else { shown };
-        let scale = size.scale(upright).min(1.0);
+impl Transform {
+    pub fn new((width, height): (u32, u32), params: &CodecParams, size: Size) -> Self {
+        let orientation = params.orientation;
+        let aspect = f64::from(params.pixel_aspect[0]) / f64::from(params.pixel_aspect[1]);
+        // Non-square pixels are stretched, never squeezed, so that no detail is lost.
+        let display = (f64::from(width) * aspect.max(1.0), f64::from(height) / aspect.min(1.0));
+        let is_sideways = oriented_size((0, 1), orientation) != (0, 1);
+        let oriented = if is_sideways { (display.1, display.0) } else { display };
+        let scale = size.scale(oriented).min(1.0);
         let size = match scale == 1.0 && aspect == 1.0 {
-            // A column or row less is sharper than all of them resampled.
+            // Cropping an odd row or column is sharper than resampling.
             true => (width.max(2) & !1, height.max(2) & !1),
-            false => (even(shown.0 * scale), even(shown.1 * scale)),
+            false => (even(display.0 * scale), even(display.1 * scale)),
         };
         Self { size, orientation }
     }
 
-    /// Returns the size of the upright picture.
-    pub fn upright_size(&self) -> (u32, u32) {
-        turned_size(self.size, self.orientation)
+    /// Returns the size after orientation.
+    pub fn output_size(&self) -> (u32, u32) {
+        oriented_size(self.size, self.orientation)
     }
 
     pub fn apply<'a>(&self, picture: &'a Picture) -> Cow<'a, Picture> {
@@ -46,12 +45,12 @@ impl Plan {
         };
         match self.orientation {
             0 | 1 => picture,
-            orientation => Cow::Owned(picture.into_owned().turned(orientation)),
+            orientation => Cow::Owned(picture.into_owned().oriented(orientation)),
         }
     }
 }
 
-/// Returns the nearest even number: the planes of colours have half the size.
+/// Rounds to the nearest even number, as 4:2:0 chroma subsampling requires.
 fn even(side: f64) -> u32 {
     ((side / 2.0).round() as u32).max(1) * 2
 }

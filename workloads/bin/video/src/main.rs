@@ -1,116 +1,106 @@
-//! Converts the part of a film on standard input, as each argument describes: `webm 720`,
-//! `small.webm 640x360 quality=60`, `png`. README.md has the language.
+//! The workload `video`: transcodes the video segment on standard input. Each argument describes
+//! one output, such as `webm 720`, `small.webm 640x360 quality=60` or `png`.
 //!
-//! One output goes to standard output; several become files in `/out`.
+//! A single output goes to standard output; several become files in `/out`.
 
+// The arguments.
 mod request;
-mod decode;
-mod order;
-mod colours;
-mod encode;
-mod tone;
-mod png;
-mod geometry;
+// Decoded pictures and their processing.
 mod picture;
+mod color;
+mod tone_map;
+mod geometry;
+mod reorder;
+// Codecs.
 mod vpx;
 mod openh264;
 mod webp;
-mod memory;
+mod png;
+mod decode;
+mod encode;
 #[cfg(test)]
 mod tests;
 
+use codecs_sys as _;
+use container::segment::SegmentReader;
 use decode::Decode;
-use encode::Encoding;
-use film::failure::Failure;
-use film::part::PartReader;
-use order::{Order, Shown};
+use encode::OutputEncoder;
+use reorder::{ReorderBuffer, TimedPicture};
 use request::Output;
-use std::io::{BufReader, Read, Write};
+use runtime::{Allocator, Failure, outputs, process};
+use std::io::{BufReader, Read};
 use std::process::ExitCode;
-use tone::ToneMap;
+use tone_map::ToneMap;
+
+#[global_allocator]
+static ALLOCATOR: Allocator =
+    Allocator::new("not enough memory for this video; raise the limit, such as --memory 2GiB");
 
 fn main() -> ExitCode {
-    // A codec that panics has met a damaged film. The hook runs before the abort.
-    std::panic::set_hook(Box::new(|panic| {
-        eprintln!("{}", Failure::film(format!("the film is damaged: {panic}")));
-        std::process::exit(1);
-    }));
-    match run() {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => {
-            eprintln!("{failure}");
-            ExitCode::from(failure.exit_code())
-        }
-    }
+    process::exit_on_panic("the video is corrupt");
+    process::report(run()).into()
 }
 
 fn run() -> Result<(), Failure> {
-    let arguments: Vec<String> =
-        std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
-    let outputs = request::parse(&arguments)?;
-    let notes = convert(BufReader::new(std::io::stdin()), &outputs, |output, bytes| {
-        let written = match outputs.len() {
-            1 => std::io::stdout().write_all(bytes),
-            _ => std::fs::write(format!("/out/{}", output.name), bytes),
-        };
-        written.map_err(|error| Failure::film(format!("cannot write {}: {error}", output.name)))
-    })?;
-    notes.iter().for_each(|note| eprintln!("{note}"));
+    let all = request::parse(&process::arguments())?;
+    let write = |output: &Output, bytes: &[u8]| outputs::write(&output.name, bytes, all.len());
+    let warnings = convert(BufReader::new(std::io::stdin()), &all, write)?;
+    warnings.iter().for_each(|warning| eprintln!("{warning}"));
     Ok(())
 }
 
-/// Decodes the part once, encodes its pictures for each output, and passes the outputs' bytes to
-/// `write`. Returns notes.
+/// Decodes the segment once, encodes it for each output, and passes each output's bytes to `write`.
+/// Returns warnings.
 fn convert(
-    part: impl Read,
+    segment: impl Read,
     outputs: &[Output],
     mut write: impl FnMut(&Output, &[u8]) -> Result<(), Failure>,
 ) -> Result<Vec<String>, Failure> {
-    let mut part = PartReader::open(part)?;
-    let head = part.head().clone();
-    let mut decoder = decode::open(&head.coding)?;
-    let mut order = Order::new(&head);
-    let mut encodings: Vec<Encoding> =
-        outputs.iter().map(|output| Encoding::new(output, &head)).collect();
-    let (mut number, mut shown, mut damage) = (0, 0, None);
-    let mut tone = None;
-    let mut add = |mut picture: Shown, decoder: &dyn Decode| {
+    let mut segment = SegmentReader::open(segment)?;
+    let header = segment.header().clone();
+    let mut decoder = decode::open(&header.params)?;
+    let mut reorder = ReorderBuffer::new(&header);
+    let mut encoders: Vec<OutputEncoder> =
+        outputs.iter().map(|output| OutputEncoder::new(output, &header)).collect();
+    let (mut number, mut shown, mut first_error) = (0, 0, None);
+    let mut tone_map = None;
+    let mut add = |mut timed: TimedPicture, decoder: &dyn Decode| {
         shown += 1;
-        let size = (picture.picture.width, picture.picture.height);
-        let mut colours = colours::resolved(head.coding.colours, decoder.colours(), size);
-        if tone::is_hdr(colours) {
-            if !decoder.has_toned() {
-                let tone = tone.get_or_insert_with(|| ToneMap::new(colours));
-                picture.picture = tone.apply(size, &picture.picture.planes, 8);
+        let size = (timed.picture.width, timed.picture.height);
+        let mut color = color::resolve(header.params.color, decoder.color(), size);
+        if tone_map::is_hdr(color) {
+            if !decoder.is_tone_mapped() {
+                let tone_map = tone_map.get_or_insert_with(|| ToneMap::new(color));
+                timed.picture = tone_map.apply(size, &timed.picture.planes, 8);
             }
-            colours = tone::ORDINARY;
+            color = tone_map::SDR;
         }
-        encodings.iter_mut().try_for_each(|encoding| encoding.add(&picture, colours))
+        encoders.iter_mut().try_for_each(|encoder| encoder.add(&timed, color))
     };
-    while let Some((_, frame)) = part.next_frame()? {
-        if let Err(message) = decoder.decode(number, &frame, &mut order) {
-            damage.get_or_insert(message);
+    while let Some((_, frame)) = segment.next_frame()? {
+        if let Err(message) = decoder.decode(number, &frame, &mut reorder) {
+            first_error.get_or_insert(message);
         }
         number += 1;
-        while let Some(picture) = order.next() {
+        while let Some(picture) = reorder.next() {
             add(picture, &*decoder)?;
         }
     }
-    decoder.finish(&mut order);
-    while let Some(picture) = order.last() {
+    decoder.finish(&mut reorder);
+    while let Some(picture) = reorder.flush() {
         add(picture, &*decoder)?;
     }
-    let mut notes = vec![];
-    if let Some(message) = damage {
-        let codec = head.coding.codec.name();
+    let mut warnings = vec![];
+    if let Some(message) = first_error {
+        let codec = header.params.codec.name();
         if shown == 0 {
-            return Err(Failure::film(format!("the film's {codec} cannot be read: {message}")));
+            return Err(Failure::input(format!("cannot decode the {codec} video: {message}")));
         }
-        let (lost, all) = (order.len() - shown, order.len());
-        notes.push(format!("{lost} of {all} frames are damaged and left out: {message}"));
+        let (lost, all) = (reorder.len() - shown, reorder.len());
+        warnings.push(format!("{lost} of {all} frames are corrupt and were dropped: {message}"));
     }
-    for (output, encoding) in outputs.iter().zip(encodings) {
-        write(output, &encoding.finish()?)?;
+    for (output, encoder) in outputs.iter().zip(encoders) {
+        write(output, &encoder.finish()?)?;
     }
-    Ok(notes)
+    Ok(warnings)
 }

@@ -1,22 +1,22 @@
-//! The encoder of H.264, by OpenH264. `c/openh264.c` has the functions that this module calls.
+//! H.264 encoder, a binding of the OpenH264 wrapper in `codecs-sys`.
 
 #[cfg(target_arch = "wasm32")]
-mod edges;
+mod deblock;
 
 use crate::picture::Picture;
-use film::part::Colours;
+use container::segment::ColorInfo;
 use std::ffi::c_int;
 use std::ptr::{null, null_mut};
 
-/// The smallest side of a picture, in pixels.
-const SIDE_MIN: u32 = 16;
+/// Minimum width and height, in pixels.
+const DIMENSION_MIN: u32 = 16;
 
-/// Start code before each NAL unit.
-const START_BYTES: usize = 4;
+/// Length of the start code before each NAL unit.
+const START_CODE_BYTES: usize = 4;
 
-/// Types of NAL units: ITU-T H.264, table 7-1.
-const SEQUENCE_PARAMETERS: u8 = 7;
-const PICTURE_PARAMETERS: u8 = 8;
+/// NAL unit types: ITU-T H.264, table 7-1.
+const SPS: u8 = 7;
+const PPS: u8 = 8;
 
 #[repr(C)]
 struct Settings {
@@ -41,7 +41,7 @@ unsafe extern "C" {
         encoder: *mut RawEncoder,
         planes: *const *const u8,
         time_ms: i64,
-        is_key: &mut u32,
+        is_keyframe: &mut u32,
     ) -> c_int;
     fn h264_unit(encoder: *const RawEncoder, index: u32, data: &mut *const u8) -> u32;
     fn h264_close(encoder: *mut RawEncoder);
@@ -50,93 +50,94 @@ unsafe extern "C" {
 pub struct Encoder {
     raw: *mut RawEncoder,
     size: (u32, u32),
-    /// Content of the box `avcC`, once there is a frame.
-    parameters: Vec<u8>,
+    /// The `avcC` record, which is known after the first frame.
+    extradata: Vec<u8>,
 }
 
 impl Encoder {
-    /// `quantizer` is that of H.264, from 0 to 51. `complexity` is 0, the fastest, to 2.
+    /// `quantizer` is the QP, from 0 to 51. `complexity` is 0 (fastest) to 2.
     pub fn open(
         size: (u32, u32),
         quantizer: u32,
         complexity: u32,
-        colours: Colours,
+        color: ColorInfo,
     ) -> Result<Self, String> {
-        if size.0.min(size.1) < SIDE_MIN {
+        if size.0.min(size.1) < DIMENSION_MIN {
             return Err(format!(
-                "it writes no side below {SIDE_MIN} pixels, and the new film has {}x{}; write a \
-                larger size, or webm",
+                "width and height must be at least {DIMENSION_MIN} pixels, but the output has \
+                 {}x{}; write a larger size, or webm",
                 size.0, size.1
             ));
         }
-        let mut encoder = Self { raw: null_mut(), size, parameters: vec![] };
+        let mut encoder = Self { raw: null_mut(), size, extradata: vec![] };
         let settings = Settings {
             width: size.0,
             height: size.1,
             quantizer,
             complexity,
-            primaries: colours.primaries.into(),
-            transfer: colours.transfer.into(),
-            matrix: colours.matrix.into(),
-            is_full_range: u32::from(colours.is_full_range == Some(true)),
+            primaries: color.primaries.into(),
+            transfer: color.transfer.into(),
+            matrix: color.matrix.into(),
+            is_full_range: u32::from(color.is_full_range == Some(true)),
         };
-        // SAFETY: the function sets the pointer, which `drop` frees also after a failure.
+        // SAFETY: the function sets the pointer, which `drop` frees even after a failure.
         match unsafe { h264_open(&settings, &mut encoder.raw) } {
             0 => Err(format!(
-                "it cannot write {}x{} pixels; write a smaller size, such as 2160, or webm",
+                "{}x{} pixels are not supported; write a smaller size, such as 2160, or webm",
                 size.0, size.1
             )),
             _ => Ok(encoder),
         }
     }
 
-    /// Encodes a picture of the encoder's size. Returns the frame, each of its NAL units behind its
-    /// length, and whether it is a key frame.
+    /// Encodes a picture of the encoder's size. Returns the frame as length-prefixed NAL units, and
+    /// whether it is a keyframe.
     pub fn encode(&mut self, picture: &Picture, time_ms: i64) -> Result<(Vec<u8>, bool), String> {
-        assert!((picture.width, picture.height) == self.size && picture.is_whole());
+        assert!((picture.width, picture.height) == self.size && picture.is_complete());
         let planes = picture.planes.each_ref().map(|plane| plane.as_ptr());
-        let mut is_key = 0;
+        let mut is_keyframe = 0;
         // SAFETY: the planes have the lengths that the encoder reads.
-        if unsafe { h264_encode(self.raw, planes.as_ptr(), time_ms, &mut is_key) } == 0 {
-            return Err("it cannot encode a picture".into());
+        if unsafe { h264_encode(self.raw, planes.as_ptr(), time_ms, &mut is_keyframe) } == 0 {
+            return Err("OpenH264 failed on a frame".into());
         }
         let (mut frame, mut sets) = (vec![], [vec![], vec![]]);
         for index in 0.. {
             let mut data = null();
-            // SAFETY: the data stay until the next picture.
+            // SAFETY: the data is valid until the next picture is encoded.
             let unit = unsafe {
                 match h264_unit(self.raw, index, &mut data) {
                     0 => break,
                     length => std::slice::from_raw_parts(data, length as usize),
                 }
             };
-            let unit = unit.get(START_BYTES..).unwrap_or_default();
+            let unit = unit.get(START_CODE_BYTES..).unwrap_or_default();
             match unit.first().map(|first| first & 0x1f) {
-                Some(SEQUENCE_PARAMETERS) => sets[0] = unit.to_vec(),
-                Some(PICTURE_PARAMETERS) => sets[1] = unit.to_vec(),
+                Some(SPS) => sets[0] = unit.to_vec(),
+                Some(PPS) => sets[1] = unit.to_vec(),
                 _ => {
                     frame.extend((unit.len() as u32).to_be_bytes());
                     frame.extend(unit);
                 }
             }
         }
-        if self.parameters.is_empty() {
-            self.parameters = configuration(&sets).ok_or("it writes no parameters")?;
+        if self.extradata.is_empty() {
+            self.extradata = avcc_record(&sets).ok_or("OpenH264 wrote no parameter sets")?;
         }
-        Ok((frame, is_key != 0))
+        Ok((frame, is_keyframe != 0))
     }
 
-    pub fn parameters(&self) -> &[u8] {
-        &self.parameters
+    pub fn extradata(&self) -> &[u8] {
+        &self.extradata
     }
 }
 
-/// Returns `AVCDecoderConfigurationRecord` (ISO/IEC 14496-15, 5.3.3.1) with lengths of four bytes.
-fn configuration([sequence, picture]: &[Vec<u8>; 2]) -> Option<Vec<u8>> {
+/// Builds an `AVCDecoderConfigurationRecord` (ISO/IEC 14496-15, 5.3.3.1) for 4-byte length
+/// prefixes.
+fn avcc_record([sps, pps]: &[Vec<u8>; 2]) -> Option<Vec<u8>> {
     let mut record = vec![1];
-    record.extend(sequence.get(1..4)?);
+    record.extend(sps.get(1..4)?);
     record.push(0xff);
-    for (count, set) in [(0xe1, sequence), (1, picture)] {
+    for (count, set) in [(0xe1, sps), (1, pps)] {
         record.push(count);
         record.extend(u16::try_from(set.len()).ok()?.to_be_bytes());
         record.extend(set);

@@ -1,15 +1,15 @@
-//! Pictures as codecs have them: a plane of brightness and two of colours, with 8 bits a sample.
+//! Decoded pictures in planar YCbCr with 8 bits per sample.
 
 use fast_image_resize::images::{TypedImage, TypedImageRef};
 use fast_image_resize::pixels::U8;
 use fast_image_resize::{FilterType, ResizeAlg, ResizeOptions, Resizer};
 
-/// A picture whose planes of colours have half its width and height (4:2:0).
+/// A picture with 4:2:0 chroma subsampling.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Picture {
     pub width: u32,
     pub height: u32,
-    /// Y, Cb and Cr, row by row without gaps.
+    /// Y, Cb and Cr, without row padding.
     pub planes: [Vec<u8>; 3],
 }
 
@@ -22,9 +22,9 @@ pub fn plane_size((width, height): (u32, u32), plane: usize) -> (u32, u32) {
 }
 
 impl Picture {
-    /// Copies the rows of a decoder. `row` gets the plane, the width and the number of a row. The
-    /// planes of colours have any size, and get theirs here.
-    pub fn of_rows<'a>(
+    /// Copies a decoder's picture, resampling chroma planes of size `chroma` to 4:2:0. `row` takes
+    /// the plane, its width and the index of a row.
+    pub fn from_rows<'a>(
         (width, height): (u32, u32),
         chroma: (u32, u32),
         row: impl Fn(usize, u32, u32) -> &'a [u8],
@@ -39,15 +39,14 @@ impl Picture {
         Self { width, height, planes }
     }
 
-    /// Returns whether each plane has its length.
-    pub fn is_whole(&self) -> bool {
+    /// Returns whether each plane has the length that the size requires.
+    pub fn is_complete(&self) -> bool {
         self.planes.iter().enumerate().all(|(plane, samples)| {
             let (width, height) = plane_size((self.width, self.height), plane);
             samples.len() == width as usize * height as usize
         })
     }
 
-    /// Returns the picture with another size.
     pub fn resized(&self, (width, height): (u32, u32)) -> Self {
         let from = (self.width, self.height);
         let planes = std::array::from_fn(|plane| {
@@ -57,57 +56,57 @@ impl Picture {
         Self { width, height, planes }
     }
 
-    /// Returns the picture without its last columns and rows.
+    /// Crops columns on the right and rows at the bottom.
     pub fn cropped(&self, (width, height): (u32, u32)) -> Self {
-        Self::of_rows((width, height), plane_size((width, height), 1), |plane, width, row| {
-            let pitch = plane_size((self.width, self.height), plane).0 as usize;
-            &self.planes[plane][row as usize * pitch..][..width as usize]
+        Self::from_rows((width, height), plane_size((width, height), 1), |plane, width, row| {
+            let stride = plane_size((self.width, self.height), plane).0 as usize;
+            &self.planes[plane][row as usize * stride..][..width as usize]
         })
     }
 
-    /// Returns the picture upright. `orientation` is the number of EXIF.
-    pub fn turned(self, orientation: u8) -> Self {
+    /// Applies an EXIF orientation.
+    pub fn oriented(self, orientation: u8) -> Self {
         if !(2..=8).contains(&orientation) {
             return self;
         }
         let from = (self.width, self.height);
-        let (width, height) = turned_size(from, orientation);
+        let (width, height) = oriented_size(from, orientation);
         let planes = std::array::from_fn(|plane| {
-            turned(&self.planes[plane], plane_size(from, plane), orientation)
+            oriented(&self.planes[plane], plane_size(from, plane), orientation)
         });
         Self { width, height, planes }
     }
 }
 
-pub fn turned_size((width, height): (u32, u32), orientation: u8) -> (u32, u32) {
+pub fn oriented_size((width, height): (u32, u32), orientation: u8) -> (u32, u32) {
     if orientation >= 5 { (height, width) } else { (width, height) }
 }
 
-fn turned(samples: &[u8], size: (u32, u32), orientation: u8) -> Vec<u8> {
-    let (pitch, rows) = (size.0 as usize, size.1 as usize);
-    // Exif 2.32, tag 274: the sides on which the first row and column of the samples are shown.
+fn oriented(samples: &[u8], size: (u32, u32), orientation: u8) -> Vec<u8> {
+    let (stride, rows) = (size.0 as usize, size.1 as usize);
+    // Exif 2.32, tag 274: the edges at which the first row and the first column are displayed.
     let is_from_right = matches!(orientation, 2 | 3 | 7 | 8);
     let is_from_bottom = matches!(orientation, 3 | 4 | 6 | 7);
-    let column = |column: usize| if is_from_right { pitch - 1 - column } else { column };
+    let column = |column: usize| if is_from_right { stride - 1 - column } else { column };
     let row = |row: usize| if is_from_bottom { rows - 1 - row } else { row };
-    let mut turned = Vec::with_capacity(samples.len());
-    let (width, height) = turned_size(size, orientation);
+    let mut oriented = Vec::with_capacity(samples.len());
+    let (width, height) = oriented_size(size, orientation);
     for y in 0..height as usize {
         if orientation >= 5 {
             let column = column(y);
-            turned.extend((0..width as usize).map(|x| samples[row(x) * pitch + column]));
+            oriented.extend((0..width as usize).map(|x| samples[row(x) * stride + column]));
         } else {
-            let line = &samples[row(y) * pitch..][..pitch];
+            let line = &samples[row(y) * stride..][..stride];
             match is_from_right {
-                true => turned.extend(line.iter().rev()),
-                false => turned.extend_from_slice(line),
+                true => oriented.extend(line.iter().rev()),
+                false => oriented.extend_from_slice(line),
             }
         }
     }
-    turned
+    oriented
 }
 
-/// Resamples a plane by a bicubic filter.
+/// Resamples a plane with a bicubic filter.
 pub fn resized(samples: &[u8], from: (u32, u32), to: (u32, u32)) -> Vec<u8> {
     let options = ResizeOptions::new().resize_alg(ResizeAlg::Convolution(FilterType::CatmullRom));
     let mut resized = vec![0; to.0 as usize * to.1 as usize];
@@ -117,6 +116,6 @@ pub fn resized(samples: &[u8], from: (u32, u32), to: (u32, u32)) -> Vec<u8> {
         unreachable!("a plane has a sample for each pixel");
     };
     let done = Resizer::new().resize_typed(&source, &mut target, &options);
-    done.expect("the whole plane is within itself");
+    done.expect("there is no crop box");
     resized
 }

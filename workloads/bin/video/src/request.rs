@@ -1,57 +1,55 @@
-//! The language of arguments: each describes one output by a name or a format, a size, and words.
+//! Arguments: each describes one output by a file name or a format, followed by options.
 
-use film::failure::Failure;
-use film::part::Codec;
+use container::segment::Codec;
+use runtime::options::{Opt, Options, set};
+use runtime::value::{choice, decimal, dimensions};
+use runtime::{Failure, outputs};
+use std::ops::RangeInclusive;
 
-/// The largest side of a requested size, in pixels: that of VP9 in its highest level.
-pub const SIDE_MAX: u32 = 16_384;
+/// File extensions of the formats, in the order of [`Format`].
+const FORMATS: [(&str, Format); 5] = [
+    ("webm", Format::Webm),
+    ("mp4", Format::Mp4),
+    ("webp", Format::Webp),
+    ("png", Format::Png),
+    ("y4m", Format::Y4m),
+];
 
-/// Quality unless told, as the converter of pictures has it.
-const QUALITY: u32 = 80;
+/// Valid widths and heights, in pixels. The maximum is that of VP9's highest level.
+const DIMENSIONS: RangeInclusive<u32> = 2..=16_384;
 
-/// The fastest setting is a few per cent larger than those just below it.
-const SPEED: u32 = 8;
-const SPEED_MAX: u32 = 9;
+/// The same default as in the workload `image`.
+pub const QUALITY_DEFAULT: u32 = 80;
 
-const SIZES: &str = "a size is 720 (the shorter side), 1280x (width), x720 (height) or 1280x720";
-const WORDS: &str = "the words are quality, speed, codec";
+/// The fastest speed, 9, gives files that are a few percent larger.
+const SPEED_DEFAULT: u32 = 8;
+
+const SIZES: &str = "720 for the shorter side, 1280x, x720 or 1280x720, up to 16384";
+
+const OPTIONS: Options<Output> = Options(&[
+    Opt::bare("a size", SIZES, |it, text| set(&mut it.size, Size::parse(text)?)),
+    Opt::value("quality", "0 to 100", |it, text| set(&mut it.quality, decimal(text, ..=100)?)),
+    Opt::value("speed", "0 (slow) to 9", |it, text| set(&mut it.speed, decimal(text, ..=9)?)),
+    Opt::value("codec", "vp9 in webm, and h264 or vp9 in mp4", |it, text| {
+        let codec = choice(text, &[("h264", Codec::H264), ("vp9", Codec::Vp9)])?;
+        let is_valid = it.format == Format::Mp4 || (it.format, codec) == (Format::Webm, Codec::Vp9);
+        is_valid.then(|| it.codec = codec)
+    }),
+]);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Format {
     Webm,
     Mp4,
-    /// An animation.
+    /// An animated WebP.
     Webp,
-    /// The first picture that is shown.
+    /// The first shown frame.
     Png,
-    /// Frames as they are, for other programs.
+    /// Uncompressed frames, for other programs.
     Y4m,
 }
 
-impl Format {
-    fn named(name: &str) -> Option<Self> {
-        match name.to_ascii_lowercase().as_str() {
-            "webm" => Some(Self::Webm),
-            "mp4" => Some(Self::Mp4),
-            "webp" => Some(Self::Webp),
-            "png" => Some(Self::Png),
-            "y4m" => Some(Self::Y4m),
-            _ => None,
-        }
-    }
-
-    fn ending(self) -> &'static str {
-        match self {
-            Self::Webm => "webm",
-            Self::Mp4 => "mp4",
-            Self::Webp => "webp",
-            Self::Png => "png",
-            Self::Y4m => "y4m",
-        }
-    }
-}
-
-/// Bounds of the upright picture, in pixels. A smaller one keeps its size.
+/// Maximum size of the auto-oriented output, in pixels. A smaller video is not upscaled.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Size {
     Any,
@@ -64,136 +62,54 @@ pub enum Size {
 }
 
 impl Size {
-    /// Returns the ratio of the new and the old width.
+    fn parse(text: &str) -> Option<Self> {
+        if let Some((width, height)) = dimensions(text, DIMENSIONS) {
+            let (width, height) = (width.unwrap_or(u32::MAX), height.unwrap_or(u32::MAX));
+            return Some(Self::Within { width, height });
+        }
+        decimal(text.strip_suffix(['p', 'P']).unwrap_or(text), DIMENSIONS).map(Self::Shorter)
+    }
+
+    /// Returns the scale factor that fits a picture of this size.
     pub fn scale(self, (width, height): (f64, f64)) -> f64 {
         match self {
             Self::Any => 1.0,
             Self::Shorter(side) => f64::from(side) / width.min(height),
-            Self::Within { width: across, height: down } => {
-                (f64::from(across) / width).min(f64::from(down) / height)
+            Self::Within { width: width_max, height: height_max } => {
+                (f64::from(width_max) / width).min(f64::from(height_max) / height)
             }
         }
     }
 }
 
-/// One output, as an argument describes it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Output {
-    /// The file's name in `/out`, if there are several outputs.
+    /// The file name in `/out`, if there are several outputs.
     pub name: String,
     pub format: Format,
-    /// That of a film: H.264 or VP9.
+    /// H.264 or VP9, for the formats `mp4` and `webm`.
     pub codec: Codec,
     pub size: Size,
-    /// From 0, the smallest, to 100.
+    /// From 0 (smallest file) to 100.
     pub quality: u32,
-    /// From 0, slow, to 9.
+    /// From 0 (slowest) to 9.
     pub speed: u32,
 }
 
-/// Reads all arguments. No two outputs have the same name.
+/// Parses all arguments. An output without a file name is called `film.webm` or the like.
 pub fn parse(arguments: &[String]) -> Result<Vec<Output>, Failure> {
-    if arguments.is_empty() {
-        let message = "no output is named; write one as an argument, for example `webm 720`";
-        return Err(Failure::request(message));
+    let mut all = vec![];
+    for outputs::Spec { file_name, format, options } in
+        outputs::split(arguments, &FORMATS, "webm 720")?
+    {
+        let default = || format!("film.{}", FORMATS[format as usize].0);
+        let name = file_name.map_or_else(default, Into::into);
+        let codec = if format == Format::Mp4 { Codec::H264 } else { Codec::Vp9 };
+        let (quality, speed) = (QUALITY_DEFAULT, SPEED_DEFAULT);
+        let mut output = Output { name, format, codec, size: Size::Any, quality, speed };
+        OPTIONS.apply_distinct(&mut output, options)?;
+        all.push(output);
     }
-    let outputs =
-        arguments.iter().map(|argument| output(argument)).collect::<Result<Vec<_>, _>>()?;
-    for (index, output) in outputs.iter().enumerate() {
-        if outputs[..index].iter().any(|other| other.name == output.name) {
-            let name = &output.name;
-            return Err(Failure::request(format!(
-                "two outputs are called `{name}`; write a name for each, for example `small-{name}`"
-            )));
-        }
-    }
-    Ok(outputs)
-}
-
-fn output(argument: &str) -> Result<Output, Failure> {
-    let mut words = argument.split_whitespace();
-    let (name, format) = name_and_format(words.next().unwrap_or_default())?;
-    let codec = if format == Format::Mp4 { Codec::H264 } else { Codec::Vp9 };
-    let mut output =
-        Output { name, format, codec, size: Size::Any, quality: QUALITY, speed: SPEED };
-    let mut seen = vec![];
-    for word in words {
-        let key = word.split_once('=').map_or("a size", |(key, _)| key);
-        if seen.contains(&key) {
-            return Err(Failure::request(format!("`{argument}` has {key} twice; write it once")));
-        }
-        seen.push(key);
-        match word.split_once('=') {
-            Some((key, value)) => output.set(key, value)?,
-            None => output.size = size(word)?,
-        }
-    }
-    Ok(output)
-}
-
-/// Splits `small.webm` into name and format. A format alone is called `film.webm`.
-fn name_and_format(word: &str) -> Result<(String, Format), Failure> {
-    let refuse = |rule: String| Err(Failure::request(rule));
-    let (stem, ending) = match word.rsplit_once('.') {
-        Some((stem, ending)) => (Some(stem), ending),
-        None => (None, word),
-    };
-    let Some(format) = Format::named(ending) else {
-        return refuse(format!(
-            "`{ending}` is no format; there are webm, mp4, webp, png, y4m, for example `webm 720`"
-        ));
-    };
-    match stem {
-        None => Ok((format!("film.{}", format.ending()), format)),
-        Some("") => refuse(format!("`{word}` has no name before the dot; write `{ending}`")),
-        Some(_) if word.contains(['/', '\\', '\0']) => {
-            refuse(format!("`{word}` is a path; write a name without a slash"))
-        }
-        Some(_) => Ok((word.to_string(), format)),
-    }
-}
-
-fn size(word: &str) -> Result<Size, Failure> {
-    let side = |digits| number(digits, 2, SIDE_MAX);
-    let size = match word.split_once(['x', 'X']) {
-        None => side(word.strip_suffix(['p', 'P']).unwrap_or(word)).map(Size::Shorter),
-        Some((width, "")) => side(width).map(|width| Size::Within { width, height: u32::MAX }),
-        Some(("", height)) => side(height).map(|height| Size::Within { width: u32::MAX, height }),
-        Some((width, height)) => {
-            side(width).zip(side(height)).map(|(width, height)| Size::Within { width, height })
-        }
-    };
-    size.ok_or_else(|| {
-        match word.starts_with(|first: char| first.is_ascii_digit() || first == 'x') {
-            true => Failure::request(format!("`{word}` is no size; {SIZES}, up to {SIDE_MAX}")),
-            false => Failure::request(format!("`{word}` is unknown; {SIZES}; {WORDS}")),
-        }
-    })
-}
-
-/// Reads decimal digits alone: `parse` would take a sign too.
-fn number(digits: &str, least: u32, most: u32) -> Option<u32> {
-    let plain = digits.bytes().all(|byte| byte.is_ascii_digit());
-    digits.parse().ok().filter(|number| plain && (least..=most).contains(number))
-}
-
-impl Output {
-    fn set(&mut self, key: &str, value: &str) -> Result<(), Failure> {
-        let (known, values) = match key {
-            "quality" => (number(value, 0, 100).map(|quality| self.quality = quality), "0 to 100"),
-            "speed" => {
-                (number(value, 0, SPEED_MAX).map(|speed| self.speed = speed), "0 (slow) to 9")
-            }
-            "codec" => {
-                let codec = match value {
-                    "h264" if self.format == Format::Mp4 => Some(Codec::H264),
-                    "vp9" if matches!(self.format, Format::Mp4 | Format::Webm) => Some(Codec::Vp9),
-                    _ => None,
-                };
-                (codec.map(|codec| self.codec = codec), "vp9, or in mp4 also h264")
-            }
-            _ => return Err(Failure::request(format!("`{key}` is unknown; {WORDS}"))),
-        };
-        known.ok_or_else(|| Failure::request(format!("{key} cannot be `{value}`; it is {values}")))
-    }
+    outputs::require_distinct(all.iter().map(|output| &*output.name))?;
+    Ok(all)
 }

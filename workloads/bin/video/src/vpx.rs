@@ -1,5 +1,4 @@
-//! libvpx: the encoder of VP9, and the decoders of VP8 and VP9. `c/vpx.c` has the functions that
-//! this module calls.
+//! VP9 encoder and VP8 and VP9 decoders, a binding of the libvpx wrapper in `codecs-sys`.
 
 use crate::picture::Picture;
 use std::ffi::{CStr, c_char, c_int};
@@ -9,13 +8,13 @@ use std::ptr::{null, null_mut};
 pub struct Settings {
     pub width: u32,
     pub height: u32,
-    pub ticks_per_second: u32,
-    /// Constant quality: 0 is the best, and 63 the smallest.
+    pub timescale: u32,
+    /// The constant-quality level, from 0 (best) to 63.
     pub quantizer: u32,
-    /// From 0, slow, to 9.
+    /// From 0 (slowest) to 9.
     pub speed: i32,
-    /// Number of the VP9 specification, 7.2.2.
-    pub colour_space: u32,
+    /// As in section 7.2.2 of the VP9 specification.
+    pub color_space: u32,
     pub is_full_range: u32,
 }
 
@@ -23,18 +22,20 @@ pub struct Settings {
 pub struct Packet<'a> {
     pub frame: &'a [u8],
     pub time: i64,
-    pub is_key: bool,
+    pub is_keyframe: bool,
 }
 
 #[repr(C)]
+#[derive(Default)]
 struct RawPacket {
     data: *const u8,
     length: usize,
     time: i64,
-    is_key: u32,
+    is_keyframe: u32,
 }
 
 #[repr(C)]
+#[derive(Default)]
 struct RawImage {
     planes: [*const u8; 3],
     strides: [u32; 3],
@@ -75,11 +76,11 @@ unsafe extern "C" {
     fn video_close_decoder(decoder: *mut RawDecoder);
 }
 
-/// Turns the message of a function into a result.
+/// Converts the error message of a C function to a result.
 ///
 /// # Safety
 ///
-/// `message` is null or a string.
+/// `message` is null or a NUL-terminated string.
 pub unsafe fn result_of(message: *const c_char) -> Result<(), String> {
     match message.is_null() {
         true => Ok(()),
@@ -95,7 +96,7 @@ pub struct Encoder {
 impl Encoder {
     pub fn open(settings: &Settings) -> Result<Self, String> {
         let mut encoder = Self { raw: null_mut(), size: (settings.width, settings.height) };
-        // SAFETY: the function sets the pointer, which `drop` frees also after a failure.
+        // SAFETY: the function sets the pointer, which `drop` frees even after a failure.
         unsafe { result_of(video_open_encoder(settings, &mut encoder.raw)) }?;
         Ok(encoder)
     }
@@ -108,7 +109,7 @@ impl Encoder {
         ticks: u32,
         write: impl FnMut(Packet),
     ) -> Result<(), String> {
-        assert!((picture.width, picture.height) == self.size && picture.is_whole());
+        assert!((picture.width, picture.height) == self.size && picture.is_complete());
         let planes = picture.planes.each_ref().map(|plane| plane.as_ptr());
         // SAFETY: the planes have the lengths that the encoder reads.
         unsafe { result_of(video_encode(self.raw, planes.as_ptr(), time, ticks)) }?;
@@ -116,7 +117,7 @@ impl Encoder {
         Ok(())
     }
 
-    /// Passes the last frames to `write`.
+    /// Flushes the encoder, and passes its remaining frames to `write`.
     pub fn finish(&mut self, mut write: impl FnMut(Packet)) -> Result<(), String> {
         loop {
             // SAFETY: null ends the stream.
@@ -128,12 +129,12 @@ impl Encoder {
     }
 
     fn write_packets(&mut self, mut write: impl FnMut(Packet)) -> usize {
-        let mut packet = RawPacket { data: null(), length: 0, time: 0, is_key: 0 };
+        let mut packet = RawPacket::default();
         let mut packets = 0;
-        // SAFETY: the data stay until the next call of `video_encode`.
+        // SAFETY: the data is valid until the next call of `video_encode`.
         while unsafe { video_next_packet(self.raw, &mut packet) } != 0 {
             let frame = unsafe { std::slice::from_raw_parts(packet.data, packet.length) };
-            write(Packet { frame, time: packet.time, is_key: packet.is_key != 0 });
+            write(Packet { frame, time: packet.time, is_keyframe: packet.is_keyframe != 0 });
             packets += 1;
         }
         packets
@@ -161,36 +162,28 @@ impl Decoder {
     pub fn open(generation: Generation) -> Result<Self, String> {
         let mut decoder = Self { raw: null_mut() };
         let is_vp9 = c_int::from(generation == Generation::Vp9);
-        // SAFETY: the function sets the pointer, which `drop` frees also after a failure.
+        // SAFETY: the function sets the pointer, which `drop` frees even after a failure.
         unsafe { result_of(video_open_decoder(is_vp9, &mut decoder.raw)) }?;
         Ok(decoder)
     }
 
-    /// Returns `None` for a frame that is only there for later ones.
+    /// Returns `None` for a hidden frame, which serves only as a reference.
     pub fn decode(&mut self, frame: &[u8]) -> Result<Option<Picture>, String> {
         let length = u32::try_from(frame.len()).map_err(|_| "the frame is too long")?;
-        let mut image = RawImage {
-            planes: [null(); 3],
-            strides: [0; 3],
-            width: 0,
-            height: 0,
-            chroma_shift_x: 0,
-            chroma_shift_y: 0,
-            bits: 0,
-        };
+        let mut image = RawImage::default();
         // SAFETY: the decoder reads `length` bytes of the frame, and writes to the image.
         unsafe { result_of(video_decode(self.raw, frame.as_ptr(), length, &mut image)) }?;
         if image.width == 0 {
             return Ok(None);
         }
         if image.bits != 8 {
-            return Err(format!("it has {} bits a sample, and only 8 can be read", image.bits));
+            return Err(format!("the bit depth is {}, but only 8 is supported", image.bits));
         }
         let (width, height) = (image.width, image.height);
         let chroma = (half(width, image.chroma_shift_x), half(height, image.chroma_shift_y));
-        Ok(Some(Picture::of_rows((width, height), chroma, |plane, width, row| {
+        Ok(Some(Picture::from_rows((width, height), chroma, |plane, width, row| {
             let offset = row as usize * image.strides[plane] as usize;
-            // SAFETY: the image has so many rows, which begin a stride apart.
+            // SAFETY: `row` is a row of the plane.
             unsafe { std::slice::from_raw_parts(image.planes[plane].add(offset), width as usize) }
         })))
     }

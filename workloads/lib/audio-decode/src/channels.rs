@@ -27,7 +27,7 @@ pub const DEFAULT_LAYOUTS: [u32; 8] = [MONO, STEREO, 0x7, 0x33, 0x37, 0x3f, 0x70
 const MINUS_3_DB: f64 = std::f64::consts::FRAC_1_SQRT_2;
 
 /// Returns the speaker positions of a layout, in channel order.
-pub fn layout(layout: u32) -> impl Iterator<Item = u32> {
+pub fn speakers(layout: u32) -> impl Iterator<Item = u32> {
     (0..u32::BITS).map(|bit| 1 << bit).filter(move |speaker| layout & speaker != 0)
 }
 

@@ -38,6 +38,6 @@ pub struct Extent {
     pub stream: Range<usize>,
     /// Offset at which a concatenated file may start.
     pub next: usize,
-    /// Whether the bytes end within a packet.
+    /// Whether the last packet is incomplete.
     pub is_truncated: bool,
 }

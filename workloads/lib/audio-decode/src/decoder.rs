@@ -1,6 +1,7 @@
 //! Decodes all streams of an input in order, converted to the format of the longest one.
 
 use crate::block::{Block, frames};
+use crate::channels::MONO;
 use crate::convert::{Converter, Spec};
 use crate::input::Input;
 use crate::stream::{BitDepth, StreamDecoder};
@@ -80,7 +81,7 @@ impl<'a> Decoder<'a> {
 pub fn decode_mono(file: Vec<u8>, rate: u32) -> Result<(Vec<f32>, Vec<String>), Failure> {
     let input = Input::scan(file)?;
     let mut decoder = Decoder::open(&input)?;
-    let mut converter = Converter::new(decoder.spec, Spec { rate, layout: crate::channels::MONO })?;
+    let mut converter = Converter::new(decoder.spec, Spec { rate, layout: MONO })?;
     let mut samples = vec![];
     loop {
         let block = decoder.next_block()?;

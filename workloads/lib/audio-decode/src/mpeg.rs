@@ -59,8 +59,8 @@ impl FrameHeader {
             (true, true) | (false, false) => 17,
             (false, true) => 9,
         };
-        let at = |offset: usize, tags: &[&[u8]]| {
-            bytes.get(offset..offset + 4).is_some_and(|name| layer == 1 && tags.contains(&name))
+        let at = |offset: usize, magics: &[&[u8]]| {
+            bytes.get(offset..offset + 4).is_some_and(|name| layer == 1 && magics.contains(&name))
         };
         let number = |offset: usize| {
             let number = bytes.get(offset..offset + 4)?;

@@ -3,7 +3,7 @@
 use crate::tags::Tags;
 use std::ops::Range;
 
-/// Offset of the first chunk, behind `RIFF`, the length and `WAVE`.
+/// Offset of the first chunk, after `RIFF`, the size and `WAVE`.
 const FIRST_CHUNK: usize = 12;
 
 /// A program that writes to a pipe cannot know the length, and writes 0 or at least this value.
@@ -32,7 +32,7 @@ pub struct Wav {
 
 impl Wav {
     pub fn is_wav(file: &[u8]) -> bool {
-        [&b"RIFF"[..], b"RF64", b"BW64"].iter().any(|container| file.starts_with(container))
+        [&b"RIFF"[..], b"RF64", b"BW64"].iter().any(|magic| file.starts_with(magic))
             && file.get(8..FIRST_CHUNK) == Some(b"WAVE")
     }
 

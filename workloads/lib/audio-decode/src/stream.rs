@@ -290,7 +290,7 @@ impl<'a> StreamDecoder<'a> {
             return Err(Failure::Input(format!(
                 "the {container} file is truncated: it has {:.3} of {:.3} seconds; send the whole \
                  file",
-                self.spec.seconds(self.spec.decoded),
+                self.spec.seconds(self.decoded),
                 self.spec.seconds(declared)
             )));
         }

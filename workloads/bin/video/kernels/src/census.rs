@@ -1,4 +1,4 @@
-//! Counters of calls that the decoder names. They count nothing here.
+//! Call counters that the decoder expects in this crate. They do nothing.
 
 pub struct Twin;
 

@@ -1,16 +1,19 @@
-//! Inner loops of the crate `rusty_h264`, which has its own only for x86 and Arm. They work on
-//! vectors of WebAssembly, or on arrays of 8 or 16 samples, which the compiler keeps in vectors.
-//! Numbers in comments are sections of ITU-T H.264.
+//! WebAssembly SIMD kernels for `rusty_h264`, whose own kernels support only x86 and Arm. They use
+//! intrinsics, or arrays of 8 or 16 samples that the compiler vectorizes. Numbers in comments are
+//! sections of ITU-T H.264.
+
+#![cfg(target_arch = "wasm32")]
+#![allow(clippy::too_many_arguments, reason = "the decoder fixes the signatures")]
 
 pub mod census;
+mod samples;
 mod chroma;
-mod edges;
+mod deblock;
 mod luma;
 mod residual;
-mod samples;
 
 pub use chroma::{mc_chroma_w4, mc_chroma_w8};
-pub use edges::{
+pub use deblock::{
     deblock_chroma_eq4_h, deblock_chroma_eq4_v, deblock_chroma_lt4_h, deblock_chroma_lt4_v,
     deblock_luma_eq4_h, deblock_luma_eq4_v, deblock_luma_lt4_h, deblock_luma_lt4_v,
 };

@@ -1,17 +1,13 @@
-//! Brightness between samples (8.4.2.2.1). Blocks have 8 or 16 columns, and their rows follow each
-//! other in `to`. `at` is the first sample of the block in a plane whose rows are `pitch` apart.
+//! Luma sample interpolation (8.4.2.2.1). Blocks are 8 or 16 samples wide, and are written to `to`
+//! without padding. `at` is the offset of a block in its plane.
 
-/// Rows of the highest block, and those beside it that the filters read.
+use crate::samples::samples;
+
+/// Rows of the tallest block, plus those that the filter taps read above and below it.
 const ROWS_MAX: usize = 16 + 5;
-
+/// Applies the 6-tap filter to samples that are `step` apart, without rounding.
 #[inline(always)]
-fn samples<const W: usize>(plane: &[u8], at: usize) -> &[u8; W] {
-    plane[at..].first_chunk().expect("the decoder passes planes with a margin")
-}
-
-/// Applies the filter of six taps, `step` apart, without rounding.
-#[inline(always)]
-fn filtered<const W: usize>(plane: &[u8], at: usize, step: usize) -> [i16; W] {
+fn six_tap<const W: usize>(plane: &[u8], at: usize, step: usize) -> [i16; W] {
     let [a, b, c, d, e, f]: [&[u8; W]; 6] =
         std::array::from_fn(|tap| samples(plane, at + tap * step - 2 * step));
     let mut sums = [0; W];
@@ -27,10 +23,10 @@ fn rounded<const W: usize>(sums: &[i16; W]) -> [u8; W] {
     sums.map(|sum| ((sum + 16) >> 5).clamp(0, 255) as u8)
 }
 
-/// Returns the samples half-way to the next ones, which are `step` apart.
+/// Returns the half-pel samples in the direction of `step`.
 #[inline(always)]
-fn half<const W: usize>(plane: &[u8], at: usize, step: usize) -> [u8; W] {
-    rounded(&filtered(plane, at, step))
+fn half_pel<const W: usize>(plane: &[u8], at: usize, step: usize) -> [u8; W] {
+    rounded(&six_tap(plane, at, step))
 }
 
 #[inline(always)]
@@ -48,7 +44,7 @@ fn write<const W: usize>(to: &mut [u8], rows: usize, row: impl Fn(usize) -> [u8;
     to[..rows].iter_mut().enumerate().for_each(|(y, to)| *to = row(y));
 }
 
-/// Calls a function for the width of the block.
+/// Calls the instance of a function for the block's width.
 macro_rules! by_width {
     ($function:ident, $width:expr, $($argument:expr),*) => {
         match $width {
@@ -58,76 +54,78 @@ macro_rules! by_width {
     };
 }
 
-fn halves<const W: usize>(
+fn half_pels<const W: usize>(
     plane: &[u8],
-    (at, pitch, step): (usize, usize, usize),
+    (at, stride, step): (usize, usize, usize),
     to: &mut [u8],
     rows: usize,
 ) {
-    write::<W>(to, rows, |y| half(plane, at + y * pitch, step));
+    write::<W>(to, rows, |y| half_pel(plane, at + y * stride, step));
 }
 
-pub fn mc_hor20(plane: &[u8], at: usize, pitch: usize, to: &mut [u8], width: usize, rows: usize) {
-    by_width!(halves, width, plane, (at, pitch, 1), to, rows);
+pub fn mc_hor20(plane: &[u8], at: usize, stride: usize, to: &mut [u8], width: usize, rows: usize) {
+    by_width!(half_pels, width, plane, (at, stride, 1), to, rows);
 }
 
-pub fn mc_ver02(plane: &[u8], at: usize, pitch: usize, to: &mut [u8], width: usize, rows: usize) {
-    by_width!(halves, width, plane, (at, pitch, pitch), to, rows);
+pub fn mc_ver02(plane: &[u8], at: usize, stride: usize, to: &mut [u8], width: usize, rows: usize) {
+    by_width!(half_pels, width, plane, (at, stride, stride), to, rows);
 }
 
-/// Averages the samples half-way with those at `full`.
-fn quarters<const W: usize>(
+/// Averages the half-pel samples with the full-pel samples at `full`.
+fn quarter_pels<const W: usize>(
     plane: &[u8],
-    (at, pitch, step, full): (usize, usize, usize, usize),
+    (at, stride, step, full): (usize, usize, usize, usize),
     to: &mut [u8],
     rows: usize,
 ) {
     write::<W>(to, rows, |y| {
-        average(&half(plane, at + y * pitch, step), samples(plane, full + y * pitch))
+        average(&half_pel(plane, at + y * stride, step), samples(plane, full + y * stride))
     });
 }
 
 pub fn mc_hor_qpel(
     plane: &[u8],
     at: usize,
-    pitch: usize,
+    stride: usize,
     to: &mut [u8],
     width: usize,
     rows: usize,
     next: usize,
 ) {
-    by_width!(quarters, width, plane, (at, pitch, 1, at + next), to, rows);
+    by_width!(quarter_pels, width, plane, (at, stride, 1, at + next), to, rows);
 }
 
 pub fn mc_ver_qpel(
     plane: &[u8],
     at: usize,
-    pitch: usize,
+    stride: usize,
     to: &mut [u8],
     width: usize,
     rows: usize,
     next: usize,
 ) {
-    by_width!(quarters, width, plane, (at, pitch, pitch, at + next * pitch), to, rows);
+    by_width!(quarter_pels, width, plane, (at, stride, stride, at + next * stride), to, rows);
 }
 
-/// Averages the samples half-way across with those half-way down.
+/// Averages the horizontal and the vertical half-pel samples.
 fn diagonals<const W: usize>(
     plane: &[u8],
-    (across, down, pitch): (usize, usize, usize),
+    (across, down, stride): (usize, usize, usize),
     to: &mut [u8],
     rows: usize,
 ) {
     write::<W>(to, rows, |y| {
-        average(&half(plane, across + y * pitch, 1), &half(plane, down + y * pitch, pitch))
+        average(
+            &half_pel(plane, across + y * stride, 1),
+            &half_pel(plane, down + y * stride, stride),
+        )
     });
 }
 
-/// Here and below, the plane begins two rows and columns before the block.
-#[allow(clippy::too_many_arguments, reason = "the decoder calls it so")]
+/// Here and below, `plane` starts two rows above and two columns left of the block.
 pub fn mc_hv_qpel(
     plane: &[u8],
-    pitch: usize,
+    stride: usize,
     to: &mut [u8],
     width: usize,
     rows: usize,
@@ -136,111 +134,113 @@ pub fn mc_hv_qpel(
     down_row: usize,
     down_column: usize,
 ) {
-    let across = (2 + across_row) * pitch + 2 + across_column;
-    let down = (2 + down_row) * pitch + 2 + down_column;
-    by_width!(diagonals, width, plane, (across, down, pitch), to, rows);
+    let across = (2 + across_row) * stride + 2 + across_column;
+    let down = (2 + down_row) * stride + 2 + down_column;
+    by_width!(diagonals, width, plane, (across, down, stride), to, rows);
 }
 
-/// Sample with which the one in the centre is averaged.
+/// The sample that the center sample is averaged with.
 #[derive(Clone, Copy)]
-enum Neighbour {
+enum Neighbor {
     None,
-    /// Half-way across, in this row or the next.
-    Across(usize),
-    /// Half-way down, in this column or the next.
-    Down(usize),
+    /// The horizontal half-pel sample in this row or the next.
+    Horizontal(usize),
+    /// The vertical half-pel sample in this column or the next.
+    Vertical(usize),
 }
 
-/// Returns samples in the centre of four: filtered across, then down.
-fn centres<const W: usize>(
+/// Computes the center half-pel samples, filtering horizontally and then vertically.
+fn centers<const W: usize>(
     plane: &[u8],
-    pitch: usize,
+    stride: usize,
     to: &mut [u8],
     rows: usize,
-    neighbour: Neighbour,
+    neighbor: Neighbor,
 ) {
     let mut across = [[0; W]; ROWS_MAX];
     for (y, across) in across[..rows + 5].iter_mut().enumerate() {
-        *across = filtered(plane, y * pitch + 2, 1);
+        *across = six_tap(plane, y * stride + 2, 1);
     }
     write::<W>(to, rows, |y| {
         let [a, b, c, d, e, f] = across[y..].first_chunk().expect("five rows follow");
-        let mut centre = [0; W];
+        let mut center = [0; W];
         for x in 0..W {
             let [a, b, c, d, e, f] = [a[x], b[x], c[x], d[x], e[x], f[x]].map(i32::from);
             let sum = a + f - 5 * (b + e) + 20 * (c + d);
-            centre[x] = ((sum + 512) >> 10).clamp(0, 255) as u8;
+            center[x] = ((sum + 512) >> 10).clamp(0, 255) as u8;
         }
-        match neighbour {
-            Neighbour::None => centre,
-            Neighbour::Across(next) => average(&centre, &rounded(&across[y + 2 + next])),
-            Neighbour::Down(next) => {
-                average(&centre, &half(plane, (y + 2) * pitch + 2 + next, pitch))
+        match neighbor {
+            Neighbor::None => center,
+            Neighbor::Horizontal(next) => average(&center, &rounded(&across[y + 2 + next])),
+            Neighbor::Vertical(next) => {
+                average(&center, &half_pel(plane, (y + 2) * stride + 2 + next, stride))
             }
         }
     });
 }
 
-pub fn mc_centre(plane: &[u8], pitch: usize, to: &mut [u8], width: usize, rows: usize) {
-    by_width!(centres, width, plane, pitch, to, rows, Neighbour::None);
+pub fn mc_centre(plane: &[u8], stride: usize, to: &mut [u8], width: usize, rows: usize) {
+    by_width!(centers, width, plane, stride, to, rows, Neighbor::None);
 }
 
 pub fn mc_centre_hq(
     plane: &[u8],
-    pitch: usize,
+    stride: usize,
     to: &mut [u8],
     width: usize,
     rows: usize,
     next: usize,
 ) {
-    by_width!(centres, width, plane, pitch, to, rows, Neighbour::Across(next));
+    by_width!(centers, width, plane, stride, to, rows, Neighbor::Horizontal(next));
 }
 
 pub fn mc_centre_vq(
     plane: &[u8],
-    pitch: usize,
+    stride: usize,
     to: &mut [u8],
     width: usize,
     rows: usize,
     next: usize,
 ) {
-    by_width!(centres, width, plane, pitch, to, rows, Neighbour::Down(next));
+    by_width!(centers, width, plane, stride, to, rows, Neighbor::Vertical(next));
 }
 
 fn averages<const W: usize>(
-    (one, one_pitch): (&[u8], usize),
-    (other, other_pitch): (&[u8], usize),
+    (one, one_stride): (&[u8], usize),
+    (other, other_stride): (&[u8], usize),
     to: &mut [u8],
     rows: usize,
 ) {
-    write::<W>(to, rows, |y| average(samples(one, y * one_pitch), samples(other, y * other_pitch)));
+    write::<W>(to, rows, |y| {
+        average(samples(one, y * one_stride), samples(other, y * other_stride))
+    });
 }
 
 /// Averages two blocks of 4, 8 or 16 columns.
 pub fn pixel_avg(
     to: &mut [u8],
     one: &[u8],
-    one_pitch: usize,
+    one_stride: usize,
     other: &[u8],
-    other_pitch: usize,
+    other_stride: usize,
     width: usize,
     rows: usize,
 ) {
-    let (one, other) = ((one, one_pitch), (other, other_pitch));
+    let (one, other) = ((one, one_stride), (other, other_stride));
     match width {
         4 => averages::<4>(one, other, to, rows),
         _ => by_width!(averages, width, one, other, to, rows),
     }
 }
 
-/// Belongs to the encoder, which has another way if this returns `false`.
+/// Only the library's encoder calls this, and falls back to scalar code on `false`.
 pub fn hpel_fused(
     _plane: &[u8],
     _width: usize,
     _height: usize,
     _across: &mut [u8],
     _down: &mut [u8],
-    _centre: &mut [u8],
+    _center: &mut [u8],
 ) -> bool {
     false
 }

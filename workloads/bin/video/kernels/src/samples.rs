@@ -1,4 +1,4 @@
-//! Access to samples: rows of 4, 8 or 16 in the first lanes of a vector.
+//! Loads and stores rows of 4, 8 or 16 samples in the low lanes of a SIMD vector.
 
 use core::arch::wasm32::*;
 
@@ -26,7 +26,7 @@ pub fn load<const N: usize>(plane: &[u8], at: usize) -> v128 {
     }
 }
 
-/// Reads samples as 16 bits each.
+/// Loads samples and widens them to 16 bits.
 #[inline(always)]
 pub fn load_wide<const N: usize>(plane: &[u8], at: usize) -> v128 {
     u16x8_extend_low_u8x16(load::<N>(plane, at))

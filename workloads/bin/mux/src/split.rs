@@ -1,0 +1,279 @@
+//! Plans a conversion: one job per video segment, one for the audio, and the concatenation.
+
+use crate::request::{AudioRequest, CONTAINERS, Request, Target};
+use container::Container;
+use container::movie::{
+    AudioTrack, Movie, NS_PER_SECOND, RandomAccess, Sample, TimeRange, VideoTrack, decodable,
+    leading_frames, rescale,
+};
+use container::recipe::{Plan, PlannedJob, Recipe, Step};
+use container::segment::{Codec, Frame, SegmentHeader};
+use runtime::Failure;
+
+/// Minimum duration of a segment in a long video, and in a short one. Each segment costs a keyframe
+/// in the output, and a few milliseconds to start its job.
+const SEGMENT_SECONDS: i64 = 4;
+const SEGMENT_SECONDS_MIN: i64 = 1;
+
+/// Segments to aim for. With fewer, cores sit idle while the last jobs finish.
+const SEGMENTS_WANTED: i64 = 16;
+
+/// Maximum duration of an animated WebP. It compresses poorly, so a longer one loads slowly.
+const WEBP_SECONDS_MAX: i64 = 15;
+
+/// Names of the workloads.
+const VIDEO: &str = "video";
+const AUDIO: &str = "audio";
+const IMAGE: &str = "image";
+const MUX: &str = "mux";
+
+pub fn plan(mut movie: Movie, request: &Request) -> Result<Plan, Failure> {
+    let timescale = i64::from(movie.video.timescale);
+    let times = movie.video.shown().map(|sample| sample.time);
+    let Some(first) = times.min() else {
+        return Err(Failure::input("the video has no frames to show"));
+    };
+    // The output starts with the earlier of the two tracks.
+    let first_ns = rescale(first, timescale, NS_PER_SECOND);
+    let start_ns = movie.audio.as_ref().map_or(first_ns, |audio| audio.start_ns.min(first_ns));
+    movie.video.shift(-rescale(start_ns, NS_PER_SECOND, timescale));
+    let ticks = |seconds: f64| (seconds * timescale as f64).round() as i64;
+    match &request.target {
+        Target::Image { name, at } => {
+            let at = movie.video.frame_at(ticks(*at))?;
+            movie.video.trim(&TimeRange { from: at, to: Some(at + 1) });
+            let options = std::iter::once(name.clone()).chain(request.options.iter().cloned());
+            let mut jobs = jobs(&movie.video, &Step::new(VIDEO, ["png".to_string()]));
+            jobs.truncate(1);
+            let options = options.collect::<Vec<_>>().join(" ");
+            Ok(Plan { jobs, last: Step::new(IMAGE, [options]) })
+        }
+        Target::Video { container, codec, from, to, audio } => {
+            let end = movie.video.end();
+            let range = TimeRange { from: ticks(*from), to: to.map(ticks) };
+            if range.from >= end {
+                let seconds = end as f64 / timescale as f64;
+                return Err(Failure::Usage(format!(
+                    "the video lasts {seconds:.1} seconds; write a smaller `from`"
+                )));
+            }
+            let length = range.to.map_or(end, |to| to.min(end)) - range.from;
+            if *container == Container::Webp && length > WEBP_SECONDS_MAX * timescale {
+                return Err(Failure::Usage(format!(
+                    "an animated webp is limited to {WEBP_SECONDS_MAX} seconds, but this one \
+                     would last {:.1}; write an earlier `to`, or use webm, which is far smaller",
+                    length as f64 / timescale as f64
+                )));
+            }
+            movie.video.trim(&range);
+            let name = CONTAINERS[*container as usize].0;
+            let options = std::iter::once(name.to_string());
+            let options =
+                options.chain(request.options.iter().cloned()).collect::<Vec<_>>().join(" ");
+            let mut jobs = jobs(&movie.video, &Step::new(VIDEO, [options]));
+            let mut last = vec!["join".to_string(), name.to_string()];
+            if let Some(found) = movie.audio.filter(|_| *audio != AudioRequest::None) {
+                let start = (found.first_sample_ns - start_ns) as f64 / NS_PER_SECOND as f64;
+                let format = if *codec == Codec::H264 { "aac" } else { "opus" };
+                jobs.push(audio_job(found, format, audio, start, (*from, *to)));
+                last.push(format!("sound-at={:.6}", (start - from).max(0.0)));
+            }
+            Ok(Plan { jobs, last: Step::new(MUX, last) })
+        }
+    }
+}
+
+/// Returns the job for an audio track that starts `start` seconds into the video.
+fn audio_job(
+    audio: AudioTrack,
+    format: &str,
+    request: &AudioRequest,
+    start: f64,
+    (from, to): (f64, Option<f64>),
+) -> PlannedJob {
+    let mut options = vec![format.to_string(), "keep=none".to_string()];
+    if let AudioRequest::Bitrate(bitrate) = request {
+        options.push(bitrate.clone());
+    }
+    let skipped = (from - start).max(0.0);
+    if skipped > 0.0 {
+        options.push(format!("start={skipped:.6}"));
+    }
+    if let Some(to) = to {
+        options.push(format!("length={:.6}", (to - start.max(from)).max(0.001)));
+    }
+    PlannedJob { step: Step::new(AUDIO, [options.join(" ")]), frames: 0, slice: audio.file }
+}
+
+/// Returns a job for each segment of the video track.
+fn jobs(video: &VideoTrack, step: &Step) -> Vec<PlannedJob> {
+    let timescale = i64::from(video.timescale);
+    let start = video.shown().map(|sample| sample.time).min().unwrap_or(0);
+    let shortest = shortest_segment(video.end() - start, timescale);
+    let all: Vec<Vec<Sample>> = video.runs.iter().flat_map(|run| split(run, shortest)).collect();
+    let first = |segment: &Vec<Sample>| {
+        segment.iter().filter(|sample| sample.is_shown).map(|sample| sample.time).min()
+    };
+    let ends = all.iter().skip(1).map(|segment| first(segment).unwrap_or(0)).chain([video.end()]);
+    let job = |(segment, end): (&Vec<Sample>, i64)| PlannedJob {
+        step: step.clone(),
+        frames: segment.iter().filter(|sample| sample.is_shown).count() as u32,
+        slice: slice(video, segment, end),
+    };
+    all.iter().zip(ends).map(job).collect()
+}
+
+/// Returns the minimum duration of a segment in a video of this length.
+fn shortest_segment(length: i64, timescale: i64) -> i64 {
+    (length / SEGMENTS_WANTED).clamp(SEGMENT_SECONDS_MIN * timescale, SEGMENT_SECONDS * timescale)
+}
+
+/// Splits a run at keyframes. Only the last segment can be shorter than `shortest`, by at most
+/// half.
+fn split(run: &[Sample], shortest: i64) -> Vec<Vec<Sample>> {
+    let Some(last) = run.last() else { return vec![] };
+    let mut starts = vec![0];
+    for (index, sample) in run.iter().enumerate().skip(1) {
+        let start = run[starts[starts.len() - 1]].time;
+        if sample.access != RandomAccess::None && sample.time - start >= shortest {
+            starts.push(index);
+        }
+    }
+    let rest = last.time - run[starts[starts.len() - 1]].time;
+    if starts.len() > 1 && rest < shortest / 2 {
+        starts.pop();
+    }
+    // The leading frames of an open GOP reference the previous segment, so they belong to it. That
+    // segment also decodes the keyframe, but does not show it.
+    let open = |index: usize| match run[index].access {
+        RandomAccess::OpenGop | RandomAccess::RecoveryPoint => leading_frames(run, index),
+        RandomAccess::None | RandomAccess::ClosedGop => index + 1..index + 1,
+    };
+    let segment = |(number, start): (usize, &usize)| {
+        let next = starts.get(number + 1).copied();
+        let mut segment = vec![run[*start]];
+        if run[*start].access == RandomAccess::RecoveryPoint {
+            let hidden = run[open(*start)].iter();
+            segment.extend(hidden.map(|sample| Sample { is_shown: false, ..*sample }));
+        }
+        segment.extend(&run[open(*start).end..next.unwrap_or(run.len())]);
+        if let Some(next) = next.filter(|next| !open(*next).is_empty()) {
+            segment.push(Sample { is_shown: false, ..run[next] });
+            segment.extend(&run[open(next)]);
+        }
+        decodable(&segment)
+    };
+    starts.iter().enumerate().map(segment).filter(|segment| !segment.is_empty()).collect()
+}
+
+/// Returns the recipe of a segment.
+fn slice(video: &VideoTrack, segment: &[Sample], end: i64) -> Recipe {
+    let prefix = video.prefix.len() as u32;
+    let frame = |sample: &Sample| Frame {
+        bytes: sample.bytes.saturating_add(prefix),
+        time: sample.time,
+        is_keyframe: sample.access != RandomAccess::None,
+        is_shown: sample.is_shown,
+    };
+    let header = SegmentHeader {
+        params: video.params.clone(),
+        timescale: video.timescale,
+        end,
+        frames: segment.iter().map(frame).collect(),
+    };
+    let mut slice = Recipe::default();
+    slice.add_literal(&header.to_bytes());
+    for sample in segment {
+        slice.add_literal(&video.prefix);
+        slice.add_range(sample.offset..sample.offset + u64::from(sample.bytes));
+    }
+    slice
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Builds frames from kinds and times. `K` starts a closed GOP, `O` an open one, and `C` is a
+    /// recovery point.
+    fn run(frames: &[(char, i64)]) -> Vec<Sample> {
+        let sample = |(kind, time): &(char, i64)| Sample {
+            offset: 0,
+            bytes: 1,
+            time: *time,
+            duration: 1,
+            access: match kind {
+                'K' => RandomAccess::ClosedGop,
+                'O' => RandomAccess::OpenGop,
+                'C' => RandomAccess::RecoveryPoint,
+                _ => RandomAccess::None,
+            },
+            is_shown: true,
+        };
+        frames.iter().map(sample).collect()
+    }
+
+    fn times(segment: &[Sample]) -> (Vec<i64>, Vec<i64>) {
+        let (shown, hidden): (Vec<_>, Vec<_>) = segment.iter().partition(|sample| sample.is_shown);
+        let times = |samples: Vec<&Sample>| samples.iter().map(|sample| sample.time).collect();
+        (times(shown), times(hidden))
+    }
+
+    #[test]
+    fn segments_start_at_keyframes_some_seconds_apart() {
+        let frames: Vec<(char, i64)> =
+            (0..14).map(|time| (if time % 3 == 0 { 'K' } else { 'P' }, time)).collect();
+        let found: Vec<usize> = split(&run(&frames), 4).iter().map(Vec::len).collect();
+        assert_eq!(found, [6, 8]);
+    }
+
+    #[test]
+    fn a_short_video_has_shorter_segments() {
+        let shortest = [5, 32, 3_600].map(|seconds| shortest_segment(seconds * 1_000, 1_000));
+        assert_eq!(shortest, [1_000, 2_000, 4_000]);
+    }
+
+    #[test]
+    fn leading_frames_stay_with_the_previous_segment() {
+        let frames = [
+            ('K', 0),
+            ('P', 2),
+            ('B', 1),
+            ('P', 3),
+            ('O', 6),
+            ('B', 4),
+            ('B', 5),
+            ('P', 8),
+            ('B', 7),
+            ('P', 9),
+        ];
+        let found = split(&run(&frames), 4);
+        let found: Vec<_> = found.iter().map(|segment| times(segment)).collect();
+        let first = (vec![0, 2, 1, 3, 4, 5], vec![6]);
+        assert_eq!(found, [first.clone(), (vec![6, 8, 7, 9], vec![])]);
+        let counted = frames.map(|(kind, time)| (if kind == 'O' { 'C' } else { kind }, time));
+        let found = split(&run(&counted), 4);
+        let found: Vec<_> = found.iter().map(|segment| times(segment)).collect();
+        assert_eq!(found, [first, (vec![6, 8, 7, 9], vec![4, 5])]);
+    }
+
+    #[test]
+    fn a_trim_starts_with_the_frame_that_is_on_screen() {
+        let params = container::segment::CodecParams::new(Codec::Vp9, (16, 16));
+        let runs = vec![run(&[('K', 0), ('P', 30), ('P', 100)])];
+        let mut video = VideoTrack { params, timescale: 100, prefix: vec![], runs };
+        video.runs[0][1].duration = 70;
+        video.trim(&TimeRange { from: 50, to: Some(110) });
+        let shown: Vec<_> = video.shown().map(|it| (it.time, it.duration)).collect();
+        assert_eq!(shown, [(0, 50), (50, 1)]);
+    }
+
+    #[test]
+    fn a_trim_is_decoded_from_the_previous_keyframe() {
+        let frames =
+            [('K', 0), ('P', 1), ('K', 2), ('P', 3), ('P', 4), ('P', 5), ('K', 6), ('P', 7)];
+        let mut runs = run(&frames);
+        runs.iter_mut().for_each(|sample| sample.is_shown = (4..6).contains(&sample.time));
+        assert_eq!(times(&decodable(&runs)), (vec![4, 5], vec![2, 3]));
+    }
+}

@@ -1,0 +1,272 @@
+//! The segment format: a few seconds of a video track, starting at a keyframe. One job transcodes
+//! one segment into another.
+//!
+//! A segment is [`MAGIC`], the length of its header (u32, little-endian), the [`SegmentHeader`] in
+//! the [postcard](https://postcard.jamesmunns.com/wire-format) format, and the bytes of all frames.
+
+use runtime::Failure;
+use serde::{Deserialize, Serialize};
+use std::io::Read;
+
+/// Magic bytes of a segment. The last byte is the version of the format.
+pub const MAGIC: [u8; 8] = *b"filmpar1";
+
+/// A frame takes about ten bytes of the header, so this is enough for a day of video.
+const HEADER_BYTES_MAX: u32 = 64 << 20;
+
+/// Bounds the allocation that a corrupt header can cause.
+const FRAME_BYTES_MAX: u32 = 256 << 20;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SegmentHeader {
+    pub params: CodecParams,
+    /// Ticks per second, the unit of all timestamps.
+    pub timescale: u32,
+    /// End time of the last shown frame, which is the start time of the next segment.
+    pub end: i64,
+    /// Frames in decode order.
+    pub frames: Vec<Frame>,
+}
+
+/// The codec parameters of a video track, which are the same in all its segments.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CodecParams {
+    pub codec: Codec,
+    /// Payload of the MP4 box `avcC`, `hvcC` or `av1C`, with the parameter sets. Empty for VP8 and
+    /// VP9.
+    pub extradata: Vec<u8>,
+    /// Coded size in pixels, before rotation.
+    pub width: u32,
+    pub height: u32,
+    /// Pixel aspect ratio, as width and height.
+    pub pixel_aspect: [u32; 2],
+    /// EXIF orientation: 1 needs no rotation, and 6 needs 90 degrees clockwise.
+    pub orientation: u8,
+    pub color: ColorInfo,
+}
+
+impl CodecParams {
+    /// Returns parameters with square pixels, and without extradata, rotation or color information.
+    pub fn new(codec: Codec, (width, height): (u32, u32)) -> Self {
+        let (extradata, color) = (vec![], ColorInfo::UNSPECIFIED);
+        Self { codec, extradata, width, height, pixel_aspect: [1, 1], orientation: 1, color }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Codec {
+    /// Frames consist of length-prefixed NAL units, as in MP4 and Matroska.
+    H264,
+    /// Frames are stored like those of H.264.
+    Hevc,
+    Vp8,
+    Vp9,
+    Av1,
+}
+
+impl Codec {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::H264 => "H.264",
+            Self::Hevc => "HEVC",
+            Self::Vp8 => "VP8",
+            Self::Vp9 => "VP9",
+            Self::Av1 => "AV1",
+        }
+    }
+}
+
+/// Color description in the code points of ITU-T H.273, where 2 means unspecified.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ColorInfo {
+    pub primaries: u8,
+    pub transfer: u8,
+    pub matrix: u8,
+    /// Full range or limited range, if it is known.
+    pub is_full_range: Option<bool>,
+}
+
+impl ColorInfo {
+    pub const UNSPECIFIED: Self =
+        Self { primaries: 2, transfer: 2, matrix: 2, is_full_range: None };
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Frame {
+    pub bytes: u32,
+    /// Presentation time, from the start of the video.
+    pub time: i64,
+    pub is_keyframe: bool,
+    /// Whether the frame is part of the output. Other frames are decoded only as references.
+    pub is_shown: bool,
+}
+
+impl SegmentHeader {
+    /// Serializes all bytes before the first frame.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let header = postcard::to_allocvec(self).expect("memory is the only limit");
+        let length = u32::try_from(header.len()).expect("a segment has few frames");
+        [&MAGIC[..], &length.to_le_bytes(), &header].concat()
+    }
+
+    /// Reads a segment up to its first frame. Returns `None` if the magic bytes are missing.
+    pub fn read(segment: &mut impl Read) -> Result<Option<Self>, Failure> {
+        let mut start = [0; MAGIC.len() + 4];
+        let mut filled = 0;
+        while filled < start.len() {
+            match segment.read(&mut start[filled..]).map_err(unreadable)? {
+                0 => return Ok(None),
+                more => filled += more,
+            }
+        }
+        let (magic, length) = start.split_at(MAGIC.len());
+        if magic != MAGIC {
+            return Ok(None);
+        }
+        let length = u32::from_le_bytes(length.try_into().expect("four bytes"));
+        if length > HEADER_BYTES_MAX {
+            return Err(Failure::input("the segment is corrupt: its header is too long"));
+        }
+        let header = read_bytes(segment, length)?;
+        let header: Self = postcard::from_bytes(&header)
+            .map_err(|error| Failure::input(format!("the segment is corrupt: {error}")))?;
+        if header.timescale == 0 || header.params.pixel_aspect.contains(&0) {
+            return Err(Failure::input(
+                "the segment is corrupt: its timescale or pixel aspect ratio is zero",
+            ));
+        }
+        Ok(Some(header))
+    }
+
+    /// Returns the total size of the frames.
+    pub fn frame_bytes(&self) -> u64 {
+        self.frames.iter().map(|frame| u64::from(frame.bytes)).sum()
+    }
+}
+
+/// Reads a segment frame by frame, so that a long one needs little memory.
+pub struct SegmentReader<R> {
+    header: SegmentHeader,
+    next: usize,
+    input: R,
+}
+
+impl<R: Read> SegmentReader<R> {
+    pub fn open(mut input: R) -> Result<Self, Failure> {
+        let header = SegmentHeader::read(&mut input)?.ok_or_else(|| {
+            Failure::input(
+                "this is not a video segment; `node compute convert` splits a video into them",
+            )
+        })?;
+        Ok(Self { header, next: 0, input })
+    }
+
+    pub fn header(&self) -> &SegmentHeader {
+        &self.header
+    }
+
+    /// Returns the next frame in decode order.
+    pub fn next_frame(&mut self) -> Result<Option<(Frame, Vec<u8>)>, Failure> {
+        let Some(frame) = self.header.frames.get(self.next).copied() else { return Ok(None) };
+        self.next += 1;
+        Ok(Some((frame, read_bytes(&mut self.input, frame.bytes)?)))
+    }
+}
+
+/// Writes a segment frame by frame.
+pub struct SegmentWriter {
+    header: SegmentHeader,
+    data: Vec<u8>,
+}
+
+impl SegmentWriter {
+    /// Starts a segment with the timescale and end time of `source`.
+    pub fn new(params: CodecParams, source: &SegmentHeader) -> Self {
+        let SegmentHeader { timescale, end, .. } = *source;
+        Self { header: SegmentHeader { params, timescale, end, frames: vec![] }, data: vec![] }
+    }
+
+    pub fn params(&mut self) -> &mut CodecParams {
+        &mut self.header.params
+    }
+
+    /// Appends a frame, in decode order.
+    pub fn push(&mut self, frame: &[u8], time: i64, is_keyframe: bool) {
+        let bytes = u32::try_from(frame.len()).expect("a frame fits into memory");
+        self.header.frames.push(Frame { bytes, time, is_keyframe, is_shown: true });
+        self.data.extend(frame);
+    }
+
+    pub fn finish(self) -> Vec<u8> {
+        let mut segment = self.header.to_bytes();
+        segment.extend(self.data);
+        segment
+    }
+}
+
+fn read_bytes(segment: &mut impl Read, length: u32) -> Result<Vec<u8>, Failure> {
+    let mut bytes = vec![];
+    segment.take(length.min(FRAME_BYTES_MAX).into()).read_to_end(&mut bytes).map_err(unreadable)?;
+    if bytes.len() as u64 != u64::from(length) {
+        return Err(Failure::input("the segment is truncated"));
+    }
+    Ok(bytes)
+}
+
+fn unreadable(error: std::io::Error) -> Failure {
+    Failure::input(format!("cannot read the segment: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn header() -> SegmentHeader {
+        SegmentHeader {
+            params: CodecParams::new(Codec::Vp9, (1280, 720)),
+            timescale: 600,
+            end: 60,
+            frames: vec![],
+        }
+    }
+
+    #[test]
+    fn a_segment_returns_the_frames_that_were_written() {
+        let mut writer = SegmentWriter::new(header().params, &header());
+        writer.push(b"key", 20, true);
+        writer.push(b"other", 40, false);
+        let segment = writer.finish();
+        let mut reader = SegmentReader::open(&segment[..]).unwrap();
+        let times: Vec<i64> = reader.header().frames.iter().map(|frame| frame.time).collect();
+        assert_eq!((times, reader.header().end), (vec![20, 40], 60));
+        assert_eq!(reader.next_frame().unwrap().unwrap().1, b"key");
+        assert_eq!(reader.next_frame().unwrap().unwrap().1, b"other");
+        assert_eq!(reader.next_frame().unwrap(), None);
+    }
+
+    #[test]
+    fn the_segment_format_is_stable() {
+        let mut writer = SegmentWriter::new(header().params, &header());
+        writer.push(b"key", -1, true);
+        let expected = b"filmpar1\x15\0\0\0\x03\0\x80\x0a\xd0\x05\x01\x01\x01\x02\x02\x02\0\
+            \xd8\x04\x78\x01\x03\x01\x01\x01key";
+        assert_eq!(writer.finish(), expected);
+    }
+
+    #[test]
+    fn a_corrupt_segment_is_rejected_without_a_panic() {
+        let mut writer = SegmentWriter::new(header().params, &header());
+        writer.push(b"a frame of some bytes", 20, true);
+        let segment = writer.finish();
+        for length in 0..segment.len() {
+            let read = SegmentReader::open(&segment[..length])
+                .and_then(|mut segment| segment.next_frame());
+            assert!(read.is_err(), "{length}");
+        }
+        for index in 0..segment.len() {
+            let mut segment = segment.clone();
+            segment[index] ^= 0xff;
+            let _ = SegmentReader::open(&segment[..]).and_then(|mut segment| segment.next_frame());
+        }
+    }
+}
