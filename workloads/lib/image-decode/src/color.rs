@@ -163,7 +163,7 @@ pub fn from_lab(lightness: f32, a: f32, b: f32) -> [u8; 3] {
     let [x, y, z] = [x, y, z].map(|light| light * (1.0 + 32767.0 / 32768.0));
     // XYZ (D50) to linear sRGB, with Bradford adaptation.
     let linear = [
-        3.133_856_1 * x - 1.616_866_7 * y - 0.490_614_6 * z,
+        3.133_856 * x - 1.616_866_7 * y - 0.490_614_6 * z,
         -0.978_768_4 * x + 1.916_141_5 * y + 0.033_454 * z,
         0.071_945_3 * x - 0.228_991_4 * y + 1.405_242_7 * z,
     ];

@@ -4,7 +4,7 @@
 //! const OPTIONS: Options<Output> = Options(&[
 //!     Opt::bare("a size", "such as 800x600", |it, text| set(&mut it.size, size(text)?)),
 //!     Opt::value("quality", "0 to 100", |it, text| set(&mut it.quality, decimal(text, ..=100)?)),
-//!     Opt::value("colors", "rgb or gray", |it, text| ...).aliases(&["colours"]),
+//!     Opt::<Output>::value("colors", "rgb or gray", |it, text| ...).aliases(&["colours"]),
 //!     Opt::flag("softmax", |it| it.softmax = true),
 //! ]);
 //! ```

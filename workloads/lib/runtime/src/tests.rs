@@ -12,8 +12,10 @@ struct Settings {
 
 const OPTIONS: Options<Settings> = Options(&[
     Opt::bare("a width", "such as 800", |it, text| set(&mut it.width, decimal(text, 1..)?)),
-    Opt::value("colors", "1 to 3", |it, text| set(&mut it.colors, decimal(text, 1..=3)?))
-        .aliases(&["colours"]),
+    Opt::<Settings>::value("colors", "1 to 3", |it, text| {
+        set(&mut it.colors, decimal(text, 1..=3)?)
+    })
+    .aliases(&["colours"]),
     Opt::flag("raw", |it| it.raw = true),
 ]);
 

@@ -34,7 +34,7 @@ pub fn check(input: &[u8]) -> Result<(), Failure> {
         return Ok(());
     }
     Err(Failure::input(
-        "this is a camera RAW file, which is not supported; develop it and export it as JPEG or TIFF",
+        "this is a camera RAW file, which is not supported; export it as JPEG or TIFF",
     ))
 }
 
