@@ -1,87 +1,94 @@
-//! Attention of tokens to others, whose keys and values are in [`Seen`].
+//! Multi-head and grouped-query attention over a [`KvCache`].
 
-use crate::failure::Failure;
-use crate::nearness::Nearby;
-use crate::seen::{Seen, View};
+use runtime::Failure;
 
-/// Heads of a layer. Several heads of queries can share one of keys and values.
+use crate::kv_cache::{KvCache, QueryMask};
+use crate::position_bias::PositionBias;
+
+/// Head layout of a layer. Several query heads can share one key-value head.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Heads {
-    pub queries: usize,
-    pub keys: usize,
-    /// Numbers of one head.
-    pub width: usize,
-    /// Factor of the product of a query and a key.
+    pub q_heads: usize,
+    pub kv_heads: usize,
+    pub head_dim: usize,
+    /// Factor of the dot product of a query and a key.
     pub scale: f32,
 }
 
-/// Which tokens another one sees.
+/// The attention mask.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Sight {
-    All,
-    /// Itself and those before it. The tokens that look are the last ones.
-    Before,
+pub enum Mask {
+    None,
+    /// A token attends to itself and to earlier tokens. The queries are the last cached tokens.
+    Causal,
 }
 
 impl Heads {
-    /// Returns heads of `width` numbers in all, with keys and values of their own.
-    pub fn of(width: usize, heads: usize) -> Result<Self, Failure> {
-        Self::new(heads, heads, width / heads).checked()
+    /// Returns plain multi-head attention: one key-value head for each query head.
+    pub fn multi_head(dim: usize, heads: usize) -> Result<Self, Failure> {
+        Self::new(heads, heads, dim / heads).checked()
     }
 
-    pub fn new(queries: usize, keys: usize, width: usize) -> Self {
-        Self { queries, keys, width, scale: 1.0 / (width as f32).sqrt() }
+    pub fn new(q_heads: usize, kv_heads: usize, head_dim: usize) -> Self {
+        Self { q_heads, kv_heads, head_dim, scale: 1.0 / (head_dim as f32).sqrt() }
     }
 
     pub fn checked(self) -> Result<Self, Failure> {
-        let Self { queries, keys, width, .. } = self;
-        if queries % keys != 0 || width == 0 {
-            return Err(Failure::Model(format!(
-                "`config.json` has {queries} heads of {width} numbers, and {keys} of keys; this \
-                 program needs a multiple of the heads of keys"
+        let Self { q_heads, kv_heads, head_dim, .. } = self;
+        if q_heads % kv_heads != 0 || head_dim == 0 {
+            return Err(Failure::Input(format!(
+                "`config.json`: `num_attention_heads` ({q_heads}) must be a multiple of \
+                 `num_key_value_heads` ({kv_heads}), and `head_dim` ({head_dim}) must be \
+                 positive"
             )));
         }
         Ok(self)
     }
 
-    pub fn query_width(&self) -> usize {
-        self.queries * self.width
+    pub fn new_cache(&self) -> KvCache {
+        KvCache::new(self.kv_heads, self.head_dim)
     }
 
-    pub fn key_width(&self) -> usize {
-        self.keys * self.width
+    pub fn q_size(&self) -> usize {
+        self.q_heads * self.head_dim
     }
 
-    /// Returns for each token the sum of the values that it sees, each as much as its key fits the
-    /// query, and as it is near. A row of `rows` has `row_width` numbers, and begins with the
-    /// queries of a token.
+    pub fn kv_size(&self) -> usize {
+        self.kv_heads * self.head_dim
+    }
+
+    /// Computes scaled dot-product attention, with an optional position bias. Each row of `rows`
+    /// has `row_width` elements and starts with the queries of one token.
     pub fn attend(
         &self,
         (rows, row_width): (&[f32], usize),
-        (seen, sight): (&Seen, Sight),
-        nearby: Option<&Nearby>,
+        (cache, mask): (&KvCache, Mask),
+        bias: Option<&PositionBias>,
     ) -> Vec<f32> {
-        // Queries that share a head of keys look together.
-        let share = self.queries / self.keys;
-        let together = share * self.width;
-        let looking = rows.len() / row_width;
-        let first = if sight == Sight::All { 0 } else { seen.tokens() - looking };
-        let mut found = vec![0.0; looking * self.query_width()];
-        for head in 0..self.keys {
+        // Query heads that share a key-value head form one batch.
+        let group = self.q_heads / self.kv_heads;
+        let group_width = group * self.head_dim;
+        let new_tokens = rows.len() / row_width;
+        let first = if mask == Mask::None { 0 } else { cache.tokens() - new_tokens };
+        let mut output = vec![0.0; new_tokens * self.q_size()];
+        for head in 0..self.kv_heads {
             let queries = rows.chunks_exact(row_width).flat_map(|row| {
-                row[head * together..][..together].iter().map(|number| number * self.scale)
+                row[head * group_width..][..group_width].iter().map(|x| x * self.scale)
             });
-            let views = (0..looking * share).map(|query| {
-                let here = first + query / share;
-                View {
-                    tokens: if sight == Sight::All { seen.tokens() } else { here + 1 },
-                    nearby: nearby.map(|nearby| nearby.line(head * share + query % share, here)),
+            let masks = (0..new_tokens * group).map(|query| {
+                let position = first + query / group;
+                QueryMask {
+                    tokens: if mask == Mask::None { cache.tokens() } else { position + 1 },
+                    bias: bias.map(|bias| bias.row(head * group + query % group, position)),
                 }
             });
-            let sums = seen.sums(head, &queries.collect::<Vec<_>>(), &views.collect::<Vec<_>>());
-            let rows = found.chunks_exact_mut(self.query_width()).zip(sums.chunks_exact(together));
-            rows.for_each(|(row, sums)| row[head * together..][..together].copy_from_slice(sums));
+            let values =
+                cache.attend(head, &queries.collect::<Vec<_>>(), &masks.collect::<Vec<_>>());
+            let rows = output.chunks_exact_mut(self.q_size()).zip(values.chunks_exact(group_width));
+            rows.for_each(|(row, values)| {
+                row[head * group_width..][..group_width].copy_from_slice(values)
+            });
         }
-        found
+        output
     }
 }

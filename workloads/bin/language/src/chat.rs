@@ -1,43 +1,43 @@
-//! The chat template of a model: how a conversation becomes one text.
+//! Chat templates: they render a conversation as one prompt.
 
 use std::path::Path;
 
+use hf_model::assets::json;
 use minijinja::syntax::SyntaxConfig;
 use minijinja::value::Serde;
 use minijinja::{Environment, Error, ErrorKind};
 use minijinja_contrib::pycompat::unknown_method_callback;
+use runtime::Failure;
 use serde_json::{Map, Value, json};
 
-use crate::config::json;
-use crate::failure::Failure;
-use crate::question::Prompt;
+use crate::prompt::Prompt;
 
 const NAME: &str = "chat";
 
 #[derive(Debug)]
-pub struct Chat {
+pub struct ChatTemplate {
     environment: Environment<'static>,
-    /// Tokens that templates name, by the names of their keys.
-    tokens: Map<String, Value>,
+    /// Template variables such as `bos_token`.
+    special_tokens: Map<String, Value>,
 }
 
-impl Chat {
-    /// Returns `None` if the model has no template: it then continues texts.
-    pub fn read(assets: &Path) -> Result<Option<Self>, Failure> {
-        let settings = json(assets, "tokenizer_config");
+impl ChatTemplate {
+    /// Returns `None` for a base model, which has no template.
+    pub fn load(assets: &Path) -> Result<Option<Self>, Failure> {
+        let config = json(assets, "tokenizer_config");
         let template = std::fs::read_to_string(assets.join("chat_template.jinja")).ok();
         let template = template
             .or_else(|| template_in(&json(assets, "chat_template")))
-            .or_else(|| template_in(&settings));
+            .or_else(|| template_in(&config));
         let Some(template) = template else { return Ok(None) };
-        // This block marks what a training learns from, and is unknown to the library.
+        // The `generation` block marks the loss mask for training. MiniJinja does not know it.
         let template = template
             .replace("% generation ", "% if true ")
             .replace("%- generation ", "%- if true ")
             .replace("endgeneration", "endif");
         let mut environment = Environment::new();
         let syntax = SyntaxConfig::builder().trim_blocks(true).lstrip_blocks(true).build();
-        environment.set_syntax(syntax.map_err(|error| Failure::Model(error.to_string()))?);
+        environment.set_syntax(syntax.map_err(|error| Failure::Input(error.to_string()))?);
         environment.set_unknown_method_callback(unknown_method_callback);
         environment.add_function("raise_exception", |message: String| {
             Err::<String, _>(Error::new(ErrorKind::InvalidOperation, message))
@@ -47,16 +47,16 @@ impl Chat {
                 .map_err(|error| Error::new(ErrorKind::BadSerialization, error.to_string()))
         });
         environment.add_template_owned(NAME, template).map_err(|error| {
-            Failure::Model(format!("the model's chat template cannot be used: {error}"))
+            Failure::Input(format!("cannot parse the model's chat template: {error}"))
         })?;
         let names = ["bos_token", "eos_token", "unk_token", "pad_token"];
-        let token = |name: &str| Some((name.to_string(), json!(special(&settings, name)?)));
-        let tokens = names.into_iter().filter_map(token).collect();
-        Ok(Some(Self { environment, tokens }))
+        let token = |name: &str| Some((name.to_string(), json!(special_token(&config, name)?)));
+        let special_tokens = names.into_iter().filter_map(token).collect();
+        Ok(Some(Self { environment, special_tokens }))
     }
 
-    /// Returns the text after which the model writes its answer.
-    pub fn text(&self, prompt: &Prompt, system: Option<&str>) -> Result<String, Failure> {
+    /// Renders the conversation, followed by the generation prompt.
+    pub fn render(&self, prompt: &Prompt, system: Option<&str>) -> Result<String, Failure> {
         let mut messages = match prompt {
             Prompt::Text(text) => vec![json!({ "role": "user", "content": text })],
             Prompt::Messages(messages) => messages.clone(),
@@ -66,21 +66,21 @@ impl Chat {
         {
             messages.insert(0, json!({ "role": "system", "content": system }));
         }
-        let mut context = self.tokens.clone();
+        let mut context = self.special_tokens.clone();
         context.insert("messages".into(), messages.into());
         context.insert("add_generation_prompt".into(), true.into());
         let template = self.environment.get_template(NAME);
         let text = template.and_then(|template| template.render(Serde(&context)));
         text.map_err(|error| {
             let reason = error.detail().map_or_else(|| error.to_string(), ToString::to_string);
-            Failure::Slice(format!("the model's chat template refuses the conversation: {reason}"))
+            Failure::Input(format!("the model's chat template rejects the conversation: {reason}"))
         })
     }
 }
 
-/// Returns the template among settings, or of several the one without a special purpose.
-fn template_in(settings: &Value) -> Option<String> {
-    let template = match &settings["chat_template"] {
+/// Returns the `chat_template` of a config file; from a list, the one named `default`.
+fn template_in(config: &Value) -> Option<String> {
+    let template = match &config["chat_template"] {
         Value::Array(all) => {
             &all.iter().find(|template| template["name"] == "default")?["template"]
         }
@@ -89,7 +89,7 @@ fn template_in(settings: &Value) -> Option<String> {
     template.as_str().map(ToString::to_string)
 }
 
-/// Returns the text of a special token, which older files describe by an object.
-pub fn special<'a>(settings: &'a Value, name: &str) -> Option<&'a str> {
-    settings[name].as_str().or_else(|| settings[name]["content"].as_str())
+/// Returns the text of a special token, which is a string or an `AddedToken` object.
+pub fn special_token<'a>(config: &'a Value, name: &str) -> Option<&'a str> {
+    config[name].as_str().or_else(|| config[name]["content"].as_str())
 }

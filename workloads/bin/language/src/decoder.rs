@@ -1,7 +1,7 @@
-//! Language models: they read tokens, and give each word a score for the next place.
+//! Transformer decoders: they map tokens to next-token logits.
 //!
-//! Reading a text at once gives the same bits as reading it token by token, so a whole answer can
-//! be checked in one pass.
+//! Prefill and token-by-token decoding are bit-identical, so one forward pass can verify a whole
+//! completion.
 
 mod gpt2;
 mod llama;
@@ -10,176 +10,180 @@ pub mod whisper;
 
 use std::path::Path;
 
-use crate::attention::{Heads, Sight};
-use crate::config::Config;
-use crate::failure::Failure;
-use crate::float::{Norm, add};
-use crate::layer::{Layer, Middle};
-use crate::matrix::{FineMatrix, Matrix};
-use crate::nearness::Nearness;
-use crate::rotation::Rotation;
-use crate::seen::Seen;
-use crate::tensors::Tensors;
+use hf_model::config::Config;
+use runtime::Failure;
 
-/// Tokens that are read at once. More need more memory, and are no faster.
-const TOKENS_AT_ONCE: usize = 64;
+use crate::attention::{Heads, Mask};
+use crate::kv_cache::KvCache;
+use crate::layer::{FeedForward, Layer};
+use crate::math::{Norm, add};
+use crate::position_bias::RelativePositionBias;
+use crate::quantized::{QuantizedMatrix, QuantizedMatrix16};
+use crate::rope::Rope;
+use crate::weights::Weights;
+
+/// Tokens in one prefill batch. Larger batches need more memory and are no faster.
+const BATCH_TOKENS: usize = 64;
 
 #[derive(Debug)]
 enum Positions {
-    /// A vector for each position.
-    Vectors(Vec<f32>),
-    Rotation(Rotation),
-    Nearness(Nearness),
+    /// Learned absolute position embeddings.
+    Learned(Vec<f32>),
+    Rope(Rope),
+    Relative(RelativePositionBias),
 }
 
-/// The vector of each word, and what gives each word its score. Many models use one for both.
+/// The input embeddings and the language-model head. Many models tie them.
 #[derive(Debug)]
-enum Words {
-    Shared(FineMatrix),
-    Apart { vectors: Matrix, scores: FineMatrix },
+enum TokenEmbeddings {
+    Tied(QuantizedMatrix16),
+    Untied { input: QuantizedMatrix, lm_head: QuantizedMatrix16 },
 }
 
 #[derive(Debug)]
 pub struct Decoder {
-    width: usize,
+    dim: usize,
     heads: Heads,
-    middle: Middle,
-    words: Words,
+    feed_forward: FeedForward,
+    embeddings: TokenEmbeddings,
     positions: Positions,
     layers: Vec<Layer>,
     norm: Norm,
-    /// Most tokens of a text.
-    pub context: usize,
+    /// Maximum number of tokens in a sequence.
+    pub context_length: usize,
 }
 
-/// What a model keeps of the tokens that it has read.
+/// The KV caches of one sequence.
 #[derive(Clone, Debug, Default)]
-pub struct Text {
-    layers: Vec<Seen>,
-    /// What an encoder has heard, for each layer.
-    heard: Vec<Seen>,
+pub struct DecoderState {
+    /// The self-attention cache of each layer.
+    layers: Vec<KvCache>,
+    /// The projected encoder output for each layer.
+    cross_cache: Vec<KvCache>,
     pub length: usize,
 }
 
 impl Decoder {
-    /// Reads a model of the families Llama, Qwen and GPT-2.
-    pub fn read(assets: &Path, config: &Config) -> Result<Self, Failure> {
-        let mut tensors = Tensors::open(assets)?;
+    /// Loads a decoder-only model: Llama, Qwen or GPT-2.
+    pub fn load(assets: &Path, config: &Config) -> Result<Self, Failure> {
+        let weights = Weights::open(assets)?;
         match config.text("model_type") {
-            "gpt2" => gpt2::read(&mut tensors, config),
-            _ => llama::read(&mut tensors, config),
+            "gpt2" => gpt2::load(&weights, config),
+            _ => llama::load(&weights, config),
         }
     }
 
-    pub fn vocabulary(&self) -> usize {
-        match &self.words {
-            Words::Shared(words) => words.rows(),
-            Words::Apart { scores, .. } => scores.rows(),
+    pub fn vocab_size(&self) -> usize {
+        match &self.embeddings {
+            TokenEmbeddings::Tied(embeddings) => embeddings.rows(),
+            TokenEmbeddings::Untied { lm_head, .. } => lm_head.rows(),
         }
     }
 
-    /// Begins a text about what an encoder has heard: a row for each moment.
-    pub fn listen(&self, rows: &[f32]) -> Text {
-        let width = self.heads.key_width();
-        let hear = |layer: &Layer| {
-            let cross = layer.cross.as_ref()?;
-            let mut heard = Seen::new(&self.heads);
-            for row in cross.keys_and_values.times(rows).chunks_exact(2 * width) {
-                heard.push(&row[..width], &row[width..]);
+    /// Starts a sequence that cross-attends to the hidden states of an encoder.
+    pub fn init_state(&self, encoded: &[f32]) -> DecoderState {
+        let kv_size = self.heads.kv_size();
+        let project = |layer: &Layer| {
+            let projected = layer.cross_attention.as_ref()?.kv_proj.forward(encoded);
+            let mut cache = self.heads.new_cache();
+            for row in projected.chunks_exact(2 * kv_size) {
+                cache.push(&row[..kv_size], &row[kv_size..]);
             }
-            Some(heard)
+            Some(cache)
         };
-        Text { heard: self.layers.iter().filter_map(hear).collect(), ..Text::default() }
+        let cross_cache = self.layers.iter().filter_map(project).collect();
+        DecoderState { cross_cache, ..DecoderState::default() }
     }
 
-    /// Reads the next tokens of a text. Returns a vector for each.
-    pub fn read_tokens(&self, tokens: &[u32], text: &mut Text) -> Vec<f32> {
-        text.layers.resize_with(self.layers.len(), || Seen::new(&self.heads));
-        let parts = tokens.chunks(TOKENS_AT_ONCE);
-        parts.flat_map(|tokens| self.read_part(tokens, text)).collect()
+    /// Appends tokens to a sequence, and returns the last hidden state of each.
+    pub fn forward(&self, tokens: &[u32], state: &mut DecoderState) -> Vec<f32> {
+        state.layers.resize_with(self.layers.len(), || self.heads.new_cache());
+        let batches = tokens.chunks(BATCH_TOKENS);
+        batches.flat_map(|tokens| self.forward_batch(tokens, state)).collect()
     }
 
-    /// Returns a score for each word, after each vector.
-    pub fn scores(&self, vectors: &[f32]) -> Vec<f32> {
-        match &self.words {
-            Words::Shared(words) => words.times(vectors),
-            Words::Apart { scores, .. } => scores.times(vectors),
+    /// Returns the next-token logits for each hidden state.
+    pub fn logits(&self, hidden: &[f32]) -> Vec<f32> {
+        match &self.embeddings {
+            TokenEmbeddings::Tied(embeddings) => embeddings.forward(hidden),
+            TokenEmbeddings::Untied { lm_head, .. } => lm_head.forward(hidden),
         }
     }
 
-    /// Returns the scores after the last of the vectors.
-    pub fn last_scores(&self, vectors: &[f32]) -> Vec<f32> {
-        self.scores(&vectors[vectors.len() - self.width..])
+    /// Returns the next-token logits for the last hidden state.
+    pub fn last_logits(&self, hidden: &[f32]) -> Vec<f32> {
+        self.logits(&hidden[hidden.len() - self.dim..])
     }
 
-    /// Returns the vector of each token, before any layer.
-    fn vectors(&self, tokens: &[u32]) -> Vec<f32> {
-        let mut rows = vec![0.0; tokens.len() * self.width];
-        for (token, row) in tokens.iter().zip(rows.chunks_exact_mut(self.width)) {
-            match &self.words {
-                Words::Shared(words) => words.add_row(*token as usize, row),
-                Words::Apart { vectors, .. } => vectors.add_row(*token as usize, row),
+    /// Looks up the input embedding of each token.
+    fn embed(&self, tokens: &[u32]) -> Vec<f32> {
+        let mut hidden = vec![0.0; tokens.len() * self.dim];
+        for (token, row) in tokens.iter().zip(hidden.chunks_exact_mut(self.dim)) {
+            match &self.embeddings {
+                TokenEmbeddings::Tied(embeddings) => embeddings.add_row(*token as usize, row),
+                TokenEmbeddings::Untied { input, .. } => input.add_row(*token as usize, row),
             }
         }
-        rows
+        hidden
     }
 
-    fn read_part(&self, tokens: &[u32], text: &mut Text) -> Vec<f32> {
-        let (width, heads) = (self.width, &self.heads);
-        let mut rows = self.vectors(tokens);
-        let positions = text.length..text.length + tokens.len();
-        let turns: Vec<_> = match &self.positions {
-            Positions::Vectors(vectors) => {
-                add(&mut rows, &vectors[positions.start * width..positions.end * width]);
+    fn forward_batch(&self, tokens: &[u32], state: &mut DecoderState) -> Vec<f32> {
+        let (dim, heads) = (self.dim, &self.heads);
+        let mut hidden = self.embed(tokens);
+        let positions = state.length..state.length + tokens.len();
+        let rotations: Vec<_> = match &self.positions {
+            Positions::Learned(table) => {
+                add(&mut hidden, &table[positions.start * dim..positions.end * dim]);
                 vec![]
             }
-            Positions::Rotation(rotation) => positions.map(|at| rotation.turn(at)).collect(),
-            Positions::Nearness(_) => vec![],
+            Positions::Rope(rope) => positions.map(|at| rope.at(at)).collect(),
+            Positions::Relative(_) => vec![],
         };
-        let nearby = match &self.positions {
-            Positions::Nearness(nearness) => {
-                Some(nearness.of_those_before(text.length + tokens.len()))
+        let bias = match &self.positions {
+            Positions::Relative(relative_bias) => {
+                Some(relative_bias.causal(state.length + tokens.len()))
             }
             _ => None,
         };
-        let (queries, keys) = (heads.query_width(), heads.key_width());
-        for (index, (layer, seen)) in self.layers.iter().zip(&mut text.layers).enumerate() {
-            let mut attention = layer.attention.times(&layer.attention_norm.of(&rows));
-            let row_width = queries + 2 * keys;
-            for (at, row) in attention.chunks_exact_mut(row_width).enumerate() {
-                let (query, rest) = row.split_at_mut(queries);
-                let (key, value) = rest.split_at_mut(keys);
-                if let Some([of_queries, of_keys]) = &layer.head_norms {
-                    of_queries.apply(query);
-                    of_keys.apply(key);
+        let (q_size, kv_size) = (heads.q_size(), heads.kv_size());
+        for (index, (layer, cache)) in self.layers.iter().zip(&mut state.layers).enumerate() {
+            let mut qkv = layer.qkv_proj.forward(&layer.attention_norm.forward(&hidden));
+            let row_width = q_size + 2 * kv_size;
+            for (at, row) in qkv.chunks_exact_mut(row_width).enumerate() {
+                let (query, rest) = row.split_at_mut(q_size);
+                let (key, value) = rest.split_at_mut(kv_size);
+                if let Some([q_norm, k_norm]) = &layer.qk_norms {
+                    q_norm.apply(query);
+                    k_norm.apply(key);
                 }
-                if let Some(turn) = turns.get(at) {
-                    turn.apply(query);
-                    turn.apply(key);
+                if let Some(rotation) = rotations.get(at) {
+                    rotation.apply(query);
+                    rotation.apply(key);
                 }
-                seen.push(key, value);
+                cache.push(key, value);
             }
-            let found =
-                heads.attend((&attention, row_width), (seen, Sight::Before), nearby.as_ref());
-            add(&mut rows, &layer.attention_out.times(&found));
-            if let (Some(cross), Some(heard)) = (&layer.cross, text.heard.get(index)) {
-                let asked = cross.queries.times(&cross.norm.of(&rows));
-                let found = heads.attend((&asked, queries), (heard, Sight::All), None);
-                add(&mut rows, &cross.out.times(&found));
+            let output = heads.attend((&qkv, row_width), (cache, Mask::Causal), bias.as_ref());
+            add(&mut hidden, &layer.o_proj.forward(&output));
+            if let (Some(cross), Some(cache)) =
+                (&layer.cross_attention, state.cross_cache.get(index))
+            {
+                let queries = cross.q_proj.forward(&cross.norm.forward(&hidden));
+                let output = heads.attend((&queries, q_size), (cache, Mask::None), None);
+                add(&mut hidden, &cross.o_proj.forward(&output));
             }
-            let found = layer.think(&layer.inner_norm.of(&rows), self.middle);
-            add(&mut rows, &found);
+            let output = layer.feed_forward(&layer.ffn_norm.forward(&hidden), self.feed_forward);
+            add(&mut hidden, &output);
         }
-        text.length += tokens.len();
-        self.norm.apply(&mut rows);
-        rows
+        state.length += tokens.len();
+        self.norm.apply(&mut hidden);
+        hidden
     }
 }
 
-impl Text {
-    /// Forgets the last tokens.
+impl DecoderState {
+    /// Rolls the sequence back to its first `tokens` tokens.
     pub fn truncate(&mut self, tokens: usize) {
-        self.layers.iter_mut().for_each(|seen| seen.truncate(tokens));
+        self.layers.iter_mut().for_each(|cache| cache.truncate(tokens));
         self.length = tokens;
     }
 }

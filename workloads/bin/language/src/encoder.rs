@@ -1,76 +1,77 @@
-//! Encoders: each token, or each moment of a sound, sees all others.
+//! Transformer encoders, with bidirectional attention.
 
-use crate::attention::{Heads, Sight};
-use crate::float::add;
-use crate::layer::{Layer, Middle};
-use crate::nearness::Nearby;
-use crate::seen::Seen;
+use crate::attention::{Heads, Mask};
 
-/// Place of the norms in a layer.
+use crate::layer::{FeedForward, Layer};
+use crate::math::add;
+use crate::position_bias::PositionBias;
+
+/// Position of the layer norms.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Order {
-    /// Before attention and matrices.
-    NormFirst,
-    /// Behind the sum of old and new.
-    NormLast,
+pub enum NormPlacement {
+    /// Before attention and the feed-forward network.
+    Pre,
+    /// After each residual addition.
+    Post,
 }
 
-/// A text whose tokens see each other.
+/// One sequence of a packed batch.
 #[derive(Debug)]
-pub struct Whole {
+pub struct Sequence {
     pub tokens: usize,
-    pub nearby: Option<Nearby>,
+    pub bias: Option<PositionBias>,
 }
 
 #[derive(Debug)]
 pub struct Encoder {
     pub heads: Heads,
-    pub middle: Middle,
-    pub order: Order,
+    pub feed_forward: FeedForward,
+    pub norm_placement: NormPlacement,
     pub layers: Vec<Layer>,
 }
 
 impl Encoder {
-    /// Changes the rows of all tokens. Several texts take less time together than one by one.
-    pub fn apply(&self, rows: &mut [f32], texts: &[Whole]) {
+    /// Updates the hidden states in place. A packed batch is faster than separate sequences.
+    pub fn apply(&self, hidden: &mut [f32], sequences: &[Sequence]) {
         for layer in &self.layers {
-            let attend = |rows: &[f32]| {
-                let found = self.attend(&layer.attention.times(rows), texts);
-                layer.attention_out.times(&found)
+            let attend = |hidden: &[f32]| {
+                let output = self.attend(&layer.qkv_proj.forward(hidden), sequences);
+                layer.o_proj.forward(&output)
             };
-            let think = |rows: &[f32]| layer.think(rows, self.middle);
-            match self.order {
-                Order::NormFirst => {
-                    let found = attend(&layer.attention_norm.of(rows));
-                    add(rows, &found);
-                    let found = think(&layer.inner_norm.of(rows));
-                    add(rows, &found);
+            let feed_forward = |hidden: &[f32]| layer.feed_forward(hidden, self.feed_forward);
+            match self.norm_placement {
+                NormPlacement::Pre => {
+                    let output = attend(&layer.attention_norm.forward(hidden));
+                    add(hidden, &output);
+                    let output = feed_forward(&layer.ffn_norm.forward(hidden));
+                    add(hidden, &output);
                 }
-                Order::NormLast => {
-                    let found = attend(rows);
-                    add(rows, &found);
-                    layer.attention_norm.apply(rows);
-                    let found = think(rows);
-                    add(rows, &found);
-                    layer.inner_norm.apply(rows);
+                NormPlacement::Post => {
+                    let output = attend(hidden);
+                    add(hidden, &output);
+                    layer.attention_norm.apply(hidden);
+                    let output = feed_forward(hidden);
+                    add(hidden, &output);
+                    layer.ffn_norm.apply(hidden);
                 }
             }
         }
     }
-    /// Lets the tokens of each text attend to each other. `rows` has queries, keys and values.
-    fn attend(&self, mut rows: &[f32], texts: &[Whole]) -> Vec<f32> {
-        let width = self.heads.query_width();
-        let mut found = Vec::with_capacity(rows.len() / 3);
-        for text in texts {
-            let (here, others) = rows.split_at(text.tokens * 3 * width);
-            let mut seen = Seen::new(&self.heads);
-            for row in here.chunks_exact(3 * width) {
-                seen.push(&row[width..2 * width], &row[2 * width..]);
+
+    /// Applies self-attention within each sequence. Each row has queries, keys and values.
+    fn attend(&self, mut hidden: &[f32], sequences: &[Sequence]) -> Vec<f32> {
+        let q_size = self.heads.q_size();
+        let mut output = Vec::with_capacity(hidden.len() / 3);
+        for sequence in sequences {
+            let (qkv, rest) = hidden.split_at(sequence.tokens * 3 * q_size);
+            let mut cache = self.heads.new_cache();
+            for row in qkv.chunks_exact(3 * q_size) {
+                cache.push(&row[q_size..2 * q_size], &row[2 * q_size..]);
             }
-            let sight = (&seen, Sight::All);
-            found.extend(self.heads.attend((here, 3 * width), sight, text.nearby.as_ref()));
-            rows = others;
+            let mask = (&cache, Mask::None);
+            output.extend(self.heads.attend((qkv, 3 * q_size), mask, sequence.bias.as_ref()));
+            hidden = rest;
         }
-        found
+        output
     }
 }

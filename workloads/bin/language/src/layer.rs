@@ -1,65 +1,66 @@
-//! One layer of a transformer: attention, and two matrices with an activation between them.
+//! One transformer layer: attention and a feed-forward network.
 
-use crate::float::{Activation, Norm};
-use crate::matrix::Matrix;
+use crate::math::{Activation, Norm};
+use crate::quantized::QuantizedMatrix;
 
 #[derive(Debug)]
 pub struct Layer {
     pub attention_norm: Norm,
-    /// Queries, keys and values.
-    pub attention: Matrix,
-    /// Norms of each head of queries and keys.
-    pub head_norms: Option<[Norm; 2]>,
-    pub attention_out: Matrix,
-    pub cross: Option<Cross>,
-    pub inner_norm: Norm,
-    /// The gates are the first half of the rows, if there are any.
-    pub up: Matrix,
-    pub down: Matrix,
+    /// The fused query, key and value projections.
+    pub qkv_proj: QuantizedMatrix,
+    /// Per-head norms of queries and keys.
+    pub qk_norms: Option<[Norm; 2]>,
+    pub o_proj: QuantizedMatrix,
+    pub cross_attention: Option<CrossAttention>,
+    pub ffn_norm: Norm,
+    /// In a gated network, the first half of the rows is the gate projection.
+    pub up_proj: QuantizedMatrix,
+    pub down_proj: QuantizedMatrix,
 }
 
-/// Attention to what an encoder has read or heard.
+/// Attention to the output of an encoder.
 #[derive(Debug)]
-pub struct Cross {
+pub struct CrossAttention {
     pub norm: Norm,
-    pub queries: Matrix,
-    pub keys_and_values: Matrix,
-    pub out: Matrix,
+    pub q_proj: QuantizedMatrix,
+    pub kv_proj: QuantizedMatrix,
+    pub o_proj: QuantizedMatrix,
 }
 
-/// The step between the two matrices of each layer.
+/// The nonlinearity between the up and down projections.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Middle {
+pub struct FeedForward {
     pub activation: Activation,
-    /// Whether the activation of one half multiplies the other half.
-    pub has_gates: bool,
+    /// Whether the activation gates a second projection, as in SwiGLU and GEGLU.
+    pub is_gated: bool,
 }
 
-impl Middle {
-    pub const fn plain(activation: Activation) -> Self {
-        Self { activation, has_gates: false }
+impl FeedForward {
+    pub const fn ungated(activation: Activation) -> Self {
+        Self { activation, is_gated: false }
     }
 
-    fn apply(self, mut inner: Vec<f32>, width: usize) -> Vec<f32> {
-        if !self.has_gates {
-            self.activation.apply(&mut inner);
-            return inner;
+    fn apply(self, mut projected: Vec<f32>, width: usize) -> Vec<f32> {
+        if !self.is_gated {
+            self.activation.apply(&mut projected);
+            return projected;
         }
-        let mut rows = Vec::with_capacity(inner.len() / 2);
-        for row in inner.chunks_exact(width) {
-            let (gates, numbers) = row.split_at(width / 2);
-            let start = rows.len();
-            rows.extend_from_slice(gates);
-            self.activation.apply(&mut rows[start..]);
-            rows[start..].iter_mut().zip(numbers).for_each(|(gate, number)| *gate *= number);
+        let mut hidden = Vec::with_capacity(projected.len() / 2);
+        for row in projected.chunks_exact(width) {
+            let (gates, values) = row.split_at(width / 2);
+            let start = hidden.len();
+            hidden.extend_from_slice(gates);
+            self.activation.apply(&mut hidden[start..]);
+            hidden[start..].iter_mut().zip(values).for_each(|(gate, value)| *gate *= value);
         }
-        rows
+        hidden
     }
 }
 
 impl Layer {
-    /// Returns what both matrices make of rows.
-    pub fn think(&self, rows: &[f32], middle: Middle) -> Vec<f32> {
-        self.down.times(&middle.apply(self.up.times(rows), self.up.rows()))
+    /// Applies the feed-forward network.
+    pub fn feed_forward(&self, hidden: &[f32], feed_forward: FeedForward) -> Vec<f32> {
+        self.down_proj
+            .forward(&feed_forward.apply(self.up_proj.forward(hidden), self.up_proj.rows()))
     }
 }

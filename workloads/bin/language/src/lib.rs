@@ -1,42 +1,41 @@
-//! Runs models of text and speech, with the same bits on every machine. README.md has the language of
-//! arguments.
-//!
-//! The host calls `_initialize`, which reads the model, and then `run`. Only `run` reads the slice,
-//! so the host can keep a prepared model for the next slice.
+//! Deterministic inference for Hugging Face text and speech models. docs/models.md lists the
+//! options.
 
-// The functions that use all of it are only in WebAssembly.
+// The entry points exist only in WebAssembly.
 #![cfg_attr(not(target_arch = "wasm32"), allow(dead_code))]
 
-mod failure;
-mod request;
-mod config;
-mod tensors;
-mod float;
-mod matrix;
-mod product;
-mod blocks;
-mod nearness;
-mod seen;
+mod options;
+
+// Kernels.
+mod math;
+mod matmul_f32;
+mod matmul_i8;
+mod quantized;
+mod weights;
+
+// Building blocks of a transformer.
+mod position_bias;
+mod rope;
+mod kv_cache;
 mod attention;
 mod layer;
-mod rotation;
-mod decoder;
 mod encoder;
-mod reader;
-mod words;
-mod question;
+mod decoder;
+mod bert;
+
+// Tasks.
+mod prompt;
 mod chat;
-mod choice;
-mod growing;
-mod writer;
-mod subtitles;
-mod speech;
-mod analyst;
+mod sampler;
+mod json_stream;
+mod generator;
+mod transcript;
+mod transcriber;
+mod pipeline;
 mod table;
+
 mod session;
 #[cfg(target_arch = "wasm32")]
 mod entry;
-#[cfg(target_arch = "wasm32")]
-mod memory;
 #[cfg(test)]
 mod tests;

@@ -1,165 +1,166 @@
-//! One job: its arguments and assets, the prepared model, and the answer to a slice.
+//! A session: the options and the loaded model, which then processes slices.
 
 use std::path::Path;
 
-use crate::analyst::Analyst;
-use crate::config::Config;
-use crate::failure::Failure;
-use crate::request::{Form, Request};
-use crate::speech::Listener;
+use hf_model::config::Config;
+use hf_model::tokenizer::VOCABULARY_MISMATCH;
+use runtime::Failure;
+
+use crate::generator::Generator;
+use crate::options::{Format, Options};
+use crate::pipeline::Pipeline;
 use crate::table::Table;
-use crate::writer::Writer;
+use crate::transcriber::Transcriber;
 
-const MODELS: &str = "it runs Llama, Qwen2, Qwen3, GPT-2, T5, Whisper, BERT, DistilBERT, RoBERTa \
-     and MPNet; for others, export the model to ONNX, and use the workload `onnx`";
+const SUPPORTED: &str = "supported are Llama, Qwen2, Qwen3, GPT-2, T5, Whisper, BERT, DistilBERT, \
+     RoBERTa and MPNet; export other models to ONNX and use the `onnx` workload";
 
-/// Rows of a table whose texts are read together.
-const ROWS_TOGETHER: usize = 16;
+/// Number of table rows in one encoder batch.
+const BATCH_ROWS: usize = 16;
 
 #[derive(Debug)]
 pub struct Session {
-    request: Request,
+    options: Options,
     model: Model,
 }
 
-/// A prepared model, by what it does.
+/// A loaded model.
 #[derive(Debug)]
 enum Model {
-    Writer(Writer),
-    Listener(Listener),
-    Analyst(Analyst),
+    Generator(Generator),
+    Transcriber(Transcriber),
+    Pipeline(Pipeline),
 }
 
 impl Model {
-    /// Returns the forms in which it answers.
-    fn forms(&self) -> &'static [Form] {
+    /// Returns the output formats that the model supports.
+    fn formats(&self) -> &'static [Format] {
         match self {
-            Self::Writer(_) => &[Form::Text, Form::Json],
-            Self::Listener(_) => &[Form::Text, Form::Json, Form::Srt, Form::Vtt],
-            Self::Analyst(analyst) if analyst.makes_vectors() => {
-                &[Form::Text, Form::Json, Form::Npy]
+            Self::Generator(_) => &[Format::Text, Format::Json],
+            Self::Transcriber(_) => &[Format::Text, Format::Json, Format::Srt, Format::Vtt],
+            Self::Pipeline(pipeline) if pipeline.is_embedding() => {
+                &[Format::Text, Format::Json, Format::Npy]
             }
-            Self::Analyst(_) => &[Form::Text, Form::Json],
+            Self::Pipeline(_) => &[Format::Text, Format::Json],
         }
     }
 }
 
 impl Session {
     pub fn prepare(arguments: &[String], assets: &Path) -> Result<Self, Failure> {
-        let request = Request::parse(arguments)?;
-        let config = Config::read(assets)?;
+        let options = Options::parse(arguments)?;
+        let config = Config::load(assets)?;
         let model = match config.text("model_type") {
             "llama" | "mistral" | "qwen2" | "qwen3" | "gpt2" | "t5" | "mt5" => {
-                Model::Writer(Writer::read(assets, &config)?)
+                Model::Generator(Generator::load(assets, &config)?)
             }
-            "whisper" => Model::Listener(Listener::read(assets, &config, &request)?),
+            "whisper" => Model::Transcriber(Transcriber::load(assets, &config, &options)?),
             "bert" | "distilbert" | "roberta" | "xlm-roberta" | "camembert" | "mpnet" => {
-                Model::Analyst(Analyst::read(assets, &config, &request)?)
+                Model::Pipeline(Pipeline::load(assets, &config, &options)?)
             }
             other => {
-                return Err(Failure::Request(format!(
-                    "this program does not run models of the type `{other}`; {MODELS}"
+                return Err(Failure::Usage(format!(
+                    "the model type `{other}` is not supported; {SUPPORTED}"
                 )));
             }
         };
-        let is_writer = matches!(model, Model::Writer(_));
-        if (request.check || request.perplexity) && !is_writer {
-            return Err(Failure::Request(
-                "`check` and `perplexity` are for models that write answers; leave them out".into(),
+        let is_generator = matches!(model, Model::Generator(_));
+        if (options.check || options.perplexity) && !is_generator {
+            return Err(Failure::usage(
+                "`check` and `perplexity` need a text-generation model; remove them",
             ));
         }
-        let forms = model.forms();
-        if !forms.contains(&request.form) {
-            return Err(Failure::Request(format!(
-                "this model has no answer of the form {:?}; it has {forms:?}",
-                request.form
+        let formats = model.formats();
+        if !formats.contains(&options.format) {
+            return Err(Failure::Usage(format!(
+                "this model does not support the output format {:?}; it supports {formats:?}",
+                options.format
             )));
         }
-        Ok(Self { request, model })
+        Ok(Self { options, model })
     }
 
-    /// Passes the answer to `put`, in pieces.
-    pub fn answer(
+    /// Runs the model on a slice, and streams the output to `emit`.
+    pub fn run(
         &self,
         slice: Vec<u8>,
-        mut put: impl FnMut(&[u8]) -> Result<(), Failure>,
+        mut emit: impl FnMut(&[u8]) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let request = &self.request;
-        let (columns, encoding) = (&request.columns, request.encoding.as_deref());
-        if request.lines {
-            return self.answer_table(&Table::of_lines(&slice, encoding)?, put);
+        let options = &self.options;
+        let (columns, encoding) = (&options.columns, options.encoding.as_deref());
+        if options.lines {
+            return self.run_table(&Table::from_lines(&slice, encoding)?, emit);
         }
         if !columns.is_empty() {
-            return self.answer_table(&Table::read(&slice, encoding, columns)?, put);
+            return self.run_table(&Table::parse(&slice, encoding, columns)?, emit);
         }
-        let put_text = |piece: &str| put(piece.as_bytes());
+        let emit_text = |chunk: &str| emit(chunk.as_bytes());
         match &self.model {
-            Model::Writer(writer) => writer.answer(&slice, request, put_text),
-            Model::Listener(listener) => listener.answer(slice, request, put_text),
-            Model::Analyst(analyst) => analyst.answer(&slice, request, put),
+            Model::Generator(generator) => generator.run(&slice, options, emit_text),
+            Model::Transcriber(transcriber) => transcriber.run(slice, options, emit_text),
+            Model::Pipeline(pipeline) => pipeline.run(&slice, options, emit),
         }
     }
-    /// Answers the texts of each row, and writes the table with the answers in further columns.
-    fn answer_table(
+
+    /// Runs the model on each row, and writes the table with the outputs in additional columns.
+    fn run_table(
         &self,
         table: &Table,
-        mut put: impl FnMut(&[u8]) -> Result<(), Failure>,
+        mut emit: impl FnMut(&[u8]) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let request = &self.request;
-        let columns = self.columns(request.columns.len().max(1))?;
+        let options = &self.options;
+        let columns = self.columns(options.columns.len().max(1))?;
         let texts: Vec<_> = table.texts().collect();
-        if let (Model::Analyst(analyst), Form::Npy) = (&self.model, request.form) {
-            return put(&analyst.matrix(&texts)?);
+        if let (Model::Pipeline(pipeline), Format::Npy) = (&self.model, options.format) {
+            return emit(&pipeline.embedding_matrix(&texts)?);
         }
-        put(&table.head(&columns)?)?;
-        let together = if let Model::Analyst(_) = self.model { ROWS_TOGETHER } else { 1 };
+        emit(&table.header(&columns)?)?;
+        let batch_rows = if let Model::Pipeline(_) = self.model { BATCH_ROWS } else { 1 };
         let mut index = 0;
-        for rows in texts.chunks(together) {
-            let asked: Vec<&[&str]> = rows.iter().flatten().map(Vec::as_slice).collect();
-            let mut answers = self.cells(&asked)?.into_iter();
+        for rows in texts.chunks(batch_rows) {
+            let inputs: Vec<&[&str]> = rows.iter().flatten().map(Vec::as_slice).collect();
+            let mut outputs = self.cells(&inputs)?.into_iter();
             for texts in rows {
-                let answer = texts.as_ref().and_then(|_| answers.next());
-                let cells = answer.unwrap_or_else(|| vec![String::new(); columns.len()]);
-                put(&table.row(index, &cells)?)?;
+                let output = texts.as_ref().and_then(|_| outputs.next());
+                let cells = output.unwrap_or_else(|| vec![String::new(); columns.len()]);
+                emit(&table.row(index, &cells)?)?;
                 index += 1;
             }
         }
         Ok(())
     }
 
-    /// Returns the names of the columns that a table gets, whose rows have so many texts.
+    /// Returns the names of the output columns for this number of input columns.
     fn columns(&self, texts: usize) -> Result<Vec<String>, Failure> {
         match &self.model {
-            Model::Analyst(analyst) => analyst.columns(texts),
-            Model::Writer(_) if texts == 1 => Ok(vec!["answer".into()]),
-            Model::Writer(_) => Err(Failure::Request(
-                "this model answers the texts of one column; name only one".into(),
+            Model::Pipeline(pipeline) => pipeline.columns(texts),
+            Model::Generator(_) if texts == 1 => Ok(vec!["answer".into()]),
+            Model::Generator(_) => Err(Failure::usage(
+                "a text-generation model takes one input column; give `column=` once",
             )),
-            Model::Listener(_) => Err(Failure::Request(
-                "this model hears speech, and reads no table; leave `column` and `lines` out"
-                    .into(),
+            Model::Transcriber(_) => Err(Failure::usage(
+                "a speech model cannot read a table; remove `column` and `lines`",
             )),
         }
     }
 
-    /// Returns the cells of the new columns for each row. A text that the model cannot take has
-    /// none.
+    /// Returns the output cells of each row. A row with an invalid input gets none.
     fn cells(&self, rows: &[&[&str]]) -> Result<Vec<Vec<String>>, Failure> {
-        let answers = match &self.model {
-            Model::Analyst(analyst) => analyst.cells(rows),
-            Model::Writer(writer) => {
-                let answer = |texts: &&[&str]| writer.answer_in_words(texts[0], &self.request);
-                rows.iter().map(|texts| answer(texts).map(|answer| vec![answer])).collect()
+        let outputs = match &self.model {
+            Model::Pipeline(pipeline) => pipeline.cells(rows),
+            Model::Generator(generator) => {
+                let output = |texts: &&[&str]| generator.complete(texts[0], &self.options);
+                rows.iter().map(|texts| output(texts).map(|output| vec![output])).collect()
             }
-            Model::Listener(_) => vec![],
+            Model::Transcriber(_) => vec![],
         };
-        let cells = |answer| match answer {
-            Err(Failure::Slice(reason)) => {
-                eprintln!("note: a row has no answer: {reason}");
+        let cells = |output| match output {
+            Err(Failure::Input(reason)) if !reason.starts_with(VOCABULARY_MISMATCH) => {
+                eprintln!("note: a row has no output: {reason}");
                 Ok(vec![])
             }
             cells => cells,
         };
-        answers.into_iter().map(cells).collect()
+        outputs.into_iter().map(cells).collect()
     }
 }

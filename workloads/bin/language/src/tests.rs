@@ -1,45 +1,50 @@
-//! Tests with tiny random models, which are compared with plain floats.
+//! Tests with tiny random models, against reference implementations in f64.
 
-mod plain;
-mod tiny;
+mod tiny_model;
+mod reference;
 
+mod kernels;
+mod generation;
+mod t5;
+mod whisper;
 mod encoders;
-mod engine;
-mod listening;
+mod embeddings;
 mod tables;
-mod translating;
-mod writing;
 
-use crate::failure::Failure;
+use runtime::Failure;
+
 use crate::session::Session;
-use tiny::Tiny;
 
-/// Returns the answer of a model to a slice.
-fn answer(model: &Tiny, arguments: &[&str], slice: &[u8]) -> Result<Vec<u8>, Failure> {
+use tiny_model::TinyModel;
+
+/// Runs a model on a slice, and returns the output.
+fn run(model: &TinyModel, arguments: &[&str], slice: &[u8]) -> Result<Vec<u8>, Failure> {
     let arguments: Vec<String> = arguments.iter().map(ToString::to_string).collect();
     let session = Session::prepare(&arguments, model.save().path())?;
-    let mut answer = vec![];
-    session.answer(slice.to_vec(), |piece| {
-        answer.extend_from_slice(piece);
+    let mut output = vec![];
+    session.run(slice.to_vec(), |chunk| {
+        output.extend_from_slice(chunk);
         Ok(())
     })?;
-    Ok(answer)
+    Ok(output)
 }
 
-fn text(model: &Tiny, arguments: &[&str], slice: &str) -> String {
-    String::from_utf8(answer(model, arguments, slice.as_bytes()).unwrap()).unwrap()
+fn text(model: &TinyModel, arguments: &[&str], slice: &str) -> String {
+    String::from_utf8(run(model, arguments, slice.as_bytes()).unwrap()).unwrap()
 }
 
-fn failure(model: &Tiny, arguments: &[&str], slice: &str) -> String {
-    answer(model, arguments, slice.as_bytes()).unwrap_err().to_string()
+fn failure(model: &TinyModel, arguments: &[&str], slice: &str) -> String {
+    run(model, arguments, slice.as_bytes()).unwrap_err().to_string()
 }
 
-/// Asserts that numbers differ by at most this share of their size. Weights of 8 bits are rounded
-/// by half a percent.
-fn assert_near(ours: &[f32], plain: &[f64], share: f64) {
-    assert_eq!(ours.len(), plain.len());
-    let size: f64 = plain.iter().map(|number| number * number).sum();
-    let off: f64 =
-        ours.iter().zip(plain).map(|(our, number)| (f64::from(*our) - number).powi(2)).sum();
-    assert!(size > 0.0 && off.sqrt() <= share * size.sqrt(), "{}", (off / size).sqrt());
+/// Asserts a relative L2 error of at most `tolerance`. Quantization to int8 causes about 0.5 %.
+fn assert_close(actual: &[f32], reference: &[f64], tolerance: f64) {
+    assert_eq!(actual.len(), reference.len());
+    let norm: f64 = reference.iter().map(|expected| expected * expected).sum();
+    let error: f64 = actual
+        .iter()
+        .zip(reference)
+        .map(|(actual, expected)| (f64::from(*actual) - expected).powi(2))
+        .sum();
+    assert!(norm > 0.0 && error.sqrt() <= tolerance * norm.sqrt(), "{}", (error / norm).sqrt());
 }

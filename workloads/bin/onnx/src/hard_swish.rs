@@ -1,5 +1,5 @@
-//! The activation `HardSwish`, for models that have the operators of its definition in its place:
-//! `x * clip(x + 3, 0, 6) / 6`. Each of these would go over the whole tensor once more.
+//! Fuses the subgraph `x * clip(x + 3, 0, 6) / 6` into one `HardSwish`, which saves four passes
+//! over the tensor.
 
 use std::arch::wasm32::{f32x4_add, f32x4_mul, f32x4_pmax, f32x4_pmin, f32x4_splat};
 use std::collections::HashMap;
@@ -10,55 +10,52 @@ use tract_onnx::pb::{AttributeProto, GraphProto, NodeProto, TensorProto};
 use tract_onnx::tract_hir::internal::*;
 use tract_onnx::tract_hir::ops::nn::hard_swish;
 
-use crate::{lanes, weights};
+use crate::workarounds::ParsedOp;
+use crate::{initializers, simd};
 
-/// Names of two attributes that the format does not have: what the result is multiplied by, and
-/// what is added to it then.
+/// Private attributes for an affine transform of the result.
 const FACTOR: &str = "factor";
-const TERM: &str = "term";
+const BIAS: &str = "bias";
 
-element_wise!(scaled_hard_swish, ScaledHardSwish { factor: f32, term: f32 },
-    [f32] => |scaled, numbers| {
-        let (least, three) = (f32x4_splat(-3.0), f32x4_splat(3.0));
-        let (factor, term) = (f32x4_splat(scaled.factor / 6.0), f32x4_splat(scaled.term));
-        lanes::change_each(numbers, |x| {
-            // The bounds come first: the meter would check a sum for a NaN before them.
-            let clipped = f32x4_add(f32x4_pmin(f32x4_pmax(x, least), three), three);
-            f32x4_add(f32x4_mul(f32x4_mul(x, clipped), factor), term)
+element_wise!(scaled_hard_swish, ScaledHardSwish { factor: f32, bias: f32 },
+    [f32] => |scaled, elements| {
+        let (min, three) = (f32x4_splat(-3.0), f32x4_splat(3.0));
+        let (factor, bias) = (f32x4_splat(scaled.factor / 6.0), f32x4_splat(scaled.bias));
+        simd::map_in_place(elements, |x| {
+            // Clamp first: after the addition, the meter would insert a NaN check.
+            let clipped = f32x4_add(f32x4_pmin(f32x4_pmax(x, min), three), three);
+            f32x4_add(f32x4_mul(f32x4_mul(x, clipped), factor), bias)
         });
         Ok(())
     }
 );
 
-/// Makes the operator for the library.
-pub fn build(
-    _: &ParsingContext,
-    node: &NodeProto,
-) -> TractResult<(Box<dyn InferenceOp>, Vec<String>)> {
+/// Builds the operator for tract.
+pub fn build(_: &ParsingContext, node: &NodeProto) -> ParsedOp {
     let operator = match node.get_attr_opt(FACTOR)? {
-        Some(factor) => scaled_hard_swish(factor, node.get_attr(TERM)?),
+        Some(factor) => scaled_hard_swish(factor, node.get_attr(BIAS)?),
         None => hard_swish(),
     };
     Ok((operator.into_hir(), vec![]))
 }
 
-/// Multiplies the result by a number, and adds another one.
-pub fn scale(node: &mut NodeProto, factor: f32, term: f32) {
-    let former = |name: &str| node.attribute.iter().find(|one| one.name == name).map(|one| one.f);
-    let (old_factor, old_term) = (former(FACTOR).unwrap_or(1.0), former(TERM).unwrap_or(0.0));
-    let numbers = [(FACTOR, old_factor * factor), (TERM, old_term * factor + term)];
-    let attribute = |(name, number): (&str, f32)| AttributeProto {
+/// Appends the transform `factor * y + bias` to a `HardSwish` node.
+pub fn scale(node: &mut NodeProto, factor: f32, bias: f32) {
+    let existing = |name: &str| node.attribute.iter().find(|one| one.name == name).map(|one| one.f);
+    let (old_factor, old_bias) = (existing(FACTOR).unwrap_or(1.0), existing(BIAS).unwrap_or(0.0));
+    let elements = [(FACTOR, old_factor * factor), (BIAS, old_bias * factor + bias)];
+    let attribute = |(name, value): (&str, f32)| AttributeProto {
         name: name.into(),
         r#type: AttributeType::Float as i32,
-        f: number,
+        f: value,
         ..AttributeProto::default()
     };
-    node.attribute = numbers.map(attribute).into();
+    node.attribute = elements.map(attribute).into();
 }
 
-/// Replaces the last operator of each definition. The library drops the others, which have no use.
-pub fn restore(graph: &mut GraphProto) {
-    let values = Values::of(graph);
+/// Replaces the last node of each subgraph. tract then prunes the unused nodes.
+pub fn fuse(graph: &mut GraphProto) {
+    let values = GraphIndex::of(graph);
     let found = graph.node.iter().map(|node| values.argument(node).map(str::to_string));
     let found: Vec<Option<String>> = found.collect();
     for (node, argument) in graph.node.iter_mut().zip(found) {
@@ -70,13 +67,13 @@ pub fn restore(graph: &mut GraphProto) {
     }
 }
 
-/// The operators of a graph and its constants, by the names of their values.
-struct Values<'a> {
+/// The nodes and initializers of a graph, by the name of their output.
+struct GraphIndex<'a> {
     nodes: HashMap<&'a str, &'a NodeProto>,
     constants: HashMap<&'a str, &'a TensorProto>,
 }
 
-impl<'a> Values<'a> {
+impl<'a> GraphIndex<'a> {
     fn of(graph: &'a GraphProto) -> Self {
         let outputs = graph.node.iter().flat_map(|node| {
             let names = node.output.iter();
@@ -86,22 +83,21 @@ impl<'a> Values<'a> {
         Self { nodes: outputs.collect(), constants: constants.collect() }
     }
 
-    /// Returns the `x` of a definition, if `node` is its last operator.
+    /// Returns `x` if `node` is the last node of the subgraph.
     fn argument(&self, node: &NodeProto) -> Option<&'a str> {
         match &*node.op_type {
-            "Div" if self.is(node.input.get(1)?, 6.0) => {
-                self.product(self.made(node.input.first()?, "Mul")?, |factor| self.clipped(factor))
-            }
+            "Div" if self.is_constant(node.input.get(1)?, 6.0) => self
+                .product(self.producer(node.input.first()?, "Mul")?, |factor| self.clipped(factor)),
             "Mul" => self.product(node, |factor| {
-                let divided = self.made(factor, "Div")?;
-                let is_sixth = self.is(divided.input.get(1)?, 6.0);
+                let divided = self.producer(factor, "Div")?;
+                let is_sixth = self.is_constant(divided.input.get(1)?, 6.0);
                 is_sixth.then(|| self.clipped(divided.input.first()?))?
             }),
             _ => None,
         }
     }
 
-    /// Returns one factor of a product, if `other` finds the same value in the other factor.
+    /// Returns one operand of a `Mul` if `other` finds the same value behind the other operand.
     fn product(
         &self,
         node: &NodeProto,
@@ -114,21 +110,21 @@ impl<'a> Values<'a> {
 
     /// Returns the `x` of `clip(x + 3, 0, 6)`.
     fn clipped(&self, name: &str) -> Option<&'a str> {
-        let clip = self.made(name, "Clip")?;
-        let [sum, least, most] = &clip.input[..] else { return None };
-        let [one, two] = &self.made(sum, "Add")?.input[..] else { return None };
-        let is_clipped = self.is(least, 0.0) && self.is(most, 6.0);
-        let x = if self.is(two, 3.0) { one } else { two };
-        (is_clipped && (self.is(one, 3.0) || self.is(two, 3.0))).then_some(x)
+        let clip = self.producer(name, "Clip")?;
+        let [sum, min, max] = &clip.input[..] else { return None };
+        let [one, two] = &self.producer(sum, "Add")?.input[..] else { return None };
+        let is_clipped = self.is_constant(min, 0.0) && self.is_constant(max, 6.0);
+        let x = if self.is_constant(two, 3.0) { one } else { two };
+        (is_clipped && (self.is_constant(one, 3.0) || self.is_constant(two, 3.0))).then_some(x)
     }
 
-    fn made(&self, name: &str, operator: &str) -> Option<&'a NodeProto> {
+    fn producer(&self, name: &str, operator: &str) -> Option<&'a NodeProto> {
         self.nodes.get(name).copied().filter(|node| node.op_type == operator)
     }
 
-    /// Returns whether a value is this constant.
-    fn is(&self, name: &str, number: f32) -> bool {
+    /// Returns whether a value is this scalar constant.
+    fn is_constant(&self, name: &str, value: f32) -> bool {
         let tensor = self.constants.get(name).copied();
-        tensor.and_then(weights::scalar) == Some(number)
+        tensor.and_then(initializers::scalar) == Some(value)
     }
 }

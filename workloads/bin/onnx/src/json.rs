@@ -1,41 +1,40 @@
-//! Tensors in JSON: in the protocol of KServe, version 2, which Triton and others share; or as
-//! plain lists of numbers.
+//! Tensors in JSON: in the KServe v2 inference protocol, which Triton shares, or as nested arrays.
 
 use std::fmt::Write as _;
 
+use hf_model::text::decode_lossy;
+use runtime::Failure;
 use serde_json::{Value, json};
 use tract_onnx::prelude::*;
 
-use crate::failure::Failure;
-use crate::labels::text;
-use crate::model::{Declaration, Port};
-use crate::number::{self, with_types};
+use crate::dtype::{self, NamedTensor, with_types};
+use crate::model::{ModelInfo, TensorSpec};
 
-/// A question, as its client wrote it.
-pub struct JsonQuestion {
+/// A parsed JSON request.
+pub struct JsonRequest {
     pub id: Option<Value>,
-    pub tensors: Vec<(String, Tensor)>,
-    /// Names of the outputs that the client wants; empty for all.
+    pub tensors: Vec<NamedTensor>,
+    /// Names of the requested outputs; empty for all.
     pub outputs: Vec<String>,
 }
 
 pub fn is_json(input: &[u8]) -> bool {
-    text(&input[..input.len().min(64)]).trim_start().starts_with(['{', '['])
+    decode_lossy(&input[..input.len().min(64)]).trim_start().starts_with(['{', '['])
 }
 
-/// Returns whether the slice has tensors, and is no text that happens to be JSON.
-pub fn is_for(input: &[u8], model: &Declaration) -> bool {
+/// Returns whether the slice has tensors, as opposed to a text that happens to be JSON.
+pub fn has_tensors(input: &[u8], model: &ModelInfo) -> bool {
     let value: Value = match is_json(input) {
-        true => serde_json::from_str(&text(input)).unwrap_or_default(),
+        true => serde_json::from_str(&decode_lossy(input)).unwrap_or_default(),
         false => Value::Null,
     };
-    let is_input = |port: &Port| value.get(&port.name).is_some();
+    let is_input = |spec: &TensorSpec| value.get(&spec.name).is_some();
     value["inputs"].is_array() || model.inputs.iter().any(is_input)
 }
 
-pub fn read(input: &[u8]) -> Result<JsonQuestion, Failure> {
-    let value: Value = serde_json::from_str(&text(input))
-        .map_err(|error| Failure::Slice(format!("the slice is no valid JSON: {error}")))?;
+pub fn read(input: &[u8]) -> Result<JsonRequest, Failure> {
+    let value: Value = serde_json::from_str(&decode_lossy(input))
+        .map_err(|error| Failure::Input(format!("the input is not valid JSON: {error}")))?;
     let names = |key: &str| -> Vec<String> {
         let list = value[key].as_array().into_iter().flatten();
         list.filter_map(|one| one["name"].as_str().map(str::to_string)).collect()
@@ -43,7 +42,7 @@ pub fn read(input: &[u8]) -> Result<JsonQuestion, Failure> {
     let tensors = match &value {
         Value::Object(object) => match object.get("inputs") {
             Some(Value::Array(inputs)) => {
-                inputs.iter().map(protocol_tensor).collect::<Result<_, _>>()?
+                inputs.iter().map(kserve_tensor).collect::<Result<_, _>>()?
             }
             _ => object
                 .iter()
@@ -52,73 +51,74 @@ pub fn read(input: &[u8]) -> Result<JsonQuestion, Failure> {
         },
         list => vec![(String::new(), tensor("", list, None)?)],
     };
-    Ok(JsonQuestion { id: value.get("id").cloned(), tensors, outputs: names("outputs") })
+    Ok(JsonRequest { id: value.get("id").cloned(), tensors, outputs: names("outputs") })
 }
 
-fn protocol_tensor(input: &Value) -> Result<(String, Tensor), Failure> {
+fn kserve_tensor(input: &Value) -> Result<NamedTensor, Failure> {
     let name = input["name"].as_str().unwrap_or_default().to_string();
     let shape = input["shape"].as_array().map(|shape| {
-        shape.iter().map(|side| side.as_u64().map(|side| side as usize)).collect::<Option<Vec<_>>>()
+        shape.iter().map(|dim| dim.as_u64().map(|dim| dim as usize)).collect::<Option<Vec<_>>>()
     });
     let data = input.get("data").ok_or_else(|| {
-        Failure::Slice(format!("the input `{name}` has no `data`; send its numbers in the JSON"))
+        Failure::Input(format!("the input `{name}` has no `data`; send its elements in the JSON"))
     })?;
     let values = tensor(&name, data, shape.flatten())?;
-    let kind = input["datatype"].as_str().unwrap_or("FP32");
-    let datum = number::named(kind).ok_or_else(|| {
-        Failure::Slice(format!(
-            "the input `{name}` has the datatype `{kind}`; send numbers, such as FP32"
+    let datatype = input["datatype"].as_str().unwrap_or("FP32");
+    let dtype = dtype::from_name(datatype).ok_or_else(|| {
+        Failure::Input(format!(
+            "the input `{name}` has the datatype `{datatype}`; use a numeric one, such as FP32"
         ))
     })?;
-    Ok((name.clone(), number::converted(values, datum, &name)?))
+    Ok((name.clone(), dtype::cast(values, dtype, &name)?))
 }
 
-/// Reads nested lists. Their depth is the shape, unless one is given.
+/// Parses nested arrays. Their nesting gives the shape, unless `shape` is set.
 fn tensor(name: &str, data: &Value, shape: Option<Vec<usize>>) -> Result<Tensor, Failure> {
-    let mut sides = vec![];
+    let mut dims = vec![];
     let mut first = data;
     while let Value::Array(list) = first {
-        sides.push(list.len());
+        dims.push(list.len());
         first = list.first().unwrap_or(&Value::Null);
     }
-    let mut numbers = vec![];
-    let well = flatten(data, &mut numbers);
-    let shape = shape.unwrap_or(sides);
-    let whole: Option<Vec<i64>> = numbers.iter().map(|number| number.as_i64()).collect();
-    let tensor = match whole {
-        Some(whole) => Tensor::from_shape(&shape, &whole),
+    let mut elements = vec![];
+    let is_numeric = flatten(data, &mut elements);
+    let shape = shape.unwrap_or(dims);
+    let integers: Option<Vec<i64>> = elements.iter().map(|number| number.as_i64()).collect();
+    let tensor = match integers {
+        Some(integers) => Tensor::from_shape(&shape, &integers),
         None => {
-            let fractions = numbers.iter().map(|number| number.as_f64().unwrap_or(f64::NAN));
-            Tensor::from_shape(&shape, &fractions.collect::<Vec<f64>>())
+            let floats = elements.iter().map(|number| number.as_f64().unwrap_or(f64::NAN));
+            Tensor::from_shape(&shape, &floats.collect::<Vec<f64>>())
         }
     };
-    tensor.ok().filter(|_| well).ok_or_else(|| {
-        Failure::Slice(format!(
-            "the data of `{name}` are no {shape:?} numbers, but {}; send lists of equal length",
-            numbers.len()
+    tensor.ok().filter(|_| is_numeric).ok_or_else(|| {
+        Failure::Input(format!(
+            "the data of `{name}` has {} numbers, which do not fit the shape {shape:?}; send \
+             arrays of equal length",
+            elements.len()
         ))
     })
 }
 
-/// Appends all numbers in `data`, and returns whether there was nothing else.
-fn flatten(data: &Value, numbers: &mut Vec<serde_json::Number>) -> bool {
+/// Appends all numbers in `data`, and returns whether it has only numbers.
+fn flatten(data: &Value, elements: &mut Vec<serde_json::Number>) -> bool {
     match data {
-        Value::Array(list) => list.iter().all(|one| flatten(one, numbers)),
+        Value::Array(list) => list.iter().all(|one| flatten(one, elements)),
         Value::Number(number) => {
-            numbers.push(number.clone());
+            elements.push(number.clone());
             true
         }
         Value::Bool(yes) => {
-            numbers.push(u8::from(*yes).into());
+            elements.push(u8::from(*yes).into());
             true
         }
         _ => false,
     }
 }
 
-/// Writes an answer of the protocol, and beside it a list of the objects in a picture, if there is
-/// one. A number that JSON does not have becomes `null`.
-pub fn write(id: Option<&Value>, outputs: &[(String, Tensor)], objects: Option<&str>) -> String {
+/// Formats a KServe response, with the detected objects if there are any. NaN and infinity become
+/// `null`.
+pub fn write(id: Option<&Value>, outputs: &[NamedTensor], objects: Option<&str>) -> String {
     let mut json = String::from("{\"model_name\":\"model\",");
     if let Some(id) = id {
         let _ = write!(json, "\"id\":{id},");
@@ -126,13 +126,13 @@ pub fn write(id: Option<&Value>, outputs: &[(String, Tensor)], objects: Option<&
     json.push_str("\"outputs\":[");
     for (index, (name, tensor)) in outputs.iter().enumerate() {
         let comma = if index > 0 { "," } else { "" };
-        let (name, kind, shape) =
-            (json!(name), number::name(tensor.datum_type()), json!(tensor.shape()));
+        let (name, datatype, shape) =
+            (json!(name), dtype::name(tensor.datum_type()), json!(tensor.shape()));
         let _ = write!(
             json,
-            "{comma}{{\"name\":{name},\"datatype\":\"{kind}\",\"shape\":{shape},\"data\":["
+            "{comma}{{\"name\":{name},\"datatype\":\"{datatype}\",\"shape\":{shape},\"data\":["
         );
-        write_numbers(&mut json, tensor);
+        write_elements(&mut json, tensor);
         json.push_str("]}");
     }
     json.push(']');
@@ -143,17 +143,17 @@ pub fn write(id: Option<&Value>, outputs: &[(String, Tensor)], objects: Option<&
     json
 }
 
-fn write_numbers(json: &mut String, tensor: &Tensor) {
+fn write_elements(json: &mut String, tensor: &Tensor) {
     if tensor.datum_type() == DatumType::String {
-        let texts = number::numbers::<String>(tensor).iter().map(|text| json!(text).to_string());
+        let texts = dtype::elements::<String>(tensor).iter().map(|text| json!(text).to_string());
         json.push_str(&texts.collect::<Vec<_>>().join(","));
         return;
     }
     macro_rules! write_each {
         ($($char:ident $size:literal $number:ty),*) => {
             match tensor.datum_type() {
-                $(datum if datum == <$number>::datum_type() => {
-                    for (index, number) in number::numbers::<$number>(tensor).iter().enumerate() {
+                $(dtype if dtype == <$number>::datum_type() => {
+                    for (index, number) in dtype::elements::<$number>(tensor).iter().enumerate() {
                         let start = json.len() + usize::from(index > 0);
                         let _ = write!(json, "{}{number:?}", if index > 0 { "," } else { "" });
                         if json[start..].ends_with(['f', 'N']) {
@@ -168,20 +168,20 @@ fn write_numbers(json: &mut String, tensor: &Tensor) {
     with_types!(write_each);
 }
 
-/// Describes the model as the protocol does, with what else a user needs to know.
-pub fn describe(model: &Declaration) -> String {
-    let port = |port: &Port| {
-        let side = |side: &Option<usize>| side.map_or(json!(-1), |side| json!(side));
-        let shape = port.shape.as_ref().map(|shape| shape.iter().map(side).collect::<Vec<_>>());
-        json!({ "name": port.name, "datatype": number::name(port.datum), "shape": shape })
+/// Formats the model metadata of KServe, with the opset and the model's own metadata.
+pub fn describe(model: &ModelInfo) -> String {
+    let spec = |spec: &TensorSpec| {
+        let dim = |dim: &Option<usize>| dim.map_or(json!(-1), |dim| json!(dim));
+        let shape = spec.shape.as_ref().map(|shape| shape.iter().map(dim).collect::<Vec<_>>());
+        json!({ "name": spec.name, "datatype": dtype::name(spec.dtype), "shape": shape })
     };
-    let ports = |ports: &[Port]| ports.iter().map(port).collect::<Vec<_>>();
+    let specs = |specs: &[TensorSpec]| specs.iter().map(spec).collect::<Vec<_>>();
     let description = json!({
         "name": "model",
         "platform": "onnx",
-        "inputs": ports(&model.inputs),
-        "outputs": ports(&model.outputs),
-        "operators": model.operators,
+        "inputs": specs(&model.inputs),
+        "outputs": specs(&model.outputs),
+        "operators": model.opset,
         "metadata": model.metadata,
     });
     format!("{description:#}\n")

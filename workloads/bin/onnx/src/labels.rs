@@ -1,48 +1,45 @@
-//! Names of classes: from the asset `labels`, from the file `config.json` of a hub, or from the
-//! model itself.
+//! Class labels: from the asset `labels`, from `config.json`, or from the model's metadata.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use crate::failure::Failure;
-use crate::model::{Declaration, asset};
+use hf_model::text::decode_lossy;
+use runtime::Failure;
 
-/// Keys under which exporters store the names of classes.
+use crate::model::{ModelInfo, asset_or_position};
+
+/// Metadata keys under which exporters store labels.
 const METADATA_KEYS: [&str; 4] = ["names", "labels", "classes", "id2label"];
 
-/// Keys of the names in `config.json`, which has much else.
+/// Keys of the labels in `config.json`.
 const NAMES_IN_CONFIG: [&str; 2] = ["\"id2label\"", "\"label2id\""];
 
-/// The name of each class, by its index.
+/// The label of each class index.
 #[derive(Debug)]
 pub struct Labels {
     names: BTreeMap<usize, String>,
-    /// Whether the names are an asset, and not those of the model.
+    /// Whether the user supplied the labels.
     is_asset: bool,
 }
 
 impl Labels {
-    /// Reads the names. Without names of their own, the labels are the asset at `place`.
-    pub fn read(declaration: &Declaration, assets: &Path, place: usize) -> Result<Self, Failure> {
-        let metadata = || METADATA_KEYS.iter().find_map(|key| declaration.metadata.get(*key));
+    /// Loads the labels. Among unnamed assets, they are the one at `position`.
+    pub fn read(info: &ModelInfo, assets: &Path, position: usize) -> Result<Self, Failure> {
+        let metadata = || METADATA_KEYS.iter().find_map(|key| info.metadata.get(*key));
         let config = || {
-            let config = std::fs::read(asset(assets, "config", &["json"], None)?).ok()?;
-            Some(text(&config)).filter(|config| in_config(config).is_some())
+            let config = decode_lossy(&hf_model::assets::json_bytes(assets, "config")?);
+            Some(config).filter(|config| in_config(config).is_some())
         };
-        let file = asset(assets, "labels", &["txt", "json"], Some(place));
+        let file = asset_or_position(assets, "labels", &["txt", "json"], position);
         let is_asset = file.is_some();
+        let unreadable = |error| Failure::Usage(format!("cannot read the labels: {error}"));
         let text = match file {
-            Some(file) => {
-                let bytes = std::fs::read(&file);
-                text(&bytes.map_err(|error| {
-                    Failure::Request(format!("the labels cannot be read: {error}"))
-                })?)
-            }
+            Some(file) => decode_lossy(&std::fs::read(file).map_err(unreadable)?),
             None => config().or_else(|| metadata().cloned()).unwrap_or_default(),
         };
         let mut names = parse(&text);
         if names.is_empty() && !is_asset {
-            names = declaration.classes.iter().cloned().enumerate().collect();
+            names = info.classes.iter().cloned().enumerate().collect();
         }
         Ok(Self { names, is_asset })
     }
@@ -51,9 +48,9 @@ impl Labels {
         self.names.len()
     }
 
-    /// Returns the names for a model with this number of classes. Some lists count them from 1.
-    /// Names that somebody has given are wrong if there are more or fewer.
-    pub fn of_classes(&self, classes: usize) -> Result<BTreeMap<usize, String>, Failure> {
+    /// Returns the labels for this number of classes. Indices may start at 1. User-supplied labels
+    /// must match the number of classes.
+    pub fn for_classes(&self, classes: usize) -> Result<BTreeMap<usize, String>, Failure> {
         let Self { names, is_asset } = self;
         let counts_from_one = !names.contains_key(&0) && names.contains_key(&classes);
         let first = usize::from(counts_from_one);
@@ -63,22 +60,21 @@ impl Labels {
             return Ok(names);
         }
         let has = names.len();
-        Err(Failure::Request(format!(
-            "the asset `labels` has {has} names, and the model has {classes} classes; write one \
-             name a line, in the order of the classes, or with the number of its class: `0: cat`"
+        Err(Failure::Usage(format!(
+            "the asset `labels` has {has} labels, but the model has {classes} classes; write one \
+             label per line, in class order or with its index: `0: cat`"
         )))
     }
 }
 
-/// Returns the dictionary of names in a `config.json`.
+/// Returns the label map in the text of `config.json`.
 fn in_config(text: &str) -> Option<&str> {
     let behind = |key: &&str| text.split_once(*key).map(|(_, rest)| rest);
     let names = NAMES_IN_CONFIG.iter().find_map(behind)?;
     Some(names.split_once('}').map_or(names, |(names, _)| names))
 }
 
-/// Reads one name a line, also beside its index; or a list or dictionary, as JSON or Python writes
-/// it.
+/// Parses one label per line, optionally with its index, or a list or map in JSON or Python syntax.
 fn parse(text: &str) -> BTreeMap<usize, String> {
     let text = text.trim();
     if let Some(names) = in_config(text) {
@@ -93,8 +89,8 @@ fn parse(text: &str) -> BTreeMap<usize, String> {
         .unwrap_or_else(|| names.iter().map(ToString::to_string).enumerate().collect())
 }
 
-/// Reads lines with a name and its index, perhaps below a head. Returns `None` unless all other
-/// lines have an index, and each another one.
+/// Parses lines of a label and an index, after an optional header. Returns `None` unless every line
+/// has a distinct index.
 fn numbered(
     lines: &[&str],
     pair: impl Fn(&str) -> Option<(usize, &str)>,
@@ -110,22 +106,22 @@ fn numbered(
 
 const SEPARATORS: [char; 4] = [':', ',', ';', '\t'];
 
-/// Reads `0: cat` or `0,cat`.
+/// Parses `0: cat` or `0,cat`.
 fn index_first(line: &str) -> Option<(usize, &str)> {
     let (index, name) = line.split_once(SEPARATORS)?;
     Some((index.trim().parse().ok()?, name))
 }
 
-/// Reads `cat: 0` or `cat,0`.
+/// Parses `cat: 0` or `cat,0`.
 fn index_last(line: &str) -> Option<(usize, &str)> {
     let (name, index) = line.rsplit_once(SEPARATORS)?;
     Some((index.trim().parse().ok()?, name))
 }
 
-/// Returns the names in a list, or in a dictionary from indices to names or from names to indices.
-/// A name is always quoted. Of several names for an index, the last one is the plainest.
+/// Parses a list of quoted labels, or a map between indices and labels in either direction. Of
+/// several labels for one index, the last is the most readable.
 fn quoted(text: &str) -> BTreeMap<usize, String> {
-    let is_dictionary = !text.starts_with('[');
+    let is_map = !text.starts_with('[');
     let mut names = BTreeMap::new();
     let mut key = String::new();
     let mut rest = text;
@@ -134,7 +130,7 @@ fn quoted(text: &str) -> BTreeMap<usize, String> {
         let is_quoted = rest.starts_with(['\'', '"']);
         let (token, after) = if is_quoted { string(rest) } else { digits(rest) };
         rest = after;
-        if !is_dictionary {
+        if !is_map {
             names.insert(names.len(), token);
         } else if after.trim_start().starts_with(':') {
             key = token;
@@ -172,16 +168,4 @@ fn string(text: &str) -> (String, &str) {
 fn digits(text: &str) -> (String, &str) {
     let end = text.find(|next: char| !next.is_ascii_digit()).unwrap_or(text.len());
     (text[..end].to_string(), &text[end..])
-}
-
-/// Reads text as people save it: in UTF-8, or in UTF-16 with a byte order mark.
-pub fn text(bytes: &[u8]) -> String {
-    let units = |from: fn([u8; 2]) -> u16| -> Vec<u16> {
-        bytes[2..].chunks_exact(2).map(|pair| from([pair[0], pair[1]])).collect()
-    };
-    match bytes {
-        [0xff, 0xfe, ..] => String::from_utf16_lossy(&units(u16::from_le_bytes)),
-        [0xfe, 0xff, ..] => String::from_utf16_lossy(&units(u16::from_be_bytes)),
-        _ => String::from_utf8_lossy(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)).into(),
-    }
 }

@@ -1,40 +1,41 @@
-//! Named tensors in numpy's format .npz: an archive of .npy files, compressed or not.
+//! NumPy's .npz format: a ZIP archive of named .npy files.
 
 use std::io::{Cursor, Read as _, Write as _};
 
-use tract_onnx::prelude::*;
+use runtime::Failure;
+
 use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, DateTime, ZipArchive, ZipWriter};
 
-use crate::failure::Failure;
+use crate::dtype::NamedTensor;
 use crate::npy;
 
 pub const MAGIC: &[u8] = b"PK\x03\x04";
 
-pub fn read(bytes: &[u8]) -> Result<Vec<(String, Tensor)>, Failure> {
-    let damaged = |error: &dyn std::error::Error| {
-        Failure::Slice(format!("the .npz file is damaged: {error}; write it with numpy.savez"))
+pub fn read(bytes: &[u8]) -> Result<Vec<NamedTensor>, Failure> {
+    let corrupt = |error: &dyn std::error::Error| {
+        Failure::Input(format!("the .npz file is corrupt: {error}; write it with numpy.savez"))
     };
-    let mut archive = ZipArchive::new(Cursor::new(bytes)).map_err(|error| damaged(&error))?;
+    let mut archive = ZipArchive::new(Cursor::new(bytes)).map_err(|error| corrupt(&error))?;
     let mut tensors = vec![];
     for index in 0..archive.len() {
-        let mut file = archive.by_index(index).map_err(|error| damaged(&error))?;
-        let name = file.name().map_err(|error| damaged(&error))?.into_owned();
+        let mut file = archive.by_index(index).map_err(|error| corrupt(&error))?;
+        let name = file.name().map_err(|error| corrupt(&error))?.into_owned();
         let Some(name) = name.strip_suffix(".npy") else {
-            return Err(Failure::Slice(format!(
-                "the archive has `{name}`, not only arrays; write it with numpy.savez"
+            return Err(Failure::Input(format!(
+                "the archive's entry `{name}` is not an array; write it with numpy.savez"
             )));
         };
         let mut array = vec![];
-        file.read_to_end(&mut array).map_err(|error| damaged(&error))?;
+        file.read_to_end(&mut array).map_err(|error| corrupt(&error))?;
         tensors.push((name.to_string(), npy::read(&array)?));
     }
     Ok(tensors)
 }
 
-pub fn write(tensors: &[(String, Tensor)]) -> Result<Vec<u8>, Failure> {
+pub fn write(tensors: &[NamedTensor]) -> Result<Vec<u8>, Failure> {
     let failed =
-        |error: &dyn std::error::Error| Failure::Model(format!("an output fails: {error}"));
+        |error: &dyn std::error::Error| Failure::Input(format!("cannot write an output: {error}"));
     let mut archive = ZipWriter::new(Cursor::new(vec![]));
     let options = SimpleFileOptions::default()
         .compression_method(CompressionMethod::Stored)

@@ -1,9 +1,9 @@
-//! Operators for pictures and sounds, in place of those of the library, which gathers their inputs
-//! number by number. These leave each channel in one piece, and move whole vectors.
+//! Convolution, pooling and softmax for static shapes. tract gathers their inputs element by
+//! element; these kernels keep each channel contiguous and use SIMD.
 
-mod convolution;
-mod filter;
 mod planes;
+mod filter;
+mod convolution;
 mod pooling;
 mod softmax;
 
@@ -11,123 +11,124 @@ use std::sync::Arc;
 
 use tract_onnx::tract_hir::internal::*;
 
+use crate::dtype::{elements, elements_mut};
+
 use self::convolution::Convolution;
 use self::pooling::MaxPooling;
 use self::softmax::InnerSoftmax;
-use crate::number::{numbers, numbers_mut};
 
-/// An operator with one input, for floats of known shapes.
+/// An operator with one f32 input of a static shape.
 #[derive(Clone, Debug)]
-struct Operator {
-    work: Arc<Work>,
+struct FastOperator {
+    kernel: Arc<Kernel>,
     /// Shape of the output.
     shape: TVec<usize>,
 }
 
 #[derive(Debug)]
-enum Work {
+enum Kernel {
     Convolution(Convolution),
     MaxPooling(MaxPooling),
     Softmax(InnerSoftmax),
 }
 
-/// Replaces each operator of the library that one of these can do.
+/// Replaces each of tract's operators that has a kernel here.
 pub fn replace(model: &mut TypedModel) -> TractResult<()> {
-    // Weights may be made from other constants.
+    // Weights may be computed from other constants.
     model.prop_consts()?;
     for id in model.eval_order()? {
         let node = model.node(id);
-        if let Some(ours) = Operator::of(model, node) {
-            let patch = TypedModelPatch::replace_single_op(model, node, &node.inputs[..1], ours)?;
+        if let Some(fast) = FastOperator::of(model, node) {
+            let patch = TypedModelPatch::replace_single_op(model, node, &node.inputs[..1], fast)?;
             patch.apply(model)?;
         }
     }
     model.compact()
 }
 
-/// Returns the shape of floats, if it is known and has any.
-fn shape_of(fact: &TypedFact) -> Option<&[usize]> {
+/// Returns the shape of a non-empty f32 tensor, if it is static.
+fn static_shape(fact: &TypedFact) -> Option<&[usize]> {
     let shape = fact.shape.as_concrete().filter(|shape| !shape.contains(&0));
     shape.filter(|_| fact.datum_type == DatumType::F32)
 }
 
-impl Operator {
+impl FastOperator {
     fn of(model: &TypedModel, node: &TypedNode) -> Option<Self> {
         let (inputs, [output]) = (model.node_input_facts(node.id).ok()?, &node.outputs[..]) else {
             return None;
         };
-        let (from, to) = (shape_of(inputs.first()?)?, shape_of(&output.fact)?);
-        let work = if let Some(convolution) = node.op_as() {
-            Work::Convolution(Convolution::of(convolution, &inputs[1..], from, to)?)
+        let (from, to) = (static_shape(inputs.first()?)?, static_shape(&output.fact)?);
+        let kernel = if let Some(convolution) = node.op_as() {
+            Kernel::Convolution(Convolution::of(convolution, &inputs[1..], from, to)?)
         } else if let Some(pooling) = node.op_as() {
-            Work::MaxPooling(MaxPooling::of(pooling, from, to)?)
+            Kernel::MaxPooling(MaxPooling::of(pooling, from, to)?)
         } else {
-            Work::Softmax(InnerSoftmax::of(node.op_as()?, from)?)
+            Kernel::Softmax(InnerSoftmax::of(node.op_as()?, from)?)
         };
-        Some(Self { work: work.into(), shape: to.into() })
+        Some(Self { kernel: kernel.into(), shape: to.into() })
     }
 }
 
-/// The library joins equal operators that have the same input. Only copies of one are worth that.
-impl PartialEq for Operator {
+/// tract merges equal operators with the same input. Comparing by identity is enough for that.
+impl PartialEq for FastOperator {
     fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.work, &other.work)
+        Arc::ptr_eq(&self.kernel, &other.kernel)
     }
 }
 
-impl Eq for Operator {}
+impl Eq for FastOperator {}
 
-impl Op for Operator {
+impl Op for FastOperator {
     fn name(&self) -> StaticName {
-        match *self.work {
-            Work::Convolution(_) => "Conv".into(),
-            Work::MaxPooling(_) => "MaxPool".into(),
-            Work::Softmax(_) => "Softmax".into(),
+        match *self.kernel {
+            Kernel::Convolution(_) => "Conv".into(),
+            Kernel::MaxPooling(_) => "MaxPool".into(),
+            Kernel::Softmax(_) => "Softmax".into(),
         }
     }
 
     op_as_typed_op!();
 }
 
-impl EvalOp for Operator {
+impl EvalOp for FastOperator {
     op_out_of_plan!();
 
     fn eval(&self, _: &EvalContext, inputs: TVec<TValue>) -> TractResult<TVec<TValue>> {
         let input = args_1!(inputs);
-        // SAFETY: each work writes all numbers before it reads one.
+        // SAFETY: each kernel writes every element before it reads it.
         let mut output = unsafe { Tensor::uninitialized::<f32>(&self.shape)? };
-        let (from, to) = (numbers(&input), numbers_mut(&mut output));
-        match &*self.work {
-            Work::Convolution(convolution) => convolution.compute(from, to),
-            Work::MaxPooling(pooling) => pooling.compute(from, to),
-            Work::Softmax(softmax) => softmax.compute(from, to)?,
+        let (from, to) = (elements(&input), elements_mut(&mut output));
+        match &*self.kernel {
+            Kernel::Convolution(convolution) => convolution.compute(from, to),
+            Kernel::MaxPooling(pooling) => pooling.compute(from, to),
+            Kernel::Softmax(softmax) => softmax.compute(from, to)?,
         }
         Ok(tvec!(output.into()))
     }
 }
 
-impl TypedOp for Operator {
+impl TypedOp for FastOperator {
     fn output_facts(&self, _: &[&TypedFact]) -> TractResult<TVec<TypedFact>> {
         Ok(tvec!(f32::fact(&*self.shape)))
     }
 
-    /// Lets a convolution do the work of its only reader, if it can.
+    /// Fuses a convolution with its only successor, if possible.
     fn declutter(
         &self,
         model: &TypedModel,
         node: &TypedNode,
     ) -> TractResult<Option<TypedModelPatch>> {
-        let Work::Convolution(convolution) = &*self.work else { return Ok(None) };
-        let [reader] = node.outputs[0].successors[..] else { return Ok(None) };
-        let next = model.node(reader.node);
+        let Kernel::Convolution(convolution) = &*self.kernel else { return Ok(None) };
+        let [successor] = node.outputs[0].successors[..] else { return Ok(None) };
+        let next = model.node(successor.node);
         let is_hidden = !model.outputs.contains(&node.id.into());
         let Some(operator) = next.op_as().filter(|_| is_hidden) else { return Ok(None) };
-        let operand = model.outlet_fact(next.inputs[1 - reader.slot])?;
-        let Some(joined) = convolution.joined(operator, operand) else { return Ok(None) };
-        let joined = Self { work: Work::Convolution(joined).into(), shape: self.shape.clone() };
+        let operand = model.outlet_fact(next.inputs[1 - successor.slot])?;
+        let Some(fused) = convolution.fused(operator, operand) else { return Ok(None) };
+        let fused = Self { kernel: Kernel::Convolution(fused).into(), shape: self.shape.clone() };
         let mut patch = TypedModelPatch::default();
         let input = patch.taps(model, &node.inputs)?;
-        let output = patch.wire_node(&node.name, joined, &input)?;
+        let output = patch.wire_node(&node.name, fused, &input)?;
         patch.shunt_outside(model, next.id.into(), output[0])?;
         Ok(Some(patch))
     }

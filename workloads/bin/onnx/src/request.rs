@@ -1,284 +1,179 @@
-//! The language of arguments. Each argument is one statement: a word, `key=value`, or `image` or
-//! `text` with more words.
+//! Parses a slice into one tensor for each input of the model.
 
-use crate::failure::Failure;
-use crate::steps::Steps;
+use runtime::Failure;
+use serde_json::Value;
+use tract_onnx::prelude::*;
 
-const STATEMENTS: &str = "the statements are describe, top=5, softmax, threshold=0.5, \
-     output=json, shape=1x3x224x224, image 224x224 and text 256";
-const IMAGE_WORDS: &str =
-    "an image has a size such as 224x224, imagenet, fit, crop, colours, range, mean, std";
-const TEXT_WORDS: &str =
-    "a text has a number of tokens such as 256; one of mean, cls, max, last, tokens; and raw";
+use crate::dtype::{self, NamedTensor};
+use crate::image_input::{self, Viewport};
+use crate::model::{ModelInfo, Signature, TensorSpec};
+use crate::options::{Format, Options};
+use crate::text_input::{TextEncoder, TokenCounts};
+use crate::{json, npy, npz};
 
-/// The largest side of a picture in a tensor.
-pub const SIDE_MAX: u32 = 16_384;
+/// The input that masks the padding of an image.
+const MASK: &str = "pixel_mask";
 
-/// The form of tensors, in a slice or in an output.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Form {
-    Npy,
-    Npz,
-    Json,
-}
-
-/// How a picture fills the size that the model takes.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Fit {
-    /// The size is filled; the picture loses what stands out on two sides.
-    Cover,
-    /// The whole picture, with grey bars on two sides.
-    Inside,
-    /// The whole picture, in other proportions.
-    Stretch,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Colours {
-    Rgb,
-    Bgr,
-    Grey,
-}
-
-/// How a picture becomes a tensor. What is `None`, the model says.
-#[derive(Clone, Debug)]
-pub struct Image {
-    pub size: Option<(u32, u32)>,
-    /// How the model's files bring a picture to its size. They replace `fit` and `crop`.
-    pub steps: Option<Steps>,
-    pub fit: Fit,
-    /// The middle part of the picture that is shown, along each side.
-    pub crop: f64,
-    pub colours: Option<Colours>,
-    /// The numbers of black and white.
-    pub range: Option<(f32, f32)>,
-    /// Subtracted from each channel. One number is for all.
-    pub mean: Vec<f32>,
-    /// Each channel is divided by it.
-    pub deviation: Vec<f32>,
-}
-
-/// How the vectors of a text's tokens become that of the text.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Pooling {
-    Mean,
-    /// The sum, divided by the square root of the number of tokens.
-    MeanOfRoot,
-    /// The mean, in which each token counts as much as its place.
-    Weighted,
-    First,
-    Max,
-    Last,
-    /// The outputs stay as they are.
-    None,
-}
-
-/// How a text becomes tokens, and an output its answer. What is `None`, the files of the model say.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Text {
-    /// The most tokens; the text is cut off behind them.
-    pub tokens: Option<usize>,
-    pub pooling: Option<Pooling>,
-    /// Whether vectors keep their length, and scores are no probabilities.
-    pub raw: bool,
-}
-
-/// The shape of an input that the model leaves open.
-#[derive(Clone, Debug, PartialEq)]
-pub struct GivenShape {
-    /// `None` is the first input.
-    pub input: Option<String>,
-    pub sides: Vec<usize>,
-}
-
-#[derive(Debug)]
 pub struct Request {
-    pub describe: bool,
-    pub top: Option<usize>,
-    pub softmax: bool,
-    /// Least score of an object.
-    pub threshold: Option<f32>,
-    pub output: Option<Form>,
-    pub shapes: Vec<GivenShape>,
-    pub image: Image,
-    pub text: Text,
+    /// `None` for an image or a text.
+    pub format: Option<Format>,
+    /// Set for a text.
+    pub tokens: Option<TokenCounts>,
+    /// Set for an image.
+    pub viewport: Option<Viewport>,
+    pub id: Option<Value>,
+    /// Names of the requested outputs; empty for all.
+    pub outputs: Vec<String>,
+    inputs: Vec<BoundInput>,
+    /// The batch size, if the model must run once for each row.
+    pub rows: Option<usize>,
 }
 
-impl Default for Request {
-    fn default() -> Self {
-        Self {
-            describe: false,
-            top: None,
-            softmax: false,
-            threshold: None,
-            output: None,
-            shapes: vec![],
-            image: Image {
-                size: None,
-                steps: None,
-                fit: Fit::Cover,
-                crop: 1.0,
-                colours: None,
-                range: None,
-                mean: vec![0.0],
-                deviation: vec![1.0],
-            },
-            text: Text::default(),
-        }
-    }
-}
-
-/// Parses all arguments. `image` has what they leave out.
-pub fn parse(arguments: &[String], image: Image) -> Result<Request, Failure> {
-    let mut request = Request { image, ..Request::default() };
-    for argument in arguments {
-        let mut words = argument.split_whitespace();
-        let first = words.next().unwrap_or_default();
-        if first == "image" {
-            words.try_for_each(|word| request.image.set(word))?;
-            continue;
-        }
-        if first == "text" {
-            words.try_for_each(|word| request.text.set(word))?;
-            continue;
-        }
-        if let Some(more) = words.next() {
-            return Err(Failure::Request(format!(
-                "`{more}` stands behind `{first}` in one argument; write an argument for each"
-            )));
-        }
-        request.set(first)?;
-    }
-    Ok(request)
+struct BoundInput {
+    tensor: Tensor,
+    /// Whether each run takes one row.
+    by_row: bool,
 }
 
 impl Request {
-    fn set(&mut self, statement: &str) -> Result<(), Failure> {
-        let (key, value) = statement.split_once('=').unwrap_or((statement, ""));
-        let known = match key {
-            "describe" => value.is_empty().then(|| self.describe = true),
-            "softmax" => value.is_empty().then(|| self.softmax = true),
-            "top" => {
-                let number = value.parse().ok().filter(|number| *number > 0);
-                number.map(|number| self.top = Some(number))
-            }
-            "threshold" => {
-                let least = number(value).filter(|least| (0.0..=1.0).contains(least));
-                least.map(|least| self.threshold = Some(least))
-            }
-            "output" => form(value).map(|form| self.output = Some(form)),
-            "shape" => shape(value).map(|shape| self.shapes.push(shape)),
-            _ => None,
+    /// Detects the slice's format by its first bytes. With a tokenizer, the fallback is text, and
+    /// otherwise an image.
+    pub fn read(
+        input: &[u8],
+        model: &ModelInfo,
+        options: &Options,
+        text: Option<&TextEncoder>,
+    ) -> Result<Self, Failure> {
+        let (mut id, mut outputs, mut tokens, mut viewport) = (None, vec![], None, None);
+        let (format, tensors) = if input.starts_with(hf_model::npy::MAGIC) {
+            (Some(Format::Npy), vec![(String::new(), npy::read(input)?)])
+        } else if input.starts_with(npz::MAGIC) {
+            (Some(Format::Npz), npz::read(input)?)
+        } else if let Some(text) = text.filter(|_| !json::has_tensors(input, model)) {
+            let (tensors, count) = text.tensors(input, model)?;
+            tokens = Some(count);
+            (None, tensors)
+        } else if json::is_json(input) {
+            let request = json::read(input)?;
+            (id, outputs) = (request.id, request.outputs);
+            (Some(Format::Json), request.tensors)
+        } else {
+            let (spec, mask) = match &model.inputs[..] {
+                [spec] => (spec, None),
+                [spec, mask] if mask.name == MASK => (spec, Some(mask)),
+                _ => {
+                    return Err(Failure::Input(format!(
+                        "the model has {} inputs, but an image fills only one; send tensors in \
+                         an .npz, or for a text pass the asset `tokenizer`",
+                        model.inputs.len()
+                    )));
+                }
+            };
+            let (tensor, shown) =
+                image_input::tensor(input, spec, &options.image, &model.metadata)?;
+            viewport = Some(shown);
+            let mask = mask.map(|mask| (mask.name.clone(), full_mask(mask, shown.size)));
+            (None, [(spec.name.clone(), tensor)].into_iter().chain(mask).collect())
         };
-        known.ok_or_else(|| Failure::Request(format!("`{statement}` is unknown; {STATEMENTS}")))
-    }
-}
-
-fn form(name: &str) -> Option<Form> {
-    match name {
-        "npy" => Some(Form::Npy),
-        "npz" => Some(Form::Npz),
-        "json" => Some(Form::Json),
-        _ => None,
-    }
-}
-
-fn shape(value: &str) -> Option<GivenShape> {
-    let (input, sides) = match value.rsplit_once(':') {
-        Some((input, sides)) => (Some(input.to_string()), sides),
-        None => (None, value),
-    };
-    let sides = sides.split('x').map(|side| side.parse().ok().filter(|side| *side > 0));
-    Some(GivenShape { input, sides: sides.collect::<Option<_>>()? })
-}
-
-impl Image {
-    fn set(&mut self, word: &str) -> Result<(), Failure> {
-        let known = match word.split_once('=') {
-            None if word == "imagenet" => {
-                self.mean = vec![0.485, 0.456, 0.406];
-                self.deviation = vec![0.229, 0.224, 0.225];
-                Some(())
+        let mut inputs = vec![];
+        let mut rows = None;
+        for (index, spec) in model.inputs.iter().enumerate() {
+            let tensor = find_tensor(&tensors, index, model)
+                .ok_or_else(|| missing(spec, &tensors, model))?;
+            let input =
+                BoundInput::new(dtype::cast(tensor.clone(), spec.dtype, &spec.name)?, spec)?;
+            let length = input.tensor.shape().first().copied().filter(|_| input.by_row);
+            if rows.is_some() && length.is_some() && rows != length {
+                return Err(Failure::Input(format!(
+                    "the inputs have {rows:?} and {length:?} rows; use the same batch size"
+                )));
             }
-            None => size(word).map(|size| self.size = Some(size)),
-            Some(("fit", "cover")) => put(&mut self.fit, Fit::Cover),
-            Some(("fit", "inside")) => put(&mut self.fit, Fit::Inside),
-            Some(("fit", "stretch")) => put(&mut self.fit, Fit::Stretch),
-            Some(("crop", value)) => {
-                let crop = value.parse().ok().filter(|crop| (0.01..=1.0).contains(crop));
-                crop.map(|crop| self.crop = crop)
-            }
-            Some(("colours", "rgb")) => put(&mut self.colours, Some(Colours::Rgb)),
-            Some(("colours", "bgr")) => put(&mut self.colours, Some(Colours::Bgr)),
-            Some(("colours", "grey")) => put(&mut self.colours, Some(Colours::Grey)),
-            Some(("range", value)) => range(value).map(|range| self.range = Some(range)),
-            Some(("mean", value)) => channels(value).map(|mean| self.mean = mean),
-            Some(("std", value)) => channels(value)
-                .filter(|deviation| deviation.iter().all(|number| *number != 0.0))
-                .map(|deviation| self.deviation = deviation),
-            Some(_) => None,
-        };
-        let is_about_size =
-            !word.contains('=') || word.starts_with("fit=") || word.starts_with("crop=");
-        if is_about_size && word != "imagenet" {
-            self.steps = None;
+            rows = rows.or(length);
+            inputs.push(input);
         }
-        known.ok_or_else(|| {
-            Failure::Request(format!(
-                "`{word}` is unknown in `image`; {IMAGE_WORDS}; for example \
-                 `image 224x224 fit=stretch range=0..255 mean=123,117,104 std=58,57,57`"
-            ))
-        })
+        Ok(Self { format, tokens, viewport, id, outputs, inputs, rows })
     }
-}
 
-impl Text {
-    fn set(&mut self, word: &str) -> Result<(), Failure> {
-        let pooling = match word {
-            "mean" => Pooling::Mean,
-            "cls" => Pooling::First,
-            "max" => Pooling::Max,
-            "last" => Pooling::Last,
-            "tokens" => Pooling::None,
-            "raw" => {
-                self.raw = true;
-                return Ok(());
+    pub fn signatures(&self) -> Vec<Signature> {
+        let signature = |input: &BoundInput| {
+            let mut shape = input.tensor.shape().to_vec();
+            if input.by_row {
+                shape[0] = 1;
             }
-            number => {
-                self.tokens = number.parse().ok().filter(|tokens| *tokens > 0);
-                return self.tokens.map(|_| ()).ok_or_else(|| {
-                    Failure::Request(format!("`{word}` is unknown in `text`; {TEXT_WORDS}"))
-                });
-            }
+            (input.tensor.datum_type(), shape)
         };
-        self.pooling = Some(pooling);
-        Ok(())
+        self.inputs.iter().map(signature).collect()
+    }
+
+    /// Returns the inputs of one run.
+    pub fn inputs(&self, row: usize) -> TractResult<Vec<Tensor>> {
+        let input = |input: &BoundInput| match input.by_row {
+            true => input.tensor.slice(0, row, row + 1),
+            false => Ok(input.tensor.clone()),
+        };
+        self.inputs.iter().map(input).collect()
     }
 }
 
-fn put<T>(place: &mut T, value: T) -> Option<()> {
-    *place = value;
-    Some(())
+/// Returns a pixel mask without padding.
+fn full_mask(mask: &TensorSpec, (width, height): (u32, u32)) -> Tensor {
+    let dims = [1, height as usize, width as usize];
+    let declared = mask.shape.iter().flatten().zip(dims);
+    let dims: Vec<usize> = declared.map(|(declared, dim)| declared.unwrap_or(dim)).collect();
+    Tensor::from_shape(&dims, &vec![1_i64; dims.iter().product()]).unwrap_or_default()
 }
 
-/// Reads `224x160`, or `224` for a square.
-fn size(word: &str) -> Option<(u32, u32)> {
-    let (width, height) = word.split_once('x').unwrap_or((word, word));
-    let side = |digits: &str| digits.parse().ok().filter(|side| (1..=SIDE_MAX).contains(side));
-    side(width).zip(side(height))
+/// Finds the tensor for an input by name, or by position if the tensors are unnamed.
+fn find_tensor<'a>(
+    tensors: &'a [NamedTensor],
+    index: usize,
+    model: &ModelInfo,
+) -> Option<&'a Tensor> {
+    let spec = &model.inputs[index];
+    let by_name = tensors.iter().find(|(name, _)| *name == spec.name);
+    let is_unnamed = |(name, _): &&NamedTensor| name.is_empty() || *name == format!("arr_{index}");
+    let only = || tensors.first().filter(|_| tensors.len() == 1 && model.inputs.len() == 1);
+    let found = by_name.or_else(|| tensors.get(index).filter(is_unnamed)).or_else(only);
+    found.map(|(_, tensor)| tensor)
 }
 
-fn range(value: &str) -> Option<(f32, f32)> {
-    let (black, white) = value.split_once("..")?;
-    number(black).zip(number(white))
+fn missing(spec: &TensorSpec, tensors: &[NamedTensor], model: &ModelInfo) -> Failure {
+    let present: Vec<&str> = tensors.iter().map(|(name, _)| name.as_str()).collect();
+    let wanted: Vec<&str> = model.inputs.iter().map(|spec| spec.name.as_str()).collect();
+    Failure::Input(format!(
+        "the slice has no tensor `{}`, only {present:?}; the model takes {wanted:?}, in an .npz \
+         or in JSON",
+        spec.name
+    ))
 }
 
-/// Reads one number, or one for each of three channels.
-fn channels(value: &str) -> Option<Vec<f32>> {
-    let numbers: Vec<f32> = value.split(',').map(number).collect::<Option<_>>()?;
-    matches!(numbers.len(), 1 | 3).then_some(numbers)
-}
-
-fn number(digits: &str) -> Option<f32> {
-    digits.parse().ok().filter(|number: &f32| number.is_finite())
+impl BoundInput {
+    /// Checks a tensor against the declared shape, and adds a missing batch dimension. A batch for
+    /// a model with the fixed batch size 1 runs row by row.
+    fn new(mut tensor: Tensor, spec: &TensorSpec) -> Result<Self, Failure> {
+        let Some(declared) = &spec.shape else { return Ok(Self { tensor, by_row: false }) };
+        let fits = |dims: &[usize], declared: &[Option<usize>]| {
+            let fits =
+                |(dim, declared): (&usize, &Option<usize>)| declared.is_none_or(|one| one == *dim);
+            dims.len() == declared.len() && dims.iter().zip(declared).all(fits)
+        };
+        let dims = tensor.shape().to_vec();
+        if fits(&dims, declared) {
+            return Ok(Self { tensor, by_row: false });
+        }
+        if let [None | Some(1), rest @ ..] = &declared[..] {
+            if fits(&dims, rest) && tensor.insert_axis(0).is_ok() {
+                return Ok(Self { tensor, by_row: false });
+            }
+            if dims.first().is_some_and(|rows| *rows > 0) && fits(&dims[1..], rest) {
+                return Ok(Self { tensor, by_row: true });
+            }
+        }
+        let dims = dims.iter().map(ToString::to_string).collect::<Vec<_>>().join("x");
+        Err(Failure::Input(format!(
+            "the input `{}` takes the shape {}, but the slice has {dims}; reshape it",
+            spec.name,
+            spec.shape_text()
+        )))
+    }
 }

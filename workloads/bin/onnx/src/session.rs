@@ -1,268 +1,270 @@
-//! One job: its arguments and assets, the prepared model, and the answer to a question.
+//! A session: the options and the prepared model, which then processes slices.
 
 use std::path::{Path, PathBuf};
 
+use hf_model::config::Config;
+use hf_model::embedding::Embedder;
+use hf_model::scores::ScoreFunction;
+use runtime::Failure;
 use tract_onnx::prelude::*;
 
-use crate::answer::{self, Scale};
-use crate::failure::{Failure, note};
+use crate::dtype::NamedTensor;
 use crate::labels::Labels;
-use crate::model::{self, Declaration, Plan, Port, Side, settings};
-use crate::purpose::{self, Purpose};
-use crate::question::Question;
-use crate::request::{self, Fit, Form, Request};
-use crate::text::{self, TextReader};
-use crate::vector::{self, Embedder};
-use crate::{json, npy, npz, objects, picture, preprocessor};
+use crate::model::{self, Dim, ModelInfo, Plan, TensorSpec};
+use crate::options::{self, Fit, Format, Options, TextOutput};
+use crate::request::Request;
+use crate::task::{self, Task};
+use crate::text_input::{self, TextEncoder};
+use crate::{classification, detection, embedding, image_input, json, npy, npz, preprocessor};
 
-/// Classes in the answer to a picture, if the model has a name for each, or to a text.
-const CLASSES: usize = 5;
+/// Number of classes in the output unless `top=` is given.
+const DEFAULT_TOP_K: usize = 5;
 
 #[derive(Debug)]
 pub struct Session {
     assets: PathBuf,
-    request: Request,
-    model: Declaration,
+    options: Options,
+    model: ModelInfo,
     labels: Labels,
-    text: Option<TextReader>,
-    /// Makes the vector of a text. A failure matters only to models that have one.
+    text: Option<TextEncoder>,
+    /// An error here matters only if the model turns out to need pooling.
     embedder: Result<Embedder, Failure>,
-    purpose: Purpose,
-    /// Whether several classes can be true at once.
-    has_many_labels: bool,
-    /// The model for the shapes that are likely.
+    task: Task,
+    is_multi_label: bool,
+    /// The plan for the expected input shapes.
     plan: Option<Plan>,
 }
 
 impl Session {
-    /// Reads the assets, and prepares the model as far as it is possible without a slice.
+    /// Loads the assets, and compiles the model if its input shapes are predictable.
     pub fn prepare(arguments: &[String], assets: &Path) -> Result<Self, Failure> {
         let source = model::read(assets)?;
-        let model = Declaration::of(&source.proto)?;
-        let purpose = Purpose::of(&model, assets);
-        let mut image = Request::default().image;
-        if purpose == Purpose::Objects {
+        let model = ModelInfo::of(&source.proto)?;
+        let config = Config::load(assets).unwrap_or_default();
+        let task = Task::of(&model, &config);
+        let mut image = Options::default().image;
+        if task == Task::ObjectDetection {
             image.fit = Fit::Inside;
         }
         preprocessor::apply(assets, &mut image);
-        let request = request::parse(arguments, image)?;
-        // Assets without names: the labels follow the model, its weights and the tokenizer.
-        let is_second = text::tokenizer(assets).is_some_and(|path| path.ends_with("1"));
-        let is_second = is_second || source.files.is_nameless();
+        let options = options::parse(arguments, image)?;
+        // Unnamed assets are in the order: model, external data or tokenizer, labels.
+        let is_second = text_input::tokenizer(assets).is_some_and(|path| path.ends_with("1"));
+        let is_second = is_second || source.files.is_unnamed();
         let labels = Labels::read(&model, assets, if is_second { 2 } else { 1 })?;
-        let text = TextReader::read(assets, &model, &request.text)?;
-        let embedder = Embedder::read(assets, &request.text);
-        let kind = &settings(assets, "config")["problem_type"];
-        let has_many_labels = kind == "multi_label_classification";
+        let text = TextEncoder::load(assets, &model, &config, &options.text)?;
+        let embedder = embedding::load(assets, &options.text);
         let mut session = Self {
             assets: assets.into(),
-            request,
+            options,
             model,
             labels,
             text,
             embedder,
-            purpose,
-            has_many_labels,
+            task,
+            is_multi_label: config.is_multi_label(),
             plan: None,
         };
-        if !session.request.describe {
-            let inputs = session.model.inputs.iter().map(|port| session.likely(port));
+        if !session.options.describe {
+            let inputs = session.model.inputs.iter().map(|spec| session.expected_input(spec));
             let inputs = inputs.collect::<Option<_>>();
-            // If it fails, the shapes of the slice may do better.
-            session.plan = inputs.and_then(|likely| Plan::new(&source, likely).ok());
+            // After a failure, the slice's actual shapes get another try.
+            session.plan = inputs.and_then(|inputs| Plan::new(&source, inputs).ok());
         }
         Ok(session)
     }
 
-    /// Returns the type and shape that an input is likely to have. An open first side is a batch,
-    /// with one row, and another one of a text is its length.
-    fn likely(&self, port: &Port) -> Option<(DatumType, Vec<Side>)> {
-        let is_first = self.model.inputs.first().is_some_and(|first| first.name == port.name);
-        let given = self.request.shapes.iter().find(|shape| match &shape.input {
-            Some(name) => *name == port.name,
+    /// Returns the expected type and shape of an input. A dynamic first dimension is a batch of 1,
+    /// and another dynamic dimension of a text model is the sequence length.
+    fn expected_input(&self, spec: &TensorSpec) -> Option<(DatumType, Vec<Dim>)> {
+        let is_first = self.model.inputs.first().is_some_and(|first| first.name == spec.name);
+        let given = self.options.shapes.iter().find(|shape| match &shape.input {
+            Some(name) => *name == spec.name,
             None => is_first,
         });
         let declared = || {
-            let sides = port.shape.as_ref()?.iter().enumerate();
-            let side = |(index, side): (usize, &Option<usize>)| match side {
-                Some(length) => Some(Side::Fixed(*length)),
-                None if index == 0 => Some(Side::Fixed(1)),
-                None => self.text.as_ref().map(|_| Side::Open("tokens")),
+            let dims = spec.shape.as_ref()?.iter().enumerate();
+            let dim = |(index, dim): (usize, &Option<usize>)| match dim {
+                Some(length) => Some(Dim::Fixed(*length)),
+                None if index == 0 => Some(Dim::Fixed(1)),
+                None => self.text.as_ref().map(|_| Dim::Symbolic("tokens")),
             };
-            sides.map(side).collect()
+            dims.map(dim).collect()
         };
-        let shape = given.map(|shape| shape.sides.clone());
-        let shape = shape.or_else(|| picture::shape(port, &self.request.image)).map(fixed);
-        Some((port.datum, shape.or_else(declared)?))
+        let shape = given.map(|shape| shape.dims.clone());
+        let shape = shape.or_else(|| image_input::shape(spec, &self.options.image)).map(fixed);
+        Some((spec.dtype, shape.or_else(declared)?))
     }
 
-    pub fn answer(&self, input: &[u8]) -> Result<Vec<u8>, Failure> {
-        if self.request.describe {
+    pub fn run(&self, input: &[u8]) -> Result<Vec<u8>, Failure> {
+        if self.options.describe {
             return Ok(json::describe(&self.model).into_bytes());
         }
-        let question = Question::read(input, &self.model, &self.request, self.text.as_ref())?;
-        self.check_purpose(&question)?;
-        let signatures = question.signatures();
-        let likely = self.plan.as_ref().filter(|plan| plan.fits(&signatures));
-        let mut outputs = match likely.map(|plan| self.outputs(&question, plan)) {
+        let request = Request::read(input, &self.model, &self.options, self.text.as_ref())?;
+        self.check_task(&request)?;
+        let signatures = request.signatures();
+        let compiled = self.plan.as_ref().filter(|plan| plan.fits(&signatures));
+        let mut outputs = match compiled.map(|plan| self.outputs(&request, plan)) {
             Some(Ok(outputs)) => outputs,
-            Some(Err(failure)) if question.tokens.is_none() => return Err(failure),
-            // A plan for texts of any length may still fail at one that has a plan of its own.
+            Some(Err(failure)) if request.tokens.is_none() => return Err(failure),
+            // A plan with a symbolic sequence length can fail where a static plan works.
             _ => {
-                let exact = signatures.into_iter().map(|(datum, shape)| (datum, fixed(shape)));
+                let exact = signatures.into_iter().map(|(dtype, shape)| (dtype, fixed(shape)));
                 let source = model::read(&self.assets)?;
-                self.outputs(&question, &Plan::new(&source, exact.collect())?)?
+                self.outputs(&request, &Plan::new(&source, exact.collect())?)?
             }
         };
-        if let Some(objects) = self.objects(&question, &outputs)? {
-            let Request { top, threshold, .. } = self.request;
+        if let Some(detections) = self.detections(&request, &outputs)? {
+            let Options { top, threshold, .. } = self.options;
             let text = match top.is_some() || threshold.is_some() {
-                true => format!("{objects}\n"),
-                // Programs may read the tensors.
-                false => json::write(question.id.as_ref(), &outputs, Some(&objects)),
+                true => format!("{detections}\n"),
+                // Clients may rely on the raw tensors.
+                false => json::write(request.id.as_ref(), &outputs, Some(&detections)),
             };
             return Ok(text.into_bytes());
         }
-        if let Some(text) = self.classes(&question, &outputs)? {
+        if let Some(text) = self.top_classes(&request, &outputs)? {
             return Ok(text.into_bytes());
         }
-        if let Some(tokens) = question.tokens {
-            outputs = vector::of_text(outputs, tokens, &self.embedder)?;
+        if let Some(tokens) = request.tokens
+            && self.options.text.output != TextOutput::HiddenStates
+        {
+            outputs = embedding::pool(outputs, tokens, &self.embedder)?;
         }
-        match self.request.output.or(question.form) {
-            Some(Form::Npy) if outputs.len() == 1 => npy::write(&outputs[0].1),
-            Some(Form::Npy | Form::Npz) => npz::write(&outputs),
-            Some(Form::Json) | None => {
-                Ok(json::write(question.id.as_ref(), &outputs, None).into_bytes())
+        match self.options.output.or(request.format) {
+            Some(Format::Npy) if outputs.len() == 1 => npy::write(&outputs[0].1),
+            Some(Format::Npy | Format::Npz) => npz::write(&outputs),
+            Some(Format::Json) | None => {
+                Ok(json::write(request.id.as_ref(), &outputs, None).into_bytes())
             }
         }
     }
 
-    /// Tells what the answer is about, if users of other models would misread it.
-    fn check_purpose(&self, question: &Question) -> Result<(), Failure> {
-        let Request { top, softmax, threshold, .. } = self.request;
-        match self.purpose {
-            Purpose::Objects if softmax || (top.is_some() && question.view.is_none()) => {
-                return Err(Failure::Request(
-                    "this model finds objects in pictures, and has no class for the whole; leave \
-                     out `top` and `softmax`"
-                        .into(),
+    /// Rejects options that do not apply to the model's task.
+    fn check_task(&self, request: &Request) -> Result<(), Failure> {
+        let Options { top, softmax, threshold, .. } = self.options;
+        match self.task {
+            Task::ObjectDetection if softmax || (top.is_some() && request.viewport.is_none()) => {
+                return Err(Failure::usage(
+                    "this model detects objects, and does not classify the whole image; remove \
+                     `top` and `softmax`",
                 ));
             }
-            Purpose::Any | Purpose::Pairs if threshold.is_some() => {
-                return Err(Failure::Request(
-                    "`threshold` is for models that find objects, and this one does not; leave it \
-                     out"
-                    .into(),
+            Task::Other | Task::TextPairs if threshold.is_some() => {
+                return Err(Failure::usage(
+                    "`threshold` needs an object detection model; remove it",
                 ));
             }
-            Purpose::Pairs if question.tokens.is_some_and(|tokens| !tokens.is_pair) => {
-                note(purpose::PAIRS);
+            Task::TextPairs if request.tokens.is_some_and(|tokens| !tokens.is_pair) => {
+                eprintln!("note: {}", task::PAIR_NOTE);
             }
             _ => {}
         }
         Ok(())
     }
 
-    /// Returns the objects in a picture, unless somebody wants the tensors alone.
-    fn objects(
+    /// Returns the detections in an image, unless the output format is for tensors only.
+    fn detections(
         &self,
-        question: &Question,
-        outputs: &[(String, Tensor)],
+        request: &Request,
+        outputs: &[NamedTensor],
     ) -> Result<Option<String>, Failure> {
-        let Request { top, threshold, output, .. } = self.request;
-        let is_wanted =
-            self.purpose == Purpose::Objects && !matches!(output, Some(Form::Npy | Form::Npz));
-        match &question.view {
-            Some(view) if is_wanted => {
+        let Options { top, threshold, output, .. } = self.options;
+        let is_wanted = self.task == Task::ObjectDetection
+            && !matches!(output, Some(Format::Npy | Format::Npz));
+        match &request.viewport {
+            Some(viewport) if is_wanted => {
                 let top = top.unwrap_or(usize::MAX);
-                objects::found(outputs, &self.labels, view, threshold, top)
+                detection::format(outputs, &self.labels, viewport, threshold, top)
             }
             _ => Ok(None),
         }
     }
 
-    /// Returns the best classes, if somebody wants them or there is no other answer.
-    fn classes(
+    /// Returns the top classes, if they are requested or the model is a classifier.
+    fn top_classes(
         &self,
-        question: &Question,
-        outputs: &[(String, Tensor)],
+        request: &Request,
+        outputs: &[NamedTensor],
     ) -> Result<Option<String>, Failure> {
-        let Some(scores) = answer::scores(outputs) else { return Ok(None) };
-        let is_of_text = question.tokens.is_some();
-        // A model for parts of a text has a row for each token.
-        let is_classified = match is_of_text {
+        let Some(scores) = classification::find_scores(outputs) else { return Ok(None) };
+        let is_text = request.tokens.is_some();
+        // A token classifier has rank 3, and is excluded.
+        let is_classified = match is_text {
             true => scores.rank() == 2 && (is_logits(outputs) || self.is_classified(scores)),
-            false => question.form.is_none() && self.is_classified(scores),
+            false => request.format.is_none() && self.is_classified(scores),
         };
-        let shown = (self.request.softmax || is_classified).then_some(CLASSES);
-        let Some(top) = self.request.top.or(shown) else { return Ok(None) };
-        let scale = match is_of_text && is_logits(outputs) && !self.request.text.raw {
-            _ if self.request.softmax => Scale::Softmax,
-            true if self.has_many_labels => Scale::Sigmoid,
-            true => Scale::Softmax,
-            false => Scale::Raw,
+        let default_top = (self.options.softmax || is_classified).then_some(DEFAULT_TOP_K);
+        let Some(top) = self.options.top.or(default_top) else { return Ok(None) };
+        let function = match is_text && is_logits(outputs) && !self.options.text.raw {
+            _ if self.options.softmax => ScoreFunction::Softmax,
+            true if self.is_multi_label => ScoreFunction::Sigmoid,
+            true => ScoreFunction::Softmax,
+            false => ScoreFunction::Identity,
         };
-        answer::classes(scores, top, scale, &self.labels).map(Some)
+        classification::format_top_k(scores, top, function, &self.labels).map(Some)
     }
 
     /// Returns whether there is a score for each label.
     fn is_classified(&self, scores: &Tensor) -> bool {
-        let classes = answer::count(scores);
+        let classes = classification::class_count(scores);
         classes > 1 && classes == self.labels.len()
     }
 
-    /// Runs the model, and returns the wanted outputs by their names.
-    fn outputs(&self, question: &Question, plan: &Plan) -> Result<Vec<(String, Tensor)>, Failure> {
+    /// Runs the model, and returns the requested outputs with their names.
+    fn outputs(&self, request: &Request, plan: &Plan) -> Result<Vec<NamedTensor>, Failure> {
         let mut runs = vec![];
-        for row in 0..question.rows.unwrap_or(1) {
-            let inputs = question.inputs(row);
-            runs.push(plan.run(&inputs.map_err(|error| Failure::Slice(error.to_string()))?)?);
+        for row in 0..request.rows.unwrap_or(1) {
+            let inputs = request.inputs(row);
+            runs.push(plan.run(&inputs.map_err(|error| Failure::Input(error.to_string()))?)?);
         }
         let mut outputs = vec![];
-        for (index, port) in self.model.outputs.iter().enumerate() {
-            if !question.outputs.is_empty() && !question.outputs.contains(&port.name) {
+        for (index, spec) in self.model.outputs.iter().enumerate() {
+            if !request.outputs.is_empty() && !request.outputs.contains(&spec.name) {
                 continue;
             }
             let rows: Vec<Tensor> = runs.iter().map(|run| run[index].clone()).collect();
-            outputs.push((port.name.clone(), joined(rows, port)?));
+            outputs.push((spec.name.clone(), concatenate(rows, spec)?));
         }
         if outputs.is_empty() {
             let names: Vec<&str> =
-                self.model.outputs.iter().map(|port| port.name.as_str()).collect();
-            return Err(Failure::Slice(format!(
+                self.model.outputs.iter().map(|spec| spec.name.as_str()).collect();
+            return Err(Failure::Input(format!(
                 "the model has none of the outputs {:?}; it has {names:?}",
-                question.outputs
+                request.outputs
             )));
         }
         Ok(outputs)
     }
 }
 
-fn fixed(shape: Vec<usize>) -> Vec<Side> {
-    shape.into_iter().map(Side::Fixed).collect()
+fn fixed(shape: Vec<usize>) -> Vec<Dim> {
+    shape.into_iter().map(Dim::Fixed).collect()
 }
 
-/// Returns whether the first output has the scores of classes, by the name that all exporters of
-/// Transformers use.
-fn is_logits(outputs: &[(String, Tensor)]) -> bool {
-    outputs.first().is_some_and(|(name, scores)| name == "logits" && answer::count(scores) > 1)
+/// Returns whether the first output is the `logits` of a Transformers classifier.
+fn is_logits(outputs: &[NamedTensor]) -> bool {
+    outputs
+        .first()
+        .is_some_and(|(name, scores)| name == "logits" && classification::class_count(scores) > 1)
 }
 
-/// Joins the outputs of the rows, and gives them the declared type: the library has one of its own
-/// for lengths.
-fn joined(rows: Vec<Tensor>, port: &Port) -> Result<Tensor, Failure> {
+/// Concatenates the outputs of all rows, and casts them to the declared type: tract has a type of
+/// its own for dimensions.
+fn concatenate(rows: Vec<Tensor>, spec: &TensorSpec) -> Result<Tensor, Failure> {
     let is_row = |row: &Tensor| row.shape().first() == Some(&1);
     let tensor = match &rows[..] {
         [one] => Ok(one.clone()),
         rows if rows.iter().all(is_row) => Tensor::stack_tensors(0, rows),
         _ => {
-            return Err(Failure::Slice(format!(
-                "the output `{}` has no side for several rows; send each in a slice of its own",
-                port.name
+            return Err(Failure::Input(format!(
+                "the output `{}` has no batch dimension; send one row per slice",
+                spec.name
             )));
         }
     };
-    let tensor = tensor.and_then(|tensor| Ok(tensor.cast_to_dt(port.datum)?.into_owned()));
-    tensor.map_err(|error| Failure::Model(format!("the output `{}` fails: {error}", port.name)))
+    let tensor = tensor.and_then(|tensor| Ok(tensor.cast_to_dt(spec.dtype)?.into_owned()));
+    tensor.map_err(|error| {
+        Failure::Input(format!("cannot convert the output `{}`: {error}", spec.name))
+    })
 }

@@ -1,19 +1,19 @@
-//! The activation `x * sigmoid(x)`, which follows each convolution of YOLO. The library's kernel
-//! has the same bits, but bounds its numbers by operators that take eight instructions on x86-64.
+//! SiLU, which follows each convolution of YOLO. tract's kernel is bit-identical, but clamps with
+//! operations that take eight instructions on x86-64.
 
 use tract_linalg::element_wise::ElementWiseKer;
 use tract_linalg::generic::sigmoid::ssigmoid;
 use tract_linalg::isa::{Arch, IsaReq};
 use tract_linalg::routines::{Func, Routine, RoutineFactory};
 
-use crate::lanes::LANES;
+use crate::simd::LANES;
 
 inventory::submit! {
     Routine {
         func: Func::Silu,
         arch: Some(Arch::Wasm32Simd128),
         isa: IsaReq::ANY,
-        // Before the library's kernel.
+        // Takes precedence over tract's kernel.
         boost: 1,
         round_trip: false,
         factory: RoutineFactory::F32(Silu::ew),
@@ -36,7 +36,7 @@ impl ElementWiseKer<f32> for Silu {
         LANES
     }
 
-    fn run(numbers: &mut [f32], (): ()) {
-        numbers.iter_mut().for_each(|x| *x *= ssigmoid(*x).clamp(0.0, 1.0));
+    fn run(elements: &mut [f32], (): ()) {
+        elements.iter_mut().for_each(|x| *x *= ssigmoid(*x).clamp(0.0, 1.0));
     }
 }

@@ -1,65 +1,66 @@
-//! Models with the structure of GPT-2.
+//! GPT-2.
+
+use hf_model::config::Config;
+use runtime::Failure;
 
 use crate::attention::Heads;
-use crate::config::Config;
-use crate::failure::Failure;
-use crate::float::Activation;
-use crate::layer::{Layer, Middle};
-use crate::matrix::Matrix;
-use crate::tensors::Tensors;
+use crate::layer::{FeedForward, Layer};
+use crate::math::Activation;
+use crate::quantized::QuantizedMatrix;
+use crate::weights::Weights;
 
-use super::{Decoder, Positions, Words};
+use super::{Decoder, Positions, TokenEmbeddings};
 
-pub fn read(tensors: &mut Tensors, config: &Config) -> Result<Decoder, Failure> {
-    let width = config.count("n_embd")?;
-    let context = config.count("n_positions")?;
-    let vocabulary = config.count("vocab_size")?;
-    let inner = config.count_if_any("n_inner")?.unwrap_or(4 * width);
+pub fn load(weights: &Weights, config: &Config) -> Result<Decoder, Failure> {
+    let dim = config.count("n_embd")?;
+    let context_length = config.count("n_positions")?;
+    let vocab_size = config.count("vocab_size")?;
+    let ffn_dim = config.optional_count("n_inner")?.unwrap_or(4 * dim);
     let epsilon = config.float("layer_norm_epsilon", 1e-5);
-    let prefix = tensors.prefix(&["transformer.", ""], "wte.weight");
-    let words = tensors.fine_matrix(&format!("{prefix}wte.weight"), [vocabulary, width])?;
-    let positions = tensors.read(&format!("{prefix}wpe.weight"), [context, width])?;
+    let prefix = weights.prefix(&["transformer.", ""], "wte.weight");
+    let embeddings = weights.matrix16(&format!("{prefix}wte.weight"), [vocab_size, dim])?;
+    let positions = weights.read(&format!("{prefix}wpe.weight"), [context_length, dim])?;
     let layer = |index| {
         let name = |part: &str| format!("{prefix}h.{index}.{part}");
         Ok(Layer {
-            attention_norm: tensors.norm(&name("ln_1"), width, epsilon)?,
-            attention: columns(tensors, &name("attn.c_attn"), [width, 3 * width])?,
-            head_norms: None,
-            attention_out: columns(tensors, &name("attn.c_proj"), [width, width])?,
-            cross: None,
-            inner_norm: tensors.norm(&name("ln_2"), width, epsilon)?,
-            up: columns(tensors, &name("mlp.c_fc"), [width, inner])?,
-            down: columns(tensors, &name("mlp.c_proj"), [inner, width])?,
+            attention_norm: weights.norm(&name("ln_1"), dim, epsilon)?,
+            qkv_proj: conv1d(weights, &name("attn.c_attn"), [dim, 3 * dim])?,
+            qk_norms: None,
+            o_proj: conv1d(weights, &name("attn.c_proj"), [dim, dim])?,
+            cross_attention: None,
+            ffn_norm: weights.norm(&name("ln_2"), dim, epsilon)?,
+            up_proj: conv1d(weights, &name("mlp.c_fc"), [dim, ffn_dim])?,
+            down_proj: conv1d(weights, &name("mlp.c_proj"), [ffn_dim, dim])?,
         })
     };
     let layers = (0..config.count("n_layer")?).map(layer).collect::<Result<_, Failure>>()?;
     let activation = match config.text("activation_function") {
         "" => Activation::GeluTanh,
-        name => Activation::named(name)?,
+        name => Activation::from_name(name)?,
     };
     Ok(Decoder {
-        width,
-        heads: Heads::of(width, config.count("n_head")?)?,
-        middle: Middle::plain(activation),
-        words: Words::Shared(words),
-        positions: Positions::Vectors(positions),
+        dim,
+        heads: Heads::multi_head(dim, config.count("n_head")?)?,
+        feed_forward: FeedForward::ungated(activation),
+        embeddings: TokenEmbeddings::Tied(embeddings),
+        positions: Positions::Learned(positions),
         layers,
-        norm: tensors.norm(&format!("{prefix}ln_f"), width, epsilon)?,
-        context,
+        norm: weights.norm(&format!("{prefix}ln_f"), dim, epsilon)?,
+        context_length,
     })
 }
 
-/// Reads a matrix whose columns are the rows of the result.
-fn columns(tensors: &mut Tensors, name: &str, shape: [usize; 2]) -> Result<Matrix, Failure> {
-    let [width, rows] = shape;
-    let numbers = tensors.read(&format!("{name}.weight"), shape)?;
-    let mut matrix = Matrix::new(width, rows);
-    let mut row = Vec::with_capacity(width);
+/// Loads a `Conv1D` layer of Transformers: a linear layer with transposed weights.
+fn conv1d(weights: &Weights, name: &str, shape: [usize; 2]) -> Result<QuantizedMatrix, Failure> {
+    let [dim, rows] = shape;
+    let elements = weights.read(&format!("{name}.weight"), shape)?;
+    let mut matrix = QuantizedMatrix::new(dim, rows);
+    let mut row = Vec::with_capacity(dim);
     for column in 0..rows {
         row.clear();
-        row.extend(numbers.iter().skip(column).step_by(rows));
+        row.extend(elements.iter().skip(column).step_by(rows));
         matrix.push(&row);
     }
-    matrix.bias = tensors.read(&format!("{name}.bias"), [1, rows])?;
+    matrix.bias = weights.read(&format!("{name}.bias"), [1, rows])?;
     Ok(matrix)
 }

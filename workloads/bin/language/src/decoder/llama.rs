@@ -1,86 +1,87 @@
-//! Models with the structure of Llama: also Qwen2, with a bias on queries, keys and values, and
-//! Qwen3, with norms on queries and keys.
+//! Llama and its variants: Qwen2 adds a QKV bias, and Qwen3 normalizes queries and keys.
+
+use hf_model::config::Config;
+use runtime::Failure;
 
 use crate::attention::Heads;
-use crate::config::Config;
-use crate::failure::Failure;
-use crate::float::Activation;
-use crate::layer::{Layer, Middle};
-use crate::rotation::Rotation;
-use crate::tensors::Tensors;
+use crate::layer::{FeedForward, Layer};
+use crate::math::Activation;
+use crate::rope::Rope;
+use crate::weights::Weights;
 
-use super::{Decoder, Positions, Words};
+use super::{Decoder, Positions, TokenEmbeddings};
 
-pub fn read(tensors: &mut Tensors, config: &Config) -> Result<Decoder, Failure> {
-    let width = config.count("hidden_size")?;
-    let queries = config.count("num_attention_heads")?;
-    let keys = config.count_if_any("num_key_value_heads")?.unwrap_or(queries);
-    let head_width = config.count_if_any("head_dim")?.unwrap_or(width / queries);
-    let heads = Heads::new(queries, keys, head_width).checked()?;
-    let context = config.count("max_position_embeddings")?;
-    check_window(config, context)?;
-    let vocabulary = config.count("vocab_size")?;
+pub fn load(weights: &Weights, config: &Config) -> Result<Decoder, Failure> {
+    let dim = config.count("hidden_size")?;
+    let q_heads = config.count("num_attention_heads")?;
+    let kv_heads = config.optional_count("num_key_value_heads")?.unwrap_or(q_heads);
+    let head_dim = config.optional_count("head_dim")?.unwrap_or(dim / q_heads);
+    let heads = Heads::new(q_heads, kv_heads, head_dim).checked()?;
+    let context_length = config.count("max_position_embeddings")?;
+    check_sliding_window(config, context_length)?;
+    let vocab_size = config.count("vocab_size")?;
     let epsilon = config.float("rms_norm_eps", 1e-6);
-    let prefix = tensors.prefix(&["model.", ""], "embed_tokens.weight");
+    let prefix = weights.prefix(&["model.", ""], "embed_tokens.weight");
     let embedding = format!("{prefix}embed_tokens");
-    let shape = [vocabulary, width];
-    let words = if config.is_true("tie_word_embeddings") || !tensors.has("lm_head.weight") {
-        Words::Shared(tensors.fine_matrix(&format!("{embedding}.weight"), shape)?)
-    } else {
-        let vectors = tensors.matrix(&[(embedding, vocabulary)], width)?;
-        Words::Apart { vectors, scores: tensors.fine_matrix("lm_head.weight", shape)? }
-    };
-    let inner = config.count("intermediate_size")?;
-    let (of_queries, of_keys) = (heads.query_width(), heads.key_width());
+    let shape = [vocab_size, dim];
+    let embeddings =
+        if config.value("tie_word_embeddings") == true || !weights.contains("lm_head.weight") {
+            TokenEmbeddings::Tied(weights.matrix16(&format!("{embedding}.weight"), shape)?)
+        } else {
+            let input = weights.linear(&embedding, vocab_size, dim)?;
+            TokenEmbeddings::Untied { input, lm_head: weights.matrix16("lm_head.weight", shape)? }
+        };
+    let ffn_dim = config.count("intermediate_size")?;
+    let (q_size, kv_size) = (heads.q_size(), heads.kv_size());
     let layer = |index| {
         let name = |part: &str| format!("{prefix}layers.{index}.{part}");
-        let mut head_norm = |part| match tensors.has(&name(&format!("{part}.weight"))) {
-            true => tensors.norm(&name(part), heads.width, epsilon).map(Some),
+        let qk_norm = |part| match weights.contains(&name(&format!("{part}.weight"))) {
+            true => weights.norm(&name(part), heads.head_dim, epsilon).map(Some),
             false => Ok(None),
         };
-        let head_norms = head_norm("self_attn.q_norm")?.zip(head_norm("self_attn.k_norm")?);
-        let attention = [
-            (name("self_attn.q_proj"), of_queries),
-            (name("self_attn.k_proj"), of_keys),
-            (name("self_attn.v_proj"), of_keys),
+        let qk_norms = qk_norm("self_attn.q_norm")?.zip(qk_norm("self_attn.k_norm")?);
+        let qkv_proj = [
+            (name("self_attn.q_proj"), q_size),
+            (name("self_attn.k_proj"), kv_size),
+            (name("self_attn.v_proj"), kv_size),
         ];
-        let up = [(name("mlp.gate_proj"), inner), (name("mlp.up_proj"), inner)];
+        let up_proj = [(name("mlp.gate_proj"), ffn_dim), (name("mlp.up_proj"), ffn_dim)];
         Ok(Layer {
-            attention_norm: tensors.norm(&name("input_layernorm"), width, epsilon)?,
-            attention: tensors.matrix(&attention, width)?,
-            head_norms: head_norms.map(Into::into),
-            attention_out: tensors.matrix(&[(name("self_attn.o_proj"), width)], of_queries)?,
-            cross: None,
-            inner_norm: tensors.norm(&name("post_attention_layernorm"), width, epsilon)?,
-            up: tensors.matrix(&up, width)?,
-            down: tensors.matrix(&[(name("mlp.down_proj"), width)], inner)?,
+            attention_norm: weights.norm(&name("input_layernorm"), dim, epsilon)?,
+            qkv_proj: weights.fused(&qkv_proj, dim)?,
+            qk_norms: qk_norms.map(Into::into),
+            o_proj: weights.linear(&name("self_attn.o_proj"), dim, q_size)?,
+            cross_attention: None,
+            ffn_norm: weights.norm(&name("post_attention_layernorm"), dim, epsilon)?,
+            up_proj: weights.fused(&up_proj, dim)?,
+            down_proj: weights.linear(&name("mlp.down_proj"), dim, ffn_dim)?,
         })
     };
     let layers =
         (0..config.count("num_hidden_layers")?).map(layer).collect::<Result<_, Failure>>()?;
     Ok(Decoder {
-        width,
+        dim,
         heads,
-        middle: Middle {
-            activation: Activation::named(config.text("hidden_act"))?,
-            has_gates: true,
+        feed_forward: FeedForward {
+            activation: Activation::from_name(config.text("hidden_act"))?,
+            is_gated: true,
         },
-        words,
-        positions: Positions::Rotation(Rotation::read(config, heads.width)?),
+        embeddings,
+        positions: Positions::Rope(Rope::load(config, heads.head_dim)?),
         layers,
-        norm: tensors.norm(&format!("{prefix}norm"), width, epsilon)?,
-        context,
+        norm: weights.norm(&format!("{prefix}norm"), dim, epsilon)?,
+        context_length,
     })
 }
 
-/// Checks that each token sees all before it.
-fn check_window(config: &Config, context: usize) -> Result<(), Failure> {
-    let window = config.count_if_any("sliding_window")?.filter(|window| *window < context);
+/// Rejects a sliding window that is shorter than the context.
+fn check_sliding_window(config: &Config, context_length: usize) -> Result<(), Failure> {
+    let window = config.optional_count("sliding_window")?.filter(|window| *window < context_length);
     match window.filter(|_| config.value("use_sliding_window") != false) {
         None => Ok(()),
-        Some(window) => Err(Failure::Model(format!(
-            "each token of this model sees only the last {window}, which this program cannot do; \
-             take a model of the family Llama or Qwen"
+        Some(window) => Err(Failure::Input(format!(
+            "`config.json`: sliding-window attention (`sliding_window` is {window}) is not \
+             supported; use a Llama or Qwen model"
         ))),
     }
 }

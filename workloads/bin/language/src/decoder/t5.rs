@@ -1,142 +1,141 @@
-//! Models with the structure of T5: one half reads a text, and the other one writes a text about it.
+//! T5, an encoder-decoder model.
+
+use hf_model::config::Config;
+use runtime::Failure;
 
 use crate::attention::Heads;
-use crate::config::Config;
-use crate::encoder::{Encoder, Order, Whole};
-use crate::failure::Failure;
-use crate::float::{Activation, Norm};
-use crate::layer::{Cross, Layer, Middle};
-use crate::nearness::Nearness;
-use crate::tensors::Tensors;
+use crate::encoder::{Encoder, NormPlacement, Sequence};
+use crate::layer::{CrossAttention, FeedForward, Layer};
+use crate::math::{Activation, Norm};
+use crate::position_bias::RelativePositionBias;
+use crate::weights::Weights;
 
-use super::{Decoder, Positions, Text, Words};
+use super::{Decoder, DecoderState, Positions, TokenEmbeddings};
 
-/// Most tokens of a text. Models were trained with 512, and read more of them less well.
+/// Maximum input length. T5 is trained on 512 tokens, and its quality drops beyond that.
 pub const TOKENS_MAX: usize = 2048;
 
-/// The half that reads.
 #[derive(Debug)]
-pub struct Source {
+pub struct T5Encoder {
     encoder: Encoder,
-    nearness: Nearness,
+    relative_bias: RelativePositionBias,
     norm: Norm,
-    /// The token with which each answer begins.
-    pub start: u32,
+    /// The first token of every output.
+    pub decoder_start_token: u32,
 }
 
-impl Source {
-    /// Reads a text, and begins another about it.
-    pub fn begin(&self, tokens: &[u32], decoder: &Decoder) -> Text {
-        let mut rows = decoder.vectors(tokens);
-        let nearby = Some(self.nearness.of_all(tokens.len()));
-        self.encoder.apply(&mut rows, &[Whole { tokens: tokens.len(), nearby }]);
-        self.norm.apply(&mut rows);
-        decoder.listen(&rows)
+impl T5Encoder {
+    /// Encodes the input, and returns a decoder state that attends to it.
+    pub fn encode(&self, tokens: &[u32], decoder: &Decoder) -> DecoderState {
+        let mut hidden = decoder.embed(tokens);
+        let bias = Some(self.relative_bias.bidirectional(tokens.len()));
+        self.encoder.apply(&mut hidden, &[Sequence { tokens: tokens.len(), bias }]);
+        self.norm.apply(&mut hidden);
+        decoder.init_state(&hidden)
     }
 }
 
-pub fn read(tensors: &mut Tensors, config: &Config) -> Result<(Source, Decoder), Failure> {
-    let width = config.count("d_model")?;
+pub fn load(weights: &Weights, config: &Config) -> Result<(T5Encoder, Decoder), Failure> {
+    let dim = config.count("d_model")?;
     let count = config.count("num_heads")?;
     let heads =
         Heads { scale: 1.0, ..Heads::new(count, count, config.count("d_kv")?) }.checked()?;
     let epsilon = config.float("layer_norm_epsilon", 1e-6);
-    let middle = match config.text("feed_forward_proj") {
-        "" => Middle::plain(Activation::Relu),
-        // Transformers has the form with `tanh` here.
-        "gated-gelu" => Middle { activation: Activation::GeluTanh, has_gates: true },
+    let feed_forward = match config.text("feed_forward_proj") {
+        "" => FeedForward::ungated(Activation::Relu),
+        // Transformers uses the tanh approximation here.
+        "gated-gelu" => FeedForward { activation: Activation::GeluTanh, is_gated: true },
         name => match name.strip_prefix("gated-") {
-            Some(name) => Middle { activation: Activation::named(name)?, has_gates: true },
-            None => Middle::plain(Activation::named(name)?),
+            Some(name) => FeedForward { activation: Activation::from_name(name)?, is_gated: true },
+            None => FeedForward::ungated(Activation::from_name(name)?),
         },
     };
-    let sizes = Sizes { width, heads: heads.query_width(), inner: config.count("d_ff")?, epsilon };
-    let vocabulary = config.count("vocab_size")?;
-    let shape = [vocabulary, width];
+    let (ffn_dim, is_gated) = (config.count("d_ff")?, feed_forward.is_gated);
+    let sizes = Sizes { dim, heads: heads.q_size(), ffn_dim, epsilon, is_gated };
+    let vocab_size = config.count("vocab_size")?;
+    let shape = [vocab_size, dim];
     let layers = config.count("num_layers")?;
-    let decoder_layers = config.count_if_any("num_decoder_layers")?.unwrap_or(layers);
-    let near =
+    let decoder_layers = config.optional_count("num_decoder_layers")?.unwrap_or(layers);
+    let bias_name =
         |part: &str| format!("{part}.block.0.layer.0.SelfAttention.relative_attention_bias.weight");
-    let source = Source {
+    let encoder = T5Encoder {
         encoder: Encoder {
             heads,
-            middle,
-            order: Order::NormFirst,
-            layers: sizes.layers(tensors, "encoder", layers, middle)?,
+            feed_forward,
+            norm_placement: NormPlacement::Pre,
+            layers: sizes.layers(weights, "encoder", layers)?,
         },
-        nearness: Nearness::read(tensors, &near("encoder"), count)?,
-        norm: tensors.norm("encoder.final_layer_norm", width, epsilon)?,
-        start: config.value("decoder_start_token_id").as_u64().unwrap_or_default() as u32,
+        relative_bias: RelativePositionBias::load(weights, &bias_name("encoder"), count)?,
+        norm: weights.norm("encoder.final_layer_norm", dim, epsilon)?,
+        decoder_start_token: config.value("decoder_start_token_id").as_u64().unwrap_or_default()
+            as u32,
     };
-    let mut norm = tensors.norm("decoder.final_layer_norm", width, epsilon)?;
-    let words = if config.value("tie_word_embeddings") == false {
-        let vectors = tensors.matrix(&[("shared".into(), vocabulary)], width)?;
-        Words::Apart { vectors, scores: tensors.fine_matrix("lm_head.weight", shape)? }
+    let mut norm = weights.norm("decoder.final_layer_norm", dim, epsilon)?;
+    let embeddings = if config.value("tie_word_embeddings") == false {
+        let input = weights.linear("shared", vocab_size, dim)?;
+        TokenEmbeddings::Untied { input, lm_head: weights.matrix16("lm_head.weight", shape)? }
     } else {
-        // The scores of these models are smaller than the products.
-        let scale = 1.0 / (width as f32).sqrt();
+        // With tied embeddings, T5 scales the hidden states before the language-model head.
+        let scale = 1.0 / (dim as f32).sqrt();
         norm.weight.iter_mut().for_each(|weight| *weight *= scale);
-        Words::Shared(tensors.fine_matrix("shared.weight", shape)?)
+        TokenEmbeddings::Tied(weights.matrix16("shared.weight", shape)?)
     };
+    let relative_bias = RelativePositionBias::load(weights, &bias_name("decoder"), count)?;
     let decoder = Decoder {
-        width,
+        dim,
         heads,
-        middle,
-        words,
-        positions: Positions::Nearness(Nearness::read(tensors, &near("decoder"), count)?),
-        layers: sizes.layers(tensors, "decoder", decoder_layers, middle)?,
+        feed_forward,
+        embeddings,
+        positions: Positions::Relative(relative_bias),
+        layers: sizes.layers(weights, "decoder", decoder_layers)?,
         norm,
-        context: TOKENS_MAX,
+        context_length: TOKENS_MAX,
     };
-    Ok((source, decoder))
+    Ok((encoder, decoder))
 }
 
 struct Sizes {
-    width: usize,
-    /// Numbers of all heads together.
+    dim: usize,
+    /// Number of heads times `d_kv`.
     heads: usize,
-    inner: usize,
+    ffn_dim: usize,
     epsilon: f32,
+    is_gated: bool,
 }
 
 impl Sizes {
-    fn layers(
-        &self,
-        tensors: &mut Tensors,
-        part: &str,
-        count: usize,
-        middle: Middle,
-    ) -> Result<Vec<Layer>, Failure> {
-        (0..count).map(|at| self.layer(tensors, &format!("{part}.block.{at}"), middle)).collect()
+    fn layers(&self, weights: &Weights, part: &str, count: usize) -> Result<Vec<Layer>, Failure> {
+        (0..count).map(|at| self.layer(weights, &format!("{part}.block.{at}"))).collect()
     }
 
-    fn layer(&self, tensors: &mut Tensors, block: &str, middle: Middle) -> Result<Layer, Failure> {
-        let Self { width, heads, inner, epsilon } = *self;
-        let name = |step: usize, part: &str| format!("{block}.layer.{step}.{part}");
-        let all = |step: usize, kind: &str, parts: &[&str]| -> Vec<_> {
-            parts.iter().map(|part| (name(step, &format!("{kind}.{part}")), heads)).collect()
+    fn layer(&self, weights: &Weights, block: &str) -> Result<Layer, Failure> {
+        let Self { dim, heads, ffn_dim, epsilon, is_gated } = *self;
+        let name = |sublayer: usize, part: &str| format!("{block}.layer.{sublayer}.{part}");
+        let all = |sublayer: usize, kind: &str, parts: &[&str]| -> Vec<_> {
+            parts.iter().map(|part| (name(sublayer, &format!("{kind}.{part}")), heads)).collect()
         };
-        let cross = match tensors.has(&name(1, "EncDecAttention.q.weight")) {
-            true => Some(Cross {
-                norm: tensors.norm(&name(1, "layer_norm"), width, epsilon)?,
-                queries: tensors.matrix(&all(1, "EncDecAttention", &["q"]), width)?,
-                keys_and_values: tensors.matrix(&all(1, "EncDecAttention", &["k", "v"]), width)?,
-                out: tensors.matrix(&[(name(1, "EncDecAttention.o"), width)], heads)?,
+        let cross_attention = match weights.contains(&name(1, "EncDecAttention.q.weight")) {
+            true => Some(CrossAttention {
+                norm: weights.norm(&name(1, "layer_norm"), dim, epsilon)?,
+                q_proj: weights.fused(&all(1, "EncDecAttention", &["q"]), dim)?,
+                kv_proj: weights.fused(&all(1, "EncDecAttention", &["k", "v"]), dim)?,
+                o_proj: weights.linear(&name(1, "EncDecAttention.o"), dim, heads)?,
             }),
             false => None,
         };
-        let last = 1 + usize::from(cross.is_some());
-        let up = if middle.has_gates { &["wi_0", "wi_1"][..] } else { &["wi"] };
-        let up = up.iter().map(|part| (name(last, &format!("DenseReluDense.{part}")), inner));
+        let last = 1 + usize::from(cross_attention.is_some());
+        let up_proj = if is_gated { &["wi_0", "wi_1"][..] } else { &["wi"] };
+        let up_proj =
+            up_proj.iter().map(|part| (name(last, &format!("DenseReluDense.{part}")), ffn_dim));
         Ok(Layer {
-            attention_norm: tensors.norm(&name(0, "layer_norm"), width, epsilon)?,
-            attention: tensors.matrix(&all(0, "SelfAttention", &["q", "k", "v"]), width)?,
-            head_norms: None,
-            attention_out: tensors.matrix(&[(name(0, "SelfAttention.o"), width)], heads)?,
-            cross,
-            inner_norm: tensors.norm(&name(last, "layer_norm"), width, epsilon)?,
-            up: tensors.matrix(&up.collect::<Vec<_>>(), width)?,
-            down: tensors.matrix(&[(name(last, "DenseReluDense.wo"), width)], inner)?,
+            attention_norm: weights.norm(&name(0, "layer_norm"), dim, epsilon)?,
+            qkv_proj: weights.fused(&all(0, "SelfAttention", &["q", "k", "v"]), dim)?,
+            qk_norms: None,
+            o_proj: weights.linear(&name(0, "SelfAttention.o"), dim, heads)?,
+            cross_attention,
+            ffn_norm: weights.norm(&name(last, "layer_norm"), dim, epsilon)?,
+            up_proj: weights.fused(&up_proj.collect::<Vec<_>>(), dim)?,
+            down_proj: weights.linear(&name(last, "DenseReluDense.wo"), dim, ffn_dim)?,
         })
     }
 }

@@ -1,17 +1,18 @@
-//! Tables of texts, which come back with answers.
+//! Batch inference on CSV tables.
 
 use serde_json::Value;
 
-use super::encoders::bert;
-use super::{answer, failure, text};
 use crate::table::Table;
 
-/// Returns the texts of a column, and the table with a number for each row.
+use super::encoders::bert;
+use super::{failure, run, text};
+
+/// Returns the texts of a column, and the table with an additional column of row numbers.
 fn numbered(table: &[u8], name: &str) -> (Vec<String>, String) {
-    let table = Table::read(table, None, &[name.to_string()]).unwrap();
+    let table = Table::parse(table, None, &[name.to_string()]).unwrap();
     let texts = table.texts().map(|texts| texts.map_or(String::new(), |texts| texts[0].into()));
     let texts: Vec<String> = texts.collect();
-    let mut new = table.head(&["number".into()]).unwrap();
+    let mut new = table.header(&["number".into()]).unwrap();
     for index in 0..texts.len() {
         new.extend(table.row(index, &[index.to_string()]).unwrap());
     }
@@ -19,16 +20,16 @@ fn numbered(table: &[u8], name: &str) -> (Vec<String>, String) {
 }
 
 #[test]
-fn a_table_is_read_as_people_save_it() {
+fn delimiters_and_encodings_are_detected() {
     let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
-    let plain = "id,review\n1,\"Good, but late\"\n2,Très bien\n";
+    let reference = "id,review\n1,\"Good, but late\"\n2,Très bien\n";
     let texts = ["Good, but late", "Très bien"];
     for table in [
-        plain.as_bytes().to_vec(),
+        reference.as_bytes().to_vec(),
         b"id,review\n1,\"Good, but late\"\n2,Tr\xe8s bien\n".to_vec(),
-        utf16(plain),
-        [&b"\xff\xfe"[..], &utf16(plain)].concat(),
-        format!("\u{feff}{}", plain.replace('\n', "\r\n")).into_bytes(),
+        utf16(reference),
+        [&b"\xff\xfe"[..], &utf16(reference)].concat(),
+        format!("\u{feff}{}", reference.replace('\n', "\r\n")).into_bytes(),
         "id;Review;\n1;Good, but late;\n2;Très bien;\n".into(),
         "id\treview\n1\tGood, but late\n2\tTrès bien\n".into(),
         "Reviews of May\n\nid|review\n1|Good, but late\n2|Très bien\n".into(),
@@ -36,12 +37,12 @@ fn a_table_is_read_as_people_save_it() {
     ] {
         assert_eq!(numbered(&table, "review").0, texts, "{}", String::from_utf8_lossy(&table));
     }
-    // Nobody named the columns.
+    // A table without a header.
     assert_eq!(numbered(b"1;Good;5\n2;Bad;1\n", "2").0, ["Good", "Bad"]);
 }
 
 #[test]
-fn a_table_comes_back_in_its_own_form() {
+fn the_output_keeps_the_csv_dialect() {
     for (old, new) in [
         ("id,a\n1,x\n", "id,a,number\n1,x,0\n"),
         ("\u{feff}id;a\r\n1;\"x;y\"\r\n", "\u{feff}id;a;number\r\n1;\"x;y\";0\r\n"),
@@ -53,7 +54,7 @@ fn a_table_comes_back_in_its_own_form() {
 }
 
 #[test]
-fn each_row_has_the_answer_of_its_text_alone() {
+fn a_batched_row_has_the_output_of_a_single_text() {
     let model = bert("SequenceClassification", &["bad", "good"]);
     let table = text(&model, &["column=review"], "id,review\n1,anna\n2,\n3,abc abc\n");
     let mut rows = table.lines();
@@ -73,18 +74,18 @@ fn each_row_has_the_answer_of_its_text_alone() {
 }
 
 #[test]
-fn each_kind_of_answer_has_columns_of_its_own() {
-    let names = bert("TokenClassification", &["O", "B-LOC", "I-LOC", "B-PER"]);
-    assert!(text(&names, &["column=a"], "a\nanna\n").starts_with("a,LOC,PER\nanna,"));
-    let passage = bert("QuestionAnswering", &[]);
-    let table = text(&passage, &["column=q", "column=a"], "a,q\nanna berlin,abc\n");
+fn each_task_adds_its_own_columns() {
+    let entities = bert("TokenClassification", &["O", "B-LOC", "I-LOC", "B-PER"]);
+    assert!(text(&entities, &["column=a"], "a\nanna\n").starts_with("a,LOC,PER\nanna,"));
+    let extractor = bert("QuestionAnswering", &[]);
+    let table = text(&extractor, &["column=q", "column=a"], "a,q\nanna berlin,abc\n");
     assert!(table.starts_with("a,q,answer,score\nanna berlin,abc,"), "{table}");
-    let vectors = bert("MaskedLM", &[]);
-    assert!(text(&vectors, &["column=a"], "a\nanna\n").starts_with("a,vector\nanna,\"["));
-    let file = answer(&vectors, &["column=a", "npy"], b"a,b\nanna,1\n,2\nabc,3\n").unwrap();
+    let embedder = bert("MaskedLM", &[]);
+    assert!(text(&embedder, &["column=a"], "a\nanna\n").starts_with("a,vector\nanna,\"["));
+    let file = run(&embedder, &["column=a", "npy"], b"a,b\nanna,1\n,2\nabc,3\n").unwrap();
     assert!(file[..128].windows(13).any(|bytes| bytes == b"'shape': (3, "), "{file:?}");
-    let refused = failure(&passage, &["column=a"], "a\nanna\n");
-    assert!(refused.contains("is asked with 2 to 2 columns, and not 1"), "{refused}");
+    let refused = failure(&extractor, &["column=a"], "a\nanna\n");
+    assert!(refused.contains("takes 2 to 2 input columns, but got 1"), "{refused}");
 }
 
 #[test]
@@ -102,9 +103,9 @@ fn a_table_that_cannot_be_read_is_refused_with_a_remedy() {
     refused(
         &["column=a"],
         "id,a\n1,x, y\n",
-        "line 2 of the table has 3 cells, and not 2; put a text",
+        "line 2 of the table has 3 fields, but 2 are expected; quote",
     );
-    refused(&["column=a"], "", "the table is empty; write something in it");
-    refused(&["column=a", "encoding=latin"], "a\nx\n", "the encoding `latin` is unknown");
-    refused(&["column=a", "encoding=utf-8"], "a\nx\0\n", "no text in UTF-8; save it as UTF-8");
+    refused(&["column=a"], "", "the table is empty");
+    refused(&["column=a", "encoding=latin"], "a\nx\n", "unknown encoding `latin`");
+    refused(&["column=a", "encoding=utf-8"], "a\nx\0\n", "not UTF-8 text; save it as UTF-8");
 }

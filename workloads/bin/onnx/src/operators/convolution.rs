@@ -1,4 +1,4 @@
-//! Convolutions in one and two dimensions, with constant weights.
+//! 1D and 2D convolutions with constant weights.
 
 use std::sync::Arc;
 
@@ -7,23 +7,24 @@ use tract_onnx::tract_core::ops::cnn::{Conv, KernelFormat};
 use tract_onnx::tract_core::ops::math::{Add, Max, Min, Mul};
 use tract_onnx::tract_hir::internal::*;
 
+use crate::dtype::elements;
+
 use super::filter::{Filter, POSITIONS_MIN};
-use super::planes::{Bounds, Planes};
-use crate::number::numbers;
+use super::planes::{Clamp, Planes};
 
 #[derive(Clone, Debug)]
 pub struct Convolution {
     planes: Planes,
     filter: Arc<Filter>,
-    bounds: Bounds,
+    clamp: Clamp,
     input_channels: usize,
     output_channels: usize,
 }
 
 impl Convolution {
-    /// Takes the library's operator, its weights and terms, and the shapes of input and output.
-    pub fn of(old: &Conv, constants: &[&TypedFact], from: &[usize], to: &[usize]) -> Option<Self> {
-        let Conv { pool_spec, kernel_fmt: KernelFormat::OIHW, group, q_params: None } = old else {
+    /// Takes tract's operator, its weights and biases, and the shapes of the input and the output.
+    pub fn of(conv: &Conv, constants: &[&TypedFact], from: &[usize], to: &[usize]) -> Option<Self> {
+        let Conv { pool_spec, kernel_fmt: KernelFormat::OIHW, group, q_params: None } = conv else {
             return None;
         };
         let planes = Planes::of(pool_spec, from, to)?;
@@ -31,55 +32,55 @@ impl Convolution {
         if planes.positions() < POSITIONS_MIN || !output_channels.is_multiple_of(*group) {
             return None;
         }
-        let [weights, terms] = constants else { return None };
-        let terms = of_each(output_channels, constant(terms)?)?;
-        let filter = Filter::new(constant(weights)?, &terms, *group).into();
-        Some(Self { planes, filter, bounds: Bounds::NONE, input_channels, output_channels })
+        let [weights, biases] = constants else { return None };
+        let biases = per_channel(output_channels, constant(biases)?)?;
+        let filter = Filter::new(constant(weights)?, &biases, *group).into();
+        Some(Self { planes, filter, clamp: Clamp::NONE, input_channels, output_channels })
     }
 
-    /// Returns the convolution that also applies a constant factor, term or bound, such as those of
-    /// a batch normalisation or of `Relu`. Each would go over the whole tensor once more.
-    pub fn joined(&self, TypedBinOp(next, _): &TypedBinOp, operand: &TypedFact) -> Option<Self> {
+    /// Fuses a constant scale, bias or clamp into the convolution, as from batch normalization or
+    /// `Relu`. Each fusion saves one pass over the tensor.
+    pub fn fused(&self, TypedBinOp(next, _): &TypedBinOp, operand: &TypedFact) -> Option<Self> {
         let channels = *operand.shape.as_concrete()?.get(1)?;
-        let numbers = constant(operand).filter(|numbers| numbers.len() == channels)?;
-        let each = of_each(self.output_channels, numbers)?;
-        let is_linear = self.bounds == Bounds::NONE;
-        let mut joined = self.clone();
-        let filter = &mut joined.filter;
-        match *numbers {
-            _ if !numbers.iter().all(|number| number.is_finite()) => return None,
-            _ if next.is::<Mul>() && is_linear => Arc::make_mut(filter).multiply(&each),
-            _ if next.is::<Add>() && is_linear => Arc::make_mut(filter).add(&each),
-            [least] if next.is::<Max>() && is_linear => joined.bounds.least = least,
-            [most] if next.is::<Min>() => joined.bounds.most = self.bounds.most.min(most),
+        let elements = constant(operand).filter(|elements| elements.len() == channels)?;
+        let values = per_channel(self.output_channels, elements)?;
+        let is_linear = self.clamp == Clamp::NONE;
+        let mut fused = self.clone();
+        let filter = &mut fused.filter;
+        match *elements {
+            _ if !elements.iter().all(|value| value.is_finite()) => return None,
+            _ if next.is::<Mul>() && is_linear => Arc::make_mut(filter).multiply(&values),
+            _ if next.is::<Add>() && is_linear => Arc::make_mut(filter).add(&values),
+            [min] if next.is::<Max>() && is_linear => fused.clamp.min = min,
+            [max] if next.is::<Min>() => fused.clamp.max = self.clamp.max.min(max),
             _ => return None,
         }
-        Some(joined)
+        Some(fused)
     }
 
     pub fn compute(&self, from: &[f32], to: &mut [f32]) {
-        let Self { planes, filter, bounds, .. } = self;
+        let Self { planes, filter, clamp, .. } = self;
         let from = from.chunks_exact(self.input_channels * planes.input_length());
         let to = to.chunks_exact_mut(self.output_channels * planes.output_length());
         let is_depthwise = [self.input_channels, self.output_channels] == [filter.groups(); 2];
         for (from, to) in from.zip(to) {
             match is_depthwise {
-                true => filter.convolve_depthwise(planes, *bounds, from, to),
-                false => filter.convolve_by_host(planes, *bounds, from, to),
+                true => filter.convolve_depthwise(planes, *clamp, from, to),
+                false => filter.convolve_im2col(planes, *clamp, from, to),
             }
         }
     }
 }
 
-/// Returns the floats of a constant.
+/// Returns the elements of an f32 constant.
 fn constant(fact: &TypedFact) -> Option<&[f32]> {
-    fact.konst.as_deref().map(numbers).filter(|numbers| !numbers.is_empty())
+    fact.konst.as_deref().map(elements).filter(|elements| !elements.is_empty())
 }
 
-/// Returns a number for each channel, from one for all or one for each.
-fn of_each(channels: usize, numbers: &[f32]) -> Option<Vec<f32>> {
-    match numbers {
+/// Broadcasts a scalar to all channels, or checks that there is one value for each.
+fn per_channel(channels: usize, elements: &[f32]) -> Option<Vec<f32>> {
+    match elements {
         [all] => Some(vec![*all; channels]),
-        _ => (numbers.len() == channels).then(|| numbers.to_vec()),
+        _ => (elements.len() == channels).then(|| elements.to_vec()),
     }
 }

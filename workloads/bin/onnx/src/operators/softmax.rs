@@ -1,23 +1,23 @@
-//! The softmax along a side that is not the last one, as detectors have it for their boxes.
+//! Softmax along an inner axis, as in the box heads of detectors.
 
 use tract_linalg::routines::Func;
 use tract_onnx::prelude::TractResult;
 use tract_onnx::tract_core::ops::nn::{Softmax, SoftmaxKind};
 
-/// Least numbers behind the side. Fewer fill too few vectors.
+/// Minimum stride of the axis. Shorter rows do not benefit from SIMD.
 const ROW_MIN: usize = 16;
 
 #[derive(Debug)]
 pub struct InnerSoftmax {
-    /// Length of the side.
+    /// Size of the axis.
     rows: usize,
-    /// Numbers of all sides behind it.
+    /// Product of the later dimensions.
     columns: usize,
 }
 
 impl InnerSoftmax {
-    pub fn of(old: &Softmax, shape: &[usize]) -> Option<Self> {
-        let Softmax { axes, quant_output_dt: None, kind: SoftmaxKind::Softmax } = old else {
+    pub fn of(softmax: &Softmax, shape: &[usize]) -> Option<Self> {
+        let Softmax { axes, quant_output_dt: None, kind: SoftmaxKind::Softmax } = softmax else {
             return None;
         };
         let [axis] = axes[..] else { return None };
@@ -30,28 +30,28 @@ impl InnerSoftmax {
         let length = self.rows * columns;
         for (from, to) in from.chunks_exact(length).zip(to.chunks_exact_mut(length)) {
             to.copy_from_slice(from);
-            let largest = self.of_columns(to, |one, other| if one < other { other } else { one });
-            self.change_columns(to, &largest, |number, largest| number - largest);
+            let max = self.reduce_columns(to, |one, other| if one < other { other } else { one });
+            self.map_columns(to, &max, |value, max| value - max);
             exp.run(to)?;
-            let sums = self.of_columns(to, |one, other| one + other);
-            self.change_columns(to, &sums, |number, sum| number / sum);
+            let sums = self.reduce_columns(to, |one, other| one + other);
+            self.map_columns(to, &sums, |value, sum| value / sum);
         }
         Ok(())
     }
 
-    /// Makes one number of each column.
-    fn of_columns(&self, matrix: &[f32], join: impl Fn(f32, f32) -> f32) -> Vec<f32> {
-        let mut joined = matrix[..self.columns].to_vec();
+    /// Reduces each column to one value.
+    fn reduce_columns(&self, matrix: &[f32], reduce: impl Fn(f32, f32) -> f32) -> Vec<f32> {
+        let mut reduced = matrix[..self.columns].to_vec();
         for row in matrix.chunks_exact(self.columns).skip(1) {
-            joined.iter_mut().zip(row).for_each(|(one, other)| *one = join(*one, *other));
+            reduced.iter_mut().zip(row).for_each(|(one, other)| *one = reduce(*one, *other));
         }
-        joined
+        reduced
     }
 
-    /// Changes each number by that of its column.
-    fn change_columns(&self, matrix: &mut [f32], by: &[f32], change: impl Fn(f32, f32) -> f32) {
+    /// Combines each element with the value of its column.
+    fn map_columns(&self, matrix: &mut [f32], by: &[f32], map: impl Fn(f32, f32) -> f32) {
         for row in matrix.chunks_exact_mut(self.columns) {
-            row.iter_mut().zip(by).for_each(|(number, by)| *number = change(*number, *by));
+            row.iter_mut().zip(by).for_each(|(value, by)| *value = map(*value, *by));
         }
     }
 }

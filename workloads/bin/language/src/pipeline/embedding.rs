@@ -1,0 +1,71 @@
+//! Sentence embeddings, by the sentence-transformers pipeline of [`hf_model::embedding`].
+
+use std::path::Path;
+
+use hf_model::embedding::{self, Embedder, EmbedderOptions, NORM_MIN, Pooling, TextPreprocessor};
+use hf_model::tokenizer::Tokenizer;
+use hf_model::{assets, npy};
+use runtime::Failure;
+use serde_json::json;
+
+use crate::math::sum;
+
+use super::json_number;
+
+#[derive(Debug)]
+pub struct SentenceEncoder {
+    embedder: Embedder,
+    pub preprocessor: TextPreprocessor,
+    pub dimension: usize,
+}
+
+impl SentenceEncoder {
+    /// Loads the pipeline of `modules.json`. A model without that file has one pooling mode, unit
+    /// length and no prompt.
+    pub fn load(assets: &Path, tokenizer: &Tokenizer, dim: usize) -> Result<Self, Failure> {
+        let mut options =
+            EmbedderOptions { fused_normalize: Some(normalize), ..EmbedderOptions::default() };
+        let mut preprocessor = TextPreprocessor::default();
+        if assets::json(assets, "modules").is_array() {
+            preprocessor = TextPreprocessor::load(assets, tokenizer)?;
+        } else {
+            let modes = Pooling::modes(&assets::json(assets, "pooling"))?;
+            let by_priority = [Pooling::Mean, Pooling::Cls, Pooling::Max, Pooling::LastToken];
+            options.pooling = by_priority.into_iter().find(|mode| modes.contains(mode));
+        }
+        let embedder = Embedder::load(assets, options)?;
+        Ok(Self { dimension: embedder.dimension(dim)?, embedder, preprocessor })
+    }
+
+    /// Returns the embedding for the hidden states of one text.
+    pub fn embed(&self, hidden: &[f32], dim: usize) -> Result<Vec<f32>, Failure> {
+        let tokens: Vec<&[f32]> = hidden.chunks_exact(dim).collect();
+        self.embedder.embed(&tokens, self.preprocessor.prompt_tokens)
+    }
+}
+
+fn normalize(embedding: &mut [f32]) {
+    let norm = sum(embedding, |x| x * x).sqrt().max(NORM_MIN);
+    embedding.iter_mut().for_each(|x| *x /= norm);
+}
+
+/// Formats `count` embeddings as a .npy matrix, as the `onnx` workload does.
+pub fn to_npy(elements: &[f32], count: usize) -> Vec<u8> {
+    let mut file = npy::header("<f4", &format!("{count}, {}", elements.len() / count.max(1)));
+    file.extend(elements.iter().flat_map(|element| element.to_le_bytes()));
+    file
+}
+
+/// Formats an embedding as a KServe v2 response, as the `onnx` workload does.
+pub fn to_json(embedding: &[f32], tokens: usize) -> Vec<u8> {
+    let output = json!({
+        "name": embedding::OUTPUT_NAME,
+        "datatype": "FP32",
+        "shape": [1, embedding.len()],
+        "data": embedding.iter().copied().map(json_number).collect::<Vec<_>>(),
+    });
+    let response = json!({
+        "model_name": "model", "parameters": { "tokens": tokens }, "outputs": [output],
+    });
+    format!("{response}\n").into_bytes()
+}

@@ -1,0 +1,61 @@
+//! `config.json`: the architecture and the hyperparameters of a model.
+
+use std::path::Path;
+
+use runtime::Failure;
+use serde_json::Value;
+
+use crate::assets;
+
+/// Upper bound of any size in the file. A model of that size exceeds 4 GiB of memory.
+const COUNT_MAX: u64 = 1 << 24;
+
+/// The default is an empty config, for a model without the file.
+#[derive(Debug, Default)]
+pub struct Config(Value);
+
+impl Config {
+    pub fn load(assets: &Path) -> Result<Self, Failure> {
+        match assets::json(assets, "config") {
+            fields @ Value::Object(_) => Ok(Self(fields)),
+            _ => Err(Failure::usage(
+                "the model's `config.json` is missing or invalid; pass it as an asset, with \
+                 `model.safetensors` and `tokenizer.json`",
+            )),
+        }
+    }
+
+    /// Returns a field, or null.
+    pub fn value(&self, key: &str) -> &Value {
+        &self.0[key]
+    }
+
+    /// Returns a string field, or the empty string.
+    pub fn text(&self, key: &str) -> &str {
+        self.0[key].as_str().unwrap_or_default()
+    }
+
+    pub fn float(&self, key: &str, default: f32) -> f32 {
+        self.0[key].as_f64().map_or(default, |value| value as f32)
+    }
+
+    pub fn count(&self, key: &str) -> Result<usize, Failure> {
+        let missing = || Failure::Input(format!("the model's `config.json` has no `{key}`"));
+        self.optional_count(key)?.ok_or_else(missing)
+    }
+
+    pub fn optional_count(&self, key: &str) -> Result<Option<usize>, Failure> {
+        match (&self.0[key], self.0[key].as_u64()) {
+            (Value::Null, _) => Ok(None),
+            (_, Some(count @ 1..=COUNT_MAX)) => Ok(Some(count as usize)),
+            (value, _) => Err(Failure::Input(format!(
+                "`config.json`: `{key}` is {value}, but must be 1 to {COUNT_MAX}"
+            ))),
+        }
+    }
+
+    /// Returns whether a classifier's labels are independent, so that each gets a sigmoid.
+    pub fn is_multi_label(&self) -> bool {
+        self.text("problem_type") == "multi_label_classification"
+    }
+}
