@@ -29,7 +29,8 @@ const OPTIONS: Options<Output> = Options(&[
     Opt::value("bits", "16 or 24", |it, text| {
         set(&mut it.bits, Some(decimal::<u32>(text, ..).filter(|bits| [16, 24].contains(bits))?))
     }),
-    Opt::value("start", TIME, |it, text| set(&mut it.start, seconds(text)?)).aliases(&["from"]),
+    Opt::<Output>::value("start", TIME, |it, text| set(&mut it.start, seconds(text)?))
+        .aliases(&["from"]),
     Opt::value("length", "a time from 0.001 seconds, such as 12.5 or 1m30s", |it, text| {
         set(&mut it.length, Some(seconds(text).filter(|length| *length >= LENGTH_MIN)?))
     }),

@@ -17,12 +17,12 @@ const TIME: &str = "a time, such as 12.5s, 1m30s or 1:30";
 
 /// The options that the split needs. All others are left to the workloads `video` and `image`.
 const OPTIONS: Options<Given> = Options(&[
-    Opt::value("from", TIME, |it, text| set(&mut it.from, Some(seconds(text)?)))
+    Opt::<Given>::value("from", TIME, |it, text| set(&mut it.from, Some(seconds(text)?)))
         .aliases(&["start"]),
     Opt::value("to", TIME, |it, text| set(&mut it.to, Some(seconds(text)?))),
     Opt::value("length", TIME, |it, text| set(&mut it.length, Some(seconds(text)?))),
     Opt::value("at", TIME, |it, text| set(&mut it.at, Some(seconds(text)?))),
-    Opt::value("audio", "yes, no, or a bitrate such as 64k", |it, text| {
+    Opt::<Given>::value("audio", "yes, no, or a bitrate such as 64k", |it, text| {
         set(&mut it.audio, Some(AudioRequest::parse(text)?))
     })
     .aliases(&["sound"]),

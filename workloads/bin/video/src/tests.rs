@@ -7,7 +7,7 @@ mod transcoding;
 use crate::picture::{Picture, plane_size};
 use crate::request;
 use crate::vpx::{Encoder, Settings};
-use container::segment::{Codec, CodecParams, ColorInfo, SegmentHeader, SegmentWriter};
+use container::segment::{Codec, CodecParams, SegmentHeader, SegmentWriter};
 use runtime::Failure;
 
 /// A file's name and bytes.
