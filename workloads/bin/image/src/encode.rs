@@ -42,7 +42,7 @@ pub fn encode(
     let (name, max) = (&output.name, dimension_max(output.format));
     if width.max(height) > max {
         return Err(Failure::Usage(format!(
-            "{name} would have {width}x{height} pixels, but its format allows at max {max} per \
+            "{name} would have {width}x{height} pixels, but its format allows at most {max} per \
              dimension; request a smaller size"
         )));
     }

@@ -6,7 +6,7 @@ use crate::resolution::Resolution;
 use crate::tags;
 use std::ops::Range;
 
-/// Entries of a TIFF that set_geometry an image, and not how its pixels are stored.
+/// Entries of a TIFF that describe an image, and not how its pixels are stored.
 const DESCRIPTIVE: &[u16] = &[
     270, // description
     271, // make of the camera or scanner

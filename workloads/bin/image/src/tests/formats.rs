@@ -41,7 +41,7 @@ fn each_tiff_variant_has_the_same_pixels() {
         let mean = differences().map(f64::from).sum::<f64>() / expected.len() as f64;
         let max = differences().max().unwrap();
         if mean > 3.0 || max > 6 && !name.contains("jpeg") {
-            wrong.push(format!("{name}: {mean:.1} levels, at max {max}"));
+            wrong.push(format!("{name}: {mean:.1} levels, at most {max}"));
         }
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
