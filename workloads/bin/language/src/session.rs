@@ -1,0 +1,166 @@
+//! A session: the options and the loaded model, which then processes slices.
+
+use std::path::Path;
+
+use hf_model::config::Config;
+use hf_model::tokenizer::VOCABULARY_MISMATCH;
+use runtime::Failure;
+
+use crate::generator::Generator;
+use crate::options::{Format, Options};
+use crate::pipeline::Pipeline;
+use crate::table::Table;
+use crate::transcriber::Transcriber;
+
+const SUPPORTED: &str = "supported are Llama, Qwen2, Qwen3, GPT-2, T5, Whisper, BERT, DistilBERT, \
+     RoBERTa and MPNet; export other models to ONNX and use the `onnx` workload";
+
+/// Number of table rows in one encoder batch.
+const BATCH_ROWS: usize = 16;
+
+#[derive(Debug)]
+pub struct Session {
+    options: Options,
+    model: Model,
+}
+
+/// A loaded model.
+#[derive(Debug)]
+enum Model {
+    Generator(Generator),
+    Transcriber(Transcriber),
+    Pipeline(Pipeline),
+}
+
+impl Model {
+    /// Returns the output formats that the model supports.
+    fn formats(&self) -> &'static [Format] {
+        match self {
+            Self::Generator(_) => &[Format::Text, Format::Json],
+            Self::Transcriber(_) => &[Format::Text, Format::Json, Format::Srt, Format::Vtt],
+            Self::Pipeline(pipeline) if pipeline.is_embedding() => {
+                &[Format::Text, Format::Json, Format::Npy]
+            }
+            Self::Pipeline(_) => &[Format::Text, Format::Json],
+        }
+    }
+}
+
+impl Session {
+    pub fn prepare(arguments: &[String], assets: &Path) -> Result<Self, Failure> {
+        let options = Options::parse(arguments)?;
+        let config = Config::load(assets)?;
+        let model = match config.text("model_type") {
+            "llama" | "mistral" | "qwen2" | "qwen3" | "gpt2" | "t5" | "mt5" => {
+                Model::Generator(Generator::load(assets, &config)?)
+            }
+            "whisper" => Model::Transcriber(Transcriber::load(assets, &config, &options)?),
+            "bert" | "distilbert" | "roberta" | "xlm-roberta" | "camembert" | "mpnet" => {
+                Model::Pipeline(Pipeline::load(assets, &config, &options)?)
+            }
+            other => {
+                return Err(Failure::Usage(format!(
+                    "the model type `{other}` is not supported; {SUPPORTED}"
+                )));
+            }
+        };
+        let is_generator = matches!(model, Model::Generator(_));
+        if (options.check || options.perplexity) && !is_generator {
+            return Err(Failure::usage(
+                "`check` and `perplexity` need a text-generation model; remove them",
+            ));
+        }
+        let formats = model.formats();
+        if !formats.contains(&options.format) {
+            return Err(Failure::Usage(format!(
+                "this model does not support the output format {:?}; it supports {formats:?}",
+                options.format
+            )));
+        }
+        Ok(Self { options, model })
+    }
+
+    /// Runs the model on a slice, and streams the output to `emit`.
+    pub fn run(
+        &self,
+        slice: Vec<u8>,
+        mut emit: impl FnMut(&[u8]) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let options = &self.options;
+        let (columns, encoding) = (&options.columns, options.encoding.as_deref());
+        if options.lines {
+            return self.run_table(&Table::from_lines(&slice, encoding)?, emit);
+        }
+        if !columns.is_empty() {
+            return self.run_table(&Table::parse(&slice, encoding, columns)?, emit);
+        }
+        let emit_text = |chunk: &str| emit(chunk.as_bytes());
+        match &self.model {
+            Model::Generator(generator) => generator.run(&slice, options, emit_text),
+            Model::Transcriber(transcriber) => transcriber.run(slice, options, emit_text),
+            Model::Pipeline(pipeline) => pipeline.run(&slice, options, emit),
+        }
+    }
+
+    /// Runs the model on each row, and writes the table with the outputs in additional columns.
+    fn run_table(
+        &self,
+        table: &Table,
+        mut emit: impl FnMut(&[u8]) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let options = &self.options;
+        let columns = self.columns(options.columns.len().max(1))?;
+        let texts: Vec<_> = table.texts().collect();
+        if let (Model::Pipeline(pipeline), Format::Npy) = (&self.model, options.format) {
+            return emit(&pipeline.embedding_matrix(&texts)?);
+        }
+        emit(&table.header(&columns)?)?;
+        let batch_rows = if let Model::Pipeline(_) = self.model { BATCH_ROWS } else { 1 };
+        let mut index = 0;
+        for rows in texts.chunks(batch_rows) {
+            let inputs: Vec<&[&str]> = rows.iter().flatten().map(Vec::as_slice).collect();
+            let mut outputs = self.cells(&inputs)?.into_iter();
+            for texts in rows {
+                let output = texts.as_ref().and_then(|_| outputs.next());
+                let cells = output.unwrap_or_else(|| vec![String::new(); columns.len()]);
+                emit(&table.row(index, &cells)?)?;
+                index += 1;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the names of the output columns for this number of input columns.
+    fn columns(&self, texts: usize) -> Result<Vec<String>, Failure> {
+        match &self.model {
+            Model::Pipeline(pipeline) => pipeline.columns(texts),
+            Model::Generator(_) if texts == 1 => Ok(vec!["answer".into()]),
+            Model::Generator(_) => Err(Failure::usage(
+                "a text-generation model takes one input column; give `column=` once",
+            )),
+            Model::Transcriber(_) => Err(Failure::usage(
+                "a speech model cannot read a table; remove `column` and `lines`",
+            )),
+        }
+    }
+
+    /// Returns the output cells of each row. A row with an invalid input gets none.
+    fn cells(&self, rows: &[&[&str]]) -> Result<Vec<Vec<String>>, Failure> {
+        let outputs = match &self.model {
+            Model::Pipeline(pipeline) => pipeline.cells(rows),
+            Model::Generator(generator) => {
+                let output = |texts: &&[&str]| generator.complete(texts[0], &self.options);
+                rows.iter().map(|texts| output(texts).map(|output| vec![output])).collect()
+            }
+            Model::Transcriber(_) => vec![],
+        };
+        let cells = |output| match output {
+            Err(Failure::Input(reason)) if !reason.starts_with(VOCABULARY_MISMATCH) => {
+                eprintln!("note: a row has no output: {reason}");
+                Ok(vec![])
+            }
+            cells => cells,
+        };
+        outputs.into_iter().map(cells).collect()
+    }
+}

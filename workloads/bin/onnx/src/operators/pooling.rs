@@ -1,0 +1,42 @@
+//! 1D and 2D max pooling.
+
+use std::arch::wasm32::{f32x4_pmax, f32x4_splat};
+
+use tract_onnx::tract_core::ops::cnn::MaxPool;
+
+use crate::simd::{self, LANES};
+
+use super::planes::{Clamp, Planes, VECTORS};
+
+#[derive(Debug)]
+pub struct MaxPooling(Planes);
+
+impl MaxPooling {
+    /// Takes tract's operator, and the shapes of the input and the output.
+    pub fn of(pool: &MaxPool, from: &[usize], to: &[usize]) -> Option<Self> {
+        Planes::of(&pool.pool_spec, from, to).map(Self)
+    }
+
+    pub fn compute(&self, from: &[f32], to: &mut [f32]) {
+        let offsets: Vec<usize> = self.0.offsets().collect();
+        let find = |_, input: &[f32], maxima: &mut [f32]| window_max(&offsets, input, maxima);
+        self.0.each_channel(f32::NEG_INFINITY, Clamp::NONE, from, to, find);
+    }
+}
+
+/// Ignores NaN.
+#[inline(never)]
+fn window_max(offsets: &[usize], input: &[f32], maxima: &mut [f32]) {
+    for (at, maxima) in maxima.as_chunks_mut::<{ VECTORS * LANES }>().0.iter_mut().enumerate() {
+        let mut vectors = [f32x4_splat(f32::NEG_INFINITY); VECTORS];
+        for offset in offsets {
+            let elements = &input[at * VECTORS * LANES + offset..][..VECTORS * LANES];
+            for (index, vector) in vectors.iter_mut().enumerate() {
+                *vector = f32x4_pmax(*vector, simd::load(elements, index));
+            }
+        }
+        for (index, vector) in vectors.iter().enumerate() {
+            simd::store(maxima, index, *vector);
+        }
+    }
+}
