@@ -54,8 +54,8 @@ LOSSY = {
 # Invalid files, and a part of the guest's message.
 BROKEN = {
     "empty": (b"", "the slice is empty"),
-    "page.mp3": (b"<!doctype html>", "this is a web page"),
-    "truncated.flac": (None, "ends too early"),
+    "page.mp3": (b"<!doctype html>", "this is an HTML or XML document"),
+    "truncated.flac": (None, "is truncated"),
 }
 
 

@@ -58,8 +58,8 @@ SCANS = {
 # Invalid files, and a part of the guest's message.
 BROKEN = {
     "empty": (b"", "the slice is empty"),
-    "text.png": (b"%PDF-1.7", "this is a PDF, not an image"),
-    "truncated.jpg": (None, "ends too early"),
+    "text.png": (b"%PDF-1.7", "this is a PDF, not a supported image"),
+    "truncated.jpg": (None, "is truncated"),
 }
 
 
@@ -234,7 +234,7 @@ def check_broken(node: ImageNode) -> None:
         ran = node.try_convert(["webp"], node.work / name)
         node.expect(ran.returncode != 0 and part in ran.stderr, f"{name}: not `{part}`:\n{ran.stderr}")
     ran = node.try_convert(["webpp"], node.photo)
-    node.expect("`webpp` is no format" in ran.stderr, f"a wrong format is not named:\n{ran.stderr}")
+    node.expect("unknown format `webpp`" in ran.stderr, f"a wrong format is not named:\n{ran.stderr}")
     print(f"{len(BROKEN)} broken files and a wrong format are explained")
 
 

@@ -46,7 +46,7 @@ fn real_audio_files_are_converted_to_their_end() {
     here.file("in/voicemail.wav", file("message.wav"));
     let ran = convert(&here, &["in", "--to", "wav", "--out", "out"]);
     assert_eq!(ran.code, 0, "{ran:?}");
-    assert!(ran.stderr.contains("radio.aac`: the AAC file ends within a packet"), "{ran:?}");
+    assert!(ran.stderr.contains("radio.aac`: the AAC file is truncated"), "{ran:?}");
     for (name, channels, rate, seconds) in [
         ("episode", 2, 44_100, 3.0),
         ("video", 6, 48_000, 0.5),
@@ -108,7 +108,7 @@ fn a_file_that_is_not_audio_is_named_with_its_fault() {
     let ran = convert(&here, &["a.mp3", "--to", "opus"]);
     assert_eq!(ran.code, 1, "{ran:?}");
     assert!(ran.stderr.contains("error: `a.mp3`: "), "{ran:?}");
-    assert!(ran.stderr.contains("download the audio itself"), "{ran:?}");
+    assert!(ran.stderr.contains("download the audio file itself"), "{ran:?}");
 }
 
 #[test]

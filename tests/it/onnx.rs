@@ -134,8 +134,8 @@ fn an_input_that_does_not_fit_is_named_with_its_fault() {
     here.file("page.json", "{\"inputs\": [");
     for (file, reason) in [
         ("short.npy", "the slice has 1x5; reshape it"),
-        ("cut.npy", "ends too early"),
-        ("page.json", "no valid JSON"),
+        ("cut.npy", "is truncated"),
+        ("page.json", "not valid JSON"),
     ] {
         let ran = infer(&here, &[file]);
         assert_eq!(ran.code, 1, "{ran:?}");
@@ -143,9 +143,9 @@ fn an_input_that_does_not_fit_is_named_with_its_fault() {
         assert!(ran.stderr.contains(reason), "{ran:?}");
     }
     let ran = infer(&here, &["short.npy", "--arg", "tpo=5"]);
-    assert!(ran.stderr.contains("`tpo=5` is unknown"), "{ran:?}");
+    assert!(ran.stderr.contains("unknown option `tpo=5`"), "{ran:?}");
     let ran = here.node(["compute", "infer", "short.npy", "short.npy"]);
-    assert!(ran.stderr.contains("is no ONNX model"), "{ran:?}");
+    assert!(ran.stderr.contains("is not an ONNX model"), "{ran:?}");
 }
 
 #[test]
@@ -223,7 +223,7 @@ fn labels_have_a_name_for_each_class() {
         assert!(ran.code == 0 && ran.stdout.contains("TWO"), "{labels}: {ran:?}");
     }
     let ran = classify(&format!("{lines}\nTEN"));
-    assert!(ran.stderr.contains("has 11 names, and the model has 10 classes"), "{ran:?}");
+    assert!(ran.stderr.contains("has 11 labels, but the model has 10 classes"), "{ran:?}");
     assert_eq!(ran.code, 1, "{ran:?}");
 }
 
@@ -271,7 +271,7 @@ fn a_text_has_one_output_however_it_is_saved() {
     let outputs: Vec<&str> = outputs.collect();
     assert!(outputs.len() == 3 && outputs[0].starts_with("German 0.9"), "{ran:?}");
     assert_eq!([outputs[0]; 3], outputs[..]);
-    for (file, reason) in [("latin.txt", "no text in UTF-8"), ("empty.txt", "the text is empty")] {
+    for (file, reason) in [("latin.txt", "not UTF-8 text"), ("empty.txt", "the text is empty")] {
         let ran = here.node([&files[..], &[file]].concat());
         assert!(ran.code == 1 && ran.stderr.contains(reason), "{ran:?}");
     }
@@ -292,7 +292,7 @@ fn a_text_is_classified_over_http() {
     let line = format!("{line}&fail=true");
     let response = node.request(&line, &FORM, &form(&[&model, damaged], b"x"));
     assert_eq!(response.status(), 422);
-    assert!(response.text().contains("no usable tokenizer.json"), "{}", response.text());
+    assert!(response.text().contains("`tokenizer.json` is invalid"), "{}", response.text());
 }
 
 /// The input of each small model, and the function from an input element to its output.

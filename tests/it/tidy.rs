@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::support::root;
+use crate::support::{require, root};
 
 /// Folders with sources that people write.
 const FOLDERS: [&str; 6] =
@@ -387,6 +387,9 @@ fn comments_begin_with_their_subject() {
 /// CI breaks the meter with each of these (`tests/meter/faults/replay.py`).
 #[test]
 fn each_fault_patch_of_the_meter_applies() {
+    if !require("git") {
+        return;
+    }
     let faults = root().join("tests/meter/faults");
     let mut patches: Vec<PathBuf> =
         std::fs::read_dir(&faults).unwrap().map(|entry| entry.unwrap().path()).collect();

@@ -7,6 +7,7 @@ The models stay in the Hub's cache (`HF_HOME`): 0.9 GB, and 1.6 GB for the other
 Needs espeak-ng.
 """
 
+import gzip
 import json
 import math
 import subprocess
@@ -17,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
-from harness import Node, node_under_test, require
+from harness import ROOT, Node, node_under_test, require
 
 TEXT = """
 Good morning, and welcome to the harbour. The first ferry leaves at nine o'clock from the northern pier. Please keep
@@ -210,6 +211,15 @@ def infer(node: Node, case: Case) -> Any:  # noqa: ANN401
     return output["classes"][0] if "classes" in output else output
 
 
+def check_released_proof(node: Node) -> None:
+    """A proof of the release 37d1d10b is verified with the module of that release."""
+    release, module = ROOT / "tests/releases/37d1d10b", node.work / "released.wasm"
+    module.write_bytes(gzip.decompress((release / "language.wasm.gz").read_bytes()))
+    job = ["--module", module, "--model", "HuggingFaceTB/SmolLM2-135M-Instruct", "--arg", "tokens=12"]
+    verdict = node.output("compute", "verify", release / "question.txt.proof", release / "question.txt", *job)
+    node.expect(verdict.startswith("agree"), f"the proof of 37d1d10b: {verdict}")
+
+
 if __name__ == "__main__":
     require("espeak-ng")
     with node_under_test() as node:
@@ -218,3 +228,5 @@ if __name__ == "__main__":
                 output = infer(node, case)
                 print(message := f"{case.model} {' '.join(case.arguments)}: {output}", flush=True)
                 node.expect(case.is_right(output), message)
+        if sys.argv[2:] != ["large"]:
+            check_released_proof(node)

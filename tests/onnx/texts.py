@@ -83,7 +83,7 @@ def check(node: Node, models: Path) -> None:
     same = len(saved) == len(SAVED) and all(np.array_equal(saved[0], other) for other in saved)
     expect(same, f"a text has other tokens when another program saves it: {saved}")
     refused = infer(node, echo, [work / name for name in NO_TEXTS])
-    for name, reason in [("latin.txt", "no text in UTF-8"), ("empty.txt", "the text is empty")]:
+    for name, reason in [("latin.txt", "not UTF-8 text"), ("empty.txt", "the text is empty")]:
         line = next((line for line in refused.stderr.splitlines() if name in line), "")
         expect(reason in line, f"{name} is not refused:\n{refused.stderr}")
     print(f"{len(embeddings)} texts have embeddings: {worst / NEAR:.1%} of the difference that is allowed", flush=True)

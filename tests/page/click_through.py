@@ -405,7 +405,7 @@ def convert_pictures(browser, node):
     width = "return document.querySelector('#image-results img').naturalWidth"
     browser.until("the picture to be shown", lambda: browser.js(width) == 800)
     assert browser.find("#image-results a[download]").get_attribute("download") == "lake.webp"
-    assert "notes<b>.txt: this is no picture" in browser.text("#image-results .bad")
+    assert "notes<b>.txt: this is not a supported image" in browser.text("#image-results .bad")
     proof = browser.find("#image-results a[href*='/runs/']").get_attribute("href")
     with urllib.request.urlopen(proof, timeout=PATIENCE_S) as page:
         assert b"Signed claim" in page.read()

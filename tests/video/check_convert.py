@@ -125,7 +125,7 @@ def check_loop(node: VideoNode, video: Path) -> None:
     long = video.with_name("long.mp4")
     ffmpeg("-stream_loop", "1", "-i", str(video), "-c", "copy", str(long))
     refused = node.compute("convert", long.name, "--to", "webp from=1s", "--out", "loop")
-    node.expect(refused.returncode == 1 and "or webm" in refused.stderr, f"long: {refused.stderr}")
+    node.expect(refused.returncode == 1 and "or use webm" in refused.stderr, f"long: {refused.stderr}")
 
 
 def check_hdr(node: VideoNode) -> None:
@@ -173,7 +173,7 @@ def check_truncated(node: VideoNode) -> None:
     whole = node.video("broken.mp4", 30, f"{H264} -c:a aac -movflags +faststart")
     whole.write_bytes(whole.read_bytes()[: whole.stat().st_size * 6 // 10])
     ran = node.compute("convert", whole.name, "--to", "webm 96", "--out", "new")
-    node.expect(ran.returncode == 0 and "cut off" in ran.stderr, f"{whole.name}: {ran.stderr}")
+    node.expect(ran.returncode == 0 and "is truncated" in ran.stderr, f"{whole.name}: {ran.stderr}")
     if ran.returncode == 0:
         node.compare(whole, node.work / "new/broken.webm")
 
@@ -253,7 +253,7 @@ def check_sources(node: VideoNode) -> None:
     node.expect("there already" in again.stdout, f"a video is converted twice: {again.stdout}")
     (node.work / "page.mp4").write_text("<!doctype html>")
     refused = node.compute("convert", "page.mp4", "--to", "webm")
-    node.expect(refused.returncode == 1 and "not a video" in refused.stderr, f"a web page: {refused.stderr}")
+    node.expect(refused.returncode == 1 and "unknown video format" in refused.stderr, f"a web page: {refused.stderr}")
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-//! Upload of a video: its bytes as they arrive. The video's id is returned when all of it is on disk.
+//! Upload of a video. Its id is returned when all of its bytes are on disk.
 
 use std::io;
 use std::sync::Arc;

@@ -43,7 +43,7 @@ fn a_detector_returns_labels_and_bounding_boxes() {
     let ran = here.run("compute infer model image.bmp --top 1");
     assert!(ran.stdout.ends_with("cat 1.000 at 0,0,1x2\n"), "{ran:?}");
     let ran = here.run("compute infer model image.bmp --arg softmax");
-    assert!(ran.code != 0 && ran.stderr.contains("finds objects in images"), "{ran:?}");
+    assert!(ran.code != 0 && ran.stderr.contains("detects objects"), "{ran:?}");
 }
 
 /// YOLO rates a grid of places, so it finds each object several times. It sees the whole image,

@@ -87,7 +87,7 @@ fn a_text_is_cut_where_its_model_ends_and_says_so() {
         let tokens = limit - 2;
         let mean = f64::from(201 + 7 * tokens) / f64::from(limit);
         assert_embedding(&ran, &[mean, 0.0]);
-        let note = format!("the text has 12 tokens, and the model reads {limit}");
+        let note = format!("the text has 12 tokens, and is truncated to the model's {limit}");
         assert!(ran.stderr.contains(&note), "{files:?}: {ran:?}");
         assert!(ran.json()[0]["notes"][0].as_str().unwrap().contains(&note), "{ran:?}");
     }
