@@ -43,19 +43,19 @@ fn a_running_node_forwards_to_a_newly_added_peer() {
 
 /// Returns a carrier with its node, which sends a bundle; the destination's node; and a proxy
 /// between them that drops the replies.
-fn sending_without_replies() -> (Side, TestNode, TestNode, Proxy) {
+fn sending_without_replies() -> (Side, Side, TestNode, TestNode, Proxy) {
     let (carrier, destination) = Side::pair("");
     let node = destination.serve();
     let proxy = Proxy::between(&carrier, &destination, &node);
     proxy.set(Fault::DropReply);
     let carrying = carrier.serve();
     carrier.send(b"bundle", "alice");
-    (carrier, carrying, node, proxy)
+    (carrier, destination, carrying, node, proxy)
 }
 
 #[test]
 fn the_log_has_the_first_failure_and_the_recovery() {
-    let (_carrier, carrying, _node, proxy) = sending_without_replies();
+    let (_carrier, _destination, carrying, _node, proxy) = sending_without_replies();
     wait_until("three attempts", || carrying.count("courier_flush_failure_total") >= 3);
     assert_eq!(carrying.count("courier_failing_destinations"), 1);
     proxy.set(Fault::None);
@@ -70,7 +70,7 @@ fn the_log_has_the_first_failure_and_the_recovery() {
 
 #[test]
 fn a_running_node_retries_a_failed_delivery() {
-    let (carrier, carrying, _node, proxy) = sending_without_replies();
+    let (carrier, destination, carrying, _node, proxy) = sending_without_replies();
     wait_until("two attempts", || carrying.count("courier_flush_failure_total") >= 2);
     proxy.set(Fault::None);
     wait_until("the credit", || carrying.count("courier_credited_total") == 1);
