@@ -14,6 +14,7 @@
 mod record;
 mod files;
 
+use std::collections::HashMap;
 use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -89,29 +90,48 @@ impl Models {
         Self { reserve: Some(reserve), ..self }
     }
 
-    /// Stores a model durably, in place of another one of its name. A file that is stored already
-    /// is not copied.
+    /// Stores a model durably, in place of another one of its name, which stays whole until then.
+    /// The quota counts only the new one. A file that is stored already is not copied.
     pub fn add(&self, new: NewModel, added_unix_ms: u64) -> Result<ModelRecord, ModelsError> {
         let _lock = self.lock()?;
-        let NewModel { name, workload, task, files } = new;
-        let others = self.list()?.into_iter().filter(|record| record.name != name);
-        let others: Vec<ModelRecord> = others.collect();
+        let mut others = self.list()?;
+        self.files.remove_all_but(&others)?;
+        others.retain(|record| record.name != new.name);
+        let written = self.write(new, &others, added_unix_ms);
+        // Removes the files of the replaced model, or of the failed one. An error leaves that to
+        // the next change.
+        let _ = self.list().and_then(|records| self.files.remove_all_but(&records));
+        written
+    }
+
+    /// Writes the files of a model and then its record, if it fits beside `others`.
+    fn write(
+        &self,
+        new: NewModel,
+        others: &[ModelRecord],
+        added_unix_ms: u64,
+    ) -> Result<ModelRecord, ModelsError> {
         if others.len() >= MODELS_MAX {
             return Err(ModelsError::TooMany);
         }
-        self.files.remove_all_but(&others)?;
+        let NewModel { name, workload, task, files } = new;
         let mut stored = Vec::new();
-        for (file, path) in files {
-            let (digest, bytes) = files::digest_of(&path)?;
-            if !self.files.contains(&digest) {
-                let free = self.bytes_max.saturating_sub(self.files.bytes()?);
-                if bytes > free {
-                    return Err(ModelsError::TooLarge { bytes, free, max: self.bytes_max });
-                }
-                self.reserve.as_ref().map_or(Ok(()), |reserve| reserve.check(bytes))?;
-                self.files.copy(&path, &digest)?;
+        for (name, path) in &files {
+            let (digest, bytes) = files::digest_of(path)?;
+            stored.push(StoredFile { name: name.clone(), digest, bytes });
+        }
+        let of_others = || others.iter().flat_map(|record| &record.files);
+        let used = distinct_bytes(of_others());
+        let bytes = distinct_bytes(of_others().chain(&stored)).saturating_sub(used);
+        let free = self.bytes_max.saturating_sub(used);
+        if bytes > free {
+            return Err(ModelsError::TooLarge { bytes, free, max: self.bytes_max });
+        }
+        for (file, (_, path)) in stored.iter().zip(&files) {
+            if !self.files.contains(&file.digest) {
+                self.reserve.as_ref().map_or(Ok(()), |reserve| reserve.check(file.bytes))?;
+                self.files.copy(path, &file.digest)?;
             }
-            stored.push(StoredFile { name: file, digest, bytes });
         }
         let record = ModelRecord::new(name, workload, task, stored, added_unix_ms);
         let path = self.record_path(&record.name);
@@ -230,6 +250,12 @@ pub fn bytes_of(record: &ModelRecord) -> u64 {
     record.files.iter().map(|file| file.bytes).sum()
 }
 
+/// Returns the total length of files, with each digest counted once.
+fn distinct_bytes<'a>(files: impl Iterator<Item = &'a StoredFile>) -> u64 {
+    let lengths: HashMap<Digest, u64> = files.map(|file| (file.digest, file.bytes)).collect();
+    lengths.values().sum()
+}
+
 /// Returns whether a record names a file.
 fn has_file(records: &[ModelRecord], digest: &Digest) -> bool {
     records.iter().flat_map(|record| &record.files).any(|file| file.digest == *digest)
@@ -296,7 +322,27 @@ mod tests {
         assert_eq!(models.list().unwrap().len(), 1);
         // The place of a replaced model is free.
         models.add(new_model("small", &[("a", &large)]), 3).unwrap();
-        assert_eq!(models.files.bytes().unwrap(), 91);
+        assert_eq!(fs::read_dir(&models.files.directory).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn a_failed_replacement_leaves_the_stored_model_whole() {
+        let here = tempfile::tempdir().unwrap();
+        let [old, new, large] = [10, 20, 90].map(|bytes| {
+            let path = here.path().join(bytes.to_string());
+            fs::write(&path, vec![0; bytes]).unwrap();
+            path
+        });
+        let open = || Models::new(here.path().join("models"), 100);
+        let stored = open().add(new_model("m", &[("a", &old)]), 1).unwrap();
+        // The last file differs at each read, so it fails after the first one has been copied.
+        for last in [&*large, &here.path().join("none"), Path::new("/proc/sys/kernel/random/uuid")]
+        {
+            open().add(new_model("m", &[("a", &new), ("b", last)]), 2).unwrap_err();
+            assert_eq!(open().find("m").unwrap(), stored);
+            assert_eq!(&**open().assets(&stored).unwrap()[0].bytes(), [0; 10]);
+            assert_eq!(fs::read_dir(&open().files.directory).unwrap().count(), 1);
+        }
     }
 
     #[test]

@@ -34,15 +34,6 @@ impl ModelFiles {
         digest_of(&self.path(digest)).is_ok_and(|(found, _)| found == *digest)
     }
 
-    /// Returns the length of all files.
-    pub fn bytes(&self) -> Result<u64, ModelsError> {
-        let sum = || {
-            let lengths = fs::read_dir(&self.directory)?.map(|entry| entry?.metadata());
-            lengths.map(|metadata| metadata.map(|metadata| metadata.len())).sum::<io::Result<u64>>()
-        };
-        sum().map_err(ModelsError::at(&self.directory))
-    }
-
     /// Copies a file, whose digest was computed just now.
     pub fn copy(&self, from: &Path, digest: &Digest) -> Result<(), ModelsError> {
         let copied = || {
