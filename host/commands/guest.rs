@@ -14,6 +14,7 @@ use compute_batch::files;
 use compute_sandbox::{
     GateReport, LimitName, MeterFor, MeteredModule, ModuleFormat, PrepareError, format_of,
 };
+use compute_slices::job::{IncludedModule, included_named};
 use compute_slices::modules::{ModuleKey, StoredError, StoredModules};
 use compute_slices::verify::{GuestError, GuestReader, Verifier};
 
@@ -27,11 +28,11 @@ pub enum NamedModule {
     File(Vec<u8>),
 }
 
-/// Finds `module`. A stored module takes precedence over a file of that name.
+/// Finds `module`. A module that the owner has named takes precedence over a file of that name.
 pub fn find(module: &OsStr, stored: &StoredModules) -> anyhow::Result<NamedModule> {
     let (key, file) =
         (module.to_str().and_then(|text| text.parse::<ModuleKey>().ok()), Path::new(module));
-    match key.map(|key| stored.find(&key)) {
+    match key.map(|key| find_stored(&key, stored)) {
         Some(Ok(digest)) => Ok(NamedModule::Stored(digest)),
         Some(Err(StoredError::NotFound(key))) if !file.exists() => {
             let remedy = match KnownProgram::named(&key.to_string()) {
@@ -46,6 +47,25 @@ pub fn find(module: &OsStr, stored: &StoredModules) -> anyhow::Result<NamedModul
         Some(Err(StoredError::NotFound(_))) | None => Ok(NamedModule::File(read(file)?)),
         Some(Err(error)) => Err(error.into()),
     }
+}
+
+/// Finds a stored or built-in module. A name that a token has set never hides a file, a built-in
+/// module or a known program: the owner would run the token's module on the owner's files.
+fn find_stored(key: &ModuleKey, stored: &StoredModules) -> Result<Digest, StoredError> {
+    let digest = stored.find(key)?;
+    let ModuleKey::Name(name) = key else { return Ok(digest) };
+    let included = included_named(name.as_str()).map(IncludedModule::digest);
+    let hides_another = match (included, KnownProgram::named(name.as_str())) {
+        (Some(included), _) => included != digest,
+        (None, Some(known)) => !known.has_digest(&digest),
+        (None, None) => Path::new(name.as_str()).is_file(),
+    };
+    if !hides_another || stored.is_named_by_owner(name, &digest)? {
+        return Ok(digest);
+    }
+    let why = "a token has set this name; to run that module, name its digest";
+    print_error("note", &format_args!("ignoring the stored module `{name}`: {why} {digest}"));
+    included.ok_or_else(|| StoredError::NotFound(key.clone()))
 }
 
 /// Adds the directory that was searched, if there is no such module.

@@ -45,6 +45,10 @@ impl KnownProgram {
         PROGRAMS.iter().find(|program| program.name == name)
     }
 
+    pub fn has_digest(&self, digest: &Digest) -> bool {
+        digest.to_string() == self.blake3
+    }
+
     /// Fetches the program and checks its digest.
     pub fn fetch(&self) -> anyhow::Result<Vec<u8>> {
         let directory = TempDir::new().context("cannot make a temporary directory")?;
@@ -74,8 +78,8 @@ impl KnownProgram {
     fn read(&self, file: &Path) -> anyhow::Result<Vec<u8>> {
         let wasm = files::read_up_to(file, self.bytes)
             .with_context(|| format!("the package {} has no `{}`", self.package, self.file))?;
-        let digest = Digest::of(&wasm).to_string();
-        if digest != self.blake3 {
+        let digest = Digest::of(&wasm);
+        if !self.has_digest(&digest) {
             bail!(
                 "the package {} has another `{}` than expected: its BLAKE3 is {digest}",
                 self.package,

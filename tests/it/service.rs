@@ -9,6 +9,7 @@ mod heads;
 mod log;
 mod metrics;
 mod modules;
+mod names;
 mod openapi;
 mod prices;
 mod proxied;

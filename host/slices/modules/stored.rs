@@ -239,6 +239,18 @@ impl StoredModules {
             .ok_or_else(|| StoredError::NotFound(key.clone()))
     }
 
+    /// Returns whether the node's owner, and no token, has given this name to this module.
+    pub fn is_named_by_owner(
+        &self,
+        name: &ModuleName,
+        digest: &Digest,
+    ) -> Result<bool, StoredError> {
+        let named = self.named(name)?.filter(|named| named.digest == *digest);
+        let Some(NameRecord { by, .. }) = named else { return Ok(false) };
+        let by = by.map_or_else(|| self.record(digest).map(|record| record.added_by), Ok)?;
+        Ok(tenant_of(&by) == Tenant::OWNER)
+    }
+
     fn named(&self, name: &ModuleName) -> Result<Option<NameRecord>, StoredError> {
         Ok(read_up_to(&self.name_path(name), RECORD_BYTES_MAX)?.and_then(NameRecord::parse))
     }
