@@ -6,8 +6,8 @@
 //! * `openapi` describes the API.
 //!
 //! On its way to its route, a request passes the layers `trace_request`, `auth_layer`,
-//! `answer_before_the_end`, `check_codings`, `reserve_response` and `check_free_space`, in this
-//! order: the layer that the code adds last is the first.
+//! `relative_links`, `answer_before_the_end`, `check_codings`, `reserve_response` and
+//! `check_free_space`, in this order: the layer that the code adds last is the first.
 
 mod stores;
 mod probes;
@@ -31,6 +31,7 @@ use crate::courier::{Courier, CourierService};
 use crate::digest::Digest;
 use crate::interface::auth::{Authenticator, auth_layer, owner_layer};
 use crate::interface::disk::check_free_space;
+use crate::interface::forwarded::relative_links;
 use crate::interface::keys::KeyService;
 use crate::interface::line_limit::LineLimit;
 use crate::interface::local_api::OWNERS_BODY_BYTES_MAX;
@@ -134,6 +135,7 @@ pub fn network_routes(state: AppState, authenticator: Arc<Authenticator>) -> Rou
     let (metrics, stopping) = (state.metrics.http.clone(), state.stopping());
     routes(state)
         .layer(from_fn_with_state(stopping, answer_before_the_end))
+        .layer(from_fn_with_state(authenticator.exposure(), relative_links))
         .layer(from_fn_with_state((authenticator, connections), auth_layer))
         .layer(from_fn(add_errors))
         .layer(from_fn_with_state(metrics, trace_request))

@@ -138,6 +138,10 @@ impl Authenticator {
         *self.known.write() = new;
     }
 
+    pub const fn exposure(&self) -> Exposure {
+        self.exposure
+    }
+
     fn known(&self) -> Arc<KnownTokens> {
         self.known.read().clone()
     }

@@ -3,8 +3,11 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use axum::extract::{ConnectInfo, Request};
-use axum::http::{HeaderMap, HeaderName};
+use axum::extract::{ConnectInfo, Request, State};
+use axum::http::header::{LINK, LOCATION};
+use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use axum::middleware::Next;
+use axum::response::Response;
 
 use super::access::Exposure;
 
@@ -48,6 +51,33 @@ pub fn forwarding_header(headers: &HeaderMap) -> Option<&HeaderName> {
             || name.ends_with(ADDRESS)
             || PARTS.iter().any(|part| name.contains(part))
     })
+}
+
+/// Middleware that makes the paths in `Location` and `Link` relative if the request came through a
+/// proxy, which can have the node below a path of its own.
+pub async fn relative_links(
+    State(exposure): State<Exposure>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if exposure != Exposure::BehindProxy && forwarding_header(request.headers()).is_none() {
+        return next.run(request).await;
+    }
+    let root = match request.uri().path().matches('/').count() {
+        0 | 1 => "./".to_owned(),
+        slashes => "../".repeat(slashes - 1),
+    };
+    let mut response = next.run(request).await;
+    for (name, opening) in [(LOCATION, ""), (LINK, "<")] {
+        let Some(value) = response.headers_mut().get_mut(name) else { continue };
+        let path =
+            value.to_str().ok().and_then(|text| text.strip_prefix(opening)?.strip_prefix('/'));
+        let relative = path.map(|path| HeaderValue::try_from(format!("{opening}{root}{path}")));
+        if let Some(Ok(relative)) = relative {
+            *value = relative;
+        }
+    }
+    response
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ pub mod log;
 pub mod line_limit;
 pub mod access;
 mod connection;
-mod forwarded;
+pub mod forwarded;
 pub mod auth;
 pub mod response;
 pub mod tls;

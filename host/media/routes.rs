@@ -149,8 +149,7 @@ pub async fn convert(
     tracing::debug!(video = %id, "accepted a video");
     // A quick client may have deleted it.
     let status = service.queue.status(tenant, &id).ok_or_else(no_such_video)?;
-    // Relative, because a proxy can have the node below a path.
-    let location = HeaderValue::try_from(format!("{}/{id}", collection.name()))?;
+    let location = HeaderValue::try_from(format!("/v1/{}/{id}", collection.name()))?;
     Ok((StatusCode::ACCEPTED, [(LOCATION, location)], Json(collection.body(&status)))
         .into_response())
 }

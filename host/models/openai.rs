@@ -53,7 +53,7 @@ impl ModelService {
 
 /// Returns the headers that name the proof of a response.
 fn proof_headers(id: &SliceId) -> HeaderMap {
-    let link = format!("<..{}>; rel=\"describedby\"", tasks::proof_path(id));
+    let link = format!("<{}>; rel=\"describedby\"", tasks::proof_path(id));
     let headers = [(SLICE_ID, id.as_str()), (LINK, &link)];
     let value = |(name, text): (_, &str)| Some((name, HeaderValue::from_str(text).ok()?));
     headers.into_iter().filter_map(value).collect()

@@ -30,7 +30,7 @@ fn the_routes_of_videos_answer_at_their_released_paths() {
     node.post("/v1/films?to=webm", &[0; 2_000]).is_error(413, "too_large");
     let accepted = node.post("/v1/films?to=webm", b"no video");
     let id = accepted.json()["film"].as_str().unwrap().to_owned();
-    assert_eq!(accepted.headers["location"], format!("films/{id}"));
+    assert_eq!(accepted.headers["location"], format!("/v1/films/{id}"));
     let path = format!("/v1/films/{id}");
     assert_eq!(node.finished_task(&[], &path)["status"], path);
     assert_eq!(node.get(&format!("/v1/videos/{id}")).json()["video"], id);

@@ -122,7 +122,7 @@ fn store(
         ..describe(digest, record, name.into_iter().cloned().collect())
     };
     let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
-    let location = HeaderValue::try_from(format!("../v1/modules/{digest}"))?;
+    let location = HeaderValue::try_from(format!("/v1/modules/{digest}"))?;
     Ok((status, [(LOCATION, location)], Json(body)).into_response())
 }
 

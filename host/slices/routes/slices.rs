@@ -229,7 +229,7 @@ async fn enqueue(
     check_tree(&job.settings)?;
     let id = service.pools.on_disk(&tenant, move || staged.finish(job, options)).await??;
     tracing::debug!(task = %id, "accepted a task");
-    tasks::accepted(service, tenant, id, "..").await
+    tasks::accepted(service, tenant, id).await
 }
 
 fn respond(
@@ -254,7 +254,7 @@ fn respond(
 fn describe(result: &RunResult, output: ImmutableContent) -> Result<Response, HttpProblem> {
     let mut response = output.respond(&HeaderMap::new())?;
     let (id, proof) = (result.proof.slice_id(), BASE64.encode(&result.proof.to_bytes()));
-    let link = format!("<..{}>; rel=\"describedby\"", tasks::proof_path(id));
+    let link = format!("<{}>; rel=\"describedby\"", tasks::proof_path(id));
     let headers = [
         (SLICE_ID, id.as_str()),
         (SLICE_OUTCOME, result.outcome.code().0),

@@ -15,7 +15,7 @@ fn a_module_is_stored_shown_and_removed() {
     let added = node.post("/v1/modules?name=echo", &wasm);
     assert_eq!(added.status(), 201);
     let digest = blake3(&wasm);
-    assert_eq!(added.headers["location"], format!("../v1/modules/{digest}"));
+    assert_eq!(added.headers["location"], format!("/v1/modules/{digest}"));
     assert_eq!(
         (&added.json()["digest"], &added.json()["new"]),
         (&digest.as_str().into(), &true.into())

@@ -149,7 +149,7 @@ fn an_output_passes_a_proxy_however_long_its_proof() {
         assert!(length <= PROXY_HEAD_BYTES_MAX, "{assets} assets: {length} bytes");
         has_proof.push(head.headers.contains_key("slice-proof"));
         let link = head.headers["link"].strip_suffix(">; rel=\"describedby\"").unwrap();
-        let proof = node.get(link.strip_prefix("<..").unwrap()).json();
+        let proof = node.get(link.strip_prefix('<').unwrap()).json();
         assert_eq!(proof["slice_id"], *head.headers["slice-id"]);
         assert_eq!(proof["job"]["assets"].as_array().unwrap().len(), assets);
     }

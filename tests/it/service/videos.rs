@@ -25,8 +25,7 @@ fn send(node: &TestNode, headers: &[(&str, &str)], query: &str, video: &[u8]) ->
 fn accepted(response: &Message) -> String {
     assert_eq!(response.status(), 202, "{}", response.text());
     let path = response.task_path();
-    // Relative to the path of the request.
-    assert_eq!(format!("/v1/{}", response.headers["location"]), path);
+    assert_eq!(response.headers["location"], path);
     path
 }
 

@@ -62,5 +62,5 @@ pub async fn retry(
     let (queue, owner) = (service.queue.clone(), tenant.clone());
     let submit = move || queue.resubmit(&owner, &id, limits);
     let new = service.pools.on_disk(&tenant, submit).await??;
-    accepted(&service, tenant, new, "../../..").await
+    accepted(&service, tenant, new).await
 }

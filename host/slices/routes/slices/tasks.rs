@@ -22,17 +22,14 @@ use compute_interface::schema::TaskIdSchema;
 
 const PREFERENCE_APPLIED: HeaderName = HeaderName::from_static("preference-applied");
 
-/// Returns the response for an accepted task: the task's status and its address. `root` is the way
-/// from the request's path to `/`. A proxy can have the node below a path, so the address is
-/// relative.
+/// Returns the response for an accepted task: the task's status and its address.
 pub async fn accepted(
     service: &SliceService,
     tenant: Tenant,
     id: TaskId,
-    root: &str,
 ) -> Result<Response, HttpProblem> {
     let status = body_of(service, &tenant, &id).await?;
-    let location = HeaderValue::try_from(format!("{root}{}", path_of(&id)))?;
+    let location = HeaderValue::try_from(path_of(&id))?;
     let headers =
         [(LOCATION, location), (PREFERENCE_APPLIED, HeaderValue::from_static(RESPOND_ASYNC))];
     Ok((StatusCode::ACCEPTED, headers, Json(status)).into_response())
