@@ -5,17 +5,20 @@
 //! Some mirrors support GET and not HEAD, so only GET is used.
 
 mod cache;
+mod checksum;
 mod download;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, anyhow, bail};
 use indicatif::HumanBytes;
+use reqwest::header::RETRY_AFTER;
 use reqwest::{Client, Response, StatusCode};
 use serde::Deserialize;
 
 use self::cache::HubCache;
+use self::checksum::Checksum;
 use self::download::Download;
 use super::transformers::{CONFIG, INDEX, ModelKind, WEIGHTS, shards};
 use super::{onnx, sentence_transformers};
@@ -27,6 +30,14 @@ const ENDPOINT: &str = "https://huggingface.co";
 
 /// Read timeout. Some mirrors are slow at the first request for a file.
 const PAUSE_MAX: Duration = Duration::from_secs(120);
+
+/// Waits for one request after the status 429, as in `huggingface_hub`.
+const WAITS_MAX: usize = 5;
+
+/// Wait if `Retry-After` has no number of seconds, and the longest wait: the Hub's rate limits
+/// count five minutes.
+const WAIT_SECONDS: u64 = 2;
+const WAIT_SECONDS_MAX: u64 = 300;
 
 /// Maximum size of the list of a model's files, or of an error response.
 const LIST_BYTES_MAX: usize = 16 << 20;
@@ -44,7 +55,7 @@ pub struct HubName {
 /// The Hub's response about a model.
 #[derive(Deserialize)]
 struct Listing {
-    /// The newest commit.
+    /// The commit.
     sha: String,
     siblings: Vec<Sibling>,
 }
@@ -52,6 +63,14 @@ struct Listing {
 #[derive(Deserialize)]
 struct Sibling {
     rfilename: String,
+    size: Option<u64>,
+    lfs: Option<LargeFile>,
+}
+
+/// A file in Git LFS.
+#[derive(Deserialize)]
+struct LargeFile {
+    sha256: Option<String>,
 }
 
 impl HubName {
@@ -70,48 +89,65 @@ impl HubName {
     /// Returns the folder of the model, whose files are fetched if they are missing.
     pub fn folder(&self) -> anyhow::Result<PathBuf> {
         let cache = HubCache::of_user(self)?;
-        if let Some(folder) = cache.folder().filter(|folder| is_complete(folder)) {
+        if let Some(folder) = cache.complete_folder() {
             return Ok(folder);
         }
+        let unchecked = |error: anyhow::Error, why: &str| -> anyhow::Result<PathBuf> {
+            let folder = cache.folder().filter(|folder| has_weights(folder)).ok_or(error)?;
+            let risk = "its files are not checked, and settings may be missing";
+            print_error(
+                "note",
+                &format_args!("using `{self}` as it is cached, because {why}: {risk}"),
+            );
+            Ok(folder)
+        };
         if cache::is_offline() {
-            bail!(
+            let error = anyhow!(
                 "`{self}` is not in `{}`, and HF_HUB_OFFLINE forbids to fetch it; unset that \
                 variable, or name the folder of the model",
                 cache.root().display()
             );
+            return unchecked(error, "HF_HUB_OFFLINE is set");
         }
-        let fetched = local_api::runtime()?.block_on(self.fetch(&cache));
+        let fetched = local_api::runtime()?.block_on(async {
+            let hub = Hub::of_user()?;
+            match hub.list(self, cache.commit()).await {
+                Ok(list) => self.fetch(&hub, &list, &cache).await,
+                Err(error) => unchecked(error, "the Hub does not list its files"),
+            }
+        });
         fetched.with_context(|| {
             format!("there is no folder `{self}`, and the node cannot fetch the model `{self}`")
         })
     }
 
-    async fn fetch(&self, cache: &HubCache) -> anyhow::Result<PathBuf> {
-        let client = http_client::downloads()?.read_timeout(PAUSE_MAX).build()?;
-        let endpoint = std::env::var("HF_ENDPOINT").ok().filter(|endpoint| !endpoint.is_empty());
-        let endpoint = endpoint.unwrap_or_else(|| ENDPOINT.to_owned());
-        let hub = Hub { client, endpoint: endpoint.trim_end_matches('/').to_owned() };
-        let list = hub.get(&format!("api/models/{self}"), None).await?;
-        let list: Listing = serde_json::from_slice(&short_body(list).await?)
-            .context("the Hub's list of its files cannot be read")?;
+    /// Completes the folder of a commit, and checks the files that it has already.
+    async fn fetch(&self, hub: &Hub, list: &Listing, cache: &HubCache) -> anyhow::Result<PathBuf> {
         let folder = cache.new_folder(&list.sha)?;
         let files: Vec<&str> = list.siblings.iter().map(|file| &*file.rfilename).collect();
-        let mut fetched = 0;
+        let (mut fetched, mut checked) = (0, Vec::new());
+        let mut fetch = async |file: String| {
+            fetched += hub.fetch(self, list, &file, &folder).await?;
+            checked.push(file);
+            anyhow::Ok(())
+        };
         for file in files.iter().filter(|file| is_setting(file)) {
-            fetched += hub.fetch(self, &list.sha, file, &folder).await?;
+            fetch((*file).to_owned()).await?;
         }
         for (_, file) in sentence_transformers::layer_files(&folder) {
             if files.contains(&&*file) {
-                fetched += hub.fetch(self, &list.sha, &file, &folder).await?;
+                fetch(file).await?;
             }
         }
         let config = std::fs::read(folder.join(CONFIG)).unwrap_or_default();
         for file in self.weights(&files, &config, &folder)? {
-            fetched += hub.fetch(self, &list.sha, &file, &folder).await?;
+            fetch(file).await?;
         }
-        cache.set_newest(&list.sha)?;
-        let at = folder.display();
-        print_error("note", &format_args!("fetched `{self}` ({}) to `{at}`", HumanBytes(fetched)));
+        cache.set_complete(&list.sha, &checked)?;
+        if fetched > 0 {
+            let (size, at) = (HumanBytes(fetched), folder.display());
+            print_error("note", &format_args!("fetched `{self}` ({size}) to `{at}`"));
+        }
         Ok(folder)
     }
 
@@ -132,7 +168,7 @@ impl HubName {
             );
         };
         // Weights beside a large model begin with its name.
-        let beside = files.iter().filter(|file| file.starts_with(&format!("{onnx}_data")));
+        let beside = files.iter().filter(|file| file.starts_with(onnx) && **file != onnx);
         Ok(beside.chain([&onnx]).map(|file| (*file).to_owned()).collect())
     }
 }
@@ -144,7 +180,7 @@ impl std::fmt::Display for HubName {
 }
 
 /// Returns whether a folder has weights. They are fetched last.
-fn is_complete(folder: &Path) -> bool {
+fn has_weights(folder: &Path) -> bool {
     ModelKind::in_folder(folder).is_some() || onnx::in_folder(folder).is_some()
 }
 
@@ -161,32 +197,54 @@ struct Hub {
 }
 
 impl Hub {
+    fn of_user() -> anyhow::Result<Self> {
+        let client = http_client::downloads()?.read_timeout(PAUSE_MAX).build()?;
+        let endpoint = std::env::var("HF_ENDPOINT").ok().filter(|endpoint| !endpoint.is_empty());
+        let endpoint = endpoint.unwrap_or_else(|| ENDPOINT.to_owned());
+        Ok(Self { client, endpoint: endpoint.trim_end_matches('/').to_owned() })
+    }
+
+    /// Lists the files of the `cached` commit, so that a cached model stays the same. Lists those
+    /// of the newest commit if there is none, or if the Hub does not have it.
+    async fn list(&self, model: &HubName, cached: Option<String>) -> anyhow::Result<Listing> {
+        let list = async |revision: String| {
+            let list = self.get(&format!("api/models/{model}{revision}?blobs=true"), None).await?;
+            serde_json::from_slice::<Listing>(&short_body(list).await?)
+                .context("the Hub's list of its files cannot be read")
+        };
+        let newest = list(String::new()).await?;
+        Ok(match cached.filter(|commit| *commit != newest.sha) {
+            Some(commit) => list(format!("/revision/{commit}")).await.unwrap_or(newest),
+            None => newest,
+        })
+    }
+
     /// Fetches a file of a model, unless the folder has it. Returns the bytes that came.
     async fn fetch(
         &self,
         model: &HubName,
-        commit: &str,
+        list: &Listing,
         file: &str,
         folder: &Path,
     ) -> anyhow::Result<u64> {
-        let Some(download) = Download::begin(folder, file)? else { return Ok(0) };
-        let path = format!("{model}/resolve/{commit}/{file}");
+        let listed = list.siblings.iter().find(|listed| listed.rfilename == file);
+        let sha256 = listed.and_then(|listed| listed.lfs.as_ref()?.sha256.as_deref());
+        let checksum = Checksum::new(listed.and_then(|listed| listed.size), sha256);
+        let Some(download) = Download::begin(folder, file, checksum)? else { return Ok(0) };
+        let path = format!("{model}/resolve/{}/{file}", list.sha);
         let fetched = download.run(|from| self.get(&path, Some(from))).await;
-        fetched.with_context(|| format!("the file `{file}` is incomplete"))
+        fetched.with_context(|| format!("cannot download the file `{file}`"))
     }
 
     /// Requests a path from a byte offset. Any status but success is an error with a remedy.
     async fn get(&self, path: &str, from: Option<u64>) -> anyhow::Result<Response> {
-        let mut request = self.client.get(format!("{}/{path}", self.endpoint));
-        if let Some(token) = cache::token() {
-            request = request.bearer_auth(token);
+        let mut response = self.send(path, from).await?;
+        for _ in 0..WAITS_MAX {
+            let Some(seconds) = seconds_to_wait(&response) else { break };
+            print_error("note", &format_args!("waiting {seconds} s for the Hub's rate limit"));
+            tokio::time::sleep(Duration::from_secs(seconds)).await;
+            response = self.send(path, from).await?;
         }
-        if let Some(from) = from.filter(|from| *from > 0) {
-            request = request.header("range", format!("bytes={from}-"));
-        }
-        let response = request.send().await.with_context(|| {
-            format!("`{}` cannot be reached; set HF_ENDPOINT to use a mirror", self.endpoint)
-        })?;
         match response.status() {
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND => bail!(
                 "`{}` responded with {}: the model does not exist or is gated; accept its terms \
@@ -200,6 +258,27 @@ impl Hub {
             status => bail!("`{}` responded with {status}; try again later", self.endpoint),
         }
     }
+
+    async fn send(&self, path: &str, from: Option<u64>) -> anyhow::Result<Response> {
+        let mut request = self.client.get(format!("{}/{path}", self.endpoint));
+        if let Some(token) = cache::token() {
+            request = request.bearer_auth(token);
+        }
+        if let Some(from) = from.filter(|from| *from > 0) {
+            request = request.header("range", format!("bytes={from}-"));
+        }
+        request.send().await.with_context(|| {
+            format!("`{}` cannot be reached; set HF_ENDPOINT to use a mirror", self.endpoint)
+        })
+    }
+}
+
+/// Returns the wait that a response with the status 429 asks for, unless it is too long.
+fn seconds_to_wait(response: &Response) -> Option<u64> {
+    let stated = || response.headers().get(RETRY_AFTER)?.to_str().ok()?.parse().ok();
+    let seconds = stated().unwrap_or(WAIT_SECONDS);
+    let is_limited = response.status() == StatusCode::TOO_MANY_REQUESTS;
+    (is_limited && seconds <= WAIT_SECONDS_MAX).then_some(seconds)
 }
 
 /// Reads a response body of limited length.

@@ -1,5 +1,7 @@
 //! `compute infer` with the name of a model on the Hugging Face Hub, which the test mocks.
 
+mod faults;
+
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
@@ -44,7 +46,7 @@ fn respond(mut stream: TcpStream, seen: &Mutex<Vec<(String, usize)>>) {
     let from: usize = range.map_or(0, |range| range.trim_end_matches('-').parse().unwrap());
     seen.lock().unwrap().push((path.clone(), from));
     let body = match path.as_str() {
-        "/api/models/some/digits" => {
+        "/api/models/some/digits?blobs=true" => {
             let files = r#"[{"rfilename": "README.md"}, {"rfilename": "onnx/model.onnx"}]"#;
             format!(r#"{{"sha": "{COMMIT}", "siblings": {files}}}"#).into_bytes()
         }

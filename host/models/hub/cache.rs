@@ -7,6 +7,10 @@ use anyhow::{Context as _, bail};
 
 use super::HubName;
 
+/// Folder with a marker for each complete commit: the list of its files, in JSON. Other programs
+/// fetch only the files that they need.
+const MARKERS: &str = ".compute-node";
+
 /// The folder of one model in the cache.
 pub struct HubCache(PathBuf);
 
@@ -23,11 +27,21 @@ impl HubCache {
         &self.0
     }
 
-    /// Returns the folder of the newest commit that is here.
+    /// Returns the newest commit that is here.
+    pub fn commit(&self) -> Option<String> {
+        Some(fs::read_to_string(self.0.join("refs/main")).ok()?.trim().to_owned())
+    }
+
+    /// Returns the folder of that commit. It may have only some of the files.
     pub fn folder(&self) -> Option<PathBuf> {
-        let commit = fs::read_to_string(self.0.join("refs/main")).ok()?;
-        let folder = self.0.join("snapshots").join(commit.trim());
-        folder.is_dir().then_some(folder)
+        Some(self.0.join("snapshots").join(self.commit()?)).filter(|folder| folder.is_dir())
+    }
+
+    /// Returns that folder, if this program has completed it and all its files are still there.
+    pub fn complete_folder(&self) -> Option<PathBuf> {
+        let files = fs::read(self.0.join(MARKERS).join(self.commit()?)).ok()?;
+        let files: Vec<String> = serde_json::from_slice(&files).ok()?;
+        self.folder().filter(|folder| files.iter().all(|file| folder.join(file).is_file()))
     }
 
     /// Makes the folder for the files of a commit.
@@ -41,11 +55,20 @@ impl HubCache {
         Ok(folder)
     }
 
-    /// Records the commit whose files are all here.
-    pub fn set_newest(&self, commit: &str) -> anyhow::Result<()> {
-        let refs = self.0.join("refs");
-        let written = fs::create_dir_all(&refs).and_then(|()| fs::write(refs.join("main"), commit));
-        written.with_context(|| format!("cannot write to `{}`", refs.display()))
+    /// Records the commit whose files are all here and checked.
+    pub fn set_complete(&self, commit: &str, files: &[String]) -> anyhow::Result<()> {
+        let write = |folder: &str, name: &str, text: &str| {
+            let folder = self.0.join(folder);
+            let written =
+                fs::create_dir_all(&folder).and_then(|()| fs::write(folder.join(name), text));
+            written.with_context(|| format!("cannot write to `{}`", folder.display()))
+        };
+        if self.commit().as_deref() != Some(commit) {
+            write("refs", "main", commit)?;
+        }
+        // A read-only cache gets no marker, and is checked again at each use.
+        let _ = write(MARKERS, commit, &serde_json::to_string(files)?);
+        Ok(())
     }
 }
 

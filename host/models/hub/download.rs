@@ -1,4 +1,5 @@
-//! Resumable download of one file from the Hub. It has a temporary name until it is complete.
+//! Resumable download of one file from the Hub. It has a temporary name until it is complete
+//! and has its checksum.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{IsTerminal as _, Seek as _, SeekFrom, Write as _};
@@ -7,6 +8,8 @@ use std::path::{Component, Path, PathBuf};
 use anyhow::{Context as _, bail};
 use indicatif::{ProgressBar, ProgressStyle};
 use reqwest::{Response, StatusCode};
+
+use super::checksum::Checksum;
 
 /// Attempts without any progress, after which a download fails.
 const ATTEMPTS: usize = 3;
@@ -18,12 +21,13 @@ pub struct Download {
     unfinished: PathBuf,
     file: File,
     name: String,
+    checksum: Checksum,
 }
 
 impl Download {
     /// Opens the unfinished file, and waits while another command fetches it. Returns `None` if the
-    /// whole file is there.
-    pub fn begin(folder: &Path, name: &str) -> anyhow::Result<Option<Self>> {
+    /// whole file is there. Removes a file of that name with another checksum.
+    pub fn begin(folder: &Path, name: &str, checksum: Checksum) -> anyhow::Result<Option<Self>> {
         // The Hub names the files.
         if !Path::new(name).components().all(|part| matches!(part, Component::Normal(_))) {
             bail!("the Hub names a file `{name}`, which lies outside of the model's folder");
@@ -33,7 +37,11 @@ impl Download {
         unfinished.push(UNFINISHED);
         let unfinished = PathBuf::from(unfinished);
         if path.is_file() {
-            return Ok(None);
+            if checksum.matches(&path)? {
+                return Ok(None);
+            }
+            fs::remove_file(&path)
+                .with_context(|| format!("cannot remove the damaged file `{}`", path.display()))?;
         }
         let opened = || {
             fs::create_dir_all(path.parent().unwrap_or(folder))?;
@@ -46,12 +54,35 @@ impl Download {
         if path.is_file() {
             return Ok(None);
         }
-        Ok(Some(Self { path, unfinished, file, name: name.to_owned() }))
+        Ok(Some(Self { path, unfinished, file, name: name.to_owned(), checksum }))
     }
 
     /// Fetches what is missing by `get`, which requests the file from a byte on. Returns the bytes
     /// that came.
     pub async fn run<F>(mut self, get: impl Fn(u64) -> F) -> anyhow::Result<u64>
+    where
+        F: Future<Output = anyhow::Result<Response>>,
+    {
+        let mut fetched = 0;
+        // The fault can be in the part that an earlier command has left.
+        for _ in 0..2 {
+            fetched += self.resume(&get).await?;
+            if self.checksum.matches(&self.unfinished)? {
+                self.file.sync_all()?;
+                fs::rename(&self.unfinished, &self.path)
+                    .with_context(|| format!("cannot write `{}`", self.path.display()))?;
+                return Ok(fetched);
+            }
+            self.file.set_len(0)?;
+        }
+        bail!(
+            "it arrived twice without the length or the SHA-256 that the Hub states; check the \
+            proxy or the mirror, and try again"
+        )
+    }
+
+    /// Fetches the rest of the unfinished file. Returns the bytes that came.
+    async fn resume<F>(&mut self, get: impl Fn(u64) -> F) -> anyhow::Result<u64>
     where
         F: Future<Output = anyhow::Result<Response>>,
     {
@@ -77,9 +108,6 @@ impl Download {
             }
         }
         bar.finish_and_clear();
-        self.file.sync_all()?;
-        fs::rename(&self.unfinished, &self.path)
-            .with_context(|| format!("cannot write `{}`", self.path.display()))?;
         Ok(at - began.min(at))
     }
 
@@ -99,6 +127,7 @@ impl Download {
         if response.status() == StatusCode::RANGE_NOT_SATISFIABLE {
             bail!("the Hub has another file of this name");
         }
+        self.checksum = self.checksum.or_headers(response.headers());
         let whole = response.content_length().map(|rest| *at + rest);
         bar.set_length(whole.unwrap_or_default());
         while let Some(piece) = response.chunk().await? {
