@@ -31,6 +31,22 @@ impl<S: Sync, T: DeserializeOwned + IntoParams> FromRequestParts<S> for Paramete
     }
 }
 
+/// Extractor like [`Parameters`] that ignores unknown parameters, for routes whose clients are
+/// written for other servers.
+pub struct KnownParameters<T>(pub T);
+
+impl<S: Sync, T: DeserializeOwned + IntoParams> FromRequestParts<S> for KnownParameters<T> {
+    type Rejection = HttpProblem;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, HttpProblem> {
+        let known = T::into_params(|| None);
+        let pairs = form_urlencoded::parse(parts.uri.query().unwrap_or_default().as_bytes());
+        let pairs = pairs.filter(|(name, _)| known.iter().any(|known| known.name == *name));
+        let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish();
+        parse(&query, &known).map(Self)
+    }
+}
+
 /// The reason why a parameter does not have its value.
 #[derive(Debug, thiserror::Error)]
 enum WrongValue {

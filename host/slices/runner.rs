@@ -426,7 +426,7 @@ fn run_step(
     let key = (tenant.clone(), id.clone());
     active.identify(&id);
     if let Some(parts) = core.modules.parts() {
-        parts.keep(&request.job, &job);
+        parts.keep(tenant, &request.job, &job);
     }
     let reply = match core.flights.join(&key) {
         FlightRole::Lead(leader) => PendingReply { core, leader, reply },

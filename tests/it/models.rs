@@ -1,6 +1,8 @@
 //! Stored models, and the routes that OpenAI clients use. `tests/openai/check.py` runs published
 //! models through those clients.
 
+mod requests;
+
 use std::path::PathBuf;
 
 use serde_json::{Value, json};

@@ -16,14 +16,16 @@ use crate::store::ModelTask;
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::problem::HttpProblem;
+use compute_interface::query::KnownParameters;
 use compute_proof::Blob;
-use compute_slices::job::{Slice, SliceId};
+use compute_slices::job::{LimitsChoice, Slice, SliceId};
 
 /// Creates a chat completion.
 ///
 /// The completion is the output of an ordinary job: its proof is at `/v1/proofs/{slice_id}`.
 #[utoipa::path(
     post, path = "/v1/chat/completions", operation_id = "chat", tag = "models",
+    params(LimitsChoice),
     request_body = ChatBody,
     responses(
         (status = 200, description = "The completion; or with `stream`, its tokens as server-sent \
@@ -46,6 +48,7 @@ use compute_slices::job::{Slice, SliceId};
 pub async fn chat(
     State(service): State<ModelService>,
     caller: Caller,
+    KnownParameters(limits): KnownParameters<LimitsChoice>,
     request: Request,
 ) -> Result<Response, HttpProblem> {
     caller.require(Permission::Run)?;
@@ -56,7 +59,9 @@ pub async fn chat(
     let (name, stream) = (body.model, body.stream.unwrap_or(false));
     // One model snapshot serves all conversations, so all parameters are in the slice.
     let args = ["output=json".to_owned()];
-    let model = ModelJob::find(&service, &caller, name, &[ModelTask::Generate], &args).await?;
+    let mut model =
+        ModelJob::find(&service, &caller, name, &[ModelTask::Generate], &args, limits).await?;
+    model.options.is_confidential = body.store == Some(false);
     let input =
         Blob { blake3: compute_base::digest::Digest::of(&slice), bytes: slice.len() as u64 };
     let request = model.on(Slice::from_bytes(slice));

@@ -17,7 +17,8 @@ use crate::store::ModelTask;
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::problem::HttpProblem;
-use compute_slices::job::{LANGUAGE, Slice};
+use compute_interface::query::KnownParameters;
+use compute_slices::job::{LANGUAGE, LimitsChoice, Slice};
 
 /// Most texts of a request, as at OpenAI.
 const TEXTS_MAX: usize = 2_048;
@@ -159,6 +160,7 @@ impl EmbeddingValues {
 /// Each embedding is the output of an ordinary job: its proof is at `/v1/proofs/{slice_id}`.
 #[utoipa::path(
     post, path = "/v1/embeddings", operation_id = "embed", tag = "models",
+    params(LimitsChoice),
     request_body = EmbeddingsBody,
     responses(
         (status = 200, body = EmbeddingsResponse, description = "An embedding for each text.",
@@ -179,6 +181,7 @@ impl EmbeddingValues {
 pub async fn embed(
     State(service): State<ModelService>,
     caller: Caller,
+    KnownParameters(limits): KnownParameters<LimitsChoice>,
     request: Request,
 ) -> Result<Response, HttpProblem> {
     caller.require(Permission::Run)?;
@@ -187,7 +190,8 @@ pub async fn embed(
     let body: EmbeddingsBody = job::read(&service, &caller, request, &mut memory).await?;
     let (texts, format) = (body.input.texts()?, body.encoding_format.unwrap_or_default());
     let args = ["output=json".to_owned()];
-    let model = ModelJob::find(&service, &caller, body.model, &[ModelTask::Encode], &args).await?;
+    let model =
+        ModelJob::find(&service, &caller, body.model, &[ModelTask::Encode], &args, limits).await?;
     let (runner, model) = (&service.slices.runner, &model);
     // The first text prepares the model, which the others then use.
     let results = stream::iter(texts.into_iter().map(|text| async move {

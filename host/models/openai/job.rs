@@ -10,17 +10,20 @@ use super::REQUEST_BYTES_MAX;
 use crate::service::ModelService;
 use crate::store::{ModelRecord, ModelTask};
 use compute_base::text::explained;
+use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::pools::RequestMemory;
 use compute_interface::problem::HttpProblem;
 use compute_interface::spool::BodySpool;
 use compute_sandbox::WorldSettings;
 use compute_slices::job::{
-    Allowance, JobSpec, Placement, Policy, RunOptions, RunRequest, RunSettings, Slice, Workload,
+    Allowance, JobSpec, LimitsChoice, Placement, Policy, RunOptions, RunRequest, RunSettings,
+    Slice, Workload,
 };
 use compute_slices::routes::remedy::Remedies;
 use compute_slices::routes::slices::{guest_failed, of_run};
 use compute_slices::runner::{RunAnswer, RunError};
+use compute_slices::runs::check_limits;
 
 /// Reads a JSON request body. `memory` counts its bytes.
 pub async fn read<T: DeserializeOwned>(
@@ -49,22 +52,23 @@ pub fn unsupported(param: &'static str, detail: impl Into<String>) -> HttpProble
 pub struct ModelJob {
     pub record: ModelRecord,
     job: JobSpec,
-    options: RunOptions,
-    allowance: Allowance,
+    pub options: RunOptions,
+    remedies: Remedies,
 }
 
 impl ModelJob {
     /// Finds the model `name`, which must do one of `tasks`. `args` are the arguments for its
-    /// workload.
+    /// workload, and `limits` apply to each of its runs.
     pub async fn find(
         service: &ModelService,
         caller: &Caller,
         name: String,
         tasks: &'static [ModelTask],
         args: &[String],
+        limits: LimitsChoice,
     ) -> Result<Self, HttpProblem> {
         let (models, defaults) = (service.models.clone(), service.slices.defaults.clone());
-        let (tenant, args) = (caller.tenant.clone(), args.join("\0"));
+        let (sender, args) = (caller.clone(), args.join("\0"));
         let find = move || {
             let record = models.find(&name)?;
             if !tasks.contains(&record.task) {
@@ -78,23 +82,27 @@ impl ModelJob {
                 let detail = format!("the model `{name}` needs a newer version of this node");
                 HttpProblem::new(404, "model_not_found", detail)
             })?;
-            let allowance = defaults.allowance(&workload);
+            let max = defaults.allowance(&workload);
+            check_limits(&sender, &limits, &max)?;
+            let Allowance { limits, timeout_ms } = limits.or(max);
+            let is_admin = sender.holds(Permission::Admin);
+            let remedies = Remedies { is_admin, max, used: limits.into(), timeout_ms };
             let asset_names = record.files.iter().map(|file| file.name.clone()).collect();
             let settings = RunSettings {
                 args: args.into_bytes().into(),
                 assets,
-                limits: allowance.limits,
+                limits,
                 world: Arc::new(WorldSettings { asset_names, ..WorldSettings::default() }),
             };
             let options = RunOptions {
-                tenant,
-                timeout: Some(Duration::from_millis(allowance.timeout_ms)),
+                tenant: sender.tenant,
+                timeout: Some(Duration::from_millis(timeout_ms)),
                 // Other machines would need the model, and cannot stream their output.
                 policy: Policy { placement: Placement::Here, ..Policy::default() },
                 ..RunOptions::default()
             };
             let job = JobSpec { workload, settings }.completed();
-            Ok(Self { record, job, options, allowance })
+            Ok(Self { record, job, options, remedies })
         };
         service.slices.pools.on_disk(&caller.tenant, find).await?
     }
@@ -106,19 +114,13 @@ impl ModelJob {
 
     /// Returns the result of a successful run, or the problem of a failed one.
     pub fn succeeded(&self, ran: Result<RunAnswer, RunError>) -> Result<RunAnswer, HttpProblem> {
-        let remedies = Remedies {
-            // A request cannot raise the limits.
-            is_admin: false,
-            max: self.allowance,
-            used: self.allowance.limits.into(),
-            timeout_ms: self.allowance.timeout_ms,
-        };
+        let remedies = &self.remedies;
         let answer = ran.map_err(|error| {
             of_run(&error).with(|body| body.detail = remedies.in_message(&body.detail).into())
         })?;
         match answer.result.outcome.is_done() {
             true => Ok(answer),
-            false => Err(guest_failed(&answer.result, &remedies)),
+            false => Err(guest_failed(&answer.result, remedies)),
         }
     }
 }

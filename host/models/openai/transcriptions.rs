@@ -19,12 +19,13 @@ use compute_interface::auth::Caller;
 use compute_interface::body::{FormReader, UploadSource, is_form};
 use compute_interface::negotiate::JSON;
 use compute_interface::problem::HttpProblem;
+use compute_interface::query::KnownParameters;
 use compute_interface::schema::BinarySchema;
 use compute_interface::spool::SpooledFile;
 use compute_proof::Blob;
 use compute_sandbox::Input as _;
 use compute_sandbox::digest::HashThreads;
-use compute_slices::job::{Slice, SliceError, SliceId};
+use compute_slices::job::{LimitsChoice, Slice, SliceError, SliceId};
 use compute_slices::routes::slices::of_run;
 use compute_slices::routes::slices::upload::{ReceivedSlice, RunSink, SliceSink as _};
 
@@ -140,6 +141,7 @@ impl TranscriptionFields {
 /// The transcript is the output of an ordinary job: its proof is at `/v1/proofs/{slice_id}`.
 #[utoipa::path(
     post, path = "/v1/audio/transcriptions", operation_id = "transcribe", tag = "models",
+    params(LimitsChoice),
     request_body(content((TranscriptionFormSchema = "multipart/form-data"))),
     responses(
         (status = 200, description = "The transcript in the format that `response_format` names; \
@@ -166,6 +168,7 @@ impl TranscriptionFields {
 pub async fn transcribe(
     State(service): State<ModelService>,
     caller: Caller,
+    KnownParameters(limits): KnownParameters<LimitsChoice>,
     request: Request,
 ) -> Result<Response, HttpProblem> {
     caller.require(Permission::Run)?;
@@ -180,7 +183,8 @@ pub async fn transcribe(
     let (output, media_type) = fields.format.output();
     let language = fields.language.map(|code| format!("language={code}"));
     let args: Vec<String> = [output.to_owned()].into_iter().chain(language).collect();
-    let model = ModelJob::find(&service, &caller, name, &[ModelTask::Transcribe], &args).await?;
+    let model =
+        ModelJob::find(&service, &caller, name, &[ModelTask::Transcribe], &args, limits).await?;
     let ReceivedSlice { slice, file } = file;
     let input = blob_of(&service, &caller, slice.clone()).await?;
     let request = model.on(slice);

@@ -1,23 +1,27 @@
 //! Parts of jobs that proofs name by their digests alone. The node keeps them for verifiers:
 //! arguments, environments, prompts with their completions, and the built-in modules, which change
 //! between releases.
+//!
+//! The owner's texts are in `texts/`, and those of a token in `tokens/NAME/`. Each of these folders
+//! has its own limit, so a tenant evicts only its own texts.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::fs;
 use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use flate2::read::GzDecoder;
 use parking_lot::Mutex;
 
 use crate::base::private_file;
 use crate::digest::Digest;
-use crate::job::{JobSpec, included};
+use crate::job::{JobSpec, Tenant, included};
 use crate::proof::Job;
 use crate::sandbox::LimitName;
 use crate::storage::Reserve;
 
-/// Most texts that are kept, and their longest.
+/// Most texts that are kept for a tenant, and their longest.
 const TEXTS_MAX: usize = 2_000;
 pub const TEXT_BYTES_MAX: u64 = 64 << 10;
 /// Most modules that are kept: some twenty versions of the program.
@@ -28,6 +32,10 @@ const TEMPORARY: &str = ".new-";
 
 pub struct ProofParts {
     texts: Folder,
+    /// Directory with a folder of texts for each token.
+    tokens: PathBuf,
+    /// The folders of those tokens that have run a job in this process.
+    token_texts: Mutex<HashMap<Tenant, Arc<Folder>>>,
     /// Modules as gzip compresses them, under the digest of the module.
     modules: Folder,
     reserve: Option<Reserve>,
@@ -38,48 +46,59 @@ impl ProofParts {
     pub fn new(directory: &Path) -> Self {
         Self {
             texts: Folder::new(directory.join("texts"), TEXTS_MAX),
+            tokens: directory.join("tokens"),
+            token_texts: Mutex::default(),
             modules: Folder::new(directory.join("modules"), MODULES_MAX),
             reserve: None,
         }
     }
 
-    /// Sets the disk reserve that kept modules must leave free.
+    /// Sets the disk reserve that modules and the texts of tokens must leave free.
     pub fn with_reserve(self, reserve: Reserve) -> Self {
         Self { reserve: Some(reserve), ..self }
     }
 
     /// Keeps what the proof of a job will name. A failure costs only those who check it some work:
     /// they have to ask for the part.
-    pub fn keep(&self, spec: &JobSpec, job: &Job) {
-        let settings = &spec.settings;
-        let texts =
-            [(&job.args, &*settings.args), (&job.world.environment, &*settings.world.environment)];
-        for (digest, text) in texts {
-            if (1..=TEXT_BYTES_MAX).contains(&(text.len() as u64)) {
-                let _ = self.texts.keep(digest, text);
-            }
-        }
+    pub fn keep(&self, tenant: &Tenant, spec: &JobSpec, job: &Job) {
+        self.keep_text(tenant, &job.args, &spec.settings.args);
+        self.keep_text(tenant, &job.world.environment, &spec.settings.world.environment);
         if let Some(module) = included(&job.module) {
-            let has_space = |reserve: &Reserve| reserve.check(module.gzip().len() as u64).is_ok();
-            if self.reserve.as_ref().is_none_or(has_space) {
-                let _ = self.modules.keep(&job.module, module.gzip());
-            }
+            let _ = self.modules.keep(&job.module, module.gzip(), self.reserve.as_ref());
         }
     }
 
     /// Keeps a prompt and its completion for the page of the proof.
-    pub fn keep_completion(&self, prompt: &[u8], completion: &[u8]) {
+    pub fn keep_completion(&self, tenant: &Tenant, prompt: &[u8], completion: &[u8]) {
         for text in [prompt, completion] {
-            if (1..=TEXT_BYTES_MAX).contains(&(text.len() as u64)) {
-                let _ = self.texts.keep(&Digest::of(text), text);
-            }
+            self.keep_text(tenant, &Digest::of(text), text);
         }
     }
 
-    /// Returns the arguments, environment, prompt or completion with this digest.
+    fn keep_text(&self, tenant: &Tenant, digest: &Digest, text: &[u8]) {
+        if !(1..=TEXT_BYTES_MAX).contains(&(text.len() as u64)) {
+            return;
+        }
+        let _ = match tenant.token() {
+            None => self.texts.keep(digest, text, None),
+            Some(token) => {
+                let new = || Arc::new(Folder::new(self.tokens.join(token), TEXTS_MAX));
+                let folder =
+                    self.token_texts.lock().entry(tenant.clone()).or_insert_with(new).clone();
+                folder.keep(digest, text, self.reserve.as_ref())
+            }
+        };
+    }
+
+    /// Returns the arguments, environment, prompt or completion with this digest, of any tenant.
     pub fn text(&self, digest: &Digest) -> Option<Vec<u8>> {
-        let text = private_file::read(&self.texts.path(digest), TEXT_BYTES_MAX).ok()?;
-        (Digest::of(&text) == *digest).then_some(text)
+        let read = |folder: &Path| {
+            let text = private_file::read(&folder.join(digest.to_string()), TEXT_BYTES_MAX).ok()?;
+            (Digest::of(&text) == *digest).then_some(text)
+        };
+        let of_tokens =
+            || fs::read_dir(&self.tokens).ok()?.find_map(|token| read(&token.ok()?.path()));
+        read(&self.texts.path).or_else(of_tokens)
     }
 
     pub fn has_module(&self, digest: &Digest) -> bool {
@@ -97,8 +116,6 @@ impl ProofParts {
 }
 
 /// Files under the digests of what they have. Above a limit, the oldest ones are removed.
-///
-/// No owner: the files are small, and whoever loses one can ask for it.
 struct Folder {
     path: PathBuf,
     files_max: usize,
@@ -115,7 +132,7 @@ impl Folder {
         self.path.join(digest.to_string())
     }
 
-    fn keep(&self, digest: &Digest, bytes: &[u8]) -> io::Result<()> {
+    fn keep(&self, digest: &Digest, bytes: &[u8], reserve: Option<&Reserve>) -> io::Result<()> {
         let mut kept = self.kept.lock();
         if kept.contains(digest) {
             return Ok(());
@@ -128,6 +145,9 @@ impl Folder {
         let path = self.path(digest);
         // A crash can leave a file without its bytes.
         if !fs::metadata(&path).is_ok_and(|found| found.len() == bytes.len() as u64) {
+            reserve
+                .map_or(Ok(()), |reserve| reserve.check(bytes.len() as u64))
+                .map_err(io::Error::other)?;
             let mut file = private_file::temporary_in(&self.path, TEMPORARY)?;
             file.write_all(bytes)?;
             file.persist(&path)?;
@@ -163,7 +183,7 @@ mod tests {
         let spec = JobSpec { workload: Workload::named("image").unwrap(), settings };
         let job = spec.on(Blob { blake3: Digest::of(b""), bytes: 0 });
         assert_eq!(parts.text(&job.args), None);
-        parts.keep(&spec, &job);
+        parts.keep(&Tenant::OWNER, &spec, &job);
         assert_eq!(parts.text(&job.args).as_deref(), Some(&b"webp 400"[..]));
         let (wasm, gzip) = parts.module(&job.module).unwrap();
         assert_eq!((Digest::of(&wasm), &*gzip), (IMAGE.digest(), IMAGE.gzip()));
@@ -172,8 +192,26 @@ mod tests {
         fs::write(parts.texts.path(&job.args), "jpg").unwrap();
         assert_eq!(parts.text(&job.args), None);
         let parts = ProofParts::new(directory.path());
-        parts.keep(&spec, &job);
+        parts.keep(&Tenant::OWNER, &spec, &job);
         assert!(parts.text(&job.args).is_some());
+    }
+
+    #[test]
+    fn a_tenant_evicts_only_its_own_texts() {
+        let directory = tempfile::tempdir().unwrap();
+        let parts = ProofParts::new(directory.path());
+        let [quiet, busy] = ["quiet", "busy"].map(|name| name.parse::<Tenant>().unwrap());
+        parts.keep_completion(&quiet, b"prompt", b"shared");
+        parts.keep_completion(&busy, b"evicted", b"shared");
+        // Releases have kept the texts of all tenants here.
+        fs::create_dir(directory.path().join("texts")).unwrap();
+        fs::write(directory.path().join(format!("texts/{}", Digest::of(b"old"))), "old").unwrap();
+        for number in 0..2 * TEXTS_MAX {
+            parts.keep_completion(&busy, &number.to_le_bytes(), b"");
+        }
+        let parts = ProofParts::new(directory.path());
+        let is_kept = |text: &str| parts.text(&Digest::of(text.as_bytes())).is_some();
+        assert_eq!(["prompt", "shared", "old", "evicted"].map(is_kept), [true, true, true, false]);
     }
 
     #[test]
@@ -181,7 +219,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let folder = Folder::new(directory.path().to_owned(), 10);
         for number in 0..100_u8 {
-            folder.keep(&Digest::of(&[number]), &[number]).unwrap();
+            folder.keep(&Digest::of(&[number]), &[number], None).unwrap();
             assert!(fs::read_dir(directory.path()).unwrap().count() <= 10);
             assert!(folder.path(&Digest::of(&[number])).exists());
         }

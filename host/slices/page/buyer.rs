@@ -16,8 +16,8 @@ use compute_interface::problem::HttpProblem;
 /// Longest output in a page that the node makes; `compute proof page` takes longer ones.
 const OUTPUT_BYTES_MAX: u64 = 32 << 20;
 
-/// Returns the page of the run `id`. The node has no inputs, so the page's script adds the
-/// original.
+/// Returns the page of the run `id`. The node keeps no inputs but prompts, so the page's script
+/// adds the original.
 pub fn page(service: &SliceService, tenant: &Tenant, id: &str) -> Result<Response, HttpProblem> {
     let of_store = |error| HttpProblem::of_host("store", &error);
     let run = EndedRun::find(service, tenant, id)?;
@@ -44,6 +44,9 @@ pub fn page(service: &SliceService, tenant: &Tenant, id: &str) -> Result<Respons
         add(name, output);
     }
     if let Some(parts) = modules.parts() {
+        if let Some(input) = parts.text(&job.input.blake3) {
+            add("input".to_owned(), input);
+        }
         packed.args = parts.text(&job.args).unwrap_or_default();
         packed.environment = parts.text(&job.world.environment).unwrap_or_default();
         if job.workload == "module" {

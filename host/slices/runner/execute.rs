@@ -97,7 +97,7 @@ impl RunnerCore {
     ) -> Result<UnsignedResult, RunError> {
         let RunRequest { job: spec, slice: source, options } = request;
         let (OpenedSlice { mut slice, opening }, CallerLink { control, listener }) = (opened, link);
-        let prompt = self.prompt(&job, &mut slice);
+        let prompt = if options.is_confidential { None } else { self.prompt(&job, &mut slice) };
         let program = self.modules.program_for(spec.workload.module(), &options.tenant)?;
         let baseline = match program.tier() {
             CodeTier::Baseline => {
@@ -134,7 +134,7 @@ impl RunnerCore {
             run.count(execution.usage.gas);
         }
         if let (Some(prompt), Some(parts)) = (prompt, self.modules.parts()) {
-            parts.keep_completion(&prompt, &execution.output);
+            parts.keep_completion(&options.tenant, &prompt, &execution.output);
         }
         let engine = program.tier().engine();
         let hashing = hashing_of(&spec.workload, opening);

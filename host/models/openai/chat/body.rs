@@ -46,6 +46,9 @@ pub struct ChatBody {
     /// Whether to stream the tokens as server-sent events.
     pub stream: Option<bool>,
     pub stream_options: Option<StreamOptions>,
+    /// `false` keeps the prompt and the completion off the node's disk. The proof, which has only
+    /// their digests, is stored.
+    pub store: Option<bool>,
     /// Maximum number of tokens to generate; 1,024 by default.
     #[schema(minimum = 1)]
     max_tokens: Option<u64>,
@@ -91,7 +94,7 @@ pub struct StreamOptions {
 /// A message of a conversation.
 #[derive(Deserialize, ToSchema)]
 struct ChatMessage {
-    /// `system`, `user` or `assistant`, as the model's chat template knows them.
+    /// `system`, `user`, `assistant` or `tool`; `developer` is another name of `system`.
     role: String,
     content: MessageContent,
 }
@@ -181,13 +184,23 @@ fn changes_nothing(name: &str, value: &Value) -> bool {
 impl ChatMessage {
     /// Returns the message with its parts as one text.
     fn json(&self) -> Result<Value, HttpProblem> {
+        // Many chat templates drop a message whose role they do not know.
+        let role = match &*self.role {
+            "developer" => "system",
+            role @ ("system" | "user" | "assistant" | "tool") => role,
+            other => {
+                let roles = "`system`, `developer`, `user`, `assistant` and `tool`";
+                let detail = format!("a message has the role `{other:.32}`; the roles are {roles}");
+                return Err(unsupported("messages", detail));
+            }
+        };
         let text = match &self.content {
             MessageContent::Text(text) => text.clone(),
             MessageContent::Parts(parts) => {
                 parts.iter().map(MessagePart::text).collect::<Result<Vec<_>, _>>()?.concat()
             }
         };
-        Ok(json!({ "role": self.role, "content": text }))
+        Ok(json!({ "role": role, "content": text }))
     }
 }
 
@@ -318,6 +331,18 @@ mod tests {
             slice(&json!({ "seed": 7, "stop": "\n", "max_completion_tokens": 3 })).unwrap();
         let values = [&chosen["seed"], &chosen["stop"], &chosen["max_tokens"]];
         assert_eq!(values, [&json!(7), &json!(["\n"]), &json!(3)]);
+    }
+
+    #[test]
+    fn a_developer_message_is_a_system_message() {
+        let of = |role| slice(&json!({ "messages": [{ "role": role, "content": "Be brief." }] }));
+        assert_eq!(of("developer").unwrap()["messages"][0]["role"], "system");
+        for role in ["system", "user", "assistant", "tool"] {
+            assert_eq!(of(role).unwrap()["messages"][0]["role"], role);
+        }
+        for role in ["human", "User", ""] {
+            assert!(of(role).unwrap_err().detail().contains(&format!("role `{role}`")));
+        }
     }
 
     #[test]

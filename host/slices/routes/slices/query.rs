@@ -119,6 +119,7 @@ impl SliceQuery {
                 _ => HttpProblem::malformed(error.to_string()),
             })?,
             priority: Priority::Background,
+            is_confidential: false,
         };
         let asset_names = guest.asset_names;
         let world = world.or(WorldSettings { asset_names, ..WorldSettings::default() });
