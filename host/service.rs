@@ -9,6 +9,7 @@ use tokio::net::{TcpListener, UnixListener};
 use tokio::task::{JoinError, JoinHandle};
 
 use crate::http::{AppState, local_routes, network_routes};
+use crate::interface::access::Permission;
 use crate::interface::auth::Authenticator;
 use crate::interface::serve::{DRAIN, ListenerConfig, serve_local, serve_network};
 
@@ -17,6 +18,10 @@ const SAVE_PRICES_EVERY: Duration = Duration::from_secs(60);
 
 /// Interval between checks of the stores.
 const CHECK_STORES_EVERY: Duration = Duration::from_secs(1);
+
+/// Interval between searches for the work of revoked tokens, besides the search at each reload. An
+/// upload that began before a reload can be accepted after it.
+const CHECK_TOKENS_EVERY: Duration = Duration::from_secs(10);
 
 /// Error of a background loop that panicked.
 #[derive(Debug, thiserror::Error)]
@@ -45,12 +50,14 @@ pub async fn serve(state: AppState, listeners: Listeners) -> Result<(), ServiceE
     let tasks = tokio::spawn(async move { queue.work(stop).await });
     let videos = tokio::spawn(state.videos.queue.clone().work(stopping(&state)));
     let cluster = tokio::spawn(give_runs_away(state.clone()));
+    let revoke = tokio::spawn(cancel_revoked(state.clone(), authenticator.clone()));
     let network_routes = network_routes(state.clone(), authenticator);
     tokio::join!(
         serve_network(network, config, network_routes, stopping(&state)),
         serve_local(socket, local_routes(state.clone()), stopping(&state)),
         end_tasks(tasks, stopping(&state)),
     );
+    revoke.abort();
     let failed = |work| move |cause| ServiceError { work, cause };
     flush.await.map_err(failed("forwards bundles"))?;
     save.await.map_err(failed("saves the price board"))?;
@@ -64,6 +71,26 @@ async fn give_runs_away(state: AppState) {
     let Some(cluster) = &state.cluster else { return };
     if let Err(error) = cluster.clone().work(stopping(&state)).await {
         tracing::error!("this node runs its slices itself: {error}");
+    }
+}
+
+/// Cancels the tasks and the video conversions of tokens that are revoked, or that have lost the
+/// permission `run`.
+async fn cancel_revoked(state: AppState, authenticator: Arc<Authenticator>) {
+    loop {
+        let kept = authenticator.tenants_with(Permission::Run);
+        let tasks = state.slices.queue.cancel_all_but(&kept).await.map_err(anyhow::Error::from);
+        let videos = state.videos.queue.cancel_all_but(&kept).await.map_err(anyhow::Error::from);
+        for (work, cancelled) in [("tasks", tasks), ("videos", videos)] {
+            match cancelled {
+                Ok(0) => {}
+                Ok(count) => tracing::info!(count, "cancelled the {work} of revoked tokens"),
+                Err(error) => {
+                    tracing::error!("cannot cancel the {work} of revoked tokens: {error}")
+                }
+            }
+        }
+        let _ = tokio::time::timeout(CHECK_TOKENS_EVERY, authenticator.replaced()).await;
     }
 }
 

@@ -27,7 +27,7 @@ Examples:
   node token new prometheus --permission courier --json
 
 The secret is shown only once and stored nowhere; the config has its hash. To revoke a token, remove
-its lines from the config and send SIGHUP to the node.";
+its lines from the config and send SIGHUP to the node, which cancels its tasks and videos.";
 
 pub fn main(command: TokenCommand) -> anyhow::Result<ExitStatus> {
     let TokenCommand::New { name, mut permissions, json } = command;

@@ -1,6 +1,7 @@
 //! Authentication and authorisation: each request is checked for its host name, its origin, its
 //! token, and the rate of the token.
 
+use std::collections::HashSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,6 +16,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use data_encoding::BASE64;
 use parking_lot::RwLock;
+use tokio::sync::Notify;
 
 use super::access::{Exposure, Permission, Token, Tokens};
 use super::body::drain_on_drop;
@@ -95,6 +97,7 @@ impl<S: Sync> FromRequestParts<S> for Caller {
 /// Checks requests against the tokens of the node.
 pub struct Authenticator {
     known: RwLock<Arc<KnownTokens>>,
+    replaced: Notify,
     /// Host names that requests may have. `None` if any name is allowed.
     hosts: Option<Vec<String>>,
     /// True once the log has a warning about a proxy that sends no header of its own.
@@ -125,6 +128,7 @@ impl Authenticator {
         let hosts = (exposure == Exposure::Loopback).then(|| hosts.iter().map(name).collect());
         Self {
             known: KnownTokens::of(tokens),
+            replaced: Notify::new(),
             hosts,
             has_warned: AtomicBool::new(false),
             exposure,
@@ -136,6 +140,19 @@ impl Authenticator {
     pub fn replace(&self, tokens: Tokens) {
         let new = KnownTokens::of(tokens).into_inner();
         *self.known.write() = new;
+        self.replaced.notify_one();
+    }
+
+    /// Completes when the tokens have been replaced since the last call. Only one task may wait.
+    pub async fn replaced(&self) {
+        self.replaced.notified().await;
+    }
+
+    /// Returns the tenants that have a permission now. The owner is always one of them.
+    pub fn tenants_with(&self, permission: Permission) -> HashSet<Tenant> {
+        let known = self.known();
+        let tokens = known.tokens.list().iter().filter(|token| token.may(permission));
+        tokens.map(|token| token.name.clone()).chain([Tenant::OWNER]).collect()
     }
 
     pub const fn exposure(&self) -> Exposure {

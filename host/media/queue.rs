@@ -8,7 +8,7 @@ mod steps;
 mod upload;
 mod convert;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -242,6 +242,22 @@ impl VideoQueue {
             let _ = conversion.await;
         }
         self.delete(id).await.map(|()| true)
+    }
+
+    /// Removes the unfinished videos of all tenants but `kept`, and returns their number.
+    pub async fn cancel_all_but(
+        self: &Arc<Self>,
+        kept: &HashSet<Tenant>,
+    ) -> Result<usize, StorageError> {
+        let unfinished = |(id, video): (&TaskId, &Video)| {
+            matches!(video.state, VideoState::Live(_)).then(|| (tenant_of(&video.task), *id))
+        };
+        let mut videos: Vec<_> = self.state.lock().videos.iter().filter_map(unfinished).collect();
+        videos.retain(|(tenant, _)| !kept.contains(tenant));
+        for (tenant, id) in &videos {
+            self.remove(tenant, *id).await?;
+        }
+        Ok(videos.len())
     }
 
     /// Deletes the files of a video that is no longer listed.

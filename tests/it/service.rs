@@ -15,6 +15,7 @@ mod openapi;
 mod prices;
 mod proxied;
 mod remedies;
+mod revoked;
 mod shutdown;
 mod signals;
 mod slices;

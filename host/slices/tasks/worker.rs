@@ -1,5 +1,7 @@
 //! Loop of the queue: runs several tasks at once, until it is stopped.
 
+use std::cmp::Reverse;
+use std::collections::HashSet;
 use std::convert::Infallible;
 use std::future::Future;
 use std::pin::pin;
@@ -104,6 +106,24 @@ impl TaskQueue {
         }
         let known = self.store.task(id)?.filter(|known| known.task.options.tenant == *tenant);
         Ok(known.and_then(|known| known.ending))
+    }
+
+    /// Cancels the tasks of all tenants but `kept`, and returns their number.
+    pub async fn cancel_all_but(
+        self: &Arc<Self>,
+        kept: &HashSet<Tenant>,
+    ) -> Result<usize, TaskStoreError> {
+        let mut tasks: Vec<(u64, Tenant, TaskId)> = {
+            let state = self.state();
+            let others = state.tasks.iter().filter(|(_, task)| !kept.contains(&task.tenant));
+            others.map(|(id, task)| (task.number, task.tenant.clone(), *id)).collect()
+        };
+        // The newest first, so that none starts in the place of a cancelled one.
+        tasks.sort_unstable_by_key(|(number, ..)| Reverse(*number));
+        for (_, tenant, id) in &tasks {
+            self.cancel(tenant, id).await?;
+        }
+        Ok(tasks.len())
     }
 
     async fn run_task(self: Arc<Self>, waiting: WaitingTask, running: RunningTask) {
