@@ -1,29 +1,26 @@
 //! `node compute proof`.
 
+mod any;
 mod outputs;
 mod check;
 mod page;
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, anyhow, bail};
 use clap::Subcommand;
 use serde_json::{Value, json};
 
+use self::any::{AnyProof, NotValid, ProofFile};
 use self::check::{CHECK_EXAMPLES, CheckArgs};
 pub use self::outputs::digest_at;
 use self::page::{PAGE_EXAMPLES, PageArgs};
 use super::{ExitStatus, print, print_error, printable};
 use compute_base::digest::Digest;
 use compute_base::key::{KeyName, KeyOwner, KnownKeys, PublicKey};
-use compute_base::private_file;
-use compute_base::text;
 use compute_base::time::timestamp;
 use compute_batch::NodeDir;
-use compute_proof::{
-    Agreement, CERTIFICATE_BYTES_MAX, Certificate, DecodeError, JSON_BYTES_MAX, SliceProof,
-    likely_args,
-};
+use compute_proof::{DecodeError, SliceProof, likely_args};
 use compute_slices::job::OwnerName;
 
 #[derive(Subcommand)]
@@ -35,7 +32,7 @@ pub enum ProofCommand {
     #[command(after_help = "Examples:\n  node compute proof show proofs/transcode.slice.proof\n  \
         node compute proof show --json proofs/transcode.slice.proof > PROOF.json")]
     Show {
-        /// A proof in binary or JSON format, or a certificate
+        /// A proof in binary or JSON format, a certificate, or the proof of a video
         #[arg(value_name = "FILE")]
         file: PathBuf,
         /// Print the proof as JSON
@@ -49,7 +46,7 @@ pub enum ProofCommand {
     /// is run
     #[command(after_help = VALIDATE_EXAMPLES)]
     Validate {
-        /// A proof in binary or JSON format, or a certificate
+        /// A proof in binary or JSON format, a certificate, or the proof of a video
         #[arg(required = true, value_name = "FILE")]
         files: Vec<PathBuf>,
         /// The required signer: a public key, the name of a trusted key, or `self` for this node
@@ -91,12 +88,13 @@ pub fn main(command: ProofCommand, data_dir: &dyn NodeDir) -> anyhow::Result<Exi
 }
 
 fn show(file: &Path, json: bool) -> anyhow::Result<ExitStatus> {
-    let content = read_any(file).map_err(anyhow::Error::from).and_then(|content| Ok(content?));
+    let content = AnyProof::read(file).map_err(anyhow::Error::from);
+    let content = content.and_then(|content| content.map_err(|error| anyhow!(error.why)));
     let content = content.with_context(|| format!("cannot read proof `{}`", file.display()))?;
     let shown = match (&content, json) {
-        (ProofFile::Proof(proof), false) => describe(proof),
-        (ProofFile::Proof(proof), true) => format!("{:#}\n", proof.to_json()),
-        (ProofFile::Certificate(certificate), false) => {
+        (AnyProof::Job(ProofFile::Proof(proof)), false) => describe(proof),
+        (AnyProof::Job(ProofFile::Proof(proof)), true) => format!("{:#}\n", proof.to_json()),
+        (AnyProof::Job(ProofFile::Certificate(certificate)), false) => {
             let owners = certificate.proofs().iter();
             let owners = owners.map(|it| {
                 format!("owner     {}, {}, pay {}\n", it.owner, it.proof.signer(), it.pay)
@@ -104,54 +102,32 @@ fn show(file: &Path, json: bool) -> anyhow::Result<ExitStatus> {
             let signer = format!("certified {}\n", certificate.signer());
             describe(content.proof()) + &owners.collect::<String>() + &signer
         }
-        (ProofFile::Certificate(certificate), true) => {
+        (AnyProof::Job(ProofFile::Certificate(certificate)), true) => {
             let proofs = certificate.proofs().iter();
             let owners: Vec<Value> = proofs
                 .map(|it| json!({ "owner": it.owner, "pay": it.pay, "proof": it.proof.to_json() }))
                 .collect();
             format!("{:#}\n", json!({ "signer": certificate.signer(), "owners": owners }))
         }
+        (AnyProof::Video(video), false) => {
+            let jobs = video.proofs().map(|proof| format!("\n{}", describe(proof)));
+            format!("video     {}\n{}", printable(&video.to), jobs.collect::<String>())
+        }
+        (AnyProof::Video(video), true) => {
+            let jobs: Vec<Value> = video.proofs().map(|proof| json!(proof.to_json())).collect();
+            format!(
+                "{:#}\n",
+                json!({ "to": video.to, "signer": video.last.signer(), "jobs": jobs })
+            )
+        }
     };
     print(shown.as_bytes())?;
     Ok(ExitStatus::Done)
 }
 
-/// Content of a file.
-enum ProofFile {
-    Proof(Box<SliceProof>),
-    Certificate(Certificate),
-}
-
-impl ProofFile {
-    fn to_bytes(&self) -> Vec<u8> {
-        match self {
-            Self::Proof(proof) => proof.to_bytes(),
-            Self::Certificate(certificate) => certificate.to_bytes(),
-        }
-    }
-
-    /// Returns the proof, or the first one of a certificate.
-    fn proof(&self) -> &SliceProof {
-        match self {
-            Self::Proof(proof) => proof,
-            Self::Certificate(certificate) => &certificate.proofs()[0].proof,
-        }
-    }
-}
-
-fn read_any(file: &Path) -> std::io::Result<Result<ProofFile, DecodeError>> {
-    let bytes_max = JSON_BYTES_MAX.max(CERTIFICATE_BYTES_MAX) as u64;
-    let bytes = text::plain(private_file::read_shared(file, bytes_max)?);
-    Ok(if Agreement::is_begun_by(&bytes) {
-        Certificate::from_bytes(&bytes).map(ProofFile::Certificate)
-    } else {
-        SliceProof::read(&bytes).map(|proof| ProofFile::Proof(Box::new(proof)))
-    })
-}
-
 /// Reads a proof, or the first one of a certificate.
 pub fn read(file: &Path) -> std::io::Result<Result<SliceProof, DecodeError>> {
-    Ok(read_any(file)?.map(|content| content.proof().clone()))
+    Ok(ProofFile::read(file)?.map(|content| content.proof().clone()))
 }
 
 /// Returns the file in the directory of a proof that its program has read. Returns `None` if `file`
@@ -178,7 +154,7 @@ fn validate(
     let wanted = signer.map(|signer| RequiredSigner::find(signer, &owners)).transpose()?;
     let mut end = ExitStatus::Done;
     for file in files {
-        let checked = match read_any(file) {
+        let checked = match AnyProof::read(file) {
             Err(error) => {
                 print_error(
                     "error",
@@ -186,7 +162,7 @@ fn validate(
                 );
                 FileVerdict::Unreadable(error.to_string())
             }
-            Ok(Err(error)) => FileVerdict::NotValid { code: error.code(), why: error.to_string() },
+            Ok(Err(NotValid { code, why })) => FileVerdict::NotValid { code, why },
             Ok(Ok(content)) => FileVerdict::of(&content, &owners, wanted.as_ref()),
         };
         let line = if json { checked.json(file).to_string() } else { checked.text(file) };
@@ -231,6 +207,8 @@ enum FileVerdict {
         claim: Digest,
         /// The owners in a certificate, and the keys of their machines.
         machines: Vec<(OwnerName, PublicKey)>,
+        /// Further signers of the jobs of a video.
+        others: Vec<(PublicKey, KeyOwner)>,
     },
     NotValid {
         code: &'static str,
@@ -240,27 +218,28 @@ enum FileVerdict {
 }
 
 impl FileVerdict {
-    fn of(content: &ProofFile, owners: &KnownKeys, wanted: Option<&RequiredSigner<'_>>) -> Self {
+    fn of(content: &AnyProof, owners: &KnownKeys, wanted: Option<&RequiredSigner<'_>>) -> Self {
         let (signer, machines) = match content {
-            ProofFile::Proof(proof) => (proof.signer(), Vec::new()),
-            ProofFile::Certificate(certificate) => {
+            AnyProof::Job(ProofFile::Certificate(certificate)) => {
                 let proofs = certificate.proofs().iter();
                 let machines = proofs.map(|it| (it.owner.clone(), it.proof.signer()));
                 (certificate.signer(), machines.collect())
             }
+            _ => (content.proof().signer(), Vec::new()),
         };
-        let (owner, claim) = (owners.of(&signer), content.proof().claim_digest());
-        match wanted {
-            Some(wanted) if !wanted.keys.contains(&signer) => {
-                let why = format!(
-                    "it is signed by {signer} ({}), not by `{}`",
-                    describe_owner(&owner),
-                    wanted.said
-                );
-                Self::NotValid { code: "other_signer", why }
-            }
-            _ => Self::Valid { signer, owner, claim, machines },
+        let others = content.other_signers();
+        if let Some(wanted) = wanted
+            && let Some(key) =
+                [&signer].into_iter().chain(&others).find(|key| !wanted.keys.contains(key))
+        {
+            let what = if *key == signer { "it" } else { "one of its jobs" };
+            let owner = describe_owner(&owners.of(key));
+            let why = format!("{what} is signed by {key} ({owner}), not by `{}`", wanted.said);
+            return Self::NotValid { code: "other_signer", why };
         }
+        let (owner, claim) = (owners.of(&signer), content.proof().claim_digest());
+        let others = others.into_iter().map(|key| (key, owners.of(&key))).collect();
+        Self::Valid { signer, owner, claim, machines, others }
     }
 
     fn end(&self) -> ExitStatus {
@@ -274,14 +253,17 @@ impl FileVerdict {
     /// Formats the result. An unreadable file has no result, so its text is empty.
     fn text(&self, file: &Path) -> String {
         let said = match self {
-            Self::Valid { signer, owner, machines, .. } => {
+            Self::Valid { signer, owner, machines, others, .. } => {
                 let machine = |(owner, key): &(OwnerName, PublicKey)| format!("{owner} ({key})");
                 let machines: Vec<String> = machines.iter().map(machine).collect();
                 let agreed = match machines.is_empty() {
                     true => String::new(),
                     false => format!("; it is the result of {}", machines.join(" and ")),
                 };
-                format!("valid, signed by {signer} ({}){agreed}", describe_owner(owner))
+                let other =
+                    |(key, owner): &(_, _)| format!(" and {key} ({})", describe_owner(owner));
+                let others: String = others.iter().map(other).collect();
+                format!("valid, signed by {signer} ({}){others}{agreed}", describe_owner(owner))
             }
             Self::NotValid { why, .. } => format!("not valid: {why}"),
             Self::Unreadable(_) => return String::new(),
@@ -292,7 +274,7 @@ impl FileVerdict {
     fn json(&self, file: &Path) -> Value {
         let file = file.to_string_lossy();
         match self {
-            Self::Valid { signer, owner, claim, machines } => {
+            Self::Valid { signer, owner, claim, machines, others } => {
                 let (owner, name) = match owner {
                     KeyOwner::ThisNode => ("this_node", None),
                     KeyOwner::ThisNodeFormerly => ("this_node_formerly", None),
@@ -312,6 +294,9 @@ impl FileVerdict {
                 });
                 if !machines.is_empty() {
                     verdict["machines"] = machines.into();
+                }
+                if !others.is_empty() {
+                    verdict["other_signers"] = others.iter().map(|(key, _)| json!(key)).collect();
                 }
                 verdict
             }

@@ -4,6 +4,7 @@ mod buyers;
 mod forged;
 mod json;
 mod validated;
+mod videos;
 
 use std::time::{Duration, SystemTime};
 

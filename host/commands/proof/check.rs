@@ -9,13 +9,15 @@ use clap::Args;
 use indicatif::{HumanBytes, HumanCount};
 use serde_json::{Value, json};
 
+use super::any::{AnyProof, NotValid};
 use super::outputs::{Fit, compare, digest_at};
-use super::{describe_owner, known_args, read};
+use super::{describe_owner, known_args};
 use crate::{ExitStatus, print, printable};
 use compute_base::key::KeyOwner;
 use compute_base::program;
 use compute_base::time::timestamp;
 use compute_batch::NodeDir;
+use compute_media::VideoProof;
 use compute_proof::SliceProof;
 use compute_slices::job::included;
 use compute_slices::routes::slices::media::media_type;
@@ -28,7 +30,7 @@ const HEAD_BYTES: u64 = 16;
 
 #[derive(Args)]
 pub struct CheckArgs {
-    /// A proof in binary or JSON format, or a certificate
+    /// A proof in binary or JSON format, a certificate, or the proof of a video
     #[arg(value_name = "PROOF")]
     proof: PathBuf,
     /// The input file to compare with the proof
@@ -60,11 +62,11 @@ struct OwnFile<'a> {
 
 pub fn check(args: &CheckArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
     let name = args.proof.display();
-    let proof = read(&args.proof).with_context(|| format!("cannot read proof `{name}`"))?;
-    let proof = match proof {
-        Ok(proof) => proof,
-        Err(error) => {
-            let (code, why) = (error.code(), error.to_string());
+    let content =
+        AnyProof::read(&args.proof).with_context(|| format!("cannot read proof `{name}`"))?;
+    let content = match content {
+        Ok(content) => content,
+        Err(NotValid { code, why }) => {
             let said = if args.json {
                 json!({ "valid": false, "code": code, "message": why }).to_string()
             } else {
@@ -74,21 +76,11 @@ pub fn check(args: &CheckArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitSta
             return Ok(ExitStatus::No);
         }
     };
-    let known_args = known_args(&proof, data_dir);
-    let fits = compare(&proof, &args.proof, &args.outputs)?;
-    let outputs = args.outputs.iter().zip(fits);
-    let mut files: Vec<OwnFile<'_>> =
-        outputs.map(|(path, fit)| OwnFile { path, did: "wrote", fit }).collect();
-    if let Some(path) = &args.input {
-        let fit = match digest_at(path)? == proof.job().input.blake3 {
-            true => Fit::Yes,
-            false => Fit::No,
-        };
-        files.push(OwnFile { path, did: "read", fit });
-    }
-    let owner = data_dir.keyring().owners()?.of(&proof.signer());
+    let (proof, files) = (content.proof(), own_files(args, &content)?);
+    let (owners, others) = (data_dir.keyring().owners()?, content.other_signers());
+    let owner = owners.of(&proof.signer());
     let said = if args.json {
-        let said = json!({
+        let mut said = json!({
             "valid": true,
             "signer": proof.signer(),
             "owner": describe_owner(&owner),
@@ -96,18 +88,31 @@ pub fn check(args: &CheckArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitSta
             "input": fit_of(&files, "read"),
             "output": fit_of(&files, "wrote"),
         });
+        if !others.is_empty() {
+            said["other_signers"] = json!(others);
+        }
         said.to_string() + "\n"
     } else {
         // The user asks about the named files, so their lines come first.
         let mut lines: Vec<String> = files.iter().map(told).collect();
-        lines.extend([signature(&proof, &owner), run(&proof, known_args.as_deref())]);
+        lines.push(signature(proof, &owner));
+        lines.extend(others.iter().map(|key| {
+            format!("Some of its jobs are signed by {}: {key}.", describe_owner(&owners.of(key)))
+        }));
         let input = args.input.as_deref().map_or("INPUT".into(), Path::to_string_lossy);
         let program = program::name();
-        let needs = match (known_args, proof.job().assets.is_empty()) {
-            (Some(_), true) => "",
-            (Some(_), false) => ", with the assets of the run",
-            (None, true) => ", with the arguments of the run",
-            (None, false) => ", with the arguments and assets of the run",
+        let needs = if let AnyProof::Video(video) = &content {
+            lines.push(conversion(video));
+            ", with the new video beside its proof"
+        } else {
+            let known_args = known_args(proof, data_dir);
+            lines.push(run(proof, known_args.as_deref()));
+            match (known_args, proof.job().assets.is_empty()) {
+                (Some(_), true) => "",
+                (Some(_), false) => ", with the assets of the run",
+                (None, true) => ", with the arguments of the run",
+                (None, false) => ", with the arguments and assets of the run",
+            }
         };
         lines.push(format!(
             "To verify the claim, run it again: {program} compute verify {name} \
@@ -123,6 +128,32 @@ pub fn check(args: &CheckArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitSta
     };
     let another = files.iter().find(|own| end(own) == ExitStatus::No);
     Ok(another.map_or_else(|| files.iter().map(end).max().unwrap_or(ExitStatus::Done), end))
+}
+
+/// Compares the files that the user names with the proof: the outputs, then the input.
+fn own_files<'a>(args: &'a CheckArgs, content: &AnyProof) -> anyhow::Result<Vec<OwnFile<'a>>> {
+    let fit = |path: &Path, matches: anyhow::Result<bool>| {
+        let fit = matches.map(|matches| if matches { Fit::Yes } else { Fit::No });
+        fit.with_context(|| format!("cannot compare `{}` with the proof", path.display()))
+    };
+    let fits = match content {
+        AnyProof::Job(file) => compare(file.proof(), &args.proof, &args.outputs)?,
+        AnyProof::Video(video) => {
+            let fits = args.outputs.iter().map(|path| fit(path, video.has_output(path)));
+            fits.collect::<anyhow::Result<_>>()?
+        }
+    };
+    let outputs = args.outputs.iter().zip(fits);
+    let mut files: Vec<OwnFile<'_>> =
+        outputs.map(|(path, fit)| OwnFile { path, did: "wrote", fit }).collect();
+    if let Some(path) = &args.input {
+        let matches = match content {
+            AnyProof::Job(file) => Ok(digest_at(path)? == file.proof().job().input.blake3),
+            AnyProof::Video(video) => video.has_source(path),
+        };
+        files.push(OwnFile { path, did: "read", fit: fit(path, matches)? });
+    }
+    Ok(files)
 }
 
 /// Returns whether all files that the program `did` fit; null if there are none, or nobody knows.
@@ -170,6 +201,15 @@ fn run(proof: &SliceProof, args: Option<&[u8]>) -> String {
     format!("{module}{with} read {read} and {end}, with {gas} gas, on {started}.")
 }
 
+/// Describes the conversion of a video.
+fn conversion(video: &VideoProof) -> String {
+    let (to, jobs) = (&video.to, video.proofs().count());
+    let read = HumanBytes(video.split.job().input.bytes);
+    let gas = HumanCount(video.proofs().map(|job| job.claim().gas()).fold(0, u64::saturating_add));
+    let started = timestamp(video.split.observed().started_unix_ms);
+    format!("{jobs} jobs converted a video of {read} to `{to}`, with {gas} gas, on {started}.")
+}
+
 fn told(own: &OwnFile<'_>) -> String {
     let OwnFile { path, did, fit } = own;
     let (path, kind) = (path.display(), kind_of(path));
@@ -185,12 +225,13 @@ fn told(own: &OwnFile<'_>) -> String {
     }
 }
 
-/// Returns the noun for a file: `image`, `audio` or `file`.
+/// Returns the noun for a file: `image`, `video`, `audio` or `file`.
 fn kind_of(path: &Path) -> &'static str {
     let mut head = Vec::new();
     let read = File::open(path).and_then(|file| file.take(HEAD_BYTES).read_to_end(&mut head));
     match read.ok().and_then(|_| media_type(&head)) {
         Some(media) if media.starts_with("image/") => "image",
+        Some(media) if media.starts_with("video/") => "video",
         Some(_) => "audio",
         None => "file",
     }

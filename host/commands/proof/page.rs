@@ -7,13 +7,15 @@ use anyhow::{Context as _, bail};
 use clap::Args;
 use indicatif::HumanBytes;
 
+use super::any::ProofFile;
+use super::known_args;
 use super::outputs::{Fit, OutputTree, compare, digest_at};
-use super::{ProofFile, known_args, read_any};
 use crate::{ExitStatus, guest, print, print_error, printable};
 use compute_base::digest::Digest;
 use compute_batch::NewFiles;
 use compute_batch::NodeDir;
 use compute_batch::files;
+use compute_media::VideoProof;
 use compute_proof::{Blob, Job, SliceProof};
 use compute_sandbox::MeterFor;
 use compute_slices::verify::{PACKED_BYTES_MAX, Packed, PackedFile, page};
@@ -57,7 +59,14 @@ program. It runs the program again in the browser, offline. Without a proof, the
 files on it.";
 
 pub fn write(args: &PageArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
-    let found = read_any(&args.file);
+    if VideoProof::is_at(&args.file) {
+        bail!(
+            "`{}` is the proof of a video, which a page cannot check; send it with the video, for \
+            `compute proof check` or `compute verify`",
+            args.file.display()
+        );
+    }
+    let found = ProofFile::read(&args.file);
     let is_named = args.page.is_some()
         || args.input.is_some()
         || args.file.extension() == Some("proof".as_ref())

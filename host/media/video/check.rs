@@ -120,13 +120,17 @@ impl Check<'_> {
         if plan.jobs.len() != proof.jobs.len() {
             return Ok(disagrees("the proof has another number of segments than the video"));
         }
-        let concatenated = self.concatenated(video)?;
-        for verdict in
-            [self.outputs(concatenated.as_file())?, self.concatenation(video, &concatenated)?]
-        {
+        let concatenated = proof.concatenated(video)?;
+        for verdict in [
+            proof.outputs(concatenated.as_file())?,
+            self.job(&proof.last, &plan.last, concatenated.path())?,
+        ] {
             if verdict != Verdict::Agree {
                 return Ok(verdict);
             }
+        }
+        if !proof.is_made_of(video, concatenated.as_file())? {
+            return Ok(disagrees("the video is not the output of the concatenation"));
         }
         self.segments(sampled)
     }
@@ -178,66 +182,6 @@ impl Check<'_> {
         Ok(guests.entry(digest).or_insert(NamedGuest::new("module", module)).clone())
     }
 
-    /// Reconstructs the slice of the last job.
-    fn concatenated(&self, video: &Path) -> anyhow::Result<NamedTempFile> {
-        let concatenated = NamedTempFile::new()?;
-        match &self.proof.recipe {
-            Some(recipe) => {
-                let bytes = self.proof.last.job().input.bytes;
-                let recipe = Recipe::read(recipe, bytes)?;
-                let video = File::open(video)?;
-                proof::restore(&recipe, &video, &self.proof.rest, bytes, concatenated.as_file())?;
-            }
-            None => concatenated.as_file().write_all_at(&self.proof.rest, 0)?,
-        }
-        Ok(concatenated)
-    }
-
-    /// Compares the outputs of all segments with their proofs.
-    fn outputs(&self, concatenated: &File) -> anyhow::Result<Verdict> {
-        let (mut at, length) = (0_u64, concatenated.metadata()?.len());
-        for (index, proof) in self.proof.jobs.iter().enumerate() {
-            let output = proof.output();
-            let end = at.checked_add(output.bytes).filter(|end| *end <= length);
-            let is_there = match end {
-                Some(end) => digest_of_range(concatenated, at, end)? == output.blake3,
-                None => false,
-            };
-            if !is_there {
-                let number = index + 1;
-                return Ok(disagrees(&format!("part {number} of the video is not the proven one")));
-            }
-            at += output.bytes;
-        }
-        Ok(match at == length {
-            true => Verdict::Agree,
-            false => disagrees("the video has more than the proven segments"),
-        })
-    }
-
-    fn concatenation(&self, video: &Path, concatenated: &NamedTempFile) -> anyhow::Result<Verdict> {
-        let Self { proof, plan, .. } = *self;
-        let verdict = self.job(&proof.last, &plan.last, concatenated.path())?;
-        if verdict != Verdict::Agree {
-            return Ok(verdict);
-        }
-        let video = File::open(video)?;
-        let found = digest_of_range(&video, 0, video.metadata()?.len())?;
-        let output = proof.last.output().blake3;
-        let is_made = match &proof.recipe {
-            Some(recipe) => {
-                let made = Recipe::read(recipe, concatenated.as_file().metadata()?.len())?;
-                let (digest, _) = made.write(concatenated.as_file(), &mut io::sink())?;
-                Digest::of(recipe) == output && digest == found
-            }
-            None => found == output,
-        };
-        Ok(match is_made {
-            true => Verdict::Agree,
-            false => disagrees("the video is not the output of the concatenation"),
-        })
-    }
-
     /// Runs the sampled segments and the audio again, on all cores. Of the other segments, the
     /// digests of slice, program and arguments are compared.
     fn segments(&self, sampled: &BTreeSet<usize>) -> anyhow::Result<Verdict> {
@@ -281,8 +225,90 @@ impl Check<'_> {
     }
 }
 
+/// Comparisons of the two videos with a proof, which run no job.
+impl VideoProof {
+    /// Returns whether the split and all planned jobs have read `source`.
+    pub fn has_source(&self, source: &Path) -> anyhow::Result<bool> {
+        let (source, input) = (File::open(source)?, self.split.job().input);
+        if digest_of_file(&source)? != input.blake3 {
+            return Ok(false);
+        }
+        for (job, proof) in self.plan(input.bytes)?.jobs.iter().zip(&self.jobs) {
+            if job.slice.write(&source, &mut io::sink())?.0 != proof.job().input.blake3 {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns whether `video` is the concatenation of the outputs of the planned jobs.
+    pub fn has_output(&self, video: &Path) -> anyhow::Result<bool> {
+        let input = self.last.job().input;
+        if let Some(recipe) = &self.recipe
+            && Recipe::read(recipe, input.bytes)?.check(input.bytes)? != video.metadata()?.len()
+        {
+            return Ok(false);
+        }
+        let concatenated = self.concatenated(video)?;
+        let concatenated = concatenated.as_file();
+        Ok(digest_of_file(concatenated)? == input.blake3
+            && self.outputs(concatenated)? == Verdict::Agree
+            && self.is_made_of(video, concatenated)?)
+    }
+
+    /// Reconstructs the slice of the last job.
+    fn concatenated(&self, video: &Path) -> anyhow::Result<NamedTempFile> {
+        let concatenated = NamedTempFile::new()?;
+        match &self.recipe {
+            Some(recipe) => {
+                let bytes = self.last.job().input.bytes;
+                let recipe = Recipe::read(recipe, bytes)?;
+                let video = File::open(video)?;
+                proof::restore(&recipe, &video, &self.rest, bytes, concatenated.as_file())?;
+            }
+            None => concatenated.as_file().write_all_at(&self.rest, 0)?,
+        }
+        Ok(concatenated)
+    }
+
+    /// Compares the outputs of all segments with their proofs.
+    fn outputs(&self, concatenated: &File) -> anyhow::Result<Verdict> {
+        let (mut at, length) = (0_u64, concatenated.metadata()?.len());
+        for (index, proof) in self.jobs.iter().enumerate() {
+            let output = proof.output();
+            let end = at.checked_add(output.bytes).filter(|end| *end <= length);
+            let is_there = match end {
+                Some(end) => digest_of_range(concatenated, at, end)? == output.blake3,
+                None => false,
+            };
+            if !is_there {
+                let number = index + 1;
+                return Ok(disagrees(&format!("part {number} of the video is not the proven one")));
+            }
+            at += output.bytes;
+        }
+        Ok(match at == length {
+            true => Verdict::Agree,
+            false => disagrees("the video has more than the proven segments"),
+        })
+    }
+
+    /// Returns whether `video` is what the last job has made of its slice.
+    fn is_made_of(&self, video: &Path, concatenated: &File) -> anyhow::Result<bool> {
+        let (found, output) = (digest_of_file(&File::open(video)?)?, self.last.output().blake3);
+        let Some(recipe) = &self.recipe else { return Ok(found == output) };
+        let made = Recipe::read(recipe, concatenated.metadata()?.len())?;
+        let (digest, _) = made.write(concatenated, &mut io::sink())?;
+        Ok(Digest::of(recipe) == output && digest == found)
+    }
+}
+
 fn disagrees(why: &str) -> Verdict {
     Verdict::Disagree(why.to_owned())
+}
+
+fn digest_of_file(file: &File) -> io::Result<Digest> {
+    digest_of_range(file, 0, file.metadata()?.len())
 }
 
 fn digest_of_range(file: &File, start: u64, end: u64) -> io::Result<Digest> {

@@ -15,7 +15,8 @@ use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use serde::{Deserialize, Serialize};
 
-use super::recipe::{Piece, Plan, Recipe};
+use super::recipe::{Piece, Plan, PlannedStep, Recipe};
+use compute_base::digest::Digest;
 use compute_proof::SliceProof;
 
 const MAGIC: [u8; 8] = *b"FLMPROF1";
@@ -71,10 +72,15 @@ impl VideoProof {
         bytes.finish()
     }
 
-    /// Returns whether a file begins like the proof of a video.
+    /// Returns whether a regular file begins like the proof of a video. A pipe is left unread.
     pub fn is_at(path: &Path) -> bool {
         let mut start = [0; MAGIC.len()];
-        File::open(path).and_then(|mut file| file.read_exact(&mut start)).is_ok() && start == MAGIC
+        let mut read = || File::open(path).and_then(|mut file| file.read_exact(&mut start));
+        path.is_file() && read().is_ok() && Self::is_begun_by(&start)
+    }
+
+    pub fn is_begun_by(bytes: &[u8]) -> bool {
+        bytes.starts_with(&MAGIC)
     }
 
     pub fn read(path: &Path) -> anyhow::Result<Self> {
@@ -99,6 +105,34 @@ impl VideoProof {
     /// Returns the plan for a video of `source_bytes`.
     pub fn plan(&self, source_bytes: u64) -> anyhow::Result<Plan> {
         Plan::read(&self.plan, source_bytes)
+    }
+
+    /// Returns the proofs of all jobs, in their order.
+    pub fn proofs(&self) -> impl Iterator<Item = &SliceProof> {
+        [&self.split].into_iter().chain(&self.jobs).chain([&self.last])
+    }
+
+    /// Checks that the unsigned parts are those that the signed proofs name, as far as that needs
+    /// neither video.
+    pub fn check_parts(&self) -> anyhow::Result<()> {
+        let is_output =
+            |bytes: &[u8], proof: &SliceProof| Digest::of(bytes) == proof.output().blake3;
+        ensure!(is_output(&self.plan, &self.split), "its plan is not the output of the split");
+        ensure!(
+            self.recipe.as_ref().is_none_or(|recipe| is_output(recipe, &self.last)),
+            "its recipe is not the output of the concatenation"
+        );
+        let plan = self.plan(self.split.job().input.bytes)?;
+        ensure!(plan.jobs.len() == self.jobs.len(), "it has another number of jobs than its plan");
+        let split = PlannedStep::split(&self.to);
+        let steps = [&split].into_iter().chain(plan.jobs.iter().map(|job| &job.step));
+        for (step, proof) in steps.chain([&plan.last]).zip(self.proofs()) {
+            ensure!(
+                proof.job().args == Digest::of(&step.args()) && proof.outcome().is_done(),
+                "one of its jobs has failed, or belongs to another conversion"
+            );
+        }
+        Ok(())
     }
 }
 

@@ -115,7 +115,7 @@ impl Recipe {
     }
 
     /// Returns the length of the new file. It is an error if a piece is not in the source.
-    fn check(&self, source_bytes: u64) -> anyhow::Result<u64> {
+    pub fn check(&self, source_bytes: u64) -> anyhow::Result<u64> {
         let mut all = 0_u64;
         for piece in &self.0 {
             let bytes = match piece {
