@@ -121,6 +121,9 @@ pub fn infer(args: &InferArgs, data_dir: &dyn ModelDir) -> anyhow::Result<ExitSt
     if args.is_table() && args.out.is_none() && files.len() > 1 {
         bail!("several tables need a directory; name one with --out");
     }
+    if args.is_subtitles() && args.out.is_none() && !args.batch.json && files.len() > 1 {
+        bail!("the subtitles of several files need a directory; name one with --out");
+    }
     if let Some(out) = &args.out {
         std::fs::create_dir_all(out)
             .with_context(|| format!("cannot make the directory `{}`", out.display()))?;
@@ -164,6 +167,10 @@ impl InferArgs {
         self.lines || !self.columns.is_empty()
     }
 
+    fn is_subtitles(&self) -> bool {
+        output::is_subtitles(&self.args)
+    }
+
     /// Returns the arguments for the guest.
     fn arguments(&self) -> Vec<String> {
         let mut arguments = self.args.clone();
@@ -172,8 +179,8 @@ impl InferArgs {
         arguments.extend(self.lines.then(|| "lines".to_owned()));
         if self.describe {
             arguments.push("describe".to_owned());
-        } else if self.is_table() {
-            // The output is a table, whatever the format for one row is.
+        } else if self.is_table() || self.is_subtitles() && !self.batch.json {
+            // The output is printed as it is. A table stays one, whatever the format for a row is.
         } else if self.out.is_none() && !arguments.iter().any(|one| one.starts_with("output=")) {
             // The terminal shows only text.
             arguments.push("output=json".to_owned());
@@ -196,5 +203,29 @@ impl InferArgs {
             }
         }
         Ok(model)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Command, FromArgMatches as _};
+
+    use super::*;
+
+    #[test]
+    fn subtitles_are_printed_in_their_own_format() {
+        for (options, expected) in [
+            ("--arg srt", "srt"),
+            ("--arg vtt --arg language=de", "vtt"),
+            ("--arg output=srt --json", "srt"),
+            ("--arg srt --json", "json"),
+            ("--arg language=de", "json"),
+        ] {
+            let line = format!("infer speech talk.opus {options}");
+            let matches =
+                InferArgs::augment_args(Command::new("infer")).get_matches_from(line.split(' '));
+            let arguments = InferArgs::from_arg_matches(&matches).unwrap().arguments();
+            assert_eq!(output::extension_of_format(&arguments), expected, "{options}");
+        }
     }
 }

@@ -122,6 +122,11 @@ pub fn extension_of_format(arguments: &[String]) -> &'static str {
     arguments.iter().rev().find_map(format).unwrap_or("txt")
 }
 
+/// Returns whether the arguments of the workload `language` select subtitles.
+pub fn is_subtitles(arguments: &[String]) -> bool {
+    matches!(extension_of_format(arguments), "srt" | "vtt")
+}
+
 /// Returns the extension for an output table: `tsv` if its input has that, otherwise `csv`.
 pub fn extension_of_table(file: &Path) -> &'static str {
     match file.extension() {

@@ -45,6 +45,7 @@ impl<'a> InferReporter<'a> {
         let extension = model.kind.map(|_| output::extension_of_format(&args.arguments()));
         let (noted, is_only) = (HashSet::new(), total == 1);
         let shows_text = is_only && args.out.is_none() && !args.batch.json && !args.describe;
+        let shows_text = shows_text && !args.is_subtitles();
         let stream = if shows_text { TerminalStream::of(model.kind) } else { None };
         Self { args, new_files, has_tokenizer, extension, is_only, stream, noted, summary }
     }
@@ -114,11 +115,12 @@ impl<'a> InferReporter<'a> {
                 let (file, path) = (file.display(), path.display());
                 (format!("{file} -> {path} ({}{note})\n", HumanBytes(bytes)), bytes, was_there)
             }
-            None if self.args.is_table() => {
+            None if self.args.is_table() || output::is_subtitles(&self.args.arguments()) => {
                 let output = run.result.output.as_ref().context("the node returned no output")?;
-                let table = String::from_utf8_lossy(output).into_owned();
-                object["answer"] = json!({ "table": table });
-                (table, output.len() as u64, false)
+                let text = String::from_utf8_lossy(output).into_owned();
+                let kind = if self.args.is_table() { "table" } else { "subtitles" };
+                object["answer"] = json!({ kind: text });
+                (text, output.len() as u64, false)
             }
             None => {
                 let output = run.result.output.as_ref().context("the node returned no output")?;
