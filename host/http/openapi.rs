@@ -118,15 +118,16 @@ impl Modify for SharedParts {
             let item = document.paths.paths.get_mut(path);
             item.into_iter().for_each(describe_put);
         }
-        for PathItem { get, post, put, delete, patch, head, .. } in
-            document.paths.paths.values_mut()
-        {
+        for (path, item) in &mut document.paths.paths {
+            let PathItem { get, post, put, delete, patch, head, .. } = item;
             // The requests of a path that continue an upload have the headers of its first one.
             let shared = post.as_ref().and_then(|post| post.parameters.clone());
             for next in [&mut *patch, &mut *head].into_iter().flatten() {
                 next.parameters.get_or_insert_default().extend(shared.clone().unwrap_or_default());
             }
-            [get, post, put, delete, patch, head].into_iter().flatten().for_each(add_errors);
+            for operation in [get, post, put, delete, patch, head].into_iter().flatten() {
+                add_errors(path, operation);
+            }
         }
         let components = document.components.get_or_insert_default();
         let mut basic = Http::new(HttpAuthScheme::Basic);
@@ -155,7 +156,7 @@ fn describe_put(item: &mut PathItem) {
 
 /// Adds the errors of the layers, unless the handler describes the same status itself. Then gives
 /// each error its body and headers.
-fn add_errors(operation: &mut Operation) {
+fn add_errors(path: &str, operation: &mut Operation) {
     let responses = &mut operation.responses.responses;
     let of_tokens = if operation.security.is_none() { &OF_TOKENS[..] } else { &[] };
     let of_bodies = if operation.request_body.is_some() { &OF_BODIES[..] } else { &[] };
@@ -167,6 +168,10 @@ fn add_errors(operation: &mut Operation) {
         Some(RefOr::T(own)) => {
             let own = own.description.trim_end_matches('.');
             format!("{own}, or {FOREIGN}")
+        }
+        // Unless the handler names another permission, a token needs `run` for all but the metrics.
+        _ if operation.security.is_none() && path != "/metrics" => {
+            format!("The token lacks the permission `run`, or {FOREIGN}")
         }
         _ => format!("Refused because {FOREIGN}"),
     };

@@ -119,12 +119,9 @@ pub struct NewVideoQuery {
             description = "The video is on disk and will be converted; `Location` is the path of \
                 its status.",
             headers(("Location" = String, description = "Path of the video's status."))),
-        (status = 403, description = "The token lacks the permission `run`."),
         (status = 413, description = "The video is longer than one token may have here."),
         (status = 422, description = "The output options are missing or too long, the \
             video is missing, or the form is invalid."),
-        (status = 429, description = "The token has reached a rate or a share; retry after the \
-            seconds in `Retry-After`."),
         (status = 507, description = "The disk has too little free space; the node's owner can \
             lower `store.reserve_bytes`."),
     ),
@@ -241,7 +238,6 @@ pub struct VideosQuery {
     get, path = "/v1/videos", operation_id = "listVideos", tag = "videos", params(VideosQuery),
     responses(
         (status = 200, body = VideoPageBody, description = "A page of the list."),
-        (status = 403, description = "The token lacks the permission `run`."),
         (status = 404, description = "The caller has no video with the id `after` any more."),
         (status = 422, description = "A parameter is invalid or unknown."),
     ),
@@ -273,7 +269,6 @@ pub async fn list(
     params(("video" = TaskIdSchema, Path, description = "The field `video` of the response 202.")),
     responses(
         (status = 200, body = VideoBody, description = "The status of the video at this moment."),
-        (status = 403, description = "The token lacks the permission `run`."),
         (status = 404, description = "The caller has no video with this id, or it was evicted."),
     ),
 )]
@@ -292,7 +287,6 @@ pub async fn status(
     params(("video" = TaskIdSchema, Path, description = "The field `video` of the response 202.")),
     responses(
         (status = 204, description = "Nothing of the video is left."),
-        (status = 403, description = "The token lacks the permission `run`."),
         (status = 404, description = "The caller has no video with this id."),
     ),
 )]
@@ -334,7 +328,6 @@ async fn remove_whole(
         (status = 206, description = "The bytes of the new video that `Range` selects.",
             content((BinarySchema = "video/*"), (BinarySchema = "image/*"))),
         (status = 304, description = "The video is unchanged: `If-None-Match` has its `ETag`."),
-        (status = 403, description = "The token lacks the permission `run`."),
         (status = 404, description = "The caller has no video with this id."),
         (status = 409, description = "The video is not converted yet, or that has failed."),
         (status = 416, description = "The range begins after the last byte of the video."),
@@ -358,7 +351,6 @@ pub async fn output(
             description = "The proofs of the split, each segment, the audio and the \
                 concatenation."),
         (status = 304, description = "The proof is unchanged: `If-None-Match` has its `ETag`."),
-        (status = 403, description = "The token lacks the permission `run`."),
         (status = 404, description = "The caller has no video with this id."),
         (status = 409, description = "The video is not converted yet, or that has failed."),
     ),

@@ -35,7 +35,6 @@ use compute_slices::job::{Slice, SliceId};
             content((ChatCompletion = "application/json"), (String = "text/event-stream"))),
         (status = 400, description = "The body is invalid, or uses an unsupported feature such as \
                                       tool calls or image input; `param` names it."),
-        (status = 403, description = "The token lacks the permission `run`."),
         (status = 404, description = "No model with this name is stored."),
         (status = 413, description = "The conversation is too long for this node."),
         (status = 422, description = "The model rejects the conversation, for example because it \

@@ -169,7 +169,6 @@ impl EmbeddingValues {
             )),
         (status = 400, description = "The body is invalid, or the model is not an embedding model; \
                                       `param` names the field that is at fault."),
-        (status = 403, description = "The token lacks the permission `run`."),
         (status = 404, description = "No model with this name is stored."),
         (status = 413, description = "The texts are too long for this node."),
         (status = 422, description = "The model refuses a text, for example because it is empty."),

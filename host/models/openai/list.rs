@@ -55,7 +55,6 @@ fn describe(record: &ModelRecord) -> ModelBody {
     get, path = "/v1/models", operation_id = "listModels", tag = "models",
     responses(
         (status = 200, body = ModelListBody, description = "The stored models, by their names."),
-        (status = 403, description = "The token lacks the permission `run`."),
     ),
 )]
 pub async fn list(
@@ -74,7 +73,6 @@ pub async fn list(
     params(("model" = String, Path, description = "Name of the model; a `/` in it may stay.")),
     responses(
         (status = 200, body = ModelBody, description = "The model with this name."),
-        (status = 403, description = "The token lacks the permission `run`."),
         (status = 404, description = "No model with this name is stored."),
     ),
 )]

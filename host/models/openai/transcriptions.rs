@@ -155,7 +155,6 @@ impl TranscriptionFields {
             )),
         (status = 400, description = "The form is invalid, or uses an unsupported feature; \
             `param` names it."),
-        (status = 403, description = "The token lacks the permission `run`."),
         (status = 404, description = "No model with this name is stored."),
         (status = 413, description = "The file is too long for this node."),
         (status = 422, description = "The body is not a multipart form, or its file is not in a \

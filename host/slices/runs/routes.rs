@@ -73,11 +73,8 @@ pub fn check_limits(
     responses(
         (status = 200, body = RunPage, description = "A page of the list. With a filter it \
             may be short or empty although others follow."),
-        (status = 403, description = "The token lacks the permission `run`."),
         (status = 404, description = "No stored module has this name."),
         (status = 422, description = "A parameter is invalid or unknown."),
-        (status = 429, description = "The token has reached a rate or a share; retry after the \
-            seconds in `Retry-After`."),
     ),
 )]
 async fn list(

@@ -59,7 +59,6 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
                 event shows how the task ended, and has the id `ended`."),
         (status = 204, description = "The client has the last event already: `Last-Event-ID` is \
             `ended`."),
-        (status = 403, description = "The token lacks the permission `run`."),
         (status = 404, description = "The caller has no task with this id, or the task ended long \
             ago and was forgotten."),
     ),

@@ -113,7 +113,6 @@ fn output_gone(reason: &str) -> HttpProblem {
         (status = 206, body = BinarySchema, content_type = "application/octet-stream",
             description = "The bytes of the output that `Range` selects."),
         (status = 304, description = "The output is unchanged: `If-None-Match` has its `ETag`."),
-        (status = 403, description = "The token lacks the permission `run`."),
         (status = 404, description = "The caller has no task or run with this id, or it ended \
             long ago and was forgotten."),
         (status = 409, description = "The task has not ended yet, or it failed and has no output."),
@@ -150,7 +149,6 @@ pub async fn output(
             description = "The text that the guest logged."),
         (status = 204, description = "No log is stored: the guest logged nothing, or the log was \
             evicted."),
-        (status = 403, description = "The token lacks the permission `run`."),
         (status = 404, description = "The caller has no task or run with this id."),
         (status = 409, description = "The task has not ended yet, or it failed without a run."),
     ),

@@ -35,7 +35,6 @@ pub struct RetryQuery {
         description = "Task id: the field `task` of the response 202."), RetryQuery),
     responses(
         (status = 202, body = TaskBody, description = "The new task is accepted, and on disk."),
-        (status = 403, description = "The token lacks the permission `run`."),
         (status = 404, description = "The caller has no task with this id, or the task ended long \
             ago and was forgotten."),
         (status = 409, description = "The task has not ended."),

@@ -45,7 +45,6 @@ pub async fn accepted(
         description = "Task id: the field `task` of the response 202.")),
     responses(
         (status = 200, body = TaskBody, description = "The status of the task at this moment."),
-        (status = 403, description = "The token lacks the permission `run`."),
         (status = 404, description = "The caller has no task with this id, or the task ended long \
             ago and was forgotten."),
     ),
@@ -67,7 +66,6 @@ pub async fn status(
     responses(
         (status = 200, body = TaskBody, description = "The ended task. Its error code is \
             `cancelled`, unless it ended by itself first."),
-        (status = 403, description = "The token lacks the permission `run`."),
         (status = 404, description = "The caller has no task with this id, or the task ended long \
             ago and was forgotten."),
     ),
