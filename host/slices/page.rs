@@ -82,11 +82,9 @@ async fn run(
     caller: Caller,
     Path(id): Path<String>,
 ) -> Result<Response, HttpProblem> {
-    caller.require(Permission::Run)?;
-    let (pools, tenant) = (service.pools.clone(), caller.tenant.clone());
     let name = id.clone();
-    let page = pools.on_disk(&caller.tenant, move || run::page(&service, &tenant, &name)).await?;
-    let (status, title, body) = match page {
+    let page = service.read_for(&caller, move |service, tenant| run::page(service, tenant, &name));
+    let (status, title, body) = match page.await? {
         Ok(body) => (StatusCode::OK, format!("Run {} – Node", printable(&id)), body),
         Err(problem) if problem.status() == StatusCode::NOT_FOUND => {
             (StatusCode::NOT_FOUND, "No such run – Node".to_owned(), run::not_found())
@@ -102,10 +100,8 @@ async fn run_part(
     caller: Caller,
     Path(id): Path<String>,
 ) -> Result<Response, HttpProblem> {
-    caller.require(Permission::Run)?;
-    let (pools, tenant) = (service.pools.clone(), caller.tenant.clone());
-    let part = pools.on_disk(&caller.tenant, move || run::part(&service, &tenant, &id)).await??;
-    Ok(respond(StatusCode::OK, part))
+    let part = service.read_for(&caller, move |service, tenant| run::part(service, tenant, &id));
+    Ok(respond(StatusCode::OK, part.await??))
 }
 
 /// `GET /runs/{id}/page`
@@ -114,9 +110,7 @@ async fn run_for_buyer(
     caller: Caller,
     Path(id): Path<String>,
 ) -> Result<Response, HttpProblem> {
-    caller.require(Permission::Run)?;
-    let (pools, tenant) = (service.pools.clone(), caller.tenant.clone());
-    pools.on_disk(&caller.tenant, move || buyer::page(&service, &tenant, &id)).await?
+    service.read_for(&caller, move |service, tenant| buyer::page(service, tenant, &id)).await?
 }
 
 /// `GET /runs/{id}/output`
@@ -126,11 +120,9 @@ async fn run_output(
     Path(id): Path<String>,
     headers: HeaderMap,
 ) -> Result<Response, HttpProblem> {
-    caller.require(Permission::Run)?;
-    let (pools, tenant) = (service.pools.clone(), caller.tenant.clone());
-    let read = move || {
-        let run = EndedRun::find(&service, &tenant, &id)?;
-        output::respond(run.output.blake3, run.read(&service, &tenant)?, &headers)
-    };
-    pools.on_disk(&caller.tenant, read).await?
+    let response = service.read_for(&caller, move |service, tenant| {
+        let run = EndedRun::find(service, tenant, &id)?;
+        output::respond(run.output.blake3, run.read(service, tenant)?, &headers)
+    });
+    response.await?
 }

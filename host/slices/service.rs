@@ -2,13 +2,17 @@
 
 use std::sync::Arc;
 
+use compute_interface::access::Permission;
+use compute_interface::auth::Caller;
 use compute_interface::pools::ServicePools;
+use compute_interface::problem::HttpProblem;
 use maud::Markup;
 use tokio::sync::watch;
 
 use crate::base::time::system_clock;
 use crate::batch::StoredAssets;
 use crate::defaults::RunDefaults;
+use crate::job::Tenant;
 use crate::proof::SliceProof;
 use crate::runner::WorkloadRunner;
 use crate::tasks::TaskQueue;
@@ -32,5 +36,17 @@ pub struct SliceService {
 impl SliceService {
     pub fn now_ms(&self) -> u64 {
         system_clock()
+    }
+
+    /// Requires the permission `run`, then calls `read`, which may wait for a disk, with the
+    /// caller's tenant.
+    pub async fn read_for<T: Send + 'static>(
+        self,
+        caller: &Caller,
+        read: impl FnOnce(&Self, &Tenant) -> T + Send + 'static,
+    ) -> Result<T, HttpProblem> {
+        caller.require(Permission::Run)?;
+        let (pools, tenant) = (self.pools.clone(), caller.tenant.clone());
+        pools.on_disk(&caller.tenant, move || read(&self, &tenant)).await
     }
 }

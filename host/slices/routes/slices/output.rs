@@ -14,7 +14,6 @@ use crate::proof::{Blob, SliceProof};
 use crate::runner::RunResult;
 use crate::service::SliceService;
 use crate::tasks::{TaskId, TaskOutcome, TaskOutput, TaskPhase, TaskStoreError};
-use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::negotiate::BYTES;
 use compute_interface::problem::HttpProblem;
@@ -127,12 +126,9 @@ pub async fn output(
     Path(id): Path<String>,
     headers: HeaderMap,
 ) -> Result<Response, HttpProblem> {
-    caller.require(Permission::Run)?;
-    let tenant = caller.tenant.clone();
-    let pools = service.pools.clone();
-    let found = pools.on_disk(&caller.tenant, move || {
-        let run = EndedRun::find(&service, &tenant, &id)?;
-        Ok::<_, HttpProblem>((run.output.blake3, run.read(&service, &tenant)?))
+    let found = service.read_for(&caller, move |service, tenant| {
+        let run = EndedRun::find(service, tenant, &id)?;
+        Ok::<_, HttpProblem>((run.output.blake3, run.read(service, tenant)?))
     });
     let (digest, bytes) = found.await??;
     ImmutableContent { media_type: BYTES, digest, bytes }.respond(&headers)
@@ -158,12 +154,9 @@ pub async fn log(
     caller: Caller,
     Path(id): Path<String>,
 ) -> Result<Response, HttpProblem> {
-    caller.require(Permission::Run)?;
-    let tenant = caller.tenant.clone();
-    let pools = service.pools.clone();
-    let found = pools.on_disk(&caller.tenant, move || {
-        let run = EndedRun::find(&service, &tenant, &id)?;
-        let logged = service.runner.logged(&tenant, &run.slice_id);
+    let found = service.read_for(&caller, move |service, tenant| {
+        let run = EndedRun::find(service, tenant, &id)?;
+        let logged = service.runner.logged(tenant, &run.slice_id);
         let logged = logged.map_err(|error| HttpProblem::of_host("store", &error))?;
         // Once the proof is evicted, the slice's id may belong to another job.
         let of_run = logged.filter(|(proof, _)| proof.output() == run.output);
