@@ -78,6 +78,12 @@ fn opened_whole(commit: &str, tasks: [&str; 4]) -> TestNode {
     node
 }
 
+/// Asserts that the node serves the proof that the archive has under an id of the client's choice.
+fn assert_has_proof(node: &TestNode) {
+    let proof = node.get("/v1/proofs/my-own-id");
+    assert_eq!((proof.status(), &proof.json()["slice_id"]), (200, &"my-own-id".into()));
+}
+
 /// The archive also has a stored model, and a video conversion that a kill interrupted.
 #[test]
 fn data_of_37d1d10b_opens_whole() {
@@ -88,7 +94,7 @@ fn data_of_37d1d10b_opens_whole() {
         "019bb9666b9ffd8d1132bc5dc5c0a23b",
     ];
     let node = opened_whole("37d1d10b", tasks);
-    assert_eq!(node.get("/v1/proofs/my-own-id").json()["slice_id"], "my-own-id");
+    assert_has_proof(&node);
     assert_eq!(node.get("/v1/models/tongue").json()["id"], "tongue");
     let video = "/v1/films/9b64fd8dc21b29a85c285a29faac627f";
     assert_eq!(node.finished_task(&[], video)["state"], "done");
@@ -103,9 +109,7 @@ fn data_of_994d714_opens_whole() {
         "d80b5271ddbc1b881ff250708b067a70",
         "e4ea59c1ead4a437bb8cbfe57421aa23",
     ];
-    let node = opened_whole("994d714", tasks);
-    let proof = node.get("/v1/proofs/my-own-id");
-    assert_eq!((proof.status(), &proof.json()["slice_id"]), (200, &"my-own-id".into()));
+    assert_has_proof(&opened_whole("994d714", tasks));
 }
 
 #[test]
@@ -116,9 +120,7 @@ fn data_of_4e559fe_opens_whole() {
         "b144f5fcd102a7c9c4f08a40784f4a85",
         "446bb78520364834f48d2e01fa536af4",
     ];
-    let node = opened_whole("4e559fe", tasks);
-    let proof = node.get("/v1/proofs/my-own-id");
-    assert_eq!((proof.status(), &proof.json()["slice_id"]), (200, &"my-own-id".into()));
+    assert_has_proof(&opened_whole("4e559fe", tasks));
 }
 
 /// Its proofs have version 1, which no release had.
