@@ -317,11 +317,15 @@
         return error instanceof TypeError ? "the node does not respond" : error.message;
     }
 
-    // Works on files, some at once. `work` returns whether it succeeded. `report` gets the numbers
-    // of successes and failures.
-    async function workOnAll(files, work, report) {
+    // Works on files, some at once. `work` returns whether it succeeded. The status of the form
+    // `name` shows the failures, and the `summary` of the numbers of successes and failures.
+    async function workOnAll(name, files, work, summary) {
         const waiting = [...files];
         let [done, failed] = [0, 0];
+        const report = () => {
+            const failures = failed > 0 ? `, ${failed} failed` : "";
+            announce(`${name}-status`, `${summary(done, failed)}${failures}.`);
+        };
         const next = async () => {
             while (waiting.length > 0) {
                 if (await work(waiting.shift())) {
@@ -329,10 +333,10 @@
                 } else {
                     failed += 1;
                 }
-                report(done, failed);
+                report();
             }
         };
-        report(done, failed);
+        report();
         await Promise.all(Array.from({ length: FILES_AT_ONCE }, next));
     }
 

@@ -7,7 +7,7 @@
     const SHOWN_MAX = 60;
 
     const {
-        acceptFiles, announce, at, byId, bytes, element, offers, printable, reasonOf, workOnAll,
+        acceptFiles, at, byId, bytes, element, offers, printable, reasonOf, workOnAll,
     } = globalThis.page;
 
     function show(item) {
@@ -72,11 +72,8 @@
 
     async function convertAll(files) {
         const to = byId("image-to").value;
-        const report = (done, failed) => {
-            const failures = failed > 0 ? `, ${failed} failed` : "";
-            announce("image-status", `${done} of ${files.length} converted${failures}.`);
-        };
-        await workOnAll(files, (file) => convert(file, to), report);
+        const summary = (done) => `${done} of ${files.length} converted`;
+        await workOnAll("image", files, (file) => convert(file, to), summary);
     }
 
     if (byId("image-drop")) {

@@ -121,11 +121,8 @@
 
     async function convertAll(files) {
         const to = byId("video-to").value;
-        const report = (done, failed) => {
-            const failures = failed > 0 ? `, ${failed} failed` : "";
-            announce("video-status", `${done} of ${files.length} converted${failures}.`);
-        };
-        await workOnAll(files, (file) => convert(file, to), report);
+        const summary = (done) => `${done} of ${files.length} converted`;
+        await workOnAll("video", files, (file) => convert(file, to), summary);
     }
 
     // Shows the videos that were sent before, the newest first.

@@ -4,7 +4,7 @@
 (() => {
     const SHOWN_MAX = 50;
 
-    const { acceptFiles, announce, at, byId, element, offers, printable, reasonOf, workOnAll } =
+    const { acceptFiles, at, byId, element, offers, printable, reasonOf, workOnAll } =
         globalThis.page;
 
     function show(...content) {
@@ -46,11 +46,8 @@
         for (const arg of byId("guest-args").value.split(" ").filter(Boolean)) {
             query.append("arg", arg);
         }
-        const report = (done, failed) => {
-            const failures = failed > 0 ? `, ${failed} failed` : "";
-            announce("guest-status", `${done + failed} of ${files.length} have ended${failures}.`);
-        };
-        await workOnAll(files, (file) => run(file, query), report);
+        const summary = (done, failed) => `${done + failed} of ${files.length} have ended`;
+        await workOnAll("guest", files, (file) => run(file, query), summary);
     }
 
     const drop = byId("guest-drop");
