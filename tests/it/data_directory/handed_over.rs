@@ -2,6 +2,7 @@
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown, symlink};
+use std::path::PathBuf;
 
 use super::as_user;
 use crate::full_disk::with_mounts;
@@ -10,8 +11,12 @@ use crate::support::{Ran, TestNode, Workplace, require, root};
 
 const CONFIG: &str = "[serve]\ntls_certificate = \"tls/tls.crt\"\ntls_key = \"tls/tls.key\"\n";
 
-/// Creates the files of a secret as Kubernetes mounts them: through two links.
-fn mount_secret(here: &Workplace) {
+/// Group of the node's user.
+const GROUP: u32 = 54_000;
+
+/// Creates the files of a secret as Kubernetes mounts them: through two links. Returns the path of
+/// the key.
+fn mount_secret(here: &Workplace) -> PathBuf {
     here.config(CONFIG);
     for (name, vector) in [("tls.crt", "certificate.pem"), ("tls.key", "key.pem")] {
         let content = fs::read(root().join("tests/vectors/tls").join(vector)).unwrap();
@@ -19,20 +24,19 @@ fn mount_secret(here: &Workplace) {
         symlink(format!("..data/{name}"), here.path("node-data/tls").join(name)).unwrap();
     }
     symlink("..2026", here.path("node-data/tls/..data")).unwrap();
+    here.path("node-data/tls/..2026/tls.key")
 }
 
 /// Needs root, whose file it is.
 #[test]
 fn a_key_of_root_is_used_if_only_a_group_may_read_it() {
-    const GROUP: u32 = 54_000;
     if !require("root") {
         return;
     }
     let here = Workplace::new();
-    mount_secret(&here);
+    let key = mount_secret(&here);
     let serve = || as_user(&here, 54_322, GROUP, SERVE);
     chown(here.path("node-data"), Some(54_322), None).unwrap();
-    let key = here.path("node-data/tls/..2026/tls.key");
     chown(&key, Some(0), Some(GROUP)).unwrap();
     for mode in [0o440, 0o640] {
         fs::set_permissions(&key, Permissions::from_mode(mode)).unwrap();
@@ -54,8 +58,7 @@ fn a_key_of_root_is_used_if_only_a_group_may_read_it() {
 #[test]
 fn a_key_that_other_services_share_stays_as_it_is() {
     let here = Workplace::new();
-    mount_secret(&here);
-    let key = here.path("node-data/tls/..2026/tls.key");
+    let key = mount_secret(&here);
     for mode in [0o640, 0o440, 0o660] {
         fs::set_permissions(&key, Permissions::from_mode(mode)).unwrap();
         let before = fs::metadata(&key).unwrap();
@@ -69,15 +72,13 @@ fn a_key_that_other_services_share_stays_as_it_is() {
 /// Needs root, to have files of another user.
 #[test]
 fn a_key_of_another_user_is_used_if_its_group_may_read_it() {
-    const GROUP: u32 = 54_000;
     if !require("root") {
         return;
     }
     let here = Workplace::new();
-    mount_secret(&here);
+    let key = mount_secret(&here);
     let serve = as_user(&here, 54_322, GROUP, SERVE);
     chown(here.path("node-data"), Some(54_322), None).unwrap();
-    let key = here.path("node-data/tls/..2026/tls.key");
     chown(&key, Some(54_323), Some(GROUP)).unwrap();
     fs::set_permissions(&key, Permissions::from_mode(0o640)).unwrap();
     assert_eq!(TestNode::spawn(&here, serve).stop(), 0);
