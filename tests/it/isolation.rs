@@ -292,7 +292,7 @@ fn no_worker_has_data_of_another_tenant() {
     let lab = Lab::new(&program, Isolation::Tenant);
     let [_, guest] = lab.programs(COPY);
     let secrets = [1, 2].map(|tenant| noise(tenant, 32));
-    let (workers, found) = loop {
+    let found = loop {
         for (tenant, secret) in ["alice", "bob"].into_iter().zip(&secrets) {
             let run = run_of(&Slice::from_bytes(secret.repeat(1_000)));
             lab.sandbox.run(&guest, Invocation { tenant: tenant.into(), ..run }).unwrap();
@@ -305,7 +305,7 @@ fn no_worker_has_data_of_another_tenant() {
         found.sort_unstable();
         // On a busy machine, an idle worker may have ended during the search.
         if processes_of(&program) == workers {
-            break (workers, found);
+            break found;
         }
     };
     // Only root can read the memory of a worker.
