@@ -19,7 +19,7 @@ fn the_work_of_a_revoked_token_is_cancelled() {
         node.request("POST /v1/modules?name=endless", &bob, ENDLESS.as_bytes());
         let endless = "module=endless&gas=9e18&timeout_ms=1h";
         let tasks = [b"1", b"2", b"3", b"4"].map(|slice| node.submit(&bob, endless, slice));
-        // It waits for the only job, which an endless task has.
+        // The video waits, because an endless task occupies the only job.
         let video = node.request("POST /v1/videos?to=webm", &bob, &video).task_path();
         let kept = node.submit(&alice, endless, b"5");
 
