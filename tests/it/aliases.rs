@@ -18,6 +18,7 @@ fn a_workload_and_its_alias_are_one_module() {
     }
     let task = node.submit(&[], "workload=media&arg=png", &bmp(8, 8));
     assert_eq!(node.finished_task(&[], &task)["workload"], "media");
+    assert_eq!(node.get("/v1/slices").json()["runs"][0]["module"], "media");
 
     let converted = node.here.run("compute convert a.bmp --to png --json").json().remove(0);
     assert_eq!(converted["images"][0]["file"], "a.png");

@@ -207,7 +207,7 @@ fn an_image_output_gets_its_extension() {
     here.file("photo.bmp", bmp(8, 4));
     for size in ["4", "2"] {
         let arg = format!("--arg=png {size}");
-        let run = ["compute", "run", "--workload", "media", &arg, "--out", "out", "photo.bmp"];
+        let run = ["compute", "run", "--workload", "image", &arg, "--out", "out", "photo.bmp"];
         here.node(run).output();
         let [named, former] = ["png", "output"]
             .map(|extension| fs::read(here.path(format!("out/photo.bmp.{extension}"))).unwrap());

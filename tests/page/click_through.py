@@ -615,7 +615,7 @@ def main():
         ask_a_model(browser, node)
         use_any_file(browser, node)
         refused = " - Failed to load resource: the server responded with a status of 422"
-        asked = ["workload=media&arg=webp+800", "workload=onnx&fail=true&arg=output%3Djson"]
+        asked = ["workload=image&arg=webp+800", "workload=onnx&fail=true&arg=output%3Djson"]
         browser.check_console([f"/v1/slices?{query}{refused}" for query in asked])
         run_files(browser, node)
         remove_a_module(browser, node)

@@ -224,7 +224,10 @@ def check_proof(node: VideoNode, video: Path) -> None:
     node.expect(made.returncode == 0, made.stderr)
     new = node.work / "proved" / video.with_suffix(".webm").name
     verify = ["verify", f"proved/{new.name}.proof", video.name]
-    for options, expected in [([], "agree: ran split, audio, concatenation and all 6 segments"), (["--parts", "1"], "agree: ran split, audio and concatenation again")]:
+    for options, expected in [
+        ([], "agree: ran split, audio, concatenation and all 6 segments"),
+        (["--parts", "1"], "agree: ran split, audio and concatenation again"),
+    ]:
         checked = node.compute(*verify, *options)
         node.expect(checked.stdout.startswith(expected), f"{options}: {checked.stdout}{checked.stderr}")
     true = new.read_bytes()

@@ -335,10 +335,11 @@ impl StoredModules {
         })
     }
 
-    /// Returns the name of a module that comes with the program, or the first name of a stored one.
+    /// Returns the first name of a stored module, or the released name of a built-in one: programs
+    /// read it in lists of runs, in metrics and in the log.
     pub fn name_of(&self, digest: &Digest) -> Result<Option<String>, StoredError> {
         if let Some(module) = included(digest) {
-            return Ok(Some(module.name.to_owned()));
+            return Ok(Some(module.released_name.to_owned()));
         }
         Ok(self.names_of(digest)?.first().map(ToString::to_string))
     }

@@ -72,7 +72,7 @@ fn the_page_for_a_buyer_has_all_that_he_needs() {
     let written = here.run("compute proof page lake.png.proof --input lake.jpg");
     written.is(0, "lake.png.html: open it in a browser\n", "");
     let page = fs::read_to_string(here.path("lake.png.html")).unwrap();
-    for part in ["lake.png.proof", "lake.png", "lake.jpg", "media.wasm"] {
+    for part in ["lake.png.proof", "lake.png", "lake.jpg", "image.wasm"] {
         assert!(page.contains(&format!(r#" data-name="{part}""#)), "{part}");
     }
     assert!(page.contains(r#"data-args="[&quot;png 40 keep=metadata&quot;]""#));
