@@ -65,11 +65,11 @@ def run_slice(
             is_done = response.headers["Slice-Outcome"] == "done"
             return response.headers, *receive(response, out if is_done else None)
 
-    headers, path, content = connection.repeat(attempt)
-    slice_id, header = headers["Slice-Id"], headers.get("Slice-Proof")
+    received, path, content = connection.repeat(attempt)
+    slice_id, header = received["Slice-Id"], received.get("Slice-Proof")
     # The node leaves out the header if it would be long.
     proof = b64decode(header) if header else read_proof(connection, slice_id)
-    return Result(headers["Slice-Outcome"], proof, path, content, slice_id, connection)
+    return Result(received["Slice-Outcome"], proof, path, content, slice_id, connection)
 
 
 def receive(response: httpx.Response, out: FileName | None) -> tuple[Path | None, bytes]:
