@@ -48,7 +48,7 @@ const LEAVE_AFTER: Duration = Duration::from_secs(1);
 /// Options of each command that runs a batch.
 #[derive(Args)]
 pub struct BatchArgs {
-    /// Number of files whose jobs run at once [default: `compute.jobs` in the config, or else the
+    /// Number of files processed in parallel [default: `compute.jobs` in the config, or else the
     /// number of cores]
     #[arg(long, value_name = "N", env = "NODE_JOBS")]
     #[arg(value_parser = counts::<u64>(1..=JOBS_MAX as u64))]
@@ -56,7 +56,7 @@ pub struct BatchArgs {
     /// Run the job of each file again, even if its result is known
     #[arg(long)]
     pub no_cache: bool,
-    /// Print one JSON object a file instead
+    /// Print one JSON object per file instead
     #[arg(long)]
     pub json: bool,
 }

@@ -53,7 +53,7 @@ pub enum SliceCommand {
     /// Convert images, audio and videos, with a proof of each conversion
     #[command(after_help = CONVERT_EXAMPLES)]
     Convert(Deferred<ConvertArgs>),
-    /// Run a slice again on every engine, and compare the results
+    /// Check a proof by running its job again, or compare all engines on a slice
     #[command(after_help = VERIFY_EXAMPLES)]
     Verify(Deferred<Box<VerifyArgs>>),
     /// Find the first difference between two runs

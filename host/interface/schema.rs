@@ -32,7 +32,7 @@ pub struct SliceIdSchema(String);
 #[schema(as = TaskId, pattern = "^[0-9a-f]{32}$")]
 pub struct TaskIdSchema(String);
 
-/// Raw bytes.
+/// Raw binary data.
 #[derive(Deserialize, Serialize, ToSchema)]
 #[schema(as = Binary, format = Binary)]
 pub struct BinarySchema(String);

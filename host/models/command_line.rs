@@ -50,7 +50,7 @@ Examples:
   node compute infer chat prompt.txt
   node compute model remove chat
 
-OpenAI-compatible clients can use stored models over HTTP; see docs/models.md.
+OpenAI-compatible clients can use stored models over HTTP; see docs/openai.md.
 
 Exit codes: 0 done, 2 an error.";
 

@@ -54,7 +54,7 @@ pub struct InferArgs {
     paths: Vec<PathBuf>,
     #[command(flatten)]
     lists: FileLists,
-    /// Print the inputs and outputs of the model instead
+    /// Print the inputs and outputs of an ONNX model instead
     #[arg(long, conflicts_with_all = ["paths", "files_from", "files0_from", "out", "top"])]
     describe: bool,
     /// Print the N classes with the highest scores

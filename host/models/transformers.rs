@@ -36,7 +36,7 @@ const SETTINGS: [(&str, &str); 10] = [
 pub enum ModelKind {
     /// Generates text.
     Generator,
-    /// Transcribes speech.
+    /// Transcribes speech in an audio file.
     Transcriber,
     /// Classifies a text, extracts entities or answers from it, or computes its embedding.
     Encoder,

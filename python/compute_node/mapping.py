@@ -28,6 +28,8 @@ WORLD = {"time_unix_ms": 946_684_800_000, "seed": None, "input_name": "slice", "
 BAR_CHARS = 30
 # Extension of outputs, unless the caller chooses another.
 OUTPUT = ".output"
+# Built-in workloads whose names a stored module can override.
+BUILT_IN = ("image", "audio", "video", "mux", "language")
 # Workloads whose argument begins with the format of the output.
 CONVERTERS = ("image", "audio", "media", "sound")
 
@@ -181,8 +183,13 @@ def expected(connection: Connection, guest: str, job: Job) -> dict[str, Any]:
         "limits": {name: given[name] for name in ("gas", "memory_bytes") if name in given},
     }
     if guest not in WORKLOADS:
-        record = connection.read("GET", f"/v1/modules/{quote(guest, safe='')}")
-        fields["module"] = json.loads(record)["digest"]
+        try:
+            record = connection.read("GET", f"/v1/modules/{quote(guest, safe='')}")
+            fields["module"] = json.loads(record)["digest"]
+        except NodeError as error:
+            # A built-in workload has no record.
+            if error.code != "no_such_module" or guest not in BUILT_IN:
+                raise
     return fields
 
 

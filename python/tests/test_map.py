@@ -12,7 +12,7 @@ from typing import Callable
 from unittest.mock import patch
 
 import httpx
-from support import ECHO, GUESTS, NodeTest, Server, run_program
+from support import ECHO, GUESTS, ROOT, NodeTest, Server, run_program
 
 from compute_node import GuestFailed, MapFailed, Node, NodeError, check
 
@@ -87,6 +87,10 @@ class MapTest(NodeTest):
             with self.assertRaises(MapFailed):
                 self.node.map("echo", files, out=out, args="jpg")
             self.assertEqual((out / "0.txt.jpg").read_text(), "a photograph")
+
+    def test_a_built_in_workload_runs_by_its_standard_name(self) -> None:
+        (result,) = self.node.map("image", [ROOT / "examples/digits/drawn-7.png"], out=self.here, args="webp")
+        self.assertEqual((result.path, result.output[:4]), (self.here / "drawn-7.png.webp", b"RIFF"))
 
     def test_a_folder_keeps_its_form(self) -> None:
         folder = self.here / "files"

@@ -1,5 +1,7 @@
 //! Released names that stay as aliases of the standard ones (docs/aliases.md).
 
+use compute_host::job::Workload;
+
 use crate::image::bmp;
 use crate::support::{TestNode, Workplace};
 
@@ -11,9 +13,8 @@ fn a_workload_and_its_alias_are_one_module() {
         node.here.run(&format!("compute run --workload {name} --arg png a.bmp")).output()
     });
     assert_eq!(hashes[0], hashes[1]);
-    let digest = |name: &str| node.get(&format!("/v1/modules/{name}")).json()["digest"].clone();
+    let digest = |name: &str| Workload::named(name).unwrap().digest();
     for (name, alias) in [("image", "media"), ("audio", "sound"), ("mux", "film")] {
-        assert!(digest(name).is_string(), "{name}");
         assert_eq!(digest(name), digest(alias));
     }
     let task = node.submit(&[], "workload=media&arg=png", &bmp(8, 8));

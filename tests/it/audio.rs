@@ -41,7 +41,7 @@ fn real_audio_files_are_converted_to_their_end() {
     let file = |name: &str| std::fs::read(root().join("tests/audio/files").join(name)).unwrap();
     let radio = file("radio.aac");
     here.file("in/episode.mp3", [file("advert.mp3"), file("show.mp3")].concat());
-    here.file("in/film.m4a", file("film.m4a"));
+    here.file("in/surround.m4a", file("film.m4a"));
     here.file("in/radio.aac", &radio[..radio.len() - 50]);
     here.file("in/voicemail.wav", file("message.wav"));
     let ran = convert(&here, &["in", "--to", "wav", "--out", "out"]);
@@ -49,7 +49,7 @@ fn real_audio_files_are_converted_to_their_end() {
     assert!(ran.stderr.contains("radio.aac`: the AAC file is truncated"), "{ran:?}");
     for (name, channels, rate, seconds) in [
         ("episode", 2, 44_100, 3.0),
-        ("video", 6, 48_000, 0.5),
+        ("surround", 6, 48_000, 0.5),
         ("radio", 2, 44_100, 3.0),
         ("voicemail", 1, 8_000, 1.0),
     ] {

@@ -63,7 +63,7 @@ fn a_named_guest_takes_all_visible_files_of_a_directory() {
     let expected = format!("{}  in/c.slice\n", blake3("c"));
     let ran = here.run("compute run in --workload transcode");
     assert_eq!((ran.code, &ran.stdout), (0, &expected));
-    assert!(ran.stderr.contains("taken without `in/b.txt`, `in/deeper/a`: their"), "{ran:?}");
+    assert!(ran.stderr.contains("taken without `in/b.txt`, `in/deeper/a`: they"), "{ran:?}");
 }
 
 #[test]

@@ -106,7 +106,7 @@ fn files_that_are_left_out_are_counted() {
     for name in ["b.nef", "trip/c.NEF", "d.pdf"] {
         here.file(format!("photos/{name}"), "no image that can be read");
     }
-    let note = "note: left out 2 .nef, 1 .pdf: no images that can be read\n";
+    let note = "note: skipped 2 .nef, 1 .pdf: not supported as images\n";
     // The new image and its proof are not counted.
     for _ in 0..2 {
         let ran = convert(&here, &["photos", "--to", "avif", "--proof", "--json"]);
@@ -170,7 +170,7 @@ fn images_of_phones_and_scanners_are_converted() {
     let forms = root().join("tests/image/forms");
     let ran = convert(&here, &[forms.to_str().unwrap(), "--to", "png 24", "--out", "new"]);
     assert_eq!(ran.code, 0, "{ran:?}");
-    assert!(!ran.stderr.contains("left out"), "{ran:?}");
+    assert!(!ran.stderr.contains("skipped"), "{ran:?}");
     assert_eq!(png_size(&std::fs::read(here.path("new/iphone.png")).unwrap()), (24, 18));
     assert_eq!(png_size(&std::fs::read(here.path("new/ink-fax-runs.png")).unwrap()), (24, 18));
 }

@@ -164,7 +164,7 @@ def check_copies(node: VideoNode, video: Path) -> None:
     ran = node.compute("convert", "copies", "--to", "webm 96", "--to", "again.webm 96", "--out", "copied")
     found = [file.read_bytes() for file in (node.work / "copied").rglob("*.webm")]
     node.expect(ran.returncode == 0 and len(found) == 4, f"copies: {len(found)} videos; {ran.stderr}")
-    node.expect("left out" in ran.stderr and "odt" in ran.stderr, f"other files are not counted: {ran.stderr}")
+    node.expect("skipped" in ran.stderr and "odt" in ran.stderr, f"other files are not counted: {ran.stderr}")
     node.expect(len(set(found)) == 1, "copies of a video become different videos")
 
 

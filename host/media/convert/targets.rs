@@ -148,7 +148,7 @@ impl Sources {
     pub fn left_out(&self) -> Option<String> {
         let is_any = !self.unreadable.is_empty();
         let counts = || count_by_extension(&self.unreadable);
-        is_any.then(|| format!("left out {}: no {} that can be read", counts(), self.kind.plural))
+        is_any.then(|| format!("skipped {}: not supported as {}", counts(), self.kind.plural))
     }
 
     /// Returns the path of the proof of all new files of a source.

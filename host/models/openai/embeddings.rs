@@ -64,7 +64,7 @@ enum EncodingFormat {
 #[derive(Serialize, ToSchema)]
 #[schema(as = Embeddings)]
 pub struct EmbeddingsResponse {
-    /// Always `list`.
+    /// Always the string `list`.
     object: &'static str,
     data: Vec<EmbeddingBody>,
     model: String,
@@ -75,7 +75,7 @@ pub struct EmbeddingsResponse {
 #[derive(Serialize, ToSchema)]
 #[schema(as = Embedding)]
 struct EmbeddingBody {
-    /// Always `embedding`.
+    /// Always the string `embedding`.
     object: &'static str,
     index: usize,
     embedding: EmbeddingValues,

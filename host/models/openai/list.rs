@@ -17,7 +17,7 @@ use compute_interface::problem::HttpProblem;
 pub struct ModelBody {
     /// Name of the model in requests.
     id: String,
-    /// Always `model`.
+    /// Always the string `model`.
     object: &'static str,
     /// Time at which the model was stored, in seconds since 1970.
     created: u64,
@@ -34,7 +34,7 @@ pub struct ModelBody {
 #[derive(Serialize, ToSchema)]
 #[schema(as = ModelList)]
 pub struct ModelListBody {
-    /// Always `list`.
+    /// Always the string `list`.
     object: &'static str,
     data: Vec<ModelBody>,
 }

@@ -136,7 +136,7 @@ impl TranscriptionFields {
     }
 }
 
-/// Transcribes speech.
+/// Transcribes speech in an audio file.
 ///
 /// The transcript is the output of an ordinary job: its proof is at `/v1/proofs/{slice_id}`.
 #[utoipa::path(

@@ -72,7 +72,7 @@ fn a_sent_video_becomes_the_same_as_by_command() {
     assert!(proof.body == by_command("lake.webm.proof"), "the proof differs");
 
     let list = node.get("/v1/videos").json();
-    assert_eq!(list, serde_json::json!({ "videos": [status] }));
+    assert_eq!(list, serde_json::json!({ "videos": [status], "films": [status] }));
     assert_eq!(node.request(&format!("DELETE {path}"), &[], b"").status(), 204);
     node.get(&path).is_error(404, "no_such_film");
     assert_eq!(stored(&node.here).len(), 0);

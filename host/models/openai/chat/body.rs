@@ -65,7 +65,7 @@ pub struct ChatBody {
     /// Penalty for repeated tokens; 1 disables it.
     #[schema(minimum = 0.1, maximum = 10)]
     repetition_penalty: Option<f64>,
-    /// Stop sequences.
+    /// Sequences that end the completion.
     stop: Option<StopTexts>,
     /// Number of completions: always 1.
     #[schema(minimum = 1, maximum = 1)]
@@ -228,7 +228,7 @@ pub struct GeneratedText {
 #[schema(as = ChatAnswer)]
 pub struct ChatCompletion {
     id: String,
-    /// Always `chat.completion`.
+    /// Always the string `chat.completion`.
     object: &'static str,
     /// Creation time in seconds since 1970.
     created: u64,
@@ -251,12 +251,12 @@ struct ChatChoice {
 /// A message of the model.
 #[derive(Serialize, ToSchema)]
 struct ChatReply {
-    /// Always `assistant`.
+    /// Always the string `assistant`.
     role: &'static str,
     content: String,
 }
 
-/// Token usage.
+/// Token counts of a request.
 #[derive(Clone, Copy, Debug, Default, Serialize, ToSchema)]
 pub struct TokenUsage {
     pub prompt_tokens: u64,

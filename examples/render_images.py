@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Renders the images of this folder: landscapes of layered ridges. Needs numpy and Pillow.
+"""Renders the images in `images/`: landscapes of layered ridges. Needs numpy and Pillow.
 
-    python3 examples/images/render.py
+    python3 examples/render_images.py
 
 `lake.jpg` is wide. `valley.jpg` is stored lying on its side, as phones store a portrait photograph,
 and its EXIF data say how to turn it.
@@ -15,7 +15,7 @@ from PIL import Image
 
 Array = NDArray[np.float64]
 
-HERE = Path(__file__).resolve().parent
+IMAGES = Path(__file__).resolve().parent / "images"
 LONG, SHORT = 1600, 1067
 ORIENTATION, TURN_RIGHT = 0x0112, 6
 
@@ -82,5 +82,5 @@ def saved(random: np.random.Generator, image: Array, path: Path, orientation: in
 
 if __name__ == "__main__":
     random = np.random.default_rng(11)
-    saved(random, lake(random), HERE / "lake.jpg", 1)
-    saved(random, np.rot90(land(random, LONG, SHORT, 7)), HERE / "valley.jpg", TURN_RIGHT)
+    saved(random, lake(random), IMAGES / "lake.jpg", 1)
+    saved(random, np.rot90(land(random, LONG, SHORT, 7)), IMAGES / "valley.jpg", TURN_RIGHT)
