@@ -306,7 +306,7 @@ mod tests {
             assert_eq!(name(other), None, "{other}");
         }
         // A local folder takes precedence.
-        assert_eq!(name("infer/hub"), None);
+        assert_eq!(name("openai/chat"), None);
     }
 
     #[test]

@@ -89,8 +89,10 @@ class MapTest(NodeTest):
             self.assertEqual((out / "0.txt.jpg").read_text(), "a photograph")
 
     def test_a_built_in_workload_runs_by_its_standard_name(self) -> None:
-        (result,) = self.node.map("image", [ROOT / "examples/digits/drawn-7.png"], out=self.here, args="webp")
-        self.assertEqual((result.path, result.output[:4]), (self.here / "drawn-7.png.webp", b"RIFF"))
+        image = ROOT / "examples/digits/drawn-7.png"
+        (result,) = self.node.map("image", [image], out=self.here, args="webp")
+        self.assertEqual(result.path, self.here / "drawn-7.png.webp")
+        self.assertEqual(result.output[:4], b"RIFF")
 
     def test_a_folder_keeps_its_form(self) -> None:
         folder = self.here / "files"

@@ -203,9 +203,8 @@ mod tests {
         let [quiet, busy] = ["quiet", "busy"].map(|name| name.parse::<Tenant>().unwrap());
         parts.keep_completion(&quiet, b"prompt", b"shared");
         parts.keep_completion(&busy, b"evicted", b"shared");
-        // Releases have kept the texts of all tenants here.
-        fs::create_dir(directory.path().join("texts")).unwrap();
-        fs::write(directory.path().join(format!("texts/{}", Digest::of(b"old"))), "old").unwrap();
+        // Releases have kept the texts of all tenants in the owner's folder.
+        parts.keep_completion(&Tenant::OWNER, b"old", b"");
         for number in 0..2 * TEXTS_MAX {
             parts.keep_completion(&busy, &number.to_le_bytes(), b"");
         }
