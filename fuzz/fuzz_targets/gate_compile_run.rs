@@ -11,7 +11,7 @@ use compute_host::digest::HashThreads;
 use compute_host::job::Slice;
 use compute_host::limits::Limits;
 use compute_host::sandbox::{
-    Admitted, Compiler, GateLimits, GateReport, Input, Invocation, NativeCode, Outcome, Sandbox,
+    Admitted, Asset, Compiler, GateLimits, GateReport, Input, Invocation, NativeCode, Outcome, Sandbox,
     SandboxError,
 };
 use compute_world::interface::{ABI_FUNCTIONS, ABI_MODULE};
@@ -68,7 +68,7 @@ fn run(admitted: &Admitted) {
     };
     let invocation = Invocation {
         args: (*b"arguments").into(),
-        assets: Arc::new([(*b"weights").into()]),
+        assets: Arc::new([Asset::new(*b"weights")]),
         ..Invocation::new(input, LIMITS)
     };
     let execution = SANDBOX.run(&program, invocation).expect("the host does not fail");

@@ -4,7 +4,7 @@ use std::any::Any;
 use std::cell::Cell;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, LazyLock, Once};
+use std::sync::{Arc, Once, OnceLock};
 
 use compute_host::digest::{Digest, HashThreads};
 use compute_host::job::Slice;
@@ -171,15 +171,15 @@ impl Facts {
     }
 }
 
-/// Compares a run in a worker process with one in this process. Returns the difference.
-pub fn differs_in_a_worker(wasm: &[u8], gas: u64) -> Option<String> {
-    static LAB: LazyLock<(Sandbox, Arc<WorkerPool>)> = LazyLock::new(|| {
+/// Compares a run in a worker process of `program` with one in this process. Returns the
+/// difference.
+pub fn differs_in_a_worker(program: &str, wasm: &[u8], gas: u64) -> Option<String> {
+    static LAB: OnceLock<(Sandbox, Arc<WorkerPool>)> = OnceLock::new();
+    let (sandbox, pool) = LAB.get_or_init(|| {
         let sandbox = Sandbox::new(64).expect("address space is left");
-        let program = env!("CARGO_BIN_EXE_node");
         let pool = WorkerPool::new(program, sandbox.settings_digest(), Isolation::Run);
         (sandbox, Arc::new(pool))
     });
-    let (sandbox, pool) = &*LAB;
     let admitted = Admitted::new(wasm).ok()?;
     let code = Compiler::in_process().unwrap().compile(&admitted).unwrap();
     let (digest, tier) = (admitted.digest(), CodeTier::Optimised);

@@ -85,8 +85,9 @@ fn judge(engines: &Engines, seed: u64, tally: &mut Tally) -> Option<String> {
     let judged = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| subject.judged(engines)));
     let judged = judged.unwrap_or_else(|_| Verdict::Differ("an engine panicked".to_owned()));
     tally.add_verdict(&judged, &subject.wasm);
-    let in_a_worker =
-        seed.is_multiple_of(WORKER_EVERY).then(|| differs_in_a_worker(&subject.wasm, GAS));
+    let in_a_worker = seed
+        .is_multiple_of(WORKER_EVERY)
+        .then(|| differs_in_a_worker(env!("CARGO_BIN_EXE_node"), &subject.wasm, GAS));
     if let Some(difference) = in_a_worker.flatten() {
         return Some(format!("seed {seed}, {}\n{difference}", file.display()));
     }

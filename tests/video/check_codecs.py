@@ -172,7 +172,7 @@ def check_engines(node: VideoNode) -> None:
     video, segment = node.work / "tiny.mp4", node.work / "tiny"
     ffmpeg("-f", "lavfi", "-i", SCENE.format(size="96x64", rate=10, seconds=0.4), *H264, "-bf", "1", video)
     segment.write_bytes(segments.of_video(video).to_bytes())
-    verify = ["compute", "verify", "--engines=all", "--runs=1", "--jobs=1", "--workload", "video"]
+    verify = ["compute", "verify", "--engines=all", "--runs=1", "--jobs=1", "--module", "video"]
     print("engines:", node.output(*verify, "--arg", "webm 48", "--arg", "mp4 48", segment).strip())
 
 
