@@ -153,7 +153,7 @@ macro_rules! function_table {
 }
 
 /// The functions of the `compute` ABI.
-pub(crate) const ABI_FUNCTIONS: &[AbiFunction] = with_compute_functions!(function_table);
+pub const ABI_FUNCTIONS: &[AbiFunction] = with_compute_functions!(function_table);
 
 /// The functions of WASI preview 1.
 pub const WASI_FUNCTIONS: &[AbiFunction] = with_wasi_functions!(function_table);
