@@ -11,8 +11,8 @@ use compute_host::digest::HashThreads;
 use compute_host::job::Slice;
 use compute_host::limits::Limits;
 use compute_host::sandbox::{
-    Admitted, Asset, Compiler, GateLimits, GateReport, Input, Invocation, NativeCode, Outcome, Sandbox,
-    SandboxError,
+    Admitted, Asset, Compiler, GateLimits, GateReport, Input, Invocation, NativeCode, Outcome,
+    Sandbox, SandboxError,
 };
 use compute_world::interface::{ABI_FUNCTIONS, ABI_MODULE};
 use libfuzzer_sys::{Corpus, fuzz_target};
