@@ -3,7 +3,7 @@
 //! section for each module. Without these sections, the program compiles a module when it needs it.
 
 use std::fs::{self, File};
-use std::io::{self, Read, Seek as _, SeekFrom};
+use std::io::{self, Read, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
@@ -69,15 +69,22 @@ pub enum ShipError {
 }
 
 /// Compiles the included modules, and writes each section to a file in `directory` with its name.
+/// Keeps a file that already has the right code.
 pub fn write_sections(directory: &Path) -> Result<(), ShipError> {
     fs::create_dir_all(directory)?;
     let compiler = Compiler::portable()?;
     for module in INCLUDED {
+        let name = code_name(&module.digest(), &compiler.settings_digest(), &GateLimits::DEFAULT);
+        let path = directory.join(section_of(module));
+        if fs::read(&path).is_ok_and(|section| section.starts_with(name.as_bytes())) {
+            continue;
+        }
         let admitted = Admitted::new(module.wasm()).expect("the tests run each included module");
         let code = compiler.compile(&admitted)?;
-        let name = code_name(&module.digest(), &compiler.settings_digest(), &GateLimits::DEFAULT);
-        let section = [name.as_bytes(), &*code].concat();
-        fs::write(directory.join(section_of(module)), section)?;
+        let mut section = tempfile::NamedTempFile::new_in(directory)?;
+        section.write_all(name.as_bytes())?;
+        section.write_all(&code)?;
+        section.persist(path).map_err(io::Error::from)?;
     }
     Ok(())
 }

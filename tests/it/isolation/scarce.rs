@@ -19,6 +19,10 @@ const SLICES: usize = 100;
 fn slices_with_few_resources() {
     let lab = Lab::new(NODE, Isolation::Run);
     let [_, program] = lab.programs(COPY);
+    if std::env::var_os("NO_FREE_FILES").is_some() {
+        let standard_streams = Rlimit { current: Some(3), ..getrlimit(Resource::Nofile) };
+        setrlimit(Resource::Nofile, standard_streams).unwrap();
+    }
     let is_done = |number: usize| {
         let content = format!("{number}").repeat(20_000);
         let run = run_of(&Slice::from_bytes(content.as_bytes()));
@@ -58,7 +62,7 @@ fn failures_with(command: &str) -> usize {
 #[test]
 fn each_slice_ends_when_files_are_scarce() {
     assert_eq!(failures_with("prlimit --nofile=64:"), 0);
-    assert!(failures_with("prlimit --nofile=14:") > 0, "a worker finds no free file descriptor");
+    assert_eq!(failures_with("env NO_FREE_FILES=1"), SLICES);
 }
 
 #[test]
