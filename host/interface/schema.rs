@@ -60,7 +60,7 @@ pub struct ProblemBody {
     /// Field of the request that is at fault, for some errors of stored models.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    pub param: Option<&'static str>,
+    pub param: Option<String>,
     /// Stores that accept no work, for `not_ready`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

@@ -1,9 +1,12 @@
 //! OpenAI-compatible routes for the stored models. Each response comes from an ordinary job, and
 //! names the slice id of its proof.
 //!
-//! `job` finds the model and builds the job, and `errors` adds OpenAI's error format.
+//! `fields` checks a request, `job` finds the model and builds the job, and `errors` adds OpenAI's
+//! error format. `description` completes the `utoipa::path` of each route.
 
+mod description;
 mod errors;
+mod fields;
 mod job;
 mod list;
 mod stream;
@@ -19,6 +22,7 @@ use axum::routing::{get, post};
 use compute_interface::log::Routes as _;
 use utoipa::OpenApi;
 
+use self::description::ModelRouteParts;
 pub use self::errors::add_errors;
 use self::errors::error_of;
 use crate::service::ModelService;
@@ -30,13 +34,16 @@ const REQUEST_BYTES_MAX: u64 = 8 << 20;
 
 /// OpenAPI description of the routes.
 #[derive(OpenApi)]
-#[openapi(paths(
-    chat::chat,
-    embeddings::embed,
-    transcriptions::transcribe,
-    list::list,
-    list::show
-))]
+#[openapi(
+    paths(
+        chat::chat,
+        embeddings::embed,
+        transcriptions::transcribe,
+        list::list,
+        list::show,
+    ),
+    modifiers(&ModelRouteParts),
+)]
 pub struct OpenAiApi;
 
 impl ModelService {

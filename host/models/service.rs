@@ -19,7 +19,7 @@ impl From<ModelsError> for HttpProblem {
     fn from(error: ModelsError) -> Self {
         match &error {
             ModelsError::NotFound { .. } => Self::new(404, "model_not_found", error.to_string())
-                .with(|body| body.param = Some("model")),
+                .with(|body| body.param = Some("model".to_owned())),
             ModelsError::NoSpace(cause) => refused(cause),
             ModelsError::Io { cause, .. } => of_write("model_store", &error, cause),
             _ => Self::of_host("model_store", &error),

@@ -196,8 +196,8 @@ fn clients_of_openai_read_each_error() {
         (json!({ "model": "other" }), 404, "model_not_found", "model"),
         (json!({}), 400, "unsupported", "model"),
         (json!({ "tools": [{}] }), 400, "unsupported", "tools"),
-        (json!({ "messages": "Hello" }), 400, "malformed", ""),
-        (json!({ "temperature": "hot" }), 400, "malformed", ""),
+        (json!({ "messages": "Hello" }), 400, "malformed", "messages"),
+        (json!({ "temperature": "hot" }), 400, "malformed", "temperature"),
     ] {
         let response = chat(&node, &more);
         response.is_error(status, code);

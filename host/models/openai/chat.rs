@@ -25,23 +25,11 @@ use compute_slices::job::{LimitsChoice, Slice, SliceId};
 /// The completion is the output of an ordinary job: its proof is at `/v1/proofs/{slice_id}`.
 #[utoipa::path(
     post, path = "/v1/chat/completions", operation_id = "chat", tag = "models",
-    params(LimitsChoice),
     request_body = ChatBody,
     responses(
         (status = 200, description = "The completion; or with `stream`, its tokens as server-sent \
                                       events, ending with `[DONE]`.",
-            headers(
-                ("Slice-Id" = String, description = "Slice id of the completion's proof."),
-                ("Link" = String, description = "Path of the proof, with `rel=\"describedby\"`."),
-            ),
             content((ChatCompletion = "application/json"), (String = "text/event-stream"))),
-        (status = 400, description = "The body is invalid, or uses an unsupported feature such as \
-                                      tool calls or image input; `param` names it."),
-        (status = 404, description = "No model with this name is stored."),
-        (status = 413, description = "The conversation is too long for this node."),
-        (status = 422, description = "The model rejects the conversation, for example because it \
-                                      exceeds the context length."),
-        (status = 504, description = "The time limit passed before the completion ended."),
     ),
 )]
 pub async fn chat(

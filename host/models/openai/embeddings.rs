@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::job::{self, ModelJob, unsupported};
+use super::fields::{malformed, unsupported};
+use super::job::{self, ModelJob};
 use super::proof_headers;
 use crate::service::ModelService;
 use crate::store::ModelTask;
@@ -137,7 +138,7 @@ impl EmbeddedInput {
             Ok(texts)
         } else {
             let detail = format!("`input` must have from 1 to {TEXTS_MAX} texts");
-            Err(HttpProblem::new(400, "malformed", detail).with(|body| body.param = Some("input")))
+            Err(malformed("input", detail))
         }
     }
 }
@@ -160,21 +161,9 @@ impl EmbeddingValues {
 /// Each embedding is the output of an ordinary job: its proof is at `/v1/proofs/{slice_id}`.
 #[utoipa::path(
     post, path = "/v1/embeddings", operation_id = "embed", tag = "models",
-    params(LimitsChoice),
     request_body = EmbeddingsBody,
     responses(
-        (status = 200, body = EmbeddingsResponse, description = "An embedding for each text.",
-            headers(
-                ("Slice-Id" = String, description = "Slice id of the proof, for a single text."),
-                ("Link" = String, description = "Path of this proof, with \
-                    `rel=\"describedby\"`."),
-            )),
-        (status = 400, description = "The body is invalid, or the model is not an embedding model; \
-                                      `param` names the field that is at fault."),
-        (status = 404, description = "No model with this name is stored."),
-        (status = 413, description = "The texts are too long for this node."),
-        (status = 422, description = "The model refuses a text, for example because it is empty."),
-        (status = 504, description = "The time limit passed before the job ended."),
+        (status = 200, body = EmbeddingsResponse, description = "An embedding for each text."),
     ),
 )]
 pub async fn embed(

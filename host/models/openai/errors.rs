@@ -11,7 +11,15 @@ use serde_json::{Value, json};
 use compute_interface::problem::PROBLEM;
 
 /// Beginnings of the paths to which these clients send requests.
-const PATHS: [&str; 4] = ["/v1/chat/", "/v1/embeddings", "/v1/audio/", "/v1/models"];
+const PATHS: [&str; 7] = [
+    "/v1/chat/",
+    "/v1/completions",
+    "/v1/responses",
+    "/v1/embeddings",
+    "/v1/rerank",
+    "/v1/audio/",
+    "/v1/models",
+];
 
 /// Longest error: one with the log of a guest.
 const ERROR_BYTES_MAX: usize = 1 << 20;

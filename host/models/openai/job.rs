@@ -7,9 +7,9 @@ use axum::extract::Request;
 use serde::de::DeserializeOwned;
 
 use super::REQUEST_BYTES_MAX;
+use super::fields::{self, unsupported};
 use crate::service::ModelService;
 use crate::store::{ModelRecord, ModelTask};
-use compute_base::text::explained;
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::pools::RequestMemory;
@@ -38,14 +38,7 @@ pub async fn read<T: DeserializeOwned>(
         bytes_max: REQUEST_BYTES_MAX,
     };
     let body = spool.collect(request, memory).await?;
-    serde_json::from_slice(&body).map_err(|error| {
-        HttpProblem::new(400, "malformed", format!("the body: {}", explained(&error.to_string())))
-    })
-}
-
-/// Returns the error for an unsupported feature.
-pub fn unsupported(param: &'static str, detail: impl Into<String>) -> HttpProblem {
-    HttpProblem::new(400, "unsupported", detail.into()).with(|body| body.param = Some(param))
+    fields::parse(&body)
 }
 
 /// A stored model that is ready to run.

@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
-use super::job::{ModelJob, unsupported};
+use super::fields::{malformed, unsupported};
+use super::job::ModelJob;
 use super::proof_headers;
 use super::stream::{EventFormat, StreamedResponse};
 use crate::service::ModelService;
@@ -141,27 +142,15 @@ impl TranscriptionFields {
 /// The transcript is the output of an ordinary job: its proof is at `/v1/proofs/{slice_id}`.
 #[utoipa::path(
     post, path = "/v1/audio/transcriptions", operation_id = "transcribe", tag = "models",
-    params(LimitsChoice),
     request_body(content((TranscriptionFormSchema = "multipart/form-data"))),
     responses(
         (status = 200, description = "The transcript in the format that `response_format` names; \
             or with `stream`, its text as server-sent events up to `[DONE]`.",
-            headers(
-                ("Slice-Id" = String, description = "Slice id of the transcript's proof."),
-                ("Link" = String, description = "Path of the proof, with `rel=\"describedby\"`."),
-            ),
             content(
                 (Transcription = "application/json"), (String = "text/plain"),
                 (String = "application/x-subrip"), (String = "text/vtt"),
                 (String = "text/event-stream"),
             )),
-        (status = 400, description = "The form is invalid, or uses an unsupported feature; \
-            `param` names it."),
-        (status = 404, description = "No model with this name is stored."),
-        (status = 413, description = "The file is too long for this node."),
-        (status = 422, description = "The body is not a multipart form, or its file is not in a \
-                                      supported audio format."),
-        (status = 504, description = "The time limit passed before the transcript ended."),
     ),
 )]
 pub async fn transcribe(
@@ -173,10 +162,7 @@ pub async fn transcribe(
     caller.require(Permission::Run)?;
     let run = service.slices.pools.runs.reserve(&caller.tenant, 1)?;
     let (fields, file) = receive(&service, &caller, request).await?;
-    let missing = |name: &'static str| {
-        let detail = format!("the form must have a part `{name}`");
-        HttpProblem::new(400, "malformed", detail).with(|body| body.param = Some(name))
-    };
+    let missing = |name| malformed(name, format!("the form must have a part `{name}`"));
     let name = fields.model.ok_or_else(|| missing("model"))?;
     let file = file.ok_or_else(|| missing("file"))?;
     let (output, media_type) = fields.format.output();

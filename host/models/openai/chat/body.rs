@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use utoipa::ToSchema;
 
-use super::super::job::unsupported;
+use super::super::fields::unsupported;
 use compute_base::random::random_bytes;
 use compute_interface::problem::HttpProblem;
 use compute_slices::job::SliceId;
