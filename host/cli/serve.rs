@@ -138,7 +138,7 @@ fn serve_and_log(
     let access = AccessSettings::read(&services.node.config, data_dir)?;
     let exposure =
         Exposure::of(&addresses, &access.tokens, access.certificate.is_some(), args.behind_proxy)?;
-    let authenticator = Arc::new(Authenticator::new(access.tokens, exposure, &settings.hosts));
+    let authenticator = Arc::new(Authenticator::new(access.tokens, exposure, &settings));
     let tls = access.certificate.map(Tls::new).transpose()?;
     let (stop, stopping) = watch::channel(false);
     let signer = services.node.signer.clone();

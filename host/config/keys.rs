@@ -31,6 +31,7 @@ const KEYS: &[(&str, &[&str])] = &[
             "slice_bytes_max",
             "body_memory_bytes_max",
             "spool_bytes_max",
+            "isolate_tenants",
         ],
     ),
     ("cluster", &["audit_one_in", "price_max", "quorum", "store"]),

@@ -8,6 +8,7 @@ use axum::response::{IntoResponse as _, Response};
 use super::AppState;
 use super::stores::not_ready;
 use crate::base::blocking::blocking;
+use crate::interface::access::Permission;
 use crate::interface::auth::Caller;
 use crate::interface::problem::HttpProblem;
 use crate::interface::schema::HealthBody;
@@ -46,13 +47,21 @@ pub async fn ready(State(state): State<AppState>) -> Result<Json<HealthBody>, Ht
 /// Shows the metrics for Prometheus.
 #[utoipa::path(
     get, path = "/metrics", operation_id = "scrape",
-    responses((status = 200, body = String,
-        description = "All metrics of the node, in Prometheus' text format.")),
+    responses(
+        (status = 200, body = String,
+            description = "All metrics of the node, in Prometheus' text format."),
+        (status = 403, description = "The node isolates its tenants, and the token lacks the \
+            permission `admin`."),
+    ),
 )]
 pub async fn scrape(
     State(state): State<AppState>,
     caller: Caller,
 ) -> Result<Response, HttpProblem> {
+    if caller.is_isolated() {
+        // A total, less the caller's own share, would be the use of the others.
+        caller.require(Permission::Admin)?;
+    }
     let pools = state.pools.clone();
     let text = pools.on_disk(&caller.tenant, move || {
         let AppState { slices, courier, metrics, cluster, reserve, .. } = &state;

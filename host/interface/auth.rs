@@ -26,6 +26,7 @@ use super::line_limit::{LineLimit, log_refused_login};
 use super::log::{RequestToken, record_token};
 use super::problem::{HttpProblem, for_owner};
 use super::rate::Rate;
+use super::settings::Serve;
 use crate::base::shares::Pool;
 use crate::base::tenant::Tenant;
 
@@ -55,11 +56,13 @@ pub struct Caller {
     pub tenant: Tenant,
     /// `None` for the node's owner, who has every permission.
     token: Option<Arc<Token>>,
+    /// The setting `serve.isolate_tenants`.
+    isolates_tenants: bool,
 }
 
 impl Caller {
     /// The node's owner.
-    pub const OWNER: Self = Self { tenant: Tenant::OWNER, token: None };
+    pub const OWNER: Self = Self { tenant: Tenant::OWNER, token: None, isolates_tenants: false };
 
     pub fn may(&self, permission: Permission) -> bool {
         self.token.as_ref().is_none_or(|token| token.may(permission))
@@ -69,6 +72,11 @@ impl Caller {
     /// no caller has.
     pub fn holds(&self, permission: Permission) -> bool {
         self.token.as_ref().is_some_and(|token| token.may(permission))
+    }
+
+    /// Returns true if the modules and metrics of other tokens are hidden from the caller.
+    pub fn is_isolated(&self) -> bool {
+        self.isolates_tenants && !self.may(Permission::Admin)
     }
 
     pub fn require(&self, permission: Permission) -> Result<(), HttpProblem> {
@@ -103,6 +111,7 @@ pub struct Authenticator {
     /// True once the log has a warning about a proxy that sends no header of its own.
     has_warned: AtomicBool,
     exposure: Exposure,
+    isolates_tenants: bool,
     refused_logins: LineLimit,
 }
 
@@ -123,15 +132,17 @@ impl KnownTokens {
 }
 
 impl Authenticator {
-    pub fn new(tokens: Tokens, exposure: Exposure, hosts: &[String]) -> Self {
+    pub fn new(tokens: Tokens, exposure: Exposure, settings: &Serve) -> Self {
         let name = |host: &String| host_name(host).to_owned();
-        let hosts = (exposure == Exposure::Loopback).then(|| hosts.iter().map(name).collect());
+        let hosts =
+            (exposure == Exposure::Loopback).then(|| settings.hosts.iter().map(name).collect());
         Self {
             known: KnownTokens::of(tokens),
             replaced: Notify::new(),
             hosts,
             has_warned: AtomicBool::new(false),
             exposure,
+            isolates_tenants: settings.isolate_tenants,
             refused_logins: LineLimit::default(),
         }
     }
@@ -205,7 +216,8 @@ impl Authenticator {
             );
             HttpProblem::new(429, "too_many_requests", detail).after(Some(retry_after))
         })?;
-        Ok((Caller { tenant: token.name.clone(), token: Some(token.clone()) }, delay))
+        let (tenant, token) = (token.name.clone(), Some(token.clone()));
+        Ok((Caller { tenant, token, isolates_tenants: self.isolates_tenants }, delay))
     }
 
     /// Refuses a forwarded request to a node without tokens: its sender may be anybody, and would

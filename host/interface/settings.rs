@@ -22,6 +22,8 @@ pub struct Serve {
     pub slice_bytes_max: u64,
     pub body_memory_bytes_max: u64,
     pub spool_bytes_max: u64,
+    /// Whether the modules and metrics of a token are hidden from the other tokens.
+    pub isolate_tenants: bool,
 }
 
 /// `ADDRESS:PORT` or `NAME:PORT`. A name is resolved when the node begins to listen, and the node
@@ -99,6 +101,7 @@ impl Default for Serve {
             slice_bytes_max: 1 << 30,
             body_memory_bytes_max: 256 << 20,
             spool_bytes_max: 16 << 30,
+            isolate_tenants: false,
         }
     }
 }

@@ -77,8 +77,6 @@ pub struct RunOptions {
     pub policy: Policy,
     /// Whether a command waits for the result.
     pub priority: Priority,
-    /// Whether the node must not keep the prompt and the completion on its disk.
-    pub is_confidential: bool,
 }
 
 /// A request to run a job.
@@ -248,7 +246,6 @@ impl Default for RunOptions {
             timeout: None,
             policy: Policy::default(),
             priority: Priority::default(),
-            is_confidential: false,
         }
     }
 }

@@ -28,7 +28,7 @@ pub use self::proof_parts::{ProofParts, TEXT_BYTES_MAX};
 pub use self::shipped::write_sections;
 use self::stored::tenant_of;
 pub use self::stored::{
-    AddedModule, AddedParts, Listed, ModuleRecord, NameClaim, Page, Quota, StoredError,
+    AddedModule, AddedParts, Listed, ModuleRecord, ModuleView, NameClaim, Page, Quota, StoredError,
     StoredModules, StoredTotals,
 };
 pub use self::tiers::Recompile;
@@ -429,7 +429,7 @@ impl Modules {
         })
     }
 
-    pub fn find(&self, key: &ModuleKey) -> Result<Digest, StoredError> {
+    fn find(&self, key: &ModuleKey) -> Result<Digest, StoredError> {
         self.store()?.find(key)
     }
 

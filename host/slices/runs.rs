@@ -20,7 +20,7 @@ pub use self::position::{NotAPosition, RunPosition};
 pub use self::routes::{RunApi, check_limits, routes};
 use crate::digest::Digest;
 use crate::job::{LimitsChoice, NotATokenName, SliceId, Tenant, Workload};
-use crate::modules::{ModuleKey, NotAName, StoredError};
+use crate::modules::{ModuleKey, ModuleView, NotAName, StoredError};
 use crate::proof::SliceProof;
 use crate::runner::{WorkloadRunner, reason_of};
 use crate::storage::StorageError;
@@ -254,14 +254,23 @@ pub fn show(queue: &TaskQueue, tenant: &Tenant, id: &str) -> Result<ShownRun, Ru
     Ok(ShownRun { summary, log })
 }
 
-/// Returns the digest of the module that a person has named.
-pub fn module_digest(runner: &WorkloadRunner, name: &str) -> Result<Digest, RunsError> {
+/// Returns the digest of the module that a person has named in the runs of `tenant`.
+pub fn module_digest(
+    runner: &WorkloadRunner,
+    tenant: &Tenant,
+    name: &str,
+) -> Result<Digest, RunsError> {
     if let Some(workload) = Workload::named(name) {
         return Ok(workload.digest());
     }
     match name.parse()? {
         // The module of a run need not be stored.
         ModuleKey::Digest(digest) => Ok(digest),
-        name => Ok(runner.modules().find(&name)?),
+        // The response must not reveal the private names of other tokens.
+        ModuleKey::Name(name) if name.token().is_some() => Err(NotAName.into()),
+        name => {
+            let stored = runner.modules().store()?;
+            Ok(ModuleView { stored, tenant, is_isolated: false }.find(&name)?)
+        }
     }
 }

@@ -13,6 +13,7 @@ use crate::base::time::system_clock;
 use crate::batch::StoredAssets;
 use crate::defaults::RunDefaults;
 use crate::job::Tenant;
+use crate::modules::{ModuleView, StoredError};
 use crate::proof::SliceProof;
 use crate::runner::WorkloadRunner;
 use crate::tasks::TaskQueue;
@@ -36,6 +37,12 @@ pub struct SliceService {
 impl SliceService {
     pub fn now_ms(&self) -> u64 {
         system_clock()
+    }
+
+    /// Returns the stored modules that `caller` may see.
+    pub fn modules_of<'a>(&'a self, caller: &'a Caller) -> Result<ModuleView<'a>, StoredError> {
+        let stored = self.runner.modules().store()?;
+        Ok(ModuleView { stored, tenant: &caller.tenant, is_isolated: caller.is_isolated() })
     }
 
     /// Requires the permission `run`, then calls `read`, which may wait for a disk, with the

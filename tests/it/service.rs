@@ -6,6 +6,7 @@ mod confined;
 mod control;
 mod fairness;
 mod heads;
+mod isolation;
 mod links;
 mod log;
 mod metrics;

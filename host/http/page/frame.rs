@@ -61,7 +61,7 @@ fn section(part: PagePart, state: &AppState, caller: &Caller) -> Markup {
                     (media::page::convert_form())
                     (media::page::video_form())
                     (models::page::onnx_form())
-                    (form::form(&state.slices))
+                    (form::form(&state.slices, caller))
                 }
                 _ => {}
             }

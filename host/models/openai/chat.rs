@@ -46,12 +46,14 @@ pub async fn chat(
     let (name, stream) = (body.model, body.stream.unwrap_or(false));
     // One model snapshot serves all conversations, so all parameters are in the slice.
     let args = ["output=json".to_owned()];
-    let mut model =
+    let model =
         ModelJob::find(&service, &caller, name, &[ModelTask::Generate], &args, limits).await?;
-    model.options.is_confidential = body.store == Some(false);
     let input =
         Blob { blake3: compute_base::digest::Digest::of(&slice), bytes: slice.len() as u64 };
-    let request = model.on(Slice::from_bytes(slice));
+    let request = model.on(match body.store {
+        Some(false) => Slice::confidential(slice),
+        _ => Slice::from_bytes(slice),
+    });
     let id = SliceId::derived(request.job.on(input).digest());
     drop(memory);
     let (created, name) = (now_seconds(), model.record.name.to_string());

@@ -45,7 +45,7 @@ pub async fn read<T: DeserializeOwned>(
 pub struct ModelJob {
     pub record: ModelRecord,
     job: JobSpec,
-    pub options: RunOptions,
+    options: RunOptions,
     remedies: Remedies,
 }
 

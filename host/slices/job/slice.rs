@@ -58,14 +58,24 @@ pub struct Slice(ByteSource);
 
 #[derive(Clone)]
 enum ByteSource {
-    Held { bytes: Arc<[u8]>, digest: Digest },
+    Held { bytes: Arc<[u8]>, digest: Digest, is_confidential: bool },
     File { path: PathBuf, bytes: u64, bytes_max: u64, expected: Option<Digest> },
 }
 
 impl Slice {
     pub fn from_bytes(bytes: impl Into<Arc<[u8]>>) -> Self {
         let bytes = bytes.into();
-        Self(ByteSource::Held { digest: Digest::of(&bytes), bytes })
+        Self(ByteSource::Held { digest: Digest::of(&bytes), bytes, is_confidential: false })
+    }
+
+    /// Creates a slice that the node must not keep on its disk, nor its output.
+    pub fn confidential(bytes: impl Into<Arc<[u8]>>) -> Self {
+        let bytes = bytes.into();
+        Self(ByteSource::Held { digest: Digest::of(&bytes), bytes, is_confidential: true })
+    }
+
+    pub const fn is_confidential(&self) -> bool {
+        matches!(self.0, ByteSource::Held { is_confidential: true, .. })
     }
 
     /// Creates a handle to a regular file of at most `bytes_max` bytes. The content is not read
@@ -111,7 +121,7 @@ impl Slice {
         progress: &AtomicU64,
     ) -> Result<OpenSlice, SliceError> {
         match &self.0 {
-            ByteSource::Held { bytes, digest } => {
+            ByteSource::Held { bytes, digest, .. } => {
                 progress.fetch_add(bytes.len() as u64, Ordering::Relaxed);
                 Ok(OpenSlice::new(*digest, SliceContent::Held(bytes.clone())))
             }

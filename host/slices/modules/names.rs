@@ -5,12 +5,37 @@ use std::str::FromStr;
 
 use crate::base::text::{NAME_BYTES_MAX, is_name, name_type, serde_as_text};
 use crate::digest::Digest;
+use crate::job::Tenant;
 
-/// Name of a module, by the rule of [`is_name`]. A digest is not a valid name.
+/// Name of a module, by the rule of [`is_name`]. A digest is not a valid name. `NAME@TOKEN` is
+/// a private name, which that token uses as `NAME`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ModuleName(String);
 
 name_type!(ModuleName);
+
+impl ModuleName {
+    /// Returns the token of a private name.
+    pub fn token(&self) -> Option<&str> {
+        self.0.split_once('@').map(|(_, token)| token)
+    }
+
+    /// Returns the name without its token.
+    pub fn bare(&self) -> &str {
+        self.0.split_once('@').map_or(&self.0, |(bare, _)| bare)
+    }
+
+    pub(super) fn private_to(&self, tenant: &Tenant) -> Self {
+        match (tenant.token(), self.token()) {
+            (Some(token), None) => Self(format!("{self}@{token}")),
+            _ => self.clone(),
+        }
+    }
+
+    pub(super) fn as_seen_by(&self, tenant: &Tenant) -> Self {
+        if self.token() == tenant.token() { Self(self.bare().to_owned()) } else { self.clone() }
+    }
+}
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
@@ -23,8 +48,11 @@ impl FromStr for ModuleName {
     type Err = NotAName;
 
     fn from_str(text: &str) -> Result<Self, NotAName> {
-        let ok = is_name(text) && text.parse::<Digest>().is_err();
-        if ok { Ok(Self(text.to_owned())) } else { Err(NotAName) }
+        let name = Self(text.to_owned());
+        let is_valid = is_name(name.bare())
+            && name.bare().parse::<Digest>().is_err()
+            && name.token().is_none_or(is_name);
+        if is_valid { Ok(name) } else { Err(NotAName) }
     }
 }
 
@@ -60,7 +88,7 @@ mod tests {
 
     #[test]
     fn a_name_has_plain_characters_and_is_not_a_digest() {
-        for name in ["a", "word-count", "v1.2_x", "0", &"x".repeat(64)] {
+        for name in ["a", "word-count", "v1.2_x", "0", "a@shop", &"x".repeat(64)] {
             assert!(name.parse::<ModuleName>().is_ok(), "{name}");
         }
         let digest = Digest::of(b"").to_string();
@@ -75,6 +103,8 @@ mod tests {
             "A",
             "ä",
             "a b",
+            "a@",
+            "a@../b",
             "a\n",
             "\0",
             &"x".repeat(65),

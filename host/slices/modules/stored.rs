@@ -11,20 +11,23 @@ mod record;
 mod error;
 mod files;
 mod index;
+mod scan;
 mod list;
+mod view;
 
-use std::fs::{self, DirBuilder};
+use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use parking_lot::{Mutex, MutexGuard};
 
 pub use self::error::StoredError;
-use self::files::{TEMPORARY, delete, entries, read_up_to, sync, write_whole};
+use self::files::{delete, read_up_to, sync, write_whole};
 use self::index::ModuleIndex;
 pub use self::list::{Listed, Page};
 use self::record::{ADDERS_MAX, NameRecord, RECORD_BYTES_MAX};
 pub use self::record::{ModuleRecord, tenant_of};
+pub use self::view::ModuleView;
 use super::names::{ModuleKey, ModuleName};
 use crate::digest::Digest;
 use crate::job::{IncludedModule, Tenant, included, included_named};
@@ -341,7 +344,13 @@ impl StoredModules {
         if let Some(module) = included(digest) {
             return Ok(Some(module.released_name.to_owned()));
         }
-        Ok(self.names_of(digest)?.first().map(ToString::to_string))
+        self.read_index(|index| {
+            let module = index.module(digest)?;
+            // A private name must not reach another adder of the same bytes.
+            let is_shown =
+                |name: &&ModuleName| name.token().is_none() || module.adders().len() == 1;
+            module.names.iter().find(is_shown).map(|name| name.bare().to_owned())
+        })
     }
 
     /// Reads the index. If there is none yet, builds a temporary one and changes no files, because
@@ -382,48 +391,6 @@ impl StoredModules {
 
     fn lock(&self) -> MutexGuard<'_, Option<ModuleIndex>> {
         self.index.lock()
-    }
-
-    fn scan(&self) -> Result<ModuleIndex, StoredError> {
-        let mut index = ModuleIndex::new(self.quota);
-        for digest in entries(&self.directory)?
-            .iter()
-            .filter_map(|name| name.strip_suffix(".json")?.parse().ok())
-        {
-            let bytes = fs::metadata(self.wasm_path(&digest)).map_or(0, |metadata| metadata.len());
-            match self.record(&digest) {
-                Ok(record) => index.insert(digest, bytes, Some(record), None),
-                Err(StoredError::NotFound(_)) => {}
-                Err(_) => index.insert(digest, bytes, None, None),
-            }
-        }
-        for name in
-            entries(&self.directory.join("names"))?.iter().filter_map(|name| name.parse().ok())
-        {
-            if let Some(named) = self.named(&name)? {
-                index.insert_name(name, named);
-            }
-        }
-        Ok(index)
-    }
-
-    /// Removes the leftovers of a crash.
-    fn remove_leftovers(&self) -> Result<(), StoredError> {
-        for name in entries(&self.directory)? {
-            let module = name.strip_suffix(".wasm").map(str::parse::<Digest>);
-            let is_leftover = module.map_or_else(
-                || name.starts_with(TEMPORARY),
-                |digest| digest.map_or(true, |digest| !self.contains(&digest)),
-            );
-            if is_leftover {
-                delete(&self.directory.join(name))?;
-            }
-        }
-        let names = self.directory.join("names");
-        entries(&names)?
-            .iter()
-            .filter(|name| name.starts_with(TEMPORARY))
-            .try_for_each(|name| delete(&names.join(name)))
     }
 
     fn wasm_path(&self, digest: &Digest) -> PathBuf {

@@ -5,6 +5,7 @@ use maud::{Markup, html};
 use crate::job::USER_NAMES;
 use crate::modules::ModuleName;
 use crate::service::SliceService;
+use compute_interface::auth::Caller;
 
 /// Path and text of the form's script.
 pub const SCRIPT: (&str, &str) = ("/page/guests.js", include_str!("guests.js"));
@@ -13,8 +14,8 @@ pub const SCRIPT: (&str, &str) = ("/page/guests.js", include_str!("guests.js"));
 const MODULES_MAX: usize = 200;
 
 /// Renders the form. It is outside of the refreshed part, so that a refresh does not reset it.
-pub fn form(service: &SliceService) -> Markup {
-    let newest = || service.runner.modules().store().ok()?.newest(MODULES_MAX).ok();
+pub fn form(service: &SliceService, caller: &Caller) -> Markup {
+    let newest = || Some(service.modules_of(caller).ok()?.newest(MODULES_MAX).ok()?.0);
     let mut names: Vec<ModuleName> =
         newest().unwrap_or_default().into_iter().flat_map(|module| module.names).collect();
     names.sort();

@@ -15,11 +15,8 @@ use compute_interface::problem::HttpProblem;
 const MODULES_MAX: usize = 100;
 
 pub fn render(service: &SliceService, caller: &Caller) -> Result<Markup, HttpProblem> {
-    let read = || {
-        let stored = service.runner.modules().store()?;
-        Ok((stored.totals()?, stored.newest(MODULES_MAX)?))
-    };
-    let (all, listed) = read().map_err(|error| of_stored(&error))?;
+    let newest = service.modules_of(caller).and_then(|view| view.newest(MODULES_MAX));
+    let (listed, all) = newest.map_err(|error| of_stored(&error))?;
     if listed.is_empty() {
         return Ok(html! { p .none { "No module is stored." } });
     }

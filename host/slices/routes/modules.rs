@@ -12,7 +12,7 @@ use super::schema::{ModuleBody, ModulePageBody, RemovedModuleBody};
 use crate::base::blocking::blocking;
 use crate::digest::Digest;
 use crate::modules::{
-    AddedModule, CompilerPermit, ModuleKey, ModuleName, ModuleRecord, NameClaim, Page,
+    AddedModule, CompilerPermit, ModuleKey, ModuleName, ModuleRecord, NameClaim, NotAName, Page,
 };
 use crate::problems::of_module;
 use crate::sandbox::FILE_BYTES_MAX;
@@ -84,6 +84,9 @@ pub async fn add(
     request: Request,
 ) -> Result<Response, HttpProblem> {
     caller.require(Permission::Upload)?;
+    if name.as_ref().is_some_and(|name| name.token().is_some()) {
+        return Err(HttpProblem::malformed(format!("`name`: {NotAName}")));
+    }
     negotiate::check_content_type(request.headers(), &UPLOAD_TYPES)?;
     let mut memory = service.pools.memory_of(&caller.tenant)?;
     let spool =
@@ -103,18 +106,20 @@ fn store(
     turn: CompilerPermit,
 ) -> Result<Response, HttpProblem> {
     let modules = service.runner.modules();
-    let claim = name.map(|name| NameClaim { name, takes_over: caller.may(Permission::Admin) });
+    let (view, takes_over) = (service.modules_of(caller)?, caller.may(Permission::Admin));
+    let stored_name = name.map(|name| view.name_to_store(name));
+    let claim = stored_name.as_ref().map(|name| NameClaim { name, takes_over });
     if let Some(claim) = claim {
         // Checks the name first, so that no compilation is in vain. The store checks the name again
         // when it assigns the name.
-        modules.store()?.check_name(claim, &caller.name())?;
+        view.stored.check_name(claim, &caller.name())?;
     }
     let admitted = modules.prepare_with(&turn, bytes).map_err(|error| of_module(&error))?;
     drop(turn);
     let record = ModuleRecord::new(admitted.wasm().len() as u64, service.now_ms(), caller.name());
     let addition = modules.add(&admitted, claim, &record).map_err(|error| of_module(&error))?;
     let digest = admitted.digest();
-    let record = modules.store()?.record(&digest)?;
+    let record = view.record(&digest)?;
     let is_new = addition.added == AddedModule::New;
     let body = ModuleBody {
         new: Some(is_new),
@@ -160,10 +165,7 @@ pub async fn list(
         // Reserves memory first, so that all memory of the list is counted.
         let mut reservation =
             service.pools.reserve_response(&caller.tenant, limit as u64 * LISTED_BYTES)?;
-        let stored = service.runner.modules().store()?;
-        // Reads the files once, and not again for each list.
-        stored.totals()?;
-        let Page { modules, next } = stored.page(after.as_ref(), limit)?;
+        let Page { modules, next } = service.modules_of(&caller)?.page(after.as_ref(), limit)?;
         let modules = modules
             .into_iter()
             .filter_map(|module| Some(describe(module.digest, module.record.ok()?, module.names)));
@@ -211,16 +213,16 @@ pub async fn show(
     let key = parse_key(&key)?;
     let (pools, tenant) = (service.pools.clone(), caller.tenant.clone());
     let response = pools.on_disk(&tenant, move || {
-        let stored = service.runner.modules().store()?;
-        let digest = stored.find(&key)?;
-        let record = stored.record(&digest)?;
+        let view = service.modules_of(&caller)?;
+        let digest = view.find(&key)?;
+        let record = view.record(&digest)?;
         if format == ResponseFormat::Wasm {
             let reservation = service.pools.reserve_response(&caller.tenant, record.bytes)?;
-            let bytes = ContentLocation::Memory(stored.read(&digest)?.into());
+            let bytes = ContentLocation::Memory(view.stored.read(&digest)?.into());
             let content = ImmutableContent { media_type: negotiate::WASM, digest, bytes };
             return Ok(with_reservation(content.respond(&headers)?, reservation));
         }
-        let names = stored.names_of(&digest)?;
+        let names = view.names_of(&digest)?;
         Ok(Json(describe(digest, record, names)).into_response())
     });
     response.await?
@@ -248,12 +250,12 @@ pub async fn remove(
     let key = parse_key(&key)?;
     let (pools, tenant) = (service.pools.clone(), caller.tenant.clone());
     let response = pools.on_disk(&tenant, move || {
-        let stored = service.runner.modules().store()?;
-        let digest = stored.find(&key)?;
+        let view = service.modules_of(&caller)?;
+        let (key, digest) = view.resolve(&key)?;
         let module_removed = if caller.may(Permission::Admin) {
-            stored.remove(&key)?
+            view.stored.remove(&key)?
         } else {
-            stored.remove_for(&key, &caller.name())?
+            view.stored.remove_for(&key, &caller.name())?
         };
         Ok(Json(RemovedModuleBody { digest, module_removed }))
     });

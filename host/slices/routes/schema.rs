@@ -19,9 +19,7 @@ use crate::digest::Digest;
 use crate::modules::ModuleName;
 use crate::runner::CacheSource;
 use crate::runs::RunState;
-use compute_interface::schema::{
-    BinarySchema, DigestSchema, NameSchema, SliceIdSchema, TaskIdSchema,
-};
+use compute_interface::schema::{BinarySchema, DigestSchema, SliceIdSchema, TaskIdSchema};
 
 /// Record of a stored module.
 #[derive(Serialize, ToSchema)]
@@ -30,7 +28,7 @@ use compute_interface::schema::{
 pub struct ModuleBody {
     #[schema(value_type = DigestSchema)]
     pub digest: Digest,
-    #[schema(value_type = Vec<NameSchema>)]
+    #[schema(value_type = Vec<String>)]
     pub names: Vec<ModuleName>,
     pub bytes: u64,
     pub added_unix_ms: u64,

@@ -97,7 +97,7 @@ impl RunnerCore {
     ) -> Result<UnsignedResult, RunError> {
         let RunRequest { job: spec, slice: source, options } = request;
         let (OpenedSlice { mut slice, opening }, CallerLink { control, listener }) = (opened, link);
-        let prompt = if options.is_confidential { None } else { self.prompt(&job, &mut slice) };
+        let prompt = if source.is_confidential() { None } else { self.prompt(&job, &mut slice) };
         let program = self.modules.program_for(spec.workload.module(), &options.tenant)?;
         let baseline = match program.tier() {
             CodeTier::Baseline => {

@@ -19,7 +19,8 @@ impl RunPage {
     /// Reads the tasks and runs of `tenant` that `list` asks for.
     pub fn read(queue: &TaskQueue, tenant: &Tenant, list: &ListRuns) -> Result<Self, RunsError> {
         let runner = queue.runner();
-        let module = list.module.as_deref().map(|name| module_digest(runner, name)).transpose()?;
+        let module =
+            list.module.as_deref().map(|name| module_digest(runner, tenant, name)).transpose()?;
         let (mut position, max) =
             (list.after.unwrap_or(RunPosition::FIRST), list.max.unwrap_or(PAGE_RUNS));
         let filter = ResolvedFilter { list, module };

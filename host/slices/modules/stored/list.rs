@@ -1,6 +1,5 @@
 //! Lists of stored modules, one page at a time.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::StoredModules;
@@ -26,30 +25,36 @@ pub struct Page {
     pub next: Option<Digest>,
 }
 
-impl StoredModules {
-    /// Returns the `max` modules that were added last, newest first. Modules with a damaged record
-    /// come before them.
-    pub fn newest(&self, max: usize) -> Result<Vec<Listed>, StoredError> {
-        let added = |module: &Module| {
-            module.record.as_ref().map_or(u64::MAX, |record| record.added_unix_ms)
-        };
-        let newest = self.read_index(|index| {
-            let mut modules: Vec<_> = index.modules().collect();
-            modules.sort_unstable_by_key(|(digest, module)| Reverse((added(module), **digest)));
-            modules.into_iter().take(max).map(named).collect()
-        });
-        self.listed(newest?)
+impl Page {
+    /// Adds the current records to at most `max` modules.
+    pub(super) fn of(
+        named: Vec<(Digest, Vec<ModuleName>)>,
+        max: usize,
+        record_of: impl Fn(&Digest) -> Result<ModuleRecord, StoredError>,
+    ) -> Result<Self, StoredError> {
+        // Removed modules count too: a list must not end with them.
+        let next = named.last().filter(|_| named.len() == max).map(|(digest, _)| *digest);
+        let mut modules = Vec::with_capacity(named.len());
+        for (digest, names) in named {
+            match record_of(&digest) {
+                Err(error @ StoredError::Io { .. }) => return Err(error),
+                // The module was removed meanwhile.
+                Err(StoredError::NotFound(_)) => {}
+                record => modules.push(Listed { digest, names, record }),
+            }
+        }
+        Ok(Self { modules, next })
     }
+}
 
+impl StoredModules {
     /// Returns the first `max` modules after `after`, in the order of their digests.
     pub fn page(&self, after: Option<&Digest>, max: usize) -> Result<Page, StoredError> {
         let page = match &*self.lock() {
             Some(index) => index.modules_after(after).take(max).map(named).collect(),
             None => self.page_of_files(after, max)?,
         };
-        // Removed modules count too: a list must not end with them.
-        let next = page.last().filter(|_| page.len() == max).map(|(digest, _)| *digest);
-        Ok(Page { modules: self.listed(page)?, next })
+        Page::of(page, max, |digest| self.record(digest))
     }
 
     /// Reads one page from the files. A process without an index needs the list and nothing else,
@@ -85,20 +90,6 @@ impl StoredModules {
         page.values_mut().for_each(|names| names.sort_unstable());
         Ok(page.into_iter().collect())
     }
-
-    /// Adds the current records from the files.
-    fn listed(&self, modules: Vec<(Digest, Vec<ModuleName>)>) -> Result<Vec<Listed>, StoredError> {
-        let mut listed = Vec::with_capacity(modules.len());
-        for (digest, names) in modules {
-            match self.record(&digest) {
-                Err(error @ StoredError::Io { .. }) => return Err(error),
-                // The module was removed meanwhile.
-                Err(StoredError::NotFound(_)) => {}
-                record => listed.push(Listed { digest, names, record }),
-            }
-        }
-        Ok(listed)
-    }
 }
 
 fn named((digest, module): (&Digest, &Module)) -> (Digest, Vec<ModuleName>) {
@@ -107,8 +98,9 @@ fn named((digest, module): (&Digest, &Module)) -> (Digest, Vec<ModuleName>) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{NameClaim, Quota};
+    use super::super::{ModuleView, NameClaim, Quota};
     use super::*;
+    use crate::job::Tenant;
 
     #[test]
     fn each_module_is_on_one_page() {
@@ -150,8 +142,9 @@ mod tests {
         assert_eq!(seen.iter().flat_map(|(_, names)| names).count(), 3);
         let seen: Vec<Digest> = seen.into_iter().map(|(digest, _)| digest).collect();
         let mut all: Vec<Digest> = (0..10_u8).map(|number| Digest::of(&[number])).collect();
+        let view = ModuleView { stored: &store, tenant: &Tenant::OWNER, is_isolated: false };
         let newest: Vec<Digest> =
-            store.newest(2).unwrap().into_iter().map(|module| module.digest).collect();
+            view.newest(2).unwrap().0.into_iter().map(|module| module.digest).collect();
         assert_eq!(newest, [all[9], all[8]]);
         all.sort_unstable();
         assert_eq!(seen, all);

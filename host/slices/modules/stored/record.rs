@@ -65,13 +65,13 @@ impl ModuleRecord {
     }
 
     /// Returns the record without one adder; `None` if that was the last.
-    pub(super) fn without(mut self, by: &Tenant) -> Option<Self> {
-        let mut left = self
-            .adders()
-            .filter(|adder| tenant_of(adder) != *by)
-            .cloned()
-            .collect::<Vec<_>>()
-            .into_iter();
+    pub(super) fn without(self, by: &Tenant) -> Option<Self> {
+        self.retain_adders(|adder| adder != by)
+    }
+
+    pub(super) fn retain_adders(mut self, keep: impl Fn(&Tenant) -> bool) -> Option<Self> {
+        let left = self.adders().filter(|adder| keep(&tenant_of(adder)));
+        let mut left = left.cloned().collect::<Vec<_>>().into_iter();
         self.added_by = left.next()?;
         self.also_added_by = left.collect();
         Some(self)

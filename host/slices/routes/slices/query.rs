@@ -103,7 +103,7 @@ impl SliceQuery {
     /// Resolves the query to the job that `caller` requests.
     fn resolve(self, service: &SliceService, caller: &Caller) -> Result<RequestHead, HttpProblem> {
         let Self { guest, world, limits, policy } = self;
-        let workload = guest.workload(service)?;
+        let workload = guest.workload(service, caller)?;
         let allowance = service.defaults.allowance(&workload);
         check_limits(caller, &limits, &allowance)?;
         let Allowance { limits, timeout_ms } = limits.or(allowance);
@@ -119,7 +119,6 @@ impl SliceQuery {
                 _ => HttpProblem::malformed(error.to_string()),
             })?,
             priority: Priority::Background,
-            is_confidential: false,
         };
         let asset_names = guest.asset_names;
         let world = world.or(WorldSettings { asset_names, ..WorldSettings::default() });
@@ -131,11 +130,11 @@ impl SliceQuery {
 }
 
 impl GuestQuery {
-    fn workload(&self, service: &SliceService) -> Result<Workload, HttpProblem> {
+    fn workload(&self, service: &SliceService, caller: &Caller) -> Result<Workload, HttpProblem> {
         let names = || USER_NAMES.join(", ");
         match (&self.module, &self.workload) {
             (Some(key), None) => {
-                Ok(Workload::Stored(service.runner.modules().find(&parse_key(key)?)?))
+                Ok(Workload::Stored(service.modules_of(caller)?.find(&parse_key(key)?)?))
             }
             (None, Some(name)) => Workload::named(name).ok_or_else(|| {
                 let detail = format!("the workload is unknown; the workloads are {}", names());

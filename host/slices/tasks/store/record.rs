@@ -136,7 +136,6 @@ impl TaskRecord {
                 price_max: self.price_max,
             },
             priority: Priority::Background,
-            is_confidential: false,
         };
         Some(Task {
             id: self.id,

@@ -103,7 +103,6 @@ fn accepted_tasks_are_unchanged_after_a_restart() {
                     price_max: (at > 1).then_some(at.into()),
                 },
                 priority: Priority::Background,
-                is_confidential: false,
             },
             ..task(at)
         })
