@@ -74,12 +74,13 @@ pub struct Engine(wasmtime::Engine);
 impl Engine {
     /// Creates an engine for code of `tier`, with a pool for `concurrent_runs` instances at once.
     pub fn new(tier: CodeTier, concurrent_runs: u32) -> Result<Self, SandboxError> {
+        let tables = GateLimits::DEFAULT.tables as u32;
         let mut pool = PoolingAllocationConfig::new();
         pool.total_core_instances(concurrent_runs)
             .total_memories(concurrent_runs)
-            .total_tables(concurrent_runs)
+            .total_tables(concurrent_runs.saturating_mul(tables))
             .max_memories_per_module(1)
-            .max_tables_per_module(1)
+            .max_tables_per_module(tables)
             .max_memory_size(Limits::MEMORY_BYTES_MAX as usize)
             .max_core_instance_size(INSTANCE_BYTES_MAX)
             .table_elements(GateLimits::DEFAULT.table_elements as usize)

@@ -1,5 +1,7 @@
 //! wasmi: a verification engine by other authors than all the other engines.
 
+mod far_stores;
+
 use std::ops::ControlFlow;
 
 use compute_meter::{ATOMIC_TRAP, EXCEPTION, FRAMES_MAX, REFILL, STARTS, start_gas};
@@ -14,6 +16,7 @@ use super::engine::NATIVE_STACK_BYTES;
 use super::engine_data::EngineData;
 use super::error::SandboxError;
 use compute_world::abi::HostState;
+use compute_world::gate::GateLimits;
 use compute_world::host_functions::{GuestAccess, host_call, refill};
 use compute_world::interface::{ABI_MODULE, C_MODULE, COMMAND_START, RUN, WASI_MODULE};
 use compute_world::interrupt::HostInterrupt;
@@ -47,6 +50,8 @@ impl Interpreter {
             .wasm_extended_const(false)
             .wasm_relaxed_simd(false);
         let engine = Engine::new(&config);
+        let metered = far_stores::with_fresh_values(metered)
+            .map_err(|error| SandboxError::Compile(error.to_string()))?;
         let module = Module::new(&engine, metered)
             .map_err(|error| SandboxError::Compile(error.to_string()))?;
         Ok(Self { engine, module })
@@ -198,7 +203,7 @@ impl ResourceLimiter for EngineData<Memory> {
     }
 
     fn tables(&self) -> usize {
-        1
+        GateLimits::DEFAULT.tables as usize
     }
 
     fn memories(&self) -> usize {

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Elements up to which a table can grow. A part of the execution profile: the guest reads -1 for
-/// more. A table that begins with more elements is admitted, and cannot grow.
+/// Elements up to which each table can grow. A part of the execution profile: the guest reads -1
+/// for more. A table that begins with more elements is admitted, and cannot grow.
 pub const TABLE_GROWTH_MAX: u64 = 10_000;
 
 /// The limits of one run. `gas`, `memory_bytes` and `output_bytes` can affect the result, so they

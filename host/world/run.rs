@@ -186,8 +186,6 @@ pub struct MemoryLimiter {
     memory_bytes_max: u64,
     /// The largest size that the memory has had.
     memory_bytes: u64,
-    /// Elements that the table began with; `None` before the guest is instantiated.
-    table_elements: Option<u64>,
     /// Whether the host could not provide memory that the limits allow.
     pub host_failed: bool,
     /// Whether a possible growth was refused: of the memory at the job's limit, or of a table.
@@ -200,7 +198,6 @@ impl MemoryLimiter {
         Self {
             memory_bytes_max: limits.memory_bytes,
             memory_bytes: 0,
-            table_elements: None,
             host_failed: false,
             has_met_limit: false,
             has_met_table: false,
@@ -221,12 +218,10 @@ impl MemoryLimiter {
         admitted
     }
 
-    /// Returns whether the table may grow to `desired` elements. The first call is for the initial
-    /// table, which the gate has checked.
-    pub fn admits_table(&mut self, desired: usize, maximum: Option<usize>) -> bool {
+    /// Returns whether a table of `current` elements may grow to `desired` elements.
+    pub fn admits_table(&mut self, current: usize, desired: usize, maximum: Option<usize>) -> bool {
         let desired_elements = desired as u64;
-        let begun = *self.table_elements.get_or_insert(desired_elements);
-        let admitted = desired_elements <= begun.max(TABLE_GROWTH_MAX)
+        let admitted = desired_elements <= TABLE_GROWTH_MAX.max(current as u64)
             && maximum.is_none_or(|maximum| desired <= maximum);
         self.has_met_table |= !admitted && desired_elements < ADDRESSABLE_BYTES;
         admitted
@@ -249,11 +244,13 @@ macro_rules! check_growth {
 
         fn table_growing(
             &mut self,
-            _current: usize,
+            current: usize,
             desired: usize,
             maximum: Option<usize>,
         ) -> Result<bool, $error> {
-            Ok(self.limiter.admits_table(desired, maximum))
+            // The gate has checked the initial tables, which instantiation creates.
+            let is_initial = self.memory.is_none();
+            Ok(is_initial || self.limiter.admits_table(current, desired, maximum))
         }
     };
 }

@@ -90,7 +90,7 @@ pub const FILE_BYTES_MAX: u64 = LimitName::ModuleBytes.limit().highest
     + LimitName::CustomBytes.limit().highest;
 
 /// Version of the gate's rules, apart from the values of its limits.
-const RULES_VERSION: u32 = 7;
+const RULES_VERSION: u32 = 8;
 
 impl GateLimits {
     /// Returns a digest of the gate's rules and of these limits. A module that passed under the
@@ -152,13 +152,13 @@ limits! {
     Functions functions = 100_000; "functions";
         "the compiler needs 5 KB for each, even for an empty one";
         "link only what the guest uses (`lto`, `--gc-sections`)"
-    Globals globals = 1_000; "globals";
+    Globals globals = 20_000; "globals";
         "each start of the guest initialises all of them";
         "store data in memory"
-    Tables tables = 1; "tables";
-        "the engine reserves one table for each guest";
+    Tables tables = 32; "tables";
+        "the engine reserves that many for each guest";
         "use one table for all indirect calls"
-    TableElements table_elements = 100_000; "elements in the table";
+    TableElements table_elements = 100_000; "initial elements in tables, summed";
         "tables take host memory that the job's memory limit does not cover";
         "link only the functions that the guest calls indirectly"
     MemoryPages memory_pages = 65_536; "initial memory pages of 64 KiB";

@@ -167,7 +167,7 @@ impl<'a> GatePass<'a> {
                 tables.into_iter_with_offsets().try_for_each(|table| {
                     let (at, table) = self.or_refuse(table)?;
                     self.shape.table_elements.push(table.ty.initial);
-                    self.count(LimitName::TableElements, table.ty.initial, at_offset(at))
+                    self.add(LimitName::TableElements, table.ty.initial, at_offset(at))
                 })
             }
             Payload::MemorySection(memories) => {

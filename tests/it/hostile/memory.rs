@@ -91,6 +91,34 @@ fn a_table_that_begins_beyond_the_limit_cannot_grow() {
 }
 
 #[test]
+fn each_table_has_a_limit_of_its_own() {
+    let tables = ") (table $empty 0 funcref) (table $large 14817 funcref) (table $last 1 funcref";
+    for (table, by, old_size) in
+        [("empty", 10_000, 0), ("empty", 10_001, -1), ("large", 1, -1), ("last", 10_000, -1)]
+    {
+        let grow = format!("(table.grow ${table} (ref.null func) (i32.const {by}))");
+        let body = format!("(i32.add {grow} (i32.const 2)){tables}");
+        ends("several tables", &body, Outcome::Failed(old_size + 2));
+    }
+}
+
+#[test]
+fn a_local_can_be_stored_far_behind_its_own_address() {
+    for (store, value) in [
+        ("i32.store", "(local.get $at)"),
+        ("i32.store8", "(local.get $at)"),
+        ("i64.store", "(i64.extend_i32_u (local.get $at))"),
+    ] {
+        let body = format!(
+            "(local $at i32) (drop (memory.grow (i32.const 1)))
+             ({store} offset=65536 (local.tee $at (memory.size)) {value})
+             (i32.load (i32.const 65538))"
+        );
+        ends("a store with a large offset", &body, Outcome::Failed(2));
+    }
+}
+
+#[test]
 fn bulk_operations_beyond_the_end_of_memory_trap() {
     // Operands: destination, source or value, and length. The memory has 65,536 bytes, and the
     // segment 10.
