@@ -85,7 +85,9 @@ class Builder:
         """Returns the directory of a C library such as `libaom decoder`, which its script builds the first time."""
         name, *options = library.split()
         script = HERE / CODECS / f"{name}.sh"
-        key = digest([self.workspace.toolchain["zig"], options], [*library_files(script), *source_files(SIMD)], HERE)
+        # Cargo compiles the shim.
+        sources = [file for file in library_files(script) if file.name != "shim.c"]
+        key = digest([self.workspace.toolchain["zig"], options], [*sources, *source_files(SIMD)], HERE)
 
         def make(directory: Path) -> None:
             directory.mkdir()

@@ -175,8 +175,29 @@ pub fn verify(args: &VerifyArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitS
     }
 }
 
+/// Names the jobs of a video that ran again.
+fn jobs_run_again(found: &VideoVerdict) -> String {
+    let steps = if found.has_audio { "split, audio" } else { "split" };
+    match found.segments {
+        0 => format!("ran {steps} and concatenation again"),
+        1 if found.run_again.len() == 1 => {
+            format!("ran {steps}, concatenation and the only segment again")
+        }
+        all if found.run_again.len() == all => {
+            format!("ran {steps}, concatenation and all {all} segments again")
+        }
+        all => {
+            let again: Vec<String> = found.run_again.iter().map(usize::to_string).collect();
+            format!(
+                "ran {steps} and concatenation again, and of {all} segments: {}",
+                again.join(", ")
+            )
+        }
+    }
+}
+
 fn report_video(found: &VideoVerdict, json: bool) -> anyhow::Result<ExitStatus> {
-    let VideoVerdict { verdict, segments, run_again, signer } = found;
+    let VideoVerdict { verdict, segments, run_again, signer, .. } = found;
     let (word, why) = (verdict.word(), verdict.why());
     let line = if json {
         json!({
@@ -187,17 +208,7 @@ fn report_video(found: &VideoVerdict, json: bool) -> anyhow::Result<ExitStatus> 
     } else {
         match why {
             Some(why) => format!("{word}: {}", printable(why)),
-            None if run_again.len() == *segments => {
-                format!("{word}: ran split, audio, concatenation and all {segments} segments again")
-            }
-            None => {
-                let again: Vec<String> = run_again.iter().map(usize::to_string).collect();
-                let again = again.join(", ");
-                format!(
-                    "{word}: ran split, audio and concatenation again, and of {segments} \
-                     segments: {again}"
-                )
-            }
+            None => format!("{word}: {}", jobs_run_again(found)),
         }
     };
     print(format!("{line}\n").as_bytes())?;

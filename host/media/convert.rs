@@ -2,6 +2,7 @@
 //! and a video is many jobs.
 
 mod kind;
+mod names;
 mod targets;
 mod videos;
 
@@ -13,10 +14,10 @@ use clap::Args;
 use indicatif::HumanBytes;
 use serde_json::{Value, json};
 
-use self::kind::MediaKind;
-pub use self::kind::format_of;
-use self::targets::{NewFile, Source, Sources};
+use self::kind::{MediaKind, is_video_file};
+use self::targets::{NewFile, Source, Sources, copy_time};
 use self::videos::{NewVideo, VideoOptions};
+use crate::options::format_of;
 use compute_base::digest::Digest;
 use compute_batch::BatchProgress;
 use compute_batch::FileLists;
@@ -27,6 +28,7 @@ use compute_batch::{self as batch, BatchArgs, BatchReporter};
 use compute_batch::{FileEnd, FilesSummary};
 use compute_interface::terminal::{ExitStatus, is_broken_pipe, print, print_error};
 use compute_slices::batch::{BatchRequest, SliceReport};
+use compute_slices::job::IMAGE;
 use compute_slices::runner::{CacheSource, RunAnswer};
 
 #[derive(Args)]
@@ -49,6 +51,9 @@ pub struct ConvertArgs {
     /// Also write the proof of each conversion, as the file's name followed by `.proof`
     #[arg(long)]
     proof: bool,
+    /// Give each output the modification time of its input, so that viewers sort both alike
+    #[arg(long)]
+    preserve_times: bool,
     #[command(flatten)]
     batch: BatchArgs,
 }
@@ -63,22 +68,34 @@ Examples:
   node compute convert speech.mp3 --to 'wav rate=16000 mono' --to 'flac loudness=-16'
   node compute convert - --to 'webp 400' --out - < photo.jpg > new.webp
   node compute convert clip.mp4 --to 'webm 720' --proof
+  node compute convert clip.mov --to 'mp4 filesize=25MB fps=30' --to opus
   node compute convert holiday/ --to 'mp4 1080' --to 'jpg 640 at=3s' --out web
 
 Images: reads JPEG, HEIC, PNG, WebP, GIF, BMP, QOI and TIFF; writes jpg, png, webp or avif. They are
 auto-oriented, their metadata is removed, and they are upscaled only with enlarge=yes.
-Audio: reads WAV, FLAC, MP3, Ogg Vorbis, Opus, M4A, AAC and AIFF; writes wav, flac or opus.
-Video: reads MP4, MOV, MKV and WebM; writes webm or mp4.
+Audio: reads WAV, FLAC, MP3, Ogg Vorbis, Opus, M4A, AAC and AIFF; writes wav, flac, opus or aac.
+Video: reads MP4, MOV, MKV and WebM; writes webm or mp4, a frame as an image, or the audio track.
 An output that the same conversion has already written is skipped.
 
 Exit codes: 0 all done, 1 a file cannot be converted, 2 an error, 130 interrupted.";
 
+const FRAME_ADVICE: &str = "this is a video; convert videos with a separate command, where an \
+    option such as at=3s selects the frame";
+
 pub fn convert(args: &ConvertArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
-    let kind = MediaKind::of(&args.to)?;
-    let to_stdout = args.is_for_stdout(kind);
+    let paths = args.lists.named(&args.paths)?;
+    ensure!(
+        !args.preserve_times || !paths.iter().chain(&args.out).any(|path| path == Path::new("-")),
+        "standard input and output have no modification time; omit --preserve-times"
+    );
+    let to_stdout = args.is_for_stdout(MediaKind::of(&args.to, &paths)?);
     let out = args.out.as_deref().filter(|_| !to_stdout);
-    let sources = Sources::find(&args.lists.named(&args.paths)?, out, &args.to)?;
+    let sources = Sources::find(&paths, out, &args.to)?;
+    let kind = sources.kind;
     let files: Vec<PathBuf> = sources.iter().map(|source| source.file.clone()).collect();
+    if let Err(failure) = names::check(&args.to, kind) {
+        return args.refuse(&files, &failure.to_string());
+    }
     let read = files.iter().map(PathBuf::as_path);
     let new_files =
         NewFiles::new(data_dir.made_files(), read, "choose another directory with --out");
@@ -87,7 +104,7 @@ pub fn convert(args: &ConvertArgs, data_dir: &dyn NodeDir) -> anyhow::Result<Exi
         false => sources.check_places(&new_files)?,
     }
     if kind.is_of_videos() {
-        ensure!(!to_stdout, "a video is written to a file; name a directory with --out");
+        ensure!(!to_stdout, "the outputs of a video are files; name a directory with --out");
         let videos = args.videos(&sources)?;
         let end = videos::convert(data_dir, &videos, args.video_options(), &new_files)?;
         if let Some(note) = sources.left_out() {
@@ -107,6 +124,16 @@ pub fn convert(args: &ConvertArgs, data_dir: &dyn NodeDir) -> anyhow::Result<Exi
 }
 
 impl ConvertArgs {
+    /// Reports invalid options, with which no file can be converted.
+    fn refuse(&self, files: &[PathBuf], message: &str) -> anyhow::Result<ExitStatus> {
+        print_error("error", &message);
+        for file in files.iter().filter(|_| self.batch.json) {
+            let line = json!({ "file": file.to_string_lossy(), "error": message });
+            print(format!("{line}\n").as_bytes())?;
+        }
+        Ok(ExitStatus::No)
+    }
+
     /// Returns all videos to make: one for each source and each `--to`.
     fn videos(&self, sources: &Sources) -> anyhow::Result<Vec<NewVideo>> {
         ensure!(
@@ -127,6 +154,7 @@ impl ConvertArgs {
         VideoOptions {
             jobs: self.batch.jobs,
             proof: self.proof,
+            preserve_times: self.preserve_times,
             no_cache: self.batch.no_cache,
             json: self.batch.json,
             may_replace: self.out.is_some(),
@@ -198,6 +226,9 @@ impl<'a> ConvertReporter<'a> {
             true => self.sources.files_there(source)?,
             false => self.sources.write(source, new_output()?, &self.new_files)?,
         };
+        for new in written.iter().filter(|_| self.args.preserve_times) {
+            copy_time(&source.file, &new.path)?;
+        }
         let proof = self.sources.proof_path(source);
         if self.args.proof {
             self.new_files.write(&proof, &answer.result.proof.to_bytes())?;
@@ -216,7 +247,9 @@ impl BatchReporter for ConvertReporter<'_> {
         let written = match &result {
             Err(failure) => Err((ExitStatus::Error, failure.message.clone())),
             Ok(answer) if !answer.result.outcome.is_done() => {
-                Err((ExitStatus::No, format!("`{name}`: {}", answer.result.reason())))
+                let is_frame = self.sources.kind.module.name == IMAGE.name && is_video_file(file);
+                let reason = if is_frame { FRAME_ADVICE.into() } else { answer.result.reason() };
+                Err((ExitStatus::No, format!("`{name}`: {reason}")))
             }
             Ok(answer) => match self.write(source, answer) {
                 Err(error) if is_broken_pipe(&error) => return Err(error),

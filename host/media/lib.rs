@@ -4,6 +4,7 @@
 //! parallel and concatenated; each step is a job with a proof, and this process only copies bytes.
 //! The modules are in reading order, and each uses only those above it.
 
+mod options;
 mod video;
 mod queue;
 mod schema;
@@ -13,8 +14,9 @@ mod metrics;
 pub mod page;
 mod convert;
 
-pub use self::convert::{CONVERT_EXAMPLES, ConvertArgs, convert, format_of};
+pub use self::convert::{CONVERT_EXAMPLES, ConvertArgs, convert};
 pub use self::metrics::TABLE as METRICS;
+pub use self::options::format_of;
 pub use self::queue::{Settings, VideoQueue};
 pub use self::routes::VideoService;
 pub use self::video::check::{VideoChecker, VideoVerdict};

@@ -11,6 +11,7 @@ use axum::{Extension, Json, Router};
 use serde::Deserialize;
 use utoipa::{IntoParams, OpenApi};
 
+use super::options::check_conversion;
 use super::queue::store::VideoFile;
 use super::queue::task::{OPTIONS_BYTES_MAX, VideoOutcome};
 use super::queue::{VideoPhase, VideoQueue, VideoRefused, VideoStatus, VideoUpload};
@@ -120,7 +121,7 @@ pub struct NewVideoQuery {
                 its status.",
             headers(("Location" = String, description = "Path of the video's status."))),
         (status = 413, description = "The video is longer than one token may have here."),
-        (status = 422, description = "The output options are missing or too long, the \
+        (status = 422, description = "The output options are missing or invalid, the \
             video is missing, or the form is invalid."),
         (status = 507, description = "The disk has too little free space; the node's owner can \
             lower `store.reserve_bytes`."),
@@ -216,7 +217,8 @@ fn check_options(to: &str) -> Result<(), HttpProblem> {
                 format!("`to` has {length} bytes; at most {OPTIONS_BYTES_MAX} are allowed");
             Err(HttpProblem::malformed(detail))
         }
-        _ => Ok(()),
+        _ => check_conversion(to)
+            .map_err(|failure| HttpProblem::malformed(format!("`to` is invalid: {failure}"))),
     }
 }
 

@@ -1,8 +1,11 @@
 //! The workloads that convert files, and the files of each.
 
-use anyhow::bail;
-use compute_batch::files::AUDIO_EXTENSIONS;
+use std::path::{Path, PathBuf};
 
+use anyhow::bail;
+
+use crate::options::format_of;
+use compute_batch::files::AUDIO_EXTENSIONS;
 use compute_slices::job::{AUDIO, IMAGE, IncludedModule, MUX};
 
 pub struct MediaKind {
@@ -39,7 +42,7 @@ static AUDIO_FILES: MediaKind = MediaKind {
     extensions: AUDIO_EXTENSIONS,
 };
 
-static VIDEOS: MediaKind = MediaKind {
+pub static VIDEOS: MediaKind = MediaKind {
     module: &MUX,
     noun: "video",
     plural: "videos",
@@ -49,8 +52,11 @@ static VIDEOS: MediaKind = MediaKind {
 };
 
 const VIDEO_FORMATS: [&str; 2] = ["webm", "mp4"];
-const AUDIO_FORMATS: [&str; 3] = ["wav", "flac", "opus"];
+const AUDIO_FORMATS: [&str; 4] = ["wav", "flac", "opus", "aac"];
 const IMAGE_FORMATS: [&str; 5] = ["jpg", "jpeg", "png", "webp", "avif"];
+
+/// The largest video that the workload `audio` reads whole. `mux` extracts the audio of larger ones.
+const WHOLE_BYTES_MAX: u64 = 1 << 30;
 
 impl MediaKind {
     /// Returns whether the new files are made of videos, which takes several jobs.
@@ -58,33 +64,29 @@ impl MediaKind {
         self.module.name == MUX.name
     }
 
-    /// Returns the kind that writes the formats of all new files.
-    pub fn of(to: &[String]) -> anyhow::Result<&'static Self> {
+    /// Returns the kind that makes all new files of `paths`.
+    pub fn of(to: &[String], paths: &[PathBuf]) -> anyhow::Result<&'static Self> {
         let is_video = |to: &String| VIDEO_FORMATS.contains(&&*format_of(to));
         // A frame of a video has a time, and an animation has a range.
         let has = |to: &String, key| to.split_whitespace().any(|word| word.starts_with(key));
         let has_range =
             |to| ["from=", "to=", "start=", "length="].into_iter().any(|key| has(to, key));
         let is_frame = |to| has(to, "at=") || format_of(to) == "webp" && has_range(to);
-        if to.iter().any(|to| is_video(to) || is_frame(to)) {
-            return match to.iter().find(|to| !is_video(to) && !is_frame(to)) {
-                None => Ok(&VIDEOS),
-                Some(other) => bail!(
-                    "`{other}` is not a video format; to extract a frame, add its time, as in \
-                     --to 'jpg 640 at=3s', and convert audio with a separate command"
-                ),
-            };
-        }
         let is_audio = |to: &&String| AUDIO_FORMATS.contains(&&*format_of(to));
         let is_known = |to: &&String| is_audio(to) || IMAGE_FORMATS.contains(&&*format_of(to));
-        if let Some(to) = to.iter().find(|to| !is_known(to)) {
+        if let Some(to) = to.iter().find(|to| !is_known(to) && !is_video(to)) {
             bail!(
                 "`{to}` names no output format: images become jpg, png, webp or avif, \
-                 audio wav, flac or opus, and videos webm or mp4"
+                 audio wav, flac, opus or aac, and videos webm or mp4"
             );
         }
         let (audio, images): (Vec<_>, Vec<_>) = to.iter().partition(is_audio);
+        let are_videos = !paths.is_empty() && paths.iter().all(|path| is_video_file(path));
+        let is_large = |path: &PathBuf| path.metadata().is_ok_and(|it| it.len() > WHOLE_BYTES_MAX);
         match (audio.first(), images.first()) {
+            _ if to.iter().any(|to| is_video(to) || is_frame(to)) => Ok(&VIDEOS),
+            (_, Some(_)) if are_videos => Ok(&VIDEOS),
+            _ if are_videos && paths.iter().any(is_large) => Ok(&VIDEOS),
             (Some(audio), Some(image)) => bail!(
                 "`{audio}` is an audio format and `{image}` is not; convert audio and images with \
                  separate commands"
@@ -95,10 +97,11 @@ impl MediaKind {
     }
 }
 
-/// Returns the format of the output that `to` describes, which is also its extension.
-pub fn format_of(to: &str) -> String {
-    let name = to.split_whitespace().next().unwrap_or_default();
-    name.rsplit('.').next().unwrap_or_default().to_lowercase()
+/// Returns whether a file has an extension that only videos have.
+pub fn is_video_file(path: &Path) -> bool {
+    let extension = path.extension().unwrap_or_default().to_string_lossy().to_lowercase();
+    let has = |kind: &MediaKind| kind.extensions.contains(&&*extension);
+    has(&VIDEOS) && !has(&IMAGES) && !has(&AUDIO_FILES) && !path.is_dir()
 }
 
 #[cfg(test)]
@@ -109,16 +112,15 @@ mod tests {
     fn the_format_selects_the_converter() {
         let noun_of = |to: &[&str]| {
             let to: Vec<String> = to.iter().map(|to| to.to_string()).collect();
-            MediaKind::of(&to).map(|kind| kind.noun).map_err(|error| error.to_string())
+            MediaKind::of(&to, &[]).map(|kind| kind.noun).map_err(|error| error.to_string())
         };
         assert_eq!(noun_of(&["webp 800", "small.JPG 40"]), Ok("image"));
         assert_eq!(noun_of(&["OPUS mono 24k", "short.wav length=5"]), Ok("audio file"));
         assert_eq!(noun_of(&["webm 720", "small.MP4 480", "jpg 640 at=3s"]), Ok("video"));
         assert_eq!(noun_of(&["loop.webp 480 to=6s"]), Ok("video"));
-        let error = noun_of(&["webm 720", "jpg 640"]).unwrap_err();
-        assert!(error.contains("'jpg 640 at=3s'"), "{error}");
+        assert_eq!(noun_of(&["webm 720", "jpg 640", "opus"]), Ok("video"));
         let error = noun_of(&["mp3"]).unwrap_err();
-        assert!(error.contains("audio wav, flac or opus"), "{error}");
+        assert!(error.contains("audio wav, flac, opus or aac"), "{error}");
         let error = noun_of(&["opus", "webp"]).unwrap_err();
         assert!(error.starts_with("`opus` is an audio format and `webp` is not"), "{error}");
     }

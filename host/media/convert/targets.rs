@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
 
-use super::kind::MediaKind;
+use super::kind::{MediaKind, VIDEOS};
+use super::names;
 use compute_base::digest::Digest;
 use compute_base::storage::digest_of;
 use compute_batch::NewFiles;
@@ -58,7 +59,27 @@ impl Sources {
     /// Finds the files, and decides the paths of the new ones. Below `out`, these have the same
     /// directories as the files of a named directory. `to` describes the new files.
     pub fn find(paths: &[PathBuf], out: Option<&Path>, to: &[String]) -> anyhow::Result<Self> {
-        let kind = MediaKind::of(to)?;
+        let find = |kind| Self::of_kind(kind, paths, out, to);
+        // The frames or the audio of a directory that has only videos.
+        let are_directories = paths.iter().all(|path| path.is_dir());
+        let has_none = |kind: &MediaKind| {
+            let expand =
+                |path| files::expand_with_others(std::slice::from_ref(path), kind.extensions);
+            paths.iter().all(|path| expand(path).is_err())
+        };
+        let kind = MediaKind::of(to, paths)?;
+        match find(kind) {
+            Err(_) if are_directories && has_none(kind) && !has_none(&VIDEOS) => find(&VIDEOS),
+            found => found,
+        }
+    }
+
+    fn of_kind(
+        kind: &'static MediaKind,
+        paths: &[PathBuf],
+        out: Option<&Path>,
+        to: &[String],
+    ) -> anyhow::Result<Self> {
         let (mut sources, mut unreadable): (Vec<Source>, Vec<String>) = Default::default();
         let mut seen = HashSet::new();
         for path in paths {
@@ -80,7 +101,7 @@ impl Sources {
                 sources.push(Source { file, directory, stem });
             }
         }
-        let names: Vec<String> = to.iter().map(|to| name_of(to, kind)).collect();
+        let names = names::of(to, kind);
         let results = results(&sources, &names, kind);
         unreadable.retain(|file| {
             let file = Path::new(file);
@@ -213,6 +234,12 @@ impl Source {
     }
 }
 
+/// Gives a new file the modification time of its source.
+pub fn copy_time(source: &Path, new: &Path) -> anyhow::Result<()> {
+    let copied = source.metadata().and_then(|it| File::open(new)?.set_modified(it.modified()?));
+    copied.with_context(|| format!("cannot set the modification time of `{}`", new.display()))
+}
+
 /// Refuses the rest of a new file that was written without quotes, as in `--to webp 400`.
 fn check_argument(path: &Path, to: &[String]) -> anyhow::Result<()> {
     let text = path.to_string_lossy();
@@ -259,15 +286,6 @@ fn check_targets(sources: &[Source], names: &[String], kind: &MediaKind) -> anyh
         }
     }
     Ok(())
-}
-
-/// Returns the file name that the guest gives to the new file that `to` describes.
-fn name_of(to: &str, kind: &MediaKind) -> String {
-    let name = to.split_whitespace().next().unwrap_or_default();
-    match name.contains('.') {
-        true => name.to_owned(),
-        false => format!("{}.{}", kind.stem, name.to_lowercase()),
-    }
 }
 
 /// Keeps the extensions of sources that would otherwise share a name: `a.png` and `a.jpg`.

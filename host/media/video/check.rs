@@ -48,6 +48,7 @@ pub struct VideoVerdict {
     pub segments: usize,
     /// Numbers of the segments that ran again, from 1 on.
     pub run_again: Vec<usize>,
+    pub has_audio: bool,
     pub signer: PublicKey,
 }
 
@@ -68,7 +69,8 @@ impl VideoChecker<'_> {
         let verdict = check.all(&video, &sampled)?;
         let segments = plan.jobs.iter().filter(|job| job.frames > 0).count();
         let run_again = sampled.iter().map(|index| index + 1).collect();
-        Ok(VideoVerdict { verdict, segments, run_again, signer: proof.last.signer() })
+        let has_audio = segments < plan.jobs.len();
+        Ok(VideoVerdict { verdict, segments, run_again, has_audio, signer: proof.last.signer() })
     }
 }
 

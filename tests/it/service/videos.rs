@@ -150,6 +150,10 @@ fn invalid_videos_and_options_are_refused_or_fail() {
         ("to=+", b"video", "`to` is empty"),
         (&*format!("to={long}"), b"video", "`to` has 501 bytes"),
         ("to=webm&size=720", b"video", "size"),
+        ("to=avi", b"video", "unknown format `avi`; the formats are webm and mp4"),
+        ("to=webm+from%3Dnow", b"video", "from takes a time"),
+        ("to=mp4+bitrate%3D5", b"video", "bitrate takes 10k to 500M"),
+        ("to=png+quality%3D50", b"video", "`quality` does not apply to png"),
     ] {
         let refused = node.post(&format!("/v1/videos?{query}"), body);
         refused.is_error(422, "malformed");
@@ -167,8 +171,7 @@ fn invalid_videos_and_options_are_refused_or_fail() {
 
     for (to, video, expected) in [
         ("webm", b"<!doctype html>".to_vec(), "unknown video format"),
-        ("docx", lake(), "docx"),
-        ("webm+from%3Dnow", lake(), "now"),
+        ("webm+from%3D1h", lake(), "write a smaller `from`"),
     ] {
         let path = send(&node, &[], &format!("to={to}"), &video);
         let status = node.finished_task(&[], &path);

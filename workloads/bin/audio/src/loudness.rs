@@ -2,7 +2,6 @@
 //! would then be too high.
 
 use crate::gain::{Gain, Limiter, PEAK_MAX};
-use crate::request::Output;
 use crate::samples::Samples;
 use audio_decode::Input;
 use audio_decode::channels::{
@@ -10,6 +9,7 @@ use audio_decode::channels::{
     RIGHT_OF_CENTER, SIDE_LEFT, SIDE_RIGHT, speakers,
 };
 use ebur128::{Channel, EbuR128, Mode};
+use request::audio::Output;
 use runtime::Failure;
 
 /// Maximum passes that correct for the loudness that the limiter removes. Each more than halves the

@@ -3,8 +3,7 @@
 //!
 //! A single output goes to standard output; several become files in `/out`.
 
-// The arguments.
-mod request;
+// Metadata.
 mod tags;
 // Signal processing.
 mod gain;
@@ -19,7 +18,7 @@ mod aac;
 mod tests;
 
 use audio_decode::{BitDepth, Input};
-use request::{Format, Output};
+use request::audio::{Format, Output};
 use runtime::{Allocator, Failure, outputs, process};
 use samples::Samples;
 use std::process::ExitCode;
@@ -34,7 +33,7 @@ fn main() -> ExitCode {
 }
 
 fn run() -> Result<(), Failure> {
-    let all = request::parse(&process::arguments())?;
+    let all = request::audio::parse(&process::arguments())?;
     let write = |output: &Output, bytes: &[u8]| outputs::write(&output.name, bytes, all.len());
     let warnings = convert(process::read_slice()?, &all, write)?;
     warnings.iter().for_each(|warning| eprintln!("{warning}"));

@@ -1,10 +1,10 @@
 //! The pipeline of one output: decode, trim, downmix, resample and apply a gain, block by block.
 
 use crate::gain::{Gain, Limiter};
-use crate::request::{Format, Output};
 use audio_decode::block::{Block, frames, trim};
 use audio_decode::channels::DEFAULT_LAYOUTS;
 use audio_decode::{Converter, Decoder, Input, OPUS_RATE, Spec};
+use request::audio::{Format, Output};
 use runtime::Failure;
 use std::ops::Range;
 

@@ -1,7 +1,7 @@
 //! Selects the tags that an output keeps.
 
-use crate::request::{Keep, Output};
 use audio_decode::Tags;
+use request::audio::{Keep, Output};
 
 /// Fields that are kept by default. Others may reveal where and by whom the audio was recorded.
 const BASIC: [&str; 11] = [

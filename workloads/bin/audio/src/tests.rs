@@ -1,6 +1,5 @@
 //! End-to-end tests of the conversion, which also cover the crate `audio-decode`.
 
-mod arguments;
 mod channels;
 mod corruption;
 mod formats;
@@ -17,7 +16,7 @@ use std::f64::consts::TAU;
 fn converted(input: &[u8], arguments: &[&str]) -> Result<Vec<(String, Vec<u8>)>, Failure> {
     let arguments: Vec<String> = arguments.iter().map(|argument| argument.to_string()).collect();
     let mut files = vec![];
-    crate::convert(input.to_vec(), &crate::request::parse(&arguments)?, |output, bytes| {
+    crate::convert(input.to_vec(), &request::audio::parse(&arguments)?, |output, bytes| {
         files.push((output.name.clone(), bytes.to_vec()));
         Ok(())
     })?;
@@ -47,7 +46,7 @@ fn decoded(file: &[u8]) -> (u32, Block) {
 
 /// Converts to WAV, and returns the duration in seconds and the warnings.
 fn duration_and_warnings(input: &[u8]) -> (f64, Vec<String>) {
-    let outputs = crate::request::parse(&["wav".into()]).unwrap();
+    let outputs = request::audio::parse(&["wav".into()]).unwrap();
     let mut file = vec![];
     let warnings = crate::convert(input.to_vec(), &outputs, |_, bytes| {
         file = bytes.to_vec();

@@ -1,20 +1,42 @@
 //! The workload `mux`: splits a video into segments (`cut`), and concatenates the transcoded
 //! segments (`join`). README.md describes both steps.
 
-mod request;
+mod file_size;
+mod select;
 mod split;
 #[cfg(test)]
 mod tests;
 
+use container::Container;
+use container::recipe::Recipe;
 use container::slice::Slice;
-use request::{CONTAINERS, Request};
-use runtime::value::choice;
+use request::conversion::Request;
+use runtime::options::{Opt, Options, set};
+use runtime::value::{choice, decimal, number};
 use runtime::{Failure, outputs, process};
 use std::fs::File;
 use std::process::ExitCode;
 
 /// The slice as a file, which is seekable, unlike standard input.
 const SLICE: &str = "/in/slice";
+
+/// File extensions of the containers.
+const CONTAINERS: [(&str, Container); 3] =
+    [("webm", Container::Webm), ("mp4", Container::Mp4), ("webp", Container::Webp)];
+
+/// The options of `join`.
+#[derive(Default)]
+struct Join {
+    audio_start: f64,
+    file_bytes_max: Option<u64>,
+}
+
+const JOIN_OPTIONS: Options<Join> = Options(&[
+    Opt::value("sound-at", "seconds", |it, text| set(&mut it.audio_start, number(text, ..)?)),
+    Opt::value("filesize", "bytes", |it, text| {
+        set(&mut it.file_bytes_max, Some(decimal(text, ..)?))
+    }),
+]);
 
 fn main() -> ExitCode {
     process::report(run()).into()
@@ -31,17 +53,19 @@ fn run() -> Result<(), Failure> {
             movie.warnings.iter().for_each(|warning| eprintln!("{warning}"));
             split::plan(movie, &request)?.to_bytes()
         }
+        ["join", "audio"] => {
+            let mut whole = Recipe::default();
+            whole.add_range(0..slice.length());
+            whole.to_bytes()
+        }
         ["join", format, ref options @ ..] => {
             let container = choice(format, &CONTAINERS)
-                .ok_or_else(|| Failure::usage("`join` takes webm, mp4 or webp"))?;
-            let audio_start = match options {
-                [] => Some(0.0),
-                [option] => option.strip_prefix("sound-at=").and_then(|time| time.parse().ok()),
-                _ => None,
-            };
-            let audio_start = audio_start
-                .ok_or_else(|| Failure::usage("write the start of the audio as sound-at=0.5"))?;
-            container::mux(&mut slice, container, audio_start)?.to_bytes()
+                .ok_or_else(|| Failure::usage("`join` takes webm, mp4, webp or audio"))?;
+            let mut join = Join::default();
+            JOIN_OPTIONS.apply_distinct(&mut join, options)?;
+            let file = container::mux(&mut slice, container, join.audio_start)?;
+            file_size::check(file.len(), join.file_bytes_max.unwrap_or(u64::MAX))?;
+            file.to_bytes()
         }
         _ => {
             return Err(Failure::usage(

@@ -1,25 +1,24 @@
 //! Plans a conversion: one job per video segment, one for the audio, and the concatenation.
 
-use crate::request::{AudioRequest, CONTAINERS, Request, Target};
-use container::Container;
+use crate::file_size;
+use crate::select::{select_frame, select_range, ticks};
 use container::movie::{
-    AudioTrack, Movie, NS_PER_SECOND, RandomAccess, Sample, TimeRange, VideoTrack, decodable,
-    leading_frames, rescale,
+    AudioTrack, Movie, NS_PER_SECOND, RandomAccess, Sample, VideoTrack, decodable, leading_frames,
+    rescale,
 };
 use container::recipe::{Plan, PlannedJob, Recipe, Step};
-use container::segment::{Codec, Frame, SegmentHeader};
+use container::segment::{Frame, SegmentHeader};
+use request::conversion::{AudioRequest, Request, Target};
+use request::video::{Codec, FAST_SPEED, Output};
 use runtime::Failure;
 
-/// Minimum duration of a segment in a long video, and in a short one. Each segment costs a keyframe
-/// in the output, and a few milliseconds to start its job.
-const SEGMENT_SECONDS: i64 = 4;
-const SEGMENT_SECONDS_MIN: i64 = 1;
+/// Minimum duration of a segment in a long video, and in a short one at a fast speed. Each segment
+/// costs a keyframe in the output, and a few milliseconds to start its job.
+const SEGMENT_SECONDS: f64 = 4.0;
+const SEGMENT_SECONDS_MIN: f64 = 1.0;
 
 /// Segments to aim for. With fewer, cores sit idle while the last jobs finish.
-const SEGMENTS_WANTED: i64 = 16;
-
-/// Maximum duration of an animated WebP. It compresses poorly, so a longer one loads slowly.
-const WEBP_SECONDS_MAX: i64 = 15;
+const SEGMENTS_WANTED: f64 = 16.0;
 
 /// Names of the workloads.
 const VIDEO: &str = "video";
@@ -37,45 +36,41 @@ pub fn plan(mut movie: Movie, request: &Request) -> Result<Plan, Failure> {
     let first_ns = rescale(first, timescale, NS_PER_SECOND);
     let start_ns = movie.audio.as_ref().map_or(first_ns, |audio| audio.start_ns.min(first_ns));
     movie.video.shift(-rescale(start_ns, NS_PER_SECOND, timescale));
-    let ticks = |seconds: f64| (seconds * timescale as f64).round() as i64;
-    match &request.target {
-        Target::Image { name, at } => {
-            let at = movie.video.frame_at(ticks(*at))?;
-            movie.video.trim(&TimeRange { from: at, to: Some(at + 1) });
-            let options = std::iter::once(name.clone()).chain(request.options.iter().cloned());
-            let mut jobs = jobs(&movie.video, &Step::new(VIDEO, ["png".to_string()]));
+    let audio_start =
+        |audio: &AudioTrack| (audio.first_sample_ns - start_ns) as f64 / NS_PER_SECOND as f64;
+    let with_options = |first: &str| [&[first.to_string()], &request.options[..]].concat();
+    match request.target {
+        Target::Image { ref name, at } => {
+            select_frame(&mut movie.video, at);
+            let mut jobs = jobs(&movie.video, &Step::new(VIDEO, ["png".to_string()]), i64::MAX);
             jobs.truncate(1);
-            let options = options.collect::<Vec<_>>().join(" ");
-            Ok(Plan { jobs, last: Step::new(IMAGE, [options]) })
+            Ok(Plan { jobs, last: Step::new(IMAGE, [with_options(name).join(" ")]) })
         }
-        Target::Video { container, codec, from, to, audio } => {
-            let end = movie.video.end();
-            let range = TimeRange { from: ticks(*from), to: to.map(ticks) };
-            if range.from >= end {
-                let seconds = end as f64 / timescale as f64;
-                return Err(Failure::Usage(format!(
-                    "the video lasts {seconds:.1} seconds; write a smaller `from`"
-                )));
+        Target::Audio { ref format, from, to } => {
+            let audio =
+                movie.audio.ok_or_else(|| Failure::input("the video has no audio track"))?;
+            let start = audio_start(&audio);
+            let job = audio_job(audio, with_options(format), start, (from, to));
+            Ok(Plan { jobs: vec![job], last: Step::new(MUX, ["join", AUDIO].map(String::from)) })
+        }
+        Target::Video { ref output, from, to, audio, file_bytes } => {
+            let seconds = select_range(&mut movie.video, output.format, (from, to))?;
+            let mut audio = if movie.audio.is_some() { audio } else { AudioRequest::None };
+            let name = output.format.extension();
+            let (mut options, mut last) = (with_options(name), vec!["join".into(), name.into()]);
+            if let Some(bytes) = file_bytes {
+                let frames = output.frame_rate.map(|rate| rate.per_second() * seconds);
+                let frames = frames.unwrap_or(movie.video.shown().count() as f64);
+                let bitrate;
+                (bitrate, audio) = file_size::bitrates(bytes, seconds, frames, audio)?;
+                options.push(format!("bitrate={bitrate}"));
+                last.push(format!("filesize={bytes}"));
             }
-            let length = range.to.map_or(end, |to| to.min(end)) - range.from;
-            if *container == Container::Webp && length > WEBP_SECONDS_MAX * timescale {
-                return Err(Failure::Usage(format!(
-                    "an animated webp is limited to {WEBP_SECONDS_MAX} seconds, but this one \
-                     would last {:.1}; write an earlier `to`, or use webm, which is far smaller",
-                    length as f64 / timescale as f64
-                )));
-            }
-            movie.video.trim(&range);
-            let name = CONTAINERS[*container as usize].0;
-            let options = std::iter::once(name.to_string());
-            let options =
-                options.chain(request.options.iter().cloned()).collect::<Vec<_>>().join(" ");
-            let mut jobs = jobs(&movie.video, &Step::new(VIDEO, [options]));
-            let mut last = vec!["join".to_string(), name.to_string()];
-            if let Some(found) = movie.audio.filter(|_| *audio != AudioRequest::None) {
-                let start = (found.first_sample_ns - start_ns) as f64 / NS_PER_SECOND as f64;
-                let format = if *codec == Codec::H264 { "aac" } else { "opus" };
-                jobs.push(audio_job(found, format, audio, start, (*from, *to)));
+            let shortest = ticks(&movie.video, shortest_segment(seconds, output));
+            let mut jobs = jobs(&movie.video, &Step::new(VIDEO, [options.join(" ")]), shortest);
+            if let Some(found) = movie.audio.filter(|_| audio != AudioRequest::None) {
+                let start = audio_start(&found);
+                jobs.push(audio_job(found, audio_options(output.codec, audio), start, (from, to)));
                 last.push(format!("sound-at={:.6}", (start - from).max(0.0)));
             }
             Ok(Plan { jobs, last: Step::new(MUX, last) })
@@ -83,18 +78,23 @@ pub fn plan(mut movie: Movie, request: &Request) -> Result<Plan, Failure> {
     }
 }
 
+/// Returns the argument of the workload `audio` for the audio track beside a video codec.
+fn audio_options(codec: Codec, request: AudioRequest) -> Vec<String> {
+    let format = if codec == Codec::H264 { "aac" } else { "opus" };
+    let mut options = vec![format.to_string(), "keep=none".to_string()];
+    if let AudioRequest::Bitrate(bitrate) = request {
+        options.push(format!("{}k", f64::from(bitrate) / 1000.0));
+    }
+    options
+}
+
 /// Returns the job for an audio track that starts `start` seconds into the video.
 fn audio_job(
     audio: AudioTrack,
-    format: &str,
-    request: &AudioRequest,
+    mut options: Vec<String>,
     start: f64,
     (from, to): (f64, Option<f64>),
 ) -> PlannedJob {
-    let mut options = vec![format.to_string(), "keep=none".to_string()];
-    if let AudioRequest::Bitrate(bitrate) = request {
-        options.push(bitrate.clone());
-    }
     let skipped = (from - start).max(0.0);
     if skipped > 0.0 {
         options.push(format!("start={skipped:.6}"));
@@ -106,10 +106,7 @@ fn audio_job(
 }
 
 /// Returns a job for each segment of the video track.
-fn jobs(video: &VideoTrack, step: &Step) -> Vec<PlannedJob> {
-    let timescale = i64::from(video.timescale);
-    let start = video.shown().map(|sample| sample.time).min().unwrap_or(0);
-    let shortest = shortest_segment(video.end() - start, timescale);
+fn jobs(video: &VideoTrack, step: &Step, shortest: i64) -> Vec<PlannedJob> {
     let all: Vec<Vec<Sample>> = video.runs.iter().flat_map(|run| split(run, shortest)).collect();
     let first = |segment: &Vec<Sample>| {
         segment.iter().filter(|sample| sample.is_shown).map(|sample| sample.time).min()
@@ -123,9 +120,11 @@ fn jobs(video: &VideoTrack, step: &Step) -> Vec<PlannedJob> {
     all.iter().zip(ends).map(job).collect()
 }
 
-/// Returns the minimum duration of a segment in a video of this length.
-fn shortest_segment(length: i64, timescale: i64) -> i64 {
-    (length / SEGMENTS_WANTED).clamp(SEGMENT_SECONDS_MIN * timescale, SEGMENT_SECONDS * timescale)
+/// Returns the minimum duration of a segment in an output that lasts `seconds`.
+fn shortest_segment(seconds: f64, output: &Output) -> f64 {
+    let least = if output.speed < FAST_SPEED { SEGMENT_SECONDS } else { SEGMENT_SECONDS_MIN };
+    let shortest = (seconds / SEGMENTS_WANTED).clamp(least, SEGMENT_SECONDS);
+    shortest.max(output.keyframe_seconds.unwrap_or(0.0))
 }
 
 /// Splits a run at keyframes. Only the last segment can be shorter than `shortest`, by at most
@@ -193,6 +192,9 @@ fn slice(video: &VideoTrack, segment: &[Sample], end: i64) -> Recipe {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use container::movie::TimeRange;
+    use container::segment::{Codec, CodecParams};
+    use request::video::Format;
 
     /// Builds frames from kinds and times. `K` starts a closed GOP, `O` an open one, and `C` is a
     /// recovery point.
@@ -228,9 +230,14 @@ mod tests {
     }
 
     #[test]
-    fn a_short_video_has_shorter_segments() {
-        let shortest = [5, 32, 3_600].map(|seconds| shortest_segment(seconds * 1_000, 1_000));
-        assert_eq!(shortest, [1_000, 2_000, 4_000]);
+    fn a_short_video_has_shorter_segments_at_a_fast_speed() {
+        let shortest = |option| {
+            let output = Output::parse(Format::Webm, [option].into_iter()).unwrap();
+            [5.0, 32.0, 3_600.0].map(|seconds| shortest_segment(seconds, &output))
+        };
+        assert_eq!(shortest("speed=8"), [1.0, 2.0, 4.0]);
+        assert_eq!(shortest("speed=4"), [4.0; 3]);
+        assert_eq!(shortest("keyframes=10s"), [10.0; 3]);
     }
 
     #[test]
@@ -259,7 +266,7 @@ mod tests {
 
     #[test]
     fn a_trim_starts_with_the_frame_that_is_on_screen() {
-        let params = container::segment::CodecParams::new(Codec::Vp9, (16, 16));
+        let params = CodecParams::new(Codec::Vp9, (16, 16));
         let runs = vec![run(&[('K', 0), ('P', 30), ('P', 100)])];
         let mut video = VideoTrack { params, timescale: 100, prefix: vec![], runs };
         video.runs[0][1].duration = 70;

@@ -1,12 +1,13 @@
 //! End-to-end tests on files that ffmpeg writes and reads back. The segments are not transcoded, so
 //! every frame must come out bit-identical.
 
-use crate::request::{CONTAINERS, Request};
+use crate::CONTAINERS;
 use crate::split::plan;
 use container::recipe::{Piece, Plan, Recipe};
 use container::segment::{SegmentReader, SegmentWriter};
 use container::slice::Slice;
 use container::{Container, demux, mux};
+use request::conversion::Request;
 use std::fs::{self, File};
 use std::io::{Cursor, Write};
 use std::path::{Path, PathBuf};
@@ -136,7 +137,7 @@ impl Ffmpeg {
     /// Asserts that remuxing to WebM and to MP4 preserves all frames and timestamps.
     fn assert_same(&self, video: &Path, segments: usize) {
         let expected = self.frames(video);
-        let found = self.plan(video, "webm").jobs;
+        let found = self.plan(video, "webm speed=8").jobs;
         // The audio of these videos starts at 0, and the output starts with the earlier track.
         let has_audio = found.iter().any(|job| job.frames == 0);
         let first = if has_audio { 0.0 } else { expected[0].0 };
@@ -236,7 +237,7 @@ fn each_segment_of_an_open_gop_video_decodes_alone() {
 fn assert_segments_decode_alone(ffmpeg: &Ffmpeg, options: &str) {
     let video = ffmpeg.video("open.mp4", "30", options);
     let (expected, source) = (ffmpeg.frames(&video), fs::read(&video).unwrap());
-    let plan = ffmpeg.plan(&video, "webm");
+    let plan = ffmpeg.plan(&video, "webm speed=8");
     assert!(plan.jobs.len() > 1, "{options}");
     let (mut shown, mut hidden) = (0, 0);
     for job in &plan.jobs {

@@ -1,16 +1,15 @@
-//! The workload `video`: transcodes the video segment on standard input. Each argument describes
-//! one output, such as `webm 720`, `small.webm 640x360 quality=60` or `png`.
+//! The workload `video`: transcodes the video segment in its slice. Each argument describes one
+//! output, such as `webm 720`, `small.webm 640x360 quality=60` or `png`.
 //!
 //! A single output goes to standard output; several become files in `/out`.
 
-// The arguments.
-mod request;
 // Decoded pictures and their processing.
 mod picture;
 mod color;
 mod tone_map;
 mod geometry;
 mod reorder;
+mod timing;
 // Codecs.
 mod vpx;
 mod openh264;
@@ -18,6 +17,7 @@ mod webp;
 mod png;
 mod decode;
 mod encode;
+mod bitrate;
 #[cfg(test)]
 mod tests;
 
@@ -26,11 +26,15 @@ use container::segment::SegmentReader;
 use decode::Decode;
 use encode::OutputEncoder;
 use reorder::{ReorderBuffer, TimedPicture};
-use request::Output;
+use request::video::Output;
 use runtime::{Allocator, Failure, outputs, process};
-use std::io::{BufReader, Read};
+use std::fs::File;
+use std::io::{BufReader, Read, Seek};
 use std::process::ExitCode;
 use tone_map::ToneMap;
+
+/// The slice as a file, which can be read again, unlike standard input.
+const SLICE: &str = "/in/slice";
 
 #[global_allocator]
 static ALLOCATOR: Allocator =
@@ -42,20 +46,41 @@ fn main() -> ExitCode {
 }
 
 fn run() -> Result<(), Failure> {
-    let all = request::parse(&process::arguments())?;
+    let all = request::video::parse(&process::arguments())?;
     let write = |output: &Output, bytes: &[u8]| outputs::write(&output.name, bytes, all.len());
-    let warnings = convert(BufReader::new(std::io::stdin()), &all, write)?;
+    let segment = BufReader::new(File::open(SLICE).map_err(unreadable)?);
+    let warnings = convert(segment, &all, write)?;
     warnings.iter().for_each(|warning| eprintln!("{warning}"));
     Ok(())
 }
 
-/// Decodes the segment once, encodes it for each output, and passes each output's bytes to `write`.
-/// Returns warnings.
+/// Passes each output's bytes to `write`, and returns warnings.
 fn convert(
-    segment: impl Read,
+    mut segment: impl Read + Seek,
     outputs: &[Output],
     mut write: impl FnMut(&Output, &[u8]) -> Result<(), Failure>,
 ) -> Result<Vec<String>, Failure> {
+    let (files, mut warnings) = transcode(&mut segment, outputs)?;
+    for (output, file) in outputs.iter().zip(files) {
+        let (file, warning) = bitrate::fit(output, file, |output| {
+            segment.rewind().map_err(unreadable)?;
+            Ok(transcode(&mut segment, std::slice::from_ref(output))?.0.remove(0))
+        })?;
+        warnings.extend(warning);
+        write(output, &file)?;
+    }
+    Ok(warnings)
+}
+
+fn unreadable(error: std::io::Error) -> Failure {
+    Failure::input(format!("cannot read the slice: {error}"))
+}
+
+/// Decodes the segment once, and encodes it for each output. Returns their bytes, and warnings.
+fn transcode(
+    segment: impl Read,
+    outputs: &[Output],
+) -> Result<(Vec<Vec<u8>>, Vec<String>), Failure> {
     let mut segment = SegmentReader::open(segment)?;
     let header = segment.header().clone();
     let mut decoder = decode::open(&header.params)?;
@@ -99,8 +124,6 @@ fn convert(
         let (lost, all) = (reorder.len() - shown, reorder.len());
         warnings.push(format!("{lost} of {all} frames are corrupt and were dropped: {message}"));
     }
-    for (output, encoder) in outputs.iter().zip(encoders) {
-        write(output, &encoder.finish()?)?;
-    }
-    Ok(warnings)
+    let files = encoders.into_iter().map(OutputEncoder::finish).collect::<Result<_, _>>()?;
+    Ok((files, warnings))
 }

@@ -56,14 +56,6 @@ impl Picture {
         Self { width, height, planes }
     }
 
-    /// Crops columns on the right and rows at the bottom.
-    pub fn cropped(&self, (width, height): (u32, u32)) -> Self {
-        Self::from_rows((width, height), plane_size((width, height), 1), |plane, width, row| {
-            let stride = plane_size((self.width, self.height), plane).0 as usize;
-            &self.planes[plane][row as usize * stride..][..width as usize]
-        })
-    }
-
     /// Applies an EXIF orientation.
     pub fn oriented(self, orientation: u8) -> Self {
         if !(2..=8).contains(&orientation) {
@@ -82,11 +74,15 @@ pub fn oriented_size((width, height): (u32, u32), orientation: u8) -> (u32, u32)
     if orientation >= 5 { (height, width) } else { (width, height) }
 }
 
+/// Returns whether an orientation displays the stored columns from the right, and the rows from the
+/// bottom: Exif 2.32, tag 274.
+pub fn mirrored_axes(orientation: u8) -> (bool, bool) {
+    (matches!(orientation, 2 | 3 | 7 | 8), matches!(orientation, 3 | 4 | 6 | 7))
+}
+
 fn oriented(samples: &[u8], size: (u32, u32), orientation: u8) -> Vec<u8> {
     let (stride, rows) = (size.0 as usize, size.1 as usize);
-    // Exif 2.32, tag 274: the edges at which the first row and the first column are displayed.
-    let is_from_right = matches!(orientation, 2 | 3 | 7 | 8);
-    let is_from_bottom = matches!(orientation, 3 | 4 | 6 | 7);
+    let (is_from_right, is_from_bottom) = mirrored_axes(orientation);
     let column = |column: usize| if is_from_right { stride - 1 - column } else { column };
     let row = |row: usize| if is_from_bottom { rows - 1 - row } else { row };
     let mut oriented = Vec::with_capacity(samples.len());

@@ -1,11 +1,11 @@
 //! End-to-end tests of the transcoding, on generated segments.
 
-mod arguments;
 mod corruption;
+mod options;
 mod transcoding;
 
 use crate::picture::{Picture, plane_size};
-use crate::request;
+use crate::timing::{FrameKind, Slot};
 use crate::vpx::{Encoder, Settings};
 use container::segment::{Codec, CodecParams, SegmentHeader, SegmentWriter};
 use runtime::Failure;
@@ -17,7 +17,8 @@ type File = (String, Vec<u8>);
 fn converted(segment: &[u8], arguments: &[&str]) -> Result<(Vec<File>, Vec<String>), Failure> {
     let arguments: Vec<String> = arguments.iter().map(|argument| argument.to_string()).collect();
     let mut files = vec![];
-    let warnings = crate::convert(segment, &request::parse(&arguments)?, |output, bytes| {
+    let outputs = request::video::parse(&arguments)?;
+    let warnings = crate::convert(std::io::Cursor::new(segment), &outputs, |output, bytes| {
         files.push((output.name.clone(), bytes.to_vec()));
         Ok(())
     })?;
@@ -64,6 +65,8 @@ fn segment(params: CodecParams, pictures: &[Picture]) -> Vec<u8> {
         height: params.height,
         timescale: 1000,
         quantizer: 4,
+        kbps: 0,
+        keyframe_distance_max: 128,
         speed: 8,
         color_space: 0,
         is_full_range: 0,
@@ -74,7 +77,7 @@ fn segment(params: CodecParams, pictures: &[Picture]) -> Vec<u8> {
         let write = |packet: crate::vpx::Packet| {
             segment.push(packet.frame, packet.time, packet.is_keyframe)
         };
-        encoder.encode(picture, time, 10, write).unwrap();
+        encoder.encode(picture, Slot { time, ticks: 10 }, FrameKind::Any, write).unwrap();
     }
     encoder.finish(|packet| segment.push(packet.frame, packet.time, packet.is_keyframe)).unwrap();
     segment.finish()

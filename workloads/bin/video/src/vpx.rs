@@ -1,6 +1,7 @@
 //! VP9 encoder and VP8 and VP9 decoders, a binding of the libvpx wrapper in `codecs-sys`.
 
 use crate::picture::Picture;
+use crate::timing::{FrameKind, Slot};
 use std::ffi::{CStr, c_char, c_int};
 use std::ptr::{null, null_mut};
 
@@ -11,6 +12,10 @@ pub struct Settings {
     pub timescale: u32,
     /// The constant-quality level, from 0 (best) to 63.
     pub quantizer: u32,
+    /// Kilobits per second, which replace the quantizer unless they are 0.
+    pub kbps: u32,
+    /// In frames.
+    pub keyframe_distance_max: u32,
     /// From 0 (slowest) to 9.
     pub speed: i32,
     /// As in section 7.2.2 of the VP9 specification.
@@ -63,6 +68,7 @@ unsafe extern "C" {
         planes: *const *const u8,
         time: i64,
         ticks: u32,
+        is_keyframe: c_int,
     ) -> *const c_char;
     fn video_next_packet(encoder: *mut RawEncoder, packet: &mut RawPacket) -> c_int;
     fn video_close_encoder(encoder: *mut RawEncoder);
@@ -105,14 +111,15 @@ impl Encoder {
     pub fn encode(
         &mut self,
         picture: &Picture,
-        time: i64,
-        ticks: u32,
+        Slot { time, ticks }: Slot,
+        kind: FrameKind,
         write: impl FnMut(Packet),
     ) -> Result<(), String> {
         assert!((picture.width, picture.height) == self.size && picture.is_complete());
         let planes = picture.planes.each_ref().map(|plane| plane.as_ptr());
+        let is_keyframe = c_int::from(kind == FrameKind::Keyframe);
         // SAFETY: the planes have the lengths that the encoder reads.
-        unsafe { result_of(video_encode(self.raw, planes.as_ptr(), time, ticks)) }?;
+        unsafe { result_of(video_encode(self.raw, planes.as_ptr(), time, ticks, is_keyframe)) }?;
         self.write_packets(write);
         Ok(())
     }
@@ -121,7 +128,7 @@ impl Encoder {
     pub fn finish(&mut self, mut write: impl FnMut(Packet)) -> Result<(), String> {
         loop {
             // SAFETY: null ends the stream.
-            unsafe { result_of(video_encode(self.raw, null(), 0, 0)) }?;
+            unsafe { result_of(video_encode(self.raw, null(), 0, 0, 0)) }?;
             if self.write_packets(&mut write) == 0 {
                 return Ok(());
             }

@@ -17,6 +17,9 @@ struct video_settings {
   uint32_t width, height;
   uint32_t ticks_per_second;
   uint32_t quantizer;
+  // Kilobits per second. With 0, the quality is constant.
+  uint32_t kbps;
+  uint32_t keyframe_distance_max;
   int32_t speed;
   uint32_t color_space;
   uint32_t is_full_range;
@@ -65,7 +68,9 @@ const char *video_open_encoder(const struct video_settings *settings,
   config.g_timebase.num = 1;
   config.g_timebase.den = (int)settings->ticks_per_second;
   config.g_threads = 1;
-  config.rc_end_usage = VPX_Q;
+  config.rc_end_usage = settings->kbps ? VPX_VBR : VPX_Q;
+  if (settings->kbps) config.rc_target_bitrate = settings->kbps;
+  config.kf_max_dist = settings->keyframe_distance_max;
   if (settings->speed >= REALTIME_SPEED_MIN) config.g_lag_in_frames = 0;
   error = vpx_codec_enc_init(&encoder->codec, vp9, &config, 0);
   if (!error) error = vpx_codec_control(&encoder->codec, VP8E_SET_CPUUSED, settings->speed);
@@ -81,7 +86,7 @@ const char *video_open_encoder(const struct video_settings *settings,
 
 // Without planes, flushes the encoder.
 const char *video_encode(struct video_encoder *encoder, const uint8_t *const *planes, int64_t time,
-                         uint32_t ticks) {
+                         uint32_t ticks, int is_key) {
   const struct video_settings *settings = &encoder->settings;
   vpx_image_t image;
   if (planes) {
@@ -97,7 +102,7 @@ const char *video_encode(struct video_encoder *encoder, const uint8_t *const *pl
       settings->speed >= REALTIME_SPEED_MIN ? VPX_DL_REALTIME : VPX_DL_GOOD_QUALITY;
   encoder->packets = NULL;
   return message(&encoder->codec, vpx_codec_encode(&encoder->codec, planes ? &image : NULL, time,
-                                                   ticks, 0, deadline));
+                                                   ticks, is_key ? VPX_EFLAG_FORCE_KF : 0, deadline));
 }
 
 // Returns 0 if the encoder needs more frames. The data is valid until the next frame is encoded.

@@ -6,12 +6,9 @@
 
 #include <wels/codec_api.h>
 
-// Maximum frames between keyframes, so that players can seek.
-#define KEYFRAME_INTERVAL 250
-
 struct h264_settings {
   uint32_t width, height;
-  uint32_t quantizer;
+  uint32_t keyframe_distance_max;
   // 0, the fastest, to 2.
   uint32_t complexity;
   // Code points of ITU-T H.273.
@@ -42,7 +39,7 @@ int h264_open(const struct h264_settings *settings, struct h264_encoder **opened
   config.fMaxFrameRate = 30;
   config.iRCMode = RC_OFF_MODE;
   config.iComplexityMode = (ECOMPLEXITY_MODE)settings->complexity;
-  config.uiIntraPeriod = KEYFRAME_INTERVAL;
+  config.uiIntraPeriod = settings->keyframe_distance_max;
   config.eSpsPpsIdStrategy = CONSTANT_ID;
   config.iEntropyCodingModeFlag = 1;
   config.iMultipleThreadIdc = 1;
@@ -53,7 +50,6 @@ int h264_open(const struct h264_settings *settings, struct h264_encoder **opened
   layer->iVideoWidth = config.iPicWidth;
   layer->iVideoHeight = config.iPicHeight;
   layer->fFrameRate = config.fMaxFrameRate;
-  layer->iDLayerQp = (int)settings->quantizer;
   layer->uiProfileIdc = PRO_MAIN;
   layer->sSliceArgument.uiSliceMode = SM_SINGLE_SLICE;
   layer->bVideoSignalTypePresent = true;
@@ -66,9 +62,16 @@ int h264_open(const struct h264_settings *settings, struct h264_encoder **opened
   return !(*encoder->codec)->InitializeExt(encoder->codec, &config);
 }
 
-// Encodes one picture to one frame. Returns 0 if the library rejects it.
+// Encodes one picture to one frame, which is a keyframe if `is_key` is set before or after the
+// call. Returns 0 if the library rejects the picture.
 int h264_encode(struct h264_encoder *encoder, const uint8_t *const *planes, int64_t time_ms,
-                uint32_t *is_key) {
+                uint32_t quantizer, uint32_t *is_key) {
+  ISVCEncoder *codec = encoder->codec;
+  SEncParamExt config;
+  if ((*codec)->GetOption(codec, ENCODER_OPTION_SVC_ENCODE_PARAM_EXT, &config)) return 0;
+  config.sSpatialLayers[0].iDLayerQp = (int)quantizer;
+  if ((*codec)->SetOption(codec, ENCODER_OPTION_SVC_ENCODE_PARAM_EXT, &config)) return 0;
+  if (*is_key) (*codec)->ForceIntraFrame(codec, true);
   SSourcePicture picture;
   memset(&picture, 0, sizeof picture);
   picture.iColorFormat = videoFormatI420;
@@ -80,7 +83,7 @@ int h264_encode(struct h264_encoder *encoder, const uint8_t *const *planes, int6
     picture.iStride[plane] = picture.iPicWidth >> (plane > 0);
   }
   memset(&encoder->frame, 0, sizeof encoder->frame);
-  if ((*encoder->codec)->EncodeFrame(encoder->codec, &picture, &encoder->frame)) return 0;
+  if ((*codec)->EncodeFrame(codec, &picture, &encoder->frame)) return 0;
   *is_key = encoder->frame.eFrameType == videoFrameTypeIDR;
   return 1;
 }

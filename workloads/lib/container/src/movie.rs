@@ -75,20 +75,6 @@ impl VideoTrack {
         self.shown().map(end).max().unwrap_or(0)
     }
 
-    /// Returns the presentation time of the frame that is on screen at `time`.
-    pub fn frame_at(&self, time: i64) -> Result<i64, Failure> {
-        let (end, timescale) = (self.end(), f64::from(self.timescale));
-        if time >= end {
-            return Err(Failure::Usage(format!(
-                "the video lasts {:.1} seconds; write a smaller `at`",
-                end as f64 / timescale
-            )));
-        }
-        let times = || self.shown().map(|sample| sample.time);
-        let before = times().filter(|shown| *shown <= time).max();
-        Ok(before.or(times().min()).unwrap_or(0))
-    }
-
     pub fn shift(&mut self, ticks: i64) {
         for sample in self.runs.iter_mut().flatten() {
             sample.time = sample.time.saturating_add(ticks);

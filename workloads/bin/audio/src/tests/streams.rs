@@ -1,8 +1,8 @@
 //! Truncated and concatenated files, and encoder delay.
 
 use super::{decoded, duration_and_warnings, file, file_of, floats, signal_to_noise, tone, wav};
+use crate::aac;
 use crate::samples::Samples;
-use crate::{aac, request};
 use audio_decode::Input;
 
 fn near(found: f64, expected: f64) -> bool {
@@ -147,7 +147,7 @@ fn chunked_aac_encoding_matches_a_single_pass() {
     let mut audio = tone(44_100, 440.0, 0.5, 10.0);
     audio.iter_mut().step_by(20_011).for_each(|sample| *sample = 1.0);
     let input = Input::scan(floats(44_100, std::slice::from_ref(&audio))).unwrap();
-    let output = request::parse(&["aac".into()]).unwrap().remove(0);
+    let output = request::audio::parse(&["aac".into()]).unwrap().remove(0);
     let encoded = |frames| {
         let samples = Samples::open(&input, &output, None).unwrap();
         decoded(&aac::encode_in_chunks(samples, None, frames).unwrap()).1.remove(0)

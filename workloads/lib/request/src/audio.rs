@@ -1,13 +1,20 @@
 //! Arguments: each describes one output by a file name or a format, followed by options.
 
-use audio_decode::SAMPLE_RATES;
+use crate::check;
 use runtime::options::{Opt, Options, set};
 use runtime::value::{choice, decimal, seconds};
 use runtime::{Failure, outputs};
+use std::ops::RangeInclusive;
 
 /// File extensions of the formats, in the order of [`Format`].
-const FORMATS: [(&str, Format); 4] =
+pub const FORMATS: [(&str, Format); 4] =
     [("wav", Format::Wav), ("flac", Format::Flac), ("opus", Format::Opus), ("aac", Format::Aac)];
+
+/// Valid sample rates, in Hz.
+const SAMPLE_RATES: RangeInclusive<u32> = 1_000..=768_000;
+
+/// The range of Opus: RFC 6716, section 2.1.1.
+const BITRATES: &str = "6k to 510k";
 
 /// The shortest output, in seconds.
 const LENGTH_MIN: f64 = 0.001;
@@ -18,19 +25,15 @@ const OPTIONS: Options<Output> = Options(&[
     Opt::bare("channels", "mono or stereo", |it, text| {
         set(&mut it.channels, Some(choice(text, &[("mono", 1), ("stereo", 2)])?))
     }),
-    // The range of Opus: RFC 6716, section 2.1.1.
-    Opt::bare("a bitrate", "6k to 510k", |it, text| {
-        let kbps: f64 = decimal(text.strip_suffix(['k', 'K'])?, 6.0..=510.0)?;
-        set(&mut it.bitrate, Some((kbps * 1000.0) as u32))
-    }),
+    Opt::bare("a bitrate", BITRATES, |it, text| set(&mut it.bitrate, Some(bitrate(text)?))),
     Opt::value("rate", "1000 to 768000 (Hz)", |it, text| {
         set(&mut it.rate, Some(decimal(text, SAMPLE_RATES)?))
     }),
     Opt::value("bits", "16 or 24", |it, text| {
         set(&mut it.bits, Some(decimal::<u32>(text, ..).filter(|bits| [16, 24].contains(bits))?))
     }),
-    Opt::<Output>::value("start", TIME, |it, text| set(&mut it.start, seconds(text)?))
-        .aliases(&["from"]),
+    Opt::<Output>::value("from", TIME, |it, text| set(&mut it.start, seconds(text)?))
+        .aliases(&["start"]),
     Opt::value("length", "a time from 0.001 seconds, such as 12.5 or 1m30s", |it, text| {
         set(&mut it.length, Some(seconds(text).filter(|length| *length >= LENGTH_MIN)?))
     }),
@@ -42,6 +45,7 @@ const OPTIONS: Options<Output> = Options(&[
         set(&mut it.keep, choice(text, &[("metadata", Keep::All), ("none", Keep::None)])?)
     }),
 ]);
+
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Format {
     Wav,
@@ -128,13 +132,22 @@ impl Output {
     }
 }
 
+/// Parses a bitrate such as `24k`, and returns bits per second.
+pub fn bitrate(text: &str) -> Option<u32> {
+    let kbps: f64 = decimal(text.strip_suffix(['k', 'K'])?, 6.0..=510.0)?;
+    Some((kbps * 1000.0) as u32)
+}
+
 /// Parses all arguments. An output without a file name is called `sound.opus` or the like.
 pub fn parse(arguments: &[String]) -> Result<Vec<Output>, Failure> {
     let mut all = vec![];
     for spec in outputs::split(arguments, &FORMATS, "opus mono 24k")? {
         let default = || format!("sound.{}", FORMATS[spec.format as usize].0);
         let mut output = Output::new(spec.file_name.map_or_else(default, Into::into), spec.format);
-        OPTIONS.apply_distinct(&mut output, spec.options)?;
+        // A video's bitrate has this name, so users write it for audio too.
+        let options = spec.options.map(|option| option.strip_prefix("bitrate=").unwrap_or(option));
+        check::numbers(options.clone(), "bitrate", BITRATES, |text| bitrate(text).is_some())?;
+        OPTIONS.apply_distinct(&mut output, options)?;
         output.check()?;
         all.push(output);
     }

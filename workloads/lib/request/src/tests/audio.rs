@@ -1,6 +1,6 @@
-//! Parsing of arguments.
+//! Arguments of the workload `audio`.
 
-use crate::request::{Format, Keep, Output, parse};
+use crate::audio::{Format, Keep, Output, parse};
 use runtime::Failure;
 
 fn parsed(arguments: &[&str]) -> Result<Vec<Output>, Failure> {
@@ -24,7 +24,8 @@ fn an_argument_has_a_format_and_options() {
     };
     assert_eq!(parsed(&["opus"]).unwrap(), std::slice::from_ref(&output));
     let speech = Output { channels: Some(1), bitrate: Some(24_000), ..output.clone() };
-    assert_eq!(parsed(&[" OPUS  mono 24k"]).unwrap(), [speech]);
+    assert_eq!(parsed(&[" OPUS  mono 24k"]).unwrap(), std::slice::from_ref(&speech));
+    assert_eq!(parsed(&["opus mono bitrate=24k"]).unwrap(), [speech]);
     let full = Output {
         name: "a.b.Wav".into(),
         format: Format::Wav,
@@ -58,12 +59,14 @@ fn an_invalid_argument_is_rejected_with_a_remedy() {
         ("a/b.opus", "is a path; write a name without a slash"),
         ("opus loud", "unknown option `loud`; the options are channels (mono or stereo)"),
         ("opus speed=2", "unknown option `speed=2`"),
+        ("opus begin=2", "from=, length=, to="),
+        ("opus bitrate=2k", "invalid bitrate `2k`"),
         ("opus mono stereo", "is given twice"),
         ("opus 24k 32k", "a bitrate is given twice"),
-        ("opus 5k", "a bitrate (6k to 510k)"),
+        ("opus 5k", "invalid bitrate `5k`; write 6k to 510k"),
         ("opus xk", "`xk`"),
         ("opus -24k", "`-24k`"),
-        ("opus 24", "unknown option `24`"),
+        ("opus 24", "invalid bitrate `24`"),
         ("opus rate=16000", "opus always has a sample rate of 48000 Hz"),
         ("opus bits=16", "write a bitrate"),
         ("wav 24k", "use opus"),
@@ -75,7 +78,7 @@ fn an_invalid_argument_is_rejected_with_a_remedy() {
         ("wav start=", "start takes a time"),
         ("wav from=inf", "from takes a time"),
         ("wav length=0", "from 0.001 seconds"),
-        ("wav start=1 from=2", "start is given twice"),
+        ("wav start=1 from=2", "from is given twice"),
         ("wav length=1 to=2", "`length` and `to` both set the end"),
         ("wav from=2 to=2", "write a later `to`"),
         ("wav keep=all", "keep takes metadata or none"),

@@ -1,0 +1,5 @@
+//! Parsing of arguments.
+
+mod audio;
+mod video;
+mod conversion;
