@@ -9,6 +9,7 @@ mod key;
 mod serve;
 mod work;
 mod token;
+mod remote;
 
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
@@ -19,6 +20,7 @@ use clap::{Parser, Subcommand};
 
 use self::health::HEALTH_EXAMPLES;
 use self::key::{KEY_EXAMPLES, KeyCommand};
+use self::remote::{REMOTE_EXAMPLES, RemoteCommand};
 use self::serve::{SERVE_EXAMPLES, ServeArgs};
 use self::token::{TOKEN_EXAMPLES, TokenCommand};
 use self::work::{WORK_EXAMPLES, WorkArgs};
@@ -106,9 +108,12 @@ enum NodeCommand {
     /// Show, rotate, back up and trust the keys that sign proofs
     #[command(after_help = KEY_EXAMPLES)]
     Key(Deferred<WithJson<KeyCommand>>),
-    /// Create tokens, which let others use this node
+    /// Create, list and revoke tokens, which let others use this node
     #[command(subcommand, after_help = TOKEN_EXAMPLES)]
     Token(Deferred<TokenCommand>),
+    /// Name the other nodes on which commands can run with --on
+    #[command(after_help = REMOTE_EXAMPLES)]
+    Remote(Deferred<WithJson<RemoteCommand>>),
     /// Run one job on one engine; only for child processes of the node
     #[command(hide = true, name = VERIFY_COMMAND)]
     RunOnOneEngine,
@@ -237,7 +242,10 @@ pub fn main() -> ExitCode {
             cluster::main(command, || executor::running(&data_dir)?.with_context(missing))
         }
         NodeCommand::Health => health::health(&data_dir),
-        NodeCommand::Token(Deferred(command)) => token::main(command),
+        NodeCommand::Token(Deferred(command)) => token::main(command, &data_dir),
+        NodeCommand::Remote(Deferred(WithJson { command, json })) => {
+            remote::main(command, json, &data_dir)
+        }
         NodeCommand::Key(Deferred(WithJson { command, json })) => {
             key::main(command, json, &data_dir)
         }

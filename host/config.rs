@@ -5,6 +5,7 @@ mod keys;
 mod models;
 mod numbers;
 mod tokens;
+mod file;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,9 +15,10 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use toml::de::DeTable;
 
+pub use self::file::ConfigFile;
 use self::keys::{GATE, check_keys, span_start};
 use self::models::ModelsConfig;
-use self::tokens::TokenEntry;
+pub use self::tokens::{TokenEntry, account_name};
 use crate::base::text::{NotText, decoded, explained};
 use crate::cluster::StoreAddress;
 use crate::courier::Settings;

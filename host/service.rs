@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Router;
 use tokio::net::{TcpListener, UnixListener};
 use tokio::task::{JoinError, JoinHandle};
 
@@ -38,11 +39,13 @@ pub struct Listeners {
     pub authenticator: Arc<Authenticator>,
     /// The owner's socket.
     pub socket: UnixListener,
+    /// The route by which a command reloads the tokens.
+    pub reload: Router,
 }
 
 /// Serves until `state.stopping` is true, and then ends all parts.
 pub async fn serve(state: AppState, listeners: Listeners) -> Result<(), ServiceError> {
-    let Listeners { network, config, authenticator, socket } = listeners;
+    let Listeners { network, config, authenticator, socket, reload } = listeners;
     let flush = tokio::spawn(state.courier.clone().work(state.stopping()));
     let save = tokio::spawn(save_prices(state.clone()));
     let reopen = tokio::spawn(reopen_stores(state.clone()));
@@ -54,7 +57,7 @@ pub async fn serve(state: AppState, listeners: Listeners) -> Result<(), ServiceE
     let network_routes = network_routes(state.clone(), authenticator);
     tokio::join!(
         serve_network(network, config, network_routes, stopping(&state)),
-        serve_local(socket, local_routes(state.clone()), stopping(&state)),
+        serve_local(socket, local_routes(state.clone()).merge(reload), stopping(&state)),
         end_tasks(tasks, stopping(&state)),
     );
     revoke.abort();
@@ -74,8 +77,8 @@ async fn give_runs_away(state: AppState) {
     }
 }
 
-/// Cancels the tasks and the video conversions of tokens that are revoked, or that have lost the
-/// permission `run`.
+/// Cancels the tasks and the video conversions of tokens that are revoked, have expired, or have
+/// lost the permission `run`.
 async fn cancel_revoked(state: AppState, authenticator: Arc<Authenticator>) {
     loop {
         let kept = authenticator.tenants_with(Permission::Run);

@@ -9,7 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use axum::http::Method;
+use axum::routing::post;
+use axum::{Json, Router};
 use sd_notify::NotifyState;
+use serde::Serialize;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
@@ -18,6 +22,7 @@ use self::signals::{SignalEffect, Signals};
 use super::ExitStatus;
 use crate::access::{Exposure, Tokens};
 use crate::base::allocator;
+use crate::base::blocking::blocking;
 use crate::base::process;
 use crate::base::time::system_clock;
 use crate::cluster::{ClusterAccess, Coordinator, CoordinatorParts, Referee, StoreAddress};
@@ -27,6 +32,8 @@ use crate::http::AppState;
 use crate::interface::addresses::Addresses;
 use crate::interface::auth::Authenticator;
 use crate::interface::local_api::bind_socket;
+use crate::interface::operation::Operation;
+use crate::interface::problem::HttpProblem;
 use crate::interface::serve::{ListenerConfig, listen};
 use crate::interface::settings::{ListenAddress, Serve};
 use crate::interface::tls::{ServerCertificate, Tls, certificate};
@@ -159,28 +166,28 @@ fn serve_and_log(
         // Handlers first: a process that reads the line `listening` may send a signal at once.
         let signals = Signals::listen()?;
         let scheme = if tls.is_some() { "https" } else { "http" };
-        for listener in &network {
-            tracing::info!("listening on {scheme}://{}", listener.local_addr()?);
-        }
+        let bound = network.iter().map(TcpListener::local_addr).collect::<Result<Vec<_>, _>>()?;
+        bound.iter().for_each(|address| tracing::info!("listening on {scheme}://{address}"));
         let modules = state.slices.runner.modules().clone();
         tokio::task::spawn_blocking(move || log::confinement(&modules));
-        let reload = Reload {
+        let reload = Arc::new(Reload {
             data_dir: data_dir.clone(),
-            addresses,
+            addresses: bound,
             is_behind_proxy: args.behind_proxy,
             exposure,
             authenticator: authenticator.clone(),
             tls: tls.clone(),
-        };
+        });
         allocator::free_in_background();
-        tokio::spawn(handle_signals(signals, stop, reload));
+        tokio::spawn(handle_signals(signals, stop, reload.clone()));
         let addresses = exposure
             .identifies_by_address()
             .then(|| Addresses::new(connections_max, state.metrics.http.clone()));
         let config =
             ListenerConfig { tls: tls.map(|tls| tls.acceptor), connections_max, addresses };
         tell_manager(&[NotifyState::Ready]);
-        service::serve(state, Listeners { network, config, authenticator, socket }).await?;
+        let reload = reload.route();
+        service::serve(state, Listeners { network, config, authenticator, socket, reload }).await?;
         tracing::info!("stopped");
         Ok(ExitStatus::Done)
     });
@@ -244,7 +251,17 @@ impl AccessSettings {
     }
 }
 
-/// State for a reload by SIGHUP.
+/// Reloads the running node as SIGHUP does. The response is the node's address for its clients.
+#[derive(Serialize)]
+pub struct ReloadAccess {}
+
+impl Operation for ReloadAccess {
+    type Answer = String;
+    const METHOD: Method = Method::POST;
+    const PATH: &str = "/v1/local/reload";
+}
+
+/// State for a reload, by SIGHUP or by a command.
 struct Reload {
     data_dir: DataDir,
     addresses: Vec<SocketAddr>,
@@ -255,8 +272,40 @@ struct Reload {
 }
 
 impl Reload {
+    fn route(self: Arc<Self>) -> Router {
+        let reload = async move || match self.clone().execute_and_log().await {
+            Ok(()) => Ok(Json(self.url())),
+            Err(error) => Err(HttpProblem::new(422, "not_reloaded", format!("{error:#}"))),
+        };
+        Router::new().route(ReloadAccess::PATH, post(reload))
+    }
+
+    /// Returns the address for clients, with a placeholder for what only the owner knows.
+    fn url(&self) -> String {
+        let scheme = if self.tls.is_some() { "https" } else { "http" };
+        match self.addresses.first().filter(|_| !self.is_behind_proxy) {
+            Some(all) if all.ip().is_unspecified() => format!("{scheme}://HOST:{}", all.port()),
+            Some(address) => format!("{scheme}://{address}"),
+            None => "https://HOST".to_owned(),
+        }
+    }
+
+    async fn execute_and_log(self: Arc<Self>) -> anyhow::Result<()> {
+        let reloaded = blocking(move || self.execute()).await?;
+        match &reloaded {
+            Ok(tokens) => tracing::info!(tokens, "reloaded tokens and certificate"),
+            Err(error) => tracing::error!(
+                "cannot reload tokens and certificate; the former ones stay in use: {error:#}"
+            ),
+        }
+        reloaded.map(drop)
+    }
+
     /// Replaces the tokens and the certificate, both or neither. Returns the number of tokens.
     fn execute(&self) -> anyhow::Result<usize> {
+        // No owner: a slow reload must not overwrite a later one.
+        static ONE_AT_A_TIME: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
+        let _turn = ONE_AT_A_TIME.lock();
         let config = self.data_dir.read_config()?;
         let AccessSettings { tokens, certificate } = AccessSettings::read(&config, &self.data_dir)?;
         let exposure =
@@ -286,8 +335,7 @@ fn connections_max(wanted: u64, files_max: u64) -> anyhow::Result<u64> {
 }
 
 /// Handles signals, until the second one that ends the node.
-async fn handle_signals(mut signals: Signals, stop: watch::Sender<bool>, reload: Reload) {
-    let reload = Arc::new(reload);
+async fn handle_signals(mut signals: Signals, stop: watch::Sender<bool>, reload: Arc<Reload>) {
     while let Some(effect) = signals.next().await {
         match effect {
             SignalEffect::End if *stop.borrow() => {
@@ -297,19 +345,7 @@ async fn handle_signals(mut signals: Signals, stop: watch::Sender<bool>, reload:
                 tell_manager(&[NotifyState::Stopping]);
                 stop.send_replace(true);
             }
-            SignalEffect::Reload => {
-                let reload = reload.clone();
-                let reloaded = tokio::task::spawn_blocking(move || reload.execute()).await;
-                match reloaded.map_err(anyhow::Error::from).flatten() {
-                    Ok(tokens) => tracing::info!(tokens, "reloaded tokens and certificate"),
-                    Err(error) => {
-                        tracing::error!(
-                            "cannot reload tokens and certificate; the former ones stay in use: \
-                            {error:#}"
-                        )
-                    }
-                }
-            }
+            SignalEffect::Reload => drop(reload.clone().execute_and_log().await),
             SignalEffect::Nothing => {}
         }
     }

@@ -1,54 +1,169 @@
 //! `node token`.
 
-use clap::Subcommand;
+use std::time::SystemTime;
+
+use anyhow::{Context as _, ensure};
+use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::{ExitStatus, print};
-use crate::access::{Permission, Secret};
+use super::serve::ReloadAccess;
+use super::{ExitStatus, executor, print, print_error, print_one};
+use crate::access::{Expiry, Permission, Secret};
+use crate::base::quantity::duration_ms;
+use crate::base::time::{system_clock, timestamp};
+use crate::config::{ConfigFile, TokenEntry, account_name};
 use crate::job::Tenant;
+use crate::node::DataDir;
 
 #[derive(Subcommand)]
 pub enum TokenCommand {
     /// Create a token: print its secret, for its holder, and the lines to add to the config
-    New {
-        /// The name of the token: 1 to 64 of a-z, 0-9, `.`, `_` and `-`
-        name: Tenant,
-        /// A permission of the token: upload, run, price, courier or admin
-        #[arg(long = "permission", alias = "right", value_name = "NAME", required = true)]
-        permissions: Vec<Permission>,
+    New(NewToken),
+    /// Print a line for each token: name, permissions, account, expiry
+    List {
+        /// Print one JSON object a line instead
         #[arg(long)]
         json: bool,
     },
+    /// Remove a token from the config; a running node refuses it at once, and cancels its work
+    Revoke { name: Tenant },
+}
+
+#[derive(Args)]
+pub struct NewToken {
+    /// The name of the token: 1 to 64 of a-z, 0-9, `.`, `_` and `-`
+    name: Tenant,
+    /// A permission of the token: upload, run, price, courier or admin
+    #[arg(long = "permission", alias = "right", value_name = "NAME", required = true)]
+    permissions: Vec<Permission>,
+    /// The account that pays for the token's runs, if the node charges
+    #[arg(long, value_name = "NAME", value_parser = account_name)]
+    account: Option<String>,
+    /// End of the token: a duration such as 30d, a date (0:00 UTC), or a time such as
+    /// 2027-01-31T12:00:00Z
+    #[arg(long, value_name = "WHEN", value_parser = future_expiry)]
+    expires: Option<Expiry>,
+    /// Add the token to the config, reload a running node, and print only the secret
+    #[arg(long)]
+    save: bool,
+    #[arg(long)]
+    json: bool,
 }
 
 pub const TOKEN_EXAMPLES: &str = "\
 Examples:
-  node token new alice --permission run --permission upload
+  node token new alice --permission run --permission upload --save > alice.token
+  node token new shop --permission run --account shop --expires 30d --save
   node token new prometheus --permission courier --json
+  node token list
+  node token revoke alice
 
-The secret is shown only once and stored nowhere; the config has its hash. To revoke a token, remove
-its lines from the config and send SIGHUP to the node, which cancels its tasks and videos.";
+The secret is shown only once and stored nowhere; the config has its hash. When a token is revoked
+or expires, the node cancels its tasks and videos.";
 
-pub fn main(command: TokenCommand) -> anyhow::Result<ExitStatus> {
-    let TokenCommand::New { name, mut permissions, json } = command;
-    let secret = Secret::generate()?;
-    let (name, hash) = (name.token().unwrap_or_default(), Secret::hash(secret.as_str()));
-    permissions.sort_unstable();
-    permissions.dedup();
+pub fn main(command: TokenCommand, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
+    match command {
+        TokenCommand::New(token) => create(token, data_dir),
+        TokenCommand::List { json } => list(json, data_dir),
+        TokenCommand::Revoke { name } => revoke(name.token().unwrap_or_default(), data_dir),
+    }
+}
+
+fn future_expiry(text: &str) -> Result<Expiry, String> {
+    let now_ms = system_clock();
+    let time = duration_ms(text).map(|ms| timestamp(now_ms.saturating_add(ms)));
+    let expiry: Expiry = time.as_deref().unwrap_or(text).parse().map_err(|_| {
+        "a duration, a date or a time is expected, such as 30d, 2027-01-31 or 2027-01-31T12:00:00Z"
+    })?;
+    if expiry.unix_ms <= now_ms { Err(format!("{expiry} is in the past")) } else { Ok(expiry) }
+}
+
+fn create(token: NewToken, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
+    let NewToken { name, permissions, account, expires, save, json } = token;
+    let (name, secret) = (name.token().unwrap_or_default(), Secret::generate()?);
+    let entry = TokenEntry::new(Secret::hash(secret.as_str()), permissions.into_iter().collect());
+    let entry = TokenEntry { account, expires, ..entry };
+    if save {
+        add(name, &entry, data_dir)?;
+    }
     let text = if json {
-        format!(
-            "{}\n",
-            json!({ "name": name, "secret": secret.as_str(), "hash": hash, "permissions": permissions, "rights": permissions })
-        )
+        let mut object = object(name, &entry);
+        (object["secret"], object["hash"]) = (json!(secret.as_str()), json!(entry.hash));
+        object["rights"] = json!(entry.permissions);
+        format!("{object}\n")
+    } else if save {
+        format!("{}\n", secret.as_str())
     } else {
-        let permissions: Vec<String> =
-            permissions.iter().map(|name| format!("\"{name}\"")).collect();
-        format!(
-            "{}\n\n# for config.toml\n[tokens.\"{name}\"]\nhash = \"{hash}\"\npermissions = [{}]\n",
-            secret.as_str(),
-            permissions.join(", ")
-        )
+        format!("{}\n\n# for config.toml\n{}", secret.as_str(), entry.section(name))
     };
     print(text.as_bytes())?;
+    if save {
+        let url = reload(data_dir)?.unwrap_or_else(|| "URL".to_owned());
+        let key = data_dir.keyring().node_key(SystemTime::now())?.0.public();
+        let command = format!("node remote add NAME {url} --key {key} --token-file {name}.token");
+        print_error(
+            "note",
+            &format_args!("with the secret in a file, its holder runs `{command}`"),
+        );
+    }
     Ok(ExitStatus::Done)
+}
+
+/// Adds a token to the config, in place of an expired one of its name.
+fn add(name: &str, entry: &TokenEntry, data_dir: &DataDir) -> anyhow::Result<()> {
+    data_dir.create()?;
+    let mut file = ConfigFile::lock(&data_dir.config_file())?;
+    if let Some(former) = file.config().tokens.get(name) {
+        ensure!(
+            former.expires.is_some_and(Expiry::has_passed),
+            "the token `{name}` exists; run `node token revoke {name}` first"
+        );
+        file.remove_token(name)?;
+    }
+    file.add_token(name, entry)?;
+    file.save()
+}
+
+fn list(json: bool, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
+    for (name, entry) in &data_dir.config()?.tokens {
+        let permissions: Vec<&str> = entry.permissions.iter().map(|one| one.name()).collect();
+        let mut line = format!("{name:16}  {}", permissions.join(","));
+        line.extend(entry.account.as_ref().map(|account| format!("  account {account}")));
+        line.extend(entry.expires.map(|expiry| match expiry.has_passed() {
+            true => format!("  expired {expiry}"),
+            false => format!("  expires {expiry}"),
+        }));
+        print_one(json, &object(name, entry), &line)?;
+    }
+    Ok(ExitStatus::Done)
+}
+
+fn revoke(name: &str, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
+    let unknown = || format!("there is no token `{name}`; `node token list` shows the tokens");
+    ensure!(data_dir.config_file().exists(), unknown());
+    let mut file = ConfigFile::lock(&data_dir.config_file())?;
+    let entry = file.config().tokens.get(name).with_context(unknown)?.clone();
+    file.remove_token(name)?;
+    if file.config().tokens.is_empty() {
+        let expires = Some(Expiry { unix_ms: system_clock() });
+        file.add_token(name, &TokenEntry { expires, ..entry })?;
+        let why = "a node without tokens would accept everybody";
+        print_error("note", &format_args!("`{name}` stays in the config as expired: {why}"));
+    }
+    file.save()?;
+    reload(data_dir)?;
+    print(format!("revoked {name}\n").as_bytes())?;
+    Ok(ExitStatus::Done)
+}
+
+/// Makes the running node read its tokens again, if there is one, and returns its address.
+fn reload(data_dir: &DataDir) -> anyhow::Result<Option<String>> {
+    let url = executor::running(data_dir)?.map(|node| node.call(&ReloadAccess {})).transpose();
+    url.context("the config is saved, but the running node still uses its former tokens")
+}
+
+fn object(name: &str, entry: &TokenEntry) -> serde_json::Value {
+    let TokenEntry { permissions, account, expires, .. } = entry;
+    let expires = expires.map(|expiry| expiry.to_string());
+    json!({ "name": name, "permissions": permissions, "account": account, "expires": expires })
 }

@@ -58,7 +58,8 @@ pub const GATE: &str = "gate";
 
 /// Table of the tokens: one table each, with the token's name as its key.
 const TOKENS: &str = "tokens";
-const TOKEN_KEYS: &[&str] = &["hash", "permissions", "requests_per_second", "policy"];
+const TOKEN_KEYS: &[&str] =
+    &["hash", "permissions", "requests_per_second", "policy", "account", "expires"];
 
 /// Released names of tables and keys, each with its standard name.
 const ALIASES: [(&str, &str); 2] = [("films", "videos"), ("rights", "permissions")];

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::random::random_bytes;
 use crate::base::tenant::{NotATokenName, Tenant};
+use crate::base::time::{parse_timestamp, system_clock, timestamp};
 use crate::digest::Digest;
 
 /// Limit on tokens. Every presented secret is compared with all tokens, so that the time of the
@@ -69,6 +70,35 @@ impl std::str::FromStr for Permission {
     }
 }
 
+/// End of a token's validity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Expiry {
+    pub unix_ms: u64,
+}
+
+impl Expiry {
+    pub fn has_passed(self) -> bool {
+        self.unix_ms <= system_clock()
+    }
+}
+
+impl fmt::Display for Expiry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&timestamp(self.unix_ms))
+    }
+}
+
+/// Parses a time of RFC 3339, or a date, which means its start in UTC.
+impl std::str::FromStr for Expiry {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, &'static str> {
+        let time = parse_timestamp(text).or_else(|| parse_timestamp(&format!("{text}T00:00:00Z")));
+        let rule = "an expiry is a date or a time, such as 2027-01-31 or 2027-01-31T12:00:00Z";
+        time.map(|unix_ms| Self { unix_ms }).ok_or(rule)
+    }
+}
+
 /// A token. Its name is the tenant of the slices that are run with it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Token {
@@ -79,6 +109,7 @@ pub struct Token {
     /// Rate limit. Requests above it wait for up to a second; beyond that they get the status
     /// 429.
     pub requests_per_second: NonZeroU32,
+    pub expires: Option<Expiry>,
 }
 
 /// The tokens of a node.
@@ -167,7 +198,12 @@ impl Token {
             return Err(TokensError::NoPermissions(name.to_owned()));
         }
         let invalid = |cause| TokensError::Name { name: name.to_owned(), cause };
-        Ok(Self { name: name.parse().map_err(invalid)?, hash, permissions, requests_per_second })
+        let name = name.parse().map_err(invalid)?;
+        Ok(Self { name, hash, permissions, requests_per_second, expires: None })
+    }
+
+    pub fn has_expired(&self) -> bool {
+        self.expires.is_some_and(Expiry::has_passed)
     }
 
     pub fn may(&self, permission: Permission) -> bool {

@@ -123,11 +123,11 @@ struct KnownTokens {
 }
 
 impl KnownTokens {
-    fn of(tokens: Tokens) -> RwLock<Arc<Self>> {
+    fn of(tokens: Tokens) -> Arc<Self> {
         let rate = |token: &Token| Rate::new(token.requests_per_second);
         let each =
             tokens.list().iter().map(|token| (Arc::new(token.clone()), rate(token))).collect();
-        RwLock::new(Arc::new(Self { tokens, each }))
+        Arc::new(Self { tokens, each })
     }
 }
 
@@ -137,7 +137,7 @@ impl Authenticator {
         let hosts =
             (exposure == Exposure::Loopback).then(|| settings.hosts.iter().map(name).collect());
         Self {
-            known: KnownTokens::of(tokens),
+            known: RwLock::new(KnownTokens::of(tokens)),
             replaced: Notify::new(),
             hosts,
             has_warned: AtomicBool::new(false),
@@ -149,8 +149,7 @@ impl Authenticator {
 
     /// Replaces the accepted tokens. Requests in progress continue.
     pub fn replace(&self, tokens: Tokens) {
-        let new = KnownTokens::of(tokens).into_inner();
-        *self.known.write() = new;
+        *self.known.write() = KnownTokens::of(tokens);
         self.replaced.notify_one();
     }
 
@@ -162,7 +161,8 @@ impl Authenticator {
     /// Returns the tenants that have a permission now. The owner is always one of them.
     pub fn tenants_with(&self, permission: Permission) -> HashSet<Tenant> {
         let known = self.known();
-        let tokens = known.tokens.list().iter().filter(|token| token.may(permission));
+        let tokens = known.tokens.list().iter();
+        let tokens = tokens.filter(|token| token.may(permission) && !token.has_expired());
         tokens.map(|token| token.name.clone()).chain([Tenant::OWNER]).collect()
     }
 
@@ -208,6 +208,9 @@ impl Authenticator {
         })?;
         let (token, rate) = &known.each[at];
         *token_tenant = Some(token.name.clone());
+        if token.has_expired() {
+            return Err(unauthorized("the token has expired; ask the node's owner for a new one"));
+        }
         let delay = rate.schedule().map_err(|retry_after| {
             let detail = format!(
                 "this token may send {} requests a second, and the requests of a whole second \
@@ -410,14 +413,11 @@ fn secret_of(value: &HeaderValue) -> Option<String> {
 }
 
 fn unauthorized(detail: &'static str) -> HttpProblem {
-    // One header for each challenge. Chromium reads one challenge per header, and shows no login
-    // prompt if it does not understand that one.
-    let challenges =
-        ["Bearer", "Basic realm=\"node\", charset=\"UTF-8\""].map(HeaderValue::from_static);
-    let problem = HttpProblem::new(401, "unauthorized", detail);
-    challenges
-        .into_iter()
-        .fold(problem, |problem, challenge| problem.header(WWW_AUTHENTICATE, challenge))
+    // One header each: Chromium reads only the first challenge of a header.
+    let basic = HeaderValue::from_static("Basic realm=\"node\", charset=\"UTF-8\"");
+    HttpProblem::new(401, "unauthorized", detail)
+        .header(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"))
+        .header(WWW_AUTHENTICATE, basic)
 }
 
 #[cfg(test)]

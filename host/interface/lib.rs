@@ -34,6 +34,7 @@ pub mod figures;
 pub mod query;
 pub mod operation;
 pub mod keys;
+pub mod remote;
 pub mod local_api;
 pub mod event_stream;
 pub mod terminal;

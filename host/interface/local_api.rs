@@ -1,14 +1,15 @@
 //! `LocalApi`: the HTTP API of this machine's node, for the commands of its owner. The running node
 //! responds over a socket that only its user can reach. Without one, this process serves the same
-//! routes.
+//! routes. Operations go to a remote in the same way.
 
 use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::Context as _;
 use axum::Router;
-use axum::body::Body;
+use axum::body::{Body, Bytes};
 use axum::extract::DefaultBodyLimit;
 use axum::http::header::{CONTENT_TYPE, HOST};
 use axum::http::{Request, Response, StatusCode};
@@ -17,6 +18,7 @@ use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::runtime::Runtime;
@@ -26,6 +28,7 @@ use super::auth::owner_layer;
 use super::negotiate::JSON;
 use super::operation::{FieldLocation, Operation};
 use super::query;
+use super::remote::{RemoteName, RemoteNode, Remotes, Unreachable};
 use crate::base::process;
 
 /// Name of the owner's socket in the state directory.
@@ -53,6 +56,8 @@ pub enum ApiServer {
     Node(PathBuf),
     /// This process.
     Here(Router),
+    /// Another node, which has no routes for an owner.
+    Remote(Arc<RemoteNode>),
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -61,6 +66,13 @@ pub enum ApiError {
     Connection(io::Error),
     #[error("the running node and this command have different versions; restart the node")]
     NotUnderstood,
+    #[error(transparent)]
+    Unreachable(#[from] Unreachable),
+    #[error(
+        "the remote `{0}` sent a response that this program does not understand (status {1}); \
+        check its address and its version"
+    )]
+    NotANode(RemoteName, StatusCode),
     #[error("{}", .0.detail)]
     Refused(ReceivedProblem),
     /// A request failed after its response had begun.
@@ -94,10 +106,17 @@ impl LocalApi {
         Self { runtime, server }
     }
 
+    /// Returns the API of the remote `name` of this state directory, and the remote itself.
+    pub fn remote(state: &Path, name: &RemoteName) -> anyhow::Result<(Self, Arc<RemoteNode>)> {
+        let node =
+            Arc::new(RemoteNode::new(name.clone(), &Remotes::in_state(state).record(name)?)?);
+        Ok((Self::new(runtime()?, ApiServer::Remote(node.clone())), node))
+    }
+
     /// Returns `path` as the server finds it: another process may have another working directory.
     pub fn path_of(&self, path: &Path) -> io::Result<PathBuf> {
         match self.server {
-            ApiServer::Node(_) => std::path::absolute(path),
+            ApiServer::Node(_) | ApiServer::Remote(_) => std::path::absolute(path),
             ApiServer::Here(_) => Ok(path.to_owned()),
         }
     }
@@ -140,16 +159,31 @@ impl ApiServer {
         };
         let mut request = request.map_err(|error| invalid(&error))?;
         *request.method_mut() = O::METHOD;
-        let body = self.send(request).await?.into_body();
-        let bytes = axum::body::to_bytes(body, ANSWER_BYTES_MAX).await;
-        let bytes = bytes.map_err(|error| invalid(&error))?;
-        serde_json::from_slice(&bytes).map_err(|_| ApiError::NotUnderstood)
+        self.json(self.send(request).await?).await
+    }
+
+    /// Reads the body of a response as JSON.
+    pub async fn json<T: DeserializeOwned>(&self, response: Response<Body>) -> Result<T, ApiError> {
+        let status = response.status();
+        let bytes = self.bytes(response, ANSWER_BYTES_MAX).await?;
+        serde_json::from_slice(&bytes).map_err(|_| self.not_understood(status))
+    }
+
+    /// Reads the body of a response.
+    pub async fn bytes(&self, response: Response<Body>, max: usize) -> Result<Bytes, ApiError> {
+        axum::body::to_bytes(response.into_body(), max).await.map_err(|error| match self {
+            Self::Remote(node) => node.unreachable(&error).into(),
+            _ => ApiError::Connection(io::Error::other(error.to_string())),
+        })
     }
 
     /// Sends a request, and returns its response, which is no error.
     pub async fn send(&self, mut request: Request<Body>) -> Result<Response<Body>, ApiError> {
-        request.headers_mut().insert(HOST, axum::http::HeaderValue::from_static("localhost"));
+        if !matches!(self, Self::Remote(_)) {
+            request.headers_mut().insert(HOST, axum::http::HeaderValue::from_static("localhost"));
+        }
         let response = match self {
+            Self::Remote(node) => node.send(request).await?,
             Self::Here(routes) => {
                 let Ok(response) = routes.clone().oneshot(request).await;
                 response
@@ -164,11 +198,17 @@ impl ApiServer {
                 sender.send_request(request).await.map_err(broken)?.map(Body::new)
             }
         };
-        if response.status().is_success() {
+        self.accepted(response).await
+    }
+
+    /// Returns the response, or the error that it states.
+    pub async fn accepted(&self, response: Response<Body>) -> Result<Response<Body>, ApiError> {
+        let status = response.status();
+        if status.is_success() {
             return Ok(response);
         }
         let is_unknown = [StatusCode::NOT_FOUND, StatusCode::METHOD_NOT_ALLOWED];
-        let is_unknown = is_unknown.contains(&response.status());
+        let is_unknown = is_unknown.contains(&status);
         let body = axum::body::to_bytes(response.into_body(), ANSWER_BYTES_MAX).await;
         let refusal =
             body.ok().and_then(|body| serde_json::from_slice::<ReceivedProblem>(&body).ok());
@@ -177,10 +217,22 @@ impl ApiServer {
             Some(ReceivedProblem { code, .. })
                 if is_unknown && ["not_found", "method_not_allowed"].contains(&&*code) =>
             {
-                Err(ApiError::NotUnderstood)
+                Err(self.not_understood(status))
             }
-            Some(refusal) => Err(ApiError::Refused(refusal)),
-            None => Err(ApiError::NotUnderstood),
+            Some(mut refusal) => {
+                if let Self::Remote(node) = self {
+                    refusal.detail = format!("the remote `{}`: {}", node.name, refusal.detail);
+                }
+                Err(ApiError::Refused(refusal))
+            }
+            None => Err(self.not_understood(status)),
+        }
+    }
+
+    fn not_understood(&self, status: StatusCode) -> ApiError {
+        match self {
+            Self::Remote(node) => ApiError::NotANode(node.name.clone(), status),
+            _ => ApiError::NotUnderstood,
         }
     }
 }

@@ -14,6 +14,7 @@
 //! | `state/parts/`                  | what proofs name by digest (`modules`)          |
 //! | `state/node.key`, `state/keys/` | the node's keys, and trusted ones (`key::ring`) |
 //! | `state/expelled/`               | evidence against members (`cluster::expelled`)  |
+//! | `state/remotes/`                | other nodes, with tokens (`interface::remote`)  |
 //! | `state/made`                    | files written for the owner (`made_files`)      |
 //! | `state/films`                   | videos converted for the owner (`media`)        |
 //! | `state/film-tasks/`             | videos of clients (`media`)                     |
@@ -121,7 +122,7 @@ impl DataDir {
         Ok(config)
     }
 
-    fn config_file(&self) -> PathBuf {
+    pub fn config_file(&self) -> PathBuf {
         self.path.join("config.toml")
     }
 

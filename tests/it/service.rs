@@ -17,6 +17,7 @@ mod prices;
 mod proxied;
 mod remedies;
 mod revoked;
+mod tokens;
 mod shutdown;
 mod signals;
 mod slices;

@@ -1,0 +1,71 @@
+//! The commands that change the tokens of a node.
+
+use super::access::{bearer, token};
+use crate::support::fixtures::ENDLESS;
+use crate::support::{TestNode, Workplace, wait_until};
+
+fn status(node: &TestNode, secret: &str) -> u16 {
+    node.request("GET /v1/modules", &[("authorization", &bearer(secret.trim()))], b"").status()
+}
+
+#[test]
+fn a_saved_token_works_until_it_is_revoked() {
+    let settings = "# Mine.\n[compute]\njobs = 1 # one core\n";
+    let node = TestNode::with_config(settings);
+    let here = &node.here;
+    let shop = here.run("token new shop --right run --account shop --expires 30d --save");
+    let next = format!("remote add NAME {} --key {}", node.url(), here.public_key());
+    assert!(shop.stderr.contains(&next), "{shop:?}");
+    let lab = here.run("token new lab --right run --save");
+    assert_eq!([&*shop.stdout, &lab.stdout, "x"].map(|it| status(&node, it)), [200, 200, 401]);
+    here.run("token new lab --right admin --save").is_error("the token `lab` exists");
+    here.run("token new local --right run --save").is_error("no token can have the name");
+    let listed = here.run("token list --json").json();
+    assert_eq!((listed.len(), &listed[1]["account"]), (2, &"shop".into()));
+
+    assert_eq!(here.run("token revoke shop").code, 0);
+    assert_eq!([&shop.stdout, &lab.stdout].map(|it| status(&node, it)), [401, 200]);
+    here.run("token revoke shop").is_error("there is no token `shop`");
+    assert_eq!(here.run("token revoke lab").code, 0);
+    assert_eq!([&*lab.stdout, ""].map(|it| status(&node, it)), [401, 401], "it stays closed");
+    let again = here.run("token new lab --right run --save");
+    assert_eq!([&lab.stdout, &again.stdout].map(|it| status(&node, it)), [401, 200]);
+}
+
+#[test]
+fn a_revocation_removes_only_the_lines_of_its_token() {
+    let ((_, kept), (_, removed)) = (token("kept", "run"), token("gone", "run"));
+    let hash = removed.lines().find(|line| line.starts_with("hash")).unwrap();
+    let here = Workplace::new();
+    for lines in [
+        format!(
+            "[tokens.gone]\n{hash}\nrights = [\n  'run',\n]\n[tokens.gone.policy]\nhere = true\n"
+        ),
+        format!(
+            "[tokens.\"gone\"] # old\r\n{hash}\r\nrights = ['run']\r\nexpires = 2020-01-01\r\n"
+        ),
+    ] {
+        let others = |between: &str| format!("{kept}\n# Before.\n{between}# After.\n[compute]\n");
+        let config = here.config(others(&lines));
+        assert_eq!(here.run("token revoke gone").code, 0);
+        assert_eq!(std::fs::read_to_string(config).unwrap(), others(""));
+    }
+    here.config(format!("{kept}\naccount = 'A B'\n"));
+    here.run("token list").is_error("the name of an account");
+    here.run("token new a --right run --expires 2020-01-01").is_error("is in the past");
+}
+
+#[test]
+fn an_expired_token_is_refused_and_its_tasks_end() {
+    let (secret, entry) = token("bob", "admin");
+    let node = TestNode::with_config(&entry);
+    let bob = bearer(&secret);
+    let bob = [("authorization", &*bob)];
+    node.request("POST /v1/modules?name=endless", &bob, ENDLESS.as_bytes());
+    node.submit(&bob, "module=endless&gas=9e18&timeout_ms=1h", b"1");
+    node.here.config(format!("{entry}\nexpires = 2020-01-01T00:00:00+01:00\n"));
+    node.signal(rustix::process::Signal::HUP);
+    wait_until("the cancellation", || node.has_logged("cancelled the tasks"));
+    let refused = node.request("GET /v1/modules", &bob, b"").json();
+    assert!(refused["detail"].as_str().unwrap().contains("has expired"), "{refused}");
+}
