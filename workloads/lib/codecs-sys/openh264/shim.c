@@ -6,6 +6,10 @@
 
 #include <wels/codec_api.h>
 
+// The C header omits the last parameter of this C++ method, and WebAssembly checks signatures.
+typedef int (*force_intra_frame)(ISVCEncoder *, bool is_idr, int layer);
+#define ALL_LAYERS -1
+
 struct h264_settings {
   uint32_t width, height;
   uint32_t keyframe_distance_max;
@@ -71,7 +75,7 @@ int h264_encode(struct h264_encoder *encoder, const uint8_t *const *planes, int6
   if ((*codec)->GetOption(codec, ENCODER_OPTION_SVC_ENCODE_PARAM_EXT, &config)) return 0;
   config.sSpatialLayers[0].iDLayerQp = (int)quantizer;
   if ((*codec)->SetOption(codec, ENCODER_OPTION_SVC_ENCODE_PARAM_EXT, &config)) return 0;
-  if (*is_key) (*codec)->ForceIntraFrame(codec, true);
+  if (*is_key) ((force_intra_frame)(*codec)->ForceIntraFrame)(codec, true, ALL_LAYERS);
   SSourcePicture picture;
   memset(&picture, 0, sizeof picture);
   picture.iColorFormat = videoFormatI420;
