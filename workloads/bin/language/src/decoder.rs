@@ -60,6 +60,8 @@ pub struct DecoderState {
     layers: Vec<KvCache>,
     /// The projected encoder output for each layer.
     cross_cache: Vec<KvCache>,
+    /// The cross-attention queries of each layer. Empty unless they are recorded.
+    cross_queries: Vec<Vec<f32>>,
     pub length: usize,
 }
 
@@ -100,6 +102,26 @@ impl Decoder {
         state.layers.resize_with(self.layers.len(), || self.heads.new_cache());
         let batches = tokens.chunks(BATCH_TOKENS);
         batches.flat_map(|tokens| self.forward_batch(tokens, state)).collect()
+    }
+
+    /// Returns the cross-attention logits of each pair of a layer and a head in `heads`: a row for
+    /// each of the `tokens`, with a column for each hidden state of the encoder.
+    pub fn cross_attention(
+        &self,
+        tokens: &[u32],
+        mut state: DecoderState,
+        heads: &[(usize, usize)],
+    ) -> impl Iterator<Item = Vec<Vec<f32>>> {
+        state.cross_queries = vec![vec![]; self.layers.len()];
+        self.forward(tokens, &mut state);
+        let Heads { head_dim, scale, .. } = self.heads;
+        heads.iter().map(move |&(layer, head)| {
+            let logits = |queries: &[f32]| {
+                let query = queries[head * head_dim..][..head_dim].iter().map(|x| x * scale);
+                state.cross_cache[layer].scores(head, &query.collect::<Vec<_>>())
+            };
+            state.cross_queries[layer].chunks_exact(self.heads.q_size()).map(logits).collect()
+        })
     }
 
     /// Returns the next-token logits for each hidden state.
@@ -170,6 +192,9 @@ impl Decoder {
                 let queries = cross.q_proj.forward(&cross.norm.forward(&hidden));
                 let output = heads.attend((&queries, q_size), (cache, Mask::None), None);
                 add(&mut hidden, &cross.o_proj.forward(&output));
+                if let Some(recorded) = state.cross_queries.get_mut(index) {
+                    recorded.extend(queries);
+                }
             }
             let output = layer.feed_forward(&layer.ffn_norm.forward(&hidden), self.feed_forward);
             add(&mut hidden, &output);

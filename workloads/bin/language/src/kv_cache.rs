@@ -69,6 +69,16 @@ impl KvCache {
         blocks.map(move |block| block[head * 2 * half..][..2 * half].split_at(half))
     }
 
+    /// Returns the dot product of a query with each key of a head.
+    pub fn scores(&self, head: usize, query: &[f32]) -> Vec<f32> {
+        let mut scores = vec![0.0; self.tokens.next_multiple_of(TILE)];
+        for (scores, (keys, _)) in scores.chunks_exact_mut(TILE).zip(self.head_blocks(head)) {
+            matmul_add(self.head_dim, query, keys, scores);
+        }
+        scores.truncate(self.tokens);
+        scores
+    }
+
     /// Returns softmax(QK^T + bias) V for queries that share one key-value head.
     pub fn attend(&self, head: usize, queries: &[f32], masks: &[QueryMask<'_>]) -> Vec<f32> {
         let tiles = queries.chunks(TILE * self.head_dim).zip(masks.chunks(TILE));

@@ -5,6 +5,7 @@
 #![cfg_attr(not(target_arch = "wasm32"), allow(dead_code))]
 
 mod options;
+mod task_options;
 
 // Kernels.
 mod math;

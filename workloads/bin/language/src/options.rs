@@ -37,6 +37,8 @@ const OPTIONS: OptionTable<Options> = OptionTable(&[
         set(&mut it.language, Some(non_empty(text)?.to_ascii_lowercase()))
     }),
     Opt::flag("translate", |it| it.task = SpeechTask::Translate),
+    Opt::value("prompt", "a text", |it, text| set(&mut it.prompt, Some(non_empty(text)?))),
+    Opt::flag("words", |it| it.words = true),
     // Classification.
     Opt::value("top", POSITIVE, |it, text| set(&mut it.top, Some(number(text, 1..)?))),
     Opt::value("labels", "a list such as travel,food", |it, text| {
@@ -111,6 +113,10 @@ pub struct Options {
     /// Code of the spoken language. `None` detects it.
     pub language: Option<String>,
     pub task: SpeechTask,
+    /// Text that seems to precede the speech, with its vocabulary and style.
+    pub prompt: Option<String>,
+    /// Whether a transcript has word timestamps.
+    pub words: bool,
     /// Candidate labels for zero-shot classification.
     pub labels: Vec<String>,
     /// Maximum number of predictions.

@@ -1,5 +1,5 @@
 //! Encoder pipelines: text classification, token classification, extractive question answering and
-//! embeddings. `architectures` in `config.json` selects one.
+//! embeddings.
 
 mod classification;
 mod entities;
@@ -10,10 +10,13 @@ mod batch;
 use std::path::Path;
 
 use hf_model::config::Config;
-use hf_model::text;
+use hf_model::embedding::TextPreprocessor;
+use hf_model::scores::json_number;
+use hf_model::text::{self, TextInput};
 use hf_model::tokenizer::{self, Tokenizer, Window, WindowOptions};
+use hf_settings::Task;
 use runtime::Failure;
-use serde_json::{Number, Value};
+use serde_json::Value;
 
 use crate::bert::Bert;
 use crate::options::{Format, Options};
@@ -35,11 +38,12 @@ pub struct Pipeline {
     bert: Bert,
     tokenizer: Tokenizer,
     windows: WindowOptions,
-    task: Task,
+    preprocessor: TextPreprocessor,
+    head: Head,
 }
 
 #[derive(Debug)]
-enum Task {
+enum Head {
     Classification(SequenceClassifier),
     TokenClassification(TokenClassifier),
     QuestionAnswering(SpanExtractor),
@@ -47,27 +51,38 @@ enum Task {
 }
 
 impl Pipeline {
-    pub fn load(assets: &Path, config: &Config, options: &Options) -> Result<Self, Failure> {
+    pub fn load(
+        assets: &Path,
+        config: &Config,
+        task: Task,
+        options: &Options,
+    ) -> Result<Self, Failure> {
         let weights = Weights::open(assets)?;
         let bert = Bert::load(&weights, config)?;
-        let architecture = config.value("architectures")[0].as_str().unwrap_or_default();
         let dim = bert.dim;
         let tokenizer = Tokenizer::load(assets)?;
         // Windows overlap if the task needs the whole text.
-        let (task, stride) = if architecture.ends_with("ForSequenceClassification") {
-            let classifier = SequenceClassifier::load(&weights, config, dim, &options.labels)?;
-            (Task::Classification(classifier), 0)
-        } else if architecture.ends_with("ForTokenClassification") {
-            (Task::TokenClassification(TokenClassifier::load(&weights, config, dim)?), STRIDE)
-        } else if architecture.ends_with("ForQuestionAnswering") {
-            (Task::QuestionAnswering(SpanExtractor::load(&weights, dim)?), STRIDE)
-        } else {
-            (Task::FeatureExtraction(SentenceEncoder::load(assets, &tokenizer, dim)?), 0)
+        let (head, stride) = match task {
+            Task::Classification => {
+                let labels = &options.labels;
+                let classifier = SequenceClassifier::load(assets, &weights, config, dim, labels)?;
+                (Head::Classification(classifier), 0)
+            }
+            Task::TokenClassification => {
+                (Head::TokenClassification(TokenClassifier::load(&weights, config, dim)?), STRIDE)
+            }
+            Task::QuestionAnswering => {
+                (Head::QuestionAnswering(SpanExtractor::load(&weights, dim)?), STRIDE)
+            }
+            _ => (Head::FeatureExtraction(SentenceEncoder::load(assets, dim)?), 0),
         };
-        if !options.labels.is_empty() && !matches!(task, Task::Classification(_)) {
-            return Err(Failure::Usage(format!("{}; remove `labels`", classification::NOT_NLI)));
-        }
-        let only_second = matches!(task, Task::QuestionAnswering(_));
+        // Only a model of sentence-transformers has a prompt.
+        let preprocessor = match stride == 0 && hf_model::assets::json(assets, "modules").is_array()
+        {
+            true => TextPreprocessor::load(assets, &tokenizer)?,
+            false => TextPreprocessor::default(),
+        };
+        let only_second = task == Task::QuestionAnswering;
         let task_limit = if only_second { QA_TOKENS_MAX } else { usize::MAX };
         let max_length = tokenizer::configured_max_length(assets).unwrap_or(usize::MAX);
         let max_length = max_length.min(bert.context_length).min(task_limit);
@@ -77,61 +92,49 @@ impl Pipeline {
                 "the model's maximum sequence length ({max_length}) is too short for any text"
             )));
         }
-        Ok(Self { bert, tokenizer, windows, task })
+        Ok(Self { bert, tokenizer, windows, preprocessor, head })
     }
 
-    pub fn is_embedding(&self) -> bool {
-        matches!(self.task, Task::FeatureExtraction(_))
-    }
-
-    pub fn run(
-        &self,
-        slice: &[u8],
-        options: &Options,
-        mut emit: impl FnMut(&[u8]) -> Result<(), Failure>,
-    ) -> Result<(), Failure> {
-        let text = text::decode(slice)?;
-        let values: Value = serde_json::from_str(&text).unwrap_or_default();
-        let field = |name: &str| values[name].as_str().map(ToString::to_string);
-        let output = match &self.task {
-            Task::QuestionAnswering(extractor) => {
-                let (Some(question), Some(context)) = (field("question"), field("context")) else {
+    pub fn run(&self, slice: &[u8], options: &Options) -> Result<Vec<u8>, Failure> {
+        Ok(match &self.head {
+            Head::QuestionAnswering(extractor) => {
+                let input: Value = serde_json::from_str(&text::decode(slice)?).unwrap_or_default();
+                let (Some(question), Some(context)) =
+                    (input["question"].as_str(), input["context"].as_str())
+                else {
                     return Err(Failure::input(
                         "a question-answering model needs the input {\"question\": \"...\", \
                          \"context\": \"...\"}",
                     ));
                 };
-                extractor.predict(self, &question, &context)?.to_json().into_bytes()
+                extractor.predict(self, question, context)?.to_json().into_bytes()
             }
-            Task::TokenClassification(classifier) => {
-                let text = field("text").unwrap_or(text);
-                entities::to_json(&classifier.predict(self, &text)?, &text).into_bytes()
+            Head::TokenClassification(classifier) => {
+                let text = single_text(slice)?;
+                let entities = classifier.predict(self, &text)?;
+                format!("{}\n", hf_model::entities::to_json(&entities, &text)).into_bytes()
             }
-            Task::Classification(classifier) => {
-                let pair = field("text_pair");
-                let text = field("text").unwrap_or(text);
+            Head::Classification(classifier) => {
+                let TextInput { text, pair } = TextInput::parse(slice)?;
                 let classes = classifier.predict(self, &text, pair.as_deref(), options.top)?;
                 classification::to_json(&classes).into_bytes()
             }
-            Task::FeatureExtraction(encoder) => {
-                let window = &self.tokenize(&field("text").unwrap_or(text), None)?[0];
-                let embedding = encoder.embed(&self.hidden_states(window), self.bert.dim)?;
+            Head::FeatureExtraction(encoder) => {
+                let window = &self.tokenize(&single_text(slice)?, None)?[0];
+                let embedding = encoder.embed(self, &self.hidden_states(window))?;
                 match options.format {
                     Format::Npy => embedding::to_npy(&embedding, 1),
                     _ => embedding::to_json(&embedding, window.tokens.len()),
                 }
             }
-        };
-        emit(&output)
+        })
     }
 
     /// Tokenizes a text or a pair into as many windows as the task needs.
     fn tokenize(&self, text: &str, pair: Option<&str>) -> Result<Vec<Window>, Failure> {
-        let text = match &self.task {
-            Task::FeatureExtraction(encoder) => &encoder.preprocessor.first(text),
-            _ => text,
-        };
-        let windows = self.tokenizer.encode_windows(text, pair, self.windows)?;
+        let text = self.preprocessor.first(text);
+        let pair = pair.map(|text| self.preprocessor.second(text));
+        let windows = self.tokenizer.encode_windows(&text, pair.as_deref(), self.windows)?;
         for window in &windows {
             tokenizer::check_ids(&window.tokens, self.bert.vocab_size())?;
         }
@@ -151,8 +154,11 @@ fn labels(config: &Config, count: usize) -> Vec<String> {
     (0..count).map(|index| name(index).unwrap_or_else(|| format!("LABEL_{index}"))).collect()
 }
 
-/// Converts a float to JSON with the fewest digits that round-trip.
-fn json_number(number: f32) -> Value {
-    let digits = format!("{number:?}").parse::<f64>().ok();
-    digits.and_then(Number::from_f64).map_or(Value::Null, Value::Number)
+fn single_text(slice: &[u8]) -> Result<String, Failure> {
+    match TextInput::parse(slice)? {
+        TextInput { text, pair: None } => Ok(text),
+        _ => Err(Failure::input(
+            "this model takes one text, and `text_pair` needs a reranker or another classifier",
+        )),
+    }
 }

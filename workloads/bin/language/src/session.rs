@@ -2,18 +2,18 @@
 
 use std::path::Path;
 
+use hf_model::assets;
 use hf_model::config::Config;
 use hf_model::tokenizer::VOCABULARY_MISMATCH;
+use hf_settings::Task;
 use runtime::Failure;
 
 use crate::generator::Generator;
 use crate::options::{Format, Options};
 use crate::pipeline::Pipeline;
 use crate::table::Table;
+use crate::task_options;
 use crate::transcriber::Transcriber;
-
-const SUPPORTED: &str = "supported are Llama, Qwen2, Qwen3, GPT-2, T5, Whisper, BERT, DistilBERT, \
-     RoBERTa and MPNet; export other models to ONNX and use the `onnx` workload";
 
 /// Number of table rows in one encoder batch.
 const BATCH_ROWS: usize = 16;
@@ -32,51 +32,19 @@ enum Model {
     Pipeline(Pipeline),
 }
 
-impl Model {
-    /// Returns the output formats that the model supports.
-    fn formats(&self) -> &'static [Format] {
-        match self {
-            Self::Generator(_) => &[Format::Text, Format::Json],
-            Self::Transcriber(_) => &[Format::Text, Format::Json, Format::Srt, Format::Vtt],
-            Self::Pipeline(pipeline) if pipeline.is_embedding() => {
-                &[Format::Text, Format::Json, Format::Npy]
-            }
-            Self::Pipeline(_) => &[Format::Text, Format::Json],
-        }
-    }
-}
-
 impl Session {
     pub fn prepare(arguments: &[String], assets: &Path) -> Result<Self, Failure> {
         let options = Options::parse(arguments)?;
+        let task = assets::check(assets, hf_settings::check)?;
+        task_options::check(task, arguments, &options)?;
         let config = Config::load(assets)?;
-        let model = match config.text("model_type") {
-            "llama" | "mistral" | "qwen2" | "qwen3" | "gpt2" | "t5" | "mt5" => {
-                Model::Generator(Generator::load(assets, &config)?)
+        let model = match task {
+            Task::Generation => Model::Generator(Generator::load(assets, &config)?),
+            Task::Transcription => {
+                Model::Transcriber(Transcriber::load(assets, &config, &options)?)
             }
-            "whisper" => Model::Transcriber(Transcriber::load(assets, &config, &options)?),
-            "bert" | "distilbert" | "roberta" | "xlm-roberta" | "camembert" | "mpnet" => {
-                Model::Pipeline(Pipeline::load(assets, &config, &options)?)
-            }
-            other => {
-                return Err(Failure::Usage(format!(
-                    "the model type `{other}` is not supported; {SUPPORTED}"
-                )));
-            }
+            _ => Model::Pipeline(Pipeline::load(assets, &config, task, &options)?),
         };
-        let is_generator = matches!(model, Model::Generator(_));
-        if (options.check || options.perplexity) && !is_generator {
-            return Err(Failure::usage(
-                "`check` and `perplexity` need a text-generation model; remove them",
-            ));
-        }
-        let formats = model.formats();
-        if !formats.contains(&options.format) {
-            return Err(Failure::Usage(format!(
-                "this model does not support the output format {:?}; it supports {formats:?}",
-                options.format
-            )));
-        }
         Ok(Self { options, model })
     }
 
@@ -98,7 +66,7 @@ impl Session {
         match &self.model {
             Model::Generator(generator) => generator.run(&slice, options, emit_text),
             Model::Transcriber(transcriber) => transcriber.run(slice, options, emit_text),
-            Model::Pipeline(pipeline) => pipeline.run(&slice, options, emit),
+            Model::Pipeline(pipeline) => emit(&pipeline.run(&slice, options)?),
         }
     }
 
@@ -134,12 +102,9 @@ impl Session {
     fn columns(&self, texts: usize) -> Result<Vec<String>, Failure> {
         match &self.model {
             Model::Pipeline(pipeline) => pipeline.columns(texts),
-            Model::Generator(_) if texts == 1 => Ok(vec!["answer".into()]),
-            Model::Generator(_) => Err(Failure::usage(
+            _ if texts == 1 => Ok(vec!["answer".into()]),
+            _ => Err(Failure::usage(
                 "a text-generation model takes one input column; give `column=` once",
-            )),
-            Model::Transcriber(_) => Err(Failure::usage(
-                "a speech model cannot read a table; remove `column` and `lines`",
             )),
         }
     }

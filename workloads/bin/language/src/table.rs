@@ -1,6 +1,7 @@
 //! CSV input and output. The output is the input table with additional columns.
 
 mod encoding;
+mod quotes;
 
 use csv::{ReaderBuilder, StringRecord, Terminator, Writer, WriterBuilder};
 use runtime::Failure;
@@ -49,7 +50,8 @@ impl Table {
             return Err(missing(names, &tables));
         };
         let dialect = Dialect { delimiter, is_crlf: text.contains("\r\n"), has_bom };
-        let (rows, has_header) = (rows(&text, delimiter).collect(), first > 0);
+        let rows = rows(&quotes::repair(&text, delimiter), delimiter).collect();
+        let has_header = first > 0;
         let table = Self { dialect, rows, first, has_header, width, indices };
         table.check()?;
         Ok(table)
@@ -58,15 +60,16 @@ impl Table {
     /// Returns a table of one column, with one row for each non-empty line.
     pub fn from_lines(slice: &[u8], encoding: Option<&str>) -> Result<Self, Failure> {
         let (text, has_bom) = encoding::decode(slice, encoding)?;
-        let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
+        let lines = text.split(['\r', '\n']).map(str::trim).filter(|line| !line.is_empty());
         let rows = std::iter::once("text").chain(lines).map(|line| StringRecord::from(vec![line]));
         let dialect = Dialect { delimiter: NO_DELIMITER, is_crlf: text.contains("\r\n"), has_bom };
         let (rows, indices) = (rows.collect(), vec![0]);
         Ok(Self { dialect, rows, first: 1, has_header: true, width: 1, indices })
     }
 
-    /// Checks that no row is longer than the header.
+    /// Checks that no row is longer than the header, or consists of several.
     fn check(&self) -> Result<(), Failure> {
+        quotes::check_joined(&self.rows[self.first..], self.dialect.delimiter, self.width)?;
         let is_long =
             |row: &&StringRecord| row.iter().skip(self.width).any(|cell| !cell.is_empty());
         let Some(row) = self.rows[self.first..].iter().find(is_long) else { return Ok(()) };

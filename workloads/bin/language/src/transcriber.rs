@@ -1,77 +1,126 @@
-//! Speech recognition with Whisper, in chunks of 30 seconds and with segment timestamps.
+//! Speech recognition with Whisper, in chunks of 30 seconds.
+//!
+//! 1. [`Activity`] skips the pause before a chunk.
+//! 2. [`ChunkDecoder`] writes the chunk's segments, and detects the language on the first speech.
+//! 3. [`Aligner`] finds the times of the words, if they are wanted.
 
 pub mod log_mel;
 pub mod audio_encoder;
+pub mod activity;
+mod language;
 pub mod special_tokens;
+mod decoding;
+pub mod alignment;
 
+use std::ops::Range;
 use std::path::Path;
 
+use hf_model::assets;
 use hf_model::config::Config;
-use hf_model::tokenizer::Tokenizer;
+use hf_model::tokenizer::{AddSpecialTokens, Tokenizer};
 use runtime::Failure;
+use serde_json::Value;
 
-use crate::decoder::{Decoder, DecoderState, whisper};
-use crate::math::{exp, log_softmax};
-use crate::options::{Options, SamplingOptions, SpeechTask};
-use crate::sampler::{self, Sampler};
-use crate::transcript::{Cue, Transcript};
+use crate::decoder::{DecoderState, whisper};
+use crate::options::{Options, SpeechTask};
+use crate::transcript::{Cue, Transcript, Word};
 use crate::weights::Weights;
 
+use activity::Activity;
+use alignment::Aligner;
 use audio_encoder::AudioEncoder;
-use log_mel::{CHUNK_SAMPLES, SAMPLE_RATE};
+use decoding::ChunkDecoder;
+use log_mel::{CHUNK_SAMPLES, HOP_LENGTH, SAMPLE_RATE};
 use special_tokens::{Segment, SpecialTokens, TIMESTAMPS_PER_SECOND};
 
 const SAMPLES_PER_TIMESTAMP: usize = SAMPLE_RATE / TIMESTAMPS_PER_SECOND;
 
-/// A decoding with a lower average log probability has failed.
-const LOGPROB_THRESHOLD: f32 = -1.0;
+/// Shortest pause that is cut from a chunk or a segment. Whisper's timestamps can be off by this.
+const PAUSE_SAMPLES: usize = SAMPLE_RATE;
 
-/// A chunk is silent if its decoding has failed and the no-speech probability is above this.
-const NO_SPEECH_THRESHOLD: f32 = 0.6;
-
-/// A decoding in which more of the bigrams are repeats is stuck in a loop.
-const REPETITION_THRESHOLD: f32 = 0.6;
-
-/// Temperature fallback: the next value is tried after a failed or repetitive decoding.
-const TEMPERATURES: [f32; 4] = [0.0, 0.2, 0.5, 0.8];
+/// The part of a pause that stays, for the quiet first and last sounds of a sentence.
+const MARGIN_SAMPLES: usize = SAMPLE_RATE / 5;
 
 #[derive(Debug)]
 pub struct Transcriber {
     audio_encoder: AudioEncoder,
-    decoder: Decoder,
-    tokenizer: Tokenizer,
-    special: SpecialTokens,
+    text: ChunkDecoder,
+    aligner: Aligner,
     /// `None` detects the language.
     language: Option<u32>,
+    task: u32,
+    /// The tokens before the start token of each chunk.
+    prompt: Vec<u32>,
+    /// Notes on the model and the options, which each run repeats.
+    notes: Vec<String>,
 }
 
-/// The result of decoding one chunk.
-struct Decoding {
-    tokens: Vec<u32>,
-    avg_logprob: f32,
-    no_speech_prob: f32,
-}
-
-impl Decoding {
-    fn is_silent(&self) -> bool {
-        self.no_speech_prob > NO_SPEECH_THRESHOLD && self.avg_logprob < LOGPROB_THRESHOLD
-    }
-
-    fn needs_fallback(&self) -> bool {
-        let is_confident = self.avg_logprob >= LOGPROB_THRESHOLD && !is_repetitive(&self.tokens);
-        !(self.is_silent() || is_confident)
-    }
+/// Up to 30 seconds of the audio, encoded.
+struct Chunk {
+    /// Index of the first sample.
+    start: usize,
+    /// Length in timestamps.
+    length: usize,
+    encoded: DecoderState,
+    language: Option<u32>,
 }
 
 impl Transcriber {
     pub fn load(assets: &Path, config: &Config, options: &Options) -> Result<Self, Failure> {
         let tokenizer = Tokenizer::load(assets)?;
-        let special = SpecialTokens::load(assets, config, &tokenizer)?;
-        let language = options.language.as_ref().map(|code| special.language(code)).transpose()?;
+        let generation = assets::json(assets, "generation_config");
+        let special = SpecialTokens::load(config, &generation, &tokenizer)?;
+        let forced = forced_tokens(config, &generation);
+        let language = match options.language.as_deref().or(generation["language"].as_str()) {
+            Some("auto") => None,
+            Some(name) => special.language(name)?,
+            None => {
+                special.languages.iter().map(|(_, token)| *token).find(|it| forced.contains(it))
+            }
+        };
+        let translates = options.task == SpeechTask::Translate
+            || generation["task"] == "translate"
+            || forced.contains(&special.translate);
+        let task = if translates { special.translate } else { special.transcribe };
         let weights = Weights::open(assets)?;
-        let audio_encoder = AudioEncoder::load(&weights, config)?;
         let decoder = whisper::load(&weights, config)?;
-        Ok(Self { audio_encoder, decoder, tokenizer, special, language })
+        let mut transcriber = Self {
+            audio_encoder: AudioEncoder::load(&weights, config)?,
+            text: ChunkDecoder::new(decoder, tokenizer, special, &generation),
+            aligner: Aligner::load(config, &generation)?,
+            language,
+            task,
+            prompt: vec![],
+            notes: vec![],
+        };
+        if generation["num_beams"].as_u64() > Some(1) {
+            transcriber
+                .notes
+                .push("beam search (`num_beams`) is replaced by greedy decoding".into());
+        }
+        if let Some(prompt) = &options.prompt {
+            transcriber.set_prompt(prompt)?;
+        }
+        Ok(transcriber)
+    }
+
+    fn set_prompt(&mut self, prompt: &str) -> Result<(), Failure> {
+        let ChunkDecoder { decoder, tokenizer, special, .. } = &self.text;
+        let tokens = tokenizer.encode(&format!(" {prompt}"), AddSpecialTokens::No)?;
+        if tokens.iter().any(|token| *token >= special.end) {
+            return Err(Failure::usage("the `prompt` has a special token of Whisper; remove it"));
+        }
+        let previous = special.previous.ok_or_else(|| {
+            Failure::usage("the model has no token `<|startofprev|>`; remove `prompt`")
+        })?;
+        let kept = tokens.len().min((decoder.context_length / 2).saturating_sub(1));
+        if kept < tokens.len() {
+            let count = tokens.len();
+            self.notes
+                .push(format!("the prompt has {count} tokens, and only its last {kept} count"));
+        }
+        self.prompt = [&[previous], &tokens[tokens.len() - kept..]].concat();
+        Ok(())
     }
 
     /// Transcribes an audio file, and streams each segment to `emit`.
@@ -81,102 +130,124 @@ impl Transcriber {
         options: &Options,
         emit: impl FnMut(&str) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let (samples, notes) = audio_decode::decode_mono(slice, SAMPLE_RATE as u32)?;
-        notes.iter().for_each(|note| eprintln!("{note}"));
-        let mut language = self.language;
-        let mut transcript = Transcript::new(options.format, emit);
-        let mut start = 0;
-        while start < samples.len() {
-            let chunk = &samples[start..samples.len().min(start + CHUNK_SAMPLES)];
-            let encoded = self.decoder.init_state(&self.audio_encoder.forward(chunk));
-            let language = match self.special.languages.is_empty() {
-                true => None,
-                false => Some(*language.get_or_insert_with(|| self.detect_language(&encoded))),
-            };
-            let decoding = self.decode_with_fallback(&encoded, language, options.task);
-            let length = chunk.len().div_ceil(SAMPLES_PER_TIMESTAMP);
-            let (segments, next) = match decoding.is_silent() {
-                true => (vec![], length),
-                false => self.special.split(&decoding.tokens, length),
-            };
-            let seconds = |timestamp: usize| {
-                (start + timestamp * SAMPLES_PER_TIMESTAMP) as f64 / SAMPLE_RATE as f64
-            };
-            for Segment { start, end, tokens } in segments {
-                let text = self.tokenizer.decode(&tokens)?;
-                transcript.add(Cue { start: seconds(start), end: seconds(end), text })?;
+        let (samples, warnings) = audio_decode::decode_mono(slice, SAMPLE_RATE as u32)?;
+        warnings.iter().for_each(|warning| eprintln!("{warning}"));
+        self.notes.iter().for_each(|note| eprintln!("note: {note}"));
+        let activity = Activity::detect(&samples);
+        let mut transcript = Transcript::new(options, emit);
+        let (mut start, mut language) = (0, self.language);
+        while let Some(rest) = without_pauses(&activity, start.min(samples.len())..samples.len()) {
+            start = rest.start;
+            let chunk = self.encode(&samples, start, language);
+            let (cues, next) = self.transcribe(&chunk, &activity, options)?;
+            if !cues.is_empty() {
+                language = chunk.language;
             }
+            cues.into_iter().try_for_each(|cue| transcript.add(cue))?;
             start += next.max(1) * SAMPLES_PER_TIMESTAMP;
         }
-        let detected = self.special.languages.iter().find(|(_, token)| Some(*token) == language);
-        let code = detected.map_or("en", |(code, _)| code);
-        transcript.finish(code, samples.len() as f64 / SAMPLE_RATE as f64)
+        transcript.finish(self.text.special.language_code(language), seconds(samples.len()))
     }
 
-    /// Returns the token of the most likely language.
-    fn detect_language(&self, encoded: &DecoderState) -> u32 {
-        let mut state = encoded.clone();
-        let hidden = self.decoder.forward(&[self.special.start], &mut state);
-        let logits = self.decoder.logits(&hidden);
-        let tokens: Vec<u32> = self.special.languages.iter().map(|(_, token)| *token).collect();
-        let language_logits: Vec<f32> =
-            tokens.iter().map(|token| logits[*token as usize]).collect();
-        tokens[sampler::argmax(&language_logits) as usize]
+    fn encode(&self, samples: &[f32], start: usize, language: Option<u32>) -> Chunk {
+        let samples = &samples[start..samples.len().min(start + CHUNK_SAMPLES)];
+        let encoded = self.text.decoder.init_state(&self.audio_encoder.forward(samples));
+        let language = language.or_else(|| self.text.detect_language(&encoded));
+        Chunk { start, length: samples.len().div_ceil(SAMPLES_PER_TIMESTAMP), encoded, language }
     }
 
-    fn decode_with_fallback(
+    /// Returns the cues of a chunk, and the timestamp at which the next chunk starts.
+    fn transcribe(
         &self,
-        encoded: &DecoderState,
-        language: Option<u32>,
-        task: SpeechTask,
-    ) -> Decoding {
-        let special = &self.special;
-        let task =
-            if task == SpeechTask::Translate { special.translate } else { special.transcribe };
-        let mut prompt = vec![special.start];
-        prompt.extend(language.map(|language| [language, task]).into_iter().flatten());
-        let [greedy, fallbacks @ ..] = TEMPERATURES;
-        let mut decoding = self.decode(encoded, &prompt, greedy);
-        for temperature in fallbacks {
-            if !decoding.needs_fallback() {
-                break;
-            }
-            decoding = self.decode(encoded, &prompt, temperature);
+        chunk: &Chunk,
+        activity: &Activity,
+        options: &Options,
+    ) -> Result<(Vec<Cue>, usize), Failure> {
+        let ChunkDecoder { decoder, tokenizer, special, .. } = &self.text;
+        let mut prefix = vec![special.start];
+        prefix.extend(chunk.language.map(|language| [language, self.task]).into_iter().flatten());
+        let temperature = options.sampling.temperature.unwrap_or_default();
+        let decoding = self.text.decode(&chunk.encoded, [&self.prompt, &prefix], temperature)?;
+        let Some(decoding) = decoding else { return Ok((vec![], chunk.length)) };
+        let (mut segments, next) = special.split(&decoding.tokens, chunk.length);
+        // The model has invented a segment that is far from any sound.
+        segments.retain(|segment| {
+            let Range { start, end } = chunk.samples(segment.start..segment.end);
+            activity.within(start.saturating_sub(PAUSE_SAMPLES)..end + PAUSE_SAMPLES).is_some()
+        });
+        let text: Vec<u32> = segments.iter().flat_map(|segment| &segment.tokens).copied().collect();
+        prefix.push(special.timestamp_begin - 1);
+        let times = (options.words && !text.is_empty())
+            .then(|| self.aligner.align(decoder, &chunk.encoded, [&prefix, &text], next));
+        let (mut cues, mut first) = (vec![], 0);
+        for Segment { start, end, tokens } in segments {
+            let whole = chunk.samples(start..end);
+            let spoken = without_pauses(activity, whole.clone()).unwrap_or(whole);
+            let words =
+                times.as_ref().map(|all| self.words(chunk, activity, &tokens, &all[first..]));
+            first += tokens.len();
+            cues.push(Cue {
+                seek: chunk.start / HOP_LENGTH,
+                start: seconds(spoken.start),
+                end: seconds(spoken.end),
+                text: tokenizer.decode(&tokens)?,
+                tokens,
+                scores: decoding.scores,
+                words: words.transpose()?.unwrap_or_default(),
+            });
         }
-        decoding
+        Ok((cues, next))
     }
 
-    fn decode(&self, encoded: &DecoderState, prompt: &[u32], temperature: f32) -> Decoding {
-        let (decoder, special) = (&self.decoder, &self.special);
-        let options = SamplingOptions { temperature: Some(temperature), ..Default::default() };
-        let sampler = Sampler::new(&options, 1.0);
-        let mut state = encoded.clone();
-        let mut tokens = prompt.to_vec();
-        let hidden = decoder.forward(prompt, &mut state);
-        let first = decoder.logits(&hidden[..hidden.len() / prompt.len()]);
-        let no_speech_prob = special.no_speech.map_or(0.0, |token| exp(log_softmax(&first, token)));
-        let mut logits = decoder.last_logits(&hidden);
-        let mut logprob = 0.0;
-        // As in training, half of the context is reserved for the previous text, unused here.
-        while tokens.len() - prompt.len() < decoder.context_length / 2 {
-            special.suppress(&mut logits, &tokens[prompt.len()..]);
-            let next = sampler.sample(&mut logits, &tokens);
-            logprob += log_softmax(&logits, next);
-            if next == special.end {
-                break;
-            }
-            tokens.push(next);
-            logits = decoder.last_logits(&decoder.forward(&[next], &mut state));
-        }
-        let tokens = tokens.split_off(prompt.len());
-        Decoding { avg_logprob: logprob / (tokens.len() + 1) as f32, tokens, no_speech_prob }
+    /// Returns the words of a segment. `times` has the timestamp of each token, and one more.
+    fn words(
+        &self,
+        chunk: &Chunk,
+        activity: &Activity,
+        tokens: &[u32],
+        times: &[usize],
+    ) -> Result<Vec<Word>, Failure> {
+        let code = self.text.special.language_code(chunk.language);
+        let is_spaced =
+            self.task == self.text.special.translate || !language::UNSPACED.contains(&code);
+        let words = alignment::split_words(&self.text.tokenizer, tokens, is_spaced)?;
+        let timed = words.into_iter().map(|word| {
+            // The alignment adds each pause to a word.
+            let whole = chunk.samples(times[word.start]..times[word.end]);
+            let spoken = activity.within(whole.clone()).unwrap_or(whole);
+            Word { text: word.text, start: seconds(spoken.start), end: seconds(spoken.end) }
+        });
+        Ok(timed.collect())
     }
 }
 
-fn is_repetitive(tokens: &[u32]) -> bool {
-    let mut bigrams: Vec<&[u32]> = tokens.windows(2).collect();
-    let all = bigrams.len();
-    bigrams.sort_unstable();
-    bigrams.dedup();
-    all > 20 && (all - bigrams.len()) as f32 > REPETITION_THRESHOLD * all as f32
+impl Chunk {
+    /// Converts timestamps of the chunk to samples of the whole audio.
+    fn samples(&self, timestamps: Range<usize>) -> Range<usize> {
+        let sample = |timestamp| self.start + timestamp * SAMPLES_PER_TIMESTAMP;
+        sample(timestamps.start)..sample(timestamps.end)
+    }
+}
+
+/// Returns the tokens of `forced_decoder_ids`, which `language` and `task` supersede.
+fn forced_tokens(config: &Config, generation: &Value) -> Vec<u32> {
+    const KEY: &str = "forced_decoder_ids";
+    let is_superseded = generation["language"].is_string() || generation["task"].is_string();
+    let pairs = generation[KEY].as_array().or(config.value(KEY).as_array());
+    let pairs = pairs.filter(|_| !is_superseded).into_iter().flatten();
+    pairs.filter_map(|pair| u32::try_from(pair[1].as_u64()?).ok()).collect()
+}
+
+/// Cuts a long pause from each end of a range of samples. Returns `None` if all is a pause.
+fn without_pauses(activity: &Activity, samples: Range<usize>) -> Option<Range<usize>> {
+    let active = activity.within(samples.clone())?;
+    let cut = |pause: usize| if pause > PAUSE_SAMPLES { pause - MARGIN_SAMPLES } else { 0 };
+    Some(
+        samples.start + cut(active.start - samples.start)
+            ..samples.end - cut(samples.end - active.end),
+    )
+}
+
+fn seconds(samples: usize) -> f64 {
+    samples as f64 / SAMPLE_RATE as f64
 }

@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use hf_model::entities;
 use hf_model::scores::{ScoreFunction, sigmoid, top_k};
 use runtime::Failure;
 use serde_json::json;
@@ -9,6 +10,7 @@ use tract_onnx::prelude::*;
 
 use crate::dtype::{self, NamedTensor};
 use crate::labels::Labels;
+use crate::text_input::EncodedText;
 
 /// Returns the output with the class scores. Some models also output the predicted label.
 pub fn find_scores(outputs: &[NamedTensor]) -> Option<&Tensor> {
@@ -52,6 +54,22 @@ pub fn format_top_k(
         text.push_str("]\n");
     }
     Ok(text)
+}
+
+/// Formats the entities in a text as a JSON array, from the logits of each token.
+pub fn format_entities(
+    logits: &Tensor,
+    text: &EncodedText,
+    labels: &Labels,
+) -> Result<String, Failure> {
+    let classes = class_count(logits);
+    let names = labels.for_classes(classes)?;
+    let name = |index: usize| names.get(&index).cloned().unwrap_or_else(|| index.to_string());
+    let labels: Vec<String> = (0..classes).map(name).collect();
+    let logits = logits.cast_to::<f32>().map_err(|error| Failure::Input(error.to_string()))?;
+    let rows = text.spans.iter().zip(dtype::elements::<f32>(&logits).chunks_exact(classes));
+    let tokens = rows.filter_map(|(span, row)| Some(((*span)?, row.to_vec())));
+    Ok(entities::to_json(&entities::group(tokens, &labels, softmax), &text.text).to_string())
 }
 
 /// Turns logits into probabilities.

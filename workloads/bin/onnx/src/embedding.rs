@@ -8,7 +8,7 @@ use tract_onnx::prelude::*;
 
 use crate::dtype::{self, NamedTensor};
 use crate::options::{TextOptions, TextOutput};
-use crate::text_input::TokenCounts;
+use crate::text_input::EncodedText;
 
 /// Loads the model's pipeline, with the overrides of the `text` options.
 pub fn load(assets: &Path, text: &TextOptions) -> Result<Embedder, Failure> {
@@ -25,7 +25,7 @@ pub fn load(assets: &Path, text: &TextOptions) -> Result<Embedder, Failure> {
 /// Replaces the outputs with the text's embedding, if they have one or have hidden states.
 pub fn pool(
     outputs: Vec<NamedTensor>,
-    text: TokenCounts,
+    text: &EncodedText,
     embedder: &Result<Embedder, Failure>,
 ) -> Result<Vec<NamedTensor>, Failure> {
     if let Some(embedding) = outputs.iter().find(|(name, _)| name == OUTPUT_NAME) {
@@ -33,7 +33,7 @@ pub fn pool(
     }
     let is_hidden_states = |(name, tensor): &&NamedTensor| {
         name != "logits"
-            && matches!(tensor.shape(), [1, length, _] if *length >= text.count)
+            && matches!(tensor.shape(), [1, length, _] if *length >= text.spans.len())
             && tensor.datum_type().is_float()
     };
     let Some((_, hidden)) = outputs.iter().find(is_hidden_states) else { return Ok(outputs) };
@@ -41,7 +41,8 @@ pub fn pool(
     let failed = |error: TractError| Failure::Input(error.to_string());
     let hidden = hidden.cast_to::<f32>().map_err(failed)?;
     let rows = dtype::elements::<f32>(&hidden).chunks_exact(hidden.shape()[2].max(1));
-    let embedding = embedder.embed(&rows.take(text.count).collect::<Vec<_>>(), text.prompt)?;
+    let embedding =
+        embedder.embed(&rows.take(text.spans.len()).collect::<Vec<_>>(), text.prompt)?;
     let embedding = Tensor::from_shape(&[1, embedding.len()], &embedding).map_err(failed)?;
     Ok(vec![(OUTPUT_NAME.to_string(), embedding)])
 }

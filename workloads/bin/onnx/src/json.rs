@@ -116,12 +116,20 @@ fn flatten(data: &Value, elements: &mut Vec<serde_json::Number>) -> bool {
     }
 }
 
-/// Formats a KServe response, with the detected objects if there are any. NaN and infinity become
-/// `null`.
-pub fn write(id: Option<&Value>, outputs: &[NamedTensor], objects: Option<&str>) -> String {
+/// Formats a KServe response, with the detected objects or entities if there are any. NaN and
+/// infinity become `null`.
+pub fn write(
+    id: Option<&Value>,
+    tokens: Option<usize>,
+    outputs: &[NamedTensor],
+    objects: Option<&str>,
+) -> String {
     let mut json = String::from("{\"model_name\":\"model\",");
     if let Some(id) = id {
         let _ = write!(json, "\"id\":{id},");
+    }
+    if let Some(tokens) = tokens {
+        let _ = write!(json, "\"parameters\":{{\"tokens\":{tokens}}},");
     }
     json.push_str("\"outputs\":[");
     for (index, (name, tensor)) in outputs.iter().enumerate() {

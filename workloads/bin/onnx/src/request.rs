@@ -8,17 +8,20 @@ use crate::dtype::{self, NamedTensor};
 use crate::image_input::{self, Viewport};
 use crate::model::{ModelInfo, Signature, TensorSpec};
 use crate::options::{Format, Options};
-use crate::text_input::{TextEncoder, TokenCounts};
+use crate::text_input::{EncodedText, TextEncoder};
 use crate::{json, npy, npz};
 
 /// The input that masks the padding of an image.
 const MASK: &str = "pixel_mask";
 
+/// Bytes in which the rows of a table are searched for.
+const SNIFFED_BYTES: usize = 16 << 10;
+
 pub struct Request {
     /// `None` for an image or a text.
     pub format: Option<Format>,
     /// Set for a text.
-    pub tokens: Option<TokenCounts>,
+    pub tokens: Option<EncodedText>,
     /// Set for an image.
     pub viewport: Option<Viewport>,
     pub id: Option<Value>,
@@ -50,14 +53,15 @@ impl Request {
         } else if input.starts_with(npz::MAGIC) {
             (Some(Format::Npz), npz::read(input)?)
         } else if let Some(text) = text.filter(|_| !json::has_tensors(input, model)) {
-            let (tensors, count) = text.tensors(input, model)?;
-            tokens = Some(count);
+            let (tensors, encoded) = text.tensors(input, model)?;
+            tokens = Some(encoded);
             (None, tensors)
         } else if json::is_json(input) {
             let request = json::read(input)?;
             (id, outputs) = (request.id, request.outputs);
             (Some(Format::Json), request.tensors)
         } else {
+            check_not_table(input)?;
             let (spec, mask) = match &model.inputs[..] {
                 [spec] => (spec, None),
                 [spec, mask] if mask.name == MASK => (spec, Some(mask)),
@@ -112,6 +116,26 @@ impl Request {
             false => Ok(input.tensor.clone()),
         };
         self.inputs.iter().map(input).collect()
+    }
+}
+
+/// Explains a CSV file, which would be taken for an unknown image.
+fn check_not_table(input: &[u8]) -> Result<(), Failure> {
+    let start = hf_model::text::decode_lossy(&input[..input.len().min(SNIFFED_BYTES)]);
+    let is_row = |line: &str| {
+        let fields = line.split([',', ';', '\t', '|']);
+        let is_number = |field: &&str| field.trim_matches([' ', '"']).parse::<f64>().is_ok();
+        fields.filter(is_number).count() > 1
+    };
+    // The bytes of an image have a control character before any such line.
+    let is_text = |line: &&str| !line.contains(|it: char| it.is_control() && it != '\t');
+    match start.split(['\r', '\n']).take_while(is_text).any(is_row) {
+        true => Err(Failure::input(
+            "the input is a table, but an ONNX model takes tensors; save the columns that it needs \
+             as .npy, for example with numpy.save(\"rows.npy\", frame.to_numpy(\"float32\")), or \
+             send them as JSON, such as [[5.1, 3.5], [4.9, 3.0]]",
+        )),
+        false => Ok(()),
     }
 }
 

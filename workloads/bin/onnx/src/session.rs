@@ -30,7 +30,7 @@ pub struct Session {
     /// An error here matters only if the model turns out to need pooling.
     embedder: Result<Embedder, Failure>,
     task: Task,
-    is_multi_label: bool,
+    config: Config,
     /// The plan for the expected input shapes.
     plan: Option<Plan>,
 }
@@ -62,7 +62,7 @@ impl Session {
             text,
             embedder,
             task,
-            is_multi_label: config.is_multi_label(),
+            config,
             plan: None,
         };
         if !session.options.describe {
@@ -114,19 +114,22 @@ impl Session {
                 self.outputs(&request, &Plan::new(&source, exact.collect())?)?
             }
         };
-        if let Some(detections) = self.detections(&request, &outputs)? {
+        let (id, tokens) = (request.id.as_ref(), request.tokens.as_ref());
+        let count = tokens.map(|text| text.spans.len());
+        let detections = self.detections(&request, &outputs)?;
+        if let Some(found) = detections.or(self.entities(&request, &outputs)?) {
             let Options { top, threshold, .. } = self.options;
             let text = match top.is_some() || threshold.is_some() {
-                true => format!("{detections}\n"),
+                true => format!("{found}\n"),
                 // Clients may rely on the raw tensors.
-                false => json::write(request.id.as_ref(), &outputs, Some(&detections)),
+                false => json::write(id, count, &outputs, Some(&found)),
             };
             return Ok(text.into_bytes());
         }
         if let Some(text) = self.top_classes(&request, &outputs)? {
             return Ok(text.into_bytes());
         }
-        if let Some(tokens) = request.tokens
+        if let Some(tokens) = tokens
             && self.options.text.output != TextOutput::HiddenStates
         {
             outputs = embedding::pool(outputs, tokens, &self.embedder)?;
@@ -134,9 +137,7 @@ impl Session {
         match self.options.output.or(request.format) {
             Some(Format::Npy) if outputs.len() == 1 => npy::write(&outputs[0].1),
             Some(Format::Npy | Format::Npz) => npz::write(&outputs),
-            Some(Format::Json) | None => {
-                Ok(json::write(request.id.as_ref(), &outputs, None).into_bytes())
-            }
+            Some(Format::Json) | None => Ok(json::write(id, count, &outputs, None).into_bytes()),
         }
     }
 
@@ -155,7 +156,7 @@ impl Session {
                     "`threshold` needs an object detection model; remove it",
                 ));
             }
-            Task::TextPairs if request.tokens.is_some_and(|tokens| !tokens.is_pair) => {
+            Task::TextPairs if request.tokens.as_ref().is_some_and(|tokens| !tokens.is_pair) => {
                 eprintln!("note: {}", task::PAIR_NOTE);
             }
             _ => {}
@@ -181,6 +182,26 @@ impl Session {
         }
     }
 
+    /// Returns the entities in a text, if the model classifies tokens. Other options than `top=1`
+    /// ask for the scores of each token.
+    fn entities(
+        &self,
+        request: &Request,
+        outputs: &[NamedTensor],
+    ) -> Result<Option<String>, Failure> {
+        let Options { top, softmax, output, ref text, .. } = self.options;
+        let is_wanted = top.is_none_or(|top| top == 1)
+            && !(softmax || text.raw || text.output == TextOutput::HiddenStates)
+            && !matches!(output, Some(Format::Npy | Format::Npz));
+        let is_tagged = |logits: &&Tensor| logits.rank() == 3 && self.is_classified(logits);
+        match (&request.tokens, classification::find_scores(outputs).filter(is_tagged)) {
+            (Some(text), Some(logits)) if is_wanted && is_logits(outputs) && !text.is_pair => {
+                classification::format_entities(logits, text, &self.labels).map(Some)
+            }
+            _ => Ok(None),
+        }
+    }
+
     /// Returns the top classes, if they are requested or the model is a classifier.
     fn top_classes(
         &self,
@@ -198,8 +219,7 @@ impl Session {
         let Some(top) = self.options.top.or(default_top) else { return Ok(None) };
         let function = match is_text && is_logits(outputs) && !self.options.text.raw {
             _ if self.options.softmax => ScoreFunction::Softmax,
-            true if self.is_multi_label => ScoreFunction::Sigmoid,
-            true => ScoreFunction::Softmax,
+            true => ScoreFunction::of(&self.config, classification::class_count(scores)),
             false => ScoreFunction::Identity,
         };
         classification::format_top_k(scores, top, function, &self.labels).map(Some)

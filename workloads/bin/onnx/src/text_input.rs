@@ -1,12 +1,12 @@
-//! Converts a text or a pair to a model's input tensors, with the model's `tokenizer.json`.
+//! Converts a text or a pair to a model's input tensors, with the model's tokenizer.
 
 use std::path::{Path, PathBuf};
 
 use hf_model::config::Config;
 use hf_model::embedding::TextPreprocessor;
-use hf_model::tokenizer::{Tokenizer, configured_max_length};
+use hf_model::text::TextInput;
+use hf_model::tokenizer::{TokenSpan, Tokenizer, configured_max_length};
 use runtime::Failure;
-use serde_json::Value;
 use tract_onnx::prelude::*;
 
 use crate::dtype::{self, NamedTensor};
@@ -25,10 +25,11 @@ pub struct TextEncoder {
     max_length: usize,
 }
 
-/// Token counts of an encoded text.
-#[derive(Clone, Copy, Debug)]
-pub struct TokenCounts {
-    pub count: usize,
+/// A text, or the first of a pair, with the origin of each token.
+#[derive(Debug)]
+pub struct EncodedText {
+    pub text: String,
+    pub spans: Vec<Option<TokenSpan>>,
     /// Number of leading tokens that belong to the default prompt.
     pub prompt: usize,
     pub is_pair: bool,
@@ -79,10 +80,14 @@ impl TextEncoder {
         config: &Config,
         options: &TextOptions,
     ) -> Result<Option<Self>, Failure> {
-        let Some(file) = tokenizer(assets) else { return Ok(None) };
-        let json = std::fs::read(file)
-            .map_err(|error| Failure::Usage(format!("cannot read the tokenizer: {error}")))?;
-        let tokenizer = Tokenizer::parse(&json).map_err(Failure::Usage)?;
+        let tokenizer = match tokenizer(assets).map(std::fs::read) {
+            Some(Ok(json)) => Tokenizer::parse(&json, assets).map_err(Failure::Usage)?,
+            Some(Err(error)) => {
+                return Err(Failure::Usage(format!("cannot read the tokenizer: {error}")));
+            }
+            None if assets.join("vocab.txt").is_file() => Tokenizer::load(assets)?,
+            None => return Ok(None),
+        };
         let configured = options.max_tokens.or_else(|| configured_max_length(assets));
         let configured = configured.or(tokenizer.saved_max_length());
         let limits = model.inputs.iter().filter_map(static_length).chain(positions(config));
@@ -97,17 +102,17 @@ impl TextEncoder {
         Ok(Some(Self { tokenizer, preprocessor, max_length }))
     }
 
-    /// Returns a named tensor for each input of the model, and the token counts.
+    /// Returns a named tensor for each input of the model, and the encoded text.
     pub fn tensors(
         &self,
         input: &[u8],
         model: &ModelInfo,
-    ) -> Result<(Vec<NamedTensor>, TokenCounts), Failure> {
-        let (first, second) = parse_texts(input)?;
+    ) -> Result<(Vec<NamedTensor>, EncodedText), Failure> {
+        let TextInput { text: first, pair: second } = TextInput::parse(input)?;
         let first = self.preprocessor.first(&first);
         let second = second.map(|text| self.preprocessor.second(&text));
-        let tokens = self.tokenizer.encode_truncated(&first, second.as_deref(), self.max_length)?;
-        let count = tokens.len();
+        let window = self.tokenizer.encode_truncated(&first, second.as_deref(), self.max_length)?;
+        let count = window.tokens.len();
         let tensor = |spec: &TensorSpec| {
             let role = InputRole::of(spec, model).ok_or_else(|| {
                 Failure::Input(format!(
@@ -116,9 +121,9 @@ impl TextEncoder {
                 ))
             })?;
             let element = |at: usize| match role {
-                InputRole::InputIds => *tokens.get_ids().get(at).unwrap_or(&self.tokenizer.pad_id),
+                InputRole::InputIds => *window.tokens.get(at).unwrap_or(&self.tokenizer.pad_id),
                 InputRole::AttentionMask => u32::from(at < count),
-                InputRole::TokenTypeIds => *tokens.get_type_ids().get(at).unwrap_or(&0),
+                InputRole::TokenTypeIds => *window.type_ids.get(at).unwrap_or(&0),
                 InputRole::PositionIds => at as u32,
             };
             let length = static_length(spec).unwrap_or(count);
@@ -129,7 +134,10 @@ impl TextEncoder {
         };
         let tensors = model.inputs.iter().map(tensor).collect::<Result<_, Failure>>()?;
         let prompt = self.preprocessor.prompt_tokens;
-        Ok((tensors, TokenCounts { count, prompt, is_pair: second.is_some() }))
+        Ok((
+            tensors,
+            EncodedText { text: first, spans: window.spans, prompt, is_pair: second.is_some() },
+        ))
     }
 }
 
@@ -142,19 +150,6 @@ fn positions(config: &Config) -> Option<usize> {
         false => 0,
     };
     positions.checked_sub(offset).filter(|positions| *positions > 0)
-}
-
-/// Parses a plain text, or a pair in the JSON of Transformers' pipelines.
-fn parse_texts(input: &[u8]) -> Result<(String, Option<String>), Failure> {
-    let text = hf_model::text::decode(input)?;
-    let pair: Value = match text.starts_with('{') {
-        true => serde_json::from_str(&text).unwrap_or_default(),
-        false => Value::Null,
-    };
-    Ok(match (&pair["text"], &pair["text_pair"]) {
-        (Value::String(first), Value::String(second)) => (first.clone(), Some(second.clone())),
-        _ => (text, None),
-    })
 }
 
 /// Returns the sequence length of an input, if it is static.

@@ -2,7 +2,29 @@
 
 use std::path::{Path, PathBuf};
 
+use hf_settings::{ModelFiles, Unsupported};
+use runtime::Failure;
 use serde_json::Value;
+
+struct Assets<'a>(&'a Path);
+
+impl ModelFiles for Assets<'_> {
+    fn read(&self, name: &str) -> Option<Vec<u8>> {
+        json_bytes(self.0, name)
+    }
+
+    fn contains(&self, name: &str) -> bool {
+        find(self.0, name, &["json"]).is_some()
+    }
+}
+
+/// Applies a check of [`hf_settings`] to the assets.
+pub fn check<T>(
+    assets: &Path,
+    check: fn(&dyn ModelFiles) -> Result<T, Unsupported>,
+) -> Result<T, Failure> {
+    check(&Assets(assets)).map_err(|Unsupported(reason)| Failure::Usage(reason))
+}
 
 /// Returns the asset `name`, or `name` with one of the extensions.
 pub fn find(assets: &Path, name: &str, extensions: &[&str]) -> Option<PathBuf> {

@@ -53,9 +53,4 @@ impl Config {
             ))),
         }
     }
-
-    /// Returns whether a classifier's labels are independent, so that each gets a sigmoid.
-    pub fn is_multi_label(&self) -> bool {
-        self.text("problem_type") == "multi_label_classification"
-    }
 }

@@ -47,6 +47,8 @@ pub struct Embedder {
     /// Whether pooling includes the tokens of the prompt.
     include_prompt: bool,
     modules: Vec<EmbeddingModule>,
+    /// Number of leading dimensions that are kept, as for a Matryoshka model.
+    truncate_dim: usize,
     fused_normalize: Option<fn(&mut [f32])>,
 }
 
@@ -81,6 +83,7 @@ impl Embedder {
     /// Loads the modules of `modules.json`. Without that file, the pipeline is pooling and
     /// `Normalize`.
     pub fn load(assets: &Path, options: EmbedderOptions) -> Result<Self, Failure> {
+        assets::check(assets, hf_settings::check_sentence_transformers)?;
         let entries = assets::json(assets, "modules");
         let mut pooling_config = assets::json(assets, "pooling");
         let mut modules = vec![];
@@ -88,18 +91,13 @@ impl Embedder {
             let folder = entry["path"].as_str().unwrap_or_default();
             let class = entry["type"].as_str().unwrap_or_default();
             match class.rsplit('.').next().unwrap_or_default() {
-                "Transformer" | "Dropout" => {}
                 "Pooling" => {
                     let own = assets::json(assets, folder);
                     pooling_config = if own.is_object() { own } else { pooling_config };
                 }
                 "Dense" => modules.push(EmbeddingModule::Dense(Dense::load(assets, folder)?)),
                 "Normalize" => modules.push(EmbeddingModule::Normalize),
-                _ => {
-                    return Err(Failure::Usage(format!(
-                        "modules.json: the module `{class}` is not supported"
-                    )));
-                }
+                _ => {}
             }
         }
         if !entries.is_array() {
@@ -113,20 +111,32 @@ impl Embedder {
             None => Pooling::modes(&pooling_config)?,
         };
         let include_prompt = pooling_config["include_prompt"] != false;
-        Ok(Self { poolings, include_prompt, modules, fused_normalize: options.fused_normalize })
+        let truncate_dim = assets::json(assets, "config_sentence_transformers")["truncate_dim"]
+            .as_u64()
+            .and_then(|dimension| usize::try_from(dimension).ok())
+            .unwrap_or(usize::MAX);
+        let fused_normalize = options.fused_normalize;
+        Ok(Self { poolings, include_prompt, modules, truncate_dim, fused_normalize })
     }
 
     /// Returns the dimension of the embeddings, or fails if a `Dense` module does not fit.
     pub fn dimension(&self, hidden_size: usize) -> Result<usize, Failure> {
         let pooled = self.poolings.len() * hidden_size;
-        self.modules.iter().try_fold(pooled, |dimension, module| match module {
+        let whole = self.modules.iter().try_fold(pooled, |dimension, module| match module {
             EmbeddingModule::Dense(dense) => dense.out_features(dimension),
             EmbeddingModule::Normalize => Ok(dimension),
-        })
+        })?;
+        Ok(whole.min(self.truncate_dim))
     }
 
     /// Embeds a text from the hidden state of each token. The first `prompt_tokens` are the prompt.
     pub fn embed(&self, tokens: &[&[f32]], prompt_tokens: usize) -> Result<Vec<f32>, Failure> {
+        let mut embedding = self.apply_modules(tokens, prompt_tokens)?;
+        embedding.truncate(self.truncate_dim);
+        Ok(embedding)
+    }
+
+    fn apply_modules(&self, tokens: &[&[f32]], prompt_tokens: usize) -> Result<Vec<f32>, Failure> {
         let skipped = if self.include_prompt { 0 } else { prompt_tokens.min(tokens.len()) };
         if let (Some(normalize), [pooling], [EmbeddingModule::Normalize]) =
             (self.fused_normalize, &self.poolings[..], &self.modules[..])

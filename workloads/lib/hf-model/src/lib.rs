@@ -12,6 +12,8 @@ pub mod text;
 pub mod tokenizer;
 // Classification scores.
 pub mod scores;
+// Named entities from the tags of tokens.
+pub mod entities;
 // The sentence-transformers pipeline.
 pub mod embedding;
 // The header of NumPy files.

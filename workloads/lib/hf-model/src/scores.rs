@@ -1,5 +1,9 @@
 //! Classification scores.
 
+use serde_json::{Number, Value};
+
+use crate::config::Config;
+
 /// The function that turns logits into scores.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum ScoreFunction {
@@ -12,6 +16,15 @@ pub enum ScoreFunction {
 }
 
 impl ScoreFunction {
+    /// Returns the function that Transformers applies to a classifier with this many classes.
+    pub fn of(config: &Config, classes: usize) -> Self {
+        match (config.text("problem_type"), classes) {
+            ("regression", _) => Self::Identity,
+            ("multi_label_classification", _) | (_, 1) => Self::Sigmoid,
+            _ => Self::Softmax,
+        }
+    }
+
     /// Applies the function with a workload's own kernels, whose rounding is part of its output.
     pub fn apply(self, logits: &mut [f32], softmax: fn(&mut [f32]), sigmoid: fn(f32) -> f32) {
         match self {
@@ -34,4 +47,10 @@ pub fn top_k(scores: &[f32], k: usize) -> Vec<usize> {
 
 pub fn sigmoid(logit: f32) -> f32 {
     1.0 / (1.0 + (-logit).exp())
+}
+
+/// Converts a float to JSON with the fewest digits that round-trip.
+pub fn json_number(number: f32) -> Value {
+    let digits = format!("{number:?}").parse::<f64>().ok();
+    digits.and_then(Number::from_f64).map_or(Value::Null, Value::Number)
 }

@@ -1,12 +1,13 @@
 //! Tokenization by `tokenizer.json`, with truncation or sliding windows for long texts.
 
+mod settings;
+
 use std::path::Path;
 
 use runtime::Failure;
-use serde_json::{Map, Value, json};
-
 use tokenizers::{
-    Encoding, PostProcessor as _, TruncationParams, TruncationStrategy, truncate_encodings,
+    Encoding, PostProcessor as _, TruncationDirection, TruncationParams, TruncationStrategy,
+    truncate_encodings,
 };
 
 use crate::assets;
@@ -27,6 +28,7 @@ pub struct Tokenizer {
     pub pad_id: u32,
     /// The truncation settings that were saved in `tokenizer.json`.
     saved_truncation: Option<TruncationParams>,
+    truncation_side: TruncationDirection,
 }
 
 /// Whether the post-processor adds tokens such as BOS, `[CLS]` and `[SEP]`.
@@ -69,22 +71,27 @@ pub struct TokenSpan {
 impl Tokenizer {
     /// Loads `tokenizer.json`, or else the `vocab.txt` of a BERT model.
     pub fn load(assets: &Path) -> Result<Self, Failure> {
-        let json = assets::json_bytes(assets, "tokenizer").or_else(|| word_piece_json(assets));
-        let json = json.ok_or_else(|| {
+        let json = assets::json_bytes(assets, "tokenizer");
+        let json = json.or_else(|| settings::word_piece_json(assets)).ok_or_else(|| {
             Failure::usage("the model's `tokenizer.json` is missing; pass it as an asset")
         })?;
-        Self::parse(&json).map_err(Failure::Input)
+        Self::parse(&json, assets).map_err(Failure::Input)
     }
 
-    /// Parses `tokenizer.json`. The error is a complete message.
-    pub fn parse(json: &[u8]) -> Result<Self, String> {
+    /// Parses `tokenizer.json`, and applies the settings among the assets. The error is a complete
+    /// message.
+    pub fn parse(json: &[u8], assets: &Path) -> Result<Self, String> {
         let invalid = |error| format!("the model's `tokenizer.json` is invalid: {error}");
         let mut inner = tokenizers::Tokenizer::from_bytes(json).map_err(invalid)?;
+        let config = assets::json(assets, "tokenizer_config");
+        settings::apply(&mut inner, &config).map_err(invalid)?;
         let by_name = || PAD_TOKENS.iter().find_map(|name| inner.token_to_id(name));
         let pad_id = inner.get_padding().map(|padding| padding.pad_id).or_else(by_name);
         let saved_truncation = inner.get_truncation().cloned();
         inner.with_padding(None).with_truncation(None).map_err(invalid)?;
-        Ok(Self { inner, pad_id: pad_id.unwrap_or_default(), saved_truncation })
+        let saved_side = saved_truncation.as_ref().map(|truncation| truncation.direction);
+        let truncation_side = settings::truncation_side(&config).or(saved_side).unwrap_or_default();
+        Ok(Self { inner, pad_id: pad_id.unwrap_or_default(), saved_truncation, truncation_side })
     }
 
     /// Returns the truncation length in `tokenizer.json`, which is often left over from training.
@@ -115,8 +122,8 @@ impl Tokenizer {
         text: &str,
         pair: Option<&str>,
         max_length: usize,
-    ) -> Result<Encoding, Failure> {
-        let encode = |text| self.inner.encode_fast(text, false).map_err(cannot_tokenize);
+    ) -> Result<Window, Failure> {
+        let encode = |text| self.inner.encode_char_offsets(text, false).map_err(cannot_tokenize);
         let (mut first, mut second) = (encode(text)?, pair.map(encode).transpose()?);
         if let Some(second) = &mut second {
             second.set_type_ids(vec![1; second.len()]);
@@ -127,11 +134,12 @@ impl Tokenizer {
             note_truncation(length, max_length);
             let saved = self.saved_truncation.clone().unwrap_or_default();
             let max_length = max_length.saturating_sub(special);
-            let truncation = TruncationParams { max_length, stride: 0, ..saved };
+            let direction = self.truncation_side;
+            let truncation = TruncationParams { max_length, stride: 0, direction, ..saved };
             (first, second) =
                 truncate_encodings(first, second, &truncation).map_err(cannot_tokenize)?;
         }
-        self.inner.post_process(first, second, true).map_err(cannot_tokenize)
+        Ok(Window::from(&self.inner.post_process(first, second, true).map_err(cannot_tokenize)?))
     }
 
     /// Encodes a text or a pair as overlapping windows, with character offsets.
@@ -152,12 +160,15 @@ impl Tokenizer {
             false => (TruncationStrategy::LongestFirst, max_length),
         };
         let stride = options.stride.min(capacity / 2);
-        let truncation = TruncationParams { max_length, strategy, stride, ..Default::default() };
+        let is_truncated = options.stride == 0;
+        let direction =
+            if is_truncated { self.truncation_side } else { TruncationDirection::Right };
+        let truncation = TruncationParams { max_length, strategy, stride, direction };
         let (first, second) =
             truncate_encodings(first, second, &truncation).map_err(cannot_tokenize)?;
         let first = self.inner.post_process(first, second, true).map_err(cannot_tokenize)?;
         let mut overflowing = &first.get_overflowing()[..];
-        if options.stride == 0 && !overflowing.is_empty() {
+        if is_truncated && !overflowing.is_empty() {
             note_truncation(length, options.max_length);
             overflowing = &[];
         }
@@ -227,38 +238,4 @@ fn note_truncation(length: usize, max_length: usize) {
 
 fn cannot_tokenize(error: tokenizers::Error) -> Failure {
     Failure::Input(format!("cannot tokenize the text: {error}"))
-}
-
-/// Returns the `tokenizer.json` that Transformers builds from a WordPiece `vocab.txt`.
-fn word_piece_json(assets: &Path) -> Option<Vec<u8>> {
-    let lines = std::fs::read_to_string(assets.join("vocab.txt")).ok()?;
-    let vocab: Map<String, Value> =
-        lines.lines().zip(0u32..).map(|(token, id)| (token.into(), id.into())).collect();
-    let is_lowercase = assets::json(assets, "tokenizer_config")["do_lower_case"] != false;
-    let special_tokens = ["[PAD]", "[UNK]", "[CLS]", "[SEP]", "[MASK]"];
-    let added_token = |content: &&str| {
-        Some(json!({
-            "id": vocab.get(*content)?, "content": content, "special": true, "single_word": false,
-            "lstrip": false, "rstrip": false, "normalized": false,
-        }))
-    };
-    let tokenizer = json!({
-        "version": "1.0",
-        "added_tokens": special_tokens.iter().filter_map(added_token).collect::<Vec<_>>(),
-        "normalizer": {
-            "type": "BertNormalizer", "clean_text": true, "handle_chinese_chars": true,
-            "strip_accents": null, "lowercase": is_lowercase,
-        },
-        "pre_tokenizer": { "type": "BertPreTokenizer" },
-        "post_processor": {
-            "type": "BertProcessing",
-            "sep": ["[SEP]", vocab.get("[SEP]")?], "cls": ["[CLS]", vocab.get("[CLS]")?],
-        },
-        "decoder": { "type": "WordPiece", "prefix": "##", "cleanup": true },
-        "model": {
-            "type": "WordPiece", "unk_token": "[UNK]", "continuing_subword_prefix": "##",
-            "max_input_chars_per_word": 100, "vocab": vocab,
-        },
-    });
-    Some(tokenizer.to_string().into_bytes())
 }

@@ -60,12 +60,6 @@ pub fn load(weights: &Weights, config: &Config) -> Result<Bert, Failure> {
             (names, [dim, heads, layers, "intermediate_size", "hidden_act"])
         }
     };
-    if !matches!(config.text("position_embedding_type"), "" | "absolute") {
-        return Err(Failure::input(
-            "`config.json`: only the `position_embedding_type` `absolute` is supported; export \
-             the model to ONNX and use the `onnx` workload",
-        ));
-    }
     let [dim, heads, layers, ffn_dim, activation] = keys;
     let (dim, heads) = (config.count(dim)?, config.count(heads)?);
     let (layers, ffn_dim) = (config.count(layers)?, config.count(ffn_dim)?);

@@ -18,7 +18,13 @@ pub fn load(weights: &Weights, config: &Config) -> Result<Decoder, Failure> {
     let ffn_dim = config.optional_count("n_inner")?.unwrap_or(4 * dim);
     let epsilon = config.float("layer_norm_epsilon", 1e-5);
     let prefix = weights.prefix(&["transformer.", ""], "wte.weight");
-    let embeddings = weights.matrix16(&format!("{prefix}wte.weight"), [vocab_size, dim])?;
+    let shape = [vocab_size, dim];
+    let embeddings = if config.value("tie_word_embeddings") == false {
+        let input = weights.linear(&format!("{prefix}wte"), vocab_size, dim)?;
+        TokenEmbeddings::Untied { input, lm_head: weights.matrix16("lm_head.weight", shape)? }
+    } else {
+        TokenEmbeddings::Tied(weights.matrix16(&format!("{prefix}wte.weight"), shape)?)
+    };
     let positions = weights.read(&format!("{prefix}wpe.weight"), [context_length, dim])?;
     let layer = |index| {
         let name = |part: &str| format!("{prefix}h.{index}.{part}");
@@ -42,7 +48,7 @@ pub fn load(weights: &Weights, config: &Config) -> Result<Decoder, Failure> {
         dim,
         heads: Heads::multi_head(dim, config.count("n_head")?)?,
         feed_forward: FeedForward::ungated(activation),
-        embeddings: TokenEmbeddings::Tied(embeddings),
+        embeddings,
         positions: Positions::Learned(positions),
         layers,
         norm: weights.norm(&format!("{prefix}ln_f"), dim, epsilon)?,

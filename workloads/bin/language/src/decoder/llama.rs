@@ -17,20 +17,19 @@ pub fn load(weights: &Weights, config: &Config) -> Result<Decoder, Failure> {
     let kv_heads = config.optional_count("num_key_value_heads")?.unwrap_or(q_heads);
     let head_dim = config.optional_count("head_dim")?.unwrap_or(dim / q_heads);
     let heads = Heads::new(q_heads, kv_heads, head_dim).checked()?;
-    let context_length = config.count("max_position_embeddings")?;
-    check_sliding_window(config, context_length)?;
+    let context_length = config.count("max_position_embeddings")?.min(sliding_window(config)?);
     let vocab_size = config.count("vocab_size")?;
     let epsilon = config.float("rms_norm_eps", 1e-6);
     let prefix = weights.prefix(&["model.", ""], "embed_tokens.weight");
     let embedding = format!("{prefix}embed_tokens");
     let shape = [vocab_size, dim];
-    let embeddings =
-        if config.value("tie_word_embeddings") == true || !weights.contains("lm_head.weight") {
-            TokenEmbeddings::Tied(weights.matrix16(&format!("{embedding}.weight"), shape)?)
-        } else {
-            let input = weights.linear(&embedding, vocab_size, dim)?;
-            TokenEmbeddings::Untied { input, lm_head: weights.matrix16("lm_head.weight", shape)? }
-        };
+    let is_tied = config.value("tie_word_embeddings").as_bool();
+    let embeddings = if is_tied.unwrap_or(!weights.contains("lm_head.weight")) {
+        TokenEmbeddings::Tied(weights.matrix16(&format!("{embedding}.weight"), shape)?)
+    } else {
+        let input = weights.linear(&embedding, vocab_size, dim)?;
+        TokenEmbeddings::Untied { input, lm_head: weights.matrix16("lm_head.weight", shape)? }
+    };
     let ffn_dim = config.count("intermediate_size")?;
     let (q_size, kv_size) = (heads.q_size(), heads.kv_size());
     let layer = |index| {
@@ -74,14 +73,8 @@ pub fn load(weights: &Weights, config: &Config) -> Result<Decoder, Failure> {
     })
 }
 
-/// Rejects a sliding window that is shorter than the context.
-fn check_sliding_window(config: &Config, context_length: usize) -> Result<(), Failure> {
-    let window = config.optional_count("sliding_window")?.filter(|window| *window < context_length);
-    match window.filter(|_| config.value("use_sliding_window") != false) {
-        None => Ok(()),
-        Some(window) => Err(Failure::Input(format!(
-            "`config.json`: sliding-window attention (`sliding_window` is {window}) is not \
-             supported; use a Llama or Qwen model"
-        ))),
-    }
+/// Returns the number of tokens up to which sliding-window attention equals full attention.
+fn sliding_window(config: &Config) -> Result<usize, Failure> {
+    let window = config.optional_count("sliding_window")?;
+    Ok(window.filter(|_| config.value("use_sliding_window") != false).unwrap_or(usize::MAX))
 }

@@ -71,13 +71,19 @@ pub fn load(weights: &Weights, config: &Config) -> Result<(T5Encoder, Decoder), 
             as u32,
     };
     let mut norm = weights.norm("decoder.final_layer_norm", dim, epsilon)?;
-    let embeddings = if config.value("tie_word_embeddings") == false {
+    // The original T5 scales the hidden states before the language-model head. Transformers 4 and
+    // 5 turn that off with different keys.
+    let [is_untied, is_unscaled] =
+        ["tie_word_embeddings", "scale_decoder_outputs"].map(|key| config.value(key) == false);
+    if config.text("model_type") == "t5" && !is_untied && !is_unscaled {
+        let scale = 1.0 / (dim as f32).sqrt();
+        norm.weight.iter_mut().for_each(|weight| *weight *= scale);
+    }
+    // Transformers 5 says "tied" of each model, and uses the head of the checkpoint.
+    let embeddings = if is_untied || weights.contains("lm_head.weight") {
         let input = weights.linear("shared", vocab_size, dim)?;
         TokenEmbeddings::Untied { input, lm_head: weights.matrix16("lm_head.weight", shape)? }
     } else {
-        // With tied embeddings, T5 scales the hidden states before the language-model head.
-        let scale = 1.0 / (dim as f32).sqrt();
-        norm.weight.iter_mut().for_each(|weight| *weight *= scale);
         TokenEmbeddings::Tied(weights.matrix16("shared.weight", shape)?)
     };
     let relative_bias = RelativePositionBias::load(weights, &bias_name("decoder"), count)?;

@@ -5,22 +5,22 @@ use serde_json::Value;
 
 use super::classification::{Prediction, SequenceClassifier};
 use super::embedding::{self, SentenceEncoder};
-use super::{Pipeline, Task, json_number};
+use super::{Head, Pipeline, json_number};
 
 impl Pipeline {
     /// Returns the names of the output columns for this number of input columns.
     pub fn columns(&self, texts: usize) -> Result<Vec<String>, Failure> {
-        let (accepted, columns) = match &self.task {
-            Task::Classification(classes) if classes.has_labels() => {
+        let (accepted, columns) = match &self.head {
+            Head::Classification(classes) if classes.has_labels() => {
                 (1..=2, vec!["label", "score"])
             }
-            Task::Classification(_) => (1..=2, vec!["score"]),
-            Task::TokenClassification(classifier) if texts == 1 => {
+            Head::Classification(_) => (1..=2, vec!["score"]),
+            Head::TokenClassification(classifier) if texts == 1 => {
                 return Ok(classifier.entity_types());
             }
-            Task::TokenClassification(_) => (1..=1, vec![]),
-            Task::QuestionAnswering(_) => (2..=2, vec!["answer", "score"]),
-            Task::FeatureExtraction(_) => (1..=1, vec!["vector"]),
+            Head::TokenClassification(_) => (1..=1, vec![]),
+            Head::QuestionAnswering(_) => (2..=2, vec!["answer", "score"]),
+            Head::FeatureExtraction(_) => (1..=1, vec!["vector"]),
         };
         if !accepted.contains(&texts) {
             return Err(Failure::Usage(format!(
@@ -35,13 +35,13 @@ impl Pipeline {
 
     /// Returns the cells of [`Self::columns`] for each row.
     pub fn cells(&self, rows: &[&[&str]]) -> Vec<Result<Vec<String>, Failure>> {
-        match &self.task {
-            Task::Classification(classifier) if classifier.uses_model_labels() => {
+        match &self.head {
+            Head::Classification(classifier) if classifier.uses_model_labels() => {
                 let cells =
                     |rows: Vec<f32>| cells_of(classifier, &classifier.classify(&rows, Some(1)));
                 self.encode_batch(rows).into_iter().map(|rows| rows.map(cells)).collect()
             }
-            Task::FeatureExtraction(encoder) => {
+            Head::FeatureExtraction(encoder) => {
                 let cells = |embedding: Vec<f32>| {
                     vec![Value::Array(embedding.into_iter().map(json_number).collect()).to_string()]
                 };
@@ -53,11 +53,11 @@ impl Pipeline {
 
     fn cells_of_row(&self, texts: &[&str]) -> Result<Vec<String>, Failure> {
         let (text, pair) = (texts[0], texts.get(1).copied());
-        Ok(match &self.task {
-            Task::Classification(classifier) => {
+        Ok(match &self.head {
+            Head::Classification(classifier) => {
                 cells_of(classifier, &classifier.predict(self, text, pair, Some(1))?)
             }
-            Task::TokenClassification(classifier) => {
+            Head::TokenClassification(classifier) => {
                 let entities = classifier.predict(self, text)?;
                 let of_type = |entity_type: &String| {
                     let entities = entities.iter().filter(|entity| entity.label == entity_type);
@@ -65,17 +65,17 @@ impl Pipeline {
                 };
                 classifier.entity_types().iter().map(of_type).collect()
             }
-            Task::QuestionAnswering(extractor) => {
+            Head::QuestionAnswering(extractor) => {
                 let span = extractor.predict(self, text, pair.unwrap_or_default())?;
                 vec![span.text, span.score.to_string()]
             }
-            Task::FeatureExtraction(_) => vec![],
+            Head::FeatureExtraction(_) => vec![],
         })
     }
 
     /// Returns all embeddings as one .npy file. A row without a text is filled with NaN.
     pub fn embedding_matrix(&self, rows: &[Option<Vec<&str>>]) -> Result<Vec<u8>, Failure> {
-        let Task::FeatureExtraction(encoder) = &self.task else { return Ok(vec![]) };
+        let Head::FeatureExtraction(encoder) = &self.head else { return Ok(vec![]) };
         let inputs: Vec<&[&str]> = rows.iter().flatten().map(Vec::as_slice).collect();
         let mut embeddings = self.embed(encoder, &inputs).into_iter();
         let dimension = encoder.dimension;
@@ -91,7 +91,7 @@ impl Pipeline {
 
     /// Returns the embedding of each row's text.
     fn embed(&self, encoder: &SentenceEncoder, rows: &[&[&str]]) -> Vec<Result<Vec<f32>, Failure>> {
-        let embed = |hidden: Vec<f32>| encoder.embed(&hidden, self.bert.dim);
+        let embed = |hidden: Vec<f32>| encoder.embed(self, &hidden);
         self.encode_batch(rows).into_iter().map(|hidden| hidden.and_then(embed)).collect()
     }
 

@@ -1,5 +1,8 @@
 //! Sequence classification, cross-encoder scoring and zero-shot classification.
 
+use std::path::Path;
+
+use hf_model::assets;
 use hf_model::config::Config;
 use hf_model::scores::ScoreFunction;
 use runtime::Failure;
@@ -14,7 +17,7 @@ use super::{Pipeline, json_number, labels};
 /// Number of predictions unless `top=` is given.
 const DEFAULT_TOP_K: usize = 5;
 
-pub const NOT_NLI: &str =
+const NOT_NLI: &str =
     "zero-shot labels need an NLI model, whose `id2label` in `config.json` has `entailment`";
 
 /// A label with its score.
@@ -37,6 +40,7 @@ pub struct SequenceClassifier {
 
 impl SequenceClassifier {
     pub fn load(
+        assets: &Path,
         weights: &Weights,
         config: &Config,
         dim: usize,
@@ -57,15 +61,16 @@ impl SequenceClassifier {
         let classes = weights.rows(&format!("{classifier}.weight"))?;
         let labels = labels(config, classes);
         // Cross-encoders name a PyTorch activation class.
+        let model_config = assets::json(assets, "config_sentence_transformers");
         let activations = [
-            config.text("sbert_ce_default_activation_function"),
-            config.value("sentence_transformers")["activation_fn"].as_str().unwrap_or_default(),
+            &model_config["activation_fn"],
+            &config.value("sentence_transformers")["activation_fn"],
+            config.value("sbert_ce_default_activation_function"),
         ];
-        let is_identity = activations.iter().any(|name| name.ends_with("Identity"));
-        let score_function = match is_identity {
-            true => ScoreFunction::Identity,
-            false if classes == 1 || config.is_multi_label() => ScoreFunction::Sigmoid,
-            false => ScoreFunction::Softmax,
+        let score_function = match activations.into_iter().find_map(Value::as_str) {
+            Some(class) if class.ends_with("Identity") => ScoreFunction::Identity,
+            Some(_) => ScoreFunction::Sigmoid,
+            None => ScoreFunction::of(config, classes),
         };
         let entailment = labels.iter().position(|label| label.to_lowercase().starts_with("entail"));
         let zero_shot = match zero_shot {
@@ -101,11 +106,13 @@ impl SequenceClassifier {
             return Ok(self.classify(&hidden(pair)?, top));
         };
         let score = |label: &String| {
-            let mut scores = self.logits(&hidden(Some(&format!("This example is {label}.")))?);
-            if zero_shot.len() == 1 {
-                softmax(&mut scores);
-            }
-            Ok(scores[*entailment])
+            let logits = self.logits(&hidden(Some(&format!("This example is {label}.")))?);
+            // A single label competes with its contradiction, as in Transformers.
+            let contradiction = if *entailment == 0 { logits.len() - 1 } else { 0 };
+            Ok(match zero_shot.len() {
+                1 => sigmoid(logits[*entailment] - logits[contradiction]),
+                _ => logits[*entailment],
+            })
         };
         let mut scores = zero_shot.iter().map(score).collect::<Result<Vec<_>, Failure>>()?;
         if zero_shot.len() > 1 {

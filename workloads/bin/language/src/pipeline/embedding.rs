@@ -2,45 +2,40 @@
 
 use std::path::Path;
 
-use hf_model::embedding::{self, Embedder, EmbedderOptions, NORM_MIN, Pooling, TextPreprocessor};
-use hf_model::tokenizer::Tokenizer;
+use hf_model::embedding::{self, Embedder, EmbedderOptions, NORM_MIN, Pooling};
 use hf_model::{assets, npy};
 use runtime::Failure;
 use serde_json::json;
 
 use crate::math::sum;
 
-use super::json_number;
+use super::{Pipeline, json_number};
 
 #[derive(Debug)]
 pub struct SentenceEncoder {
     embedder: Embedder,
-    pub preprocessor: TextPreprocessor,
     pub dimension: usize,
 }
 
 impl SentenceEncoder {
-    /// Loads the pipeline of `modules.json`. A model without that file has one pooling mode, unit
-    /// length and no prompt.
-    pub fn load(assets: &Path, tokenizer: &Tokenizer, dim: usize) -> Result<Self, Failure> {
+    /// Loads the pipeline of `modules.json`. A model without that file has one pooling mode and
+    /// unit length.
+    pub fn load(assets: &Path, dim: usize) -> Result<Self, Failure> {
         let mut options =
             EmbedderOptions { fused_normalize: Some(normalize), ..EmbedderOptions::default() };
-        let mut preprocessor = TextPreprocessor::default();
-        if assets::json(assets, "modules").is_array() {
-            preprocessor = TextPreprocessor::load(assets, tokenizer)?;
-        } else {
+        if !assets::json(assets, "modules").is_array() {
             let modes = Pooling::modes(&assets::json(assets, "pooling"))?;
             let by_priority = [Pooling::Mean, Pooling::Cls, Pooling::Max, Pooling::LastToken];
             options.pooling = by_priority.into_iter().find(|mode| modes.contains(mode));
         }
         let embedder = Embedder::load(assets, options)?;
-        Ok(Self { dimension: embedder.dimension(dim)?, embedder, preprocessor })
+        Ok(Self { dimension: embedder.dimension(dim)?, embedder })
     }
 
     /// Returns the embedding for the hidden states of one text.
-    pub fn embed(&self, hidden: &[f32], dim: usize) -> Result<Vec<f32>, Failure> {
-        let tokens: Vec<&[f32]> = hidden.chunks_exact(dim).collect();
-        self.embedder.embed(&tokens, self.preprocessor.prompt_tokens)
+    pub fn embed(&self, pipeline: &Pipeline, hidden: &[f32]) -> Result<Vec<f32>, Failure> {
+        let tokens: Vec<&[f32]> = hidden.chunks_exact(pipeline.bert.dim).collect();
+        self.embedder.embed(&tokens, pipeline.preprocessor.prompt_tokens)
     }
 }
 

@@ -102,3 +102,14 @@ fn a_model_without_modules_has_one_mode_and_unit_length() {
     let listed = model(json!({ "pooling_mode": "mean" }), &["Normalize"]);
     assert_eq!(embed(&bare, "Anna"), embed(&listed, "Anna"));
 }
+
+#[test]
+fn truncation_follows_the_settings() {
+    let mut model = model(json!({}), &["Normalize"]);
+    let whole = embed(&model, "Anna");
+    model.files.insert("config_sentence_transformers", json!({ "truncate_dim": 8 }).to_string());
+    let left = json!({ "truncation_side": "left", "model_max_length": 4 });
+    assert_eq!(embed(&model, "Anna"), whole[..8]);
+    model.files.insert("tokenizer_config.json", left.to_string());
+    assert_eq!(embed(&model, "a b berlin anna"), embed(&model, "berlin anna"));
+}

@@ -1,7 +1,7 @@
 //! BERT and the encoder pipelines.
 
 use hf_model::config::Config;
-use hf_model::tokenizer::Window;
+use hf_model::tokenizer::{AddSpecialTokens, Tokenizer, Window};
 use serde_json::{Value, json};
 
 use crate::bert::Bert;
@@ -187,7 +187,61 @@ fn an_answer_is_a_span_of_the_context() {
 fn a_model_without_a_tokenizer_is_refused() {
     let mut model = bert("MaskedLM", &[]);
     model.files.clear();
-    assert!(failure(&model, &[], "abc").contains("`tokenizer.json` is missing; pass it"));
+    assert!(failure(&model, &[], "abc").contains("`tokenizer.json` is missing"));
     model.files.insert("tokenizer.json", byte_tokenizer(&[]));
     assert!(failure(&model, &[], "~").contains("take both from the same model"));
+}
+
+fn scores(model: &TinyModel, arguments: &[&str], slice: &str) -> Vec<f64> {
+    let mut classes: Vec<Value> = serde_json::from_str(&text(model, arguments, slice)).unwrap();
+    classes.sort_by_key(|class| class["index"].as_u64());
+    classes.iter().map(|class| class["score"].as_f64().unwrap()).collect()
+}
+
+#[test]
+fn a_regression_keeps_its_value() {
+    let mut model = bert("SequenceClassification", &["stars"]);
+    let probability = scores(&model, &[], "abc")[0];
+    model.config["problem_type"] = "regression".into();
+    let logit = (probability / (1.0 - probability)).ln();
+    assert!((scores(&model, &[], "abc")[0] - logit).abs() < 1e-4);
+}
+
+#[test]
+fn a_single_zero_shot_label_leaves_neutral_out() {
+    let model = bert("SequenceClassification", &["entailment", "neutral", "contradiction"]);
+    let all = scores(&model, &[], r#"{"text": "abc", "text_pair": "This example is anna."}"#);
+    let single = scores(&model, &["labels=anna"], "abc")[0];
+    assert!((single - all[0] / (all[0] + all[2])).abs() < 1e-5);
+}
+
+/// The expected IDs are those of `BertTokenizer`.
+#[test]
+fn the_settings_of_the_tokenizer_apply() {
+    let encode = |file: &'static str, settings: Value, text: &str| {
+        let mut model = bert("MaskedLM", &[]);
+        model.files.insert(file, settings.to_string());
+        let tokenizer = Tokenizer::load(model.save_without_weights().path()).unwrap();
+        tokenizer.encode(text, AddSpecialTokens::No).unwrap()
+    };
+    let config = "tokenizer_config.json";
+    assert_eq!(encode(config, json!({}), "Ánna a東"), [37, 5, 1]);
+    assert_eq!(encode(config, json!({ "strip_accents": false }), "Ánna"), [1]);
+    assert_eq!(encode(config, json!({ "tokenize_chinese_chars": false }), "a東"), [1]);
+    let added = json!({ "added_tokens_decoder": { "40": { "content": "<e1>" } } });
+    assert_eq!(encode(config, added, "<e1>anna"), [40, 37]);
+    assert_eq!(encode("added_tokens.json", json!({ "xyz": 40 }), "anna XYZ"), [37, 40]);
+}
+
+#[test]
+fn an_option_or_an_input_of_another_task_is_refused() {
+    let model = bert("MaskedLM", &[]);
+    for option in ["tokens=5", "top=1", "language=de", "temperature=1", "encoding=utf-8"] {
+        let name = option.split('=').next().unwrap();
+        assert!(failure(&model, &[option], "a").contains(&format!("`{name}`")), "{option}");
+    }
+    assert!(failure(&model, &[], r#"{"text": "a", "text_pair": "b"}"#).contains("`text_pair`"));
+    for list in [r#"["a", "b"]"#, r#"{"input": ["a"]}"#, "{\"text\": \"a\"}\n{\"text\": \"b\"}"] {
+        assert!(failure(&model, &[], list).contains("a list in JSON"), "{list}");
+    }
 }

@@ -211,7 +211,7 @@ fn llama_3_rope_scaling_changes_the_logits() {
     assert_ne!(logits(&model), reference);
     model.config["rope_scaling"] = json!({ "type": "yarn", "factor": 4.0 });
     let refused = failure(&model, &[], "hello");
-    assert!(refused.contains("RoPE scaling `yarn` is not supported; use a model"), "{refused}");
+    assert!(refused.contains("`type` is `yarn`, which is not supported"), "{refused}");
 }
 
 #[test]

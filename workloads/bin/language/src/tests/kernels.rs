@@ -120,10 +120,10 @@ fn half_floats_are_read_exactly() {
 fn an_unsupported_model_is_refused_with_a_remedy() {
     let mut model = model();
     let message = failure(&model, &[], "hello");
-    assert!(message.contains("`config.json` is missing or invalid; pass it"), "{message}");
+    assert!(message.contains("`config.json` is missing; it belongs beside"), "{message}");
     model.config = serde_json::json!({ "model_type": "mamba" });
     let message = failure(&model, &[], "hello");
-    assert!(message.contains("`mamba` is not supported; supported are Llama"), "{message}");
+    assert!(message.contains("`mamba` is not supported; supported are llama"), "{message}");
     let message = failure(&model, &["tokens=many"], "hello");
     assert!(message.contains("invalid option `tokens=many`; tokens takes a positive"), "{message}");
 }

@@ -166,3 +166,20 @@ fn system_is_the_task_prefix_of_t5() {
     let message = failure(&model, &["perplexity"], "Rain");
     assert!(message.contains("`perplexity` needs a decoder-only model"), "{message}");
 }
+
+#[test]
+fn a_model_that_transformers_5_has_saved_is_the_same() {
+    let logits = |settings: Value| {
+        let mut model = model();
+        model.config.as_object_mut().unwrap().extend(settings.as_object().unwrap().clone());
+        let folder = model.save();
+        let config = Config::load(folder.path()).unwrap();
+        let (encoder, decoder) = t5::load(&Weights::open(folder.path()).unwrap(), &config).unwrap();
+        decoder.logits(&decoder.forward(&[0], &mut encoder.encode(&[5, 6], &decoder)))
+    };
+    let old = logits(json!({}));
+    assert_eq!(logits(json!({ "tie_word_embeddings": true, "scale_decoder_outputs": false })), old);
+    assert_eq!(logits(json!({ "tie_word_embeddings": true, "model_type": "mt5" })), old);
+    let scaled: Vec<f64> = old.iter().map(|x| f64::from(*x) / (DIM as f64).sqrt()).collect();
+    assert_close(&logits(json!({ "tie_word_embeddings": true })), &scaled, 1e-3);
+}

@@ -109,3 +109,20 @@ fn a_table_that_cannot_be_read_is_refused_with_a_remedy() {
     refused(&["column=a", "encoding=latin"], "a\nx\n", "unknown encoding `latin`");
     refused(&["column=a", "encoding=utf-8"], "a\nx\0\n", "not UTF-8 text; save it as UTF-8");
 }
+
+#[test]
+fn a_stray_quotation_mark_joins_no_rows() {
+    for delimiter in ["\t", ",", ";"] {
+        let table = "id|a\n1|\"Never\n2|\"Good\" he said\n3|\"x|\n\"\"y\"\"\"\n4|\"";
+        let texts = numbered(table.replace('|', delimiter).as_bytes(), "a").0;
+        assert_eq!(texts, ["\"Never", "\"Good\" he said", &format!("x{delimiter}\n\"y\""), "\""]);
+    }
+    let joined = Table::parse(b"id\ta\n1\t\"Never\n2\tok\n3\t6'2\"\n", None, &["a".into()]);
+    assert!(joined.unwrap_err().to_string().contains("in line 2 of the table spans lines"));
+}
+
+#[test]
+fn lines_end_in_any_line_break() {
+    let table = Table::from_lines(b"a\rb\r\nc\nd\r", None).unwrap();
+    assert_eq!(table.texts().flatten().flatten().collect::<Vec<_>>(), ["a", "b", "c", "d"]);
+}

@@ -3,9 +3,11 @@
 use std::f64::consts::{PI, TAU};
 
 use hf_model::config::Config;
-use hf_model::tokenizer::Tokenizer;
-use serde_json::json;
+use hf_model::tokenizer::{AddSpecialTokens, Tokenizer};
+use serde_json::{Value, json};
 
+use crate::transcriber::activity::Activity;
+use crate::transcriber::alignment::{split_words, warp};
 use crate::transcriber::log_mel::{LogMel, SAMPLE_RATE};
 use crate::transcriber::special_tokens::{Segment, SpecialTokens};
 
@@ -13,18 +15,19 @@ use super::tiny_model::{TinyModel, byte_tokenizer, noise};
 use super::{assert_close, failure, run};
 
 /// Special tokens in Whisper's order, from ID 256. The timestamp tokens follow them.
-const SPECIAL_TOKENS: [&str; 8] = [
+const SPECIAL_TOKENS: [&str; 9] = [
     "<|endoftext|>",
     "<|startoftranscript|>",
     "<|en|>",
     "<|de|>",
     "<|translate|>",
     "<|transcribe|>",
+    "<|startofprev|>",
     "<|nospeech|>",
     "<|notimestamps|>",
 ];
 const END: u32 = 256;
-const TIMESTAMP: u32 = 264;
+const TIMESTAMP: u32 = 265;
 const TIMESTAMPS: usize = 1_501;
 
 fn whisper() -> TinyModel {
@@ -69,7 +72,18 @@ fn whisper() -> TinyModel {
 fn special_tokens() -> SpecialTokens {
     let folder = whisper().save_without_weights();
     let tokenizer = Tokenizer::load(folder.path()).unwrap();
-    SpecialTokens::load(folder.path(), &Config::load(folder.path()).unwrap(), &tokenizer).unwrap()
+    SpecialTokens::load(&Config::load(folder.path()).unwrap(), &Value::Null, &tokenizer).unwrap()
+}
+
+/// Returns noise that is switched on and off five times a second.
+fn syllables(seconds: usize) -> Vec<f32> {
+    let samples = noise(3, seconds * SAMPLE_RATE).into_iter().enumerate();
+    samples.map(|(at, x)| if at * 5 / SAMPLE_RATE % 2 == 0 { x / 10.0 } else { 0.0 }).collect()
+}
+
+fn transcript(model: &TinyModel, arguments: &[&str], samples: &[f32]) -> Value {
+    let output = run(model, &[&["json"], arguments].concat(), &wav(samples));
+    serde_json::from_slice(&output.unwrap()).unwrap()
 }
 
 /// Returns a 16-bit mono WAV file.
@@ -160,11 +174,10 @@ fn an_unfinished_segment_is_decoded_again() {
 
 #[test]
 fn audio_is_transcribed_in_each_format() {
-    let (model, audio) = (whisper(), wav(&noise(3, 2 * SAMPLE_RATE)));
+    let (model, audio) = (whisper(), wav(&syllables(2)));
     let transcribe =
         |arguments: &[&str]| String::from_utf8(run(&model, arguments, &audio).unwrap()).unwrap();
-    let json: serde_json::Value =
-        serde_json::from_str(&transcribe(&["json", "language=de"])).unwrap();
+    let json: Value = serde_json::from_str(&transcribe(&["json", "language=de"])).unwrap();
     assert_eq!((&json["language"], &json["duration"]), (&json!("de"), &json!(2.0)));
     assert!(transcribe(&["vtt", "language=de"]).starts_with("WEBVTT\n"));
     let text = transcribe(&["language=de"]);
@@ -173,4 +186,75 @@ fn audio_is_transcribed_in_each_format() {
     assert_eq!(message, "the model does not support the language `xx`; it supports en, de");
     let message = failure(&model, &[], "<!doctype html>");
     assert!(message.contains("not a supported audio file"), "{message}");
+}
+
+#[test]
+fn silence_and_steady_noise_have_no_words() {
+    let hiss: Vec<f32> = noise(5, 3 * SAMPLE_RATE).iter().map(|x| x / 20.0).collect();
+    let hum: Vec<f32> = (0..3 * SAMPLE_RATE).map(|at| (at as f32 / 51.0).sin() / 2.0).collect();
+    for background in [vec![0.0; 3 * SAMPLE_RATE], hiss, hum] {
+        assert_eq!(transcript(&whisper(), &[], &background)["segments"], json!([]));
+        let mut mixed = background;
+        crate::math::add(&mut mixed[2 * SAMPLE_RATE..], &syllables(1));
+        let active = Activity::detect(&mixed).within(0..mixed.len());
+        assert_eq!(active, Some(2 * SAMPLE_RATE..3 * SAMPLE_RATE));
+    }
+}
+
+#[test]
+fn a_pause_before_the_speech_only_shifts_the_times() {
+    let after = |seconds: usize| {
+        let samples = [vec![0.0; seconds * SAMPLE_RATE], syllables(2)].concat();
+        transcript(&whisper(), &["words"], &samples)
+    };
+    let (early, late) = (after(2), after(42));
+    assert_eq!((&early["text"], &early["language"]), (&late["text"], &late["language"]));
+    for list in ["segments", "words"] {
+        let start = |output: &Value| output[list][0]["start"].as_f64().unwrap();
+        assert!(start(&early) >= 1.8 && (start(&late) - start(&early) - 40.0).abs() < 1e-6);
+    }
+}
+
+#[test]
+fn the_model_or_the_option_names_the_language() {
+    let language = |generation: Value, arguments: &[&str]| {
+        let mut model = whisper();
+        model.files.insert("generation_config.json", generation.to_string());
+        transcript(&model, arguments, &[0.0; 9])["language"].clone()
+    };
+    assert_eq!(language(json!({ "language": "German" }), &[]), "de");
+    assert_eq!(language(json!({ "forced_decoder_ids": [[1, 259]] }), &[]), "de");
+    assert_eq!(language(json!({ "language": "<|de|>" }), &["language=auto"]), "en");
+    assert_eq!(language(json!({}), &["language=de-AT"]), "de");
+    assert_eq!(language(json!({ "is_multilingual": false }), &["language=en"]), "en");
+}
+
+#[test]
+fn a_prompt_conditions_the_decoder() {
+    let logprob = |arguments: &[&str]| {
+        transcript(&whisper(), arguments, &syllables(1))["segments"][0]["avg_logprob"].as_f64()
+    };
+    let long = format!("prompt={}", "a, ".repeat(50));
+    assert_ne!(logprob(&[]).unwrap(), logprob(&[&long]).unwrap());
+    assert!(failure(&whisper(), &["prompt=<|de|>"], "").contains("special token"));
+}
+
+#[test]
+fn time_warping_follows_the_attention() {
+    let row = |heard: std::ops::Range<usize>| -> Vec<f32> {
+        (0..9).map(|at| if heard.contains(&at) { 1.0 } else { -1.0 }).collect()
+    };
+    assert_eq!(warp(&[row(0..2), row(2..7), row(7..9)]), [0, 2, 7]);
+}
+
+#[test]
+fn words_keep_their_punctuation_and_whole_characters() {
+    let tokenizer = Tokenizer::load(whisper().save_without_weights().path()).unwrap();
+    let split = |text: &str, is_spaced| -> Vec<(String, usize)> {
+        let tokens = tokenizer.encode(text, AddSpecialTokens::No).unwrap();
+        let words = split_words(&tokenizer, &tokens, is_spaced).unwrap();
+        words.into_iter().map(|word| (word.text, word.end)).collect()
+    };
+    assert_eq!(split(" für, it's", true), [(" für,".into(), 5), (" it's".into(), 11)]);
+    assert_eq!(split("東京。", false), [("東".into(), 3), ("京。".into(), 6)]);
 }

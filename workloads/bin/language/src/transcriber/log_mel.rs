@@ -7,7 +7,7 @@ use crate::matmul_f32::{TILE, matmul};
 pub const SAMPLE_RATE: usize = 16_000;
 
 /// Samples between two frames, and samples in one frame.
-const HOP_LENGTH: usize = 160;
+pub const HOP_LENGTH: usize = 160;
 const N_FFT: usize = 400;
 
 /// Frequency bins from 0 to the Nyquist frequency.

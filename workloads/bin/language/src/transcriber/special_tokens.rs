@@ -1,8 +1,5 @@
 //! Whisper's special tokens, and the logit rules for timestamps.
 
-use std::path::Path;
-
-use hf_model::assets;
 use hf_model::config::Config;
 use hf_model::tokenizer::Tokenizer;
 use runtime::Failure;
@@ -10,10 +7,12 @@ use serde_json::Value;
 
 use crate::math::exp;
 
+use super::language;
+
 /// Timestamp tokens have a resolution of 20 ms, counted from the start of the chunk.
 pub const TIMESTAMPS_PER_SECOND: usize = 50;
 
-/// The latest timestamp at which the first segment of a chunk may start.
+/// The latest timestamp at which the first segment of a chunk may start, unless the model says.
 const INITIAL_TIMESTAMP_MAX: usize = 50;
 
 /// The logit of a suppressed token.
@@ -27,17 +26,23 @@ pub struct SpecialTokens {
     pub translate: u32,
     /// Predicted at the first position if the chunk has no speech.
     pub no_speech: Option<u32>,
+    /// Introduces the text before the chunk.
+    pub previous: Option<u32>,
     /// The first timestamp token. All higher IDs are timestamps too.
     pub timestamp_begin: u32,
     /// Language codes with their tokens. Empty for an English-only model.
     pub languages: Vec<(String, u32)>,
+    initial_timestamp_max: usize,
     suppress_tokens: Vec<u32>,
     begin_suppress_tokens: Vec<u32>,
 }
 
 impl SpecialTokens {
-    pub fn load(assets: &Path, config: &Config, tokenizer: &Tokenizer) -> Result<Self, Failure> {
-        let generation = assets::json(assets, "generation_config");
+    pub fn load(
+        config: &Config,
+        generation: &Value,
+        tokenizer: &Tokenizer,
+    ) -> Result<Self, Failure> {
         let required = |name: &str| {
             tokenizer.token_to_id(name).ok_or_else(|| {
                 Failure::Input(format!("the model's `tokenizer.json` has no token `{name}`"))
@@ -67,27 +72,35 @@ impl SpecialTokens {
             no_speech: tokenizer
                 .token_to_id("<|nospeech|>")
                 .or_else(|| tokenizer.token_to_id("<|nocaptions|>")),
+            previous: tokenizer.token_to_id("<|startofprev|>"),
             timestamp_begin: required("<|notimestamps|>")? + 1,
             languages,
+            initial_timestamp_max: generation["max_initial_timestamp_index"]
+                .as_u64()
+                .map_or(INITIAL_TIMESTAMP_MAX, |index| index.min(u16::MAX.into()) as usize),
             suppress_tokens: ids("suppress_tokens"),
             begin_suppress_tokens: ids("begin_suppress_tokens"),
         })
     }
 
-    /// Returns the token of a language code.
-    pub fn language(&self, code: &str) -> Result<u32, Failure> {
-        let languages = &self.languages;
-        let token = languages.iter().find(|(name, _)| name == code).map(|(_, token)| *token);
-        token.ok_or_else(|| {
-            let names: Vec<&str> = languages.iter().map(|(name, _)| &name[..]).collect();
-            Failure::Usage(match names[..] {
-                [] => "this model is English-only; remove `language`".into(),
-                _ => format!(
-                    "the model does not support the language `{code}`; it supports {}",
-                    names.join(", ")
-                ),
-            })
-        })
+    /// Returns the token of a language. An English-only model has none.
+    pub fn language(&self, name: &str) -> Result<Option<u32>, Failure> {
+        let code = language::code(name);
+        let codes: Vec<&str> = self.languages.iter().map(|(code, _)| &code[..]).collect();
+        match self.languages.iter().find(|(known, _)| *known == code) {
+            Some((_, token)) => Ok(Some(*token)),
+            None if codes.is_empty() && code == "en" => Ok(None),
+            None => Err(Failure::Usage(format!(
+                "the model does not support the language `{name}`; it supports {}",
+                if codes.is_empty() { "only en".into() } else { codes.join(", ") }
+            ))),
+        }
+    }
+
+    /// Returns the code of a language token, or that of English.
+    pub fn language_code(&self, token: Option<u32>) -> &str {
+        let language = self.languages.iter().find(|(_, known)| Some(*known) == token);
+        language.map_or("en", |(code, _)| code)
     }
 
     pub fn is_timestamp(&self, token: u32) -> bool {
@@ -116,7 +129,7 @@ impl SpecialTokens {
         match decoded {
             [] => {
                 forbid(0..timestamp_begin);
-                forbid(timestamp_begin + INITIAL_TIMESTAMP_MAX + 1..usize::MAX);
+                forbid(timestamp_begin + self.initial_timestamp_max + 1..usize::MAX);
                 return;
             }
             // Timestamps come in pairs: the end of one segment and the start of the next.

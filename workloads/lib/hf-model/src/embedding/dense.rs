@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use runtime::Failure;
-use serde_json::Value;
 
 use crate::assets;
 use crate::checkpoint::Checkpoint;
@@ -28,10 +27,6 @@ impl Dense {
             Failure::Usage(format!("the embedding needs the Dense module `{folder}`, but {reason}"))
         };
         let config = assets::json(assets, folder);
-        let inputs = [Value::Null, super::OUTPUT_NAME.into()];
-        if config["use_residual"] == true || !inputs.contains(&config["module_input_name"]) {
-            return Err(unusable("`use_residual` and `module_input_name` are not supported"));
-        }
         let class = config["activation_function"].as_str().unwrap_or("Tanh");
         let activation = match class.rsplit('.').next().unwrap_or_default() {
             "Tanh" => f32::tanh,
