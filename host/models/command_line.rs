@@ -87,12 +87,12 @@ fn add(
         None => name_of(model)?,
     };
     let found = Model::find(model)?;
+    found.check_files()?;
     let task = match found.kind {
         Some(ModelKind::Generator) => ModelTask::Generate,
         Some(ModelKind::Transcriber) => ModelTask::Transcribe,
         Some(ModelKind::Encoder) => ModelTask::Encode,
-        // A model in ONNX that reads text has a tokenizer.
-        None if found.assets.iter().any(|(name, _)| name == "tokenizer") => ModelTask::Encode,
+        None if found.has_tokenizer() => ModelTask::Encode,
         None => ModelTask::Other,
     };
     let workload = found.module.name.to_owned();

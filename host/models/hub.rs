@@ -1,6 +1,6 @@
 //! Models on the Hugging Face Hub, such as `openai/whisper-tiny`. Their files are downloaded once,
 //! into the cache of `huggingface_hub`, so either client finds what the other has downloaded:
-//! `models--OWNER--NAME/snapshots/COMMIT/FILE`, and the commit in `refs/main`.
+//! `models--OWNER--NAME/snapshots/COMMIT/FILE`, and the commit in `refs/REVISION`.
 //!
 //! Some mirrors support GET and not HEAD, so only GET is used.
 
@@ -20,7 +20,8 @@ use serde::Deserialize;
 use self::cache::HubCache;
 use self::checksum::Checksum;
 use self::download::Download;
-use super::transformers::{CONFIG, INDEX, ModelKind, WEIGHTS, shards};
+use super::format::{ModelFormat, ModelUse, WeightsBytes};
+use super::transformers::{self, INDEX, WEIGHTS, shards};
 use super::{onnx, sentence_transformers};
 use compute_base::http_client;
 use compute_interface::local_api;
@@ -50,6 +51,8 @@ const SETTINGS: [&str; 4] = ["json", "txt", "jinja", "model"];
 pub struct HubName {
     owner: String,
     name: String,
+    /// A branch, a tag or a commit.
+    revision: Option<String>,
 }
 
 /// The Hub's response about a model.
@@ -74,22 +77,31 @@ struct LargeFile {
 }
 
 impl HubName {
-    /// Parses `OWNER/NAME`. Returns `None` if a local file or folder has that path.
+    /// Parses `OWNER/NAME` or `OWNER/NAME@REVISION`. Returns `None` if a local file or folder has
+    /// that path.
     pub fn of(model: &Path) -> Option<Self> {
         let (owner, name) = model.to_str()?.split_once('/')?;
+        let (name, revision) = name.split_once('@').map_or((name, None), |(a, b)| (a, Some(b)));
         let is_component = |word: &str| {
             let is_allowed = |next: char| next.is_ascii_alphanumeric() || "-_.".contains(next);
             !word.is_empty() && !word.starts_with('.') && word.chars().all(is_allowed)
         };
         let is_file = Path::new(name).extension().is_some_and(|extension| extension == "onnx");
-        (is_component(owner) && is_component(name) && !is_file && !model.exists())
-            .then(|| Self { owner: owner.to_owned(), name: name.to_owned() })
+        let is_name = [owner, name].into_iter().chain(revision).all(is_component);
+        (is_name && !is_file && !model.exists()).then(|| Self {
+            owner: owner.to_owned(),
+            name: name.to_owned(),
+            revision: revision.map(str::to_owned),
+        })
     }
 
-    /// Returns the folder of the model, whose files are fetched if they are missing.
-    pub fn folder(&self) -> anyhow::Result<PathBuf> {
+    /// Returns the folder of the model, whose files are fetched if they are missing. A named branch
+    /// or tag is looked up each time.
+    pub fn folder(&self, wanted: ModelUse) -> anyhow::Result<PathBuf> {
         let cache = HubCache::of_user(self)?;
-        if let Some(folder) = cache.complete_folder() {
+        let is_current =
+            self.revision.is_none() || self.revision == cache.commit() || cache::is_offline();
+        if let Some(folder) = cache.complete_folder().filter(|_| is_current) {
             return Ok(folder);
         }
         let unchecked = |error: anyhow::Error, why: &str| -> anyhow::Result<PathBuf> {
@@ -112,7 +124,7 @@ impl HubName {
         let fetched = local_api::runtime()?.block_on(async {
             let hub = Hub::of_user()?;
             match hub.list(self, cache.commit()).await {
-                Ok(list) => self.fetch(&hub, &list, &cache).await,
+                Ok(list) => self.fetch(&hub, &list, &cache, wanted).await,
                 Err(error) => unchecked(error, "the Hub does not list its files"),
             }
         });
@@ -122,7 +134,13 @@ impl HubName {
     }
 
     /// Completes the folder of a commit, and checks the files that it has already.
-    async fn fetch(&self, hub: &Hub, list: &Listing, cache: &HubCache) -> anyhow::Result<PathBuf> {
+    async fn fetch(
+        &self,
+        hub: &Hub,
+        list: &Listing,
+        cache: &HubCache,
+        wanted: ModelUse,
+    ) -> anyhow::Result<PathBuf> {
         let folder = cache.new_folder(&list.sha)?;
         let files: Vec<&str> = list.siblings.iter().map(|file| &*file.rfilename).collect();
         let (mut fetched, mut checked) = (0, Vec::new());
@@ -139,8 +157,7 @@ impl HubName {
                 fetch(file).await?;
             }
         }
-        let config = std::fs::read(folder.join(CONFIG)).unwrap_or_default();
-        for file in self.weights(&files, &config, &folder)? {
+        for file in list.weights(&folder, wanted)? {
             fetch(file).await?;
         }
         cache.set_complete(&list.sha, &checked)?;
@@ -150,38 +167,53 @@ impl HubName {
         }
         Ok(folder)
     }
+}
 
-    /// Returns the files with the weights: of a model that runs directly, or else in ONNX.
-    fn weights(&self, files: &[&str], config: &[u8], folder: &Path) -> anyhow::Result<Vec<String>> {
-        let has = |name: &str| files.contains(&name);
-        if ModelKind::of(config).is_some() && has(WEIGHTS) {
-            return Ok(vec![WEIGHTS.to_owned()]);
-        }
-        if ModelKind::of(config).is_some() && has(INDEX) {
-            return shards(&folder.join(INDEX));
-        }
-        let onnx = ["onnx/model.onnx", "model.onnx"].into_iter().find(|name| has(name));
-        let Some(onnx) = onnx else {
-            bail!(
-                "it has neither weights of a type that runs here nor ONNX files; look for the same \
-                model with `onnx` in its name, or export it to ONNX"
-            );
+impl Listing {
+    /// Returns the files with the weights that run with the settings in `folder`.
+    fn weights(&self, folder: &Path, wanted: ModelUse) -> anyhow::Result<Vec<String>> {
+        let find = |name: &str| self.siblings.iter().find(|file| file.rfilename == name);
+        let safetensors = match (find(WEIGHTS), find(INDEX)) {
+            (None, Some(_)) => Some(shards(&folder.join(INDEX))?),
+            (weights, _) => weights.map(|_| vec![WEIGHTS.to_owned()]),
         };
-        // Weights beside a large model begin with its name.
-        let beside = files.iter().filter(|file| file.starts_with(onnx) && **file != onnx);
-        Ok(beside.chain([&onnx]).map(|file| (*file).to_owned()).collect())
+        let onnx = ["onnx/model.onnx", "model.onnx"].into_iter().find(|name| find(name).is_some());
+        // Weights beside a large model begin with its name. The model itself comes last.
+        let onnx = onnx.map(|model| {
+            let names = self.siblings.iter().map(|file| &*file.rfilename);
+            let beside = names.filter(|name| name.starts_with(model) && *name != model);
+            beside.chain([model]).map(str::to_owned).collect::<Vec<_>>()
+        });
+        let bytes = |files: &Vec<String>| {
+            files.iter().filter_map(|name| find(name)?.size).fold(0, u64::saturating_add)
+        };
+        // Some mirrors list no sizes.
+        let indexed =
+            transformers::total_size(&folder.join(INDEX)).filter(|_| find(WEIGHTS).is_none());
+        let weights = WeightsBytes {
+            safetensors: safetensors.as_ref().map(bytes).max(indexed),
+            onnx: onnx.as_ref().map(bytes),
+        };
+        // The cache must not depend on the options of the command that has filled it.
+        let wanted = if wanted == ModelUse::PreferOnnx { ModelUse::Any } else { wanted };
+        let files = match wanted.format(folder, weights)? {
+            ModelFormat::Safetensors(_) => safetensors,
+            ModelFormat::Onnx => onnx,
+        };
+        files.context("it has no weights in the format of the job")
     }
 }
 
 impl std::fmt::Display for HubName {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}/{}", self.owner, self.name)
+        write!(f, "{}/{}", self.owner, self.name)?;
+        self.revision.iter().try_for_each(|revision| write!(f, "@{revision}"))
     }
 }
 
 /// Returns whether a folder has weights. They are fetched last.
 fn has_weights(folder: &Path) -> bool {
-    ModelKind::in_folder(folder).is_some() || onnx::in_folder(folder).is_some()
+    transformers::weights_bytes(folder).is_some() || onnx::in_folder(folder).is_some()
 }
 
 fn is_setting(file: &str) -> bool {
@@ -204,14 +236,18 @@ impl Hub {
         Ok(Self { client, endpoint: endpoint.trim_end_matches('/').to_owned() })
     }
 
-    /// Lists the files of the `cached` commit, so that a cached model stays the same. Lists those
-    /// of the newest commit if there is none, or if the Hub does not have it.
+    /// Lists the files of the named revision, or else of the `cached` commit, so that a cached
+    /// model stays the same. Lists those of the newest commit if the Hub has no such commit.
     async fn list(&self, model: &HubName, cached: Option<String>) -> anyhow::Result<Listing> {
         let list = async |revision: String| {
-            let list = self.get(&format!("api/models/{model}{revision}?blobs=true"), None).await?;
+            let path = format!("api/models/{}/{}{revision}?blobs=true", model.owner, model.name);
+            let list = self.get(&path, None).await?;
             serde_json::from_slice::<Listing>(&short_body(list).await?)
                 .context("the Hub's list of its files cannot be read")
         };
+        if let Some(revision) = &model.revision {
+            return list(format!("/revision/{revision}")).await;
+        }
         let newest = list(String::new()).await?;
         Ok(match cached.filter(|commit| *commit != newest.sha) {
             Some(commit) => list(format!("/revision/{commit}")).await.unwrap_or(newest),
@@ -231,7 +267,7 @@ impl Hub {
         let sha256 = listed.and_then(|listed| listed.lfs.as_ref()?.sha256.as_deref());
         let checksum = Checksum::new(listed.and_then(|listed| listed.size), sha256);
         let Some(download) = Download::begin(folder, file, checksum)? else { return Ok(0) };
-        let path = format!("{model}/resolve/{}/{file}", list.sha);
+        let path = format!("{}/{}/resolve/{}/{file}", model.owner, model.name, list.sha);
         let fetched = download.run(|from| self.get(&path, Some(from))).await;
         fetched.with_context(|| format!("cannot download the file `{file}`"))
     }
@@ -301,8 +337,19 @@ mod tests {
     fn only_owner_and_name_are_the_name_of_a_model() {
         let name = |model: &str| HubName::of(Path::new(model)).map(|name| name.to_string());
         assert_eq!(name("openai/whisper-tiny").as_deref(), Some("openai/whisper-tiny"));
-        for other in ["model.onnx", "models/net.onnx", "a/b/c", "./net", "../net", "/net", "a/", ""]
-        {
+        assert_eq!(name("a/b@v1.0").as_deref(), Some("a/b@v1.0"));
+        for other in [
+            "a/b@",
+            "a/b@..",
+            "model.onnx",
+            "models/net.onnx",
+            "a/b/c",
+            "./net",
+            "../net",
+            "/net",
+            "a/",
+            "",
+        ] {
             assert_eq!(name(other), None, "{other}");
         }
         // A local folder takes precedence.

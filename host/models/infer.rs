@@ -11,7 +11,9 @@ use clap::Args;
 
 use self::reporter::InferReporter;
 use crate::command_line::ModelDir;
-use crate::model::Model;
+use crate::format::ModelUse;
+use crate::hub::HubName;
+use crate::model::{self, Model};
 use crate::store::Models;
 use crate::transformers::ModelKind;
 use compute_base::quantity::counts;
@@ -38,13 +40,17 @@ const LANGUAGE_INPUTS: &[&str] = &["txt", "md", "json"];
 /// Extensions of the tables in a directory.
 const TABLES: &[&str] = &["csv", "tsv", "txt"];
 
+/// Options that only the workload `onnx` has, by their beginnings.
+const ONNX_OPTIONS: [&str; 5] = ["text ", "softmax", "shape=", "output=npz", "describe"];
+
 /// Most notes of one command: more would hide the outputs. `--json` has all.
 const NOTES_MAX: usize = 20;
 
 #[derive(Args)]
 pub struct InferArgs {
     /// The model: an ONNX file, a Hugging Face model folder, the name of a stored model, or a name
-    /// on the Hugging Face Hub such as `openai/whisper-tiny`, which is downloaded once
+    /// on the Hugging Face Hub such as `openai/whisper-tiny` or `OWNER/NAME@REVISION`,
+    /// which is downloaded once
     #[arg(value_name = "MODEL")]
     model: PathBuf,
     /// Inputs (`-` is standard input): prompts or other text, audio, images, tensors (.npy, .npz)
@@ -110,7 +116,7 @@ pub fn infer(args: &InferArgs, data_dir: &dyn ModelDir) -> anyhow::Result<ExitSt
         _ if args.is_table() => TABLES,
         Some(ModelKind::Transcriber) => files::AUDIO_EXTENSIONS,
         Some(_) => LANGUAGE_INPUTS,
-        None if model.assets.iter().any(|(name, _)| name == "tokenizer") => ONNX_TEXT_INPUTS,
+        None if model.has_tokenizer() => ONNX_TEXT_INPUTS,
         None => ONNX_INPUTS,
     };
     let mut spool = Spool::default();
@@ -188,13 +194,35 @@ impl InferArgs {
         arguments
     }
 
+    fn model_use(&self) -> ModelUse {
+        let is_of_onnx = |one: &String| ONNX_OPTIONS.iter().any(|option| one.starts_with(option));
+        let is_tensor =
+            |path: &PathBuf| path.extension().is_some_and(|it| it == "npy" || it == "npz");
+        if self.is_table() {
+            ModelUse::Tables
+        } else if self.labels.is_some()
+            || self.arguments().iter().any(is_of_onnx)
+            || self.paths.iter().any(is_tensor)
+        {
+            ModelUse::PreferOnnx
+        } else {
+            ModelUse::Any
+        }
+    }
+
     /// Finds the model. A file with an option of its own replaces the one in the model's folder.
     fn model(&self, stored: &Models) -> anyhow::Result<Model> {
-        let find = || match self.is_table() {
-            true => Model::for_tables(&self.model),
-            false => Model::find(&self.model),
-        };
+        if !self.model.exists()
+            && HubName::of(&self.model).is_none()
+            && let Err(error) = stored.find(&self.model.to_string_lossy())
+        {
+            bail!("{}; {error}", model::not_found(&self.model));
+        }
+        let find = || Model::find_for(&self.model, self.model_use());
         let mut model = Model::stored(&self.model, stored).map_or_else(find, Ok)?;
+        if self.labels.is_some() && model.kind.is_some() {
+            bail!("--labels needs a model in ONNX; this one has its labels in `config.json`");
+        }
         let assets = &mut model.assets;
         for (name, file) in [("tokenizer", &self.tokenizer), ("labels", &self.labels)] {
             if let Some(file) = file {

@@ -2,10 +2,11 @@
 
 use std::path::{Component, Path, PathBuf};
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 
+use super::format::{self, ModelFormat, ModelUse, WeightsBytes};
 use super::hub::HubName;
-use super::transformers::{self, ModelKind};
+use super::transformers::{self, ModelAssets, ModelKind};
 use super::{onnx, sentence_transformers};
 use crate::store::{ModelTask, Models};
 use compute_slices::job::{IncludedModule, LANGUAGE, ONNX, included_named};
@@ -20,6 +21,9 @@ const SETTINGS: [(&str, &str); 7] = [
     ("pooling", "1_Pooling/config.json"),
     ("preprocessor_config", "preprocessor_config.json"),
 ];
+
+/// The asset with a model in ONNX.
+const ONNX_ASSET: &str = "model";
 
 /// A model, and the workload that runs it.
 pub struct Model {
@@ -47,48 +51,77 @@ impl Model {
 
     /// Finds the files of a model: of a file, of a folder, or of a name on the Hub.
     pub fn find(model: &Path) -> anyhow::Result<Self> {
-        let fetched = HubName::of(model).map(|name| name.folder()).transpose()?;
-        let model = fetched.as_deref().unwrap_or(model);
-        let kind = ModelKind::in_folder(model);
-        match (onnx::in_folder(model), kind) {
-            // The ONNX workload runs encoders, but does not generate text.
-            (Some(_), None | Some(ModelKind::Encoder)) | (None, None) => {
-                Ok(Self { module: &ONNX, kind: None, assets: assets(model)? })
-            }
-            _ => Ok(Self { module: &LANGUAGE, kind, assets: transformers::assets(model)? }),
-        }
+        Self::find_for(model, ModelUse::Any)
     }
 
-    /// Finds a model for the rows of a table, which only the workload `language` reads.
-    pub fn for_tables(model: &Path) -> anyhow::Result<Self> {
-        let fetched = HubName::of(model).map(|name| name.folder()).transpose()?;
-        let folder = fetched.as_deref().unwrap_or(model);
-        let Some(kind) = ModelKind::in_folder(folder) else {
-            bail!(
-                "`{}` reads no tables; they need the folder of a model of text with `{}`, or its \
-                name on the Hub",
-                model.display(),
-                transformers::WEIGHTS
-            );
+    /// Finds the files of a model in the format of a job whose assets have these names.
+    pub fn of_job(model: &Path, asset_names: &[String]) -> anyhow::Result<Self> {
+        let format = match asset_names.iter().any(|name| name == ONNX_ASSET) {
+            true => ModelFormat::Onnx,
+            false => ModelFormat::Safetensors(None),
         };
-        Ok(Self { module: &LANGUAGE, kind: Some(kind), assets: transformers::assets(folder)? })
+        Self::find_for(model, ModelUse::Rerun(format))
+    }
+
+    pub(crate) fn find_for(model: &Path, wanted: ModelUse) -> anyhow::Result<Self> {
+        let fetched = HubName::of(model).map(|name| name.folder(wanted)).transpose()?;
+        let path = fetched.as_deref().unwrap_or(model);
+        ensure!(path.exists(), not_found(model));
+        let (onnx, safetensors) = match path.is_dir() {
+            true => (onnx::in_folder(path), transformers::weights_bytes(path)),
+            false => (Some(path.to_owned()), None),
+        };
+        let onnx_bytes = onnx.as_ref().map(|file| file.metadata().map_or(0, |it| it.len()));
+        let format = wanted.format(path, WeightsBytes { safetensors, onnx: onnx_bytes });
+        let context = || format!("cannot run `{}`", model.display());
+        Ok(match (format.with_context(context)?, onnx) {
+            (ModelFormat::Safetensors(kind), _) if path.is_dir() => {
+                Self { module: &LANGUAGE, kind, assets: ModelAssets::in_folder(path).0 }
+            }
+            (_, Some(file)) => Self { module: &ONNX, kind: None, assets: assets(path, file)? },
+            (_, None) => bail!("the folder `{}` has no model in ONNX", model.display()),
+        })
+    }
+
+    /// Returns whether the model reads text, or is of the workload `language`.
+    pub(crate) fn has_tokenizer(&self) -> bool {
+        let is_tokenizer = |name: &str| name == "tokenizer" || name == "vocab.txt";
+        self.kind.is_some() || self.assets.iter().any(|(name, _)| is_tokenizer(name))
+    }
+
+    /// Checks the form of the weights, and the size of all files. A run would do so too, but a
+    /// stored model runs later.
+    pub(crate) fn check_files(&self) -> anyhow::Result<()> {
+        let mut bytes = 0;
+        for (name, path) in &self.assets {
+            let context = || format!("cannot read `{}`", path.display());
+            bytes += path.metadata().with_context(context)?.len();
+            if name.ends_with(".safetensors") {
+                transformers::check_length(path)?;
+            }
+            ensure!(
+                name != ONNX_ASSET || onnx::is_model(path).with_context(context)?,
+                "`{}` is truncated or not an ONNX model; GGUF and PyTorch files are not supported; \
+                 name an .onnx file, or a folder with `config.json` and `model.safetensors`",
+                path.display()
+            );
+        }
+        format::check_size(bytes)
     }
 }
 
-/// Returns the name and the path of each asset: the model, the files with its weights, and the
-/// settings of its folder.
-fn assets(model: &Path) -> anyhow::Result<Vec<(String, PathBuf)>> {
-    let file = if model.is_dir() { onnx::in_folder(model) } else { Some(model.to_owned()) };
-    let Some(file) = file else {
-        bail!(
-            "the folder `{}` has no model that can run here: neither {}, nor `{}` of a model of \
-            text or speech; download these files, or name another .onnx file",
-            model.display(),
-            onnx::MODELS.join(" nor "),
-            transformers::WEIGHTS
-        );
-    };
-    let mut assets = vec![("model".to_owned(), file.clone())];
+/// Returns the message for a model that is neither a path nor a name on the Hub.
+pub fn not_found(model: &Path) -> String {
+    format!(
+        "there is no file or folder `{}`, and a name on the Hub has the form OWNER/NAME",
+        model.display()
+    )
+}
+
+/// Returns the name and the path of each asset of the ONNX `file`, which is `model` or lies in it:
+/// the file, those with its weights, and the settings of its folder.
+fn assets(model: &Path, file: PathBuf) -> anyhow::Result<Vec<(String, PathBuf)>> {
+    let mut assets = vec![(ONNX_ASSET.to_owned(), file.clone())];
     for name in onnx::files(&file) {
         assets.push(weights_asset(&file, &name)?);
     }
@@ -117,8 +150,16 @@ fn weights_asset(model: &Path, name: &str) -> anyhow::Result<(String, PathBuf)> 
 /// Returns the settings beside a model, or else those one folder up if the model is in `onnx/`, as
 /// on the Hub.
 fn settings_near(model: &Path) -> Option<Vec<(String, PathBuf)>> {
-    let folder = model.canonicalize().ok()?.parent()?.to_owned();
-    let beside = settings(&folder);
+    // A file in the Hub's cache is a link into a folder without settings.
+    let in_folder = |file: &Path| {
+        let folder = std::path::absolute(file).ok()?.parent()?.canonicalize().ok()?;
+        settings_of_onnx(&folder).filter(|settings| !settings.is_empty())
+    };
+    in_folder(model).or_else(|| in_folder(&model.canonicalize().ok()?))
+}
+
+fn settings_of_onnx(folder: &Path) -> Option<Vec<(String, PathBuf)>> {
+    let beside = settings(folder);
     let is_onnx =
         folder.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"onnx"));
     if beside.is_empty() && is_onnx { Some(settings(folder.parent()?)) } else { Some(beside) }
@@ -126,6 +167,9 @@ fn settings_near(model: &Path) -> Option<Vec<(String, PathBuf)>> {
 
 fn settings(folder: &Path) -> Vec<(String, PathBuf)> {
     let named = SETTINGS.iter().map(|(name, file)| ((*name).to_owned(), folder.join(file)));
+    let is_older = !folder.join("tokenizer.json").is_file() && folder.join("vocab.txt").is_file();
+    let vocabulary = transformers::VOCABULARY.iter().filter(|_| is_older);
+    let named = named.chain(vocabulary.map(|file| ((*file).to_owned(), folder.join(file))));
     let mut settings: Vec<(String, PathBuf)> = named.filter(|(_, path)| path.is_file()).collect();
     settings.extend(sentence_transformers::assets(folder));
     settings

@@ -20,6 +20,22 @@ pub fn in_folder(folder: &Path) -> Option<PathBuf> {
     MODELS.iter().map(|name| folder.join(name)).find(|path| path.is_file())
 }
 
+/// Returns whether a file is a whole message of Protocol Buffers that has a graph.
+pub fn is_model(path: &Path) -> io::Result<bool> {
+    let file = File::open(path)?;
+    let end = file.metadata()?.len();
+    let (mut reader, mut has_graph) = (Reader { file: BufReader::new(file), at: 0 }, false);
+    while reader.at < end {
+        let Ok((field, length)) = reader.field() else { return Ok(false) };
+        has_graph |= OnnxMessage::Model.inner(field).is_some();
+        if field == 0 || length > end - reader.at {
+            return Ok(false);
+        }
+        reader.skip(length)?;
+    }
+    Ok(has_graph)
+}
+
 /// Messages of the format ONNX on the way to the names.
 #[derive(Clone, Copy)]
 enum OnnxMessage {
@@ -74,38 +90,43 @@ impl Reader {
     ) -> io::Result<()> {
         let mut key = Vec::new();
         while self.at < end {
-            let field = self.varint()?;
-            let length = match field & 7 {
-                0 => {
-                    self.varint()?;
-                    continue;
-                }
-                1 => 8,
-                2 => self.varint()?,
-                5 => 4,
-                _ => return Err(io::ErrorKind::InvalidData.into()),
-            };
+            let (field, length) = self.field()?;
             let field_end = self.at.saturating_add(length).min(end);
-            match (message, message.inner(field >> 3)) {
+            match (message, message.inner(field)) {
                 (_, Some(inner)) if depth < DEPTH_MAX => {
                     self.message(inner, field_end, names, depth + 1)?;
                 }
                 (OnnxMessage::Entry, _) if length <= NAME_BYTES_MAX => {
                     let mut text = Vec::new();
                     self.at += (&mut self.file).take(length).read_to_end(&mut text)? as u64;
-                    if field >> 3 == 1 {
+                    if field == 1 {
                         key = text;
                     } else if key == b"location" {
                         names.insert(String::from_utf8_lossy(&text).into_owned());
                     }
                 }
-                _ => {
-                    self.file.seek_relative(i64::try_from(length).unwrap_or(i64::MAX))?;
-                    self.at = field_end;
-                }
+                _ => self.skip(length)?,
             }
         }
         Ok(())
+    }
+
+    /// Reads the number of a field, and the length of the value that follows. Skips an integer.
+    fn field(&mut self) -> io::Result<(u64, u64)> {
+        let tag = self.varint()?;
+        let length = match tag & 7 {
+            0 => self.varint().map(|_| 0)?,
+            1 => 8,
+            2 => self.varint()?,
+            5 => 4,
+            _ => return Err(io::ErrorKind::InvalidData.into()),
+        };
+        Ok((tag >> 3, length))
+    }
+
+    fn skip(&mut self, length: u64) -> io::Result<()> {
+        self.at = self.at.saturating_add(length);
+        self.file.seek_relative(i64::try_from(length).unwrap_or(i64::MAX))
     }
 
     fn varint(&mut self) -> io::Result<u64> {

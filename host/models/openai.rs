@@ -11,7 +11,9 @@ mod job;
 mod list;
 mod stream;
 mod chat;
+mod text_runs;
 mod embeddings;
+mod rerank;
 mod transcriptions;
 
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -38,7 +40,9 @@ const REQUEST_BYTES_MAX: u64 = 8 << 20;
     paths(
         chat::chat,
         embeddings::embed,
+        rerank::rerank,
         transcriptions::transcribe,
+        transcriptions::translate,
         list::list,
         list::show,
     ),
@@ -51,7 +55,9 @@ impl ModelService {
         Router::new()
             .at("/v1/chat/completions", post(chat::chat))
             .at("/v1/embeddings", post(embeddings::embed))
+            .at("/v1/rerank", post(rerank::rerank))
             .at("/v1/audio/transcriptions", post(transcriptions::transcribe))
+            .at("/v1/audio/translations", post(transcriptions::translate))
             .at("/v1/models", get(list::list))
             .at("/v1/models/{*model}", get(list::show))
             .with_state(self)

@@ -6,6 +6,8 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
+use serde_json::json;
+
 use crate::support::{Ran, Workplace, root};
 
 const COMMIT: &str = "0123456789abcdef";
@@ -46,12 +48,27 @@ fn respond(mut stream: TcpStream, seen: &Mutex<Vec<(String, usize)>>) {
     let from: usize = range.map_or(0, |range| range.trim_end_matches('-').parse().unwrap());
     seen.lock().unwrap().push((path.clone(), from));
     let body = match path.as_str() {
-        "/api/models/some/digits?blobs=true" => {
+        "/api/models/some/digits?blobs=true" | "/api/models/some/digits/revision/v1?blobs=true" => {
             let files = r#"[{"rfilename": "README.md"}, {"rfilename": "onnx/model.onnx"}]"#;
             format!(r#"{{"sha": "{COMMIT}", "siblings": {files}}}"#).into_bytes()
         }
         path if path == format!("/some/digits/resolve/{COMMIT}/onnx/model.onnx") => {
             std::fs::read(root().join("examples/digits/digits.onnx")).unwrap()
+        }
+        path if path.starts_with("/api/models/refused/") => {
+            let size: u64 = if path.contains("large") { 14 << 30 } else { 1 };
+            let weights = json!({ "rfilename": "model.safetensors", "size": size });
+            let files = ["config.json", "tokenizer.json"].map(|name| json!({ "rfilename": name }));
+            json!({ "sha": COMMIT, "siblings": [weights, files[0], files[1]] }).to_string().into()
+        }
+        path if path.starts_with("/refused/") => {
+            let name = path.split('/').nth(2).unwrap();
+            let config = match name {
+                "large" => json!({ "model_type": "llama" }),
+                "yarn" => json!({ "model_type": "qwen2", "rope_scaling": { "type": name } }),
+                _ => json!({ "model_type": name }),
+            };
+            config.to_string().into()
         }
         _ => {
             stream.write_all(b"HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\n\r\n").unwrap();
@@ -104,4 +121,31 @@ fn a_model_that_the_hub_lacks_is_an_error_with_a_remedy() {
     assert_eq!(ran.code, 2, "{ran:?}");
     assert!(ran.stderr.contains("cannot fetch the model `some/other`"), "{ran:?}");
     assert!(ran.stderr.contains("HF_TOKEN"), "{ran:?}");
+}
+
+#[test]
+fn a_model_that_cannot_run_is_refused_before_its_weights() {
+    let (here, hub) = (Workplace::new(), Hub::start());
+    for (name, reason) in [("gemma", "type `gemma`"), ("yarn", "is `yarn`"), ("large", "14.00 GiB")]
+    {
+        let mut add = here.command(["compute", "model", "add", &format!("refused/{name}")]);
+        add.env("HF_ENDPOINT", &hub.address).env("HF_HOME", here.path("hub"));
+        let ran = Ran::of(add);
+        assert!(ran.code == 2 && ran.stderr.contains(reason), "{ran:?}");
+    }
+    assert_eq!(hub.requests_for("config.json").len(), 3);
+    assert!(hub.requests_for(".safetensors").is_empty());
+}
+
+#[test]
+fn a_named_revision_is_looked_up_each_time() {
+    let (here, hub) = (Workplace::new(), Hub::start());
+    for _ in 0..2 {
+        let mut add = here.command(["compute", "model", "add", "some/digits@v1", "--name=digits"]);
+        add.env("HF_ENDPOINT", &hub.address).env("HOME", here.path("")).env("HF_HOME", "~/cache");
+        let added = Ran::of(add);
+        assert_eq!(added.code, 0, "{added:?}");
+    }
+    assert_eq!(hub.requests_for("/revision/v1?blobs=true").len(), 2);
+    assert!(here.path("cache/hub/models--some--digits/refs/v1").is_file());
 }

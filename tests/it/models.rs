@@ -1,6 +1,7 @@
 //! Stored models, and the routes that OpenAI clients use. `tests/openai/check.py` runs published
 //! models through those clients.
 
+mod files;
 mod requests;
 
 use std::path::PathBuf;

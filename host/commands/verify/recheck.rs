@@ -116,7 +116,8 @@ const fn status_of(verdict: &Verdict) -> ExitStatus {
 /// a proof with an earlier module needs only those that it names.
 fn add_model(settings: &mut RunSettings, model: &Path, proof: &SliceProof) -> anyhow::Result<()> {
     let world = Arc::make_mut(&mut settings.world);
-    let (model, job) = (Model::find(model)?, proof.job());
+    let job = proof.job();
+    let model = Model::of_job(model, &job.world.asset_names)?;
     let is_earlier = job.module != model.module.digest();
     for (name, path) in model.assets {
         if is_earlier && !job.world.asset_names.contains(&name) {

@@ -11,35 +11,49 @@ use super::HubName;
 /// fetch only the files that they need.
 const MARKERS: &str = ".compute-node";
 
-/// The folder of one model in the cache.
-pub struct HubCache(PathBuf);
+/// Length of a commit's ID, in hexadecimal digits.
+const COMMIT_DIGITS: usize = 40;
+
+/// One revision of a model in the cache.
+pub struct HubCache {
+    root: PathBuf,
+    revision: String,
+}
 
 impl HubCache {
     pub fn of_user(model: &HubName) -> anyhow::Result<Self> {
-        let cache = variable("HF_HUB_CACHE").map(PathBuf::from);
+        let cache = path("HF_HUB_CACHE").or_else(|| path("HUGGINGFACE_HUB_CACHE"));
         let cache = cache.or_else(|| Some(home()?.join("hub"))).context(
             "there is no place for models, because HOME is not set; set HF_HOME to a folder",
         )?;
-        Ok(Self(cache.join(format!("models--{}--{}", model.owner, model.name))))
+        let root = cache.join(format!("models--{}--{}", model.owner, model.name));
+        Ok(Self { root, revision: model.revision.clone().unwrap_or_else(|| "main".to_owned()) })
     }
 
     pub fn root(&self) -> &Path {
-        &self.0
+        &self.root
     }
 
-    /// Returns the newest commit that is here.
+    /// Returns the commit that the revision had at the last download.
     pub fn commit(&self) -> Option<String> {
-        Some(fs::read_to_string(self.0.join("refs/main")).ok()?.trim().to_owned())
+        if self.revision.len() == COMMIT_DIGITS
+            && self.revision.bytes().all(|it| it.is_ascii_hexdigit())
+        {
+            return Some(self.revision.clone());
+        }
+        Some(
+            fs::read_to_string(self.root.join("refs").join(&self.revision)).ok()?.trim().to_owned(),
+        )
     }
 
     /// Returns the folder of that commit. It may have only some of the files.
     pub fn folder(&self) -> Option<PathBuf> {
-        Some(self.0.join("snapshots").join(self.commit()?)).filter(|folder| folder.is_dir())
+        Some(self.root.join("snapshots").join(self.commit()?)).filter(|folder| folder.is_dir())
     }
 
     /// Returns that folder, if this program has completed it and all its files are still there.
     pub fn complete_folder(&self) -> Option<PathBuf> {
-        let files = fs::read(self.0.join(MARKERS).join(self.commit()?)).ok()?;
+        let files = fs::read(self.root.join(MARKERS).join(self.commit()?)).ok()?;
         let files: Vec<String> = serde_json::from_slice(&files).ok()?;
         self.folder().filter(|folder| files.iter().all(|file| folder.join(file).is_file()))
     }
@@ -49,7 +63,7 @@ impl HubCache {
         if commit.is_empty() || !commit.chars().all(|next| next.is_ascii_alphanumeric()) {
             bail!("the Hub returned the invalid commit id `{commit}`");
         }
-        let folder = self.0.join("snapshots").join(commit);
+        let folder = self.root.join("snapshots").join(commit);
         fs::create_dir_all(&folder)
             .with_context(|| format!("cannot make the folder `{}`", folder.display()))?;
         Ok(folder)
@@ -58,13 +72,13 @@ impl HubCache {
     /// Records the commit whose files are all here and checked.
     pub fn set_complete(&self, commit: &str, files: &[String]) -> anyhow::Result<()> {
         let write = |folder: &str, name: &str, text: &str| {
-            let folder = self.0.join(folder);
+            let folder = self.root.join(folder);
             let written =
                 fs::create_dir_all(&folder).and_then(|()| fs::write(folder.join(name), text));
             written.with_context(|| format!("cannot write to `{}`", folder.display()))
         };
         if self.commit().as_deref() != Some(commit) {
-            write("refs", "main", commit)?;
+            write("refs", &self.revision, commit)?;
         }
         // A read-only cache gets no marker, and is checked again at each use.
         let _ = write(MARKERS, commit, &serde_json::to_string(files)?);
@@ -74,29 +88,34 @@ impl HubCache {
 
 /// Returns whether the user forbids to fetch anything.
 pub fn is_offline() -> bool {
-    let is_set = |name| {
-        variable(name)
-            .is_some_and(|value| ["1", "ON", "YES", "TRUE"].contains(&&*value.to_uppercase()))
-    };
     is_set("HF_HUB_OFFLINE") || is_set("TRANSFORMERS_OFFLINE")
 }
 
 /// Returns the user's token: from the environment, or as the Hub's CLI has stored it.
 pub fn token() -> Option<String> {
-    let stored = || {
-        let path = variable("HF_TOKEN_PATH").map(PathBuf::from);
-        fs::read_to_string(path.or_else(|| Some(home()?.join("token")))?).ok()
-    };
-    let token = variable("HF_TOKEN").or_else(stored)?;
+    let stored =
+        || fs::read_to_string(path("HF_TOKEN_PATH").or_else(|| Some(home()?.join("token")))?).ok();
+    let token = variable("HF_TOKEN").or_else(|| variable("HUGGING_FACE_HUB_TOKEN")).or_else(stored);
+    let token = token.filter(|_| !is_set("HF_HUB_DISABLE_IMPLICIT_TOKEN"))?;
     Some(token.trim().to_owned()).filter(|token| !token.is_empty())
 }
 
 fn home() -> Option<PathBuf> {
-    let cache = || {
-        let cache = variable("XDG_CACHE_HOME").map(PathBuf::from);
-        cache.or_else(|| Some(PathBuf::from(variable("HOME")?).join(".cache")))
-    };
-    variable("HF_HOME").map(PathBuf::from).or_else(|| Some(cache()?.join("huggingface")))
+    let cache = || path("XDG_CACHE_HOME").or_else(|| Some(path("HOME")?.join(".cache")));
+    path("HF_HOME").or_else(|| Some(cache()?.join("huggingface")))
+}
+
+/// Returns the path in a variable. A leading `~` is the user's home.
+fn path(name: &str) -> Option<PathBuf> {
+    let path = PathBuf::from(variable(name)?);
+    match (path.strip_prefix("~"), variable("HOME")) {
+        (Ok(rest), Some(home)) => Some(Path::new(&home).join(rest)),
+        _ => Some(path),
+    }
+}
+
+fn is_set(name: &str) -> bool {
+    variable(name).is_some_and(|value| ["1", "ON", "YES", "TRUE"].contains(&&*value.to_uppercase()))
 }
 
 fn variable(name: &str) -> Option<String> {

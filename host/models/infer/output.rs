@@ -16,7 +16,7 @@ const ELEMENTS_SHOWN: usize = 8;
 
 /// An output in JSON.
 pub enum ModelOutput {
-    /// The best classes of each row, or the objects in an image.
+    /// The best classes of each row, or the objects in an image, or the entities in a text.
     Classes(Vec<Vec<Class>>),
     /// Tensors, as the protocol of KServe has them, and the objects that they describe.
     Outputs(Outputs),
@@ -27,11 +27,22 @@ pub enum ModelOutput {
 #[derive(Deserialize, Serialize)]
 pub struct Class {
     label: String,
-    index: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    index: Option<u64>,
     score: Option<f64>,
     /// Bounding box of a detected object.
     #[serde(rename = "box", skip_serializing_if = "Option::is_none")]
     bounding_box: Option<BoundingBox>,
+    #[serde(flatten)]
+    entity: Option<EntitySpan>,
+}
+
+/// The words of a named entity, with their character offsets.
+#[derive(Deserialize, Serialize)]
+pub struct EntitySpan {
+    text: String,
+    start: u64,
+    end: u64,
 }
 
 /// Edges of a box, in pixels of the auto-oriented image.
@@ -95,12 +106,6 @@ pub fn description(output: &[u8]) -> anyhow::Result<String> {
     };
     let inputs = model.inputs.iter().map(|port| line("input", port));
     Ok(inputs.chain(model.outputs.iter().map(|port| line("output", port))).collect())
-}
-
-/// Returns the notes for the user in the log of a run.
-pub fn notes(log: &[u8]) -> Vec<String> {
-    let log = String::from_utf8_lossy(log);
-    log.lines().filter_map(|line| line.strip_prefix("note: ")).map(str::to_owned).collect()
 }
 
 /// Returns the extension for an output, by its magic bytes.
@@ -195,7 +200,8 @@ fn names(row: &[Class]) -> String {
     let class = |class: &Class| {
         let score = class.score.map_or("?".to_owned(), |score| format!("{score:.3}"));
         let place = class.bounding_box.as_ref().map(|place| format!(" at {}", place.text()));
-        format!("{} {score}{}", class.label, place.unwrap_or_default())
+        let detail = class.entity.as_ref().map_or(score, |entity| entity.text.clone());
+        format!("{} {detail}{}", class.label, place.unwrap_or_default())
     };
     match row {
         [] => "nothing".to_owned(),
@@ -265,6 +271,9 @@ mod tests {
         assert_eq!(text, "a.png  cat 0.900 at 3,0,6x4\n");
         let objects = br#"{"model_name":"model","outputs":[],"classes":[[]]}"#;
         assert_eq!(ModelOutput::parse(objects).unwrap().text(file), "a.png  nothing\n");
+        let entities = br#"{"outputs":[],"classes":[[
+            {"label":"PER","score":0.9,"text":"Anna","start":0,"end":4}]]}"#;
+        assert_eq!(ModelOutput::parse(entities).unwrap().text(file), "a.png  PER Anna\n");
         let tensors = br#"{"model_name":"model","outputs":[
             {"name":"y","datatype":"FP32","shape":[1,9],"data":[1,2,3,4,5,6,7,8,9]}]}"#;
         let text = ModelOutput::parse(tensors).unwrap().text(file);

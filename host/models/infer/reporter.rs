@@ -11,6 +11,7 @@ use super::output::{self, ModelOutput};
 use super::terminal_stream::TerminalStream;
 use super::{InferArgs, NOTES_MAX};
 use crate::model::Model;
+use crate::notes;
 use compute_base::digest::Digest;
 use compute_batch::BatchProgress;
 use compute_batch::BatchReporter;
@@ -40,8 +41,7 @@ pub struct InferReporter<'a> {
 impl<'a> InferReporter<'a> {
     pub fn new(args: &'a InferArgs, total: usize, new_files: NewFiles, model: &Model) -> Self {
         let summary = FilesSummary::new(total, "inputs", "processed");
-        let has_tokenizer =
-            model.kind.is_some() || model.assets.iter().any(|(name, _)| name == "tokenizer");
+        let has_tokenizer = model.has_tokenizer();
         let extension = model.kind.map(|_| output::extension_of_format(&args.arguments()));
         let (noted, is_only) = (HashSet::new(), total == 1);
         let shows_text = is_only && args.out.is_none() && !args.batch.json && !args.describe;
@@ -55,7 +55,9 @@ impl<'a> InferReporter<'a> {
         let is_text =
             file.extension().is_some_and(|extension| extension == "txt" || extension == "md");
         match is_text && !self.has_tokenizer {
-            true => "; for a text, name the model's folder, or its tokenizer.json with --tokenizer",
+            true => {
+                "; a text needs the model's tokenizer.json: name a folder with it, or use --tokenizer"
+            }
             false => "",
         }
     }
@@ -136,7 +138,7 @@ impl<'a> InferReporter<'a> {
                 (text, output.len() as u64, false)
             }
         };
-        let notes = output::notes(&run.result.log);
+        let notes = notes::in_log(&run.result.log);
         if !notes.is_empty() {
             object["notes"] = json!(notes);
         }
@@ -152,7 +154,7 @@ impl<'a> InferReporter<'a> {
 
     /// Prints the model's notes about an output.
     fn note(&mut self, file: &Path, run: &RunAnswer) {
-        for note in output::notes(&run.result.log) {
+        for note in notes::in_log(&run.result.log) {
             if self.noted.len() < NOTES_MAX && self.noted.insert(note.clone()) {
                 self.summary.note(&format_args!("`{}`: {note}", file.display()));
             }

@@ -2,30 +2,23 @@
 
 use axum::Json;
 use axum::extract::{Request, State};
-use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
 use data_encoding::BASE64;
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Map, Value, json};
 use utoipa::ToSchema;
 
-use super::fields::{malformed, unsupported};
-use super::job::{self, ModelJob};
-use super::proof_headers;
+use super::fields::{KnownFields, malformed, unsupported};
+use super::job;
+use super::text_runs::{self, TextResult, TextRuns};
 use crate::service::ModelService;
-use crate::store::ModelTask;
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::problem::HttpProblem;
 use compute_interface::query::KnownParameters;
-use compute_slices::job::{LANGUAGE, LimitsChoice, Slice};
+use compute_slices::job::LimitsChoice;
 
-/// Most texts of a request, as at OpenAI.
-const TEXTS_MAX: usize = 2_048;
-
-/// Texts of one request that wait for a thread at once.
-const AT_ONCE: usize = 8;
+const OTHER_FIELDS: KnownFields = KnownFields { harmless: &["keep_alive"], unsupported: &[] };
 
 /// A request for embeddings.
 #[derive(Deserialize, ToSchema)]
@@ -36,13 +29,18 @@ pub struct EmbeddingsBody {
     input: EmbeddedInput,
     /// `float` for lists of numbers, which is the default, or `base64`.
     encoding_format: Option<EncodingFormat>,
-    /// Number of dimensions: always that of the model.
-    dimensions: Option<u64>,
+    /// Keeps the first dimensions, and normalizes them to unit length.
+    dimensions: Option<usize>,
+    /// `false` refuses a text beyond the model's limit, instead of truncating it with a note.
+    truncate: Option<bool>,
+    #[serde(flatten)]
+    #[schema(ignore)]
+    others: Map<String, Value>,
 }
 
 /// A text, or up to 2,048.
 #[derive(Deserialize, ToSchema)]
-#[serde(untagged)]
+#[serde(untagged, expecting = "expected a text or an array of texts")]
 enum EmbeddedInput {
     Text(String),
     Texts(Vec<String>),
@@ -82,6 +80,9 @@ struct EmbeddingBody {
     embedding: EmbeddingValues,
     /// Slice id of the proof.
     slice_id: String,
+    /// Notes of the model, such as on a truncated text.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    notes: Vec<String>,
 }
 
 /// Numbers, or their bytes in base64.
@@ -93,7 +94,7 @@ enum EmbeddingValues {
     Base64(String),
 }
 
-/// Number of tokens; 0 if the model does not say it.
+/// Number of tokens that the model has read.
 #[derive(Serialize, ToSchema)]
 struct EmbeddingsUsage {
     prompt_tokens: u64,
@@ -122,23 +123,17 @@ struct KserveParameters {
 
 impl EmbeddedInput {
     fn texts(self) -> Result<Vec<String>, HttpProblem> {
-        let texts = match self {
-            Self::Text(text) => vec![text],
-            Self::Texts(texts) => texts,
+        match self {
+            Self::Text(text) => Ok(vec![text]),
+            Self::Texts(texts) => Ok(texts),
             Self::Tokens(tokens) => {
                 let detail = format!(
                     "`input` has {} tokens or token arrays, but only text is supported; send the \
                      texts themselves (LangChain: `check_embedding_ctx_length=False`)",
                     tokens.len()
                 );
-                return Err(unsupported("input", detail));
+                Err(unsupported("input", detail))
             }
-        };
-        if (1..=TEXTS_MAX).contains(&texts.len()) {
-            Ok(texts)
-        } else {
-            let detail = format!("`input` must have from 1 to {TEXTS_MAX} texts");
-            Err(malformed("input", detail))
         }
     }
 }
@@ -176,46 +171,35 @@ pub async fn embed(
     let _run = service.slices.pools.runs.reserve(&caller.tenant, 1)?;
     let mut memory = service.slices.pools.memory_of(&caller.tenant)?;
     let body: EmbeddingsBody = job::read(&service, &caller, request, &mut memory).await?;
-    let (texts, format) = (body.input.texts()?, body.encoding_format.unwrap_or_default());
-    let args = ["output=json".to_owned()];
-    let model =
-        ModelJob::find(&service, &caller, body.model, &[ModelTask::Encode], &args, limits).await?;
-    let (runner, model) = (&service.slices.runner, &model);
-    // The first text prepares the model, which the others then use.
-    let results = stream::iter(texts.into_iter().map(|text| async move {
-        let ran = runner.run_for_output(model.on(slice_of(model, text))).await;
-        let answer = model.succeeded(ran)?;
-        let values = embedding_of(answer.result.output.as_deref().unwrap_or_default())?;
-        Ok::<_, HttpProblem>((answer.result.proof.slice_id().clone(), values))
-    }));
-    let results: Vec<_> = results.buffered(AT_ONCE).try_collect().await?;
-    let headers = match &*results {
-        [(id, _)] => proof_headers(id),
-        _ => HeaderMap::new(),
-    };
+    OTHER_FIELDS.check_all(&body.others)?;
+    let EmbeddingsBody { model, dimensions, truncate, .. } = body;
+    let inputs = body.input.texts()?.into_iter().map(|text| json!({ "text": text }));
+    let runs = TextRuns { model: model.clone(), field: "input", inputs, truncate };
+    let results = runs.run(&service, &caller, limits, embedding_of).await?;
+    let headers = text_runs::headers(&results);
     let (mut data, mut tokens) = (Vec::new(), 0);
-    for (index, (id, (values, read))) in results.into_iter().enumerate() {
-        if body.dimensions.is_some_and(|wanted| wanted != values.len() as u64) {
-            let detail = format!("this model's embeddings have {} dimensions", values.len());
-            return Err(unsupported("dimensions", detail));
-        }
+    for (index, TextResult { id, value: (values, read), notes }) in results.into_iter().enumerate()
+    {
         tokens += read;
-        let (embedding, slice_id) = (EmbeddingValues::of(values, format), id.as_str().to_owned());
-        data.push(EmbeddingBody { object: "embedding", index, embedding, slice_id });
+        let values = shortened(values, dimensions)?;
+        let embedding = EmbeddingValues::of(values, body.encoding_format.unwrap_or_default());
+        let slice_id = id.as_str().to_owned();
+        data.push(EmbeddingBody { object: "embedding", index, embedding, slice_id, notes });
     }
     let usage = EmbeddingsUsage { prompt_tokens: tokens, total_tokens: tokens };
-    let model = model.record.name.to_string();
     Ok((headers, Json(EmbeddingsResponse { object: "list", data, model, usage })).into_response())
 }
 
-/// Returns the slice for a text. The workload `language` reads JSON too, so a text that looks like
-/// that must be quoted.
-fn slice_of(model: &ModelJob, text: String) -> Slice {
-    let slice = match model.record.workload == LANGUAGE.name {
-        true => serde_json::json!({ "text": text }).to_string(),
-        false => text,
-    };
-    Slice::from_bytes(slice.into_bytes())
+/// Keeps the first `dimensions` of an embedding, and normalizes them unless they are all.
+fn shortened(mut values: Vec<f32>, dimensions: Option<usize>) -> Result<Vec<f32>, HttpProblem> {
+    let all = values.len();
+    let Some(dimensions) = dimensions.filter(|wanted| *wanted != all) else { return Ok(values) };
+    if !(1..all).contains(&dimensions) {
+        return Err(malformed("dimensions", format!("`dimensions` must be from 1 to {all}")));
+    }
+    values.truncate(dimensions);
+    let norm = values.iter().map(|x| x * x).sum::<f32>().sqrt().max(f32::MIN_POSITIVE);
+    Ok(values.into_iter().map(|x| x / norm).collect())
 }
 
 /// Returns the embedding in the output of a model, and the number of input tokens.
@@ -235,6 +219,13 @@ fn embedding_of(output: &[u8]) -> Result<(Vec<f32>, u64), HttpProblem> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_shortened_embedding_has_unit_length() {
+        let shorten = |dimensions| shortened(vec![3.0, 4.0, 9.0], Some(dimensions)).ok();
+        assert_eq!(shorten(2), Some(vec![0.6, 0.8]));
+        assert_eq!([shorten(0), shorten(3), shorten(4)], [None, Some(vec![3.0, 4.0, 9.0]), None]);
+    }
 
     #[test]
     fn only_a_single_vector_is_an_embedding() {

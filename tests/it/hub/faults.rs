@@ -10,9 +10,9 @@ use serde_json::json;
 use super::COMMIT;
 use crate::support::{Ran, Workplace, blake3};
 
-/// The weights, and their SHA-256 (FIPS 180-2, appendix B.1). `model add` does not parse them.
-const WEIGHTS: &str = "abc";
-const SHA256: &str = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
+/// The smallest ONNX file, which has an empty graph, and its SHA-256.
+const WEIGHTS: &str = ":\0";
+const SHA256: &str = "7648eb81c4e9fef7b51879c6fcd6fb4b8863eea0cb2a978c508711dc52c80041";
 
 const MODEL: &str = "hub/models--some--model";
 
@@ -101,8 +101,7 @@ fn assert_whole(added: &Ran) {
 
 #[test]
 fn weights_with_another_checksum_are_not_kept() {
-    for (weights, lists_checksum) in [("abd", true), ("abd", false), ("<html>", true), ("a", false)]
-    {
+    for (weights, lists_checksum) in [(":1", true), (":1", false), ("<html>", true), ("a", false)] {
         let user = User::of(Behavior { weights, lists_checksum, ..HEALTHY });
         let refused = user.add("");
         assert!(refused.code == 2 && refused.stderr.contains("SHA-256"), "{refused:?}");
@@ -114,7 +113,7 @@ fn weights_with_another_checksum_are_not_kept() {
 
 #[test]
 fn a_cache_of_another_program_is_completed_and_checked() {
-    for cached in [WEIGHTS, "abd"] {
+    for cached in [WEIGHTS, ":1"] {
         let user = User::of(HEALTHY);
         user.cache(cached);
         assert_whole(&user.add(""));

@@ -167,3 +167,20 @@ fn two_texts_are_asked_together() {
     assert!(ran.stderr.is_empty(), "{ran:?}");
     assert!(infer(&here, "w1", &[]).stderr.contains("text_pair"), "one text alone is explained");
 }
+
+#[test]
+fn a_text_is_quoted_in_json_and_a_list_is_refused() {
+    let here = Workplace::new();
+    model(&here, &[]);
+    assert_embedding(&infer(&here, r#"{"text": ""}"#, &["--arg", "text raw"]), &[100.5, 0.0]);
+    let list = infer(&here, r#"["w1", "w2"]"#, &[]);
+    assert!(list.code == 1 && list.stderr.contains("a list in JSON"), "{list:?}");
+}
+
+#[test]
+fn a_vocabulary_stands_for_a_tokenizer() {
+    let here = Workplace::new();
+    here.file("model/model.onnx", graph::embedder());
+    here.file("model/vocab.txt", "[UNK]\n[CLS]\n[SEP]\nanna");
+    assert_embedding(&infer(&here, "Anna", &["--arg", "text raw"]), &[2.0, 0.0]);
+}

@@ -1,0 +1,86 @@
+//! Chooses between the safetensors and the ONNX files of a model, or says why neither runs. The
+//! choice needs only the settings, so it precedes the download of the weights.
+
+use std::path::Path;
+
+use anyhow::{anyhow, ensure};
+use hf_settings::{ModelFiles as _, Task};
+use indicatif::HumanBytes;
+
+use super::onnx;
+use super::transformers::{ModelAssets, ModelKind, WEIGHTS};
+use compute_slices::job::ASSETS_BYTES_MAX;
+
+/// The use of a model, as far as it restricts the format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ModelUse {
+    Any,
+    /// Only the workload `language` reads tables.
+    Tables,
+    /// The options or the inputs are those of the workload `onnx`.
+    PreferOnnx,
+    /// A job has run in this format, perhaps in a release that refused fewer settings.
+    Rerun(ModelFormat),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ModelFormat {
+    /// The kind is unknown in a rerun, which needs only the files.
+    Safetensors(Option<ModelKind>),
+    Onnx,
+}
+
+/// The total length of a model's weights in each format that it has.
+#[derive(Clone, Copy, Debug)]
+pub struct WeightsBytes {
+    pub safetensors: Option<u64>,
+    pub onnx: Option<u64>,
+}
+
+impl ModelUse {
+    /// Chooses the format of the model whose settings are in `folder`.
+    pub fn format(self, folder: &Path, weights: WeightsBytes) -> anyhow::Result<ModelFormat> {
+        let assets = ModelAssets::in_folder(folder);
+        // The workload `onnx` runs encoders, but generates no text.
+        let generates =
+            matches!(hf_settings::task(&assets), Ok(Task::Generation | Task::Transcription));
+        let onnx = weights.onnx.filter(|_| !(generates && weights.safetensors.is_some()));
+        match (self, check_safetensors(&assets, weights.safetensors), onnx) {
+            (Self::Rerun(format), ..) => Ok(format),
+            (Self::PreferOnnx, _, Some(bytes)) | (Self::Any, Err(_), Some(bytes)) => {
+                check_size(bytes).map(|()| ModelFormat::Onnx)
+            }
+            (Self::Tables, Err(_), Some(_)) if weights.safetensors.is_none() => {
+                Err(anyhow!("a model in ONNX reads no tables; use a text model with `{WEIGHTS}`"))
+            }
+            (_, kind, _) => Ok(ModelFormat::Safetensors(Some(kind?))),
+        }
+    }
+}
+
+fn check_safetensors(assets: &ModelAssets, bytes: Option<u64>) -> anyhow::Result<ModelKind> {
+    let Some(bytes) = bytes else {
+        // Other weights do not help a model of another type.
+        if assets.contains("config") {
+            hf_settings::task(assets)?;
+        }
+        return Err(anyhow!(
+            "it has neither `{WEIGHTS}`, nor all files of an index, nor {}; download these files, \
+             convert a `pytorch_model.bin` with `save_pretrained`, or name another .onnx file",
+            onnx::MODELS.join(" nor ")
+        ));
+    };
+    let task = hf_settings::check(assets)?;
+    check_size(bytes)?;
+    Ok(task.into())
+}
+
+pub fn check_size(bytes: u64) -> anyhow::Result<()> {
+    ensure!(
+        bytes <= ASSETS_BYTES_MAX,
+        "the model has {}, and the files of a job may have {}; use a smaller model",
+        HumanBytes(bytes),
+        HumanBytes(ASSETS_BYTES_MAX)
+    );
+    Ok(())
+}

@@ -1,0 +1,7 @@
+//! Notes of a workload: on input that it has cut, repaired or left out.
+
+/// Returns the notes for the user in the log of a run.
+pub fn in_log(log: &[u8]) -> Vec<String> {
+    let log = String::from_utf8_lossy(log);
+    log.lines().filter_map(|line| line.strip_prefix("note: ")).map(str::to_owned).collect()
+}

@@ -1,0 +1,53 @@
+//! The choice among the files of a model, and the refusal of those that cannot run.
+
+use super::{ALPHABET, alphabet};
+use crate::support::{Workplace, root};
+
+#[test]
+fn a_model_that_cannot_run_is_not_stored() {
+    let here = Workplace::new();
+    let weights = std::fs::read(alphabet(&here).join("model.safetensors")).unwrap();
+    let onnx = std::fs::read(root().join("examples/digits/digits.onnx")).unwrap();
+    let refused = |model: &str, reason: &str| {
+        let added = here.run(&format!("compute model add {model}"));
+        assert!(added.code == 2 && added.stderr.contains(reason), "{added:?}");
+    };
+    here.file("chat.gguf", b"GGUF\x03\0\0\0");
+    refused("chat.gguf", "not an ONNX model");
+    here.file("cut.onnx", &onnx[..onnx.len() / 2]);
+    refused("cut.onnx", "truncated");
+    here.file("alphabet/model.safetensors", &weights[..weights.len() - 1]);
+    refused("alphabet", "truncated");
+    std::fs::remove_file(here.path("alphabet/tokenizer.json")).unwrap();
+    refused("alphabet", "`tokenizer.json` is missing");
+    here.file("alphabet/config.json", r#"{"model_type": "phi"}"#);
+    refused("alphabet", "the model type `phi`");
+    assert_eq!(here.run("compute model list").stdout, "");
+}
+
+#[test]
+fn an_unknown_name_is_answered_with_the_stored_ones() {
+    let here = Workplace::new();
+    alphabet(&here);
+    here.file("prompt.txt", "Spell the alphabet.");
+    assert_eq!(here.run("compute model add alphabet --name letters").code, 0);
+    let ran = here.run("compute infer letter prompt.txt");
+    assert!(ran.code == 2 && ran.stderr.contains("the stored models are `letters`"), "{ran:?}");
+    assert_eq!(here.run("compute infer letters prompt.txt").stdout.trim(), ALPHABET);
+}
+
+#[test]
+fn safetensors_come_before_an_export_beside_them() {
+    let here = Workplace::new();
+    alphabet(&here);
+    let onnx = std::fs::read(root().join("examples/digits/digits.onnx")).unwrap();
+    here.file("alphabet/onnx/model.onnx", onnx);
+    let workload = |config: &str| {
+        here.file("alphabet/config.json", config);
+        here.run("compute model add alphabet --json").json()[0]["workload"].clone()
+    };
+    assert_eq!(workload(r#"{"model_type": "bert", "is_decoder": true}"#), "onnx");
+    assert_eq!(workload(r#"{"model_type": "bert"}"#), "language");
+    let described = here.run("compute infer alphabet --describe");
+    assert!(described.stdout.starts_with("input"), "{described:?}");
+}
