@@ -203,7 +203,7 @@ impl Config {
             at: error.span().map_or(0, |span| span.start),
             message: explained(&error.message().replace('\n', "; ")),
         };
-        let table = DeTable::parse(text).map_err(toml)?;
+        let table = DeTable::parse(text).map_err(|error| with_quotes_hint(text, toml(error)))?;
         check_keys(table.get_ref())?;
         let mut config: Self = toml::from_str(text).map_err(toml)?;
         config.of_included = config.set_for_included(table.get_ref());
@@ -331,6 +331,21 @@ impl Config {
             results_bytes_max: self.results.bytes_max,
         }
     }
+}
+
+/// Adds the remedy to a syntax error in a bare value, such as an address, a date or a path.
+fn with_quotes_hint(text: &str, mut problem: ConfigProblem) -> ConfigProblem {
+    let line = text.lines().nth(line_at(text, problem.at) - 1).unwrap_or_default();
+    let setting = line.split(" #").next().and_then(|line| line.split_once('='));
+    if let Some((key, value)) = setting.map(|(key, value)| (key.trim(), value.trim()))
+        && !value.is_empty()
+        && !value.contains(['"', '\'', '{'])
+        && format!("value = {value}").parse::<toml::Table>().is_err()
+        && !problem.message.contains("quoted")
+    {
+        problem.message += &format!("; string values must be quoted, also that of `{key}`");
+    }
+    problem
 }
 
 /// Returns the number of the line, from 1 on, that holds the byte `at`.

@@ -176,8 +176,24 @@ impl NewFiles {
         }
     }
 
+    /// Gives a converted file the modification time of its source, by which viewers sort. A file
+    /// system that cannot set it keeps the current time.
+    pub fn copy_time(source: &Path, path: &Path) {
+        let of_file = source.metadata().ok().filter(|it| it.is_file() && !is_stream(path));
+        if let Some(time) = of_file.and_then(|metadata| metadata.modified().ok()) {
+            let _ = File::open(path).and_then(|file| file.set_modified(time));
+        }
+    }
+
     /// Deletes what an earlier command has written, so that nobody takes it for a new result.
     pub fn remove(&self, path: &Path) -> anyhow::Result<()> {
+        // No file has a name that is too long.
+        if path
+            .symlink_metadata()
+            .is_err_and(|error| error.kind() == io::ErrorKind::InvalidFilename)
+        {
+            return Ok(());
+        }
         let context = || format!("cannot delete `{}`", path.display());
         match self.occupant(path, None).with_context(context)? {
             Occupant::Former(there) if there.is_dir() => {

@@ -33,6 +33,11 @@ def opener(source: Source) -> Callable[[], Body]:
         return lambda: open_file(source)
     if isinstance(source, io.TextIOBase):
         raise TypeError("the file is open as text; open it with mode 'rb'")
+    if not hasattr(source, "read"):
+        raise TypeError(
+            f"cannot send a {type(source).__name__}; give bytes, a path or a binary file, "
+            "such as the .npy file that numpy.save writes for an array"
+        )
     file, start = source, source.tell() if source.seekable() else None
     attempts = iter([True])
 

@@ -89,6 +89,8 @@ class RunTest(NodeTest):
                 self.assertTrue(check(result.proof, input=expected, output=expected))
         with self.assertRaisesRegex(TypeError, "mode 'rb'"), open(self.here / "long") as text:
             self.node.run("echo", text)  # type: ignore[arg-type]
+        with self.assertRaisesRegex(TypeError, "cannot send a list; give bytes"):
+            self.node.run("echo", [[0.5]])  # type: ignore[arg-type]
         for name, error in [("absent", FileNotFoundError), (".", IsADirectoryError)]:
             with self.assertRaises(error):
                 self.node.run("echo", self.here / name)

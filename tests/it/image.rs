@@ -248,3 +248,26 @@ fn convert_obeys_the_limits_of_the_config() {
     assert!(ran.code == 1 && ran.stderr.contains("gas"), "{ran:?}");
     assert!(!here.path("a.png").exists());
 }
+
+#[test]
+fn a_converted_image_keeps_its_date_and_its_long_name() {
+    let here = Workplace::new();
+    let name = "a".repeat(251);
+    here.file(format!("in/{name}.bmp"), bmp(4, 4));
+    let taken = std::time::UNIX_EPOCH + std::time::Duration::from_secs(1_563_105_600);
+    std::fs::File::open(here.path(format!("in/{name}.bmp"))).unwrap().set_modified(taken).unwrap();
+    let ran = convert(&here, &["in", "--to", "png", "--out", "out"]);
+    assert_eq!(ran.code, 0, "{ran:?}");
+    assert_eq!(here.path(format!("out/{name}.png")).metadata().unwrap().modified().unwrap(), taken);
+}
+
+#[test]
+fn an_image_that_curl_may_have_damaged_gets_a_hint() {
+    let node = TestNode::start_in(&Workplace::new());
+    for (kind, has_hint) in [("application/x-www-form-urlencoded", true), ("image/bmp", false)] {
+        let line = "POST /v1/slices?workload=image&arg=png&fail=true";
+        let refused = node.request(line, &[("content-type", kind)], &bmp(4, 4)[..60]);
+        refused.is_error(422, "guest_failed");
+        assert_eq!(refused.text().contains("--data-binary"), has_hint, "{refused:?}");
+    }
+}

@@ -203,6 +203,7 @@ impl Sources {
                 );
             }
             new_files.write(&path, bytes)?;
+            NewFiles::copy_time(&source.file, &path);
             written.push(NewFile { path, bytes: bytes.len() as u64, was_there: false });
             Ok(())
         };

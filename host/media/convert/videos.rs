@@ -201,6 +201,7 @@ impl VideoCommand<'_> {
             self.new_files.remove(&proof_path)?;
         }
         self.new_files.place(new, &video.path, &digest)?;
+        NewFiles::copy_time(&video.source, &video.path);
         // Without this line, the same command only converts the video again.
         let _ = self.known.add(&conversion, &digest);
         concatenated.remove_segments();

@@ -132,6 +132,7 @@ async fn run_now(
     let _run = service.pools.runs.reserve(&tenant, 1)?;
     let memory = service.pools.memory_of(&tenant)?;
     check_id(service, &head, request.headers()).await?;
+    let may_be_stripped = is_default_type_of_curl(request.headers());
     let sink = RunSink { service, tenant: &tenant };
     let Upload { slice, args, assets, memory } =
         upload::receive(service, &tenant, memory, request, sink).await?;
@@ -161,9 +162,20 @@ async fn run_now(
         "answered a slice"
     );
     if must_succeed && !answer.result.outcome.is_done() {
-        return Err(guest_failed(&answer.result, remedies));
+        return Err(guest_failed(&answer.result, remedies).with(|body| {
+            if may_be_stripped && body.failure == Some(1) {
+                body.detail = format!("{}; {CURL_HINT}", body.detail).into();
+            }
+        }));
     }
     respond(answer, format, remedies)
+}
+
+/// The usual cause of a damaged upload.
+const CURL_HINT: &str = "`curl -d` removes line ends from a file, and `--data-binary` does not";
+
+fn is_default_type_of_curl(headers: &HeaderMap) -> bool {
+    headers.get(CONTENT_TYPE).is_some_and(|kind| kind == "application/x-www-form-urlencoded")
 }
 
 /// Refuses a tree that a program would misread. Only a job that has one keeps this thread for so

@@ -31,6 +31,16 @@ fn a_config_is_read_in_each_encoding_that_shows_itself() {
 }
 
 #[test]
+fn a_setting_without_quotes_gets_the_remedy() {
+    let here = Workplace::new();
+    for value in ["127.0.0.1:7700", "[::1]:7700", "localhost:7700 # mine"] {
+        here.config(format!("[serve]\nlisten = {value}\n"));
+        let ran = here.run("compute run transcode.slice");
+        assert!(ran.code == 2 && ran.stderr.contains("must be quoted"), "{ran:?}");
+    }
+}
+
+#[test]
 fn lists_and_keys_are_read_after_an_editor_of_windows() {
     let here = Workplace::new();
     let (key, other) = (here.public_key(), Workplace::new().public_key());
