@@ -3,10 +3,10 @@
 
     python3 benches/video.py target/release/node [ROW...]
 
-- vp9, h264: frames of 720p for each second of CPU time, over ffmpeg on one thread. Both read H.264, and write
-  VP9 by libvpx with the same settings, or H.264 by the default of `mp4` and by x264's preset veryfast. Their start
-  counts too.
-- quality: PSNR and SSIM of both new videos to the old one, at the same size of the files.
+- webm, mp4: size and CPU time of our default, over those of ffmpeg's default (libvpx, or x264's preset medium) on one
+  thread, for three clips. The size is that at ffmpeg's PSNR, interpolated between two qualities. Start-up counts too.
+- vp9, h264: frames of 720p for each second of CPU time with `speed=8`, over ffmpeg on one thread. Both read H.264, and
+  write VP9 by libvpx with the same settings, or H.264 by OpenH264 and by x264's preset veryfast.
 - cores: speed of a conversion with two jobs, over one job. Means something only while nothing else runs.
 - members: speed with two members of a cluster, over one. Each has one core to itself. Needs nats-server.
 - long: memory and disk for ten minutes of 1080p, with ten frames a second to save time. The new video has 144 lines.
@@ -19,6 +19,7 @@ Ratios are medians of interleaved rounds. Needs ffmpeg with libvpx and libx264.
 import contextlib
 import ctypes
 import json
+import math
 import os
 import socket
 import statistics
@@ -36,7 +37,13 @@ import segments  # type: ignore[import-not-found]  # noqa: E402
 ROUNDS = 5
 SCENE = "testsrc2=size={size}:rate={rate}:duration={seconds},noise=alls=6:allf=t:all_seed=5,gblur=sigma=0.6"
 SOURCE = ["-c:v", "libx264", "-preset", "medium", "-bf", "2", "-g", "60", "-pix_fmt", "yuv420p", "-crf", "21"]
-# With these settings, ffmpeg writes files of the size of the node's.
+# Synthetic motion with noise, a zoom into a photograph, and a fractal with ever finer detail.
+CLIPS = {
+    "noise": ["-f", "lavfi", "-i", SCENE.format(size="640x360", rate=30, seconds=3)],
+    "photo": ["-i", str(ROOT / "examples/images/lake.jpg"), "-vf", "zoompan=z=1+on/300:d=90:s=640x360:fps=30"],
+    "fractal": ["-f", "lavfi", "-i", "mandelbrot=size=640x360:rate=30:maxiter=200", "-t", "3"],
+}
+# With these settings, ffmpeg writes files of the size of the node's with `speed=8`.
 VP9 = ["-threads", "1", "-c:v", "libvpx-vp9", "-deadline", "realtime", "-cpu-used", "8", "-crf", "32", "-b:v", "0"]
 H264 = ["-threads", "1", "-c:v", "libx264", "-preset", "veryfast", "-crf", "21.2"]
 # Optimized code from the first run on.
@@ -122,7 +129,7 @@ def compare(node: Node, to: str, name: str, options: list[str]) -> None:
     segment.write_bytes(made.to_bytes())
 
     def ours() -> float:
-        run = ["run", "--workload", "video", "--arg", to]
+        run = ["run", "--workload", "video", "--arg", f"{to} speed=8"]
         return cpu_time(lambda: node.run(*run, "--out", node.work / "out", segment))
 
     ours()  # compiles the guest
@@ -139,31 +146,47 @@ def h264(node: Node) -> None:
     compare(node, "mp4", "h264", H264)
 
 
-def similarity(new: Path, old: Path) -> str:
-    """Returns the size of a video, and its PSNR and SSIM."""
+def size_and_psnr(new: Path, old: Path) -> tuple[int, float]:
     # By their numbers: rounded times would pair a frame with the next one.
-    number = "settb=1/30,setpts=N,split"
-    both = f"[0:v]{number}[a][b];[1:v]{number}[c][d];[a][c]psnr;[b][d]ssim"
-    report = ffmpeg("-i", new, "-i", old, "-lavfi", both, "-f", "null", "-")
-    psnr, ssim = (report.split(f"{start}:")[1].split()[0] for start in ("average", "All"))
-    return f"{new.stat().st_size / 1000:,.0f} KB, PSNR {float(psnr):.2f} dB, SSIM {float(ssim):.4f}"
+    number = "settb=1/30,setpts=N"
+    report = ffmpeg("-i", new, "-i", old, "-lavfi", f"[0:v]{number}[a];[1:v]{number}[b];[a][b]psnr", "-f", "null", "-")
+    return new.stat().st_size, float(report.split("average:")[1].split()[0])
 
 
-def quality(node: Node) -> None:
-    video = node.video("video.mp4", "1280x720", 10)
-    for to, options in (("webm", VP9), ("mp4", H264)):
-        theirs = node.work / f"theirs.{to}"
-        ffmpeg("-i", video, *options, theirs)
-        print(f"quality, {to}: {similarity(node.convert(video, to), video)}", flush=True)
-        print(f"  by ffmpeg: {similarity(theirs, video)}", flush=True)
+def compare_defaults(node: Node, to: str, name: str) -> None:
+    video, theirs = node.work / f"{name}.mkv", node.work / f"theirs.{to}"
+    ffmpeg(*CLIPS[name], *SOURCE, video)
+    node.convert(video, f"{to} to=0.1s")  # compiles the guests
+    their_seconds = cpu_time(lambda: ffmpeg("-i", video, "-threads", "1", theirs))
+    our_seconds = cpu_time(lambda: node.convert(video, to))
+    their_size, their_psnr = size_and_psnr(theirs, video)
+    size, psnr = size_and_psnr(node.work / "out" / f"{name}.{to}", video)
+    other = node.convert(video, f"{to} quality={84 if psnr < their_psnr else 68}")
+    other_size, other_psnr = size_and_psnr(other, video)
+    equal = size * math.pow(other_size / size, (their_psnr - psnr) / (other_psnr - psnr))
+    print(
+        f"{to}, {name}: {equal / their_size:.2f} of ffmpeg's size at {their_psnr:.1f} dB; by default "
+        f"{size / their_size:.2f} at {psnr:.1f} dB, in {our_seconds / their_seconds:.2f} of its CPU time",
+        flush=True,
+    )
+
+
+def webm(node: Node) -> None:
+    for name in CLIPS:
+        compare_defaults(node, "webm", name)
+
+
+def mp4(node: Node) -> None:
+    for name in CLIPS:
+        compare_defaults(node, "mp4", name)
 
 
 def cores(node: Node) -> None:
     video = node.video("video.mp4", "1280x720", 16)
-    node.convert(video, "webm 720")  # compiles the guests
+    node.convert(video, "webm 720 speed=8")  # compiles the guests
 
     def convert(jobs: int) -> Seconds:
-        return lambda: wall_time(lambda: node.convert(video, "webm 720", "--jobs", str(jobs)))
+        return lambda: wall_time(lambda: node.convert(video, "webm 720 speed=8", "--jobs", str(jobs)))
 
     two, one = interleaved(convert(2), convert(1), rounds=3)
     print(f"cores: {one:.1f} s with one job, {two:.1f} s with two: {one / two:.2f} times as fast", flush=True)
@@ -185,8 +208,8 @@ def members(node: Node) -> None:
             data = data_directory(node.work / f"member-{core}")
             running.enter_context(background(member, dict(os.environ, NODE_DATA_DIR=str(data))))
             wait_for_members(node, len(seconds) + 1)
-            node.convert(video, "webm 720")  # compiles the guests
-            rounds = [wall_time(lambda: node.convert(video, "webm 720")) for _ in range(3)]
+            node.convert(video, "webm 720 speed=8")  # compiles the guests
+            rounds = [wall_time(lambda: node.convert(video, "webm 720 speed=8")) for _ in range(3)]
             seconds.append(statistics.median(rounds))
     one, two = seconds
     print(f"members: {one:.1f} s with one, {two:.1f} s with two: {one / two:.2f} times as fast", flush=True)
@@ -242,12 +265,12 @@ def disk_of(*directories: Path) -> int:
 
 def long(node: Node) -> None:
     clip, video = node.video("clip.mp4", "1920x1080", 10, rate=10), node.work / "long.mp4"
-    node.convert(clip, "webm 144")  # compiles the guests
+    node.convert(clip, "webm 144 speed=8")  # compiles the guests
     ffmpeg("-stream_loop", str(LONG_SECONDS // 10 - 1), "-i", clip, "-c", "copy", video)
     out = node.work / "long"
     out.mkdir()
     before, memory, disk = disk_of(node.data), 0, 0
-    converting = node.begin("convert", video, "--to", "webm 144", "--out", out)
+    converting = node.begin("convert", video, "--to", "webm 144 speed=8", "--out", out)
     while converting.poll() is None:
         memory = max(memory, memory_of_children())
         # The segments are in a directory, and the new video is not.
@@ -259,7 +282,7 @@ def long(node: Node) -> None:
     print(f"long: {memory / 1e6:.0f} MB of memory; {disk / 1e6:.1f} MB on disk, {disk / source:.3f} of the source")
 
 
-ROWS = {row.__name__: row for row in (vp9, h264, quality, cores, members, long)}
+ROWS = {row.__name__: row for row in (webm, mp4, vp9, h264, cores, members, long)}
 
 
 def main(program: Path, rows: list[str]) -> None:

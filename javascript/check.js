@@ -2,6 +2,8 @@
 // Checks one proof: the job runs again in this engine, by the node's own code for everything else.
 // `verify.wasm` has that code (see src/lib.rs). Nothing here touches a network or a page.
 
+import { checkVideo, isVideoProof } from './video.js';
+
 /** Numbers of the kinds of files, as `FileKind` in src/files.rs has them. */
 const KINDS = { proof: 0, module: 1, slice: 2, args: 3, environment: 4, asset: 5, any: 6, traps: 7 };
 
@@ -41,7 +43,9 @@ class RunEnded extends Error {}
  * @returns {Promise<Verdict>}
  */
 export async function check(code, files, onProgress, onRead) {
-  const found = await run(code, files, onProgress, onRead);
+  /** @type {import('./video.js').JobChecker} */
+  const jobs = { read: (job) => run(code, job, undefined, undefined, 'read'), run: (job, told) => run(code, job, told) };
+  const found = await (isVideoProof(files.proof) ? checkVideo(files, jobs, onProgress, onRead) : run(code, files, onProgress, onRead));
   // Only a run tells the files of a tree apart.
   const is_placed = !found.is_tree || found.outcome;
   const unmatched = is_placed ? (found.places ?? []).indexOf(null) : -1;
@@ -52,7 +56,7 @@ export async function check(code, files, onProgress, onRead) {
 }
 
 /**
- * Runs the job of a proof, and compares the result with the claim.
+ * Runs the job of a proof, and compares the result with the claim. With `read`, it ends before the run.
  * @returns {Promise<Verdict>}
  */
 async function run(
@@ -60,6 +64,7 @@ async function run(
   /** @type {Files} */ files,
   /** @type {(share: number) => void} */ onProgress = () => {},
   /** @type {(read: Partial<Verdict>) => void} */ onRead = () => {},
+  /** @type {'read' | 'run'} */ until = 'run',
 ) {
   /** @type {WebAssembly.Memory | undefined} */
   let memory;
@@ -103,6 +108,7 @@ async function run(
   for (const asset of files.assets ?? []) send('asset', asset);
   for (const file of files.files ?? []) send('any', file);
   const said = { ...read, ...ask(host.place) };
+  if (until === 'read') return said;
   onRead(said);
   const plan = ask(host.prepare);
   if (plan.verdict) return { ...said, ...plan };

@@ -1,11 +1,13 @@
 /** The files of a job. What the proof does not need can be left out. */
 export interface Files {
-  /** A proof in one of its two formats, or the certificate of a quorum. */
+  /** A proof in one of its two formats, the certificate of a quorum, or the proof of a video. */
   proof: Uint8Array;
   /** The input of the run. */
   slice?: Uint8Array;
   /** The program in binary format. `transcode` and `inference` need none. */
   module?: Uint8Array;
+  /** The programs of a video, whose jobs need several. */
+  modules?: Uint8Array[];
   /** Arguments, as `--arg` gives them to a run. */
   args?: string[];
   /** Assets, in the order of the run. */
@@ -32,6 +34,11 @@ export interface Verdict {
   proof?: Proof;
   /** Who signed the certificate, and whose members agreed. */
   certificate?: { signer: string; short: string; owners: { owner: string; signer: string }[] } | null;
+  /**
+   * For a video: the claimed conversion, such as `webm 720`, and all keys that have signed its jobs.
+   * `proof` is that of the last job, or of the job whose module is missing.
+   */
+  video?: { to: string; jobs: number; signers: string[] };
   /** The first 16 digits of the signer's key id. */
   short?: string;
   /**

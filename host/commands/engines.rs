@@ -18,12 +18,13 @@ use compute_slices::verify::{CHECKER, JobInputs, SliceSource, Verdict};
 pub const V8: &str = "v8";
 
 /// The package's files, beside the compressed `verify.wasm`.
-const PACKAGE: [(&str, &str); 5] = [
+const PACKAGE: [(&str, &str); 6] = [
     ("package.json", include_str!("../../javascript/package.json")),
     ("cli.js", include_str!("../../javascript/cli.js")),
     ("index.js", include_str!("../../javascript/index.js")),
     ("worker.js", include_str!("../../javascript/worker.js")),
     ("check.js", include_str!("../../javascript/check.js")),
+    ("video.js", include_str!("../../javascript/video.js")),
 ];
 
 #[derive(Clone)]

@@ -15,7 +15,7 @@ use indicatif::HumanBytes;
 use serde_json::{Value, json};
 
 use self::kind::{MediaKind, is_video_file};
-use self::targets::{NewFile, Source, Sources, copy_time};
+use self::targets::{NewFile, Source, Sources};
 use self::videos::{NewVideo, VideoOptions};
 use crate::options::format_of;
 use compute_base::digest::Digest;
@@ -51,9 +51,6 @@ pub struct ConvertArgs {
     /// Also write the proof of each conversion, as the file's name followed by `.proof`
     #[arg(long)]
     proof: bool,
-    /// Give each output the modification time of its input, so that viewers sort both alike
-    #[arg(long)]
-    preserve_times: bool,
     #[command(flatten)]
     batch: BatchArgs,
 }
@@ -84,10 +81,6 @@ const FRAME_ADVICE: &str = "this is a video; convert videos with a separate comm
 
 pub fn convert(args: &ConvertArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
     let paths = args.lists.named(&args.paths)?;
-    ensure!(
-        !args.preserve_times || !paths.iter().chain(&args.out).any(|path| path == Path::new("-")),
-        "standard input and output have no modification time; omit --preserve-times"
-    );
     let to_stdout = args.is_for_stdout(MediaKind::of(&args.to, &paths)?);
     let out = args.out.as_deref().filter(|_| !to_stdout);
     let sources = Sources::find(&paths, out, &args.to)?;
@@ -154,7 +147,6 @@ impl ConvertArgs {
         VideoOptions {
             jobs: self.batch.jobs,
             proof: self.proof,
-            preserve_times: self.preserve_times,
             no_cache: self.batch.no_cache,
             json: self.batch.json,
             may_replace: self.out.is_some(),
@@ -226,9 +218,6 @@ impl<'a> ConvertReporter<'a> {
             true => self.sources.files_there(source)?,
             false => self.sources.write(source, new_output()?, &self.new_files)?,
         };
-        for new in written.iter().filter(|_| self.args.preserve_times) {
-            copy_time(&source.file, &new.path)?;
-        }
         let proof = self.sources.proof_path(source);
         if self.args.proof {
             self.new_files.write(&proof, &answer.result.proof.to_bytes())?;

@@ -17,6 +17,8 @@ const MEDIA = [
   ['image/gif', 0, 'GIF8'],
   ['image/webp', 8, 'WEBP'],
   ['image/avif', 4, 'ftypavif'],
+  ['video/mp4', 4, 'ftypisom'],
+  ['video/webm', 0, '\x1aE\xdf\xa3'],
   ['audio/wav', 8, 'WAVE'],
   ['audio/flac', 0, 'fLaC'],
   ['audio/ogg', 0, 'OggS'],
@@ -26,6 +28,7 @@ const MEDIA = [
 const KINDS = [
   ['image', /\.(png|jpe?g|gif|webp|avif|bmp|tiff?|heic|svg)$/i],
   ['audio file', /\.(wav|flac|ogg|oga|opus|mp3|m4a|aac|aiff?)$/i],
+  ['video', /\.(mp4|m4v|mov|mkv|webm)$/i],
   ['text', /\.(txt|csv|json|md|html?|xml)$/i],
 ];
 
@@ -35,10 +38,10 @@ const NOTHING = 'af1349b9f5f9a1a6a0404dea36dcc9499bcb25c9adc112b7cc9a93cae41f326
 /** @type {Map<string, Uint8Array>} */
 const files = new Map();
 /**
- * The module, if it came from the node.
- * @type {Uint8Array | undefined}
+ * The modules that came from the node, by their digests. The jobs of a video need several.
+ * @type {Map<string, Uint8Array>}
  */
-let module;
+const modules = new Map();
 /**
  * Arguments that nobody has typed, and the text that stands for them.
  * @type {{ text: string, args: string[] }}
@@ -74,7 +77,7 @@ const workerAddress = URL.createObjectURL(new Blob([find('worker').textContent],
 /** Whether a file is a proof or a certificate, in one of their formats. */
 function isProof(/** @type {Uint8Array} */ bytes) {
   const begin = new TextDecoder('latin1').decode(bytes.subarray(0, 4096)).trimStart();
-  return /^SLC(PROOF|CERT)/.test(begin) || (begin.startsWith('{') && begin.includes('"slice_id"'));
+  return /^(SLCPROOF|SLCCERT|FLMPROF)/.test(begin) || (begin.startsWith('{') && begin.includes('"slice_id"'));
 }
 
 /** Runs a check in a worker, which can be stopped. `onRead` gets what is known before the run. */
@@ -124,13 +127,13 @@ async function update() {
     files: others.map(([, bytes]) => bytes),
     args: typed === known.text ? known.args : lines(typed),
     env: Object.fromEntries(variables),
-    module,
   };
   const onRead = (/** @type {any} */ read) => show({ ...read, is_running: true }, others);
-  let result = await check(job, onRead);
-  if (lacksModule(result) && !module) {
-    module = await fetched(`?module=${result.proof.job.module}`);
-    if (module) result = await check({ ...job, module }, onRead);
+  const withModules = () => ({ ...job, module: [...modules.values()][0], modules: [...modules.values()] });
+  let result = await check(withModules(), onRead);
+  while (lacksModule(result) && !modules.has(result.proof.job.module)) {
+    if (!(await fetchModule(result.proof.job.module, '?module='))) break;
+    result = await check(withModules(), onRead);
   }
   find('running').hidden = true;
   show(result, others);
@@ -142,11 +145,12 @@ const ranAs = (/** @type {any} */ result) => result.run ?? result;
 const lacksModule = (/** @type {any} */ result) =>
   result.is_missing && ranAs(result).why.includes(result.proof.job.module);
 
-/** Gets a module from the node that served this page; `undefined` if there is none. */
-async function fetched(/** @type {string} */ address) {
-  if (location.protocol === 'file:') return undefined;
-  const response = await fetch(address, { headers: { accept: 'application/wasm' } }).catch(() => undefined);
-  return response?.ok ? new Uint8Array(await response.arrayBuffer()) : undefined;
+/** Gets a module from the node that served this page, and returns whether that worked. */
+async function fetchModule(/** @type {string} */ digest, /** @type {string} */ route) {
+  if (location.protocol === 'file:') return false;
+  const response = await fetch(route + digest, { headers: { accept: 'application/wasm' } }).catch(() => undefined);
+  if (response?.ok) modules.set(digest, new Uint8Array(await response.arrayBuffer()));
+  return Boolean(response?.ok);
 }
 
 function element(/** @type {string} */ name, /** @type {string} */ text = '', /** @type {object} */ properties = {}) {
@@ -162,10 +166,10 @@ function say(/** @type {string} */ kind, /** @type {string} */ title, /** @type 
 const printable = (/** @type {string} */ name) =>
   name.replace(/[\p{Cc}\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069]/gu, (letter) => `\\u{${letter.codePointAt(0)?.toString(16)}}`);
 
-/** Returns the noun for a file: `image`, `audio file`, `text` or `file`. */
+/** Returns the noun for a file: `image`, `audio file`, `video`, `text` or `file`. */
 function kindOf(/** @type {string} */ name, /** @type {Uint8Array} */ bytes) {
   const type = mediaType(bytes);
-  if (type) return type.startsWith('image/') ? 'image' : 'audio file';
+  if (type) return type.split('/')[0].replace('audio', 'audio file');
   const [kind] = KINDS.find(([, extension]) => /** @type {RegExp} */ (extension).test(name)) ?? [];
   return String(kind ?? (textOf(bytes) === undefined ? 'file' : 'text'));
 }
@@ -227,8 +231,7 @@ function show(/** @type {any} */ result, /** @type {[string, Uint8Array][]} */ f
     // The node may ask for a token, so it is not asked without a click.
     const get = element('button', 'Get the module from this node', { type: 'button' });
     get.onclick = async () => {
-      module = await fetched(`v1/modules/${result.proof.job.module}`);
-      if (module) await update();
+      if (await fetchModule(result.proof.job.module, 'v1/modules/')) await update();
       else get.replaceWith('This node does not have the module, or does not give it to you.');
     };
     find('verdict').append(get);
@@ -239,7 +242,7 @@ function show(/** @type {any} */ result, /** @type {[string, Uint8Array][]} */ f
 function showProof(/** @type {any} */ result, /** @type {[string, Uint8Array][]} */ files) {
   const { job, output, gas, outcome } = result.proof;
   if (result.args && !find('args').value) know(result.args);
-  find('settings').hidden = job.args === NOTHING && job.world.environment === NOTHING;
+  find('settings').hidden = Boolean(result.video) || (job.args === NOTHING && job.world.environment === NOTHING);
   find('environment').hidden = job.world.environment === NOTHING;
   const rows = element('dl');
   const row = (/** @type {string} */ name, /** @type {string} */ text) =>
@@ -247,15 +250,22 @@ function showProof(/** @type {any} */ result, /** @type {[string, Uint8Array][]}
   const signer = result.certificate ?? { signer: result.proof.signer, short: result.short };
   row('Signed by', `${signer.short} (key ${signer.signer}). Compare the key with the one that its owner gave you.`);
   for (const { owner, signer } of result.certificate?.owners ?? []) row(`Agreed: ${owner}`, `key ${signer}`);
+  for (const key of result.video?.signers ?? []) {
+    if (key !== signer.signer) row('Some jobs signed by', `key ${key}`);
+  }
   const isUndecided = result.is_tree && !result.outcome;
   for (const [index, [name]] of files.entries()) {
     const place = result.places?.[index];
     const unplaced = isUndecided ? 'only a run tells: this proof is about several files at once' : 'no part of this proof';
     row(printable(name), place ? `the ${place} of this proof` : unplaced);
   }
-  row('Claimed outcome', outcome.code);
-  row('Claimed output', `${output.bytes} bytes, BLAKE3 ${output.blake3}`);
-  row('Claimed gas', String(gas));
+  if (result.video) {
+    row('Claimed conversion', `${printable(result.video.to)}, in ${result.video.jobs} jobs`);
+  } else {
+    row('Claimed outcome', outcome.code);
+    row('Claimed output', `${output.bytes} bytes, BLAKE3 ${output.blake3}`);
+    row('Claimed gas', String(gas));
+  }
   if (result.seconds) row('Run here', `${result.seconds.toFixed(2)} s, ${result.gas ?? '–'} gas`);
   const details = find('details');
   details.replaceChildren();
@@ -273,9 +283,9 @@ function know(/** @type {string[]} */ args) {
   find('args').value = known.text;
 }
 
-/** Returns the type of an image or an audio file, by its first bytes. */
+/** Returns the type of an image, an audio file or a video, by its first bytes. */
 function mediaType(/** @type {Uint8Array} */ bytes) {
-  const begin = new TextDecoder('latin1').decode(bytes.subarray(0, 16));
+  const begin = String.fromCharCode(...bytes.subarray(0, 16));
   const [type] = MEDIA.find(([, at, magic]) => begin.startsWith(String(magic), Number(at))) ?? [];
   return type === undefined ? undefined : String(type);
 }
@@ -299,8 +309,7 @@ function* shown(/** @type {Uint8Array} */ bytes, /** @type {string} */ name) {
   outputAddresses.push(address);
   const text = type ? undefined : textOf(bytes);
   if (type) {
-    const isImage = type.startsWith('image/');
-    yield element(isImage ? 'img' : 'audio', '', { src: address, alt: 'The output, an image', controls: true });
+    yield element(type.split('/')[0].replace('image', 'img'), '', { src: address, alt: 'The output, an image', controls: true });
   } else if (text !== undefined) {
     if (bytes.length > TEXT_BYTES_MAX) yield element('p', `Its first ${TEXT_BYTES_MAX} bytes:`);
     yield element('pre', text);
@@ -339,7 +348,7 @@ async function keep(/** @type {File[]} */ list) {
   const isOther = (/** @type {Uint8Array} */ bytes) => isProof(bytes) && String(bytes) !== String(former);
   if (former && read.some(isOther)) {
     files.clear();
-    module = undefined;
+    modules.clear();
     if (find('args').value === known.text) know([]);
   }
   for (const [index, bytes] of read.entries()) files.set(list[index].name, bytes);

@@ -9,10 +9,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from . import video_proof
 from .proof import JSON_BYTES_MAX, MAGIC, Fields, InvalidProof, read_json, read_proof, to_json
 from .rules import contradiction
 from .sources import Source, decode, digest_of, opener
 from .tree import archive, files_in
+from .video_proof import VideoProof
 
 # Fields that a response of the node, or a line of `run --json`, has beside the proof.
 BESIDE_PROOF = ("file", "source", "log")
@@ -34,7 +36,7 @@ class Checked:
     is_by_signer: bool | None
     """Whether the given key has signed the proof; None if none was given."""
     fields: dict[str, Any]
-    """All fields of the proof, in its JSON format."""
+    """All fields of the proof, in its JSON format. A video has `to`, `signer` and `jobs`."""
 
     def __bool__(self) -> bool:
         return False not in (self.input, self.output, self.is_by_signer)
@@ -55,11 +57,15 @@ def check(
     If the program wrote several files, `output` is their folder, or a dictionary with the name that
     the program gave to each.
 
+    For the proof of a video, `input` is the source and `output` the new video. `signer` must have
+    signed all its jobs.
+
     A signature does not make a claim true: run the slice again for that.
     """
-    fields = to_json(read_any(proof))
-    if broken := contradiction(fields):
-        raise InvalidProof(f"the proof is damaged: {broken}")
+    content = read_any(proof)
+    if isinstance(content, VideoProof):
+        return check_video(content, input, output, signer)
+    fields = consistent(content)
     return Checked(
         signer=fields["signer"],
         outcome=fields["outcome"]["code"],
@@ -68,6 +74,33 @@ def check(
         is_by_signer=None if signer is None else signer == fields["signer"],
         fields=fields,
     )
+
+
+def check_video(
+    video: VideoProof,
+    input: Source | None,
+    output: Source | Mapping[str, Source] | None,
+    signer: str | None,
+) -> Checked:
+    if isinstance(output, Mapping):
+        raise ValueError("the proof of a video is about one file; give that file as `output`")
+    jobs = [consistent(job) for job in video.jobs]
+    return Checked(
+        signer=jobs[-1]["signer"],
+        outcome=jobs[-1]["outcome"]["code"],
+        input=None if input is None else video.has_source(input),
+        output=None if output is None else video.has_output(output),
+        is_by_signer=None if signer is None else all(job["signer"] == signer for job in jobs),
+        fields={"to": video.to, "signer": jobs[-1]["signer"], "jobs": jobs},
+    )
+
+
+def consistent(proof: Fields) -> Fields:
+    """Returns the JSON format of a proof that does not contradict itself."""
+    fields = to_json(proof)
+    if broken := contradiction(fields):
+        raise InvalidProof(f"the proof is damaged: {broken}")
+    return fields
 
 
 def is_output(output: Source | Mapping[str, Source], fields: dict[str, Any]) -> bool:
@@ -86,17 +119,21 @@ def is_output(output: Source | Mapping[str, Source], fields: dict[str, Any]) -> 
     return is_same
 
 
-def read_any(proof: Source | dict[str, Any]) -> Fields:
+def read_any(proof: Source | dict[str, Any]) -> Fields | VideoProof:
     """Reads a proof in any of its forms."""
     if isinstance(proof, dict):
         return read_response(proof)
     if isinstance(proof, str) and proof.startswith(BASE64_BEGIN):
         proof = proof.encode()
-    data = b""
+    read = bytearray()
     for piece in opener(proof)().pieces:
-        data += piece
-        if len(data) > JSON_BYTES_MAX:
+        read += piece
+        is_video = read.startswith(video_proof.MAGIC)
+        if len(read) > (video_proof.BYTES_MAX if is_video else JSON_BYTES_MAX):
             raise InvalidProof("the data is longer than any proof")
+    data = bytes(read)
+    if data.startswith(video_proof.MAGIC):
+        return VideoProof(data)
     if data.startswith(MAGIC):
         return read_proof(data)
     try:

@@ -137,7 +137,8 @@ class Node:
     def convert_video(self, video: Source, to: str) -> Video:
         """Lets the node convert a video, and returns as soon as the video is on its disk.
 
-        `to` has the format of the new video, its size and other options, such as `webm 720`.
+        `to` has the format of the output and its options, as docs/video.md lists them: `webm 720`,
+        `mp4 filesize=25MB fps=30`, `jpg 640 at=3s` or `opus`. Invalid options raise `NodeError`.
         """
         status = self._connection.read(
             "POST", "/v1/videos", params=[("to", to)], body=opener(video), can_repeat=False

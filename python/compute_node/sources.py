@@ -85,8 +85,12 @@ def decode(data: bytes) -> str:
 
 def digest_of(source: Source) -> dict[str, object]:
     """Returns digest and length of the data, as a proof has them."""
+    return digest_of_pieces(opener(source)().pieces)
+
+
+def digest_of_pieces(pieces: Iterable[bytes]) -> dict[str, object]:
     hasher, length = blake3(), 0
-    for piece in opener(source)().pieces:
+    for piece in pieces:
         hasher.update(piece)
         length += len(piece)
     return {"blake3": hasher.hexdigest(), "bytes": length}

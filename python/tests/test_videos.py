@@ -2,16 +2,24 @@
 
 from __future__ import annotations
 
+import gzip
+
 from support import ROOT, NodeTest
 
-from compute_node import NodeError
+from compute_node import InvalidProof, NodeError, check
 
 LAKE = ROOT / "examples/videos/lake.mp4"
 
 
+def flipped(data: bytes, index: int) -> bytes:
+    changed = bytearray(data)
+    changed[index] ^= 1
+    return bytes(changed)
+
+
 class VideoTest(NodeTest):
     def test_a_video_is_converted_with_progress_and_proof(self) -> None:
-        video = self.node.convert_video(LAKE, "webm 96")
+        video = self.node.convert_video(LAKE, "webm 96 speed=8")
         states = [status["state"] for status in video.progress()]
         self.assertEqual(states[-1], "done")
         new = self.node.video(video.id).wait(out=self.here / "lake.webm")
@@ -28,3 +36,27 @@ class VideoTest(NodeTest):
             self.node.convert_video(b"<!doctype html>", "webm").wait()
         with self.assertRaisesRegex(NodeError, "`to` is empty"):
             self.node.convert_video(LAKE, "")
+        with self.assertRaisesRegex(NodeError, "unknown format `avi`"):
+            self.node.convert_video(LAKE, "avi")
+
+    def test_the_proof_of_a_video_fits_only_its_files(self) -> None:
+        for to in ("mp4 64 to=1s", "jpg 64 at=1s"):
+            new = self.node.convert_video(LAKE, to).wait()
+            signer = check(new.proof).signer
+            checked = check(new.proof, input=LAKE, output=new.output, signer=signer)
+            self.assertEqual((checked.input, checked.output, checked.is_by_signer), (True,) * 3)
+            self.assertEqual((checked.outcome, checked.fields["to"]), ("done", to))
+            for other in (new.output[:-1], flipped(new.output, 20), flipped(new.output, -9)):
+                self.assertIs(check(new.proof, output=other).output, False)
+            self.assertIs(check(new.proof, input=flipped(LAKE.read_bytes(), 99)).input, False)
+            self.assertIs(check(new.proof, signer="0" * 64).is_by_signer, False)
+
+    def test_a_released_proof_is_valid_until_it_is_changed(self) -> None:
+        released = ROOT / "tests/releases/37d1d10b"
+        proof = (released / "clip.webm.proof").read_bytes()
+        self.assertTrue(check(proof, input=released / "clip.mp4", output=released / "clip.webm"))
+        contents = gzip.decompress(proof[8:])
+        parts = [b"webm", b"SLCPROOF", b"filmpln1", b"recipe 1"]
+        changed = [flipped(contents, contents.index(part) + len(part)) for part in parts]
+        for other in (proof[:-9], *(proof[:8] + gzip.compress(it) for it in changed)):
+            self.assertRaises(InvalidProof, check, other)

@@ -135,7 +135,7 @@ fn members_transcode_the_segments_of_a_video() {
     let Some(server) = NatsServer::start() else { return };
     let (node, _members) = cluster::<2>(&server, "");
     let lake = std::fs::read(root().join("examples/videos/lake.mp4")).unwrap();
-    let accepted = node.post("/v1/videos?to=webm+96", &lake);
+    let accepted = node.post("/v1/videos?to=webm+96+speed%3D8", &lake);
     let status = node.finished_task(&[], &accepted.task_path());
     assert_eq!((&status["state"], &status["frames"]), (&"done".into(), &180.into()), "{status}");
     // Three segments, the audio, the split and the concatenation.

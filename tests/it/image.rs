@@ -78,6 +78,27 @@ fn several_new_images_come_from_one_run() {
 }
 
 #[test]
+fn several_sizes_of_one_format_are_written_once() {
+    let here = Workplace::new();
+    here.file("a.bmp", bmp(40, 20));
+    let sizes = ["a.bmp", "--to", "png 10", "--to", "png 20"];
+    convert(&here, &sizes).output();
+    assert_eq!(png_size(&std::fs::read(here.path("a-10.png")).unwrap()), (10, 5));
+    assert_eq!(convert(&here, &sizes).output().matches("there already").count(), 2);
+}
+
+#[test]
+fn an_option_without_effect_is_refused_once_for_all_files() {
+    let here = Workplace::new();
+    here.file("a.bmp", bmp(4, 4));
+    here.file("b.bmp", bmp(4, 4));
+    let ran = convert(&here, &["a.bmp", "b.bmp", "--to", "png quality=50", "--json"]);
+    assert_eq!((ran.code, ran.stdout.lines().count(), ran.stderr.lines().count()), (1, 2, 1));
+    assert!(ran.stderr.contains("`quality` does not apply to png"), "{ran:?}");
+    assert!(!here.path("a.png").exists());
+}
+
+#[test]
 fn a_folder_with_its_results_is_converted_again() {
     let here = Workplace::new();
     here.file("photos/a.bmp", bmp(40, 20));

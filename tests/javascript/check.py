@@ -9,6 +9,7 @@ The package in `javascript/` is packed and installed in an empty project first. 
 
 import argparse
 import functools
+import gzip
 import http.server
 import json
 import os
@@ -280,6 +281,32 @@ def check_stops(project: Path) -> None:
     subprocess.run(["node", project / "stop.mjs", proof], check=True, timeout=TIMEOUT_S)
 
 
+def check_video(project: Path) -> None:
+    """Checks the proof of a released video, with its own files and with others."""
+    released = ROOT / "tests/releases/37d1d10b"
+    proof, source, video = (released / name for name in ("clip.webm.proof", "clip.mp4", "clip.webm"))
+    modules = [project / f"{name}.wasm" for name in ("film", "video", "sound")]
+    for module in modules:
+        module.write_bytes(gzip.decompress((released / f"{module.name}.gz").read_bytes()))
+    forged, cut, claimed = (project / name for name in ("forged.webm", "cut.proof", "claimed.proof"))
+    forged.write_bytes(video.read_bytes().replace(b"webm", b"WEBM", 1))
+    cut.write_bytes(proof.read_bytes()[:-9])
+    contents = gzip.decompress(proof.read_bytes()[8:])
+    claimed.write_bytes(proof.read_bytes()[:8] + gzip.compress(contents.replace(b"webm", b"mp4 ", 1)))
+    for arguments, expected in [
+        ([proof, video, source, *modules], "agree: "),
+        ([proof, video], "unverifiable: a file is missing: the source video"),
+        ([proof, video, source, modules[0]], "unverifiable: a file is missing: the module"),
+        ([proof, forged], "not comparable: files[0]"),
+        ([proof, video, "--arg", "mp4 1080"], "not comparable: the proof is of another conversion"),
+        ([claimed, video, source, *modules], "disagree: job 1 of"),
+        ([cut], "invalid: "),
+    ]:
+        command = ["node", project / "node_modules/compute-verify/cli.js", *arguments]
+        said = subprocess.run(command, capture_output=True, text=True).stdout
+        assert said.startswith(expected), f"{arguments}: {said}"
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("node", type=Path)
@@ -300,6 +327,7 @@ def main() -> None:
         check = JavaScriptCheck(arguments.node.resolve(), work, engines)
         assert check.run_node("--help"), "the node does not run"
         check_stops(project)
+        check_video(project)
         (work / "package").symlink_to(project / "node_modules/compute-verify")
         (work / "package/index.html").write_text("<!DOCTYPE html><title>Test</title>")
         address = f"{stack.enter_context(served(work))}/package/index.html"

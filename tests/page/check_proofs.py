@@ -18,7 +18,7 @@ from click_through import Browser, Node
 from firefox import Firefox
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
-from harness import ROOT, require
+from harness import ROOT, TIMEOUT_S, require
 
 IMAGE = ROOT / "examples/images/lake.jpg"
 
@@ -233,6 +233,27 @@ def packed(node: Path, browser: Browser, work: Path) -> None:
     page.expect("This is the image of the proof")
 
 
+def video(node: Path, browser: Browser, url: str, work: Path) -> None:
+    """Opens the page of a video, and drops its files on the page of a node."""
+    source, new, one = work / "lake.mp4", work / "videos/lake.webm", work / "video.html"
+    shutil.copyfile(ROOT / "examples/videos/lake.mp4", source)
+    owner, proof = [node, "--data-dir", work / "data", "compute"], new.with_suffix(".webm.proof")
+    convert = [*owner, "convert", source, "--to", "webm 64 to=1s", "--proof", "--out", new.parent]
+    subprocess.run(convert, check=True, capture_output=True)
+    subprocess.run([*owner, "proof", "page", proof, one, "--input", source], check=True, capture_output=True)
+    page = Page(browser, one.as_uri())
+    browser.until("the run", lambda: "Agrees" in browser.text("#verdict"), TIMEOUT_S)
+    page.expect("This is the video of the proof", "webm 64 to=1s, in 4 jobs")
+    browser.until("the video", lambda: browser.js("return document.querySelector('video')?.videoHeight === 64"))
+
+    # The node has the modules.
+    new.write_bytes(new.read_bytes()[:-1] + b"x")
+    page = Page(browser, f"{url}/verify")
+    page.drop(proof, new, source)
+    browser.until("the run", lambda: "What the program made" in browser.text("#verdict"), TIMEOUT_S)
+    page.expect("This is another video")
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("node", type=Path)
@@ -273,6 +294,7 @@ def try_page(node: Path, browser: Browser, url: str, work: Path) -> None:
     try_copies(node, browser, url, work)
 
     packed(node, browser, work)
+    video(node, browser, url, work)
 
     served = Page(browser, f"{url}/verify")
     served.drop(work / "text.proof", work / "slices/text", work / "bomb.wasm")

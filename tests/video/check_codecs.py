@@ -42,13 +42,16 @@ VIDEOS = {
 
 # Options of the workload, and the options of `vpxenc` for the same stream.
 STREAMS = {
-    "webm": ["--rt", "--lag-in-frames=0", "--cpu-used=8", "--cq-level=32"],
+    "webm speed=8": ["--rt", "--lag-in-frames=0", "--cpu-used=8", "--cq-level=32"],
     "webm speed=5 quality=60": ["--rt", "--lag-in-frames=0", "--cpu-used=5", "--cq-level=40"],
-    "webm speed=3 quality=90": ["--good", "--passes=1", "--cpu-used=3", "--cq-level=16", "--lag-in-frames=25"],
+    "webm quality=90": ["--good", "--passes=1", "--cpu-used=4", "--cq-level=16", "--lag-in-frames=25"],
 }
 
 # Options of the workload, and the quantizer and the complexity of OpenH264 for the same stream.
-STREAMS_H264 = {"mp4": (26, 0), "mp4 speed=5": (26, 1), "mp4 speed=2 quality=90": (13, 2)}
+STREAMS_H264 = {"mp4 speed=8": (26, 0), "mp4 speed=5": (26, 1), "mp4 quality=90": (13, 2)}
+
+# The first frame has a quantizer that is lower by this.
+KEYFRAME_OFFSET = 4
 
 # NAL unit types of H.264 that the guest keeps apart from the frames.
 PARAMETER_SETS = (7, 8)
@@ -119,19 +122,22 @@ def check_streams(node: VideoNode, vpxenc: Path) -> None:
 class SettingsH264(ctypes.Structure):
     """`h264_settings` in `workloads/lib/codecs-sys/openh264/shim.c`."""
 
-    NAMES = ("width", "height", "quantizer", "complexity", "primaries", "transfer", "matrix", "is_full_range")
+    NAMES = ("width", "height", "keyframes", "complexity", "primaries", "transfer", "matrix", "is_full_range")
     _fields_ = [(name, ctypes.c_uint32) for name in NAMES]
 
 
 def encode_h264(library: Path, size: tuple[int, int], images: list[bytes], settings: tuple[int, int]) -> list[bytes]:
     """Returns frames of OpenH264 as the guest has them: without parameter sets, and each unit behind its length."""
     codec, encoder, data, is_key = ctypes.CDLL(str(library)), ctypes.c_void_p(), ctypes.c_void_p(), ctypes.c_uint32()
-    if not codec.h264_open(ctypes.byref(SettingsH264(*size, *settings, 2, 2, 2, 0)), ctypes.byref(encoder)):
+    quantizer, complexity = settings
+    if not codec.h264_open(ctypes.byref(SettingsH264(*size, 250, complexity, 2, 2, 2, 0)), ctypes.byref(encoder)):
         raise SystemExit("OpenH264 refuses its settings")
     frames, luma = [], size[0] * size[1]
     for number, image in enumerate(images):
         planes = (ctypes.c_char_p * 3)(image[:luma], image[luma : luma * 5 // 4], image[luma * 5 // 4 :])
-        codec.h264_encode(encoder, planes, ctypes.c_int64(number * 33), ctypes.byref(is_key))
+        is_key.value = number == 0
+        own = quantizer - KEYFRAME_OFFSET * is_key.value
+        codec.h264_encode(encoder, planes, ctypes.c_int64(number * 33), own, ctypes.byref(is_key))
         frame, index = b"", 0
         while length := codec.h264_unit(encoder, index, ctypes.byref(data)):
             unit = ctypes.string_at(data, length).removeprefix(segments.START)
@@ -173,7 +179,7 @@ def check_engines(node: VideoNode) -> None:
     ffmpeg("-f", "lavfi", "-i", SCENE.format(size="96x64", rate=10, seconds=0.4), *H264, "-bf", "1", video)
     segment.write_bytes(segments.of_video(video).to_bytes())
     verify = ["compute", "verify", "--engines=all", "--runs=1", "--jobs=1", "--module", "video"]
-    print("engines:", node.output(*verify, "--arg", "webm 48", "--arg", "mp4 48", segment).strip())
+    print("engines:", node.output(*verify, "--arg", "webm 48 speed=8", "--arg", "mp4 48", segment).strip())
 
 
 if __name__ == "__main__":

@@ -8,6 +8,7 @@ source at their timestamps, and its audio in sync. Needs the Debian packages ffm
 """
 
 import json
+import os
 import shutil
 import signal
 import subprocess
@@ -15,6 +16,7 @@ import sys
 import time
 import urllib.request
 from pathlib import Path
+from urllib.parse import quote
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
 from harness import Node, ffmpeg, node_under_test, require
@@ -23,6 +25,9 @@ from harness import Node, ffmpeg, node_under_test, require
 PATTERN = "testsrc2=size={size}:duration=9:rate={rate}"
 TONE = "aevalsrc=if(gte(t\\,2)\\,0.5*sin(2*PI*440*t)\\,0):s=48000:d=9"
 H264 = "-c:v libx264 -preset veryfast -g 45 -bf 2 -pix_fmt yuv420p"
+
+# A quick conversion, with segments of a second or two.
+FAST = "webm 96 speed=8"
 
 # Largest difference of a timestamp: half a unit of WebM, and the rounding of the other side.
 TOLERANCE_S = 0.0011
@@ -100,7 +105,7 @@ def codecs(video: Path) -> list[str]:
 
 def check_mp4(node: VideoNode, video: Path) -> None:
     """Writes the codecs that most players know, and others on request."""
-    for options, expected in [("mp4", ["h264", "aac"]), ("mp4 96 codec=vp9 to=1s", ["vp9", "opus"])]:
+    for options, expected in [("mp4 speed=8", ["h264", "aac"]), ("mp4 96 codec=vp9 to=1s", ["vp9", "opus"])]:
         ran = node.compute("convert", video.name, "--to", options, "--out", expected[0])
         node.expect(ran.returncode == 0, f"{options}: {ran.stderr}")
         if ran.returncode == 0:
@@ -126,6 +131,78 @@ def check_loop(node: VideoNode, video: Path) -> None:
     ffmpeg("-stream_loop", "1", "-i", str(video), "-c", "copy", str(long))
     refused = node.compute("convert", long.name, "--to", "webp from=1s", "--out", "loop")
     node.expect(refused.returncode == 1 and "or use webm" in refused.stderr, f"long: {refused.stderr}")
+
+
+def probe(video: Path, entries: str) -> list[str]:
+    command = ["ffprobe", "-v", "error", "-select_streams", "v:0", "-show_entries", entries, "-of", "csv=p=0", video]
+    return subprocess.run(command, capture_output=True, check=True, text=True).stdout.split()
+
+
+def check_options(node: VideoNode, video: Path) -> None:
+    """Makes several outputs of a video of nine seconds with one command."""
+    outputs = [
+        "mp4 96 fps=12.5 keyframes=2s",
+        "mp4 32 crop=40,0,120x60 fps=0.25 speed=8",
+        "rate.webm bitrate=60k audio=no speed=8",
+        "rate.mp4 bitrate=200k audio=no",
+        "small.webm 48 fps=15 filesize=80kB",
+        "small.mp4 filesize=200kB speed=8",
+        "wav mono from=1.5s length=2s",
+        "jpg 80 at=1m",
+    ]
+    os.utime(video, (1e9, 1e9))
+    options = [*(f"--to={to}" for to in outputs), "--out=options", "--proof"]
+    ran = node.compute("convert", video.name, *options)
+    node.expect(ran.returncode == 0 and "shows its last frame" in ran.stderr, f"options: {ran.stderr}")
+    new = {path.name.removeprefix(video.stem): path for path in (node.work / "options").iterdir()}
+    found = {
+        "frames": times(new["-96.mp4"]),
+        "keyframes": [float(line[:-3]) for line in probe(new["-96.mp4"], "packet=pts_time,flags") if "K" in line],
+        "few frames": times(new["-32.mp4"]),
+        "sizes": [probe(new[name], "stream=width,height") for name in ("-96.mp4", "-32.mp4", ".jpg")],
+        "tone": round(tone(new[".wav"]), 1),
+        "time": new["-96.mp4"].stat().st_mtime,
+        "audio proof": node.output("compute", "verify", f"{new['.wav']}.proof", video.name).strip(),
+    }
+    expected = {
+        "frames": [round(number * 0.08, 2) for number in range(113)],
+        # Besides the intervals, the second segment begins with one.
+        "keyframes": [0, 2, 4, 4.56, 6, 8],
+        "few frames": [0, 4, 8],
+        "sizes": [["128,96"], ["64,32"], ["80,60"]],
+        "tone": 0.5,
+        "time": 1e9,
+        "audio proof": "agree: ran split, audio and concatenation again",
+    }
+    for name, value in expected.items():
+        node.expect(found[name] == value, f"options, {name}: {found[name]}")
+    for name, wanted, least, most in [
+        ("-rate.webm", 9 * 60_000 / 8, 0.9, 1.1),
+        ("-rate.mp4", 9 * 200_000 / 8, 0.9, 1.1),
+        ("-small.webm", 80_000, 0.75, 1),
+        ("-small.mp4", 200_000, 0.75, 1),
+    ]:
+        share = new[name].stat().st_size / wanted
+        node.expect(least <= share <= most, f"{name} has {share:.2f} of its size")
+    for to, message in [("mp4 filesize=20kB", "are too few"), ("mp4 to=1s audio=no filesize=3.5kB", "allows 3500")]:
+        refused = node.compute("convert", video.name, "--to", to, "--out", "refused")
+        node.expect(refused.returncode == 1 and message in refused.stderr, f"{to}: {refused.stderr}")
+
+
+def check_held_frames(node: VideoNode) -> None:
+    """Trims a screen recording, which has frames only where a slide appears: red at 0 s, and blue at 2 s."""
+    slides = "color=red:s=64x48:r=25:d=2.2,drawbox=c=blue:t=fill:enable=gte(t\\,1.99)"
+    slides += ",select=lt(t\\,0.2)+gte(t\\,1.99)"
+    for name in ("slides.mp4", "slides.mkv"):
+        inputs = ["-f", "lavfi", "-i", slides, "-f", "lavfi", "-i", "sine=d=4"]
+        ffmpeg(*inputs, "-fps_mode", "vfr", *H264.split(), "-c:a", "aac", node.work / name)
+        for option, is_red, seconds in [("from=1s to=1.5s", True, 0.5), ("from=2.1s", False, 0.1)]:
+            node.output("compute", "convert", name, "--to", f"mp4 {option}", "--out", "held")
+            new = node.work / "held/slides.mp4"
+            red, _, blue = ffmpeg("-i", new, "-frames:v", 1, "-f", "rawvideo", "-pix_fmt", "rgb24", "-").stdout[:3]
+            length = float(probe(new, "stream=duration")[0])
+            is_right = (red > blue) == is_red and abs(length - seconds) < 0.06
+            node.expect(is_right, f"{name} {option}: red {red}, blue {blue}, {length} seconds")
 
 
 def check_hdr(node: VideoNode) -> None:
@@ -161,7 +238,7 @@ def check_copies(node: VideoNode, video: Path) -> None:
     for name in ("one.mp4", "two.mp4"):
         shutil.copy(video, copies / name)
     (copies / "notes.odt").write_text("notes")
-    ran = node.compute("convert", "copies", "--to", "webm 96", "--to", "again.webm 96", "--out", "copied")
+    ran = node.compute("convert", "copies", "--to", FAST, "--to", f"again.{FAST}", "--out", "copied")
     found = [file.read_bytes() for file in (node.work / "copied").rglob("*.webm")]
     node.expect(ran.returncode == 0 and len(found) == 4, f"copies: {len(found)} videos; {ran.stderr}")
     node.expect("skipped" in ran.stderr and "odt" in ran.stderr, f"other files are not counted: {ran.stderr}")
@@ -172,7 +249,7 @@ def check_truncated(node: VideoNode) -> None:
     """Converts a video that is truncated. All whole frames must be there, and the audio with them."""
     whole = node.video("broken.mp4", 30, f"{H264} -c:a aac -movflags +faststart")
     whole.write_bytes(whole.read_bytes()[: whole.stat().st_size * 6 // 10])
-    ran = node.compute("convert", whole.name, "--to", "webm 96", "--out", "new")
+    ran = node.compute("convert", whole.name, "--to", FAST, "--out", "new")
     node.expect(ran.returncode == 0 and "is truncated" in ran.stderr, f"{whole.name}: {ran.stderr}")
     if ran.returncode == 0:
         node.compare(whole, node.work / "new/broken.webm")
@@ -180,7 +257,7 @@ def check_truncated(node: VideoNode) -> None:
 
 def check_interruption(node: VideoNode, video: Path) -> None:
     """Stops a conversion after its first segment. The same command must resume, and end as any other."""
-    arguments = ["convert", video.name, "--to", "webm 96", "--out", "stopped", "--jobs", "1"]
+    arguments = ["convert", video.name, "--to", FAST, "--out", "stopped", "--jobs", "1"]
     running = subprocess.Popen([node.program, "compute", *arguments], env=node.env, cwd=node.work)
     while running.poll() is None and not list((node.work / "stopped").glob(".node-parts-*/*.done")):
         time.sleep(0.05)
@@ -190,7 +267,7 @@ def check_interruption(node: VideoNode, video: Path) -> None:
     node.expect(len(kept) > 0, "an interrupted conversion keeps no segment")
     ended = node.compute(*arguments)
     node.expect(ended.returncode == 0, f"the conversion does not resume: {ended.stderr}")
-    whole = node.compute("convert", video.name, "--to", "webm 96", "--out", "whole", "--no-cache")
+    whole = node.compute("convert", video.name, "--to", FAST, "--out", "whole", "--no-cache")
     node.expect(whole.returncode == 0, whole.stderr)
     name = video.with_suffix(".webm").name
     same = (node.work / "stopped" / name).read_bytes() == (node.work / "whole" / name).read_bytes()
@@ -203,7 +280,7 @@ def check_service(node: VideoNode, video: Path) -> None:
     """Sends a video to a node that serves. The new one must have all frames, and a valid proof."""
     with node.serving() as address:
         headers = {"Content-Type": "application/octet-stream"}
-        request = urllib.request.Request(f"{address}/v1/videos?to=webm+96", video.read_bytes(), headers)
+        request = urllib.request.Request(f"{address}/v1/videos?to={quote(FAST)}", video.read_bytes(), headers)
         status = json.load(urllib.request.urlopen(request))
         while status["state"] in ("waiting", "running"):
             time.sleep(0.1)
@@ -220,7 +297,7 @@ def check_service(node: VideoNode, video: Path) -> None:
 
 def check_proof(node: VideoNode, video: Path) -> None:
     """Checks a valid proof, and then videos that differ from it."""
-    made = node.compute("convert", video.name, "--to", "webm 96", "--out", "proved", "--proof")
+    made = node.compute("convert", video.name, "--to", FAST, "--out", "proved", "--proof")
     node.expect(made.returncode == 0, made.stderr)
     new = node.work / "proved" / video.with_suffix(".webm").name
     verify = ["verify", f"proved/{new.name}.proof", video.name]
@@ -247,12 +324,12 @@ def check_sources(node: VideoNode) -> None:
     for name, (rate, options) in VIDEOS.items():
         old = node.video(name, rate, options)
         is_compared = name == "camera.mp4"
-        node.output("compute", "convert", name, "--to", "webm" if is_compared else "webm 96", "--out", "new")
+        node.output("compute", "convert", name, "--to", "webm speed=8" if is_compared else FAST, "--out", "new")
         new = node.work / "new" / old.with_suffix(".webm").name
         node.compare(old, new)
         if is_compared:
             node.compare_frames(old, new)
-    again = node.compute("convert", "phone.mp4", "--to", "webm 96", "--out", "new")
+    again = node.compute("convert", "phone.mp4", "--to", FAST, "--out", "new")
     node.expect("there already" in again.stdout, f"a video is converted twice: {again.stdout}")
     (node.work / "page.mp4").write_text("<!doctype html>")
     refused = node.compute("convert", "page.mp4", "--to", "webm")
@@ -263,9 +340,10 @@ if __name__ == "__main__":
     require("ffmpeg", "ffprobe", "webpmux")
     with node_under_test(VideoNode) as node:
         check_sources(node)
-        for check in [check_mp4, check_loop, check_interruption, check_proof, check_service]:
+        for check in [check_mp4, check_options, check_loop, check_interruption, check_proof, check_service]:
             check(node, node.work / "phone.mp4")
         check_copies(node, node.work / "camera.mp4")
+        check_held_frames(node)
         check_hdr(node)
         check_truncated(node)
         check_colors(node)

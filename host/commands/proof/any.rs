@@ -70,7 +70,7 @@ impl ProofFile {
         if VideoProof::is_begun_by(&bytes) {
             return Err(io::Error::other(
                 "it is the proof of a video; give it as a regular file to `compute verify`, or to \
-                `compute proof check`, `show` or `validate`",
+                `compute proof check`, `show`, `page` or `validate`",
             ));
         }
         let bytes = text::plain(bytes);

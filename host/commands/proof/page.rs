@@ -1,13 +1,14 @@
 //! `node compute proof page`: writes one file with which a buyer checks a proof in a browser.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::Args;
 use indicatif::HumanBytes;
 
-use super::any::ProofFile;
+use super::any::{AnyProof, ProofFile};
 use super::known_args;
 use super::outputs::{Fit, OutputTree, compare, digest_at};
 use crate::{ExitStatus, guest, print, print_error, printable};
@@ -59,24 +60,22 @@ program. It runs the program again in the browser, offline. Without a proof, the
 files on it.";
 
 pub fn write(args: &PageArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
-    if VideoProof::is_at(&args.file) {
-        bail!(
-            "`{}` is the proof of a video, which a page cannot check; send it with the video, for \
-            `compute proof check` or `compute verify`",
-            args.file.display()
-        );
-    }
-    let found = ProofFile::read(&args.file);
+    let found = AnyProof::read(&args.file);
     let is_named = args.page.is_some()
         || args.input.is_some()
         || args.file.extension() == Some("proof".as_ref())
+        || VideoProof::is_at(&args.file)
         || matches!(found, Ok(Ok(_)));
     if !is_named {
         return put(&args.file, page(), &[], data_dir);
     }
-    let proof = found.map_err(anyhow::Error::from).and_then(|proof| Ok(proof?));
-    let proof = proof.with_context(|| format!("cannot read proof `{}`", args.file.display()))?;
-    let packed = pack(args, &proof, data_dir)?;
+    let proof = found.map_err(anyhow::Error::from);
+    let proof = proof.and_then(|proof| proof.map_err(|fault| anyhow!(fault.why)));
+    let packed =
+        match proof.with_context(|| format!("cannot read proof `{}`", args.file.display()))? {
+            AnyProof::Job(proof) => pack(args, &proof, data_dir)?,
+            AnyProof::Video(video) => pack_video(args, &video, data_dir)?,
+        };
     let bytes: u64 = packed.files.iter().map(|file| file.bytes.len() as u64).sum();
     if bytes > PACKED_BYTES_MAX {
         bail!(
@@ -182,11 +181,56 @@ fn pack(
     if Digest::of(&packed.environment) != job.world.environment {
         missing.push("the environment of the program, which the buyer must type");
     }
-    for missing in missing {
-        let said = format!("the page cannot run the program again: it lacks {missing}");
-        print_error("note", &said);
-    }
+    missing.into_iter().for_each(note_missing);
     Ok(packed)
+}
+
+/// Collects the proof of a video, both videos, and the modules of all jobs.
+fn pack_video(
+    args: &PageArgs,
+    video: &VideoProof,
+    data_dir: &dyn NodeDir,
+) -> anyhow::Result<Packed<'static>> {
+    ensure!(
+        args.assets.is_empty() && args.module.is_none(),
+        "the jobs of a video have no assets, and run built-in modules; omit --asset and --module"
+    );
+    ensure!(
+        args.args.is_empty() || args.args == [&*video.to],
+        "the proof is of another conversion: `{}`",
+        printable(&video.to)
+    );
+    let stem = stem_of(&args.file);
+    let title = stem.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    let mut files = vec![file(&args.file)?];
+    let output = Some(stem).filter(|stem| args.outputs.is_empty() && *stem != args.file);
+    for path in args.outputs.iter().chain(&output.filter(|path| path.is_file())) {
+        ensure!(video.has_output(path)?, "`{}` is not the video of this proof", path.display());
+        files.push(file(path)?);
+    }
+    match args.input.clone().or_else(|| beside(&args.file, video.split.job().input)) {
+        Some(path) => {
+            let name = path.display();
+            ensure!(video.has_source(&path)?, "`{name}` is not the source video of this proof");
+            // The source and the new video often have the same name.
+            let source = file(&path)?;
+            files.push(PackedFile { name: format!("source-{}", source.name), ..source });
+        }
+        None => note_missing("the source video (`--input FILE`)"),
+    }
+    let (stored, parts) = (data_dir.modules()?, data_dir.proof_parts());
+    let digests: BTreeSet<Digest> = video.proofs().map(|proof| proof.job().module).collect();
+    for digest in digests {
+        match PackedFile::find_module(&digest, &stored, &parts) {
+            Some(module) => files.push(PackedFile { name: format!("{digest}.wasm"), ..module }),
+            None => note_missing(&format!("the module {digest} (`compute module add`)")),
+        }
+    }
+    Ok(Packed { title, files, ..Packed::default() })
+}
+
+fn note_missing(part: &str) {
+    print_error("note", &format_args!("the page cannot run the program again: it lacks {part}"));
 }
 
 /// Returns the files that the program has written: the given ones, or those beside the proof.

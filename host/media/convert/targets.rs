@@ -235,12 +235,6 @@ impl Source {
     }
 }
 
-/// Gives a new file the modification time of its source.
-pub fn copy_time(source: &Path, new: &Path) -> anyhow::Result<()> {
-    let copied = source.metadata().and_then(|it| File::open(new)?.set_modified(it.modified()?));
-    copied.with_context(|| format!("cannot set the modification time of `{}`", new.display()))
-}
-
 /// Refuses the rest of a new file that was written without quotes, as in `--to webp 400`.
 fn check_argument(path: &Path, to: &[String]) -> anyhow::Result<()> {
     let text = path.to_string_lossy();

@@ -15,7 +15,6 @@ use serde_json::json;
 
 use self::known::KnownVideos;
 use self::progress::FrameBar;
-use super::targets::copy_time;
 use crate::video::converter::{
     GuestFailure, SEGMENTS_AHEAD, StepRun, StepRunner, VideoConverter, VideoOrder,
 };
@@ -48,7 +47,6 @@ pub struct NewVideo {
 pub struct VideoOptions {
     pub jobs: Option<u64>,
     pub proof: bool,
-    pub preserve_times: bool,
     pub no_cache: bool,
     pub json: bool,
     /// Whether the new video may replace another of this node.
@@ -160,15 +158,6 @@ fn report(
 
 impl VideoCommand<'_> {
     async fn convert(&self, video: &NewVideo) -> anyhow::Result<Converted> {
-        let converted = self.write(video).await?;
-        if self.options.preserve_times {
-            copy_time(&video.source, &video.path)?;
-        }
-        Ok(converted)
-    }
-
-    /// Writes the new video, unless it is there already.
-    async fn write(&self, video: &NewVideo) -> anyhow::Result<Converted> {
         let source = digest_at(&video.source).await?;
         let conversion = KnownVideos::conversion(&source, &video.to);
         let there = digest_at(&video.path).await.ok();

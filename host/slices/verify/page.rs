@@ -87,12 +87,18 @@ pub struct Packed<'a> {
 const TITLE: &str = "<title>Check a proof</title>";
 const FILES: &str = "<!-- files -->";
 
+/// The line of `check.js` whose place `video.js` takes.
+const IMPORT: &str = "import { checkVideo, isVideoProof } from './video.js';";
+
 /// Returns the page as HTML, without any files.
 pub fn page() -> &'static str {
     static PAGE: LazyLock<String> = LazyLock::new(|| {
         let script = include_str!("../../../javascript/page/page.js");
-        // A page on a disk can have no module as a worker, and a plain script exports nothing.
-        let check = include_str!("../../../javascript/check.js").replace("\nexport ", "\n");
+        // A page on a disk can have no module as a worker, and a plain script neither imports nor
+        // exports.
+        let video = include_str!("../../../javascript/video.js");
+        let check = include_str!("../../../javascript/check.js").replace(IMPORT, video);
+        let check = check.replace("\nexport ", "\n");
         // From the last placeholder to the first, so that inserted content is never searched.
         let parts = [
             ("{script}", script.to_owned()),
@@ -160,7 +166,9 @@ mod tests {
     #[test]
     fn each_part_of_the_page_is_in_its_place() {
         let page = page();
-        for place in ["{policy}", "{style}", "{version}", "{worker}", "{code}", "{script}"] {
+        for place in
+            ["{policy}", "{style}", "{version}", "{worker}", "{code}", "{script}", "\nimport"]
+        {
             assert!(!page.contains(place), "{place} has no content");
         }
         assert!(page.find(TITLE).unwrap() < page.find(FILES).unwrap());

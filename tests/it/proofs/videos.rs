@@ -36,9 +36,27 @@ fn each_proof_command_reads_the_proof_of_a_video() {
         for other in ["--output short", "--output head", "--output middle", "--input head"] {
             assert_eq!(run(&format!("check {other}")).code, 1, "{format}: {other}");
         }
-        let page = run("page");
-        assert!(page.code == 2 && page.stderr.contains("is the proof of a video"), "{page:?}");
+        run("page --input lake.mp4").output();
+        let page = std::fs::read_to_string(here.path(&format!("{video}.html"))).unwrap();
+        // The proof, both videos, and the modules `mux`, `video` and `audio`.
+        assert_eq!(page.matches(" data-name=").count(), 6);
+        for other in ["--output head", "--input head", "--arg mp4"] {
+            assert_eq!(run(&format!("page {other}")).code, 2, "{format}: {other}");
+        }
     }
+}
+
+#[test]
+fn videos_give_a_frame_or_their_audio_without_more_options() {
+    let here = Workplace::new();
+    here.file("clips/lake.mp4", std::fs::read(root().join("examples/videos/lake.mp4")).unwrap());
+    here.node(["compute", "convert", "clips/lake.mp4", "--to", "png 8", "--proof"]).output();
+    let verified = here.run("compute verify clips/lake.png.proof clips/lake.mp4").output();
+    assert_eq!(verified, "agree: ran split, concatenation and the only segment again\n");
+    here.node(["compute", "convert", "clips", "--to", "wav to=0.1s", "--out", "audio"]).output();
+    assert!(std::fs::read(here.path("audio/lake.wav")).unwrap().starts_with(b"RIFF"));
+    let mixed = here.run("compute convert clips/lake.png clips/lake.mp4 --to jpg");
+    assert!(mixed.code == 1 && mixed.stderr.contains("at=3s"), "{mixed:?}");
 }
 
 #[test]

@@ -134,7 +134,7 @@ fn the_segments_of_a_video_count_for_its_sender() {
 #[test]
 fn a_video_that_becomes_too_large_is_given_up() {
     let node = TestNode::with_config("[videos]\nfinished_bytes_max = 10000\n");
-    let path = send(&node, &[], "to=webm+96", &lake());
+    let path = send(&node, &[], "to=webm+96+speed%3D8", &lake());
     let status = node.finished_task(&[], &path);
     assert_eq!(status["error"]["code"], "film_too_large", "{status}");
     assert!(!stored(&node.here)[0].join("video").exists(), "the new video is left");
