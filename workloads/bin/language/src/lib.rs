@@ -27,6 +27,9 @@ mod bert;
 // Tasks.
 mod prompt;
 mod chat;
+mod grammar;
+mod tools;
+mod generation_config;
 mod sampler;
 mod json_stream;
 mod generator;

@@ -3,7 +3,6 @@
 use runtime::Failure;
 use runtime::options::{Opt, Options as OptionTable, set};
 use runtime::value::{choice, number};
-use serde_json::Value;
 
 const FORMATS: &str = "text, json, srt, vtt or npy";
 const POSITIVE: &str = "a positive integer";
@@ -23,11 +22,20 @@ const OPTIONS: OptionTable<Options> = OptionTable(&[
         set(&mut it.sampling.top_p, Some(number(text, 0.0..=1.0)?))
     }),
     Opt::value("top_k", POSITIVE, |it, text| set(&mut it.sampling.top_k, Some(number(text, 1..)?))),
+    Opt::value("min_p", "0 to 1", |it, text| {
+        set(&mut it.sampling.min_p, Some(number(text, 0.0..=1.0)?))
+    }),
     Opt::value("seed", "an unsigned integer", |it, text| {
         set(&mut it.sampling.seed, Some(number(text, ..)?))
     }),
     Opt::value("repetition_penalty", "0.1 to 10", |it, text| {
         set(&mut it.sampling.repetition_penalty, Some(number(text, 0.1..=10.0)?))
+    }),
+    Opt::value("frequency_penalty", "-2 to 2", |it, text| {
+        set(&mut it.sampling.frequency_penalty, Some(number(text, -2.0..=2.0)?))
+    }),
+    Opt::value("presence_penalty", "-2 to 2", |it, text| {
+        set(&mut it.sampling.presence_penalty, Some(number(text, -2.0..=2.0)?))
     }),
     Opt::value("system", "a system prompt", |it, text| set(&mut it.system, Some(non_empty(text)?))),
     Opt::flag("check", |it| it.check = true),
@@ -55,15 +63,18 @@ const OPTIONS: OptionTable<Options> = OptionTable(&[
 ]);
 
 /// The options that a field of a JSON input can override.
-const SAMPLING_FIELDS: [&str; 8] = [
+pub const SAMPLING_FIELDS: [&str; 11] = [
     "tokens",
     "max_tokens",
     "max_completion_tokens",
     "temperature",
     "top_p",
     "top_k",
+    "min_p",
     "seed",
     "repetition_penalty",
+    "frequency_penalty",
+    "presence_penalty",
 ];
 
 /// The output format.
@@ -94,12 +105,30 @@ pub enum SpeechTask {
 pub struct SamplingOptions {
     /// Maximum number of generated tokens.
     pub max_tokens: Option<usize>,
-    /// 0 is greedy decoding, which is the default unless `top_p`, `top_k` or `seed` is set.
+    /// 0 is greedy decoding.
     pub temperature: Option<f32>,
     pub top_p: Option<f32>,
     pub top_k: Option<usize>,
+    pub min_p: Option<f32>,
     pub seed: Option<u64>,
     pub repetition_penalty: Option<f32>,
+    pub frequency_penalty: Option<f32>,
+    pub presence_penalty: Option<f32>,
+}
+
+impl SamplingOptions {
+    /// Returns whether tokens are sampled: by default only if another sampling option is set.
+    pub fn is_sampled(&self) -> bool {
+        let has_filter = self.top_p.is_some() || self.top_k.is_some() || self.min_p.is_some();
+        self.temperature.map_or(has_filter || self.seed.is_some(), |temperature| temperature > 0.0)
+    }
+
+    /// Returns these options with one of [`SAMPLING_FIELDS`] set, if the value is valid.
+    pub fn with(self, name: &str, value: &str) -> Option<Self> {
+        let mut options = Options { sampling: self, ..Options::default() };
+        OPTIONS.apply(&mut options, [format!("{name}={value}")]).ok()?;
+        Some(options.sampling)
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -135,19 +164,6 @@ impl Options {
         let mut options = Self::default();
         OPTIONS.apply(&mut options, arguments)?;
         Ok(options)
-    }
-
-    /// Returns the sampling options, overridden by the fields of a JSON input.
-    pub fn sampling_with(&self, fields: &Value) -> Result<SamplingOptions, Failure> {
-        let mut options = Self { sampling: self.sampling.clone(), ..Self::default() };
-        for (key, value) in fields.as_object().into_iter().flatten() {
-            if SAMPLING_FIELDS.contains(&key.as_str()) && !value.is_null() {
-                OPTIONS.apply(&mut options, [format!("{key}={value}")]).map_err(|_| {
-                    Failure::Input(format!("invalid value {value} for `{key}` in the input"))
-                })?;
-            }
-        }
-        Ok(options.sampling)
     }
 }
 

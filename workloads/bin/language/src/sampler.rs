@@ -1,4 +1,4 @@
-//! Token sampling: greedy decoding, temperature, top-k, top-p and repetition penalty.
+//! Token sampling: greedy decoding, temperature, top-k, top-p, min-p and repetition penalty.
 
 use crate::math::softmax;
 use crate::options::SamplingOptions;
@@ -10,19 +10,19 @@ pub struct Sampler {
     temperature: f32,
     top_p: f32,
     top_k: usize,
+    min_p: f32,
     seed: u64,
     repetition_penalty: f32,
 }
 
 impl Sampler {
-    /// `repetition_penalty` is the default from `generation_config.json`.
+    /// `repetition_penalty` is the default for that option.
     pub fn new(options: &SamplingOptions, repetition_penalty: f32) -> Self {
-        let is_sampled =
-            options.top_p.is_some() || options.top_k.is_some() || options.seed.is_some();
         Self {
-            temperature: options.temperature.unwrap_or(f32::from(u8::from(is_sampled))),
+            temperature: options.temperature.unwrap_or(f32::from(u8::from(options.is_sampled()))),
             top_p: options.top_p.unwrap_or(1.0),
             top_k: options.top_k.unwrap_or(usize::MAX),
+            min_p: options.min_p.unwrap_or_default(),
             seed: options.seed.unwrap_or_default(),
             repetition_penalty: options.repetition_penalty.unwrap_or(repetition_penalty),
         }
@@ -35,14 +35,10 @@ impl Sampler {
         if self.temperature == 0.0 {
             return argmax(logits);
         }
-        let mut order: Vec<u32> = (0..logits.len() as u32).collect();
-        let descending =
-            |a: &u32, b: &u32| logits[*b as usize].total_cmp(&logits[*a as usize]).then(a.cmp(b));
-        if self.top_k < order.len() {
-            order.select_nth_unstable_by(self.top_k, descending);
-            order.truncate(self.top_k);
-        }
-        order.sort_unstable_by(descending);
+        let mut order = likeliest(logits, self.top_k);
+        // A grammar's mask must hold even where `softmax` rounds a probability up.
+        let allowed = order.partition_point(|token| logits[*token as usize] > f32::NEG_INFINITY);
+        order.truncate(allowed.max(1));
         let mut probabilities: Vec<f32> =
             order.iter().map(|token| logits[*token as usize] / self.temperature).collect();
         softmax(&mut probabilities);
@@ -54,6 +50,8 @@ impl Sampler {
         let cumulative: Vec<f32> = probabilities.iter().map(sum_before).collect();
         // The nucleus has each token whose predecessors sum to less than `top_p`.
         let count = cumulative.iter().skip(1).take_while(|sum| **sum < self.top_p).count() + 1;
+        let is_likely = |probability: &f32| *probability >= self.min_p * probabilities[0];
+        let count = count.min(probabilities.partition_point(is_likely).max(1));
         let total = cumulative.get(count).copied().unwrap_or(sum);
         let draw = uniform(self.seed, history.len() as u64) * total;
         let position = cumulative[..count].iter().rposition(|sum| *sum <= draw);
@@ -76,6 +74,19 @@ impl Sampler {
             };
         }
     }
+}
+
+/// Returns the `count` tokens with the highest logits, in descending order.
+pub fn likeliest(logits: &[f32], count: usize) -> Vec<u32> {
+    let mut order: Vec<u32> = (0..logits.len() as u32).collect();
+    let descending =
+        |a: &u32, b: &u32| logits[*b as usize].total_cmp(&logits[*a as usize]).then(a.cmp(b));
+    if count < order.len() {
+        order.select_nth_unstable_by(count, descending);
+        order.truncate(count);
+    }
+    order.sort_unstable_by(descending);
+    order
 }
 
 /// Returns the index of the first maximum.

@@ -5,6 +5,7 @@ mod reference;
 
 mod kernels;
 mod generation;
+mod requests;
 mod t5;
 mod whisper;
 mod encoders;

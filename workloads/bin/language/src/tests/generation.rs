@@ -29,7 +29,7 @@ fn add_tokenizer(model: &mut TinyModel) {
 }
 
 /// Returns a Llama or a Qwen2, with four query heads and two key-value heads.
-fn llama(kind: &str) -> TinyModel {
+pub fn llama(kind: &str) -> TinyModel {
     let mut model = TinyModel {
         config: json!({
             "model_type": kind, "hidden_size": DIM, "num_attention_heads": DIM / HEAD_DIM,

@@ -1,0 +1,108 @@
+//! Constrained decoding: llguidance computes the tokens that keep a completion within a grammar.
+
+use std::fmt;
+use std::sync::Arc;
+
+use llguidance::api::TopLevelGrammar;
+use llguidance::toktrie::{ApproximateTokEnv, TokEnv, TokRxInfo, TokTrie};
+use llguidance::{Matcher, ParserFactory, token_bytes_from_tokenizer_json};
+use runtime::Failure;
+use serde_json::{Value, json};
+
+use crate::prompt::OutputSchema;
+
+/// The bytes of each token.
+pub struct Vocabulary(TokEnv);
+
+/// The position of a completion in a grammar.
+#[derive(Clone)]
+pub struct Constraint {
+    matcher: Matcher,
+    /// The field of the input that asks for the grammar.
+    field: &'static str,
+}
+
+/// Returns the expression in llguidance's Lark syntax for the JSON that matches a schema.
+pub fn json_rule(output: &OutputSchema) -> String {
+    let mut schema = output.schema.clone().map_or_else(|| json!({ "type": "object" }), Value::from);
+    let is_lenient = output.strict != Some(true);
+    // With free whitespace, a small model writes line breaks up to the token limit.
+    schema["x-guidance"] = json!({
+        "whitespace_flexible": false, "item_separator": ", ", "key_separator": ": ",
+        "lenient": is_lenient, "coerce_one_of": is_lenient,
+    });
+    format!("%json {schema}")
+}
+
+impl Vocabulary {
+    /// Returns `None` unless the tokenizer is a BPE that can encode each byte.
+    pub fn parse(tokenizer: &Value) -> Option<Self> {
+        let mut tokens = token_bytes_from_tokenizer_json(tokenizer).ok()?;
+        // llguidance needs one end token. A model can have any number, so this is a dummy.
+        let end = tokens.len() as u32;
+        tokens.push(vec![]);
+        let trie = TokTrie::from(&TokRxInfo::new(end + 1, end), &tokens);
+        Some(Self(Arc::new(ApproximateTokEnv::new(trie))))
+    }
+
+    pub fn bytes(&self, token: u32) -> Vec<u8> {
+        self.0.tok_trie().decode(&[token])
+    }
+
+    /// Compiles a grammar in Lark syntax, for which the input's `field` asks.
+    pub fn constraint(&self, grammar: String, field: &'static str) -> Result<Constraint, Failure> {
+        let parser = ParserFactory::new(&self.0, Default::default(), &[]).and_then(|mut factory| {
+            factory.quiet().limits_mut().verbose_errors = false;
+            factory.create_parser(TopLevelGrammar::from_lark(grammar))
+        });
+        let mut constraint = Constraint { matcher: Matcher::new(parser), field };
+        if let Some(error) = constraint.matcher.get_error() {
+            return Err(constraint.failure(&error));
+        }
+        for warning in constraint.matcher.grammar_warnings() {
+            eprintln!("note: a part of the schema in `{field}` is not enforced: {warning}");
+        }
+        Ok(constraint)
+    }
+}
+
+impl fmt::Debug for Vocabulary {
+    fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        write!(formatter, "Vocabulary({} tokens)", self.0.tok_trie().vocab_size())
+    }
+}
+
+impl Constraint {
+    /// Returns whether the completion matches the grammar, and nothing can follow.
+    pub fn is_complete(&self) -> bool {
+        self.matcher.is_stopped()
+    }
+
+    /// Excludes each token that would leave the grammar.
+    pub fn mask(&mut self, logits: &mut [f32], eos_tokens: &[u32]) -> Result<(), Failure> {
+        let may_end = self.matcher.is_accepting().map_err(|error| self.failure(&error))?;
+        let allowed = self.matcher.compute_mask().map_err(|error| self.failure(&error))?;
+        for (token, logit) in (0..).zip(logits) {
+            let is_allowed = match eos_tokens.contains(&token) {
+                true => may_end,
+                false => (token as usize) + 1 < allowed.len() && allowed.is_allowed(token),
+            };
+            if !is_allowed {
+                *logit = f32::NEG_INFINITY;
+            }
+        }
+        Ok(())
+    }
+
+    pub fn push(&mut self, token: u32) -> Result<(), Failure> {
+        self.matcher.consume_token(token).map_err(|error| self.failure(&error))
+    }
+
+    /// Drops the lines in which llguidance quotes the grammar.
+    fn failure(&self, error: &dyn fmt::Display) -> Failure {
+        let error = format!("{error:#}");
+        let reason = error.lines().next().unwrap_or_default();
+        let reason = reason.split_once("): ").map_or(reason, |(_position, reason)| reason);
+        Failure::Input(format!("`{}`: cannot enforce the schema: {reason}", self.field))
+    }
+}
