@@ -10,7 +10,10 @@ mod fields;
 mod job;
 mod list;
 mod stream;
+mod generation;
 mod chat;
+mod completions;
+mod responses;
 mod text_runs;
 mod embeddings;
 mod rerank;
@@ -39,6 +42,8 @@ const REQUEST_BYTES_MAX: u64 = 8 << 20;
 #[openapi(
     paths(
         chat::chat,
+        completions::complete,
+        responses::respond,
         embeddings::embed,
         rerank::rerank,
         transcriptions::transcribe,
@@ -54,6 +59,8 @@ impl ModelService {
     pub fn routes(self) -> Router {
         Router::new()
             .at("/v1/chat/completions", post(chat::chat))
+            .at("/v1/completions", post(completions::complete))
+            .at("/v1/responses", post(responses::respond))
             .at("/v1/embeddings", post(embeddings::embed))
             .at("/v1/rerank", post(rerank::rerank))
             .at("/v1/audio/transcriptions", post(transcriptions::transcribe))

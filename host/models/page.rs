@@ -127,6 +127,10 @@ fn messages(prompt: &str) -> Vec<(String, String)> {
     let messages = messages.and_then(|all| all.iter().map(message).collect::<Option<Vec<_>>>());
     messages.filter(|messages| !messages.is_empty()).unwrap_or_else(|| {
         let own = text(&json["question"]).or_else(|| text(&json["text"]));
+        let own = own.or_else(|| match json["raw_prompt"].as_array()?.as_slice() {
+            [only] => text(only),
+            _ => None,
+        });
         vec![("prompt".to_owned(), own.unwrap_or_else(|| prompt.to_owned()))]
     })
 }
@@ -153,6 +157,7 @@ mod tests {
         };
         assert_eq!(shown("What now?"), ["prompt: What now?"]);
         assert_eq!(shown(r#"{"question": "What now?"}"#), ["prompt: What now?"]);
+        assert_eq!(shown(r#"{"raw_prompt": ["Once"]}"#), ["prompt: Once"]);
         let chat = r#"{"messages": [{"role": "system", "content": "Be kind."},
             {"role": "user", "content": "Hi"}], "seed": 1}"#;
         assert_eq!(shown(chat), ["system: Be kind.", "user: Hi"]);

@@ -1,24 +1,115 @@
 //! `/v1/chat/completions`: conversations with a stored model.
 
-mod body;
+use axum::response::Response;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+use utoipa::ToSchema;
 
-use axum::Json;
-use axum::extract::{Request, State};
-use axum::response::{IntoResponse, Response};
-use serde_json::{Value, json};
-
-use self::body::{ChatBody, ChatCompletion, TokenUsage};
-use super::job::{self, ModelJob};
-use super::stream::{EventFormat, StreamedResponse};
-use super::{now_seconds, proof_headers};
-use crate::service::ModelService;
-use crate::store::ModelTask;
-use compute_interface::access::Permission;
-use compute_interface::auth::Caller;
+use super::fields::KnownFields;
+use super::generation::messages::{ChatMessage, ChatToolCall, check_tools};
+use super::generation::output::{
+    CompletionHead, GeneratedOutput, ResponseHead, SampledToken, TokenUsage,
+};
+use super::generation::request::{HARMLESS, SharedFields, TOKENS, token_limit};
+use super::generation::{TextFormat, TextRequest};
+use super::stream::EventFormat;
 use compute_interface::problem::HttpProblem;
-use compute_interface::query::KnownParameters;
-use compute_proof::Blob;
-use compute_slices::job::{LimitsChoice, Slice, SliceId};
+
+const OTHER_FIELDS: KnownFields = KnownFields {
+    harmless: HARMLESS,
+    unsupported: &[
+        ("functions", "[]", "use `tools`"),
+        ("function_call", "none", "use `tool_choice`"),
+        ("modalities", r#"["text"]"#, "the output is always text"),
+        ("audio", "null", "the output is always text"),
+        ("verbosity", "medium", "ask for the length in a message"),
+        ("web_search_options", "null", "the models have no network access"),
+    ],
+};
+
+/// A request for a chat completion.
+///
+/// An unlisted field is refused, unless it is known not to affect the completion.
+#[derive(Deserialize, ToSchema)]
+#[schema(as = ChatQuestion)]
+pub struct ChatBody {
+    #[serde(flatten)]
+    shared: SharedFields,
+    /// The conversation so far.
+    #[schema(min_items = 1)]
+    messages: Vec<ChatMessage>,
+    /// Maximum number of tokens to generate; 1,024 by default, and -1 for no limit.
+    max_tokens: Option<i64>,
+    /// The newer name of `max_tokens`.
+    max_completion_tokens: Option<i64>,
+    /// Number of choices.
+    #[schema(minimum = 1, maximum = 128)]
+    n: Option<u32>,
+    /// Whether to return the log probability of each token.
+    logprobs: Option<bool>,
+    /// Number of the likeliest tokens to return for each position.
+    #[schema(maximum = 20)]
+    top_logprobs: Option<u32>,
+    /// The type `text`, `json_object`, or `json_schema` with its schema.
+    response_format: Option<Value>,
+    /// Functions that the model may call.
+    tools: Option<Vec<Value>>,
+    /// `auto`, `none`, `required`, or the function to call.
+    tool_choice: Option<Value>,
+    /// Whether a choice may have several calls.
+    parallel_tool_calls: Option<bool>,
+    /// `none` turns the reasoning of a model off.
+    reasoning_effort: Option<String>,
+    /// Variables for the chat template, such as `enable_thinking`.
+    #[schema(value_type = Option<Object>)]
+    chat_template_kwargs: Option<Map<String, Value>>,
+    /// Whether the model continues the last message instead of replying to it.
+    continue_final_message: Option<bool>,
+    /// Whether the prompt ends with the start of the assistant's message.
+    add_generation_prompt: Option<bool>,
+    #[serde(flatten)]
+    #[schema(ignore)]
+    others: Map<String, Value>,
+}
+
+/// A chat completion.
+#[derive(Serialize, ToSchema)]
+#[schema(as = ChatAnswer)]
+struct ChatCompletion {
+    #[serde(flatten)]
+    #[schema(inline)]
+    head: CompletionHead,
+    choices: Vec<ChatChoice>,
+    usage: TokenUsage,
+}
+
+/// One choice of a chat completion.
+#[derive(Serialize, ToSchema)]
+struct ChatChoice {
+    index: usize,
+    message: ChatReply,
+    logprobs: Option<ChatLogprobs>,
+    /// `stop` or `tool_calls` if the model ended the completion, or `length` at `max_tokens`.
+    finish_reason: String,
+}
+
+/// A message of the model.
+#[derive(Serialize, ToSchema)]
+struct ChatReply {
+    /// Always the string `assistant`.
+    role: &'static str,
+    /// Null if the message has only tool calls.
+    content: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    tool_calls: Vec<ChatToolCall>,
+}
+
+/// Log probabilities of the tokens of a choice.
+#[derive(Serialize, ToSchema)]
+struct ChatLogprobs {
+    content: Vec<SampledToken>,
+}
 
 /// Creates a chat completion.
 ///
@@ -32,90 +123,167 @@ use compute_slices::job::{LimitsChoice, Slice, SliceId};
             content((ChatCompletion = "application/json"), (String = "text/event-stream"))),
     ),
 )]
-pub async fn chat(
-    State(service): State<ModelService>,
-    caller: Caller,
-    KnownParameters(limits): KnownParameters<LimitsChoice>,
-    request: Request,
-) -> Result<Response, HttpProblem> {
-    caller.require(Permission::Run)?;
-    let run = service.slices.pools.runs.reserve(&caller.tenant, 1)?;
-    let mut memory = service.slices.pools.memory_of(&caller.tenant)?;
-    let body: ChatBody = job::read(&service, &caller, request, &mut memory).await?;
-    let slice = body.slice()?;
-    let (name, stream) = (body.model, body.stream.unwrap_or(false));
-    // One model snapshot serves all conversations, so all parameters are in the slice.
-    let args = ["output=json".to_owned()];
-    let model =
-        ModelJob::find(&service, &caller, name, &[ModelTask::Generate], &args, limits).await?;
-    let input =
-        Blob { blake3: compute_base::digest::Digest::of(&slice), bytes: slice.len() as u64 };
-    let request = model.on(match body.store {
-        Some(false) => Slice::confidential(slice),
-        _ => Slice::from_bytes(slice),
-    });
-    let id = SliceId::derived(request.job.on(input).digest());
-    drop(memory);
-    let (created, name) = (now_seconds(), model.record.name.to_string());
-    if stream {
-        let has_usage = body.stream_options.is_some_and(|options| options.include_usage);
-        let format = ChatEvents { id: id.clone(), created, model: name, has_usage };
-        let _shares = [run, service.slices.pools.event_streams.reserve(&caller.tenant, 1)?];
-        let run = service.slices.runner.run_streaming(request);
-        return StreamedResponse { model, run, format, _shares }.respond(&id).await;
-    }
-    let answer = model.succeeded(service.slices.runner.run_for_output(request).await)?;
-    let output = answer.result.output.as_deref().unwrap_or_default();
-    let output = serde_json::from_slice(output)
-        .map_err(|error| HttpProblem::internal(format!("the output is not JSON: {error}")))?;
-    Ok((proof_headers(&id), Json(ChatCompletion::of(&id, name, created, output))).into_response())
+pub async fn chat(TextRequest(job, body): TextRequest<ChatBody>) -> Result<Response, HttpProblem> {
+    let fields = body.fields()?;
+    job.respond(body.shared, fields, ChatFormat).await
 }
 
-/// Events of a streamed completion.
-struct ChatEvents {
-    id: SliceId,
-    created: u64,
-    model: String,
-    /// Whether the client wants the number of tokens.
-    has_usage: bool,
+impl ChatBody {
+    /// Returns this route's fields of the slice.
+    fn fields(&self) -> Result<Value, HttpProblem> {
+        OTHER_FIELDS.check_all(&self.others)?;
+        let messages = self.messages.iter().map(|message| message.json("messages"));
+        let tools = self.tools.as_deref().filter(|tools| !tools.is_empty());
+        check_tools(tools.unwrap_or_default())?;
+        Ok(json!({
+            "messages": messages.collect::<Result<Vec<_>, _>>()?,
+            "max_tokens": token_limit(self.max_completion_tokens.or(self.max_tokens).unwrap_or(TOKENS)),
+            "n": self.n,
+            "logprobs": self.logprobs.filter(|is_wanted| *is_wanted),
+            "top_logprobs": self.top_logprobs,
+            "response_format": self.response_format.as_ref().filter(|it| it["type"] != "text"),
+            "tools": tools,
+            "tool_choice": self.tool_choice,
+            "parallel_tool_calls": self.parallel_tool_calls,
+            "reasoning_effort": self.reasoning_effort,
+            "chat_template_kwargs": self.chat_template_kwargs,
+            "continue_final_message": self.continue_final_message,
+            "add_generation_prompt": self.add_generation_prompt,
+        }))
+    }
 }
 
-impl ChatEvents {
-    fn chunk(&self, delta: &Value, finish_reason: &Value) -> Value {
-        let choice = json!({
-            "index": 0, "delta": delta, "logprobs": null, "finish_reason": finish_reason,
-        });
-        self.with(&json!([choice]))
-    }
+struct ChatFormat(ResponseHead);
 
-    fn with(&self, choices: &Value) -> Value {
-        json!({
-            "id": body::chat_id(&self.id),
-            "object": "chat.completion.chunk",
-            "created": self.created,
-            "model": self.model,
-            "choices": choices,
-            "slice_id": self.id.as_str(),
+impl ChatFormat {
+    fn choices(&self, output: GeneratedOutput) -> impl Iterator<Item = ChatChoice> {
+        output.choices().map(|(index, choice)| {
+            let tool_calls = choice.calls(&self.0.id, index);
+            let content = Some(choice.text).filter(|text| !text.is_empty() || tool_calls.is_empty());
+            ChatChoice {
+                index,
+                message: ChatReply { role: "assistant", content, tool_calls },
+                logprobs: choice.logprobs.map(|content| ChatLogprobs { content }),
+                finish_reason: choice.finish_reason,
+            }
         })
     }
+
+    fn chunk_head(&self) -> CompletionHead {
+        self.0.completion("chatcmpl", "chat.completion.chunk")
+    }
+
+    fn chunk(&self, index: usize, delta: &Value) -> Value {
+        let choice =
+            json!({ "index": index, "delta": delta, "logprobs": null, "finish_reason": null });
+        self.chunk_head().chunk(choice)
+    }
 }
 
-impl EventFormat for ChatEvents {
+impl TextFormat for ChatFormat {
+    const PROMPT: &str = "messages";
+
+    fn body(&self, output: GeneratedOutput) -> impl Serialize {
+        let (head, usage) = (self.0.completion("chatcmpl", "chat.completion"), output.usage());
+        ChatCompletion { head, choices: self.choices(output).collect(), usage }
+    }
+}
+
+impl EventFormat for ChatFormat {
     fn begin(&self) -> Vec<Value> {
-        vec![self.chunk(&json!({ "role": "assistant", "content": "" }), &Value::Null)]
+        vec![self.chunk(0, &json!({ "role": "assistant", "content": "" }))]
     }
 
     fn delta(&self, text: &str) -> Value {
-        self.chunk(&json!({ "content": text }), &Value::Null)
+        self.chunk(0, &json!({ "content": text }))
     }
 
+    /// Sends all but the text of the first choice.
     fn end(&self, output: &Value) -> Vec<Value> {
-        let mut events = vec![self.chunk(&json!({}), &output["finish_reason"])];
-        if self.has_usage {
-            let mut last = self.with(&json!([]));
-            last["usage"] = json!(TokenUsage::of(output));
-            events.push(last);
+        let (output, mut events) = (GeneratedOutput::of(output), Vec::new());
+        let usage = output.usage();
+        for ChatChoice { index, message, logprobs, finish_reason } in self.choices(output) {
+            if index > 0 {
+                let delta = json!({ "role": message.role, "content": message.content });
+                events.push(self.chunk(index, &delta));
+            }
+            for (number, call) in message.tool_calls.iter().enumerate() {
+                let mut call = json!(call);
+                call["index"] = number.into();
+                events.push(self.chunk(index, &json!({ "tool_calls": [call] })));
+            }
+            events.push(self.chunk_head().chunk(json!({
+                "index": index, "delta": {}, "logprobs": logprobs, "finish_reason": finish_reason,
+            })));
         }
+        events.extend(self.0.streams_usage.then(|| self.chunk_head().usage_chunk(usage)));
         events
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::fields::typed;
+    use super::*;
+
+    fn slice(more: &Value) -> Result<Value, HttpProblem> {
+        let mut body = json!({ "model": "m", "messages": [{ "role": "user", "content": "Hi" }] });
+        for (name, value) in more.as_object().unwrap() {
+            body[name] = value.clone();
+        }
+        let body: ChatBody = typed(&body)?;
+        body.shared.slice_with(body.fields()?).map(Value::from)
+    }
+
+    #[test]
+    fn equal_requests_have_equal_slices() {
+        let expected = json!({
+            "messages": [{ "role": "user", "content": "Hi" }], "max_tokens": 1_024,
+        });
+        let parts = json!([{ "type": "text", "text": "H" }, { "type": "text", "text": "i" }]);
+        for same in [
+            json!({}),
+            json!({ "n": 1, "tools": [], "stop": null, "presence_penalty": 0, "logprobs": false }),
+            json!({ "response_format": { "type": "text" }, "user": "someone", "stream": true }),
+            json!({ "messages": [{ "role": "user", "content": parts, "refusal": null }] }),
+        ] {
+            assert_eq!(slice(&same).unwrap(), expected, "{same}");
+        }
+        for sampled in [json!({ "temperature": 0.5 }), json!({ "n": 2 }), json!({ "top_k": 5 })] {
+            assert!(slice(&sampled).unwrap()["seed"].is_u64(), "{sampled}");
+        }
+        let chosen =
+            slice(&json!({ "seed": 7, "stop": "\n", "max_completion_tokens": 3 })).unwrap();
+        let values = [&chosen["seed"], &chosen["stop"], &chosen["max_tokens"]];
+        assert_eq!(values, [&json!(7), &json!(["\n"]), &json!(3)]);
+    }
+
+    #[test]
+    fn a_developer_message_is_a_system_message() {
+        let of = |role| slice(&json!({ "messages": [{ "role": role, "content": "Be brief." }] }));
+        assert_eq!(of("developer").unwrap()["messages"][0]["role"], "system");
+        for role in ["system", "user", "assistant", "tool"] {
+            assert_eq!(of(role).unwrap()["messages"][0]["role"], role);
+        }
+        for role in ["human", "User", ""] {
+            assert!(of(role).unwrap_err().detail().contains(&format!("role `{role}`")));
+        }
+    }
+
+    #[test]
+    fn unsupported_features_are_refused_by_name() {
+        let image = json!([{ "type": "image_url", "image_url": { "url": "data:," } }]);
+        for (name, more) in [
+            ("mirostat", json!({ "mirostat": 2 })),
+            ("modalities", json!({ "modalities": ["text", "audio"] })),
+            ("tools", json!({ "tools": [{ "type": "custom" }] })),
+            ("other", json!({ "stream_options": { "other": true } })),
+            ("image_url", json!({ "messages": [{ "role": "user", "content": image }] })),
+            ("images", json!({ "messages": [{ "role": "user", "content": "", "images": [""] }] })),
+        ] {
+            let refused = slice(&more).unwrap_err();
+            assert_eq!((refused.status().as_u16(), refused.code()), (400, "unsupported"), "{name}");
+            assert!(refused.detail().contains(&format!("`{name}`")), "{}", refused.detail());
+        }
     }
 }

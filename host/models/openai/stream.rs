@@ -1,4 +1,4 @@
-//! Streamed responses, as server-sent events. The last event is `[DONE]`.
+//! Streamed responses, as server-sent events.
 
 use std::convert::Infallible;
 
@@ -16,13 +16,21 @@ use compute_slices::job::{SliceId, Tenant};
 use compute_slices::routes::slices::events::{HEARTBEAT, OF_STREAMS};
 use compute_slices::runner::{RunPart, StreamingRun};
 
-/// Marks the end of a stream.
+/// Marks the end of a stream whose events have no types.
 const LAST: &str = "[DONE]";
 
 /// Format of the events of one route.
 pub trait EventFormat: Send + 'static {
-    /// Returns the events before the first token.
+    /// Whether each event is named by its `type` and has a `sequence_number`.
+    const HAS_TYPED_EVENTS: bool = false;
+
+    /// Returns the first events.
     fn begin(&self) -> Vec<Value> {
+        Vec::new()
+    }
+
+    /// Returns the events before the first token, if there is one.
+    fn before_text(&self) -> Vec<Value> {
         Vec::new()
     }
 
@@ -30,6 +38,11 @@ pub trait EventFormat: Send + 'static {
 
     /// Returns the events after the last token. `output` is the model's whole output.
     fn end(&self, output: &Value) -> Vec<Value>;
+
+    /// Returns the last event of a run that fails after it has begun to write.
+    fn failure(&self, error: Value) -> Value {
+        json!({ "error": error })
+    }
 }
 
 /// A run whose output is streamed to a client.
@@ -45,6 +58,7 @@ struct OpenStream<F> {
     response: StreamedResponse<F>,
     text: StreamedText,
     sent: String,
+    event_count: u64,
 }
 
 impl<F: EventFormat> StreamedResponse<F> {
@@ -55,9 +69,9 @@ impl<F: EventFormat> StreamedResponse<F> {
             Some(RunPart::Ended(ended)) => Some(RunPart::Ended(Ok(self.model.succeeded(ended)?))),
             first => first,
         };
-        let begun = self.format.begin().iter().map(event).collect();
-        let open =
-            OpenStream { response: self, text: StreamedText::default(), sent: String::new() };
+        let (begun, text) = (self.format.begin(), StreamedText::default());
+        let mut open = OpenStream { response: self, text, sent: String::new(), event_count: 0 };
+        let begun = open.encode(begun);
         let first = stream::once(async { begun }).chain(stream::unfold(
             (open, first),
             async |(mut open, first)| {
@@ -83,36 +97,49 @@ impl<F: EventFormat> OpenStream<F> {
         let ended = match part {
             RunPart::Written(output) => {
                 let text = self.text.add(&output);
-                self.sent += &text;
-                return self.delta(&text).into_iter().collect();
+                let events = self.delta(&text);
+                return self.encode(events);
             }
             RunPart::Ended(ended) => self.response.model.succeeded(ended),
         };
-        let output = ended.map(|answer| {
-            let output = answer.result.output.as_deref().unwrap_or_default();
-            serde_json::from_slice::<Value>(output).unwrap_or_default()
-        });
-        let mut events = Vec::new();
-        match output {
-            Ok(output) => {
-                let text = output["text"].as_str().unwrap_or_default();
-                events.extend(text.strip_prefix(&*self.sent).and_then(|rest| self.delta(rest)));
-                events.extend(self.response.format.end(&output).iter().map(event));
+        let events = match ended {
+            Ok(answer) => {
+                let output = answer.result.output.as_deref().unwrap_or_default();
+                let output: Value = serde_json::from_slice(output).unwrap_or_default();
+                let rest = output["text"].as_str().and_then(|text| text.strip_prefix(&*self.sent));
+                [self.delta(rest.unwrap_or_default()), self.response.format.end(&output)].concat()
             }
             Err(problem) => {
                 let error = error_of(problem.status(), problem.code(), problem.detail(), None);
-                events.push(event(&json!({ "error": error })));
+                vec![self.response.format.failure(error)]
             }
-        }
-        events.push(Event::default().data(LAST));
+        };
+        let mut events = self.encode(events);
+        events.extend((!F::HAS_TYPED_EVENTS).then(|| Event::default().data(LAST)));
         events
     }
 
-    fn delta(&self, text: &str) -> Option<Event> {
-        (!text.is_empty()).then(|| event(&self.response.format.delta(text)))
+    fn delta(&mut self, text: &str) -> Vec<Value> {
+        if text.is_empty() {
+            return Vec::new();
+        }
+        let format = &self.response.format;
+        let mut events = if self.sent.is_empty() { format.before_text() } else { Vec::new() };
+        events.push(format.delta(text));
+        self.sent += text;
+        events
     }
-}
 
-fn event(data: &Value) -> Event {
-    Event::default().data(data.to_string())
+    fn encode(&mut self, events: Vec<Value>) -> Vec<Event> {
+        let encode = |mut data: Value| {
+            let mut event = Event::default();
+            if F::HAS_TYPED_EVENTS {
+                event = event.event(data["type"].as_str().unwrap_or_default());
+                data["sequence_number"] = self.event_count.into();
+            }
+            self.event_count += 1;
+            event.data(data.to_string())
+        };
+        events.into_iter().map(encode).collect()
+    }
 }

@@ -1,0 +1,134 @@
+//! The output of the workload, and the parts that the responses of all routes have.
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use utoipa::ToSchema;
+
+use super::messages::{ChatToolCall, FunctionCall, ToolKind};
+use compute_slices::job::SliceId;
+
+/// Digits of the slice id that are in the id of a completion or a tool call.
+const ID_DIGITS: usize = 24;
+
+/// JSON output of the workload `language`.
+#[derive(Default, Deserialize)]
+pub struct GeneratedOutput {
+    prompt_tokens: u64,
+    completion_tokens: u64,
+    #[serde(flatten)]
+    pub first: GeneratedChoice,
+    #[serde(default)]
+    more_choices: Vec<GeneratedChoice>,
+}
+
+#[derive(Default, Deserialize)]
+pub struct GeneratedChoice {
+    pub text: String,
+    pub finish_reason: String,
+    #[serde(default)]
+    tool_calls: Vec<FunctionCall>,
+    pub logprobs: Option<Vec<SampledToken>>,
+}
+
+/// A token of a completion, and the likeliest tokens at its position.
+#[derive(Deserialize, Serialize, ToSchema)]
+pub struct SampledToken {
+    #[serde(flatten)]
+    pub own: TokenLogprob,
+    pub top_logprobs: Vec<TokenLogprob>,
+}
+
+/// A token and its log probability, before penalties and constraints.
+#[derive(Deserialize, Serialize, ToSchema)]
+pub struct TokenLogprob {
+    pub token: String,
+    pub logprob: f64,
+    /// The token in UTF-8, which may be a part of a character.
+    bytes: Vec<u32>,
+}
+
+/// Token counts of a request.
+#[derive(Clone, Copy, Serialize, ToSchema)]
+pub struct TokenUsage {
+    pub prompt_tokens: u64,
+    pub completion_tokens: u64,
+    pub total_tokens: u64,
+}
+
+/// The facts about a response that are known before the run.
+pub struct ResponseHead {
+    pub id: SliceId,
+    /// Seconds since 1970.
+    pub created: u64,
+    pub model: String,
+    /// Whether the last chunk of a stream has the token counts.
+    pub streams_usage: bool,
+}
+
+/// The fields of a completion, besides its choices.
+#[derive(Serialize, ToSchema)]
+pub struct CompletionHead {
+    id: String,
+    /// `chat.completion` or `text_completion`.
+    object: &'static str,
+    /// Creation time in seconds since 1970.
+    created: u64,
+    model: String,
+    /// Slice id of the proof.
+    slice_id: String,
+}
+
+impl GeneratedOutput {
+    /// Converts the output that ends a stream.
+    pub fn of(output: &Value) -> Self {
+        Self::deserialize(output).unwrap_or_default()
+    }
+
+    pub const fn usage(&self) -> TokenUsage {
+        let Self { prompt_tokens, completion_tokens, .. } = *self;
+        let total_tokens = prompt_tokens.saturating_add(completion_tokens);
+        TokenUsage { prompt_tokens, completion_tokens, total_tokens }
+    }
+
+    /// Returns each choice with its index.
+    pub fn choices(self) -> impl Iterator<Item = (usize, GeneratedChoice)> {
+        [self.first].into_iter().chain(self.more_choices).enumerate()
+    }
+}
+
+impl GeneratedChoice {
+    /// Returns the tool calls of choice number `index` of a run, each with a unique id.
+    pub fn calls(&self, id: &SliceId, index: usize) -> Vec<ChatToolCall> {
+        let call = |(number, function): (usize, &FunctionCall)| ChatToolCall {
+            id: format!("call_{:.ID_DIGITS$}_{index}_{number}", id.as_str()),
+            kind: ToolKind::Function,
+            function: function.clone(),
+        };
+        self.tool_calls.iter().enumerate().map(call).collect()
+    }
+}
+
+impl ResponseHead {
+    /// Returns the head of an `object`, whose id starts with `prefix`.
+    pub fn completion(&self, prefix: &str, object: &'static str) -> CompletionHead {
+        let (slice_id, model) = (self.id.as_str().to_owned(), self.model.clone());
+        let id = format!("{prefix}-{slice_id:.ID_DIGITS$}");
+        CompletionHead { id, object, created: self.created, model, slice_id }
+    }
+}
+
+impl CompletionHead {
+    /// Returns a chunk of a stream, with one choice.
+    pub fn chunk(&self, choice: impl Serialize) -> Value {
+        let mut chunk = json!(self);
+        chunk["choices"] = json!([choice]);
+        chunk
+    }
+
+    /// Returns the chunk that has the token counts.
+    pub fn usage_chunk(&self, usage: TokenUsage) -> Value {
+        let mut chunk = json!(self);
+        (chunk["choices"], chunk["usage"]) = (json!([]), json!(usage));
+        chunk
+    }
+}

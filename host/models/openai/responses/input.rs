@@ -1,0 +1,151 @@
+//! The input of a response: its items become the messages of a conversation.
+
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use utoipa::ToSchema;
+
+use super::super::fields::{bad_request, malformed, unsupported};
+use super::super::generation::messages::{
+    ChatMessage, ChatToolCall, FunctionCall, MessageContent, ToolKind,
+};
+use super::super::generation::output::GeneratedOutput;
+use super::format::{CALL_ID, MESSAGE_ID, RESPONSE_ID, items};
+use compute_base::digest::Digest;
+use compute_base::text::explained;
+use compute_interface::problem::HttpProblem;
+use compute_proof::SliceProof;
+use compute_slices::job::{SliceId, Tenant};
+use compute_slices::runner::WorkloadRunner;
+
+const PARAM: &str = "input";
+
+/// The role of `instructions` in a slice, by which the next response omits them. The workload reads
+/// it as `system`.
+const INSTRUCTIONS: &str = "developer";
+
+/// Most items of the type `item_reference`. Each one reads up to 64 KiB from the disk.
+const REFERENCES_MAX: usize = 256;
+
+/// A message of the user; or messages, function calls and their outputs.
+#[derive(Deserialize, ToSchema)]
+#[serde(untagged, expecting = "expected a string or a list of items")]
+pub enum ResponseInput {
+    Text(String),
+    Items(Vec<Value>),
+}
+
+/// The stored prompts and completions of one tenant.
+pub struct EarlierResponses {
+    pub runner: WorkloadRunner,
+    pub tenant: Tenant,
+}
+
+impl ResponseInput {
+    /// Returns the whole conversation. Reads from the disk.
+    pub fn messages(
+        self,
+        instructions: Option<String>,
+        previous_id: Option<String>,
+        earlier: &EarlierResponses,
+    ) -> Result<Vec<Value>, HttpProblem> {
+        let instructions = instructions.map(|text| json!({ "role": INSTRUCTIONS, "content": text }));
+        let mut messages = Vec::from_iter(instructions);
+        if let Some(id) = previous_id {
+            let param = "previous_response_id";
+            let (before, output) = earlier.conversation(&id).ok_or_else(|| not_stored(param, &id))?;
+            messages.extend(before.into_iter().filter(|message| message["role"] != INSTRUCTIONS));
+            output.iter().try_for_each(|item| append(&mut messages, item))?;
+        }
+        let items = match self {
+            Self::Text(text) => vec![json!({ "role": "user", "content": text })],
+            Self::Items(items) => items,
+        };
+        let is_reference = |item: &Value| item["type"] == "item_reference";
+        if items.iter().filter(|item| is_reference(item)).count() > REFERENCES_MAX {
+            let detail = format!("`input` has over {REFERENCES_MAX} references; send the items");
+            return Err(malformed(PARAM, detail));
+        }
+        for mut item in items {
+            if is_reference(&item) {
+                let id: String = convert(&item["id"])?;
+                item = earlier.item(&id).ok_or_else(|| not_stored(PARAM, &id))?;
+            }
+            append(&mut messages, &item)?;
+        }
+        Ok(messages)
+    }
+}
+
+/// Adds an item to a conversation. A call becomes a part of the assistant's message.
+fn append(messages: &mut Vec<Value>, item: &Value) -> Result<(), HttpProblem> {
+    match item["type"].as_str().unwrap_or("message") {
+        "message" => messages.push(convert::<ChatMessage>(item)?.json(PARAM)?),
+        "function_call" => {
+            let (id, function) = (convert(&item["call_id"])?, convert::<FunctionCall>(item)?);
+            let call = json!(ChatToolCall { id, kind: ToolKind::Function, function });
+            match messages.last_mut().filter(|last| last["role"] == "assistant") {
+                Some(last) => match &mut last["tool_calls"] {
+                    Value::Array(calls) => calls.push(call),
+                    none => *none = json!([call]),
+                },
+                None => {
+                    messages.push(json!({ "role": "assistant", "content": "", "tool_calls": [call] }));
+                }
+            }
+        }
+        "function_call_output" => {
+            let content = convert::<MessageContent>(&item["output"])?.text(PARAM)?;
+            let id: String = convert(&item["call_id"])?;
+            messages.push(json!({ "role": "tool", "content": content, "tool_call_id": id }));
+        }
+        other => {
+            let detail = format!(
+                "`input` has an item of the type `{other:.32}`; the types are `message`, \
+                 `function_call`, `function_call_output` and `item_reference`"
+            );
+            return Err(unsupported(PARAM, detail));
+        }
+    }
+    Ok(())
+}
+
+fn convert<T: DeserializeOwned>(value: &Value) -> Result<T, HttpProblem> {
+    T::deserialize(value).map_err(|error| {
+        malformed(PARAM, format!("an item of `input`: {}", explained(&error.to_string())))
+    })
+}
+
+fn not_stored(param: &str, id: &str) -> HttpProblem {
+    let detail = format!("`{id:.80}` is not stored on this node; send its items in `input`");
+    bad_request("previous_response_not_found", param, detail)
+}
+
+impl EarlierResponses {
+    /// Returns the messages that a response had as its input, and its output items.
+    fn conversation(&self, id: &str) -> Option<(Vec<Value>, Vec<Value>)> {
+        let proof = self.proof(id.strip_prefix(RESPONSE_ID)?)?;
+        let mut slice: Value = self.stored(&proof.job().input.blake3)?;
+        let messages = serde_json::from_value(slice.get_mut("messages")?.take()).ok()?;
+        Some((messages, self.output(&proof)?))
+    }
+
+    fn item(&self, id: &str) -> Option<Value> {
+        let rest = id.strip_prefix(MESSAGE_ID).or_else(|| id.strip_prefix(CALL_ID))?;
+        let proof = self.proof(rest.split('_').next()?)?;
+        self.output(&proof)?.into_iter().find(|item| item["id"] == id)
+    }
+
+    fn proof(&self, id: &str) -> Option<SliceProof> {
+        self.runner.proof(&self.tenant, &id.parse::<SliceId>().ok()?).ok()?
+    }
+
+    fn output(&self, proof: &SliceProof) -> Option<Vec<Value>> {
+        let output: GeneratedOutput = self.stored(&proof.output().blake3)?;
+        Some(items(proof.slice_id(), &output.first))
+    }
+
+    fn stored<T: DeserializeOwned>(&self, digest: &Digest) -> Option<T> {
+        serde_json::from_slice(&self.runner.modules().parts()?.text(digest)?).ok()
+    }
+}
