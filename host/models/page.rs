@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use crate::service::ModelService;
 use crate::store::{ModelRecord, ModelTask};
+use crate::streamed_text::whole_text;
 use compute_base::text::printable;
 use compute_proof::SliceProof;
 use compute_slices::job::Conventions;
@@ -138,7 +139,7 @@ fn messages(prompt: &str) -> Vec<(String, String)> {
 /// Returns the text of a completion, or else the whole output.
 fn text_of(output: &str) -> String {
     let json: Value = serde_json::from_str(output).unwrap_or_default();
-    json["text"].as_str().unwrap_or(output).to_owned()
+    whole_text(&json).unwrap_or(output).to_owned()
 }
 
 fn lines(text: &str) -> String {
@@ -163,5 +164,7 @@ mod tests {
         assert_eq!(shown(chat), ["system: Be kind.", "user: Hi"]);
         assert_eq!(shown("[1, 2]"), ["prompt: [1, 2]"]);
         assert_eq!(text_of(r#"{"text": "Yes.", "prompt_tokens": 3}"#), "Yes.");
+        let call = r#"{"text": "", "tool_calls": [{"name": "weather"}]}"#;
+        assert_eq!(text_of(call), call);
     }
 }

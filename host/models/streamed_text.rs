@@ -1,7 +1,15 @@
 //! `StreamedText`: extracts the text from a model's streamed JSON output.
 
+use serde_json::Value;
+
 /// Beginning of an answer of the workload `language` in JSON.
 const HEAD: &[u8] = br#"{"text":""#;
+
+/// Returns the text of a JSON output, unless that is only a part of the model's result.
+pub fn whole_text(output: &Value) -> Option<&str> {
+    let has_more = ["tool_calls", "more_choices"].iter().any(|name| !output[name].is_null());
+    output["text"].as_str().filter(|_| !has_more)
+}
 
 /// Incremental parser for the first field of a JSON output, `text`.
 #[derive(Debug, Default)]

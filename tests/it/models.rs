@@ -3,6 +3,7 @@
 
 mod files;
 mod requests;
+mod text;
 
 use std::path::PathBuf;
 

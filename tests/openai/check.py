@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""Runs stored models of a node through the unmodified packages `openai` for Python and JavaScript.
+"""Runs stored models of a node through the unmodified packages `openai`, `langchain-openai` and npm's `ai`.
 
     tests/openai/check.py target/debug/node FOLDER
 
-The clients get only the node's address and a token. FOLDER has `node_modules` with the package for JavaScript. The
+The clients get only the node's address and a token. FOLDER has `node_modules` with the packages for JavaScript. The
 models stay in the Hub's cache (`HF_HOME`): 0.5 GB. Needs espeak-ng and Node.js.
 """
 
@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any
 
 import openai
+from text import COMPLETION, MESSAGES, check_langchain, check_openai, with_tools
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
 from harness import node_under_test, require
@@ -27,8 +28,6 @@ MODELS = {
     "embeddings": "sentence-transformers/all-MiniLM-L6-v2",
     "speech": "openai/whisper-tiny",
 }
-MESSAGES = [{"role": "user", "content": "What is the capital of France?"}]
-COMPLETION = "The capital of France is Paris."
 SPEECH = "Please keep your ticket with you until the end of the journey. He knows every island on the way."
 
 Create = Callable[..., Any]
@@ -61,7 +60,8 @@ def check_errors(client: openai.OpenAI, url: str) -> None:
     create: Create = client.chat.completions.create
     tool = {"type": "function", "function": {"name": "f"}}
     cases: list[tuple[type[openai.APIStatusError], str, dict[str, Any]]] = [
-        (openai.BadRequestError, "n", {"n": 2}),
+        (openai.BadRequestError, "n", {"n": 0}),
+        (openai.BadRequestError, "messages", {"messages": [{"role": "user", "content": "word " * 9000}]}),
         (openai.BadRequestError, "tools", {"tools": [tool]}),
         (openai.NotFoundError, "model", {"model": "other"}),
     ]
@@ -110,15 +110,18 @@ if __name__ == "__main__":
     with node_under_test() as node:
         for name, model in MODELS.items():
             node.output("compute", "model", "add", model, "--name", name)
+        node.output("compute", "model", "add", with_tools(MODELS["chat"], node.work / "tools"))
         secret = node.add_token("client", "run")
         with node.serving() as url:
             client = openai.OpenAI(base_url=f"{url}/v1", api_key=secret, max_retries=0)
-            assert {model.id for model in client.models.list()} == MODELS.keys()
+            assert {model.id for model in client.models.list()} == {*MODELS, "tools"}
             check_chat(client)
+            check_openai(f"{url}/v1", secret)
+            check_langchain(f"{url}/v1", secret)
             check_errors(client, url)
             check_embeddings(client)
             check_speech(client, node.work)
-            print("the package for Python works")
+            print("the packages for Python work")
             shutil.copy(HERE / "check.mjs", node.work)
             (node.work / "node_modules").symlink_to(Path(sys.argv[2]).resolve() / "node_modules")
             env = os.environ | {"OPENAI_BASE_URL": f"{url}/v1", "OPENAI_API_KEY": secret}

@@ -6,6 +6,7 @@ use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::streamed_text::whole_text;
 use compute_base::text::printable;
 
 /// Extensions of output files.
@@ -222,7 +223,10 @@ fn text_of(output: &[u8]) -> Option<(String, Value)> {
         }
         Value::Object(fields) if !fields.contains_key("outputs") => {
             let passage = || Some(json["answer"].as_str()?.to_owned());
-            text(&json).or_else(passage).unwrap_or_else(|| json.to_string())
+            whole_text(&json)
+                .map(str::to_owned)
+                .or_else(passage)
+                .unwrap_or_else(|| json.to_string())
         }
         _ => return None,
     };

@@ -135,9 +135,10 @@ impl ChatBody {
         let messages = self.messages.iter().map(|message| message.json("messages"));
         let tools = self.tools.as_deref().filter(|tools| !tools.is_empty());
         check_tools(tools.unwrap_or_default())?;
+        let max_tokens = self.max_completion_tokens.or(self.max_tokens).unwrap_or(TOKENS);
         Ok(json!({
             "messages": messages.collect::<Result<Vec<_>, _>>()?,
-            "max_tokens": token_limit(self.max_completion_tokens.or(self.max_tokens).unwrap_or(TOKENS)),
+            "max_tokens": token_limit(max_tokens),
             "n": self.n,
             "logprobs": self.logprobs.filter(|is_wanted| *is_wanted),
             "top_logprobs": self.top_logprobs,
@@ -159,7 +160,8 @@ impl ChatFormat {
     fn choices(&self, output: GeneratedOutput) -> impl Iterator<Item = ChatChoice> {
         output.choices().map(|(index, choice)| {
             let tool_calls = choice.calls(&self.0.id, index);
-            let content = Some(choice.text).filter(|text| !text.is_empty() || tool_calls.is_empty());
+            let content =
+                Some(choice.text).filter(|text| !text.is_empty() || tool_calls.is_empty());
             ChatChoice {
                 index,
                 message: ChatReply { role: "assistant", content, tool_calls },

@@ -114,7 +114,8 @@ impl MessageContent {
         let text = |MessagePart { kind, text }: &MessagePart| match (&**kind, text) {
             ("text" | "input_text" | "output_text", Some(text)) => Ok(text.clone()),
             _ => {
-                let detail = format!("a message has a part `{kind:.32}`; the models read text only");
+                let detail =
+                    format!("a message has a part `{kind:.32}`; the models read text only");
                 Err(unsupported(param, detail))
             }
         };

@@ -128,10 +128,11 @@ impl SharedFields {
             None if is_sampled => Some(random_seed()?),
             None => None,
         };
+        let top_k = self.top_k.map(|top_k| if top_k == 0 { UNLIMITED } else { token_limit(top_k) });
         slice.extend(present(json!({
             "temperature": self.temperature,
             "top_p": self.top_p,
-            "top_k": self.top_k.map(|top_k| if top_k == 0 { UNLIMITED } else { token_limit(top_k) }),
+            "top_k": top_k,
             "min_p": self.min_p,
             "seed": seed,
             "repetition_penalty": self.repetition_penalty,

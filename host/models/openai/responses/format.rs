@@ -136,10 +136,11 @@ impl ResponsesFormat {
         } else {
             let mut empty = item.clone();
             (empty["arguments"], empty["status"]) = ("".into(), "in_progress".into());
-            events.push(event("output_item.added", json!({ "output_index": index, "item": empty })));
+            events
+                .push(event("output_item.added", json!({ "output_index": index, "item": empty })));
             for (step, name) in [("delta", "delta"), ("done", "arguments")] {
-                let fields =
-                    json!({ "item_id": item["id"], "output_index": index, name: item["arguments"] });
+                let mut fields = json!({ "item_id": item["id"], "output_index": index });
+                fields[name] = item["arguments"].clone();
                 events.push(event(&format!("function_call_arguments.{step}"), fields));
             }
         }
@@ -190,6 +191,7 @@ impl EventFormat for ResponsesFormat {
 
     fn failure(&self, error: Value) -> Value {
         // The API's reference has these fields in the event, and its clients look for `error`.
-        json!({ "type": "error", "code": error["code"], "message": error["message"], "error": error })
+        let (code, message) = (&error["code"], &error["message"]);
+        json!({ "type": "error", "code": code, "message": message, "error": error })
     }
 }

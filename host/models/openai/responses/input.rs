@@ -49,11 +49,13 @@ impl ResponseInput {
         previous_id: Option<String>,
         earlier: &EarlierResponses,
     ) -> Result<Vec<Value>, HttpProblem> {
-        let instructions = instructions.map(|text| json!({ "role": INSTRUCTIONS, "content": text }));
+        let instructions =
+            instructions.map(|text| json!({ "role": INSTRUCTIONS, "content": text }));
         let mut messages = Vec::from_iter(instructions);
         if let Some(id) = previous_id {
             let param = "previous_response_id";
-            let (before, output) = earlier.conversation(&id).ok_or_else(|| not_stored(param, &id))?;
+            let (before, output) =
+                earlier.conversation(&id).ok_or_else(|| not_stored(param, &id))?;
             messages.extend(before.into_iter().filter(|message| message["role"] != INSTRUCTIONS));
             output.iter().try_for_each(|item| append(&mut messages, item))?;
         }
@@ -90,7 +92,8 @@ fn append(messages: &mut Vec<Value>, item: &Value) -> Result<(), HttpProblem> {
                     none => *none = json!([call]),
                 },
                 None => {
-                    messages.push(json!({ "role": "assistant", "content": "", "tool_calls": [call] }));
+                    messages
+                        .push(json!({ "role": "assistant", "content": "", "tool_calls": [call] }));
                 }
             }
         }

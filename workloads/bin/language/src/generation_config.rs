@@ -71,7 +71,8 @@ impl GenerationConfig {
         // Older models have these settings in `config.json`.
         let file = read("generation_config");
         let settings = file.as_ref().unwrap_or(&config);
-        let mut eos_tokens = [settings.list("eos_token_id")?, config.list("eos_token_id")?].concat();
+        let mut eos_tokens =
+            [settings.list("eos_token_id")?, config.list("eos_token_id")?].concat();
         eos_tokens.extend(eos_token);
         let mut sequence_bias: Vec<(Vec<u32>, f32)> =
             settings.get("sequence_bias")?.unwrap_or_default();

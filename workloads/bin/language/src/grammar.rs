@@ -51,10 +51,11 @@ impl Vocabulary {
 
     /// Compiles a grammar in Lark syntax, for which the input's `field` asks.
     pub fn constraint(&self, grammar: String, field: &'static str) -> Result<Constraint, Failure> {
-        let parser = ParserFactory::new(&self.0, Default::default(), &[]).and_then(|mut factory| {
-            factory.quiet().limits_mut().verbose_errors = false;
-            factory.create_parser(TopLevelGrammar::from_lark(grammar))
-        });
+        let parser =
+            ParserFactory::new(&self.0, Default::default(), &[]).and_then(|mut factory| {
+                factory.quiet().limits_mut().verbose_errors = false;
+                factory.create_parser(TopLevelGrammar::from_lark(grammar))
+            });
         let mut constraint = Constraint { matcher: Matcher::new(parser), field };
         if let Some(error) = constraint.matcher.get_error() {
             return Err(constraint.failure(&error));

@@ -94,7 +94,8 @@ impl Tools {
     /// Returns the grammar of a completion. `schema` applies to a completion without calls.
     pub fn grammar(&self, schema: Option<&OutputSchema>) -> String {
         let CallSyntax { marker, before_name, before_arguments, end, separator } = &self.syntax;
-        let literal = |text: &str| if text.is_empty() { "".into() } else { json!(text).to_string() };
+        let literal =
+            |text: &str| if text.is_empty() { "".into() } else { json!(text).to_string() };
         let (marker, end) = (literal(marker), literal(end));
         let start = match schema {
             _ if self.is_required => format!("start: {marker} calls"),

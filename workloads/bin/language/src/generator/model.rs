@@ -65,7 +65,10 @@ impl LanguageModel {
             }
             (Some(chat), Prompt::Text(text), _) => {
                 let messages = [json!({ "role": "user", "content": text })];
-                (chat.prompt(&with_system(&messages, system), tools, options)?, AddSpecialTokens::No)
+                (
+                    chat.prompt(&with_system(&messages, system), tools, options)?,
+                    AddSpecialTokens::No,
+                )
             }
             (Some(chat), Prompt::Messages(messages), _) => {
                 (chat.prompt(&with_system(messages, system), tools, options)?, AddSpecialTokens::No)

@@ -123,7 +123,10 @@ fn a_random_model_writes_json_of_the_schema() {
 fn a_strict_schema_is_enforced_or_refused() {
     let schema = json!({ "type": "array", "uniqueItems": true, "maxItems": 0 });
     let refused = refusal(&plain(), json!({ "response_format": format_of(schema.clone(), true) }));
-    assert!(refused.starts_with("`response_format`") && refused.contains("uniqueItems"), "{refused}");
+    assert!(
+        refused.starts_with("`response_format`") && refused.contains("uniqueItems"),
+        "{refused}"
+    );
     assert_eq!(completion(&plain(), json!({ "response_format": format_of(schema, false) })), "[]");
 }
 
@@ -148,20 +151,26 @@ fn a_required_call_has_the_syntax_of_the_template() {
 #[test]
 fn a_model_chooses_between_text_and_calls() {
     let call = |city: &str| {
-        format!("<call>\n{{\"name\": \"weather\", \"arguments\": {{\"city\": \"{city}\"}}}}\n</call>")
+        format!(
+            "<call>\n{{\"name\": \"weather\", \"arguments\": {{\"city\": \"{city}\"}}}}\n</call>"
+        )
     };
     let run = |text: &str, mut fields: Value| {
         let mut model = model(&json!({}), Some(HERMES));
         let mut settings = writing(text);
         settings["sequence_bias"].as_array_mut().unwrap().push(json!([[END], 100.0]));
         model.files.insert("generation_config.json", settings.to_string());
-        (fields["tools"], fields["tokens"]) = (tools(), fields["tokens"].as_u64().or(Some(160)).into());
+        (fields["tools"], fields["tokens"]) =
+            (tools(), fields["tokens"].as_u64().or(Some(160)).into());
         generate(&model, fields)
     };
     let two = format!("Wait. {}\n{}", call("Oslo"), call("Rome"));
     let output = run(&two, json!({}));
     assert_eq!([&output["text"], &output["finish_reason"]], ["Wait. ", "tool_calls"]);
-    assert_eq!(output["tool_calls"][1], json!({ "name": "weather", "arguments": "{\"city\": \"Rome\"}" }));
+    assert_eq!(
+        output["tool_calls"][1],
+        json!({ "name": "weather", "arguments": "{\"city\": \"Rome\"}" })
+    );
     let single = run(&two, json!({ "parallel_tool_calls": false }));
     assert_eq!(single["tool_calls"].as_array().unwrap().len(), 1);
     let cut = run(&two, json!({ "tokens": 50 }));
@@ -180,7 +189,8 @@ fn a_part_that_the_template_would_omit_is_refused() {
     let only_users = "{% for it in messages if it.role == 'user' %}{{ it.content }}{% endfor %}";
     let call = json!({ "function": { "name": "weather", "arguments": "{}" } });
     let after_user = |message: Value| json!([{ "role": "user", "content": "Hi" }, message]);
-    let with_call = after_user(json!({ "role": "assistant", "content": null, "tool_calls": [call] }));
+    let with_call =
+        after_user(json!({ "role": "assistant", "content": null, "tool_calls": [call] }));
     let with_result = after_user(json!({ "role": "tool", "content": "Rain." }));
     for (template, fields, reason) in [
         (None, json!({ "tools": tools() }), "`tools` needs a model"),
@@ -237,7 +247,8 @@ fn a_continued_message_is_not_closed() {
 
 #[test]
 fn each_choice_is_that_of_a_request_with_the_next_seed() {
-    let one = |prompt: &str, seed| completion(&plain(), json!({ "raw_prompt": prompt, "seed": seed }));
+    let one =
+        |prompt: &str, seed| completion(&plain(), json!({ "raw_prompt": prompt, "seed": seed }));
     let output = generate(&plain(), json!({ "raw_prompt": ["a", "bc"], "seed": 5, "n": 2 }));
     let more = output["more_choices"].as_array().unwrap();
     let texts: Vec<_> = [&output].into_iter().chain(more).map(|choice| &choice["text"]).collect();
@@ -291,7 +302,9 @@ fn the_settings_of_the_model_apply() {
     assert_eq!(with(json!({ "min_new_tokens": 2 }), ending()), "aa");
     // The prompt has 11 tokens.
     assert_eq!(with(json!({ "min_length": 14 }), ending()), "aaa");
-    for (settings, length) in [(json!({ "max_new_tokens": 3 }), 3), (json!({ "max_length": 15 }), 4)] {
+    for (settings, length) in
+        [(json!({ "max_new_tokens": 3 }), 3), (json!({ "max_length": 15 }), 4)]
+    {
         assert_eq!(text(&model(&settings, None), &[], "What now?").len(), length);
     }
     let sampled = json!({ "do_sample": true, "temperature": 5.0, "top_k": 3 });
