@@ -23,8 +23,9 @@ pub struct GenerationConfig {
     pub decoder_start_token: Option<u32>,
     pub stop_strings: Vec<String>,
     sampling: SamplingOptions,
-    /// The model's choice of sampling or beam search, of which the user gets a note.
-    strategy: Option<&'static str>,
+    /// The model's choice of sampling and beam search, of which the user gets a note.
+    samples: bool,
+    has_beams: bool,
     /// The limits that count the prompt too.
     max_length: Option<usize>,
     min_length: usize,
@@ -92,13 +93,13 @@ impl GenerationConfig {
             sampling.top_k = settings.get("top_k")?.filter(|top_k| *top_k > 0);
             sampling.min_p = settings.get("min_p")?;
         }
-        let has_beams = settings.get::<usize>("num_beams")? > Some(1);
         Ok(Self {
             eos_tokens,
             decoder_start_token: settings.get("decoder_start_token_id")?,
             stop_strings: settings.list("stop_strings")?,
             sampling,
-            strategy: has_beams.then_some("num_beams").or(samples.then_some("do_sample")),
+            samples,
+            has_beams: settings.get::<usize>("num_beams")? > Some(1),
             max_length: settings.get("max_length")?.filter(|max| *max != SAVED_MAX_LENGTH),
             min_length: settings.get("min_length")?.unwrap_or_default(),
             min_new_tokens: settings.get("min_new_tokens")?.unwrap_or_default(),
@@ -125,11 +126,10 @@ impl GenerationConfig {
 
     /// Says so if the model asks for another decoding strategy than the one that `options` select.
     pub fn note_strategy(&self, options: &SamplingOptions) {
-        if let Some(key) = self.strategy
-            && options.temperature.is_none()
-            && !options.is_sampled()
-        {
-            eprintln!("note: the model sets `{key}`, but decoding is greedy without `temperature`");
+        if self.has_beams {
+            eprintln!("note: the model sets `num_beams`, but beam search is not supported");
+        } else if self.samples && options.temperature.is_none() && !options.is_sampled() {
+            eprintln!("note: the model sets `do_sample`; set `temperature` or `seed` to sample");
         }
     }
 

@@ -16,16 +16,20 @@ pub struct Sampler {
 }
 
 impl Sampler {
-    /// `repetition_penalty` is the default for that option.
-    pub fn new(options: &SamplingOptions, repetition_penalty: f32) -> Self {
+    pub fn new(options: &SamplingOptions) -> Self {
         Self {
             temperature: options.temperature.unwrap_or(f32::from(u8::from(options.is_sampled()))),
             top_p: options.top_p.unwrap_or(1.0),
             top_k: options.top_k.unwrap_or(usize::MAX),
             min_p: options.min_p.unwrap_or_default(),
             seed: options.seed.unwrap_or_default(),
-            repetition_penalty: options.repetition_penalty.unwrap_or(repetition_penalty),
+            repetition_penalty: options.repetition_penalty.unwrap_or(1.0),
         }
+    }
+
+    /// Returns the sampler for one of several completions of a prompt.
+    pub const fn for_choice(self, index: usize) -> Self {
+        Self { seed: self.seed.wrapping_add(index as u64), ..self }
     }
 
     /// Samples the token that follows `history`. The random number depends only on the seed and the

@@ -115,9 +115,7 @@ impl<'a> Decoding<'a> {
     ) -> Result<Choice, Failure> {
         sequence.restart();
         let (config, max_tokens) = (&self.model.config, self.max_tokens(sequence.tokens.len()));
-        let seed = self.sampling.seed.map(|seed| seed.wrapping_add(index as u64));
-        let seed = seed.or(self.sampling.is_sampled().then_some(index as u64));
-        let sampler = Sampler::new(&SamplingOptions { seed, ..self.sampling.clone() }, 1.0);
+        let sampler = Sampler::new(&self.sampling).for_choice(index);
         let calls = self.tools.as_ref().map(|tools| tools.format(&draft.tool_calls));
         let draft = draft.text.clone() + &calls.unwrap_or_default();
         let mut withheld = self.stop_sequences.clone();

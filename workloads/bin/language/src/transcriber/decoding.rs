@@ -101,7 +101,7 @@ impl ChunkDecoder {
     ) -> Result<Decoding, Failure> {
         let Self { decoder, special, .. } = self;
         let options = SamplingOptions { temperature: Some(temperature), ..Default::default() };
-        let sampler = Sampler::new(&options, 1.0);
+        let sampler = Sampler::new(&options);
         let mut tokens = prefix.to_vec();
         let hidden = decoder.forward(prefix, &mut state);
         let first = decoder.logits(&hidden[..hidden.len() / prefix.len()]);
