@@ -27,9 +27,9 @@ pub struct Session {
 /// A loaded model.
 #[derive(Debug)]
 enum Model {
-    Generator(Generator),
-    Transcriber(Transcriber),
-    Pipeline(Pipeline),
+    Generator(Box<Generator>),
+    Transcriber(Box<Transcriber>),
+    Pipeline(Box<Pipeline>),
 }
 
 impl Session {
@@ -39,11 +39,11 @@ impl Session {
         task_options::check(task, arguments, &options)?;
         let config = Config::load(assets)?;
         let model = match task {
-            Task::Generation => Model::Generator(Generator::load(assets, &config)?),
+            Task::Generation => Model::Generator(Generator::load(assets, &config)?.into()),
             Task::Transcription => {
-                Model::Transcriber(Transcriber::load(assets, &config, &options)?)
+                Model::Transcriber(Transcriber::load(assets, &config, &options)?.into())
             }
-            _ => Model::Pipeline(Pipeline::load(assets, &config, task, &options)?),
+            _ => Model::Pipeline(Pipeline::load(assets, &config, task, &options)?.into()),
         };
         Ok(Self { options, model })
     }

@@ -78,7 +78,9 @@ fn special_tokens() -> SpecialTokens {
 /// Returns noise that is switched on and off five times a second.
 fn syllables(seconds: usize) -> Vec<f32> {
     let samples = noise(3, seconds * SAMPLE_RATE).into_iter().enumerate();
-    samples.map(|(at, x)| if at * 5 / SAMPLE_RATE % 2 == 0 { x / 10.0 } else { 0.0 }).collect()
+    samples
+        .map(|(at, x)| if (at * 5 / SAMPLE_RATE).is_multiple_of(2) { x / 10.0 } else { 0.0 })
+        .collect()
 }
 
 fn transcript(model: &TinyModel, arguments: &[&str], samples: &[f32]) -> Value {
