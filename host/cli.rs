@@ -41,6 +41,7 @@ use crate::sandbox::{
 use crate::verify::{VERIFY_COMMAND, serve_one_job};
 use compute_batch::NewFiles;
 use compute_batch::deferred::Deferred;
+use compute_market::command_line::{self as account, ACCOUNT_EXAMPLES, AccountCommand};
 
 /// Runs untrusted WebAssembly on slices of data and returns proofs that anyone can verify.
 #[derive(Parser)]
@@ -114,6 +115,9 @@ enum NodeCommand {
     /// Name the other nodes on which commands can run with --on
     #[command(after_help = REMOTE_EXAMPLES)]
     Remote(Deferred<WithJson<RemoteCommand>>),
+    /// Record deposits and payouts, and print and check statements
+    #[command(after_help = ACCOUNT_EXAMPLES)]
+    Account(Deferred<WithJson<AccountCommand>>),
     /// Run one job on one engine; only for child processes of the node
     #[command(hide = true, name = VERIFY_COMMAND)]
     RunOnOneEngine,
@@ -248,6 +252,12 @@ pub fn main() -> ExitCode {
         }
         NodeCommand::Key(Deferred(WithJson { command, json })) => {
             key::main(command, json, &data_dir)
+        }
+        NodeCommand::Account(Deferred(WithJson { command, json })) => {
+            account::main(command, json, |remote| match remote {
+                Some(name) => anyhow::bail!("REMOTE {name}"),
+                None => executor::api(&data_dir, |locked| Ok(locked.market_routes()?)),
+            })
         }
         NodeCommand::Completions { shell } => completions(shell),
         NodeCommand::Man { directory } => man_pages(&directory, &data_dir),

@@ -57,6 +57,7 @@ pub struct Config {
     pub serve: Serve,
     pub courier: Settings,
     pub prices: prices::Settings,
+    pub market: compute_market::Settings,
     pub cluster: ClusterConfig,
     pub gate: GateLimits,
     /// Tokens by name.
@@ -207,6 +208,7 @@ impl Config {
         check_keys(table.get_ref())?;
         let mut config: Self = toml::from_str(text).map_err(toml)?;
         config.of_included = config.set_for_included(table.get_ref());
+        config.serve.isolate_tenants |= config.market.is_on();
         config.check(|table_name, key| span_start(table.get_ref(), table_name, key))?;
         Ok(config)
     }
@@ -254,6 +256,8 @@ impl Config {
             let at = error.token().map_or(0, |token| at("tokens", token));
             return Err(ConfigProblem { at, message: error.to_string() });
         }
+        let of_market = |(key, message)| ConfigProblem { at: at("market", key), message };
+        self.market.check().map_err(of_market)?;
         self.check_queues(&within)?;
         self.check_courier(&within)?;
         let quorum = self.cluster.quorum.map_or(1, NonZeroU8::get);

@@ -6,8 +6,8 @@
 //! * `openapi` describes the API.
 //!
 //! On its way to its route, a request passes the layers `trace_request`, `auth_layer`,
-//! `relative_links`, `answer_before_the_end`, `check_codings`, `reserve_response` and
-//! `check_free_space`, in this order: the layer that the code adds last is the first.
+//! `relative_links`, `answer_before_the_end`, `order_layer`, `check_codings`, `reserve_response`
+//! and `check_free_space`, in this order: the layer that the code adds last is the first.
 
 mod stores;
 mod probes;
@@ -23,6 +23,7 @@ use axum::http::header::{HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
+use compute_market::{MarketService, order_layer};
 use tokio::sync::watch;
 
 use crate::base::time::system_clock;
@@ -61,6 +62,7 @@ pub struct AppState {
     pub videos: VideoService,
     pub courier: Arc<Courier>,
     pub prices: PriceService,
+    pub market: MarketService,
     /// `None` if this node is in no cluster.
     pub cluster: Option<Arc<Coordinator>>,
     pub keys: KeyService,
@@ -73,7 +75,7 @@ pub struct AppState {
 impl AppState {
     /// `stopping` is true when the node is to shut down.
     pub fn new(services: Services, stopping: watch::Receiver<bool>) -> Self {
-        let Services { node, courier, queue, videos, prices, spool } = services;
+        let Services { node, courier, queue, videos, prices, market, spool } = services;
         let metrics = Arc::new(Metrics::new(system_clock()));
         let counts = metrics.clone();
         let (modules, limit) = (node.runner.modules().clone(), LineLimit::default());
@@ -104,6 +106,7 @@ impl AppState {
             videos: VideoService { queue: videos, pools: pools.clone() },
             courier: Arc::new(courier),
             prices,
+            market: MarketService { market, signer: node.signer.clone(), pools: pools.clone() },
             cluster: None,
             keys: KeyService { keyring: node.keyring, signer: Some(node.signer) },
             metrics,
@@ -133,7 +136,9 @@ impl AppState {
 pub fn network_routes(state: AppState, authenticator: Arc<Authenticator>) -> Router {
     let connections = state.pools.connections.clone();
     let (metrics, stopping) = (state.metrics.http.clone(), state.stopping());
+    let market = state.market.market.clone();
     routes(state)
+        .layer(from_fn_with_state(market, order_layer))
         .layer(from_fn_with_state(stopping, answer_before_the_end))
         .layer(from_fn_with_state(authenticator.exposure(), relative_links))
         .layer(from_fn_with_state((authenticator, connections), auth_layer))
@@ -161,7 +166,8 @@ fn routes(state: AppState) -> Router {
     let (reserve, pools) = (state.reserve.clone(), state.pools.clone());
     let (slices, videos, prices) =
         (state.slices.clone(), state.videos.clone(), state.prices.clone());
-    let (models, courier) = (state.models.clone(), state.courier_service());
+    let (models, courier, market) =
+        (state.models.clone(), state.courier_service(), state.market.clone());
     let bytes_max = slices.upload_bytes_max;
     page::routes()
         .at("/v1/openapi.json", get(openapi::describe))
@@ -175,6 +181,7 @@ fn routes(state: AppState) -> Router {
         .merge(videos.routes())
         .merge(courier.routes())
         .merge(prices.routes())
+        .merge(market.routes())
         .fallback(async || HttpProblem::new(404, "not_found", "this node has no such path"))
         .method_not_allowed_fallback(async || {
             let detail = "this path does not support the method of the request";

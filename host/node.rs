@@ -1,6 +1,7 @@
 //! `Node`: all components that work on one data directory.
 
 mod data_dir;
+mod market;
 
 use std::fs::{DirBuilder, File};
 use std::io;
@@ -10,6 +11,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use axum::{Extension, Router};
+use compute_market::{Market, MarketService};
 use tokio::sync::watch;
 
 pub use self::data_dir::{DataDir, LockedDataDir, OpenState};
@@ -28,7 +30,7 @@ use crate::modules::{
     self, CompiledCode, LaterCompiler, Modules, ModulesError, Recompile, StoredModules,
 };
 use crate::prices::{PriceService, SharedBoard};
-use crate::runner::{Capacity, ProofStore, ThreadsError, WorkloadRunner};
+use crate::runner::{Capacity, Earnings, ProofStore, ThreadsError, WorkloadRunner};
 use crate::sandbox::isolation::{Isolation, WorkerPool};
 use crate::sandbox::{Compiler, Sandbox, SandboxError};
 use crate::slices::service::SliceService;
@@ -55,6 +57,7 @@ pub struct Services {
     pub queue: Arc<TaskQueue>,
     pub videos: Arc<VideoQueue>,
     pub prices: SharedBoard,
+    pub market: Arc<Market>,
     /// An empty directory for temporary files.
     pub spool: PathBuf,
 }
@@ -101,6 +104,8 @@ pub enum NodeError {
     Key(#[from] KeyError),
     #[error(transparent)]
     Courier(#[from] CourierError),
+    #[error(transparent)]
+    Market(anyhow::Error),
 }
 
 impl Node {
@@ -244,9 +249,12 @@ impl LockedDataDir {
         let recompile = config.modules.tiering.then_some(Recompile::WhenIdle);
         let proofs = self.open_proofs(&config, notify)?;
         proofs.open_table()?;
+        let market = open_market(&directory, &config)?;
+        Earnings::import(&market, proofs.earnings()?)?;
         // The results of other machines are audited one at a time.
         let auditors = remote_jobs.min(1) as u32;
         let node = self.open(config, capacity, recompile, Some(proofs), auditors)?;
+        node.runner.set_market(market.clone());
         let courier = open_courier(&directory, node.signer.clone(), &node.config)?;
         let queue = open_queue(&directory, &node, capacity, remote_jobs)?;
         queue.store().set_reserve(node.reserve.clone());
@@ -258,7 +266,7 @@ impl LockedDataDir {
             workers.fill_stock().map_err(SandboxError::from)?;
         }
         let prices = open_prices(&directory, &node.config, &notify);
-        Ok(Services { node, courier, queue, videos, prices, spool })
+        Ok(Services { node, courier, queue, videos, prices, market, spool })
     }
 
     /// Opens the node and its tasks, and returns the routes of runs. No task runs meanwhile.
@@ -302,15 +310,30 @@ impl LockedDataDir {
         routes.layer(Extension(Arc::new(self.lock)))
     }
 
+    /// Opens the market alone, and returns its routes.
+    pub fn market_routes(self) -> Result<Router, NodeError> {
+        let config = self.directory.config()?;
+        let service = MarketService {
+            market: open_market(&self.directory, &config)?,
+            signer: signer(&self.keyring())?,
+            pools: self.pools(&config),
+        };
+        Ok(service.routes().layer(Extension(Arc::new(self.lock))))
+    }
+
+    fn pools(&self, config: &Config) -> ServicePools {
+        let reserve = Reserve::new(self.directory.disks(), config.store.reserve_bytes);
+        ServicePools::new(&config.serve, self.directory.cache(), reserve)
+    }
+
     /// Opens the price board alone, and returns its routes.
     pub fn price_routes(self, notify: impl Fn(OpenNotice)) -> Result<Router, NodeError> {
         let config = self.directory.config()?;
         let board = open_prices(&self.directory, &config, &notify);
-        let reserve = Reserve::new(self.directory.disks(), config.store.reserve_bytes);
         let stored = self.directory.modules(&config);
         let service = PriceService {
             board: Arc::new(board),
-            pools: ServicePools::new(&config.serve, self.directory.cache(), reserve),
+            pools: self.pools(&config),
             clock: system_clock,
             is_stored: Arc::new(move |digest| stored.contains(digest)),
         };
@@ -322,6 +345,13 @@ impl LockedDataDir {
 fn signer(keyring: &Keyring) -> Result<Arc<Signer>, KeyError> {
     let (key, _) = keyring.node_key(SystemTime::now())?;
     Ok(Arc::new(Signer::new(key)))
+}
+
+fn open_market(directory: &DataDir, config: &Config) -> Result<Arc<Market>, NodeError> {
+    let market = Market::open(&directory.state().join("ledger"))?;
+    let terms = directory.market_terms(config).map_err(NodeError::Market)?;
+    market.offer(terms).map_err(NodeError::Market)?;
+    Ok(market)
 }
 
 fn open_queue(

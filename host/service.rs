@@ -59,6 +59,10 @@ pub async fn serve(state: AppState, listeners: Listeners) -> Result<(), ServiceE
         serve_network(network, config, network_routes, stopping(&state)),
         serve_local(socket, local_routes(state.clone()).merge(reload), stopping(&state)),
         end_tasks(tasks, stopping(&state)),
+        async {
+            stopping(&state).await;
+            state.market.market.stop();
+        },
     );
     revoke.abort();
     let failed = |work| move |cause| ServiceError { work, cause };

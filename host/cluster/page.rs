@@ -5,7 +5,7 @@ use compute_interface::problem::HttpProblem;
 use maud::{Markup, html};
 
 use super::{ClusterService, Coordinator};
-use crate::runner::WorkloadRunner;
+use crate::runner::{Earnings, WorkloadRunner};
 
 impl ClusterService {
     /// Renders the section.
@@ -18,8 +18,7 @@ fn render(cluster: Option<&Coordinator>, runner: &WorkloadRunner) -> Result<Mark
     let Some(cluster) = cluster else {
         return Ok(html! { p { "This node is in no cluster." } });
     };
-    let earnings = runner.store().map(|store| store.earnings()).transpose();
-    let earnings = earnings.map_err(|error| HttpProblem::of_host("store", &error))?;
+    let earnings = runner.market().map(|market| Earnings::of_owners(market));
     let status = cluster.status(earnings.unwrap_or_default());
     Ok(html! {
         dl .facts {

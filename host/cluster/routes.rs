@@ -12,7 +12,7 @@ use compute_interface::problem::HttpProblem;
 use tokio::task::block_in_place;
 
 use super::{ClusterRequest, ClusterResponse, Coordinator};
-use crate::runner::WorkloadRunner;
+use crate::runner::{Earnings, WorkloadRunner};
 use crate::tasks::TaskQueue;
 
 /// The cluster of a node, and what its route needs.
@@ -50,8 +50,7 @@ impl ClusterService {
             return why.map(ClusterResponse::Why).ok_or_else(missing);
         }
         cluster.execute(request).map_err(|error| HttpProblem::of_host("cluster", &error))?;
-        let earnings = self.runner.store().map(|store| store.earnings()).transpose();
-        let earnings = earnings.map_err(|error| HttpProblem::of_host("store", &error))?;
+        let earnings = self.runner.market().map(|market| Earnings::of_owners(market));
         Ok(ClusterResponse::Status(cluster.status(earnings.unwrap_or_default())))
     }
 }

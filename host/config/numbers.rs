@@ -34,6 +34,8 @@ fn collect(
     for (key, value) in table {
         let (key, place) = (key.get_ref(), value.span());
         match value.get_ref() {
+            // A price is exact text, although its key is `gas`.
+            DeValue::Table(_) if path.is_empty() && key == "market" => {}
             DeValue::Table(table) => collect(table, &format!("{path}{key}."), numbers)?,
             DeValue::String(text) if is_number(key) => {
                 let number = quantity::setting(key, text).map_err(|error| ConfigProblem {

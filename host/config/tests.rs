@@ -27,8 +27,10 @@ fn the_commented_file_shows_the_defaults() {
             serve: Serve {
                 tls_certificate: Some("certificate.pem".into()),
                 tls_key: Some("key.pem".into()),
+                isolate_tenants: true,
                 ..Serve::default()
             },
+            market: toml::from_str("unit = 'EUR'\nprices.default.gas = '0.0002'").unwrap(),
             courier: Settings { destination: "bob".parse().ok(), ..Settings::default() },
             cluster: ClusterConfig {
                 price_max: Some(100),

@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 
 use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
+use compute_market::MarketService;
 use utoipa::openapi::path::{Operation, PathItem};
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityScheme};
 use utoipa::openapi::{self, Content, Header, Object, Ref, RefOr, Type};
@@ -44,7 +45,7 @@ static TEXT: LazyLock<String> = LazyLock::new(|| {
     let mut api = ApiDescription::openapi();
     let slices = [SliceApi::openapi(), OpenAiApi::openapi(), NodeApi::openapi(), RunApi::openapi()];
     let others = [VideoService::openapi(), PriceService::openapi(), CourierService::openapi()];
-    for subject in slices.into_iter().chain(others) {
+    for subject in slices.into_iter().chain(others).chain([MarketService::openapi()]) {
         api.merge(subject);
     }
     SharedParts.modify(&mut api);
@@ -84,6 +85,15 @@ const OF_TOKENS: [(&str, &str); 2] = [
     ("401", "The request has no token or an unknown token, and this node requires one."),
     ("429", "The token has reached a rate or a share; retry after the seconds in `Retry-After`."),
 ];
+
+/// Errors of requests that can run a guest.
+const OF_RUNS: [(&str, &str); 2] = [
+    ("402", "The token's account, or the header `Cost-Max`, does not cover the work."),
+    ("409", "The header `Price-List` names a list that is not the current one."),
+];
+
+/// Paths whose `POST` runs no guest.
+const FREE: [&str; 5] = ["/v1/modules", "/v1/prices", "/v1/courier", "/v1/accounts", "/cancel"];
 
 /// Errors of requests with a body.
 const OF_BODIES: [(&str, &str); 5] = [
@@ -125,6 +135,11 @@ impl Modify for SharedParts {
             for next in [&mut *patch, &mut *head].into_iter().flatten() {
                 next.parameters.get_or_insert_default().extend(shared.clone().unwrap_or_default());
             }
+            if !FREE.iter().any(|free| path.contains(free)) {
+                for operation in [&mut *post, &mut *put].into_iter().flatten() {
+                    add_responses(operation, &OF_RUNS);
+                }
+            }
             for operation in [get, post, put, delete, patch, head].into_iter().flatten() {
                 add_errors(path, operation);
             }
@@ -154,16 +169,20 @@ fn describe_put(item: &mut PathItem) {
     }
 }
 
-/// Adds the errors of the layers, unless the handler describes the same status itself. Then gives
-/// each error its body and headers.
+/// Adds responses, unless the handler describes the same status itself.
+fn add_responses(operation: &mut Operation, responses: &[(&str, &str)]) {
+    for (status, description) in responses {
+        let response = || openapi::Response::new(*description).into();
+        operation.responses.responses.entry((*status).to_owned()).or_insert_with(response);
+    }
+}
+
+/// Adds the errors of the layers. Then gives each error its body and headers.
 fn add_errors(path: &str, operation: &mut Operation) {
-    let responses = &mut operation.responses.responses;
     let of_tokens = if operation.security.is_none() { &OF_TOKENS[..] } else { &[] };
     let of_bodies = if operation.request_body.is_some() { &OF_BODIES[..] } else { &[] };
-    for (status, description) in of_bodies.iter().chain(of_tokens).chain(&OF_ALL) {
-        let response = || openapi::Response::new(*description).into();
-        responses.entry((*status).to_owned()).or_insert_with(response);
-    }
+    add_responses(operation, &[of_bodies, of_tokens, &OF_ALL].concat());
+    let responses = &mut operation.responses.responses;
     let forbidden = match responses.get("403") {
         Some(RefOr::T(own)) => {
             let own = own.description.trim_end_matches('.');

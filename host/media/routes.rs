@@ -378,6 +378,7 @@ impl From<VideoRefused> for HttpProblem {
             }
             VideoRefused::TooLarge { .. } => Self::new(413, "too_large", error.to_string()),
             VideoRefused::Store(cause) => of_storage("store", cause),
+            VideoRefused::Payment(error) => error.into(),
             VideoRefused::Random(_) => Self::of_host("no_randomness", &error),
         }
     }

@@ -30,6 +30,7 @@ impl From<QueueError> for HttpProblem {
             }
             QueueError::TooLarge { .. } => Self::new(413, error.code(), error.to_string()),
             QueueError::Job(error) => of_job(error),
+            QueueError::Payment(error) => error.into(),
             QueueError::Accept(AcceptError::Store(TaskStoreError::Storage(cause))) => {
                 of_storage(error.code(), cause)
             }

@@ -12,6 +12,7 @@ mod earnings;
 mod answer;
 mod single_flight;
 mod active_runs;
+mod billing;
 mod observation;
 mod proof_store;
 mod proof_writer;
@@ -23,12 +24,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
+use compute_market::{Bill, Market};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 pub use self::active_runs::{ActiveRun, RunProgress};
 use self::active_runs::{ActiveRunGuard, ActiveRuns};
 pub use self::answer::{CacheSource, RunAnswer, RunError, RunResult, reason_of};
+use self::billing::OpenBill;
 pub use self::capacity::Capacity;
 pub use self::earnings::{Earnings, Pay};
 use self::execute::CallerLink;
@@ -47,7 +50,7 @@ pub use self::threads::ThreadsError;
 use crate::base::process::cores;
 use crate::base::semaphore::FairSemaphore;
 use crate::digest::{Digest, HashThreads};
-use crate::job::{Reuse, RunOptions, RunRequest, SliceId, Tenant};
+use crate::job::{Placement, Reuse, RunOptions, RunRequest, SliceId, Tenant};
 use crate::key::{PublicKey, Signer, random_key};
 use crate::modules::Modules;
 use crate::proof::{Agreement, Blob, Certificate, SliceProof};
@@ -81,6 +84,8 @@ struct RunnerCore {
     counts: AnswerCounts,
     /// Other machines that run guests for this node.
     remote: OnceLock<Arc<dyn RemoteRunner>>,
+    /// The ledger and the prices, in a node that serves.
+    market: OnceLock<Arc<Market>>,
     /// Whether results wait for others, to share a signature with them.
     gathers: AtomicBool,
 }
@@ -123,6 +128,7 @@ impl WorkloadRunner {
             threads: SliceThreads::start(capacity.guests())?,
             counts: AnswerCounts::default(),
             remote: OnceLock::new(),
+            market: OnceLock::new(),
             gathers: AtomicBool::new(false),
         })))
     }
@@ -144,6 +150,18 @@ impl WorkloadRunner {
     pub fn set_remote(&self, remote: Arc<dyn RemoteRunner>) {
         // An earlier one stays.
         let _ = self.0.remote.set(remote);
+    }
+
+    /// Bills the requests of paying tokens, and records the earnings of other machines. Only the
+    /// first market counts.
+    #[doc(hidden)]
+    pub fn set_market(&self, market: Arc<Market>) {
+        let _ = self.0.market.set(market);
+    }
+
+    #[doc(hidden)]
+    pub fn market(&self) -> Option<&Arc<Market>> {
+        self.0.market.get()
     }
 
     /// Returns whether there can ever be other machines.
@@ -273,11 +291,19 @@ impl WorkloadRunner {
         known: Option<Digest>,
         progress: &RunProgress,
     ) -> Result<RunAnswer, RunError> {
-        let again = request.clone().without_reuse();
-        let answer = self.run_watched(request, progress).await?;
+        let answer = self.run_watched(request.clone(), progress).await?;
         let is_enough =
             answer.result.output.is_some() || known == Some(answer.result.proof.output().blake3);
-        if is_enough { Ok(answer) } else { self.run_watched(again, progress).await }
+        if is_enough { Ok(answer) } else { self.run_again(request, progress).await }
+    }
+
+    /// Runs a request again whose result came without its output. The request has paid already.
+    pub(crate) async fn run_again(
+        &self,
+        request: RunRequest,
+        progress: &RunProgress,
+    ) -> Result<RunAnswer, RunError> {
+        self.run_observed(request.without_reuse(), progress, None).await
     }
 
     /// Runs `request`. A waiting slice is only a handle. If the future is dropped, the run is
@@ -294,10 +320,27 @@ impl WorkloadRunner {
         request: RunRequest,
         progress: &RunProgress,
     ) -> Result<RunAnswer, RunError> {
+        self.run_observed(request, progress, self.market()).await
+    }
+
+    async fn run_observed(
+        &self,
+        request: RunRequest,
+        progress: &RunProgress,
+        market: Option<&Arc<Market>>,
+    ) -> Result<RunAnswer, RunError> {
         let (workload, began) = (request.job.workload.name(), Instant::now());
         let tenant = request.options.tenant.clone();
         let usage = UsageGuard { counts: &self.0.counts, tenant, progress };
-        let result = self.answer(request, progress).await;
+        let result =
+            match market.map_or(Ok(None), |market| OpenBill::of(market, &request, progress)) {
+                Ok(None) => self.answer(request, progress, None).await,
+                Ok(Some(open)) => {
+                    let run = self.answer(request, progress, Some(open.bill.clone()));
+                    open.charge(run).await
+                }
+                Err(error) => Err(error.into()),
+            };
         self.0.counts.report(&Observation {
             workload,
             tenant: &usage.tenant,
@@ -311,18 +354,21 @@ impl WorkloadRunner {
         &self,
         request: RunRequest,
         progress: &RunProgress,
+        bill: Option<Arc<Bill>>,
     ) -> Result<RunAnswer, RunError> {
         let request = Arc::new(request);
         let caller = CancelOnDrop::default();
         let runtime = Handle::current();
-        let mut was_declined = false;
+        let (placement, mut was_declined) = (request.options.policy.placement, false);
         loop {
             let remote = self.0.remote.get().filter(|remote| remote.is_ready());
-            let place =
-                RunPlace::of(request.options.policy.placement, remote.is_some() && !was_declined);
+            // Another machine reports its gas only at the end, too late to stop an unpaid run.
+            let may_leave = placement != Placement::Anywhere
+                || bill.as_ref().is_none_or(|bill| bill.could_pay(request.job.settings.limits.gas));
+            let place = RunPlace::of(placement, remote.is_some() && !was_declined && may_leave);
             let (reply, step) = oneshot::channel();
             let (core, attempt, runtime) = (self.0.clone(), request.clone(), runtime.clone());
-            let progress = progress.clone();
+            let (watched, paying) = (progress.clone(), bill.clone());
             let control = RunControl {
                 is_cancelled: caller.is_gone.clone().into(),
                 gas_granted: progress.gas_counter().into(),
@@ -334,8 +380,8 @@ impl WorkloadRunner {
                 let shared = core.clone();
                 shared.threads.submit(move || {
                     let _runtime = runtime.enter();
-                    let active = core.active.begin(&attempt, &progress);
-                    run_step(core, &attempt, place, control, active, reply);
+                    let active = core.active.begin(&attempt, &watched);
+                    run_step(core, &attempt, place, control, paying.as_deref(), active, reply);
                     drop(permit);
                 });
             });
@@ -346,7 +392,7 @@ impl WorkloadRunner {
                 RunStep::Done(result) => return result,
                 RunStep::Remote(step) => {
                     let Some(remote) = remote else { continue };
-                    match step.finish(self.0.clone(), &**remote).await {
+                    match step.finish(self.0.clone(), &**remote, progress, bill.as_deref()).await {
                         Some(result) => return result,
                         None => was_declined = true,
                     }
@@ -405,6 +451,7 @@ fn run_step(
     request: &Arc<RunRequest>,
     place: RunPlace,
     control: RunControl,
+    bill: Option<&Bill>,
     active: ActiveRunGuard,
     reply: oneshot::Sender<RunStep>,
 ) {
@@ -461,7 +508,7 @@ fn run_step(
     };
     drop(active);
     match result {
-        Ok(result) => reply.persist_and_send(result.into(), known),
+        Ok(result) => reply.persist_and_send(result.into(), known, bill),
         Err(error) => reply.send(Err(error)),
     }
 }

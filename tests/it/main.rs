@@ -32,6 +32,7 @@ mod javascript;
 mod job;
 mod key;
 mod limits;
+mod market;
 mod onnx;
 mod models;
 mod modules;

@@ -12,6 +12,7 @@ use super::task::{VideoOutcome, VideoTask};
 use super::{VideoQueue, VideoState, tenant_of};
 use crate::video::converter::{VideoConverter, VideoEvent, VideoOrder, VideoTooLarge};
 use compute_base::blocking::blocking;
+use compute_market::within;
 use compute_slices::runner::RunError;
 use compute_slices::tasks::{TaskId, TaskOutcome, retry};
 
@@ -73,7 +74,9 @@ impl VideoQueue {
             let converted = match self.permits.acquire(&tenant_of(task)).await {
                 Ok(_permit) => {
                     progress.begin();
-                    self.convert(id, task, progress).await
+                    let (market, tenant) = (self.runner.market(), tenant_of(task));
+                    let order = market.and_then(|market| market.resume(&tenant, id.to_string()));
+                    within(order, self.convert(id, task, progress)).await
                 }
                 Err(full) => Err(full.into()),
             };
@@ -82,6 +85,10 @@ impl VideoQueue {
                 Err(error) => error,
             };
             attempts += 1;
+            if matches!(error.downcast_ref(), Some(RunError::Payment(_))) {
+                // The video waits for a deposit as long as it takes.
+                attempts = attempts.min(retry::STORE_ATTEMPTS);
+            }
             if !is_transient(&error) || attempts >= retry::ATTEMPTS_MAX {
                 return failed(&id, &error);
             }

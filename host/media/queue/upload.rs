@@ -9,6 +9,7 @@ use compute_base::random::random_bytes;
 use compute_base::shares::Share;
 use compute_base::storage::{StagedFile, StorageError};
 use compute_base::tenant::Tenant;
+use compute_market::{Order, PaymentError};
 use compute_slices::tasks::TaskId;
 
 /// The reason why a video is not accepted. Nothing of it is stored then.
@@ -26,6 +27,8 @@ pub enum VideoRefused {
     TooLarge { max: u64 },
     #[error(transparent)]
     Store(#[from] StorageError),
+    #[error(transparent)]
+    Payment(#[from] PaymentError),
     #[error("cannot create an id: the system returned no random bytes: {0}")]
     Random(io::Error),
 }
@@ -37,6 +40,7 @@ pub struct VideoUpload {
     entry: Share<Tenant>,
     bytes: Share<Tenant>,
     staged: StagedFile,
+    order: Option<Arc<Order>>,
 }
 
 impl VideoQueue {
@@ -44,8 +48,9 @@ impl VideoQueue {
     pub fn begin(self: &Arc<Self>, tenant: &Tenant) -> Result<VideoUpload, VideoRefused> {
         let entry = self.entries.reserve(tenant, 1).map_err(|_| VideoRefused::Full)?;
         let bytes = self.bytes.reserve(tenant, 0).map_err(|_| VideoRefused::Full)?;
+        let order = self.runner.market().and_then(|market| market.order_of(tenant));
         let (queue, tenant) = (self.clone(), tenant.clone());
-        Ok(VideoUpload { queue, tenant, entry, bytes, staged: self.store.stage()? })
+        Ok(VideoUpload { queue, tenant, entry, bytes, staged: self.store.stage()?, order })
     }
 }
 
@@ -74,8 +79,9 @@ impl VideoUpload {
     /// Makes the video durable and returns its id. From then on it will be converted, whatever
     /// happens to the process.
     pub fn finish(self, to: String) -> Result<TaskId, VideoRefused> {
-        let Self { queue, tenant, entry, mut bytes, staged } = self;
+        let Self { queue, tenant, entry, mut bytes, staged, order } = self;
         let id = TaskId::from_bytes(random_bytes().map_err(VideoRefused::Random)?);
+        order.map_or(Ok(()), |order| order.accept(id.to_string()))?;
         let source = staged.finish()?;
         bytes.shrink_to(source.bytes());
         let task = VideoTask {

@@ -389,6 +389,7 @@ pub fn of_run(error: &RunError) -> HttpProblem {
         RunError::Slice(SliceError::TooLarge { .. }) => (413, error.code()),
         RunError::Job(error) => return of_job(error),
         RunError::Store(cause) => return of_storage(error.code(), cause),
+        RunError::Payment(error) => return error.into(),
         RunError::Busy => {
             return HttpProblem::new(429, "busy", error.to_string())
                 .after(Some(HttpProblem::BUSY_RETRY));

@@ -5,6 +5,8 @@ mod reason;
 use std::io;
 use std::sync::Arc;
 
+use compute_market::PaymentError;
+
 pub use self::reason::reason_of;
 use super::earnings::Pay;
 use super::threads::ThreadsError;
@@ -90,6 +92,8 @@ pub enum RunError {
         later, or ask for the agreement of fewer"
     )]
     TooFewOwners,
+    #[error(transparent)]
+    Payment(#[from] PaymentError),
     #[error("too many requests wait for a thread; try again later")]
     Busy,
     #[error("the host failed while it ran the slice, or is shutting down")]
@@ -112,6 +116,7 @@ impl RunError {
             Self::NotReproduced(_) => "not_reproduced",
             Self::Contradiction(_) => "contradiction",
             Self::TooFewOwners => "too_few_owners",
+            Self::Payment(error) => error.code(),
             Self::Busy => "busy",
             Self::Lost => "lost",
         }

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use self::names::{KnownNames, NameList, name, tenant_in};
 use self::recent::{RecentProof, RecentProofs};
 use self::table::{ProofTable, stored_part};
-use super::earnings::{Earnings, Pay};
+use super::earnings::Earnings;
 use crate::job::{OwnerName, SliceId, Tenant};
 use crate::proof::{Agreement, SliceProof};
 use crate::storage::StorageError;
@@ -31,14 +31,13 @@ pub struct NewProof<'a> {
     pub proof: &'a SliceProof,
     /// Proofs of several owners, `proof` among them.
     pub agreement: Option<&'a Agreement>,
-    pub pay: &'a [Pay],
     /// Log of the run, whose end is stored.
     pub log: &'a [u8],
 }
 
 impl<'a> From<(&'a Tenant, &'a SliceProof)> for NewProof<'a> {
     fn from((tenant, proof): (&'a Tenant, &'a SliceProof)) -> Self {
-        Self { tenant, proof, agreement: None, pay: &[], log: &[] }
+        Self { tenant, proof, agreement: None, log: &[] }
     }
 }
 
@@ -220,7 +219,7 @@ impl ProofStore {
         }
     }
 
-    /// Returns the earnings of each owner whose machines have run slices for this node.
+    /// Returns the earnings that releases without a ledger have recorded.
     pub fn earnings(&self) -> Result<BTreeMap<OwnerName, Earnings>, StorageError> {
         self.table()?.earnings()
     }
@@ -242,8 +241,7 @@ impl ProofStore {
     }
 
     /// Stores proofs, each in its tenant, and returns when they are durable. After an error, each
-    /// proof may or may not be stored. Among several proofs with one name, the last one wins. An
-    /// owner's pay is noted together with its proof, so neither a kill nor an error pays it twice.
+    /// proof may or may not be stored. Among several proofs with one name, the last one wins.
     pub fn insert<'a, P: Into<NewProof<'a>> + Copy>(
         &self,
         proofs: &[P],
@@ -264,9 +262,9 @@ impl ProofStore {
         let beside = &mut *self.beside.lock();
         let Some(names) = &beside.names else { return Ok(false) };
         let recent = proofs.iter().map(|proof| {
-            let NewProof { tenant, proof, agreement, pay, log } = (*proof).into();
+            let NewProof { tenant, proof, agreement, log } = (*proof).into();
             let name = name(tenant, proof.slice_id());
-            let is_plain = agreement.is_none() && pay.is_empty() && !names.may_have(&name);
+            let is_plain = agreement.is_none() && !names.may_have(&name);
             let log = stored_part(proof.outcome(), log).into_owned();
             is_plain.then(|| RecentProof { name, proof: proof.clone(), log })
         });

@@ -4,10 +4,12 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use compute_market::Bill;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 use super::answer::{CacheSource, RunAnswer, RunError, RunResult, UnsignedResult};
+use super::earnings;
 use super::single_flight::Leader;
 use super::{NewProof, ResultKey, RunStep, RunnerCore};
 use crate::base::round_robin::RoundRobin;
@@ -48,13 +50,22 @@ impl PendingReply {
     }
 
     /// Signs a result, unless another machine has done so, makes its proof durable, then sends it.
-    /// If there already is a proof, the new one must make the same claim.
-    pub fn persist_and_send(self, result: FinishedResult, known: Option<RunAnswer>) {
+    /// If there already is a proof, the new one must make the same claim. A result that `bill`
+    /// does not cover is discarded, because a stored one could be read for free.
+    pub fn persist_and_send(
+        self,
+        result: FinishedResult,
+        known: Option<RunAnswer>,
+        bill: Option<&Bill>,
+    ) {
         if known.as_ref().is_some_and(|known| known.result.claim() != result.claim()) {
             let (_, id) = self.leader.key().clone();
             return self.send(Err(RunError::NotReproduced(id)));
         }
-        // Another machine is paid for each run.
+        if let Some(Err(error)) = bill.map(|bill| bill.cover(result.claim())) {
+            return self.send(Err(error.into()));
+        }
+        // The proof of another machine may add an agreement of owners.
         let is_stored = known.is_some() && matches!(result, FinishedResult::Own(_));
         let writer = self.core.writer.clone();
         writer.add(FinishedRun { reply: self, result, is_stored });
@@ -217,14 +228,17 @@ fn finish(finished: Vec<FinishedRun>) {
             tenant: &reply.leader.key().0,
             proof: &result.proof,
             agreement: result.agreement.as_ref(),
-            pay: &result.pay,
             log: &result.log,
         })
         .collect();
-    let stored = match &core.store {
-        Some(store) if !new.is_empty() => store.insert(&new).map_err(Arc::new),
+    // The earnings come first: after a crash between both writes, a slice runs and earns again.
+    let pay = signed.iter().flat_map(|result| &result.pay);
+    let earned = core.market.get().map_or(Ok(()), |market| earnings::record(market, pay));
+    let stored = earned.and_then(|()| match &core.store {
+        Some(store) if !new.is_empty() => store.insert(&new),
         _ => Ok(()),
-    };
+    });
+    let stored = stored.map_err(Arc::new);
     drop(core);
     for ((reply, is_stored), result) in replies.into_iter().zip(signed) {
         let answer = RunAnswer { result, source: CacheSource::Run };

@@ -5,8 +5,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use compute_market::Bill;
 use tokio::sync::oneshot;
 
+use super::active_runs::RunProgress;
 use super::answer::{RunAnswer, RunError, RunResult};
 use super::proof_writer::PendingReply;
 use super::single_flight::Leader;
@@ -103,6 +105,8 @@ impl RemoteStep {
         self,
         core: Arc<RunnerCore>,
         remote: &dyn RemoteRunner,
+        progress: &RunProgress,
+        bill: Option<&Bill>,
     ) -> Option<Result<RunAnswer, RunError>> {
         let Self { run, leader, known } = self;
         let result = match remote.run(run).await {
@@ -111,8 +115,9 @@ impl RemoteStep {
             RemoteAnswer::TooFewOwners => return Some(Err(RunError::TooFewOwners)),
             RemoteAnswer::Declined => return None,
         };
+        progress.gas_counter().store(result.proof.claim().gas(), Ordering::Relaxed);
         let (reply, step) = oneshot::channel();
-        PendingReply { core, leader, reply }.persist_and_send(result.into(), known);
+        PendingReply { core, leader, reply }.persist_and_send(result.into(), known, bill);
         match step.await {
             Ok(RunStep::Done(result)) => Some(result),
             _ => Some(Err(RunError::Lost)),

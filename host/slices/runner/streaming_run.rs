@@ -3,6 +3,7 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
+use compute_market::{Order, within};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -98,7 +99,8 @@ impl WorkloadRunner {
         let listener: OutputListener = Arc::new(move |part: &[u8]| streamed.add(part));
         let progress = RunProgress::with_listener(listener);
         let run = async move { runner.output_of(request, None, &progress).await };
-        StreamingRun { run: Some(Box::pin(run)), output }
+        // The body of a response is polled outside of its request.
+        StreamingRun { run: Some(Box::pin(within(Order::current(), run))), output }
     }
 }
 

@@ -166,5 +166,5 @@ async fn retry(
             Ok::<_, HttpProblem>(limits)
         })
     };
-    Ok(Json(pools.on_disk(&owner, submit).await??))
+    Ok(Json(pools.on_disk(&owner, compute_market::carry(submit)).await??))
 }

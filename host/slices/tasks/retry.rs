@@ -26,10 +26,13 @@ pub fn delay(attempts: u32) -> Duration {
 /// again, and accepted tasks wait for that.
 pub const STORE_ATTEMPTS: u32 = 4;
 
-/// Returns whether the task has to wait for the node's own store, or for machines of more owners.
-/// Such a failure does not count as an attempt at the task.
+/// Returns whether the task has to wait for the node's own store, for machines of more owners, or
+/// for a deposit. Such a failure does not count as an attempt at the task.
 pub const fn is_for_waiting(error: &RunError) -> bool {
-    matches!(error, RunError::Store(_) | RunError::TooFewOwners)
+    match error {
+        RunError::Payment(error) => error.is_transient(),
+        _ => matches!(error, RunError::Store(_) | RunError::TooFewOwners),
+    }
 }
 
 /// Returns whether the error is transient, so that another attempt may succeed.
@@ -41,6 +44,7 @@ pub fn is_transient(error: &RunError) -> bool {
         | RunError::Busy
         | RunError::TooFewOwners
         | RunError::Lost => true,
+        RunError::Payment(error) => error.is_transient(),
         RunError::Slice(error) => {
             matches!(error, SliceError::Open { .. } | SliceError::Read { .. })
         }

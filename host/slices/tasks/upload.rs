@@ -4,6 +4,8 @@
 use std::io;
 use std::sync::Arc;
 
+use compute_market::{Order, PaymentError};
+
 use super::TaskQueue;
 use super::store::{AcceptError, StagedTask};
 use super::task::{Task, TaskId, TaskWorkload};
@@ -21,6 +23,8 @@ pub enum QueueError {
     TooLarge { max: u64 },
     #[error(transparent)]
     Job(JobError),
+    #[error(transparent)]
+    Payment(#[from] PaymentError),
     #[error("cannot create an id: the system returned no random bytes: {0}")]
     Random(io::Error),
 }
@@ -33,6 +37,7 @@ impl QueueError {
             Self::Accept(AcceptError::Store(_)) => "store",
             Self::TooLarge { .. } => "slice_too_large",
             Self::Job(error) => error.code(),
+            Self::Payment(error) => error.code(),
             Self::Random(_) => "no_randomness",
         }
     }
@@ -42,12 +47,14 @@ impl QueueError {
 pub struct TaskUpload {
     queue: Arc<TaskQueue>,
     staged: StagedTask,
+    order: Option<Arc<Order>>,
 }
 
 impl TaskQueue {
     /// Starts the upload of a slice from `tenant`.
     pub fn begin(self: &Arc<Self>, tenant: &Tenant) -> Result<TaskUpload, QueueError> {
-        Ok(TaskUpload { queue: self.clone(), staged: self.store.begin(tenant)? })
+        let order = self.runner.market().and_then(|market| market.order_of(tenant));
+        Ok(TaskUpload { queue: self.clone(), staged: self.store.begin(tenant)?, order })
     }
 }
 
@@ -73,7 +80,7 @@ impl TaskUpload {
     /// Makes the whole task durable and returns its id. From then on the task will have an outcome,
     /// whatever happens to the process. The task belongs to the tenant of [`TaskQueue::begin`].
     pub fn finish(self, job: JobSpec, options: RunOptions) -> Result<TaskId, QueueError> {
-        let Self { queue, staged } = self;
+        let Self { queue, staged, order } = self;
         job.settings.check().map_err(QueueError::Job)?;
         let task = Task {
             id: random_bytes().map(TaskId::from_bytes).map_err(QueueError::Random)?,
@@ -82,6 +89,7 @@ impl TaskUpload {
             options: RunOptions { tenant: staged.tenant().clone(), ..options },
             accepted_ms: (queue.settings.clock)(),
         };
+        order.map_or(Ok(()), |order| order.accept(task.id.to_string()))?;
         let waiting = staged.finish(&task, &job.settings)?;
         queue.state().add(waiting);
         queue.new_work.notify_one();

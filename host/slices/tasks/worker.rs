@@ -8,6 +8,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use compute_market::within;
 use tokio::task::{JoinError, JoinSet};
 
 use super::task::{Task, TaskId, TaskOutcome, WaitingTask};
@@ -184,7 +185,10 @@ impl TaskQueue {
             Ok(Err(error)) => return self.failed(waiting, &StorageError::from(error).into()),
             Err(_) => return Attempt::Retry,
         };
-        let answered = match self.runner.run_watched(request.clone(), progress).await {
+        let (market, tenant) = (self.runner.market(), &request.options.tenant);
+        let order = market.and_then(|market| market.resume(tenant, id.to_string()));
+        let answered = match within(order, self.runner.run_watched(request.clone(), progress)).await
+        {
             Ok(answer) if self.lacks_output(&answer) => {
                 self.run_for_output(waiting, request, progress, answer).await
             }
@@ -216,7 +220,7 @@ impl TaskQueue {
         progress: &RunProgress,
         known: RunAnswer,
     ) -> Result<RunAnswer, RunError> {
-        match self.runner.run_watched(request.without_reuse(), progress).await {
+        match self.runner.run_again(request, progress).await {
             Err(error)
                 if self.is_tried_again(waiting, &error)
                     || matches!(error, RunError::NotReproduced(_)) =>

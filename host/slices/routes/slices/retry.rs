@@ -59,7 +59,7 @@ pub async fn retry(
     let limits = LimitsChoice { gas, timeout_ms, ..LimitsChoice::default() };
     check_limits(&caller, &limits, &service.defaults.allowance(&workload))?;
     let (queue, owner) = (service.queue.clone(), tenant.clone());
-    let submit = move || queue.resubmit(&owner, &id, limits);
+    let submit = compute_market::carry(move || queue.resubmit(&owner, &id, limits));
     let new = service.pools.on_disk(&tenant, submit).await??;
     accepted(&service, tenant, new).await
 }

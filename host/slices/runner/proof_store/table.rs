@@ -15,9 +15,7 @@ use super::names::{id_in, name, tenant_in};
 use super::{MovedAside, NewProof, NumberedProofs};
 use crate::job::{OwnerName, SliceId, Tenant};
 use crate::proof::{Agreement, SliceProof};
-use crate::storage::{
-    Batch, Database, Evicted, Retention, StorageError, decode, encode, unused_path,
-};
+use crate::storage::{Batch, Database, Evicted, Retention, StorageError, decode, unused_path};
 
 /// Version of the record formats below.
 const VERSION: u8 = 1;
@@ -139,7 +137,7 @@ impl ProofTable {
         sequence.map_or(Ok(Vec::new()), |sequence| logs::read(&self.database, number(sequence)))
     }
 
-    /// Returns the earnings of each owner whose machines have run slices for this node.
+    /// Returns the earnings that releases without a ledger have recorded.
     pub fn earnings(&self) -> Result<BTreeMap<OwnerName, Earnings>, StorageError> {
         let mut earnings = BTreeMap::new();
         for pair in self.database.prefixed(&[EARNINGS_PREFIX]) {
@@ -188,8 +186,7 @@ impl ProofTable {
     }
 
     /// Stores proofs, each in its tenant, and returns when they are durable. After an error, each
-    /// proof may or may not be stored. Among several proofs with one name, the last one wins. An
-    /// owner's pay is noted together with its proof, so neither a kill nor an error pays it twice.
+    /// proof may or may not be stored. Among several proofs with one name, the last one wins.
     pub fn insert<'a, P: Into<NewProof<'a>> + Copy>(
         &self,
         proofs: &[P],
@@ -219,17 +216,9 @@ impl ProofTable {
         let mut batch = Batch::default();
         // Changes in the batch that the database does not show yet.
         let (mut written, mut names) = (HashMap::new(), HashMap::new());
-        let mut earned = HashMap::<&OwnerName, Earnings>::new();
         for new in proofs {
-            let NewProof { tenant, proof, agreement, pay, log } = (*new).into();
+            let NewProof { tenant, proof, agreement, log } = (*new).into();
             let name = name(tenant, proof.slice_id());
-            for pay in pay {
-                let earnings = match earned.remove(&pay.owner) {
-                    Some(earnings) => earnings,
-                    None => self.earnings_of(&pay.owner)?,
-                };
-                earned.entry(&pay.owner).or_insert(earnings).add(pay);
-            }
             let key = proof_key(&name);
             let mut value = sequence.to_be_bytes().to_vec();
             value.extend(agreement.map_or_else(|| proof.to_bytes(), Agreement::to_bytes));
@@ -250,9 +239,6 @@ impl ProofTable {
             retention.add(tenant, sequence, (), log.len() as u64);
             sequence += 1;
         }
-        for (owner, earnings) in earned {
-            batch.insert(earnings_key(owner), encode(&earnings));
-        }
         while let Some(eviction) = retention.next_victim(self.proofs_max, self.logs_bytes_max) {
             let freed = retention.evict(&eviction);
             logs::remove(&mut batch, eviction.number, freed.bytes);
@@ -272,11 +258,6 @@ impl ProofTable {
         *next = NextProof { sequence, retention: Some(retention) };
         Ok(sequence.saturating_sub(1))
     }
-
-    fn earnings_of(&self, owner: &OwnerName) -> Result<Earnings, StorageError> {
-        let value = self.database.get(&earnings_key(owner))?;
-        Ok(value.and_then(|value| decode(&value).ok()).unwrap_or_default())
-    }
 }
 
 /// Reads the stored proofs of each tenant, and the lengths of their logs.
@@ -293,10 +274,6 @@ fn read_retention(database: &Database) -> Result<Retention<Tenant, ()>, StorageE
 
 fn proof_key(name: &[u8]) -> Vec<u8> {
     [&[PROOF_PREFIX], name].concat()
-}
-
-fn earnings_key(owner: &OwnerName) -> Vec<u8> {
-    format!("{}{owner}", char::from(EARNINGS_PREFIX)).into_bytes()
 }
 
 fn sequence_key(sequence: u64) -> [u8; 9] {

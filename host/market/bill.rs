@@ -1,0 +1,209 @@
+//! `Bill`: the payment for one run. Its hold grows with the gas, and becomes one ledger entry.
+//!
+//! A hold is never ahead of the work, so a balance of exactly the charge is enough, whatever the
+//! gas limit. A result is released only if the hold covers its whole charge.
+
+use std::sync::Arc;
+
+use compute_base::digest::Digest;
+use compute_base::storage::StorageError;
+use compute_proof::{Claim, Job};
+use parking_lot::Mutex;
+
+use super::account::Account;
+use super::entry::{BilledRun, EntryKind, LedgerEntry};
+use super::error::PaymentError;
+use super::ledger::{Books, LedgerRecord, Payer};
+use super::money::Money;
+use super::order::Order;
+use super::price_list::{Rates, billed_bytes};
+
+pub struct Bill {
+    order: Arc<Order>,
+    lane: String,
+    rates: Rates,
+    input_bytes: u64,
+    /// Whether the buyer wants a new run even if the result is known.
+    is_rerun: bool,
+    /// Locked only while the ledger is.
+    state: Mutex<BillState>,
+}
+
+#[derive(Default)]
+struct BillState {
+    held: Money,
+    /// The result that the hold covers.
+    result: Option<BilledRun>,
+    is_closed: bool,
+}
+
+impl Bill {
+    /// Holds the price of the run and its input. The digest of the job's input is not used.
+    pub fn open(order: Arc<Order>, job: &Job, is_rerun: bool) -> Result<Self, PaymentError> {
+        let (lane, rates) = order.price_list.lane_of(job);
+        let (lane, input_bytes) = (lane.to_owned(), job.input.bytes);
+        let bill = Self { order, lane, rates, input_bytes, is_rerun, state: Mutex::default() };
+        let Order { market, totals, .. } = &*bill.order;
+        market.ledger.check()?;
+        totals.lock().has_run = true;
+        {
+            let books = market.ledger.lock();
+            bill.order.check(&books, Money::ZERO, bill.needed(&books))?;
+        }
+        // Each run uses some gas, so an empty account starts none.
+        bill.extend(1)?;
+        Ok(bill)
+    }
+
+    /// Returns whether the account and the cap could pay for so much gas now.
+    pub fn could_pay(&self, gas: u64) -> bool {
+        let books = self.order.market.ledger.lock();
+        let budget = self.order.budget(&books, self.state.lock().held);
+        self.rates.charge(gas, self.input_bytes) <= budget
+    }
+
+    /// Extends the hold to the gas that the guest has used so far.
+    pub fn extend(&self, gas: u64) -> Result<(), PaymentError> {
+        let (mut books, mut state) = (self.order.market.ledger.lock(), self.state.lock());
+        let needed = self.rates.charge(gas, self.input_bytes);
+        if state.result.is_some() || needed <= state.held {
+            return Ok(());
+        }
+        self.hold(&mut books, &mut state, needed)
+    }
+
+    /// Extends the hold to the charge for a result, before anyone can get that result.
+    pub fn cover(&self, claim: &Claim) -> Result<(), PaymentError> {
+        let (mut books, mut state) = (self.order.market.ledger.lock(), self.state.lock());
+        let (slice_id, bytes) = (claim.slice_id().as_str(), billed_bytes(claim));
+        let run = self.billed_run(slice_id, Some(claim.digest()), claim.gas(), bytes);
+        let needed = self.charge(&books, &run).map_or(Money::ZERO, |(_, amount)| amount);
+        self.hold(&mut books, &mut state, needed)?;
+        state.result = Some(run);
+        Ok(())
+    }
+
+    /// Charges for the covered result. The caller must [`Bill::flush`] before it responds.
+    pub fn settle(&self) -> Result<(), StorageError> {
+        self.close(|books, state| {
+            let run = state.result.take()?;
+            // Another request may have paid since the result was covered. That only lowers it.
+            self.charge(books, &run).map(|(kind, amount)| (kind, amount, run))
+        })
+    }
+
+    /// Charges a run that its buyer has ended for its gas, as far as the balance and the cap
+    /// allow. If there is a result, charges for that. A video that has run out of funds ends its
+    /// other segments for free.
+    pub fn stop(&self, slice_id: &str, gas: u64) -> Result<(), StorageError> {
+        self.close(|books, state| match state.result.take() {
+            _ if self.order.market.is_stopping() => None,
+            Some(run) => self.charge(books, &run).map(|(kind, amount)| (kind, amount, run)),
+            None if self.needed(books) > Money::ZERO => None,
+            None => (gas > 0).then(|| {
+                let budget = self.order.budget(books, state.held);
+                let amount = self.rates.charge(gas, self.input_bytes).min(budget);
+                (EntryKind::Stopped, amount, self.billed_run(slice_id, None, gas, self.input_bytes))
+            }),
+        })
+    }
+
+    /// Releases the hold without a charge.
+    pub fn waive(&self) {
+        // Without an entry, nothing is written that could fail.
+        let _ = self.close(|_, _| None);
+    }
+
+    /// Returns whether the work waits for a deposit after `error`, and so pays nothing now.
+    pub fn waits_after(&self, error: &PaymentError) -> bool {
+        self.order.id.is_some() && error.is_transient()
+    }
+
+    /// Waits until the entry is on disk.
+    pub fn flush(&self) -> Result<(), StorageError> {
+        self.order.market.ledger.flush()
+    }
+
+    /// Returns the amount that the task or video waits for.
+    fn needed(&self, books: &Books) -> Money {
+        let accepted = self.order.id.as_ref().and_then(|id| books.orders.get(id));
+        accepted.map_or(Money::ZERO, |order| order.needed)
+    }
+
+    /// Returns the charge for a result; `None` if this very task or video has paid for it.
+    fn charge(&self, books: &Books, run: &BilledRun) -> Option<(EntryKind, Money)> {
+        let has_paid = |payer| run.claim.is_some_and(|claim| books.has_paid(payer, &claim));
+        let full = self.rates.charge(run.gas, run.bytes);
+        match has_paid(Payer::Account(&self.order.account)) {
+            true if self.order.id.as_deref().map(Payer::Order).is_some_and(has_paid) => None,
+            true if self.is_rerun => Some((EntryKind::Rerun, full)),
+            true => Some((EntryKind::Repeat, self.rates.repeat(run.bytes))),
+            false => Some((EntryKind::Charge, full)),
+        }
+    }
+
+    fn hold(
+        &self,
+        books: &mut Books,
+        state: &mut BillState,
+        needed: Money,
+    ) -> Result<(), PaymentError> {
+        if state.is_closed {
+            // The buyer has left and paid for a stopped run, so it must not find this result.
+            let unit = self.order.price_list.unit.clone();
+            return Err(PaymentError::CostMax { cost_max: Money::ZERO, needed, unit });
+        }
+        let checked = self.order.check(books, state.held, needed);
+        if let Some(order) = self.order.id.as_ref().and_then(|id| books.orders.get_mut(id)) {
+            match checked {
+                Err(PaymentError::NoFunds { .. }) => order.needed = needed,
+                Ok(()) if needed >= order.needed => order.needed = Money::ZERO,
+                _ => {}
+            }
+        }
+        checked.map(|()| self.set_hold(books, state, needed))
+    }
+
+    fn set_hold(&self, books: &mut Books, state: &mut BillState, held: Money) {
+        let more = held - std::mem::replace(&mut state.held, held);
+        books.account_mut(&self.order.account).held += more;
+        self.order.totals.lock().held += more;
+    }
+
+    /// Releases the hold, and appends the entry that `decide` returns. Only the first call counts.
+    fn close(
+        &self,
+        decide: impl FnOnce(&Books, &mut BillState) -> Option<(EntryKind, Money, BilledRun)>,
+    ) -> Result<(), StorageError> {
+        let (mut books, mut state) = (self.order.market.ledger.lock(), self.state.lock());
+        if std::mem::replace(&mut state.is_closed, true) {
+            return Ok(());
+        }
+        let decided = decide(&books, &mut state);
+        self.set_hold(&mut books, &mut state, Money::ZERO);
+        let Some((kind, amount, run)) = decided else { return Ok(()) };
+        let entry = LedgerEntry::new(kind, self.order.account.clone(), Account::House, amount);
+        books.append(LedgerRecord::Entry(LedgerEntry { run: Some(run), ..entry }))?;
+        self.order.totals.lock().spent += amount;
+        Ok(())
+    }
+
+    fn billed_run(&self, slice_id: &str, claim: Option<Digest>, gas: u64, bytes: u64) -> BilledRun {
+        BilledRun {
+            token: self.order.token.clone(),
+            order: self.order.id.clone(),
+            slice_id: slice_id.to_owned(),
+            claim,
+            price_list: self.order.price_list.number,
+            lane: self.lane.clone(),
+            gas,
+            bytes,
+        }
+    }
+}
+
+impl Drop for Bill {
+    fn drop(&mut self) {
+        self.waive();
+    }
+}

@@ -1,0 +1,136 @@
+//! `LedgerEntry`: an amount that moves from one account to another, and the reason.
+
+use compute_base::digest::Digest;
+use compute_interface::schema::DigestSchema;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::account::Account;
+use super::money::Money;
+use super::seal::json;
+
+const CHAIN_CONTEXT: &str = "compute-host account chain v1";
+
+/// An amount that has moved.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct LedgerEntry {
+    pub time_unix_ms: u64,
+    pub kind: EntryKind,
+    pub from: Account,
+    pub to: Account,
+    pub amount: Money,
+    /// The operator's text for a deposit, a payout or a refund.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reference: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run: Option<BilledRun>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub work: Option<MemberWork>,
+}
+
+/// The reason for an entry.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum EntryKind {
+    Deposit,
+    Payout,
+    Refund,
+    /// The first time that an account gets a result.
+    Charge,
+    /// A paid result that was computed again, as the buyer asked.
+    Rerun,
+    /// A paid result that was sent again.
+    Repeat,
+    /// A run that the buyer ended. There is no proof.
+    Stopped,
+    Earning,
+}
+
+impl EntryKind {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Deposit => "deposit",
+            Self::Payout => "payout",
+            Self::Refund => "refund",
+            Self::Charge => "charge",
+            Self::Rerun => "rerun",
+            Self::Repeat => "repeat",
+            Self::Stopped => "stopped",
+            Self::Earning => "earning",
+        }
+    }
+}
+
+/// The run that an entry pays for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct BilledRun {
+    pub token: String,
+    /// Id of the task or video; absent for a request that waited for its result.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub order: Option<String>,
+    pub slice_id: String,
+    /// Digest of the proof's claim; absent for a stopped run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<DigestSchema>)]
+    pub claim: Option<Digest>,
+    /// Number of the price list.
+    pub price_list: u64,
+    pub lane: String,
+    pub gas: u64,
+    /// Bytes of input and output.
+    pub bytes: u64,
+}
+
+/// The runs of cluster members that an entry pays for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct MemberWork {
+    pub slices: u64,
+    pub gas: u64,
+}
+
+impl LedgerEntry {
+    /// Creates an entry without details, at the current time.
+    pub fn new(kind: EntryKind, from: Account, to: Account, amount: Money) -> Self {
+        let time_unix_ms = compute_base::time::system_clock();
+        Self { time_unix_ms, kind, from, to, amount, reference: None, run: None, work: None }
+    }
+
+    /// Returns the change of an account's balance.
+    pub fn change_of(&self, account: &Account) -> Money {
+        let side = |side: &Account| if side == account { self.amount } else { Money::ZERO };
+        side(&self.to) - side(&self.from)
+    }
+}
+
+/// The state of an account after some of its entries. Two histories never have the same one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ChainLink {
+    /// Number of entries so far.
+    pub entries: u64,
+    pub balance: Money,
+    /// Digest of the previous digest and the last entry.
+    #[schema(value_type = DigestSchema)]
+    pub digest: Digest,
+}
+
+impl ChainLink {
+    pub fn first(account: &Account) -> Self {
+        let digest = Digest::in_domain(CHAIN_CONTEXT, account.to_string().as_bytes());
+        Self { entries: 0, balance: Money::ZERO, digest }
+    }
+
+    pub fn next(&self, account: &Account, entry: &LedgerEntry) -> Self {
+        let bytes = [self.digest.as_bytes(), &json(entry)[..]].concat();
+        Self {
+            entries: self.entries.wrapping_add(1),
+            balance: self.balance + entry.change_of(account),
+            digest: Digest::in_domain(CHAIN_CONTEXT, &bytes),
+        }
+    }
+}

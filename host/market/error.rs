@@ -1,0 +1,75 @@
+//! Errors of the market, and their responses.
+
+use compute_base::storage::StorageError;
+use compute_interface::disk::of_storage;
+use compute_interface::problem::HttpProblem;
+
+use super::account::Account;
+use super::money::Money;
+
+/// The reason why work is not paid for.
+#[derive(Debug, thiserror::Error)]
+pub enum PaymentError {
+    #[error(
+        "the account `{account}` has {available} {unit} available, and this work needs at least \
+        {needed}; pay the node's operator, who records it with `node account deposit`"
+    )]
+    NoFunds { account: Account, available: Money, needed: Money, unit: String },
+    #[error("this work costs at least {needed} {unit}, and its cap is {cost_max}; raise the cap")]
+    CostMax { cost_max: Money, needed: Money, unit: String },
+    #[error(transparent)]
+    Ledger(#[from] StorageError),
+}
+
+impl PaymentError {
+    /// Returns a stable name for programs.
+    pub const fn code(&self) -> &'static str {
+        match self {
+            Self::NoFunds { .. } => "no_funds",
+            Self::CostMax { .. } => "cost_max",
+            Self::Ledger(_) => "store",
+        }
+    }
+
+    /// Returns whether accepted work should wait, and try again.
+    pub const fn is_transient(&self) -> bool {
+        !matches!(self, Self::CostMax { .. })
+    }
+}
+
+impl From<&PaymentError> for HttpProblem {
+    fn from(error: &PaymentError) -> Self {
+        match error {
+            PaymentError::Ledger(cause) => of_storage(error.code(), cause),
+            _ => Self::new(402, error.code(), error.to_string()),
+        }
+    }
+}
+
+/// The reason why a deposit, a payout or a refund is not recorded.
+#[derive(Debug, thiserror::Error)]
+pub enum TransferError {
+    #[error("{0}")]
+    Invalid(String),
+    #[error("no token has the account `{0}`; create one with `node token new --account`")]
+    NoSuchAccount(Account),
+    #[error("this reference is already recorded with the amount {0}; use another reference")]
+    ReferenceConflict(Money),
+    #[error("the account `{account}` has only {available} available")]
+    Overdrawn { account: Account, available: Money },
+    #[error(transparent)]
+    Ledger(#[from] StorageError),
+}
+
+impl From<TransferError> for HttpProblem {
+    fn from(error: TransferError) -> Self {
+        let detail = error.to_string();
+        match error {
+            TransferError::Invalid(_) => Self::malformed(detail),
+            TransferError::NoSuchAccount(_) => Self::new(404, "no_such_account", detail),
+            TransferError::ReferenceConflict(_) => Self::new(409, "reference_conflict", detail),
+            TransferError::Overdrawn { .. } => Self::new(409, "overdrawn", detail),
+            TransferError::Ledger(cause) => of_storage("store", &cause),
+        }
+    }
+}

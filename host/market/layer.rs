@@ -1,0 +1,66 @@
+//! The layer that makes each request of a paying token an order, and states its cost.
+
+use std::fmt::Display;
+use std::str::FromStr;
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use axum::middleware::Next;
+use axum::response::Response;
+use compute_base::digest::Digest;
+use compute_interface::auth::Caller;
+use compute_interface::problem::HttpProblem;
+
+use super::market::Market;
+use super::money::Money;
+use super::order::{Order, within};
+
+/// Request header: the most that the request, with its task or video, may cost.
+pub const COST_MAX: HeaderName = HeaderName::from_static("cost-max");
+/// Request header: the digest of the price list that the buyer agrees to.
+pub const PRICE_LIST: HeaderName = HeaderName::from_static("price-list");
+/// Response header: the sum of the request's charges.
+pub const SLICE_COST: HeaderName = HeaderName::from_static("slice-cost");
+pub const ACCOUNT_BALANCE: HeaderName = HeaderName::from_static("account-balance");
+
+pub async fn order_layer(
+    State(market): State<Arc<Market>>,
+    caller: Caller,
+    request: Request,
+    next: Next,
+) -> Result<Response, HttpProblem> {
+    let Some(order) = market.new_order(&caller.tenant) else { return Ok(next.run(request).await) };
+    let cost_max: Option<Money> = header(request.headers(), &COST_MAX)?;
+    if cost_max.is_some_and(|cost_max| cost_max < Money::ZERO) {
+        return Err(HttpProblem::malformed("the header `cost-max` must not be negative"));
+    }
+    let agreed: Option<Digest> = header(request.headers(), &PRICE_LIST)?;
+    if agreed.is_some_and(|agreed| agreed != order.price_list.digest()) {
+        let detail = "the prices have changed; `GET /v1/price-list` returns the current ones";
+        return Err(HttpProblem::new(409, "price_list_changed", detail));
+    }
+    let order = Arc::new(Order { cost_max, ..order });
+    let mut response = within(Some(order.clone()), next.run(request)).await;
+    let totals = *order.totals.lock();
+    // A streamed response begins before its cost is known.
+    if totals.has_run && totals.held == Money::ZERO {
+        let balance = market.ledger.lock().balance(&order.account);
+        for (name, amount) in [(SLICE_COST, totals.spent), (ACCOUNT_BALANCE, balance)] {
+            response.headers_mut().insert(name, HeaderValue::try_from(amount.to_string())?);
+        }
+    }
+    Ok(response)
+}
+
+fn header<T: FromStr<Err: Display>>(
+    headers: &HeaderMap,
+    name: &HeaderName,
+) -> Result<Option<T>, HttpProblem> {
+    let values =
+        headers.get_all(name).iter().map(|value| String::from_utf8_lossy(value.as_bytes()));
+    // Several values are no valid one.
+    let text = values.reduce(|all, next| format!("{all},{next}").into());
+    let invalid = |error| HttpProblem::malformed(format!("the header `{name}`: {error}"));
+    text.map(|text| text.parse().map_err(invalid)).transpose()
+}

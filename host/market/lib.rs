@@ -1,0 +1,38 @@
+//! Market: a price list, a ledger, and statements from which a buyer can recompute each charge.
+//!
+//! Money moves outside; the operator records it. Each request of a paying token is an `Order`, and
+//! the runner opens a `Bill` for each of its runs. The modules are in reading order.
+
+mod money;
+mod account;
+mod seal;
+mod price_list;
+mod settings;
+mod entry;
+mod ledger;
+mod error;
+mod market;
+mod order;
+mod bill;
+mod statement;
+mod operations;
+mod layer;
+mod routes;
+pub mod command_line;
+
+pub use self::account::Account;
+pub use self::bill::Bill;
+pub use self::entry::MemberWork;
+pub use self::error::PaymentError;
+pub use self::layer::{ACCOUNT_BALANCE, COST_MAX, PRICE_LIST, SLICE_COST, order_layer};
+pub use self::ledger::Earned;
+pub use self::market::{Market, MarketTerms};
+pub use self::money::Money;
+pub use self::operations::ShowPriceList;
+pub use self::order::{Order, carry, within};
+pub use self::price_list::{LaneGuest, PriceList, Rates, SignedPriceList};
+pub use self::routes::MarketService;
+pub use self::settings::Settings;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,158 @@
+//! `PriceList`: the rates of a seller, and the charge that follows from them and a proof.
+
+use compute_base::digest::Digest;
+use compute_base::key::NodeKey;
+use compute_interface::schema::DigestSchema;
+use compute_proof::{Claim, Job};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::money::Money;
+use super::seal::{Seal, json};
+
+const CONTEXT: &str = "compute-host price list v1";
+
+/// The lane of all work that no other lane matches.
+pub const DEFAULT_LANE: &str = "default";
+
+const GAS_PER_PRICE: u128 = 1_000_000_000;
+const BYTES_PER_PRICE: u128 = 1 << 30;
+
+/// Highest price, at which no product with a count overflows.
+const PRICE_MAX: Money = Money::from_units(1_000_000_000);
+
+/// A price, from 0 to 10^9.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(try_from = "Money")]
+pub struct UnitPrice(Money);
+
+impl TryFrom<Money> for UnitPrice {
+    type Error = &'static str;
+
+    fn try_from(price: Money) -> Result<Self, &'static str> {
+        let is_valid = (Money::ZERO..=PRICE_MAX).contains(&price);
+        is_valid.then_some(Self(price)).ok_or("a price must be from 0 to 1000000000")
+    }
+}
+
+impl UnitPrice {
+    pub const fn money(self) -> Money {
+        self.0
+    }
+
+    /// Returns the price of `count` things, if this is the price of `per`, rounded up.
+    fn of(self, count: u64, per: u128) -> Money {
+        let nanos = (self.0.nanos().unsigned_abs() * u128::from(count)).div_ceil(per);
+        Money::from_nanos(nanos.cast_signed())
+    }
+}
+
+/// The prices of one lane.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Rates {
+    /// Price of each run.
+    pub run: UnitPrice,
+    /// Price of 10^9 gas.
+    pub gas: UnitPrice,
+    /// Price of a GiB of input and output.
+    pub bytes: UnitPrice,
+}
+
+impl Rates {
+    pub fn charge(&self, gas: u64, bytes: u64) -> Money {
+        self.run.0 + self.gas.of(gas, GAS_PER_PRICE) + self.repeat(bytes)
+    }
+
+    /// Returns the charge for a result that the account has paid for.
+    pub fn repeat(&self, bytes: u64) -> Money {
+        self.bytes.of(bytes, BYTES_PER_PRICE)
+    }
+}
+
+/// Returns the bytes that a buyer pays for.
+pub const fn billed_bytes(claim: &Claim) -> u64 {
+    claim.job().input.bytes.saturating_add(claim.output().bytes)
+}
+
+/// The work that a lane is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct LaneGuest {
+    #[schema(value_type = DigestSchema)]
+    pub module: Digest,
+    /// For a model, its largest file, which must be an asset of the job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<DigestSchema>, nullable = false)]
+    pub weights: Option<Digest>,
+}
+
+/// The prices of a workload, a model or a module.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PricedLane {
+    pub name: String,
+    pub guest: LaneGuest,
+    pub rates: Rates,
+}
+
+/// The prices of a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PriceList {
+    /// Rises by one with each change, from 1 on.
+    pub number: u64,
+    /// Label of the unit, such as `EUR`.
+    pub unit: String,
+    pub default: Rates,
+    pub lanes: Vec<PricedLane>,
+}
+
+impl PriceList {
+    pub fn digest(&self) -> Digest {
+        Digest::in_domain(CONTEXT, &json(self))
+    }
+
+    /// Returns the name and the rates of a job's lane: its model's, or else its module's.
+    pub fn lane_of(&self, job: &Job) -> (&str, Rates) {
+        let of_module = || self.lanes.iter().filter(|lane| lane.guest.module == job.module);
+        let has_weights =
+            |lane: &&PricedLane| lane.guest.weights.is_some_and(|file| job.assets.contains(&file));
+        of_module()
+            .find(has_weights)
+            .or_else(|| of_module().find(|lane| lane.guest.weights.is_none()))
+            .map_or((DEFAULT_LANE, self.default), |lane| (&lane.name, lane.rates))
+    }
+
+    pub fn rates_named(&self, name: &str) -> Option<Rates> {
+        let lane = self.lanes.iter().find(|lane| lane.name == name);
+        lane.map(|lane| lane.rates).or((name == DEFAULT_LANE).then_some(self.default))
+    }
+
+    /// Returns the full charge for a result. A repeat costs less.
+    pub fn charge(&self, claim: &Claim) -> Money {
+        self.lane_of(claim.job()).1.charge(claim.gas(), billed_bytes(claim))
+    }
+}
+
+/// A price list, which is the offer of a seller.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SignedPriceList {
+    pub price_list: PriceList,
+    /// Value for the header `Price-List`.
+    #[schema(value_type = DigestSchema)]
+    pub digest: Digest,
+    pub seal: Seal,
+}
+
+impl SignedPriceList {
+    pub fn of(price_list: PriceList, key: &NodeKey) -> Self {
+        Self { digest: price_list.digest(), seal: Seal::of(CONTEXT, &price_list, key), price_list }
+    }
+
+    /// Returns whether the key of the seal has signed this list.
+    pub fn is_valid(&self) -> bool {
+        self.digest == self.price_list.digest() && self.seal.verifies(CONTEXT, &self.price_list)
+    }
+}

@@ -1,0 +1,176 @@
+//! `StatementAudit`: a buyer's check of statements against each other and against proofs.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+
+use compute_base::digest::Digest;
+use compute_base::key::PublicKey;
+use compute_proof::Claim;
+use serde::Serialize;
+
+use super::{AccountStatement, ENTRIES_MAX, SignedStatement};
+use crate::account::Account;
+use crate::entry::{BilledRun, ChainLink, EntryKind, LedgerEntry};
+use crate::money::Money;
+use crate::price_list::{PriceList, billed_bytes};
+
+/// The result of a check. The statements are right if there is no problem.
+#[derive(Debug, Default, Serialize)]
+pub struct StatementAudit {
+    pub problems: Vec<String>,
+    pub signers: BTreeSet<String>,
+    /// The number of entries of each kind, and their sum.
+    pub totals: BTreeMap<&'static str, (u64, Money)>,
+    /// The numbers of the entries that name a result whose proof was not given.
+    pub without_proof: Vec<u64>,
+    /// The first and the last number of each range of entries that no statement has.
+    pub gaps: Vec<(u64, u64)>,
+    /// The balance after the last entry.
+    pub balance: Money,
+    #[serde(skip)]
+    links: BTreeMap<u64, ChainLink>,
+    #[serde(skip)]
+    charged: HashSet<Digest>,
+    #[serde(skip)]
+    price_lists: HashMap<u64, Digest>,
+}
+
+impl StatementAudit {
+    /// Checks statements of one account, which may overlap. `claims` are those of the buyer's
+    /// proofs, by digest.
+    pub fn of(
+        mut statements: Vec<SignedStatement>,
+        key: Option<PublicKey>,
+        claims: &HashMap<Digest, Claim>,
+    ) -> Self {
+        let mut audit = Self::default();
+        statements.sort_by_key(|signed| signed.statement.opening.entries);
+        let account = statements.first().map(|signed| signed.statement.account.clone());
+        let mut checked = 0;
+        for signed in &statements {
+            let (statement, signer) = (&signed.statement, signed.seal.key);
+            let after = statement.opening.entries;
+            let problem = if !signed.is_valid() {
+                "has no valid signature".to_owned()
+            } else if key.is_some_and(|key| key != signer) {
+                format!("is signed by another key, {signer}")
+            } else if account.as_ref() != Some(&statement.account) {
+                format!("is for another account, `{}`", statement.account)
+            } else if statement.entries.len() > ENTRIES_MAX {
+                format!("has more than {ENTRIES_MAX} entries")
+            } else {
+                audit.signers.insert(signer.to_string());
+                audit.gaps.extend((after > checked).then(|| (checked + 1, after)));
+                checked = checked.max(audit.add(statement, checked, claims));
+                continue;
+            };
+            audit.problems.push(format!("the statement after entry {after} {problem}"));
+        }
+        audit.balance = audit.links.values().last().map_or(Money::ZERO, |link| link.balance);
+        audit
+    }
+
+    /// Checks the entries after the first `checked`, and returns the number of the last.
+    fn add(
+        &mut self,
+        statement: &AccountStatement,
+        checked: u64,
+        claims: &HashMap<Digest, Claim>,
+    ) -> u64 {
+        let AccountStatement { account, opening, entries, closing, price_lists, .. } = statement;
+        for list in price_lists {
+            if *self.price_lists.entry(list.number).or_insert(list.digest()) != list.digest() {
+                self.problems.push(format!("two price lists have the number {}", list.number));
+            }
+        }
+        self.links.entry(0).or_insert_with(|| ChainLink::first(account));
+        let (mut link, mut agrees) = (*opening, self.agrees(*opening));
+        for entry in entries {
+            link = link.next(account, entry);
+            agrees = agrees && self.agrees(link);
+            if link.entries <= checked {
+                continue;
+            }
+            let (count, sum) = self.totals.entry(entry.kind.name()).or_default();
+            (*count, *sum) = (*count + 1, *sum + entry.amount);
+            if let Err(problem) = self.check(link.entries, entry, price_lists, claims) {
+                self.problems.push(format!("entry {}: {problem}", link.entries));
+            }
+        }
+        if link != *closing {
+            let after = opening.entries;
+            self.problems.push(format!("the entries after {after} do not lead to their closing"));
+        }
+        link.entries
+    }
+
+    /// Remembers a link, and reports if another statement has a different one in its place.
+    fn agrees(&mut self, link: ChainLink) -> bool {
+        let agrees = *self.links.entry(link.entries).or_insert(link) == link;
+        if !agrees {
+            self.problems.push(format!(
+                "the statements have different histories up to entry {}: the seller has changed \
+                the ledger, or restored an old one",
+                link.entries
+            ));
+        }
+        agrees
+    }
+
+    fn check(
+        &mut self,
+        number: u64,
+        entry: &LedgerEntry,
+        price_lists: &[PriceList],
+        claims: &HashMap<Digest, Claim>,
+    ) -> Result<(), String> {
+        use Account::{Buyer, House, Outside, Owner};
+        use EntryKind::{Charge, Deposit, Earning, Payout, Refund, Repeat, Rerun, Stopped};
+        let run = match (entry.kind, &entry.from, &entry.to, &entry.run) {
+            _ if entry.amount < Money::ZERO => return Err("its amount is negative".to_owned()),
+            (Deposit, Outside, Buyer(_), None)
+            | (Refund, House, Buyer(_), None)
+            | (Payout, _, Outside, None)
+            | (Earning, House, Owner(_), None) => return Ok(()),
+            (Charge | Rerun | Repeat | Stopped, Buyer(_), House, Some(run))
+                if run.claim.is_none() == (entry.kind == Stopped) =>
+            {
+                run
+            }
+            _ => return Err(format!("it does not have the form of a {}", entry.kind.name())),
+        };
+        let list = price_lists.iter().find(|list| list.number == run.price_list);
+        let list = list.ok_or("its price list is missing")?;
+        check_amount(entry, run, list)?;
+        let Some(digest) = run.claim else { return Ok(()) };
+        // The chain of the house has the charges of all buyers.
+        let key = Digest::of(format!("{} {digest}", entry.from).as_bytes());
+        if !self.charged.insert(key) && entry.kind == Charge {
+            return Err("this result was charged before".to_owned());
+        }
+        let Some(claim) = claims.get(&digest) else {
+            self.without_proof.push(number);
+            return Ok(());
+        };
+        let proven = (list.lane_of(claim.job()).0, claim.gas(), billed_bytes(claim));
+        if proven == (&*run.lane, run.gas, run.bytes) {
+            return Ok(());
+        }
+        Err(format!(
+            "it bills {} gas and {} bytes in the lane `{}`; the proof has {} and {} in `{}`",
+            run.gas, run.bytes, run.lane, proven.1, proven.2, proven.0
+        ))
+    }
+}
+
+fn check_amount(entry: &LedgerEntry, run: &BilledRun, list: &PriceList) -> Result<(), String> {
+    let rates = list.rates_named(&run.lane).ok_or("its lane is not in the price list")?;
+    let price = match entry.kind {
+        EntryKind::Repeat => rates.repeat(run.bytes),
+        _ => rates.charge(run.gas, run.bytes),
+    };
+    // A stopped run pays no more than its balance and its cap.
+    if entry.amount == price || entry.kind == EntryKind::Stopped && entry.amount < price {
+        return Ok(());
+    }
+    Err(format!("it charges {}, and the price list gives {price}", entry.amount))
+}

@@ -1,0 +1,318 @@
+//! Bills and the ledger against a simple model, crashes at each byte, and forged statements.
+
+use std::collections::{HashMap, HashSet};
+use std::fs;
+
+use compute_base::digest::Digest;
+use compute_base::key::NodeKey;
+use compute_base::tenant::Tenant;
+use compute_proof::{Blob, Claim, Job};
+use compute_world::limits::{Limits, Usage};
+use compute_world::outcome::Outcome;
+use compute_world::run::Execution;
+use compute_world::world::WorldSettings;
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+use tempfile::TempDir;
+
+use super::entry::{ChainLink, EntryKind};
+use super::statement::{AccountStatement, SignedStatement, StatementAudit, to_csv};
+use super::*;
+
+/// Prices at which a run costs `10 + gas` nanos, and a repeat nothing.
+const PRICES: &str = r#"{"unit": "EUR", "prices": {"default": {"run": "0.00000001", "gas": "1"}}}"#;
+const RUN_NANOS: i128 = 10;
+
+struct Shop {
+    directory: TempDir,
+    market: std::sync::Arc<Market>,
+}
+
+fn tenant() -> Tenant {
+    "till".parse().unwrap()
+}
+
+fn account() -> Account {
+    "shop".parse().unwrap()
+}
+
+fn terms(prices: &str) -> MarketTerms {
+    let settings: Settings = serde_json::from_str(prices).unwrap();
+    let price_list = settings.price_list(|_| None).unwrap();
+    MarketTerms { price_list, accounts: [(tenant(), account())].into() }
+}
+
+fn claim(gas: u64) -> Claim {
+    let none = Digest::of(b"");
+    let job = Job {
+        workload: "module".to_owned(),
+        module: none,
+        input: Blob { blake3: none, bytes: 0 },
+        args: none,
+        world: (&WorldSettings::default()).into(),
+        limits: Limits::DEFAULT.into(),
+        assets: Vec::new(),
+        profile: none,
+    };
+    let execution = Execution {
+        outcome: Outcome::OutOfStack,
+        proof: None,
+        output: Vec::new(),
+        log: Vec::new(),
+        usage: Usage { gas, ..Usage::default() },
+        trace: None,
+    };
+    Claim::of("=1+1".parse().unwrap(), job, &execution)
+}
+
+impl Shop {
+    fn new() -> Self {
+        Self::open(tempfile::tempdir().unwrap())
+    }
+
+    fn open(directory: TempDir) -> Self {
+        let market = Market::open(&directory.path().join("ledger")).unwrap();
+        market.offer(terms(PRICES)).unwrap();
+        Self { directory, market }
+    }
+
+    fn deposit(&self, nanos: i128, reference: &str) {
+        let amount = Money::from_nanos(nanos);
+        self.market.transfer(EntryKind::Deposit, &account(), amount, reference).unwrap();
+    }
+
+    fn bill(&self) -> Result<Bill, PaymentError> {
+        Bill::open(self.market.order_of(&tenant()).unwrap(), claim(0).job(), false)
+    }
+
+    fn run(&self, gas: u64) {
+        let bill = self.bill().unwrap();
+        bill.cover(&claim(gas)).unwrap();
+        bill.settle().unwrap();
+    }
+
+    /// Returns the balance and the holds in nanos, and checks that all balances sum to 0.
+    fn figures(&self) -> (i128, i128) {
+        let books = self.market.ledger.lock();
+        let all: Money = books.accounts.values().map(|book| book.last.balance).sum();
+        assert_eq!(all, Money::ZERO);
+        let balance = books.balance(&account());
+        (balance.nanos(), (balance - books.available(&account())).nanos())
+    }
+
+    fn statement(&self, after: usize) -> AccountStatement {
+        self.market.statement(account(), after).unwrap()
+    }
+}
+
+fn problems(statements: &[AccountStatement], claims: &[Claim]) -> Vec<String> {
+    let key = NodeKey::from_secret([1; 32]);
+    let signed = statements.iter().map(|it| SignedStatement::of(it.clone(), &key)).collect();
+    let claims: HashMap<_, _> = claims.iter().map(|it| (it.digest(), it.clone())).collect();
+    StatementAudit::of(signed, Some(key.public()), &claims).problems
+}
+
+#[derive(Clone, Debug)]
+enum Event {
+    Deposit(i128),
+    Open,
+    Extend(u64),
+    Finish(u64),
+    Leave(u64),
+    HostFails,
+    Restart,
+}
+
+fn events() -> impl Strategy<Value = Vec<(Event, usize)>> {
+    let event = prop_oneof![
+        2 => (1..90_i128).prop_map(Event::Deposit),
+        5 => Just(Event::Open),
+        3 => (1..30_u64).prop_map(Event::Extend),
+        4 => (1..30_u64).prop_map(Event::Finish),
+        1 => (1..30_u64).prop_map(Event::Leave),
+        1 => Just(Event::HostFails),
+        1 => Just(Event::Restart),
+    ];
+    prop::collection::vec((event, any::<usize>()), 0..60)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        cases: 64, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Default::default()
+    })]
+
+    #[test]
+    fn interleaved_bills_agree_with_a_simple_model(events in events()) {
+        let mut shop = Shop::new();
+        let (mut balance, mut paid) = (0, HashSet::new());
+        let mut bills: Vec<(Bill, i128)> = Vec::new();
+        for (number, (event, choice)) in events.into_iter().enumerate() {
+            let chosen = (!bills.is_empty()).then(|| bills.swap_remove(choice % bills.len()));
+            // The balance that the other bills leave.
+            let budget = balance - bills.iter().map(|(_, held)| held).sum::<i128>();
+            let price = |gas: u64| RUN_NANOS + i128::from(gas);
+            match (event, chosen) {
+                (Event::Deposit(nanos), chosen) => {
+                    shop.deposit(nanos, &number.to_string());
+                    balance += nanos;
+                    bills.extend(chosen);
+                }
+                (Event::Open, chosen) => {
+                    let left = budget - chosen.as_ref().map_or(0, |(_, held)| *held);
+                    let opened = shop.bill().ok();
+                    prop_assert_eq!(opened.is_some(), left >= price(1));
+                    bills.extend(chosen.into_iter().chain(opened.map(|bill| (bill, price(1)))));
+                }
+                (Event::Extend(gas), Some((bill, held))) => {
+                    let is_covered = price(gas) <= budget;
+                    prop_assert_eq!(bill.extend(gas).is_ok(), is_covered);
+                    bills.push((bill, if is_covered { held.max(price(gas)) } else { held }));
+                }
+                (Event::Finish(gas), Some((bill, _))) => {
+                    let charge = if paid.contains(&gas) { 0 } else { price(gas) };
+                    prop_assert_eq!(bill.cover(&claim(gas)).is_ok(), charge <= budget);
+                    bill.settle().unwrap();
+                    if charge <= budget {
+                        balance -= charge;
+                        paid.insert(gas);
+                    }
+                }
+                (Event::Leave(gas), Some((bill, _))) => {
+                    bill.stop("id", gas).unwrap();
+                    balance -= price(gas).min(budget);
+                    prop_assert!(bill.cover(&claim(gas)).is_err(), "a stopped run has no result");
+                }
+                (Event::Restart, _) => {
+                    bills.clear();
+                    shop = Shop::open(shop.directory);
+                }
+                _ => {}
+            }
+            prop_assert!(balance >= 0);
+            prop_assert_eq!(shop.figures(), (balance, bills.iter().map(|(_, held)| held).sum()));
+        }
+        let claims: Vec<Claim> = paid.into_iter().map(claim).collect();
+        prop_assert_eq!(problems(&[shop.statement(0)], &claims), Vec::<String>::new());
+    }
+}
+
+#[test]
+fn a_crash_at_any_byte_keeps_each_complete_record() {
+    let shop = Shop::new();
+    let path = shop.directory.path().join("ledger");
+    let state = |shop: &Shop| (fs::read(&path).unwrap().len(), shop.figures().0);
+    let mut states = vec![(0, 0), state(&shop)];
+    shop.deposit(100, "first");
+    states.push(state(&shop));
+    shop.run(5);
+    states.push(state(&shop));
+    let whole = fs::read(&path).unwrap();
+    for len in 0..=whole.len() {
+        fs::write(&path, &whole[..len]).unwrap();
+        let balance = Market::open(&path).unwrap().ledger.lock().balance(&account()).nanos();
+        let complete = states.iter().rfind(|(end, _)| *end <= len).unwrap();
+        assert_eq!((fs::read(&path).unwrap().len(), balance), *complete, "at {len}");
+    }
+    // Only a longer length in the last record looks like a crash.
+    let last_length = states[2].0..states[2].0 + 2;
+    for at in (0..whole.len()).filter(|at| !last_length.contains(at)) {
+        let mut damaged = whole.clone();
+        damaged[at] ^= 1;
+        fs::write(&path, &damaged).unwrap();
+        assert!(Market::open(&path).is_err(), "at {at}");
+        assert_eq!(fs::read(&path).unwrap(), damaged);
+    }
+}
+
+#[test]
+fn a_task_keeps_its_prices_and_pays_once() {
+    let shop = Shop::new();
+    shop.deposit(100, "first");
+    shop.market.order_of(&tenant()).unwrap().accept("task".to_owned()).unwrap();
+    let mut shop = shop;
+    for _attempt in 0..2 {
+        shop = Shop::open(shop.directory);
+        shop.market.offer(terms(&PRICES.replace("\"1\"", "\"2\""))).unwrap();
+        let order = shop.market.resume(&tenant(), "task".to_owned()).unwrap();
+        let bill = Bill::open(order, claim(0).job(), true).unwrap();
+        bill.cover(&claim(5)).unwrap();
+        bill.settle().unwrap();
+        assert_eq!(shop.figures(), (85, 0));
+    }
+    shop.run(6);
+    assert_eq!(shop.figures(), (63, 0));
+    assert!(shop.market.offer(terms(&PRICES.replace("EUR", "USD"))).is_err());
+}
+
+#[test]
+fn statements_of_a_long_account_continue_each_other() {
+    let shop = Shop::new();
+    shop.deposit(10_000_000, "first");
+    (1..=2_500).for_each(|gas| shop.run(gas));
+    assert_eq!(shop.figures().0, 10_000_000 - 2_500 * RUN_NANOS - 2_500 * 2_501 / 2);
+    let statements = [0, 2_000, 1_024, 1_500, 9_999].map(|after| shop.statement(after));
+    let ranges = statements.each_ref().map(|it| (it.opening.entries, it.closing.entries));
+    assert_eq!(
+        ranges,
+        [(0, 2_000), (2_000, 2_501), (1_024, 2_501), (1_500, 2_501), (2_501, 2_501)]
+    );
+    assert!(statements[0].has_more && !statements[1].has_more);
+    assert_eq!(problems(&statements, &[]), Vec::<String>::new());
+}
+
+#[test]
+fn the_check_finds_each_lie_that_a_seller_can_sign() {
+    let shop = Shop::new();
+    shop.deposit(100, "first");
+    [5, 6].into_iter().for_each(|gas| shop.run(gas));
+    let (honest, claims) = (shop.statement(0), [claim(5), claim(6)]);
+    let found = |lie: fn(&mut AccountStatement), beside: &[AccountStatement]| {
+        let mut forged = honest.clone();
+        lie(&mut forged);
+        let next = |link: ChainLink, entry| link.next(&account(), entry);
+        forged.closing = forged.entries.iter().fold(forged.opening, next);
+        problems(&[beside, &[forged]].concat(), &claims).join("; ")
+    };
+    let more_gas: fn(&mut AccountStatement) = |it| {
+        it.entries[1].run.as_mut().unwrap().gas += 1;
+        it.entries[1].amount += Money::from_nanos(1);
+    };
+    for (problem, expected) in [
+        (found(more_gas, &[]), "the proof has 5"),
+        (found(|it| it.entries[1].amount += Money::from_nanos(1), &[]), "the price list gives"),
+        (found(|it| it.entries.push(it.entries[1].clone()), &[]), "charged before"),
+        (found(|it| it.entries[1].run = None, &[]), "the form of a charge"),
+        (found(|it| it.price_lists.clear(), &[]), "price list is missing"),
+        (found(|it| it.opening.balance -= Money::from_nanos(1), &[]), "different histories"),
+        (found(|it| drop(it.entries.remove(0)), std::slice::from_ref(&honest)), "different hist"),
+    ] {
+        assert!(problem.contains(expected), "{expected}: {problem}");
+    }
+    assert_eq!(found(|_| {}, std::slice::from_ref(&honest)), "");
+    let mut changed = SignedStatement::of(honest, &NodeKey::from_secret([1; 32]));
+    changed.statement.entries.pop();
+    assert!(problems(std::slice::from_ref(&changed.statement), &[])[0].contains("closing"));
+    assert!(!changed.is_valid());
+}
+
+#[test]
+fn text_in_a_csv_statement_is_no_formula() {
+    let shop = Shop::new();
+    shop.deposit(100, "@SUM(A1), \"b\"");
+    shop.run(5);
+    let rows = String::from_utf8(to_csv(&shop.statement(0), true).unwrap()).unwrap();
+    assert!(
+        rows.contains(",deposit,0.0000001,0.0000001,outside,\"'@SUM(A1), \"\"b\"\"\","),
+        "{rows}"
+    );
+    assert!(rows.contains(",charge,-0.000000015,0.000000085,house,,till,'=1+1,"), "{rows}");
+}
+
+#[test]
+fn each_part_of_a_charge_is_rounded_up() {
+    let rates = |text: &str| serde_json::from_str::<Rates>(text).unwrap();
+    let usual = rates(r#"{"run": "0.00001", "gas": "0.0002", "bytes": "0.01"}"#);
+    assert_eq!(usual.charge(200_000_001, 3 << 20).to_string(), "0.000079298");
+    let highest = rates(r#"{"run": "1000000000", "gas": "1000000000", "bytes": "1000000000"}"#);
+    assert!(highest.charge(u64::MAX, u64::MAX) > Money::from_units(u64::MAX));
+}

@@ -1,0 +1,91 @@
+//! Billing of a request: opens its `Bill`, extends the hold while the guest runs, and charges.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use compute_market::{Bill, Market, PaymentError};
+
+use super::active_runs::RunProgress;
+use super::answer::{RunAnswer, RunError};
+use crate::base::blocking::blocking;
+use crate::digest::Digest;
+use crate::job::{Reuse, RunRequest, SliceId};
+use crate::proof::Blob;
+use crate::sandbox::SandboxError;
+use crate::sandbox::meter::QUANTUM;
+
+/// Interval at which a hold follows the gas. The house bears what a run uses beyond its funds.
+const EXTEND_EVERY: Duration = Duration::from_millis(20);
+
+/// The bill of an active request. If the caller leaves, it pays for the gas so far.
+pub struct OpenBill<'a> {
+    pub bill: Arc<Bill>,
+    progress: &'a RunProgress,
+}
+
+impl<'a> OpenBill<'a> {
+    /// Returns `None` if the request is free.
+    pub fn of(
+        market: &Arc<Market>,
+        request: &RunRequest,
+        progress: &'a RunProgress,
+    ) -> Result<Option<Self>, PaymentError> {
+        let Some(order) = market.order_of(&request.options.tenant) else { return Ok(None) };
+        // The lane does not depend on the input, which is hashed later.
+        let job = request.job.on(Blob { blake3: Digest::of(&[]), bytes: request.slice.bytes() });
+        let bill = Bill::open(order, &job, request.options.reuse == Reuse::Never)?;
+        Ok(Some(Self { bill: Arc::new(bill), progress }))
+    }
+
+    /// Waits for `run`, and charges for it. Cancels it when the funds or the cap are used up.
+    pub async fn charge(
+        self,
+        run: impl Future<Output = Result<RunAnswer, RunError>>,
+    ) -> Result<RunAnswer, RunError> {
+        let result = tokio::select! {
+            result = run => result,
+            error = self.follow_gas() => Err(error.into()),
+        };
+        let result = result.and_then(|answer| {
+            // A known result has not been covered yet.
+            self.bill.cover(answer.result.claim())?;
+            Ok(answer)
+        });
+        match &result {
+            Ok(_) => self.bill.settle()?,
+            Err(RunError::Payment(error)) if self.bill.waits_after(error) => self.bill.waive(),
+            Err(RunError::Payment(_) | RunError::Sandbox(SandboxError::Deadline)) => self.stop(),
+            Err(_) => self.bill.waive(),
+        }
+        let bill = self.bill.clone();
+        blocking(move || bill.flush()).await.map_err(|_| RunError::Lost)??;
+        result
+    }
+
+    async fn follow_gas(&self) -> PaymentError {
+        loop {
+            tokio::time::sleep(EXTEND_EVERY).await;
+            if let Err(error) = self.bill.extend(self.gas_used()) {
+                return error;
+            }
+        }
+    }
+
+    /// Returns the gas that the guest has certainly used. Its last quantum may be unused.
+    fn gas_used(&self) -> u64 {
+        self.progress.gas_granted().saturating_sub(QUANTUM)
+    }
+
+    fn stop(&self) {
+        let slice_id = self.progress.slice_id().map_or("", SliceId::as_str);
+        if let Err(error) = self.bill.stop(slice_id, self.gas_used()) {
+            tracing::error!("cannot charge for a stopped run: {error}");
+        }
+    }
+}
+
+impl Drop for OpenBill<'_> {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}

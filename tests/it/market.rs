@@ -1,0 +1,214 @@
+//! A node that charges: requests of a buyer, commands of the seller, and the buyer's check.
+
+use std::io::Write as _;
+use std::net::TcpStream;
+
+use compute_market::Money;
+use serde_json::Value;
+
+use crate::support::fixtures::{COPY, ENDLESS};
+use crate::support::{Message, TestNode, Workplace, root, wait_until};
+
+const PRICES: &str = r#"
+[market]
+unit = "EUR"
+[market.prices]
+default = { run = "0.001", gas = "1", bytes = "1024" }
+inference = { gas = "2" }
+"#;
+
+const RUN: &str = "POST /v1/slices?module=copy";
+
+struct Seller {
+    node: TestNode,
+    bearer: String,
+}
+
+fn money(text: &str) -> Money {
+    text.parse().unwrap()
+}
+
+impl Seller {
+    fn new() -> Self {
+        let here = Workplace::new();
+        here.config(PRICES);
+        let token = here.run("token new till --permission run --account shop --save --json").json();
+        for (name, module) in [("copy", COPY), ("endless", ENDLESS)] {
+            here.file("module.wat", module);
+            assert_eq!(here.run(&format!("compute module add module.wat --name {name}")).code, 0);
+        }
+        let bearer = format!("Bearer {}", token[0]["secret"].as_str().unwrap());
+        Self { node: TestNode::start_in(&here), bearer }
+    }
+
+    fn send(&self, line: &str, headers: &[(&str, &str)], body: &str) -> Message {
+        let headers = [headers, &[("authorization", &self.bearer)]].concat();
+        self.node.request(line, &headers, body.as_bytes())
+    }
+
+    fn deposit(&self, amount: impl std::fmt::Display, reference: &str) {
+        let ran =
+            self.node.here.run(&format!("account deposit shop {amount} --reference {reference}"));
+        assert_eq!(ran.code, 0, "{ran:?}");
+    }
+
+    fn figure(&self, name: &str) -> Money {
+        money(self.send("GET /v1/account", &[], "").json()[name].as_str().unwrap())
+    }
+
+    fn kinds(&self) -> Vec<String> {
+        let statement = self.send("GET /v1/account/statement", &[], "").json();
+        let entries = statement["statement"]["entries"].as_array().unwrap();
+        entries.iter().map(|entry| entry["kind"].as_str().unwrap().to_owned()).collect()
+    }
+}
+
+/// Computes the charge of a proof by hand.
+fn charge(proof: &Value, gas_price: i128) -> Money {
+    let bytes = [&proof["job"]["input"], &proof["output"]].map(|it| it["bytes"].as_u64().unwrap());
+    let of_bytes = ((bytes[0] + bytes[1]) * 1_000_000_000).div_ceil(1 << 20);
+    let gas = i128::from(proof["gas"].as_u64().unwrap());
+    Money::from_nanos(1_000_000 + gas * gas_price + i128::from(of_bytes))
+}
+
+#[test]
+fn a_buyer_recomputes_the_bill_from_the_proofs() {
+    let seller = Seller::new();
+    let here = seller.node.here.clone();
+    (0..2).for_each(|_| seller.deposit("20", "bank-1"));
+    here.run("account deposit shop 21 --reference bank-1").is_error("already recorded");
+    here.run("account deposit shoe 20 --reference bank-2").is_error("no token has the account");
+    here.run("account payout shop 21 --reference bank-3").is_error("only 20.00 available");
+    let mut left = money("20");
+    for (name, line, gas_price) in [
+        ("a", RUN, 1),
+        ("b", "POST /v1/slices?workload=inference", 2),
+        ("c", "POST /v1/slices?module=copy&no_cache=true", 1),
+    ] {
+        let answer = seller.send(line, &[], "data");
+        let cost = charge(&answer.json(), gas_price);
+        left -= cost;
+        assert_eq!(
+            ["slice-cost", "account-balance"].map(|it| money(&answer.headers[it])),
+            [cost, left]
+        );
+        let path = format!("GET /v1/proofs/{}", answer.json()["slice_id"].as_str().unwrap());
+        here.file(format!("proofs/{name}.proof"), seller.send(&path, &[], "").body);
+    }
+    assert_eq!(seller.send(RUN, &[], "data").headers["slice-cost"], "0.00000763");
+    let seller = Seller { node: seller.node.kill_and_restart(), ..seller };
+    assert_eq!(seller.kinds(), ["deposit", "charge", "charge", "rerun", "repeat"]);
+    assert_eq!(seller.node.stop(), 0);
+
+    let statement = here.run("account statement shop").output();
+    let check =
+        format!("account statement check may --proofs proofs --json --key {}", here.public_key());
+    here.file("may", &statement);
+    let audit = here.run(&check);
+    assert_eq!((audit.code, &audit.json()[0]["without_proof"]), (0, &Value::Array(Vec::new())));
+    assert_eq!(money(audit.json()[0]["balance"].as_str().unwrap()), left - money("0.00000763"));
+    here.file("may", statement.replace("\"20.00\"", "\"19.00\""));
+    assert_eq!(here.run(&check).code, 1);
+}
+
+#[test]
+fn the_exact_charge_is_enough_and_less_gets_no_result() {
+    let proof = {
+        let free = TestNode::start();
+        free.add_module("copy", COPY);
+        free.post("/v1/slices?module=copy", b"data").json()
+    };
+    let (seller, nano) = (Seller::new(), Money::from_nanos(1));
+    let stored = format!("GET /v1/proofs/{}", proof["slice_id"].as_str().unwrap());
+    seller.deposit(charge(&proof, 1) - nano, "less");
+    seller.send(RUN, &[], "data").is_error(402, "no_funds");
+    assert_eq!(seller.send(&stored, &[], "").status(), 404);
+    seller.deposit(charge(&proof, 1) - seller.figure("balance"), "exact");
+    assert_eq!(seller.send(RUN, &[], "data").json()["claim"], proof["claim"]);
+    assert_eq!(seller.figure("balance"), Money::ZERO);
+}
+
+#[test]
+fn an_empty_account_runs_nothing_on_any_route() {
+    let seller = Seller::new();
+    let video = std::fs::read(root().join("examples/videos/lake.mp4")).unwrap();
+    let headers = [("authorization", &*seller.bearer)];
+    seller.node.request("POST /v1/videos?to=webm", &headers, &video).is_error(402, "no_funds");
+    for headers in [&[][..], &[("prefer", "respond-async")]] {
+        let refused = seller.send(RUN, headers, "data");
+        refused.is_error(402, "no_funds");
+        assert!(
+            refused.text().contains("0.00 EUR available") && refused.text().contains("deposit")
+        );
+    }
+    assert_eq!(seller.kinds(), Vec::<String>::new());
+    for line in ["GET /metrics", "GET /v1/accounts", "GET /v1/account?account=house"] {
+        seller.send(line, &[], "").is_error(403, "forbidden");
+    }
+}
+
+#[test]
+fn a_hundred_requests_at_once_overdraw_nothing() {
+    let seller = Seller::new();
+    seller.deposit("0.03", "small");
+    let answers: Vec<Message> = std::thread::scope(|scope| {
+        let seller = &seller;
+        let send = |number| scope.spawn(move || seller.send(RUN, &[], &format!("{number:03}")));
+        let sent: Vec<_> = (0..100).map(send).collect();
+        sent.into_iter().map(|thread| thread.join().unwrap()).collect()
+    });
+    let (done, refused): (Vec<_>, Vec<_>) = answers.iter().partition(|it| it.status() == 200);
+    refused.iter().for_each(|answer| answer.is_error(402, "no_funds"));
+    let charged: Money = done.iter().map(|answer| charge(&answer.json(), 1)).sum();
+    assert!(done.len() >= 20 && charged <= money("0.03"), "{} cost {charged}", done.len());
+    assert_eq!(seller.kinds().iter().filter(|kind| *kind == "charge").count(), done.len());
+    assert!((Money::ZERO..=money("0.03") - charged).contains(&seller.figure("balance")));
+    assert_eq!(seller.figure("held"), Money::ZERO);
+}
+
+#[test]
+fn a_run_that_its_buyer_ends_pays_for_its_gas() {
+    let seller = Seller::new();
+    seller.deposit("1000", "large");
+    let endless = "POST /v1/slices?module=endless";
+    let capped = seller.send(endless, &[("cost-max", "0.01")], "");
+    capped.is_error(402, "cost_max");
+    assert_eq!(
+        (&*capped.headers["slice-cost"], seller.figure("balance")),
+        ("0.01", money("999.99"))
+    );
+    seller.send(endless, &[("cost-max", "0,01")], "").is_error(422, "malformed");
+    seller
+        .send(endless, &[("price-list", &"0".repeat(64))], "")
+        .is_error(409, "price_list_changed");
+
+    let mut leaving = TcpStream::connect(seller.node.address).unwrap();
+    let headers =
+        format!("Host: localhost\r\nAuthorization: {}\r\nContent-Length: 0", seller.bearer);
+    write!(leaving, "{endless} HTTP/1.1\r\n{headers}\r\n\r\n").unwrap();
+    wait_until("the hold to grow", || seller.figure("held") > money("0.002"));
+    drop(leaving);
+    wait_until("the hold to end", || seller.figure("held") == Money::ZERO);
+    assert_eq!(seller.kinds(), ["deposit", "stopped", "stopped"]);
+    assert!(seller.figure("balance") < money("999.988"));
+}
+
+#[test]
+fn a_task_waits_for_a_deposit_and_keeps_its_cap() {
+    let seller = Seller::new();
+    seller.deposit("0.0005", "too-little");
+    let submit = |seller: &Seller, query, cost_max| {
+        seller.node.submit(&[("authorization", &seller.bearer), ("cost-max", cost_max)], query, b"")
+    };
+    let tasks = [submit(&seller, "module=copy", "1"), submit(&seller, "module=endless", "0.01")];
+    let seller = Seller { node: seller.node.kill_and_restart(), ..seller };
+    let status = || seller.send(&format!("GET {}", tasks[0]), &[], "").text();
+    wait_until("the task to ask for a deposit", || status().contains("account deposit"));
+    assert_eq!((seller.figure("balance"), seller.figure("held")), (money("0.0005"), Money::ZERO));
+    seller.deposit("5", "enough");
+    let [done, capped] =
+        tasks.map(|task| seller.node.finished_task(&[("authorization", &seller.bearer)], &task));
+    assert_eq!(done["state"], "done", "{done}");
+    assert!(capped.to_string().contains("cost_max"), "{capped}");
+    assert!((money("0.011")..money("0.012")).contains(&seller.figure("used")));
+}
