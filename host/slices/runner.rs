@@ -18,30 +18,28 @@ mod proof_store;
 mod proof_writer;
 mod remote;
 mod execute;
+mod attempt;
 mod streaming_run;
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-use compute_market::{Bill, Market};
-use tokio::runtime::Handle;
-use tokio::sync::oneshot;
+use compute_market::Market;
 
 pub use self::active_runs::{ActiveRun, RunProgress};
-use self::active_runs::{ActiveRunGuard, ActiveRuns};
+use self::active_runs::ActiveRuns;
 pub use self::answer::{CacheSource, RunAnswer, RunError, RunResult, reason_of};
 use self::billing::OpenBill;
 pub use self::capacity::Capacity;
 pub use self::earnings::{Earnings, Pay};
-use self::execute::CallerLink;
 use self::observation::{AnswerCounts, UsageGuard};
 pub use self::observation::{Observation, RequestUsage, SourceCounts};
 pub use self::proof_store::{NewProof, NumberedProofs, OpenedProofs, ProofStore};
-use self::proof_writer::{PendingReply, ProofWriter};
+use self::proof_writer::ProofWriter;
 pub use self::remote::{RemoteAnswer, RemoteAnswerFuture, RemoteRun, RemoteRunner};
-use self::remote::{RemoteStep, RunPlace};
-use self::single_flight::{FlightRole, Follower, SingleFlight};
+use self::remote::RemoteStep;
+use self::single_flight::{Follower, SingleFlight};
 #[doc(hidden)]
 pub use self::streaming_run::StreamingRun as HeardRun;
 pub use self::streaming_run::{RunPart, StreamingRun};
@@ -50,11 +48,11 @@ pub use self::threads::ThreadsError;
 use crate::base::process::cores;
 use crate::base::semaphore::FairSemaphore;
 use crate::digest::{Digest, HashThreads};
-use crate::job::{Placement, Reuse, RunOptions, RunRequest, SliceId, Tenant};
+use crate::job::{RunRequest, SliceId, Tenant};
 use crate::key::{PublicKey, Signer, random_key};
 use crate::modules::Modules;
-use crate::proof::{Agreement, Blob, Certificate, SliceProof};
-use crate::sandbox::{Input as _, RunControl, Sandbox};
+use crate::proof::{Agreement, Certificate, SliceProof};
+use crate::sandbox::Sandbox;
 use crate::storage::StorageError;
 
 /// Maximum requests that wait for a thread. In practice each entry point bounds them earlier and by
@@ -349,80 +347,6 @@ impl WorkloadRunner {
         });
         result
     }
-
-    async fn answer(
-        &self,
-        request: RunRequest,
-        progress: &RunProgress,
-        bill: Option<Arc<Bill>>,
-    ) -> Result<RunAnswer, RunError> {
-        let request = Arc::new(request);
-        let caller = CancelOnDrop::default();
-        let runtime = Handle::current();
-        let (placement, mut was_declined) = (request.options.policy.placement, false);
-        loop {
-            let remote = self.0.remote.get().filter(|remote| remote.is_ready());
-            // Another machine reports its gas only at the end, too late to stop an unpaid run.
-            let may_leave = placement != Placement::Anywhere
-                || bill.as_ref().is_none_or(|bill| bill.could_pay(request.job.settings.limits.gas));
-            let place = RunPlace::of(placement, remote.is_some() && !was_declined && may_leave);
-            let (reply, step) = oneshot::channel();
-            let (core, attempt, runtime) = (self.0.clone(), request.clone(), runtime.clone());
-            let (watched, paying) = (progress.clone(), bill.clone());
-            let control = RunControl {
-                is_cancelled: caller.is_gone.clone().into(),
-                gas_granted: progress.gas_counter().into(),
-                ..RunControl::default()
-            };
-            // A free thread starts at once. Otherwise the next thread that becomes free takes this
-            // job itself.
-            let queued = self.0.permits.acquire_then(&request.options.tenant, move |permit| {
-                let shared = core.clone();
-                shared.threads.submit(move || {
-                    let _runtime = runtime.enter();
-                    let active = core.active.begin(&attempt, &watched);
-                    run_step(core, &attempt, place, control, paying.as_deref(), active, reply);
-                    drop(permit);
-                });
-            });
-            let queued = queued.map_err(|_| RunError::Busy)?;
-            let step = step.await.map_err(|_| RunError::Lost)?;
-            drop(queued);
-            match step {
-                RunStep::Done(result) => return result,
-                RunStep::Remote(step) => {
-                    let Some(remote) = remote else { continue };
-                    match step.finish(self.0.clone(), &**remote, progress, bill.as_deref()).await {
-                        Some(result) => return result,
-                        None => was_declined = true,
-                    }
-                }
-                RunStep::JoinedAnother { id, job, mut follower } => {
-                    let Some(answer) = follower.wait().await else { continue };
-                    let was_run = answer.source == CacheSource::Run;
-                    let answer =
-                        RunAnswer { source: CacheSource::Memory, ..answer }.of_job(&id, job)?;
-                    let is_new = request.options.reuse == Reuse::Allowed || was_run;
-                    if is_new && answer.result.is_enough_for(&request.options.policy) {
-                        self.0.counts.count(answer.source);
-                        return Ok(answer);
-                    }
-                }
-            }
-        }
-    }
-}
-
-/// Guard of a waiting caller. Dropping the guard cancels the run.
-#[derive(Default)]
-struct CancelOnDrop {
-    is_gone: Arc<AtomicBool>,
-}
-
-impl Drop for CancelOnDrop {
-    fn drop(&mut self) {
-        self.is_gone.store(true, Ordering::Relaxed);
-    }
 }
 
 /// The result of one attempt on a blocking thread.
@@ -437,78 +361,4 @@ enum RunStep {
         job: Digest,
         follower: Follower<RunAnswer>,
     },
-}
-
-/// Makes one attempt on a blocking thread. The thread is free again when this returns.
-///
-/// 1. Opens the slice: reads it and hashes it.
-/// 2. Joins the single flight of its id.
-/// 3. Looks for the result in memory, then on disk.
-/// 4. Runs the guest, or leaves that to another machine.
-/// 5. Hands the result to the proof writer, which signs it and replies when the proof is durable.
-fn run_step(
-    core: Arc<RunnerCore>,
-    request: &Arc<RunRequest>,
-    place: RunPlace,
-    control: RunControl,
-    bill: Option<&Bill>,
-    active: ActiveRunGuard,
-    reply: oneshot::Sender<RunStep>,
-) {
-    if reply.is_closed() {
-        return;
-    }
-    let opened = match core.open(request, active.progress()) {
-        Ok(opened) => opened,
-        Err(error) => {
-            drop((core, active));
-            return drop(reply.send(RunStep::Done(Err(error))));
-        }
-    };
-    let RunOptions { tenant, id, reuse, policy, .. } = &request.options;
-    let input = Blob { blake3: opened.slice.digest(), bytes: opened.slice.len() };
-    let job = request.job.on(input);
-    let job_digest = job.digest();
-    let id = id.clone().unwrap_or_else(|| SliceId::derived(job_digest));
-    let key = (tenant.clone(), id.clone());
-    active.identify(&id);
-    if let Some(parts) = core.modules.parts() {
-        parts.keep(tenant, &request.job, &job);
-    }
-    let reply = match core.flights.join(&key) {
-        FlightRole::Lead(leader) => PendingReply { core, leader, reply },
-        FlightRole::Follow(follower) => {
-            let step = RunStep::JoinedAnother { id, job: job_digest, follower };
-            return drop(reply.send(step));
-        }
-    };
-    // Before a result is sent, the run is removed from the list of active runs.
-    let known = match reply.core.known(&key, &job, job_digest) {
-        Ok(Some(answer)) if *reuse == Reuse::Allowed && answer.result.is_enough_for(policy) => {
-            drop(active);
-            return reply.send(Ok(answer));
-        }
-        Ok(known) => known.filter(|known| known.result.job == job_digest),
-        Err(error) => {
-            drop(active);
-            return reply.send(Err(error));
-        }
-    };
-    let result = match place {
-        RunPlace::Here => {
-            let link = CallerLink { control, listener: active.progress().listener() };
-            reply.core.execute(request, link, id, opened, job)
-        }
-        RunPlace::Nowhere => Err(RunError::TooFewOwners),
-        RunPlace::Elsewhere => {
-            drop(active);
-            let run = RemoteRun { request: request.clone(), id, job, slice: opened.slice };
-            return reply.hand_over(run, known);
-        }
-    };
-    drop(active);
-    match result {
-        Ok(result) => reply.persist_and_send(result.into(), known, bill),
-        Err(error) => reply.send(Err(error)),
-    }
 }
