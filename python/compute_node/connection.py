@@ -29,9 +29,9 @@ class Connection:
     """Connections to one node. Several threads may use them."""
 
     def __init__(
-        self, url: str, token: str | None, certificate: FileName | None, patience: float
+        self, url: str, headers: dict[str, str], certificate: FileName | None, patience: float
     ) -> None:
-        self.settings = (url, token, certificate, patience)
+        self.settings = (url, headers, certificate, patience)
         self.url, self.patience = url, patience
         self.was_reached = False
         self.stopped = threading.Event()
@@ -45,14 +45,12 @@ class Connection:
         is_local = httpx.URL(url).host in ("localhost", "127.0.0.1", "::1")
         self.client = httpx.Client(
             base_url=url,
-            headers={"Accept-Encoding": "identity", "User-Agent": "compute_node"},
+            headers={"Accept-Encoding": "identity", "User-Agent": "compute_node", **headers},
             timeout=httpx.Timeout(None, connect=CONNECT_SECONDS),
             verify=verify,
             trust_env=not is_local,
             limits=httpx.Limits(max_connections=None),
         )
-        if token:
-            self.client.headers["Authorization"] = f"Bearer {token}"
 
     def another(self) -> Connection:
         """Returns a connection to the same node that can be aborted alone."""

@@ -5,8 +5,9 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Iterable, Iterator
+from decimal import Decimal
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
 from .connection import Connection, Params
@@ -35,7 +36,8 @@ class Node:
     certificate is a PEM file with that of the node or its authority; without one, the node needs a
     certificate that browsers accept.
 
-    A request is repeated for up to `patience` seconds while the node is busy or restarts.
+    A request is repeated for up to `patience` seconds while the node is busy or restarts. On a
+    node that charges, `cost_max` is the most that each request may cost.
     """
 
     def __init__(
@@ -46,6 +48,7 @@ class Node:
         token_file: FileName | None = None,
         certificate: FileName | None = None,
         patience: float = 60,
+        cost_max: str | Decimal | None = None,
     ) -> None:
         url = url or os.environ.get("COMPUTE_NODE_URL") or URL
         if token is None and token_file is None:
@@ -56,7 +59,11 @@ class Node:
             token = decode(Path(token_file).read_bytes()).strip().partition("\n")[0]
         certificate = certificate or os.environ.get("COMPUTE_NODE_CERTIFICATE")
         url = url if "://" in url else f"http://{url}"
-        self._connection = Connection(url, (token or "").strip(), certificate, patience)
+        token = (token or "").strip()
+        headers = {"Authorization": f"Bearer {token}"} if token else {}
+        if cost_max is not None:
+            headers["Cost-Max"] = f"{Decimal(str(cost_max)):f}"
+        self._connection = Connection(url, headers, certificate, patience)
 
     def __enter__(self) -> Node:
         return self
@@ -154,6 +161,20 @@ class Node:
         return self.convert_video(film, to)
 
     film = video
+
+    def balance(self) -> Decimal:
+        """Returns the balance of the token's account."""
+        return Decimal(json.loads(self._connection.read("GET", "/v1/account"))["balance"])
+
+    def statements(self, after: int = 0) -> Iterator[dict[str, Any]]:
+        """Returns the signed statements with the entries of the account after the first `after`."""
+        while True:
+            text = self._connection.read("GET", "/v1/account/statement", params=[("after", after)])
+            signed = json.loads(text)
+            yield signed
+            if not signed["statement"]["has_more"]:
+                return
+            after = signed["statement"]["closing"]["entries"]
 
     def runs(
         self,

@@ -8,6 +8,7 @@ from base64 import b64decode
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from decimal import Decimal
 from functools import cached_property
 from pathlib import Path
 from typing import IO
@@ -15,6 +16,7 @@ from urllib.parse import quote
 
 import httpx
 
+from . import proof as proofs
 from .connection import Connection
 from .job import Job, body, query
 from .sources import FileName, Source
@@ -35,6 +37,13 @@ class Result:
     _content: bytes = field(repr=False)
     _slice_id: str = field(repr=False)
     _connection: Connection = field(repr=False, compare=False)
+    cost: Decimal | None = field(default=None, compare=False)
+    """The charge for the request; `None` if it was free, or if the result is that of a task."""
+
+    @property
+    def gas(self) -> int:
+        """The gas that the proof states."""
+        return int(proofs.read_proof(self.proof)["gas"])
 
     @property
     def output(self) -> bytes:
@@ -69,7 +78,8 @@ def run_slice(
     slice_id, header = received["Slice-Id"], received.get("Slice-Proof")
     # The node leaves out the header if it would be long.
     proof = b64decode(header) if header else read_proof(connection, slice_id)
-    return Result(received["Slice-Outcome"], proof, path, content, slice_id, connection)
+    cost = Decimal(received["Slice-Cost"]) if "Slice-Cost" in received else None
+    return Result(received["Slice-Outcome"], proof, path, content, slice_id, connection, cost)
 
 
 def receive(response: httpx.Response, out: FileName | None) -> tuple[Path | None, bytes]:

@@ -127,7 +127,7 @@ def fetch(package, version, client, folder):
         return
     with tempfile.TemporaryDirectory() as into:
         try:
-            archive = download(client, package, version, into)
+            archive = download(client, package, version, [], into)
             inner = read_member(archive, "package/deps/sqlite-autoconf-3520000.tar.gz", 1 << 24)
         except FetchError as error:
             raise Unavailable(str(error)) from None
