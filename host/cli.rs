@@ -29,6 +29,7 @@ use crate::base::text::printable;
 use crate::cluster::command_line::{self as cluster, ClusterCommand};
 use crate::commands::{SliceCommand, WithJson};
 use crate::courier::command_line::{self as courier, CourierCommand, CourierNode};
+use crate::interface::local_api::LocalApi;
 use crate::interface::terminal::{ExitStatus, is_broken_pipe, print, print_error, print_one};
 use crate::modules::LATER_COMMAND;
 use crate::node::{DataDir, OpenNotice};
@@ -255,7 +256,7 @@ pub fn main() -> ExitCode {
         }
         NodeCommand::Account(Deferred(WithJson { command, json })) => {
             account::main(command, json, |remote| match remote {
-                Some(name) => anyhow::bail!("REMOTE {name}"),
+                Some(name) => Ok(LocalApi::remote(&data_dir.state(), name)?.0),
                 None => executor::api(&data_dir, |locked| Ok(locked.market_routes()?)),
             })
         }

@@ -12,6 +12,7 @@ use anyhow::Context as _;
 use axum::http::Method;
 use axum::routing::post;
 use axum::{Json, Router};
+use compute_market::Market;
 use sd_notify::NotifyState;
 use serde::Serialize;
 use tokio::net::TcpListener;
@@ -78,7 +79,7 @@ The node accepts modules, slices and bundles over HTTP, forwards pending bundles
 metrics at /metrics. To listen beyond this machine, it needs tokens (`node token new`), and TLS or
 a proxy that does TLS.
 SIGTERM or Ctrl-C starts a graceful shutdown; a second one ends the node at once. SIGHUP reloads the
-tokens and the certificate.";
+tokens, the prices and the certificate.";
 
 pub fn serve(args: &ServeArgs, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
     // Checked before the first thread starts, because code that fails to start a thread later
@@ -177,6 +178,7 @@ fn serve_and_log(
             exposure,
             authenticator: authenticator.clone(),
             tls: tls.clone(),
+            market: state.market.market.clone(),
         });
         allocator::free_in_background();
         tokio::spawn(handle_signals(signals, stop, reload.clone()));
@@ -269,6 +271,7 @@ struct Reload {
     exposure: Exposure,
     authenticator: Arc<Authenticator>,
     tls: Option<Tls>,
+    market: Arc<Market>,
 }
 
 impl Reload {
@@ -301,7 +304,8 @@ impl Reload {
         reloaded.map(drop)
     }
 
-    /// Replaces the tokens and the certificate, both or neither. Returns the number of tokens.
+    /// Replaces the tokens, the prices and the certificate, all or none. Returns the number of
+    /// tokens.
     fn execute(&self) -> anyhow::Result<usize> {
         // No owner: a slow reload must not overwrite a later one.
         static ONE_AT_A_TIME: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
@@ -313,6 +317,11 @@ impl Reload {
         if exposure != self.exposure || certificate.is_some() != self.tls.is_some() {
             anyhow::bail!("TLS can only be turned on or off at a start; restart the node");
         }
+        if config.market.is_on() != self.data_dir.config()?.market.is_on() {
+            anyhow::bail!("`[market]` can only be turned on or off at a start; restart the node");
+        }
+        // A new token must not run before its account is known.
+        self.market.offer(self.data_dir.market_terms(&config)?)?;
         let count = tokens.list().len();
         self.authenticator.replace(tokens);
         if let (Some(tls), Some(certificate)) = (&self.tls, certificate) {

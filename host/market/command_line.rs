@@ -2,9 +2,11 @@
 
 mod check;
 
+use anyhow::ensure;
 use clap::{Args, Subcommand};
 use compute_base::text::printable;
-use compute_interface::local_api::LocalApi;
+use compute_interface::local_api::{ApiServer, LocalApi};
+use compute_interface::remote::RemoteName;
 use compute_interface::terminal::{ExitStatus, print, print_one};
 use serde_json::to_value;
 
@@ -16,7 +18,7 @@ use super::operations::{
     TransferKind,
 };
 use super::price_list::{DEFAULT_LANE, Rates};
-use super::seal::json as compact;
+use super::seal::{Seal, json as compact};
 use super::statement::to_csv;
 
 #[derive(Subcommand)]
@@ -51,7 +53,7 @@ Exit codes: 0 done, 1 a statement is wrong, 2 an error.";
 pub struct NodeChoice {
     /// Send the request to this remote node (`node remote add`)
     #[arg(long, value_name = "NAME")]
-    on: Option<String>,
+    on: Option<RemoteName>,
 }
 
 #[derive(Args)]
@@ -101,9 +103,9 @@ enum StatementCommand {
 pub fn main(
     command: AccountCommand,
     json: bool,
-    open: impl FnOnce(Option<&str>) -> anyhow::Result<LocalApi>,
+    open: impl FnOnce(Option<&RemoteName>) -> anyhow::Result<LocalApi>,
 ) -> anyhow::Result<ExitStatus> {
-    let open = |node: &NodeChoice| open(node.on.as_deref());
+    let open = |node: &NodeChoice| open(node.on.as_ref());
     match command {
         AccountCommand::Deposit(args) => {
             transfer(&open(&args.node)?, TransferKind::Deposit, args, json)
@@ -162,7 +164,7 @@ fn balances(accounts: &[AccountSummary], json: bool) -> anyhow::Result<ExitStatu
 
 fn prices(api: &LocalApi, json: bool) -> anyhow::Result<ExitStatus> {
     let signed = api.call(&ShowPriceList {})?;
-    anyhow::ensure!(signed.is_valid(), "the price list has no valid signature");
+    check_signer(api, &signed.seal, signed.is_valid())?;
     if json {
         return print_one(json, &to_value(&signed)?, "");
     }
@@ -182,7 +184,7 @@ fn statement(api: &LocalApi, args: &StatementArgs) -> anyhow::Result<ExitStatus>
     loop {
         let account = args.account.account.clone();
         let signed = api.call(&ShowStatement { account, after: Some(after) })?;
-        anyhow::ensure!(signed.is_valid(), "the statement has no valid signature");
+        check_signer(api, &signed.seal, signed.is_valid())?;
         match args.csv {
             true => print(&to_csv(&signed.statement, after == args.after)?)?,
             false => print(&[&compact(&signed)[..], b"\n"].concat())?,
@@ -192,6 +194,16 @@ fn statement(api: &LocalApi, args: &StatementArgs) -> anyhow::Result<ExitStatus>
             _ => return Ok(ExitStatus::Done),
         }
     }
+}
+
+/// Checks that a response is signed, and by the pinned key if it comes from a remote node.
+fn check_signer(api: &LocalApi, seal: &Seal, is_valid: bool) -> anyhow::Result<()> {
+    ensure!(is_valid, "the node's response has no valid signature");
+    if let ApiServer::Remote(node) = &api.server {
+        let (name, key) = (&node.name, seal.key);
+        ensure!(key == node.key, "`{name}` has signed with {key}, which is not its pinned key");
+    }
+    Ok(())
 }
 
 /// Prints aligned columns.

@@ -11,7 +11,7 @@ impl DataDir {
     pub fn market_terms(&self, config: &Config) -> anyhow::Result<MarketTerms> {
         let price_list = config.market.price_list(|name| self.lane_guest(config, name));
         let accounts = config.tokens.iter().filter_map(|(token, entry)| {
-            Some((token.parse().ok()?, Account::Buyer(entry.account.as_ref()?.to_string())))
+            Some((token.parse().ok()?, Account::Buyer(entry.account.clone()?)))
         });
         Ok(MarketTerms {
             price_list: price_list.map_err(anyhow::Error::msg)?,

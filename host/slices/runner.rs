@@ -27,8 +27,8 @@ use std::time::Instant;
 
 use compute_market::Market;
 
-pub use self::active_runs::{ActiveRun, RunProgress};
 use self::active_runs::ActiveRuns;
+pub use self::active_runs::{ActiveRun, RunProgress};
 pub use self::answer::{CacheSource, RunAnswer, RunError, RunResult, reason_of};
 use self::billing::OpenBill;
 pub use self::capacity::Capacity;
@@ -37,8 +37,8 @@ use self::observation::{AnswerCounts, UsageGuard};
 pub use self::observation::{Observation, RequestUsage, SourceCounts};
 pub use self::proof_store::{NewProof, NumberedProofs, OpenedProofs, ProofStore};
 use self::proof_writer::ProofWriter;
-pub use self::remote::{RemoteAnswer, RemoteAnswerFuture, RemoteRun, RemoteRunner};
 use self::remote::RemoteStep;
+pub use self::remote::{RemoteAnswer, RemoteAnswerFuture, RemoteRun, RemoteRunner};
 use self::single_flight::{Follower, SingleFlight};
 #[doc(hidden)]
 pub use self::streaming_run::StreamingRun as HeardRun;

@@ -26,6 +26,7 @@ QUICK_MODULE_BYTES = 8 << 20
 
 # The lines of system.py that must differ, each with its reason.
 DIFFERENCES = {
+    "top directory": "the world has `/dev`",
     "slice opened to write": "the slice cannot be changed",
     "standard input can seek": "the slice is a file",
     "standard output can seek": "the output is a file",
