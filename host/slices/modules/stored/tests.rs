@@ -1,5 +1,7 @@
 //! Tests of several adders, their names and their shares. tests/it/modules.rs tests a single adder.
 
+use std::fs;
+
 use std::collections::BTreeMap;
 use std::path::Path;
 
