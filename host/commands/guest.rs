@@ -11,9 +11,7 @@ use super::print_error;
 use compute_base::digest::Digest;
 use compute_batch::NodeDir;
 use compute_batch::files;
-use compute_sandbox::{
-    GateReport, LimitName, MeterFor, MeteredModule, ModuleFormat, PrepareError, format_of,
-};
+use compute_sandbox::{GateReport, LimitName, MeterFor, MeteredModule, PrepareError};
 use compute_slices::job::{IncludedModule, included_named};
 use compute_slices::modules::{ModuleKey, StoredError, StoredModules};
 use compute_slices::verify::{GuestError, GuestReader, Verifier};
@@ -123,13 +121,8 @@ fn first(report: &GateReport) -> String {
     })
 }
 
-/// Reads a module in any format, and prints a note if it is in a component.
+/// Reads a module in any format.
 pub fn read(file: &Path) -> anyhow::Result<Vec<u8>> {
-    let bytes = files::read_up_to(file, READ_BYTES_MAX)
-        .with_context(|| format!("cannot read `{}`", file.display()))?;
-    if format_of(&bytes) == Ok(ModuleFormat::Component) {
-        let what = "is a component; the node takes the command for WASI preview 1 out of it";
-        print_error("note", &format_args!("`{}` {what}", file.display()));
-    }
-    Ok(bytes)
+    files::read_up_to(file, READ_BYTES_MAX)
+        .with_context(|| format!("cannot read `{}`", file.display()))
 }

@@ -44,13 +44,14 @@ pub fn client_address(request: &Request, exposure: Exposure) -> Option<IpAddr> {
 /// Returns a header that only a proxy sends, if the request has one. Some proxies send none: nginx
 /// and HAProxy add only the headers that their configuration names.
 pub fn forwarding_header(headers: &HeaderMap) -> Option<&HeaderName> {
-    headers.keys().find(|name| {
-        // Names in a `HeaderMap` are in lower case.
-        let name = name.as_str();
-        NAMES.contains(&name)
-            || name.ends_with(ADDRESS)
-            || PARTS.iter().any(|part| name.contains(part))
-    })
+    headers.keys().find(|name| is_forwarding(name))
+}
+
+/// Returns whether only a proxy sends a header of this name.
+pub fn is_forwarding(name: &HeaderName) -> bool {
+    // A `HeaderName` is in lower case.
+    let name = name.as_str();
+    NAMES.contains(&name) || name.ends_with(ADDRESS) || PARTS.iter().any(|part| name.contains(part))
 }
 
 /// Middleware that makes the paths in `Location` and `Link` relative if the request came through a

@@ -21,7 +21,6 @@ use self::children::{Children, Reply};
 use self::pipe::PrepareGoal;
 use super::engine::{self, CodeTier, CompileEngine, IMAGE_BYTES_ALWAYS};
 use super::error::SandboxError;
-use super::text::to_binary;
 use super::worker::confine::Confinement;
 use crate::digest::Digest;
 use compute_world::format::NotAModule;
@@ -178,6 +177,22 @@ impl Compiler {
         }
     }
 
+    /// Returns the module that runs for a component. The module has not passed the gate yet.
+    ///
+    /// # Errors
+    ///
+    /// The same as [`Compiler::prepare`].
+    pub fn link(&self, limits: &GateLimits, component: &[u8]) -> Result<Vec<u8>, PrepareError> {
+        let CompilerPlace::Child(children) = &self.0 else {
+            return Ok(work::binary_of(component)?.into_owned());
+        };
+        match children.request(PrepareGoal::Binary, limits, component, ModuleOrigin::Stranger)? {
+            (Reply::Binary(binary), _) => Ok(binary),
+            (Reply::Report(report), _) => Err(PrepareError::Refused(report)),
+            _ => Err(unexpected_reply().into()),
+        }
+    }
+
     /// Checks and compiles `bytes`, a module in text or binary format.
     ///
     /// # Errors
@@ -215,7 +230,7 @@ impl Compiler {
                         Ok(PreparedModule { admitted: Admitted::passed(limits, wasm), code })
                     }
                     (Reply::Report(report), _) => Err(PrepareError::Refused(report)),
-                    (Reply::Metered(_), _) => Err(unexpected_reply().into()),
+                    _ => Err(unexpected_reply().into()),
                 }
             }
         }
@@ -258,7 +273,7 @@ impl Compiler {
                         })
                     }
                     (Reply::Report(report), _) => Err(PrepareError::Refused(report)),
-                    (Reply::Code(_), _) => Err(unexpected_reply().into()),
+                    _ => Err(unexpected_reply().into()),
                 }
             }
         }
@@ -272,12 +287,15 @@ impl Compiler {
     /// The same as [`Compiler::prepare`].
     pub fn report(&self, limits: &GateLimits, bytes: &[u8]) -> Result<GateReport, PrepareError> {
         match &self.0 {
-            CompilerPlace::InProcess(_) => Ok(GateReport::of(&to_binary(bytes)?, limits)),
+            CompilerPlace::InProcess(_) => match work::binary_of(bytes) {
+                Err(PrepareError::Refused(report)) => Ok(*report),
+                binary => Ok(GateReport::of(&binary?, limits)),
+            },
             CompilerPlace::Child(children) => {
                 let origin = ModuleOrigin::Stranger;
                 match children.request(PrepareGoal::Report, limits, bytes, origin)? {
                     (Reply::Report(report), _) => Ok(*report),
-                    (Reply::Code(_) | Reply::Metered(_), _) => Err(unexpected_reply().into()),
+                    _ => Err(unexpected_reply().into()),
                 }
             }
         }
@@ -300,7 +318,7 @@ impl Compiler {
                     Ok((Reply::Report(report), _)) => {
                         Err(SandboxError::Compile(first_refusal(&report)))
                     }
-                    Ok((Reply::Metered(_), _)) => Err(unexpected_reply()),
+                    Ok(_) => Err(unexpected_reply()),
                     Err(PrepareError::Sandbox(error)) => Err(error),
                     Err(error) => Err(SandboxError::Compile(error.to_string())),
                 }
@@ -317,7 +335,7 @@ pub fn portable_settings() -> Option<Digest> {
 
 /// Checks a module in this process. Only for modules that the caller trusts.
 fn admitted_here(limits: &GateLimits, bytes: &[u8]) -> Result<Admitted, PrepareError> {
-    let admitted = Admitted::within(limits, &*to_binary(bytes)?);
+    let admitted = Admitted::within(limits, &*work::binary_of(bytes)?);
     admitted
         .map_err(|refusal| PrepareError::Refused(Box::new(GateReport::of_refusal(bytes, refusal))))
 }

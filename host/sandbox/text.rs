@@ -2,44 +2,39 @@
 
 use std::borrow::Cow;
 
-use compute_world::component::{COMPONENT_PREAMBLE, command_of};
+use compute_world::component::{COMPONENT_PREAMBLE, module_of};
 use compute_world::format::{ModuleFormat, NotAModule, format_of, without_bom};
 
 /// Returns a module in binary format, as the gate reads it. Parsing text can cost the square of
-/// its length in time, and a hundred times its length in memory. So untrusted text must be parsed
-/// by [`Compiler::child`](crate::Compiler::child).
+/// its length in time, and a hundred times its length in memory. So untrusted text and components
+/// must be read by [`Compiler::child`](crate::Compiler::child).
 ///
 /// # Errors
 ///
-/// [`NotAModule`] if the bytes are a module in neither format.
+/// [`NotAModule`] if the bytes are a module in neither format, and no component that links.
 pub fn to_binary(bytes: &[u8]) -> Result<Cow<'_, [u8]>, NotAModule> {
-    match format_of(bytes)? {
-        ModuleFormat::Binary => Ok(Cow::Borrowed(bytes)),
-        ModuleFormat::Component => {
-            Ok(command_of(bytes)
-                .map_or(Cow::Borrowed(bytes), |command| Cow::Owned(command.to_vec())))
-        }
-        ModuleFormat::Text => match wat::parse_bytes(without_bom(bytes)) {
-            // The text can be that of a component.
-            Ok(binary) => {
-                let command =
-                    command_of(&binary).filter(|_| binary.starts_with(COMPONENT_PREAMBLE));
-                Ok(Cow::Owned(command.map_or_else(|| binary.to_vec(), <[u8]>::to_vec)))
-            }
-            Err(error) => {
-                // The first line is the message. Another line has the position, of which only the
-                // numbers of line and column are used.
-                let text = error.to_string();
-                let position =
-                    text.lines().find_map(|line| line.trim_start().strip_prefix("--> <anon>:"));
-                let message = text.lines().next().unwrap_or_default();
-                Err(NotAModule::Text(position.map_or_else(
-                    || message.to_owned(),
-                    |position| format!("{message} at {position}"),
-                )))
-            }
+    Ok(match format_of(bytes)? {
+        ModuleFormat::Binary => Cow::Borrowed(bytes),
+        ModuleFormat::Component => module_of(bytes)?,
+        ModuleFormat::Text => match parse(bytes)? {
+            binary if binary.starts_with(COMPONENT_PREAMBLE) => module_of(&binary)?.to_vec().into(),
+            binary => binary,
         },
-    }
+    })
+}
+
+fn parse(text: &[u8]) -> Result<Cow<'_, [u8]>, NotAModule> {
+    wat::parse_bytes(without_bom(text)).map_err(|error| {
+        // The first line is the message. Another line has the position, of which only the numbers
+        // of line and column are used.
+        let text = error.to_string();
+        let position = text.lines().find_map(|line| line.trim_start().strip_prefix("--> <anon>:"));
+        let message = text.lines().next().unwrap_or_default();
+        NotAModule::Text(
+            position
+                .map_or_else(|| message.to_owned(), |position| format!("{message} at {position}")),
+        )
+    })
 }
 
 #[cfg(test)]

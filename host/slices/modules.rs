@@ -220,8 +220,8 @@ impl Modules {
         self.prepare_with(&CompilerPermit { _permit: permit, tenant: Tenant::OWNER }, bytes)
     }
 
-    /// Checks and compiles `bytes`, a module in its text or binary format. Its program is then in
-    /// memory. Concurrent callers with the same binary share one compilation.
+    /// Checks and compiles `bytes`, a module in text or binary format, or a component. Its program
+    /// is then in memory. Concurrent callers with the same binary share one compilation.
     pub fn prepare_with(
         &self,
         permit: &CompilerPermit,
@@ -232,8 +232,14 @@ impl Modules {
         let form = format_of(&bytes).map_err(|error| Arc::new(error.into()))?;
         self.failures.check(&digest)?;
         match form {
+            ModuleFormat::Component => match self.compiler.link(&self.gate, &bytes) {
+                Ok(module) => self.prepare_with(permit, module),
+                Err(error) => self
+                    .compiled(|| Err(error))
+                    .map_err(|error| self.failures.note(digest, Arc::new(error))),
+            },
             // The digest of the module itself is known only after compilation.
-            ModuleFormat::Text | ModuleFormat::Component => {
+            ModuleFormat::Text => {
                 let prepared = self.compiled(|| self.compiler.prepare(&self.gate, bytes));
                 let prepared =
                     prepared.map_err(|error| self.failures.note(digest, Arc::new(error)))?;

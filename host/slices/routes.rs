@@ -10,14 +10,14 @@ pub mod slices;
 mod batch;
 
 use axum::Router;
-use axum::routing::{get, post};
+use axum::routing::{any, get, post};
 use compute_interface::event_stream::LongOperation as _;
 use compute_interface::log::Routes as _;
 use compute_interface::schema::{SliceIdSchema, TaskIdSchema};
 use utoipa::OpenApi;
 
 use self::schema::{ReferenceWorkloadSchema, TaskBody};
-use self::slices::{events, output, retry, tasks};
+use self::slices::{events, handler, output, retry, tasks};
 use crate::batch::BatchRequest;
 use crate::service::SliceService;
 use crate::{modules as stored, runs};
@@ -58,6 +58,9 @@ impl SliceService {
             .at("/v1/slices/{task}/log", get(output::log))
             .at("/v1/slices/{task}/output", get(output::output))
             .at("/v1/proofs/{slice_id}", get(slices::proof))
+            .at("/handlers/{module}", any(handler::call))
+            .at("/handlers/{module}/", any(handler::call))
+            .at("/handlers/{module}/{*path}", any(handler::call))
             .with_state(self.clone())
             .merge(runs::routes(self))
     }

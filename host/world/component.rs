@@ -1,10 +1,17 @@
-//! Components that are commands. A tool that turns a command for WASI preview 1 into a component
-//! leaves it unchanged inside, beside small modules that adapt its calls. So the command can be
-//! taken out and run.
+//! The core module of a component.
+//!
+//! A tool that turns a command for WASI preview 1 into a component usually leaves it unchanged
+//! inside, beside small modules that adapt its calls. Such a command is taken out. Any other
+//! component is linked. Proofs name the result, so this choice must never change.
 
+use std::borrow::Cow;
+
+use compute_link::link;
 use wasmparser::{BinaryReader, Parser, Payload};
 
-use crate::interface::COMMAND_START;
+use crate::interface::{COMMAND_START, known_import};
+
+pub use compute_link::LinkError;
 
 /// Begins a component, as [`PREAMBLE`](crate::format) begins a module.
 pub const COMPONENT_PREAMBLE: &[u8; 8] = b"\0asm\x0d\0\x01\0";
@@ -12,9 +19,21 @@ pub const COMPONENT_PREAMBLE: &[u8; 8] = b"\0asm\x0d\0\x01\0";
 /// Number of the section that holds a core module.
 const CORE_MODULE: u8 = 1;
 
+/// Returns the module that runs for a component.
+///
+/// # Errors
+///
+/// [`LinkError`] if the component needs linking, and cannot be linked.
+pub fn module_of(component: &[u8]) -> Result<Cow<'_, [u8]>, LinkError> {
+    match command_of(component).filter(|command| has_only_known_imports(command)) {
+        Some(command) => Ok(Cow::Borrowed(command)),
+        None => link(component).map(Cow::Owned),
+    }
+}
+
 /// Returns the module in a component that exports `_start`. `None` if there is no such module, or
 /// more than one. Reads each byte at most once.
-pub fn command_of(component: &[u8]) -> Option<&[u8]> {
+fn command_of(component: &[u8]) -> Option<&[u8]> {
     let mut commands = core_modules(component).filter(|module| exports_start(module));
     let command = commands.next();
     command.filter(|_| commands.next().is_none())
@@ -30,6 +49,15 @@ fn core_modules(component: &[u8]) -> impl Iterator<Item = &[u8]> {
         Some((kind, reader.read_bytes(len as usize).ok()?))
     };
     std::iter::from_fn(next).filter(|(kind, _)| *kind == CORE_MODULE).map(|(_, module)| module)
+}
+
+fn has_only_known_imports(module: &[u8]) -> bool {
+    let mut payloads = Parser::new(0).parse_all(module).map_while(Result::ok);
+    payloads.all(|payload| match payload {
+        Payload::ImportSection(imports) => (imports.into_imports().map_while(Result::ok))
+            .all(|import| known_import(import.module, import.name).is_some()),
+        _ => true,
+    })
 }
 
 fn exports_start(module: &[u8]) -> bool {

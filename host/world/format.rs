@@ -1,7 +1,7 @@
 //! Format of a received module: binary, text, or another file type that is recognised by its first
 //! bytes.
 
-use super::component::COMPONENT_PREAMBLE;
+use super::component::{COMPONENT_PREAMBLE, LinkError};
 
 /// Maximum length of a module in text format. Text is about four times as long as the binary
 /// format.
@@ -17,7 +17,7 @@ pub enum ModuleFormat {
     Binary,
     /// The text format, which begins with a parenthesis.
     Text,
-    /// A component. Its command for WASI preview 1 is the module, if it has one.
+    /// A component, of which [`module_of`](super::component::module_of) makes a module.
     Component,
 }
 
@@ -62,6 +62,9 @@ pub enum NotAModule {
     /// The parser's message: the expected token, and its line and column.
     #[error("the text of the module is not valid: {0}")]
     Text(String),
+    /// A component that cannot be linked.
+    #[error("the component {0}")]
+    Component(#[from] LinkError),
 }
 
 type FormatHint = (&'static [u8], &'static str, &'static str);

@@ -23,7 +23,7 @@ pub mod outcome;
 pub mod interrupt;
 // Names and types of the ABI.
 pub mod interface;
-// A command in a component.
+// The core module of a component.
 pub mod component;
 // Binary format, text format, or another type of file.
 pub mod format;

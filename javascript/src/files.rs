@@ -1,7 +1,7 @@
 //! Files of a check, and their roles in the job.
 
 use compute_proof::Claim;
-use compute_world::component::command_of;
+use compute_world::component::{COMPONENT_PREAMBLE, module_of};
 use compute_world::digest::Digest;
 use compute_world::world::{ArchiveContent, ArchiveError, read_archive};
 
@@ -92,9 +92,13 @@ impl Files {
                     None => format!("asset {index}"),
                 });
             }
-            if digest == job.module || Some(job.module) == command_of(&file).map(Digest::of) {
+            let module = match file.starts_with(COMPONENT_PREAMBLE) {
+                true => module_of(&file).ok().filter(|module| Digest::of(module) == job.module),
+                false => (digest == job.module).then(|| file.as_slice().into()),
+            };
+            if let Some(module) = module {
                 names.push("module".to_owned());
-                self.module = Some(file.clone());
+                self.module = Some(module.into_owned());
             }
             // The slice can be long, so it is not copied.
             if digest == job.input.blake3 {

@@ -8,7 +8,7 @@ use compute_proof::{
     Blob, Certificate, Claim, FoundResult, Job, SliceProof, likely_args, world_of,
 };
 use compute_world::asset::Asset;
-use compute_world::component::command_of;
+use compute_world::component;
 use compute_world::digest::Digest;
 use compute_world::format::{ModuleFormat, format_of};
 use compute_world::gas_meter::{Claimed, RunControl};
@@ -315,7 +315,9 @@ fn module_of(job: &Job, file: Option<Vec<u8>>) -> Result<Vec<u8>, Value> {
     };
     match format_of(&file).map_err(|error| unverifiable(error.to_string()))? {
         ModuleFormat::Binary => Ok(file),
-        ModuleFormat::Component => Ok(command_of(&file).map(<[u8]>::to_vec).unwrap_or(file)),
+        ModuleFormat::Component => component::module_of(&file)
+            .map(Into::into)
+            .map_err(|error| unverifiable(format!("the component {error}"))),
         ModuleFormat::Text => Err(unverifiable(
             "the module is in text format; convert it to the binary format (`wat2wasm`)".to_owned(),
         )),

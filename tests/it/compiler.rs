@@ -110,11 +110,13 @@ fn text_is_refused_like_its_binary_form() {
         "(module binary \"\\00asm\\0d\\00\\01\\00\")",
     ] {
         let gate = GateLimits::DEFAULT;
-        let expected = GateReport::of(&to_binary(text.as_bytes()).unwrap(), &gate);
-        assert!(!expected.refusals.is_empty(), "{text}");
-        assert_eq!(compiler.report(&gate, text.as_bytes()).unwrap(), expected, "{text}");
+        let binary = wat::parse_str(text).unwrap();
+        let in_process = Compiler::in_process().unwrap().report(&gate, &binary);
+        let expected = in_process.unwrap_or_else(|_| GateReport::of(&binary, &gate)).refusals;
+        assert!(!expected.is_empty(), "{text}");
+        assert_eq!(compiler.report(&gate, text.as_bytes()).unwrap().refusals, expected, "{text}");
         let refused = compiler.prepare(&gate, text.as_bytes()).err().unwrap();
-        assert_eq!(refused.to_string(), expected.refusals[0].to_string(), "{text}");
+        assert_eq!(refused.to_string(), expected[0].to_string(), "{text}");
     }
 }
 

@@ -5,6 +5,7 @@ mod compilers;
 mod confined;
 mod control;
 mod fairness;
+mod handlers;
 mod heads;
 mod isolation;
 mod links;

@@ -78,6 +78,8 @@ fn the_tutorial_works_step_by_step() {
                 assert_eq!(printed, content);
                 shown += 1;
             }
+            // `tests/components/check.py` runs these, because they need other toolchains.
+            "bash" => {}
             other => panic!("a block of {other}"),
         }
     }

@@ -37,6 +37,7 @@ pub struct Children {
 
 /// The last message of a child that succeeded.
 pub enum Reply {
+    Binary(Vec<u8>),
     Code(Vec<u8>),
     Metered(Vec<u8>),
     Report(Box<GateReport>),
@@ -164,6 +165,9 @@ impl Children {
         for _ in 0..pipe::FRAMES_MAX {
             match pipe::read_frame(&mut output, CODE_BYTES_MAX)? {
                 ChildFrame::Stage(stage) => messages.stage = Some(stage),
+                ChildFrame::Binary(binary) if goal == PrepareGoal::Binary && is_binary(&binary) => {
+                    return Ok(Reply::Binary(binary));
+                }
                 ChildFrame::Binary(binary) if is_binary(&binary) => messages.binary = Some(binary),
                 ChildFrame::Longest(longest) => messages.longest = Some(longest),
                 ChildFrame::Refused(report) if !report.refusals.is_empty() => {
@@ -228,6 +232,9 @@ fn error_by_stage(
     };
     match (limit, messages.stage) {
         (Some(limit), Some(CompileStage::Text)) => NotAModule::TextLimit(limit).into(),
+        (Some(limit), Some(CompileStage::Link)) => {
+            SandboxError::CompileLimit { stage: "linking", limit, longest: None }.into()
+        }
         (Some(limit), Some(CompileStage::Gate)) => {
             SandboxError::CompileLimit { stage: "checking", limit, longest: None }.into()
         }

@@ -20,6 +20,9 @@ pub enum PrepareGoal {
     Metered,
     /// The same, and the module also counts the gas of each function.
     MeteredWithCounters,
+    /// The binary format of a text or a component, unchecked; or a report with the reasons against
+    /// it.
+    Binary = SOURCE as isize + 1,
 }
 
 pub struct CompileRequest {
@@ -35,12 +38,13 @@ pub enum CompileStage {
     Text,
     Gate,
     Compile,
+    Link,
 }
 
 /// One frame from the compiler.
 pub enum ChildFrame {
     Stage(CompileStage),
-    /// A text module, converted to binary.
+    /// A text or a component, converted to a module in binary format.
     Binary(Vec<u8>),
     /// The first rule that the module breaks. The full report follows, unless the compiler dies
     /// while writing it.
@@ -88,12 +92,14 @@ pub fn write_request(
 }
 
 pub fn read_request(from: &mut impl Read) -> io::Result<CompileRequest> {
-    let (tag, values) = frame::read(from, |tag| (tag < SOURCE).then_some(REQUEST_BYTES_MAX))?;
+    let (tag, values) = frame::read(from, |tag| (tag != SOURCE).then_some(REQUEST_BYTES_MAX))?;
     let goal = match tag {
         0 => PrepareGoal::Code,
         1 => PrepareGoal::Report,
         2 => PrepareGoal::Metered,
-        _ => PrepareGoal::MeteredWithCounters,
+        3 => PrepareGoal::MeteredWithCounters,
+        5 => PrepareGoal::Binary,
+        _ => return Err(io::ErrorKind::InvalidData.into()),
     };
     let (values, rest) = values.as_chunks();
     if values.len() != LIMITS.len() || !rest.is_empty() {
@@ -138,6 +144,7 @@ pub fn read_frame(from: &mut impl Read, code_bytes_max: u64) -> io::Result<Child
             [0] => CompileStage::Text,
             [1] => CompileStage::Gate,
             [2] => CompileStage::Compile,
+            [3] => CompileStage::Link,
             _ => return Err(io::ErrorKind::InvalidData.into()),
         }),
         1 => ChildFrame::Binary(bytes),

@@ -4,14 +4,16 @@
 use std::borrow::Cow;
 use std::io;
 
-use super::code_bytes_max;
 use super::pipe::{ChildFrame, CompileStage, PrepareGoal};
+use super::{PrepareError, code_bytes_max};
 use crate::engine::CompileEngine;
 use crate::error::SandboxError;
 use crate::text::to_binary;
 use compute_meter as meter;
 use compute_world::format::{ModuleFormat, NotAModule, format_of};
-use compute_world::gate::{Admitted, GateLimits, GateReport, LongestFunction};
+use compute_world::gate::{
+    Admitted, GateLimits, GateReport, LongestFunction, Position, Refusal, Rule,
+};
 
 /// Works on `bytes` up to `goal`, and passes each frame of the response to `send`.
 pub fn respond(
@@ -21,17 +23,26 @@ pub fn respond(
     bytes: &[u8],
     mut send: impl FnMut(ChildFrame) -> io::Result<()>,
 ) -> io::Result<()> {
-    send(ChildFrame::Stage(CompileStage::Text))?;
-    let binary = match to_binary(bytes) {
+    let format = format_of(bytes);
+    let is_text = format == Ok(ModuleFormat::Text);
+    send(ChildFrame::Stage(if is_text { CompileStage::Text } else { CompileStage::Link }))?;
+    let binary = match binary_of(bytes) {
         Ok(binary) => binary,
-        Err(NotAModule::Text(message)) => return send(ChildFrame::NotText(message)),
+        Err(PrepareError::Refused(report)) => return send(ChildFrame::Report(report)),
+        Err(PrepareError::NotAModule(NotAModule::Text(message))) => {
+            return send(ChildFrame::NotText(message));
+        }
         Err(error) => return send(ChildFrame::NotText(error.to_string())),
     };
-    // Text can also stand for a component or for other bytes, which the gate refuses.
-    if let Cow::Owned(binary) = &binary
-        && format_of(binary) == Ok(ModuleFormat::Binary)
+    // The gate refuses all else: text that stands for other bytes, and a module that is too long.
+    if format != Ok(ModuleFormat::Binary)
+        && format_of(&binary) == Ok(ModuleFormat::Binary)
+        && binary.len() as u64 <= limits.file_bytes()
     {
-        send(ChildFrame::Binary(binary.clone()))?;
+        send(ChildFrame::Binary(binary.to_vec()))?;
+        if goal == PrepareGoal::Binary {
+            return Ok(());
+        }
     }
     send(ChildFrame::Stage(CompileStage::Gate))?;
     if goal == PrepareGoal::Report {
@@ -47,7 +58,7 @@ pub fn respond(
     let metered = match goal {
         PrepareGoal::Metered => Some(admitted.metered().map(|metered| metered.to_vec())),
         PrepareGoal::MeteredWithCounters => Some(meter::rewrite_with_counters(admitted.wasm())),
-        PrepareGoal::Code | PrepareGoal::Report => None,
+        PrepareGoal::Code | PrepareGoal::Report | PrepareGoal::Binary => None,
     };
     if let Some(metered) = metered {
         return send(metered.map_or_else(
@@ -65,6 +76,19 @@ pub fn respond(
         Err(SandboxError::Compile(message)) => send(ChildFrame::NotCompilable(message)),
         Err(error) => Err(io::Error::other(error)),
     }
+}
+
+/// Returns a module in binary format. A component that cannot be linked is refused with a report,
+/// like a module that breaks a rule of the gate.
+pub fn binary_of(bytes: &[u8]) -> Result<Cow<'_, [u8]>, PrepareError> {
+    to_binary(bytes).map_err(|error| match error {
+        NotAModule::Component(error) => {
+            let rule = Rule::Component { reason: error.to_string() };
+            let refusal = Refusal { rule, position: Position::default() };
+            PrepareError::Refused(Box::new(GateReport::of_refusal(bytes, refusal)))
+        }
+        error => error.into(),
+    })
 }
 
 /// Compiles `admitted` to native code in this process.

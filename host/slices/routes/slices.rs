@@ -7,6 +7,7 @@ pub mod output;
 pub mod tasks;
 pub mod events;
 pub mod retry;
+pub mod handler;
 
 use std::sync::Arc;
 
@@ -152,9 +153,7 @@ async fn run_now(
         };
     // Frees the memory of the request before the response reserves its own.
     drop((memory, file));
-    let answer = ran.map_err(|error| {
-        of_run(&error).with(|body| body.detail = remedies.in_message(&body.detail).into())
-    })?;
+    let answer = ran.map_err(|error| of_run_with(&error, remedies))?;
     tracing::debug!(
         slice_id = %answer.result.proof.slice_id(),
         outcome = answer.result.outcome.code().0,
@@ -189,9 +188,13 @@ fn check_tree(settings: &RunSettings) -> Result<(), HttpProblem> {
 
 /// Returns the failure of a guest as an error, for clients that want an output or nothing.
 pub fn guest_failed(result: &RunResult, remedies: &Remedies) -> HttpProblem {
+    of_guest(422, result, remedies)
+}
+
+fn of_guest(status: u16, result: &RunResult, remedies: &Remedies) -> HttpProblem {
     let (outcome, failure) = result.outcome.code();
     let reason = remedies.in_message(&result.reason());
-    HttpProblem::new(422, "guest_failed", reason).with(|body| {
+    HttpProblem::new(status, "guest_failed", reason).with(|body| {
         (body.outcome, body.failure) = (Some(outcome), failure);
         let log = remedies.in_message(&String::from_utf8_lossy(&result.log));
         body.log = Some(log).filter(|log| !log.is_empty());
@@ -264,6 +267,12 @@ fn respond(
 /// Returns a response with the output of a run, whose headers describe the run.
 fn describe(result: &RunResult, output: ImmutableContent) -> Result<Response, HttpProblem> {
     let mut response = output.respond(&HeaderMap::new())?;
+    response.headers_mut().extend(headers_of(result));
+    Ok(response)
+}
+
+/// Returns the headers that name a run and its proof.
+fn headers_of(result: &RunResult) -> HeaderMap {
     let (id, proof) = (result.proof.slice_id(), BASE64.encode(&result.proof.to_bytes()));
     let link = format!("<{}>; rel=\"describedby\"", tasks::proof_path(id));
     let headers = [
@@ -276,8 +285,7 @@ fn describe(result: &RunResult, output: ImmutableContent) -> Result<Response, Ht
         .into_iter()
         .filter(|(name, value)| *name != SLICE_PROOF || value.len() <= PROOF_HEADER_BYTES_MAX);
     let value = |(name, text): (HeaderName, &str)| Some((name, HeaderValue::from_str(text).ok()?));
-    response.headers_mut().extend(headers.filter_map(value));
-    Ok(response)
+    headers.filter_map(value).collect()
 }
 
 /// Returns the guest's output without a copy, which would need memory until the client has read it.
@@ -379,6 +387,10 @@ pub async fn proof(
         HttpProblem::new(404, "no_such_proof", "this node has no proof for this slice id")
     })?;
     Ok(proof_response(&proof, format))
+}
+
+fn of_run_with(error: &RunError, remedies: &Remedies) -> HttpProblem {
+    of_run(error).with(|body| body.detail = remedies.in_message(&body.detail).into())
 }
 
 /// Returns the response to a request whose run failed.

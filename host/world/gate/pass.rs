@@ -105,7 +105,8 @@ impl<'a> GatePass<'a> {
         for payload in parser.parse_all(wasm) {
             let payload = self.or_refuse(payload)?;
             if let Payload::Version { encoding: Encoding::Component, .. } = payload {
-                return self.refuse_and_stop(Rule::Component, Position::default());
+                let reason = "is not linked".to_owned();
+                return self.refuse_and_stop(Rule::Component { reason }, Position::default());
             }
             self.check_counts(&payload)?;
             let valid = validator.payload(&payload);

@@ -48,8 +48,11 @@ pub enum Rule {
         /// The part of the module that breaks the rule, as a noun phrase.
         part: Cow<'static, str>,
     },
-    /// The file is a component, and has no command for WASI preview 1 that could be taken out.
-    Component,
+    /// The file is a component, and not the module that linking makes of one.
+    Component {
+        /// The linker's reason, as a verb phrase.
+        reason: String,
+    },
     /// An import that the host does not provide.
     UnknownImport {
         /// Module name of the import.
@@ -116,7 +119,7 @@ impl Refusal {
             Rule::Limit { name, .. } => name.limit().key,
             Rule::Invalid { .. } => "invalid",
             Rule::Exceptions { .. } => "exceptions",
-            Rule::Component => "component",
+            Rule::Component { .. } => "component",
             Rule::UnknownImport { .. } => "unknown_import",
             Rule::ImportSignature { .. } => "import_signature",
             Rule::NoMemory => "no_memory",
@@ -135,8 +138,9 @@ impl Refusal {
         match &self.rule {
             Rule::Limit { name, .. } => name.limit().hint,
             Rule::Invalid { message } => feature_hint(message),
-            Rule::Component => {
-                "build a command for WASI preview 1 (`--target wasm32-wasip1`), or a core module"
+            Rule::Component { .. } => {
+                "the node runs components for `wasi:cli/command` and `wasi:http/proxy` of WASI 0.2, \
+                and modules for WASI preview 1 (`--target wasm32-wasip1`)"
             }
             Rule::Exceptions { .. } => {
                 "define each tag in the module, with no parameter or one i32, and keep each exnref in \
@@ -276,7 +280,7 @@ impl fmt::Display for Refusal {
                 write!(f, " has {found} {}; at most {max} are admitted", name.limit().what)
             }
             Rule::Invalid { message } => write!(f, " is not valid: {}", QuotedText(message)),
-            Rule::Component => f.write_str(" is a component without a command for WASI preview 1"),
+            Rule::Component { reason } => write!(f, " is a component that {reason}"),
             Rule::Exceptions { part } => {
                 write!(f, " has {part}, which is not admitted")
             }

@@ -9,6 +9,7 @@ use compute_host::limits::{Limits, Usage};
 use compute_host::sandbox::isolation::Isolation;
 use compute_host::sandbox::{
     Asset, Input, InputError, Invocation, Outcome, Program, RunControl, WorldSettings, WorldStart,
+    to_binary,
 };
 
 use super::{Lab, run_of};
@@ -126,6 +127,28 @@ fn compare(initialize: &str, run: &str, edit: impl Fn(&mut Invocation)) -> (Obse
         first.get_or_insert(expected);
     }
     (first.unwrap(), lab.pool.counts().restored)
+}
+
+#[test]
+fn a_second_run_of_a_component_begins_after_its_start() {
+    let component = r#"(component
+        (core module $main (memory 1)
+          (func $start (loop
+            (i32.store (i32.const 0) (i32.add (i32.load (i32.const 0)) (i32.const 1)))
+            (br_if 0 (i32.lt_u (i32.load (i32.const 0)) (i32.const 100000)))))
+          (start $start)
+          (func (export "run") (result i32) (i32.ne (i32.load (i32.const 0)) (i32.const 100000))))
+        (core instance $main (instantiate $main))
+        (func $run (result (result)) (canon lift (core func $main "run")))
+        (instance $run (export "run" (func $run)))
+        (export "wasi:cli/run@0.2.0" (instance $run)))"#;
+    let linked = wasmprinter::print_bytes(to_binary(component.as_bytes()).unwrap()).unwrap();
+    let lab = Lab::new(NODE, Isolation::Tenant);
+    let [_, worker] = lab.programs(&linked);
+    let [first, second] =
+        [0, 1].map(|slice| observe(&lab, &worker, numbered_run(slice, &WorldSettings::default())));
+    assert_eq!((first.outcome, lab.pool.counts().restored), (Outcome::Done, 1));
+    assert_eq!(first, second);
 }
 
 #[test]

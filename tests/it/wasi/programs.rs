@@ -162,15 +162,11 @@ fn a_command_in_a_component_runs() {
     here.file("other.wasm", wat::parse_str(format!("(component {adapter})")).unwrap());
     let digest = |file: &str| {
         let ran = here.run(&format!("compute run --json --module {file} data"));
-        assert_eq!(
-            ran.stderr.contains("note: `component.wasm` is a component"),
-            file != "program.wat"
-        );
         ran.json().remove(0)["job"]["module"].clone()
     };
     assert_eq!(digest("component.wasm"), digest("program.wat"));
     let refused = here.run("compute module check other.wasm");
-    assert!(refused.stdout.contains("without a command for WASI preview 1"), "{refused:?}");
+    assert!(refused.stdout.contains("exports neither `wasi:cli/run`"), "{refused:?}");
     assert!(refused.stdout.contains("wasm32-wasip1"), "{refused:?}");
 }
 

@@ -29,7 +29,7 @@ use compute_interface::query;
 use compute_interface::schema::{NameSchema, SliceIdSchema};
 
 /// Query of a request to run a slice.
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 pub struct SliceQuery {
     #[serde(flatten)]
     guest: GuestQuery,
@@ -165,6 +165,16 @@ impl RequestHead {
     pub fn read(service: &SliceService, caller: &Caller, uri: &Uri) -> Result<Self, HttpProblem> {
         let parsed: SliceQuery = query::parse(uri.query().unwrap_or_default(), &PARAMETERS)?;
         parsed.resolve(service, caller)
+    }
+
+    /// Returns the head of a request that names a stored module, and nothing else.
+    pub fn of_module(
+        service: &SliceService,
+        caller: &Caller,
+        module: String,
+    ) -> Result<Self, HttpProblem> {
+        let guest = GuestQuery { module: Some(module), ..GuestQuery::default() };
+        SliceQuery { guest, ..SliceQuery::default() }.resolve(service, caller)
     }
 
     /// Returns true if `known` may be this job. `input_bytes` is the length of its input, if the

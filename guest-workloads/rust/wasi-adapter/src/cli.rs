@@ -1,0 +1,106 @@
+//! `wasi:cli`. The slice and the output of an HTTP handler are its request and its response. So its
+//! standard input is empty, and its standard output goes to the log.
+
+use alloc::rc::Rc;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::abi::{self, Out};
+use crate::handles::Handle;
+use crate::linker::{self, is_handler};
+use crate::log::fail;
+use crate::preview1::{self as p1, Errno, STDERR, STDIN, STDOUT, proc_exit};
+use crate::streams::{InputStream, OutputStream, Source};
+
+/// Exit code of a run whose arguments or slice the guest cannot receive.
+pub const BAD_INPUT: u32 = 2;
+
+/// The entry point of a command.
+#[unsafe(export_name = "command")]
+extern "C" fn command() {
+    exit(linker::run());
+}
+
+struct Empty;
+
+impl Source for Empty {
+    fn read(&self, _: u64) -> Result<Vec<u8>, Errno> {
+        Ok(Vec::new())
+    }
+}
+
+/// Returns the arguments or the environment, with a zero byte after each item.
+fn texts(
+    sizes: unsafe extern "C" fn(&mut usize, &mut usize) -> Errno,
+    read: unsafe extern "C" fn(*mut usize, *mut u8) -> Errno,
+) -> String {
+    let (mut count, mut len) = (0, 0);
+    // SAFETY: both buffers have the sizes that the host has reported, and the host fills them.
+    let bytes = unsafe {
+        sizes(&mut count, &mut len);
+        let (mut pointers, mut bytes) = (Vec::with_capacity(count), Vec::with_capacity(len));
+        read(pointers.as_mut_ptr(), bytes.as_mut_ptr());
+        bytes.set_len(len);
+        bytes
+    };
+    String::from_utf8(bytes)
+        .unwrap_or_else(|_| fail(BAD_INPUT, "the arguments and the environment of a component must be UTF-8"))
+}
+
+#[unsafe(export_name = "wasi:cli/environment#get-arguments")]
+extern "C" fn arguments(out: Out<Vec<String>>) {
+    let texts = texts(p1::args_sizes_get, p1::args_get);
+    out.set(texts.split_terminator('\0').map(String::from).collect());
+}
+
+#[unsafe(export_name = "wasi:cli/environment#get-environment")]
+extern "C" fn environment(out: Out<Vec<(String, String)>>) {
+    let texts = texts(p1::environ_sizes_get, p1::environ_get);
+    let pairs = texts.split_terminator('\0').map(|text| text.split_once('=').unwrap_or((text, "")));
+    out.set(pairs.map(|(name, value)| (name.into(), value.into())).collect());
+}
+
+#[unsafe(export_name = "wasi:cli/environment#initial-cwd")]
+extern "C" fn initial_cwd(out: Out<Option<&'static str>>) {
+    out.set(Some("/"));
+}
+
+#[unsafe(export_name = "wasi:cli/exit#exit")]
+extern "C" fn exit(status: u32) {
+    proc_exit(abi::case(status, 2));
+}
+
+#[unsafe(export_name = "wasi:cli/exit#exit-with-code")]
+extern "C" fn exit_with_code(code: u32) {
+    proc_exit(code & 0xff);
+}
+
+#[unsafe(export_name = "wasi:cli/stdin#get-stdin")]
+extern "C" fn stdin() -> Handle<InputStream> {
+    Handle::new(InputStream(if is_handler() { Rc::new(Empty) } else { Rc::new(STDIN) }))
+}
+
+#[unsafe(export_name = "wasi:cli/stdout#get-stdout")]
+extern "C" fn stdout() -> Handle<OutputStream> {
+    Handle::new(OutputStream(Rc::new(if is_handler() { STDERR } else { STDOUT })))
+}
+
+#[unsafe(export_name = "wasi:cli/stderr#get-stderr")]
+extern "C" fn stderr() -> Handle<OutputStream> {
+    Handle::new(OutputStream(Rc::new(STDERR)))
+}
+
+#[unsafe(export_name = "wasi:cli/terminal-stdin#get-terminal-stdin")]
+extern "C" fn terminal_stdin(out: Out<Option<u32>>) {
+    out.set(None);
+}
+
+#[unsafe(export_name = "wasi:cli/terminal-stdout#get-terminal-stdout")]
+extern "C" fn terminal_stdout(out: Out<Option<u32>>) {
+    out.set(None);
+}
+
+#[unsafe(export_name = "wasi:cli/terminal-stderr#get-terminal-stderr")]
+extern "C" fn terminal_stderr(out: Out<Option<u32>>) {
+    out.set(None);
+}

@@ -1,0 +1,27 @@
+//! Links a WASI 0.2 component into one core module for WASI preview 1, which the gate, the meter
+//! and each engine then treat like any other.
+//!
+//! A component has no code of its own: its sections say how to instantiate core modules. The linker
+//! does that ahead of time, and merges the instances. The *adapter*
+//! (`guest-workloads/rust/wasi-adapter`) implements WASI 0.2 as one more instance.
+//!
+//! Proofs name the linked module. So the output for a component that links must never change, and
+//! `tests/vectors/link-v1.txt` pins it.
+
+// Refusals and limits.
+mod error;
+// A core module, parsed.
+mod core_module;
+// The linked module, as it grows.
+mod output;
+// The guest's memory, behind the adapter's.
+mod memory;
+// One core instance, copied into the linked module.
+mod instance;
+// The adapter, and the functions between it and the guest.
+mod adapter;
+// The component's instantiation.
+mod component;
+
+pub use self::component::link;
+pub use self::error::{INSTANCES_MAX, LinkError, NESTING_MAX, REPEATED_BYTES_MAX};

@@ -1,0 +1,159 @@
+//! The linked module, as it grows.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use wasm_encoder::{
+    CodeSection, ConstExpr, DataCountSection, DataSection, ElementSection, Elements, EntityType,
+    ExportKind, ExportSection, FuncType, Function, FunctionSection, GlobalSection, GlobalType,
+    ImportSection, InstructionSink, MemorySection, MemoryType, Module, NameMap, NameSection,
+    StartSection, TableSection, TagSection, TypeSection,
+};
+
+/// The value of a constant expression. Expressions are folded, because one may read only imported
+/// globals, and the linked module imports none.
+#[derive(Clone)]
+pub enum FoldedConstant {
+    I32(i32),
+    I64(i64),
+    /// A float, a vector or a reference.
+    Other(ConstExpr),
+}
+
+impl FoldedConstant {
+    pub fn expression(&self) -> ConstExpr {
+        match self {
+            Self::I32(value) => ConstExpr::i32_const(*value),
+            Self::I64(value) => ConstExpr::i64_const(*value),
+            Self::Other(expression) => expression.clone(),
+        }
+    }
+}
+
+#[derive(Default)]
+pub struct LinkedModule<'a> {
+    types: Vec<FuncType>,
+    type_indices: HashMap<FuncType, u32>,
+    imports: ImportSection,
+    /// The type and the body of each function. Imports come first, and have no body.
+    functions: Vec<(u32, Option<Function>)>,
+    globals: Vec<(GlobalType, FoldedConstant)>,
+    /// The code that runs the instances' start functions, once there is one.
+    start: Option<Function>,
+    pub tables: TableSection,
+    pub tags: TagSection,
+    pub elements: ElementSection,
+    pub data: DataSection,
+    /// Functions in `ref.func`, which a module must declare.
+    pub referenced: BTreeSet<u32>,
+    pub function_names: BTreeMap<u32, &'a str>,
+}
+
+impl LinkedModule<'_> {
+    pub fn type_index(&mut self, ty: &FuncType) -> u32 {
+        *self.type_indices.entry(ty.clone()).or_insert_with(|| {
+            self.types.push(ty.clone());
+            self.types.len() as u32 - 1
+        })
+    }
+
+    pub fn type_of(&self, function: u32) -> &FuncType {
+        &self.types[self.functions[function as usize].0 as usize]
+    }
+
+    /// Adds an import. All imports must precede all other functions.
+    pub fn import(&mut self, module: &str, name: &str, ty: &FuncType) -> u32 {
+        let index = self.type_index(ty);
+        self.imports.import(module, name, EntityType::Function(index));
+        self.declare(ty)
+    }
+
+    /// Adds a function whose body follows later.
+    pub fn declare(&mut self, ty: &FuncType) -> u32 {
+        let ty = self.type_index(ty);
+        self.functions.push((ty, None));
+        self.functions.len() as u32 - 1
+    }
+
+    pub fn define(&mut self, function: u32, body: Function) {
+        self.functions[function as usize].1 = Some(body);
+    }
+
+    /// Defines a function without locals.
+    pub fn write(&mut self, function: u32, code: impl FnOnce(&mut InstructionSink<'_>)) {
+        let mut body = Function::new([]);
+        code(&mut body.instructions());
+        body.instructions().end();
+        self.define(function, body);
+    }
+
+    /// Adds a function without locals.
+    pub fn generate(&mut self, ty: &FuncType, code: impl FnOnce(&mut InstructionSink<'_>)) -> u32 {
+        let function = self.declare(ty);
+        self.write(function, code);
+        function
+    }
+
+    pub fn global(&mut self, ty: GlobalType, value: FoldedConstant) -> u32 {
+        self.globals.push((ty, value));
+        self.globals.len() as u32 - 1
+    }
+
+    pub fn initial_value(&self, global: u32) -> FoldedConstant {
+        self.globals[global as usize].1.clone()
+    }
+
+    /// Returns whether an instance so far has a start function.
+    pub const fn has_start(&self) -> bool {
+        self.start.is_some()
+    }
+
+    /// Returns the end of the start function, to append code.
+    pub fn start(&mut self) -> InstructionSink<'_> {
+        self.start.get_or_insert_with(|| Function::new([])).instructions()
+    }
+
+    /// Encodes a command that begins at the function `entry`.
+    pub fn finish(mut self, memory: MemoryType, entry: u32) -> Vec<u8> {
+        let start = self.start.take().map(|mut body| {
+            body.instructions().end();
+            let function_index = self.declare(&FuncType::new([], []));
+            self.define(function_index, body);
+            StartSection { function_index }
+        });
+        if !self.referenced.is_empty() {
+            self.elements.declared(Elements::Functions(self.referenced.iter().copied().collect()));
+        }
+        let (mut types, mut globals) = (TypeSection::new(), GlobalSection::new());
+        self.types.iter().for_each(|ty| types.ty().func_type(ty));
+        for (ty, value) in &self.globals {
+            globals.global(*ty, &value.expression());
+        }
+        let (mut functions, mut code) = (FunctionSection::new(), CodeSection::new());
+        for (ty, body) in self.functions {
+            if let Some(body) = body {
+                functions.function(ty);
+                code.function(&body);
+            }
+        }
+        let mut exports = ExportSection::new();
+        exports.export("memory", ExportKind::Memory, 0).export("_start", ExportKind::Func, entry);
+        let (mut names, mut function_names) = (NameSection::new(), NameMap::new());
+        self.function_names.iter().for_each(|(index, name)| function_names.append(*index, name));
+        names.functions(&function_names);
+
+        let mut module = Module::new();
+        module.section(&types).section(&self.imports).section(&functions).section(&self.tables);
+        module.section(MemorySection::new().memory(memory));
+        // Even an empty tag section needs an engine with exceptions.
+        if !self.tags.is_empty() {
+            module.section(&self.tags);
+        }
+        module.section(&globals).section(&exports);
+        if let Some(start) = &start {
+            module.section(start);
+        }
+        module.section(&self.elements).section(&DataCountSection { count: self.data.len() });
+        module.section(&code).section(&self.data).section(&names);
+        module.finish()
+    }
+}

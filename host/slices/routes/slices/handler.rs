@@ -1,0 +1,66 @@
+//! `/handlers/{module}`: calls a stored module like a web service. The request becomes the slice
+//! of an ordinary run, and the output becomes the response.
+
+// The request, as the handler may see it.
+mod request;
+// The response, as the client may see it.
+mod response;
+
+use axum::extract::{Request, State};
+use axum::http::header::{HeaderName, HeaderValue};
+use axum::response::{IntoResponse as _, Response};
+use data_encoding::BASE64;
+use percent_encoding::percent_decode_str;
+
+use self::request::HandlerRequest;
+use super::query::RequestHead;
+use super::{bytes_of, headers_of, of_guest, of_run_with};
+use crate::job::{RunRequest, Slice};
+use crate::service::SliceService;
+use compute_interface::access::Permission;
+use compute_interface::auth::Caller;
+use compute_interface::problem::HttpProblem;
+use compute_interface::spool::BodySpool;
+
+/// The slice up to the body, in base64. A verifier needs it, and a client cannot know which headers
+/// the node and its proxies have passed on.
+const SLICE_HEAD: HeaderName = HeaderName::from_static("slice-head");
+/// Longest `Slice-Head`. With it and the proof, the headers fit in the 4 KiB that nginx allows.
+const HEAD_HEADER_BYTES_MAX: usize = 2 << 10;
+
+pub async fn call(
+    State(service): State<SliceService>,
+    caller: Caller,
+    request: Request,
+) -> Result<Response, HttpProblem> {
+    caller.require(Permission::Run)?;
+    let handled = HandlerRequest::of(&request);
+    let module = percent_decode_str(handled.module()).decode_utf8_lossy().into_owned();
+    let head = RequestHead::of_module(&service, &caller, module)?;
+    let (remedies, owner) = (head.remedies(&caller), &caller.tenant);
+    let _run = service.pools.runs.reserve(owner, 1)?;
+    let mut memory = service.pools.memory_of(owner)?;
+    let spool = BodySpool { pools: &service.pools, owner, bytes_max: service.upload_bytes_max };
+    let mut slice = spool.collect(request, &mut memory).await?;
+    let slice_head = handled.head(slice.len());
+    memory.hold(slice_head.len())?;
+    slice.splice(..0, slice_head.iter().copied());
+
+    let (job, options) = head.with_body(Vec::new(), Vec::new());
+    let request = RunRequest { job, slice: Slice::from_bytes(slice), options };
+    let ran = service.runner.run_for_output(request).await;
+    // Frees the memory of the request before the response reserves its own.
+    drop(memory);
+    let result = ran.map_err(|error| of_run_with(&error, &remedies))?.result;
+
+    let mut response = match result.outcome.is_done() {
+        true => response::parse(bytes_of(result.clone()), &handled).into_response(),
+        false => of_guest(502, &result, &remedies).into_response(),
+    };
+    response.headers_mut().extend(headers_of(&result));
+    let slice_head = BASE64.encode(&slice_head);
+    if slice_head.len() <= HEAD_HEADER_BYTES_MAX {
+        response.headers_mut().insert(SLICE_HEAD, HeaderValue::try_from(slice_head)?);
+    }
+    Ok(response)
+}

@@ -1,0 +1,128 @@
+//! `/handlers/MODULE`: stored modules as web services.
+
+use data_encoding::BASE64;
+
+use super::access::{bearer, token};
+use crate::support::fixtures::{COPY, FAILING};
+use crate::support::{TestNode, Workplace, root};
+
+/// Returns a guest whose output is `head` and then its slice.
+fn answering(head: &str) -> String {
+    let (bytes, text) = (head.len(), head.escape_default());
+    format!(
+        r#"(module
+        (import "compute" "input_read" (func $read (param i32 i64 i32) (result i32)))
+        (import "compute" "output_write" (func $write (param i32 i32)))
+        (memory (export "memory") 1) (data (i32.const 0) "{text}")
+        (func (export "run") (result i32)
+            (call $write (i32.const 0) (i32.add (i32.const {bytes})
+                (call $read (i32.const {bytes}) (i64.const 0) (i32.const 9999))))
+            (i32.const 0)))"#
+    )
+}
+
+#[test]
+fn a_client_calls_a_handler_and_verifies_the_response() {
+    let (node, buyer) = (TestNode::start(), Workplace::new());
+    let component = std::fs::read(root().join("tests/vectors/link-v1-handler.wasm")).unwrap();
+    node.add_module("shout", &component);
+    let response = node.post("/handlers/shout/a%20b/c?d=1", b"hello");
+    assert_eq!((response.status(), &*response.text()), (201, "/a%20b/c?d=1 HELLO"));
+    assert_eq!(response.headers["content-type"], "text/plain");
+    assert_eq!(node.get("/handlers/shout?e").text(), "/?e ");
+    assert_eq!(node.get("/handlers/shout/").text(), "/ ");
+
+    let proof = node.get(&format!("/v1/proofs/{}", response.headers["slice-id"])).json();
+    assert_eq!(proof["observed"]["engine"], "wasmtime 48 winch", "the baseline tier comes first");
+    let decoded = |name: &str| BASE64.decode(response.headers[name].as_bytes()).unwrap();
+    buyer.file("proof", decoded("slice-proof"));
+    buyer.file("slice", [&decoded("slice-head")[..], b"hello"].concat());
+    buyer.file("shout.wasm", component);
+    buyer.run("compute verify proof slice --module shout.wasm").is(0, "agree\n", "");
+}
+
+#[test]
+fn a_handler_needs_the_permission_and_sees_no_credentials() {
+    let ((runner, first), (uploader, second)) = (token("runner", "run"), token("author", "upload"));
+    let node = TestNode::with_config(&format!("{first}\n{second}"));
+    let (runner, uploader) = (bearer(&runner), bearer(&uploader));
+    let (module, upload) = (answering("HTTP/1.1 200 \r\n\r\n"), [("authorization", &*uploader)]);
+    node.request("POST /v1/modules?name=echo", &upload, module.as_bytes());
+    node.get("/handlers/echo").is_error(401, "unauthorized");
+    node.request("GET /handlers/echo", &upload, b"").is_error(403, "forbidden");
+    let headers = [
+        ("x-own", "1"),
+        ("authorization", &runner),
+        ("proxy-authorization", "secret"),
+        ("cookie", "secret"),
+        ("x-forwarded-for", "192.0.2.1"),
+        ("accept", "text/html"),
+    ];
+    assert_eq!(
+        node.request("PATCH /handlers/echo/a", &headers, b"body").text(),
+        "PATCH /a HTTP/1.1\r\naccept: text/html\r\nhost: localhost\r\nx-own: 1\r\n\
+        content-length: 4\r\n\r\nbody"
+    );
+    node.request("GET /handlers/none", &headers, b"").is_error(404, "no_such_module");
+}
+
+#[test]
+fn a_handler_cannot_act_on_the_origin_of_the_node() {
+    let node = TestNode::start();
+    let dropped = [
+        "set-cookie",
+        "clear-site-data",
+        "access-control-allow-origin",
+        "service-worker-allowed",
+        "refresh",
+        "x-accel-redirect",
+        "www-authenticate",
+    ];
+    let forged = ["content-security-policy", "slice-id", "link", "x-content-type-options"];
+    let lines =
+        dropped.iter().chain(&forged).chain(&["x-own"]).map(|name| format!("{name}: 1\r\n"));
+    let lines: String = lines.collect();
+    node.add_module("page", answering(&format!("HTTP/1.1 200 OK\r\n{lines}\r\n")));
+    let headers = node.get("/handlers/page").headers;
+    assert!(dropped.iter().all(|name| !headers.contains_key(*name)), "{headers:?}");
+    assert!(forged.iter().all(|name| headers[*name] != "1"), "{headers:?}");
+    assert!(headers["content-security-policy"].starts_with("sandbox; default-src 'none'"));
+    assert_eq!(headers["x-own"], "1");
+}
+
+#[test]
+fn a_redirect_repeats_an_unsafe_method_only_in_the_handler() {
+    let node = TestNode::start();
+    for (method, status, target, expected) in [
+        ("DELETE", 307, "/v1/modules/a", Some("/handlers/moved/v1/modules/a")),
+        ("GET", 302, "https://example.org/", Some("https://example.org/")),
+        ("POST", 303, "next", Some("next")),
+        ("DELETE", 302, "http://localhost/v1/modules/a", None),
+        ("POST", 308, "/%2E./.%2e/v1/modules", None),
+        ("POST", 307, "//localhost/v1/modules", None),
+        ("PUT", 307, "../../v1/modules", None),
+    ] {
+        node.add_module(
+            "moved",
+            answering(&format!("HTTP/1.1 {status} \r\nlocation: {target}\r\n\r\n")),
+        );
+        let response = node.request(&format!("{method} /handlers/moved/a"), &[], b"");
+        assert_eq!(response.headers.get("location").map(|it| &**it), expected, "{target}");
+        assert_eq!(response.status(), if expected.is_some() { status } else { 502 }, "{target}");
+    }
+}
+
+#[test]
+fn a_module_without_a_response_is_a_bad_gateway() {
+    let node = TestNode::start();
+    for (module, code) in [
+        (COPY.to_owned(), "bad_response"),
+        (answering("HTTP/1.1 101 \r\n\r\n"), "bad_response"),
+        (FAILING.to_owned(), "guest_failed"),
+    ] {
+        node.add_module("broken", module);
+        let response = node.get("/handlers/broken");
+        response.is_error(502, code);
+        assert!(response.headers.contains_key("slice-id"));
+    }
+}

@@ -1,0 +1,143 @@
+//! The linker: its pinned output, its refusals and its limits. `tests/it/wasi/components.rs` runs
+//! linked modules.
+
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+
+use compute_link::{INSTANCES_MAX, LinkError, NESTING_MAX, REPEATED_BYTES_MAX, link};
+use wasmparser::{Validator, WasmFeatures};
+
+const VECTORS: [&str; 3] =
+    ["link-v1-command.wasm", "link-v1-handler.wasm", "link-v1-instances.wat"];
+
+fn vector(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/vectors").join(name)
+}
+
+fn validate(module: &[u8]) {
+    Validator::new_with_features(WasmFeatures::all()).validate_all(module).unwrap();
+}
+
+/// Links a command that has `fields` in addition.
+fn command(fields: &str) -> Result<Vec<u8>, LinkError> {
+    let text = format!(
+        r#"(component {fields}
+        (core module $main (func (export "run") (result i32) (i32.const 0)))
+        (core instance $main (instantiate $main))
+        (func $run (result (result)) (canon lift (core func $main "run")))
+        (instance $run (export "run" (func $run)))
+        (export "wasi:cli/run@0.2.3" (instance $run)))"#
+    );
+    link(&wat::parse_str(text).unwrap()).inspect(|module| validate(module))
+}
+
+/// Links a command that imports a function `name` without parameters, with a result of `u64`.
+fn importing(interface: &str, name: &str) -> Result<Vec<u8>, LinkError> {
+    command(&format!(
+        r#"(import "{interface}" (instance $host (export "{name}" (func (result u64)))))
+        (core func $function (canon lower (func $host "{name}")))
+        (core module $user (import "" "" (func (result i64))))
+        (core instance (instantiate $user (with "" (instance (export "" (func $function))))))"#
+    ))
+}
+
+/// Proofs name these digests, so there is no way to bless them.
+#[test]
+fn the_output_of_version_1_is_pinned() {
+    let mut digests = String::new();
+    for name in VECTORS {
+        let module = link(&wat::parse_file(vector(name)).unwrap()).unwrap();
+        validate(&module);
+        writeln!(digests, "{}  {name}", blake3::hash(&module)).unwrap();
+    }
+    let pinned = std::fs::read_to_string(vector("link-v1.txt")).unwrap();
+    assert!(digests == pinned, "a change of linker or adapter needs a new version:\n{digests}");
+}
+
+#[test]
+fn each_patch_version_of_wasi_0_2_links() {
+    let of = |version| importing(&format!("wasi:clocks/monotonic-clock@{version}"), "now");
+    assert_eq!(of("0.2.0").unwrap(), of("0.2.123").unwrap());
+    for version in ["0.2.0-rc-2023-11-10", "0.20.0", "1.0.0"] {
+        assert!(matches!(of(version), Err(LinkError::UnknownImport(_))), "{version}");
+    }
+}
+
+#[test]
+fn an_interface_of_types_alone_needs_no_host() {
+    command(r#"(import "my:own/types" (instance (export "id" (type (sub resource)))))"#).unwrap();
+}
+
+#[test]
+fn a_refusal_names_what_the_node_lacks() {
+    let memory = "(core module $memory (memory 1)) (core instance (instantiate $memory))";
+    let calls_another = r#"(core module $other (func (export "f")))
+        (core instance $other (instantiate $other))
+        (func $f (canon lift (core func $other "f")))
+        (core func (canon lower (func $f)))"#;
+    let utf16 = r#"(import "a:b/c" (instance $c (export "f" (func))))
+        (core func (canon lower (func $c "f") string-encoding=utf16))"#;
+    let resource = "(type $own (resource (rep i32))) (core func (canon resource.drop $own))";
+    let asynchronous = r#"(import "wasi:cli/stdout@0.3.0" (instance (export "f" (func async))))"#;
+    for (refused, expected) in [
+        (importing("wasi:keyvalue/store@0.2.0", "open"), "`wasi:keyvalue/store@0.2.0#open`"),
+        (importing("wasi:cli/exit@0.2.0", "later"), "does not provide; remove it"),
+        (importing("wasi:cli/exit@0.2.0", "exit"), "another type than WASI 0.2"),
+        (command(r#"(import "plugin" (core module))"#), "imports `plugin`"),
+        (command(asynchronous), "needs WASI 0.3 (`wasi:cli/stdout@0.3.0`)"),
+        (command("(component (core module))"), "is composed of several components"),
+        (command(calls_another), "is composed of several components"),
+        (command(&format!("{memory} (core instance (instantiate $memory))")), "than one memory"),
+        (command(&memory.replace("1)", "65535)")), "an initial memory of 4 GiB"),
+        (command(utf16), "strings that are not UTF-8"),
+        (command(resource), "resources of its own"),
+        (command("(core module (func (result i32)))"), "is not valid"),
+        (command(r#"(import "\1b[2J" (func))"#), "`\\u{1b}[2J`"),
+        (link(b"\0asm\x0d\0\x01\0"), "exports neither `wasi:cli/run` nor"),
+    ] {
+        let message = refused.map(drop).unwrap_err().to_string();
+        assert!(message.contains(expected), "{expected}: {message}");
+    }
+}
+
+#[test]
+fn instances_nesting_and_repeated_bytes_are_limited() {
+    let copies = |module: &str, count| {
+        let instances = "(core instance (instantiate $copied))".repeat(count);
+        command(&format!("(core module $copied {module}) {instances}")).map(drop)
+    };
+    assert_eq!(copies("", INSTANCES_MAX - 1), Ok(()));
+    assert_eq!(copies("", INSTANCES_MAX), Err(LinkError::Instances));
+
+    let quarter = format!("(@custom \"\" \"{}\")", "x".repeat(REPEATED_BYTES_MAX / 4 - 100));
+    assert_eq!(copies(&quarter, 5), Ok(()));
+    assert_eq!(copies(&quarter, 6), Err(LinkError::Repeated));
+
+    let nested = |depth, instances| {
+        let wrap = |inner| {
+            format!(
+                "(component $inner {inner}) {}",
+                "(instance (instantiate $inner))".repeat(instances)
+            )
+        };
+        command(&(0..depth).fold(String::new(), |inner, _| wrap(inner))).map(drop)
+    };
+    assert_eq!(nested(NESTING_MAX, 1), Ok(()));
+    assert_eq!(nested(NESTING_MAX + 1, 1), Err(LinkError::Nesting));
+    assert_eq!(nested(NESTING_MAX, 100), Err(LinkError::Instances), "10^16 instances");
+}
+
+/// `fuzz/fuzz_targets/link.rs` does the same with libFuzzer.
+#[test]
+fn a_damaged_component_is_refused_or_links_to_a_valid_module() {
+    let component = wat::parse_file(vector(VECTORS[2])).unwrap();
+    let mut linked = 0;
+    for at in 0..component.len() {
+        let mut damaged = component.clone();
+        damaged[at] ^= 1 << (at % 3);
+        for bytes in [&damaged[..], &component[..at]] {
+            linked += usize::from(link(bytes).inspect(|module| validate(module)).is_ok());
+        }
+    }
+    assert!((50..component.len()).contains(&linked), "{linked} of {}", component.len());
+}
