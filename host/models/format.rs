@@ -1,7 +1,7 @@
 //! Chooses between the safetensors and the ONNX files of a model, or says why neither runs. The
 //! choice needs only the settings, so it precedes the download of the weights.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{anyhow, ensure};
 use hf_settings::{ModelFiles as _, Task};
@@ -17,6 +17,8 @@ pub enum ModelUse {
     Any,
     /// Only the workload `language` reads tables.
     Tables,
+    /// The user replaces the tokenizer, so the model needs none.
+    OtherTokenizer,
     /// The options or the inputs are those of the workload `onnx`.
     PreferOnnx,
     /// A job has run in this format, perhaps in a release that refused fewer settings.
@@ -40,14 +42,18 @@ pub struct WeightsBytes {
 impl ModelUse {
     /// Chooses the format of the model whose settings are in `folder`.
     pub fn format(self, folder: &Path, weights: WeightsBytes) -> anyhow::Result<ModelFormat> {
-        let assets = ModelAssets::in_folder(folder);
+        let mut assets = ModelAssets::in_folder(folder);
+        if self == Self::OtherTokenizer {
+            assets.0.push(("tokenizer".to_owned(), PathBuf::new()));
+        }
         // The workload `onnx` runs encoders, but generates no text.
         let generates =
             matches!(hf_settings::task(&assets), Ok(Task::Generation | Task::Transcription));
         let onnx = weights.onnx.filter(|_| !(generates && weights.safetensors.is_some()));
         match (self, check_safetensors(&assets, weights.safetensors), onnx) {
             (Self::Rerun(format), ..) => Ok(format),
-            (Self::PreferOnnx, _, Some(bytes)) | (Self::Any, Err(_), Some(bytes)) => {
+            (Self::PreferOnnx, _, Some(bytes))
+            | (Self::Any | Self::OtherTokenizer, Err(_), Some(bytes)) => {
                 check_size(bytes).map(|()| ModelFormat::Onnx)
             }
             (Self::Tables, Err(_), Some(_)) if weights.safetensors.is_none() => {

@@ -198,13 +198,15 @@ impl InferArgs {
         let is_of_onnx = |one: &String| ONNX_OPTIONS.iter().any(|option| one.starts_with(option));
         let is_tensor =
             |path: &PathBuf| path.extension().is_some_and(|it| it == "npy" || it == "npz");
-        if self.is_table() {
-            ModelUse::Tables
-        } else if self.labels.is_some()
+        if self.labels.is_some()
             || self.arguments().iter().any(is_of_onnx)
             || self.paths.iter().any(is_tensor)
         {
             ModelUse::PreferOnnx
+        } else if self.tokenizer.is_some() {
+            ModelUse::OtherTokenizer
+        } else if self.is_table() {
+            ModelUse::Tables
         } else {
             ModelUse::Any
         }

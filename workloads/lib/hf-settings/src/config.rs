@@ -33,7 +33,7 @@ pub const COMMON: Keys = Keys {
         attn_implementation use_flash_attention_2 id2label label2id num_labels problem_type \
         transformers.js_config unsloth_* neuron base_model_*_plan keys_to_ignore_at_inference \
         model_name model_name_or_path language languages license total_flos loss_type \
-        optimized_model cross_attention_hidden_size",
+        optimized_model cross_attention_hidden_size name adapters use_scan n_vocab",
     limited: &[("add_cross_attention", "false"), ("tie_encoder_decoder", "false")],
 };
 

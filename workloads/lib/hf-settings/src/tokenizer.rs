@@ -20,7 +20,9 @@ pub const TOKENIZER: Keys = Keys {
         clean_up_tokenization_spaces spaces_between_special_tokens max_len max_length stride \
         truncation truncation_strategy padding padding_side pad_to_multiple_of pad_token_type_id \
         model_input_names return_* response_schema response_template language task \
-        predict_timestamps add_special_tokens is_split_into_words unsloth_*",
+        predict_timestamps add_special_tokens is_split_into_words unsloth_* cache_dir revision \
+        trust_remote_code device_map *dtype problem_type num_labels id2label label2id \
+        max_seq_length ignore_mismatched_sizes tool_parser_type",
     limited: &[("truncation_side", "left right"), ("split_special_tokens", "false")],
 };
 
