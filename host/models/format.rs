@@ -71,8 +71,8 @@ fn check_safetensors(assets: &ModelAssets, bytes: Option<u64>) -> anyhow::Result
             hf_settings::task(assets)?;
         }
         return Err(anyhow!(
-            "it has neither `{WEIGHTS}`, nor all files of an index, nor {}; download these files, \
-             convert a `pytorch_model.bin` with `save_pretrained`, or name another .onnx file",
+            "it has neither {} nor `{WEIGHTS}` or all of its shards; download these files, convert \
+             a `pytorch_model.bin` with `save_pretrained`, or name another .onnx file",
             onnx::MODELS.join(" nor ")
         ));
     };

@@ -154,7 +154,7 @@ fn a_text_for_a_model_without_tokenizer_is_explained() {
     here.file("review.txt", "A text.");
     let ran = infer(&here, &["review.txt"]);
     assert_eq!(ran.code, 1, "{ran:?}");
-    assert!(ran.stderr.contains("tokenizer.json with --tokenizer"), "{ran:?}");
+    assert!(ran.stderr.contains("name a folder with it, or use --tokenizer"), "{ran:?}");
 }
 
 #[test]
