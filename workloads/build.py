@@ -86,7 +86,7 @@ class Builder:
         name, *options = library.split()
         script = HERE / CODECS / f"{name}.sh"
         # Cargo compiles the shim.
-        sources = [file for file in library_files(script) if file.name != "shim.c"]
+        sources = [file for file in library_files(script) if "shim" not in (file.stem, file.parent.name)]
         key = digest([self.workspace.toolchain["zig"], options], [*sources, *source_files(SIMD)], HERE)
 
         def make(directory: Path) -> None:

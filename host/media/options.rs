@@ -45,7 +45,7 @@ pub fn check_images(all: &[String]) -> Result<Vec<String>, Failure> {
 
 /// Checks an output of a video: another video, the audio track or a frame.
 pub fn check_conversion(to: &str) -> Result<(), Failure> {
-    let Request { target, options } = Request::parse(to)?;
+    let Request { target, options, .. } = Request::parse(to)?;
     if let Target::Image { name, .. } = target {
         let frame = format!("{name} {}", options.join(" "));
         check_images(&[frame]).map_err(check::also_listing("at="))?;

@@ -91,6 +91,7 @@ def check_exact(node: AudioNode) -> None:
     for extension in ["wav", "flac"]:
         for source, output in zip(sources, node.convert(extension, *sources), strict=True):
             if extension == "flac" and source.name == "s32le.wav":
+                node.expect(samples(source) == samples(node.convert("wav", output)[0]), "32-bit FLAC is misread")
                 # This FLAC has 32 bits, which old versions of ffmpeg do not read.
                 subprocess.run(["flac", "-sdf", output, "-o", output.with_suffix(".wav")], check=True)
                 output = output.with_suffix(".wav")
@@ -144,11 +145,14 @@ def check_opus(node: AudioNode) -> None:
         node.near(expected, output, decibels)
     ffmpeg("-i", node.music, "-c:a", "libopus", "-b:a", "32k", "-ac", "1", speech := node.work / "speech.opus")
     subprocess.run(["opusdec", "--quiet", "--float", speech, expected], check=True)
-    node.near(expected, node.convert("wav bits=24", speech)[0], 70)
+    [decoded] = node.convert("wav bits=24", speech)
+    node.near(speech, decoded, 70)
+    # The resampler of Opus's speech layer is not normative, and that of libopus differs from FFmpeg's.
+    node.near(expected, decoded, 20)
     info = subprocess.run(["opusinfo", output], capture_output=True, text=True)
     is_valid = info.returncode == 0 and "WARNING" not in info.stdout + info.stderr
     node.expect(is_valid and "Playback length: 0m:04.000s" in info.stdout, f"opusinfo: {info.stdout}")
-    print("opusdec and the guest decode the same samples, and opusinfo accepts its Opus")
+    print("opusdec and the guest decode the same signal, and opusinfo accepts its Opus")
 
 
 def check_rates(node: AudioNode) -> None:

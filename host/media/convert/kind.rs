@@ -48,14 +48,17 @@ pub static VIDEOS: MediaKind = MediaKind {
     plural: "videos",
     stem: "film",
     json_keys: ["videos", "films"],
-    extensions: &["mp4", "m4v", "mov", "qt", "mkv", "webm", "3gp", "3g2"],
+    extensions: &[
+        "mp4", "m4v", "mov", "qt", "mkv", "webm", "3gp", "3g2", "ts", "mts", "m2ts", "mpg", "mpeg",
+        "vob", "avi", "flv", "wmv", "asf", "ogv", "mxf", "dv", "gif",
+    ],
 };
 
 const VIDEO_FORMATS: [&str; 2] = ["webm", "mp4"];
 const AUDIO_FORMATS: [&str; 4] = ["wav", "flac", "opus", "aac"];
 const IMAGE_FORMATS: [&str; 5] = ["jpg", "jpeg", "png", "webp", "avif"];
 
-/// The largest video that the workload `audio` reads whole. `mux` extracts the audio of larger ones.
+/// The largest video that the workload `audio` reads whole. `mux` extracts from larger ones.
 const WHOLE_BYTES_MAX: u64 = 1 << 30;
 
 impl MediaKind {

@@ -25,7 +25,7 @@ pub struct Samples<'a> {
 
 impl<'a> Samples<'a> {
     pub fn open(input: &'a Input, output: &Output, gain: Option<Gain>) -> Result<Self, Failure> {
-        let decoder = Decoder::open(input)?;
+        let decoder = Decoder::open(input, output.track.as_deref())?;
         let to_frames = |seconds: f64| (seconds * f64::from(decoder.spec.rate)).round() as u64;
         let start = to_frames(output.start);
         let end = output.length.map(|length| start + to_frames(length));

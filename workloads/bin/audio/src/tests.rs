@@ -36,7 +36,7 @@ fn samples_of(input: &[u8], argument: &str) -> (u32, Block) {
 /// Returns the sample rate and the samples of a file.
 fn decoded(file: &[u8]) -> (u32, Block) {
     let input = Input::scan(file.to_vec()).unwrap();
-    let mut source = Decoder::open(&input).unwrap();
+    let mut source = Decoder::open(&input, None).unwrap();
     let mut all: Block = vec![vec![]; source.spec.channels()];
     while let Some(block) = source.next_block().unwrap() {
         all.iter_mut().zip(block).for_each(|(all, new)| all.extend(new));

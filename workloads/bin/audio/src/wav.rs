@@ -3,8 +3,22 @@
 
 use crate::samples::{Samples, quantize};
 use audio_decode::block::interleaved;
-use audio_decode::{BitDepth, INFO_FIELDS, Spec, Tags};
+use audio_decode::{BitDepth, Spec, Tags};
 use runtime::Failure;
+
+/// Chunk IDs in the `INFO` list of a WAV file, and their Vorbis comment fields.
+const INFO_FIELDS: [(&[u8; 4], &str); 10] = [
+    (b"INAM", "TITLE"),
+    (b"IART", "ARTIST"),
+    (b"IPRD", "ALBUM"),
+    (b"IPRT", "TRACKNUMBER"),
+    (b"ICRD", "DATE"),
+    (b"IGNR", "GENRE"),
+    (b"ICMT", "COMMENT"),
+    (b"ICOP", "COPYRIGHT"),
+    (b"IMUS", "COMPOSER"),
+    (b"ILNG", "LANGUAGE"),
+];
 
 /// Format tags, and the common end of their subformat GUIDs.
 const INTEGER: u16 = 1;

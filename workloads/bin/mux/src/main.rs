@@ -10,7 +10,7 @@ mod tests;
 use container::Container;
 use container::recipe::Recipe;
 use container::slice::Slice;
-use request::conversion::Request;
+use request::conversion::{Request, Target};
 use runtime::options::{Opt, Options, set};
 use runtime::value::{choice, decimal, number};
 use runtime::{Failure, outputs, process};
@@ -49,8 +49,11 @@ fn run() -> Result<(), Failure> {
     let output = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["cut", output] => {
             let request = Request::parse(output)?;
-            let movie = container::demux(&mut slice)?;
+            let movie = container::demux(&mut slice, split::selection(&request))?;
             movie.warnings.iter().for_each(|warning| eprintln!("{warning}"));
+            if matches!(request.target, Target::Video { .. }) {
+                movie.omitted.iter().for_each(|note| eprintln!("{note}"));
+            }
             split::plan(movie, &request)?.to_bytes()
         }
         ["join", "audio"] => {

@@ -2,6 +2,7 @@
 
 use crate::file_size;
 use crate::select::{select_frame, select_range, ticks};
+use container::Selection;
 use container::movie::{
     AudioTrack, Movie, NS_PER_SECOND, RandomAccess, Sample, VideoTrack, decodable, leading_frames,
     rescale,
@@ -20,11 +21,28 @@ const SEGMENT_SECONDS_MIN: f64 = 1.0;
 /// Segments to aim for. With fewer, cores sit idle while the last jobs finish.
 const SEGMENTS_WANTED: f64 = 16.0;
 
+/// A range with less audio than this gets none. The end of a track is known only roughly.
+const AUDIO_SECONDS_MIN: f64 = 0.05;
+
 /// Names of the workloads.
 const VIDEO: &str = "video";
 const AUDIO: &str = "audio";
 const IMAGE: &str = "image";
 const MUX: &str = "mux";
+
+/// Returns the tracks that a request needs.
+pub fn selection(request: &Request) -> Selection<'_> {
+    let omits_audio = match request.target {
+        Target::Video { audio, .. } => audio == AudioRequest::None,
+        Target::Audio { .. } => false,
+        Target::Image { .. } => true,
+    };
+    Selection {
+        video: request.video_track.as_deref(),
+        audio: request.track.as_deref(),
+        omits_audio,
+    }
+}
 
 pub fn plan(mut movie: Movie, request: &Request) -> Result<Plan, Failure> {
     let timescale = i64::from(movie.video.timescale);
@@ -36,8 +54,7 @@ pub fn plan(mut movie: Movie, request: &Request) -> Result<Plan, Failure> {
     let first_ns = rescale(first, timescale, NS_PER_SECOND);
     let start_ns = movie.audio.as_ref().map_or(first_ns, |audio| audio.start_ns.min(first_ns));
     movie.video.shift(-rescale(start_ns, NS_PER_SECOND, timescale));
-    let audio_start =
-        |audio: &AudioTrack| (audio.first_sample_ns - start_ns) as f64 / NS_PER_SECOND as f64;
+    let seconds_of = |ns: i64| ns.saturating_sub(start_ns) as f64 / NS_PER_SECOND as f64;
     let with_options = |first: &str| [&[first.to_string()], &request.options[..]].concat();
     match request.target {
         Target::Image { ref name, at } => {
@@ -49,12 +66,16 @@ pub fn plan(mut movie: Movie, request: &Request) -> Result<Plan, Failure> {
         Target::Audio { ref format, from, to } => {
             let audio =
                 movie.audio.ok_or_else(|| Failure::input("the video has no audio track"))?;
-            let start = audio_start(&audio);
+            let start = seconds_of(audio.start_ns);
             let job = audio_job(audio, with_options(format), start, (from, to));
             Ok(Plan { jobs: vec![job], last: Step::new(MUX, ["join", AUDIO].map(String::from)) })
         }
         Target::Video { ref output, from, to, audio, file_bytes } => {
             let seconds = select_range(&mut movie.video, output.format, (from, to))?;
+            movie.audio.take_if(|audio| {
+                let starts_too_late = to.is_some_and(|to| to <= seconds_of(audio.start_ns));
+                starts_too_late || from > 0.0 && from + AUDIO_SECONDS_MIN > seconds_of(audio.end_ns)
+            });
             let mut audio = if movie.audio.is_some() { audio } else { AudioRequest::None };
             let name = output.format.extension();
             let (mut options, mut last) = (with_options(name), vec!["join".into(), name.into()]);
@@ -69,7 +90,7 @@ pub fn plan(mut movie: Movie, request: &Request) -> Result<Plan, Failure> {
             let shortest = ticks(&movie.video, shortest_segment(seconds, output));
             let mut jobs = jobs(&movie.video, &Step::new(VIDEO, [options.join(" ")]), shortest);
             if let Some(found) = movie.audio.filter(|_| audio != AudioRequest::None) {
-                let start = audio_start(&found);
+                let start = seconds_of(found.start_ns);
                 jobs.push(audio_job(found, audio_options(output.codec, audio), start, (from, to)));
                 last.push(format!("sound-at={:.6}", (start - from).max(0.0)));
             }
@@ -167,9 +188,8 @@ fn split(run: &[Sample], shortest: i64) -> Vec<Vec<Sample>> {
 
 /// Returns the recipe of a segment.
 fn slice(video: &VideoTrack, segment: &[Sample], end: i64) -> Recipe {
-    let prefix = video.prefix.len() as u32;
     let frame = |sample: &Sample| Frame {
-        bytes: sample.bytes.saturating_add(prefix),
+        bytes: sample.bytes,
         time: sample.time,
         is_keyframe: sample.access != RandomAccess::None,
         is_shown: sample.is_shown,
@@ -180,13 +200,7 @@ fn slice(video: &VideoTrack, segment: &[Sample], end: i64) -> Recipe {
         end,
         frames: segment.iter().map(frame).collect(),
     };
-    let mut slice = Recipe::default();
-    slice.add_literal(&header.to_bytes());
-    for sample in segment {
-        slice.add_literal(&video.prefix);
-        slice.add_range(sample.offset..sample.offset + u64::from(sample.bytes));
-    }
-    slice
+    video.store.segment(header, &segment.iter().map(|sample| sample.frame).collect::<Vec<_>>())
 }
 
 #[cfg(test)]
@@ -200,7 +214,7 @@ mod tests {
     /// recovery point.
     fn run(frames: &[(char, i64)]) -> Vec<Sample> {
         let sample = |(kind, time): &(char, i64)| Sample {
-            offset: 0,
+            frame: Default::default(),
             bytes: 1,
             time: *time,
             duration: 1,
@@ -268,7 +282,7 @@ mod tests {
     fn a_trim_starts_with_the_frame_that_is_on_screen() {
         let params = CodecParams::new(Codec::Vp9, (16, 16));
         let runs = vec![run(&[('K', 0), ('P', 30), ('P', 100)])];
-        let mut video = VideoTrack { params, timescale: 100, prefix: vec![], runs };
+        let mut video = VideoTrack { params, timescale: 100, store: Default::default(), runs };
         video.runs[0][1].duration = 70;
         video.trim(&TimeRange { from: 50, to: Some(110) });
         let shown: Vec<_> = video.shown().map(|it| (it.time, it.duration)).collect();

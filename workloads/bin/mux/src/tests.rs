@@ -2,11 +2,11 @@
 //! every frame must come out bit-identical.
 
 use crate::CONTAINERS;
-use crate::split::plan;
+use crate::split::{plan, selection};
 use container::recipe::{Piece, Plan, Recipe};
-use container::segment::{SegmentReader, SegmentWriter};
+use container::segment::{Frame, SegmentReader, SegmentWriter};
 use container::slice::Slice;
-use container::{Container, demux, mux};
+use container::{Container, Selection, demux, mux};
 use request::conversion::Request;
 use std::fs::{self, File};
 use std::io::{Cursor, Write};
@@ -97,7 +97,8 @@ impl Ffmpeg {
 
     fn plan(&self, video: &Path, options: &str) -> Plan {
         let mut slice = Slice::new(File::open(video).unwrap()).unwrap();
-        plan(demux(&mut slice).unwrap(), &Request::parse(options).unwrap()).unwrap()
+        let request = Request::parse(options).unwrap();
+        plan(demux(&mut slice, selection(&request)).unwrap(), &request).unwrap()
     }
 
     /// Splits and concatenates a video without transcoding its frames. ffmpeg encodes the audio.
@@ -109,13 +110,13 @@ impl Ffmpeg {
             match job.step.workload.as_str() {
                 "video" => {
                     assert!(slice.len() as u64 == job.slice.len() && job.frames > 0);
-                    outputs.extend(shown_only(&slice));
+                    outputs.extend(copied(&slice, |frame| frame.is_shown));
                 }
                 workload => {
                     assert_eq!(workload, "audio");
-                    fs::write(self.path("audio"), slice).unwrap();
-                    let options = ["-v", "error", "-y", "-i", "audio", "-c:a", "libopus"];
-                    self.run("ffmpeg", &[&options[..], &["audio.opus"]].concat());
+                    fs::write(self.path("audio"), decoded(slice)).unwrap();
+                    let options = "-v error -y -f f32le -ar 48000 -i audio -c:a libopus audio.opus";
+                    self.run("ffmpeg", &options.split(' ').collect::<Vec<_>>());
                     outputs.extend(fs::read(self.path("audio.opus")).unwrap());
                 }
             }
@@ -159,6 +160,12 @@ impl Ffmpeg {
     }
 }
 
+/// Decodes a track file to raw mono samples.
+fn decoded(track: Vec<u8>) -> Vec<u8> {
+    let (samples, _) = audio_decode::decode_mono(track, 48_000).unwrap();
+    samples.into_iter().flat_map(f32::to_le_bytes).collect()
+}
+
 fn assemble(recipe: &Recipe, source: &[u8]) -> Vec<u8> {
     let piece = |piece: &Piece| match piece {
         Piece::Literal(bytes) => bytes.clone(),
@@ -169,13 +176,13 @@ fn assemble(recipe: &Recipe, source: &[u8]) -> Vec<u8> {
     recipe.pieces().iter().flat_map(piece).collect()
 }
 
-/// Drops the frames of a segment that are not shown, as transcoding does.
-fn shown_only(segment: &[u8]) -> Vec<u8> {
+/// Copies some frames of a segment to one without a preamble, as transcoding does.
+fn copied(segment: &[u8], is_kept: impl Fn(&Frame) -> bool) -> Vec<u8> {
     let mut reader = SegmentReader::open(segment).unwrap();
     let header = reader.header().clone();
     let mut writer = SegmentWriter::new(header.params.clone(), &header);
     while let Some((frame, bytes)) = reader.next_frame().unwrap() {
-        if frame.is_shown {
+        if is_kept(&frame) {
             writer.push(&bytes, frame.time, frame.is_keyframe);
         }
     }
@@ -243,6 +250,7 @@ fn assert_segments_decode_alone(ffmpeg: &Ffmpeg, options: &str) {
     for job in &plan.jobs {
         let segment = assemble(&job.slice, &source);
         let header = SegmentReader::open(&segment[..]).unwrap().header().clone();
+        let segment = copied(&segment, |_| true);
         let mut slice = Slice::new(Cursor::new(&segment)).unwrap();
         let recipe = mux(&mut slice, Container::Webm, 0.0).unwrap();
         fs::write(ffmpeg.path("segment.mkv"), assemble(&recipe, &segment)).unwrap();
@@ -311,7 +319,7 @@ fn a_truncated_video_ends_with_its_last_complete_frame() {
         let bytes = fs::read(&whole).unwrap();
         fs::write(&whole, &bytes[..bytes.len() * 3 / 5]).unwrap();
         let mut slice = Slice::new(File::open(&whole).unwrap()).unwrap();
-        let movie = demux(&mut slice).unwrap();
+        let movie = demux(&mut slice, Selection::default()).unwrap();
         let shown = movie.video.shown().count();
         let expected = ffmpeg.frames(&whole).len();
         assert!(expected > 60 && expected.abs_diff(shown) <= 1, "{name}: {shown} not {expected}");
@@ -320,7 +328,10 @@ fn a_truncated_video_ends_with_its_last_complete_frame() {
     let video = ffmpeg.video("last.mp4", "30", &format!("{H264} -c:a aac"));
     let bytes = fs::read(&video).unwrap();
     fs::write(&video, &bytes[..bytes.len() / 2]).unwrap();
-    let failure = demux(&mut Slice::new(File::open(&video).unwrap()).unwrap()).err().unwrap();
+    let failure =
+        demux(&mut Slice::new(File::open(&video).unwrap()).unwrap(), Selection::default())
+            .err()
+            .unwrap();
     assert!(failure.to_string().contains("truncated before its index"), "{failure}");
 }
 
@@ -366,7 +377,7 @@ fn corrupt_videos_are_rejected_or_read_without_a_panic() {
         let read = |bytes: &[u8]| {
             let mut slice = Slice::new(Cursor::new(bytes)).unwrap();
             let request = Request::parse("webm from=1s").unwrap();
-            let _ = demux(&mut slice).and_then(|movie| plan(movie, &request));
+            let _ = demux(&mut slice, Selection::default()).and_then(|movie| plan(movie, &request));
         };
         // A fixed-seed generator, so that a failure is reproducible.
         let mut state = 1_u64;

@@ -81,7 +81,8 @@ fn stored(crop: Crop, whole: (u32, u32), orientation: u8) -> Result<Crop, Failur
     Ok(Crop { left, top, width, height })
 }
 
-fn part(picture: &Picture, crop: Crop) -> Picture {
+/// Copies a rectangle of a picture.
+pub fn part(picture: &Picture, crop: Crop) -> Picture {
     let size = (crop.width, crop.height);
     Picture::from_rows(size, plane_size(size, 1), |plane, width, row| {
         let stride = plane_size((picture.width, picture.height), plane).0 as usize;
@@ -92,6 +93,6 @@ fn part(picture: &Picture, crop: Crop) -> Picture {
 }
 
 /// Rounds to the nearest even number, as 4:2:0 chroma subsampling requires.
-fn even(side: f64) -> u32 {
+pub fn even(side: f64) -> u32 {
     ((side / 2.0).round() as u32).max(1) * 2
 }

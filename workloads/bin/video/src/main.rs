@@ -22,16 +22,13 @@ mod bitrate;
 mod tests;
 
 use codecs_sys as _;
-use container::segment::SegmentReader;
-use decode::Decode;
+use decode::Pictures;
 use encode::OutputEncoder;
-use reorder::{ReorderBuffer, TimedPicture};
 use request::video::Output;
 use runtime::{Allocator, Failure, outputs, process};
 use std::fs::File;
 use std::io::{BufReader, Read, Seek};
 use std::process::ExitCode;
-use tone_map::ToneMap;
 
 /// The slice as a file, which can be read again, unlike standard input.
 const SLICE: &str = "/in/slice";
@@ -81,49 +78,12 @@ fn transcode(
     segment: impl Read,
     outputs: &[Output],
 ) -> Result<(Vec<Vec<u8>>, Vec<String>), Failure> {
-    let mut segment = SegmentReader::open(segment)?;
-    let header = segment.header().clone();
-    let mut decoder = decode::open(&header.params)?;
-    let mut reorder = ReorderBuffer::new(&header);
+    let (mut pictures, header) = Pictures::open(segment)?;
     let mut encoders: Vec<OutputEncoder> =
         outputs.iter().map(|output| OutputEncoder::new(output, &header)).collect();
-    let (mut number, mut shown, mut first_error) = (0, 0, None);
-    let mut tone_map = None;
-    let mut add = |mut timed: TimedPicture, decoder: &dyn Decode| {
-        shown += 1;
-        let size = (timed.picture.width, timed.picture.height);
-        let mut color = color::resolve(header.params.color, decoder.color(), size);
-        if tone_map::is_hdr(color) {
-            if !decoder.is_tone_mapped() {
-                let tone_map = tone_map.get_or_insert_with(|| ToneMap::new(color));
-                timed.picture = tone_map.apply(size, &timed.picture.planes, 8);
-            }
-            color = tone_map::SDR;
-        }
-        encoders.iter_mut().try_for_each(|encoder| encoder.add(&timed, color))
-    };
-    while let Some((_, frame)) = segment.next_frame()? {
-        if let Err(message) = decoder.decode(number, &frame, &mut reorder) {
-            first_error.get_or_insert(message);
-        }
-        number += 1;
-        while let Some(picture) = reorder.next() {
-            add(picture, &*decoder)?;
-        }
-    }
-    decoder.finish(&mut reorder);
-    while let Some(picture) = reorder.flush() {
-        add(picture, &*decoder)?;
-    }
-    let mut warnings = vec![];
-    if let Some(message) = first_error {
-        let codec = header.params.codec.name();
-        if shown == 0 {
-            return Err(Failure::input(format!("cannot decode the {codec} video: {message}")));
-        }
-        let (lost, all) = (reorder.len() - shown, reorder.len());
-        warnings.push(format!("{lost} of {all} frames are corrupt and were dropped: {message}"));
+    while let Some(timed) = pictures.next()? {
+        encoders.iter_mut().try_for_each(|encoder| encoder.add(&timed, header.params.color))?;
     }
     let files = encoders.into_iter().map(OutputEncoder::finish).collect::<Result<_, _>>()?;
-    Ok((files, warnings))
+    Ok((files, pictures.warnings()))
 }

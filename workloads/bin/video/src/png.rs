@@ -1,5 +1,6 @@
 //! Encodes one picture as PNG, which the workload `image` then converts.
 
+use crate::color::Matrix;
 use crate::picture::{Picture, plane_size, resized};
 use container::segment::ColorInfo;
 use runtime::Failure;
@@ -18,30 +19,16 @@ pub fn encode(picture: &Picture, color: ColorInfo) -> Result<Vec<u8>, Failure> {
     Ok(file)
 }
 
-/// Converts YCbCr to interleaved RGB (ITU-T H.273, 8.3).
+/// Converts YCbCr to interleaved RGB.
 pub fn rgb(picture: &Picture, color: ColorInfo) -> Vec<u8> {
-    // The luma coefficients of red and blue.
-    let (kr, kb) = match color.matrix {
-        1 => (0.2126, 0.0722),
-        7 => (0.212, 0.087),
-        9 | 10 => (0.2627, 0.0593),
-        _ => (0.299, 0.114),
-    };
-    let (black, luma_range, chroma_range) = match color.is_full_range {
-        Some(true) => (0.0, 255.0, 255.0),
-        _ => (16.0, 219.0, 224.0),
-    };
+    let matrix = Matrix::of(color);
     let size = (picture.width, picture.height);
     let [cb, cr] =
         [1, 2].map(|plane| resized(&picture.planes[plane], plane_size(size, plane), size));
     let samples = picture.planes[0].iter().zip(cb.iter().zip(&cr));
     let pixels = samples.flat_map(|(luma, (cb, cr))| {
-        let luma = (f32::from(*luma) - black) / luma_range;
-        let [cb, cr] = [cb, cr].map(|chroma| (f32::from(*chroma) - 128.0) / chroma_range);
-        let r = luma + 2.0 * (1.0 - kr) * cr;
-        let b = luma + 2.0 * (1.0 - kb) * cb;
-        let g = (luma - kr * r - kb * b) / (1.0 - kr - kb);
-        [r, g, b].map(|level| (level * 255.0).round().clamp(0.0, 255.0) as u8)
+        let rgb = matrix.decode([*luma, *cb, *cr]);
+        rgb.map(|level| (level * 255.0).round().clamp(0.0, 255.0) as u8)
     });
     pixels.collect()
 }

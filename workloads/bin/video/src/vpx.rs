@@ -1,4 +1,4 @@
-//! VP9 encoder and VP8 and VP9 decoders, a binding of the libvpx wrapper in `codecs-sys`.
+//! VP9 encoder, a binding of the libvpx wrapper in `codecs-sys`.
 
 use crate::picture::Picture;
 use crate::timing::{FrameKind, Slot};
@@ -40,24 +40,7 @@ struct RawPacket {
 }
 
 #[repr(C)]
-#[derive(Default)]
-struct RawImage {
-    planes: [*const u8; 3],
-    strides: [u32; 3],
-    width: u32,
-    height: u32,
-    chroma_shift_x: u32,
-    chroma_shift_y: u32,
-    bits: u32,
-}
-
-#[repr(C)]
 struct RawEncoder {
-    _private: [u8; 0],
-}
-
-#[repr(C)]
-struct RawDecoder {
     _private: [u8; 0],
 }
 
@@ -72,14 +55,6 @@ unsafe extern "C" {
     ) -> *const c_char;
     fn video_next_packet(encoder: *mut RawEncoder, packet: &mut RawPacket) -> c_int;
     fn video_close_encoder(encoder: *mut RawEncoder);
-    fn video_open_decoder(is_vp9: c_int, opened: &mut *mut RawDecoder) -> *const c_char;
-    fn video_decode(
-        decoder: *mut RawDecoder,
-        frame: *const u8,
-        length: u32,
-        image: &mut RawImage,
-    ) -> *const c_char;
-    fn video_close_decoder(decoder: *mut RawDecoder);
 }
 
 /// Converts the error message of a C function to a result.
@@ -152,57 +127,5 @@ impl Drop for Encoder {
     fn drop(&mut self) {
         // SAFETY: nothing uses the encoder any more.
         unsafe { video_close_encoder(self.raw) }
-    }
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Generation {
-    Vp8,
-    Vp9,
-}
-
-pub struct Decoder {
-    raw: *mut RawDecoder,
-}
-
-impl Decoder {
-    pub fn open(generation: Generation) -> Result<Self, String> {
-        let mut decoder = Self { raw: null_mut() };
-        let is_vp9 = c_int::from(generation == Generation::Vp9);
-        // SAFETY: the function sets the pointer, which `drop` frees even after a failure.
-        unsafe { result_of(video_open_decoder(is_vp9, &mut decoder.raw)) }?;
-        Ok(decoder)
-    }
-
-    /// Returns `None` for a hidden frame, which serves only as a reference.
-    pub fn decode(&mut self, frame: &[u8]) -> Result<Option<Picture>, String> {
-        let length = u32::try_from(frame.len()).map_err(|_| "the frame is too long")?;
-        let mut image = RawImage::default();
-        // SAFETY: the decoder reads `length` bytes of the frame, and writes to the image.
-        unsafe { result_of(video_decode(self.raw, frame.as_ptr(), length, &mut image)) }?;
-        if image.width == 0 {
-            return Ok(None);
-        }
-        if image.bits != 8 {
-            return Err(format!("the bit depth is {}, but only 8 is supported", image.bits));
-        }
-        let (width, height) = (image.width, image.height);
-        let chroma = (half(width, image.chroma_shift_x), half(height, image.chroma_shift_y));
-        Ok(Some(Picture::from_rows((width, height), chroma, |plane, width, row| {
-            let offset = row as usize * image.strides[plane] as usize;
-            // SAFETY: `row` is a row of the plane.
-            unsafe { std::slice::from_raw_parts(image.planes[plane].add(offset), width as usize) }
-        })))
-    }
-}
-
-fn half(side: u32, shift: u32) -> u32 {
-    (side + shift) >> shift
-}
-
-impl Drop for Decoder {
-    fn drop(&mut self) {
-        // SAFETY: nothing uses the decoder any more.
-        unsafe { video_close_decoder(self.raw) }
     }
 }

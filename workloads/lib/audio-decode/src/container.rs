@@ -1,34 +1,46 @@
-//! The supported containers, and the extent of a stream in a file.
+//! The containers whose files can be concatenated, and the extent of a stream in a file.
 
+use std::ffi::CStr;
 use std::ops::Range;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Container {
     Wav,
-    /// GSM 06.10 in a WAV file.
-    Gsm,
     Flac,
     Ogg,
-    Aiff,
     Mp4,
     Aac,
     Mpeg,
-    Caf,
-    Matroska,
+    /// A track file of the workload `mux`.
+    Track,
+    /// Any other container of FFmpeg.
+    Other,
 }
 
 impl Container {
+    /// Returns the name in messages, before the word "file".
     pub fn name(self) -> &'static str {
         match self {
-            Self::Wav | Self::Gsm => "WAV",
+            Self::Wav => "WAV",
             Self::Flac => "FLAC",
             Self::Ogg => "Ogg",
-            Self::Aiff => "AIFF",
             Self::Mp4 => "MP4",
             Self::Aac => "AAC",
             Self::Mpeg => "MP3",
-            Self::Caf => "CAF",
-            Self::Matroska => "Matroska",
+            Self::Track | Self::Other => "audio",
+        }
+    }
+
+    /// Returns the name of FFmpeg's demuxer, or nothing if FFmpeg detects it.
+    pub fn demuxer(self) -> &'static CStr {
+        match self {
+            Self::Wav => c"wav",
+            Self::Flac => c"flac",
+            Self::Ogg => c"ogg",
+            Self::Mp4 => c"mp4",
+            Self::Aac => c"aac",
+            Self::Mpeg => c"mp3",
+            Self::Track | Self::Other => c"",
         }
     }
 }

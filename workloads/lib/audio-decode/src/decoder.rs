@@ -13,8 +13,13 @@ pub struct Decoder<'a> {
     stream: StreamDecoder<'a>,
     /// Index of the stream after `stream`.
     next_index: usize,
-    /// Converts `stream` to `spec`.
-    converter: Converter,
+    /// The number or the language of the track.
+    track: Option<String>,
+    /// The format of the last block, and its conversion to `spec`.
+    converter: (Spec, Converter),
+    /// A block in a new format, which waits until the converter is flushed.
+    waiting: Option<(Spec, Block)>,
+    has_ended: bool,
     has_samples: bool,
     pub spec: Spec,
     pub depth: BitDepth,
@@ -23,56 +28,84 @@ pub struct Decoder<'a> {
 }
 
 impl<'a> Decoder<'a> {
-    pub fn open(input: &'a Input) -> Result<Self, Failure> {
+    /// Opens the track with a number or a language, or else the best one.
+    pub fn open(input: &'a Input, track: Option<&str>) -> Result<Self, Failure> {
         let streams = &input.streams;
         let longest = (0..streams.len()).rev().max_by_key(|index| streams[*index].bytes.len());
-        let stream = StreamDecoder::open(input, &streams[0])?;
+        let stream = StreamDecoder::open(input, &streams[0], track)?;
         let longest = match longest {
-            Some(index @ 1..) => StreamDecoder::open(input, &streams[index]).ok(),
+            Some(index @ 1..) => StreamDecoder::open(input, &streams[index], track).ok(),
             _ => None,
         };
         let &StreamDecoder { spec, depth, .. } = longest.as_ref().unwrap_or(&stream);
-        let converter = Converter::new(stream.spec, spec)?;
         let mut tags = input.tags.clone();
-        tags.append(stream.tags.clone());
-        Ok(Self { input, stream, next_index: 1, converter, has_samples: false, spec, depth, tags })
+        tags.append(stream.tags());
+        Ok(Self {
+            input,
+            next_index: 1,
+            track: track.map(str::to_string),
+            converter: (stream.spec, Converter::new(stream.spec, spec)?),
+            stream,
+            waiting: None,
+            has_ended: false,
+            has_samples: false,
+            spec,
+            depth,
+            tags,
+        })
     }
 
     /// Returns the next block, or `None` at the end. An input without any samples is an error.
     pub fn next_block(&mut self) -> Result<Option<Block>, Failure> {
-        loop {
-            let block = self.stream.next()?;
-            let is_stream_end = block.is_none();
-            let block = self.converter.apply(block)?;
-            let is_end = is_stream_end && !self.open_next()?;
+        while !self.has_ended {
+            let block = match self.next_unconverted()? {
+                Some((spec, block)) if spec == self.converter.0 => {
+                    self.converter.1.apply(Some(block))?
+                }
+                Some((spec, block)) => {
+                    let rest = self.converter.1.apply(None)?;
+                    self.converter = (spec, Converter::new(spec, self.spec)?);
+                    self.waiting = Some((spec, block));
+                    rest
+                }
+                None => {
+                    self.has_ended = true;
+                    self.converter.1.apply(None)?
+                }
+            };
             if frames(&block) > 0 {
                 self.has_samples = true;
                 return Ok(Some(block));
             }
-            match (is_end, self.has_samples) {
-                (true, true) => return Ok(None),
-                (true, false) => return Err(Failure::Input("the audio has no samples".into())),
-                (false, _) => {}
+        }
+        if self.has_samples { Ok(None) } else { Err(Failure::input("the audio has no samples")) }
+    }
+
+    fn next_unconverted(&mut self) -> Result<Option<(Spec, Block)>, Failure> {
+        while self.waiting.is_none() {
+            self.waiting = self.stream.next()?;
+            if self.waiting.is_none() && !self.open_next() {
+                break;
             }
         }
+        Ok(self.waiting.take())
     }
 
     /// Opens the next decodable stream. Returns whether there is one.
-    fn open_next(&mut self) -> Result<bool, Failure> {
+    fn open_next(&mut self) -> bool {
         while let Some(stream) = self.input.streams.get(self.next_index) {
             self.next_index += 1;
-            match StreamDecoder::open(self.input, stream) {
+            match StreamDecoder::open(self.input, stream, self.track.as_deref()) {
                 Ok(stream) => {
-                    self.converter = Converter::new(stream.spec, self.spec)?;
                     self.stream = stream;
-                    return Ok(true);
+                    return true;
                 }
                 Err(failure) => {
                     self.input.warn(format!("stream {} was skipped: {failure}", self.next_index));
                 }
             }
         }
-        Ok(false)
+        false
     }
 }
 
@@ -80,7 +113,7 @@ impl<'a> Decoder<'a> {
 /// full scale at -1 and 1, and the warnings.
 pub fn decode_mono(file: Vec<u8>, rate: u32) -> Result<(Vec<f32>, Vec<String>), Failure> {
     let input = Input::scan(file)?;
-    let mut decoder = Decoder::open(&input)?;
+    let mut decoder = Decoder::open(&input, None)?;
     let mut converter = Converter::new(decoder.spec, Spec { rate, layout: MONO })?;
     let mut samples = vec![];
     loop {

@@ -4,7 +4,7 @@
 const V2_HEADER_BYTES: usize = 10;
 
 /// Length of an ID3v1 tag, which is at the end of a file.
-pub const V1_BYTES: usize = 128;
+const V1_BYTES: usize = 128;
 
 /// Length of the header of an APE tag. The tag's size field covers its footer but not its header.
 const APE_HEADER_BYTES: usize = 32;

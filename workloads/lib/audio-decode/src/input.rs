@@ -1,9 +1,10 @@
 //! The input file: one audio stream, or several files that were concatenated byte by byte.
 
 use crate::container::{Container, Extent};
-use crate::riff::{self, Wav};
+use crate::riff::Wav;
 use crate::tags::Tags;
-use crate::{au, id3, mp4, mpeg, unsupported};
+use crate::{id3, mp4, mpeg, unsupported};
+use ffmpeg::{Demuxer, Mode, track_file};
 use runtime::Failure;
 use std::cell::RefCell;
 use std::ops::Range;
@@ -12,10 +13,6 @@ use std::ops::Range;
 pub(crate) struct Stream {
     pub container: Container,
     pub bytes: Range<usize>,
-    /// Sample rate of a GSM stream.
-    pub rate: u32,
-    /// Whether the channel layout that the demuxer reports can be trusted.
-    pub has_layout: bool,
 }
 
 pub struct Input {
@@ -28,58 +25,35 @@ pub struct Input {
 impl Input {
     /// Finds the streams of a file, and repairs truncated ones in place.
     pub fn scan(mut bytes: Vec<u8>) -> Result<Self, Failure> {
-        au::to_caf(&mut bytes);
-        let mut tags = Tags::default();
-        tags.add_outer_id3(&bytes);
+        if unsupported::is_known(&bytes) {
+            return Err(unsupported::file_type(&bytes));
+        }
+        // The streams below lack the ID3 tags around them.
+        let (tags, is_other) = match Demuxer::of_bytes(&bytes, c"", Mode::Header) {
+            Ok(Some(whole)) => (Tags::read(&whole), !["mp3", "aac"].contains(&&*whole.format())),
+            whole => (Tags::default(), whole.is_err()),
+        };
         let (mut streams, mut warnings) = (vec![], vec![]);
-        let mut at = first_offset(&bytes);
+        let mut at = after_id3(&bytes);
+        if !is_other && detect(&bytes[at..]).is_none() {
+            // A captured stream starts within a frame.
+            let start = &bytes[at..bytes.len().min(at + SYNC_SEARCH_BYTES)];
+            at += mpeg::find_sync(start).unwrap_or(0);
+        }
         while let Some(container) = detect(&bytes[at..]) {
-            let rest = &mut bytes[at..];
-            let has_layout = ![Container::Aiff, Container::Caf].contains(&container);
-            let mut stream = Stream { container, bytes: at..at, rate: 0, has_layout };
-            let mut extent = match container {
-                Container::Wav => {
-                    let wav = Wav::repair(rest);
-                    if let Some((actual, declared)) = wav.truncation() {
-                        warnings.push(format!(
-                            "the WAV file is truncated: it has {actual:.3} of {declared:.3} seconds"
-                        ));
-                    }
-                    (stream.rate, stream.has_layout) = (wav.rate, wav.has_layout);
-                    let mut range = 0..wav.length;
-                    if let Some(failure) = unsupported::wav_codec(wav.format) {
-                        return Err(failure);
-                    }
-                    if wav.format == riff::GSM {
-                        (stream.container, range) = (Container::Gsm, wav.data);
-                    } else if wav.is_mpeg() {
-                        stream.container = Container::Mpeg;
-                        let frames = mpeg::extent(&mut rest[wav.data.clone()]).stream;
-                        range = wav.data.start..wav.data.start + frames.end;
-                    }
-                    tags.append(wav.tags);
-                    Extent { stream: range, next: wav.length, is_truncated: false }
-                }
-                Container::Aac | Container::Mpeg => mpeg::extent(rest),
-                Container::Ogg => ogg_extent(rest),
-                Container::Flac => flac_extent(rest),
-                Container::Mp4 => mp4::extent(rest),
-                _ => Extent { stream: 0..rest.len(), next: rest.len(), is_truncated: false },
-            };
+            let (container, extent) = extent(container, &mut bytes[at..], &mut warnings);
             if extent.is_truncated {
-                warnings.push(format!(
-                    "the {} file is truncated; its last packet is dropped",
-                    container.name()
-                ));
+                warnings.push(truncation_warning(container));
             }
-            stream.bytes = at + extent.stream.start..at + extent.stream.end;
-            streams.push(stream);
-            extent.next = extent.next.max(1);
-            at += extent.next.min(rest.len());
+            streams.push(Stream {
+                container,
+                bytes: at + extent.stream.start..at + extent.stream.end,
+            });
+            at = bytes.len().min(at + extent.next.max(1));
             at += id3::length(&bytes[at..]);
         }
         if streams.is_empty() {
-            return Err(unsupported::file_type(&bytes[at..]));
+            streams.push(Stream { container: Container::Other, bytes: 0..bytes.len() });
         }
         Ok(Self { bytes, streams, tags, warnings: RefCell::new(warnings) })
     }
@@ -102,6 +76,39 @@ impl Input {
     }
 }
 
+pub(crate) fn truncation_warning(container: Container) -> String {
+    format!("the {} file is truncated; its last packet is dropped", container.name())
+}
+
+/// Returns the container and the extent of the stream in the file at the start of `bytes`.
+fn extent(
+    container: Container,
+    bytes: &mut [u8],
+    warnings: &mut Vec<String>,
+) -> (Container, Extent) {
+    let up_to = |next| Extent { stream: 0..next, next, is_truncated: false };
+    let extent = match container {
+        Container::Wav => {
+            let wav = Wav::repair(bytes);
+            warnings.extend(wav.truncation().map(|(actual, declared)| {
+                format!("the WAV file is truncated: it has {actual:.3} of {declared:.3} seconds")
+            }));
+            if wav.is_mpeg() {
+                let frames = mpeg::extent(&mut bytes[wav.data.clone()]).stream;
+                let stream = wav.data.start..wav.data.start + frames.end;
+                return (Container::Mpeg, Extent { stream, ..up_to(wav.length) });
+            }
+            up_to(wav.length)
+        }
+        Container::Aac | Container::Mpeg => mpeg::extent(bytes),
+        Container::Ogg => ogg_extent(bytes),
+        Container::Flac => up_to(flac_length(bytes)),
+        Container::Mp4 => mp4::extent(bytes),
+        Container::Track | Container::Other => up_to(bytes.len()),
+    };
+    (container, extent)
+}
+
 /// Detects the container by its magic bytes.
 fn detect(bytes: &[u8]) -> Option<Container> {
     let at = |offset: usize, magic: &[u8]| {
@@ -112,17 +119,14 @@ fn detect(bytes: &[u8]) -> Option<Container> {
         () if Wav::is_wav(bytes) => Container::Wav,
         () if at(0, b"fLaC") => Container::Flac,
         () if at(0, b"OggS") => Container::Ogg,
-        () if at(0, b"FORM") && at(8, b"AIF") => Container::Aiff,
         () if boxes.iter().any(|name| at(4, name)) => Container::Mp4,
-        () if at(0, b"caff") => Container::Caf,
-        () if at(0, b"\x1a\x45\xdf\xa3") => Container::Matroska,
+        () if at(0, &track_file::MAGIC) => Container::Track,
         () => mpeg::FrameHeader::parse(bytes)?.container,
     })
 }
 
-/// Returns the offset of the first stream: after ID3 tags and padding, or at the first whole frame
-/// of a stream that starts mid-frame.
-fn first_offset(bytes: &[u8]) -> usize {
+/// Returns the offset after the ID3 tags at the start of a file, and after their padding.
+fn after_id3(bytes: &[u8]) -> usize {
     let mut at = 0;
     while bytes[at..].starts_with(b"ID3") {
         at += id3::length(&bytes[at..]);
@@ -130,11 +134,7 @@ fn first_offset(bytes: &[u8]) -> usize {
     if at > 0 {
         at += bytes[at..].iter().take_while(|byte| **byte == 0).count();
     }
-    let rest = &bytes[at..];
-    if detect(rest).is_some() || unsupported::is_known(rest) {
-        return at;
-    }
-    at + mpeg::find_sync(&rest[..rest.len().min(SYNC_SEARCH_BYTES)]).unwrap_or(0)
+    at
 }
 
 /// Bytes that are searched for the first frame: one second at the highest MP3 bitrate.
@@ -170,10 +170,9 @@ fn ogg_extent(bytes: &[u8]) -> Extent {
     Extent { stream: 0..at, next: bytes.len(), is_truncated: at < bytes.len() }
 }
 
-/// Returns the bytes up to the next FLAC header.
-fn flac_extent(bytes: &[u8]) -> Extent {
+/// Returns the number of bytes before the next FLAC header.
+fn flac_length(bytes: &[u8]) -> usize {
     // The magic, the type of the STREAMINFO block, and its fixed length.
     let is_header = |bytes: &[u8]| bytes.starts_with(b"fLaC") && bytes[5..] == [0, 0, 34];
-    let next = bytes[1..].windows(8).position(is_header).map_or(bytes.len(), |next| next + 1);
-    Extent { stream: 0..next, next, is_truncated: false }
+    bytes[1..].windows(8).position(is_header).map_or(bytes.len(), |next| next + 1)
 }

@@ -5,27 +5,26 @@ pub mod block;
 pub mod channels;
 mod resample;
 mod convert;
-// Containers and tags.
+// Finding the files within an input.
 mod id3;
 mod tags;
 mod unsupported;
 mod container;
 mod mpeg;
 mod riff;
-mod au;
 mod mp4;
 mod input;
-// Codecs that Symphonia lacks.
-mod aac;
-mod gsm;
-mod opus;
 // Decoding of one stream, and of a whole input.
+mod timeline;
+mod packets;
 mod stream;
 mod decoder;
 
 pub use convert::{Converter, Spec};
 pub use decoder::{Decoder, decode_mono};
 pub use input::Input;
-pub use opus::RATE as OPUS_RATE;
 pub use stream::{BitDepth, SAMPLE_RATES};
-pub use tags::{INFO_FIELDS, Tags};
+pub use tags::Tags;
+
+/// The sample rate of Opus, whatever its bandwidth.
+pub const OPUS_RATE: u32 = 48_000;

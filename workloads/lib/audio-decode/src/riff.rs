@@ -1,6 +1,5 @@
-//! WAV header parsing for what Symphonia lacks: unfinalized headers, RF64 and BW64, and tags.
+//! WAV header parsing that finds the end of a file, and repairs unfinalized lengths.
 
-use crate::tags::Tags;
 use std::ops::Range;
 
 /// Offset of the first chunk, after `RIFF`, the size and `WAVE`.
@@ -10,24 +9,19 @@ const FIRST_CHUNK: usize = 12;
 const LENGTH_UNKNOWN: usize = 0x7fff_0000;
 
 /// Format tags of the `fmt ` chunk.
-pub const GSM: u16 = 0x31;
 const LAYER_II: u16 = 0x50;
 const LAYER_III: u16 = 0x55;
-const EXTENSIBLE: u16 = 0xfffe;
 
 #[derive(Debug, Default)]
 pub struct Wav {
     /// Length of the file in bytes. Another file may follow it.
     pub length: usize,
     pub data: Range<usize>,
-    pub format: u16,
-    pub rate: u32,
+    format: u16,
     byte_rate: u32,
-    /// Whether the header has a channel mask.
-    pub has_layout: bool,
+    block_align: u16,
     /// Bytes of samples that the header declares but the file lacks.
     missing_bytes: usize,
-    pub tags: Tags,
 }
 
 impl Wav {
@@ -62,9 +56,10 @@ impl Wav {
                     length = length64;
                 }
                 let is_unknown = length == 0 || length >= LENGTH_UNKNOWN && length > rest;
-                wav.missing_bytes = if is_unknown { 0 } else { length.saturating_sub(rest) };
                 if is_unknown || length > rest {
-                    length = rest;
+                    let whole = rest - rest % usize::from(wav.block_align.max(1));
+                    wav.missing_bytes = if is_unknown { 0 } else { length - whole };
+                    length = whole;
                 }
                 file[chunk + 4..start].copy_from_slice(&(length as u32).to_le_bytes());
                 wav.data = start..start + length;
@@ -80,13 +75,9 @@ impl Wav {
                 }
                 b"fmt " if content.len() >= 16 => {
                     wav.format = u16::from_le_bytes([content[0], content[1]]);
-                    (wav.rate, wav.byte_rate) = (read_u32(content, 4), read_u32(content, 8));
-                    wav.has_layout = wav.format == EXTENSIBLE
-                        && content.len() >= 24
-                        && read_u32(content, 20) != 0;
+                    wav.byte_rate = read_u32(content, 8);
+                    wav.block_align = u16::from_le_bytes([content[12], content[13]]);
                 }
-                b"LIST" if content.starts_with(b"INFO") => wav.tags.add_info(&content[4..]),
-                b"id3 " | b"ID3 " => wav.tags.add_id3(content),
                 // The start of a concatenated file.
                 b"RIFF" | b"RF64" | b"BW64" if !wav.data.is_empty() => break,
                 _ => {}
@@ -94,7 +85,7 @@ impl Wav {
             chunk = end.saturating_add(length % 2).min(file.len());
         }
         wav.length = chunk;
-        // Symphonia requires the `RIFF` magic, and reads no further than the declared size.
+        // With its lengths patched, an RF64 or BW64 file is a plain one.
         file[..4].copy_from_slice(b"RIFF");
         file[4..8].copy_from_slice(&u32::MAX.to_le_bytes());
         wav

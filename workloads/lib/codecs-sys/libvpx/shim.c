@@ -6,8 +6,6 @@
 #include <string.h>
 
 #include <vpx/vp8cx.h>
-#include <vpx/vp8dx.h>
-#include <vpx/vpx_decoder.h>
 #include <vpx/vpx_encoder.h>
 
 // Lower speeds use the good-quality deadline and lookahead.
@@ -30,15 +28,6 @@ struct video_packet {
   size_t length;
   int64_t time;
   uint32_t is_key;
-};
-
-struct video_image {
-  const uint8_t *planes[3];
-  uint32_t strides[3];
-  uint32_t width, height;
-  // Chroma subsampling, as a shift of the luma dimensions.
-  uint32_t chroma_shift_x, chroma_shift_y;
-  uint32_t bits;
 };
 
 struct video_encoder {
@@ -122,38 +111,4 @@ int video_next_packet(struct video_encoder *encoder, struct video_packet *packet
 void video_close_encoder(struct video_encoder *encoder) {
   if (encoder) vpx_codec_destroy(&encoder->codec);
   free(encoder);
-}
-
-const char *video_open_decoder(int is_vp9, vpx_codec_ctx_t **opened) {
-  vpx_codec_ctx_t *codec = *opened = calloc(1, sizeof *codec);
-  if (!codec) return "out of memory";
-  const vpx_codec_dec_cfg_t config = {.threads = 1};
-  return message(codec, vpx_codec_dec_init(codec, is_vp9 ? vpx_codec_vp9_dx() : vpx_codec_vp8_dx(),
-                                           &config, 0));
-}
-
-// Sets the image's width to 0 if the frame is not shown.
-const char *video_decode(vpx_codec_ctx_t *codec, const uint8_t *frame, uint32_t length,
-                         struct video_image *image) {
-  memset(image, 0, sizeof *image);
-  const char *failure = message(codec, vpx_codec_decode(codec, frame, length, NULL, 0));
-  if (failure) return failure;
-  vpx_codec_iter_t images = NULL;
-  const vpx_image_t *found = vpx_codec_get_frame(codec, &images);
-  if (!found) return NULL;
-  for (int plane = 0; plane < 3; plane++) {
-    image->planes[plane] = found->planes[plane];
-    image->strides[plane] = (uint32_t)found->stride[plane];
-  }
-  image->width = found->d_w;
-  image->height = found->d_h;
-  image->chroma_shift_x = found->x_chroma_shift;
-  image->chroma_shift_y = found->y_chroma_shift;
-  image->bits = found->bit_depth;
-  return NULL;
-}
-
-void video_close_decoder(vpx_codec_ctx_t *codec) {
-  if (codec) vpx_codec_destroy(codec);
-  free(codec);
 }

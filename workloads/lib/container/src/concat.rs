@@ -83,6 +83,9 @@ impl Concatenation {
         let Some(mut movie) = movie.filter(|movie| !movie.frames.is_empty()) else {
             return Err(Failure::input("the slice does not start with a video segment"));
         };
+        if movie.params.codec == Codec::Other {
+            return Err(Failure::input("the segments are not transcoded yet"));
+        }
         if slice.length() < at {
             return Err(Failure::input("the last segment is truncated"));
         }

@@ -1,7 +1,6 @@
-//! EBML elements of Matroska and WebM (RFC 8794, RFC 9559). Existing libraries return the bytes of
-//! a frame, but not its position in the file.
+//! Writes the EBML elements of WebM (RFC 8794, RFC 9559).
 
-/// IDs of the elements that are read or written.
+/// IDs of the elements.
 pub mod id {
     pub const EBML: u32 = 0x1a45_dfa3;
     pub const EBML_VERSION: u32 = 0x4286;
@@ -26,7 +25,6 @@ pub mod id {
     pub const TRACK_NUMBER: u32 = 0xd7;
     pub const TRACK_UID: u32 = 0x73c5;
     pub const TRACK_TYPE: u32 = 0x83;
-    pub const FLAG_DEFAULT: u32 = 0x88;
     pub const FLAG_LACING: u32 = 0x9c;
     pub const DEFAULT_DURATION: u32 = 0x23_e383;
     pub const LANGUAGE: u32 = 0x22_b59c;
@@ -39,7 +37,6 @@ pub mod id {
     pub const PIXEL_HEIGHT: u32 = 0xba;
     pub const DISPLAY_WIDTH: u32 = 0x54b0;
     pub const DISPLAY_HEIGHT: u32 = 0x54ba;
-    pub const DISPLAY_UNIT: u32 = 0x54b2;
     pub const COLOUR: u32 = 0x55b0;
     pub const MATRIX_COEFFICIENTS: u32 = 0x55b1;
     pub const RANGE: u32 = 0x55b9;
@@ -48,18 +45,11 @@ pub mod id {
     pub const AUDIO: u32 = 0xe1;
     pub const SAMPLING_FREQUENCY: u32 = 0xb5;
     pub const CHANNELS: u32 = 0x9f;
-    pub const CONTENT_ENCODINGS: u32 = 0x6d80;
-    pub const CONTENT_ENCODING: u32 = 0x6240;
-    pub const CONTENT_COMPRESSION: u32 = 0x5034;
-    pub const CONTENT_COMP_ALGO: u32 = 0x4254;
-    pub const CONTENT_COMP_SETTINGS: u32 = 0x4255;
-    pub const CONTENT_ENCRYPTION: u32 = 0x5035;
     pub const CLUSTER: u32 = 0x1f43_b675;
     pub const TIMESTAMP: u32 = 0xe7;
     pub const SIMPLE_BLOCK: u32 = 0xa3;
     pub const BLOCK_GROUP: u32 = 0xa0;
     pub const BLOCK: u32 = 0xa1;
-    pub const REFERENCE_BLOCK: u32 = 0xfb;
     pub const DISCARD_PADDING: u32 = 0x75a2;
     pub const CUES: u32 = 0x1c53_bb6b;
     pub const CUE_POINT: u32 = 0xbb;
@@ -67,64 +57,6 @@ pub mod id {
     pub const CUE_TRACK_POSITIONS: u32 = 0xb7;
     pub const CUE_TRACK: u32 = 0xf7;
     pub const CUE_CLUSTER_POSITION: u32 = 0xf1;
-}
-
-/// The longest element header: a 4-byte ID and an 8-byte size.
-pub const HEADER_BYTES_MAX: u64 = 12;
-
-pub struct Header {
-    pub id: u32,
-    /// Size of the payload; `None` for an unknown size, which ends at the next sibling.
-    pub length: Option<u64>,
-    pub bytes: u64,
-}
-
-impl Header {
-    pub fn read(bytes: &[u8]) -> Option<Self> {
-        let id_bytes = bytes.first()?.leading_zeros() as usize + 1;
-        if id_bytes > 4 {
-            return None;
-        }
-        let id = big_endian(bytes.get(..id_bytes)?) as u32;
-        let (length, length_bytes) = vint(bytes.get(id_bytes..)?)?;
-        Some(Self { id, length, bytes: (id_bytes + length_bytes) as u64 })
-    }
-}
-
-/// Reads a variable-length integer, and returns its value and length. The value is `None` if all
-/// bits are set.
-pub fn vint(bytes: &[u8]) -> Option<(Option<u64>, usize)> {
-    let length = bytes.first()?.leading_zeros() as usize + 1;
-    if length > 8 {
-        return None;
-    }
-    let mask = (1_u64 << (7 * length)) - 1;
-    let value = big_endian(bytes.get(..length)?) & mask;
-    Some(((value != mask).then_some(value), length))
-}
-
-pub fn big_endian(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(0, |value, byte| value << 8 | u64::from(*byte))
-}
-
-/// Returns the ID and payload of each element, up to the first corrupt one.
-pub fn elements(mut bytes: &[u8]) -> impl Iterator<Item = (u32, &[u8])> {
-    std::iter::from_fn(move || {
-        let header = Header::read(bytes)?;
-        let content = bytes.split_at_checked(header.bytes as usize)?.1;
-        let length = usize::try_from(header.length?).ok()?;
-        let (content, rest) = content.split_at_checked(length)?;
-        bytes = rest;
-        Some((header.id, content))
-    })
-}
-
-pub fn find(bytes: &[u8], id: u32) -> Option<&[u8]> {
-    elements(bytes).find(|(found, _)| *found == id).map(|(_, content)| content)
-}
-
-pub fn find_uint(bytes: &[u8], id: u32) -> Option<u64> {
-    find(bytes, id).map(big_endian)
 }
 
 pub fn element(id: u32, content: &[u8]) -> Vec<u8> {
@@ -176,15 +108,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_length_is_read_as_it_was_written() {
-        for length in [0, 1, 126, 127, 128, 16_382, 16_383, 1 << 40, (1 << 56) - 2] {
-            let bytes = header(id::CLUSTER, length);
-            let read = Header::read(&bytes).unwrap();
-            assert_eq!((read.id, read.length), (id::CLUSTER, Some(length)));
-            assert_eq!(read.bytes, bytes.len() as u64);
-        }
-        let live = Header::read(b"\x1f\x43\xb6\x75\x01\xff\xff\xff\xff\xff\xff\xff").unwrap();
-        assert_eq!((live.length, live.bytes), (None, 12));
+    fn sizes_and_numbers_take_the_fewest_bytes() {
+        // A size of all ones means unknown.
+        assert_eq!(header(id::BLOCK, 126), b"\xa1\xfe");
+        assert_eq!(header(id::BLOCK, 127), b"\xa1\x40\x7f");
+        assert_eq!(header(id::BLOCK, 16_383), b"\xa1\x20\x3f\xff");
         assert_eq!(uint(id::TRACK_NUMBER, 0), b"\xd7\x81\0");
         assert_eq!(uint(id::TRACK_NUMBER, 256), b"\xd7\x82\x01\0");
     }

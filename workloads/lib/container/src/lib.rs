@@ -1,16 +1,17 @@
-//! Video containers without codecs: demuxers that index the frames of a file, the segment format,
-//! and muxers that concatenate segments. Files are described by recipes, and never held in memory.
+//! Video containers without codecs: an index of the frames of a file, the segment format, and
+//! muxers that concatenate segments. Files are described by recipes, and never held in memory.
 
 // Formats that the workloads exchange with each other and with the node.
 pub mod recipe;
+pub mod source;
 pub mod segment;
-// Demuxers.
+// Demuxing.
 pub mod slice;
+mod locate;
+pub mod store;
 pub mod movie;
 pub mod nal;
-mod ebml;
-mod matroska;
-mod mp4;
+mod demux;
 // The input of the muxers.
 mod encoded_audio;
 mod ogg;
@@ -18,12 +19,15 @@ mod adts;
 mod h264_level;
 mod concat;
 // Muxers.
+mod ebml;
 mod webm;
 mod webp;
 mod mp4_muxer;
 
+pub use demux::{Selection, demux};
+
 use concat::Concatenation;
-use movie::{Movie, NS_PER_SECOND};
+use movie::NS_PER_SECOND;
 use recipe::Recipe;
 use runtime::Failure;
 use slice::Slice;
@@ -36,24 +40,6 @@ pub enum Container {
     Mp4,
     /// An animation without audio.
     Webp,
-}
-/// Bytes that identify the container of a file.
-const START_BYTES: u64 = 16;
-
-/// Indexes a video file.
-pub fn demux<R: Read + Seek>(slice: &mut Slice<R>) -> Result<Movie, Failure> {
-    let start = slice.read(0, START_BYTES)?;
-    match () {
-        () if start.is_empty() => {
-            Err(Failure::input("the file is empty; copy or record the video again"))
-        }
-        () if matroska::is_matroska(&start) => matroska::read(slice),
-        () if mp4::is_mp4(&start) => mp4::read(slice),
-        () => Err(Failure::input(
-            "unknown video format; MP4, MOV, MKV and WebM are supported, and ffmpeg converts \
-             other formats: ffmpeg -i INPUT video.mp4",
-        )),
-    }
 }
 
 /// Returns the recipe of one file from transcoded segments and their audio, which starts at

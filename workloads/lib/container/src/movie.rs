@@ -2,8 +2,13 @@
 
 use crate::recipe::Recipe;
 use crate::segment::CodecParams;
-use runtime::Failure;
+use crate::store::{FrameId, FrameStore};
 use std::ops::Range;
+
+pub use ffmpeg::NS_PER_SECOND;
+
+/// The note for a video with transparent pixels.
+pub const ALPHA_WARNING: &str = "transparency is dropped: transparent pixels show their own color";
 
 /// A frame that starts before a trim is kept if it stays on screen for at least one frame at this
 /// frame rate. Videos with a lower rate are mostly screen recordings, which hold frames for long.
@@ -15,33 +20,28 @@ pub struct Movie {
     pub audio: Option<AudioTrack>,
     /// Problems that did not prevent reading the file.
     pub warnings: Vec<String>,
+    /// Notes about subtitles and other video tracks, which a new video lacks.
+    pub omitted: Vec<String>,
 }
 
 pub struct VideoTrack {
     pub params: CodecParams,
     pub timescale: u32,
-    /// Bytes that the container has stripped from the start of each frame.
-    pub prefix: Vec<u8>,
-    /// Frames in decode order: one run for each entry of the edit list. Runs decode independently.
+    pub store: FrameStore,
+    /// Frames in decode order. Each edit, discontinuity and new extradata starts a run, and runs
+    /// decode independently.
     pub runs: Vec<Vec<Sample>>,
 }
 
 /// A coded frame in the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sample {
-    pub offset: u64,
+    pub frame: FrameId,
     pub bytes: u32,
     pub time: i64,
     pub duration: u32,
     pub access: RandomAccess,
     pub is_shown: bool,
-}
-
-impl Sample {
-    pub fn new(offset: u64, bytes: u32, time: i64, duration: u32, is_keyframe: bool) -> Self {
-        let access = if is_keyframe { RandomAccess::ClosedGop } else { RandomAccess::None };
-        Self { offset, bytes, time, duration, access, is_shown: true }
-    }
 }
 
 /// Whether decoding can start at a frame.
@@ -131,27 +131,13 @@ pub fn leading_frames(samples: &[Sample], key: usize) -> Range<usize> {
     key + 1..key + 1 + samples[key + 1..].iter().take_while(is_before).count()
 }
 
-/// Returns the error for a file without a decodable video track. `codec` is the first track's.
-pub(crate) fn no_video(codec: Option<String>) -> Failure {
-    Failure::Input(match codec {
-        None => "the file has no video track; convert its audio to opus, flac or wav".into(),
-        Some(codec) => format!(
-            "the video codec `{codec}` is not supported; supported codecs are H.264, HEVC, VP8, \
-             VP9 and AV1"
-        ),
-    })
-}
-
 pub struct AudioTrack {
-    /// A file that has only this track.
+    /// The track as a track file of [`ffmpeg::track_file`].
     pub file: Recipe,
-    /// Start time of the track in the movie.
+    /// The times in the movie of the track's first sample and of its end.
     pub start_ns: i64,
-    /// Time of the first sample of `file`, which is later if the track starts with a gap.
-    pub first_sample_ns: i64,
+    pub end_ns: i64,
 }
-
-pub const NS_PER_SECOND: i64 = 1_000_000_000;
 
 /// Converts a time to another timescale, rounding to the nearest tick.
 pub fn rescale(time: i64, from_timescale: i64, to_timescale: i64) -> i64 {

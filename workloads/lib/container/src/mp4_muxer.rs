@@ -18,7 +18,9 @@ use shiguredo_mp4::boxes::{
     SampleEntry, UnknownBox, VisualSampleEntryFields,
 };
 use shiguredo_mp4::mux::{Mp4FileMuxer, Sample};
-use shiguredo_mp4::{BoxSize, BoxType, Decode, Either, Encode, FixedPointNumber, TrackKind};
+use shiguredo_mp4::{
+    BoxSize, BoxType, Decode, Either, Encode, FixedPointNumber, Mp4FileTime, TrackKind,
+};
 use std::io::{Read, Seek};
 use std::num::NonZeroU32;
 
@@ -63,6 +65,7 @@ pub fn recipe<R: Read + Seek>(
     }
     let mut moov = muxer.finalize().map_err(failure)?.moov_box().clone();
     set_edits(movie, &mut moov);
+    clear_dates(&mut moov);
     let ftyp = ftyp(movie.params.codec).encode_to_vec().map_err(failure)?;
     // `co64` offsets have a fixed size, so the length of `moov` does not depend on them.
     move_chunks(&mut moov, 0);
@@ -88,7 +91,7 @@ fn ftyp(codec: Codec) -> FtypBox {
     match codec {
         Codec::H264 => compatible_brands.push(Brand::AVC1),
         Codec::Av1 => compatible_brands.push(Brand::AV01),
-        Codec::Hevc | Codec::Vp8 | Codec::Vp9 => {}
+        Codec::Hevc | Codec::Vp8 | Codec::Vp9 | Codec::Other => {}
     }
     FtypBox { major_brand: Brand::ISOM, minor_version: 512, compatible_brands }
 }
@@ -152,6 +155,18 @@ fn set_edits(movie: &Concatenation, moov: &mut MoovBox) {
             Some(EdtsBox { elst_box: Some(ElstBox { entries }), unknown_boxes: vec![] });
     }
     moov.mvhd_box.duration = length;
+}
+
+/// Sets all dates to 0, which means unknown. The library writes 1970, and photo libraries would
+/// take that for the date of the recording.
+fn clear_dates(moov: &mut MoovBox) {
+    let (movie, unknown) = (&mut moov.mvhd_box, [Mp4FileTime::from_secs(0); 2]);
+    [movie.creation_time, movie.modification_time] = unknown;
+    for track in &mut moov.trak_boxes {
+        let (header, media) = (&mut track.tkhd_box, &mut track.mdia_box.mdhd_box);
+        [header.creation_time, header.modification_time] = unknown;
+        [media.creation_time, media.modification_time] = unknown;
+    }
 }
 
 /// Adds `by` to all chunk offsets.
@@ -220,6 +235,7 @@ fn video_entry<R: Read + Seek>(
             SampleEntry::Vp09(shiguredo_mp4::boxes::Vp09Box { unknown_boxes, ..entry })
         }
         Codec::Vp8 => return Err(failure("players do not support VP8 in MP4; use webm")),
+        Codec::Other => unreachable!("a concatenation rejects this codec"),
     })
 }
 

@@ -3,10 +3,15 @@
 //!
 //! A segment is [`MAGIC`], the length of its header (u32, little-endian), the [`SegmentHeader`] in
 //! the [postcard](https://postcard.jamesmunns.com/wire-format) format, and the bytes of all frames.
+//! A segment that was split from a file starts with a [preamble](crate::source).
 
+use crate::source::{self, Gather, Source};
 use runtime::Failure;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::io::Read;
+
+pub use ffmpeg::ColorInfo;
 
 /// Magic bytes of a segment. The last byte is the version of the format.
 pub const MAGIC: [u8; 8] = *b"filmpar1";
@@ -32,8 +37,8 @@ pub struct SegmentHeader {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CodecParams {
     pub codec: Codec,
-    /// Payload of the MP4 box `avcC`, `hvcC` or `av1C`, with the parameter sets. Empty for VP8 and
-    /// VP9.
+    /// Payload of the MP4 box `avcC`, `hvcC` or `av1C`, with the parameter sets, or FFmpeg's
+    /// extradata for a segment with a preamble.
     pub extradata: Vec<u8>,
     /// Coded size in pixels, before rotation.
     pub width: u32,
@@ -51,20 +56,52 @@ impl CodecParams {
         let (extradata, color) = (vec![], ColorInfo::UNSPECIFIED);
         Self { codec, extradata, width, height, pixel_aspect: [1, 1], orientation: 1, color }
     }
+
+    /// Returns the preamble of a segment that has none.
+    fn source(&self) -> Source {
+        let parameters = ffmpeg::Parameters {
+            codec: self.codec.ffmpeg_name().into(),
+            extradata: self.extradata.clone(),
+            size: [self.width, self.height],
+            ..Default::default()
+        };
+        Source { parameters, pixel_aspect: Some(self.pixel_aspect), ..Source::default() }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Codec {
-    /// Frames consist of length-prefixed NAL units, as in MP4 and Matroska.
+    /// Frames consist of NAL units, which are length-prefixed if the extradata is a configuration
+    /// record.
     H264,
     /// Frames are stored like those of H.264.
     Hevc,
     Vp8,
     Vp9,
     Av1,
+    /// A codec that is only decoded. The preamble names it.
+    Other,
 }
 
 impl Codec {
+    /// FFmpeg's names, in the order of the variants.
+    const FFMPEG_NAMES: [(&str, Self); 5] = [
+        ("h264", Self::H264),
+        ("hevc", Self::Hevc),
+        ("vp8", Self::Vp8),
+        ("vp9", Self::Vp9),
+        ("av1", Self::Av1),
+    ];
+
+    /// Returns the codec with FFmpeg's name.
+    pub fn named(name: &str) -> Self {
+        runtime::value::choice(name, &Self::FFMPEG_NAMES).unwrap_or(Self::Other)
+    }
+
+    pub fn ffmpeg_name(self) -> &'static str {
+        Self::FFMPEG_NAMES.get(self as usize).map_or("unknown", |(name, _)| name)
+    }
+
     pub fn name(self) -> &'static str {
         match self {
             Self::H264 => "H.264",
@@ -72,23 +109,9 @@ impl Codec {
             Self::Vp8 => "VP8",
             Self::Vp9 => "VP9",
             Self::Av1 => "AV1",
+            Self::Other => "this codec",
         }
     }
-}
-
-/// Color description in the code points of ITU-T H.273, where 2 means unspecified.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ColorInfo {
-    pub primaries: u8,
-    pub transfer: u8,
-    pub matrix: u8,
-    /// Full range or limited range, if it is known.
-    pub is_full_range: Option<bool>,
-}
-
-impl ColorInfo {
-    pub const UNSPECIFIED: Self =
-        Self { primaries: 2, transfer: 2, matrix: 2, is_full_range: None };
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -104,32 +127,20 @@ pub struct Frame {
 impl SegmentHeader {
     /// Serializes all bytes before the first frame.
     pub fn to_bytes(&self) -> Vec<u8> {
-        let header = postcard::to_allocvec(self).expect("memory is the only limit");
-        let length = u32::try_from(header.len()).expect("a segment has few frames");
-        [&MAGIC[..], &length.to_le_bytes(), &header].concat()
+        block(MAGIC, self)
+    }
+
+    /// Serializes a preamble and the header.
+    pub(crate) fn to_bytes_after(&self, source: &Source) -> Vec<u8> {
+        [block(source::MAGIC, source), self.to_bytes()].concat()
     }
 
     /// Reads a segment up to its first frame. Returns `None` if the magic bytes are missing.
     pub fn read(segment: &mut impl Read) -> Result<Option<Self>, Failure> {
-        let mut start = [0; MAGIC.len() + 4];
-        let mut filled = 0;
-        while filled < start.len() {
-            match segment.read(&mut start[filled..]).map_err(unreadable)? {
-                0 => return Ok(None),
-                more => filled += more,
-            }
-        }
-        let (magic, length) = start.split_at(MAGIC.len());
-        if magic != MAGIC {
+        if read_magic(segment)? != MAGIC {
             return Ok(None);
         }
-        let length = u32::from_le_bytes(length.try_into().expect("four bytes"));
-        if length > HEADER_BYTES_MAX {
-            return Err(Failure::input("the segment is corrupt: its header is too long"));
-        }
-        let header = read_bytes(segment, length)?;
-        let header: Self = postcard::from_bytes(&header)
-            .map_err(|error| Failure::input(format!("the segment is corrupt: {error}")))?;
+        let header: Self = read_block(segment)?;
         if header.timescale == 0 || header.params.pixel_aspect.contains(&0) {
             return Err(Failure::input(
                 "the segment is corrupt: its timescale or pixel aspect ratio is zero",
@@ -148,17 +159,33 @@ impl SegmentHeader {
 pub struct SegmentReader<R> {
     header: SegmentHeader,
     next: usize,
-    input: R,
+    input: Gather<R>,
+    source: Source,
+    probe: Vec<u8>,
 }
 
 impl<R: Read> SegmentReader<R> {
     pub fn open(mut input: R) -> Result<Self, Failure> {
-        let header = SegmentHeader::read(&mut input)?.ok_or_else(|| {
-            Failure::input(
-                "this is not a video segment; `node compute convert` splits a video into them",
-            )
-        })?;
-        Ok(Self { header, next: 0, input })
+        let (mut magic, mut source) = (read_magic(&mut input)?, None);
+        if magic == source::MAGIC {
+            source = Some(read_block(&mut input)?);
+            magic = read_magic(&mut input)?;
+        }
+        let header =
+            SegmentHeader::read(&mut (&magic[..]).chain(&mut input))?.ok_or_else(|| {
+                Failure::input(
+                    "this is not a video segment; `node compute convert` splits a video into them",
+                )
+            })?;
+        let mut source = source.unwrap_or_else(|| header.params.source());
+        let mut input = Gather::new(input, std::mem::take(&mut source.runs));
+        let probe = read_bytes(&mut input, source.probe_bytes)?;
+        Ok(Self { header, next: 0, input, source, probe })
+    }
+
+    /// Returns the preamble, or what the header implies, and the probe frame, which may be empty.
+    pub fn source(&self) -> (&Source, &[u8]) {
+        (&self.source, &self.probe)
     }
 
     pub fn header(&self) -> &SegmentHeader {
@@ -202,6 +229,30 @@ impl SegmentWriter {
         segment.extend(self.data);
         segment
     }
+}
+
+/// Serializes magic bytes, the length of a value, and the value.
+fn block(magic: [u8; 8], value: &impl Serialize) -> Vec<u8> {
+    let value = postcard::to_allocvec(value).expect("memory is the only limit");
+    let length = u32::try_from(value.len()).expect("a segment has few frames");
+    [&magic[..], &length.to_le_bytes(), &value].concat()
+}
+
+/// Reads the magic bytes of a block, or fewer at the end.
+fn read_magic(segment: &mut impl Read) -> Result<Vec<u8>, Failure> {
+    let mut magic = vec![];
+    segment.take(MAGIC.len() as u64).read_to_end(&mut magic).map_err(unreadable)?;
+    Ok(magic)
+}
+
+/// Reads a block after its magic bytes.
+fn read_block<T: DeserializeOwned>(segment: &mut impl Read) -> Result<T, Failure> {
+    let length = u32::from_le_bytes(read_bytes(segment, 4)?.try_into().expect("four bytes"));
+    if length > HEADER_BYTES_MAX {
+        return Err(Failure::input("the segment is corrupt: its header is too long"));
+    }
+    postcard::from_bytes(&read_bytes(segment, length)?)
+        .map_err(|error| Failure::input(format!("the segment is corrupt: {error}")))
 }
 
 fn read_bytes(segment: &mut impl Read, length: u32) -> Result<Vec<u8>, Failure> {

@@ -87,7 +87,7 @@ pub fn recipe(movie: &Concatenation) -> Recipe {
 fn doc_type(codec: Codec) -> &'static str {
     match codec {
         Codec::Vp8 | Codec::Vp9 | Codec::Av1 => "webm",
-        Codec::H264 | Codec::Hevc => "matroska",
+        Codec::H264 | Codec::Hevc | Codec::Other => "matroska",
     }
 }
 
@@ -205,6 +205,7 @@ fn video_track(movie: &Concatenation) -> Vec<u8> {
         Codec::Vp8 => "V_VP8",
         Codec::Vp9 => "V_VP9",
         Codec::Av1 => "V_AV1",
+        Codec::Other => unreachable!("a concatenation rejects this codec"),
     };
     let private = match extradata.is_empty() {
         true => vec![],

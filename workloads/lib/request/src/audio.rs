@@ -21,6 +21,8 @@ const LENGTH_MIN: f64 = 0.001;
 
 const TIME: &str = "a time, such as 12.5, 1m30s or 1:30";
 
+pub(crate) const TRACK: &str = "a track's number, from 1, or its language, such as eng";
+
 const OPTIONS: Options<Output> = Options(&[
     Opt::bare("channels", "mono or stereo", |it, text| {
         set(&mut it.channels, Some(choice(text, &[("mono", 1), ("stereo", 2)])?))
@@ -41,6 +43,7 @@ const OPTIONS: Options<Output> = Options(&[
     Opt::value("loudness", "-50 to -5 (LUFS), such as -16", |it, text| {
         set(&mut it.loudness, Some(-decimal::<f64>(text.strip_prefix('-')?, 5.0..=50.0)?))
     }),
+    Opt::value("track", TRACK, |it, text| set(&mut it.track, Some(track(text)?))),
     Opt::value("keep", "metadata or none", |it, text| {
         set(&mut it.keep, choice(text, &[("metadata", Keep::All), ("none", Keep::None)])?)
     }),
@@ -85,6 +88,8 @@ pub struct Output {
     /// Target integrated loudness (EBU R 128), in LUFS.
     pub loudness: Option<f64>,
     pub keep: Keep,
+    /// The number or the language of the input's track.
+    pub track: Option<String>,
 }
 
 impl Output {
@@ -102,6 +107,7 @@ impl Output {
             to: None,
             loudness: None,
             keep: Keep::Basic,
+            track: None,
         }
     }
 
@@ -153,4 +159,11 @@ pub fn parse(arguments: &[String]) -> Result<Vec<Output>, Failure> {
     }
     outputs::require_distinct(all.iter().map(|output| &*output.name))?;
     Ok(all)
+}
+
+/// Checks the number or the language code of a track.
+pub(crate) fn track(text: &str) -> Option<String> {
+    let is_language =
+        (2..=3).contains(&text.len()) && text.bytes().all(|it| it.is_ascii_alphabetic());
+    (is_language || decimal::<u32>(text, 1..).is_some()).then(|| text.to_string())
 }

@@ -32,17 +32,25 @@ const OPTIONS: Options<Given> = Options(&[
         set(&mut it.audio, Some(AudioRequest::parse(text)?))
     })
     .aliases(&["sound"]),
+    Opt::value("track", audio::TRACK, |it, text| set(&mut it.track, Some(audio::track(text)?))),
+    Opt::value("video-track", audio::TRACK, |it, text| {
+        set(&mut it.video_track, Some(audio::track(text)?))
+    }),
     Opt::value("filesize", "a size with its unit, such as 25MB or 1.5GiB", |it, text| {
         set(&mut it.file_bytes, Some(bytes(text)?))
     }),
 ]);
 
 /// The options above that a video takes, for messages.
-const VIDEO_OPTIONS: &str = "from=, to=, length=, audio=, filesize=";
+const VIDEO_OPTIONS: &str = "from=, to=, length=, audio=, track=, video-track=, filesize=";
 
 /// The options above that apply to some formats only.
-const LIMITED: [(&str, &[&str]); 3] =
-    [("audio", &["webm", "mp4"]), ("sound", &["webm", "mp4"]), ("filesize", &["webm", "mp4"])];
+const LIMITED: [(&str, &[&str]); 4] = [
+    ("track", &["webm", "mp4", "wav", "flac", "opus", "aac"]),
+    ("audio", &["webm", "mp4"]),
+    ("sound", &["webm", "mp4"]),
+    ("filesize", &["webm", "mp4"]),
+];
 
 #[derive(Default)]
 struct Given {
@@ -52,6 +60,8 @@ struct Given {
     at: Option<f64>,
     audio: Option<AudioRequest>,
     file_bytes: Option<u64>,
+    track: Option<String>,
+    video_track: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -59,6 +69,9 @@ pub struct Request {
     pub target: Target,
     /// The options for the workload `video`, `audio` or `image`.
     pub options: Vec<String>,
+    /// The number or the language of the audio track, and of the video track.
+    pub track: Option<String>,
+    pub video_track: Option<String>,
 }
 
 /// The output. Times are in seconds.
@@ -125,7 +138,11 @@ impl Request {
         let effective = own.iter().copied().filter(|it| format != "webp" || !it.ends_with("=no"));
         check::apply_to(effective, &format, &LIMITED)?;
         outputs::split(&[name.to_string()], &[(&*format, ())], "webm 720")?;
-        Ok(Self { target, options: others.into_iter().map(str::to_string).collect() })
+        if given.track.is_some() && given.audio == Some(AudioRequest::None) {
+            return Err(Failure::usage("`track` and `audio=no` exclude each other; omit one"));
+        }
+        let options = others.into_iter().map(str::to_string).collect();
+        Ok(Self { target, options, track: given.track, video_track: given.video_track })
     }
 }
 

@@ -72,12 +72,12 @@ fn a_flipped_bit_in_a_flac_file_is_detected() {
 #[test]
 fn impossible_headers_are_rejected() {
     for (file, expected) in [
-        (wav(0, 1, 1, 16, &[0; 100]), "has a sample rate of 0 Hz"),
+        (wav(0, 1, 1, 16, &[0; 100]), "sample rate: 0"),
         (wav(10, 1, 1, 16, &[0; 100]), "has a sample rate of 10 Hz; 1000 to 768000 Hz are"),
-        (wav(4_000_000_000, 1, 1, 8, &[0; 100]), "has a sample rate of"),
+        (wav(4_000_000_000, 1, 1, 8, &[0; 100]), "sample rate"),
         (wav(48_000, 9, 1, 16, &[0; 180]), "more than eight"),
         (wav(48_000, 1, 1, 16, &[]), "the audio has no samples"),
-        (wav(8_000, 1, 0x45, 8, &[0; 100]), "codec G.726; convert it to flac first"),
+        (wav(8_000, 1, 0x22, 8, &[0; 100]), "`truespeech` is not supported; convert it to flac"),
     ] {
         let message = converted(&file, &["opus"]).unwrap_err().to_string();
         assert!(message.contains(expected), "{message}");

@@ -1,13 +1,9 @@
 //! AV1 decoder, a binding of the libaom wrapper in `codecs-sys`.
 
-use super::{Decode, DecodeResult};
-use crate::color;
-use crate::picture::{Picture, plane_size};
-use crate::reorder::ReorderBuffer;
-use crate::tone_map::{self, ToneMap};
+use super::output::{Decode, Decoded, Output};
+use super::raw::{Planes, RawPicture};
 use crate::vpx::result_of;
 use container::segment::{CodecParams, ColorInfo};
-use runtime::Failure;
 use std::ffi::c_char;
 use std::ptr::null_mut;
 
@@ -49,18 +45,13 @@ unsafe extern "C" {
 
 pub struct Decoder {
     raw: *mut RawDecoder,
-    params: CodecParams,
-    color: ColorInfo,
-    /// HDR is tone-mapped here, before the samples are reduced to 8 bits.
-    tone_map: Option<ToneMap>,
 }
 
 impl Decoder {
-    pub fn open(params: &CodecParams) -> Result<Self, Failure> {
-        let (raw, color) = (null_mut(), ColorInfo::UNSPECIFIED);
-        let mut decoder = Self { raw, params: params.clone(), color, tone_map: None };
+    pub fn open(params: &CodecParams) -> Result<Self, String> {
+        let mut decoder = Self { raw: null_mut() };
         // SAFETY: the function sets the pointer, which `drop` frees even after a failure.
-        unsafe { result_of(av1_open(&mut decoder.raw)) }.map_err(Failure::input)?;
+        unsafe { result_of(av1_open(&mut decoder.raw)) }?;
         // A corrupt sequence header shows up as errors of the frames.
         let _ = decoder.image(params.extradata.get(AV1C_HEADER_BYTES..).unwrap_or_default());
         Ok(decoder)
@@ -74,72 +65,57 @@ impl Decoder {
         unsafe { result_of(av1_decode(self.raw, frame.as_ptr(), length, &mut image)) }?;
         Ok(image)
     }
-
-    fn picture(&mut self, image: &Image) -> Result<Picture, String> {
-        let size = (image.width, image.height);
-        let [primaries, transfer, matrix] =
-            [image.primaries, image.transfer, image.matrix].map(|code| code as u8);
-        let is_full_range = Some(image.is_full_range != 0);
-        self.color = ColorInfo { primaries, transfer, matrix, is_full_range };
-        let half = |side: u32, shift: u32| (side + shift) >> shift;
-        let chroma = (half(size.0, image.chroma_shift_x), half(size.1, image.chroma_shift_y));
-        let start = |plane: usize, row: u32| {
-            let offset = row as usize * image.strides[plane] as usize;
-            // SAFETY: `row` is a row of the plane.
-            unsafe { image.planes[plane].add(offset) }
-        };
-        if image.sample_bytes == 1 {
-            return Ok(Picture::from_rows(size, chroma, |plane, width, row| {
-                // SAFETY: a row has a byte for each sample.
-                unsafe { std::slice::from_raw_parts(start(plane, row), width as usize) }
-            }));
-        }
-        let wide: [Vec<u16>; 3] = std::array::from_fn(|plane| {
-            let (width, height) = if plane == 0 { size } else { chroma };
-            let row = |row| {
-                let samples = start(plane, row).cast::<u16>();
-                // SAFETY: a row has two bytes for each sample, and begins at an even address.
-                unsafe { std::slice::from_raw_parts(samples, width as usize) }
-            };
-            (0..height).flat_map(row).copied().collect()
-        });
-        let resolved = color::resolve(self.params.color, self.color, size);
-        if tone_map::is_hdr(resolved) {
-            if chroma != plane_size(size, 1) {
-                return Err("HDR is supported only with 4:2:0 chroma subsampling".into());
-            }
-            let tone_map = self.tone_map.get_or_insert_with(|| ToneMap::new(resolved));
-            return Ok(tone_map.apply(size, &wide, image.bits));
-        }
-        let shift = image.bits - 8;
-        let rounded = wide.map(|samples| -> Vec<u8> {
-            let half = (1 << shift) >> 1;
-            samples.iter().map(|sample| ((sample + half) >> shift).min(255) as u8).collect()
-        });
-        Ok(Picture::from_rows(size, chroma, |plane, width, row| {
-            &rounded[plane][row as usize * width as usize..][..width as usize]
-        }))
-    }
 }
 
 impl Decode for Decoder {
-    fn decode(&mut self, number: usize, frame: &[u8], out: &mut ReorderBuffer) -> DecodeResult {
-        let picture = match self.image(frame) {
-            Ok(image) if image.width > 0 => self.picture(&image).map(Some),
-            Ok(_) => Ok(None),
-            Err(message) => Err(message),
+    fn decode(&mut self, number: usize, frame: &[u8], out: Output) {
+        let decoded = match self.image(frame) {
+            Ok(image) if image.width > 0 => Decoded::Picture(raw_picture(&image)),
+            Ok(_) => Decoded::Hidden,
+            Err(message) => Decoded::Corrupt(message),
         };
-        out.add(number, picture.as_ref().ok().cloned().flatten());
-        picture.map(|_| ())
+        out(number, decoded);
     }
+}
 
-    fn is_tone_mapped(&self) -> bool {
-        self.tone_map.is_some()
-    }
+fn raw_picture(image: &Image) -> RawPicture {
+    let size = (image.width, image.height);
+    let half = |side: u32, shift: u32| (side + shift) >> shift;
+    let chroma = (half(size.0, image.chroma_shift_x), half(size.1, image.chroma_shift_y));
+    // The matrix 0 means that the planes are G, B and R.
+    let is_rgb = image.matrix == 0 && chroma == size;
+    let order = if is_rgb { [2, 0, 1] } else { [0, 1, 2] };
+    let size_of = |plane| if plane == 0 { size } else { chroma };
+    // SAFETY: the planes have these sizes, and samples of `sample_bytes`.
+    let planes = unsafe {
+        match image.sample_bytes {
+            1 => Planes::Narrow(order.map(|plane| samples(image, plane, size_of(plane)))),
+            _ => Planes::Wide(order.map(|plane| samples(image, plane, size_of(plane))), image.bits),
+        }
+    };
+    let color = ColorInfo {
+        primaries: image.primaries as u8,
+        transfer: image.transfer as u8,
+        matrix: if image.matrix == 0 { ColorInfo::UNSPECIFIED.matrix } else { image.matrix as u8 },
+        is_full_range: Some(image.is_full_range != 0),
+    };
+    RawPicture { size, chroma, planes, is_rgb, is_transparent: false, color, pixel_aspect: None }
+}
 
-    fn color(&self) -> ColorInfo {
-        self.color
-    }
+/// Copies a plane.
+///
+/// # Safety
+///
+/// The plane must have this size, and samples of type `T`.
+unsafe fn samples<T: Copy>(image: &Image, plane: usize, (width, height): (u32, u32)) -> Vec<T> {
+    let row = |row: usize| {
+        // SAFETY: the caller promises it.
+        unsafe {
+            let start = image.planes[plane].add(row * image.strides[plane] as usize);
+            std::slice::from_raw_parts(start.cast::<T>(), width as usize)
+        }
+    };
+    (0..height as usize).map(row).collect::<Vec<_>>().concat()
 }
 
 impl Drop for Decoder {

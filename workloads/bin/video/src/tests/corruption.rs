@@ -39,7 +39,7 @@ fn an_undecodable_segment_is_rejected_with_a_reason() {
     let video = |params| segment(params, &[scene((64, 64), 0)]);
     assert!(error_of(b"RIFF").contains("this is not a video segment"));
     let wrong = CodecParams { codec: Codec::H264, extradata: vec![1, 2], ..params((64, 64)) };
-    assert!(error_of(&video(wrong)).contains("parameter sets"));
+    assert!(error_of(&video(wrong)).starts_with("cannot decode the H.264 video: "));
     let wrong = CodecParams { codec: Codec::Vp8, ..params((64, 64)) };
     assert!(error_of(&video(wrong)).starts_with("cannot decode the VP8 video: "));
     assert!(!file_of(&video(params((64, 64))), "webm").is_empty());

@@ -21,6 +21,7 @@ fn an_argument_has_a_format_and_options() {
         to: None,
         loudness: None,
         keep: Keep::Basic,
+        track: None,
     };
     assert_eq!(parsed(&["opus"]).unwrap(), std::slice::from_ref(&output));
     let speech = Output { channels: Some(1), bitrate: Some(24_000), ..output.clone() };

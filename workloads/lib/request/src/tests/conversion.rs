@@ -45,7 +45,10 @@ fn invalid_options_are_rejected_with_a_remedy() {
         ("webm from=soon", "1m30s"),
         ("webm sound=loud", "6k to 510k"),
         ("webm audio=2k", "6k to 510k"),
-        ("webm mute", "speed=, codec=, from=, to=, length=, audio=, filesize="),
+        (
+            "webm mute",
+            "speed=, codec=, from=, to=, length=, audio=, track=, video-track=, filesize=",
+        ),
         ("webm codec=h264", "h264 or vp9 in mp4"),
         ("webm filesize=25", "with its unit"),
         ("webm filesize=25MB quality=50", "`filesize` and `quality` exclude each other"),
