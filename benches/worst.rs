@@ -1,8 +1,8 @@
 //! Worst cases, found by hill climbing. `gas` finds the most expensive unit of gas: three hundred
 //! kernels run in a loop, on return from a deep recursion, and combined with others. The search
-//! continues from the most expensive ones. `gas` also measures starts. `wasi` measures the
-//! functions of WASI. `verify` finds the most expensive check over its run. Each name alone runs
-//! that part.
+//! continues from the most expensive ones. `gas` also measures starts. `lowered` measures the code
+//! for WebAssembly 3.0, and `wasi` the functions of WASI. `verify` finds the most expensive check
+//! over its run. Each name alone runs that part.
 //!
 //! Aims: a unit takes at most eight times the cheapest unit, except where the deadline is the bound
 //! (docs/design/metering.md), and never more than 8 ns.
@@ -18,6 +18,8 @@ mod lab;
 #[allow(dead_code, reason = "the tests use the rest")]
 #[path = "../tests/support/wasi.rs"]
 mod functions;
+#[path = "worst/lowered.rs"]
+mod lowered;
 #[path = "worst/verify.rs"]
 mod verify;
 #[path = "worst/wasi.rs"]
@@ -68,6 +70,9 @@ fn main() {
     assert!(kernels.len() >= 110, "only {} kernels", kernels.len());
     if is_selected("gas") {
         gas(&kernels, is_timed);
+    }
+    if is_selected("lowered") {
+        lowered::measure(is_timed);
     }
     if is_selected("wasi") {
         wasi::measure(is_timed);

@@ -101,7 +101,8 @@ impl Guests {
         self.measured(&format!("(module {} {run})", (start.fields)())).unwrap_or(0.0)
     }
 
-    fn measured(&self, text: &str) -> Option<f64> {
+    /// Returns the time of a unit of gas in the module `text`.
+    pub fn measured(&self, text: &str) -> Option<f64> {
         let wasm = wat::parse_str(text).unwrap_or_else(|error| panic!("{error}\n{text}"));
         let program = self.sandbox.compile(&Admitted::new(wasm).ok()?).ok()?;
         let slice = Slice::from_bytes(vec![7; 1 << 16]);

@@ -254,7 +254,7 @@ impl Compiler {
                 let metered = match purpose {
                     MeterFor::Runs => admitted.metered(),
                     MeterFor::Profiles => {
-                        meter::rewrite_with_counters(admitted.wasm()).map(Into::into)
+                        meter::rewrite_with_counters(&admitted.lowered()).map(Into::into)
                     }
                 };
                 Ok(MeteredModule { metered: metered.map_err(SandboxError::Meter)?, admitted })

@@ -13,6 +13,7 @@ mod section_bytes;
 mod pass;
 mod report;
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 pub use self::limits::{FILE_BYTES_MAX, GateLimits, LIMITS, Limit, LimitName};
@@ -34,6 +35,8 @@ pub struct Admitted {
     limits: Arc<GateLimits>,
     /// The metered module; `None` for a module that passed in another process.
     metered: Option<Arc<[u8]>>,
+    /// The input of the meter, if that is known and is not `wasm`.
+    lowered: Option<Arc<[u8]>>,
 }
 
 impl Admitted {
@@ -57,8 +60,9 @@ impl Admitted {
         pass.read(&wasm);
         match pass.refusals.pop() {
             None => {
-                let metered = pass.metered.map(Into::into);
-                Ok(Self { digest: Digest::of(&wasm), limits: Arc::new(*limits), metered, wasm })
+                let (metered, lowered) =
+                    (pass.metered.map(Into::into), pass.lowered.map(Into::into));
+                Ok(Self { metered, lowered, ..Self::passed(limits, wasm) })
             }
             Some(refusal) => Err(refusal),
         }
@@ -67,7 +71,8 @@ impl Admitted {
     /// Wraps a module that passed the gate within `limits` before, in a confined child process or
     /// in an earlier run of the host. Does not check `wasm`.
     pub fn passed(limits: &GateLimits, wasm: Arc<[u8]>) -> Self {
-        Self { digest: Digest::of(&wasm), limits: Arc::new(*limits), metered: None, wasm }
+        let (digest, limits) = (Digest::of(&wasm), Arc::new(*limits));
+        Self { digest, limits, metered: None, lowered: None, wasm }
     }
 
     /// Returns the limits under which the module passed.
@@ -81,7 +86,19 @@ impl Admitted {
     ///
     /// Only for a module that did not pass the gate: see [`Admitted::passed`].
     pub fn metered(&self) -> Result<Arc<[u8]>, MeterError> {
-        self.metered.clone().map_or_else(|| Ok(meter::rewrite(&self.wasm)?.into()), Ok)
+        self.metered.clone().map_or_else(|| Ok(meter::rewrite(&self.lowered())?.into()), Ok)
+    }
+
+    /// Returns the input of the meter: the module, without the features of WebAssembly 3.0 that it
+    /// may have.
+    pub fn lowered(&self) -> Cow<'_, [u8]> {
+        match (&self.lowered, &self.metered) {
+            (Some(lowered), _) => Cow::Borrowed(lowered),
+            (None, None) if let Ok(Some(lowered)) = compute_lower::lower(&self.wasm) => {
+                lowered.into()
+            }
+            (None, _) => Cow::Borrowed(&self.wasm),
+        }
     }
 
     /// Returns the module in binary format, without the meter.
@@ -90,8 +107,9 @@ impl Admitted {
     }
 
     /// Returns the index and the name, if any, of each function that has a body, in order.
+    /// Those that the lowering adds are among them.
     pub fn functions(&self) -> Vec<(u32, Option<String>)> {
-        names::functions(&self.wasm)
+        names::functions(&self.lowered())
     }
 
     /// Returns the BLAKE3 digest of the module's bytes, which identifies the module.

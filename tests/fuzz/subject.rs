@@ -169,7 +169,7 @@ fn shape(memory: &str) -> String {
     )
 }
 
-/// Replaces `externref`, which the gate refuses, by `funcref`. wasm-smith has no `funcref` without
+/// Replaces `externref`, which needs lowering, by `funcref`. wasm-smith has no `funcref` without
 /// `externref`, and every operator that accepts the one accepts the other.
 struct AllFuncref;
 

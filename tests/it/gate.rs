@@ -157,20 +157,9 @@ fn each_lowered_limit_is_enforced() {
 }
 
 #[test]
-fn nondeterministic_features_are_refused() {
+fn features_beyond_webassembly_3_are_refused() {
     for (fields, hint) in [
-        ("(memory (export \"memory\") 1 1 shared)", "threads"),
-        ("(memory (export \"memory\") i64 1)", "wasm32"),
-        ("(memory (export \"memory\") 1) (memory 1)", "one memory"),
-        (
-            "(memory (export \"memory\") 1) (func (param v128) (result v128)
-            (i8x16.relaxed_swizzle (local.get 0) (local.get 0)))",
-            "depend on the machine",
-        ),
-        ("(memory (export \"memory\") 1) (func (result i32) (return_call 0))", "tail calls"),
-        ("(memory (export \"memory\") 1) (func (try_table (catch_all 0)))", "need a tag"),
-        ("(memory (export \"memory\") 1) (type (struct))", "garbage-collected"),
-        ("(memory (export \"memory\") 1) (table 1 externref)", "externref"),
+        ("(memory (export \"memory\") 1) (type (shared (func)))", "one thread"),
         (
             "(memory (export \"memory\") 1) (global i32 (i32.and (i32.const 1) (i32.const 1)))",
             "their sums",

@@ -6,6 +6,7 @@ mod encoding;
 mod outcomes;
 mod exceptions;
 mod atomics;
+mod proposals;
 mod host_calls;
 mod matmul;
 mod interface;
@@ -102,7 +103,7 @@ impl<'a> Everywhere<'a> {
     #[track_caller]
     fn new(wat: &'a str) -> Self {
         let module = admitted(wat);
-        let metered = meter::rewrite(module.wasm()).unwrap();
+        let metered = meter::rewrite(&module.lowered()).unwrap();
         let compiled = |kind| (kind, Reference::new(kind, &metered).unwrap());
         let code = Compiler::in_process().unwrap().compile(&module).unwrap();
         let tier = CodeTier::Optimised;

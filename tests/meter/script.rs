@@ -35,23 +35,30 @@ const NO_MODULE: &str = "the module was not instantiated";
 const NO_IMPORT: &str = "an import of the module does not exist";
 const REFERENCE: &str = "an argument is a reference";
 
+/// Returns the module that runs in the place of one in a script, or the reason for skipping it.
+pub type Preparation = fn(Vec<u8>) -> Result<Vec<u8>, &'static str>;
+
 struct ScriptRunner<'a> {
     machine: Machine,
+    /// `None` if the modules run as they are. Otherwise they are lowered, and references are `i32`.
+    lowering: Option<Preparation>,
     current: InstanceOrReason,
     named: HashMap<&'a str, InstanceOrReason>,
 }
 
 /// Runs `script` from its first line to its last.
 pub fn run_script(script: &str, kind: Kind, form: Form) -> Vec<Step> {
+    run_with(script, Machine::new(kind, form), None)
+}
+
+/// Runs `script` on `machine`, each module after `lowering`.
+pub fn run_with(script: &str, machine: Machine, lowering: Option<Preparation>) -> Vec<Step> {
     let mut lexer = Lexer::new(script);
     lexer.allow_confusing_unicode(true);
     let buffer = ParseBuffer::new_with_lexer(lexer).expect("the script can be read");
     let Wast { directives } = parser::parse(&buffer).expect("the script is well-formed");
-    let mut runner = ScriptRunner {
-        machine: Machine::new(kind, form),
-        current: Err(NO_MODULE),
-        named: HashMap::new(),
-    };
+    let mut runner =
+        ScriptRunner { machine, lowering, current: Err(NO_MODULE), named: HashMap::new() };
     let line = |directive: &WastDirective<'_>| directive.span().linecol_in(script).0 + 1;
     let steps =
         directives.into_iter().map(|directive| (line(&directive), runner.directive(directive)));
@@ -139,7 +146,8 @@ impl<'a> ScriptRunner<'a> {
         match execute {
             WastExecute::Invoke(WastInvoke { module, name, args, .. }) => {
                 let instance = self.instance(module)?;
-                let arguments: Option<Vec<Value>> = args.iter().map(argument).collect();
+                let value = |it| self.lowering.and_then(|_| address(it)).or_else(|| argument(it));
+                let arguments: Option<Vec<Value>> = args.iter().map(value).collect();
                 Ok(self.machine.invoke(instance, name, &arguments.ok_or(REFERENCE)?))
             }
             WastExecute::Wat(module) => {
@@ -167,6 +175,8 @@ impl<'a> ScriptRunner<'a> {
         module: &mut QuoteWat<'_>,
     ) -> Result<Result<usize, CallError>, &'static str> {
         let wasm = module.encode().map_err(|_| FEATURE)?;
+        // A module that is skipped would have changed those that it imports from.
+        let wasm = self.lowering.unwrap_or(Ok)(wasm).inspect_err(|_| self.named.clear())?;
         if !is_admissible(&wasm) {
             return Err(FEATURE);
         }
@@ -198,6 +208,23 @@ fn argument(argument: &WastArg<'_>) -> Option<Value> {
     })
 }
 
+/// Returns the lowered form of an argument that is a reference.
+fn address(argument: &WastArg<'_>) -> Option<Value> {
+    match argument {
+        WastArg::Core(WastArgCore::RefNull(_)) => Some(Value::I32(0)),
+        WastArg::Core(WastArgCore::RefExtern(number) | WastArgCore::RefHost(number)) => {
+            Some(Value::I32(host_reference(*number)))
+        }
+        _ => None,
+    }
+}
+
+/// Returns the lowered form of the suite's host object with this number. The first words of the
+/// heap are 0, so they read as objects without a type. Higher numbers become an `i31`.
+const fn host_reference(number: u32) -> u32 {
+    if number < 15 { 8 * (number + 1) } else { 2 * number + 1 }
+}
+
 fn wrong_values(values: &[Value], expected: &[WastRet<'_>]) -> Option<String> {
     let is_right = |(value, expected): (&Value, &WastRet<'_>)| match expected {
         WastRet::Core(expected) => is_as_expected(*value, expected),
@@ -217,6 +244,17 @@ fn is_as_expected(value: Value, expected: &WastRetCore<'_>) -> bool {
         (Value::Null, WastRetCore::RefNull(_)) | (Value::Reference, WastRetCore::RefFunc(_)) => {
             true
         }
+        (Value::I32(address), WastRetCore::RefNull(_)) => address == 0,
+        (Value::I32(address), WastRetCore::RefI31) => address % 2 == 1,
+        (
+            Value::I32(address),
+            WastRetCore::RefExtern(Some(number)) | WastRetCore::RefHost(number),
+        ) => address == host_reference(*number),
+        (Value::I32(address), WastRetCore::RefExtern(None) | WastRetCore::RefEq) => address != 0,
+        (
+            Value::I32(address),
+            WastRetCore::RefFunc(_) | WastRetCore::RefStruct | WastRetCore::RefArray,
+        ) => address != 0 && address % 8 == 0,
         (_, WastRetCore::Either(cases)) => cases.iter().any(|case| is_as_expected(value, case)),
         _ => false,
     }
@@ -258,16 +296,21 @@ fn is_v128(bytes: [u8; 16], expected: &V128Pattern) -> bool {
 /// Compares the error of a call with the suite's message for it.
 fn wrong_error(outcome: &Result<Vec<Value>, CallError>, message: &str) -> Option<String> {
     let is_expected = |error: &CallError| match error {
-        CallError::Unreachable => message == "unreachable",
+        CallError::Unreachable => ["unreachable", "cast failure", "cast"].contains(&message),
         CallError::DivideByZero => message == "integer divide by zero",
         CallError::IntegerOverflow => message == "integer overflow",
         CallError::InvalidConversion => message == "invalid conversion to integer",
-        CallError::MemoryOutOfBounds => message == "out of bounds memory access",
-        CallError::TableOutOfBounds => {
-            ["out of bounds table access", "undefined element"].contains(&message)
+        CallError::MemoryOutOfBounds => {
+            ["out of bounds memory access", "out of bounds array access"].contains(&message)
+                || message.starts_with("null") && !message.starts_with("null function")
         }
-        CallError::NullFunction => message.starts_with("uninitialized element"),
-        CallError::WrongSignature => message == "indirect call type mismatch",
+        CallError::TableOutOfBounds => {
+            ["out of bounds table access", "out of bounds", "undefined element"].contains(&message)
+        }
+        CallError::NullFunction => {
+            message.starts_with("uninitialized element") || message.starts_with("null function")
+        }
+        CallError::WrongSignature => "indirect call type mismatch".starts_with(message),
         CallError::UnalignedAtomic => message == "unaligned atomic",
         CallError::UnsharedWait => message == "expected shared memory",
         CallError::OutOfStack => message == "call stack exhausted",

@@ -57,7 +57,7 @@ pub fn respond(
     };
     let metered = match goal {
         PrepareGoal::Metered => Some(admitted.metered().map(|metered| metered.to_vec())),
-        PrepareGoal::MeteredWithCounters => Some(meter::rewrite_with_counters(admitted.wasm())),
+        PrepareGoal::MeteredWithCounters => Some(meter::rewrite_with_counters(&admitted.lowered())),
         PrepareGoal::Code | PrepareGoal::Report | PrepareGoal::Binary => None,
     };
     if let Some(metered) = metered {

@@ -90,7 +90,7 @@ pub const FILE_BYTES_MAX: u64 = LimitName::ModuleBytes.limit().highest
     + LimitName::CustomBytes.limit().highest;
 
 /// Version of the gate's rules, apart from the values of its limits.
-const RULES_VERSION: u32 = 8;
+const RULES_VERSION: u32 = 9;
 
 impl GateLimits {
     /// Returns a digest of the gate's rules and of these limits. A module that passed under the

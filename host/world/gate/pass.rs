@@ -3,13 +3,14 @@
 mod metered;
 mod refuse;
 mod lowered;
+mod proposals;
 
 use wasmparser::types::TypesRef;
 use wasmparser::{
-    BinaryReaderError, ConstExpr, Data, DataKind, Element, ElementItems, ElementKind, Encoding,
-    Export, ExternalKind, FuncToValidate, FuncType, FuncValidatorAllocations, FunctionBody, Import,
-    Parser, Payload, TypeRef, TypeSectionReader, ValType, ValidPayload, Validator,
-    ValidatorResources,
+    BinaryReaderError, CompositeInnerType, ConstExpr, Data, DataKind, Element, ElementItems,
+    ElementKind, Encoding, Export, ExternalKind, FuncToValidate, FuncType,
+    FuncValidatorAllocations, FunctionBody, Import, Parser, Payload, TypeRef, TypeSectionReader,
+    ValType, ValidPayload, Validator, ValidatorResources,
 };
 
 use super::limits::{GateLimits, LimitName};
@@ -41,6 +42,8 @@ pub struct GatePass<'a> {
     lowered_exports: Vec<&'static str>,
     /// The metered module; `None` if the module was not read to its end.
     pub metered: Option<Vec<u8>>,
+    /// The module that was read in the place of one with features of WebAssembly 3.0.
+    pub lowered: Option<Vec<u8>>,
 }
 
 /// Structure of the module, for the rules about the whole module and the report.
@@ -80,12 +83,14 @@ impl<'a> GatePass<'a> {
             allocations: FuncValidatorAllocations::default(),
             lowered_exports: Vec::new(),
             metered: None,
+            lowered: None,
         }
     }
 
     /// Reads `wasm`, and stores the findings in this pass.
     pub fn read(&mut self, wasm: &[u8]) {
         let _ = self.plain(wasm);
+        self.retry_lowered(wasm);
         super::names::fill_in(wasm, &mut self.refusals);
     }
 
@@ -206,10 +211,12 @@ impl<'a> GatePass<'a> {
     /// Counts the parameters and the results of each type.
     fn signatures(&mut self, types: TypeSectionReader<'_>) -> Result<(), Abort> {
         let at = types.range().start;
-        for ty in types.into_iter_err_on_gc_types() {
-            let ty = self.or_refuse(ty)?;
-            self.count(LimitName::Params, ty.params().len() as u64, at_offset(at))?;
-            self.count(LimitName::Results, ty.results().len() as u64, at_offset(at))?;
+        for group in types {
+            for ty in self.or_refuse(group)?.types() {
+                let CompositeInnerType::Func(ty) = &ty.composite_type.inner else { continue };
+                self.count(LimitName::Params, ty.params().len() as u64, at_offset(at))?;
+                self.count(LimitName::Results, ty.results().len() as u64, at_offset(at))?;
+            }
         }
         Ok(())
     }

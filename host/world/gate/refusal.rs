@@ -43,7 +43,8 @@ pub enum Rule {
         /// The validator's message.
         message: String,
     },
-    /// The module uses exceptions in a way that cannot be lowered to plain control flow.
+    /// The module's exceptions need a heap. The gate then lowers the module, and refuses none for
+    /// this rule.
     Exceptions {
         /// The part of the module that breaks the rule, as a noun phrase.
         part: Cow<'static, str>,
@@ -173,36 +174,19 @@ impl Refusal {
     }
 }
 
-/// Advice for a module with shared memory, or with functions that start threads.
+/// Advice for a module that needs more of threads than a shared memory.
 const ONE_THREAD: &str = "build for one thread: for `wasm32-wasip1` and not `wasm32-wasip1-threads`, without `-pthread` and \
     `--shared-memory`; atomic operators may stay";
 
-/// Returns the compiler flag that turns off the feature in the validator's `message`.
+/// Returns the remedy for the validator's `message`.
 fn feature_hint(message: &str) -> &'static str {
     const HINTS: &[(&str, &str)] = &[
         ("unexpected end", "the file is incomplete: copy, build or download it again"),
-        ("threads", ONE_THREAD),
         ("shared", ONE_THREAD),
-        ("memory64", "build for wasm32"),
-        ("64-bit", "build for wasm32"),
-        ("exception refs", "an `exnref` needs a tag that the module defines"),
-        (
-            "exceptions",
-            "exceptions need a tag that the module defines; if it throws none, build without \
-            exceptions (`-fno-exceptions`, `panic=abort`)",
-        ),
-        ("tail calls", "build without tail calls (`-mno-tail-call`)"),
-        ("relaxed SIMD", "results of relaxed SIMD depend on the machine; use SIMD"),
-        ("multiple memories", "use one memory"),
-        ("multi-memory", "use one memory"),
-        ("gc types", "references to the host's objects (`externref`) are not admitted"),
-        ("gc", "garbage-collected types are not admitted; compile to linear memory"),
-        ("function references", "typed function references are not admitted"),
         (
             "constant expression required",
             "initialise with constants, their sums, differences and products",
         ),
-        ("externref", "references to the host's objects are not admitted"),
     ];
     let hint = HINTS.iter().find(|(word, _)| message.contains(word));
     hint.map_or(

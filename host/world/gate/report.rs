@@ -78,6 +78,12 @@ const PROPOSALS: &[(&str, WasmFeatures)] = &[
     ("exception-handling", WasmFeatures::EXCEPTIONS),
     ("legacy-exceptions", WasmFeatures::LEGACY_EXCEPTIONS),
     ("threads", WasmFeatures::THREADS),
+    ("tail-call", WasmFeatures::TAIL_CALL),
+    ("relaxed-simd", WasmFeatures::RELAXED_SIMD),
+    ("multi-memory", WasmFeatures::MULTI_MEMORY),
+    ("memory64", WasmFeatures::MEMORY64),
+    ("function-references", WasmFeatures::FUNCTION_REFERENCES.union(WasmFeatures::GC)),
+    ("gc", WasmFeatures::GC),
 ];
 
 impl GateReport {
@@ -124,9 +130,9 @@ impl GateReport {
     pub fn of(wasm: &[u8], limits: &GateLimits) -> Self {
         let mut pass = GatePass::new(limits, PassMode::All);
         pass.read(wasm);
-        let GatePass { used, refusals, shape, .. } = pass;
+        let GatePass { used, refusals, shape, lowered, .. } = pass;
         let is_read = wasm.len() as u64 <= limits.file_bytes();
-        let mut all = super::features();
+        let mut all = if lowered.is_some() { compute_lower::features() } else { super::features() };
         if declares_tags(wasm) {
             all |= WasmFeatures::EXCEPTIONS | WasmFeatures::LEGACY_EXCEPTIONS;
         }

@@ -64,20 +64,9 @@ fn atomic_operators_trap_alike_on_every_engine() {
 }
 
 #[test]
-fn shared_memory_is_refused_with_a_way_to_build() {
+fn imports_for_threads_need_a_shared_memory() {
     let access = "(func (drop (i32.atomic.load (i32.const 0))))";
     for (attack, fields, hint) in [
-        ("shared", format!("(memory (export \"memory\") 1 2 shared) {RUN}"), "for one thread"),
-        (
-            "shared, with operators",
-            format!("(memory (export \"memory\") 1 2 shared) {RUN} {access}"),
-            "for one thread",
-        ),
-        (
-            "shared and imported",
-            format!("(import \"env\" \"memory\" (memory 1 2 shared)) {RUN} {access}"),
-            "for one thread",
-        ),
         (
             "imported",
             format!("(import \"env\" \"memory\" (memory 1)) {RUN} {access}"),

@@ -54,27 +54,12 @@ fn a_handler_catches_exceptions_and_nothing_else() {
 }
 
 #[test]
-fn exceptions_that_cannot_be_lowered_are_refused() {
-    for (attack, fields) in [
-        ("a long value", "(tag (param i64))"),
-        ("two values", "(tag (param i32 i32))"),
-        ("a parameter", "(tag) (func (param exnref))"),
-        ("a result", "(tag) (func (result exnref) unreachable)"),
-        ("a global", "(tag) (global exnref (ref.null exn))"),
-        ("a table", "(tag) (table 1 exnref)"),
-        (
-            "a call through a table",
-            "(tag) (table 1 funcref) (func (call_indirect (param exnref) (ref.null exn) \
-            (i32.const 0)))",
-        ),
-    ] {
-        refused(attack, &format!("{MEMORY} {RUN} {fields}"), "exceptions");
-    }
+fn imported_tags_and_reserved_names_are_refused() {
     let imported = format!("(import \"env\" \"tag\" (tag)) {MEMORY} {RUN}");
-    refused("an imported tag", &imported, "exceptions");
+    refused("an imported tag", &imported, "unknown_import");
     let taken =
         format!("{MEMORY} {RUN} (tag) (global (export \"compute_exception\") i32 (i32.const 0))");
-    refused("the name of the pending exception", &taken, "invalid");
+    refused("the name of the pending exception", &taken, "reserved_export");
 }
 
 /// LLVM exports the tag of C++.

@@ -248,43 +248,11 @@ fn features_that_are_not_listed_are_refused() {
             "shared everything: atomic access to a global",
             "(global $g i32 (i32.const 0)) (func (drop (global.atomic.get seq_cst $g)))",
         ),
-        (
-            "relaxed SIMD",
-            "(func (param v128 v128 v128) (drop (f32x4.relaxed_madd (local.get 0) (local.get 1) \
-            (local.get 2))))",
-        ),
-        ("tail calls", "(func (return_call 0))"),
-        (
-            "tail calls by the table",
-            "(table 1 funcref) (func (result i32) (return_call_indirect (result i32) (i32.const \
-            0)))",
-        ),
         ("exceptions: throw without a tag", "(func (throw 0))"),
-        ("exceptions: try without a tag", "(func (try_table (catch_all 0)))"),
-        ("exceptions: references without a tag", "(func (param exnref))"),
-        ("legacy exceptions without a tag", "(func try catch_all end)"),
-        ("several memories", "(memory $second 1)"),
-        ("64-bit tables", "(table i64 1 funcref)"),
         (
             "extended constants: other operators",
             "(global i64 (i64.div_u (i64.const 2) (i64.const 3)))",
         ),
-        (
-            "constants from other globals",
-            "(global $a i32 (i32.const 0)) (global i32 (global.get $a))",
-        ),
-        (
-            "typed function references",
-            "(type $f (func)) (func (param (ref $f)) (call_ref $f (local.get 0)))",
-        ),
-        ("references that are not null", "(func (param (ref func)))"),
-        ("tables with an initial value", "(table 1 funcref (ref.func 0))"),
-        ("external references", "(func (param externref))"),
-        ("garbage collection: arrays", "(type (array i8))"),
-        ("garbage collection: i31", "(func (drop (ref.i31 (i32.const 0))))"),
-        ("garbage collection: subtypes", "(type (sub (func)))"),
-        ("garbage collection: recursive types", "(rec (type (func)) (type (func)))"),
-        ("garbage collection: any reference", "(func (param anyref))"),
         ("wide arithmetic", "(func (result i64 i64) (i64.mul_wide_s (i64.const 1) (i64.const 1)))"),
         ("stack switching", "(type $f (func)) (type (cont $f))"),
         ("memory control", "(func (memory.discard (i32.const 0) (i32.const 65536)))"),
@@ -295,12 +263,9 @@ fn features_that_are_not_listed_are_refused() {
     ] {
         refused(proposal, &format!("{MEMORY} {RUN} {fields}"), "invalid");
     }
-    for (proposal, memory) in [
-        ("64-bit memory", "i64 1"),
-        ("shared memory", "1 2 shared"),
-        ("pages of a byte", "1 (pagesize 1)"),
-        ("more than 32 bits address", "65536 65537"),
-    ] {
+    for (proposal, memory) in
+        [("pages of a byte", "1 (pagesize 1)"), ("more than 32 bits address", "65536 65537")]
+    {
         let fields = format!("(memory (export \"memory\") {memory}) {RUN}");
         match wat::parse_str(format!("(module {fields})")) {
             Ok(_) => refused(proposal, &fields, "invalid"),

@@ -53,7 +53,7 @@ impl GatePass<'_> {
     }
 
     /// Checks the limits that bound the work of lowering. Reads no function.
-    fn check_size(&mut self, wasm: &[u8]) -> Result<(), Abort> {
+    pub(super) fn check_size(&mut self, wasm: &[u8]) -> Result<(), Abort> {
         self.check_bytes(wasm)?;
         for payload in Parser::new(0).parse_all(wasm) {
             let payload = self.or_refuse(payload)?;
