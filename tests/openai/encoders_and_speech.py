@@ -97,7 +97,7 @@ def check_speech(client: openai.OpenAI, work: Path) -> None:
 
     german = speak(work / "german.wav", "de", GERMAN, PAUSE_SECONDS)
     translated = client.audio.translations.create(model="speech", file=german).text
-    assert "good morning" in translated.lower(), translated
+    assert "I have" in translated and "habe" not in translated, translated
 
 
 if __name__ == "__main__":
