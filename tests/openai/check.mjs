@@ -29,7 +29,7 @@ for (const model of [openai, openai.chat]) {
         tools: { City: tool({ inputSchema: city, execute: () => "Paris" }) },
         prepareStep: ({ stepNumber }) => ({ toolChoice: stepNumber ? "none" : { type: "tool", toolName: "City" } }),
         stopWhen: stepCountIs(2),
-        maxOutputTokens: 32,
+        maxOutputTokens: 80,
     }).steps;
     assert.deepEqual([steps.length, steps[0].toolResults[0].output], [2, "Paris"]);
 }

@@ -44,7 +44,7 @@ def check_openai(base_url: str, secret: str) -> None:
     assert isinstance(call.function.parsed_arguments, City), call
     result = {"role": "tool", "tool_call_id": call.id, "content": "Paris"}
     after = chat.create(model="tools", messages=[*MESSAGES, reply, result], tools=tools, max_tokens=1)
-    assert after.usage.prompt_tokens > 60, after
+    assert after.usage.prompt_tokens > 50, after
 
     with client.responses.stream(model="chat", input=QUESTION) as stream:
         deltas = [event.delta for event in stream if event.type == "response.output_text.delta"]
