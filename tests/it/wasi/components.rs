@@ -1,6 +1,8 @@
 //! WASI 0.2 components: linked modules on each engine, and the checks of the adapter.
 //! `tests/components/check.py` has programs of real toolchains.
 
+use std::process::Command;
+
 use compute_host::sandbox::{Outcome, WorldSettings, to_binary};
 
 use super::run;
@@ -46,9 +48,15 @@ fn a_buyer_verifies_with_the_component_alone() {
     buyer.file("proof", std::fs::read(seller.path("slice.proof")).unwrap());
     buyer.run("compute verify proof slice --module words.wasm --arg words").is(0, "agree\n", "");
     if require("nodejs") {
-        let mut browser = std::process::Command::new("node");
-        browser.arg(root().join("javascript/cli.js")).current_dir(buyer.path(""));
-        browser.args(["proof", "words.wasm", "slice", "--arg", "words"]);
+        for entry in std::fs::read_dir(root().join("javascript")).unwrap().map(Result::unwrap) {
+            if let Ok(bytes) = std::fs::read(entry.path()) {
+                buyer.file(entry.file_name(), bytes);
+            }
+        }
+        buyer.file("verify.wasm", include_bytes!("../../../javascript/dist/verify.wasm"));
+        let mut browser = Command::new("node");
+        browser.args(["cli.js", "proof", "words.wasm", "slice", "--arg", "words"]);
+        browser.current_dir(buyer.path(""));
         let verdict = Ran::of(browser);
         assert!(verdict.stdout.starts_with("agree: "), "{verdict:?}");
     }
