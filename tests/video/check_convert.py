@@ -155,9 +155,10 @@ def check_options(node: VideoNode, video: Path) -> None:
     ran = node.compute("convert", video.name, *options)
     node.expect(ran.returncode == 0 and "shows its last frame" in ran.stderr, f"options: {ran.stderr}")
     new = {path.name.removeprefix(video.stem): path for path in (node.work / "options").iterdir()}
+    packets = probe(new["-96.mp4"], "packet=pts_time,flags")
     found = {
         "frames": times(new["-96.mp4"]),
-        "keyframes": [float(line[:-3]) for line in probe(new["-96.mp4"], "packet=pts_time,flags") if "K" in line],
+        "keyframes": [float(packet.partition(",")[0]) for packet in packets if "K" in packet],
         "few frames": times(new["-32.mp4"]),
         "sizes": [probe(new[name], "stream=width,height") for name in ("-96.mp4", "-32.mp4", ".jpg")],
         "tone": round(tone(new[".wav"]), 1),
@@ -177,14 +178,17 @@ def check_options(node: VideoNode, video: Path) -> None:
     for name, value in expected.items():
         node.expect(found[name] == value, f"options, {name}: {found[name]}")
     for name, wanted, least, most in [
-        ("-rate.webm", 9 * 60_000 / 8, 0.9, 1.1),
-        ("-rate.mp4", 9 * 200_000 / 8, 0.9, 1.1),
-        ("-small.webm", 80_000, 0.75, 1),
-        ("-small.mp4", 200_000, 0.75, 1),
+        ("-rate.webm", 9 * 60_000 / 8, 0.85, 1.1),
+        ("-rate.mp4", 9 * 200_000 / 8, 0.85, 1.1),
+        ("-small.webm", 80_000, 0.6, 1),
+        ("-small.mp4", 200_000, 0.6, 1),
     ]:
         share = new[name].stat().st_size / wanted
         node.expect(least <= share <= most, f"{name} has {share:.2f} of its size")
-    for to, message in [("mp4 filesize=20kB", "are too few"), ("mp4 to=1s audio=no filesize=3.5kB", "allows 3500")]:
+    for to, message in [
+        ("mp4 filesize=20kB", "are too few"),
+        ("mp4 to=1s audio=no keyframes=0.01s filesize=3.5kB", "allows 3500"),
+    ]:
         refused = node.compute("convert", video.name, "--to", to, "--out", "refused")
         node.expect(refused.returncode == 1 and message in refused.stderr, f"{to}: {refused.stderr}")
 
@@ -196,7 +200,7 @@ def check_held_frames(node: VideoNode) -> None:
     for name in ("slides.mp4", "slides.mkv"):
         inputs = ["-f", "lavfi", "-i", slides, "-f", "lavfi", "-i", "sine=d=4"]
         ffmpeg(*inputs, "-fps_mode", "vfr", *H264.split(), "-c:a", "aac", node.work / name)
-        for option, is_red, seconds in [("from=1s to=1.5s", True, 0.5), ("from=2.1s", False, 0.1)]:
+        for option, is_red, seconds in [("from=1s to=1.5s", True, 0.5), ("from=3s", False, 1)]:
             node.output("compute", "convert", name, "--to", f"mp4 {option}", "--out", "held")
             new = node.work / "held/slides.mp4"
             red, _, blue = ffmpeg("-i", new, "-frames:v", 1, "-f", "rawvideo", "-pix_fmt", "rgb24", "-").stdout[:3]

@@ -37,7 +37,7 @@ fn each_proof_command_reads_the_proof_of_a_video() {
             assert_eq!(run(&format!("check {other}")).code, 1, "{format}: {other}");
         }
         run("page --input lake.mp4").output();
-        let page = std::fs::read_to_string(here.path(&format!("{video}.html"))).unwrap();
+        let page = std::fs::read_to_string(here.path(format!("{video}.html"))).unwrap();
         // The proof, both videos, and the modules `mux`, `video` and `audio`.
         assert_eq!(page.matches(" data-name=").count(), 6);
         for other in ["--output head", "--input head", "--arg mp4"] {

@@ -7,6 +7,9 @@ use runtime::Failure;
 /// Maximum duration of an animated WebP. It compresses poorly, so a longer one loads slowly.
 const WEBP_SECONDS_MAX: f64 = 15.0;
 
+/// Audio that outlasts the video by less is only the padding of its encoder.
+const HELD_SECONDS_MIN: f64 = 0.1;
+
 /// Keeps the frame that is on screen at a time, or the last frame of a shorter video.
 pub fn select_frame(video: &mut VideoTrack, at: f64) {
     let (time, end) = (ticks(video, at), video.end());
@@ -25,7 +28,6 @@ pub fn select_range(
     format: Format,
     (from, to): (f64, Option<f64>),
 ) -> Result<f64, Failure> {
-    hold_frames(video);
     let end = video.end();
     let range = TimeRange { from: ticks(video, from), to: to.map(|to| ticks(video, to)) };
     if range.from >= end {
@@ -48,14 +50,16 @@ pub fn select_range(
     Ok(length)
 }
 
-/// Lets each frame last until the next one is shown. The durations in an MP4 follow the decode
-/// order, so with B-frames a pause belongs to another frame.
-fn hold_frames(video: &mut VideoTrack) {
+/// Lets each frame last until the next one is shown, and the last one until the audio ends. The
+/// durations in an MP4 follow the decode order, so with B-frames a pause belongs to another frame.
+pub fn hold_frames(video: &mut VideoTrack, audio_end: Option<f64>) {
+    let is_later = |end: &f64| *end >= seconds(video, video.end()) + HELD_SECONDS_MIN;
+    let end = audio_end.filter(is_later).map(|end| ticks(video, end));
     let mut shown: Vec<_> = video.runs.iter_mut().flatten().filter(|it| it.is_shown).collect();
     shown.sort_by_key(|sample| sample.time);
-    for next in 1..shown.len() {
-        let ticks = shown[next].time.saturating_sub(shown[next - 1].time);
-        shown[next - 1].duration = u32::try_from(ticks).unwrap_or(u32::MAX);
+    let ends: Vec<i64> = shown.iter().skip(1).map(|sample| sample.time).chain(end).collect();
+    for (sample, end) in shown.into_iter().zip(ends) {
+        sample.duration = u32::try_from(end.saturating_sub(sample.time)).unwrap_or(u32::MAX);
     }
 }
 

@@ -1,7 +1,7 @@
 //! Plans a conversion: one job per video segment, one for the audio, and the concatenation.
 
 use crate::file_size;
-use crate::select::{select_frame, select_range, ticks};
+use crate::select::{hold_frames, select_frame, select_range, ticks};
 use container::Selection;
 use container::movie::{
     AudioTrack, Movie, NS_PER_SECOND, RandomAccess, Sample, VideoTrack, decodable, leading_frames,
@@ -55,6 +55,7 @@ pub fn plan(mut movie: Movie, request: &Request) -> Result<Plan, Failure> {
     let start_ns = movie.audio.as_ref().map_or(first_ns, |audio| audio.start_ns.min(first_ns));
     movie.video.shift(-rescale(start_ns, NS_PER_SECOND, timescale));
     let seconds_of = |ns: i64| ns.saturating_sub(start_ns) as f64 / NS_PER_SECOND as f64;
+    hold_frames(&mut movie.video, movie.audio.as_ref().map(|audio| seconds_of(audio.end_ns)));
     let with_options = |first: &str| [&[first.to_string()], &request.options[..]].concat();
     match request.target {
         Target::Image { ref name, at } => {
@@ -287,6 +288,19 @@ mod tests {
         video.trim(&TimeRange { from: 50, to: Some(110) });
         let shown: Vec<_> = video.shown().map(|it| (it.time, it.duration)).collect();
         assert_eq!(shown, [(0, 50), (50, 1)]);
+    }
+
+    #[test]
+    fn the_last_frame_stays_until_the_audio_ends() {
+        let params = CodecParams::new(Codec::Vp9, (16, 16));
+        let runs = vec![run(&[('K', 0), ('P', 130), ('B', 10)])];
+        let mut video = VideoTrack { params, timescale: 100, store: Default::default(), runs };
+        hold_frames(&mut video, Some(1.35));
+        assert_eq!(video.shown().map(|it| it.duration).collect::<Vec<_>>(), [10, 1, 120]);
+        hold_frames(&mut video, Some(3.0));
+        assert_eq!(select_range(&mut video, Format::Mp4, (2.0, None)), Ok(1.0));
+        let shown: Vec<_> = video.shown().map(|it| (it.time, it.duration)).collect();
+        assert_eq!(shown, [(0, 100)]);
     }
 
     #[test]
