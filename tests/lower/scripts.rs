@@ -44,7 +44,9 @@ fn assert_passed<'a>(scripts: impl Iterator<Item = (String, &'a str)>, at_least:
         let mut all = engines.iter().map(|kind| {
             on_a_deep_stack(|| run_with(script, Machine::new(*kind, Form::Metered), Some(lowered)))
         });
-        let (first, others) = (all.next().unwrap(), Vec::from_iter(all));
+        let first = all.next().unwrap();
+        let has_calls = first.iter().any(|step| matches!(step.result, StepResult::Called { .. }));
+        let others = if has_calls { all.collect() } else { Vec::new() };
         for (index, step) in first.iter().enumerate() {
             let (result, wrong) = match &step.result {
                 StepResult::Called { result, wrong } => (result, wrong.clone()),
@@ -92,13 +94,13 @@ proposals! {
     memory64_passes_the_official_suite: Memory64, 742;
     external_references_pass_the_official_suite: ReferenceTypes, 468;
     exceptions_pass_the_official_suite: ExceptionHandling, 16;
-    typed_references_pass_the_official_suite: FunctionReferences, 1;
+    typed_references_pass_the_official_suite: FunctionReferences, 482;
     garbage_collection_passes_the_official_suite: GC, 587;
 }
 
 #[test]
 fn webassembly_3_passes_the_official_suite() {
-    assert_passed(spec(SpecVersion::V3).map(named), 1);
+    assert_passed(spec(SpecVersion::V3).map(named), 620);
 }
 
 #[test]
