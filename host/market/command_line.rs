@@ -10,7 +10,7 @@ use compute_interface::remote::RemoteName;
 use compute_interface::terminal::{ExitStatus, print, print_one};
 use serde_json::to_value;
 
-use self::check::CheckArgs;
+use self::check::StatementCheckArgs;
 use super::account::Account;
 use super::money::Money;
 use super::operations::{
@@ -18,7 +18,7 @@ use super::operations::{
     TransferKind,
 };
 use super::price_list::{DEFAULT_LANE, Rates};
-use super::seal::{Seal, json as compact};
+use super::seal::{NodeSeal, json as compact};
 use super::statement::to_csv;
 
 #[derive(Subcommand)]
@@ -96,7 +96,7 @@ pub struct StatementArgs {
 #[derive(Subcommand)]
 enum StatementCommand {
     /// Check signatures, recompute each charge, and compare it with its proof
-    Check(CheckArgs),
+    Check(StatementCheckArgs),
 }
 
 /// Executes a command. `open` returns the API of a remote node, or else of this one.
@@ -197,7 +197,7 @@ fn statement(api: &LocalApi, args: &StatementArgs) -> anyhow::Result<ExitStatus>
 }
 
 /// Checks that a response is signed, and by the pinned key if it comes from a remote node.
-fn check_signer(api: &LocalApi, seal: &Seal, is_valid: bool) -> anyhow::Result<()> {
+fn check_signer(api: &LocalApi, seal: &NodeSeal, is_valid: bool) -> anyhow::Result<()> {
     ensure!(is_valid, "the node's response has no valid signature");
     if let ApiServer::Remote(node) = &api.server {
         let (name, key) = (&node.name, seal.key);

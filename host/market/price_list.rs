@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::money::Money;
-use super::seal::{Seal, json};
+use super::seal::{NodeSeal, json};
 
 const CONTEXT: &str = "compute-host price list v1";
 
@@ -143,12 +143,16 @@ pub struct SignedPriceList {
     /// Value for the header `Price-List`.
     #[schema(value_type = DigestSchema)]
     pub digest: Digest,
-    pub seal: Seal,
+    pub seal: NodeSeal,
 }
 
 impl SignedPriceList {
     pub fn of(price_list: PriceList, key: &NodeKey) -> Self {
-        Self { digest: price_list.digest(), seal: Seal::of(CONTEXT, &price_list, key), price_list }
+        Self {
+            digest: price_list.digest(),
+            seal: NodeSeal::of(CONTEXT, &price_list, key),
+            price_list,
+        }
     }
 
     /// Returns whether the key of the seal has signed this list.

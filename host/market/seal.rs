@@ -1,4 +1,4 @@
-//! `Seal`: a signature over the compact JSON of a document, with its fields in their order.
+//! `NodeSeal`: a signature over the compact JSON of a document, with its fields in their order.
 
 use compute_base::key::{NodeKey, PublicKey};
 use serde::{Deserialize, Serialize};
@@ -7,7 +7,7 @@ use utoipa::ToSchema;
 /// The signature of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub struct Seal {
+pub struct NodeSeal {
     /// Public key of the node.
     #[schema(value_type = String)]
     pub key: PublicKey,
@@ -15,7 +15,7 @@ pub struct Seal {
     signature: String,
 }
 
-impl Seal {
+impl NodeSeal {
     pub fn of(context: &'static str, document: &impl Serialize, key: &NodeKey) -> Self {
         Self { key: key.public(), signature: key.sign(context, &json(document)).to_string() }
     }

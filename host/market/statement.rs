@@ -17,7 +17,7 @@ use super::account::Account;
 use super::entry::{ChainLink, LedgerEntry};
 use super::market::Market;
 use super::price_list::PriceList;
-use super::seal::Seal;
+use super::seal::NodeSeal;
 
 const CONTEXT: &str = "compute-host statement v1";
 
@@ -44,12 +44,12 @@ pub struct AccountStatement {
 #[serde(deny_unknown_fields)]
 pub struct SignedStatement {
     pub statement: AccountStatement,
-    pub seal: Seal,
+    pub seal: NodeSeal,
 }
 
 impl SignedStatement {
     pub fn of(statement: AccountStatement, key: &NodeKey) -> Self {
-        Self { seal: Seal::of(CONTEXT, &statement, key), statement }
+        Self { seal: NodeSeal::of(CONTEXT, &statement, key), statement }
     }
 
     pub fn is_valid(&self) -> bool {

@@ -25,7 +25,7 @@ const PROOF_BYTES_MAX: u64 = 16 << 20;
 const NAMED_MAX: usize = 10;
 
 #[derive(clap::Args)]
-pub struct CheckArgs {
+pub struct StatementCheckArgs {
     /// Statements of one account; add older ones to check that the history is unchanged
     #[arg(required = true, value_name = "FILE")]
     statements: Vec<PathBuf>,
@@ -37,7 +37,7 @@ pub struct CheckArgs {
     key: Option<PublicKey>,
 }
 
-pub fn check(args: &CheckArgs, json: bool) -> anyhow::Result<ExitStatus> {
+pub fn check(args: &StatementCheckArgs, json: bool) -> anyhow::Result<ExitStatus> {
     let (mut statements, mut claims) = (Vec::new(), HashMap::new());
     for file in &args.statements {
         let context = || format!("cannot read `{}` as a statement", file.display());

@@ -38,12 +38,13 @@ impl WorkloadRunner {
             let place = RunPlace::of(placement, remote.is_some() && !was_declined && may_leave);
             let (reply, step) = oneshot::channel();
             let (core, attempt, runtime) = (self.0.clone(), request.clone(), runtime.clone());
-            let (watched, paying) = (progress.clone(), bill.clone());
             let control = RunControl {
                 is_cancelled: caller.is_gone.clone().into(),
                 gas_granted: progress.gas_counter().into(),
                 ..RunControl::default()
             };
+            let plan = AttemptPlan { place, control, bill: bill.clone() };
+            let watched = progress.clone();
             // A free thread starts at once. Otherwise the next thread that becomes free takes this
             // job itself.
             let queued = self.0.permits.acquire_then(&request.options.tenant, move |permit| {
@@ -51,7 +52,7 @@ impl WorkloadRunner {
                 shared.threads.submit(move || {
                     let _runtime = runtime.enter();
                     let active = core.active.begin(&attempt, &watched);
-                    run_step(core, &attempt, place, control, paying.as_deref(), active, reply);
+                    run_step(core, &attempt, plan, active, reply);
                     drop(permit);
                 });
             });
@@ -95,6 +96,13 @@ impl Drop for CancelOnDrop {
     }
 }
 
+/// The place of one attempt, and what can end it early.
+struct AttemptPlan {
+    place: RunPlace,
+    control: RunControl,
+    bill: Option<Arc<Bill>>,
+}
+
 /// Makes one attempt on a blocking thread. The thread is free again when this returns.
 ///
 /// 1. Opens the slice: reads it and hashes it.
@@ -105,9 +113,7 @@ impl Drop for CancelOnDrop {
 fn run_step(
     core: Arc<RunnerCore>,
     request: &Arc<RunRequest>,
-    place: RunPlace,
-    control: RunControl,
-    bill: Option<&Bill>,
+    AttemptPlan { place, control, bill }: AttemptPlan,
     active: ActiveRunGuard,
     reply: oneshot::Sender<RunStep>,
 ) {
@@ -164,7 +170,7 @@ fn run_step(
     };
     drop(active);
     match result {
-        Ok(result) => reply.persist_and_send(result.into(), known, bill),
+        Ok(result) => reply.persist_and_send(result.into(), known, bill.as_deref()),
         Err(error) => reply.send(Err(error)),
     }
 }
