@@ -127,6 +127,7 @@ impl Node {
         SliceService {
             runner,
             stored_assets,
+            uploaded_assets: Arc::default(),
             queue,
             defaults,
             upload_bytes_max,

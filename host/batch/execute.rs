@@ -1,5 +1,5 @@
-//! Execution of a batch for a command: by the running node, or by this process. The command follows
-//! it until the last result, or until a signal.
+//! Execution of a batch for a command: by the running node, by this process, or by a remote. The
+//! command follows it until the last result, or until a signal.
 
 use std::path::{Path, PathBuf};
 use std::pin::pin;
@@ -26,6 +26,7 @@ use compute_base::process;
 use compute_base::quantity::counts;
 use compute_interface::local_api::ApiServer;
 use compute_interface::terminal::{ExitStatus, is_broken_pipe, print_error};
+use compute_remote::{RemoteOrder, SellerRunner, WorkSample};
 use compute_sandbox::{Confinement, ROOT_TREE, WorldSettings};
 use compute_slices::batch::{
     AssetSource, Batch, BatchEvent, BatchFile, BatchPart, BatchRequest, BatchRunner, EventReader,
@@ -44,6 +45,9 @@ const PROGRESS_EVERY: Duration = Duration::from_millis(100);
 
 /// Time for an interrupted command to print how far it came.
 const LEAVE_AFTER: Duration = Duration::from_secs(1);
+
+/// Files that run here for an estimate of the cost.
+const SAMPLE_FILES: usize = 3;
 
 /// Options of each command that runs a batch.
 #[derive(Args)]
@@ -122,17 +126,29 @@ pub fn assets<'a>(
 /// Executes a batch and reports each result. `spool` has the data from pipes.
 pub fn execute(
     data_dir: &dyn NodeDir,
-    jobs: Option<u64>,
+    args: &BatchArgs,
     mut request: BatchRequest,
     spool: &mut Spool,
     reporter: &mut impl BatchReporter,
 ) -> anyhow::Result<ExitStatus> {
     let files = request.files.iter().map(|file| file.path.clone().into_path()).collect();
-    let runtime = runtime()?;
-    let executor = data_dir.executor(&runtime, jobs.map(|jobs| jobs as usize))?;
+    let (runtime, jobs) = (runtime()?, args.jobs.map(|jobs| jobs as usize));
+    let runner = match data_dir.remote() {
+        None => JobRunner::here(data_dir, &runtime, jobs)?,
+        Some(order) => {
+            let sample = sample(data_dir, order, &runtime, &request)?;
+            if let Some(sample) = sample.as_ref().filter(|_| order.is_quote()) {
+                return runtime.block_on(order.quote(sample, args.json)).map(|()| ExitStatus::Done);
+            }
+            JobRunner::Remote(runtime.block_on(order.open(sample.as_ref(), jobs))?)
+        }
+    };
     runtime.spawn(leave_if_nobody_reads());
-    let end = match executor {
-        BatchExecutor::InProcess(node) => {
+    let end = match runner {
+        JobRunner::Remote(node) => {
+            runtime.block_on(follow(files, node.run(request), &BatchProgress::default, reporter))
+        }
+        JobRunner::InProcess(node) => {
             let bytes = Arc::new(AtomicU64::new(0));
             let progress = || BatchProgress {
                 bytes_read: node.runner.bytes_read(),
@@ -143,7 +159,7 @@ pub fn execute(
             let results = results_here(request, node.clone(), bytes.clone());
             runtime.block_on(follow(files, results, &progress, reporter))
         }
-        BatchExecutor::Node(node) => {
+        JobRunner::Node(node) => {
             make_absolute(&mut request)?;
             spool.shorten(&mut request)?;
             let is_compiling = Arc::new(AtomicBool::new(false));
@@ -163,6 +179,38 @@ pub fn execute(
     end
 }
 
+/// Runs a small, a medium and a large file of a batch here, if `order` needs an estimate.
+fn sample(
+    data_dir: &dyn NodeDir,
+    order: &RemoteOrder,
+    runtime: &Runtime,
+    request: &BatchRequest,
+) -> anyhow::Result<Option<WorkSample>> {
+    if !order.needs_sample() {
+        return Ok(None);
+    }
+    let sized = |file: &BatchFile| {
+        let path = file.copy.as_ref().unwrap_or(&file.path).clone().into_path();
+        Some((path.metadata().ok()?.len(), file.clone()))
+    };
+    let mut files: Vec<(u64, BatchFile)> = request.files.iter().filter_map(sized).collect();
+    anyhow::ensure!(!files.is_empty(), "cannot estimate the cost: none of the files exists");
+    files.sort_by_key(|(bytes, _)| *bytes);
+    let (runner, count) =
+        (JobRunner::here(data_dir, runtime, None)?, files.len().min(SAMPLE_FILES));
+    let mut claims = Vec::new();
+    for index in 0..count {
+        let files = vec![files[(2 * index + 1) * files.len() / (2 * count)].1.clone()];
+        let (policy, id) = (PolicyChoice::default(), None);
+        let mut one = BatchRequest { files, policy, id, with_output: false, ..request.clone() };
+        make_absolute(&mut one)?;
+        let answer = runtime.block_on(runner.run(one)).context("cannot estimate the cost")?;
+        claims.push(answer.result.proof.claim().clone());
+    }
+    let bytes = files.iter().map(|(bytes, _)| bytes).sum();
+    Ok(Some(WorkSample { claims, files: files.len() as u64, bytes }))
+}
+
 /// Makes the paths of a batch absolute, because the running node has another working directory.
 fn make_absolute(request: &mut BatchRequest) -> anyhow::Result<()> {
     let files = request.files.iter_mut().filter(|file| file.copy.is_none());
@@ -178,23 +226,37 @@ fn make_absolute(request: &mut BatchRequest) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Runs jobs one by one, by the running node or by this process.
+/// Runs jobs one by one.
 #[derive(Clone)]
 pub enum JobRunner {
     InProcess(BatchRunner),
     Node(ApiServer),
+    Remote(Arc<SellerRunner>),
 }
 
 impl JobRunner {
+    /// Returns the running node, or else the runner of this process.
+    fn here(
+        data_dir: &dyn NodeDir,
+        runtime: &Runtime,
+        jobs: Option<usize>,
+    ) -> anyhow::Result<Self> {
+        Ok(match data_dir.executor(runtime, jobs)? {
+            BatchExecutor::InProcess(node) => Self::InProcess(node),
+            BatchExecutor::Node(node) => Self::Node(node),
+        })
+    }
+
     /// Runs a batch of one slice. A guest's failure is not an `Err`.
     pub async fn run(&self, request: BatchRequest) -> anyhow::Result<RunAnswer> {
         let results = match self {
             Self::InProcess(node) => {
-                results_here(request, node.clone(), Arc::default()).left_stream()
+                results_here(request, node.clone(), Arc::default()).left_stream().left_stream()
             }
             Self::Node(node) => {
-                results_of_node(node.clone(), request, Arc::default()).right_stream()
+                results_of_node(node.clone(), request, Arc::default()).right_stream().left_stream()
             }
+            Self::Remote(node) => node.clone().run_step(request).right_stream(),
         };
         let mut results = pin!(results);
         while let Some(part) = results.next().await {
@@ -212,10 +274,10 @@ pub fn with_runner<T>(
     jobs: Option<u64>,
     work: impl AsyncFnOnce(JobRunner) -> anyhow::Result<T>,
 ) -> anyhow::Result<Option<T>> {
-    let runtime = runtime()?;
-    let runner = match data_dir.executor(&runtime, jobs.map(|jobs| jobs as usize))? {
-        BatchExecutor::InProcess(node) => JobRunner::InProcess(node),
-        BatchExecutor::Node(node) => JobRunner::Node(node),
+    let (runtime, jobs) = (runtime()?, jobs.map(|jobs| jobs as usize));
+    let runner = match data_dir.remote() {
+        Some(order) => JobRunner::Remote(runtime.block_on(order.open_for_steps(jobs))?),
+        None => JobRunner::here(data_dir, &runtime, jobs)?,
     };
     runtime.spawn(leave_if_nobody_reads());
     let end = runtime.block_on(async {

@@ -27,7 +27,7 @@ const FILES_MAX: usize = 1_000_000;
 pub const SLICES: &[&str] = &["slice"];
 
 /// Matches the extension of every visible file.
-const ANY: &[&str] = &["*"];
+pub const ANY: &[&str] = &["*"];
 
 /// Returns the named files, and all files below the named directories that have one of these
 /// extensions, each directory's in the order of their names. Leaves out the data of nodes, which

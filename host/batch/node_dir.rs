@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use compute_base::key::Keyring;
 use compute_interface::local_api::{ApiServer, LocalApi};
+use compute_remote::RemoteOrder;
 use compute_sandbox::GateLimits;
 use compute_sandbox::limits::Limits;
 use compute_slices::batch::BatchRunner;
@@ -30,6 +31,11 @@ pub enum BatchExecutor {
 }
 
 pub trait NodeDir {
+    /// Returns the remotes of `--on`, which then run the jobs and respond to the API.
+    fn remote(&self) -> Option<&RemoteOrder> {
+        None
+    }
+
     fn config(&self) -> anyhow::Result<SliceConfig>;
 
     /// Returns the directory that is worth a backup.

@@ -278,7 +278,7 @@ impl Reload {
     fn route(self: Arc<Self>) -> Router {
         let reload = async move || match self.clone().execute_and_log().await {
             Ok(()) => Ok(Json(self.url())),
-            Err(error) => Err(HttpProblem::new(422, "not_reloaded", format!("{error:#}"))),
+            Err(error) => Err(HttpProblem::malformed(format!("{error:#}"))),
         };
         Router::new().route(ReloadAccess::PATH, post(reload))
     }

@@ -11,6 +11,7 @@ use super::print_error;
 use compute_base::digest::Digest;
 use compute_batch::NodeDir;
 use compute_batch::files;
+use compute_remote::modules::ShowModule;
 use compute_sandbox::{GateReport, LimitName, MeterFor, MeteredModule, PrepareError};
 use compute_slices::job::{IncludedModule, included_named};
 use compute_slices::modules::{ModuleKey, StoredError, StoredModules};
@@ -44,6 +45,19 @@ pub fn find(module: &OsStr, stored: &StoredModules) -> anyhow::Result<NamedModul
         }
         Some(Err(StoredError::NotFound(_))) | None => Ok(NamedModule::File(read(file)?)),
         Some(Err(error)) => Err(error.into()),
+    }
+}
+
+/// Finds `module` like [`find`], or else among the modules of the command's remote.
+pub fn find_anywhere(module: &OsStr, data_dir: &dyn NodeDir) -> anyhow::Result<NamedModule> {
+    let key = module.to_str().and_then(|text| text.parse::<ModuleKey>().ok());
+    match (find(module, &data_dir.modules()?), data_dir.remote(), key) {
+        (Err(_), Some(_), Some(ModuleKey::Digest(digest))) => Ok(NamedModule::Stored(digest)),
+        (Err(error), Some(remote), Some(key)) if !Path::new(module).exists() => {
+            let found = remote.api()?.call(&ShowModule { module: key });
+            Ok(NamedModule::Stored(found.context(error.to_string())?.digest))
+        }
+        (found, ..) => found,
     }
 }
 

@@ -10,6 +10,7 @@ mod job_inputs;
 mod known;
 /// Guests of the command line, and what reads and verifies them.
 pub mod guest;
+mod remote;
 mod module;
 mod proof;
 mod runs;
@@ -23,10 +24,12 @@ use compute_batch::deferred::Deferred;
 use compute_interface::terminal::{ExitStatus, print, print_error, print_one};
 use compute_media::{CONVERT_EXAMPLES, ConvertArgs};
 use compute_models::{INFER_EXAMPLES, InferArgs, MODEL_EXAMPLES, ModelCommand, ModelDir};
+use compute_remote::OnRemote;
 use compute_slices::runs::RetryRun;
 
 use self::module::{MODULE_EXAMPLES, ModuleCommand};
 use self::proof::{PROOF_EXAMPLES, ProofCommand};
+use self::remote::Placed;
 use self::run::RunArgs;
 use self::runs::{CancelArgs, LIST_EXAMPLES, ListArgs, LogsArgs};
 use self::verify::{
@@ -36,23 +39,23 @@ use self::verify::{
 #[derive(Subcommand)]
 pub enum SliceCommand {
     /// Run slices and print a line for each: its proof hash and its file
-    Run(Deferred<Box<RunArgs>>),
+    Run(Deferred<Box<Placed<RunArgs>>>),
     /// List the tasks, and the runs that have ended
     #[command(after_help = LIST_EXAMPLES)]
-    List(Deferred<ListArgs>),
+    List(Deferred<Placed<ListArgs, OnRemote>>),
     /// Print the log of a run
-    Logs(Deferred<LogsArgs>),
+    Logs(Deferred<Placed<LogsArgs, OnRemote>>),
     /// Cancel tasks that wait or run
-    Cancel(Deferred<CancelArgs>),
+    Cancel(Deferred<Placed<CancelArgs, OnRemote>>),
     /// Retry a failed task, optionally with other limits
     #[command(alias = "again")]
-    Retry(Deferred<RetryRun>),
+    Retry(Deferred<Placed<RetryRun, OnRemote>>),
     /// Run a model on text, audio, images or tensors, with a proof of each output
     #[command(after_help = INFER_EXAMPLES)]
-    Infer(Deferred<InferArgs>),
+    Infer(Deferred<Box<Placed<InferArgs>>>),
     /// Convert images, audio and videos, with a proof of each conversion
     #[command(after_help = CONVERT_EXAMPLES)]
-    Convert(Deferred<ConvertArgs>),
+    Convert(Deferred<Box<Placed<ConvertArgs>>>),
     /// Check a proof by running its job again, or compare all engines on a slice
     #[command(after_help = VERIFY_EXAMPLES)]
     Verify(Deferred<Box<VerifyArgs>>),
@@ -68,7 +71,7 @@ pub enum SliceCommand {
     Model(Deferred<WithJson<ModelCommand>>),
     /// Check, store and remove modules
     #[command(after_help = MODULE_EXAMPLES)]
-    Module(Deferred<WithJson<ModuleCommand>>),
+    Module(Deferred<Placed<WithJson<ModuleCommand>, OnRemote>>),
     /// Read and validate written proofs
     #[command(subcommand, after_help = PROOF_EXAMPLES)]
     Proof(Deferred<ProofCommand>),
@@ -87,21 +90,35 @@ pub struct WithJson<C: Subcommand> {
 /// Executes a command.
 pub fn main(command: SliceCommand, data_dir: &dyn ModelDir) -> anyhow::Result<ExitStatus> {
     match command {
-        SliceCommand::Run(Deferred(args)) => run::run(*args, data_dir),
-        SliceCommand::List(Deferred(args)) => runs::list(args, data_dir),
-        SliceCommand::Logs(Deferred(args)) => runs::logs(args, data_dir),
-        SliceCommand::Cancel(Deferred(args)) => runs::cancel(args, data_dir),
-        SliceCommand::Retry(Deferred(args)) => runs::retry(&args, data_dir),
-        SliceCommand::Infer(Deferred(args)) => compute_models::infer(&args, data_dir),
-        SliceCommand::Convert(Deferred(args)) => compute_media::convert(&args, data_dir),
+        SliceCommand::Run(Deferred(args)) => {
+            args.execute(data_dir, |args, dir| run::run(args, dir))
+        }
+        SliceCommand::List(Deferred(args)) => {
+            args.execute(data_dir, |args, dir| runs::list(args, dir))
+        }
+        SliceCommand::Logs(Deferred(args)) => {
+            args.execute(data_dir, |args, dir| runs::logs(args, dir))
+        }
+        SliceCommand::Cancel(Deferred(args)) => {
+            args.execute(data_dir, |args, dir| runs::cancel(args, dir))
+        }
+        SliceCommand::Retry(Deferred(args)) => {
+            args.execute(data_dir, |args, dir| runs::retry(&args, dir))
+        }
+        SliceCommand::Infer(Deferred(args)) => {
+            args.execute(data_dir, |args, dir| compute_models::infer(&args, dir))
+        }
+        SliceCommand::Convert(Deferred(args)) => {
+            args.execute(data_dir, |args, dir| compute_media::convert(&args, dir))
+        }
         SliceCommand::Verify(Deferred(args)) => verify::verify(&args, data_dir),
         SliceCommand::Diff(Deferred(args)) => verify::diff(&args, data_dir),
         SliceCommand::Doctor(Deferred(args)) => verify::doctor(&args, data_dir),
         SliceCommand::Model(Deferred(WithJson { command, json })) => {
             compute_models::model(command, json, data_dir)
         }
-        SliceCommand::Module(Deferred(WithJson { command, json })) => {
-            module::main(command, json, data_dir)
+        SliceCommand::Module(Deferred(args)) => {
+            args.execute(data_dir, |args, dir| module::main(args.command, args.json, dir))
         }
         SliceCommand::Proof(Deferred(command)) => proof::main(command, data_dir),
     }

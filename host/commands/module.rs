@@ -21,7 +21,8 @@ use compute_base::time::timestamp;
 use compute_batch::NewFiles;
 use compute_batch::NodeDir;
 use compute_batch::{Spool, warn_of_weak_confinement};
-use compute_interface::local_api::{ApiError, ReceivedProblem};
+use compute_interface::local_api::{ApiError, ApiServer, LocalApi, ReceivedProblem};
+use compute_remote::modules as remote;
 use compute_sandbox::{GateReport, MeterFor, ModuleFormat, format_of};
 use compute_slices::modules::commands::{self, ListedModule, ModuleAnswer, ModuleRequest};
 use compute_slices::modules::{ModuleKey, ModuleName, ModuleRecord};
@@ -122,6 +123,15 @@ pub fn main(
     json: bool,
     data_dir: &dyn NodeDir,
 ) -> anyhow::Result<ExitStatus> {
+    let is_local = matches!(
+        command,
+        ModuleCommand::Check { .. }
+            | ModuleCommand::Profile { .. }
+            | ModuleCommand::Export { metered: true, .. }
+    );
+    if is_local && data_dir.remote().is_some() {
+        bail!("this command stores nothing, and works on this machine; omit --on");
+    }
     match command {
         ModuleCommand::Add { file, name } => add(&file, name.as_ref(), json, data_dir),
         ModuleCommand::Get { program } => get(&program, json, data_dir),
@@ -171,13 +181,15 @@ fn add_read(
     format_of(&wasm).with_context(|| format!("cannot use `{}`", file.display()))?;
     let by = format!("user {}", rustix::process::getuid().as_raw());
     let request = ModuleRequest::Add { wasm: Binary(wasm), name: name.cloned(), by };
-    let added = match execute(&request, data_dir) {
+    let added = match execute(request, data_dir) {
         Ok(ModuleAnswer::Refused(report)) => return refused(file, &report, json),
         Err(error) => match refusal(&error) {
             Some(problem) if problem.code == "not_a_module" => {
                 bail!("cannot use `{}`: {}", file.display(), problem.detail)
             }
-            Some(ReceivedProblem { code, detail, .. }) if code == "not_compilable" => {
+            Some(ReceivedProblem { code, detail, report })
+                if code == "not_compilable" || report.is_some() =>
+            {
                 let why = format_args!("`{}` is refused [{code}]: {detail}", file.display());
                 print_error("error", &why);
                 return Ok(ExitStatus::No);
@@ -202,9 +214,16 @@ fn add_read(
 }
 
 /// Changes the store: through the running node, or else in this process.
-fn execute(request: &ModuleRequest, data_dir: &dyn NodeDir) -> anyhow::Result<ModuleAnswer> {
+fn execute(request: ModuleRequest, data_dir: &dyn NodeDir) -> anyhow::Result<ModuleAnswer> {
     let api = data_dir.module_api()?;
-    Ok(while_showing("compiling", || api.call(request))?)
+    while_showing("compiling", || call(&api, request))
+}
+
+fn call(api: &LocalApi, request: ModuleRequest) -> anyhow::Result<ModuleAnswer> {
+    match api.server {
+        ApiServer::Remote(_) => api.runtime.block_on(remote::execute(&api.server, request)),
+        _ => Ok(api.call(&request)?),
+    }
 }
 
 /// Returns the refusal of the node, if that is the error.
@@ -270,7 +289,7 @@ fn list(json: bool, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
     loop {
         let answer = match &node {
             None => commands::list(&data_dir.modules()?, after.as_ref())?,
-            Some(node) => node.call(&ModuleRequest::List { after })?,
+            Some(node) => call(node, ModuleRequest::List { after })?,
         };
         let ModuleAnswer::Listed { modules, next } = answer else {
             bail!("the running node sent a response to another command");
@@ -301,10 +320,17 @@ fn joined(names: &[ModuleName]) -> String {
 fn show(module: &ModuleKey, json: bool, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
     let config = data_dir.config()?;
     let reader = guest::reader(data_dir)?;
-    let stored = reader.stored();
-    let digest = stored.find(module).map_err(|error| guest::not_found(error, stored))?;
-    let (record, names) = (stored.record(&digest)?, stored.names_of(&digest)?);
-    let wasm = stored.read(&digest)?;
+    let (digest, record, names, wasm) = match data_dir.remote() {
+        Some(order) => {
+            let (found, wasm) = remote::fetch(&order.api()?, module.clone())?;
+            (found.digest, found.record(), found.names, wasm)
+        }
+        None => {
+            let stored = reader.stored();
+            let digest = stored.find(module).map_err(|error| guest::not_found(error, stored))?;
+            (digest, stored.record(&digest)?, stored.names_of(&digest)?, stored.read(&digest)?)
+        }
+    };
     if json {
         return print_one(true, &object(&digest, &record, &names), "");
     }
@@ -320,10 +346,11 @@ fn show(module: &ModuleKey, json: bool, data_dir: &dyn NodeDir) -> anyhow::Resul
 }
 
 fn remove(module: &ModuleKey, json: bool, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
-    let removed = execute(&ModuleRequest::Remove { module: module.clone() }, data_dir);
+    let removed = execute(ModuleRequest::Remove { module: module.clone() }, data_dir);
     let (digest, gone) = match removed {
         Ok(ModuleAnswer::Removed { digest, module_removed }) => (digest, module_removed),
         Ok(_) => bail!("the running node sent a response to another command"),
+        Err(error) if data_dir.remote().is_some() => return Err(error),
         Err(error) if refusal(&error).is_some_and(|problem| problem.code == "no_such_module") => {
             return Err(guest::no_module(module, &data_dir.modules()?));
         }
@@ -341,6 +368,9 @@ fn remove(module: &ModuleKey, json: bool, data_dir: &dyn NodeDir) -> anyhow::Res
 fn stored(module: &OsStr, data_dir: &dyn NodeDir) -> anyhow::Result<(Digest, Vec<u8>)> {
     let key: Result<ModuleKey, _> = module.to_string_lossy().parse();
     let key = key.with_context(|| format!("cannot export `{}`", Path::new(module).display()))?;
+    if let Some(order) = data_dir.remote() {
+        return remote::fetch(&order.api()?, key).map(|(found, wasm)| (found.digest, wasm));
+    }
     // A module that came with an earlier program.
     if let ModuleKey::Digest(digest) = &key
         && let Some((wasm, _)) = data_dir.proof_parts().module(digest)

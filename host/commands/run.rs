@@ -127,7 +127,7 @@ pub fn run(args: RunArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> 
     let slices = spool.batch(&files, bytes_max)?;
     let request = request(args, slices, guest(args, data_dir)?)?;
     let mut reporter = RunReporter::new(args, &files, data_dir);
-    batch::execute(data_dir, args.batch.jobs, request, &mut spool, &mut reporter)
+    batch::execute(data_dir, &args.batch, request, &mut spool, &mut reporter)
 }
 
 /// Returns the guest to run on the slices.
@@ -135,7 +135,7 @@ fn guest(args: &RunArgs, data_dir: &dyn NodeDir) -> anyhow::Result<GuestSource> 
     let Some(module) = &args.module else {
         return Ok(args.workload.clone().map_or(GuestSource::FromFileName, GuestSource::Named));
     };
-    Ok(match guest::find(module, &data_dir.modules()?)? {
+    Ok(match guest::find_anywhere(module, data_dir)? {
         NamedModule::Stored(digest) => GuestSource::Stored(digest),
         NamedModule::File(bytes) => GuestSource::Module(Binary(bytes)),
     })

@@ -68,7 +68,7 @@ pub fn list(args: ListArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus
         let page = api.call(&list)?;
         runs.extend(page.runs);
         list.after = page.next;
-        if list.after.is_none() || runs.len() == max as usize {
+        if list.after.is_none() || runs.len() >= max as usize {
             break;
         }
     }
@@ -126,13 +126,12 @@ fn columns([slice, module, outcome, input, time, began]: [&str; 6]) -> String {
 /// Formats a run: id, module, outcome, input, duration, age, and the reason of a failure.
 fn line(run: &RunSummary, now_ms: u64) -> String {
     let age = Duration::from_millis(now_ms.saturating_sub(run.started_unix_ms));
-    let is_digest = run.module.len() == 64;
-    let module = if is_digest { &run.module[..SHORT] } else { &run.module };
+    let module = run.module.get(..SHORT).filter(|_| run.module.len() == 64).unwrap_or(&run.module);
     let id = run.slice_id.as_ref().or(run.task.as_ref());
     let id: String = id.into_iter().flat_map(|id| id.chars().take(SHORT)).collect();
     let duration = run.duration_us.map(|duration_us| format!("{} ms", duration_us / 1000));
     let mut line = columns([
-        &printable(&id),
+        &id,
         module,
         run.outcome.as_deref().unwrap_or_else(|| run.state.name()),
         &HumanBytes(run.input_bytes).to_string(),
@@ -140,7 +139,7 @@ fn line(run: &RunSummary, now_ms: u64) -> String {
         &format!("{} ago", HumanDuration(age)),
     ]);
     if let Some(reason) = &run.reason {
-        line += &format!("  {}", printable(reason));
+        line += &format!("  {reason}");
     }
-    line + "\n"
+    printable(&line) + "\n"
 }

@@ -1,6 +1,8 @@
 //! `node compute verify`, `diff` and `doctor`.
 
 mod recheck;
+mod video;
+mod folder;
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -12,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::engines::{Engines, ProofEngines, parse_engines, parse_proof_engines};
 use super::job_inputs::{JobDefaults, JobInputArgs, PROGRAM};
-use super::{ExitStatus, guest, matrix, print, print_error, printable, proof};
+use super::{ExitStatus, guest, matrix, print, print_error, print_one, proof};
 use compute_base::quantity::counts;
 use compute_batch::NewFiles;
 use compute_batch::NodeDir;
@@ -20,7 +22,8 @@ use compute_batch::SliceConfig;
 use compute_batch::Spool;
 use compute_batch::files;
 use compute_batch::warn_of_weak_confinement;
-use compute_media::{VideoChecker, VideoProof, VideoVerdict};
+use compute_media::VideoProof;
+use compute_remote::SampleSize;
 use compute_sandbox::isolation::{Isolation, WorkerPool};
 use compute_sandbox::{CodeTier, CompileEngine, Confinement, EngineKind, MeterFor};
 use compute_slices::job::Workload;
@@ -33,7 +36,8 @@ const TRACE_BYTES_MAX: u64 = 1 << 30;
 
 #[derive(Args)]
 pub struct VerifyArgs {
-    /// A slice (`-` is standard input); or a proof, followed by its slice, unless that is beside it
+    /// A slice (`-` is standard input); or a proof, followed by its slice, unless that is beside
+    /// it; or a directory of proofs, followed by that of their slices
     #[arg(required = true, num_args = 1..=2, value_name = "[PROOF] FILE")]
     paths: Vec<PathBuf>,
     #[command(flatten)]
@@ -54,6 +58,9 @@ pub struct VerifyArgs {
     /// [default: all]
     #[arg(long, value_name = "N", value_parser = counts::<u64>(1..=1_000_000))]
     parts: Option<u64>,
+    /// For a directory of proofs: check a random sample, such as 5% or 10 [default: all]
+    #[arg(long, value_name = "SHARE")]
+    sample: Option<SampleSize>,
     /// Number of runs of each guest on each engine, one after another
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = counts::<u32>(1..=1000))]
     runs: u32,
@@ -114,6 +121,7 @@ Examples:
   node compute verify transcode.slice
   node compute verify clip.raw --module transcode.wat --module transcode-streaming.wat
   node compute verify lake.webp.proof lake.jpg
+  node compute verify web/ photos/ --sample 5%
   node compute verify clip.webm.proof clip.mp4 --parts 5
   node compute verify proofs/transcode.slice.proof transcode.slice
   node compute verify PROOF.json data --module word-count --engines all
@@ -146,77 +154,42 @@ pub fn verify(args: &VerifyArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitS
     let config = data_dir.config()?;
     let reader = guest::reader(data_dir)?;
     let verifier = guest::verifier(data_dir);
-    match args.paths.as_slice() {
-        [proof, source] if VideoProof::is_at(proof) => {
-            let (engines, ordered) = (args.engines.as_ref(), args.job.inputs.joined());
-            let checker = VideoChecker {
-                reader: &reader,
-                verifier: &verifier,
-                engines: engines.map_or(&[EngineKind::Cranelift], |given| &given.own),
-                limits: config.limits,
-                segments: args.parts,
-                ordered: Some(&ordered[..]).filter(|ordered| !ordered.is_empty()),
-            };
-            report_video(&checker.check(proof, source)?, args.json)
+    let check = |proof: &Path, file: &Path| match VideoProof::is_at(proof) {
+        true => video::check(args, (proof, file), (&config, &reader), &verifier),
+        false => recheck::recheck(args, (proof, file), data_dir, (&config, &reader), &verifier),
+    };
+    let found = match args.paths.as_slice() {
+        [proofs, inputs @ ..] if proofs.is_dir() => {
+            return folder::verify(args, (proofs, inputs.first().unwrap_or(proofs)), check);
         }
+        _ if args.sample.is_some() => bail!("--sample needs a directory of proofs"),
         [file] if VideoProof::is_at(file) => {
             bail!("`{}` is the proof of a video; name the source video after it", file.display())
         }
-        [proof, file] => {
-            recheck::recheck(args, (proof, file), data_dir, (&config, &reader), &verifier)
-        }
+        [proof, file] => check(proof, file)?,
         [file, ..] => match proof::input_beside(file) {
-            Some(slice) => {
-                recheck::recheck(args, (file, &slice), data_dir, (&config, &reader), &verifier)
-            }
-            None => all_agree(args, file, (&config, &reader), &verifier),
+            Some(slice) => check(file, &slice)?,
+            None => return all_agree(args, file, (&config, &reader), &verifier),
         },
         [] => bail!("a slice is expected"),
-    }
-}
-
-/// Names the jobs of a video that ran again.
-fn jobs_run_again(found: &VideoVerdict) -> String {
-    let steps = if found.has_audio { "split, audio" } else { "split" };
-    match found.segments {
-        0 => format!("ran {steps} and concatenation again"),
-        1 if found.run_again.len() == 1 => {
-            format!("ran {steps}, concatenation and the only segment again")
-        }
-        all if found.run_again.len() == all => {
-            format!("ran {steps}, concatenation and all {all} segments again")
-        }
-        all => {
-            let again: Vec<String> = found.run_again.iter().map(usize::to_string).collect();
-            format!(
-                "ran {steps} and concatenation again, and of {all} segments: {}",
-                again.join(", ")
-            )
-        }
-    }
-}
-
-fn report_video(found: &VideoVerdict, json: bool) -> anyhow::Result<ExitStatus> {
-    let VideoVerdict { verdict, segments, run_again, signer, .. } = found;
-    let (word, why) = (verdict.word(), verdict.why());
-    let line = if json {
-        json!({
-            "verdict": word, "why": why, "parts": segments, "run_again": run_again,
-            "signer": signer,
-        })
-        .to_string()
-    } else {
-        match why {
-            Some(why) => format!("{word}: {}", printable(why)),
-            None => format!("{word}: {}", jobs_run_again(found)),
-        }
     };
-    print(format!("{line}\n").as_bytes())?;
-    Ok(match verdict {
+    print_one(args.json, &found.object, &found.line)?;
+    Ok(found.status)
+}
+
+/// A verdict on a proof, for programs and for people.
+struct ShownVerdict {
+    status: ExitStatus,
+    object: Value,
+    line: String,
+}
+
+const fn status_of(verdict: &Verdict) -> ExitStatus {
+    match verdict {
         Verdict::Agree => ExitStatus::Done,
         Verdict::Disagree(_) => ExitStatus::No,
         Verdict::NotComparable(_) | Verdict::Unverifiable(_) => ExitStatus::Error,
-    })
+    }
 }
 
 fn all_agree(

@@ -68,7 +68,7 @@ pub fn main(
 ) -> anyhow::Result<ExitStatus> {
     let mut session = CourierSession { node, json, bundle: None, seal: None };
     let request = match command {
-        CourierCommand::Send { file, sender, to, expires, name, seal } => {
+        CourierCommand::Send { file, sender, to, expires, name, seal, .. } => {
             let source = BundleSource::open(&file, name, node)
                 .with_context(|| format!("cannot read the bundle `{}`", file.display()))?;
             session.bundle = source.file;

@@ -66,7 +66,7 @@ impl BodySpool<'_> {
     }
 
     /// Writes `held` and the rest of the source to a file.
-    async fn write(
+    pub async fn write(
         self,
         source: &mut UploadSource<'_>,
         held: Vec<u8>,

@@ -113,7 +113,7 @@ pub fn convert(args: &ConvertArgs, data_dir: &dyn NodeDir) -> anyhow::Result<Exi
     }
     let no_cache = args.batch.no_cache;
     let request = BatchRequest { no_cache, ..batch::of_workload(kind.module, old, &args.to) };
-    batch::execute(data_dir, args.batch.jobs, request, &mut spool, &mut reporter)
+    batch::execute(data_dir, &args.batch, request, &mut spool, &mut reporter)
 }
 
 impl ConvertArgs {

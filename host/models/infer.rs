@@ -150,7 +150,7 @@ pub fn infer(args: &InferArgs, data_dir: &dyn ModelDir) -> anyhow::Result<ExitSt
         is_streamed: reporter.stream.is_some(),
         ..batch::of_workload(model.module, inputs, &args.arguments())
     };
-    batch::execute(data_dir, args.batch.jobs, request, &mut spool, &mut reporter)
+    batch::execute(data_dir, &args.batch, request, &mut spool, &mut reporter)
 }
 
 impl InferArgs {

@@ -235,6 +235,10 @@ impl Models {
 }
 
 impl StoredAssets for Models {
+    fn asset_of(&self, digest: &Digest) -> Option<Asset> {
+        self.asset_at(&self.files.path(digest))
+    }
+
     /// Returns the asset at a path of [`Models::path_of`]. Returns `None` for any other path.
     fn asset_at(&self, path: &Path) -> Option<Asset> {
         let digest: Digest = path.file_name()?.to_str()?.parse().ok()?;

@@ -1,25 +1,24 @@
 //! Batches of slices for the command line. The running node executes a batch, or the command itself
 //! does. A batch is one command, and its results come in the order of the files.
 
+mod ready;
+
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::Either;
 use futures_util::{Stream, StreamExt as _, stream};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc::{self, error::SendError};
 
+pub use self::ready::ReadySlice;
+use self::ready::slice_failure;
 use crate::base::binary::Binary;
-use crate::base::node_files::NodeFiles;
-use crate::base::private_file;
 use crate::defaults::RunDefaults;
 use crate::digest::Digest;
 use crate::job::{
-    ASSETS_BYTES_MAX, Allowance, Asset, JobSpec, LimitsChoice, NotASliceId, PolicyChoice,
-    PolicyError, Reuse, RunOptions, RunRequest, RunSettings, Slice, SliceError, SliceId, Tenant,
-    USER_NAMES, Workload,
+    Asset, LimitsChoice, NotASliceId, PolicyChoice, PolicyError, RunOptions, Tenant, Workload,
 };
 use crate::modules::ModulesError;
 use crate::runner::{
@@ -144,7 +143,7 @@ pub enum BatchError {
 }
 
 impl BatchError {
-    fn of_module(name: &str, cause: Arc<ModulesError>) -> Self {
+    pub fn of_module(name: &str, cause: Arc<ModulesError>) -> Self {
         match &*cause {
             ModulesError::Refused(report) if let Some(first) = report.refusals.first() => {
                 let (name, code) = (name.to_owned(), first.code());
@@ -166,16 +165,13 @@ impl BatchError {
     }
 }
 
-struct ReadySlice {
-    file: PathBuf,
-    request: Result<RunRequest, Failure>,
-    known_output: Option<Digest>,
-}
-
 /// Files in the node's own state that a batch may use as assets. No other file there enters a job.
 pub trait StoredAssets: Send + Sync {
     /// Returns the asset at `path`, if it is one of these files.
     fn asset_at(&self, path: &Path) -> Option<Asset>;
+
+    /// Returns the one of these files that has this digest.
+    fn asset_of(&self, digest: &Digest) -> Option<Asset>;
 }
 
 /// Runner of the batches of the owner, with the stored assets and the defaults of the node.
@@ -201,8 +197,8 @@ impl Batch {
         Priority::Command.during(|| Self::open_now(request, node))
     }
 
-    fn open_now(request: BatchRequest, node: &BatchRunner) -> Result<Self, BatchError> {
-        let workload = match request.guest {
+    fn open_now(mut request: BatchRequest, node: &BatchRunner) -> Result<Self, BatchError> {
+        let workload = match std::mem::replace(&mut request.guest, GuestSource::FromFileName) {
             GuestSource::FromFileName => None,
             GuestSource::Named(name) => Workload::named(&name),
             GuestSource::Stored(digest) => Some(Workload::Stored(digest)),
@@ -216,51 +212,21 @@ impl Batch {
             let compiled = node.runner.modules().program(workload.module());
             compiled.map_err(|cause| BatchError::of_module(&request.guest_name, cause))?;
         }
-        let asset_names = request.assets.iter().map(|(name, _)| name.clone()).collect();
-        let world = Arc::new(WorldSettings { asset_names, ..request.world });
-        let nodes = NodeFiles::default();
-        let assets = read_assets(request.assets, node, &nodes)?;
         let defaults = &node.defaults;
         // The names of files only choose workloads that have the limits of untrusted modules.
         let allowance = workload
             .as_ref()
             .map_or(defaults.of_strangers, |workload| defaults.allowance(workload));
-        let Allowance { limits, timeout_ms } = request.limits.or(allowance);
-        let settings = RunSettings { args: request.args.0.into(), assets, limits, world };
         let options = RunOptions {
-            id: request.id.map(|id| id.parse::<SliceId>()).transpose()?,
-            reuse: if request.no_cache { Reuse::Never } else { Reuse::Allowed },
-            timeout: Some(Duration::from_millis(timeout_ms)),
             policy: defaults.policy(&Tenant::OWNER, &request.policy, &node.runner)?,
             priority: Priority::Command,
             ..RunOptions::default()
         };
-        let bytes_max = defaults.slice_bytes_max;
-        let slices = request.files.into_iter().map(|BatchFile { path, copy, known_output }| {
-            let name = path.into_path();
-            // The command has made a copy itself.
-            let allowed = if copy.is_some() { Ok(()) } else { nodes.check_path(&name) };
-            let content = copy.map_or_else(|| name.clone(), Binary::into_path);
-            let open = || {
-                let slice = allowed
-                    .map_err(|cause| SliceError::Open { path: content.clone(), cause })
-                    .and_then(|()| Slice::from_file(content, bytes_max))
-                    .map_err(|error| slice_failure(&name, &error.into()))?;
-                let workload = workload.clone().or_else(|| Workload::of_file(&name));
-                let workload = workload.ok_or_else(|| unknown_workload(&name))?;
-                let job = JobSpec { workload, settings: settings.clone() }.completed();
-                Ok(RunRequest { job, slice, options: options.clone() })
-            };
-            let request = open();
-            ReadySlice { file: name, request, known_output }
-        });
-        let slices: Vec<ReadySlice> = slices.collect();
-        Ok(Self {
-            runner: node.runner.clone(),
-            is_streamed: request.is_streamed && slices.len() == 1,
-            slices,
-            with_output: request.with_output,
-        })
+        let (with_output, is_streamed) = (request.with_output, request.is_streamed);
+        let (assets, bytes_max) = (&*node.stored_assets, defaults.slice_bytes_max);
+        let slices = request.slices(workload, allowance, options, assets, bytes_max)?;
+        let is_streamed = is_streamed && slices.len() == 1;
+        Ok(Self { runner: node.runner.clone(), slices, with_output, is_streamed })
     }
 
     /// Returns the total bytes of all slices.
@@ -321,47 +287,6 @@ fn ended(ran: Result<RunAnswer, RunError>, file: &Path, runner: &WorkloadRunner)
     let agreement = ran.as_ref().ok().and_then(|answer| answer.result.agreement.clone());
     let certificate = agreement.map(|agreement| runner.certify(agreement).to_bytes());
     BatchPart::Ended((ran.map_err(|error| slice_failure(file, &error)), certificate))
-}
-
-/// Reads the assets: from the node's state, from a file, or from the command itself.
-fn read_assets(
-    assets: Vec<(String, AssetSource)>,
-    node: &BatchRunner,
-    nodes: &NodeFiles,
-) -> Result<Vec<Asset>, BatchError> {
-    let read = |(name, source)| {
-        let path = match source {
-            AssetSource::Inline(bytes) => return Ok(Asset::new(bytes.0)),
-            AssetSource::File(path) => path.into_path(),
-        };
-        if let Some(asset) = node.stored_assets.asset_at(&path) {
-            return Ok(asset);
-        }
-        let bytes = nodes
-            .check_path(&path)
-            .and_then(|()| private_file::read_shared(&path, ASSETS_BYTES_MAX));
-        bytes.map(Asset::new).map_err(|cause| BatchError::Asset { name, path, cause })
-    };
-    assets.into_iter().map(read).collect()
-}
-
-fn slice_failure(file: &Path, error: &RunError) -> Failure {
-    match error {
-        RunError::Sandbox(_) => {
-            Failure::new(error.code(), &format_args!("`{}`: {error}", file.display()))
-        }
-        _ => Failure::new(error.code(), error),
-    }
-}
-
-fn unknown_workload(file: &Path) -> Failure {
-    let workloads = USER_NAMES.join(" or --workload ");
-    let message = format!(
-        "the name of `{}` does not begin with a workload; pass --workload {workloads}, or give a \
-        --module",
-        file.display()
-    );
-    Failure { code: "unknown_workload".to_owned(), message }
 }
 
 /// Sends the result of a slice as events, until the receiver is gone.

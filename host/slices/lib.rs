@@ -22,6 +22,7 @@ pub mod defaults;
 /// Batches: the slices of a command, run by the running node or by the command itself.
 pub mod batch;
 /// `SliceService`: what the routes and the web UI need.
+pub mod assets;
 pub mod service;
 /// Runs: lists of tasks and of runs that have ended, with the reason of each failure.
 pub mod runs;

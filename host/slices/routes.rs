@@ -1,12 +1,13 @@
 //! Routes of slices and modules.
 //!
-//! * `modules` and `slices` are the API for module authors and buyers.
+//! * `modules`, `assets` and `slices` are the API for module authors and buyers.
 //! * `schema` has the JSON bodies.
 
 pub mod schema;
 pub mod remedy;
 pub mod modules;
 pub mod slices;
+mod assets;
 mod batch;
 
 use axum::Router;
@@ -30,6 +31,8 @@ use crate::{modules as stored, runs};
         modules::add,
         modules::show,
         modules::remove,
+        assets::add,
+        assets::find,
         slices::run,
         tasks::status,
         tasks::cancel,
@@ -49,6 +52,7 @@ impl SliceService {
         Router::new()
             .at("/v1/modules", get(modules::list).post(modules::add).put(modules::add))
             .at("/v1/modules/{module}", get(modules::show).delete(modules::remove))
+            .at("/v1/assets/{digest}", get(assets::find).put(assets::add))
             .at("/v1/slices", post(slices::run).put(slices::run))
             .at("/v1/slices/{task}", get(tasks::status))
             .at("/v1/slices/{task}/cancel", post(tasks::cancel))

@@ -9,6 +9,7 @@ use compute_interface::problem::HttpProblem;
 use maud::Markup;
 use tokio::sync::watch;
 
+use crate::assets::UploadedAssets;
 use crate::base::time::system_clock;
 use crate::batch::StoredAssets;
 use crate::defaults::RunDefaults;
@@ -23,6 +24,7 @@ use crate::tasks::TaskQueue;
 pub struct SliceService {
     pub runner: WorkloadRunner,
     pub stored_assets: Arc<dyn StoredAssets>,
+    pub uploaded_assets: Arc<UploadedAssets>,
     pub queue: Arc<TaskQueue>,
     pub defaults: Arc<RunDefaults>,
     /// Longest slice that a request can upload.

@@ -46,6 +46,7 @@ mod profile;
 mod proofs;
 mod queue;
 mod releases;
+mod remote;
 mod runner;
 mod runs;
 mod scripts;

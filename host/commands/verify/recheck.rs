@@ -6,10 +6,10 @@ use std::sync::Arc;
 use anyhow::{Context as _, bail};
 use serde_json::json;
 
-use super::{JobArgs, VerifyArgs};
+use super::{JobArgs, ShownVerdict, VerifyArgs, status_of};
 use crate::engines::{self, V8};
 use crate::job_inputs::JobDefaults;
-use crate::{ExitStatus, guest, print, printable, proof};
+use crate::{guest, proof};
 use compute_batch::NodeDir;
 use compute_batch::SliceConfig;
 use compute_batch::Spool;
@@ -31,7 +31,7 @@ pub fn recheck(
     data_dir: &dyn NodeDir,
     (config, reader): (&SliceConfig, &GuestReader),
     verifier: &Verifier,
-) -> anyhow::Result<ExitStatus> {
+) -> anyhow::Result<ShownVerdict> {
     let proof = proof::read(proof_file).map_err(anyhow::Error::from).and_then(|proof| Ok(proof?));
     if proof.is_err() && matches!(proof::read(file), Ok(Ok(_))) {
         bail!("`{}` is the proof; name it first, then its slice", file.display());
@@ -82,34 +82,19 @@ pub fn recheck(
         verdict => verdict,
     };
     let (word, why) = (verdict.word(), verdict.why());
-    if args.json {
-        let own = engines.iter().map(|engine| engine.name());
-        let engines: Vec<&str> = own.chain(v8.then_some(V8)).collect();
-        let (claim, signer) = (proof.claim().digest(), proof.signer());
-        let object = json!({
-            "verdict": word,
-            "why": why,
-            "engines": engines,
-            "claim": claim,
-            "signer": signer,
-            "checked": if args.answer.is_some() { "answer" } else { "run" },
-        });
-        print(format!("{object}\n").as_bytes())?;
-    } else {
-        let one_pass = args.answer.as_ref().filter(|_| verdict == Verdict::Agree);
-        let why = why.or_else(|| one_pass.map(|_| ONE_PASS));
-        let why = why.map(|why| format!(": {}", printable(why))).unwrap_or_default();
-        print(format!("{word}{why}\n").as_bytes())?;
-    }
-    Ok(status_of(&verdict))
-}
-
-const fn status_of(verdict: &Verdict) -> ExitStatus {
-    match verdict {
-        Verdict::Agree => ExitStatus::Done,
-        Verdict::Disagree(_) => ExitStatus::No,
-        Verdict::NotComparable(_) | Verdict::Unverifiable(_) => ExitStatus::Error,
-    }
+    let own = engines.iter().map(|engine| engine.name());
+    let object = json!({
+        "verdict": word,
+        "why": why,
+        "engines": own.chain(v8.then_some(V8)).collect::<Vec<_>>(),
+        "claim": proof.claim().digest(),
+        "signer": proof.signer(),
+        "checked": if args.answer.is_some() { "answer" } else { "run" },
+    });
+    let one_pass = args.answer.as_ref().filter(|_| verdict == Verdict::Agree);
+    let why = why.or_else(|| one_pass.map(|_| ONE_PASS));
+    let line = why.map_or_else(|| word.to_owned(), |why| format!("{word}: {why}"));
+    Ok(ShownVerdict { status: status_of(&verdict), object, line })
 }
 
 /// Adds the files of a model as `compute infer` names them. Earlier releases passed fewer files, so

@@ -90,7 +90,7 @@ pub fn convert(
                 let cores = std::thread::available_parallelism().map_or(1, usize::from);
                 2 * options.jobs.map_or(cores, |jobs| jobs as usize)
             }
-            JobRunner::Node(_) => SEGMENTS_AHEAD,
+            JobRunner::Node(_) | JobRunner::Remote(_) => SEGMENTS_AHEAD,
         };
         let steps = CommandSteps { runner, no_cache: options.no_cache };
         let converter = VideoConverter::new(steps, segments_ahead);

@@ -92,6 +92,9 @@ pub struct SliceFormSchema {
     arg: Vec<String>,
     #[serde(default)]
     asset: Vec<BinarySchema>,
+    /// An asset that the node has, by its digest, in place of a part `asset`.
+    #[serde(default)]
+    asset_digest: Vec<DigestSchema>,
     /// The slice, as the last part of the form.
     slice: BinarySchema,
 }

@@ -83,7 +83,8 @@ const PROOF_HEADER_BYTES_MAX: usize = 3 << 10;
             description = "The slice is on disk and will run later; `Location` is the path of its \
                 status.",
             headers(("Location" = String, description = "Path of the task's status."))),
-        (status = 404, description = "No stored module has this digest or name."),
+        (status = 404, description = "No stored module has this digest or name, or an asset \
+            must be sent first."),
         (status = 406, description = "The `Accept` header allows neither JSON, nor the proof's \
             bytes, nor the output's; or it allows only images or audio, and the output is none."),
         (status = 409, description = "The slice id already stands for another job."),

@@ -7,6 +7,7 @@ use std::io;
 use axum::extract::Request;
 
 use crate::base::shares::Share;
+use crate::digest::Digest;
 use crate::job::{ARGS_BYTES_MAX, ASSETS_BYTES_MAX, ASSETS_MAX, Asset, Slice, Tenant};
 use crate::sandbox::{FileMap, SharedBytes};
 use crate::service::SliceService;
@@ -20,6 +21,9 @@ use compute_interface::spool::{BodySpool, ReceivedBytes, SpooledFile};
 
 /// Limit on the parts of a form: without it, a form could have a part for every few bytes.
 const PARTS_MAX: usize = 1_024;
+
+/// Longest part `asset_digest`, with room for white space.
+const DIGEST_BYTES_MAX: u64 = 128;
 
 /// Destination of the bytes of a slice.
 pub trait SliceSink: Send {
@@ -94,7 +98,7 @@ async fn receive_form<S: SliceSink>(
                 args_left -= arg.len() as u64;
                 args.push(arg);
             }
-            "asset" if assets.len() >= ASSETS_MAX => {
+            "asset" | "asset_digest" if assets.len() >= ASSETS_MAX => {
                 let detail = format!("the form has more than {ASSETS_MAX} assets");
                 return Err(HttpProblem::new(422, "too_many_assets", detail));
             }
@@ -102,6 +106,14 @@ async fn receive_form<S: SliceSink>(
                 let content =
                     receive_asset(service, tenant, &mut source, assets_left, &mut memory).await?;
                 assets_left -= content.bytes().len() as u64;
+                assets.push(FormAsset { content, file_name });
+            }
+            "asset_digest" => {
+                let digest = source.collect(DIGEST_BYTES_MAX, &mut memory).await?;
+                let content =
+                    asset_named(service, tenant, &String::from_utf8_lossy(&digest)).await?;
+                let left = assets_left.checked_sub(content.bytes().len() as u64);
+                assets_left = left.ok_or_else(|| HttpProblem::too_large(ASSETS_BYTES_MAX))?;
                 assets.push(FormAsset { content, file_name });
             }
             "slice" => {
@@ -202,12 +214,32 @@ async fn receive_asset(
         .await?
     {
         ReceivedBytes::Held(bytes) => Ok(Asset::new(bytes)),
-        ReceivedBytes::File(file) => {
-            let bytes = SpooledAsset::map(file);
-            let bytes = bytes.map_err(|error| HttpProblem::of_host("storage_failed", &error))?;
-            Ok(Asset::shared(bytes))
-        }
+        ReceivedBytes::File(file) => map_asset(file),
     }
+}
+
+pub fn map_asset(file: SpooledFile) -> Result<Asset, HttpProblem> {
+    let bytes = SpooledAsset::map(file);
+    bytes.map(Asset::shared).map_err(|error| HttpProblem::of_host("storage_failed", &error))
+}
+
+/// Returns an asset that the tenant has uploaded, or a file of a stored model.
+pub async fn asset_named(
+    service: &SliceService,
+    tenant: &Tenant,
+    digest: &str,
+) -> Result<Asset, HttpProblem> {
+    let invalid =
+        |_| HttpProblem::malformed("name an asset by its digest of 64 hexadecimal digits");
+    let digest: Digest = digest.trim().parse().map_err(invalid)?;
+    if let Some(asset) = service.uploaded_assets.find(tenant, digest) {
+        return Ok(asset);
+    }
+    let stored = service.stored_assets.clone();
+    service.pools.on_disk(tenant, move || stored.asset_of(&digest)).await?.ok_or_else(|| {
+        let detail = format!("this node lacks the asset; send it with `PUT /v1/assets/{digest}`");
+        HttpProblem::new(404, "no_such_asset", detail)
+    })
 }
 
 /// The bytes of a long asset, and their share of the disk quota.

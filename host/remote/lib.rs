@@ -1,0 +1,34 @@
+//! Remote runs: the jobs of a command on another node, which is not trusted.
+//!
+//! A `RemoteOrder` chooses a `Seller` and opens a `SellerRunner`, which sends each job over the
+//! public HTTP API and checks each response. The modules are in reading order.
+
+/// The size of a random sample.
+mod sample;
+/// `--on` and the options that go with it.
+mod options;
+/// The modules of a remote.
+pub mod modules;
+/// Modules and assets, each sent once.
+mod uploads;
+/// The request that runs a job.
+mod request;
+/// A remote with its prices.
+mod seller;
+/// The cap on the cost of a command.
+mod budget;
+/// Comparison of a proof with what was ordered.
+mod check;
+/// The work of the buyer's own machine.
+mod local;
+/// One job, from its upload to its output.
+mod exchange;
+mod runner;
+mod order;
+
+pub use self::local::LocalParts;
+pub use self::options::{OnRemote, RemoteOptions};
+pub use self::order::RemoteOrder;
+pub use self::runner::SellerRunner;
+pub use self::sample::SampleSize;
+pub use self::seller::WorkSample;

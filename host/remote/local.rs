@@ -1,0 +1,106 @@
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use compute_base::digest::Digest;
+use compute_interface::local_api::ApiServer;
+use compute_interface::remote::Remotes;
+use compute_proof::SliceProof;
+use compute_sandbox::limits::Limits;
+use compute_sandbox::{EngineKind, MeterFor};
+use compute_slices::batch::{BatchError, BatchRequest, GuestSource, ReadySlice, StoredAssets};
+use compute_slices::job::{AMPLE, RunOptions, RunSettings, Workload, limits_of};
+use compute_slices::modules::{ModulesError, ProofParts, StoredError};
+use compute_slices::verify::{
+    self, GuestError, GuestReader, JobInputs, NamedGuest, SliceSource, Verdict, Verifier,
+};
+use tokio::sync::{Mutex, Semaphore};
+use tokio::task::block_in_place;
+
+use crate::modules;
+use crate::request::RemoteJob;
+
+/// The parts of the buyer's data directory that a remote run needs. None of them takes its lock.
+pub struct LocalParts {
+    pub reader: GuestReader,
+    pub verifier: Verifier,
+    pub stored_assets: Box<dyn StoredAssets>,
+    pub proof_parts: ProofParts,
+    pub remotes: Remotes,
+    pub slice_bytes_max: u64,
+}
+
+impl LocalParts {
+    /// Reads the module and the assets of a batch, and finds its slices, as a local run does.
+    pub(crate) fn slices(&self, request: BatchRequest) -> anyhow::Result<Vec<ReadySlice>> {
+        let workload = match &request.guest {
+            GuestSource::FromFileName => None,
+            GuestSource::Named(name) => Workload::named(name),
+            GuestSource::Stored(digest) => Some(Workload::Stored(*digest)),
+            GuestSource::Module(wasm) => match self.reader.meter(MeterFor::Runs, wasm.0.clone()) {
+                Ok(module) => Some(Workload::Module(module.admitted)),
+                Err(error) => {
+                    let cause = Arc::new(ModulesError::from(error));
+                    return Err(BatchError::of_module(&request.guest_name, cause).into());
+                }
+            },
+        };
+        request.policy.check()?;
+        // The remote chooses the limits that the request leaves open.
+        let (assets, options) = (&*self.stored_assets, RunOptions::default());
+        Ok(request.slices(workload, AMPLE, options, assets, self.slice_bytes_max)?)
+    }
+}
+
+/// Runs the jobs of a remote again on this machine.
+pub struct LocalAuditor {
+    guests: Mutex<HashMap<Digest, NamedGuest>>,
+    cores: Semaphore,
+}
+
+impl Default for LocalAuditor {
+    fn default() -> Self {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        // No owner: the audits belong to one command.
+        Self { guests: Mutex::default(), cores: Semaphore::new(cores) }
+    }
+}
+
+impl LocalAuditor {
+    pub async fn audit(
+        &self,
+        local: &LocalParts,
+        api: &ApiServer,
+        job: &RemoteJob,
+        proof: &SliceProof,
+    ) -> anyhow::Result<Verdict> {
+        let guest = self.guest(local, api, &job.spec.workload).await?;
+        let limits = limits_of(proof.job().limits, Limits::DEFAULT);
+        let settings = RunSettings { limits, ..job.spec.settings.clone() };
+        let slice = SliceSource::File(job.path.clone());
+        let (inputs, engines) =
+            (JobInputs { slice, settings, timeout_ms: None }, [EngineKind::Cranelift]);
+        let _core = self.cores.acquire().await?;
+        Ok(block_in_place(|| verify::recheck(&local.verifier, proof, &guest, &inputs, &engines)))
+    }
+
+    /// Meters a module once. Downloads one that only the remote has.
+    async fn guest(
+        &self,
+        local: &LocalParts,
+        api: &ApiServer,
+        workload: &Workload,
+    ) -> anyhow::Result<NamedGuest> {
+        let (mut guests, digest) = (self.guests.lock().await, workload.digest());
+        if let Some(guest) = guests.get(&digest) {
+            return Ok(guest.clone());
+        }
+        let module = match block_in_place(|| local.reader.workload(MeterFor::Runs, workload)) {
+            Err(GuestError::Stored(StoredError::NotFound(_))) => {
+                let wasm = modules::download(api, &digest).await?;
+                block_in_place(|| local.reader.meter(MeterFor::Runs, wasm))?
+            }
+            module => module?,
+        };
+        Ok(guests.entry(digest).or_insert(NamedGuest::new(workload.name(), module)).clone())
+    }
+}

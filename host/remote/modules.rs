@@ -1,0 +1,139 @@
+use anyhow::ensure;
+use axum::body::Body;
+use axum::http::header::{ACCEPT, CONTENT_TYPE};
+use axum::http::{Method, Request};
+use compute_base::digest::Digest;
+use compute_interface::local_api::{ApiServer, LocalApi};
+use compute_interface::negotiate::{BYTES, WASM};
+use compute_interface::operation::Operation;
+use compute_interface::query;
+use compute_sandbox::FILE_BYTES_MAX;
+use compute_slices::modules::commands::{ListedModule, ModuleAnswer, ModuleRequest};
+use compute_slices::modules::{ModuleKey, ModuleName, ModuleRecord};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+/// A module that a remote has stored.
+#[derive(Deserialize)]
+pub struct RemoteModule {
+    pub digest: Digest,
+    pub names: Vec<ModuleName>,
+    bytes: u64,
+    added_unix_ms: u64,
+    added_by: String,
+    also_added_by: Vec<String>,
+    #[serde(default)]
+    new: bool,
+    renamed: Option<Digest>,
+}
+
+impl RemoteModule {
+    pub fn record(&self) -> ModuleRecord {
+        let mut record = ModuleRecord::new(self.bytes, self.added_unix_ms, self.added_by.clone());
+        record.also_added_by.clone_from(&self.also_added_by);
+        record
+    }
+}
+
+#[derive(Serialize)]
+pub struct ShowModule {
+    #[serde(skip)]
+    pub module: ModuleKey,
+}
+
+impl Operation for ShowModule {
+    type Answer = RemoteModule;
+    const PATH: &str = "/v1/modules/{module}";
+
+    fn name(&self) -> Option<String> {
+        Some(self.module.to_string())
+    }
+}
+
+#[derive(Serialize)]
+struct RemoveModule {
+    #[serde(skip)]
+    module: ModuleKey,
+}
+
+#[derive(Deserialize)]
+struct RemoteRemoval {
+    digest: Digest,
+    module_removed: bool,
+}
+
+impl Operation for RemoveModule {
+    type Answer = RemoteRemoval;
+    const METHOD: Method = Method::DELETE;
+    const PATH: &str = ShowModule::PATH;
+
+    fn name(&self) -> Option<String> {
+        Some(self.module.to_string())
+    }
+}
+
+#[derive(Serialize)]
+struct ListModules {
+    after: Option<Digest>,
+}
+
+#[derive(Deserialize)]
+struct RemoteModulePage {
+    modules: Vec<RemoteModule>,
+    next: Option<Digest>,
+}
+
+impl Operation for ListModules {
+    type Answer = RemoteModulePage;
+    const PATH: &str = "/v1/modules";
+}
+
+/// Executes a command of an owner with the routes for tokens.
+pub async fn execute(api: &ApiServer, request: ModuleRequest) -> anyhow::Result<ModuleAnswer> {
+    Ok(match request {
+        ModuleRequest::Add { wasm, name, .. } => {
+            let RemoteModule { digest, bytes, new, renamed, .. } = add(api, wasm.0, name).await?;
+            ModuleAnswer::Added { digest, bytes, is_new: new, renamed, lacks: Vec::new() }
+        }
+        ModuleRequest::Remove { module } => {
+            let RemoteRemoval { digest, module_removed } =
+                api.call(&RemoveModule { module }).await?;
+            ModuleAnswer::Removed { digest, module_removed }
+        }
+        ModuleRequest::List { after } => {
+            let RemoteModulePage { modules, next } = api.call(&ListModules { after }).await?;
+            let listed = |module: RemoteModule| ListedModule {
+                record: Ok(module.record()),
+                digest: module.digest,
+                names: module.names,
+            };
+            ModuleAnswer::Listed { modules: modules.into_iter().map(listed).collect(), next }
+        }
+    })
+}
+
+pub async fn add(
+    api: &ApiServer,
+    wasm: Vec<u8>,
+    name: Option<ModuleName>,
+) -> anyhow::Result<RemoteModule> {
+    let path = format!("{}?{}", ListModules::PATH, query::format(&json!({ "name": name }))?);
+    let request = Request::post(path).header(CONTENT_TYPE, BYTES).body(Body::from(wasm))?;
+    Ok(api.json(api.send(request).await?).await?)
+}
+
+/// Returns the record and the bytes of a module.
+pub fn fetch(api: &LocalApi, module: ModuleKey) -> anyhow::Result<(RemoteModule, Vec<u8>)> {
+    let found = api.call(&ShowModule { module })?;
+    let wasm = api.runtime.block_on(download(&api.server, &found.digest))?;
+    Ok((found, wasm))
+}
+
+/// Returns the bytes of a module, verified against its digest.
+pub async fn download(api: &ApiServer, digest: &Digest) -> anyhow::Result<Vec<u8>> {
+    let request = Request::get(format!("{}/{digest}", ListModules::PATH)).header(ACCEPT, WASM);
+    let response = api.send(request.body(Body::empty())?).await?;
+    let wasm = api.bytes(response, FILE_BYTES_MAX as usize).await?;
+    ensure!(Digest::of(&wasm) == *digest, "the remote sent other bytes for the module {digest}");
+    Ok(wasm.into())
+}

@@ -1,0 +1,159 @@
+//! `RemoteOrder`: all that one command buys, from the choice of the seller to the last line.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
+
+use anyhow::{Context as _, bail, ensure};
+use compute_interface::local_api::{ApiServer, LocalApi, runtime};
+use compute_interface::remote::RemoteNode;
+use compute_interface::terminal::{print_error, print_one};
+use compute_market::Money;
+use futures_util::future::join_all;
+use serde_json::json;
+
+use crate::budget::{CostBudget, CostTotals};
+use crate::exchange::SellerSession;
+use crate::local::LocalParts;
+use crate::options::RemoteOptions;
+use crate::runner::SellerRunner;
+use crate::sample::SampleSize;
+use crate::seller::{Seller, WorkSample};
+
+/// Requests in parallel without `--jobs`: enough for the transfers to overlap the runs of a small
+/// server.
+const PARALLEL: usize = 8;
+
+pub struct RemoteOrder {
+    options: RemoteOptions,
+    /// The remotes of `--on`: at least one.
+    nodes: Vec<Arc<RemoteNode>>,
+    local: Arc<LocalParts>,
+    runner: OnceLock<Arc<SellerRunner>>,
+}
+
+impl RemoteOrder {
+    /// Reads the records of the remotes. Sends nothing yet.
+    pub fn new(options: RemoteOptions, local: LocalParts) -> anyhow::Result<Self> {
+        ensure!(!options.on.is_empty(), "--on needs the name of a remote");
+        let open = |name: &_| {
+            let record = local.remotes.record(name)?;
+            anyhow::Ok(Arc::new(RemoteNode::new(name.clone(), &record)?))
+        };
+        let nodes = options.on.iter().map(open).collect::<Result<_, _>>()?;
+        Ok(Self { options, nodes, local: Arc::new(local), runner: OnceLock::new() })
+    }
+
+    /// Returns the API of the first remote.
+    pub fn api(&self) -> anyhow::Result<LocalApi> {
+        Ok(LocalApi::new(runtime()?, ApiServer::Remote(self.nodes[0].clone())))
+    }
+
+    pub const fn is_quote(&self) -> bool {
+        self.options.quote
+    }
+
+    /// Returns whether costs must be estimated: for a quote, or to compare sellers.
+    pub fn needs_sample(&self) -> bool {
+        self.options.quote || self.nodes.len() > 1
+    }
+
+    /// Prints the estimated cost on each seller, the lowest first.
+    pub async fn quote(&self, sample: &WorkSample, json: bool) -> anyhow::Result<()> {
+        for seller in self.sellers(Some(sample)).await? {
+            let (name, cost, files) = (&seller.node.name, seller.estimate(sample), sample.files);
+            let unit = seller.terms.as_ref().map(|terms| &terms.prices.unit);
+            let line = unit.map_or("free".to_owned(), |unit| format!("about {cost} {unit}"));
+            let object = json!({ "remote": name, "cost": cost, "unit": unit, "files": files });
+            print_one(json, &object, &format!("{name}: {line}"))?;
+        }
+        Ok(())
+    }
+
+    /// Opens the runner for the steps of videos, whose number and cost are not known beforehand.
+    pub async fn open_for_steps(&self, jobs: Option<usize>) -> anyhow::Result<Arc<SellerRunner>> {
+        ensure!(
+            !self.needs_sample(),
+            "the cost of a video cannot be estimated; name one remote, and omit --quote"
+        );
+        ensure!(
+            !matches!(self.options.audit, Some(SampleSize::Count(_))),
+            "the audit of a video needs a share of its jobs, such as --audit 5%"
+        );
+        self.open(None, jobs).await
+    }
+
+    /// Opens the runner on the seller that is cheapest for `sample`.
+    pub async fn open(
+        &self,
+        sample: Option<&WorkSample>,
+        jobs: Option<usize>,
+    ) -> anyhow::Result<Arc<SellerRunner>> {
+        let seller = self.sellers(sample).await?.swap_remove(0);
+        let (name, parallel) = (&seller.node.name, jobs.unwrap_or(PARALLEL));
+        if self.nodes.len() > 1 {
+            print_error("note", &format_args!("running on `{name}`, the cheapest"));
+        }
+        let budget = match (seller.terms.clone(), self.options.cost_max) {
+            (Some(terms), Some(cost_max)) => Some(CostBudget::new(terms, cost_max, parallel)),
+            (Some(terms), None) => bail!(
+                "the remote `{name}` charges in {}; limit the cost of this command with \
+                --cost-max, which --quote helps to choose",
+                terms.prices.unit
+            ),
+            (None, _) => None,
+        };
+        let session = SellerSession { seller, budget, contents: Default::default() };
+        let runner = SellerRunner::new(session, self.local.clone(), self.options.audit, parallel);
+        Ok(self.runner.get_or_init(|| Arc::new(runner)).clone())
+    }
+
+    /// Prints the audits and the cost, however the command has ended.
+    pub fn report(&self) {
+        let Some(runner) = self.runner.get() else { return };
+        if self.options.audit.is_some() {
+            let count = runner.audited.load(Ordering::Relaxed);
+            print_error("audit", &format_args!("{count} of the jobs ran again here, and agree"));
+        }
+        let Some(budget) = &runner.session.budget else { return };
+        let (name, CostTotals { spent, open }) =
+            (&runner.session.seller.node.name, budget.totals());
+        let mut line = format!("{spent} {} on `{name}`", budget.prices().unit);
+        if open > Money::ZERO {
+            line += &format!(", and at most {open} for interrupted runs");
+        }
+        print_error("cost", &line);
+    }
+
+    /// Returns at least one seller, the cheapest first. Of several, skips those that fail.
+    async fn sellers(&self, sample: Option<&WorkSample>) -> anyhow::Result<Vec<Seller>> {
+        if let [only] = self.nodes.as_slice() {
+            if let Err(error) = self.check_record(only) {
+                print_error("warning", &error);
+            }
+            return Ok(vec![Seller::connect(only.clone()).await?]);
+        }
+        let connect = async |node: &Arc<RemoteNode>| {
+            self.check_record(node)?;
+            Seller::connect(node.clone()).await
+        };
+        let skip = |error: anyhow::Error| print_error("skipped", &format_args!("{error:#}"));
+        let sellers = join_all(self.nodes.iter().map(connect)).await.into_iter();
+        let mut sellers: Vec<Seller> = sellers.filter_map(|it| it.map_err(skip).ok()).collect();
+        sellers.first().context("none of the remotes can be used")?;
+        let mut units = sellers.iter().filter_map(|it| Some(&it.terms.as_ref()?.prices.unit));
+        if let Some(one) = units.next()
+            && let Some(other) = units.find(|other| *other != one)
+        {
+            bail!("prices in {one} and in {other} cannot be compared; name remotes of one unit");
+        }
+        sellers.sort_by_key(|seller| sample.map(|sample| seller.estimate(sample)));
+        Ok(sellers)
+    }
+
+    fn check_record(&self, node: &RemoteNode) -> anyhow::Result<()> {
+        let evidence = self.local.remotes.evidence_against(&node.key);
+        let (name, path) = (&node.name, evidence.display());
+        ensure!(!evidence.exists(), "an audit has refuted the remote `{name}`; see `{path}`");
+        Ok(())
+    }
+}

@@ -1,0 +1,198 @@
+//! `SellerRunner`: runs batches on a seller, and returns results as the local runner does.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use anyhow::{Context as _, bail};
+use compute_base::blocking::blocking;
+use compute_base::digest::Digest;
+use compute_base::private_file;
+use compute_base::storage::digest_of;
+use compute_proof::{Blob, SliceProof};
+use compute_slices::batch::{BatchPart, BatchRequest, Failure, ReadySlice, SliceReport};
+use compute_slices::job::{RunRequest, SliceError, Tenant};
+use compute_slices::runner::{RunAnswer, RunError, RunResult};
+use compute_slices::verify::Verdict;
+use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use tokio::sync::Semaphore;
+use tokio::task::block_in_place;
+
+use crate::exchange::{RunRemarks, SellerSession, code_of};
+use crate::local::{LocalAuditor, LocalParts};
+use crate::request::RemoteJob;
+use crate::sample::SampleSize;
+
+/// Finished results that may wait for an earlier one, for each request in parallel.
+const AHEAD_PER_REQUEST: usize = 4;
+
+/// Codes of refusals that concern one file. Any other error ends the command.
+const OF_ONE_FILE: [&str; 4] = ["too_large", "deadline", "slice_id_conflict", "too_few_owners"];
+
+pub struct SellerRunner {
+    pub(crate) session: SellerSession,
+    local: Arc<LocalParts>,
+    audit: Option<SampleSize>,
+    auditor: LocalAuditor,
+    /// The number of audits that agreed.
+    pub(crate) audited: AtomicU64,
+    parallel: usize,
+    requests: Semaphore,
+    /// The first error that ends the command. No job is sent after it.
+    stopped: OnceLock<String>,
+}
+
+/// One slice, with the choices of its batch.
+struct WantedSlice {
+    slice: ReadySlice,
+    /// The batch, without its files and assets.
+    batch: Arc<BatchRequest>,
+    is_audited: bool,
+}
+
+impl SellerRunner {
+    pub(crate) fn new(
+        session: SellerSession,
+        local: Arc<LocalParts>,
+        audit: Option<SampleSize>,
+        parallel: usize,
+    ) -> Self {
+        let (auditor, audited, stopped) = Default::default();
+        // No owner: the requests belong to one command.
+        let requests = Semaphore::new(parallel);
+        Self { session, local, audit, auditor, audited, parallel, requests, stopped }
+    }
+
+    /// Runs all slices of a command, and returns the results in the order of the files.
+    pub fn run(
+        self: Arc<Self>,
+        batch: BatchRequest,
+    ) -> impl Stream<Item = anyhow::Result<BatchPart>> {
+        let audited = self.audit.map(|size| size.choose(batch.files.len())).unwrap_or_default();
+        self.results(batch, audited)
+    }
+
+    /// Runs a batch of one slice, which is one of many steps.
+    pub fn run_step(
+        self: Arc<Self>,
+        batch: BatchRequest,
+    ) -> impl Stream<Item = anyhow::Result<BatchPart>> {
+        let is_audited = self.audit.and_then(SampleSize::draw) == Some(true);
+        self.results(batch, is_audited.then_some(0).into_iter().collect())
+    }
+
+    fn results(
+        self: Arc<Self>,
+        request: BatchRequest,
+        audited: BTreeSet<usize>,
+    ) -> impl Stream<Item = anyhow::Result<BatchPart>> {
+        let results = async move {
+            let (files, assets) = (Vec::new(), Vec::new());
+            let batch = Arc::new(BatchRequest { files, assets, ..request.clone() });
+            let local = self.local.clone();
+            let slices = blocking(move || local.slices(request)).await??;
+            let ahead = self.parallel * AHEAD_PER_REQUEST;
+            let start = move |(index, slice)| {
+                let is_audited = audited.contains(&index);
+                let wanted = WantedSlice { slice, batch: batch.clone(), is_audited };
+                tokio::spawn(self.clone().report(wanted))
+            };
+            let reports = stream::iter(slices.into_iter().enumerate()).map(start).buffered(ahead);
+            anyhow::Ok(reports.map(|report| anyhow::Ok(BatchPart::Ended(report??))))
+        };
+        stream::once(results).try_flatten()
+    }
+
+    /// Returns the result of a slice, or its own failure. An `Err` ends the command.
+    async fn report(self: Arc<Self>, wanted: WantedSlice) -> anyhow::Result<SliceReport> {
+        let WantedSlice { slice, batch, is_audited } = wanted;
+        let ReadySlice { file, request, known_output } = slice;
+        let _permit = self.requests.acquire().await?;
+        if let Some(why) = self.stopped.get() {
+            bail!("{why}");
+        }
+        let job = match request.and_then(|request| block_in_place(|| job_of(request, &batch))) {
+            Ok(job) => job,
+            Err(failure) => return Ok((Err(failure), None)),
+        };
+        let is_wanted = |output: &Digest| batch.with_output && known_output != Some(*output);
+        let error = match self.exchange(&job, is_wanted, is_audited).await {
+            Ok((answer, certificate)) => return Ok((Ok(answer), certificate)),
+            Err(error) => error.context(format!("`{}`", file.display())),
+        };
+        if block_in_place(|| blob_at(&job.path)).ok() != Some(job.expected.input) {
+            return Ok((Err(failure_of(SliceError::Changed { path: file })), None));
+        }
+        match code_of(&error).filter(|code| OF_ONE_FILE.contains(code)) {
+            Some(code) => Ok((Err(Failure::new(code, &format_args!("{error:#}"))), None)),
+            None => bail!("{}", self.stopped.get_or_init(|| format!("{error:#}"))),
+        }
+    }
+
+    async fn exchange(
+        &self,
+        job: &RemoteJob,
+        is_wanted: impl Fn(&Digest) -> bool,
+        is_audited: bool,
+    ) -> anyhow::Result<(RunAnswer, Option<Vec<u8>>)> {
+        let stored = self.local.reader.stored();
+        let (proof, RunRemarks { source, log }) = self.session.run(job, stored).await?;
+        let output = match proof.output() {
+            Blob { bytes: 0, .. } => Some(Vec::new()),
+            Blob { blake3, .. } if is_wanted(&blake3) => {
+                Some(self.session.output(job, &proof, stored).await?)
+            }
+            _ => None,
+        };
+        let certificate = match job.policy.quorum {
+            Some(quorum) => Some(self.session.certificate(&proof, quorum.get()).await?),
+            None => None,
+        };
+        if is_audited {
+            self.audit(job, &proof).await?;
+        }
+        block_in_place(|| self.local.proof_parts.keep(&Tenant::OWNER, &job.spec, proof.job()));
+        let result = Arc::new(RunResult::of(proof, output, log.into_bytes()));
+        Ok((RunAnswer { result, source }, certificate))
+    }
+
+    /// Runs a job again here, and keeps a refuted proof as evidence.
+    async fn audit(&self, job: &RemoteJob, proof: &SliceProof) -> anyhow::Result<()> {
+        let (api, node) = (&self.session.seller.api, &self.session.seller.node);
+        match self.auditor.audit(&self.local, api, job, proof).await? {
+            Verdict::Agree => drop(self.audited.fetch_add(1, Ordering::Relaxed)),
+            Verdict::Disagree(why) => {
+                let refuted = format!("the audit refutes the remote `{}`: {why}", node.name);
+                let evidence = self.local.remotes.evidence_against(&node.key);
+                private_file::replace(&evidence, &proof.to_bytes()).context(refuted.clone())?;
+                bail!("{refuted}; its signed proof is `{}`", evidence.display());
+            }
+            Verdict::NotComparable(why) | Verdict::Unverifiable(why) => {
+                bail!("the audit is not possible: {why}");
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Hashes the slice, and adds the choices of its batch.
+fn job_of(request: RunRequest, batch: &BatchRequest) -> Result<RemoteJob, Failure> {
+    let RunRequest { job: spec, slice, options } = request;
+    spec.settings.check().map_err(failure_of)?;
+    let path = slice.path().map(Path::to_owned).unwrap_or_default();
+    let unreadable = |cause| failure_of(SliceError::Open { path: path.clone(), cause });
+    let expected = spec.on(blob_at(&path).map_err(unreadable)?);
+    let (limits, policy, no_cache) = (batch.limits, batch.policy.clone(), batch.no_cache);
+    Ok(RemoteJob { spec, expected, path, id: options.id, limits, policy, no_cache })
+}
+
+fn blob_at(path: &Path) -> std::io::Result<Blob> {
+    let mut file = std::fs::File::open(path)?;
+    Ok(Blob { bytes: file.metadata()?.len(), blake3: digest_of(&mut file)? })
+}
+
+fn failure_of(error: impl Into<RunError>) -> Failure {
+    let error = error.into();
+    Failure::new(error.code(), &error)
+}

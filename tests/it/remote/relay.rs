@@ -1,0 +1,61 @@
+//! A proxy on loopback, which records the requests to a node and can change its responses.
+
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::sync::{Arc, Mutex};
+
+use crate::support::TestNode;
+
+pub struct Relay {
+    pub url: String,
+    /// The first line and the length of the body of each request.
+    requests: Arc<Mutex<Vec<(String, usize)>>>,
+}
+
+impl Relay {
+    /// `change` gets the first line of a request, and the whole response. An empty response breaks
+    /// the connection.
+    pub fn to(node: &TestNode, change: impl Fn(&str, String) -> String + Send + 'static) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let address = node.url().replace("http://", "");
+        let requests = Arc::new(Mutex::new(Vec::new()));
+        let seen = requests.clone();
+        std::thread::spawn(move || {
+            for client in listener.incoming().flatten() {
+                let Some((line, head, body)) = read_request(&client) else { continue };
+                seen.lock().unwrap().push((line.clone(), body.len()));
+                let (mut node, mut response) =
+                    (TcpStream::connect(&address).unwrap(), String::new());
+                write!(node, "{line}connection: close\r\n{head}").unwrap();
+                node.write_all(&body).unwrap();
+                node.read_to_string(&mut response).unwrap();
+                let _ = (&client).write_all(change(&line, response).as_bytes());
+            }
+        });
+        Self { url, requests }
+    }
+
+    /// Returns the lengths of the bodies of the requests that begin so.
+    pub fn bodies(&self, start: &str) -> Vec<usize> {
+        let requests = self.requests.lock().unwrap();
+        requests.iter().filter(|(line, _)| line.starts_with(start)).map(|it| it.1).collect()
+    }
+}
+
+/// Returns a successful response.
+pub fn response(body: &str) -> String {
+    format!("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}", body.len())
+}
+
+fn read_request(client: &TcpStream) -> Option<(String, String, Vec<u8>)> {
+    let (mut reader, mut line, mut head) = (BufReader::new(client), String::new(), String::new());
+    reader.read_line(&mut line).ok()?;
+    while !head.ends_with("\r\n\r\n") {
+        reader.read_line(&mut head).ok().filter(|read| *read > 0)?;
+    }
+    let length = head.lines().find_map(|header| header.strip_prefix("content-length: "));
+    let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
+    reader.read_exact(&mut body).ok()?;
+    Some((line, head, body))
+}
