@@ -75,7 +75,8 @@ int h264_encode(struct h264_encoder *encoder, const uint8_t *const *planes, int6
   if ((*codec)->GetOption(codec, ENCODER_OPTION_SVC_ENCODE_PARAM_EXT, &config)) return 0;
   config.sSpatialLayers[0].iDLayerQp = (int)quantizer;
   if ((*codec)->SetOption(codec, ENCODER_OPTION_SVC_ENCODE_PARAM_EXT, &config)) return 0;
-  if (*is_key) ((force_intra_frame)(*codec)->ForceIntraFrame)(codec, true, ALL_LAYERS);
+  force_intra_frame force = (force_intra_frame)(void (*)(void))(*codec)->ForceIntraFrame;
+  if (*is_key) force(codec, true, ALL_LAYERS);
   SSourcePicture picture;
   memset(&picture, 0, sizeof picture);
   picture.iColorFormat = videoFormatI420;
