@@ -186,6 +186,9 @@ def check_tracks(node: InputNode) -> None:
     new = node.convert(video, "from=1s", note="audio tracks are left out: 2 (aac, deu), 3 (tta)")
     node.expect(not probe(new, "stream=index", "a")["streams"], "a range after the audio has audio")
     node.expect_sync(node.convert(video, "track=deu", note="subtitle tracks are left out: 1 (ass)"))
+    new = node.convert(node.clip("still.mkv", f"{H264} -vf trim=end=0.5 -c:a aac"), "from=1s")
+    (stream,) = probe(new, "stream=duration")["streams"]
+    node.expect(abs(float(stream["duration"]) - 1) < 0.1, f"the last frame is held for {stream} seconds")
     for track, message in {3: "ffmpeg -i INPUT -c:v copy -c:a flac", 4: "no audio track `4`"}.items():
         ran = node.run("compute", "convert", video, "--to", f"mp4 track={track}", "--out", "refused")
         node.expect(ran.returncode != 0 and message in ran.stderr, f"track {track}: {ran.stderr}")
