@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-use compute_link::link;
+use compute_link::{link, restore_import_names};
 use wasmparser::{BinaryReader, Parser, Payload};
 
 use crate::interface::{COMMAND_START, known_import};
@@ -25,8 +25,10 @@ const CORE_MODULE: u8 = 1;
 ///
 /// [`LinkError`] if the component needs linking, and cannot be linked.
 pub fn module_of(component: &[u8]) -> Result<Cow<'_, [u8]>, LinkError> {
-    match command_of(component).filter(|command| has_only_known_imports(command)) {
-        Some(command) => Ok(Cow::Borrowed(command)),
+    let restored =
+        |command| restore_import_names(command).map_or(Cow::Borrowed(command), Cow::Owned);
+    match command_of(component).map(restored).filter(|command| has_only_known_imports(command)) {
+        Some(command) => Ok(command),
         None => link(component).map(Cow::Owned),
     }
 }

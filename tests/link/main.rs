@@ -55,6 +55,16 @@ fn the_output_of_version_1_is_pinned() {
 }
 
 #[test]
+fn a_wrapped_command_gets_its_import_names_back() {
+    let module = |second| {
+        let import = |name| format!(r#"(import "wasi" "{name}" (func))"#);
+        wat::parse_str(format!("(module {} {} (func))", import("write"), import(second))).unwrap()
+    };
+    assert_eq!(compute_link::restore_import_names(&module("write [v2]")), Some(module("write")));
+    assert_eq!(compute_link::restore_import_names(&module("write")), None);
+}
+
+#[test]
 fn each_patch_version_of_wasi_0_2_links() {
     let of = |version| importing(&format!("wasi:clocks/monotonic-clock@{version}"), "now");
     assert_eq!(of("0.2.0").unwrap(), of("0.2.123").unwrap());
