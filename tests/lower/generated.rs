@@ -54,7 +54,7 @@ fn generate(config: &Config, seed: u64) -> Vec<u8> {
     module.to_bytes()
 }
 
-/// What a host sees of a module: the result of each call, and then its globals and memories.
+/// A host's view of a module: the result of each call, and then its globals and memories.
 #[derive(Debug, PartialEq)]
 struct Seen {
     calls: Vec<CallResult>,

@@ -130,6 +130,10 @@ fn a_kotlin_program_has_the_same_gas_on_two_engines() {
         let execution = Reference::new(kind, &metered).unwrap().run(invocation).unwrap();
         let output = String::from_utf8(execution.output).unwrap();
         assert_eq!(output, include_str!("../../lower/kotlin/words.txt"), "{kind}");
-        assert_eq!((execution.outcome, execution.usage.gas), (Outcome::Done, 129_325_166), "{kind}");
+        assert_eq!(
+            (execution.outcome, execution.usage.gas),
+            (Outcome::Done, 129_325_166),
+            "{kind}"
+        );
     }
 }
