@@ -146,6 +146,12 @@ fn the_http_walk_through_runs_three_slices() {
 }
 
 #[test]
+fn the_buyer_of_the_readme_checks_a_bill() {
+    let checked = follow("README.md", "7702", &Workplace::new()).stdout;
+    assert!(checked.contains(" in 2 of the entries") && !checked.contains("no proof"), "{checked}");
+}
+
+#[test]
 fn the_readme_shows_the_real_output() {
     let readme = read("README.md");
     let here = Workplace::new();
