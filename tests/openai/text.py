@@ -61,6 +61,8 @@ def check_langchain(base_url: str, secret: str) -> None:
         assert "".join(chunk.text for chunk in chat.stream(QUESTION)) == COMPLETION
         assert chat.with_structured_output(City).invoke(QUESTION) == City(name="Paris")
         tools = ChatOpenAI(model="tools", use_responses_api=responses, **access)
-        assert isinstance(tools.with_structured_output(City, method="function_calling").invoke(QUESTION), City)
+        # Without `strict`, the schema allows further properties, and so small a model adds them without end.
+        caller = tools.with_structured_output(City, method="function_calling", strict=True)
+        assert isinstance(caller.invoke(QUESTION), City)
     days = OpenAI(model="chat", max_tokens=1, **access).invoke("Monday, Tuesday, Wednesday,")
     assert days == " Thursday", days
