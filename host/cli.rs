@@ -27,7 +27,7 @@ use self::work::{WORK_EXAMPLES, WorkArgs};
 use crate::base::program;
 use crate::base::text::printable;
 use crate::cluster::command_line::{self as cluster, ClusterCommand};
-use crate::commands::{SliceCommand, WithJson};
+use crate::commands::{SliceCommand, WithJson, claims_in};
 use crate::courier::command_line::{self as courier, CourierCommand, CourierNode};
 use crate::interface::local_api::LocalApi;
 use crate::interface::terminal::{ExitStatus, is_broken_pipe, print, print_error, print_one};
@@ -255,7 +255,7 @@ pub fn main() -> ExitCode {
             key::main(command, json, &data_dir)
         }
         NodeCommand::Account(Deferred(WithJson { command, json })) => {
-            account::main(command, json, |remote| match remote {
+            account::main(command, json, claims_in, |remote| match remote {
                 Some(name) => Ok(LocalApi::remote(&data_dir.state(), name)?.0),
                 None => executor::api(&data_dir, |locked| Ok(locked.market_routes()?)),
             })

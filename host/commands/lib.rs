@@ -28,6 +28,7 @@ use compute_remote::OnRemote;
 use compute_slices::runs::RetryRun;
 
 use self::module::{MODULE_EXAMPLES, ModuleCommand};
+pub use self::proof::claims_in;
 use self::proof::{PROOF_EXAMPLES, ProofCommand};
 use self::remote::Placed;
 use self::run::RunArgs;

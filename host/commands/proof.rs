@@ -20,7 +20,7 @@ use compute_base::digest::Digest;
 use compute_base::key::{KeyName, KeyOwner, KnownKeys, PublicKey};
 use compute_base::time::timestamp;
 use compute_batch::NodeDir;
-use compute_proof::{DecodeError, SliceProof, likely_args};
+use compute_proof::{Claim, DecodeError, SliceProof, likely_args};
 use compute_slices::job::OwnerName;
 
 #[derive(Subcommand)]
@@ -128,6 +128,14 @@ fn show(file: &Path, json: bool) -> anyhow::Result<ExitStatus> {
 /// Reads a proof, or the first one of a certificate.
 pub fn read(file: &Path) -> std::io::Result<Result<SliceProof, DecodeError>> {
     Ok(ProofFile::read(file)?.map(|content| content.proof().clone()))
+}
+
+/// Returns the claim of a proof file, or the claims of all jobs of a video.
+pub fn claims_in(file: &Path) -> anyhow::Result<Vec<Claim>> {
+    match AnyProof::read(file)?.map_err(|error| anyhow!(error.why))? {
+        AnyProof::Video(video) => Ok(video.proofs().map(|proof| proof.claim().clone()).collect()),
+        job => Ok(vec![job.proof().claim().clone()]),
+    }
 }
 
 /// Returns the file in the directory of a proof that its program has read. Returns `None` if `file`

@@ -4,13 +4,14 @@ mod check;
 
 use anyhow::ensure;
 use clap::{Args, Subcommand};
+use compute_base::quantity::counts;
 use compute_base::text::printable;
 use compute_interface::local_api::{ApiServer, LocalApi};
 use compute_interface::remote::RemoteName;
 use compute_interface::terminal::{ExitStatus, print, print_one};
 use serde_json::to_value;
 
-use self::check::StatementCheckArgs;
+use self::check::{ClaimReader, StatementCheckArgs};
 use super::account::Account;
 use super::money::Money;
 use super::operations::{
@@ -86,7 +87,7 @@ pub struct StatementArgs {
     #[command(flatten)]
     account: AccountChoice,
     /// Skip so many entries: `closing.entries` of the previous statement
-    #[arg(long, value_name = "N", default_value_t = 0)]
+    #[arg(long, value_name = "N", default_value_t = 0, value_parser = counts::<u32>(0..=u32::MAX))]
     after: u32,
     /// Print CSV, which has no signature
     #[arg(long, conflicts_with = "json")]
@@ -103,6 +104,7 @@ enum StatementCommand {
 pub fn main(
     command: AccountCommand,
     json: bool,
+    claims_in: ClaimReader,
     open: impl FnOnce(Option<&RemoteName>) -> anyhow::Result<LocalApi>,
 ) -> anyhow::Result<ExitStatus> {
     let open = |node: &NodeChoice| open(node.on.as_ref());
@@ -124,7 +126,7 @@ pub fn main(
         AccountCommand::Statement(StatementArgs {
             check: Some(StatementCommand::Check(args)),
             ..
-        }) => check::check(&args, json),
+        }) => check::check(&args, json, claims_in),
         AccountCommand::Statement(args) => statement(&open(&args.account.node)?, &args),
     }
 }

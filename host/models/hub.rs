@@ -353,7 +353,7 @@ mod tests {
             assert_eq!(name(other), None, "{other}");
         }
         // A local folder takes precedence.
-        assert_eq!(name("openai/chat"), None);
+        assert_eq!(name("openai/generation"), None);
     }
 
     #[test]

@@ -168,8 +168,8 @@ impl SellerSession {
                 Err(ApiError::Refused(problem)) if problem.code == "cost_max" && was_all => {
                     let (cap, unit) = (budget.cost_max, &budget.prices().unit);
                     bail!(
-                        "--cost-max {cap} {unit} is not enough; repeat the command to go on, and \
-                        --quote estimates the cost"
+                        "--cost-max {cap} {unit} is not enough; repeat the command with a higher \
+                        cap, and finished jobs are not computed again"
                     );
                 }
                 Err(ApiError::Refused(problem)) if problem.code == "cost_max" => {}

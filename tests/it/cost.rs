@@ -50,6 +50,8 @@ fn ordinary_modules() -> Vec<(String, Vec<u8>)> {
         files.extend(entries.map(|entry| entry.unwrap().path()));
     }
     files.retain(|file| file.extension().is_some_and(|extension| extension == "wasm"));
+    // The adapter is a part of linked modules, and no guest.
+    files.retain(|file| !file.ends_with("wasi-adapter-v1.wasm"));
     files.sort();
     files
         .into_iter()

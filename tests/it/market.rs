@@ -148,6 +148,22 @@ fn an_empty_account_runs_nothing_on_any_route() {
 }
 
 #[test]
+fn the_proof_of_a_video_explains_all_its_charges() {
+    let seller = Seller::new();
+    seller.deposit("1000", "large");
+    let (here, headers) = (&seller.node.here, [("authorization", &*seller.bearer)]);
+    let video = std::fs::read(root().join("examples/videos/lake.mp4")).unwrap();
+    let accepted = seller.node.request("POST /v1/videos?to=webm+64+speed=8", &headers, &video);
+    let path = format!("/v1/videos/{}", accepted.json()["video"].as_str().unwrap());
+    assert_eq!(seller.node.finished_task(&headers, &path)["state"], "done");
+    here.file("proofs/video.proof", seller.send(&format!("GET {path}/proof"), &[], "").body);
+    here.file("may", seller.send("GET /v1/account/statement", &[], "").body);
+    let audit = here.run("account statement check may --proofs proofs --json").json().remove(0);
+    assert!(audit["totals"]["charge"][0].as_u64() >= Some(3), "split, segment, mux: {audit}");
+    assert_eq!([&audit["problems"], &audit["without_proof"]], [&Value::Array(Vec::new()); 2]);
+}
+
+#[test]
 fn a_hundred_requests_at_once_overdraw_nothing() {
     let seller = Seller::new();
     seller.deposit("0.03", "small");

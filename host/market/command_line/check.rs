@@ -9,20 +9,19 @@ use compute_base::digest::Digest;
 use compute_base::key::PublicKey;
 use compute_base::node_files::read_up_to;
 use compute_base::text::{decoded, printable};
-use compute_interface::figures::counted;
 use compute_interface::terminal::{ExitStatus, print, print_error, print_one};
-use compute_proof::{Claim, SliceProof};
+use compute_proof::Claim;
 
 use crate::statement::{SignedStatement, StatementAudit};
 
 /// Longest file of statements: some two million entries.
 const STATEMENTS_BYTES_MAX: u64 = 1 << 30;
 
-/// Longest file that is read as a proof.
-const PROOF_BYTES_MAX: u64 = 16 << 20;
-
 /// Limit on the entries without a proof that are named to people.
 const NAMED_MAX: usize = 10;
+
+/// Reads the claims in a proof file of any kind.
+pub type ClaimReader = fn(&Path) -> anyhow::Result<Vec<Claim>>;
 
 #[derive(clap::Args)]
 pub struct StatementCheckArgs {
@@ -37,7 +36,11 @@ pub struct StatementCheckArgs {
     key: Option<PublicKey>,
 }
 
-pub fn check(args: &StatementCheckArgs, json: bool) -> anyhow::Result<ExitStatus> {
+pub fn check(
+    args: &StatementCheckArgs,
+    json: bool,
+    claims_in: ClaimReader,
+) -> anyhow::Result<ExitStatus> {
     let (mut statements, mut claims) = (Vec::new(), HashMap::new());
     for file in &args.statements {
         let context = || format!("cannot read `{}` as a statement", file.display());
@@ -45,7 +48,7 @@ pub fn check(args: &StatementCheckArgs, json: bool) -> anyhow::Result<ExitStatus
     }
     for directory in &args.proofs {
         let context = || format!("cannot read the proofs in `{}`", directory.display());
-        read_claims(directory, &mut claims).with_context(context)?;
+        read_claims(directory, claims_in, &mut claims).with_context(context)?;
     }
     let audit = StatementAudit::of(statements, args.key, &claims);
     if json {
@@ -68,15 +71,19 @@ fn read_statements(file: &Path) -> anyhow::Result<Vec<SignedStatement>> {
     Ok(statements)
 }
 
-fn read_claims(directory: &Path, claims: &mut HashMap<Digest, Claim>) -> anyhow::Result<()> {
+fn read_claims(
+    directory: &Path,
+    claims_in: ClaimReader,
+    claims: &mut HashMap<Digest, Claim>,
+) -> anyhow::Result<()> {
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
         let path = entry.path();
         if entry.file_type()?.is_dir() {
-            read_claims(&path, claims)?;
+            read_claims(&path, claims_in, claims)?;
         } else if path.extension().is_some_and(|extension| extension == "proof") {
-            match SliceProof::read(&read_up_to(&path, PROOF_BYTES_MAX)?) {
-                Ok(proof) => drop(claims.insert(proof.claim_digest(), proof.claim().clone())),
+            match claims_in(&path) {
+                Ok(found) => claims.extend(found.into_iter().map(|claim| (claim.digest(), claim))),
                 Err(error) => {
                     print_error("note", &format_args!("`{}` is not used: {error}", path.display()));
                 }
@@ -100,8 +107,8 @@ fn report(audit: &StatementAudit) -> Vec<String> {
     if !unproven.is_empty() {
         let named: Vec<String> = unproven.iter().take(NAMED_MAX).map(u64::to_string).collect();
         let rest = if unproven.len() > NAMED_MAX { ", ... (--json names all)" } else { "" };
-        let count = counted(unproven.len() as u64, "charge");
-        lines.push(format!("no proof was given for {count}: entry {}{rest}", named.join(", ")));
+        let (count, named) = (unproven.len(), named.join(", "));
+        lines.push(format!("no proof was given for {count} of the entries: {named}{rest}"));
     }
     lines.extend(audit.problems.iter().map(|problem| format!("wrong: {problem}")));
     if audit.problems.is_empty() {

@@ -200,7 +200,7 @@ impl<R: StepRunner> VideoConverter<R> {
         let answer = self.run(video, &job.step, Some(&files.slice(index)), known).await;
         files.remove_slice(index);
         let answer = match answer {
-            Err(error) if job.frames == 0 && plan.frames() > 0 => {
+            Err(error) if error.is::<GuestFailure>() && job.frames == 0 && plan.frames() > 0 => {
                 let hint = "its audio cannot be converted; `audio=no` leaves it out";
                 return Err(error.context(hint));
             }
