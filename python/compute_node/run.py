@@ -37,7 +37,7 @@ class Result:
     _content: bytes = field(repr=False)
     _slice_id: str = field(repr=False)
     _connection: Connection = field(repr=False, compare=False)
-    cost: Decimal | None = field(default=None, compare=False)
+    cost: Decimal | None = field(default=None, repr=False, compare=False)
     """The charge for the request; `None` if it was free, or if the result is that of a task."""
 
     @property

@@ -28,7 +28,7 @@ CHANGES = [
     ("lib/audio-decode/src/lib.rs", APPEND, "audio language"),
     ("lib/image-decode/src/lib.rs", APPEND, "image onnx"),
     ("lib/codecs-sys/libvpx.sh", APPEND, "video"),
-    ("lib/codecs-sys/simd/emmintrin.h", APPEND, "image video"),
+    ("lib/codecs-sys/simd/emmintrin.h", APPEND, "image audio video mux language"),
     ("lib/runtime/src/tests.rs", APPEND, ""),
     ("bin/image/src/tests/arguments.rs", APPEND, ""),
     ("bin/image/Cargo.toml", ("aom-encoder", "aom-decoder"), "image"),

@@ -128,8 +128,8 @@ fn segments_outside_of_the_initial_memory_are_refused() {
         ("no data, beyond the end", "(data (i32.const 65537) \"\")", "segment_range"),
         (
             "data where a global says",
-            "(global $g i32 (i32.const 0)) (data (global.get $g) \"a\")",
-            "invalid",
+            "(global $g i32 (i32.const 65536)) (data (global.get $g) \"a\")",
+            "segment_range",
         ),
         ("data in another memory", "(data (memory 1) (i32.const 0) \"a\")", "invalid"),
         ("data at a wide offset", "(data (i64.const 0) \"a\")", "invalid"),
