@@ -148,8 +148,8 @@ def run(check: Check) -> None:
     asset = f"weights={small}"
     for data in [small, long, work / "empty"]:
         for module in [*GUESTS.glob("*.wasm"), *GUESTS.glob("dist/*.wasm")]:
-            # These need arguments, and `media` a picture.
-            if module.stem not in ("sdk-tour-rust", "media"):
+            # One needs arguments, and the other is no guest.
+            if module.stem not in ("sdk-tour-rust", "wasi-adapter-v1"):
                 check.guest(module, data, "done")
     tour = GUESTS / "dist/sdk-tour-rust.wasm"
     for data in [small, long]:

@@ -71,7 +71,10 @@ fn a_list_of_names_can_have_lines() {
     }
     here.file("list", "a.png\nb.png\n");
     here.file("empty", "\r\n");
-    here.file("net.onnx", std::fs::read(crate::support::root().join("examples/digits/digits.onnx")).unwrap());
+    here.file(
+        "net.onnx",
+        std::fs::read(crate::support::root().join("examples/digits/digits.onnx")).unwrap(),
+    );
     for command in ["run --workload transcode", "convert --to webp", "infer net.onnx"] {
         for (option, why) in
             [("--files-from empty", "it has no names"), ("--files0-from list", "use --files-from")]

@@ -218,8 +218,8 @@ fn a_task_waits_for_a_deposit_and_keeps_its_cap() {
     };
     let tasks = [submit(&seller, "module=copy", "1"), submit(&seller, "module=endless", "0.01")];
     let seller = Seller { node: seller.node.kill_and_restart(), ..seller };
-    let status = || seller.send(&format!("GET {}", tasks[0]), &[], "").text();
-    wait_until("the task to ask for a deposit", || status().contains("account deposit"));
+    let status = || seller.send(&format!("GET {}", tasks[0]), &[], "").json();
+    wait_until("the task to find no funds", || status()["attempts"].as_u64() > Some(0));
     assert_eq!((seller.figure("balance"), seller.figure("held")), (money("0.0005"), Money::ZERO));
     seller.deposit("5", "enough");
     let [done, capped] =

@@ -53,7 +53,8 @@ fn videos_give_a_frame_or_their_audio_without_more_options() {
     here.node(["compute", "convert", "clips/lake.mp4", "--to", "png 8", "--proof"]).output();
     let verified = here.run("compute verify clips/lake.png.proof clips/lake.mp4").output();
     assert_eq!(verified, "agree: ran split, concatenation and the only segment again\n");
-    here.node(["compute", "convert", "clips", "--to", "wav to=0.1s", "--out", "audio"]).output();
+    let audio = here.node(["compute", "convert", "clips", "--to", "wav to=0.1s", "--out", "audio"]);
+    assert_eq!(audio.code, 0, "{audio:?}");
     assert!(std::fs::read(here.path("audio/lake.wav")).unwrap().starts_with(b"RIFF"));
     let mixed = here.run("compute convert clips/lake.png clips/lake.mp4 --to jpg");
     assert!(mixed.code == 1 && mixed.stderr.contains("at=3s"), "{mixed:?}");
