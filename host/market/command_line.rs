@@ -87,7 +87,8 @@ pub struct StatementArgs {
     #[command(flatten)]
     account: AccountChoice,
     /// Skip so many entries: `closing.entries` of the previous statement
-    #[arg(long, value_name = "N", default_value_t = 0, value_parser = counts::<u32>(0..=u32::MAX))]
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    #[arg(value_parser = counts::<u32>(0..=u32::MAX.into()))]
     after: u32,
     /// Print CSV, which has no signature
     #[arg(long, conflicts_with = "json")]
