@@ -30,7 +30,7 @@ pub enum RemoteCommand {
 pub struct NewRemote {
     /// The name of the remote: 1 to 64 of a-z, 0-9, `.`, `_` and `-`
     name: RemoteName,
-    /// The address of the node, such as https://node.example:7700
+    /// The address of the node, such as `https://node.example:7700`
     url: String,
     /// The public key that must sign each proof, as `node key show` prints it on that node
     #[arg(long, value_name = "KEY")]
