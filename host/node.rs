@@ -214,6 +214,7 @@ impl LockedDataDir {
         if config.sandbox.isolation != Isolation::None {
             let settings = sandbox.settings_digest();
             let workers = WorkerPool::new(PROGRAM, settings, config.sandbox.isolation);
+            let workers = workers.with_threads(capacity.jobs);
             let workers = workers.keeping(config.sandbox.kept_bytes_max.unwrap_or(u64::MAX));
             modules = modules.with_workers(Arc::new(workers));
             // A CPU without a baseline compiler is no error.

@@ -2,13 +2,15 @@
 
 from array import array
 from ctypes import c_float
-from itertools import product
+from itertools import product, takewhile
 from math import isnan
 from struct import pack
 from typing import Any, Callable, NamedTuple
 
 from blake3 import blake3
 from wasmtime import ValType
+
+import decoder
 
 QUANTUM, STACK_BYTES = 262_144, 67_108_864
 HELD_BYTES, GROUP_BYTES = 1_048_576, 262_144
@@ -40,6 +42,8 @@ class Run:
         self.job, self.granted, self.gas, self.stack = job, 0, 0, STACK_BYTES
         self.output, self.committed, self.hasher = bytearray(), None, blake3()
         self.group: int | None = None
+        self.graph: decoder.Graph | None = None
+        self.tokens: list[int] = []
         self.store: Any = None
         self.memory: Any = None
 
@@ -170,6 +174,32 @@ class Run:
             result += b"\0\0\xc0\x7f" if isnan(total) else pack("<f", total)
         self.memory.write(self.store, result, products)
 
+    def decoder_forward(self, graph: int, graph_len: int, *rest: int) -> int:
+        ptr, count, outputs, dst = rest
+        self.charge_call(graph_len + 4 * count + 8 * len(self.job.assets))
+        data, tokens = self.load(graph, graph_len), list(array("I", self.load(ptr, 4 * count)))
+        try:
+            if self.graph is None or self.graph.data != data:
+                self.charge(graph_len)
+                self.graph, self.tokens = decoder.Graph(data, self.job.assets), []
+            self.graph.check_call(tokens, outputs)
+        except decoder.Invalid:
+            raise Ended("trap_unreachable") from None
+        self.checked(dst, 4 * outputs * self.graph.nodes[-1].width)
+        if self.graph.kv_bytes(count) > self.job.memory_max:
+            return 2
+        pairs = zip(self.tokens, tokens[:-outputs])
+        known = len(list(takewhile(lambda pair: pair[0] == pair[1], pairs)))
+        self.charge(self.graph.gas(known, count, outputs))
+        self.tokens = []
+        try:
+            values = self.graph.forward(tokens, outputs)
+        except decoder.OutOfRange:
+            return 1
+        self.tokens = tokens
+        self.memory.write(self.store, array("f", values).tobytes(), dst)
+        return 0
+
     def args_len(self) -> int:
         self.charge_call(0)
         return len(self.job.args)
@@ -221,6 +251,7 @@ ABI: dict[str, tuple[list[Callable], list[Callable]]] = {
     "blake3_finish": ([I], []),
     "matmul_tile_f32": ([I, I, I, I, I, I], []),
     "matmul_i8": ([I, I, I, I, I, I, I, I], []),
+    "decoder_forward": ([I, I, I, I, I, I], [I]),
     "args_len": ([], [L]),
     "args_read": ([I, L, I], [I]),
     "asset_len": ([I], [L]),

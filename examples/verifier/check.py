@@ -16,6 +16,7 @@ from typing import Any
 import wasmtime
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
+import decoder_guest
 import guests
 from verify import proofs
 
@@ -176,6 +177,12 @@ def run(check: Check) -> None:
     check.guest(reads, long, "done")
     for name, calls in [("products", guests.PRODUCTS), ("integers", guests.INTEGER_PRODUCTS)]:
         check.guest(check.small_guest(name, "".join(calls) + guests.END), long, "done")
+    text, weights = decoder_guest.guest()
+    (work / "decoder.wasm").write_bytes(wasmtime.wat2wasm(text))
+    (work / "weights").write_bytes(weights)
+    for asset, outcome in [(work / "weights", "done"), (small, "trap_unreachable")]:
+        job = ["--asset", f"weights={asset}"]
+        check.guest(work / "decoder.wasm", small, outcome, *job, limits=["--memory", "8MiB"])
     for name, body in [("wrong-side", guests.WRONG_SIDE), ("wrong-count", guests.WRONG_COUNT)]:
         check.guest(check.small_guest(name, body), small, "trap_unreachable")
     wrong = check.small_guest("wrong-buffer", guests.WRONG_BUFFER)

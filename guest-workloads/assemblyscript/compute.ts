@@ -58,6 +58,12 @@ export declare function matmulI8(
   vectors: usize, vectorScales: usize, count: u32, products: usize,
 ): void;
 
+/** Runs a transformer decoder whose weights stay in the assets; see docs/design/decoder.md. */
+@external("compute", "decoder_forward")
+export declare function decoderForward(
+  graph: usize, graphLen: u32, tokens: usize, count: u32, outputs: u32, dst: usize,
+): u32;
+
 /** Returns the length of the job's arguments. */
 @external("compute", "args_len")
 export declare function argsLen(): u64;

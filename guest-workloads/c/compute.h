@@ -44,6 +44,11 @@ COMPUTE_IMPORT(matmul_i8) void matmul_i8(size_t groups, const int8_t *weights, c
                                          const int16_t *vectors, const float *vector_scales, size_t count,
                                          float *products);
 
+/* Runs a transformer decoder whose weights stay in the assets (docs/design/decoder.md), and writes
+ * the outputs of the last `outputs` tokens. Returns 0, or why it wrote nothing. */
+COMPUTE_IMPORT(decoder_forward) int decoder_forward(const void *graph, size_t graph_len, const uint32_t *tokens,
+                                                    size_t count, size_t outputs, float *dst);
+
 /* The job's arguments. */
 COMPUTE_IMPORT(args_len) uint64_t args_len(void);
 COMPUTE_IMPORT(args_read) size_t args_read(void *dst, uint64_t offset, size_t len);

@@ -18,6 +18,7 @@
 //! those behind it while another core is idle.
 
 mod code_file;
+mod cores;
 mod shared;
 mod channel;
 mod zygote;

@@ -204,9 +204,10 @@ impl Snapshot {
             world,
             met,
             hasher,
+            decoder,
         } = run;
         let knows_job = world.as_ref().is_some_and(|world| world.knows_job());
-        if input.is_known() || knows_job || tracer.is_some() {
+        if input.is_known() || knows_job || tracer.is_some() || decoder.is_some() {
             return None;
         }
         let memory = guest.memory.data(&*guest.store);

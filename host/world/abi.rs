@@ -9,6 +9,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::asset::Asset;
+use super::decoder_run::DecoderRun;
 use super::gas_meter::GasMeter;
 use super::input::ChargedInput;
 use super::interrupt::{ClaimedAmount, HostInterrupt};
@@ -41,6 +42,7 @@ pub struct HostState {
     pub world: Option<Box<World>>,
     pub met: MetLimits,
     pub hasher: Option<Box<Hasher>>,
+    pub decoder: Option<Box<DecoderRun>>,
 }
 
 /// Bytes that a hash over a part of the input reads at a time. They fit in a level-1 cache together
@@ -64,6 +66,7 @@ impl HostState {
             world: None,
             met: MetLimits::default(),
             hasher: None,
+            decoder: None,
         }
     }
 

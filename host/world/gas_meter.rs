@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 
+use super::decoder_run::DecoderResources;
 use super::interrupt::{ClaimedAmount, HostInterrupt};
 use super::outcome::Outcome;
 use super::trace::TraceWindow;
@@ -36,6 +37,8 @@ pub struct RunControl {
     pub when_long: Option<fn()>,
     /// Whether the log names the last functions of a run that needs too much stack.
     pub names_calls: bool,
+    /// Without these, `decoder_forward` uses one thread and no prefix cache.
+    pub decoder_resources: Option<Arc<DecoderResources>>,
 }
 
 /// A flag or number that a run shares with its caller: in this process, or in memory that two
@@ -139,6 +142,10 @@ impl GasMeter {
     /// Returns whether the log names the last calls.
     pub const fn names_calls(&self) -> bool {
         self.control.names_calls
+    }
+
+    pub const fn decoder_resources(&self) -> Option<&Arc<DecoderResources>> {
+        self.control.decoder_resources.as_ref()
     }
 
     pub const fn granted(&self) -> u64 {

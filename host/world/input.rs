@@ -37,6 +37,23 @@ pub trait Input: Send {
     }
 }
 
+/// An input without bytes.
+pub struct NoInput;
+
+impl Input for NoInput {
+    fn len(&self) -> u64 {
+        0
+    }
+
+    fn digest(&self) -> Digest {
+        Digest::of(b"")
+    }
+
+    fn read(&mut self, _offset: u64, _buffer: &mut [u8]) -> Result<(), InputError> {
+        Ok(())
+    }
+}
+
 /// The input of one run, and the position that decides the price of the next read. Everything that
 /// a guest can learn about its input passes through here.
 pub struct ChargedInput {

@@ -31,6 +31,8 @@ pub mod format;
 pub mod gate;
 // Checkpoints of a run, to compare two runs.
 pub mod trace;
+// Threads and a prefix cache for transformer decoders.
+pub mod decoder_run;
 // The host's side of gas metering.
 pub mod gas_meter;
 // The guest's memory, as host functions use it.
@@ -51,6 +53,8 @@ pub mod invocation;
 pub mod abi;
 // Matrix multiplication, as a host function.
 mod matmul;
+// Transformer decoders, as a host function.
+mod decoder;
 // WASI, as host functions.
 mod wasi;
 // The host functions, bound to an engine.

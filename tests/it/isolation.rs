@@ -22,6 +22,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::{NODE, Workplace, noise, require, wait_until};
 
+mod decoder;
 mod lies;
 mod scarce;
 mod snapshots;

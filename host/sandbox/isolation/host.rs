@@ -15,6 +15,7 @@ use super::channel::{
     StartRun, WindowHalf, WorkerMessage, invalid,
 };
 use super::code_file::CodeFile;
+use super::cores::CoreShare;
 use super::feed::{FeedError, InputFeed};
 use super::preparation::CommonSnapshot;
 use super::shared::{SharedMemory, Side};
@@ -69,15 +70,16 @@ impl From<io::Error> for WorkerFailure {
 }
 
 impl WorkerProcess {
-    /// Starts a worker without a module.
-    pub fn start(zygote: &mut Zygote) -> Result<Self, WorkerError> {
+    /// Starts a worker without a module, with a thread for each core of `share`.
+    pub fn start(zygote: &mut Zygote, share: &CoreShare) -> Result<Self, WorkerError> {
         let (socket, remote) = UnixStream::pair().map_err(WorkerError::Resources)?;
         let (shared, shared_file) = SharedMemory::new().map_err(WorkerError::Resources)?;
         let shared = Arc::new(shared);
+        shared.numbers().threads.store(share.cores, Ordering::Relaxed);
         socket.set_read_timeout(Some(CHECK_EVERY)).map_err(WorkerError::Resources)?;
         socket.set_write_timeout(Some(CHECK_EVERY)).map_err(WorkerError::Resources)?;
         let process = zygote.copy([OwnedFd::from(remote), shared_file])?;
-        let stream = WatchedStream::new(socket, shared.clone(), process.id);
+        let stream = WatchedStream::new(socket, shared.clone(), process.id, share.clone());
         let channel = Channel::new(stream, shared, Side::Host);
         Ok(Self {
             process,
@@ -159,6 +161,12 @@ impl WorkerProcess {
     pub fn kept_bytes(&self) -> u64 {
         let holders = self.common.as_ref().map_or(1, Arc::strong_count) as u64;
         self.assets_bytes + self.snapshot.as_ref().map_or(0, |(_, bytes)| *bytes / holders)
+    }
+
+    /// Returns the memory of the worker's prefix cache. More than a job's memory is a lie.
+    pub fn prefix_bytes(&self) -> u64 {
+        let bytes = self.channel.shared.numbers().prefix_bytes.load(Ordering::Relaxed);
+        bytes.min(Limits::MEMORY_BYTES_MAX)
     }
 
     /// Returns the snapshot that the worker keeps.

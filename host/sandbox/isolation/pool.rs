@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::available::available_memory;
 use super::code_file::CodeFile;
+use super::cores::CoreShare;
 use super::host::WorkerProcess;
 use super::preparation::{COSTLY_BYTES, PreparationRole, Preparations, WorkerKey};
 use super::starter::Starter;
@@ -72,7 +73,7 @@ pub struct WorkerPool {
     deaths: Mutex<HashMap<WorkerKey, Vec<Instant>>>,
     starter: OnceLock<Starter>,
     reaper: OnceLock<Sender<WorkerProcess>>,
-    running: AtomicU64,
+    share: CoreShare,
     died: AtomicU64,
     restored: AtomicU64,
 }
@@ -128,7 +129,8 @@ impl IdleWorker {
 /// tenant with many workers does not end those of others.
 fn surplus(idle: &mut Vec<IdleWorker>, kept_bytes_max: u64) -> Vec<IdleWorker> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from) as u64;
-    let kept_bytes: HeldAmount = |worker| worker.process.kept_bytes();
+    let kept_bytes: HeldAmount =
+        |worker| worker.process.kept_bytes() + worker.process.prefix_bytes();
     let kept: u64 = idle.iter().map(kept_bytes).sum();
     let bytes_max = if kept > IDLE_BYTES { idle_bytes_max(kept, available_memory()) } else { kept };
     let bytes_max = bytes_max.min(kept_bytes_max);
@@ -179,7 +181,7 @@ impl WorkerPool {
             deaths: Mutex::default(),
             starter: OnceLock::new(),
             reaper: OnceLock::new(),
-            running: AtomicU64::new(0),
+            share: CoreShare::new(usize::MAX),
             died: AtomicU64::new(0),
             restored: AtomicU64::new(0),
         }
@@ -190,6 +192,12 @@ impl WorkerPool {
     #[must_use]
     pub fn keeping(self, bytes_max: u64) -> Self {
         Self { kept_bytes_max: bytes_max, ..self }
+    }
+
+    /// Sets the most threads of a run. By default, a run with a large model may use all cores.
+    #[must_use]
+    pub fn with_threads(self, threads: usize) -> Self {
+        Self { share: CoreShare::new(threads), ..self }
     }
 
     /// Starts some workers, so that a run finds one that is ready. Each one that is taken is
@@ -217,7 +225,7 @@ impl WorkerPool {
     /// Returns the number of workers.
     pub fn counts(&self) -> PoolCounts {
         PoolCounts {
-            running: self.running.load(Ordering::Relaxed),
+            running: self.share.running.load(Ordering::Relaxed),
             idle: self.idle.lock().len() as u64,
             died: self.died.load(Ordering::Relaxed),
             restored: self.restored.load(Ordering::Relaxed),
@@ -239,7 +247,7 @@ impl WorkerPool {
         }
         let key = (invocation.tenant.clone(), digest, code.tier(), Priority::current());
         self.check_deaths(&key)?;
-        let _running = RunningGuard::new(&self.running);
+        let _running = RunningGuard::new(&self.share.running);
         let began = Instant::now();
         let taken = self.take(&key, &invocation, code);
         let mut process = taken.inspect_err(|error| self.record_death(&key, error))?;
@@ -275,8 +283,8 @@ impl WorkerPool {
     ) -> Result<WorkerProcess, SandboxError> {
         let snapshot = invocation.may_use_snapshot.then(|| SnapshotKey::of(invocation));
         let assets_bytes = invocation.assets.iter().map(|asset| asset.bytes().len() as u64);
-        let is_costly =
-            assets_bytes.sum::<u64>() >= COSTLY_BYTES && self.isolation == Isolation::Tenant;
+        let is_large = assets_bytes.sum::<u64>() >= COSTLY_BYTES;
+        let is_costly = is_large && self.isolation == Isolation::Tenant;
         let common = loop {
             if let Some(process) = self.take_idle(key, snapshot.as_ref()) {
                 return Ok(process);
@@ -299,7 +307,12 @@ impl WorkerPool {
         {
             return Ok(process);
         }
-        let mut process = self.starter()?.take()?;
+        let starter = self.starter()?;
+        let mut process = if is_large {
+            starter.start_with_threads(self.share.clone())?
+        } else {
+            starter.take()?
+        };
         process.load(code, &self.settings, key.3, common)?;
         Ok(process)
     }

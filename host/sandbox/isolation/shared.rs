@@ -40,6 +40,10 @@ pub struct SharedNumbers {
     pub has_started: AtomicU8,
     /// 1 if other workers can use the snapshot.
     pub is_shared: AtomicU8,
+    /// Bytes of the worker's prefix cache.
+    pub prefix_bytes: AtomicU64,
+    /// Threads that the worker may use now. It starts as many as this first says.
+    pub threads: AtomicU64,
     /// Bytes that each side has written to the connection.
     sent_by_host: AtomicU64,
     sent_by_worker: AtomicU64,

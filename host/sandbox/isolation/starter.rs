@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::Builder;
 
-use crossbeam_channel::{Receiver, Sender, unbounded};
+use crossbeam_channel::{Receiver, Sender, bounded, unbounded};
 
+use super::cores::CoreShare;
 use super::host::WorkerProcess;
 use super::zygote::Zygote;
 use crate::error::WorkerError;
@@ -15,11 +16,14 @@ use crate::error::WorkerError;
 /// Spare workers that have run nothing.
 const SPARE_WORKERS: usize = 2;
 
+type StartedWorker = Result<WorkerProcess, WorkerError>;
+
 /// The thread that starts workers. They die with the thread that has started their zygote, so that
 /// must be one that lives as long as the pool.
 pub struct Starter {
-    requests: Sender<()>,
-    started: Receiver<Result<WorkerProcess, WorkerError>>,
+    /// A request without a share and a receiver of its own is for a spare worker.
+    requests: Sender<Option<(CoreShare, Sender<StartedWorker>)>>,
+    started: Receiver<StartedWorker>,
     has_namespaces: Arc<AtomicBool>,
 }
 
@@ -28,9 +32,10 @@ fn start_worker(
     program: &Path,
     zygote: &mut Option<Zygote>,
     has_namespaces: &AtomicBool,
-) -> Result<WorkerProcess, WorkerError> {
+    share: &CoreShare,
+) -> StartedWorker {
     if let Some(running) = zygote {
-        match WorkerProcess::start(running) {
+        match WorkerProcess::start(running, share) {
             Err(WorkerError::Zygote { .. }) => {}
             started => return started,
         }
@@ -39,7 +44,7 @@ fn start_worker(
     *zygote = None;
     let new = zygote.insert(Zygote::start(program)?);
     has_namespaces.store(new.has_namespaces, Ordering::Relaxed);
-    WorkerProcess::start(new)
+    WorkerProcess::start(new, share)
 }
 
 impl Starter {
@@ -50,9 +55,11 @@ impl Starter {
         let shared = has_namespaces.clone();
         Builder::new().name("worker-starter".to_owned()).spawn(move || {
             let mut zygote = None;
-            for () in waiting {
+            for request in waiting {
+                let (share, ready) =
+                    Option::unwrap_or(request, (CoreShare::single(), ready.clone()));
                 // If the pool has gone, the worker is dropped here.
-                drop(ready.send(start_worker(&program, &mut zygote, &shared)));
+                drop(ready.send(start_worker(&program, &mut zygote, &shared, &share)));
             }
         })?;
         Ok(Self { requests, started, has_namespaces })
@@ -71,13 +78,20 @@ impl Starter {
     fn request_workers(&self, count: usize) {
         for _ in 0..count {
             // The thread lives as long as this sender.
-            let _ = self.requests.send(());
+            let _ = self.requests.send(None);
         }
+    }
+
+    /// Starts a worker with helper threads. A spare one is confined, and can start none.
+    pub fn start_with_threads(&self, share: CoreShare) -> StartedWorker {
+        let (ready, started) = bounded(1);
+        drop(self.requests.send(Some((share, ready))));
+        started.recv().unwrap_or(Err(WorkerError::Resources(io::ErrorKind::BrokenPipe.into())))
     }
 
     /// Returns a worker that has run nothing, and requests another spare one. A worker may
     /// have died since, or could not start at that time; then tries the next.
-    pub fn take(&self) -> Result<WorkerProcess, WorkerError> {
+    pub fn take(&self) -> StartedWorker {
         let mut taken = Err(WorkerError::Resources(io::ErrorKind::BrokenPipe.into()));
         for _ in 0..=SPARE_WORKERS {
             self.request_workers(1);

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Pid;
 
+use super::cores::CoreShare;
 use super::preparation::CommonSnapshot;
 use super::shared::SharedMemory;
 use crate::error::SandboxError;
@@ -38,6 +39,7 @@ pub struct WatchedStream {
     /// Gas that the worker had granted to all its runs when the host last checked.
     gas_seen: u64,
     priority: Priority,
+    share: CoreShare,
     /// Whether a run in the background took longer than [`LONG_TIME`]. The worker has a lower
     /// priority since then.
     pub is_slow: bool,
@@ -65,19 +67,20 @@ pub struct Watch {
 impl Watch {
     fn of_loading(worker: Pid) -> Self {
         let watchdog = Watchdog::new(worker, Some(LOAD_TIME));
-        Self { watchdog, is_run: false, ..Self::of_run(worker, RunControl::default(), 0) }
+        Self { watchdog, is_run: false, ..Self::of_run(worker, RunControl::default(), 0, 1) }
     }
 
-    fn of_run(worker: Pid, control: RunControl, gas_max: u64) -> Self {
+    fn of_run(worker: Pid, control: RunControl, gas_max: u64, threads: u32) -> Self {
         let now = Instant::now();
         let timeout = control.deadline.map(|deadline| deadline.saturating_duration_since(now));
+        let cpu_time = |timeout: Duration| timeout.saturating_add(GRACE).saturating_mul(threads);
         Self {
             control,
             is_run: true,
             gas_left: gas_max,
             started: now,
             preparing: None,
-            watchdog: Watchdog::new(worker, timeout.map(|timeout| timeout.saturating_add(GRACE))),
+            watchdog: Watchdog::new(worker, timeout.map(cpu_time)),
             check_at: now + GRACE,
             kill_at: None,
             error: None,
@@ -87,9 +90,14 @@ impl Watch {
 
 impl WatchedStream {
     /// Watches a new worker, whose process group is `group`.
-    pub fn new(socket: UnixStream, shared: Arc<SharedMemory>, group: Pid) -> Self {
+    pub fn new(
+        socket: UnixStream,
+        shared: Arc<SharedMemory>,
+        group: Pid,
+        share: CoreShare,
+    ) -> Self {
         let (priority, watch) = (Priority::Command, Watch::of_loading(group));
-        Self { socket, shared, group, gas_seen: 0, priority, is_slow: false, watch }
+        Self { socket, shared, group, gas_seen: 0, priority, share, is_slow: false, watch }
     }
 
     /// Begins to watch the worker while it loads its module.
@@ -104,7 +112,8 @@ impl WatchedStream {
         gas_max: u64,
         preparing: Option<Arc<CommonSnapshot>>,
     ) {
-        self.watch = Watch { preparing, ..Watch::of_run(self.group, control, gas_max) };
+        let threads = self.share.cores as u32;
+        self.watch = Watch { preparing, ..Watch::of_run(self.group, control, gas_max, threads) };
     }
 
     /// Ends the watch over a run.
@@ -123,8 +132,8 @@ impl WatchedStream {
         }
     }
 
-    /// Reports the progress of a run, passes on its cancellation, and lowers the priority of a long
-    /// run.
+    /// Reports the progress of a run, passes on its cancellation and its share of the cores, and
+    /// lowers the priority of a long run.
     ///
     /// # Errors
     ///
@@ -132,6 +141,9 @@ impl WatchedStream {
     fn check(&mut self) -> io::Result<()> {
         self.report_gas();
         self.report_preparation();
+        if self.watch.is_run {
+            self.shared.numbers().threads.store(self.share.threads(), Ordering::Relaxed);
+        }
         let now = Instant::now();
         let watch = &mut self.watch;
         let is_background = self.priority == Priority::Background;

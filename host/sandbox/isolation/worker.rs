@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
+use compute_decoder::Threads;
 use parking_lot::Mutex;
 use sendfd::RecvWithFd as _;
 
@@ -30,9 +31,10 @@ use crate::streaming::{OutputListener, with_listener};
 use crate::threads::with_guest_stack;
 use crate::worker::{self, Bounds, Hello, ProcessPurpose};
 use compute_world::asset::Asset;
+use compute_world::decoder_run::DecoderResources;
 use compute_world::gas_meter::RunControl;
 use compute_world::gate::Admitted;
-use compute_world::input::Input;
+use compute_world::input::{Input, NoInput};
 use compute_world::interrupt::InputError;
 use compute_world::invocation::Invocation;
 use compute_world::limits::Limits;
@@ -99,22 +101,6 @@ impl TierEngines {
     }
 }
 
-struct NoInput;
-
-impl Input for NoInput {
-    fn len(&self) -> u64 {
-        0
-    }
-
-    fn digest(&self) -> Digest {
-        Digest::of(b"")
-    }
-
-    fn read(&mut self, _offset: u64, _buffer: &mut [u8]) -> Result<(), InputError> {
-        Ok(())
-    }
-}
-
 /// Serves the host's requests for workers, and in each worker runs of one module. Returns when the
 /// host closes the connection, which is standard input. Call it while the process has one thread.
 pub fn serve_runs() -> io::Result<()> {
@@ -126,18 +112,21 @@ pub fn serve_runs() -> io::Result<()> {
     // Here a worker begins. Its standard output is the shared memory.
     let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     let shared = SharedMemory::open(&File::from(io::stdout().as_fd().try_clone_to_owned()?))?;
+    // The memory is mapped as long as this process lives.
+    let shared: &'static Arc<SharedMemory> = Box::leak(Box::new(Arc::new(shared)));
+    let numbers = shared.numbers();
     // Without this file, runs from a snapshot take longer.
     let pagemap = File::open("/proc/self/pagemap").ok();
     let denied = worker::deny_access(BOUNDS, ProcessPurpose::RunGuests)?;
-    // The thread inherits the denial.
+    // These threads inherit the denial, and the filters apply to all. If the system has no helper
+    // threads to give, runs take longer.
+    let threads = || numbers.threads.load(Ordering::Relaxed) as usize;
+    let threads = Threads::start(threads(), threads).unwrap_or_default();
     with_guest_stack(|| {
         denied.allow_loading()?;
         engines.warm_up().map_err(io::Error::other)?;
         let loaded = receive_program(&engines, &socket, pagemap)?;
         let confinement = denied.confine()?;
-        // The memory is mapped as long as this process lives.
-        let shared: &'static Arc<SharedMemory> = Box::leak(Box::new(Arc::new(shared)));
-        let numbers = shared.numbers();
         // SAFETY: the host writes only 0 or 1, and this process nothing.
         let is_cancelled = unsafe { AtomicBool::from_ptr(numbers.cancelled.as_ptr().cast()) };
         let stream = File::from(OwnedFd::from(socket));
@@ -149,6 +138,7 @@ pub fn serve_runs() -> io::Result<()> {
             is_cancelled: is_cancelled.into(),
             gas_granted: (&numbers.gas_granted).into(),
             names_calls: true,
+            decoder_resources: Some(Arc::new(DecoderResources::new(threads))),
             ..RunControl::default()
         };
         let mut worker = Worker { loaded, channel, control, assets: HashMap::new() };
@@ -253,6 +243,8 @@ impl Worker<'_> {
         numbers.is_restored.store(is_restored.into(), Ordering::Relaxed);
         let snapshot_bytes = snapshots.as_ref().map_or(0, SnapshotProgram::bytes);
         numbers.snapshot_bytes.store(snapshot_bytes, Ordering::Relaxed);
+        let prefix_bytes = self.control.decoder_resources.as_ref().map_or(0, |own| own.bytes());
+        numbers.prefix_bytes.store(prefix_bytes, Ordering::Relaxed);
         if result.is_ok() {
             numbers.has_started.store(1, Ordering::Release);
         }

@@ -1,0 +1,234 @@
+//! The description of a model, parsed from a guest's bytes. A graph that parses can be evaluated.
+
+use std::ops::Range;
+
+use crate::attention::{AttentionLayer, PAGE_TOKENS};
+use crate::format::WeightFormat;
+use crate::math::settle;
+use crate::matmul::{BATCH_TOKENS, WeightMatrix};
+
+const BYTES_MAX: usize = 16 << 20;
+const NODES_MAX: usize = 1 << 14;
+
+/// Limit of a width, and of the widths that are in use together.
+const SIZE_MAX: usize = 1 << 20;
+
+/// The bytes of each asset.
+pub type AssetBytes<'a> = &'a [&'a [u8]];
+
+/// The nodes of a model.
+#[derive(Debug)]
+pub struct Graph {
+    pub(crate) nodes: Vec<GraphNode>,
+    /// The first node after the last attention.
+    pub(crate) head: usize,
+    /// Lines of a page of the KV cache.
+    pub(crate) page_lines: u64,
+    /// The least token that an embedding lacks.
+    vocabulary: usize,
+}
+
+#[derive(Debug)]
+pub struct GraphNode {
+    pub operator: GraphOperator,
+    pub width: usize,
+    /// The nodes whose values are no longer needed after this one.
+    pub releases: Vec<usize>,
+}
+
+#[derive(Debug)]
+pub enum GraphOperator {
+    Constant(Vec<f32>),
+    Embedding(AssetMatrix),
+    Matmul { x: usize, matrix: AssetMatrix },
+    Add { x: usize, y: usize },
+    Mul { x: usize, y: usize },
+    Sigmoid { x: usize },
+    RmsNorm { x: usize, size: usize, epsilon: f32 },
+    Rotations(Vec<[f64; 2]>),
+    Rope { x: usize, y: usize, head_dim: usize, is_interleaved: bool },
+    Attention { q: usize, k: usize, v: usize, layer: AttentionLayer },
+}
+
+#[derive(Debug)]
+pub struct AssetMatrix {
+    pub format: WeightFormat,
+    asset: usize,
+    pub bytes: Range<usize>,
+    pub rows: usize,
+    pub columns: usize,
+}
+
+impl AssetMatrix {
+    pub fn weights<'a>(&self, assets: AssetBytes<'a>) -> WeightMatrix<'a> {
+        let bytes = &assets[self.asset][self.bytes.clone()];
+        WeightMatrix { format: self.format, bytes, row_bytes: bytes.len() / self.rows }
+    }
+}
+
+impl Graph {
+    /// Most tokens of a sequence.
+    pub const TOKENS_MAX: usize = 1 << 20;
+
+    /// Returns `None` for bytes that break a rule.
+    pub fn parse(bytes: &[u8], assets: AssetBytes<'_>) -> Option<Self> {
+        require((1..=BYTES_MAX).contains(&bytes.len()))?;
+        let graph = Self { nodes: vec![], head: 0, page_lines: 0, vocabulary: usize::MAX };
+        let mut parser = GraphParser { bytes, assets, graph, last_uses: vec![] };
+        while !parser.bytes.is_empty() {
+            let (operator, width) = parser.node()?;
+            parser.last_uses.push(parser.graph.nodes.len());
+            parser.graph.nodes.push(GraphNode { operator, width, releases: vec![] });
+            require(parser.last_uses.len() <= NODES_MAX && width <= SIZE_MAX)?;
+        }
+        let GraphParser { mut graph, last_uses, .. } = parser;
+        // The last node is the result, and is never released.
+        for (index, user) in last_uses[..last_uses.len() - 1].iter().enumerate() {
+            graph.nodes[*user].releases.push(index);
+        }
+        let own_width = |node: &GraphNode| match node.operator {
+            GraphOperator::Constant(_) => 0,
+            _ => node.width,
+        };
+        let mut live = 0;
+        for node in &graph.nodes {
+            live += own_width(node);
+            require(live <= SIZE_MAX)?;
+            live -=
+                node.releases.iter().map(|index| own_width(&graph.nodes[*index])).sum::<usize>();
+        }
+        Some(graph)
+    }
+
+    /// Returns whether the graph can be evaluated for the last `outputs` of these tokens.
+    pub fn accepts(&self, tokens: &[u32], outputs: usize) -> bool {
+        (1..=BATCH_TOKENS.min(tokens.len())).contains(&outputs)
+            && tokens.len() <= Self::TOKENS_MAX
+            && tokens.iter().max().is_some_and(|token| (*token as usize) < self.vocabulary)
+    }
+
+    /// Returns the number of outputs for each token.
+    pub fn output_width(&self) -> usize {
+        self.nodes.last().map_or(0, |node| node.width)
+    }
+
+    /// Returns the bytes of the KV cache for a sequence that the graph accepts.
+    pub fn kv_bytes(&self, tokens: usize) -> u64 {
+        (2 * tokens.next_multiple_of(PAGE_TOKENS) as u64).saturating_mul(self.page_lines)
+    }
+}
+
+fn require(condition: bool) -> Option<()> {
+    condition.then_some(())
+}
+
+struct GraphParser<'a> {
+    bytes: &'a [u8],
+    assets: AssetBytes<'a>,
+    graph: Graph,
+    /// For each node, the last one that uses it.
+    last_uses: Vec<usize>,
+}
+
+impl GraphParser<'_> {
+    /// Reads a node, and returns its width.
+    fn node(&mut self) -> Option<(GraphOperator, usize)> {
+        use GraphOperator::*;
+        Some(match self.number()? {
+            0 => {
+                let width = self.size()?;
+                (Constant(self.floats(width)?), width)
+            }
+            1 => {
+                let matrix = self.matrix()?;
+                self.graph.vocabulary = self.graph.vocabulary.min(matrix.rows);
+                let width = matrix.columns;
+                (Embedding(matrix), width)
+            }
+            2 => {
+                let ((x, width), matrix) = (self.operand()?, self.matrix()?);
+                require(width == matrix.columns)?;
+                let width = matrix.rows;
+                (Matmul { x, matrix }, width)
+            }
+            code @ (3 | 4) => {
+                let ((x, width), (y, part)) = (self.operand()?, self.operand()?);
+                require(width % part == 0)?;
+                (if code == 3 { Add { x, y } } else { Mul { x, y } }, width)
+            }
+            5 => self.operand().map(|(x, width)| (Sigmoid { x }, width))?,
+            6 => {
+                let ((x, width), size, epsilon) =
+                    (self.operand()?, self.size()?, self.floats(1)?[0]);
+                require(width % size == 0 && epsilon > 0.0)?;
+                (RmsNorm { x, size, epsilon }, width)
+            }
+            7 => {
+                let pairs = self.size()?;
+                let bases =
+                    (0..pairs).map(|_| Some([self.take()?, self.take()?].map(f64::from_le_bytes)));
+                (Rotations(bases.collect::<Option<_>>()?), 2 * pairs)
+            }
+            8 => {
+                let ((x, width), (y, rotated)) = (self.operand()?, self.operand()?);
+                let (head_dim, interleaved) = (self.size()?, self.number()?);
+                require(width % head_dim == 0 && rotated % 2 == 0 && rotated <= head_dim)?;
+                require(interleaved <= 1)?;
+                (Rope { x, y, head_dim, is_interleaved: interleaved == 1 }, width)
+            }
+            9 => self.attention()?,
+            _ => return None,
+        })
+    }
+
+    fn attention(&mut self) -> Option<(GraphOperator, usize)> {
+        let ((q, width), (k, kv_width)) = (self.operand()?, self.operand()?);
+        let ((v, v_width), head_dim, window) = (self.operand()?, self.size()?, self.number()?);
+        require(v_width == kv_width && width % kv_width == 0 && kv_width % head_dim == 0)?;
+        let layer = AttentionLayer {
+            q_heads: width / head_dim,
+            kv_heads: kv_width / head_dim,
+            head_dim,
+            window: if window == 0 { Graph::TOKENS_MAX } else { window },
+            // If this does not fit, neither does the KV cache.
+            first_line: self.graph.page_lines as usize,
+        };
+        self.graph.page_lines += layer.lines() as u64;
+        self.graph.head = self.graph.nodes.len() + 1;
+        Some((GraphOperator::Attention { q, k, v, layer }, width))
+    }
+
+    fn matrix(&mut self) -> Option<AssetMatrix> {
+        let (format, asset) = (WeightFormat::of(self.number()? as u32)?, self.number()?);
+        let (start, rows, columns) = (u64::from_le_bytes(self.take()?), self.size()?, self.size()?);
+        let (block, block_bytes) = format.block();
+        let end = start.checked_add(rows as u64 * (columns / block * block_bytes) as u64)?;
+        require(columns % block == 0 && end <= self.assets.get(asset)?.len() as u64)?;
+        Some(AssetMatrix { format, asset, bytes: start as usize..end as usize, rows, columns })
+    }
+
+    /// Reads the index of an earlier node, and returns its width too.
+    fn operand(&mut self) -> Option<(usize, usize)> {
+        let index = self.number()?;
+        *self.last_uses.get_mut(index)? = self.graph.nodes.len();
+        Some((index, self.graph.nodes[index].width))
+    }
+
+    fn floats(&mut self, count: usize) -> Option<Vec<f32>> {
+        let words = self.bytes.split_off(..4 * count)?.as_chunks().0;
+        let mut values: Vec<f32> = words.iter().copied().map(f32::from_le_bytes).collect();
+        settle(&mut values).then_some(values)
+    }
+
+    fn size(&mut self) -> Option<usize> {
+        self.number().filter(|size| (1..=SIZE_MAX).contains(size))
+    }
+
+    fn number(&mut self) -> Option<usize> {
+        Some(u32::from_le_bytes(self.take()?) as usize)
+    }
+
+    fn take<const N: usize>(&mut self) -> Option<[u8; N]> {
+        self.bytes.split_off(..N)?.try_into().ok()
+    }
+}

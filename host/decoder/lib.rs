@@ -1,0 +1,44 @@
+//! Transformer decoders whose weights stay in their files, as `docs/design/decoder.md` specifies.
+//!
+//! A [`Graph`] describes a model. [`Sequence::forward`] evaluates it for new tokens, and keeps the
+//! KV cache. A [`PrefixCache`] keeps sequences for later requests.
+//!
+//! The results are bit-identical for each [`InstructionSet`], number of [`Threads`] and batch size.
+//! Integer sums are exact in any order. A SIMD register holds the float sums of several outputs,
+//! never parts of one sum, and a thread computes whole outputs.
+
+#![warn(missing_docs)]
+
+// Vector operations, for each instruction set.
+mod simd;
+// The instruction sets that this CPU has.
+mod instruction_set;
+// Helper threads.
+mod threads;
+// Operations on the vector of one token.
+mod math;
+// Block layouts of weights.
+mod format;
+// Matrix multiplication.
+mod matmul;
+// The KV cache, and attention.
+mod attention;
+// The description of a model.
+mod graph;
+// The price of an evaluation.
+mod gas;
+// The evaluation of a graph for one batch of tokens.
+mod batch;
+// Tokens and their KV cache.
+mod sequence;
+// Sequences of earlier runs.
+mod prefix_cache;
+#[cfg(test)]
+mod tests;
+
+pub use self::batch::{Evaluator, Stop};
+pub use self::graph::{AssetBytes, Graph};
+pub use self::instruction_set::InstructionSet;
+pub use self::prefix_cache::PrefixCache;
+pub use self::sequence::Sequence;
+pub use self::threads::Threads;

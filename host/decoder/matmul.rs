@@ -1,0 +1,204 @@
+//! Products of a matrix in an asset with the vectors of a batch. A group of weights is decoded into
+//! registers once, and multiplied with each vector.
+
+use std::borrow::Cow;
+
+use crate::format::{FLOAT_GROUP, GROUP, Panel, WeightFormat, WeightGroup, WeightSink};
+use crate::math::{ROUNDING_SHIFT, TokenRows, largest_bits};
+use crate::simd::scalar::Scalar;
+use crate::simd::{LANES_MAX, Simd};
+
+/// Most tokens that are evaluated together.
+pub const BATCH_TOKENS: usize = 64;
+
+/// Rows that one task multiplies.
+pub const TASK_ROWS: usize = LANES_MAX;
+
+#[derive(Clone, Copy)]
+pub struct WeightMatrix<'a> {
+    pub format: WeightFormat,
+    pub bytes: &'a [u8],
+    pub row_bytes: usize,
+}
+
+/// [`GROUP`] quantized inputs of one token.
+#[derive(Clone, Copy, Default)]
+pub struct QuantizedGroup {
+    integers: [u32; 8],
+    step: f32,
+    /// The sum of the rounded inputs.
+    total: f32,
+    /// The sums that cancel the format's zero: of the whole group, and of its first half.
+    corrections: [i32; 2],
+}
+
+/// The inputs of a batch, group by group, and in each group token by token.
+pub enum MatrixInputs {
+    Floats(Vec<[f32; FLOAT_GROUP]>),
+    Quantized(Vec<QuantizedGroup>),
+}
+
+impl QuantizedGroup {
+    #[inline(always)]
+    pub fn of(inputs: &[f32; GROUP], zero: i32) -> Self {
+        let max = f32::from_bits(largest_bits(inputs));
+        let (factor, step) = (if max > 0.0 { 127.0 / max } else { 0.0 }, max / 127.0);
+        let (mut rounded, mut bytes) = ([0; GROUP], [0; GROUP]);
+        for index in 0..GROUP {
+            let shifted = inputs[index] * factor + ROUNDING_SHIFT;
+            rounded[index] = shifted.to_bits().wrapping_sub(ROUNDING_SHIFT.to_bits()).cast_signed();
+            bytes[index] = rounded[index] as u8;
+        }
+        let sum = |part: &[i32]| part.iter().fold(0, |sum: i32, value| sum.wrapping_add(*value));
+        let (total, half) = (sum(&rounded), sum(&rounded[..GROUP / 2]));
+        let mut integers = [0; 8];
+        for (integers, bytes) in integers.iter_mut().zip(bytes.as_chunks().0) {
+            *integers = u32::from_le_bytes(*bytes);
+        }
+        let corrections = [-zero * total, -zero * half];
+        Self { integers, step, total: total as f32 * step, corrections }
+    }
+}
+
+impl MatrixInputs {
+    pub fn floats(inputs: TokenRows<'_>, tokens: usize) -> Self {
+        let mut groups = vec![[0.0; FLOAT_GROUP]; inputs.width.div_ceil(FLOAT_GROUP) * tokens];
+        for token in 0..tokens {
+            let (whole, rest) = inputs.row(token).as_chunks();
+            let mut groups = groups[token..].iter_mut().step_by(tokens);
+            whole.iter().zip(&mut groups).for_each(|(inputs, group)| *group = *inputs);
+            groups.for_each(|group| group[..rest.len()].copy_from_slice(rest));
+        }
+        Self::Floats(groups)
+    }
+}
+
+impl<'a> WeightMatrix<'a> {
+    /// Returns `count` rows from `first` on, and the bytes of each. Zeros fill missing rows, and
+    /// the last step of each row.
+    #[inline(always)]
+    fn padded(self, first: usize, count: usize) -> (Cow<'a, [u8]>, usize) {
+        let row_bytes = self.row_bytes.next_multiple_of(self.format.step_bytes());
+        let rest = &self.bytes[first * self.row_bytes..];
+        if row_bytes == self.row_bytes && rest.len() >= count * row_bytes {
+            return (rest.into(), row_bytes);
+        }
+        let mut padded = vec![0; count * row_bytes];
+        for (to, row) in padded.chunks_exact_mut(row_bytes).zip(rest.chunks_exact(self.row_bytes)) {
+            to[..row.len()].copy_from_slice(row);
+        }
+        (padded.into(), row_bytes)
+    }
+
+    /// Writes the weights of a row.
+    pub fn dequantize(self, row: usize, to: &mut [f32]) {
+        let (bytes, row_bytes) = self.padded(row, 1);
+        let mut sink = RowWriter { to: to.iter_mut(), zero: self.format.zero().unwrap_or(0) };
+        Panel::<Scalar>::new(&bytes, row_bytes).decode(self.format, &mut sink);
+    }
+
+    /// Multiplies [`TASK_ROWS`] rows from `first` on with the inputs of each token.
+    #[inline(always)]
+    pub fn multiply<S: Simd>(
+        self,
+        first: usize,
+        inputs: &MatrixInputs,
+        products: &mut [[f32; TASK_ROWS]],
+    ) {
+        let (bytes, row_bytes) = self.padded(first, TASK_ROWS);
+        let (floats, quantized) = match inputs {
+            MatrixInputs::Floats(groups) => (&groups[..], &[][..]),
+            MatrixInputs::Quantized(groups) => (&[][..], &groups[..]),
+        };
+        for row in (0..TASK_ROWS).step_by(S::LANES) {
+            let panel = Panel::<S>::new(&bytes[row * row_bytes..], row_bytes);
+            if let [products] = products {
+                // In generation, the one sum stays in a register.
+                let sums = &mut [S::floats(0.0)];
+                panel.decode(self.format, &mut ProductSums { floats, quantized, sums });
+                S::store(sums[0], &mut products[row..]);
+                continue;
+            }
+            let sums = &mut [S::floats(0.0); BATCH_TOKENS][..products.len()];
+            panel.decode(self.format, &mut ProductSums { floats, quantized, sums });
+            for (sums, products) in sums.iter().zip(&mut *products) {
+                S::store(*sums, &mut products[row..]);
+            }
+        }
+    }
+}
+
+/// The products of a panel with each token, and the inputs that remain.
+struct ProductSums<'a, S: Simd> {
+    floats: &'a [[f32; FLOAT_GROUP]],
+    quantized: &'a [QuantizedGroup],
+    sums: &'a mut [S::Floats],
+}
+
+impl<S: Simd> WeightSink<S> for ProductSums<'_, S> {
+    #[inline(always)]
+    fn floats(&mut self, weights: [S::Floats; FLOAT_GROUP]) {
+        let inputs;
+        (inputs, self.floats) = self.floats.split_at(self.sums.len());
+        for (sum, inputs) in self.sums.iter_mut().zip(inputs) {
+            let mut dot = S::mul(weights[0], S::floats(inputs[0]));
+            for index in 1..FLOAT_GROUP {
+                dot = S::add(dot, S::mul(weights[index], S::floats(inputs[index])));
+            }
+            *sum = S::add(*sum, dot);
+        }
+    }
+
+    #[inline(always)]
+    fn group(&mut self, group: WeightGroup<S>) {
+        let inputs;
+        (inputs, self.quantized) = self.quantized.split_at(self.sums.len());
+        for (sum, inputs) in self.sums.iter_mut().zip(inputs) {
+            let [whole, half] = inputs.corrections;
+            let mut total = *sum;
+            if let Some(second_scale) = group.second_scale {
+                total = S::add(total, term(&group, inputs, 0..4, half, group.scale));
+                total = S::add(total, term(&group, inputs, 4..8, whole - half, second_scale));
+            } else {
+                total = S::add(total, term(&group, inputs, 0..8, whole, group.scale));
+            }
+            if let Some(offset) = group.offset {
+                total = S::add(total, S::mul(offset, S::floats(inputs.total)));
+            }
+            *sum = total;
+        }
+    }
+}
+
+/// Returns the scaled dot product of some words of a group.
+#[inline(always)]
+fn term<S: Simd>(
+    group: &WeightGroup<S>,
+    inputs: &QuantizedGroup,
+    words: std::ops::Range<usize>,
+    correction: i32,
+    scale: S::Floats,
+) -> S::Floats {
+    let start = S::words(correction.cast_unsigned());
+    let dot = S::dot(start, &group.integers[words.clone()], group.bits, &inputs.integers[words]);
+    S::mul(S::from_signed(dot), S::mul(scale, S::floats(inputs.step)))
+}
+
+struct RowWriter<'a> {
+    to: std::slice::IterMut<'a, f32>,
+    zero: i32,
+}
+
+impl WeightSink<Scalar> for RowWriter<'_> {
+    fn floats(&mut self, weights: [f32; FLOAT_GROUP]) {
+        weights.into_iter().zip(&mut self.to).for_each(|(weight, to)| *to = weight);
+    }
+
+    fn group(&mut self, group: WeightGroup<Scalar>) {
+        let bytes = group.integers.into_iter().flat_map(u32::to_le_bytes);
+        for (index, (byte, to)) in bytes.zip(&mut self.to).enumerate() {
+            let scale = group.second_scale.filter(|_| index >= GROUP / 2).unwrap_or(group.scale);
+            *to = scale * (i32::from(byte) - self.zero) as f32 + group.offset.unwrap_or(0.0);
+        }
+    }
+}

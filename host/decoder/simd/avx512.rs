@@ -1,0 +1,78 @@
+//! AVX-512 with VNNI: 16 lanes.
+
+use std::arch::x86_64::*;
+
+use super::{Simd, Vectorized};
+
+pub fn is_available() -> bool {
+    is_x86_feature_detected!("avx512bw")
+        && is_x86_feature_detected!("avx512vl")
+        && is_x86_feature_detected!("avx512vnni")
+}
+
+#[target_feature(enable = "avx512bw,avx512vl,avx512vnni")]
+pub fn run(work: impl Vectorized) {
+    work.run::<Avx512>();
+}
+
+struct Avx512;
+
+impl Simd for Avx512 {
+    const LANES: usize = 16;
+    type Words = __m512i;
+    type Floats = __m512;
+
+    #[inline(always)]
+    unsafe fn transpose(first: *const u8, stride: usize) -> [__m512i; 4] {
+        // SAFETY: the CPU has the instructions, and the caller guarantees the bytes.
+        unsafe {
+            let mut rows = [_mm512_setzero_si512(); 4];
+            for (index, row) in rows.iter_mut().enumerate() {
+                let at = |quarter: usize| first.add((4 * quarter + index) * stride).cast();
+                *row = _mm512_castsi128_si512(_mm_loadu_si128(at(0)));
+                *row = _mm512_inserti32x4::<1>(*row, _mm_loadu_si128(at(1)));
+                *row = _mm512_inserti32x4::<2>(*row, _mm_loadu_si128(at(2)));
+                *row = _mm512_inserti32x4::<3>(*row, _mm_loadu_si128(at(3)));
+            }
+            let [a, b, c, d] = rows;
+            let (ab, cd) = (_mm512_unpacklo_epi32(a, b), _mm512_unpacklo_epi32(c, d));
+            let (ab2, cd2) = (_mm512_unpackhi_epi32(a, b), _mm512_unpackhi_epi32(c, d));
+            [
+                _mm512_unpacklo_epi64(ab, cd),
+                _mm512_unpackhi_epi64(ab, cd),
+                _mm512_unpacklo_epi64(ab2, cd2),
+                _mm512_unpackhi_epi64(ab2, cd2),
+            ]
+        }
+    }
+
+    #[inline(always)]
+    fn dot(mut sums: __m512i, weights: &[__m512i], _bits: u32, inputs: &[u32]) -> __m512i {
+        for (weights, inputs) in weights.iter().zip(inputs) {
+            // SAFETY: the CPU has the instruction.
+            sums = unsafe { _mm512_dpbusd_epi32(sums, *weights, Self::words(*inputs)) };
+        }
+        sums
+    }
+
+    intrinsics! {
+        fn words(word: u32) -> __m512i = _mm512_set1_epi32(word.cast_signed());
+        fn and(a: __m512i, b: __m512i) -> __m512i = _mm512_and_si512(a, b);
+        fn xor(a: __m512i, b: __m512i) -> __m512i = _mm512_xor_si512(a, b);
+        fn add_words(a: __m512i, b: __m512i) -> __m512i = _mm512_add_epi32(a, b);
+        fn mul_words(a: __m512i, b: __m512i) -> __m512i = _mm512_mullo_epi32(a, b);
+        fn shl(a: __m512i, bits: u32) -> __m512i = _mm512_sllv_epi32(a, Self::words(bits));
+        fn shr(a: __m512i, bits: u32) -> __m512i = _mm512_srlv_epi32(a, Self::words(bits));
+        fn shr_signed(a: __m512i, bits: u32) -> __m512i = _mm512_srav_epi32(a, Self::words(bits));
+        fn floats(value: f32) -> __m512 = _mm512_set1_ps(value);
+        fn add(a: __m512, b: __m512) -> __m512 = _mm512_add_ps(a, b);
+        fn mul(a: __m512, b: __m512) -> __m512 = _mm512_mul_ps(a, b);
+        fn from_bits(a: __m512i) -> __m512 = _mm512_castsi512_ps(a);
+        fn from_signed(a: __m512i) -> __m512 = _mm512_cvtepi32_ps(a);
+        fn from_f16(a: __m512i) -> __m512 = _mm512_cvtph_ps(_mm512_cvtepi32_epi16(a));
+        fn load_f16(values: &[u16]) -> __m512 =
+            _mm512_cvtph_ps(_mm256_loadu_si256(values[..16].as_ptr().cast()));
+        fn store(a: __m512, to: &mut [f32]) -> () = _mm512_storeu_ps(to[..16].as_mut_ptr(), a);
+        fn prefetch(address: *const u8) -> () = _mm_prefetch::<_MM_HINT_T1>(address.cast());
+    }
+}

@@ -1,0 +1,44 @@
+//! The cores that a run may use: all if it is alone, and one under load.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// Most threads of a run. With more, generation only waits for memory and for other threads.
+const THREADS_MAX: u64 = 32;
+
+/// The cores of a pool, and the runs that share them.
+#[derive(Clone)]
+pub struct CoreShare {
+    pub cores: u64,
+    pub running: Arc<AtomicU64>,
+}
+
+impl CoreShare {
+    /// Shares the machine's cores, but no more than `limit`.
+    pub fn new(limit: usize) -> Self {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from).min(limit);
+        Self { cores: (cores as u64).clamp(1, THREADS_MAX), running: Arc::default() }
+    }
+
+    /// Returns the share of a worker that has no helper threads.
+    pub fn single() -> Self {
+        Self { cores: 1, running: Arc::default() }
+    }
+
+    /// Returns the threads that each run may use now.
+    pub fn threads(&self) -> u64 {
+        (self.cores / self.running.load(Ordering::Relaxed).max(1)).max(1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn runs_share_the_cores_equally() {
+        let threads =
+            |running: u64| CoreShare { cores: 8, running: Arc::new(running.into()) }.threads();
+        assert_eq!([0, 1, 2, 3, 8, 20].map(threads), [8, 8, 4, 2, 1, 1]);
+    }
+}

@@ -1,0 +1,152 @@
+//! `decoder_forward`: a transformer decoder over weights in the assets, as a host function.
+
+use std::ops::Range;
+
+use compute_decoder::{Evaluator, Graph, InstructionSet, Sequence, Stop, Threads};
+use compute_meter::host_call_gas;
+
+use super::abi::{HostCall, HostResult};
+use super::decoder_run::DecoderRun;
+use super::digest::{Digest, Hasher};
+use super::memory::GuestMemory;
+use super::outcome::{Outcome, Trap};
+
+/// The results of the function.
+const WRITTEN: u32 = 0;
+const OUT_OF_RANGE: u32 = 1;
+const KV_CACHE_TOO_LARGE: u32 = 2;
+
+/// The end of a run whose call breaks a rule.
+const INVALID: Outcome = Outcome::Trap(Trap::Unreachable);
+
+impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
+    /// Evaluates a graph for a sequence of tokens, as `docs/design/decoder.md` specifies.
+    #[expect(clippy::too_many_arguments, reason = "these are the parameters of the ABI")]
+    pub fn decoder_forward(
+        &mut self,
+        graph: u32,
+        graph_len: u32,
+        tokens: u32,
+        count: u32,
+        outputs: u32,
+        dst: u32,
+    ) -> HostResult<u32> {
+        let (assets, token_bytes) = (self.run.assets.clone(), 4 * u64::from(count));
+        self.charge_gas(host_call_gas(
+            u64::from(graph_len) + token_bytes + 8 * assets.len() as u64,
+        ))?;
+        let graph = self.memory.part(graph, graph_len.into())?;
+        let tokens = self.memory.part(tokens, token_bytes)?;
+        let assets: Vec<&[u8]> = assets.iter().map(|asset| &**asset.bytes()).collect();
+        let mut decoder = self.decoder_of(graph, &assets)?;
+
+        if count as usize > Graph::TOKENS_MAX {
+            return Err(INVALID.into());
+        }
+        let words = self.memory.read(tokens).as_chunks().0.iter();
+        let tokens: Vec<u32> = words.copied().map(u32::from_le_bytes).collect();
+        let (graph, outputs) = (&decoder.graph, outputs as usize);
+        if !graph.accepts(&tokens, outputs) {
+            return Err(INVALID.into());
+        }
+        let target = self.memory.part(dst, (4 * outputs * graph.output_width()) as u64)?;
+        if graph.kv_bytes(tokens.len()) > self.run.limits.memory_bytes {
+            self.run.decoder = Some(decoder);
+            return Ok(KV_CACHE_TOO_LARGE);
+        }
+        let known = decoder.sequence.common_prefix(&tokens[..tokens.len() - outputs]);
+        self.charge_gas(graph.gas(known..tokens.len(), outputs))?;
+
+        // The price is paid, so a longer prefix from another run only saves time.
+        if let Some((resources, model)) = &decoder.cache
+            && decoder.sequence.is_empty()
+        {
+            decoder.sequence = resources.prefixes().longest_prefix(model, &tokens);
+        }
+        let (alone, resources) = (Threads::default(), self.run.gas_meter.decoder_resources());
+        let threads = resources.map_or(&alone, |resources| &resources.threads);
+        let instructions = InstructionSet::fastest();
+        let evaluator = Evaluator { graph, assets: &assets, instructions, threads };
+        let check = || self.run.gas_meter.check_interrupt();
+        match decoder.sequence.forward(evaluator, &tokens, outputs, check) {
+            Ok(values) => {
+                let target = self.memory.overwrite(target).as_chunks_mut().0.iter_mut();
+                target.zip(values).for_each(|(to, value)| *to = value.to_le_bytes());
+                self.run.decoder = Some(decoder);
+                Ok(WRITTEN)
+            }
+            Err(Stop::OutOfRange) => {
+                (decoder.sequence, decoder.cache) = (Sequence::default(), None);
+                self.run.decoder = Some(decoder);
+                Ok(OUT_OF_RANGE)
+            }
+            Err(Stop::Interrupted(interrupt)) => Err(interrupt),
+        }
+    }
+
+    /// Takes the graph that the run remembers, or parses another one.
+    fn decoder_of(&mut self, graph: Range<u64>, assets: &[&[u8]]) -> HostResult<Box<DecoderRun>> {
+        let is_first = match self.run.decoder.take() {
+            Some(known) if known.bytes == self.memory.read(graph.clone()) => return Ok(known),
+            other => other.is_none(),
+        };
+        self.charge_gas(graph.end - graph.start)?;
+        let bytes = self.memory.read(graph);
+        let graph = Graph::parse(bytes, assets).ok_or(INVALID)?;
+        let resources = self.run.gas_meter.decoder_resources().filter(|_| is_first);
+        let cache = resources.map(|resources| {
+            let mut model = Hasher::default();
+            model.update(Digest::of(bytes).as_bytes());
+            self.run.assets.iter().for_each(|asset| _ = model.update(asset.digest().as_bytes()));
+            (resources.clone(), model.finish())
+        });
+        Ok(Box::new(DecoderRun {
+            bytes: bytes.to_vec(),
+            graph,
+            sequence: Sequence::default(),
+            cache,
+        }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use compute_meter::MeterState;
+
+    use super::*;
+    use crate::abi::HostState;
+    use crate::asset::Asset;
+    use crate::decoder_run::DecoderResources;
+    use crate::input::NoInput;
+    use crate::invocation::Invocation;
+    use crate::limits::Limits;
+
+    /// Returns the mean of the embeddings of the tokens 0, 1 and 2, and the gas.
+    fn mean(asset: &Asset, resources: Option<&Arc<DecoderResources>>) -> (f32, u64) {
+        // An embedding of three rows, a query of 0, attention, and then the tokens.
+        let words: [u32; 19] = [1, 0, 0, 0, 0, 3, 1, 0, 1, 0, 9, 1, 0, 0, 1, 0, 0, 1, 2];
+        let mut memory = words.map(u32::to_le_bytes).concat();
+        let mut invocation = Invocation::new(Box::new(NoInput), Limits::DEFAULT);
+        invocation.assets = [asset.clone()].into();
+        invocation.control.decoder_resources = resources.cloned();
+        let run = &mut HostState::new(invocation);
+        let mut call = HostCall { memory: &mut memory[..], run, state: MeterState::BEGIN };
+        assert_eq!(call.decoder_forward(0, 64, 64, 3, 1, 0).unwrap(), WRITTEN);
+        let gas = call.run.gas_meter.charged(call.state);
+        (f32::from_le_bytes(memory.as_chunks().0[0]), gas)
+    }
+
+    #[test]
+    fn a_later_run_of_the_same_model_uses_the_prefix_for_the_same_gas() {
+        let weights = |rows: [f32; 3]| rows.map(f32::to_le_bytes).concat();
+        let (first, other) = (Asset::new(weights([1.0, 2.0, 3.0])), Asset::new(weights([9.0; 3])));
+        let (resources, alone) = (Arc::default(), mean(&first, None));
+        assert_eq!([(); 2].map(|()| mean(&first, Some(&resources))), [(2.0, alone.1); 2]);
+        assert_eq!(mean(&other, Some(&resources)), (9.0, alone.1));
+        // Only a false digest can show that the first two tokens come from the cache.
+        let forged = Asset::known(other.bytes().to_vec().into(), first.digest());
+        assert_eq!(mean(&forged, Some(&resources)), (4.0, alone.1));
+    }
+}
