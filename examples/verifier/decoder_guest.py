@@ -42,7 +42,8 @@ class Model:
             q, k, v = (self.node(d.MATMUL, normed, rest=self.matrix(d.Q5_1, rows, 32)) for rows in (36, 12, 12))
             q, k = (self.node(d.ROPE, heads, rotations, 6, interleaved) for heads in (self.node(d.MUL, q, scale), k))
             attended = self.node(d.ATTENTION, q, k, v, 6, window)
-            x = self.node(d.ADD, x, self.node(d.SIGMOID, self.node(d.MATMUL, attended, rest=self.matrix(d.F16, 32, 36))))
+            gate = self.node(d.MATMUL, attended, rest=self.matrix(d.F16, 32, 36))
+            x = self.node(d.ADD, x, self.node(d.SIGMOID, gate))
         y = self.node(d.MATMUL, x, rest=self.matrix(d.BF16, 17, 32))
         for kind in d.BLOCKS:
             row = self.node(d.ADD, self.node(d.EMBEDDING, rest=self.matrix(kind, VOCABULARY, 256)), x)

@@ -1,6 +1,7 @@
 //! Products of a matrix in an asset with the vectors of a batch. A group of weights is decoded into
 //! registers once, and multiplied with each vector.
 
+use std::array;
 use std::borrow::Cow;
 
 use crate::format::{FLOAT_GROUP, GROUP, Panel, WeightFormat, WeightGroup, WeightSink};
@@ -13,6 +14,9 @@ pub const BATCH_TOKENS: usize = 64;
 
 /// Rows that one task multiplies.
 pub const TASK_ROWS: usize = LANES_MAX;
+
+/// Tokens whose instructions alternate, so that none waits for the result of the one before it.
+const TILE_TOKENS: usize = 4;
 
 #[derive(Clone, Copy)]
 pub struct WeightMatrix<'a> {
@@ -28,8 +32,8 @@ pub struct QuantizedGroup {
     step: f32,
     /// The sum of the rounded inputs.
     total: f32,
-    /// The sums that cancel the format's zero: of the whole group, and of its first half.
-    corrections: [i32; 2],
+    /// The sums that cancel the format's zero: of the whole group, and of each half.
+    corrections: [i32; 3],
 }
 
 /// The inputs of a batch, group by group, and in each group token by token.
@@ -55,7 +59,7 @@ impl QuantizedGroup {
         for (integers, bytes) in integers.iter_mut().zip(bytes.as_chunks().0) {
             *integers = u32::from_le_bytes(*bytes);
         }
-        let corrections = [-zero * total, -zero * half];
+        let corrections = [-zero * total, -zero * half, -zero * (total - half)];
         Self { integers, step, total: total as f32 * step, corrections }
     }
 }
@@ -153,35 +157,51 @@ impl<S: Simd> WeightSink<S> for ProductSums<'_, S> {
     fn group(&mut self, group: WeightGroup<S>) {
         let inputs;
         (inputs, self.quantized) = self.quantized.split_at(self.sums.len());
-        for (sum, inputs) in self.sums.iter_mut().zip(inputs) {
-            let [whole, half] = inputs.corrections;
-            let mut total = *sum;
-            if let Some(second_scale) = group.second_scale {
-                total = S::add(total, term(&group, inputs, 0..4, half, group.scale));
-                total = S::add(total, term(&group, inputs, 4..8, whole - half, second_scale));
-            } else {
-                total = S::add(total, term(&group, inputs, 0..8, whole, group.scale));
-            }
-            if let Some(offset) = group.offset {
-                total = S::add(total, S::mul(offset, S::floats(inputs.total)));
-            }
-            *sum = total;
+        let ((tiles, rest), (tile_inputs, rest_inputs)) =
+            (self.sums.as_chunks_mut::<TILE_TOKENS>(), inputs.as_chunks());
+        for (sums, inputs) in tiles.iter_mut().zip(tile_inputs) {
+            add_group(sums, &group, inputs);
+        }
+        for (sum, inputs) in rest.iter_mut().zip(rest_inputs) {
+            add_group(array::from_mut(sum), &group, array::from_ref(inputs));
         }
     }
 }
 
-/// Returns the scaled dot product of some words of a group.
+/// Adds the products of a group with the inputs of `N` tokens.
 #[inline(always)]
-fn term<S: Simd>(
+fn add_group<S: Simd, const N: usize>(
+    sums: &mut [S::Floats; N],
     group: &WeightGroup<S>,
-    inputs: &QuantizedGroup,
-    words: std::ops::Range<usize>,
-    correction: i32,
-    scale: S::Floats,
-) -> S::Floats {
-    let start = S::words(correction.cast_unsigned());
-    let dot = S::dot(start, &group.integers[words.clone()], group.bits, &inputs.integers[words]);
-    S::mul(S::from_signed(dot), S::mul(scale, S::floats(inputs.step)))
+    inputs: &[QuantizedGroup; N],
+) {
+    let mut totals = *sums;
+    let words = if group.second_scale.is_some() { 4 } else { 8 };
+    for part in 0..8 / words {
+        let mut dots = [S::words(0); N];
+        for (dot, inputs) in dots.iter_mut().zip(inputs) {
+            *dot = S::words(inputs.corrections[8 / words - 1 + part].cast_unsigned());
+        }
+        let step = words.min(S::DOT_WORDS);
+        for index in 0..words / step {
+            let start = part * words + index * step;
+            for (dot, inputs) in dots.iter_mut().zip(inputs) {
+                let weights = &group.integers[start..start + step];
+                *dot = S::dot(*dot, weights, group.bits, &inputs.integers[start..start + step]);
+            }
+        }
+        let scale = group.second_scale.filter(|_| part == 1).unwrap_or(group.scale);
+        for token in 0..N {
+            let scale = S::mul(scale, S::floats(inputs[token].step));
+            totals[token] = S::add(totals[token], S::mul(S::from_signed(dots[token]), scale));
+        }
+    }
+    if let Some(offset) = group.offset {
+        for (total, inputs) in totals.iter_mut().zip(inputs) {
+            *total = S::add(*total, S::mul(offset, S::floats(inputs.total)));
+        }
+    }
+    *sums = totals;
 }
 
 struct RowWriter<'a> {

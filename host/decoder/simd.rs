@@ -36,6 +36,8 @@ pub const MAGNITUDE_MASK: u32 = !(1 << 31);
 
 pub trait Simd {
     const LANES: usize;
+    /// The fewest words for which [`Simd::dot`] is efficient.
+    const DOT_WORDS: usize = 8;
     type Words: Copy;
     type Floats: Copy;
 

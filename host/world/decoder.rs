@@ -97,7 +97,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         let cache = resources.map(|resources| {
             let mut model = Hasher::default();
             model.update(Digest::of(bytes).as_bytes());
-            self.run.assets.iter().for_each(|asset| _ = model.update(asset.digest().as_bytes()));
+            self.run.assets.iter().for_each(|asset| model.update(asset.digest().as_bytes()));
             (resources.clone(), model.finish())
         });
         Ok(Box::new(DecoderRun {

@@ -19,6 +19,7 @@ struct Avx512;
 
 impl Simd for Avx512 {
     const LANES: usize = 16;
+    const DOT_WORDS: usize = 1;
     type Words = __m512i;
     type Floats = __m512;
 
