@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::attention::{AttentionLayer, HeadQuery, KvPage, TILE_QUERIES};
 use crate::format::GROUP;
-use crate::graph::{AssetBytes, AssetMatrix, Graph, GraphOperator};
+use crate::graph::{AssetMatrix, AssetSlices, Graph, GraphOperator};
 use crate::instruction_set::InstructionSet;
 use crate::math::{self, TokenRows};
 use crate::matmul::{BATCH_TOKENS, MatrixInputs, QuantizedGroup, TASK_ROWS};
@@ -21,7 +21,7 @@ pub struct Evaluator<'a> {
     /// The model's graph.
     pub graph: &'a Graph,
     /// The assets with which the graph was parsed.
-    pub assets: AssetBytes<'a>,
+    pub assets: AssetSlices<'a>,
     /// The instruction set of the kernels.
     pub instructions: InstructionSet,
     /// The threads that share the work.
@@ -218,8 +218,9 @@ impl<'a> TokenBatch<'a> {
             let products = &mut [[0.0; TASK_ROWS]; BATCH_TOKENS][..batch.tokens.len()];
             weights.multiply::<S>(first, inputs, products);
             batch.settle(products.as_flattened_mut());
+            let count = TASK_ROWS.min(matrix.rows - first);
             for (token, products) in products.iter().enumerate() {
-                let (start, count) = (token * matrix.rows + first, TASK_ROWS.min(matrix.rows - first));
+                let start = token * matrix.rows + first;
                 // SAFETY: each row belongs to one task.
                 unsafe { to.part(start..start + count) }.copy_from_slice(&products[..count]);
             }
@@ -247,7 +248,8 @@ impl<'a> TokenBatch<'a> {
         ] {
             // The queries of a key-value head are numbered token by token.
             let (head, first) = (task / tiles, task % tiles * TILE_QUERIES);
-            let (group, dim, queries) = (layer.q_heads / layer.kv_heads, layer.head_dim, batch.rows(q));
+            let (group, dim) = (layer.q_heads / layer.kv_heads, layer.head_dim);
+            let queries = batch.rows(q);
             let count = TILE_QUERIES.min(batch.tokens.len() * group - first);
             let place = |index: usize| {
                 let query = first + index.min(count - 1);

@@ -1,5 +1,5 @@
-//! The block layouts of GGUF. Each is decoded once for all instruction sets: a [`Panel`] has a row
-//! in each lane, so that a field of a block is a register.
+//! The block layouts of GGUF. Each is decoded once for all instruction sets: a [`RowPanel`] has a
+//! row in each lane, so that a field of a block is a register.
 
 use std::marker::PhantomData;
 
@@ -29,7 +29,7 @@ pub enum WeightFormat {
 }
 
 /// One row for each lane.
-pub struct Panel<'a, S> {
+pub struct RowPanel<'a, S> {
     bytes: &'a [u8],
     row_bytes: usize,
     lanes: PhantomData<S>,
@@ -99,7 +99,7 @@ impl WeightFormat {
         }
     }
 
-    /// Returns the bytes that are decoded at once. The rows of a [`Panel`] are a multiple of them.
+    /// Returns the bytes that are decoded at once. A panel's rows are a multiple of them.
     pub const fn step_bytes(self) -> usize {
         match self.block() {
             (1, bytes) => bytes * FLOAT_GROUP,
@@ -108,7 +108,7 @@ impl WeightFormat {
     }
 }
 
-impl<'a, S: Simd> Panel<'a, S> {
+impl<'a, S: Simd> RowPanel<'a, S> {
     #[inline(always)]
     pub fn new(bytes: &'a [u8], row_bytes: usize) -> Self {
         Self { bytes: &bytes[..S::LANES * row_bytes], row_bytes, lanes: PhantomData }

@@ -14,7 +14,7 @@ const NODES_MAX: usize = 1 << 14;
 const SIZE_MAX: usize = 1 << 20;
 
 /// The bytes of each asset.
-pub type AssetBytes<'a> = &'a [&'a [u8]];
+pub type AssetSlices<'a> = &'a [&'a [u8]];
 
 /// The nodes of a model.
 #[derive(Debug)]
@@ -60,7 +60,7 @@ pub struct AssetMatrix {
 }
 
 impl AssetMatrix {
-    pub fn weights<'a>(&self, assets: AssetBytes<'a>) -> WeightMatrix<'a> {
+    pub fn weights<'a>(&self, assets: AssetSlices<'a>) -> WeightMatrix<'a> {
         let bytes = &assets[self.asset][self.bytes.clone()];
         WeightMatrix { format: self.format, bytes, row_bytes: bytes.len() / self.rows }
     }
@@ -71,7 +71,7 @@ impl Graph {
     pub const TOKENS_MAX: usize = 1 << 20;
 
     /// Returns `None` for bytes that break a rule.
-    pub fn parse(bytes: &[u8], assets: AssetBytes<'_>) -> Option<Self> {
+    pub fn parse(bytes: &[u8], assets: AssetSlices<'_>) -> Option<Self> {
         require((1..=BYTES_MAX).contains(&bytes.len()))?;
         let graph = Self { nodes: vec![], head: 0, page_lines: 0, vocabulary: usize::MAX };
         let mut parser = GraphParser { bytes, assets, graph, last_uses: vec![] };
@@ -124,7 +124,7 @@ fn require(condition: bool) -> Option<()> {
 
 struct GraphParser<'a> {
     bytes: &'a [u8],
-    assets: AssetBytes<'a>,
+    assets: AssetSlices<'a>,
     graph: Graph,
     /// For each node, the last one that uses it.
     last_uses: Vec<usize>,

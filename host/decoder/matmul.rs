@@ -4,7 +4,7 @@
 use std::array;
 use std::borrow::Cow;
 
-use crate::format::{FLOAT_GROUP, GROUP, Panel, WeightFormat, WeightGroup, WeightSink};
+use crate::format::{FLOAT_GROUP, GROUP, RowPanel, WeightFormat, WeightGroup, WeightSink};
 use crate::math::{ROUNDING_SHIFT, TokenRows, largest_bits};
 use crate::simd::scalar::Scalar;
 use crate::simd::{LANES_MAX, Simd};
@@ -98,7 +98,7 @@ impl<'a> WeightMatrix<'a> {
     pub fn dequantize(self, row: usize, to: &mut [f32]) {
         let (bytes, row_bytes) = self.padded(row, 1);
         let mut sink = RowWriter { to: to.iter_mut(), zero: self.format.zero().unwrap_or(0) };
-        Panel::<Scalar>::new(&bytes, row_bytes).decode(self.format, &mut sink);
+        RowPanel::<Scalar>::new(&bytes, row_bytes).decode(self.format, &mut sink);
     }
 
     /// Multiplies [`TASK_ROWS`] rows from `first` on with the inputs of each token.
@@ -115,7 +115,7 @@ impl<'a> WeightMatrix<'a> {
             MatrixInputs::Quantized(groups) => (&[][..], &groups[..]),
         };
         for row in (0..TASK_ROWS).step_by(S::LANES) {
-            let panel = Panel::<S>::new(&bytes[row * row_bytes..], row_bytes);
+            let panel = RowPanel::<S>::new(&bytes[row * row_bytes..], row_bytes);
             if let [products] = products {
                 // In generation, the one sum stays in a register.
                 let sums = &mut [S::floats(0.0)];

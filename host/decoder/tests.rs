@@ -107,7 +107,7 @@ fn tokens(count: u32) -> Vec<u32> {
 }
 
 #[test]
-fn each_instruction_set_and_number_of_threads_gives_the_same_bits() {
+fn instruction_sets_and_threads_give_the_same_bits() {
     let threads = [Threads::default(), Threads::start(3, || 3).unwrap()];
     let mut checksum = 0_u32;
     for format in FORMATS {

@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_run_of_the_same_model_uses_the_prefix_for_the_same_gas() {
+    fn a_later_run_uses_the_prefix_for_the_same_gas() {
         let weights = |rows: [f32; 3]| rows.map(f32::to_le_bytes).concat();
         let (first, other) = (Asset::new(weights([1.0, 2.0, 3.0])), Asset::new(weights([9.0; 3])));
         let (resources, alone) = (Arc::default(), mean(&first, None));
