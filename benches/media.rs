@@ -78,7 +78,6 @@ fn main() {
     }
     avif(&node, &original, runs);
     drop(node);
-    one_command(&image, runs, is_test);
     let here = Workplace::new();
     let program = if is_test { NODE.into() } else { installed(&here) };
     first_results(&program, runs);
@@ -166,39 +165,6 @@ fn avif(node: &TestNode, original: &[u8], runs: usize) {
             times[1].push(nearest.as_ref().and_then(|(_, quantizer)| encode(quantizer)));
         }
         print_pair(&format!("to an AVIF of 800 pixels; avifenc at speed {speed}"), times);
-    }
-}
-
-/// Compares one command with `vipsthumbnail`, for a program that is built from the sources: on the
-/// code of its first commands, and on the code that those leave behind.
-fn one_command(image: &[u8], runs: usize, is_test: bool) {
-    let here = Workplace::new();
-    let photograph = here.file("photo.jpg", image);
-    let photograph = photograph.to_str().unwrap();
-    let convert = || {
-        let to = ["compute", "convert", "--no-cache", "--to", "jpg 800", "--out", "web"];
-        time_of(Path::new(NODE), &here, to.into_iter().chain([photograph]))
-    };
-    // The first command compiles.
-    convert();
-    let code_files = || {
-        let files = std::fs::read_dir(here.path("node-data/cache")).unwrap().flatten();
-        files.filter(|file| file.path().extension().is_some_and(|it| it == "code")).count()
-    };
-    println!("\n| one command | node | vipsthumbnail | over vipsthumbnail |\n|---|---|---|---|");
-    let cases = [("on the first code", 1), ("on the code that commands leave", 2)];
-    // The better code takes some twenty commands, and then a compiler.
-    for (name, codes) in cases.into_iter().take(if is_test { 1 } else { 2 }) {
-        while code_files() < codes {
-            convert();
-        }
-        let mut times = [vec![], vec![]];
-        for _ in 0..runs {
-            let options = ["--size", "800x", "-o", "/tmp/%s-bench.jpg[Q=80]"];
-            times[0].push(convert());
-            times[1].push(program_on("vipsthumbnail", &[photograph], &options, None));
-        }
-        print_pair(name, times);
     }
 }
 

@@ -1,0 +1,92 @@
+#!/usr/bin/env python3
+"""Measures the node beside its peers, and writes the tables of benches/README.md.
+
+Each module in `subjects/` is a subject: its docstring introduces its table, and its function
+`rows(bench)` yields the rows. The peers and the Python packages are those of `.ci/install`.
+"""
+
+import argparse
+import inspect
+import json
+import os
+import pkgutil
+import re
+import subprocess
+import sys
+import tempfile
+import time
+from importlib import import_module
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "tests/support"))
+from harness import ROOT
+from measuring import Bench, Row
+
+README = ROOT / "benches/README.md"
+SUBJECTS = [module.name for module in pkgutil.iter_modules([str(ROOT / "benches/subjects")])]
+HEADER = "| case | this program | peer | ratio | aim |\n|---|---|---|---|---|"
+
+
+def build() -> Path:
+    command = ["cargo", "build", "--release", "--bin", "node", "--message-format=json-render-diagnostics"]
+    built = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, check=True)
+    return Path(next(filter(None, (json.loads(line).get("executable") for line in built.stdout.splitlines()))))
+
+
+def machine() -> str:
+    model = re.search(r"^model name\s*: (.*)", Path("/proc/cpuinfo").read_text(), re.MULTILINE)
+    return f"Measured on {len(os.sched_getaffinity(0))} cores of: {model[1] if model else os.uname().machine}."
+
+
+def line(row: Row) -> str:
+    def figure(value: float) -> str:
+        return f"{value:,.{0 if value >= 100 else 1 if value >= 10 else 2}f} {row.unit}"
+
+    ours, ratio, aims = figure(row.ours), f"{row.ratio:.2f}", []
+    if row.ours_max is not None:
+        aims.append(f"{row.ours_max:g} {row.unit}")
+        ours = f"**{ours}**" if row.ours > row.ours_max else ours
+    if row.ratio_max is not None:
+        aims.append(f"{row.ratio_max:.2f}")
+        ratio = f"**{ratio}**" if float(ratio) > row.ratio_max else ratio
+    return f"| {row.case} | {ours} | {figure(row.theirs)}, {row.peer} | {ratio} | {'; '.join(aims)} |"
+
+
+def section(name: str, bench: Bench) -> str:
+    subject = import_module(f"subjects.{name}")
+    rows = "\n".join(line(row) for row in subject.rows(bench))
+    return f"### {name}\n\n{inspect.getdoc(subject)}\n\n{HEADER}\n{rows}"
+
+
+def with_section(readme: str, name: str, text: str) -> str:
+    """Replaces one section of the results. Those of other machines, and of deleted subjects, are dropped."""
+    before, results, after = re.split(r"(?ms)(?<=^## Results\n)(.*?)(?=^## )", readme, maxsplit=1)
+    former_machine, *former = (part.strip() for part in re.split(r"(?m)^(?=### )", results))
+    sections = {part.split()[1]: part for part in former if former_machine == machine()} | {name: text}
+    parts = [machine(), *(sections[subject] for subject in SUBJECTS if subject in sections)]
+    return before + "\n" + "\n\n".join(parts) + "\n\n" + after
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("subjects", nargs="*", metavar="SUBJECT", help=f"{', '.join(SUBJECTS)}; by default all")
+    parser.add_argument("--node", type=Path, metavar="PATH", help="use this release build instead of building one")
+    parser.add_argument("--quick", action="store_true", help="one round on few inputs; writes nothing")
+    options = parser.parse_args()
+    if unknown := set(options.subjects) - set(SUBJECTS):
+        parser.error(f"there is no subject `{min(unknown)}`; the subjects are {', '.join(SUBJECTS)}")
+    program = options.node.resolve() if options.node else build()
+    if program.parent.name == "debug" and not options.quick:
+        parser.error("the tables are for the release profile; add --quick to try a debug build")
+    with tempfile.TemporaryDirectory() as work:
+        bench = Bench(program, Path(work), is_quick=options.quick)
+        for name in options.subjects or SUBJECTS:
+            began = time.monotonic()
+            text = section(name, bench)
+            print(f"{text}\n\n`{name}` took {time.monotonic() - began:.0f} s.\n", flush=True)
+            if not options.quick:
+                README.write_text(with_section(README.read_text(), name, text))
+
+
+if __name__ == "__main__":
+    main()

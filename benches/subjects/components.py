@@ -1,0 +1,34 @@
+"""The Python program of the tutorial, as componentize-py packs it with its interpreter. The first
+result is timed from an empty data directory. Later runs have optimised code on both sides.
+"""
+
+from collections.abc import Iterator
+
+from harness import ROOT
+from measuring import WASMTIME, Bench, Row, compute, timed
+
+SOURCES, TEXT = ROOT / "examples/components", ROOT / "LICENSE"
+
+
+def rows(bench: Bench) -> Iterator[Row]:
+    component, text = bench.directory() / "frequent.wasm", TEXT.read_bytes()
+    world = ["-d", SOURCES / "command.wit", "-w", "program"]
+    timed("componentize-py", *world, "componentize", "-p", SOURCES, "frequent", "-o", component)
+    run = ["run", "--no-cache", "--arg=1", TEXT, "--module"]
+    ours, theirs = bench.medians(
+        3,
+        lambda: compute(bench.node(), *run, component).wall_ms / 1000,
+        lambda: timed(WASMTIME, "run", "-Ccache=n,compiler=winch", component, 1, stdin=text).wall_ms / 1000,
+    )
+    case = f"first result of {component.stat().st_size / 1e6:.0f} MB"
+    yield Row(case, "s", ours, theirs, "`wasmtime run` with Winch", ours_max=3)
+
+    node, compiled = bench.optimised_node("module", "add", component, "--name=frequent"), bench.directory() / "code"
+    compute(node, *run, "frequent")
+    timed(WASMTIME, "compile", component, "-o", compiled)
+    ours, theirs = bench.medians(
+        15,
+        lambda: compute(node, *run, "frequent").cpu_ms,
+        lambda: timed(WASMTIME, "run", "--allow-precompiled", compiled, 1, stdin=text).cpu_ms,
+    )
+    yield Row("CPU time of a later run", "ms", ours, theirs, "`wasmtime run`", ratio_max=1.25)
