@@ -10,6 +10,7 @@ mod serve;
 mod work;
 mod token;
 mod remote;
+mod price;
 
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
@@ -20,6 +21,7 @@ use clap::{Parser, Subcommand};
 
 use self::health::HEALTH_EXAMPLES;
 use self::key::{KEY_EXAMPLES, KeyCommand};
+use self::price::BoardCommand;
 use self::remote::{REMOTE_EXAMPLES, RemoteCommand};
 use self::serve::{SERVE_EXAMPLES, ServeArgs};
 use self::token::{TOKEN_EXAMPLES, TokenCommand};
@@ -33,7 +35,6 @@ use crate::interface::local_api::LocalApi;
 use crate::interface::terminal::{ExitStatus, is_broken_pipe, print, print_error, print_one};
 use crate::modules::LATER_COMMAND;
 use crate::node::{DataDir, OpenNotice};
-use crate::prices::command_line::{self as price, PriceCommand};
 use crate::sandbox::isolation::{COMMAND as RUN_COMMAND, serve_runs};
 use crate::sandbox::worker::Bounds;
 use crate::sandbox::{
@@ -161,7 +162,7 @@ enum ComputeCommand {
     /// Carry bundles to peers, and earn credit for it
     Courier(Deferred<WithJson<CourierCommand>>),
     /// Record price offers, and show their quantiles
-    Price(Deferred<WithJson<PriceCommand>>),
+    Price(Deferred<WithJson<BoardCommand>>),
 }
 
 /// Checks the data directory before a command uses it.
@@ -236,10 +237,7 @@ pub fn main() -> ExitCode {
         NodeCommand::Compute(Deferred(ComputeCommand::Price(Deferred(WithJson {
             command,
             json,
-        })))) => {
-            let open = || executor::api(&data_dir, |locked| Ok(locked.price_routes(print_notice)?));
-            price::main(command, json, open)
-        }
+        })))) => price::main(command, json, &data_dir, |check| account(check, json, &data_dir)),
         NodeCommand::Serve(Deferred(args)) => serve::serve(&args, &data_dir),
         NodeCommand::Work(Deferred(args)) => work::work(&args, &data_dir),
         NodeCommand::Cluster(Deferred(command)) => {
@@ -255,10 +253,7 @@ pub fn main() -> ExitCode {
             key::main(command, json, &data_dir)
         }
         NodeCommand::Account(Deferred(WithJson { command, json })) => {
-            account::main(command, json, claims_in, |remote| match remote {
-                Some(name) => Ok(LocalApi::remote(&data_dir.state(), name)?.0),
-                None => executor::api(&data_dir, |locked| Ok(locked.market_routes()?)),
-            })
+            account(command, json, &data_dir)
         }
         NodeCommand::Completions { shell } => completions(shell),
         NodeCommand::Man { directory } => man_pages(&directory, &data_dir),
@@ -271,6 +266,13 @@ pub fn main() -> ExitCode {
             ExitStatus::Error.into()
         }
     }
+}
+
+fn account(command: AccountCommand, json: bool, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
+    account::main(command, json, claims_in, |remote| match remote {
+        Some(name) => Ok(LocalApi::remote(&data_dir.state(), name)?.0),
+        None => executor::api(data_dir, |locked| Ok(locked.market_routes()?)),
+    })
 }
 
 fn compile(bounds: Bounds, threads: usize, tier: CodeTier) -> anyhow::Result<ExitStatus> {

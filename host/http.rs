@@ -128,7 +128,8 @@ impl AppState {
 
     fn courier_service(&self) -> CourierService {
         let (pools, stopping) = (self.pools.clone(), self.stopping());
-        CourierService { courier: self.courier.clone(), pools, stopping }
+        let market = self.market.market.clone();
+        CourierService { courier: self.courier.clone(), pools, market, stopping }
     }
 }
 

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use compute_base::key::Keyring;
 use compute_interface::local_api::{ApiServer, LocalApi};
-use compute_remote::RemoteOrder;
+use compute_remote::{PriceBoard, RemoteOrder};
 use compute_sandbox::GateLimits;
 use compute_sandbox::limits::Limits;
 use compute_slices::batch::BatchRunner;
@@ -33,6 +33,11 @@ pub enum BatchExecutor {
 pub trait NodeDir {
     /// Returns the remotes of `--on`, which then run the jobs and respond to the API.
     fn remote(&self) -> Option<&RemoteOrder> {
+        None
+    }
+
+    /// Returns a copy of the price board, if there is one.
+    fn price_board(&self) -> Option<PriceBoard> {
         None
     }
 

@@ -6,11 +6,13 @@ use tokio::runtime::Runtime;
 
 use super::executor::{self, Executor, connect_or_lock};
 use super::print_notice;
+use crate::base::time::system_clock;
 use crate::interface::local_api::LocalApi;
 use crate::key::Keyring;
 use crate::models::{ModelDir, Models};
 use crate::modules::{CompiledCode, ProofParts, StoredModules};
 use crate::node::DataDir;
+use crate::prices::{PriceBoard, saved_board};
 use crate::storage::Reserve;
 use compute_batch::MadeFiles;
 use compute_batch::{BatchExecutor, NodeDir, SliceConfig};
@@ -20,6 +22,11 @@ impl NodeDir for DataDir {
         let config = self.config()?;
         let slice_bytes_max = config.compute.slice_bytes_max;
         Ok(SliceConfig { limits: config.limits, slice_bytes_max, gate: config.gate })
+    }
+
+    fn price_board(&self) -> Option<PriceBoard> {
+        let settings = self.config().ok()?.prices;
+        saved_board(&self.path().join(&settings.file), &settings, system_clock())
     }
 
     fn state(&self) -> PathBuf {

@@ -33,7 +33,7 @@ pub enum TokenCommand {
 pub struct NewToken {
     /// The name of the token: 1 to 64 of a-z, 0-9, `.`, `_` and `-`
     name: Tenant,
-    /// A permission of the token: upload, run, price, courier or admin
+    /// A permission of the token: upload, run, price, courier, send or admin
     #[arg(long = "permission", alias = "right", value_name = "NAME", required = true)]
     permissions: Vec<Permission>,
     /// The account that pays for the token's runs, if the node charges

@@ -51,7 +51,8 @@ impl<A: Args, P: Args + Into<RemoteOptions>> Placed<A, P> {
             remotes: Remotes::in_state(&here.state()),
             slice_bytes_max: here.config()?.slice_bytes_max,
         };
-        let data_dir = RemoteDir { here, order: RemoteOrder::new(options, local)? };
+        let order = RemoteOrder::new(options, local, || here.price_board())?;
+        let data_dir = RemoteDir { here, order };
         let end = command(self.args, &data_dir).unwrap_or_else(|error| failed(&error));
         data_dir.order.report();
         Ok(end)

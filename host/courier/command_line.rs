@@ -5,6 +5,7 @@ mod mounts;
 mod folder;
 mod source;
 mod seal;
+mod remote;
 mod show;
 mod screen;
 mod save;
@@ -16,6 +17,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, bail};
 use compute_interface::event_stream::FollowingFile;
 use compute_interface::local_api::{ApiServer, LocalApi};
+use compute_interface::remote::RemoteName;
 use compute_interface::terminal::{ExitStatus, interrupted, print, print_error, print_one};
 use indicatif::HumanCount;
 use serde_json::json;
@@ -34,6 +36,7 @@ use crate::base::{private_file, process};
 use crate::commands::{CourierRequest, INTERRUPTED, ListFilter};
 use crate::events::CourierEvent;
 use crate::key::{KeyName, Keyring, read_rotation};
+use crate::routes::outbox::OutboxQuery;
 use crate::sealed::SEALED_NAME;
 use crate::wire::{ACKNOWLEDGEMENT_BYTES_MAX, Acknowledgement, IdPrefix, Sender};
 use crate::{CourierError, Peers, Settings};
@@ -66,9 +69,9 @@ pub fn main(
     json: bool,
     node: &CourierNode<'_>,
 ) -> anyhow::Result<ExitStatus> {
-    let mut session = CourierSession { node, json, bundle: None, seal: None };
+    let mut session = CourierSession { node, json, bundle: None, seal: None, remote: None };
     let request = match command {
-        CourierCommand::Send { file, sender, to, expires, name, seal, .. } => {
+        CourierCommand::Send { file, sender, to, expires, name, seal, on } => {
             let source = BundleSource::open(&file, name, node)
                 .with_context(|| format!("cannot read the bundle `{}`", file.display()))?;
             session.bundle = source.file;
@@ -80,6 +83,7 @@ pub fn main(
                 let seal = Seal::new(recipient.or_else(|| to.clone()), name, node)?;
                 (name, session.seal) = (SEALED_NAME.parse().ok(), Some(seal));
             }
+            session.remote = on;
             CourierRequest::Send { sender, to, expires_in_ms: expires.map(millis), name }
         }
         CourierCommand::Save { id, directory, force, key } => {
@@ -151,6 +155,8 @@ struct CourierSession<'a> {
     bundle: Option<File>,
     /// `None` if the bundle is sent as it is.
     seal: Option<Seal>,
+    /// The carrier of the bundle, if that is not this node.
+    remote: Option<RemoteName>,
 }
 
 impl CourierSession<'_> {
@@ -180,6 +186,13 @@ impl CourierSession<'_> {
         unwanted: impl Future<Output = ()>,
     ) -> anyhow::Result<()> {
         let bundle = self.following_bundle(&request)?;
+        if let Some(remote) = &self.remote
+            && let CourierRequest::Send { to: Some(to), name, expires_in_ms, .. } = request
+        {
+            let (api, _) = LocalApi::remote(&self.node.state, remote)?;
+            on_event(remote::send(api, &OutboxQuery { to, name, expires_in_ms }, bundle)?);
+            return Ok(());
+        }
         let LocalApi { runtime, server } = (self.node.open)()?;
         let is_interrupted = runtime.block_on(async {
             tokio::select! {

@@ -356,15 +356,19 @@ async fn receive_bundle(
             break;
         }
     }
-    let sent = blocking(move || upload.finish()).await??;
-    let was = match sent.submitted {
-        SubmitResult::New => SendStatus::New,
-        SubmitResult::Known(receipt) if receipt.state == ReceiptState::Dead => SendStatus::Dead,
-        SubmitResult::Known(_) => SendStatus::Pending,
-        SubmitResult::Credited(_) => SendStatus::Acknowledged,
-    };
-    let SentBundle { id, bytes, sender, to, former_name, .. } = sent;
-    Ok(CourierEvent::Sent { id, bytes, was, sender, to, former_name })
+    Ok(blocking(move || upload.finish()).await??.into())
+}
+
+impl From<SentBundle> for CourierEvent {
+    fn from(SentBundle { id, bytes, sender, to, submitted, former_name }: SentBundle) -> Self {
+        let was = match submitted {
+            SubmitResult::New => SendStatus::New,
+            SubmitResult::Known(receipt) if receipt.state == ReceiptState::Dead => SendStatus::Dead,
+            SubmitResult::Known(_) => SendStatus::Pending,
+            SubmitResult::Credited(_) => SendStatus::Acknowledged,
+        };
+        Self::Sent { id, bytes, was, sender, to, former_name }
+    }
 }
 
 fn retry(

@@ -1,6 +1,7 @@
 //! `/v1/courier`: bundles that carriers deliver, and the counts of the courier. docs/courier.md has
 //! the protocol.
 
+pub mod outbox;
 mod owner;
 pub mod parts;
 
@@ -22,6 +23,7 @@ use compute_interface::log::Routes as _;
 use compute_interface::pools::{RequestMemory, ServicePools};
 use compute_interface::problem::HttpProblem;
 use compute_interface::schema::BinarySchema;
+use compute_market::Market;
 use data_encoding::BASE64;
 use serde::Serialize;
 use tokio::sync::watch;
@@ -40,10 +42,11 @@ pub use self::owner::ClosedCourier;
 
 /// The courier of a serving node, and what its routes need. Their description is its `OpenApi`.
 #[derive(Clone, OpenApi)]
-#[openapi(paths(receive, parts::append, parts::offset, accepted, status))]
+#[openapi(paths(receive, parts::append, parts::offset, accepted, outbox::send, status))]
 pub struct CourierService {
     pub courier: Arc<Courier>,
     pub pools: ServicePools,
+    pub market: Arc<Market>,
     /// True when the node is to shut down.
     pub stopping: watch::Receiver<bool>,
 }
@@ -51,7 +54,8 @@ pub struct CourierService {
 impl CourierService {
     pub fn routes(self) -> Router {
         let carriers = carrier_routes(self.courier.clone());
-        carriers.merge(Router::new().at("/v1/courier", get(status)).with_state(self))
+        let tokens = Router::new().at(outbox::OUTBOX_PATH, post(outbox::send));
+        carriers.merge(tokens.at("/v1/courier", get(status)).with_state(self))
     }
 }
 

@@ -9,6 +9,10 @@ use super::wire::{BundleName, CLOCK_SET_MS, Receipt, ReceiptId, ReceiptState, Se
 use crate::key::KeyName;
 use crate::storage::{StagedFile, StorageError};
 
+/// Percentage of the queue's quota up to which tokens may send. The rest is for the owner and for
+/// relays. No owner: receipts do not record a tenant, so the tokens share this part.
+const TOKENS_QUOTA_PERCENT: u64 = 50;
+
 /// Reason why a bundle is not accepted. Nothing of it is stored then.
 #[derive(Debug, thiserror::Error)]
 pub enum SendError {
@@ -50,6 +54,7 @@ pub struct BundleUpload {
     hops: u8,
     expires_ms: u64,
     name: Option<BundleName>,
+    quota_percent: u64,
 }
 
 /// The receipt of an accepted bundle, and its state before.
@@ -109,7 +114,7 @@ impl Courier {
         if expires_ms <= self.now_ms() {
             return Err(SendError::Expired);
         }
-        self.check_quota(0)?;
+        self.check_quota(0, 100)?;
         Ok(BundleUpload {
             courier: self.clone(),
             staged: self.store.stage()?,
@@ -118,17 +123,18 @@ impl Courier {
             hops,
             expires_ms,
             name: None,
+            quota_percent: 100,
         })
     }
 
-    /// Checks that one more receipt, with a bundle of `more` bytes, fits into the quota.
-    fn check_quota(&self, more: u64) -> Result<(), SendError> {
+    /// Checks that one more receipt, with a bundle of `more` bytes, fits into a part of the quota.
+    fn check_quota(&self, more: u64, percent: u64) -> Result<(), SendError> {
         let tally = self.store.tally();
         let (receipts, bytes) =
             (tally.pending + tally.dead, tally.pending_bytes.saturating_add(tally.dead_bytes));
-        let settings = &self.settings;
-        if receipts >= settings.pending_max
-            || bytes.saturating_add(more) > settings.pending_bytes_max
+        let part = |max: u64| (u128::from(max) * u128::from(percent) / 100) as u64;
+        if receipts >= part(self.settings.pending_max)
+            || bytes.saturating_add(more) > part(self.settings.pending_bytes_max)
         {
             return Err(SendError::Full { receipts, bytes });
         }
@@ -156,6 +162,11 @@ impl BundleUpload {
         Self { name, ..self }
     }
 
+    /// Applies the lower quota of tokens.
+    pub fn of_token(self) -> Self {
+        Self { quota_percent: TOKENS_QUOTA_PERCENT, ..self }
+    }
+
     /// Appends bytes to the bundle. Writes to disk.
     pub fn write(&mut self, bytes: &[u8]) -> Result<(), SendError> {
         let max = self.courier.settings.bundle_bytes_max;
@@ -167,8 +178,8 @@ impl BundleUpload {
 
     /// Returns when the bundle and its receipt are on disk.
     pub fn finish(self) -> Result<SentBundle, SendError> {
-        let Self { courier, staged, sender, to, hops, expires_ms, name } = self;
-        courier.check_quota(staged.bytes())?;
+        let Self { courier, staged, sender, to, hops, expires_ms, name, quota_percent } = self;
+        courier.check_quota(staged.bytes(), quota_percent)?;
         let finished = staged.finish()?;
         let (bundle, now_ms) = (blob_of(&finished), courier.now_ms());
         let destination = to.or_else(|| courier.settings.destination.clone());

@@ -34,12 +34,15 @@ pub enum Permission {
     Price,
     /// Read the figures of the courier: its bundles and its credit.
     Courier,
+    /// Send bundles through the courier.
+    Send,
     /// All permissions, also for the modules, slices and proofs of other tokens.
     Admin,
 }
 
 impl Permission {
-    pub const ALL: [Self; 5] = [Self::Upload, Self::Run, Self::Price, Self::Courier, Self::Admin];
+    pub const ALL: [Self; 6] =
+        [Self::Upload, Self::Run, Self::Price, Self::Courier, Self::Send, Self::Admin];
 
     pub const fn name(self) -> &'static str {
         match self {
@@ -47,6 +50,7 @@ impl Permission {
             Self::Run => "run",
             Self::Price => "price",
             Self::Courier => "courier",
+            Self::Send => "send",
             Self::Admin => "admin",
         }
     }

@@ -9,6 +9,7 @@ mod errors;
 mod fields;
 mod job;
 mod list;
+mod usage;
 mod stream;
 mod generation;
 mod chat;

@@ -32,8 +32,8 @@ pub enum PriceCommand {
         /// means standard input
         #[arg(long, value_name = "FILE", conflicts_with = "price")]
         file: Option<PathBuf>,
-        /// The lane of the offer: transcode, inference, or a module's digest; use `all` for any
-        /// other work
+        /// The lane of the offer: transcode, inference, a module's digest, or WORK@UNIT; use `all`
+        /// for any other work
         #[arg(long, default_value = "all")]
         lane: Lane,
         /// The provider who makes the offer
@@ -58,12 +58,13 @@ const PRICE_EXAMPLES: &str = "\
 Examples:
   node compute price offer 120 --lane transcode --provider anna
   node compute price offer --file may.csv       columns: price,lane,provider
+  node compute price import may.statement       the prices that a seller has charged
   node compute price bands --lane transcode --quantile p99.9
   node compute price suggest --lane transcode --backlog 40
   node compute price history --plot
 
-An offer counts in its own lane and in `all`: for up to 60 hours, and while it is among the last
-`prices.window` offers of the lane.
+An offer counts for up to 60 hours, and while it is among the last `prices.window` offers of its
+lane. Unless that is a lane WORK@UNIT, it also counts in `all`.
 Exit codes: 0 done, 1 too few data (fewer than 5 offers or 3 providers), 2 an error.";
 
 /// Response of the price board, as programs read it. Recorded offers have one each, and so has a
@@ -89,8 +90,7 @@ pub fn main(
                 Some(price) => vec![NewOffer { price, lane, provider }],
                 None => read_offers(&file.unwrap_or_default(), lane, &provider)?,
             };
-            let recorded = open()?.call(&OfferPrices(offers))?;
-            recorded.into_iter().map(PriceResponse::Recorded).collect()
+            return offer(offers, json, &open()?);
         }
         PriceCommand::Bands(bands) => vec![PriceResponse::Bands(open()?.call(&bands)?)],
         PriceCommand::Suggest(suggest) => vec![PriceResponse::Suggestion(open()?.call(&suggest)?)],
@@ -101,6 +101,16 @@ pub fn main(
             open()?.call(&list)?.into_iter().map(PriceResponse::Offer).collect()
         }
     };
+    respond(&responses, json)
+}
+
+/// Records offers, and prints them.
+pub fn offer(offers: Vec<NewOffer>, json: bool, api: &LocalApi) -> anyhow::Result<ExitStatus> {
+    let recorded = api.call(&OfferPrices(offers))?.into_iter();
+    respond(&recorded.map(PriceResponse::Recorded).collect::<Vec<_>>(), json)
+}
+
+fn respond(responses: &[PriceResponse], json: bool) -> anyhow::Result<ExitStatus> {
     let shown: Result<Vec<String>, serde_json::Error> = if json {
         responses.iter().map(serde_json::to_string).collect()
     } else {

@@ -124,6 +124,28 @@ pub fn load(path: &Path, settings: &Settings, now_ms: u64) -> (PriceBoard, LoadR
     (PriceBoard::new(settings), LoadResult::Lost { name, message })
 }
 
+/// Adds the offers in the journal of the board at `path`.
+pub fn replay(board: &mut PriceBoard, path: &Path) {
+    let journal = private_file::read_shared(&path.with_extension("journal"), FILE_BYTES_MAX);
+    let journal = journal.unwrap_or_default();
+    let mut rest = &*journal;
+    while let Some((revision, offer, standing)) = next_entry(&mut rest) {
+        // The process may have been killed between saving the board and emptying the journal.
+        if revision > board.revision {
+            board.record_of(&offer, standing);
+            board.revision = revision;
+        }
+    }
+}
+
+/// Returns a copy of the saved board, which another process may be using; `None` if there is no
+/// valid one. Changes no file.
+pub fn saved_board(path: &Path, settings: &Settings, now_ms: u64) -> Option<PriceBoard> {
+    let mut board = read(path).and_then(|bytes| decode(&bytes, settings, now_ms)).ok()?;
+    replay(&mut board, path);
+    Some(board)
+}
+
 fn read(path: &Path) -> Result<Vec<u8>, NotABoard> {
     let metadata = std::fs::metadata(path)?;
     if !metadata.is_file() {

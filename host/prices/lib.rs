@@ -5,6 +5,7 @@
 //! `operations` are the requests and commands: `routes` handles them, and `command_line` sends
 //! them. The modules are in reading order.
 
+mod work_lane;
 mod offer;
 mod quantile;
 mod window;
@@ -26,24 +27,26 @@ use compute_base::{self as base, digest, storage};
 use serde::{Deserialize, Serialize};
 
 use self::bands::{Band, Bands, PROVIDERS_MIN, Suggestion};
-pub use self::file::LoadResult;
+pub use self::file::{LoadResult, saved_board};
 pub use self::metrics::TABLE as METRICS;
 pub use self::offer::{Lane, Offer, Price, ProviderName};
+pub use self::operations::NewOffer;
 use self::operations::RecordedOffer;
 use self::quantile::Quantile;
 pub use self::routes::PriceService;
 pub use self::shared_board::SharedBoard;
 use self::window::{OfferWindow, WindowLimits};
+pub use self::work_lane::WorkLane;
 
 /// Maximum age of an offer: 60 hours. Older offers do not count.
 const AGE_MAX_MS: u64 = 60 * 60 * 60 * 1_000;
 
-/// Limit on lanes of modules. Fewer lanes fit if windows are so large that they could hold more
-/// than [`OFFERS_MAX`] offers.
+/// Limit on lanes of modules and of work. Fewer lanes fit if windows are so large that they could
+/// hold more than [`OFFERS_MAX`] offers.
 const MODULE_LANES_MAX: usize = 256;
 
-/// Limit on offers in all lanes of modules together. One offer takes some 200 bytes of memory, and
-/// 400 if it is the only one of its provider.
+/// Limit on offers in all lanes of modules together. One offer takes some 300 bytes of memory, and
+/// 500 if it is the only one of its provider.
 const OFFERS_MAX: usize = 1_000_000;
 
 /// Settings of the price board.
@@ -60,7 +63,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Largest window: some 20 MB of memory a lane, and 40 MB if each offer is by another provider.
+    /// Largest window: some 30 MB of memory a lane, and 50 MB if each offer is by another provider.
     pub const WINDOW_MAX: usize = 100_000;
 
     /// Returns true if the board may be stored at this path. A file there that is not a board is
@@ -109,20 +112,20 @@ impl PriceBoard {
     }
 
     /// Records an offer that is made at its own `time_ms`: in its own lane, unless a full board has
-    /// no slot for that lane, and in the overall lane.
+    /// no slot for that lane, and in the overall lane, unless its price has a unit of its own.
     pub fn record_of(&mut self, offer: &Offer, standing: ModuleStanding) {
         self.revision += 1;
-        self.push(Offer { lane: Lane::All, ..offer.clone() }, standing);
+        if !matches!(offer.lane, Lane::Work(_)) {
+            self.push(Offer { lane: Lane::All, ..offer.clone() }, standing);
+        }
         if offer.lane != Lane::All {
             self.push(offer.clone(), standing);
         }
     }
 
     fn push(&mut self, offer: Offer, standing: ModuleStanding) {
-        let is_new_module =
-            matches!(offer.lane, Lane::Module(_)) && !self.lanes.contains_key(&offer.lane);
-        if is_new_module && !self.evict_lanes(self.module_lanes_max() - 1, standing, offer.time_ms)
-        {
+        let is_new = offer.lane.is_evictable() && !self.lanes.contains_key(&offer.lane);
+        if is_new && !self.evict_lanes(self.module_lanes_max() - 1, standing, offer.time_ms) {
             return;
         }
         let new = || OfferWindow::new(self.limits, standing);
@@ -146,7 +149,7 @@ impl PriceBoard {
             ModuleStanding::Stored => 2,
             ModuleStanding::Unknown => u8::from(window.providers() >= PROVIDERS_MIN),
         };
-        let modules = self.lanes.iter().filter(|(lane, _)| matches!(lane, Lane::Module(_)));
+        let modules = self.lanes.iter().filter(|(lane, _)| lane.is_evictable());
         let newest_ms = |window: &OfferWindow| window.offers().next_back().map(|it| it.time_ms);
         let mut evicted: Vec<_> =
             modules.map(|(lane, window)| (weight(window), newest_ms(window), *lane)).collect();

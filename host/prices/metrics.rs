@@ -63,13 +63,13 @@ fn price(band: Option<Band>) -> Option<f64> {
     band.map(|band| band.price as f64)
 }
 
-/// Returns the bands of the built-in lanes, and of the modules with enough offers, those with the
+/// Returns the bands of the built-in lanes, and of the others with enough offers, those with the
 /// newest offers.
 fn exported_bands(prices: &SharedBoard, now_ms: u64) -> Vec<Bands> {
     let mut exported: Vec<Bands> = [Lane::All, Lane::Transcode, Lane::Inference]
         .map(|lane| prices.bands(lane, &[], now_ms))
         .into();
-    let lanes = prices.lanes(now_ms).into_iter().filter(|lane| matches!(lane, Lane::Module(_)));
+    let lanes = prices.lanes(now_ms).into_iter().filter(Lane::is_evictable);
     let mut modules: Vec<Bands> = lanes
         .map(|lane| prices.bands(lane, &[], now_ms))
         .filter(|bands| !bands.insufficient)

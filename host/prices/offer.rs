@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::work_lane::WorkLane;
 use crate::base::quantity::count;
 use crate::base::tenant::Tenant;
 use crate::base::text::{NAME_BYTES_MAX, is_name, name_type, serde_as_text};
@@ -68,8 +69,8 @@ impl fmt::Display for Price {
     }
 }
 
-/// The lane of an offer. Each lane has a window of its own. Every offer also counts in
-/// [`Lane::All`]; an offer made in that lane counts only there.
+/// The lane of an offer. Each lane has a window of its own. Every offer outside of
+/// [`Lane::Work`] also counts in [`Lane::All`]; an offer made in that lane counts only there.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Lane {
     #[default]
@@ -77,14 +78,23 @@ pub enum Lane {
     Transcode,
     Inference,
     Module(Digest),
+    Work(WorkLane),
 }
 
 serde_as_text!(Lane);
 
+impl Lane {
+    /// Returns whether providers can create such lanes, so that their number needs a limit.
+    pub(crate) const fn is_evictable(&self) -> bool {
+        matches!(self, Self::Module(_) | Self::Work(_))
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "unknown lane; a lane is `all`, `transcode`, `inference`, or a module's digest of 64 lowercase \
-    hexadecimal digits, as `node compute module list` prints it"
+    hexadecimal digits, as `node compute module list` prints it; or `WORK@UNIT` in lowercase, \
+    such as `image@eur`"
 )]
 pub struct NotALane;
 
@@ -96,6 +106,7 @@ impl FromStr for Lane {
             "all" => Ok(Self::All),
             "transcode" => Ok(Self::Transcode),
             "inference" => Ok(Self::Inference),
+            other if other.contains('@') => WorkLane::parse(other).map(Self::Work).ok_or(NotALane),
             other => {
                 let digest: Digest = other.parse().map_err(|_| NotALane)?;
                 // A lane has exactly one name.
@@ -112,6 +123,7 @@ impl fmt::Display for Lane {
             Self::Transcode => f.write_str("transcode"),
             Self::Inference => f.write_str("inference"),
             Self::Module(digest) => fmt::Display::fmt(digest, f),
+            Self::Work(lane) => fmt::Display::fmt(lane, f),
         }
     }
 }

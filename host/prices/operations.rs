@@ -41,7 +41,7 @@ pub struct RecordedOffer {
 #[derive(Args, Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ShowBands {
-    /// The lane: transcode, inference, a module's digest, or `all` for all offers together
+    /// The lane: transcode, inference, a module's digest, WORK@UNIT, or `all`
     #[arg(long, default_value = "all")]
     #[serde(default)]
     #[param(value_type = Option<LaneSchema>)]
@@ -56,7 +56,7 @@ pub struct ShowBands {
 #[derive(Args, Clone, Debug, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct SuggestPrice {
-    /// The lane: transcode, inference, a module's digest, or `all` for all offers together
+    /// The lane: transcode, inference, a module's digest, WORK@UNIT, or `all`
     #[arg(long, default_value = "all")]
     #[serde(default)]
     #[param(value_type = Option<LaneSchema>)]
@@ -70,7 +70,7 @@ pub struct SuggestPrice {
 #[derive(Args, Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ListOffers {
-    /// The lane: transcode, inference, a module's digest, or `all` for all offers together
+    /// The lane: transcode, inference, a module's digest, WORK@UNIT, or `all`
     #[arg(long, default_value = "all")]
     #[serde(default)]
     #[param(value_type = Option<LaneSchema>)]

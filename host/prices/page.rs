@@ -53,7 +53,7 @@ fn render(board: &SharedBoard, now_ms: u64) -> Markup {
                 }
             }
         }
-        (plot::figure(&offers, now_ms))
+        @if !offers.is_empty() { (plot::figure(&offers, now_ms)) }
     }
 }
 

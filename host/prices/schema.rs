@@ -4,9 +4,12 @@ use compute_interface::schema::NameSchema;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Lane of offers: `all`, a reference workload, or the digest of a module.
+/// Lane of offers: `all`, a reference workload, the digest of a module, or `WORK@UNIT`.
 #[derive(Deserialize, Serialize, ToSchema)]
-#[schema(as = Lane, pattern = "^(all|transcode|inference|[0-9a-f]{64})$")]
+#[schema(
+    as = Lane,
+    pattern = "^(all|transcode|inference|[0-9a-f]{64}|[a-z0-9._/-]{1,64}@[a-z0-9._/-]{1,31})$"
+)]
 pub struct LaneSchema(String);
 
 /// Price in whole units.
@@ -26,7 +29,7 @@ pub struct QuantileSchema(String);
 pub struct OfferSchema {
     price: PriceSchema,
     /// Lane of the offer, in any case; `all` by default.
-    #[schema(pattern = "^[0-9A-Za-z]+$")]
+    #[schema(pattern = "^[0-9A-Za-z._/@-]+$")]
     lane: Option<String>,
     /// Name of the provider, in any case. Only a caller without a token, the node's owner, may give
     /// one; `local` by default.

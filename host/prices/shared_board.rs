@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::file::{self, FILE_BYTES_MAX, LoadResult};
+use super::file::{self, LoadResult};
 use super::operations::{NewOffer, RecordedOffer};
 use super::{
     Bands, Lane, ModuleStanding, Offer, Price, PriceBoard, Quantile, Settings, Suggestion,
@@ -75,16 +75,7 @@ impl SharedBoard {
     pub fn open(path: PathBuf, settings: &Settings, now_ms: u64) -> (Self, LoadResult) {
         let (mut board, result) = file::load(&path, settings, now_ms);
         let saved = board.revision;
-        let journal = private_file::read_shared(&path.with_extension("journal"), FILE_BYTES_MAX);
-        let journal = journal.unwrap_or_default();
-        let mut rest = &*journal;
-        while let Some((revision, offer, standing)) = file::next_entry(&mut rest) {
-            // The process may have been killed between saving the board and emptying the journal.
-            if revision > board.revision {
-                board.record_of(&offer, standing);
-                board.revision = revision;
-            }
-        }
+        file::replay(&mut board, &path);
         let board = Mutex::new(LiveBoard { board, pending: Vec::new() });
         let files = Mutex::new(BoardFiles { path, saved, journal: None });
         let commits = GroupCommit::default();

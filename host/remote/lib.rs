@@ -15,6 +15,8 @@ mod uploads;
 mod request;
 /// A remote with its prices.
 mod seller;
+/// Paid prices on the price board.
+mod board;
 /// The cap on the cost of a command.
 mod budget;
 /// Comparison of a proof with what was ordered.
@@ -26,6 +28,9 @@ mod exchange;
 mod runner;
 mod order;
 
+pub use compute_prices::PriceBoard;
+
+pub use self::board::paid_prices;
 pub use self::local::LocalParts;
 pub use self::options::{OnRemote, RemoteOptions};
 pub use self::order::RemoteOrder;

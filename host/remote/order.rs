@@ -8,9 +8,12 @@ use compute_interface::local_api::{ApiServer, LocalApi, runtime};
 use compute_interface::remote::RemoteNode;
 use compute_interface::terminal::{print_error, print_one};
 use compute_market::Money;
+use compute_prices::PriceBoard;
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use serde_json::json;
 
+use crate::board::above_the_band;
 use crate::budget::{CostBudget, CostTotals};
 use crate::exchange::SellerSession;
 use crate::local::LocalParts;
@@ -28,19 +31,27 @@ pub struct RemoteOrder {
     /// The remotes of `--on`: at least one.
     nodes: Vec<Arc<RemoteNode>>,
     local: Arc<LocalParts>,
+    board: Mutex<Option<PriceBoard>>,
     runner: OnceLock<Arc<SellerRunner>>,
 }
 
 impl RemoteOrder {
-    /// Reads the records of the remotes. Sends nothing yet.
-    pub fn new(options: RemoteOptions, local: LocalParts) -> anyhow::Result<Self> {
+    /// Reads the records of the remotes. Sends nothing yet. `board` reads the price board.
+    pub fn new(
+        options: RemoteOptions,
+        local: LocalParts,
+        board: impl FnOnce() -> Option<PriceBoard>,
+    ) -> anyhow::Result<Self> {
         ensure!(!options.on.is_empty(), "--on needs the name of a remote");
         let open = |name: &_| {
             let record = local.remotes.record(name)?;
             anyhow::Ok(Arc::new(RemoteNode::new(name.clone(), &record)?))
         };
         let nodes = options.on.iter().map(open).collect::<Result<_, _>>()?;
-        Ok(Self { options, nodes, local: Arc::new(local), runner: OnceLock::new() })
+        let (unread, runner) = Default::default();
+        let order = Self { options, nodes, local: Arc::new(local), board: unread, runner };
+        *order.board.lock() = order.needs_sample().then(board).flatten();
+        Ok(order)
     }
 
     /// Returns the API of the first remote.
@@ -62,9 +73,9 @@ impl RemoteOrder {
         for seller in self.sellers(Some(sample)).await? {
             let (name, cost, files) = (&seller.node.name, seller.estimate(sample), sample.files);
             let unit = seller.terms.as_ref().map(|terms| &terms.prices.unit);
-            let line = unit.map_or("free".to_owned(), |unit| format!("about {cost} {unit}"));
             let object = json!({ "remote": name, "cost": cost, "unit": unit, "files": files });
-            print_one(json, &object, &format!("{name}: {line}"))?;
+            print_one(json, &object, &format!("{name}: {}", seller.quote(sample)))?;
+            self.compare_with_board(&seller, sample);
         }
         Ok(())
     }
@@ -88,10 +99,17 @@ impl RemoteOrder {
         sample: Option<&WorkSample>,
         jobs: Option<usize>,
     ) -> anyhow::Result<Arc<SellerRunner>> {
-        let seller = self.sellers(sample).await?.swap_remove(0);
+        let mut others = self.sellers(sample).await?;
+        let seller = others.remove(0);
         let (name, parallel) = (&seller.node.name, jobs.unwrap_or(PARALLEL));
-        if self.nodes.len() > 1 {
-            print_error("note", &format_args!("running on `{name}`, the cheapest"));
+        if let Some(sample) = sample {
+            let rank = if others.is_empty() { "the only one left" } else { "the cheapest" };
+            let mut choice = format!("running on `{name}`, {rank}: {}", seller.quote(sample));
+            for other in &others {
+                choice += &format!("; `{}`: {}", other.node.name, other.quote(sample));
+            }
+            print_error("note", &choice);
+            self.compare_with_board(&seller, sample);
         }
         let budget = match (seller.terms.clone(), self.options.cost_max) {
             (Some(terms), Some(cost_max)) => Some(CostBudget::new(terms, cost_max, parallel)),
@@ -148,6 +166,13 @@ impl RemoteOrder {
         }
         sellers.sort_by_key(|seller| sample.map(|sample| seller.estimate(sample)));
         Ok(sellers)
+    }
+
+    fn compare_with_board(&self, seller: &Seller, sample: &WorkSample) {
+        let mut board = self.board.lock();
+        if let Some(warning) = board.as_mut().and_then(|it| above_the_band(it, seller, sample)) {
+            print_error("warning", &warning);
+        }
     }
 
     fn check_record(&self, node: &RemoteNode) -> anyhow::Result<()> {

@@ -2,6 +2,7 @@ use std::sync::Arc;
 
 use anyhow::ensure;
 use axum::http::StatusCode;
+use compute_base::text::printable;
 use compute_interface::local_api::{ApiError, ApiServer};
 use compute_interface::operation::Operation;
 use compute_interface::remote::RemoteNode;
@@ -61,6 +62,13 @@ impl Seller {
         let account = if_found(api.call(&ShowOwnAccount {}).await)?;
         let terms = account.map(|it| SellerTerms { prices: signed.price_list, used: it.used });
         Ok(Self { node, api, terms })
+    }
+
+    /// Returns the estimate for people.
+    pub fn quote(&self, sample: &WorkSample) -> String {
+        self.terms.as_ref().map_or("free".to_owned(), |terms| {
+            format!("about {} {}", self.estimate(sample), printable(&terms.prices.unit))
+        })
     }
 
     /// Estimates the cost of a batch. Gas and output are taken to grow with the input.

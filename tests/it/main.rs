@@ -40,6 +40,7 @@ mod mutations;
 mod packaging;
 mod page;
 mod pipes;
+mod paid_routes;
 mod prices;
 mod priority;
 mod profile;

@@ -19,7 +19,7 @@ const WIDTH: usize = 320;
 const INNER: usize = 64;
 
 /// Writes a model that completes each prompt with the alphabet: each token leads to the next one.
-fn alphabet(here: &Workplace) -> PathBuf {
+pub fn alphabet(here: &Workplace) -> PathBuf {
     let one_in_row = |column_of: &dyn Fn(usize) -> Option<usize>| {
         let mut numbers = vec![0.0_f32; TOKENS * WIDTH];
         for row in 0..TOKENS {

@@ -1,6 +1,8 @@
 //! Commands with `--on`: against an honest node, a broken connection, and a node that cheats.
 
 mod relay;
+mod board;
+mod courier;
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
@@ -122,7 +124,6 @@ fn modules_are_managed_and_named_on_a_remote() {
     run("module remove copy").output();
     run("run --module copy in").is_error("the remote `studio`");
     run("module check copy.wat").is_error("omit --on");
-    run("courier send copy.wat").is_error("--to");
     trade.buyer.run(&RUN.replace("studio", "other")).is_error("there is no remote `other`");
     let mut local = trade.buyer.command(["compute", "list"]);
     local.env("COMPUTE_NODE_URL", trade.node.url());
@@ -245,17 +246,6 @@ fn the_cap_covers_all_requests_of_a_command() {
     run("--cost-max 50 --no-cache").is_error("it charged 1.01, and its price list gives 1.00");
     trade.relay(|_, response| response.replace("\"run\":\"1.00\"", "\"run\":\"0.50\""));
     run("--cost-max 50").is_error("is not signed by the pinned key");
-}
-
-#[test]
-fn a_quote_finds_the_cheapest_seller() {
-    let dear = Trade::new(&charging("2"));
-    let cheap = Trade::of(dear.buyer.clone(), "lab", &charging("0.5"));
-    cheap.deposit();
-    let quote = dear.buyer.run(&format!("{RUN},lab --quote")).output();
-    assert_eq!(quote, "lab: about 3.00 EUR\nstudio: about 12.00 EUR\n");
-    let ran = dear.buyer.run(&format!("{RUN},lab --cost-max 3"));
-    assert!(ran.code == 0 && ran.stderr.ends_with("cost: 3.00 EUR on `lab`\n"), "{ran:?}");
 }
 
 #[test]

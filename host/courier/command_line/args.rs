@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Subcommand;
+use compute_interface::remote::RemoteName;
 
 use crate::base::quantity::duration;
 use crate::key::{KeyName, PublicKey};
@@ -32,9 +33,9 @@ pub enum CourierCommand {
         /// Encrypt the file and its name for this peer alone [default: the one of --to]
         #[arg(long, value_name = "PEER", num_args = 0..=1, require_equals = true)]
         seal: Option<Option<KeyName>>,
-        /// Refused: another node cannot send a bundle for this one
-        #[arg(long = "on", hide = true, value_name = "REMOTE", value_parser = not_remote)]
-        _on: Option<String>,
+        /// Let this remote carry it to its peer of --to, with the token as the sender
+        #[arg(long, value_name = "REMOTE", requires = "to", conflicts_with = "sender")]
+        on: Option<RemoteName>,
     },
     /// Write a received bundle to a directory, under the name of its file or folder
     Save {
@@ -184,8 +185,3 @@ Examples:
   node compute courier ack verify bundle.ack
 
 Exit codes of verify: 0 all are valid, 1 one is not, 2 an error.";
-
-fn not_remote(_: &str) -> Result<String, &'static str> {
-    Err("a bundle is stored and signed by this node, and no token can do that on another; to send \
-        it to that node, add it with `node compute courier peer add`, and name it with --to")
-}

@@ -13,6 +13,7 @@ use super::generation::output::{
 use super::generation::request::{HARMLESS, SharedFields, TOKENS, token_limit};
 use super::generation::{TextFormat, TextRequest};
 use super::stream::EventFormat;
+use super::usage::RunUsage;
 use compute_interface::problem::HttpProblem;
 
 const OTHER_FIELDS: KnownFields = KnownFields {
@@ -201,8 +202,8 @@ impl EventFormat for ChatFormat {
     }
 
     /// Sends all but the text of the first choice.
-    fn end(&self, output: &Value) -> Vec<Value> {
-        let (output, mut events) = (GeneratedOutput::of(output), Vec::new());
+    fn end(&self, output: &Value, usage: RunUsage) -> Vec<Value> {
+        let (output, mut events) = (GeneratedOutput::of(output, usage), Vec::new());
         let usage = output.usage();
         for ChatChoice { index, message, logprobs, finish_reason } in self.choices(output) {
             if index > 0 {
@@ -218,7 +219,7 @@ impl EventFormat for ChatFormat {
                 "index": index, "delta": {}, "logprobs": logprobs, "finish_reason": finish_reason,
             })));
         }
-        events.extend(self.0.streams_usage.then(|| self.chunk_head().usage_chunk(usage)));
+        self.0.add_usage(&mut events, usage);
         events
     }
 }

@@ -13,6 +13,7 @@ use super::generation::output::{
 use super::generation::request::{HARMLESS, OneOrMoreTexts, SharedFields, token_limit};
 use super::generation::{TextFormat, TextRequest};
 use super::stream::EventFormat;
+use super::usage::RunUsage;
 use compute_interface::problem::HttpProblem;
 
 /// Default of `max_tokens`, as at OpenAI: a base model rarely ends by itself.
@@ -154,10 +155,12 @@ impl EventFormat for TextCompletionFormat {
     }
 
     /// Sends all but the text of the first choice.
-    fn end(&self, output: &Value) -> Vec<Value> {
-        let (mut output, head) = (GeneratedOutput::of(output), self.head());
+    fn end(&self, output: &Value, usage: RunUsage) -> Vec<Value> {
+        let (mut output, head) = (GeneratedOutput::of(output, usage), self.head());
         output.first.text.clear();
-        let usage = self.0.streams_usage.then(|| head.usage_chunk(output.usage()));
-        output.choices().map(|choice| head.chunk(TextChoice::of(choice))).chain(usage).collect()
+        let usage = output.usage();
+        let mut events = output.choices().map(|it| head.chunk(TextChoice::of(it))).collect();
+        self.0.add_usage(&mut events, usage);
+        events
     }
 }

@@ -11,6 +11,7 @@ use utoipa::ToSchema;
 use super::fields::{KnownFields, malformed, unsupported};
 use super::job;
 use super::text_runs::{self, TextResult, TextRuns};
+use super::usage::RunUsage;
 use crate::service::ModelService;
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
@@ -94,11 +95,14 @@ enum EmbeddingValues {
     Base64(String),
 }
 
-/// Number of tokens that the model has read.
+/// Number of tokens that the model has read, its gas, and the cost.
 #[derive(Serialize, ToSchema)]
 struct EmbeddingsUsage {
     prompt_tokens: u64,
     total_tokens: u64,
+    #[serde(flatten)]
+    #[schema(inline)]
+    run: RunUsage,
 }
 
 /// Output of a model in the JSON of KServe.
@@ -176,17 +180,17 @@ pub async fn embed(
     let inputs = body.input.texts()?.into_iter().map(|text| json!({ "text": text }));
     let runs = TextRuns { model: model.clone(), field: "input", inputs, truncate };
     let results = runs.run(&service, &caller, limits, embedding_of).await?;
-    let headers = text_runs::headers(&results);
+    let (headers, run) = (text_runs::headers(&results), text_runs::usage(&results));
     let (mut data, mut tokens) = (Vec::new(), 0);
-    for (index, TextResult { id, value: (values, read), notes }) in results.into_iter().enumerate()
-    {
+    for (index, result) in results.into_iter().enumerate() {
+        let TextResult { id, value: (values, read), notes, .. } = result;
         tokens += read;
         let values = shortened(values, dimensions)?;
         let embedding = EmbeddingValues::of(values, body.encoding_format.unwrap_or_default());
         let slice_id = id.as_str().to_owned();
         data.push(EmbeddingBody { object: "embedding", index, embedding, slice_id, notes });
     }
-    let usage = EmbeddingsUsage { prompt_tokens: tokens, total_tokens: tokens };
+    let usage = EmbeddingsUsage { prompt_tokens: tokens, total_tokens: tokens, run };
     Ok((headers, Json(EmbeddingsResponse { object: "list", data, model, usage })).into_response())
 }
 

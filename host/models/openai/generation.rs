@@ -17,6 +17,7 @@ use self::request::SharedFields;
 use super::fields::{self, bad_request};
 use super::job::{self, ModelJob};
 use super::stream::{EventFormat, StreamedResponse};
+use super::usage::RunUsage;
 use super::{now_seconds, proof_headers};
 use crate::service::ModelService;
 use crate::store::ModelTask;
@@ -113,8 +114,10 @@ impl TextJob {
         }
         let ran = service.slices.runner.run_for_output(request).await;
         let answer = model.succeeded(ran).map_err(with_field)?;
-        let output = serde_json::from_slice(answer.result.output.as_deref().unwrap_or_default())
+        let output = answer.result.output.as_deref().unwrap_or_default();
+        let output: GeneratedOutput = serde_json::from_slice(output)
             .map_err(|error| HttpProblem::internal(format!("the output is not JSON: {error}")))?;
+        let output = output.with_usage(RunUsage::of(answer.result.proof.claim().gas()));
         Ok((proof_headers(&id), Json(format.body(output))).into_response())
     }
 }

@@ -11,6 +11,7 @@ use utoipa::ToSchema;
 use super::fields::{KnownFields, malformed, unsupported};
 use super::job;
 use super::text_runs::{self, TextResult, TextRuns};
+use super::usage::RunUsage;
 use crate::service::ModelService;
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
@@ -57,6 +58,7 @@ enum RerankDocument {
 pub struct RerankResponse {
     model: String,
     results: Vec<RankedDocument>,
+    usage: RunUsage,
 }
 
 /// The score of a document.
@@ -109,8 +111,9 @@ pub async fn rerank(
         (0..documents.len()).map(|at| json!({ "text": query, "text_pair": documents[at].text() }));
     let runs = TextRuns { model: model.clone(), field: "documents", inputs, truncate };
     let scores = runs.run(&service, &caller, limits, score_of).await?;
-    let headers = text_runs::headers(&scores);
-    let ranked = scores.into_iter().enumerate().map(|(index, TextResult { id, value, notes })| {
+    let (headers, usage) = (text_runs::headers(&scores), text_runs::usage(&scores));
+    let ranked = scores.into_iter().enumerate().map(|(index, score)| {
+        let TextResult { id, value, notes, .. } = score;
         let document = || RerankDocument::Object { text: documents[index].text().to_owned() };
         let document = (return_documents == Some(true)).then(document);
         let slice_id = id.as_str().to_owned();
@@ -119,7 +122,7 @@ pub async fn rerank(
     let mut results: Vec<_> = ranked.collect();
     results.sort_by(|one, other| other.relevance_score.total_cmp(&one.relevance_score));
     results.truncate(top_n.unwrap_or(usize::MAX));
-    Ok((headers, Json(RerankResponse { model, results })).into_response())
+    Ok((headers, Json(RerankResponse { model, results, usage })).into_response())
 }
 
 /// Returns the only score in an output: a class of `language`, or a tensor of `onnx`.

@@ -8,10 +8,12 @@ use futures_util::{StreamExt as _, stream};
 use serde_json::{Value, json};
 
 use super::job::ModelJob;
+use super::usage::RunUsage;
 use super::{error_of, proof_headers};
 use crate::streamed_text::StreamedText;
 use compute_base::shares::Share;
 use compute_interface::problem::HttpProblem;
+use compute_market::{Order, within};
 use compute_slices::job::{SliceId, Tenant};
 use compute_slices::routes::slices::events::{HEARTBEAT, OF_STREAMS};
 use compute_slices::runner::{RunPart, StreamingRun};
@@ -37,7 +39,7 @@ pub trait EventFormat: Send + 'static {
     fn delta(&self, text: &str) -> Value;
 
     /// Returns the events after the last token. `output` is the model's whole output.
-    fn end(&self, output: &Value) -> Vec<Value>;
+    fn end(&self, output: &Value, usage: RunUsage) -> Vec<Value>;
 
     /// Returns the last event of a run that fails after it has begun to write.
     fn failure(&self, error: Value) -> Value {
@@ -72,15 +74,16 @@ impl<F: EventFormat> StreamedResponse<F> {
         let (begun, text) = (self.format.begin(), StreamedText::default());
         let mut open = OpenStream { response: self, text, sent: String::new(), event_count: 0 };
         let begun = open.encode(begun);
+        // The body of a response is polled outside of its request.
         let first = stream::once(async { begun }).chain(stream::unfold(
-            (open, first),
-            async |(mut open, first)| {
+            (open, first, Order::current()),
+            async |(mut open, first, order)| {
                 let part = match first {
                     Some(part) => part,
                     None => open.response.run.next().await?,
                 };
-                let events = open.events(part);
-                Some((events, (open, None)))
+                let events = within(order.clone(), async { open.events(part) }).await;
+                Some((events, (open, None, order)))
             },
         ));
         let events = first.flat_map(|events: Vec<Event>| {
@@ -107,7 +110,9 @@ impl<F: EventFormat> OpenStream<F> {
                 let output = answer.result.output.as_deref().unwrap_or_default();
                 let output: Value = serde_json::from_slice(output).unwrap_or_default();
                 let rest = output["text"].as_str().and_then(|text| text.strip_prefix(&*self.sent));
-                [self.delta(rest.unwrap_or_default()), self.response.format.end(&output)].concat()
+                let usage = RunUsage::of(answer.result.proof.claim().gas());
+                let end = self.response.format.end(&output, usage);
+                [self.delta(rest.unwrap_or_default()), end].concat()
             }
             Err(problem) => {
                 let error = error_of(problem.status(), problem.code(), problem.detail(), None);

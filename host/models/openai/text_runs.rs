@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::fields::{bad_request, malformed};
 use super::job::ModelJob;
 use super::proof_headers;
+use super::usage::RunUsage;
 use crate::notes;
 use crate::service::ModelService;
 use crate::store::ModelTask;
@@ -39,6 +40,7 @@ pub struct TextResult<T> {
     pub id: SliceId,
     pub value: T,
     pub notes: Vec<String>,
+    pub gas: u64,
 }
 
 impl<I: ExactSizeIterator<Item = Value> + Send> TextRuns<I> {
@@ -71,10 +73,15 @@ impl<I: ExactSizeIterator<Item = Value> + Send> TextRuns<I> {
                 return Err(bad_request("context_length_exceeded", field, detail));
             }
             let value = parse(result.output.as_deref().unwrap_or_default())?;
-            Ok(TextResult { id: result.proof.slice_id().clone(), value, notes })
+            let (id, gas) = (result.proof.slice_id().clone(), result.proof.claim().gas());
+            Ok(TextResult { id, value, notes, gas })
         });
         runs.buffered(AT_ONCE).try_collect().await
     }
+}
+
+pub fn usage<T>(results: &[TextResult<T>]) -> RunUsage {
+    RunUsage::of(results.iter().map(|result| result.gas).fold(0, u64::saturating_add))
 }
 
 /// Returns the headers of the proof, if there is only one.

@@ -16,6 +16,7 @@ use super::fields::malformed;
 use super::job::ModelJob;
 use super::proof_headers;
 use super::stream::{EventFormat, StreamedResponse};
+use super::usage::RunUsage;
 use crate::notes;
 use crate::service::ModelService;
 use crate::store::ModelTask;
@@ -45,6 +46,7 @@ pub struct Transcription {
     /// Notes of the model, such as on damaged audio.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     notes: Vec<String>,
+    usage: RunUsage,
 }
 
 /// Transcribes speech in an audio file.
@@ -137,6 +139,7 @@ async fn respond(
                 transcript = json!({ "text": transcript["text"] });
             }
             transcript["slice_id"] = id.as_str().into();
+            transcript["usage"] = json!(RunUsage::of(answer.result.proof.claim().gas()));
             let notes = notes::in_log(&answer.result.log);
             if !notes.is_empty() {
                 transcript["notes"] = notes.into();
@@ -200,7 +203,7 @@ impl EventFormat for SpeechEvents {
         json!({ "type": "transcript.text.delta", "delta": text })
     }
 
-    fn end(&self, output: &Value) -> Vec<Value> {
-        vec![json!({ "type": "transcript.text.done", "text": output["text"] })]
+    fn end(&self, output: &Value, usage: RunUsage) -> Vec<Value> {
+        vec![json!({ "type": "transcript.text.done", "text": output["text"], "usage": usage })]
     }
 }

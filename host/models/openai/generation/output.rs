@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use utoipa::ToSchema;
 
 use super::messages::{ChatToolCall, FunctionCall, ToolKind};
+use crate::openai::usage::RunUsage;
 use compute_slices::job::SliceId;
 
 /// Digits of the slice id that are in the id of a completion or a tool call.
@@ -19,6 +20,8 @@ pub struct GeneratedOutput {
     pub first: GeneratedChoice,
     #[serde(default)]
     more_choices: Vec<GeneratedChoice>,
+    #[serde(skip)]
+    run: RunUsage,
 }
 
 #[derive(Default, Deserialize)]
@@ -47,12 +50,15 @@ pub struct TokenLogprob {
     bytes: Vec<u32>,
 }
 
-/// Token counts of a request.
+/// Token counts, gas and cost of a request.
 #[derive(Clone, Copy, Serialize, ToSchema)]
 pub struct TokenUsage {
     pub prompt_tokens: u64,
     pub completion_tokens: u64,
     pub total_tokens: u64,
+    #[serde(flatten)]
+    #[schema(inline)]
+    pub run: RunUsage,
 }
 
 /// The facts about a response that are known before the run.
@@ -61,7 +67,7 @@ pub struct ResponseHead {
     /// Seconds since 1970.
     pub created: u64,
     pub model: String,
-    /// Whether the last chunk of a stream has the token counts.
+    /// Whether the usage of a stream has a chunk of its own.
     pub streams_usage: bool,
 }
 
@@ -80,14 +86,18 @@ pub struct CompletionHead {
 
 impl GeneratedOutput {
     /// Converts the output that ends a stream.
-    pub fn of(output: &Value) -> Self {
-        Self::deserialize(output).unwrap_or_default()
+    pub fn of(output: &Value, run: RunUsage) -> Self {
+        Self::deserialize(output).unwrap_or_default().with_usage(run)
+    }
+
+    pub fn with_usage(self, run: RunUsage) -> Self {
+        Self { run, ..self }
     }
 
     pub const fn usage(&self) -> TokenUsage {
-        let Self { prompt_tokens, completion_tokens, .. } = *self;
+        let Self { prompt_tokens, completion_tokens, run, .. } = *self;
         let total_tokens = prompt_tokens.saturating_add(completion_tokens);
-        TokenUsage { prompt_tokens, completion_tokens, total_tokens }
+        TokenUsage { prompt_tokens, completion_tokens, total_tokens, run }
     }
 
     /// Returns each choice with its index.
@@ -115,6 +125,18 @@ impl ResponseHead {
         let id = format!("{prefix}-{slice_id:.ID_DIGITS$}");
         CompletionHead { id, object, created: self.created, model, slice_id }
     }
+
+    /// Adds the usage to the last chunk of a stream, or to a further one without choices. Clients
+    /// that have not asked for that chunk expect a choice in each.
+    pub fn add_usage(&self, chunks: &mut Vec<Value>, usage: TokenUsage) {
+        if let Some(mut own) = chunks.last().filter(|_| self.streams_usage).cloned() {
+            own["choices"] = json!([]);
+            chunks.push(own);
+        }
+        if let Some(last) = chunks.last_mut() {
+            last["usage"] = json!(usage);
+        }
+    }
 }
 
 impl CompletionHead {
@@ -122,13 +144,6 @@ impl CompletionHead {
     pub fn chunk(&self, choice: impl Serialize) -> Value {
         let mut chunk = json!(self);
         chunk["choices"] = json!([choice]);
-        chunk
-    }
-
-    /// Returns the chunk that has the token counts.
-    pub fn usage_chunk(&self, usage: TokenUsage) -> Value {
-        let mut chunk = json!(self);
-        (chunk["choices"], chunk["usage"]) = (json!([]), json!(usage));
         chunk
     }
 }

@@ -7,6 +7,7 @@ use utoipa::ToSchema;
 use super::super::generation::TextFormat;
 use super::super::generation::output::{GeneratedChoice, GeneratedOutput, ResponseHead};
 use super::super::stream::EventFormat;
+use super::super::usage::RunUsage;
 use compute_slices::job::SliceId;
 
 /// Starts of the ids of a response and of its items. The slice id follows.
@@ -28,13 +29,22 @@ pub struct ModelResponse {
     incomplete_details: Option<Value>,
     /// A `message`, and an item `function_call` for each call of a tool.
     output: Vec<Value>,
-    /// The numbers `input_tokens`, `output_tokens` and `total_tokens`.
-    usage: Option<Value>,
+    /// The numbers `input_tokens`, `output_tokens`, `total_tokens` and `gas`, and the `cost`.
+    #[schema(value_type = Option<Value>)]
+    usage: Option<ResponseUsage>,
     /// Slice id of the proof.
     slice_id: String,
     #[serde(flatten)]
     #[schema(ignore)]
     settings: Value,
+}
+
+#[derive(Serialize)]
+struct ResponseUsage {
+    #[serde(flatten)]
+    tokens: Value,
+    #[serde(flatten)]
+    run: RunUsage,
 }
 
 pub struct ResponsesFormat {
@@ -98,7 +108,7 @@ impl ResponsesFormat {
 
     fn finished(&self, output: &GeneratedOutput) -> ModelResponse {
         let (usage, status) = (output.usage(), status_of(&output.first));
-        let usage = json!({
+        let tokens = json!({
             "input_tokens": usage.prompt_tokens,
             "input_tokens_details": { "cached_tokens": 0, "cache_write_tokens": 0 },
             "output_tokens": usage.completion_tokens,
@@ -110,7 +120,7 @@ impl ResponsesFormat {
             incomplete_details: (status == "incomplete")
                 .then(|| json!({ "reason": "max_output_tokens" })),
             output: items(&self.head.id, &output.first),
-            usage: Some(usage),
+            usage: Some(ResponseUsage { tokens, run: usage.run }),
             ..self.in_progress()
         }
     }
@@ -182,8 +192,8 @@ impl EventFormat for ResponsesFormat {
         self.text_event("output_text.delta", json!({ "delta": text, "logprobs": [] }))
     }
 
-    fn end(&self, output: &Value) -> Vec<Value> {
-        let response = self.finished(&GeneratedOutput::of(output));
+    fn end(&self, output: &Value, usage: RunUsage) -> Vec<Value> {
+        let response = self.finished(&GeneratedOutput::of(output, usage));
         let items = response.output.iter().enumerate();
         let last = event(response.status, json!({ "response": response }));
         items.flat_map(|(index, item)| self.item_events(index, item)).chain([last]).collect()

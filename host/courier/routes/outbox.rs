@@ -1,0 +1,136 @@
+//! `/v1/courier/outbox`: bundles that tokens send through this node, which is their carrier.
+
+use axum::Json;
+use axum::extract::{Request, State};
+use compute_interface::access::Permission;
+use compute_interface::auth::Caller;
+use compute_interface::body::{BodyPieces, UploadSource};
+use compute_interface::disk::of_storage;
+use compute_interface::pools::ServicePools;
+use compute_interface::problem::HttpProblem;
+use compute_interface::query::Parameters;
+use compute_interface::schema::{BinarySchema, NameSchema};
+use compute_market::Account;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use super::CourierService;
+use crate::base::shares::Share;
+use crate::base::tenant::Tenant;
+use crate::events::CourierEvent;
+use crate::key::KeyName;
+use crate::send::{BundleUpload, SendError};
+use crate::wire::{BundleName, Sender};
+
+pub const OUTBOX_PATH: &str = "/v1/courier/outbox";
+
+#[derive(Deserialize, Serialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct OutboxQuery {
+    /// The peer of this node that receives the bundle.
+    #[param(value_type = NameSchema)]
+    pub to: KeyName,
+    /// Name of the bundle's file; that of a folder in a tar archive ends with `/`.
+    #[param(value_type = Option<String>)]
+    pub name: Option<BundleName>,
+    /// Milliseconds for which delivery is tried; by default and at most `courier.expires_ms`.
+    #[param(minimum = 1)]
+    pub expires_in_ms: Option<u64>,
+}
+
+/// The receipt of a bundle.
+#[derive(Serialize, ToSchema)]
+#[schema(as = SentBundle)]
+struct SentBundleSchema {
+    id: String,
+    bytes: u64,
+    /// State of the same bundle before: `new`, `pending`, `dead` or `acknowledged`.
+    was: String,
+    sender: String,
+    to: String,
+}
+
+/// An upload, and the disk space that it holds until it has a receipt.
+struct TokenUpload {
+    upload: BundleUpload,
+    pools: ServicePools,
+    tenant: Tenant,
+    bytes: u64,
+    shares: Vec<Share<Tenant>>,
+}
+
+/// Accepts a bundle, and carries it to a peer.
+///
+/// The sender is the token's account, or else `token:NAME`. The same bundle of a sender for the
+/// same peer has the same receipt.
+#[utoipa::path(
+    post, path = "/v1/courier/outbox", operation_id = "sendBundle", tag = "courier",
+    params(OutboxQuery),
+    request_body(content = BinarySchema, content_type = "application/octet-stream"),
+    responses(
+        (status = 200, body = SentBundleSchema,
+            description = "The bundle and its receipt are on disk."),
+        (status = 403, description = "The token lacks the permission `send`."),
+        (status = 404, description = "This node has no such peer."),
+        (status = 413, description = "The bundle is larger than `courier.bundle_bytes_max`, or \
+            than one token may hold on disk."),
+        (status = 422, description = "A parameter is invalid, unknown or missing."),
+        (status = 429, description = "The token has reached a rate or a share, or the queue is \
+            half full; retry after the seconds in `Retry-After`."),
+        (status = 507, description = "The disk has too little free space."),
+    ),
+)]
+pub async fn send(
+    State(CourierService { courier, pools, market, .. }): State<CourierService>,
+    caller: Caller,
+    Parameters(OutboxQuery { to, name, expires_in_ms }): Parameters<OutboxQuery>,
+    request: Request,
+) -> Result<Json<CourierEvent>, HttpProblem> {
+    caller.require(Permission::Send)?;
+    let (tenant, longest_ms) = (caller.tenant, courier.settings().expires_ms);
+    if expires_in_ms.is_some_and(|wanted| wanted > longest_ms) {
+        let detail = format!("this node keeps a bundle for at most {longest_ms} ms; ask for less");
+        return Err(HttpProblem::malformed(detail));
+    }
+    // The name of a sender chooses the account that pays, so no other token may get that name.
+    let sender = match market.account_of(&tenant) {
+        Some(Account::Buyer(account)) => account,
+        _ => format!("token:{}", tenant.token().unwrap_or(Tenant::LOCAL)),
+    };
+    let sender = sender.parse::<Sender>().map_err(|it| HttpProblem::malformed(it.to_string()))?;
+    let (_request, mut memory) = (pools.runs.reserve(&tenant, 1)?, pools.memory_of(&tenant)?);
+    let begin = move || courier.begin_send(sender, Some(to), expires_in_ms);
+    let upload = pools.on_disk(&tenant, begin).await??.with_name(name).of_token();
+    let upload = TokenUpload { upload, pools, tenant, bytes: 0, shares: Vec::new() };
+    let finish = |staged: TokenUpload| Ok(Json(CourierEvent::from(staged.upload.finish()?)));
+    let mut source = UploadSource::Body(BodyPieces::new(request.into_body()));
+    source.write_to(Vec::new(), &mut memory, upload, TokenUpload::write, finish).await
+}
+
+impl TokenUpload {
+    fn write(&mut self, bytes: &[u8]) -> Result<(), HttpProblem> {
+        self.bytes += bytes.len() as u64;
+        self.pools.check_spool(&self.tenant, self.bytes)?;
+        self.shares.push(self.pools.spool.reserve(&self.tenant, bytes.len() as u64)?);
+        Ok(self.upload.write(bytes)?)
+    }
+}
+
+impl From<SendError> for HttpProblem {
+    fn from(error: SendError) -> Self {
+        match &error {
+            SendError::UnknownPeer(name) => {
+                let detail = format!("this node has no peer `{name}`; ask its operator to add it");
+                Self::new(404, "no_such_peer", detail)
+            }
+            SendError::TooLarge { .. } => Self::new(413, "too_large", error.to_string()),
+            SendError::Full { .. } => {
+                let detail = "the courier's queue has no room for this bundle; send it later";
+                Self::new(429, "busy", detail).after(Some(Self::BUSY_RETRY))
+            }
+            SendError::Expired | SendError::TooManyHops => Self::malformed(error.to_string()),
+            SendError::Storage(cause) => of_storage("storage_failed", cause),
+            SendError::Store(cause) => Self::of_host("storage_failed", cause),
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! Prices that this machine has paid, as offers on its price board. Such a price is the whole cost
+//! of 10^9 gas, with the fees for runs and bytes, in 10^-9 units.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use anyhow::Context as _;
+use compute_base::key::PublicKey;
+use compute_base::node_files::read_up_to;
+use compute_base::text::{decoded, printable};
+use compute_base::time::system_clock;
+use compute_interface::remote::Remotes;
+use compute_interface::terminal::print_error;
+use compute_market::{Money, PriceList};
+use compute_prices::{Lane, NewOffer, Price, PriceBoard, ProviderName, WorkLane};
+use compute_proof::Claim;
+use compute_slices::job::included;
+use serde::Deserialize;
+
+use crate::seller::{Seller, WorkSample};
+
+const GAS_PER_PRICE: i128 = 1_000_000_000;
+
+/// Longest file of statements, as for their check.
+const STATEMENTS_BYTES_MAX: u64 = 1 << 30;
+
+/// The parts of a signed statement that prices follow from.
+#[derive(Deserialize)]
+struct PaidStatement {
+    statement: PaidEntries,
+    seal: StatementSigner,
+}
+
+#[derive(Deserialize)]
+struct StatementSigner {
+    key: PublicKey,
+}
+
+#[derive(Deserialize)]
+struct PaidEntries {
+    entries: Vec<PaidEntry>,
+    price_lists: Vec<PriceList>,
+}
+
+#[derive(Deserialize)]
+struct PaidEntry {
+    kind: String,
+    amount: Money,
+    run: Option<PaidRun>,
+}
+
+#[derive(Deserialize)]
+struct PaidRun {
+    price_list: u64,
+    lane: String,
+    gas: u64,
+}
+
+/// Returns an offer for each lane with charges in a file of statements, which must have passed
+/// their check. The provider is the remote whose pinned key has signed them.
+pub fn paid_prices(file: &Path, remotes: &Remotes) -> anyhow::Result<Vec<NewOffer>> {
+    let text = decoded(&read_up_to(file, STATEMENTS_BYTES_MAX)?)?;
+    let mut sums: BTreeMap<(ProviderName, String, String), (Money, i128)> = BTreeMap::new();
+    for signed in serde_json::Deserializer::from_str(&text).into_iter() {
+        let PaidStatement { statement: PaidEntries { entries, price_lists }, seal } = signed?;
+        let provider = provider_with(&seal.key, remotes)?;
+        for PaidEntry { kind, amount, run } in entries {
+            // Only a charge has a proof, and pays for its gas in full.
+            let Some(run) = run.filter(|_| kind == "charge") else { continue };
+            let list = price_lists.iter().find(|list| list.number == run.price_list);
+            let list = list.context("a price list is missing")?;
+            let key = (provider.clone(), work_of(list, &run.lane).to_owned(), list.unit.clone());
+            let (cost, gas) = sums.entry(key).or_default();
+            (*cost, *gas) = (*cost + amount, *gas + i128::from(run.gas));
+        }
+    }
+    let mut offers = Vec::new();
+    for ((provider, work, unit), (cost, gas)) in sums {
+        if let Some((lane, price)) = WorkLane::of(&work, &unit).zip(price_of(cost, gas)) {
+            offers.push(NewOffer { price, lane: Lane::Work(lane), provider });
+        } else {
+            let why = "it is free, or its name or price is too long for the board";
+            print_error("note", &format_args!("`{}` gets no offer: {why}", printable(&work)));
+        }
+    }
+    Ok(offers)
+}
+
+/// Returns a warning if a batch would cost more than the upper quartile of its lane.
+pub fn above_the_band(
+    board: &mut PriceBoard,
+    seller: &Seller,
+    sample: &WorkSample,
+) -> Option<String> {
+    let (list, claims) = (&seller.terms.as_ref()?.prices, &sample.claims);
+    let lane = WorkLane::of(work_of(list, list.lane_of(claims.first()?.job()).0), &list.unit)?;
+    let cost = claims.iter().map(|claim| list.charge(claim)).sum();
+    let price = price_of(cost, claims.iter().map(Claim::gas).map(i128::from).sum())?.units();
+    let p75 = board.bands(Lane::Work(lane), &[], system_clock()).p75?.price;
+    let name = &seller.node.name;
+    (price > p75).then(|| {
+        format!("`{name}` asks {price} in the price board's lane `{lane}`, whose p75 is {p75}")
+    })
+}
+
+fn provider_with(key: &PublicKey, remotes: &Remotes) -> anyhow::Result<ProviderName> {
+    for name in remotes.names()? {
+        if remotes.record(&name)?.key == *key {
+            return Ok(name.as_str().parse()?);
+        }
+    }
+    anyhow::bail!("no remote has the signer's key {key}; add the seller with `node remote add`")
+}
+
+/// Returns the name of a seller's lane. A built-in workload gets its own name, not an alias.
+fn work_of<'a>(list: &'a PriceList, lane: &'a str) -> &'a str {
+    let named = list.lanes.iter().find(|it| it.name == lane && it.guest.weights.is_none());
+    named.and_then(|it| included(&it.guest.module)).map_or(lane, |workload| workload.name)
+}
+
+fn price_of(cost: Money, gas: i128) -> Option<Price> {
+    let price = cost.nanos().checked_mul(GAS_PER_PRICE)?.checked_add(gas / 2)?.checked_div(gas)?;
+    Price::new(price.try_into().ok()?).ok()
+}
