@@ -76,7 +76,7 @@ class Bench:
         """Returns a node with the optimised code for `compute ARGUMENTS`, as frequent use leaves it."""
         node = self.node()
         node.configure("[modules]\ntiering = false")
-        node.output("compute", *arguments)
+        compute(node, *arguments)
         (node.data / "config.toml").unlink()
         return node
 
@@ -101,7 +101,10 @@ def timed(*command: object, stdin: bytes = b"") -> Timed:
     if ran.returncode != 0:
         sys.exit(f"`{' '.join(words)}` ended with {ran.returncode}:\n{ran.stderr.decode(errors='replace')}")
     while orphans := children() - servers:
-        os.waitpid(min(orphans), 0)
+        # The first process of a PID namespace ends only after the others are reaped, so no wait may block.
+        for orphan in orphans:
+            os.waitpid(orphan, os.WNOHANG)
+        time.sleep(0.001)
     return Timed(wall_ms, cpu_ms_of_children() - cpu_ms, ran.stdout)
 
 

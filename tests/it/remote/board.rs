@@ -6,7 +6,7 @@ use super::{RUN, Trade, charging};
 
 #[test]
 fn a_checked_statement_becomes_an_offer_in_each_lane() {
-    let lanes = "transcode = { run = '0', gas = '0.25' }\ninference = { run = '0' }\n";
+    let lanes = "transcode = { run = '0', gas = '2' }\ninference = { run = '0' }\n";
     let trade = Trade::new(&(charging("0.001") + lanes));
     let buyer = &trade.buyer;
     trade.deposit();
@@ -31,7 +31,7 @@ fn a_checked_statement_becomes_an_offer_in_each_lane() {
     assert!(imported.code == 0 && imported.stderr.contains("`inference` gets no offer"));
     let price = (6_000_000 * 1_000_000_000 + gas / 2) / gas;
     assert_eq!(history("default@eur"), json!([["studio", price]]));
-    assert_eq!(history("transcode@eur"), json!([["studio", 250_000_000]]));
+    assert_eq!(history("transcode@eur"), json!([["studio", 2_000_000_000]]));
     assert_eq!(history("all"), json!([]));
 
     buyer.run("remote remove studio").output();
