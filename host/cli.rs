@@ -29,9 +29,9 @@ use self::work::{WORK_EXAMPLES, WorkArgs};
 use crate::base::program;
 use crate::base::text::printable;
 use crate::cluster::command_line::{self as cluster, ClusterCommand};
-use crate::commands::{SliceCommand, WithJson, claims_in};
+use crate::commands::account::{self, ACCOUNT_EXAMPLES, MarketCommand};
+use crate::commands::{SliceCommand, WithJson};
 use crate::courier::command_line::{self as courier, CourierCommand, CourierNode};
-use crate::interface::local_api::LocalApi;
 use crate::interface::terminal::{ExitStatus, is_broken_pipe, print, print_error, print_one};
 use crate::modules::LATER_COMMAND;
 use crate::node::{DataDir, OpenNotice};
@@ -43,7 +43,6 @@ use crate::sandbox::{
 use crate::verify::{VERIFY_COMMAND, serve_one_job};
 use compute_batch::NewFiles;
 use compute_batch::deferred::Deferred;
-use compute_market::command_line::{self as account, ACCOUNT_EXAMPLES, AccountCommand};
 
 /// Runs untrusted WebAssembly on slices of data and returns proofs that anyone can verify.
 #[derive(Parser)]
@@ -117,9 +116,9 @@ enum NodeCommand {
     /// Name the other nodes on which commands can run with --on
     #[command(after_help = REMOTE_EXAMPLES)]
     Remote(Deferred<WithJson<RemoteCommand>>),
-    /// Record deposits and payouts, and print and check statements
+    /// Record deposits and payouts, check statements, and dispute proofs
     #[command(after_help = ACCOUNT_EXAMPLES)]
-    Account(Deferred<WithJson<AccountCommand>>),
+    Account(Deferred<WithJson<MarketCommand>>),
     /// Run one job on one engine; only for child processes of the node
     #[command(hide = true, name = VERIFY_COMMAND)]
     RunOnOneEngine,
@@ -268,11 +267,9 @@ pub fn main() -> ExitCode {
     }
 }
 
-fn account(command: AccountCommand, json: bool, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
-    account::main(command, json, claims_in, |remote| match remote {
-        Some(name) => Ok(LocalApi::remote(&data_dir.state(), name)?.0),
-        None => executor::api(data_dir, |locked| Ok(locked.market_routes()?)),
-    })
+fn account(command: MarketCommand, json: bool, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
+    let open = || executor::api(data_dir, |locked| Ok(locked.market_routes()?));
+    account::main(command, json, data_dir, open)
 }
 
 fn compile(bounds: Bounds, threads: usize, tier: CodeTier) -> anyhow::Result<ExitStatus> {

@@ -47,6 +47,7 @@ use crate::metrics::Metrics;
 use crate::models::{ModelService, add_errors};
 use crate::node::Services;
 use crate::prices::PriceService;
+use crate::slices::disputes::{DisputeJudge, DisputeService};
 use crate::slices::incidents::log_failed_guest;
 use crate::slices::service::SliceService;
 use crate::storage::Reserve;
@@ -63,6 +64,7 @@ pub struct AppState {
     pub courier: Arc<Courier>,
     pub prices: PriceService,
     pub market: MarketService,
+    judge: Arc<DisputeJudge>,
     /// `None` if this node is in no cluster.
     pub cluster: Option<Arc<Coordinator>>,
     pub keys: KeyService,
@@ -75,7 +77,7 @@ pub struct AppState {
 impl AppState {
     /// `stopping` is true when the node is to shut down.
     pub fn new(services: Services, stopping: watch::Receiver<bool>) -> Self {
-        let Services { node, courier, queue, videos, prices, market, spool } = services;
+        let Services { node, courier, queue, videos, prices, market, judge, spool } = services;
         let metrics = Arc::new(Metrics::new(system_clock()));
         let counts = metrics.clone();
         let (modules, limit) = (node.runner.modules().clone(), LineLimit::default());
@@ -107,6 +109,7 @@ impl AppState {
             courier: Arc::new(courier),
             prices,
             market: MarketService { market, signer: node.signer.clone(), pools: pools.clone() },
+            judge: Arc::new(judge),
             cluster: None,
             keys: KeyService { keyring: node.keyring, signer: Some(node.signer) },
             metrics,
@@ -169,6 +172,7 @@ fn routes(state: AppState) -> Router {
         (state.slices.clone(), state.videos.clone(), state.prices.clone());
     let (models, courier, market) =
         (state.models.clone(), state.courier_service(), state.market.clone());
+    let disputes = DisputeService { slices: slices.clone(), judge: state.judge.clone() };
     let bytes_max = slices.upload_bytes_max;
     page::routes()
         .at("/v1/openapi.json", get(openapi::describe))
@@ -183,6 +187,7 @@ fn routes(state: AppState) -> Router {
         .merge(courier.routes())
         .merge(prices.routes())
         .merge(market.routes())
+        .merge(disputes.routes())
         .fallback(async || HttpProblem::new(404, "not_found", "this node has no such path"))
         .method_not_allowed_fallback(async || {
             let detail = "this path does not support the method of the request";

@@ -33,9 +33,11 @@ use crate::prices::{PriceService, SharedBoard};
 use crate::runner::{Capacity, Earnings, ProofStore, ThreadsError, WorkloadRunner};
 use crate::sandbox::isolation::{Isolation, WorkerPool};
 use crate::sandbox::{Compiler, Sandbox, SandboxError};
+use crate::slices::disputes::DisputeJudge;
 use crate::slices::service::SliceService;
 use crate::storage::{Reserve, StorageError};
 use crate::tasks::{Settings, TaskQueue, TaskStoreError};
+use crate::verify::{GuestReader, Verifier};
 
 /// Path of this very program, which also works if its file was replaced after the start.
 const PROGRAM: &str = "/proc/self/exe";
@@ -58,6 +60,7 @@ pub struct Services {
     pub videos: Arc<VideoQueue>,
     pub prices: SharedBoard,
     pub market: Arc<Market>,
+    pub judge: DisputeJudge,
     /// An empty directory for temporary files.
     pub spool: PathBuf,
 }
@@ -262,13 +265,15 @@ impl LockedDataDir {
         queue.store().set_reserve(node.reserve.clone());
         let videos = open_videos(&directory, &node, capacity.jobs.max(remote_jobs))?;
         courier.store().set_reserve(&node.reserve);
+        courier.set_market(market.clone());
         // Counts the stored modules now, so that a later request finds the count.
         let _ = node.runner.modules().store().map(StoredModules::totals);
         if let Some(workers) = node.runner.modules().workers() {
             workers.fill_stock().map_err(SandboxError::from)?;
         }
         let prices = open_prices(&directory, &node.config, &notify);
-        Ok(Services { node, courier, queue, videos, prices, market, spool })
+        let judge = open_judge(&directory, &node.config)?;
+        Ok(Services { node, courier, queue, videos, prices, market, judge, spool })
     }
 
     /// Opens the node and its tasks, and returns the routes of runs. No task runs meanwhile.
@@ -308,7 +313,9 @@ impl LockedDataDir {
             let signer = signer(&directory.keyring())?;
             Ok(open_courier(&directory, signer, &directory.config()?)?)
         };
-        let routes = ClosedCourier { state, open: Arc::new(open) }.owner_routes();
+        let directory = self.directory.clone();
+        let open_market = Arc::new(move || Ok(open_market(&directory, &directory.config()?)?));
+        let routes = ClosedCourier { state, open: Arc::new(open), open_market }.owner_routes();
         routes.layer(Extension(Arc::new(self.lock)))
     }
 
@@ -354,6 +361,12 @@ fn open_market(directory: &DataDir, config: &Config) -> Result<Arc<Market>, Node
     let terms = directory.market_terms(config).map_err(NodeError::Market)?;
     market.offer(terms).map_err(NodeError::Market)?;
     Ok(market)
+}
+
+fn open_judge(directory: &DataDir, config: &Config) -> Result<DisputeJudge, SandboxError> {
+    let reader = GuestReader::new(Path::new(PROGRAM), directory.modules(config), config.gate)?;
+    let verifier = Verifier::new(PROGRAM, directory.verifier_code(config));
+    Ok(DisputeJudge::new(reader.with_parts(directory.proof_parts()), verifier))
 }
 
 fn open_queue(

@@ -10,12 +10,10 @@ use crate::base::blocking::blocking;
 use crate::job::{Placement, Policy, Reuse, RunOptions, RunRequest};
 use crate::proof::SliceProof;
 use crate::runner::WorkloadRunner;
-use crate::sandbox::{EngineKind, MeterFor};
-use crate::verify::{Case, GuestReader, NamedGuest, SliceSource, Verdict, Verifier, recheck};
-
-/// Engines that must contradict a proof before it counts as false. If only one of them
-/// does, the fault is in an engine.
-const ENGINES: [EngineKind; 2] = [EngineKind::Cranelift, EngineKind::Wasmi];
+use crate::sandbox::MeterFor;
+use crate::verify::{
+    Case, Finding, GuestReader, NamedGuest, Scrutiny, SliceSource, Verifier, judge,
+};
 
 /// Disputes that are decided at once. Each starts a process for each proof and engine.
 const DISPUTES_MAX: usize = 2;
@@ -26,16 +24,6 @@ pub struct Referee {
     reader: GuestReader,
     verifier: Verifier,
     permits: Semaphore,
-}
-
-/// The referee's finding about one proof.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Finding {
-    True,
-    /// Each engine has another result. The text names one.
-    False(String),
-    /// The engines do not agree with each other, or the job cannot be run here.
-    Unknown(String),
 }
 
 impl Referee {
@@ -75,7 +63,7 @@ impl Referee {
         let findings = blocking(move || {
             let prepared = referee.prepare(&contents);
             let find = |proof: &SliceProof| match &prepared {
-                Ok((guest, case)) => referee.find(proof, guest, case),
+                Ok((guest, case)) => judge(&referee.verifier, proof, guest, case, Scrutiny::Both),
                 Err(why) => Finding::Unknown(why.clone()),
             };
             proofs.iter().map(find).collect()
@@ -101,17 +89,5 @@ impl Referee {
             timeout_ms: options.timeout.map(crate::base::time::millis),
         };
         Ok((guest, case))
-    }
-
-    fn find(&self, proof: &SliceProof, guest: &NamedGuest, case: &Case) -> Finding {
-        let verdicts = ENGINES.map(|engine| recheck(&self.verifier, proof, guest, case, &[engine]));
-        match verdicts {
-            [Verdict::Agree, Verdict::Agree] => Finding::True,
-            [Verdict::Disagree(why), Verdict::Disagree(_)] => Finding::False(why),
-            verdicts => {
-                let why = verdicts.iter().filter_map(Verdict::why).collect::<Vec<_>>();
-                Finding::Unknown(why.join("; "))
-            }
-        }
     }
 }

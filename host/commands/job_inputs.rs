@@ -21,7 +21,7 @@ use compute_slices::verify::{JobInputs, SliceSource};
 pub const PROGRAM: &str = "/proc/self/exe";
 
 /// Arguments of a guest.
-#[derive(Args)]
+#[derive(Args, Clone)]
 pub struct JobInputArgs {
     /// A parameter for the guest; several are joined with a zero byte between them
     #[arg(long = "arg", value_name = "TEXT", allow_hyphen_values = true)]

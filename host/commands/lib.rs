@@ -17,6 +17,8 @@ mod runs;
 mod run;
 mod matrix;
 mod verify;
+/// `node account`, with the parts that need an engine or the files of a job.
+pub mod account;
 
 use clap::{Args, Subcommand};
 use compute_base::text::printable;
@@ -28,7 +30,6 @@ use compute_remote::OnRemote;
 use compute_slices::runs::RetryRun;
 
 use self::module::{MODULE_EXAMPLES, ModuleCommand};
-pub use self::proof::claims_in;
 use self::proof::{PROOF_EXAMPLES, ProofCommand};
 use self::remote::Placed;
 use self::run::RunArgs;

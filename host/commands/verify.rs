@@ -3,6 +3,7 @@
 mod recheck;
 mod video;
 mod folder;
+mod sample;
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -12,6 +13,8 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
 
+pub use self::recheck::{inputs_of, read_proof};
+pub use self::sample::SampleArgs;
 use super::engines::{Engines, ProofEngines, parse_engines, parse_proof_engines};
 use super::job_inputs::{JobDefaults, JobInputArgs, PROGRAM};
 use super::{ExitStatus, guest, matrix, print, print_error, print_one, proof};
@@ -73,7 +76,7 @@ pub struct VerifyArgs {
 }
 
 /// The guest to run on a slice, and its arguments.
-#[derive(Args)]
+#[derive(Args, Clone)]
 struct JobArgs {
     /// A guest: the name or digest of a stored module, or a file (.wasm or .wat); several must all
     /// be the same workload [default: the workload that the file's name begins with, or the guest
@@ -151,16 +154,12 @@ Two machines with the same fingerprint computed bit-identical results in all tes
 Exit codes: 0 all engines agree, 1 some do not.";
 
 pub fn verify(args: &VerifyArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
-    let config = data_dir.config()?;
-    let reader = guest::reader(data_dir)?;
-    let verifier = guest::verifier(data_dir);
-    let check = |proof: &Path, file: &Path| match VideoProof::is_at(proof) {
-        true => video::check(args, (proof, file), (&config, &reader), &verifier),
-        false => recheck::recheck(args, (proof, file), data_dir, (&config, &reader), &verifier),
-    };
+    let checker = ProofChecker::open(args, data_dir)?;
+    let check = |proof: &Path, file: &Path| checker.check(proof, file);
     let found = match args.paths.as_slice() {
         [proofs, inputs @ ..] if proofs.is_dir() => {
-            return folder::verify(args, (proofs, inputs.first().unwrap_or(proofs)), check);
+            let (files, _) = files::expand_with_others(std::slice::from_ref(proofs), &["proof"])?;
+            return folder::verify(args, (&files, inputs.first().unwrap_or(proofs)), check);
         }
         _ if args.sample.is_some() => bail!("--sample needs a directory of proofs"),
         [file] if VideoProof::is_at(file) => {
@@ -169,12 +168,39 @@ pub fn verify(args: &VerifyArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitS
         [proof, file] => check(proof, file)?,
         [file, ..] => match proof::input_beside(file) {
             Some(slice) => check(file, &slice)?,
-            None => return all_agree(args, file, (&config, &reader), &verifier),
+            None => {
+                let ProofChecker { config, reader, verifier, .. } = &checker;
+                return all_agree(args, file, (config, reader), verifier);
+            }
         },
         [] => bail!("a slice is expected"),
     };
     print_one(args.json, &found.object, &found.line)?;
     Ok(found.status)
+}
+
+/// Runs the jobs of proofs of any kind again.
+struct ProofChecker<'a> {
+    args: &'a VerifyArgs,
+    data_dir: &'a dyn NodeDir,
+    config: SliceConfig,
+    reader: GuestReader,
+    verifier: Verifier,
+}
+
+impl<'a> ProofChecker<'a> {
+    fn open(args: &'a VerifyArgs, data_dir: &'a dyn NodeDir) -> anyhow::Result<Self> {
+        let (config, reader) = (data_dir.config()?, guest::reader(data_dir)?);
+        Ok(Self { args, data_dir, config, reader, verifier: guest::verifier(data_dir) })
+    }
+
+    fn check(&self, proof: &Path, file: &Path) -> anyhow::Result<ShownVerdict> {
+        let Self { args, data_dir, config, reader, verifier } = self;
+        match VideoProof::is_at(proof) {
+            true => video::check(args, (proof, file), (config, reader), verifier),
+            false => recheck::recheck(args, (proof, file), *data_dir, (config, reader), verifier),
+        }
+    }
 }
 
 /// A verdict on a proof, for programs and for people.

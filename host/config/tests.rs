@@ -30,7 +30,10 @@ fn the_commented_file_shows_the_defaults() {
                 isolate_tenants: true,
                 ..Serve::default()
             },
-            market: toml::from_str("unit = 'EUR'\nprices.default.gas = '0.0002'").unwrap(),
+            market: toml::from_str(
+                "unit = 'EUR'\nprices.default.gas = '0.0002'\ncredit_price = '0.01'"
+            )
+            .unwrap(),
             courier: Settings { destination: "bob".parse().ok(), ..Settings::default() },
             cluster: ClusterConfig {
                 price_max: Some(100),

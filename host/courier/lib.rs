@@ -6,7 +6,8 @@
 //! A `flush` attempts all pending deliveries: `attempt` makes one attempt for one receipt through a
 //! `Forwarder`, and `circuit_breaker` and `backoff` limit their rate. `receive` is the receiving
 //! side, and `parts` resumes an interrupted bundle there. `removable_media` moves bundles
-//! between nodes without a network. `work` is the loop of a serving node.
+//! between nodes without a network. `rewards` copies credit to the market's ledger. `work` is the
+//! loop of a serving node.
 //! `commands` are those of the owner, and `events` the replies: `routes` handles them, and
 //! `command_line` sends them.
 
@@ -19,6 +20,7 @@ mod backoff;
 mod forward;
 mod circuit_breaker;
 mod attempt;
+mod rewards;
 mod flush;
 mod quotas;
 mod receive;
@@ -41,7 +43,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use parking_lot::RwLock;
+use compute_market::Market;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
 pub use self::flush::{FlushEvent, FlushMode, Summary};
@@ -114,6 +117,8 @@ pub struct Courier {
     waiting: watch::Sender<usize>,
     /// Notified when there is new work to flush.
     new_work: watch::Sender<()>,
+    /// The ledger of rewards. Locked while they are recorded.
+    market: Mutex<Option<Arc<Market>>>,
 }
 
 impl Courier {
@@ -143,6 +148,7 @@ impl Courier {
             flushing: tokio::sync::Mutex::new(()),
             waiting: watch::Sender::new(0),
             new_work: watch::Sender::new(()),
+            market: Mutex::default(),
         })
     }
 

@@ -194,7 +194,7 @@ fn credit_acknowledgement(
     let credit = courier.settings().credit(&receipt.bundle, delivery.hops);
     let credited = courier.store().acknowledge(&acknowledgement, credit, courier.now_ms(), None);
     let is_credited = credited.map_err(CourierError::from)?;
-    while courier.store().archive().map_err(CourierError::from)? > 0 {}
+    while courier.archive().map_err(CourierError::from)? > 0 {}
     clear(directory, name)?;
     Ok(is_credited.then_some(CourierEvent::Credited { id: receipt.id, credit }))
 }

@@ -37,7 +37,11 @@ impl Settings {
     /// Returns the credit for carrying a bundle: the bytes times the rate per mebibyte, rounded
     /// down, plus the hops times the rate per hop.
     pub fn credit(&self, bundle: &Blob, hops: u8) -> u64 {
-        let by_bytes = u128::from(bundle.bytes) * u128::from(self.credit_per_mib) / (1 << 20);
+        self.credit_of_length(bundle.bytes, hops)
+    }
+
+    pub(crate) fn credit_of_length(&self, bytes: u64, hops: u8) -> u64 {
+        let by_bytes = u128::from(bytes) * u128::from(self.credit_per_mib) / (1 << 20);
         let by_hops = u128::from(hops) * u128::from(self.credit_per_hop);
         u64::try_from(by_bytes + by_hops).unwrap_or(u64::MAX)
     }

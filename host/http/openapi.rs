@@ -21,6 +21,7 @@ use crate::media::VideoService;
 use crate::models::OpenAiApi;
 use crate::prices::PriceService;
 use crate::runs::RunApi;
+use crate::slices::disputes::DisputeService;
 use crate::slices::routes::SliceApi;
 
 #[derive(OpenApi)]
@@ -45,7 +46,8 @@ static TEXT: LazyLock<String> = LazyLock::new(|| {
     let mut api = ApiDescription::openapi();
     let slices = [SliceApi::openapi(), OpenAiApi::openapi(), NodeApi::openapi(), RunApi::openapi()];
     let others = [VideoService::openapi(), PriceService::openapi(), CourierService::openapi()];
-    for subject in slices.into_iter().chain(others).chain([MarketService::openapi()]) {
+    let market = [MarketService::openapi(), DisputeService::openapi()];
+    for subject in slices.into_iter().chain(others).chain(market) {
         api.merge(subject);
     }
     SharedParts.modify(&mut api);

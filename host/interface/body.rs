@@ -2,6 +2,7 @@
 //! share of its owner.
 
 mod form;
+mod form_writer;
 mod drain;
 
 use axum::body::{Body, BodyDataStream, Bytes};
@@ -12,6 +13,7 @@ use tokio::time::{Instant, timeout};
 
 pub use self::drain::drain_on_drop;
 pub use self::form::{FormReader, is_form};
+pub use self::form_writer::FormWriter;
 use super::pools::RequestMemory;
 use super::problem::HttpProblem;
 use crate::base::blocking::blocking;

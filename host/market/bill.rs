@@ -75,8 +75,7 @@ impl Bill {
     /// Extends the hold to the charge for a result, before anyone can get that result.
     pub fn cover(&self, claim: &Claim) -> Result<(), PaymentError> {
         let (mut books, mut state) = (self.order.market.ledger.lock(), self.state.lock());
-        let (slice_id, bytes) = (claim.slice_id().as_str(), billed_bytes(claim));
-        let run = self.billed_run(slice_id, Some(claim.digest()), claim.gas(), bytes);
+        let run = self.run_of(claim);
         let needed = self.charge(&books, &run).map_or(Money::ZERO, |(_, amount)| amount);
         self.hold(&mut books, &mut state, needed)?;
         state.result = Some(run);
@@ -106,6 +105,26 @@ impl Bill {
                 (EntryKind::Stopped, amount, self.billed_run(slice_id, None, gas, self.input_bytes))
             }),
         })
+    }
+
+    /// Holds the price of one run for a dispute.
+    pub(crate) fn hold_fee(&self, claim: &Claim) -> Result<(), PaymentError> {
+        let (mut books, mut state) = (self.order.market.ledger.lock(), self.state.lock());
+        let run = self.run_of(claim);
+        self.hold(&mut books, &mut state, self.rates.charge(run.gas, run.bytes))?;
+        state.result = Some(run);
+        Ok(())
+    }
+
+    /// Charges the held fee of a dispute, and returns it; `None` if another one has ended first.
+    pub(crate) fn charge_fee(&self, claim: &Digest) -> Result<Option<Money>, StorageError> {
+        let mut fee = None;
+        self.close(|books, state| {
+            books.paid(&self.order.account, claim).filter(|paid| paid.ruling.is_none())?;
+            let run = state.result.take()?;
+            Some((EntryKind::Dispute, *fee.insert(state.held), run))
+        })?;
+        Ok(fee)
     }
 
     /// Releases the hold without a charge.
@@ -186,6 +205,11 @@ impl Bill {
         books.append(LedgerRecord::Entry(LedgerEntry { run: Some(run), ..entry }))?;
         self.order.totals.lock().spent += amount;
         Ok(())
+    }
+
+    fn run_of(&self, claim: &Claim) -> BilledRun {
+        let (slice_id, bytes) = (claim.slice_id().as_str(), billed_bytes(claim));
+        self.billed_run(slice_id, Some(claim.digest()), claim.gas(), bytes)
     }
 
     fn billed_run(&self, slice_id: &str, claim: Option<Digest>, gas: u64, bytes: u64) -> BilledRun {

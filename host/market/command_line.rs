@@ -2,16 +2,20 @@
 
 mod check;
 
+use std::mem::take;
+
 use anyhow::ensure;
 use clap::{Args, Subcommand};
 use compute_base::quantity::counts;
 use compute_base::text::printable;
+use compute_base::time::parse_timestamp;
 use compute_interface::local_api::{ApiServer, LocalApi};
 use compute_interface::remote::RemoteName;
 use compute_interface::terminal::{ExitStatus, print, print_one};
 use serde_json::to_value;
 
-use self::check::{ClaimReader, StatementCheckArgs};
+pub use self::check::ProofSampling;
+use self::check::StatementCheckArgs;
 use super::account::Account;
 use super::money::Money;
 use super::operations::{
@@ -20,10 +24,10 @@ use super::operations::{
 };
 use super::price_list::{DEFAULT_LANE, Rates};
 use super::seal::{NodeSeal, json as compact};
-use super::statement::to_csv;
+use super::statement::{SignedStatement, csv_between, to_csv};
 
 #[derive(Subcommand)]
-pub enum AccountCommand {
+pub enum AccountCommand<S: ProofSampling> {
     /// Record that a buyer has paid
     Deposit(TransferArgs),
     /// Record that a buyer, a member's owner or the house was paid
@@ -37,18 +41,21 @@ pub enum AccountCommand {
     /// Print the price list
     Prices(NodeChoice),
     /// Print the signed statement of an account, or check statements
-    Statement(StatementArgs),
+    Statement(StatementArgs<S>),
+    /// Print the entries of all accounts as CSV, each once for each of its two accounts
+    Export(ExportArgs),
 }
 
 pub const ACCOUNT_EXAMPLES: &str = "\
 Examples:
   node account deposit shop 20 --reference bank-0142
   node account list
-  node account statement house --csv > sales.csv
+  node account export --from 2027-01-01 --until 2027-02-01 > january.csv
   node account statement --on studio > may.statement
-  node account statement check may.statement --proofs web --key KEY
+  node account statement check may.statement --proofs web --inputs photos --sample 5
+  node account dispute web/a.webp.proof photos/a.jpg --on studio
 
-Exit codes: 0 done, 1 a statement is wrong, 2 an error.";
+Exit codes: 0 done, 1 a statement or a proof is wrong or a dispute is lost, 2 an error.";
 
 #[derive(Args)]
 pub struct NodeChoice {
@@ -81,9 +88,9 @@ pub struct TransferArgs {
 
 #[derive(Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
-pub struct StatementArgs {
+pub struct StatementArgs<S: ProofSampling> {
     #[command(subcommand)]
-    check: Option<StatementCommand>,
+    check: Option<StatementCommand<S>>,
     #[command(flatten)]
     account: AccountChoice,
     /// Skip so many entries: `closing.entries` of the previous statement
@@ -96,16 +103,33 @@ pub struct StatementArgs {
 }
 
 #[derive(Subcommand)]
-enum StatementCommand {
+enum StatementCommand<S: ProofSampling> {
     /// Check signatures, recompute each charge, and compare it with its proof
-    Check(StatementCheckArgs),
+    Check(Box<StatementCheckArgs<S>>),
+}
+
+#[derive(Args)]
+pub struct ExportArgs {
+    /// The first day, such as 2027-01-01, in UTC; or a time of RFC 3339
+    #[arg(long, value_name = "DATE", value_parser = parse_date)]
+    from: Option<u64>,
+    /// The day after the last one
+    #[arg(long, value_name = "DATE", value_parser = parse_date)]
+    until: Option<u64>,
+    #[command(flatten)]
+    node: NodeChoice,
+}
+
+fn parse_date(text: &str) -> Result<u64, &'static str> {
+    let time = parse_timestamp(text).or_else(|| parse_timestamp(&format!("{text}T00:00:00Z")));
+    time.ok_or("a date such as 2027-01-01, or a time such as 2027-01-01T12:00:00Z, is expected")
 }
 
 /// Executes a command. `open` returns the API of a remote node, or else of this one.
-pub fn main(
-    command: AccountCommand,
+pub fn main<S: ProofSampling>(
+    command: AccountCommand<S>,
     json: bool,
-    claims_in: ClaimReader,
+    verifier: &S::Verifier,
     open: impl FnOnce(Option<&RemoteName>) -> anyhow::Result<LocalApi>,
 ) -> anyhow::Result<ExitStatus> {
     let open = |node: &NodeChoice| open(node.on.as_ref());
@@ -127,8 +151,12 @@ pub fn main(
         AccountCommand::Statement(StatementArgs {
             check: Some(StatementCommand::Check(args)),
             ..
-        }) => check::check(&args, json, claims_in),
+        }) => check::check(&args, json, verifier),
         AccountCommand::Statement(args) => statement(&open(&args.account.node)?, &args),
+        AccountCommand::Export(args) => {
+            ensure!(!json, "`account export` prints CSV; for JSON, use `account statement`");
+            export(&open(&args.node)?, &args)
+        }
     }
 }
 
@@ -168,6 +196,7 @@ fn balances(accounts: &[AccountSummary], json: bool) -> anyhow::Result<ExitStatu
 fn prices(api: &LocalApi, json: bool) -> anyhow::Result<ExitStatus> {
     let signed = api.call(&ShowPriceList {})?;
     check_signer(api, &signed.seal, signed.is_valid())?;
+    ensure!(!signed.has_expired(), "the price list has expired; check the clocks of both machines");
     if json {
         return print_one(json, &to_value(&signed)?, "");
     }
@@ -178,23 +207,52 @@ fn prices(api: &LocalApi, json: bool) -> anyhow::Result<ExitStatus> {
         let [run, gas, bytes] = [run, gas, bytes].map(|price| price.money().to_string());
         [name.to_owned(), run, gas, bytes, list.unit.clone()]
     });
-    table(["lane", "per run", "per 10^9 gas", "per GiB", "unit"], rows)
+    table(["lane", "per run", "per 10^9 gas", "per GiB", "unit"], rows)?;
+    if let Some(price) = list.credit {
+        let line = format!("a unit of the courier's credit costs {} {}", price.money(), list.unit);
+        print(format!("{}\n", printable(&line)).as_bytes())?;
+    }
+    Ok(ExitStatus::Done)
 }
 
 /// Prints all entries, as one line of JSON for each statement, or as CSV.
-fn statement(api: &LocalApi, args: &StatementArgs) -> anyhow::Result<ExitStatus> {
-    let mut after = args.after;
+fn statement(
+    api: &LocalApi,
+    args: &StatementArgs<impl ProofSampling>,
+) -> anyhow::Result<ExitStatus> {
+    let mut is_first = true;
+    for_each_statement(api, args.account.account.as_ref(), args.after, |signed| match args.csv {
+        true => print(&to_csv(&signed.statement, take(&mut is_first))?),
+        false => print(&[&compact(signed)[..], b"\n"].concat()),
+    })?;
+    Ok(ExitStatus::Done)
+}
+
+fn export(api: &LocalApi, args: &ExportArgs) -> anyhow::Result<ExitStatus> {
+    let (period, mut is_first) = (args.from.unwrap_or(0)..args.until.unwrap_or(u64::MAX), true);
+    ensure!(!period.is_empty(), "--until must be after --from");
+    for AccountSummary { account, .. } in api.call(&ListAccounts {})? {
+        for_each_statement(api, Some(&account), 0, |signed| {
+            print(&csv_between(&signed.statement, take(&mut is_first), &period)?)
+        })?;
+    }
+    Ok(ExitStatus::Done)
+}
+
+/// Fetches the statements with the entries of an account that follow its first `after`.
+fn for_each_statement(
+    api: &LocalApi,
+    account: Option<&Account>,
+    mut after: u32,
+    mut consume: impl FnMut(&SignedStatement) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
     loop {
-        let account = args.account.account.clone();
-        let signed = api.call(&ShowStatement { account, after: Some(after) })?;
+        let signed = api.call(&ShowStatement { account: account.cloned(), after: Some(after) })?;
         check_signer(api, &signed.seal, signed.is_valid())?;
-        match args.csv {
-            true => print(&to_csv(&signed.statement, after == args.after)?)?,
-            false => print(&[&compact(&signed)[..], b"\n"].concat())?,
-        }
+        consume(&signed)?;
         match u32::try_from(signed.statement.closing.entries)? {
             next if signed.statement.has_more && next > after => after = next,
-            _ => return Ok(ExitStatus::Done),
+            _ => return Ok(()),
         }
     }
 }

@@ -27,6 +27,12 @@ pub struct LedgerEntry {
     pub run: Option<BilledRun>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub work: Option<MemberWork>,
+    /// For a refund or a reversal, the digest of the claim that a dispute has refuted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<DigestSchema>)]
+    pub refuted: Option<Digest>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub carried: Option<CarriedBundles>,
 }
 
 /// The reason for an entry.
@@ -46,7 +52,13 @@ pub enum EntryKind {
     Repeat,
     /// A run that the buyer ended. There is no proof.
     Stopped,
+    /// The run that has confirmed a disputed proof.
+    Dispute,
     Earning,
+    /// The earning for a refuted proof, taken back.
+    Reversal,
+    /// The courier's credit for delivered bundles.
+    Reward,
 }
 
 impl EntryKind {
@@ -59,7 +71,10 @@ impl EntryKind {
             Self::Rerun => "rerun",
             Self::Repeat => "repeat",
             Self::Stopped => "stopped",
+            Self::Dispute => "dispute",
             Self::Earning => "earning",
+            Self::Reversal => "reversal",
+            Self::Reward => "reward",
         }
     }
 }
@@ -93,11 +108,50 @@ pub struct MemberWork {
     pub gas: u64,
 }
 
+/// The deliveries that a reward is for: one that a buyer pays for, or any number of free ones.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CarriedBundles {
+    pub bundles: u64,
+    pub bytes: u64,
+    pub credit: u64,
+    /// Id of the receipt of a paid delivery.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub receipt: Option<String>,
+    /// Number of the price list of a paid delivery.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub price_list: Option<u64>,
+}
+
+impl CarriedBundles {
+    pub(crate) const fn add(&mut self, bundles: u64, bytes: u64, credit: u64) {
+        self.bundles = self.bundles.saturating_add(bundles);
+        self.bytes = self.bytes.saturating_add(bytes);
+        self.credit = self.credit.saturating_add(credit);
+    }
+}
+
 impl LedgerEntry {
     /// Creates an entry without details, at the current time.
     pub fn new(kind: EntryKind, from: Account, to: Account, amount: Money) -> Self {
-        let time_unix_ms = compute_base::time::system_clock();
-        Self { time_unix_ms, kind, from, to, amount, reference: None, run: None, work: None }
+        Self {
+            time_unix_ms: compute_base::time::system_clock(),
+            kind,
+            from,
+            to,
+            amount,
+            reference: None,
+            run: None,
+            work: None,
+            refuted: None,
+            carried: None,
+        }
+    }
+
+    /// Returns the number of the price list from which the amount follows.
+    pub fn price_list(&self) -> Option<u64> {
+        let of_reward = || self.carried.as_ref()?.price_list;
+        self.run.as_ref().map(|run| run.price_list).or_else(of_reward)
     }
 
     /// Returns the change of an account's balance.

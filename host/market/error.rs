@@ -46,6 +46,29 @@ impl From<&PaymentError> for HttpProblem {
     }
 }
 
+/// The reason why a dispute is not accepted.
+#[derive(Debug, thiserror::Error)]
+pub enum DisputeError {
+    #[error(
+        "the caller's account has not been charged for this proof; check the remote and the token"
+    )]
+    NotCharged,
+    #[error("this node cannot run the job of this proof again: {0}; ask its operator for a refund")]
+    Undecided(String),
+    #[error(transparent)]
+    Payment(#[from] PaymentError),
+}
+
+impl From<DisputeError> for HttpProblem {
+    fn from(error: DisputeError) -> Self {
+        match &error {
+            DisputeError::NotCharged => Self::new(404, "no_such_charge", error.to_string()),
+            DisputeError::Undecided(_) => Self::new(409, "undecided", error.to_string()),
+            DisputeError::Payment(error) => error.into(),
+        }
+    }
+}
+
 /// The reason why a deposit, a payout or a refund is not recorded.
 #[derive(Debug, thiserror::Error)]
 pub enum TransferError {

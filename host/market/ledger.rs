@@ -2,6 +2,7 @@
 //!
 //! A record is JSON in a [`RecordLog`]. Callers append under one lock, and then share a flush.
 
+mod record;
 mod books;
 
 use std::fs::{File, OpenOptions};
@@ -14,7 +15,8 @@ use compute_base::private_file;
 use compute_base::storage::{GroupCommit, LogRecord, RecordIter, RecordLog, StorageError};
 use parking_lot::{Mutex, MutexGuard};
 
-pub use self::books::{AcceptedOrder, Books, Earned, LedgerRecord, Payer};
+pub use self::books::{Books, Payer};
+pub use self::record::{AcceptedOrder, Authorship, Earned, LedgerRecord, RewardCursor};
 use super::entry::LedgerEntry;
 use super::seal::json;
 
@@ -144,7 +146,9 @@ impl Ledger {
         let payload = self.framing.read_at(&self.file, place.start, place.end);
         let payload = payload.map_err(StorageError::at(&self.path))?;
         match payload.and_then(|payload| serde_json::from_slice(&payload).ok()) {
-            Some(LedgerRecord::Entry(entry)) => Ok(entry),
+            Some(LedgerRecord::Entry(entry) | LedgerRecord::Reward { entry: Some(entry), .. }) => {
+                Ok(entry)
+            }
             _ => Err(self.damaged(place.start)),
         }
     }

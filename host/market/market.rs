@@ -13,7 +13,7 @@ use parking_lot::RwLock;
 use super::account::Account;
 use super::entry::{EntryKind, LedgerEntry};
 use super::error::TransferError;
-use super::ledger::{Earned, Ledger, LedgerRecord};
+use super::ledger::{Authorship, Earned, Ledger, LedgerRecord};
 use super::money::Money;
 use super::price_list::PriceList;
 
@@ -65,7 +65,7 @@ impl Market {
                 return Ok(last.clone());
             }
             ensure!(
-                last.unit == list.unit || !books.accounts.contains_key(&Account::Outside),
+                last.unit == list.unit || !books.has_transfers(),
                 "the ledger has deposits in `{}`, so `market.unit` cannot change",
                 last.unit
             );
@@ -142,12 +142,20 @@ impl Market {
     }
 
     /// Records what the owners of cluster members have earned, by their names. Durable on return.
-    pub fn earn(&self, earnings: &BTreeMap<String, Earned>) -> Result<(), StorageError> {
+    /// `authors` are the parts of these earnings that a dispute can reverse.
+    pub fn earn(
+        &self,
+        earnings: &BTreeMap<String, Earned>,
+        authors: Vec<Authorship>,
+    ) -> Result<(), StorageError> {
         for (owner, &Earned { work, amount }) in earnings {
             let owner = Account::Owner(owner.clone());
             let entry = LedgerEntry::new(EntryKind::Earning, Account::House, owner, amount);
             let entry = LedgerEntry { work: Some(work), ..entry };
             self.ledger.lock().append(LedgerRecord::Entry(entry))?;
+        }
+        for author in authors {
+            self.ledger.lock().append(LedgerRecord::Authorship(author))?;
         }
         if earnings.is_empty() { Ok(()) } else { self.ledger.flush() }
     }

@@ -78,6 +78,16 @@ impl Market {
         Some(Arc::new(Order { id: Some(id), ..order }))
     }
 
+    /// Returns why a task or a video cannot go on, if it waits for a deposit.
+    pub fn shortfall(&self, id: &str) -> Option<String> {
+        let books = self.ledger.lock();
+        let AcceptedOrder { account, needed, price_list, .. } = books.orders.get(id)?.clone();
+        let (available, unit) =
+            (books.available(&account), books.price_list(price_list)?.unit.clone());
+        let error = PaymentError::NoFunds { account, available, needed, unit };
+        (needed > available).then(|| format!("waits for a deposit: {error}"))
+    }
+
     fn order(self: &Arc<Self>, tenant: &Tenant, account: Account, list: Arc<PriceList>) -> Order {
         Order {
             market: self.clone(),

@@ -2,6 +2,7 @@
 
 use compute_base::digest::Digest;
 use compute_base::key::NodeKey;
+use compute_base::time::system_clock;
 use compute_interface::schema::DigestSchema;
 use compute_proof::{Claim, Job};
 use serde::{Deserialize, Serialize};
@@ -11,6 +12,9 @@ use super::money::Money;
 use super::seal::{NodeSeal, json};
 
 const CONTEXT: &str = "compute-host price list v1";
+
+/// Lifetime of a signed list: a day, which is more than the clocks of two machines differ.
+const VALID_MS: u64 = 24 * 60 * 60 * 1_000;
 
 /// The lane of all work that no other lane matches.
 pub const DEFAULT_LANE: &str = "default";
@@ -106,6 +110,9 @@ pub struct PriceList {
     pub unit: String,
     pub default: Rates,
     pub lanes: Vec<PricedLane>,
+    /// Price of one unit of the courier's credit; absent if deliveries are free.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub credit: Option<UnitPrice>,
 }
 
 impl PriceList {
@@ -133,6 +140,11 @@ impl PriceList {
     pub fn charge(&self, claim: &Claim) -> Money {
         self.lane_of(claim.job()).1.charge(claim.gas(), billed_bytes(claim))
     }
+
+    /// Returns the price of a delivery; `None` if deliveries are free.
+    pub fn reward(&self, credit: u64) -> Option<Money> {
+        self.credit.map(|price| price.of(credit, 1))
+    }
 }
 
 /// A price list, which is the offer of a seller.
@@ -143,20 +155,26 @@ pub struct SignedPriceList {
     /// Value for the header `Price-List`.
     #[schema(value_type = DigestSchema)]
     pub digest: Digest,
+    /// Time after which this copy says nothing about the node's prices.
+    pub expires_unix_ms: u64,
+    /// Signature of the pair of `price_list` and `expires_unix_ms`.
     pub seal: NodeSeal,
 }
 
 impl SignedPriceList {
     pub fn of(price_list: PriceList, key: &NodeKey) -> Self {
-        Self {
-            digest: price_list.digest(),
-            seal: NodeSeal::of(CONTEXT, &price_list, key),
-            price_list,
-        }
+        let expires_unix_ms = system_clock().saturating_add(VALID_MS);
+        let seal = NodeSeal::of(CONTEXT, &(&price_list, expires_unix_ms), key);
+        Self { digest: price_list.digest(), expires_unix_ms, seal, price_list }
     }
 
     /// Returns whether the key of the seal has signed this list.
     pub fn is_valid(&self) -> bool {
-        self.digest == self.price_list.digest() && self.seal.verifies(CONTEXT, &self.price_list)
+        self.digest == self.price_list.digest()
+            && self.seal.verifies(CONTEXT, &(&self.price_list, self.expires_unix_ms))
+    }
+
+    pub fn has_expired(&self) -> bool {
+        system_clock() > self.expires_unix_ms
     }
 }

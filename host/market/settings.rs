@@ -16,6 +16,7 @@ const UNIT_CHARS_MAX: usize = 16;
 pub struct Settings {
     unit: Option<String>,
     prices: BTreeMap<String, RatesChoice>,
+    credit_price: Option<UnitPrice>,
 }
 
 /// Rates in the config. A missing one is that of the default lane, or else 0.
@@ -52,10 +53,9 @@ impl Settings {
             Ok(())
         } else if !self.unit.as_ref().is_some_and(is_unit) {
             let rule = format!("a label of 1 to {UNIT_CHARS_MAX} characters, such as \"EUR\"");
-            Err((
-                if self.unit.is_some() { "unit" } else { "prices" },
-                format!("`market.unit` must be {rule}"),
-            ))
+            let other = if self.credit_price.is_some() { "credit_price" } else { "prices" };
+            let key = if self.unit.is_some() { "unit" } else { other };
+            Err((key, format!("`market.unit` must be {rule}")))
         } else if !self.prices.contains_key(DEFAULT_LANE) {
             let example = "default = { gas = \"0.0002\" }";
             Err(("unit", format!("`market.prices` needs a default lane, such as `{example}`")))
@@ -90,6 +90,12 @@ impl Settings {
             }
             lanes.push(PricedLane { name: name.clone(), guest, rates: rates.or(default) });
         }
-        Ok(Some(PriceList { number: 0, unit: unit.clone(), default, lanes }))
+        Ok(Some(PriceList {
+            number: 0,
+            unit: unit.clone(),
+            default,
+            lanes,
+            credit: self.credit_price,
+        }))
     }
 }

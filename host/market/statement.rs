@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 pub use self::check::StatementAudit;
-pub use self::csv::to_csv;
+pub use self::csv::{csv_between, to_csv};
 use super::account::Account;
 use super::entry::{ChainLink, LedgerEntry};
 use super::market::Market;
@@ -76,8 +76,7 @@ impl Market {
         let entries: Vec<LedgerEntry> =
             places.iter().map(|place| self.ledger.read(place)).collect::<Result<_, _>>()?;
         let closing = entries.iter().fold(opening, |link, entry| link.next(&account, entry));
-        let numbers: BTreeSet<u64> =
-            entries.iter().filter_map(|entry| Some(entry.run.as_ref()?.price_list)).collect();
+        let numbers: BTreeSet<u64> = entries.iter().filter_map(LedgerEntry::price_list).collect();
         let (unit, books) = (self.unit(), self.ledger.lock());
         let price_lists = numbers.into_iter().filter_map(|number| books.price_list(number));
         let price_lists = price_lists.map(|list| PriceList::clone(&list)).collect();

@@ -1,6 +1,8 @@
-//! Bills and the ledger against a simple model, crashes at each byte, and forged statements.
+//! Crashes at each byte of the ledger, rounding, and forged statements.
 
-use std::collections::{HashMap, HashSet};
+mod model;
+
+use std::collections::HashMap;
 use std::fs;
 
 use compute_base::digest::Digest;
@@ -11,16 +13,15 @@ use compute_world::limits::{Limits, Usage};
 use compute_world::outcome::Outcome;
 use compute_world::run::Execution;
 use compute_world::world::WorldSettings;
-use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 use tempfile::TempDir;
 
 use super::entry::{ChainLink, EntryKind};
 use super::statement::{AccountStatement, SignedStatement, StatementAudit, to_csv};
 use super::*;
 
-/// Prices at which a run costs `10 + gas` nanos, and a repeat nothing.
-const PRICES: &str = r#"{"unit": "EUR", "prices": {"default": {"run": "0.00000001", "gas": "1"}}}"#;
+/// Prices at which a run costs `10 + gas` nanos, a repeat nothing, and a unit of credit one nano.
+const PRICES: &str = r#"{"unit": "EUR", "prices": {"default": {"run": "0.00000001", "gas": "1"}},
+    "credit_price": "0.000000001"}"#;
 const RUN_NANOS: i128 = 10;
 
 struct Shop {
@@ -91,6 +92,19 @@ impl Shop {
         bill.settle().unwrap();
     }
 
+    fn dispute(&self, gas: u64) -> Result<Dispute, DisputeError> {
+        Dispute::open(self.market.order_of(&tenant()).unwrap(), &claim(gas))
+    }
+
+    /// Records the next delivery.
+    fn deliver(&self, sender: &str, credit: u64) {
+        let offset = self.market.reward_cursor().map_or(0, |cursor| cursor.offset) + 1;
+        let (receipt, end) = (offset.to_string(), RewardCursor { segment: 1, offset });
+        let bundle =
+            CreditedBundle { receipt, sender: Some(sender.to_owned()), bytes: 1, credit, end };
+        self.market.reward(&[bundle]).unwrap();
+    }
+
     /// Returns the balance and the holds in nanos, and checks that all balances sum to 0.
     fn figures(&self) -> (i128, i128) {
         let books = self.market.ledger.lock();
@@ -112,90 +126,6 @@ fn problems(statements: &[AccountStatement], claims: &[Claim]) -> Vec<String> {
     StatementAudit::of(signed, Some(key.public()), &claims).problems
 }
 
-#[derive(Clone, Debug)]
-enum Event {
-    Deposit(i128),
-    Open,
-    Extend(u64),
-    Finish(u64),
-    Leave(u64),
-    HostFails,
-    Restart,
-}
-
-fn events() -> impl Strategy<Value = Vec<(Event, usize)>> {
-    let event = prop_oneof![
-        2 => (1..90_i128).prop_map(Event::Deposit),
-        5 => Just(Event::Open),
-        3 => (1..30_u64).prop_map(Event::Extend),
-        4 => (1..30_u64).prop_map(Event::Finish),
-        1 => (1..30_u64).prop_map(Event::Leave),
-        1 => Just(Event::HostFails),
-        1 => Just(Event::Restart),
-    ];
-    prop::collection::vec((event, any::<usize>()), 0..60)
-}
-
-proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: 64, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Default::default()
-    })]
-
-    #[test]
-    fn interleaved_bills_agree_with_a_simple_model(events in events()) {
-        let mut shop = Shop::new();
-        let (mut balance, mut paid) = (0, HashSet::new());
-        let mut bills: Vec<(Bill, i128)> = Vec::new();
-        for (number, (event, choice)) in events.into_iter().enumerate() {
-            let chosen = (!bills.is_empty()).then(|| bills.swap_remove(choice % bills.len()));
-            // The balance that the other bills leave.
-            let budget = balance - bills.iter().map(|(_, held)| held).sum::<i128>();
-            let price = |gas: u64| RUN_NANOS + i128::from(gas);
-            match (event, chosen) {
-                (Event::Deposit(nanos), chosen) => {
-                    shop.deposit(nanos, &number.to_string());
-                    balance += nanos;
-                    bills.extend(chosen);
-                }
-                (Event::Open, chosen) => {
-                    let left = budget - chosen.as_ref().map_or(0, |(_, held)| *held);
-                    let opened = shop.bill().ok();
-                    prop_assert_eq!(opened.is_some(), left >= price(1));
-                    bills.extend(chosen.into_iter().chain(opened.map(|bill| (bill, price(1)))));
-                }
-                (Event::Extend(gas), Some((bill, held))) => {
-                    let is_covered = price(gas) <= budget;
-                    prop_assert_eq!(bill.extend(gas).is_ok(), is_covered);
-                    bills.push((bill, if is_covered { held.max(price(gas)) } else { held }));
-                }
-                (Event::Finish(gas), Some((bill, _))) => {
-                    let charge = if paid.contains(&gas) { 0 } else { price(gas) };
-                    prop_assert_eq!(bill.cover(&claim(gas)).is_ok(), charge <= budget);
-                    bill.settle().unwrap();
-                    if charge <= budget {
-                        balance -= charge;
-                        paid.insert(gas);
-                    }
-                }
-                (Event::Leave(gas), Some((bill, _))) => {
-                    bill.stop("id", gas).unwrap();
-                    balance -= price(gas).min(budget);
-                    prop_assert!(bill.cover(&claim(gas)).is_err(), "a stopped run has no result");
-                }
-                (Event::Restart, _) => {
-                    bills.clear();
-                    shop = Shop::open(shop.directory);
-                }
-                _ => {}
-            }
-            prop_assert!(balance >= 0);
-            prop_assert_eq!(shop.figures(), (balance, bills.iter().map(|(_, held)| held).sum()));
-        }
-        let claims: Vec<Claim> = paid.into_iter().map(claim).collect();
-        prop_assert_eq!(problems(&[shop.statement(0)], &claims), Vec::<String>::new());
-    }
-}
-
 #[test]
 fn a_crash_at_any_byte_keeps_each_complete_record() {
     let shop = Shop::new();
@@ -206,6 +136,10 @@ fn a_crash_at_any_byte_keeps_each_complete_record() {
     states.push(state(&shop));
     shop.run(5);
     states.push(state(&shop));
+    shop.dispute(5).unwrap().decide(DisputeVerdict::Refuted).unwrap();
+    states.push(state(&shop));
+    shop.deliver("shop", 7);
+    states.push(state(&shop));
     let whole = fs::read(&path).unwrap();
     for len in 0..=whole.len() {
         fs::write(&path, &whole[..len]).unwrap();
@@ -214,7 +148,7 @@ fn a_crash_at_any_byte_keeps_each_complete_record() {
         assert_eq!((fs::read(&path).unwrap().len(), balance), *complete, "at {len}");
     }
     // Only a longer length in the last record looks like a crash.
-    let last_length = states[2].0..states[2].0 + 2;
+    let last_length = states[4].0..states[4].0 + 2;
     for at in (0..whole.len()).filter(|at| !last_length.contains(at)) {
         let mut damaged = whole.clone();
         damaged[at] ^= 1;
@@ -265,6 +199,9 @@ fn the_check_finds_each_lie_that_a_seller_can_sign() {
     let shop = Shop::new();
     shop.deposit(100, "first");
     [5, 6].into_iter().for_each(|gas| shop.run(gas));
+    shop.dispute(5).unwrap().decide(DisputeVerdict::Confirmed).unwrap();
+    shop.dispute(6).unwrap().decide(DisputeVerdict::Refuted).unwrap();
+    shop.deliver("shop", 7);
     let (honest, claims) = (shop.statement(0), [claim(5), claim(6)]);
     let found = |lie: fn(&mut AccountStatement), beside: &[AccountStatement]| {
         let mut forged = honest.clone();
@@ -281,6 +218,10 @@ fn the_check_finds_each_lie_that_a_seller_can_sign() {
         (found(more_gas, &[]), "the proof has 5"),
         (found(|it| it.entries[1].amount += Money::from_nanos(1), &[]), "the price list gives"),
         (found(|it| it.entries.push(it.entries[1].clone()), &[]), "charged before"),
+        (found(|it| it.entries.push(it.entries[3].clone()), &[]), "a dispute of this result"),
+        (found(|it| it.entries[4].amount -= Money::from_nanos(1), &[]), "that has cost"),
+        (found(|it| it.entries[5].amount += Money::from_nanos(1), &[]), "the price list gives"),
+        (found(|it| it.entries.push(it.entries[5].clone()), &[]), "delivery was charged before"),
         (found(|it| it.entries[1].run = None, &[]), "the form of a charge"),
         (found(|it| it.price_lists.clear(), &[]), "price list is missing"),
         (found(|it| it.opening.balance -= Money::from_nanos(1), &[]), "different histories"),
@@ -315,4 +256,47 @@ fn each_part_of_a_charge_is_rounded_up() {
     assert_eq!(usual.charge(200_000_001, 3 << 20).to_string(), "0.000079298");
     let highest = rates(r#"{"run": "1000000000", "gas": "1000000000", "bytes": "1000000000"}"#);
     assert!(highest.charge(u64::MAX, u64::MAX) > Money::from_units(u64::MAX));
+}
+
+#[test]
+fn small_slices_cost_what_their_gas_is_worth() {
+    let shop = Shop::new();
+    shop.market
+        .offer(terms(r#"{"unit": "EUR", "prices": {"default": {"gas": "0.0003"}}}"#))
+        .unwrap();
+    shop.deposit(1_000_000, "first");
+    (1..=10_000).for_each(|gas| shop.run(gas));
+    let worth = 10_000 * 10_001 / 2 * 3 / 10_000;
+    assert!((worth..=worth + 10_000).contains(&(1_000_000 - shop.figures().0)));
+}
+
+#[test]
+fn disputes_without_a_verdict_are_free_but_few() {
+    let shop = Shop::new();
+    shop.deposit(100, "first");
+    shop.run(5);
+    let attempts = std::iter::from_fn(|| Some(shop.dispute(5).ok()?.abandon(String::new())));
+    assert_eq!((attempts.take(9).count(), shop.figures()), (3, (85, 0)));
+}
+
+#[test]
+fn imported_rewards_are_free_and_not_counted_twice() {
+    let shop = Shop::new();
+    let totals = CarriedBundles { bundles: 2, bytes: 9, credit: 5, ..CarriedBundles::default() };
+    for offset in [70, 60] {
+        shop.market.import_rewards(&totals, RewardCursor { segment: 1, offset }).unwrap();
+    }
+    let shop = Shop::open(shop.directory);
+    assert_eq!(shop.market.reward_cursor(), Some(RewardCursor { segment: 1, offset: 60 }));
+    assert_eq!(shop.market.ledger.lock().carried, totals);
+    shop.market.offer(terms(&PRICES.replace("EUR", "USD"))).expect("nobody has paid in euros");
+}
+
+#[test]
+fn the_signature_of_a_price_list_covers_its_expiry() {
+    let (list, key) = (terms(PRICES).price_list.unwrap(), NodeKey::from_secret([1; 32]));
+    let signed = SignedPriceList::of(list, &key);
+    assert!(signed.is_valid() && !signed.has_expired());
+    let old = SignedPriceList { expires_unix_ms: 1, ..signed };
+    assert!(!old.is_valid() && old.has_expired());
 }

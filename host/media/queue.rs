@@ -129,6 +129,8 @@ pub struct VideoStatus {
     pub id: TaskId,
     pub task: Arc<VideoTask>,
     pub phase: VideoPhase,
+    /// The reason why the video cannot go on, if it waits for a deposit.
+    pub shortfall: Option<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -200,14 +202,19 @@ impl VideoQueue {
     /// Returns a video of `tenant`.
     pub fn status(&self, tenant: &Tenant, id: &TaskId) -> Option<VideoStatus> {
         let state = self.state.lock();
-        state.videos.get(id).filter(|video| video.task.is_of(tenant)).map(|video| video.status(*id))
+        state
+            .videos
+            .get(id)
+            .filter(|video| video.task.is_of(tenant))
+            .map(|video| video.status(*id, &self.runner))
     }
 
     /// Returns the videos of `tenant`, the newest first.
     pub fn list(&self, tenant: &Tenant) -> Vec<VideoStatus> {
         let state = self.state.lock();
         let own = state.videos.iter().filter(|(_, video)| video.task.is_of(tenant));
-        let mut own: Vec<VideoStatus> = own.map(|(id, video)| video.status(*id)).collect();
+        let mut own: Vec<VideoStatus> =
+            own.map(|(id, video)| video.status(*id, &self.runner)).collect();
         drop(state);
         own.sort_by_key(|video| std::cmp::Reverse(video.task.number));
         own
@@ -337,14 +344,16 @@ impl VideosState {
 }
 
 impl Video {
-    fn status(&self, id: TaskId) -> VideoStatus {
+    fn status(&self, id: TaskId, runner: &WorkloadRunner) -> VideoStatus {
         let phase = match &self.state {
             VideoState::Live(live) => {
                 live.progress.counts().map_or(VideoPhase::Waiting, VideoPhase::Running)
             }
             VideoState::Ended(outcome) => VideoPhase::Ended(outcome.clone()),
         };
-        VideoStatus { id, task: self.task.clone(), phase }
+        let market = runner.market().filter(|_| matches!(phase, VideoPhase::Waiting));
+        let shortfall = market.and_then(|market| market.shortfall(&id.to_string()));
+        VideoStatus { id, task: self.task.clone(), phase, shortfall }
     }
 }
 

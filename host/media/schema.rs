@@ -28,6 +28,10 @@ pub struct VideoBody {
     pub accepted_unix_ms: u64,
     /// Path of this status.
     pub status: String,
+    /// `waiting`: present if the video waits for a deposit, and says how much it needs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub reason: Option<String>,
     /// `running` and `done`: number of frames to convert; absent until the video is split.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -101,7 +105,7 @@ impl Collection {
         self.0.trim_start_matches("/v1/")
     }
 
-    pub fn body(self, VideoStatus { id, task, phase }: &VideoStatus) -> VideoBody {
+    pub fn body(self, VideoStatus { id, task, phase, shortfall }: &VideoStatus) -> VideoBody {
         let status = format!("{}/{id}", self.0);
         let body = VideoBody {
             video: id.to_string(),
@@ -112,7 +116,7 @@ impl Collection {
             ..VideoBody::default()
         };
         let body = match phase {
-            VideoPhase::Waiting => body,
+            VideoPhase::Waiting => VideoBody { reason: shortfall.clone(), ..body },
             VideoPhase::Running(counts) => VideoBody {
                 state: RunState::Running,
                 frames: Some(counts.frames).filter(|frames| *frames > 0),

@@ -9,7 +9,7 @@
 //! | `state/proofs*`                 | finished proofs (`runner::proof_store`)         |
 //! | `state/accepted/`               | tasks (`tasks::store`)                          |
 //! | `state/courier/`                | bundles, credit and peers (`courier::store`)    |
-//! | `state/ledger`                  | prices, charges and earnings (`market`)         |
+//! | `state/ledger`                  | prices, charges, earnings, rewards (`market`)   |
 //! | `state/modules/`                | stored modules (`modules::stored`)              |
 //! | `state/models/`                 | stored models (`models`)                        |
 //! | `state/parts/`                  | what proofs name by digest (`modules`)          |

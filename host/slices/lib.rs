@@ -36,5 +36,7 @@ pub mod problems;
 pub mod incidents;
 /// Routes of the HTTP API.
 pub mod routes;
+/// Disputes: a buyer lets its seller run the job of a paid proof again.
+pub mod disputes;
 /// Parts of the web UI, and its documents about runs.
 pub mod page;

@@ -99,7 +99,7 @@ impl RunSummary {
         let (state, outcome) = state_of(&status.phase);
         let reason = match &status.phase {
             TaskPhase::Ended(TaskOutcome::Failed { message, .. }) => Some(message.clone()),
-            _ => None,
+            _ => status.shortfall.clone(),
         };
         let workload = Workload::from(task.workload);
         Self {

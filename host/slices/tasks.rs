@@ -95,6 +95,8 @@ struct RunningTask {
 pub struct Status {
     pub known: TaskInfo,
     pub phase: TaskPhase,
+    /// The reason why the task cannot go on, if it waits for a deposit.
+    pub shortfall: Option<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -156,8 +158,14 @@ impl TaskQueue {
         let known = self.store.task(id)?.filter(|known| known.task.options.tenant == *tenant);
         Ok(known.and_then(|known| {
             let phase = phase.or_else(|| known.ending.clone().map(TaskPhase::Ended))?;
-            Some(Status { known, phase })
+            Some(Status { known, shortfall: self.shortfall(id, &phase), phase })
         }))
+    }
+
+    /// Returns [`Status::shortfall`] for a task in this phase.
+    pub(crate) fn shortfall(&self, id: &TaskId, phase: &TaskPhase) -> Option<String> {
+        let waits = matches!(phase, TaskPhase::Waiting { .. });
+        self.runner.market().filter(|_| waits)?.shortfall(&id.to_string())
     }
 
     /// Returns the tasks of `tenant` that have not ended, newest first, with their numbers. These

@@ -6,6 +6,7 @@ mod child;
 mod verifier;
 mod matrix;
 mod recheck;
+mod finding;
 mod answer;
 mod diff;
 mod doctor;
@@ -16,6 +17,8 @@ pub use self::answer::check_answer;
 pub use self::child::{COMMAND as VERIFY_COMMAND, serve_one_job};
 pub use self::diff::{DiffSide, Difference, TraceError, TraceFile, diff, trace};
 pub use self::doctor::{Diagnosis, doctor};
+#[doc(hidden)]
+pub use self::finding::{Finding, Scrutiny, judge};
 pub use self::guest::{GuestError, GuestReader, NamedGuest};
 #[doc(hidden)]
 pub use self::job::JobInputs as Case;
@@ -25,5 +28,6 @@ pub use self::matrix::{Cell, Matrix, RunCount};
 pub use self::page::extension_of as ending_of;
 pub use self::page::{CHECKER, PACKED_BYTES_MAX, Packed, PackedFile, extension_of, page};
 pub use self::profile::{FunctionGas, Profile, ProfileEntry, profile};
+pub(crate) use self::recheck::other_job;
 pub use self::recheck::{Verdict, recheck};
 pub use self::verifier::Verifier;

@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use crate::fake::FakeMember;
 use crate::server::{Member, NatsServer, serve, status, wait_for_members};
+use crate::support::seller::{Seller, money};
 use crate::support::{TestNode, Workplace, blake3, noise, wait_until};
 
 fn run(node: &TestNode, slice: &[u8], quorum: Option<u8>) -> (u16, Value) {
@@ -133,6 +134,34 @@ async fn a_false_result_is_found_and_its_owner_expelled() {
         });
         lies.abort();
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dispute_takes_back_the_pay_and_expels_the_owner() {
+    let Some(server) = NatsServer::start() else { return };
+    let seller = Seller::started_by(|here| {
+        let config = std::fs::read_to_string(here.path("node-data/config.toml")).unwrap();
+        here.config(config + "[cluster]\naudit_one_in = 0\n");
+        serve(here, &server.url())
+    });
+    let lies = tokio::spawn(FakeMember::join(&server, "mallory").await.lie());
+    tokio::task::block_in_place(|| {
+        wait_for_members(&seller.node, 1);
+        seller.deposit("1000000", "enough for the gas limit");
+        let run = || seller.proof_for(&seller.bearer, "workload=transcode", "data");
+        let false_proof = run();
+        assert!(seller.balances()["owner:mallory"] > money("0"));
+        assert_eq!(seller.dispute(&false_proof, "data").json()["verdict"], "refuted");
+        let (state, balances) = (status(&seller.node), seller.balances());
+        assert!(state["expelled"]["mallory"].is_string(), "{state}");
+        assert_eq!(state["earnings"]["mallory"]["slices"], 0);
+        assert_eq!([balances["owner:mallory"], balances["house"]], [money("0"); 2]);
+        let evidence =
+            format!("node-data/state/expelled/mallory/{}.proof", false_proof.claim_digest());
+        assert_eq!(std::fs::read(seller.node.here.path(evidence)).unwrap(), false_proof.to_bytes());
+        assert_eq!(run().proof().unwrap().to_string(), blake3("data"));
+    });
+    lies.abort();
 }
 
 /// Anyone can validate the evidence, and see that it is false.

@@ -10,6 +10,7 @@
 mod support;
 
 mod ledger;
+mod market;
 mod nodes;
 mod order;
 mod power;

@@ -20,6 +20,7 @@ mod save;
 mod sealed;
 mod attacks;
 mod backoff;
+mod rewards;
 
 use std::io::{BufRead as _, BufReader};
 use std::path::PathBuf;

@@ -1,67 +1,19 @@
 //! A node that charges: requests of a buyer, commands of the seller, and the buyer's check.
 
+mod disputes;
+mod invariants;
+
 use std::io::Write as _;
 use std::net::TcpStream;
 
 use compute_market::Money;
 use serde_json::Value;
 
-use crate::support::fixtures::{COPY, ENDLESS};
-use crate::support::{Message, TestNode, Workplace, root, wait_until};
-
-const PRICES: &str = r#"
-[market]
-unit = "EUR"
-[market.prices]
-default = { run = "0.001", gas = "1", bytes = "1024" }
-inference = { gas = "2" }
-"#;
+use crate::support::fixtures::COPY;
+use crate::support::seller::{Seller, money};
+use crate::support::{TestNode, root, wait_until};
 
 const RUN: &str = "POST /v1/slices?module=copy";
-
-struct Seller {
-    node: TestNode,
-    bearer: String,
-}
-
-fn money(text: &str) -> Money {
-    text.parse().unwrap()
-}
-
-impl Seller {
-    fn new() -> Self {
-        let here = Workplace::new();
-        here.config(PRICES);
-        let token = here.run("token new till --permission run --account shop --save --json").json();
-        for (name, module) in [("copy", COPY), ("endless", ENDLESS)] {
-            here.file("module.wat", module);
-            assert_eq!(here.run(&format!("compute module add module.wat --name {name}")).code, 0);
-        }
-        let bearer = format!("Bearer {}", token[0]["secret"].as_str().unwrap());
-        Self { node: TestNode::start_in(&here), bearer }
-    }
-
-    fn send(&self, line: &str, headers: &[(&str, &str)], body: &str) -> Message {
-        let headers = [headers, &[("authorization", &self.bearer)]].concat();
-        self.node.request(line, &headers, body.as_bytes())
-    }
-
-    fn deposit(&self, amount: impl std::fmt::Display, reference: &str) {
-        let ran =
-            self.node.here.run(&format!("account deposit shop {amount} --reference {reference}"));
-        assert_eq!(ran.code, 0, "{ran:?}");
-    }
-
-    fn figure(&self, name: &str) -> Money {
-        money(self.send("GET /v1/account", &[], "").json()[name].as_str().unwrap())
-    }
-
-    fn kinds(&self) -> Vec<String> {
-        let statement = self.send("GET /v1/account/statement", &[], "").json();
-        let entries = statement["statement"]["entries"].as_array().unwrap();
-        entries.iter().map(|entry| entry["kind"].as_str().unwrap().to_owned()).collect()
-    }
-}
 
 /// Computes the charge of a proof by hand.
 fn charge(proof: &Value, gas_price: i128) -> Money {
@@ -69,6 +21,25 @@ fn charge(proof: &Value, gas_price: i128) -> Money {
     let of_bytes = ((bytes[0] + bytes[1]) * 1_000_000_000).div_ceil(1 << 20);
     let gas = i128::from(proof["gas"].as_u64().unwrap());
     Money::from_nanos(1_000_000 + gas * gas_price + i128::from(of_bytes))
+}
+
+/// Calls `request` with the numbers below `count`, each on a thread of its own.
+fn at_once<T: Send>(count: usize, request: impl Fn(usize) -> T + Sync) -> Vec<T> {
+    std::thread::scope(|scope| {
+        let request = &request;
+        let sent: Vec<_> = (0..count).map(|number| scope.spawn(move || request(number))).collect();
+        sent.into_iter().map(|thread| thread.join().unwrap()).collect()
+    })
+}
+
+/// Returns the connection of a run whose hold grows.
+fn start_endless_run(seller: &Seller) -> TcpStream {
+    let mut client = TcpStream::connect(seller.node.address).unwrap();
+    let headers =
+        format!("Host: localhost\r\nAuthorization: {}\r\nContent-Length: 0", seller.bearer);
+    write!(client, "POST /v1/slices?module=endless HTTP/1.1\r\n{headers}\r\n\r\n").unwrap();
+    wait_until("the hold to grow", || seller.figure("held") > money("0.002"));
+    client
 }
 
 #[test]
@@ -107,6 +78,10 @@ fn a_buyer_recomputes_the_bill_from_the_proofs() {
     let audit = here.run(&check);
     assert_eq!((audit.code, &audit.json()[0]["without_proof"]), (0, &Value::Array(Vec::new())));
     assert_eq!(money(audit.json()[0]["balance"].as_str().unwrap()), left - money("0.00000763"));
+    let rows = |options: &str| here.run(&format!("account export {options}")).output();
+    assert_eq!(rows("--from 2020-01-01").lines().count(), 1 + 2 * 5, "each entry has two sides");
+    assert_eq!(rows("--until 2020-01-01").lines().count(), 1);
+    here.run("account export --from May").is_error("such as 2027-01-01");
     here.file("may", statement.replace("\"20.00\"", "\"19.00\""));
     assert_eq!(here.run(&check).code, 1);
 }
@@ -129,36 +104,25 @@ fn the_exact_charge_is_enough_and_less_gets_no_result() {
 }
 
 #[test]
-fn an_empty_account_runs_nothing_on_any_route() {
-    let seller = Seller::new();
-    let video = std::fs::read(root().join("examples/videos/lake.mp4")).unwrap();
-    let headers = [("authorization", &*seller.bearer)];
-    seller.node.request("POST /v1/videos?to=webm", &headers, &video).is_error(402, "no_funds");
-    for headers in [&[][..], &[("prefer", "respond-async")]] {
-        let refused = seller.send(RUN, headers, "data");
-        refused.is_error(402, "no_funds");
-        assert!(
-            refused.text().contains("0.00 EUR available") && refused.text().contains("deposit")
-        );
-    }
-    assert_eq!(seller.kinds(), Vec::<String>::new());
-    for line in ["GET /metrics", "GET /v1/accounts", "GET /v1/account?account=house"] {
-        seller.send(line, &[], "").is_error(403, "forbidden");
-    }
-}
-
-#[test]
 fn the_proof_of_a_video_explains_all_its_charges() {
     let seller = Seller::new();
-    seller.deposit("1000", "large");
+    seller.deposit("0.0005", "too-little");
     let (here, headers) = (&seller.node.here, [("authorization", &*seller.bearer)]);
     let video = std::fs::read(root().join("examples/videos/lake.mp4")).unwrap();
     let accepted = seller.node.request("POST /v1/videos?to=webm+64+speed=8", &headers, &video);
     let path = format!("/v1/videos/{}", accepted.json()["video"].as_str().unwrap());
+    let reason = || seller.send(&format!("GET {path}"), &[], "").json()["reason"].to_string();
+    wait_until("the reason", || reason().contains("waits for a deposit"));
+    seller.deposit("1000", "large");
+    wait_until("the first charge", || seller.figure("used") > Money::ZERO);
+    let (here, bearer) = (here.clone(), seller.bearer.clone());
+    let (seller, headers) =
+        (Seller { node: seller.node.kill_and_restart(), ..seller }, [("authorization", &*bearer)]);
     assert_eq!(seller.node.finished_task(&headers, &path)["state"], "done");
     here.file("proofs/video.proof", seller.send(&format!("GET {path}/proof"), &[], "").body);
     here.file("may", seller.send("GET /v1/account/statement", &[], "").body);
     let audit = here.run("account statement check may --proofs proofs --json").json().remove(0);
+    assert_eq!(audit["totals"].as_object().unwrap().len(), 2, "no job is paid twice: {audit}");
     assert!(audit["totals"]["charge"][0].as_u64() >= Some(3), "split, segment, mux: {audit}");
     assert_eq!([&audit["problems"], &audit["without_proof"]], [&Value::Array(Vec::new()); 2]);
 }
@@ -167,12 +131,7 @@ fn the_proof_of_a_video_explains_all_its_charges() {
 fn a_hundred_requests_at_once_overdraw_nothing() {
     let seller = Seller::new();
     seller.deposit("0.03", "small");
-    let answers: Vec<Message> = std::thread::scope(|scope| {
-        let seller = &seller;
-        let send = |number| scope.spawn(move || seller.send(RUN, &[], &format!("{number:03}")));
-        let sent: Vec<_> = (0..100).map(send).collect();
-        sent.into_iter().map(|thread| thread.join().unwrap()).collect()
-    });
+    let answers = at_once(100, |number| seller.send(RUN, &[], &format!("{number:03}")));
     let (done, refused): (Vec<_>, Vec<_>) = answers.iter().partition(|it| it.status() == 200);
     refused.iter().for_each(|answer| answer.is_error(402, "no_funds"));
     let charged: Money = done.iter().map(|answer| charge(&answer.json(), 1)).sum();
@@ -198,12 +157,7 @@ fn a_run_that_its_buyer_ends_pays_for_its_gas() {
         .send(endless, &[("price-list", &"0".repeat(64))], "")
         .is_error(409, "price_list_changed");
 
-    let mut leaving = TcpStream::connect(seller.node.address).unwrap();
-    let headers =
-        format!("Host: localhost\r\nAuthorization: {}\r\nContent-Length: 0", seller.bearer);
-    write!(leaving, "{endless} HTTP/1.1\r\n{headers}\r\n\r\n").unwrap();
-    wait_until("the hold to grow", || seller.figure("held") > money("0.002"));
-    drop(leaving);
+    drop(start_endless_run(&seller));
     wait_until("the hold to end", || seller.figure("held") == Money::ZERO);
     assert_eq!(seller.kinds(), ["deposit", "stopped", "stopped"]);
     assert!(seller.figure("balance") < money("999.988"));
@@ -219,7 +173,7 @@ fn a_task_waits_for_a_deposit_and_keeps_its_cap() {
     let tasks = [submit(&seller, "module=copy", "1"), submit(&seller, "module=endless", "0.01")];
     let seller = Seller { node: seller.node.kill_and_restart(), ..seller };
     let status = || seller.send(&format!("GET {}", tasks[0]), &[], "").json();
-    wait_until("the task to find no funds", || status()["attempts"].as_u64() > Some(0));
+    wait_until("the reason", || status()["reason"].to_string().contains("waits for a deposit"));
     assert_eq!((seller.figure("balance"), seller.figure("held")), (money("0.0005"), Money::ZERO));
     seller.deposit("5", "enough");
     let [done, capped] =

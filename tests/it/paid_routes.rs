@@ -92,8 +92,8 @@ fn each_described_route_refuses_an_empty_account() {
         let paid = operations.filter(|(_, operation)| operation["responses"]["402"].is_object());
         routes.extend(paid.map(|(method, _)| (method.to_uppercase(), &**path)));
     }
-    // A dispute needs a paid proof, which the tests of disputes have.
-    routes.retain(|(_, path)| *path != "/v1/disputes");
+    // These need a paid proof or a peer, which the tests of disputes and rewards have.
+    routes.retain(|(_, path)| !["/v1/disputes", "/v1/courier/outbox"].contains(path));
     assert!(routes.len() >= 14, "{routes:?}");
     for (method, path) in routes {
         let (target, body) = work_for(path, task.rsplit('/').next().unwrap());

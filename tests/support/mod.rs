@@ -5,6 +5,7 @@ pub mod fixtures;
 pub mod http;
 pub mod node;
 mod require;
+pub mod seller;
 pub mod wasi;
 pub mod workplace;
 

@@ -13,9 +13,9 @@ use crate::base::random::random_below;
 use crate::fleet::{SliceCopy, WaitingRun};
 use crate::job::{OwnerName, Placement};
 use crate::proof::{Agreement, OwnersProof, SliceProof};
-use crate::referee::Finding;
 use crate::runner::{Pay, RemoteAnswer, RemoteAnswerFuture, RemoteRun, RemoteRunner, RunResult};
 use crate::sent_run::{MemberEnd, RunContents, SHORT_BYTES, SentRun};
+use crate::verify::Finding;
 
 /// Rounds in which members that were wrong or failed are replaced by others.
 const ROUNDS_MAX: usize = 4;
@@ -137,11 +137,7 @@ impl Coordinator {
         for ((owner, result), finding) in results.into_iter().zip(findings) {
             match finding {
                 Finding::True => drop(believed.insert(owner, result)),
-                Finding::False(why) => {
-                    let slice = result.proof.slice_id();
-                    let reason = format!("its member signed a false result of `{slice}`: {why}");
-                    self.expel(&owner, &reason, Some(&result.proof));
-                }
+                Finding::False(why) => self.blame(&owner, &result.proof, &why),
                 Finding::Unknown(why) => {
                     tracing::error!(%owner, "members disagree, and nobody is to blame: {why}");
                 }
@@ -176,5 +172,10 @@ impl RemoteRunner for Coordinator {
 
     fn run(&self, run: RemoteRun) -> RemoteAnswerFuture<'_> {
         Box::pin(self.run_remotely(Arc::new(run.into())))
+    }
+
+    fn blame(&self, owner: &OwnerName, proof: &SliceProof, why: &str) {
+        let reason = format!("its member signed a false result of `{}`: {why}", proof.slice_id());
+        self.expel(owner, &reason, Some(proof));
     }
 }

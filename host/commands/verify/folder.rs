@@ -16,19 +16,20 @@ use compute_proof::Blob;
 /// Calls `check` with each chosen proof and its input, which is somewhere below `inputs`.
 pub fn verify(
     args: &VerifyArgs,
-    (proofs, inputs): (&Path, &Path),
+    (proofs, inputs): (&[PathBuf], &Path),
     check: impl Fn(&Path, &Path) -> anyhow::Result<ShownVerdict>,
 ) -> anyhow::Result<ExitStatus> {
-    let (proofs, _) = files::expand_with_others(&[proofs.to_owned()], &["proof"])?;
-    let mut inputs = InputIndex::of(files::expand(&[inputs.to_owned()], files::ANY)?);
+    let mut index = InputIndex::of(files::expand(&[inputs.to_owned()], files::ANY)?);
     let all = || (0..proofs.len()).collect();
     let chosen = args.sample.map_or_else(all, |size| size.choose(proofs.len()));
     let (mut end, mut agreeing) = (ExitStatus::Done, 0);
-    for path in chosen.iter().map(|index| &proofs[*index]) {
+    for path in chosen.iter().map(|number| &proofs[*number]) {
         let checked = input_of(path).and_then(|blob| {
-            let remedy =
-                "its input is not found; name the directory of the inputs after the proofs";
-            check(path, &inputs.find(blob).context(remedy)?)
+            let remedy = || {
+                let inputs = inputs.display();
+                format!("its input is not found in `{inputs}`; name the directory of the inputs")
+            };
+            check(path, &index.find(blob).with_context(remedy)?)
         });
         let ShownVerdict { status, mut object, line } = checked.unwrap_or_else(|error| {
             let why = format!("{error:#}");

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::{JobArgs, ShownVerdict, VerifyArgs, status_of};
 use crate::engines::{self, V8};
-use crate::job_inputs::JobDefaults;
+use crate::job_inputs::{JobDefaults, JobInputArgs};
 use crate::{guest, proof};
 use compute_batch::NodeDir;
 use compute_batch::SliceConfig;
@@ -19,7 +19,9 @@ use compute_proof::SliceProof;
 use compute_sandbox::{EngineKind, MeterFor, MeteredModule, WorldSettings};
 use compute_slices::job::{Asset, RunSettings, limits_of};
 use compute_slices::modules::StoredError;
-use compute_slices::verify::{self, GuestError, GuestReader, NamedGuest, Verdict, Verifier};
+use compute_slices::verify::{
+    self, GuestError, GuestReader, JobInputs, NamedGuest, Verdict, Verifier,
+};
 
 /// Result of a check without a run.
 const ONE_PASS: &str = "the model generates this completion; it was verified in one forward pass, \
@@ -32,12 +34,7 @@ pub fn recheck(
     (config, reader): (&SliceConfig, &GuestReader),
     verifier: &Verifier,
 ) -> anyhow::Result<ShownVerdict> {
-    let proof = proof::read(proof_file).map_err(anyhow::Error::from).and_then(|proof| Ok(proof?));
-    if proof.is_err() && matches!(proof::read(file), Ok(Ok(_))) {
-        bail!("`{}` is the proof; name it first, then its slice", file.display());
-    }
-    let proof = proof.with_context(|| format!("cannot read proof `{}`", proof_file.display()))?;
-    let limits = limits_of(proof.job().limits, config.limits);
+    let proof = read_proof(proof_file, file)?;
     // A check costs about as much as the run. The interpreters would take many times as long.
     let engines =
         args.engines.as_ref().map_or([EngineKind::Cranelift].as_slice(), |given| &given.own);
@@ -48,19 +45,8 @@ pub fn recheck(
             let wasm = v8.then(|| module.admitted.wasm().to_vec());
             let guest = NamedGuest::new(&*proof.job().workload, module);
             let mut spool = Spool::default();
-            // Nobody types again what this node has run itself.
-            let environment = data_dir.proof_parts().text(&proof.job().world.environment);
-            let world = WorldSettings {
-                environment: environment.unwrap_or_default(),
-                ..proof.job().world.settings()
-            };
-            let run_args = proof::known_args(&proof, data_dir).unwrap_or_default();
-            let assets = proof.job().assets.clone();
-            let defaults = JobDefaults { limits, world, assets, args: run_args };
-            let mut inputs = args.job.inputs.resolve(file, config, defaults, &mut spool)?;
-            if let Some(model) = &args.model {
-                add_model(&mut inputs.settings, model, &proof)?;
-            }
+            let given = (&args.job.inputs, args.model.as_deref());
+            let inputs = inputs_of((&proof, file), given, data_dir, config, &mut spool)?;
             let verdict = match &args.answer {
                 Some(answer) => {
                     let answer = read_asset("answer", answer)?;
@@ -95,6 +81,39 @@ pub fn recheck(
     let why = why.or_else(|| one_pass.map(|_| ONE_PASS));
     let line = why.map_or_else(|| word.to_owned(), |why| format!("{word}: {why}"));
     Ok(ShownVerdict { status: status_of(&verdict), object, line })
+}
+
+/// Reads the proof that is named before its slice.
+pub fn read_proof(proof_file: &Path, file: &Path) -> anyhow::Result<SliceProof> {
+    let proof = proof::read(proof_file).map_err(anyhow::Error::from).and_then(|proof| Ok(proof?));
+    if proof.is_err() && matches!(proof::read(file), Ok(Ok(_))) {
+        bail!("`{}` is the proof; name it first, then its slice", file.display());
+    }
+    proof.with_context(|| format!("cannot read proof `{}`", proof_file.display()))
+}
+
+/// Returns the inputs of a proof's job, from the options, a model, and what the proof implies.
+pub fn inputs_of(
+    (proof, file): (&SliceProof, &Path),
+    (given, model): (&JobInputArgs, Option<&Path>),
+    data_dir: &dyn NodeDir,
+    config: &SliceConfig,
+    spool: &mut Spool,
+) -> anyhow::Result<JobInputs> {
+    let job = proof.job();
+    // Nobody types again what this node has run itself.
+    let environment = data_dir.proof_parts().text(&job.world.environment).unwrap_or_default();
+    let defaults = JobDefaults {
+        limits: limits_of(job.limits, config.limits),
+        world: WorldSettings { environment, ..job.world.settings() },
+        assets: job.assets.clone(),
+        args: proof::known_args(proof, data_dir).unwrap_or_default(),
+    };
+    let mut inputs = given.resolve(file, config, defaults, spool)?;
+    if let Some(model) = model {
+        add_model(&mut inputs.settings, model, proof)?;
+    }
+    Ok(inputs)
 }
 
 /// Adds the files of a model as `compute infer` names them. Earlier releases passed fewer files, so

@@ -45,7 +45,7 @@ impl PendingArchive {
             // Estimate: all waiting bundles have the same size.
             self.bytes -= self.bytes / waiting.max(1) * waiting.min(ARCHIVED_AT_ONCE as u64);
             let courier = courier.clone();
-            self.batch = Some(tokio::task::spawn_blocking(move || Ok(courier.store.archive()?)));
+            self.batch = Some(tokio::task::spawn_blocking(move || Ok(courier.archive()?)));
         }
         Ok(())
     }

@@ -70,6 +70,8 @@ struct TokenUpload {
     responses(
         (status = 200, body = SentBundleSchema,
             description = "The bundle and its receipt are on disk."),
+        (status = 402, description = "The token's account, or the header `Cost-Max`, does not \
+            cover the price of the delivery."),
         (status = 403, description = "The token lacks the permission `send`."),
         (status = 404, description = "This node has no such peer."),
         (status = 413, description = "The bundle is larger than `courier.bundle_bytes_max`, or \
@@ -99,10 +101,16 @@ pub async fn send(
     };
     let sender = sender.parse::<Sender>().map_err(|it| HttpProblem::malformed(it.to_string()))?;
     let (_request, mut memory) = (pools.runs.reserve(&tenant, 1)?, pools.memory_of(&tenant)?);
+    let (order, settings) = (market.order_of(&tenant), courier.settings().clone());
     let begin = move || courier.begin_send(sender, Some(to), expires_in_ms);
     let upload = pools.on_disk(&tenant, begin).await??.with_name(name).of_token();
     let upload = TokenUpload { upload, pools, tenant, bytes: 0, shares: Vec::new() };
-    let finish = |staged: TokenUpload| Ok(Json(CourierEvent::from(staged.upload.finish()?)));
+    let finish = move |staged: TokenUpload| {
+        let credit = settings.credit_of_length(staged.bytes, 1);
+        let covered = order.map_or(Ok(()), |order| order.check_reward(credit));
+        covered.map_err(|error| HttpProblem::from(&error))?;
+        Ok(Json(CourierEvent::from(staged.upload.finish()?)))
+    };
     let mut source = UploadSource::Body(BodyPieces::new(request.into_body()));
     source.write_to(Vec::new(), &mut memory, upload, TokenUpload::write, finish).await
 }

@@ -12,6 +12,7 @@ use axum::routing::post;
 use compute_interface::event_stream::{self, Failure, LongOperation};
 use compute_interface::log::Routes as _;
 use compute_interface::terminal::interrupted;
+use compute_market::Market;
 use tokio::sync::mpsc;
 use tokio::task::block_in_place;
 
@@ -68,6 +69,8 @@ pub struct ClosedCourier {
     /// State directory of the node.
     pub state: PathBuf,
     pub open: Arc<dyn Fn() -> anyhow::Result<Courier> + Send + Sync>,
+    /// Opens the ledger, for the commands that can earn credit.
+    pub open_market: Arc<dyn Fn() -> anyhow::Result<Arc<Market>> + Send + Sync>,
 }
 
 impl ClosedCourier {
@@ -87,7 +90,20 @@ async fn execute_here(State(closed): State<ClosedCourier>, request: Request<Body
             reply(CourierEvent::Checked(report.map_err(|error| failure(error.into()))?));
             return Ok(());
         }
-        let opened = blocking(move || (closed.open)()).await.map_err(|error| failure(error.into()));
+        let can_earn = matches!(
+            request,
+            CourierRequest::Flush { .. }
+                | CourierRequest::Export { .. }
+                | CourierRequest::Import { .. }
+        );
+        let open = move || {
+            let courier = (closed.open)()?;
+            if can_earn {
+                courier.set_market((closed.open_market)()?);
+            }
+            anyhow::Ok(courier)
+        };
+        let opened = blocking(open).await.map_err(|error| failure(error.into()));
         let opened = opened?.map_err(|error| Failure::new("courier", &format_args!("{error:#}")));
         execute(&Arc::new(opened?), request, bundle, reply, interrupted()).await.map_err(failure)
     };

@@ -269,6 +269,21 @@ impl Archive {
         entries.take(max).collect()
     }
 
+    /// Returns up to `max` entries from the position `from` on, each with the position of the next
+    /// one. Damaged parts are skipped.
+    pub fn since(
+        &self,
+        from: ArchiveOffset,
+        max: usize,
+    ) -> Result<Vec<(ArchivedAck, ArchiveOffset)>, CourierStoreError> {
+        let entries = self.iter_from(from.max(ArchiveOffset { segment: 1, offset: HEAD_BYTES }));
+        let whole = entries.filter(|it| !matches!(it, Err(CourierStoreError::ArchiveDamaged(_))));
+        let (positions, entries): (Vec<_>, Vec<_>) =
+            whole.take(max + 1).collect::<Result<_, _>>()?;
+        let ends = positions.into_iter().skip(1).chain([self.end]);
+        Ok(entries.into_iter().zip(ends).take(max).collect())
+    }
+
     fn iter_from(
         &self,
         from: ArchiveOffset,

@@ -266,6 +266,19 @@ impl CourierStore {
         self.archive.lock().after(after, max)
     }
 
+    /// Returns at most `max` archived acknowledgements from `from` on, each with the position
+    /// behind it.
+    pub fn acknowledged_from(
+        &self,
+        from: ArchiveOffset,
+        max: usize,
+    ) -> Result<Vec<(ArchivedAck, ArchiveOffset)>, CourierStoreError> {
+        let archive = self.archive.lock();
+        // After a failure of the database, the end of the archive may be taken back.
+        self.database.check()?;
+        archive.since(from, max)
+    }
+
     /// Returns the credit earned with each destination.
     pub fn totals(&self) -> Result<Vec<(PublicKey, CreditTotals)>, CourierStoreError> {
         let mut totals = Vec::new();

@@ -1,6 +1,6 @@
 //! `node account statement check`.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -20,11 +20,31 @@ const STATEMENTS_BYTES_MAX: u64 = 1 << 30;
 /// Limit on the entries without a proof that are named to people.
 const NAMED_MAX: usize = 10;
 
-/// Reads the claims in a proof file of any kind.
-pub type ClaimReader = fn(&Path) -> anyhow::Result<Vec<Claim>>;
+/// The options that run proofs again. A package with an engine implements them.
+pub trait ProofSampling: clap::Args {
+    type Verifier: ?Sized;
+
+    /// Reads the claims in a proof file of any kind.
+    fn claims_in(file: &Path) -> anyhow::Result<Vec<Claim>>;
+
+    /// Runs as many of `proofs` again as the options ask for, and prints their verdicts.
+    fn verify(
+        &self,
+        proofs: &[PathBuf],
+        json: bool,
+        verifier: &Self::Verifier,
+    ) -> anyhow::Result<ExitStatus>;
+}
+
+/// The buyer's proofs, by the digests of their claims.
+#[derive(Default)]
+struct SavedProofs {
+    claims: HashMap<Digest, Claim>,
+    files: HashMap<Digest, PathBuf>,
+}
 
 #[derive(clap::Args)]
-pub struct StatementCheckArgs {
+pub struct StatementCheckArgs<S: ProofSampling> {
     /// Statements of one account; add older ones to check that the history is unchanged
     #[arg(required = true, value_name = "FILE")]
     statements: Vec<PathBuf>,
@@ -34,23 +54,25 @@ pub struct StatementCheckArgs {
     /// The public key of the seller, which must have signed
     #[arg(long, value_name = "KEY")]
     key: Option<PublicKey>,
+    #[command(flatten)]
+    sampling: S,
 }
 
-pub fn check(
-    args: &StatementCheckArgs,
+pub fn check<S: ProofSampling>(
+    args: &StatementCheckArgs<S>,
     json: bool,
-    claims_in: ClaimReader,
+    verifier: &S::Verifier,
 ) -> anyhow::Result<ExitStatus> {
-    let (mut statements, mut claims) = (Vec::new(), HashMap::new());
+    let (mut statements, mut proofs) = (Vec::new(), SavedProofs::default());
     for file in &args.statements {
         let context = || format!("cannot read `{}` as a statement", file.display());
         statements.extend(read_statements(file).with_context(context)?);
     }
     for directory in &args.proofs {
         let context = || format!("cannot read the proofs in `{}`", directory.display());
-        read_claims(directory, claims_in, &mut claims).with_context(context)?;
+        read_proofs::<S>(directory, &mut proofs).with_context(context)?;
     }
-    let audit = StatementAudit::of(statements, args.key, &claims);
+    let audit = StatementAudit::of(statements, args.key, &proofs.claims);
     if json {
         print_one(json, &serde_json::to_value(&audit)?, "")?;
     } else {
@@ -58,7 +80,12 @@ pub fn check(
             print(format!("{}\n", printable(&line)).as_bytes())?;
         }
     }
-    Ok(if audit.problems.is_empty() { ExitStatus::Done } else { ExitStatus::No })
+    // Other proofs in the directories would dilute the sample.
+    let billed: BTreeSet<&PathBuf> =
+        audit.billed.iter().filter_map(|claim| proofs.files.get(claim)).collect();
+    let billed: Vec<PathBuf> = billed.into_iter().cloned().collect();
+    let sampled = args.sampling.verify(&billed, json, verifier)?;
+    Ok(if audit.problems.is_empty() { sampled } else { ExitStatus::No })
 }
 
 fn read_statements(file: &Path) -> anyhow::Result<Vec<SignedStatement>> {
@@ -71,19 +98,20 @@ fn read_statements(file: &Path) -> anyhow::Result<Vec<SignedStatement>> {
     Ok(statements)
 }
 
-fn read_claims(
-    directory: &Path,
-    claims_in: ClaimReader,
-    claims: &mut HashMap<Digest, Claim>,
-) -> anyhow::Result<()> {
+fn read_proofs<S: ProofSampling>(directory: &Path, proofs: &mut SavedProofs) -> anyhow::Result<()> {
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
         let path = entry.path();
         if entry.file_type()?.is_dir() {
-            read_claims(&path, claims_in, claims)?;
+            read_proofs::<S>(&path, proofs)?;
         } else if path.extension().is_some_and(|extension| extension == "proof") {
-            match claims_in(&path) {
-                Ok(found) => claims.extend(found.into_iter().map(|claim| (claim.digest(), claim))),
+            match S::claims_in(&path) {
+                Ok(found) => {
+                    for claim in found {
+                        proofs.files.insert(claim.digest(), path.clone());
+                        proofs.claims.insert(claim.digest(), claim);
+                    }
+                }
                 Err(error) => {
                     print_error("note", &format_args!("`{}` is not used: {error}", path.display()));
                 }

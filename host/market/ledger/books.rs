@@ -5,45 +5,15 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use compute_base::digest::Digest;
-use serde::{Deserialize, Serialize};
 
+use super::record::{AcceptedOrder, Authorship, Earned, LedgerRecord, RewardCursor};
 use crate::account::Account;
-use crate::entry::{ChainLink, EntryKind, LedgerEntry, MemberWork};
+use crate::entry::{CarriedBundles, ChainLink, EntryKind, LedgerEntry, MemberWork};
 use crate::money::Money;
 use crate::price_list::PriceList;
 
 /// Entries between two remembered links of a chain. A statement rereads at most so many.
 const LINK_EVERY: usize = 1_024;
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum LedgerRecord {
-    PriceList(PriceList),
-    Order(AcceptedOrder),
-    Entry(LedgerEntry),
-}
-
-/// The terms on which a task or a video was accepted.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct AcceptedOrder {
-    pub id: String,
-    pub account: Account,
-    pub cost_max: Option<Money>,
-    pub price_list: u64,
-    #[serde(skip)]
-    pub spent: Money,
-    /// The amount at which its last attempt ran out of funds. Another begins only with so much.
-    #[serde(skip)]
-    pub needed: Money,
-}
-
-/// All that an owner has earned, including what was paid out.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Earned {
-    pub work: MemberWork,
-    pub amount: Money,
-}
 
 pub struct AccountBook {
     pub last: ChainLink,
@@ -63,8 +33,38 @@ pub struct Books {
     pub price_lists: Vec<Arc<PriceList>>,
     pub orders: HashMap<String, AcceptedOrder>,
     references: HashMap<(Account, EntryKind, String), Money>,
-    /// Keys of the results that accounts and orders have paid for.
-    paid: HashSet<Digest>,
+    /// The results that accounts and orders have paid for, by [`Payer::key`].
+    paid: HashMap<Digest, PaidResult>,
+    /// The earnings that a dispute of each claim would reverse.
+    pub authors: HashMap<Digest, Vec<Authorship>>,
+    pub refuted: HashSet<Digest>,
+    /// The sum of all rewards.
+    pub carried: CarriedBundles,
+    pub reward_cursor: Option<RewardCursor>,
+}
+
+#[derive(Clone, Copy, Default)]
+pub struct PaidResult {
+    /// The sum of its charges that have not been refunded.
+    pub amount: Money,
+    /// The kind of the entry that has ended a dispute.
+    pub ruling: Option<EntryKind>,
+    /// Disputes that have ended without a verdict since the start.
+    pub undecided: u8,
+}
+
+impl PaidResult {
+    fn apply(&mut self, kind: EntryKind, amount: Money) {
+        match kind {
+            EntryKind::Dispute => self.ruling = Some(kind),
+            EntryKind::Refund => (self.amount, self.ruling) = (self.amount - amount, Some(kind)),
+            _ => {
+                self.amount += amount;
+                // A false result that is charged again can be refunded again.
+                self.ruling.take_if(|ruling| *ruling == EntryKind::Refund && amount > Money::ZERO);
+            }
+        }
+    }
 }
 
 /// The holder of a paid result.
@@ -91,6 +91,13 @@ impl Books {
             LedgerRecord::PriceList(list) => self.price_lists.push(Arc::new(list)),
             LedgerRecord::Order(order) => drop(self.orders.insert(order.id.clone(), order)),
             LedgerRecord::Entry(entry) => self.apply_entry(entry, &place),
+            LedgerRecord::Authorship(author) => {
+                self.authors.entry(author.claim).or_default().push(author);
+            }
+            LedgerRecord::Reward { entry, cursor } => {
+                entry.into_iter().for_each(|entry| self.apply_entry(entry, &place));
+                self.reward_cursor = Some(cursor);
+            }
         }
     }
 
@@ -103,26 +110,45 @@ impl Books {
             book.places.push(place.clone());
             book.last = book.last.next(account, &entry);
         }
-        let LedgerEntry { kind, from, to, amount, reference, run, work, .. } = entry;
-        if let Some(work) = work {
-            let earned = &mut self.account_mut(&to).earned;
-            earned.work.slices = earned.work.slices.saturating_add(work.slices);
-            earned.work.gas = earned.work.gas.saturating_add(work.gas);
-            earned.amount += amount;
+        if let Some(work) = entry.work {
+            self.apply_work(&entry, work);
+        }
+        let LedgerEntry { kind, from, to, amount, reference, run, refuted, carried, .. } = entry;
+        if run.is_some() || carried.is_some() {
+            self.account_mut(&from).used += amount;
+        }
+        if let Some(CarriedBundles { bundles, bytes, credit, .. }) = carried {
+            self.carried.add(bundles, bytes, credit);
         }
         if let Some(run) = run {
-            self.account_mut(&from).used += amount;
             if let Some(order) = run.order.as_ref().and_then(|id| self.orders.get_mut(id)) {
                 order.spent += amount;
             }
             let payers = run.order.as_deref().map(Payer::Order).into_iter();
             let payers = payers.chain([Payer::Account(&from)]);
-            self.paid.extend(payers.filter_map(|payer| Some(payer.key(run.claim.as_ref()?))));
+            for key in payers.filter_map(|payer| Some(payer.key(run.claim.as_ref()?))) {
+                self.paid.entry(key).or_default().apply(kind, amount);
+            }
+        }
+        if let (EntryKind::Refund, Some(claim)) = (kind, refuted) {
+            self.paid.entry(Payer::Account(&to).key(&claim)).or_default().apply(kind, amount);
+            self.refuted.insert(claim);
         }
         if let Some(reference) = reference {
             let account = if kind == EntryKind::Payout { from } else { to };
             self.references.insert((account, kind, reference), amount);
         }
+    }
+
+    /// Applies an earning, or its reversal, which is for the last author of its claim.
+    fn apply_work(&mut self, entry: &LedgerEntry, MemberWork { slices, gas }: MemberWork) {
+        let owner = if entry.refuted.is_some() { &entry.from } else { &entry.to };
+        let Earned { work, amount } = &mut self.account_mut(owner).earned;
+        let change =
+            if entry.refuted.is_some() { u64::saturating_sub } else { u64::saturating_add };
+        *work = MemberWork { slices: change(work.slices, slices), gas: change(work.gas, gas) };
+        *amount += entry.change_of(owner);
+        entry.refuted.and_then(|claim| self.authors.get_mut(&claim)?.pop());
     }
 
     pub fn account_mut(&mut self, account: &Account) -> &mut AccountBook {
@@ -146,7 +172,20 @@ impl Books {
     }
 
     pub fn has_paid(&self, payer: Payer<'_>, claim: &Digest) -> bool {
-        self.paid.contains(&payer.key(claim))
+        self.paid.contains_key(&payer.key(claim))
+    }
+
+    pub fn paid(&self, account: &Account, claim: &Digest) -> Option<PaidResult> {
+        self.paid.get(&Payer::Account(account).key(claim)).copied()
+    }
+
+    pub fn paid_mut(&mut self, account: &Account, claim: &Digest) -> Option<&mut PaidResult> {
+        self.paid.get_mut(&Payer::Account(account).key(claim))
+    }
+
+    /// Returns whether the operator has recorded an amount.
+    pub fn has_transfers(&self) -> bool {
+        !self.references.is_empty()
     }
 
     /// Returns the amount of the deposit, payout or refund with this reference.

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::{AccountStatement, ENTRIES_MAX, SignedStatement};
 use crate::account::Account;
-use crate::entry::{BilledRun, ChainLink, EntryKind, LedgerEntry};
+use crate::entry::{BilledRun, CarriedBundles, ChainLink, EntryKind, LedgerEntry};
 use crate::money::Money;
 use crate::price_list::{PriceList, billed_bytes};
 
@@ -28,8 +28,16 @@ pub struct StatementAudit {
     pub balance: Money,
     #[serde(skip)]
     links: BTreeMap<u64, ChainLink>,
+    /// The claims that were charged and not refunded.
     #[serde(skip)]
-    charged: HashSet<Digest>,
+    pub billed: HashSet<Digest>,
+    /// The amount that each account has paid for each claim, and not got back.
+    #[serde(skip)]
+    charged: HashMap<(Account, Digest), Money>,
+    #[serde(skip)]
+    disputed: HashSet<(Account, Digest)>,
+    #[serde(skip)]
+    receipts: HashSet<String>,
     #[serde(skip)]
     price_lists: HashMap<u64, Digest>,
 }
@@ -124,29 +132,41 @@ impl StatementAudit {
         claims: &HashMap<Digest, Claim>,
     ) -> Result<(), String> {
         use Account::{Buyer, House, Outside, Owner};
-        use EntryKind::{Charge, Deposit, Earning, Payout, Refund, Repeat, Rerun, Stopped};
+        use EntryKind::{
+            Charge, Deposit, Dispute, Earning, Payout, Refund, Repeat, Rerun, Reversal, Reward,
+            Stopped,
+        };
+        let list = price_lists.iter().find(|list| Some(list.number) == entry.price_list());
+        let list = list.ok_or("its price list is missing");
         let run = match (entry.kind, &entry.from, &entry.to, &entry.run) {
             _ if entry.amount < Money::ZERO => return Err("its amount is negative".to_owned()),
             (Deposit, Outside, Buyer(_), None)
-            | (Refund, House, Buyer(_), None)
             | (Payout, _, Outside, None)
-            | (Earning, House, Owner(_), None) => return Ok(()),
-            (Charge | Rerun | Repeat | Stopped, Buyer(_), House, Some(run))
+            | (Earning, House, Owner(_), None)
+            | (Reversal, Owner(_), House, None)
+            | (Reward, Outside, House, None) => return Ok(()),
+            (Refund, House, Buyer(_), None) => return self.check_refund(entry),
+            (Reward, Buyer(_), House, None) => return self.check_reward(entry, list?),
+            (Charge | Rerun | Repeat | Stopped | Dispute, Buyer(_), House, Some(run))
                 if run.claim.is_none() == (entry.kind == Stopped) =>
             {
                 run
             }
             _ => return Err(format!("it does not have the form of a {}", entry.kind.name())),
         };
-        let list = price_lists.iter().find(|list| list.number == run.price_list);
-        let list = list.ok_or("its price list is missing")?;
+        let list = list?;
         check_amount(entry, run, list)?;
         let Some(digest) = run.claim else { return Ok(()) };
         // The chain of the house has the charges of all buyers.
-        let key = Digest::of(format!("{} {digest}", entry.from).as_bytes());
-        if !self.charged.insert(key) && entry.kind == Charge {
+        let key = (entry.from.clone(), digest);
+        if entry.kind == Charge && self.charged.contains_key(&key) {
             return Err("this result was charged before".to_owned());
         }
+        if entry.kind == Dispute && !self.disputed.insert(key.clone()) {
+            return Err("a dispute of this result was charged before".to_owned());
+        }
+        *self.charged.entry(key).or_default() += entry.amount;
+        self.billed.insert(digest);
         let Some(claim) = claims.get(&digest) else {
             self.without_proof.push(number);
             return Ok(());
@@ -160,6 +180,32 @@ impl StatementAudit {
             run.gas, run.bytes, run.lane, proven.1, proven.2, proven.0
         ))
     }
+
+    fn check_refund(&mut self, entry: &LedgerEntry) -> Result<(), String> {
+        let Some(claim) = entry.refuted else { return Ok(()) };
+        self.billed.remove(&claim);
+        // Statements that are not given may have further charges.
+        match self.charged.insert((entry.to.clone(), claim), Money::ZERO) {
+            Some(paid) if paid > entry.amount => {
+                Err(format!("it refunds {} for a result that has cost {paid}", entry.amount))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn check_reward(&mut self, entry: &LedgerEntry, list: &PriceList) -> Result<(), String> {
+        let Some(CarriedBundles { credit, receipt: Some(receipt), .. }) = &entry.carried else {
+            return Err("it names no receipt".to_owned());
+        };
+        if !self.receipts.insert(receipt.clone()) {
+            return Err("this delivery was charged before".to_owned());
+        }
+        // A delivery pays no more than the balance.
+        match list.reward(*credit).unwrap_or_default() {
+            price if entry.amount <= price => Ok(()),
+            price => Err(wrong_amount(entry, price)),
+        }
+    }
 }
 
 fn check_amount(entry: &LedgerEntry, run: &BilledRun, list: &PriceList) -> Result<(), String> {
@@ -172,5 +218,9 @@ fn check_amount(entry: &LedgerEntry, run: &BilledRun, list: &PriceList) -> Resul
     if entry.amount == price || entry.kind == EntryKind::Stopped && entry.amount < price {
         return Ok(());
     }
-    Err(format!("it charges {}, and the price list gives {price}", entry.amount))
+    Err(wrong_amount(entry, price))
+}
+
+fn wrong_amount(entry: &LedgerEntry, price: Money) -> String {
+    format!("it charges {}, and the price list gives {price}", entry.amount)
 }

@@ -1,10 +1,12 @@
 //! Statements as CSV, for spreadsheets.
 
+use std::ops::RangeBounds;
+
 use compute_base::time::timestamp;
 
 use super::AccountStatement;
 
-const HEADER: [&str; 13] = [
+const HEADER: [&str; 16] = [
     "entry",
     "time",
     "kind",
@@ -18,10 +20,22 @@ const HEADER: [&str; 13] = [
     "lane",
     "gas",
     "bytes",
+    "receipt",
+    "credit",
+    "account",
 ];
 
 /// Returns a row for each entry, after the header if `has_header`.
 pub fn to_csv(statement: &AccountStatement, has_header: bool) -> csv::Result<Vec<u8>> {
+    csv_between(statement, has_header, &..)
+}
+
+/// Like [`to_csv`], for the entries whose time in milliseconds since 1970 is in `period`.
+pub fn csv_between(
+    statement: &AccountStatement,
+    has_header: bool,
+    period: &impl RangeBounds<u64>,
+) -> csv::Result<Vec<u8>> {
     let mut rows = csv::Writer::from_writer(Vec::new());
     if has_header {
         rows.write_record(HEADER)?;
@@ -29,7 +43,10 @@ pub fn to_csv(statement: &AccountStatement, has_header: bool) -> csv::Result<Vec
     let (account, mut link) = (&statement.account, statement.opening);
     for entry in &statement.entries {
         link = link.next(account, entry);
-        let (run, work) = (entry.run.as_ref(), entry.work);
+        if !period.contains(&entry.time_unix_ms) {
+            continue;
+        }
+        let (run, work, carried) = (entry.run.as_ref(), entry.work, entry.carried.as_ref());
         let shown = |value: Option<String>| value.unwrap_or_default();
         rows.write_record([
             link.entries.to_string(),
@@ -41,10 +58,13 @@ pub fn to_csv(statement: &AccountStatement, has_header: bool) -> csv::Result<Vec
             shown(entry.reference.as_deref().map(as_text)),
             shown(run.map(|run| as_text(&run.token))),
             shown(run.map(|run| as_text(&run.slice_id))),
-            shown(run.and_then(|run| Some(run.claim?.to_string()))),
+            shown(run.and_then(|run| run.claim).or(entry.refuted).map(|claim| claim.to_string())),
             shown(run.map(|run| as_text(&run.lane))),
             shown(run.map(|run| run.gas).or(work.map(|work| work.gas)).map(|gas| gas.to_string())),
-            shown(run.map(|run| run.bytes.to_string())),
+            shown(run.map(|run| run.bytes).or(carried.map(|it| it.bytes)).map(|it| it.to_string())),
+            shown(carried.and_then(|carried| carried.receipt.as_deref().map(as_text))),
+            shown(carried.map(|carried| carried.credit.to_string())),
+            account.to_string(),
         ])?;
     }
     rows.into_inner().map_err(|error| error.into_error().into())

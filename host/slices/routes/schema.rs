@@ -135,6 +135,10 @@ pub struct TaskBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub attempts: Option<u32>,
+    /// `waiting`: present if the task waits for a deposit, and says how much it needs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub reason: Option<String>,
     /// `running`: gas that the guest has been granted so far.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

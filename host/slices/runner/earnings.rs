@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use compute_market::{Earned, Market, MemberWork, Money};
+use compute_market::{Authorship, Earned, Market, MemberWork, Money};
 use serde::{Deserialize, Serialize};
 
+use crate::digest::Digest;
 use crate::job::OwnerName;
 use crate::storage::StorageError;
 
@@ -30,15 +31,22 @@ impl Pay {
     }
 }
 
-/// Records pay in the ledger, as one entry for each owner.
-pub fn record<'a>(market: &Market, pay: impl Iterator<Item = &'a Pay>) -> Result<(), StorageError> {
-    let mut earnings = BTreeMap::<String, Earned>::new();
-    for Pay { owner, gas, exact, .. } in pay {
+/// Records pay in the ledger, as one entry for each owner. Pay comes with the digest of its claim
+/// if a buyer can dispute that.
+pub fn record<'a>(
+    market: &Market,
+    pay: impl Iterator<Item = (&'a Pay, Option<Digest>)>,
+) -> Result<(), StorageError> {
+    let (mut earnings, mut authors) = (BTreeMap::<String, Earned>::new(), Vec::new());
+    for (Pay { owner, gas, exact, .. }, claim) in pay {
+        let author =
+            |claim| Authorship { claim, owner: owner.to_string(), gas: *gas, amount: *exact };
+        authors.extend(claim.map(author));
         let Earned { work, amount } = earnings.entry(owner.to_string()).or_default();
         *work = MemberWork { slices: work.slices + 1, gas: work.gas.saturating_add(*gas) };
         *amount += *exact;
     }
-    market.earn(&earnings)
+    market.earn(&earnings, authors)
 }
 
 /// All that an owner has earned at this node.
@@ -68,7 +76,7 @@ impl Earnings {
             let (work, amount) = (MemberWork { slices, gas }, Money::from_units(amount));
             (owner.to_string(), Earned { work, amount })
         });
-        market.earn(&totals.filter(|(owner, _)| !known.contains_key(owner)).collect())
+        market.earn(&totals.filter(|(owner, _)| !known.contains_key(owner)).collect(), Vec::new())
     }
 }
 
@@ -93,7 +101,7 @@ mod tests {
         for _start in 0..2 {
             let market = open();
             Earnings::import(&market, totals.clone()).unwrap();
-            record(&market, pay.iter()).unwrap();
+            record(&market, pay.iter().map(|pay| (pay, None))).unwrap();
         }
         assert_eq!(open().earnings()["local"].amount.to_string(), "9.9164");
         let earnings = Earnings { slices: 10_002, gas: 40_970_009, amount: 10 };

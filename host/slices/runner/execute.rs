@@ -65,6 +65,11 @@ impl RunnerCore {
             },
             (None, None) => None,
         };
+        // A new run replaces a result that a dispute has refuted.
+        let is_refuted = |claim| self.market.get().is_some_and(|market| market.is_refuted(claim));
+        if known.as_ref().is_some_and(|answer| is_refuted(answer.result.claim())) {
+            return Ok(None);
+        }
         known
             .map(|answer| {
                 let is_upgraded = answer.result.job != digest

@@ -232,8 +232,13 @@ fn finish(finished: Vec<FinishedRun>) {
         })
         .collect();
     // The earnings come first: after a crash between both writes, a slice runs and earns again.
-    let pay = signed.iter().flat_map(|result| &result.pay);
-    let earned = core.market.get().map_or(Ok(()), |market| earnings::record(market, pay));
+    let earned = core.market.get().map_or(Ok(()), |market| {
+        let pay = replies.iter().zip(&signed).flat_map(|((reply, _), result)| {
+            let is_sold = || market.account_of(&reply.leader.key().0).is_some();
+            result.pay.iter().map(move |pay| (pay, is_sold().then(|| result.proof.claim_digest())))
+        });
+        earnings::record(market, pay)
+    });
     let stored = earned.and_then(|()| match &core.store {
         Some(store) if !new.is_empty() => store.insert(&new),
         _ => Ok(()),

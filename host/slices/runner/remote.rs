@@ -13,8 +13,8 @@ use super::answer::{RunAnswer, RunError, RunResult};
 use super::proof_writer::PendingReply;
 use super::single_flight::Leader;
 use super::{Capacity, ResultKey, RunStep, RunnerCore, ThreadsError, WorkloadRunner};
-use crate::job::{OpenSlice, Placement, RunRequest, SliceId};
-use crate::proof::Job;
+use crate::job::{OpenSlice, OwnerName, Placement, RunRequest, SliceId};
+use crate::proof::{Job, SliceProof};
 use crate::sandbox::SandboxError;
 
 /// A run that another machine can do.
@@ -46,6 +46,9 @@ pub trait RemoteRunner: Send + Sync {
 
     /// Runs a guest elsewhere. A caller that drops the future cancels the run.
     fn run(&self, run: RemoteRun) -> RemoteAnswerFuture<'_>;
+
+    /// Gives no more work to the machines of an owner, because one has signed a false proof.
+    fn blame(&self, _owner: &OwnerName, _proof: &SliceProof, _why: &str) {}
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -81,6 +84,11 @@ impl WorkloadRunner {
     /// This spares the machine that checks them much work.
     pub fn gather_results(&self) {
         self.0.gathers.store(true, Ordering::Relaxed);
+    }
+
+    /// Calls [`RemoteRunner::blame`], if there are other machines.
+    pub(crate) fn blame(&self, owner: &OwnerName, proof: &SliceProof, why: &str) {
+        self.0.remote.get().into_iter().for_each(|remote| remote.blame(owner, proof, why));
     }
 
     /// Creates a runner for audits: it runs one guest at a time, and keeps nothing.

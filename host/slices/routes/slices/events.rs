@@ -133,6 +133,7 @@ impl TaskSubscription {
                 (&self.status.phase, &phase),
                 (TaskPhase::Running { .. }, TaskPhase::Running { .. })
             );
+            self.status.shortfall = self.service.queue.shortfall(&self.id, &phase);
             self.status.phase = phase;
             if !has_progress {
                 return Some(());

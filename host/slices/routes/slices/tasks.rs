@@ -159,6 +159,7 @@ pub fn describe(id: &TaskId, status: &Status, log: Option<String>) -> TaskBody {
         status: path_of(id),
         events: path_of(id) + "/events",
         log,
+        reason: status.shortfall.clone(),
         ..TaskBody::default()
     };
     match &status.phase {

@@ -64,7 +64,9 @@ pub async fn receive<S: SliceSink>(
     sink: S,
 ) -> Result<Upload<S::Stored>, HttpProblem> {
     if is_form(request.headers()) {
-        return receive_form(service, tenant, memory, request, sink).await;
+        let (parts, body) = request.into_parts();
+        let form = FormReader::new(&parts.headers, body)?;
+        return receive_form(service, tenant, memory, form, sink).await;
     }
     check_length(request.headers(), service.upload_bytes_max)?;
     if let Some(length) = content_length(request.headers()) {
@@ -75,15 +77,14 @@ pub async fn receive<S: SliceSink>(
     Ok(Upload { slice, args: Vec::new(), assets: Vec::new(), memory })
 }
 
-async fn receive_form<S: SliceSink>(
+/// Receives the remaining parts of a form.
+pub async fn receive_form<S: SliceSink>(
     service: &SliceService,
     tenant: &Tenant,
     mut memory: RequestMemory,
-    request: Request,
+    mut form: FormReader,
     sink: S,
 ) -> Result<Upload<S::Stored>, HttpProblem> {
-    let (parts, body) = request.into_parts();
-    let mut form = FormReader::new(&parts.headers, body)?;
     let (mut args, mut assets) = (Vec::new(), Vec::new());
     let (mut args_left, mut assets_left) = (ARGS_BYTES_MAX, ASSETS_BYTES_MAX);
     for _ in 0..PARTS_MAX {

@@ -1,0 +1,85 @@
+//! The sample of `node account statement check`, which is that of `verify` for a directory.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::ensure;
+use clap::Args;
+
+use super::{JobArgs, ProofChecker, VerifyArgs, folder};
+use crate::{ExitStatus, print_error, proof};
+use compute_batch::NodeDir;
+use compute_market::command_line::ProofSampling;
+use compute_proof::Claim;
+use compute_remote::SampleSize;
+
+/// Ids of the options that have no effect without --inputs.
+const OF_RUNS: [&str; 14] = [
+    "sample",
+    "model",
+    "modules",
+    "args",
+    "assets",
+    "root",
+    "gas",
+    "memory_bytes",
+    "timeout_ms",
+    "environment",
+    "time_unix_ms",
+    "seed",
+    "input_name",
+    "output",
+];
+
+#[derive(Args)]
+#[group(requires = "input_directory", args = OF_RUNS)]
+pub struct SampleArgs {
+    /// The directory with the inputs; runs the jobs of the charged proofs again
+    #[arg(long = "inputs", value_name = "DIR", requires = "proofs")]
+    input_directory: Option<PathBuf>,
+    /// Run only a random sample again, such as 5% or 10 [default: all]
+    #[arg(long, value_name = "SHARE")]
+    sample: Option<SampleSize>,
+    /// The model that `compute infer` ran for the proofs
+    #[arg(long, value_name = "MODEL")]
+    model: Option<PathBuf>,
+    #[command(flatten)]
+    job: JobArgs,
+}
+
+impl ProofSampling for SampleArgs {
+    type Verifier = dyn NodeDir;
+
+    fn claims_in(file: &Path) -> anyhow::Result<Vec<Claim>> {
+        proof::claims_in(file)
+    }
+
+    fn verify(
+        &self,
+        proofs: &[PathBuf],
+        json: bool,
+        data_dir: &Self::Verifier,
+    ) -> anyhow::Result<ExitStatus> {
+        let Some(inputs) = &self.input_directory else { return Ok(ExitStatus::Done) };
+        ensure!(!proofs.is_empty(), "--proofs has no proof that the statements charge for");
+        let args = VerifyArgs {
+            paths: Vec::new(),
+            job: self.job.clone(),
+            model: self.model.clone(),
+            // The check of a completion in one pass does not count the gas.
+            answer: None,
+            engines: None,
+            parts: None,
+            sample: self.sample,
+            runs: 1,
+            jobs: 1,
+            json,
+        };
+        let checker = ProofChecker::open(&args, data_dir)?;
+        let end =
+            folder::verify(&args, (proofs, inputs), |proof, file| checker.check(proof, file))?;
+        if end == ExitStatus::No {
+            print_error("note", &"for a refund, run `node account dispute PROOF FILE --on NAME`");
+        }
+        Ok(end)
+    }
+}

@@ -1,0 +1,63 @@
+//! `LedgerRecord`: an entry, or a fact that later entries depend on. No statement shows the latter.
+
+use compute_base::digest::Digest;
+use serde::{Deserialize, Serialize};
+
+use crate::account::Account;
+use crate::entry::{LedgerEntry, MemberWork};
+use crate::money::Money;
+use crate::price_list::PriceList;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LedgerRecord {
+    PriceList(PriceList),
+    Order(AcceptedOrder),
+    Entry(LedgerEntry),
+    Authorship(Authorship),
+    /// An entry and the cursor behind its deliveries are one record, so a crash cannot part them.
+    Reward {
+        entry: Option<LedgerEntry>,
+        cursor: RewardCursor,
+    },
+}
+
+/// The terms on which a task or a video was accepted.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AcceptedOrder {
+    pub id: String,
+    pub account: Account,
+    pub cost_max: Option<Money>,
+    pub price_list: u64,
+    #[serde(skip)]
+    pub spent: Money,
+    /// The amount at which its last attempt ran out of funds. Another begins only with so much.
+    #[serde(skip)]
+    pub needed: Money,
+}
+
+/// All that an owner has earned, including what was paid out.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Earned {
+    pub work: MemberWork,
+    pub amount: Money,
+}
+
+/// The earning of an owner for a result that a buyer can dispute.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Authorship {
+    pub claim: Digest,
+    pub owner: String,
+    pub gas: u64,
+    pub amount: Money,
+}
+
+/// The position in the courier's archive up to which the ledger has all rewards.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RewardCursor {
+    pub segment: u32,
+    pub offset: u64,
+}
