@@ -7,9 +7,11 @@ use clap::Subcommand;
 use indicatif::HumanBytes;
 use serde_json::{Value, json};
 
+use crate::gguf;
 use crate::model::Model;
 use crate::store::{ModelName, ModelRecord, ModelTask, Models, NewModel, bytes_of};
 use crate::transformers::ModelKind;
+use crate::trial;
 use compute_base::time::system_clock;
 use compute_batch::NodeDir;
 use compute_interface::terminal::{ExitStatus, print_one};
@@ -46,6 +48,7 @@ pub enum ModelCommand {
 pub const MODEL_EXAMPLES: &str = "\
 Examples:
   node compute model add HuggingFaceTB/SmolLM2-135M-Instruct --name chat
+  node compute model add Qwen/Qwen3-8B-GGUF:Q4_K_M
   node compute model add models/resnet.onnx
   node compute infer chat prompt.txt
   node compute model remove chat
@@ -61,7 +64,7 @@ pub fn main(
 ) -> anyhow::Result<ExitStatus> {
     let models = data_dir.models()?;
     match command {
-        ModelCommand::Add { model, name } => add(&data_dir.models_for_new()?, &model, name, json),
+        ModelCommand::Add { model, name } => add(data_dir, &model, name, json),
         ModelCommand::List => {
             for record in models.list()? {
                 let size = HumanBytes(bytes_of(&record)).to_string();
@@ -77,17 +80,22 @@ pub fn main(
 }
 
 fn add(
-    models: &Models,
+    data_dir: &dyn ModelDir,
     model: &Path,
     name: Option<ModelName>,
     json: bool,
 ) -> anyhow::Result<ExitStatus> {
+    let models = data_dir.models_for_new()?;
     let name = match name {
         Some(name) => name,
         None => name_of(model)?,
     };
     let found = Model::find(model)?;
     found.check_files()?;
+    if found.is_gguf() {
+        trial::run(&found, data_dir)
+            .with_context(|| format!("cannot run `{}`", model.display()))?;
+    }
     let task = match found.kind {
         Some(ModelKind::Generator) => ModelTask::Generate,
         Some(ModelKind::Transcriber) => ModelTask::Transcribe,
@@ -104,7 +112,9 @@ fn add(
 
 /// Returns the name of a model: as it is on the Hub, or that of its file or folder.
 fn name_of(model: &Path) -> anyhow::Result<ModelName> {
-    let path = if model.exists() { model.canonicalize()? } else { model.to_owned() };
+    // A file in the Hub's cache is a link to one that is named by its checksum.
+    let is_resolved = model.exists() && !gguf::is_file(model);
+    let path = if is_resolved { model.canonicalize()? } else { model.to_owned() };
     let name = if model.exists() { path.file_stem().unwrap_or_default() } else { path.as_os_str() };
     name.to_string_lossy().parse().with_context(|| {
         format!("`{}` gives no name for a model; choose one with --name", model.display())

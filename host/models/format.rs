@@ -72,7 +72,7 @@ fn check_safetensors(assets: &ModelAssets, bytes: Option<u64>) -> anyhow::Result
         }
         return Err(anyhow!(
             "it has neither {} nor `{WEIGHTS}` or all of its shards; download these files, convert \
-             a `pytorch_model.bin` with `save_pretrained`, or name another .onnx file",
+             a `pytorch_model.bin` with `save_pretrained`, or name a .gguf or .onnx file",
             onnx::MODELS.join(" nor ")
         ));
     };

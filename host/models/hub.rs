@@ -20,9 +20,9 @@ use serde::Deserialize;
 use self::cache::HubCache;
 use self::checksum::Checksum;
 use self::download::Download;
-use super::format::{ModelFormat, ModelUse, WeightsBytes};
+use super::format::{self, ModelFormat, ModelUse, WeightsBytes};
 use super::transformers::{self, INDEX, WEIGHTS, shards};
-use super::{onnx, sentence_transformers};
+use super::{gguf, onnx, sentence_transformers};
 use compute_base::http_client;
 use compute_interface::local_api;
 use compute_interface::terminal::print_error;
@@ -51,7 +51,9 @@ const SETTINGS: [&str; 4] = ["json", "txt", "jinja", "model"];
 pub struct HubName {
     owner: String,
     name: String,
-    /// A branch, a tag or a commit.
+    /// The quantization or the name of a GGUF file.
+    tag: Option<String>,
+    /// A branch, a Git tag or a commit.
     revision: Option<String>,
 }
 
@@ -77,41 +79,44 @@ struct LargeFile {
 }
 
 impl HubName {
-    /// Parses `OWNER/NAME` or `OWNER/NAME@REVISION`. Returns `None` if a local file or folder has
-    /// that path.
+    /// Parses `OWNER/NAME[:TAG][@REVISION]`. Returns `None` if a local file or folder has that
+    /// path.
     pub fn of(model: &Path) -> Option<Self> {
         let (owner, name) = model.to_str()?.split_once('/')?;
         let (name, revision) = name.split_once('@').map_or((name, None), |(a, b)| (a, Some(b)));
+        let (name, tag) = name.split_once(':').map_or((name, None), |(a, b)| (a, Some(b)));
         let is_component = |word: &str| {
             let is_allowed = |next: char| next.is_ascii_alphanumeric() || "-_.".contains(next);
             !word.is_empty() && !word.starts_with('.') && word.chars().all(is_allowed)
         };
-        let is_file = Path::new(name).extension().is_some_and(|extension| extension == "onnx");
-        let is_name = [owner, name].into_iter().chain(revision).all(is_component);
+        let is_file = Path::new(name).extension().is_some_and(|extension| extension == "onnx")
+            || tag.is_none() && gguf::has_extension(name);
+        let is_name = [owner, name].into_iter().chain(tag).chain(revision).all(is_component);
         (is_name && !is_file && !model.exists()).then(|| Self {
             owner: owner.to_owned(),
             name: name.to_owned(),
+            tag: tag.map(str::to_owned),
             revision: revision.map(str::to_owned),
         })
     }
 
-    /// Returns the folder of the model, whose files are fetched if they are missing. A named branch
-    /// or tag is looked up each time.
-    pub fn folder(&self, wanted: ModelUse) -> anyhow::Result<PathBuf> {
+    /// Returns the folder or the first GGUF file of the model, whose files are fetched if they are
+    /// missing. A named revision is looked up each time.
+    pub fn path(&self, wanted: ModelUse) -> anyhow::Result<PathBuf> {
         let cache = HubCache::of_user(self)?;
         let is_current =
             self.revision.is_none() || self.revision == cache.commit() || cache::is_offline();
-        if let Some(folder) = cache.complete_folder().filter(|_| is_current) {
-            return Ok(folder);
+        if let Some(path) = cache.complete_model().filter(|_| is_current) {
+            return Ok(path);
         }
         let unchecked = |error: anyhow::Error, why: &str| -> anyhow::Result<PathBuf> {
-            let folder = cache.folder().filter(|folder| has_weights(folder)).ok_or(error)?;
+            let path = cache.folder().and_then(|folder| self.path_in(folder)).ok_or(error)?;
             let risk = "its files are not checked, and settings may be missing";
             print_error(
                 "note",
                 &format_args!("using `{self}` as it is cached, because {why}: {risk}"),
             );
-            Ok(folder)
+            Ok(path)
         };
         if cache::is_offline() {
             let error = anyhow!(
@@ -133,6 +138,16 @@ impl HubName {
         })
     }
 
+    /// Returns the path of the model in a folder that has its weights. They are fetched last.
+    fn path_in(&self, folder: PathBuf) -> Option<PathBuf> {
+        let has_weights =
+            transformers::weights_bytes(&folder).is_some() || onnx::in_folder(&folder).is_some();
+        match has_weights && self.tag.is_none() {
+            true => Some(folder),
+            false => gguf::in_folder(&folder, self.tag.as_deref()),
+        }
+    }
+
     /// Completes the folder of a commit, and checks the files that it has already.
     async fn fetch(
         &self,
@@ -149,15 +164,21 @@ impl HubName {
             checked.push(file);
             anyhow::Ok(())
         };
-        for file in files.iter().filter(|file| is_setting(file)) {
-            fetch((*file).to_owned()).await?;
-        }
-        for (_, file) in sentence_transformers::layer_files(&folder) {
-            if files.contains(&&*file) {
-                fetch(file).await?;
+        let weights = match list.gguf(&files, self.tag.as_deref())? {
+            Some(parts) => parts,
+            None => {
+                for file in files.iter().filter(|file| is_setting(file)) {
+                    fetch((*file).to_owned()).await?;
+                }
+                for (_, file) in sentence_transformers::layer_files(&folder) {
+                    if files.contains(&&*file) {
+                        fetch(file).await?;
+                    }
+                }
+                list.weights(&folder, wanted)?
             }
-        }
-        for file in list.weights(&folder, wanted)? {
+        };
+        for file in weights {
             fetch(file).await?;
         }
         cache.set_complete(&list.sha, &checked)?;
@@ -165,11 +186,28 @@ impl HubName {
             let (size, at) = (HumanBytes(fetched), folder.display());
             print_error("note", &format_args!("fetched `{self}` ({size}) to `{at}`"));
         }
-        Ok(folder)
+        Ok(cache::model_path(folder, &checked))
     }
 }
 
 impl Listing {
+    /// Returns the GGUF files for a tag. Without one, weights in another format take precedence.
+    fn gguf(&self, files: &[&str], tag: Option<&str>) -> anyhow::Result<Option<Vec<String>>> {
+        let is_other = |file: &&str| [WEIGHTS, INDEX].contains(file) || onnx::MODELS.contains(file);
+        if tag.is_none() && files.iter().any(is_other) {
+            return Ok(None);
+        }
+        let parts = gguf::choose(files, tag)?.map(gguf::parts);
+        format::check_size(parts.as_deref().map_or(0, |parts| self.bytes(parts)))?;
+        Ok(parts)
+    }
+
+    /// Returns the total length of files, as far as the Hub states it.
+    fn bytes(&self, files: &[String]) -> u64 {
+        let listed = self.siblings.iter().filter(|file| files.contains(&file.rfilename));
+        listed.filter_map(|file| file.size).fold(0, u64::saturating_add)
+    }
+
     /// Returns the files with the weights that run with the settings in `folder`.
     fn weights(&self, folder: &Path, wanted: ModelUse) -> anyhow::Result<Vec<String>> {
         let find = |name: &str| self.siblings.iter().find(|file| file.rfilename == name);
@@ -184,9 +222,7 @@ impl Listing {
             let beside = names.filter(|name| name.starts_with(model) && *name != model);
             beside.chain([model]).map(str::to_owned).collect::<Vec<_>>()
         });
-        let bytes = |files: &Vec<String>| {
-            files.iter().filter_map(|name| find(name)?.size).fold(0, u64::saturating_add)
-        };
+        let bytes = |files: &Vec<String>| self.bytes(files);
         // Some mirrors list no sizes.
         let indexed =
             transformers::total_size(&folder.join(INDEX)).filter(|_| find(WEIGHTS).is_none());
@@ -207,13 +243,9 @@ impl Listing {
 impl std::fmt::Display for HubName {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}/{}", self.owner, self.name)?;
+        self.tag.iter().try_for_each(|tag| write!(f, ":{tag}"))?;
         self.revision.iter().try_for_each(|revision| write!(f, "@{revision}"))
     }
-}
-
-/// Returns whether a folder has weights. They are fetched last.
-fn has_weights(folder: &Path) -> bool {
-    transformers::weights_bytes(folder).is_some() || onnx::in_folder(folder).is_some()
 }
 
 fn is_setting(file: &str) -> bool {
@@ -338,7 +370,10 @@ mod tests {
         let name = |model: &str| HubName::of(Path::new(model)).map(|name| name.to_string());
         assert_eq!(name("openai/whisper-tiny").as_deref(), Some("openai/whisper-tiny"));
         assert_eq!(name("a/b@v1.0").as_deref(), Some("a/b@v1.0"));
+        assert_eq!(name("a/b:Q8_0@v1").as_deref(), Some("a/b:Q8_0@v1"));
         for other in [
+            "a/b:",
+            "models/chat.gguf",
             "a/b@",
             "a/b@..",
             "model.onnx",

@@ -48,9 +48,9 @@ const NOTES_MAX: usize = 20;
 
 #[derive(Args)]
 pub struct InferArgs {
-    /// The model: an ONNX file, a Hugging Face model folder, the name of a stored model, or a name
-    /// on the Hugging Face Hub such as `openai/whisper-tiny` or `OWNER/NAME@REVISION`,
-    /// which is downloaded once
+    /// The model: a GGUF or ONNX file, a Hugging Face model folder, the name of a stored model, or
+    /// a name on the Hugging Face Hub such as `openai/whisper-tiny`, `OWNER/NAME:Q4_K_M` or
+    /// `OWNER/NAME@REVISION`, which is downloaded once
     #[arg(value_name = "MODEL")]
     model: PathBuf,
     /// Inputs (`-` is standard input): prompts or other text, audio, images, tensors (.npy, .npz)
@@ -96,6 +96,7 @@ pub struct InferArgs {
 pub const INFER_EXAMPLES: &str = "\
 Examples:
   node compute infer HuggingFaceTB/SmolLM2-135M-Instruct prompt.txt
+  node compute infer model.gguf prompt.txt
   node compute infer openai/whisper-tiny speech.mp3 --arg srt --out text
   node compute infer distilbert/distilbert-base-uncased-finetuned-sst-2-english reviews.csv \
     --column review --out rated
@@ -157,11 +158,12 @@ impl InferArgs {
     /// Rejects an input in the position of the model.
     fn check_order(&self) -> anyhow::Result<()> {
         let is_model = |path: &&PathBuf| {
-            path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("onnx"))
+            let extension = path.extension().unwrap_or_default();
+            ["onnx", "gguf"].iter().any(|known| extension.eq_ignore_ascii_case(known))
         };
         match self.paths.iter().find(is_model) {
             Some(model) if !is_model(&&self.model) && !self.model.is_dir() => bail!(
-                "`{}` is not an .onnx file, and `{}` is one; name the model first, then the inputs",
+                "`{}` is not a model file, and `{}` is one; name the model first, then the inputs",
                 self.model.display(),
                 model.display()
             ),

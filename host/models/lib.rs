@@ -7,6 +7,7 @@ mod store;
 mod sentence_transformers;
 mod transformers;
 mod onnx;
+mod gguf;
 mod format;
 mod hub;
 mod model;
@@ -16,6 +17,7 @@ mod service;
 mod openai;
 /// Parts of the web UI.
 pub mod page;
+mod trial;
 mod command_line;
 mod infer;
 

@@ -1,4 +1,4 @@
-//! The files of a model: an ONNX file, or a Hugging Face model folder.
+//! The files of a model: a GGUF or ONNX file, or a Hugging Face model folder.
 
 use std::path::{Component, Path, PathBuf};
 
@@ -7,7 +7,7 @@ use anyhow::{Context as _, bail, ensure};
 use super::format::{self, ModelFormat, ModelUse, WeightsBytes};
 use super::hub::HubName;
 use super::transformers::{self, ModelAssets, ModelKind};
-use super::{onnx, sentence_transformers};
+use super::{gguf, onnx, sentence_transformers};
 use crate::store::{ModelTask, Models};
 use compute_slices::job::{IncludedModule, LANGUAGE, ONNX, included_named};
 
@@ -64,7 +64,7 @@ impl Model {
     }
 
     pub(crate) fn find_for(model: &Path, wanted: ModelUse) -> anyhow::Result<Self> {
-        let fetched = HubName::of(model).map(|name| name.folder(wanted)).transpose()?;
+        let fetched = HubName::of(model).map(|name| name.path(wanted)).transpose()?;
         let path = fetched.as_deref().unwrap_or(model);
         ensure!(path.exists(), not_found(model));
         let (onnx, safetensors) = match path.is_dir() {
@@ -72,8 +72,16 @@ impl Model {
             false => (Some(path.to_owned()), None),
         };
         let onnx_bytes = onnx.as_ref().map(|file| file.metadata().map_or(0, |it| it.len()));
-        let format = wanted.format(path, WeightsBytes { safetensors, onnx: onnx_bytes });
         let context = || format!("cannot run `{}`", model.display());
+        let gguf = match (&onnx, safetensors) {
+            (None, None) => gguf::in_folder(path, None),
+            _ => gguf::is_file(path).then(|| path.to_owned()),
+        };
+        if let Some(file) = gguf {
+            let assets = gguf::assets(&file).with_context(context)?;
+            return Ok(Self { module: &LANGUAGE, kind: Some(ModelKind::Generator), assets });
+        }
+        let format = wanted.format(path, WeightsBytes { safetensors, onnx: onnx_bytes });
         Ok(match (format.with_context(context)?, onnx) {
             (ModelFormat::Safetensors(kind), _) if path.is_dir() => {
                 Self { module: &LANGUAGE, kind, assets: ModelAssets::in_folder(path).0 }
@@ -89,6 +97,10 @@ impl Model {
         self.kind.is_some() || self.assets.iter().any(|(name, _)| is_tokenizer(name))
     }
 
+    pub(crate) fn is_gguf(&self) -> bool {
+        self.assets.iter().any(|(name, _)| gguf::has_extension(name))
+    }
+
     /// Checks the form of the weights, and the size of all files. A run would do so too, but a
     /// stored model runs later.
     pub(crate) fn check_files(&self) -> anyhow::Result<()> {
@@ -101,8 +113,8 @@ impl Model {
             }
             ensure!(
                 name != ONNX_ASSET || onnx::is_model(path).with_context(context)?,
-                "`{}` is truncated or not an ONNX model; GGUF and PyTorch files are not supported; \
-                 name an .onnx file, or a folder with `config.json` and `model.safetensors`",
+                "`{}` is truncated or not an ONNX model; PyTorch files are not supported; name a \
+                 .gguf or .onnx file, or a folder with `config.json` and `model.safetensors`",
                 path.display()
             );
         }

@@ -8,11 +8,20 @@ use std::sync::{Arc, Mutex};
 
 use serde_json::json;
 
+use crate::models::gguf::alphabet_files;
 use crate::support::{Ran, Workplace, root};
 
 const COMMIT: &str = "0123456789abcdef";
 
-/// A mock Hub with one model. It truncates the first response with the weights.
+/// The files of a repository with two quantizations.
+const LETTERS: [&str; 4] = [
+    "config.json",
+    "letters-Q8_0.gguf",
+    "Q4_K_M/letters-Q4_K_M-00001-of-00002.gguf",
+    "Q4_K_M/letters-Q4_K_M-00002-of-00002.gguf",
+];
+
+/// A mock Hub. It truncates the first response with a model in ONNX.
 struct Hub {
     address: String,
     /// Paths of the requests, and the offset of each range.
@@ -55,6 +64,13 @@ fn respond(mut stream: TcpStream, seen: &Mutex<Vec<(String, usize)>>) {
         path if path == format!("/some/digits/resolve/{COMMIT}/onnx/model.onnx") => {
             std::fs::read(root().join("examples/digits/digits.onnx")).unwrap()
         }
+        "/api/models/some/letters?blobs=true" => {
+            let files = LETTERS.map(|name| json!({ "rfilename": name }));
+            json!({ "sha": COMMIT, "siblings": files }).to_string().into()
+        }
+        path if path.ends_with(LETTERS[1]) => alphabet_files(1).remove(0),
+        path if path.ends_with(LETTERS[2]) => alphabet_files(2).remove(0),
+        path if path.ends_with(LETTERS[3]) => alphabet_files(2).remove(1),
         path if path.starts_with("/api/models/refused/") => {
             let size: u64 = if path.contains("large") { 14 << 30 } else { 1 };
             let weights = json!({ "rfilename": "model.safetensors", "size": size });
@@ -109,6 +125,28 @@ fn a_model_is_fetched_once_by_its_name() {
 
     assert_eq!(infer("1").stdout, fetched.stdout);
     assert_eq!(hub.requests_for("").len(), 3, "a fetched model is not requested again");
+}
+
+#[test]
+fn a_tag_fetches_only_the_files_of_its_quantization() {
+    let (here, hub) = (Workplace::new(), Hub::start());
+    here.file("prompt.txt", "Spell the alphabet.");
+    let run = |line: &str| {
+        let mut command = here.command(line.split(' '));
+        command.env("HF_ENDPOINT", &hub.address).env("HF_HOME", here.path("hub"));
+        Ran::of(command)
+    };
+    let fetched = || LETTERS.map(|file| hub.requests_for(file).len());
+    for (name, files) in [("letters:q8_0", [0, 1, 0, 0]), ("letters", [0, 1, 1, 1])] {
+        let ran = run(&format!("compute infer some/{name} prompt.txt"));
+        assert!(ran.stdout.starts_with("abcdef") && fetched() == files, "{ran:?}");
+    }
+    let requests = hub.requests_for("").len();
+    let added = run("compute model add some/letters:Q8_0");
+    assert!(added.stdout.starts_with("stored some/letters:Q8_0"), "{added:?}");
+    assert_eq!(hub.requests_for("").len(), requests, "a fetched model is not requested again");
+    let missing = run("compute infer some/letters:Q6_K prompt.txt");
+    assert!(missing.code == 2 && missing.stderr.contains("are letters-Q8_0.gguf"), "{missing:?}");
 }
 
 #[test]

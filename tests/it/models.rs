@@ -2,6 +2,7 @@
 //! models through those clients.
 
 mod files;
+pub mod gguf;
 mod requests;
 mod text;
 
@@ -18,8 +19,14 @@ const TOKENS: usize = 259;
 const WIDTH: usize = 320;
 const INNER: usize = 64;
 
-/// Writes a model that completes each prompt with the alphabet: each token leads to the next one.
-pub fn alphabet(here: &Workplace) -> PathBuf {
+const TEMPLATE: &str =
+    "{% for message in messages %}<|user|>{{ message.content }}{% endfor %}<|model|>";
+
+/// The names of a tensor in Transformers and in GGUF, its shape, and its elements.
+type AlphabetTensor = (&'static str, &'static str, (Vec<usize>, Vec<f32>));
+
+/// Returns a model that completes each prompt with the alphabet: each token leads to the next one.
+fn alphabet_tensors() -> Vec<AlphabetTensor> {
     let one_in_row = |column_of: &dyn Fn(usize) -> Option<usize>| {
         let mut numbers = vec![0.0_f32; TOKENS * WIDTH];
         for row in 0..TOKENS {
@@ -38,30 +45,30 @@ pub fn alphabet(here: &Workplace) -> PathBuf {
     };
     let small = |rows: usize, columns: usize| (vec![rows, columns], vec![0.001; rows * columns]);
     let ones = || (vec![WIDTH], vec![1.0; WIDTH]);
-    let mut tensors = vec![
-        ("model.embed_tokens".to_owned(), one_in_row(&Some)),
-        ("lm_head".to_owned(), one_in_row(&before)),
-        ("model.norm".to_owned(), ones()),
-    ];
-    for (name, tensor) in [
-        ("self_attn.q_proj", small(INNER, WIDTH)),
-        ("self_attn.k_proj", small(INNER, WIDTH)),
-        ("self_attn.v_proj", small(INNER, WIDTH)),
-        ("self_attn.o_proj", small(WIDTH, INNER)),
-        ("mlp.gate_proj", small(INNER, WIDTH)),
-        ("mlp.up_proj", small(INNER, WIDTH)),
-        ("mlp.down_proj", small(WIDTH, INNER)),
-        ("input_layernorm", ones()),
-        ("post_attention_layernorm", ones()),
-    ] {
-        tensors.push((format!("model.layers.0.{name}"), tensor));
-    }
+    vec![
+        ("model.embed_tokens", "token_embd", one_in_row(&Some)),
+        ("lm_head", "output", one_in_row(&before)),
+        ("model.norm", "output_norm", ones()),
+        ("model.layers.0.self_attn.q_proj", "blk.0.attn_q", small(INNER, WIDTH)),
+        ("model.layers.0.self_attn.k_proj", "blk.0.attn_k", small(INNER, WIDTH)),
+        ("model.layers.0.self_attn.v_proj", "blk.0.attn_v", small(INNER, WIDTH)),
+        ("model.layers.0.self_attn.o_proj", "blk.0.attn_output", small(WIDTH, INNER)),
+        ("model.layers.0.mlp.gate_proj", "blk.0.ffn_gate", small(INNER, WIDTH)),
+        ("model.layers.0.mlp.up_proj", "blk.0.ffn_up", small(INNER, WIDTH)),
+        ("model.layers.0.mlp.down_proj", "blk.0.ffn_down", small(WIDTH, INNER)),
+        ("model.layers.0.input_layernorm", "blk.0.attn_norm", ones()),
+        ("model.layers.0.post_attention_layernorm", "blk.0.ffn_norm", ones()),
+    ]
+}
+
+/// Writes that model in the format of Transformers.
+pub fn alphabet(here: &Workplace) -> PathBuf {
     let (mut header, mut data) = (json!({}), Vec::new());
-    for (name, (shape, numbers)) in tensors {
+    for (name, _, (shape, numbers)) in alphabet_tensors() {
         let start = data.len();
         data.extend(numbers.iter().flat_map(|number: &f32| number.to_le_bytes()));
         let offsets = [start, data.len()];
-        header[name + ".weight"] =
+        header[format!("{name}.weight")] =
             json!({ "dtype": "F32", "shape": shape, "data_offsets": offsets });
     }
     let header = header.to_string();
@@ -70,25 +77,25 @@ pub fn alphabet(here: &Workplace) -> PathBuf {
     let config = json!({
         "model_type": "llama", "hidden_size": WIDTH, "num_attention_heads": 1, "head_dim": INNER,
         "intermediate_size": INNER, "num_hidden_layers": 1, "vocab_size": TOKENS,
-        "max_position_embeddings": 500, "hidden_act": "silu", "eos_token_id": end,
+        "max_position_embeddings": 500, "hidden_act": "silu", "eos_token_id": 256,
     });
     here.file("alphabet/config.json", config.to_string());
     here.file("alphabet/tokenizer.json", tokenizer(&["<|end|>", "<|user|>", "<|model|>"]));
-    let template =
-        "{% for message in messages %}<|user|>{{ message.content }}{% endfor %}<|model|>";
-    let settings = json!({ "eos_token": "<|end|>", "chat_template": template });
+    let settings = json!({ "eos_token": "<|end|>", "chat_template": TEMPLATE });
     here.file("alphabet/tokenizer_config.json", settings.to_string());
     here.path("alphabet")
 }
 
-/// Returns a tokenizer whose tokens are the 256 bytes, under the names that GPT-2 gives them, and
-/// special tokens.
-fn tokenizer(special_tokens: &[&str]) -> String {
+/// Yields the name that GPT-2 gives each byte.
+fn byte_names() -> impl Iterator<Item = char> {
     let is_printed = |byte: u8| matches!(byte, b'!'..=b'~' | 0xa1..=0xac | 0xae..=0xff);
-    let mut others = (0x100_u32..).filter_map(char::from_u32);
-    let name = |byte: u8| if is_printed(byte) { Some(char::from(byte)) } else { others.next() };
-    let names: Vec<Option<char>> = (0..=u8::MAX).map(name).collect();
-    let tokens = names.into_iter().flatten().zip(0..);
+    let mut others = '\u{100}'..;
+    (0..=u8::MAX).filter_map(move |it| if is_printed(it) { Some(it.into()) } else { others.next() })
+}
+
+/// Returns a tokenizer whose tokens are the 256 bytes, and special tokens.
+fn tokenizer(special_tokens: &[&str]) -> String {
+    let tokens = byte_names().zip(0..);
     let vocabulary: serde_json::Map<String, Value> =
         tokens.map(|(name, token)| (name.to_string(), Value::from(token))).collect();
     let mark = |(content, id): (&&str, u32)| {

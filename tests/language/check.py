@@ -4,18 +4,22 @@
     tests/language/check.py target/debug/node [large]
 
 The models stay in the Hub's cache (`HF_HOME`): 0.9 GB, and 1.6 GB for the other, `large` ones.
-Needs espeak-ng.
+Needs espeak-ng, and the Python packages `gguf` and `huggingface_hub`.
 """
 
 import gzip
 import json
 import math
+import os
 import subprocess
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
+
+import to_gguf
+from huggingface_hub import hf_hub_download
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
 from harness import ROOT, Node, node_under_test, require
@@ -57,7 +61,7 @@ RATED = [("POSITIVE", 0.99989), ("POSITIVE", 0.97751), ("POSITIVE", 0.99972)]
 
 EMBEDDING, EMBEDDING_TOLERANCE = [-0.05857, 0.05335, 0.07162, 0.02014], 0.002
 
-# Relative tolerances, because the weights are quantized to int8.
+# Relative tolerances, because most weights are quantized to int8.
 PERPLEXITY_TOLERANCE, SCORE_TOLERANCE = 0.01, 0.02
 
 Test = Callable[[Any], bool]
@@ -113,6 +117,10 @@ def are_entities(output: list[dict[str, Any]]) -> bool:
     return [(name["label"], name["text"], name["start"]) for name in output] == ENTITIES
 
 
+def has_chat_perplexity(output: dict[str, Any]) -> bool:
+    return near(20.150, PERPLEXITY_TOLERANCE)(output["perplexity"])
+
+
 # Each runs in a few seconds, and shows another task.
 SMALL = {
     "HuggingFaceTB/SmolLM2-135M-Instruct",
@@ -127,6 +135,9 @@ SENTIMENT = "distilbert/distilbert-base-uncased-finetuned-sst-2-english"
 QUESTION, ANSWER = "What is the capital of France?", "The capital of France is Paris."
 REPUBLIC = " the capital of the French Republic, and the capital of the French Republic is the capital"
 PAIR = ["How many people live in Berlin?", "Berlin has a population of 3,520,031 registered inhabitants."]
+
+# Each rule of the pre-tokenizer, an added token, and characters of several tokens.
+MIXED = "I'm  sure:\tthey've 12345 cats,\n\n   naïve 猫 😀<|im_end|>\r\nx = f(a_1) + 3.5  # WE'LL see"
 
 ONE_LINE = " ".join(TEXT.split())
 
@@ -144,7 +155,7 @@ CASES = [
         lambda output: output["difference"]["expected"] == " Paris",
         ["check"],
     ),
-    Case(CHAT, ONE_LINE, lambda output: near(20.150, PERPLEXITY_TOLERANCE)(output["perplexity"]), ["perplexity"]),
+    Case(CHAT, ONE_LINE, has_chat_perplexity, ["perplexity"]),
     Case(GPT2, "The capital of France is", lambda output: output["text"].startswith(REPUBLIC), ["tokens=30"]),
     Case(GPT2, ONE_LINE, lambda output: near(26.607, PERPLEXITY_TOLERANCE)(output["perplexity"]), ["perplexity"]),
     Case("dslim/bert-base-NER", NEWS, are_entities),
@@ -211,6 +222,29 @@ def infer(node: Node, case: Case) -> Any:  # noqa: ANN401
     return output["classes"][0] if "classes" in output else output
 
 
+def check(node: Node, case: Case) -> None:
+    output = infer(node, case)
+    print(message := f"{case.model} {' '.join(case.arguments)}: {output}", flush=True)
+    node.expect(case.is_right(output), message)
+
+
+def check_gguf(node: Node) -> None:
+    """The chat model has the same results in Q8_0, and the tokens of its `tokenizer.json`."""
+    folder, file = Path(hf_hub_download(CHAT, "config.json", local_files_only=True)).parent, node.work / "chat.gguf"
+    to_gguf.convert(folder, file)
+    # Whether the model goes on after this sentence is nearly a tie, which the quantization turns.
+    check(node, Case(file.name, QUESTION, lambda output: output["text"].startswith(ANSWER), ["tokens=9"]))
+    check(node, Case(file.name, ONE_LINE, has_chat_perplexity, ["perplexity"]))
+    (node.work / "mixed.txt").write_text(MIXED)
+    command = ["compute", "infer", file, "mixed.txt", "--arg", "perplexity"]
+    own, original = node.output(*command), node.output(*command, "--tokenizer", folder / "tokenizer.json")
+    node.expect(own == original, f"with the file's tokenizer {own}, and with the original {original}")
+    for length in [file.stat().st_size // 2, 100_000]:
+        os.truncate(file, length)
+        ran = node.run(*command)
+        node.expect(ran.returncode == 1 and "is truncated" in ran.stderr, f"{length} bytes: {ran.stderr}")
+
+
 def check_released_proof(node: Node) -> None:
     """A proof of the release 37d1d10b is verified with the module of that release."""
     release, module = ROOT / "tests/releases/37d1d10b", node.work / "released.wasm"
@@ -225,8 +259,7 @@ if __name__ == "__main__":
     with node_under_test() as node:
         for case in [*CASES, Case("openai/whisper-tiny", speech(node.work), is_transcribed)]:
             if (case.model not in SMALL) == (sys.argv[2:] == ["large"]):
-                output = infer(node, case)
-                print(message := f"{case.model} {' '.join(case.arguments)}: {output}", flush=True)
-                node.expect(case.is_right(output), message)
+                check(node, case)
         if sys.argv[2:] != ["large"]:
+            check_gguf(node)
             check_released_proof(node)

@@ -6,9 +6,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, bail};
 
 use super::HubName;
+use crate::gguf;
 
-/// Folder with a marker for each complete commit: the list of its files, in JSON. Other programs
-/// fetch only the files that they need.
+/// Folder with a marker for each complete commit and tag: the list of its files, in JSON.
+/// Other programs fetch only the files that they need.
 const MARKERS: &str = ".compute-node";
 
 /// Length of a commit's ID, in hexadecimal digits.
@@ -18,6 +19,8 @@ const COMMIT_DIGITS: usize = 40;
 pub struct HubCache {
     root: PathBuf,
     revision: String,
+    /// The end of the name of its marker.
+    tag: String,
 }
 
 impl HubCache {
@@ -27,7 +30,9 @@ impl HubCache {
             "there is no place for models, because HOME is not set; set HF_HOME to a folder",
         )?;
         let root = cache.join(format!("models--{}--{}", model.owner, model.name));
-        Ok(Self { root, revision: model.revision.clone().unwrap_or_else(|| "main".to_owned()) })
+        let tag = model.tag.as_ref().map(|tag| format!("-{}", tag.to_ascii_uppercase()));
+        let revision = model.revision.clone().unwrap_or_else(|| "main".to_owned());
+        Ok(Self { root, revision, tag: tag.unwrap_or_default() })
     }
 
     pub fn root(&self) -> &Path {
@@ -51,11 +56,13 @@ impl HubCache {
         Some(self.root.join("snapshots").join(self.commit()?)).filter(|folder| folder.is_dir())
     }
 
-    /// Returns that folder, if this program has completed it and all its files are still there.
-    pub fn complete_folder(&self) -> Option<PathBuf> {
-        let files = fs::read(self.root.join(MARKERS).join(self.commit()?)).ok()?;
+    /// Returns the path of the model, if this program has completed it and all its files are still
+    /// there.
+    pub fn complete_model(&self) -> Option<PathBuf> {
+        let files = fs::read(self.root.join(MARKERS).join(self.commit()? + &self.tag)).ok()?;
         let files: Vec<String> = serde_json::from_slice(&files).ok()?;
-        self.folder().filter(|folder| files.iter().all(|file| folder.join(file).is_file()))
+        let is_complete = |folder: &PathBuf| files.iter().all(|file| folder.join(file).is_file());
+        self.folder().filter(is_complete).map(|folder| model_path(folder, &files))
     }
 
     /// Makes the folder for the files of a commit.
@@ -81,9 +88,18 @@ impl HubCache {
             write("refs", &self.revision, commit)?;
         }
         // A read-only cache gets no marker, and is checked again at each use.
-        let _ = write(MARKERS, commit, &serde_json::to_string(files)?);
+        let _ = write(MARKERS, &format!("{commit}{}", self.tag), &serde_json::to_string(files)?);
         Ok(())
     }
+}
+
+/// Returns the path of the model that has these files: its first GGUF file, or else the folder.
+pub fn model_path(folder: PathBuf, files: &[String]) -> PathBuf {
+    files
+        .first()
+        .filter(|file| gguf::has_extension(file))
+        .map(|file| folder.join(file))
+        .unwrap_or(folder)
 }
 
 /// Returns whether the user forbids to fetch anything.

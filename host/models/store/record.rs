@@ -9,7 +9,7 @@ use compute_base::text::name_type;
 
 const VERSION: u32 = 1;
 
-/// Name of a stored model: `NAME`, or `OWNER/NAME` as on the Hugging Face Hub.
+/// Name of a stored model: `NAME`, or `OWNER/NAME[:TAG]` as on the Hugging Face Hub.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ModelName(String);
 
@@ -17,8 +17,8 @@ name_type!(ModelName);
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "a model's name has up to {max} letters, digits, `.`, `_` and `-`, begins with a letter or a \
-    digit, and may have one `/`, such as `openai/whisper-tiny`", max = ModelName::BYTES_MAX
+    "a model's name has up to {max} letters, digits, `.`, `_`, `:` and `-`, begins with a letter \
+    or a digit, and may have one `/`, such as `openai/whisper-tiny`", max = ModelName::BYTES_MAX
 )]
 pub struct NotAModelName;
 
@@ -40,7 +40,7 @@ impl FromStr for ModelName {
     type Err = NotAModelName;
 
     fn from_str(text: &str) -> Result<Self, NotAModelName> {
-        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._:-".contains(&byte);
         let is_component = |word: &str| {
             word.starts_with(|first: char| first.is_ascii_alphanumeric())
                 && word.bytes().all(is_allowed)
@@ -115,7 +115,8 @@ mod tests {
 
     #[test]
     fn a_model_has_a_name_as_on_the_hub() {
-        for name in ["whisper", "openai/whisper-tiny", "HuggingFaceTB/SmolLM2-135M", "a.b_c/1"] {
+        for name in ["whisper", "openai/whisper-tiny", "HuggingFaceTB/SmolLM2-135M", "a.b_c/1:Q8_0"]
+        {
             let parsed: ModelName = name.parse().unwrap();
             assert_eq!(ModelName::of_file(&parsed.file_name()), Some(parsed), "{name}");
         }

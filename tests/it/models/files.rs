@@ -13,7 +13,7 @@ fn a_model_that_cannot_run_is_not_stored() {
         assert!(added.code == 2 && added.stderr.contains(reason), "{added:?}");
     };
     here.file("chat.gguf", b"GGUF\x03\0\0\0");
-    refused("chat.gguf", "not an ONNX model");
+    refused("chat.gguf", "is truncated: it ends within its header");
     here.file("cut.onnx", &onnx[..onnx.len() / 2]);
     refused("cut.onnx", "truncated");
     here.file("alphabet/model.safetensors", &weights[..weights.len() - 1]);

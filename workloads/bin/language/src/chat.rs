@@ -39,9 +39,21 @@ impl ChatTemplate {
     pub fn load(assets: &Path) -> Result<Option<Self>, Failure> {
         let config = json(assets, "tokenizer_config");
         let file = std::fs::read_to_string(assets.join("chat_template.jinja")).ok();
-        let named = |name| {
-            template_in(&json(assets, "chat_template"), name).or_else(|| template_in(&config, name))
-        };
+        Self::new(file, &[&json(assets, "chat_template"), &config], &config)
+    }
+
+    /// Returns the template in the fields of a `tokenizer_config.json`.
+    pub fn of_config(config: &Value) -> Result<Option<Self>, Failure> {
+        Self::new(None, &[config], config)
+    }
+
+    /// Takes the template `file`, or else the first one in `sources`.
+    fn new(
+        file: Option<String>,
+        sources: &[&Value],
+        config: &Value,
+    ) -> Result<Option<Self>, Failure> {
+        let named = |name| sources.iter().find_map(|source| template_in(source, name));
         let Some(default) = file.or_else(|| named(DEFAULT)) else { return Ok(None) };
         let has_reasoning =
             default.contains("enable_thinking") || default.contains("reasoning_effort");
@@ -60,7 +72,7 @@ impl ChatTemplate {
                 Failure::Input(format!("cannot parse the model's chat template: {error}"))
             })?;
         }
-        let token = |name: &str| Some((name.to_string(), json!(special_token(&config, name)?)));
+        let token = |name: &str| Some((name.to_string(), json!(special_token(config, name)?)));
         let special_tokens = SPECIAL_TOKENS.into_iter().filter_map(token).collect();
         Ok(Some(Self { environment, special_tokens, has_reasoning }))
     }

@@ -1,17 +1,11 @@
-//! Transformer decoders: they map tokens to next-token logits.
+//! Transformer decoders that run in the guest: they map tokens to next-token logits.
 //!
 //! Prefill and token-by-token decoding are bit-identical, so one forward pass can verify a whole
 //! completion.
 
-mod gpt2;
-mod llama;
+pub mod gpt2;
 pub mod t5;
 pub mod whisper;
-
-use std::path::Path;
-
-use hf_model::config::Config;
-use runtime::Failure;
 
 use crate::attention::{Heads, Mask};
 use crate::kv_cache::KvCache;
@@ -19,8 +13,6 @@ use crate::layer::{FeedForward, Layer};
 use crate::math::{Norm, add};
 use crate::position_bias::RelativePositionBias;
 use crate::quantized::{QuantizedMatrix, QuantizedMatrix16};
-use crate::rope::Rope;
-use crate::weights::Weights;
 
 /// Tokens in one prefill batch. Larger batches need more memory and are no faster.
 const BATCH_TOKENS: usize = 64;
@@ -29,7 +21,6 @@ const BATCH_TOKENS: usize = 64;
 enum Positions {
     /// Learned absolute position embeddings.
     Learned(Vec<f32>),
-    Rope(Rope),
     Relative(RelativePositionBias),
 }
 
@@ -66,15 +57,6 @@ pub struct DecoderState {
 }
 
 impl Decoder {
-    /// Loads a decoder-only model: Llama, Qwen or GPT-2.
-    pub fn load(assets: &Path, config: &Config) -> Result<Self, Failure> {
-        let weights = Weights::open(assets)?;
-        match config.text("model_type") {
-            "gpt2" => gpt2::load(&weights, config),
-            _ => llama::load(&weights, config),
-        }
-    }
-
     pub fn vocab_size(&self) -> usize {
         match &self.embeddings {
             TokenEmbeddings::Tied(embeddings) => embeddings.rows(),
@@ -84,12 +66,12 @@ impl Decoder {
 
     /// Starts a sequence that cross-attends to the hidden states of an encoder.
     pub fn init_state(&self, encoded: &[f32]) -> DecoderState {
-        let kv_size = self.heads.kv_size();
+        let width = self.heads.width();
         let project = |layer: &Layer| {
             let projected = layer.cross_attention.as_ref()?.kv_proj.forward(encoded);
             let mut cache = self.heads.new_cache();
-            for row in projected.chunks_exact(2 * kv_size) {
-                cache.push(&row[..kv_size], &row[kv_size..]);
+            for row in projected.chunks_exact(2 * width) {
+                cache.push(&row[..width], &row[width..]);
             }
             Some(cache)
         };
@@ -120,7 +102,7 @@ impl Decoder {
                 let query = queries[head * head_dim..][..head_dim].iter().map(|x| x * scale);
                 state.cross_cache[layer].scores(head, &query.collect::<Vec<_>>())
             };
-            state.cross_queries[layer].chunks_exact(self.heads.q_size()).map(logits).collect()
+            state.cross_queries[layer].chunks_exact(self.heads.width()).map(logits).collect()
         })
     }
 
@@ -153,44 +135,27 @@ impl Decoder {
         let (dim, heads) = (self.dim, &self.heads);
         let mut hidden = self.embed(tokens);
         let positions = state.length..state.length + tokens.len();
-        let rotations: Vec<_> = match &self.positions {
+        let bias = match &self.positions {
             Positions::Learned(table) => {
                 add(&mut hidden, &table[positions.start * dim..positions.end * dim]);
-                vec![]
+                None
             }
-            Positions::Rope(rope) => positions.map(|at| rope.at(at)).collect(),
-            Positions::Relative(_) => vec![],
+            Positions::Relative(relative_bias) => Some(relative_bias.causal(positions.end)),
         };
-        let bias = match &self.positions {
-            Positions::Relative(relative_bias) => {
-                Some(relative_bias.causal(state.length + tokens.len()))
-            }
-            _ => None,
-        };
-        let (q_size, kv_size) = (heads.q_size(), heads.kv_size());
+        let width = heads.width();
         for (index, (layer, cache)) in self.layers.iter().zip(&mut state.layers).enumerate() {
-            let mut qkv = layer.qkv_proj.forward(&layer.attention_norm.forward(&hidden));
-            let row_width = q_size + 2 * kv_size;
-            for (at, row) in qkv.chunks_exact_mut(row_width).enumerate() {
-                let (query, rest) = row.split_at_mut(q_size);
-                let (key, value) = rest.split_at_mut(kv_size);
-                if let Some([q_norm, k_norm]) = &layer.qk_norms {
-                    q_norm.apply(query);
-                    k_norm.apply(key);
-                }
-                if let Some(rotation) = rotations.get(at) {
-                    rotation.apply(query);
-                    rotation.apply(key);
-                }
+            let qkv = layer.qkv_proj.forward(&layer.attention_norm.forward(&hidden));
+            for row in qkv.chunks_exact(3 * width) {
+                let (key, value) = row[width..].split_at(width);
                 cache.push(key, value);
             }
-            let output = heads.attend((&qkv, row_width), (cache, Mask::Causal), bias.as_ref());
+            let output = heads.attend((&qkv, 3 * width), (cache, Mask::Causal), bias.as_ref());
             add(&mut hidden, &layer.o_proj.forward(&output));
             if let (Some(cross), Some(cache)) =
                 (&layer.cross_attention, state.cross_cache.get(index))
             {
                 let queries = cross.q_proj.forward(&cross.norm.forward(&hidden));
-                let output = heads.attend((&queries, q_size), (cache, Mask::None), None);
+                let output = heads.attend((&queries, width), (cache, Mask::None), None);
                 add(&mut hidden, &cross.o_proj.forward(&output));
                 if let Some(recorded) = state.cross_queries.get_mut(index) {
                     recorded.extend(queries);

@@ -60,16 +60,16 @@ impl Encoder {
 
     /// Applies self-attention within each sequence. Each row has queries, keys and values.
     fn attend(&self, mut hidden: &[f32], sequences: &[Sequence]) -> Vec<f32> {
-        let q_size = self.heads.q_size();
+        let width = self.heads.width();
         let mut output = Vec::with_capacity(hidden.len() / 3);
         for sequence in sequences {
-            let (qkv, rest) = hidden.split_at(sequence.tokens * 3 * q_size);
+            let (qkv, rest) = hidden.split_at(sequence.tokens * 3 * width);
             let mut cache = self.heads.new_cache();
-            for row in qkv.chunks_exact(3 * q_size) {
-                cache.push(&row[q_size..2 * q_size], &row[2 * q_size..]);
+            for row in qkv.chunks_exact(3 * width) {
+                cache.push(&row[width..2 * width], &row[2 * width..]);
             }
             let mask = (&cache, Mask::None);
-            output.extend(self.heads.attend((qkv, 3 * q_size), mask, sequence.bias.as_ref()));
+            output.extend(self.heads.attend((qkv, 3 * width), mask, sequence.bias.as_ref()));
             hidden = rest;
         }
         output

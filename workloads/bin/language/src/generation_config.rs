@@ -71,10 +71,15 @@ impl GenerationConfig {
         let config = read("config").unwrap_or(Settings(Map::new()));
         // Older models have these settings in `config.json`.
         let file = read("generation_config");
-        let settings = file.as_ref().unwrap_or(&config);
-        let mut eos_tokens =
-            [settings.list("eos_token_id")?, config.list("eos_token_id")?].concat();
+        let mut eos_tokens = config.list("eos_token_id")?;
         eos_tokens.extend(eos_token);
+        Self::new(file.unwrap_or(config).0, eos_tokens)
+    }
+
+    /// Parses the fields of the file. `eos_tokens` add to those in it.
+    pub fn new(fields: Map<String, Value>, mut eos_tokens: Vec<u32>) -> Result<Self, Failure> {
+        let settings = Settings(fields);
+        eos_tokens.extend(settings.list::<u32>("eos_token_id")?);
         let mut sequence_bias: Vec<(Vec<u32>, f32)> =
             settings.get("sequence_bias")?.unwrap_or_default();
         let mut forbidden: Vec<Vec<u32>> = settings.get("bad_words_ids")?.unwrap_or_default();

@@ -1,5 +1,6 @@
 //! Text generation: generates the completions of an input, or verifies given ones.
 
+mod network;
 mod sequence;
 mod model;
 mod choice;
@@ -7,7 +8,6 @@ mod verify;
 
 use std::path::Path;
 
-use hf_model::config::Config;
 use hf_model::tokenizer::{self, AddSpecialTokens};
 use runtime::Failure;
 use serde_json::json;
@@ -19,7 +19,9 @@ use crate::options::{Format, Options};
 use crate::prompt::GenerationInput;
 
 use choice::{Choice, Decoding, Emit};
-use model::LanguageModel;
+pub use model::LanguageModel;
+#[cfg(test)]
+pub use network::Network;
 use sequence::LOGITS_BATCH;
 use verify::{Comparison, report};
 
@@ -34,9 +36,8 @@ pub struct Generator {
 }
 
 impl Generator {
-    pub fn load(assets: &Path, config: &Config) -> Result<Self, Failure> {
-        let given_output = std::fs::read(assets.join(OUTPUT_ASSET)).ok();
-        Ok(Self { model: LanguageModel::load(assets, config)?, given_output })
+    pub fn new(model: LanguageModel, assets: &Path) -> Self {
+        Self { model, given_output: std::fs::read(assets.join(OUTPUT_ASSET)).ok() }
     }
 
     /// Generates or verifies the output for the slice, and streams the result to `emit`.
@@ -132,27 +133,27 @@ impl Generator {
 
     /// Formats the perplexity of a text, truncated to the context length.
     fn perplexity(&self, text: &str, format: Format) -> Result<String, Failure> {
-        let LanguageModel { encoder, decoder, tokenizer, .. } = &self.model;
-        if encoder.is_some() {
+        let LanguageModel { network, tokenizer, .. } = &self.model;
+        if network.has_encoder() {
             return Err(Failure::usage(
                 "`perplexity` needs a decoder-only model, and this is an encoder-decoder model",
             ));
         }
         let mut tokens = tokenizer.encode(text, AddSpecialTokens::Yes)?;
-        tokens.truncate(decoder.context_length);
-        tokenizer::check_ids(&tokens, decoder.vocab_size())?;
-        let [first, next @ ..] = &tokens[..] else { return Err(too_short()) };
-        if next.is_empty() {
-            return Err(too_short());
-        }
-        let (mut state, mut loss, mut last) = (DecoderState::default(), 0.0, *first);
+        tokens.truncate(network.context_length());
+        tokenizer::check_ids(&tokens, network.vocab_size())?;
+        let Some(next) = tokens.get(1..).filter(|next| !next.is_empty()) else {
+            return Err(Failure::input(
+                "`perplexity` needs at least two tokens; send a longer text",
+            ));
+        };
+        let (mut state, mut loss, mut end) = (DecoderState::default(), 0.0, 0);
         for next in next.chunks(LOGITS_BATCH) {
-            let inputs = [&[last], &next[..next.len() - 1]].concat();
-            let logits = decoder.logits(&decoder.forward(&inputs, &mut state));
-            for (logits, next) in logits.chunks_exact(decoder.vocab_size()).zip(next) {
+            end += next.len();
+            let logits = network.logits(&tokens[..end], next.len(), &mut state)?;
+            for (logits, next) in logits.chunks_exact(network.vocab_size()).zip(next) {
                 loss -= f64::from(log_softmax(logits, *next));
             }
-            last = next[next.len() - 1];
         }
         let perplexity = libm::exp(loss / next.len() as f64);
         Ok(match format {
@@ -162,8 +163,4 @@ impl Generator {
             _ => format!("{perplexity:.3}\n"),
         })
     }
-}
-
-fn too_short() -> Failure {
-    Failure::input("`perplexity` needs at least two tokens; send a longer text")
 }

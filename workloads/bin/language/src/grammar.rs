@@ -9,6 +9,7 @@ use llguidance::{Matcher, ParserFactory, token_bytes_from_tokenizer_json};
 use runtime::Failure;
 use serde_json::{Value, json};
 
+use crate::gguf_tokenizer::GgufTokenizer;
 use crate::prompt::OutputSchema;
 
 /// The bytes of each token.
@@ -37,12 +38,23 @@ pub fn json_rule(output: &OutputSchema) -> String {
 impl Vocabulary {
     /// Returns `None` unless the tokenizer is a BPE that can encode each byte.
     pub fn parse(tokenizer: &Value) -> Option<Self> {
-        let mut tokens = token_bytes_from_tokenizer_json(tokenizer).ok()?;
+        token_bytes_from_tokenizer_json(tokenizer).ok().map(Self::new)
+    }
+
+    pub fn of_gguf(tokenizer: &GgufTokenizer) -> Self {
+        let marked = |(bytes, is_control): (&[u8], bool)| match is_control {
+            true => [&[TokTrie::SPECIAL_TOKEN_MARKER], bytes].concat(),
+            false => bytes.to_vec(),
+        };
+        Self::new(tokenizer.pieces().map(marked).collect())
+    }
+
+    fn new(mut tokens: Vec<Vec<u8>>) -> Self {
         // llguidance needs one end token. A model can have any number, so this is a dummy.
         let end = tokens.len() as u32;
         tokens.push(vec![]);
         let trie = TokTrie::from(&TokRxInfo::new(end + 1, end), &tokens);
-        Some(Self(Arc::new(ApproximateTokEnv::new(trie))))
+        Self(Arc::new(ApproximateTokEnv::new(trie)))
     }
 
     pub fn bytes(&self, token: u32) -> Vec<u8> {
@@ -83,14 +95,23 @@ impl Constraint {
     pub fn mask(&mut self, logits: &mut [f32], eos_tokens: &[u32]) -> Result<(), Failure> {
         let may_end = self.matcher.is_accepting().map_err(|error| self.failure(&error))?;
         let allowed = self.matcher.compute_mask().map_err(|error| self.failure(&error))?;
-        for (token, logit) in (0..).zip(logits) {
-            let is_allowed = match eos_tokens.contains(&token) {
-                true => may_end,
-                false => (token as usize) + 1 < allowed.len() && allowed.is_allowed(token),
-            };
-            if !is_allowed {
-                *logit = f32::NEG_INFINITY;
+        let end_logit = |token: &u32| Some((*token as usize, *logits.get(*token as usize)?));
+        let ends: Vec<_> = eos_tokens.iter().filter_map(end_logit).collect();
+        // The last token of the mask is the dummy.
+        let (known, padding) = logits.split_at_mut(logits.len().min(allowed.len() - 1));
+        padding.fill(f32::NEG_INFINITY);
+        for (logits, bits) in known.chunks_mut(u32::BITS as usize).zip(allowed.as_slice()) {
+            match *bits {
+                0 => logits.fill(f32::NEG_INFINITY),
+                u32::MAX => {}
+                bits => {
+                    let excluded = (0..).zip(logits).filter(|(bit, _)| bits >> bit & 1 == 0);
+                    excluded.for_each(|(_, logit): (u32, _)| *logit = f32::NEG_INFINITY);
+                }
             }
+        }
+        for (token, logit) in ends {
+            logits[token] = if may_end { logit } else { f32::NEG_INFINITY };
         }
         Ok(())
     }

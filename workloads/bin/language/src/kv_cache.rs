@@ -79,7 +79,7 @@ impl KvCache {
         scores
     }
 
-    /// Returns softmax(QK^T + bias) V for queries that share one key-value head.
+    /// Returns softmax(QK^T + bias) V for the queries of one head.
     pub fn attend(&self, head: usize, queries: &[f32], masks: &[QueryMask<'_>]) -> Vec<f32> {
         let tiles = queries.chunks(TILE * self.head_dim).zip(masks.chunks(TILE));
         tiles.flat_map(|(queries, masks)| self.attend_tile(head, queries, masks)).collect()

@@ -8,8 +8,6 @@ pub struct Layer {
     pub attention_norm: Norm,
     /// The fused query, key and value projections.
     pub qkv_proj: QuantizedMatrix,
-    /// Per-head norms of queries and keys.
-    pub qk_norms: Option<[Norm; 2]>,
     pub o_proj: QuantizedMatrix,
     pub cross_attention: Option<CrossAttention>,
     pub ffn_norm: Norm,

@@ -1,5 +1,5 @@
-//! Deterministic inference for Hugging Face text and speech models. docs/models.md lists the
-//! options.
+//! Deterministic inference for text and speech models in safetensors or GGUF. docs/models.md lists
+//! the options.
 
 // The entry points exist only in WebAssembly.
 #![cfg_attr(not(target_arch = "wasm32"), allow(dead_code))]
@@ -12,17 +12,24 @@ mod math;
 mod matmul_f32;
 mod matmul_i8;
 mod quantized;
+mod graph;
+
+// Model files.
+mod tensors;
 mod weights;
+mod gguf;
+mod gguf_tokenizer;
+mod tokenizer;
 
 // Building blocks of a transformer.
 mod position_bias;
-mod rope;
 mod kv_cache;
 mod attention;
 mod layer;
 mod encoder;
 mod decoder;
 mod bert;
+mod llama;
 
 // Tasks.
 mod prompt;

@@ -10,6 +10,7 @@ fn horizontal_sum(sums: [f32; LANES]) -> f32 {
     ((a + e) + (c + g)) + ((b + f) + (d + h))
 }
 
+#[inline(always)]
 pub fn sum(values: &[f32], term: impl Fn(f32) -> f32) -> f32 {
     let mut sums = [0.0; LANES];
     let (chunks, rest) = values.as_chunks::<LANES>();
@@ -76,8 +77,7 @@ pub fn softmax(logits: &mut [f32]) {
 /// Returns the log probability of one index.
 pub fn log_softmax(logits: &[f32], index: u32) -> f32 {
     let max = max(logits, |logit| logit);
-    let sum: f32 = logits.iter().map(|logit| exp(logit - max)).sum();
-    logits[index as usize] - max - libm::logf(sum)
+    logits[index as usize] - max - libm::logf(sum(logits, |logit| exp(logit - max)))
 }
 
 /// The activation function of a feed-forward network.
@@ -126,9 +126,12 @@ fn silu(x: f32) -> f32 {
     x / (1.0 + exp(-x))
 }
 
+/// The tanh approximation of GELU is `x * sigmoid(a * (x + b * x^3))` with these `a` and `b`.
+pub const GELU_TANH: [f32; 2] = [2.0 * 0.797_884_6, 0.044_715];
+
 fn gelu_tanh(x: f32) -> f32 {
-    const SQRT_2_OVER_PI: f32 = 0.797_884_6;
-    x / (1.0 + exp(-2.0 * SQRT_2_OVER_PI * (x + 0.044_715 * x * x * x)))
+    let [linear, cubic] = GELU_TANH;
+    x / (1.0 + exp(-linear * (x + cubic * x * x * x)))
 }
 
 /// Abramowitz and Stegun, 7.1.26: the error is below 1.5e-7.

@@ -1,7 +1,14 @@
 //! Token sampling: greedy decoding, temperature, top-k, top-p, min-p and repetition penalty.
 
-use crate::math::softmax;
+use crate::math::{exp, max, sum};
 use crate::options::SamplingOptions;
+
+/// Logits are searched in blocks of this size, whose maxima vectorize.
+const BLOCK: usize = 128;
+
+/// Sampling sorts this many tokens at first, and each time it needs more, [`GROWTH`] times as many.
+const FIRST_SORTED: usize = 32;
+const GROWTH: usize = 8;
 
 /// Sampling parameters, with all defaults resolved.
 #[derive(Clone, Copy, Debug)]
@@ -39,27 +46,29 @@ impl Sampler {
         if self.temperature == 0.0 {
             return argmax(logits);
         }
-        let mut order = likeliest(logits, self.top_k);
-        // A grammar's mask must hold even where `softmax` rounds a probability up.
-        let allowed = order.partition_point(|token| logits[*token as usize] > f32::NEG_INFINITY);
-        order.truncate(allowed.max(1));
-        let mut probabilities: Vec<f32> =
-            order.iter().map(|token| logits[*token as usize] / self.temperature).collect();
-        softmax(&mut probabilities);
-        let mut sum = 0.0;
-        let sum_before = |probability: &f32| {
-            sum += probability;
-            sum - probability
+        let logits = &*logits;
+        let (highest, temperature) = (max(logits, |logit| logit), self.temperature);
+        let weight = |logit: f32| exp((logit - highest) / temperature);
+        let weighted = |token: u32| (token, f64::from(weight(logits[token as usize])));
+        let candidates = || descending(logits).take(self.top_k).map(weighted);
+        let mut total = match self.top_k < logits.len() {
+            true => candidates().map(|(_, weight)| weight).sum(),
+            false => f64::from(sum(logits, weight)),
         };
-        let cumulative: Vec<f32> = probabilities.iter().map(sum_before).collect();
+        let draw = f64::from(uniform(self.seed, history.len() as u64));
+        if self.top_p == 1.0 && self.min_p == 0.0 {
+            return pick(candidates(), draw * total);
+        }
         // The nucleus has each token whose predecessors sum to less than `top_p`.
-        let count = cumulative.iter().skip(1).take_while(|sum| **sum < self.top_p).count() + 1;
-        let is_likely = |probability: &f32| *probability >= self.min_p * probabilities[0];
-        let count = count.min(probabilities.partition_point(is_likely).max(1));
-        let total = cumulative.get(count).copied().unwrap_or(sum);
-        let draw = uniform(self.seed, history.len() as u64) * total;
-        let position = cumulative[..count].iter().rposition(|sum| *sum <= draw);
-        order[position.unwrap_or_default()]
+        let (mass, mut nucleus) = (f64::from(self.top_p) * std::mem::take(&mut total), vec![]);
+        for (token, weight) in candidates() {
+            if !nucleus.is_empty() && (total >= mass || weight < f64::from(self.min_p)) {
+                break;
+            }
+            nucleus.push((token, weight));
+            total += weight;
+        }
+        pick(nucleus.into_iter(), draw * total)
     }
 
     /// Penalizes tokens that occur in `history`, as Transformers does.
@@ -80,27 +89,51 @@ impl Sampler {
     }
 }
 
-/// Returns the `count` tokens with the highest logits, in descending order.
+/// Returns the first token at which the sum of the weights exceeds `draw`, or else the last one.
+fn pick(candidates: impl Iterator<Item = (u32, f64)>, mut draw: f64) -> u32 {
+    let mut picked = 0;
+    for (token, weight) in candidates {
+        (picked, draw) = (token, draw - weight);
+        if draw < 0.0 {
+            break;
+        }
+    }
+    picked
+}
+
+/// Yields the tokens as [`likeliest`] orders them, and sorts only as many as are taken.
+fn descending(logits: &[f32]) -> impl Iterator<Item = u32> {
+    let more = |(_, end): &(usize, usize)| (*end < logits.len()).then_some((*end, end * GROWTH));
+    let ranges = std::iter::successors(Some((0, FIRST_SORTED)), more);
+    ranges.flat_map(|(start, end)| likeliest(logits, end).into_iter().skip(start))
+}
+
+/// Returns the `count` tokens with the highest logits, in descending order. Leaves out those that a
+/// grammar has masked.
 pub fn likeliest(logits: &[f32], count: usize) -> Vec<u32> {
-    let mut order: Vec<u32> = (0..logits.len() as u32).collect();
-    let descending =
-        |a: &u32, b: &u32| logits[*b as usize].total_cmp(&logits[*a as usize]).then(a.cmp(b));
+    let Some(last) = count.checked_sub(1) else { return vec![] };
+    let maxima: Vec<f32> = logits.chunks(BLOCK).map(|block| max(block, |logit| logit)).collect();
+    // At least `count` logits reach the maximum of the block in that place.
+    let threshold = match last < maxima.len() {
+        true => *maxima.clone().select_nth_unstable_by(last, |a, b| b.total_cmp(a)).1,
+        false => f32::MIN,
+    };
+    let blocks = (0..).step_by(BLOCK).zip(logits.chunks(BLOCK)).zip(maxima);
+    let blocks = blocks.filter(|(_, max)| *max >= threshold);
+    let tokens = blocks.flat_map(|((first, block), _)| (first..).zip(block.iter().copied()));
+    let mut order: Vec<(u32, f32)> = tokens.filter(|(_, logit)| *logit >= threshold).collect();
+    let descending = |a: &(u32, f32), b: &(u32, f32)| b.1.total_cmp(&a.1).then(a.0.cmp(&b.0));
     if count < order.len() {
         order.select_nth_unstable_by(count, descending);
         order.truncate(count);
     }
     order.sort_unstable_by(descending);
-    order
+    order.into_iter().map(|(token, _)| token).collect()
 }
 
 /// Returns the index of the first maximum.
 pub fn argmax(logits: &[f32]) -> u32 {
-    let indexed = logits.iter().enumerate();
-    let best = indexed.fold((0, f32::MIN), |best, (token, logit)| match *logit > best.1 {
-        true => (token, *logit),
-        false => best,
-    });
-    best.0 as u32
+    likeliest(logits, 1).first().copied().unwrap_or_default()
 }
 
 /// Returns a uniform number in [0, 1), by SplitMix64.

@@ -8,7 +8,8 @@ use hf_model::tokenizer::VOCABULARY_MISMATCH;
 use hf_settings::Task;
 use runtime::Failure;
 
-use crate::generator::Generator;
+use crate::generator::{Generator, LanguageModel};
+use crate::gguf::Gguf;
 use crate::options::{Format, Options};
 use crate::pipeline::Pipeline;
 use crate::table::Table;
@@ -35,11 +36,16 @@ enum Model {
 impl Session {
     pub fn prepare(arguments: &[String], assets: &Path) -> Result<Self, Failure> {
         let options = Options::parse(arguments)?;
+        let generator = |model| Model::Generator(Generator::new(model, assets).into());
+        if let Some(file) = Gguf::open(assets)? {
+            task_options::check(Task::Generation, arguments, &options)?;
+            return Ok(Self { options, model: generator(LanguageModel::of_gguf(assets, file)?) });
+        }
         let task = assets::check(assets, hf_settings::check)?;
         task_options::check(task, arguments, &options)?;
         let config = Config::load(assets)?;
         let model = match task {
-            Task::Generation => Model::Generator(Generator::load(assets, &config)?.into()),
+            Task::Generation => generator(LanguageModel::load(assets, &config)?),
             Task::Transcription => {
                 Model::Transcriber(Transcriber::load(assets, &config, &options)?.into())
             }

@@ -1,10 +1,14 @@
 //! Tests with tiny random models, against reference implementations in f64.
 
 mod tiny_model;
+mod tiny_gguf;
 mod reference;
 
 mod kernels;
+mod sampling;
+mod tokenizers;
 mod generation;
+mod gguf;
 mod requests;
 mod t5;
 mod whisper;

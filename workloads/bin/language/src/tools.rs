@@ -3,7 +3,7 @@
 //! Each model family writes a call in its own way. The chat template shows which, when it renders a
 //! sample call.
 
-use hf_model::tokenizer::{AddSpecialTokens, Tokenizer};
+use hf_model::tokenizer::AddSpecialTokens;
 use runtime::Failure;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use crate::chat::ChatTemplate;
 use crate::grammar::json_rule;
 use crate::prompt::{Ending, GenerationInput, OutputSchema, TemplateOptions, invalid};
+use crate::tokenizer::TextTokenizer;
 
 /// The parts of the sample call, and the content of a sample message without a call.
 const NAME: &str = "sample_name";
@@ -59,7 +60,7 @@ impl Tools {
     pub fn of(
         input: &GenerationInput,
         chat: Option<&ChatTemplate>,
-        tokenizer: &Tokenizer,
+        tokenizer: &TextTokenizer,
     ) -> Result<Option<Self>, Failure> {
         let choice = input.tool_choice.clone().unwrap_or_else(|| json!("auto"));
         if choice == "none" || choice == "auto" && input.tools.is_empty() {
@@ -151,7 +152,7 @@ impl Tools {
 
 impl CallSyntax {
     /// Returns `None` unless the template renders `tools`, and a call with arguments in JSON.
-    fn of(chat: &ChatTemplate, tools: &[Value], tokenizer: &Tokenizer) -> Option<Self> {
+    fn of(chat: &ChatTemplate, tools: &[Value], tokenizer: &TextTokenizer) -> Option<Self> {
         let options = TemplateOptions { ending: Ending::Closed, ..TemplateOptions::default() };
         let render = |reply: Value, tools: &[Value]| {
             let messages = [json!({ "role": "user", "content": "Hello" }), reply];

@@ -8,6 +8,10 @@ use runtime::Failure;
 
 use crate::math::Norm;
 use crate::quantized::{QuantizedMatrix, QuantizedMatrix16};
+use crate::tensors::{Tensor, Tensors};
+
+/// Most parameters of a model that runs in the guest. Each takes a little more than a byte.
+const PARAMETERS_MAX: u64 = 3_500_000_000;
 
 #[derive(Debug)]
 pub struct Weights(Checkpoint);
@@ -22,6 +26,15 @@ impl Deref for Weights {
 
 impl Weights {
     pub fn open(assets: &Path) -> Result<Self, Failure> {
+        let tensors = Tensors::of_safetensors(assets)?;
+        let count = |tensor: &Tensor| tensor.shape.iter().product::<u64>();
+        let parameters: u64 = tensors.0.values().map(count).sum();
+        if parameters > PARAMETERS_MAX {
+            return Err(Failure::Input(format!(
+                "the model has {parameters} parameters, but one of its type must fit into 4 GiB of \
+                 memory, which holds {PARAMETERS_MAX}; use a smaller model"
+            )));
+        }
         Checkpoint::open(assets).map(Self)
     }
 

@@ -85,7 +85,6 @@ pub fn load(weights: &Weights, config: &Config) -> Result<Bert, Failure> {
         Ok(Layer {
             attention_norm: weights.norm(&name(names.attention_norm), dim, epsilon)?,
             qkv_proj: weights.fused(&qkv_proj, dim)?,
-            qk_norms: None,
             o_proj: weights.linear(&name(names.o_proj), dim, dim)?,
             cross_attention: None,
             ffn_norm: weights.norm(&name(names.ffn_norm), dim, epsilon)?,

@@ -31,7 +31,6 @@ pub fn load(weights: &Weights, config: &Config) -> Result<Decoder, Failure> {
         Ok(Layer {
             attention_norm: weights.norm(&name("ln_1"), dim, epsilon)?,
             qkv_proj: conv1d(weights, &name("attn.c_attn"), [dim, 3 * dim])?,
-            qk_norms: None,
             o_proj: conv1d(weights, &name("attn.c_proj"), [dim, dim])?,
             cross_attention: None,
             ffn_norm: weights.norm(&name("ln_2"), dim, epsilon)?,

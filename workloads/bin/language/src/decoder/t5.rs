@@ -38,8 +38,7 @@ impl T5Encoder {
 pub fn load(weights: &Weights, config: &Config) -> Result<(T5Encoder, Decoder), Failure> {
     let dim = config.count("d_model")?;
     let count = config.count("num_heads")?;
-    let heads =
-        Heads { scale: 1.0, ..Heads::new(count, count, config.count("d_kv")?) }.checked()?;
+    let heads = Heads { count, head_dim: config.count("d_kv")?, scale: 1.0 };
     let epsilon = config.float("layer_norm_epsilon", 1e-6);
     let feed_forward = match config.text("feed_forward_proj") {
         "" => FeedForward::ungated(Activation::Relu),
@@ -51,7 +50,7 @@ pub fn load(weights: &Weights, config: &Config) -> Result<(T5Encoder, Decoder), 
         },
     };
     let (ffn_dim, is_gated) = (config.count("d_ff")?, feed_forward.is_gated);
-    let sizes = Sizes { dim, heads: heads.q_size(), ffn_dim, epsilon, is_gated };
+    let sizes = Sizes { dim, heads: heads.width(), ffn_dim, epsilon, is_gated };
     let vocab_size = config.count("vocab_size")?;
     let shape = [vocab_size, dim];
     let layers = config.count("num_layers")?;
@@ -136,7 +135,6 @@ impl Sizes {
         Ok(Layer {
             attention_norm: weights.norm(&name(0, "layer_norm"), dim, epsilon)?,
             qkv_proj: weights.fused(&all(0, "SelfAttention", &["q", "k", "v"]), dim)?,
-            qk_norms: None,
             o_proj: weights.linear(&name(0, "SelfAttention.o"), dim, heads)?,
             cross_attention,
             ffn_norm: weights.norm(&name(last, "layer_norm"), dim, epsilon)?,

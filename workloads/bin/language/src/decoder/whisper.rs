@@ -60,7 +60,6 @@ pub fn layer(
     Ok(Layer {
         attention_norm: weights.norm(&name("self_attn_layer_norm"), dim, EPSILON)?,
         qkv_proj: weights.fused(&all("self_attn", &["q", "k", "v"]), dim)?,
-        qk_norms: None,
         o_proj: weights.fused(&all("self_attn", &["out"]), dim)?,
         cross_attention,
         ffn_norm: weights.norm(&name("final_layer_norm"), dim, EPSILON)?,

@@ -10,6 +10,7 @@ use crate::math::log_softmax;
 use crate::options::SamplingOptions;
 use crate::prompt::{Ending, GenerationInput, Prompt};
 use crate::sampler::{self, Sampler};
+use crate::tokenizer::Detokenizer;
 use crate::tools::{ToolCall, Tools};
 
 use super::model::LanguageModel;
@@ -54,9 +55,9 @@ pub struct Decoding<'a> {
     stop_sequences: Vec<&'a str>,
     tools: Option<Tools>,
     constraint: Option<Constraint>,
-    /// Tokens that precede the completion when it is decoded, and their text. SentencePiece drops
-    /// the space before the first word, which the continuation of a text needs.
-    anchor: (Vec<u32>, &'static str),
+    /// Tokens that precede the completion when it is decoded. SentencePiece drops the space
+    /// before the first word, which the continuation of a text needs.
+    anchor: Vec<u32>,
 }
 
 impl Choice {
@@ -82,7 +83,7 @@ impl<'a> Decoding<'a> {
             ))),
         };
         let constraint = grammar.map(compile).transpose()?;
-        let vocab_size = model.decoder.vocab_size();
+        let vocab_size = model.network.vocab_size();
         if let Some(token) = input.logit_bias.keys().find(|token| **token as usize >= vocab_size) {
             return Err(Failure::Input(format!(
                 "invalid token {token} in `logit_bias`; this model has {vocab_size} tokens"
@@ -91,8 +92,8 @@ impl<'a> Decoding<'a> {
         let is_continued = model.chat.is_none()
             || input.template.ending == Ending::Continued
             || matches!(input.prompts[..], [Prompt::Raw(_), ..]);
-        let anchor = if is_continued && model.encoder.is_none() { "a" } else { "" };
-        let anchor = (model.tokenizer.encode(anchor, AddSpecialTokens::No)?, anchor);
+        let anchor = if is_continued && !model.network.has_encoder() { "a" } else { "" };
+        let anchor = model.tokenizer.encode(anchor, AddSpecialTokens::No)?;
         let stops = input.stop_sequences.iter().chain(&model.config.stop_strings);
         let (stop_sequences, sampling) =
             (stops.map(String::as_str).collect(), model.config.sampling(&input.sampling));
@@ -121,7 +122,8 @@ impl<'a> Decoding<'a> {
         let mut withheld = self.stop_sequences.clone();
         withheld.extend(self.tools.as_ref().map(Tools::marker));
         let mut constraint = self.constraint.clone();
-        let (mut text, mut emitted, mut logprobs) = (String::new(), 0, vec![]);
+        let mut decoded = Detokenizer::new(&self.model.tokenizer, &self.anchor)?;
+        let (mut emitted, mut logprobs) = (0, vec![]);
         let reason = loop {
             let generated = sequence.completion().len();
             if constraint.as_ref().is_some_and(Constraint::is_complete) {
@@ -131,8 +133,8 @@ impl<'a> Decoding<'a> {
                 eprintln!("note: the completion is cut at its limit of {max_tokens} tokens");
                 break FinishReason::Length;
             }
-            let raw_logits = sequence.logits(|| self.guess(&draft, &text))?;
-            let mut logits = raw_logits.clone();
+            let mut logits = sequence.logits(|| self.guess(&draft, &decoded.text))?;
+            let raw_logits = self.input.top_logprobs.map(|top| (logits.clone(), top));
             self.apply_penalties(&mut logits, sequence.completion());
             config.process(&mut logits, &sequence.tokens, generated, max_tokens);
             if let Some(constraint) = &mut constraint {
@@ -143,18 +145,20 @@ impl<'a> Decoding<'a> {
                 break FinishReason::Stop;
             }
             constraint.as_mut().map(|constraint| constraint.push(next)).transpose()?;
-            logprobs.extend(self.input.top_logprobs.map(|k| self.logprobs(&raw_logits, next, k)));
+            logprobs.extend(raw_logits.map(|(logits, top)| self.logprobs(&logits, next, top)));
             sequence.tokens.push(next);
-            text = self.decode(sequence.completion())?;
-            if let Some(at) = find_first(&self.stop_sequences, &text) {
+            decoded.push(next)?;
+            let text = &mut decoded.text;
+            if let Some(at) = find_first(&self.stop_sequences, text) {
                 text.truncate(at);
                 break FinishReason::Stop;
             }
-            if let Some(chunk) = text.get(emitted..length_before(&withheld, &text)) {
+            if let Some(chunk) = text.get(emitted..length_before(&withheld, text)) {
                 emit(chunk, generated)?;
                 emitted += chunk.len();
             }
         };
+        let text = decoded.text;
         let (text, tool_calls) = self.tools.as_ref().map_or((&*text, vec![]), |it| it.parse(&text));
         emit(text.get(emitted..).unwrap_or_default(), sequence.completion().len())?;
         let has_calls = reason == FinishReason::Stop && !tool_calls.is_empty();
@@ -169,14 +173,7 @@ impl<'a> Decoding<'a> {
     fn max_tokens(&self, prompt_length: usize) -> usize {
         let own = self.model.config.max_tokens(prompt_length).unwrap_or(usize::MAX);
         let max_tokens = self.sampling.max_tokens.unwrap_or(own.min(DEFAULT_MAX_TOKENS));
-        max_tokens.min(self.model.decoder.context_length - prompt_length)
-    }
-
-    /// Returns the text of a completion, up to its last complete character.
-    fn decode(&self, completion: &[u32]) -> Result<String, Failure> {
-        let (anchor, anchor_text) = &self.anchor;
-        let text = self.model.tokenizer.decode_complete(&[anchor, completion].concat())?;
-        Ok(text.strip_prefix(anchor_text).unwrap_or(&text).to_string())
+        max_tokens.min(self.model.network.context_length() - prompt_length)
     }
 
     /// Returns the first tokens of `draft` after `text`.
@@ -186,7 +183,7 @@ impl<'a> Decoding<'a> {
         };
         let rest = &rest[..rest.floor_char_boundary(DRAFT_BYTES)];
         let encode = |text: &str| self.model.tokenizer.encode(text, AddSpecialTokens::No);
-        if text.is_empty() && self.anchor.0.is_empty() {
+        if text.is_empty() && self.anchor.is_empty() {
             return encode(rest);
         }
         // SentencePiece puts a space before a text, but not after a line break.
@@ -201,6 +198,9 @@ impl<'a> Decoding<'a> {
         }
         let frequency = self.sampling.frequency_penalty.unwrap_or_default();
         let presence = self.sampling.presence_penalty.unwrap_or_default();
+        if frequency == 0.0 && presence == 0.0 {
+            return;
+        }
         let mut tokens = completion.to_vec();
         tokens.sort_unstable();
         for same in tokens.chunk_by(|a, b| a == b) {

@@ -9,20 +9,22 @@ use runtime::Failure;
 use serde_json::{Value, json};
 
 use crate::chat::{ChatTemplate, special_token};
-use crate::decoder::{Decoder, DecoderState, t5};
+use crate::decoder::DecoderState;
 use crate::generation_config::GenerationConfig;
+use crate::gguf::Gguf;
+use crate::gguf_tokenizer::TokenizerFiles;
 use crate::grammar::Vocabulary;
+use crate::llama;
 use crate::prompt::{Prompt, TemplateOptions};
-use crate::weights::Weights;
+use crate::tokenizer::TextTokenizer;
 
+use super::network::Network;
 use super::sequence::Sequence;
 
 #[derive(Debug)]
 pub struct LanguageModel {
-    /// The encoder of an encoder-decoder model.
-    pub encoder: Option<t5::T5Encoder>,
-    pub decoder: Decoder,
-    pub tokenizer: Tokenizer,
+    pub network: Network,
+    pub tokenizer: TextTokenizer,
     pub vocabulary: Option<Vocabulary>,
     pub chat: Option<ChatTemplate>,
     pub config: GenerationConfig,
@@ -31,20 +33,34 @@ pub struct LanguageModel {
 impl LanguageModel {
     pub fn load(assets: &Path, config: &Config) -> Result<Self, Failure> {
         let tokenizer = Tokenizer::load(assets)?;
+        // Its regular expressions are compiled at their first use, which belongs in the snapshot.
+        let _ = tokenizer.encode("It's 9 o'clock.\n", AddSpecialTokens::No);
         let vocabulary = Vocabulary::parse(&assets::json(assets, "tokenizer"));
         let tokenizer_config = assets::json(assets, "tokenizer_config");
         let eos_name = special_token(&tokenizer_config, "eos_token");
         let eos_token = eos_name.and_then(|name| tokenizer.token_to_id(name));
         let generation = GenerationConfig::load(assets, eos_token)?;
-        let (encoder, decoder) = match config.text("model_type") {
-            "t5" | "mt5" => {
-                let (encoder, decoder) = t5::load(&Weights::open(assets)?, config)?;
-                (Some(encoder), decoder)
-            }
-            _ => (None, Decoder::load(assets, config)?),
+        let (network, chat) = (Network::load(assets, config)?, ChatTemplate::load(assets)?);
+        let tokenizer = TextTokenizer::Json(tokenizer.into());
+        Ok(Self { network, tokenizer, vocabulary, chat, config: generation })
+    }
+
+    /// An asset `tokenizer.json` replaces the tokenizer in the file.
+    pub fn of_gguf(assets: &Path, mut file: Gguf) -> Result<Self, Failure> {
+        let network = Network::Host(llama::load_gguf(assets, &mut file)?);
+        let TokenizerFiles { tokenizer, tokenizer_config, generation_config } =
+            TokenizerFiles::load(&mut file)?;
+        file.check_all_used()?;
+        let (vocabulary, tokenizer) = match assets::find(assets, "tokenizer", &["json"]) {
+            Some(_) => (
+                Vocabulary::parse(&assets::json(assets, "tokenizer")),
+                TextTokenizer::Json(Tokenizer::load(assets)?.into()),
+            ),
+            None => (Some(Vocabulary::of_gguf(&tokenizer)), TextTokenizer::Gguf(tokenizer.into())),
         };
-        let chat = ChatTemplate::load(assets)?;
-        Ok(Self { encoder, decoder, tokenizer, vocabulary, chat, config: generation })
+        let chat = ChatTemplate::of_config(&tokenizer_config)?;
+        let config = GenerationConfig::new(generation_config, vec![])?;
+        Ok(Self { network, tokenizer, vocabulary, chat, config })
     }
 
     /// Returns the tokens of a prompt, which fit the context.
@@ -55,24 +71,25 @@ impl LanguageModel {
         tools: &[Value],
         options: &TemplateOptions,
     ) -> Result<Vec<u32>, Failure> {
-        let (text, special) = match (&self.chat, prompt, system) {
+        let encode_chat = |chat: &ChatTemplate, messages: &[Value]| {
+            self.tokenizer.encode_chat(&chat.prompt(
+                &with_system(messages, system),
+                tools,
+                options,
+            )?)
+        };
+        let tokens = match (&self.chat, prompt, system) {
             (_, Prompt::Raw(text), None) | (None, Prompt::Text(text), None) => {
-                (text.clone(), AddSpecialTokens::Yes)
+                self.tokenizer.encode(text, AddSpecialTokens::Yes)?
             }
             // T5 is trained with a task prefix before each input.
-            (None, Prompt::Text(text), Some(task)) if self.encoder.is_some() => {
-                (format!("{task} {text}"), AddSpecialTokens::Yes)
+            (None, Prompt::Text(text), Some(task)) if self.network.has_encoder() => {
+                self.tokenizer.encode(&format!("{task} {text}"), AddSpecialTokens::Yes)?
             }
             (Some(chat), Prompt::Text(text), _) => {
-                let messages = [json!({ "role": "user", "content": text })];
-                (
-                    chat.prompt(&with_system(&messages, system), tools, options)?,
-                    AddSpecialTokens::No,
-                )
+                encode_chat(chat, &[json!({ "role": "user", "content": text })])?
             }
-            (Some(chat), Prompt::Messages(messages), _) => {
-                (chat.prompt(&with_system(messages, system), tools, options)?, AddSpecialTokens::No)
-            }
+            (Some(chat), Prompt::Messages(messages), _) => encode_chat(chat, messages)?,
             (_, Prompt::Raw(_), Some(_)) => {
                 return Err(Failure::usage("`raw_prompt` has no system prompt; remove `system`"));
             }
@@ -83,8 +100,7 @@ impl LanguageModel {
                 ));
             }
         };
-        let tokens = self.tokenizer.encode(&text, special)?;
-        let (length, max) = (tokens.len(), self.decoder.context_length - 1);
+        let (length, max) = (tokens.len(), self.network.context_length() - 1);
         if length == 0 {
             return Err(Failure::input("the prompt is empty; send at least one character"));
         }
@@ -94,24 +110,29 @@ impl LanguageModel {
                 "the prompt has {length} tokens, but this model accepts 1 to {max}; shorten it"
             )));
         }
-        tokenizer::check_ids(&tokens, self.decoder.vocab_size())?;
+        tokenizer::check_ids(&tokens, self.network.vocab_size())?;
         Ok(tokens)
     }
 
     /// Starts the sequence of a prompt's completions.
     pub fn start(&self, prompt: Vec<u32>) -> Result<Sequence<'_>, Failure> {
-        let Some(encoder) = &self.encoder else {
-            return Ok(Sequence::new(&self.decoder, DecoderState::default(), prompt));
+        let Network::Guest(decoder, Some(encoder)) = &self.network else {
+            return Ok(Sequence::new(&self.network, DecoderState::default(), prompt));
         };
         let start = vec![self.config.decoder_start_token.unwrap_or(encoder.decoder_start_token)];
-        tokenizer::check_ids(&start, self.decoder.vocab_size())?;
-        Ok(Sequence::new(&self.decoder, encoder.encode(&prompt, &self.decoder), start))
+        tokenizer::check_ids(&start, self.network.vocab_size())?;
+        Ok(Sequence::new(&self.network, encoder.encode(&prompt, decoder), start))
     }
 
     /// Returns the bytes of a token, which may be a part of a character.
     pub fn token_bytes(&self, token: u32) -> Vec<u8> {
-        let name = || self.tokenizer.id_to_token(token).unwrap_or_default().replace('▁', " ");
-        self.vocabulary.as_ref().map_or_else(|| name().into_bytes(), |all| all.bytes(token))
+        match (&self.vocabulary, &self.tokenizer) {
+            (Some(vocabulary), _) => vocabulary.bytes(token),
+            (None, TextTokenizer::Json(tokenizer)) => {
+                tokenizer.id_to_token(token).unwrap_or_default().replace('▁', " ").into_bytes()
+            }
+            (None, TextTokenizer::Gguf(tokenizer)) => tokenizer.decode(&[token]).into_bytes(),
+        }
     }
 }
 

@@ -7,13 +7,15 @@ use std::collections::VecDeque;
 
 use runtime::Failure;
 
-use crate::decoder::{Decoder, DecoderState};
+use crate::decoder::DecoderState;
+
+use super::network::Network;
 
 /// Positions whose logits are computed at once. Each needs memory for the whole vocabulary.
 pub const LOGITS_BATCH: usize = 32;
 
 pub struct Sequence<'a> {
-    decoder: &'a Decoder,
+    network: &'a Network,
     state: DecoderState,
     /// The prompt or an encoder-decoder model's start token, and then the completion.
     pub tokens: Vec<u32>,
@@ -23,8 +25,8 @@ pub struct Sequence<'a> {
 }
 
 impl<'a> Sequence<'a> {
-    pub fn new(decoder: &'a Decoder, state: DecoderState, tokens: Vec<u32>) -> Self {
-        Self { decoder, state, completion_start: tokens.len(), tokens, guessed: VecDeque::new() }
+    pub fn new(network: &'a Network, state: DecoderState, tokens: Vec<u32>) -> Self {
+        Self { network, state, completion_start: tokens.len(), tokens, guessed: VecDeque::new() }
     }
 
     pub fn completion(&self) -> &[u32] {
@@ -47,15 +49,12 @@ impl<'a> Sequence<'a> {
         {
             return Ok(logits);
         }
-        let vocab_size = self.decoder.vocab_size();
-        let room = self.decoder.context_length - self.tokens.len();
+        let vocab_size = self.network.vocab_size();
+        let room = self.network.context_length() - self.tokens.len();
         let guesses = guess()?.into_iter().take_while(|token| (*token as usize) < vocab_size);
         let guesses: Vec<u32> = guesses.take(room.min(LOGITS_BATCH - 1)).collect();
-        self.state.truncate(self.state.length.min(self.tokens.len() - 1));
-        let inputs = [&self.tokens[self.state.length..], &guesses].concat();
-        let hidden = self.decoder.forward(&inputs, &mut self.state);
-        let dim = hidden.len() / inputs.len();
-        let mut logits = self.decoder.logits(&hidden[hidden.len() - (guesses.len() + 1) * dim..]);
+        let inputs = [&self.tokens[..], &guesses].concat();
+        let mut logits = self.network.logits(&inputs, guesses.len() + 1, &mut self.state)?;
         let rows = logits.chunks_exact(vocab_size).skip(1).map(<[f32]>::to_vec);
         self.guessed = guesses.into_iter().zip(rows).collect();
         logits.truncate(vocab_size);

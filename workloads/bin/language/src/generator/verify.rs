@@ -1,12 +1,13 @@
 //! Verifies a given output. The model generates with that output as its draft, so one forward pass
 //! covers many tokens, and it stops at the first difference.
 
-use hf_model::tokenizer::{AddSpecialTokens, Tokenizer};
+use hf_model::tokenizer::AddSpecialTokens;
 use runtime::Failure;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use crate::options::Format;
+use crate::tokenizer::TextTokenizer;
 
 use super::choice::{Choice, Emit};
 
@@ -54,7 +55,7 @@ impl<'a> Comparison<'a> {
     /// Returns the first difference from the output that `write` emits.
     pub fn run(
         &self,
-        tokenizer: &Tokenizer,
+        tokenizer: &TextTokenizer,
         write: impl FnOnce(Format, &[Choice], &mut Emit<'_>) -> Result<(), Failure>,
     ) -> Result<Option<Difference>, Failure> {
         let (mut rest, mut token, mut expected) = (self.given, 0, None);

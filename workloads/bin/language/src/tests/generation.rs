@@ -3,10 +3,12 @@
 use hf_model::config::Config;
 use serde_json::{Value, json};
 
-use crate::decoder::{Decoder, DecoderState};
+use crate::decoder::DecoderState;
+use crate::generator::{LanguageModel, Network};
+use crate::gguf::Gguf;
 
-use super::reference::{Rows, added, attention, each, gelu_tanh, rope, silu};
-use super::tiny_model::{SPECIAL_TOKENS, TinyModel, byte_tokenizer};
+use super::reference::{Rows, added, attention, attention_with, each, gelu, gelu_tanh, rope, silu};
+use super::tiny_model::{SPECIAL_TOKENS, TEMPLATE, TinyModel, byte_tokenizer};
 use super::{assert_close, failure, text};
 
 const VOCAB_SIZE: usize = 256 + SPECIAL_TOKENS.len();
@@ -17,18 +19,13 @@ const LAYERS: usize = 2;
 const ROPE_THETA: f64 = 10_000.0;
 const EPSILON: f64 = 1e-5;
 
-/// Renders each message after the special token of its role.
-const TEMPLATE: &str = "{% for message in messages %}\n\
-    {{ '<|' + message['role'] + '|>' + message.content.strip() }}{% endfor %}\n\
-    {% if add_generation_prompt %}<|model|>{% endif %}";
-
 fn add_tokenizer(model: &mut TinyModel) {
     let settings = json!({ "eos_token": "<|end|>", "chat_template": TEMPLATE });
     model.files.insert("tokenizer_config.json", settings.to_string());
     model.files.insert("tokenizer.json", byte_tokenizer(&SPECIAL_TOKENS));
 }
 
-/// Returns a Llama or a Qwen2, with four query heads and two key-value heads.
+/// Returns a model of the Llama family, with four query heads and two key-value heads.
 pub fn llama(kind: &str) -> TinyModel {
     let mut model = TinyModel {
         config: json!({
@@ -36,13 +33,14 @@ pub fn llama(kind: &str) -> TinyModel {
             "num_key_value_heads": 2, "intermediate_size": FFN_DIM, "num_hidden_layers": LAYERS,
             "vocab_size": VOCAB_SIZE, "max_position_embeddings": 200, "hidden_act": "silu",
             "rms_norm_eps": EPSILON, "rope_theta": ROPE_THETA,
-            "tie_word_embeddings": kind == "qwen2",
+            "tie_word_embeddings": kind == "qwen2", "head_dim": HEAD_DIM,
+            "sliding_window": (kind == "mistral").then_some(7),
         }),
         ..TinyModel::default()
     };
     add_tokenizer(&mut model);
     model.weights("model.embed_tokens", &[VOCAB_SIZE, DIM]);
-    if kind == "llama" {
+    if kind != "qwen2" {
         model.weights("lm_head", &[VOCAB_SIZE, DIM]);
     }
     for layer in 0..LAYERS {
@@ -52,6 +50,10 @@ pub fn llama(kind: &str) -> TinyModel {
                 "qwen2" => model.linear(&name(&format!("self_attn.{part}_proj")), rows, DIM),
                 _ => model.weights(&name(&format!("self_attn.{part}_proj")), &[rows, DIM]),
             }
+        }
+        if kind == "qwen3" {
+            model.vector(&name("self_attn.q_norm.weight"), HEAD_DIM, 1.0);
+            model.vector(&name("self_attn.k_norm.weight"), HEAD_DIM, 1.0);
         }
         model.weights(&name("self_attn.o_proj"), &[DIM, DIM]);
         model.weights(&name("mlp.gate_proj"), &[FFN_DIM, DIM]);
@@ -64,18 +66,36 @@ pub fn llama(kind: &str) -> TinyModel {
     model
 }
 
-fn reference_llama(model: &TinyModel, tokens: &[u32]) -> Rows {
+pub fn reference_llama(model: &TinyModel, tokens: &[u32]) -> Rows {
+    let config = &model.config;
+    let factor = config["rope_scaling"]["factor"].as_f64().unwrap_or(1.0);
+    let activation = match config["hidden_act"].as_str().unwrap() {
+        "relu" => |x: f64| x.max(0.0),
+        "tanh" => f64::tanh,
+        "gelu" => gelu,
+        _ => silu,
+    };
     let embedding = "model.embed_tokens.weight";
     let mut rows: Rows = tokens.iter().map(|token| model.row(embedding, *token as usize)).collect();
     for layer in 0..LAYERS {
         let name = |part: &str| format!("model.layers.{layer}.{part}");
         let normed = model.normalize(&name("input_layernorm"), &rows, EPSILON);
         let of = |part: &str| model.apply(&name(&format!("self_attn.{part}_proj")), &normed);
-        let [queries, keys] = ["q", "k"].map(|part| rope(&of(part), HEAD_DIM, ROPE_THETA));
-        let output = attention(&queries, &keys, &of("v"), HEAD_DIM, true);
+        let [queries, keys] = ["q", "k"].map(|part| {
+            let (mut rows, norm) = (of(part), name(&format!("self_attn.{part}_norm")));
+            for row in rows.iter_mut().filter(|_| config["model_type"] == "qwen3") {
+                let heads = row.chunks(HEAD_DIM).map(<[f64]>::to_vec).collect();
+                *row = model.normalize(&norm, &heads, EPSILON).concat();
+            }
+            rope(&rows, HEAD_DIM, ROPE_THETA, factor)
+        });
+        let slides = layer as u64 >= config["max_window_layers"].as_u64().unwrap_or_default();
+        let window = config["sliding_window"].as_u64().filter(|_| slides).unwrap_or(u64::MAX);
+        let mask = |_, query, key| if ((query - key) as u64) < window { 0.0 } else { f64::MIN };
+        let output = attention_with(&queries, &keys, &of("v"), HEAD_DIM, true, mask);
         rows = added(&rows, &model.apply(&name("self_attn.o_proj"), &output));
         let normed = model.normalize(&name("post_attention_layernorm"), &rows, EPSILON);
-        let gates = each(&model.apply(&name("mlp.gate_proj"), &normed), silu);
+        let gates = each(&model.apply(&name("mlp.gate_proj"), &normed), activation);
         let up_proj = model.apply(&name("mlp.up_proj"), &normed);
         let gated = gates.iter().zip(&up_proj);
         let gated = gated.map(|(a, b)| a.iter().zip(b).map(|(a, b)| a * b).collect()).collect();
@@ -153,51 +173,68 @@ fn reference_gpt2(model: &TinyModel, tokens: &[u32]) -> Rows {
     model.apply("wte", &model.normalize("ln_f", &rows, EPSILON))
 }
 
-fn decoder(model: &TinyModel) -> Decoder {
+fn network(model: &TinyModel) -> Network {
     let folder = model.save();
-    Decoder::load(folder.path(), &Config::load(folder.path()).unwrap()).unwrap()
+    let assets = folder.path();
+    match Gguf::open(assets).unwrap() {
+        Some(file) => LanguageModel::of_gguf(assets, file).unwrap().network,
+        None => Network::load(assets, &Config::load(assets).unwrap()).unwrap(),
+    }
 }
 
-fn some_tokens() -> Vec<u32> {
+pub fn some_tokens() -> Vec<u32> {
     (0..75).map(|at| at * 37 % 256).collect()
+}
+
+/// Returns the logits after each of [`some_tokens`], which are evaluated `batch` at a time.
+fn logits_in_batches(model: &TinyModel, batch: usize) -> Vec<f32> {
+    let (network, tokens, mut state) = (network(model), some_tokens(), DecoderState::default());
+    let ends = (0..tokens.len()).step_by(batch).map(|at| (at, tokens.len().min(at + batch)));
+    ends.flat_map(|(at, end)| network.logits(&tokens[..end], end - at, &mut state).unwrap())
+        .collect()
+}
+
+pub fn logits(model: &TinyModel) -> Vec<f32> {
+    logits_in_batches(model, 64)
 }
 
 #[test]
 fn each_architecture_matches_the_reference_logits() {
-    for (model, reference) in [
-        (llama("llama"), reference_llama as fn(&TinyModel, &[u32]) -> Rows),
-        (llama("qwen2"), reference_llama),
-        (gpt2(), reference_gpt2),
-    ] {
-        let (decoder, tokens) = (decoder(&model), some_tokens());
-        let logits = decoder.logits(&decoder.forward(&tokens, &mut DecoderState::default()));
-        assert_close(&logits, &reference(&model, &tokens).concat(), 0.02);
+    let with = |kind, settings: Value| {
+        let mut model = llama(kind);
+        model.config.as_object_mut().unwrap().extend(settings.as_object().unwrap().clone());
+        model
+    };
+    let window = json!({ "use_sliding_window": true, "sliding_window": 5, "max_window_layers": 1 });
+    let activations = ["relu", "tanh", "gelu"].map(|it| with("llama", json!({ "hidden_act": it })));
+    let families = ["llama", "mistral", "qwen2", "qwen3"].map(llama);
+    for model in families.into_iter().chain(activations).chain([with("qwen2", window)]) {
+        assert_close(&logits(&model), &reference_llama(&model, &some_tokens()).concat(), 1e-3);
     }
+    assert_close(&logits(&gpt2()), &reference_gpt2(&gpt2(), &some_tokens()).concat(), 0.02);
+}
+
+#[test]
+fn shards_are_one_model() {
+    let model = llama("llama");
+    let mut sharded = TinyModel { tensors: Default::default(), ..model.clone() };
+    sharded.binary_files.insert("a.safetensors", model.safetensors(|index| index % 2 == 0));
+    sharded.binary_files.insert("b.safetensors", model.safetensors(|index| index % 2 == 1));
+    assert_eq!(logits(&sharded), logits(&model));
 }
 
 /// Verification of a completion in one pass depends on this.
 #[test]
 fn prefill_and_decoding_are_bit_identical() {
     for model in [llama("llama"), gpt2()] {
-        let (decoder, tokens) = (decoder(&model), some_tokens());
-        let once = decoder.logits(&decoder.forward(&tokens, &mut DecoderState::default()));
-        let mut state = DecoderState::default();
-        let steps = tokens.iter().flat_map(|token| {
-            let hidden = decoder.forward(&[*token], &mut state);
-            decoder.last_logits(&hidden)
-        });
-        assert!(once.iter().map(|logit| logit.to_bits()).eq(steps.map(f32::to_bits)));
+        let bits = |batch| logits_in_batches(&model, batch).into_iter().map(f32::to_bits);
+        assert!(bits(64).eq(bits(1)));
     }
 }
 
 #[test]
 fn llama_3_rope_scaling_changes_the_logits() {
     let mut model = llama("llama");
-    let logits = |model: &TinyModel| {
-        let decoder = decoder(model);
-        let hidden = decoder.forward(&some_tokens(), &mut DecoderState::default());
-        decoder.last_logits(&hidden)
-    };
     let reference = logits(&model);
     let scaling = |factor: f64| {
         json!({

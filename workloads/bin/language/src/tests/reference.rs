@@ -112,12 +112,12 @@ pub fn attention_with(
 }
 
 /// Applies rotary position embeddings, in Llama's layout.
-pub fn rope(rows: &Rows, dim: usize, base: f64) -> Rows {
+pub fn rope(rows: &Rows, dim: usize, base: f64, factor: f64) -> Rows {
     let mut rows = rows.clone();
     for (position, row) in rows.iter_mut().enumerate() {
         for head in row.chunks_mut(dim) {
             for pair in 0..dim / 2 {
-                let angle = position as f64 * base.powf(-((2 * pair) as f64) / dim as f64);
+                let angle = position as f64 / factor * base.powf(-((2 * pair) as f64) / dim as f64);
                 let (a, b) = (head[pair], head[pair + dim / 2]);
                 head[pair] = a * angle.cos() - b * angle.sin();
                 head[pair + dim / 2] = b * angle.cos() + a * angle.sin();

@@ -112,21 +112,22 @@ impl TinyModel {
 /// Special tokens for [`byte_tokenizer`], from ID 256.
 pub const SPECIAL_TOKENS: [&str; 3] = ["<|end|>", "<|user|>", "<|model|>"];
 
+/// Renders each message after the special token of its role.
+pub const TEMPLATE: &str = "{% for message in messages %}\n\
+    {{ '<|' + message['role'] + '|>' + message.content.strip() }}{% endfor %}\n\
+    {% if add_generation_prompt %}<|model|>{% endif %}";
+
+/// Yields GPT-2's name for each byte. Those of unprintable bytes start at U+0100.
+pub fn byte_names() -> impl Iterator<Item = char> {
+    let is_printed = |byte: u8| matches!(byte, b'!'..=b'~' | 0xa1..=0xac | 0xae..=0xff);
+    let mut others = '\u{100}'..;
+    (0..=u8::MAX)
+        .map(move |byte| if is_printed(byte) { byte.into() } else { others.next().unwrap() })
+}
+
 /// Returns a byte-level tokenizer without merges.
 pub fn byte_tokenizer(special: &[&str]) -> String {
-    // GPT-2 maps unprintable bytes to characters from U+0100 on.
-    let is_printed = |byte: &u8| matches!(*byte, b'!'..=b'~' | 0xa1..=0xac | 0xae..=0xff);
-    let (mut vocab, mut next) = (serde_json::Map::new(), 0x100);
-    for byte in 0..=u8::MAX {
-        let name = match is_printed(&byte) {
-            true => char::from(byte),
-            false => {
-                next += 1;
-                char::from_u32(next - 1).unwrap()
-            }
-        };
-        vocab.insert(name.into(), byte.into());
-    }
+    let vocab: BTreeMap<char, u32> = byte_names().zip(0..).collect();
     let added_token = |(id, content): (usize, &&str)| {
         json!({
             "id": 256 + id, "content": content, "special": true, "single_word": false,

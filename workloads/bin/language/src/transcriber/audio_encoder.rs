@@ -58,7 +58,7 @@ impl AudioEncoder {
         let rows = conv1d_gelu(first, &self.log_mel.compute(samples), 1);
         let mut rows = conv1d_gelu(second, &rows, 2);
         add(&mut rows, &self.positions);
-        let frames = rows.len() / self.encoder.heads.q_size();
+        let frames = rows.len() / self.encoder.heads.width();
         self.encoder.apply(&mut rows, &[Sequence { tokens: frames, bias: None }]);
         self.norm.apply(&mut rows);
         rows

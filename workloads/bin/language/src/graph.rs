@@ -1,0 +1,232 @@
+//! Decoders that the host evaluates, with weights that stay in the assets. docs/design/decoder.md
+//! specifies the graph and the function `decoder_forward`.
+
+#[cfg(test)]
+#[path = "graph/tests.rs"]
+mod host;
+
+use std::path::Path;
+
+use runtime::Failure;
+
+/// The host's limits for a graph, and for the tokens of a sequence.
+const NODES_MAX: u32 = 16_384;
+const GRAPH_BYTES_MAX: usize = 16 << 20;
+const TOKENS_MAX: usize = 1 << 20;
+
+/// The host's limit for the magnitude of a value: 2^50.
+pub const VALUE_MAX: f32 = (1u64 << 50) as f32;
+
+#[derive(Clone, Copy)]
+enum Operator {
+    Constant,
+    Embedding,
+    Matmul,
+    Add,
+    Mul,
+    Sigmoid,
+    RmsNorm,
+    Rotations,
+    Rope,
+    Attention,
+}
+
+/// A node of a graph, which has a vector for each token.
+#[derive(Clone, Copy, Debug)]
+pub struct Node(u32);
+
+/// Weights in an asset.
+#[derive(Clone, Copy, Debug)]
+pub struct Matrix {
+    /// The number of the format in GGUF.
+    pub format: u32,
+    pub asset: u32,
+    pub offset: u64,
+    pub rows: usize,
+    pub columns: usize,
+}
+
+/// The elements of a head that RoPE rotates together.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum RopePairs {
+    /// One element of each half, as in Transformers.
+    Halves,
+    Interleaved,
+}
+
+#[derive(Default)]
+pub struct Graph {
+    bytes: Vec<u8>,
+    nodes: u32,
+}
+
+/// A complete graph, whose last node has the logits.
+#[derive(Debug)]
+pub struct HostDecoder {
+    graph: Vec<u8>,
+    assets: host::Assets,
+    pub vocab_size: usize,
+    /// Maximum number of tokens in a sequence.
+    pub context_length: usize,
+}
+
+impl Graph {
+    pub fn constant(&mut self, values: &[f32]) -> Node {
+        let bits = values.iter().map(|value| value.to_bits());
+        self.push(Operator::Constant, [values.len() as u32].into_iter().chain(bits))
+    }
+
+    pub fn embedding(&mut self, matrix: Matrix) -> Node {
+        self.push(Operator::Embedding, matrix.words())
+    }
+
+    pub fn matmul(&mut self, x: Node, matrix: Matrix) -> Node {
+        self.push(Operator::Matmul, [x.0].into_iter().chain(matrix.words()))
+    }
+
+    /// Adds `y`, which repeats if it is narrower than `x`.
+    pub fn add(&mut self, x: Node, y: Node) -> Node {
+        self.push(Operator::Add, [x.0, y.0])
+    }
+
+    /// Multiplies by `y`, which repeats if it is narrower than `x`.
+    pub fn mul(&mut self, x: Node, y: Node) -> Node {
+        self.push(Operator::Mul, [x.0, y.0])
+    }
+
+    pub fn add_constant(&mut self, x: Node, terms: &[f32]) -> Node {
+        let terms = self.constant(terms);
+        self.add(x, terms)
+    }
+
+    pub fn mul_constant(&mut self, x: Node, factors: &[f32]) -> Node {
+        let factors = self.constant(factors);
+        self.mul(x, factors)
+    }
+
+    pub fn sigmoid(&mut self, x: Node) -> Node {
+        self.push(Operator::Sigmoid, [x.0])
+    }
+
+    /// Normalizes each part of `size` elements.
+    pub fn rms_norm(&mut self, x: Node, size: usize, epsilon: f32) -> Node {
+        self.push(Operator::RmsNorm, [x.0, size as u32, epsilon.to_bits()])
+    }
+
+    /// Adds the rotations of each position. `frequencies` are in radians per token.
+    pub fn rotations(&mut self, frequencies: &[f64]) -> Node {
+        let parts = frequencies.iter().flat_map(|angle| [libm::cos(*angle), libm::sin(*angle)]);
+        let words = parts.flat_map(|part| halves(part.to_bits()));
+        self.push(Operator::Rotations, [frequencies.len() as u32].into_iter().chain(words))
+    }
+
+    pub fn rope(&mut self, x: Node, rotations: Node, head_dim: usize, pairs: RopePairs) -> Node {
+        let interleaved = u32::from(pairs == RopePairs::Interleaved);
+        self.push(Operator::Rope, [x.0, rotations.0, head_dim as u32, interleaved])
+    }
+
+    /// Adds causal attention without a scale, over the last `window` tokens or over all.
+    pub fn attention(&mut self, qkv: [Node; 3], head_dim: usize, window: Option<usize>) -> Node {
+        let [q, k, v] = qkv.map(|node| node.0);
+        self.push(Operator::Attention, [q, k, v, head_dim as u32, window.unwrap_or(0) as u32])
+    }
+
+    fn push(&mut self, operator: Operator, operands: impl IntoIterator<Item = u32>) -> Node {
+        let words = [operator as u32].into_iter().chain(operands);
+        words.for_each(|word| self.bytes.extend(word.to_le_bytes()));
+        self.nodes += 1;
+        Node(self.nodes - 1)
+    }
+}
+
+impl Matrix {
+    fn words(self) -> [u32; 6] {
+        let [low, high] = halves(self.offset);
+        [self.format, self.asset, low, high, self.rows as u32, self.columns as u32]
+    }
+}
+
+fn halves(bits: u64) -> [u32; 2] {
+    [bits as u32, (bits >> 32) as u32]
+}
+
+impl HostDecoder {
+    pub fn new(
+        graph: Graph,
+        assets: &Path,
+        vocab_size: usize,
+        context_length: usize,
+    ) -> Result<Self, Failure> {
+        if graph.nodes > NODES_MAX || graph.bytes.len() > GRAPH_BYTES_MAX {
+            return Err(Failure::input("the model has too many layers; use a smaller model"));
+        }
+        let (assets, context_length) =
+            (host::Assets::open(assets)?, context_length.min(TOKENS_MAX));
+        Ok(Self { graph: graph.bytes, assets, vocab_size, context_length })
+    }
+
+    /// Returns the next-token logits for each of the last `outputs` tokens, at most 64. The host
+    /// has the KV cache, and evaluates only the tokens that are new to it.
+    pub fn logits(&self, tokens: &[u32], outputs: usize) -> Result<Vec<f32>, Failure> {
+        let mut logits = vec![0.0; outputs * self.vocab_size];
+        match self.assets.forward(&self.graph, tokens, outputs, &mut logits) {
+            0 => Ok(logits),
+            1 => Err(Failure::input(
+                "the model computes a number that is infinite or too large, so its weights are \
+                 probably damaged; download it again, or use another quantization",
+            )),
+            _ => Err(Failure::Input(format!(
+                "the KV cache of {} tokens exceeds the memory limit; shorten the prompt or the \
+                 completion, or give the run more memory, up to --memory 4GiB",
+                tokens.len()
+            ))),
+        }
+    }
+}
+
+#[cfg(not(test))]
+mod host {
+    use super::{Failure, Path};
+
+    #[link(wasm_import_module = "compute")]
+    unsafe extern "C" {
+        safe fn asset_len(index: u32) -> i64;
+        fn decoder_forward(
+            graph: *const u8,
+            graph_len: u32,
+            tokens: *const u32,
+            count: u32,
+            outputs: u32,
+            dst: *mut f32,
+        ) -> i32;
+    }
+
+    /// The assets of the job, whose indices are their positions in the folder.
+    #[derive(Debug)]
+    pub struct Assets;
+
+    impl Assets {
+        pub fn open(folder: &Path) -> Result<Self, Failure> {
+            let listed = std::fs::read_dir(folder).map_or(0, Iterator::count);
+            if asset_len(listed as u32) >= 0 {
+                return Err(Failure::usage("this model runs without a file tree; remove --root"));
+            }
+            Ok(Self)
+        }
+
+        pub fn forward(&self, graph: &[u8], tokens: &[u32], outputs: usize, to: &mut [f32]) -> i32 {
+            let [bytes, count, outputs] = [graph.len(), tokens.len(), outputs].map(|it| it as u32);
+            // SAFETY: the only caller allocates the width of the last node for each output.
+            unsafe {
+                decoder_forward(
+                    graph.as_ptr(),
+                    bytes,
+                    tokens.as_ptr(),
+                    count,
+                    outputs,
+                    to.as_mut_ptr(),
+                )
+            }
+        }
+    }
+}
