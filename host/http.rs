@@ -1,7 +1,7 @@
 //! HTTP service of the node: the routes of all subjects, in their layers.
 //!
 //! * Each subject brings its own routes.
-//! * `page` is the front page for people, and the frame of all pages.
+//! * `page` is the web UI.
 //! * `probes` answers health checks and the metrics scraper.
 //! * `openapi` describes the API.
 //!
@@ -71,6 +71,7 @@ pub struct AppState {
     pub metrics: Arc<Metrics>,
     pub reserve: Reserve,
     pools: ServicePools,
+    usage: page::UsageCache,
     started: Instant,
 }
 
@@ -115,6 +116,7 @@ impl AppState {
             metrics,
             reserve: node.reserve,
             pools,
+            usage: page::UsageCache::default(),
             started: Instant::now(),
         }
     }
@@ -174,13 +176,12 @@ fn routes(state: AppState) -> Router {
         (state.models.clone(), state.courier_service(), state.market.clone());
     let disputes = DisputeService { slices: slices.clone(), judge: state.judge.clone() };
     let bytes_max = slices.upload_bytes_max;
-    page::routes()
+    page::routes(&state)
         .at("/v1/openapi.json", get(openapi::describe))
         .at("/metrics", get(probes::scrape))
         .at("/healthz", get(probes::alive))
         .at("/readyz", get(probes::ready))
         .with_state(state)
-        .merge(slices.clone().page_routes(page::frame))
         .merge(slices.routes())
         .merge(models.routes())
         .merge(videos.routes())

@@ -1,127 +1,140 @@
-//! `/`: the dashboard, which shows people the state of the node.
+//! The web UI: its pages, and the parts of them that the script refreshes.
 //!
-//! One function renders each part, both for the whole page and for the script that refreshes the
-//! part. So the state can be read without the script; the forms need it. Parts that the caller has
-//! no permission to see are left out. maud escapes untrusted text, and [`printable`] escapes
-//! bidirectional control characters.
+//! The node renders every page, so the state can be read without scripts; the forms need them.
+//! maud escapes untrusted text, and [`printable`] escapes bidirectional control characters.
 //!
 //! [`printable`]: crate::base::text::printable
 
 mod assets;
-mod overview;
+mod navigation;
 mod frame;
+mod overview;
+mod start;
+mod accounts;
+mod usage;
+mod buyer;
+mod seller;
+
+use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::{Path, State};
+use axum::extract::{Path, RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use axum::routing::get;
-use maud::Markup;
+use maud::{Markup, html};
 
 use self::assets::{ASSETS, asset};
-pub use self::frame::frame;
+use self::frame::frame;
+use self::navigation::UiPage;
+pub use self::usage::UsageCache;
 use super::AppState;
-use crate::interface::access::Permission;
 use crate::interface::auth::Caller;
 use crate::interface::log::Routes as _;
-use crate::interface::page::respond;
+use crate::interface::page::{Document, empty, heading, live, respond};
 use crate::interface::problem::HttpProblem;
+use crate::models;
 use crate::slices::page::{modules, runs, slices};
 
-/// A part of the page that the script refreshes by itself.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum PagePart {
-    Overview,
-    Slices,
-    Runs,
-    Modules,
-    Prices,
-    Courier,
-    Cluster,
+/// Returns the routes of all pages, their parts and their assets.
+pub fn routes(state: &AppState) -> Router<AppState> {
+    let mut routes = Router::new().at("/page/{part}", get(part));
+    for page in UiPage::ALL {
+        let show = move |State(state), caller, RawQuery(query)| show(page, state, caller, query);
+        routes = routes.at(page.path(), get(show));
+    }
+    let framed = state.clone();
+    let frame =
+        move |caller: &Caller, document: &Document| frame(&framed, caller, UiPage::Runs, document);
+    let routes = routes.merge(state.slices.clone().page_routes(Arc::new(frame)).with_state(()));
+    ASSETS.iter().fold(routes, |routes, file| routes.at(file.path, get(asset)))
 }
 
-impl PagePart {
-    const ALL: [Self; 7] = [
-        Self::Overview,
-        Self::Slices,
-        Self::Runs,
-        Self::Modules,
-        Self::Prices,
-        Self::Courier,
-        Self::Cluster,
-    ];
-
-    const fn name(self) -> &'static str {
-        match self {
-            Self::Overview => "overview",
-            Self::Slices => "slices",
-            Self::Runs => "runs",
-            Self::Modules => "modules",
-            Self::Prices => "prices",
-            Self::Courier => "courier",
-            Self::Cluster => "cluster",
+/// Responds with a page, which may only say why it has no content.
+async fn show(page: UiPage, state: AppState, caller: Caller, query: Option<String>) -> Response {
+    let query = query.unwrap_or_default();
+    let body = match page {
+        UiPage::Account => buyer::account(&state, &caller, &query).await,
+        _ if !page.is_visible_to(&caller, &state) => {
+            let detail = "this token lacks the permission for this page, or this node lacks the \
+                feature; ask the node's owner";
+            Err(HttpProblem::new(403, "forbidden", detail))
         }
-    }
-
-    const fn title(self) -> &'static str {
-        match self {
-            Self::Overview => "This node",
-            Self::Slices => "Slices",
-            Self::Runs => "Runs",
-            Self::Modules => "Modules",
-            Self::Prices => "Prices",
-            Self::Courier => "Courier",
-            Self::Cluster => "Cluster",
+        UiPage::Customers => seller::customers(&state, &caller).await,
+        UiPage::Earnings => seller::earnings(&state, &caller).await,
+        _ => {
+            let (shared, asking) = (state.clone(), caller.clone());
+            let render = move || render(page, &shared, &asking, &query);
+            state.pools.on_disk(&caller.tenant, render).await.flatten()
         }
-    }
-
-    /// Returns the refresh interval of the script, chosen by how often the content changes and how
-    /// much it costs to make.
-    const fn refresh_seconds(self) -> u32 {
-        match self {
-            Self::Slices | Self::Cluster => 2,
-            Self::Runs => 5,
-            Self::Overview | Self::Prices | Self::Courier => 10,
-            // Reads a file for each module.
-            Self::Modules => 15,
+    };
+    let (status, body) = match body {
+        Ok(body) => (StatusCode::OK, body),
+        Err(problem) => {
+            let reason = empty("This page cannot be shown", &html! { (problem.detail()) "." });
+            (problem.status(), html! { (heading(page.title(), "")) (reason) })
         }
-    }
-
-    fn is_visible_to(self, caller: &Caller, state: &AppState) -> bool {
-        match self {
-            Self::Overview => true,
-            Self::Slices | Self::Runs => caller.may(Permission::Run),
-            Self::Modules => caller.may(Permission::Run) || caller.may(Permission::Upload),
-            Self::Prices => caller.may(Permission::Price) || caller.may(Permission::Run),
-            Self::Courier => caller.may(Permission::Courier),
-            Self::Cluster => caller.may(Permission::Admin) && state.cluster.is_some(),
-        }
-    }
-
-    fn render(self, state: &AppState, caller: &Caller) -> Result<Markup, HttpProblem> {
-        match self {
-            Self::Overview => Ok(overview::render(state, caller)),
-            Self::Slices => slices::render(&state.slices, caller),
-            Self::Runs => runs::newest(&state.slices, caller),
-            Self::Modules => modules::render(&state.slices, caller),
-            Self::Prices => Ok(state.prices.board.page(state.slices.now_ms())),
-            Self::Courier => state.courier.page(),
-            Self::Cluster => state.cluster_service().page(),
-        }
-    }
+    };
+    let document = Document { title: page.title().to_owned(), root: "./", body };
+    respond(status, frame(&state, &caller, page, &document))
 }
 
-/// Returns the routes of the front page, its parts and its assets.
-pub fn routes() -> Router<AppState> {
-    let page = Router::new().at("/", get(front)).at("/page/{part}", get(part));
-    ASSETS.iter().fold(page, |page, file| page.at(file.path, get(asset)))
+/// Renders a page that reads the node's stores.
+fn render(
+    page: UiPage,
+    state: &AppState,
+    caller: &Caller,
+    query: &str,
+) -> Result<Markup, HttpProblem> {
+    // The interval depends on how often a part changes, and on how much it costs to render.
+    let live = |name, seconds| render_part(name, state, caller).map(|it| live(name, seconds, &it));
+    Ok(html! {
+        (heading(page.title(), page.purpose()))
+        @match page {
+            UiPage::Start => {
+                (start::drop_area(state, caller))
+                @if UiPage::Runs.is_visible_to(caller, state) {
+                    h2 { "Recent runs" }
+                    (live("runs", 5)?)
+                }
+            }
+            UiPage::Chat => (models::page::chat(&state.models)?),
+            UiPage::Runs => {
+                h2 { "Now" }
+                (live("slices", 2)?)
+                h2 { "History" }
+                (runs::list(&state.slices, caller, query)?)
+            }
+            UiPage::Modules => { (modules::actions(caller)) (live("modules", 15)?) }
+            UiPage::Prices => {
+                (buyer::price_list(state, caller))
+                h2 { "Price board" }
+                (live("prices", 10)?)
+            }
+            UiPage::Courier => (live("courier", 10)?),
+            UiPage::Cluster => (live("cluster", 2)?),
+            UiPage::Status => (live("overview", 10)?),
+            UiPage::Account | UiPage::Customers | UiPage::Earnings => {}
+        }
+    })
 }
 
-/// `GET /`
-async fn front(State(state): State<AppState>, caller: Caller) -> Result<Response, HttpProblem> {
-    let (pools, tenant) = (state.pools.clone(), caller.tenant.clone());
-    let page = pools.on_disk(&tenant, move || frame::front(&state, &caller)).await?;
-    Ok(respond(StatusCode::OK, page))
+/// Renders a part that the script refreshes, if the caller may see its page.
+fn render_part(name: &str, state: &AppState, caller: &Caller) -> Result<Markup, HttpProblem> {
+    let sees = |page: UiPage| page.is_visible_to(caller, state);
+    match name {
+        "overview" => Ok(overview::render(state, caller)),
+        "slices" if sees(UiPage::Runs) => slices::render(&state.slices, caller),
+        "runs" if sees(UiPage::Runs) => runs::newest(&state.slices, caller),
+        "modules" if sees(UiPage::Modules) => modules::render(&state.slices, caller),
+        "prices" if sees(UiPage::Prices) => Ok(state.prices.board.page(state.slices.now_ms())),
+        "courier" if sees(UiPage::Courier) => state.courier.page(),
+        "cluster" if sees(UiPage::Cluster) => state.cluster_service().page(),
+        _ => {
+            let detail = "the web UI has no part with this name for this token";
+            Err(HttpProblem::new(404, "not_found", detail))
+        }
+    }
 }
 
 /// `GET /page/{part}`
@@ -130,13 +143,7 @@ async fn part(
     caller: Caller,
     Path(name): Path<String>,
 ) -> Result<Response, HttpProblem> {
-    let part = PagePart::ALL
-        .into_iter()
-        .find(|part| part.name() == name && part.is_visible_to(&caller, &state));
-    let part = part.ok_or_else(|| {
-        HttpProblem::new(404, "not_found", "the web UI has no part with this name for this token")
-    })?;
     let (pools, tenant) = (state.pools.clone(), caller.tenant.clone());
-    let part = pools.on_disk(&tenant, move || part.render(&state, &caller)).await??;
+    let part = pools.on_disk(&tenant, move || render_part(&name, &state, &caller)).await??;
     Ok(respond(StatusCode::OK, part))
 }

@@ -31,6 +31,7 @@ pub mod addresses;
 pub mod serve;
 pub mod page;
 pub mod figures;
+pub mod chart;
 pub mod query;
 pub mod operation;
 pub mod keys;

@@ -10,7 +10,7 @@ mod queue;
 mod schema;
 mod routes;
 mod metrics;
-/// Forms of the web UI.
+/// Offers of the web UI.
 pub mod page;
 mod convert;
 

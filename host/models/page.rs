@@ -1,5 +1,5 @@
-//! Models in the web UI: the chat form, the ONNX form, and the prompt and completion on the page of
-//! a run.
+//! Models in the web UI: the chat, the offers for dropped files, and the prompt and completion on
+//! the page of a run.
 
 use maud::{Markup, html};
 use serde_json::Value;
@@ -7,89 +7,69 @@ use serde_json::Value;
 use crate::service::ModelService;
 use crate::store::{ModelRecord, ModelTask};
 use crate::streamed_text::whole_text;
+use compute_base::program;
 use compute_base::text::printable;
+use compute_interface::page::{empty, field, offer};
+use compute_interface::problem::HttpProblem;
 use compute_proof::SliceProof;
 use compute_slices::job::Conventions;
 use compute_slices::service::SliceService;
 
-/// Path and text of the script of [`chat_form`].
-pub const CHAT_SCRIPT: (&str, &str) = ("/page/chat.js", include_str!("page/chat.js"));
-/// Path and text of the script of [`onnx_form`].
-pub const ONNX_SCRIPT: (&str, &str) = ("/page/onnx.js", include_str!("page/onnx.js"));
+/// Path and text of the script of [`chat`] and [`offers`].
+pub const SCRIPT: (&str, &str) = ("/page/models.js", include_str!("page/models.js"));
 
-/// Most models that the forms offer.
+/// Most models that a form offers.
 const MODELS_MAX: usize = 100;
 
-/// Renders the chat form, and the drop zone for any file.
-pub fn chat_form(service: &ModelService) -> Markup {
-    let models = service.models.list().unwrap_or_default();
-    let of = |task: ModelTask| {
-        let those = models.iter().filter(|record| record.task == task).take(MODELS_MAX);
-        those.collect::<Vec<&ModelRecord>>()
-    };
-    let (generators, transcribers) = (of(ModelTask::Generate), of(ModelTask::Transcribe));
-    html! {
-        div #any-drop .drop.scripted {
-            p {
-                button #any-choose type="button" { "Choose any files…" }
-                input #any-files type="file" multiple hidden aria-label="Any files";
-                span .note { " or drop them here, to see what this node can do with them" }
-            }
-            p #any-offers {}
-        }
-        p #any-status role="status" {}
-        @if !generators.is_empty() {
-            form #chat .drop.scripted {
-                p {
-                    label for="chat-model" { "Chat with " }
-                    select #chat-model {
-                        @for model in &generators { option { (model.name) } }
-                    }
-                }
-                p .long-field {
-                    label .unseen for="chat-prompt" { "Your prompt" }
-                    input #chat-prompt type="text" maxlength="10000" required
-                        autocomplete="off" placeholder="Your prompt";
-                    " " button type="submit" { "Send" }
-                }
-            }
-            p #chat-status role="status" {}
-        }
-        @if !transcribers.is_empty() {
-            p .scripted hidden {
-                select #speech-model aria-label="Speech recognition model" {
-                    @for model in &transcribers { option { (model.name) } }
-                }
-            }
-        }
-        ol #chat-completions .chat {}
-    }
+/// Renders the choice among the models for a task, if there are any.
+fn choice(models: &[ModelRecord], task: ModelTask) -> Option<Markup> {
+    let those = || models.iter().filter(|record| record.task == task).take(MODELS_MAX);
+    let select =
+        html! { select name="model" { @for model in those() { option { (model.name) } } } };
+    those().next().map(|_| field("Model", &select))
 }
 
-/// Renders the form that uploads an ONNX model and runs it.
-pub fn onnx_form() -> Markup {
-    html! {
-        div #model-drop .drop.scripted {
-            p {
-                label for="model-file" { "Run the model " }
-                input #model-file type="file" accept=".onnx";
-            }
-            p {
-                label for="model-inputs" { "on images or tensors " }
-                input #model-inputs type="file" multiple accept="image/*,.npy,.npz,.json";
-                span .note { " or drop them here" }
-            }
-            p {
-                label for="model-args" { "Arguments " }
-                input #model-args type="text" maxlength="500" autocomplete="off"
-                    autocapitalize="none" spellcheck="false" aria-describedby="model-examples";
-            }
-            p #model-examples .note {
-                "None are needed, or for example: " code { "top=3, image 224x224 imagenet" }
-            }
+/// Renders the chat.
+pub fn chat(service: &ModelService) -> Result<Markup, HttpProblem> {
+    let models = service.models.list().map_err(|error| HttpProblem::of_host("store", &error))?;
+    let Some(choice) = choice(&models, ModelTask::Generate) else {
+        let command = " compute model add HuggingFaceTB/SmolLM2-135M-Instruct --name chat";
+        let hint = html! { "The node's owner can add one: " code { (program::name()) (command) } };
+        return Ok(empty("No chat model yet", &hint));
+    };
+    Ok(html! {
+        ol #messages aria-label="Conversation" aria-live="polite" {}
+        form #chat .panel.fields.scripted {
+            (field("Message", &html! { textarea name="prompt" rows="2" required {} }))
+            (choice)
+            button type="reset" { "New chat" }
+            button .primary type="submit" { "Send" }
         }
-        p #model-status role="status" {}
-        ul #model-outputs .images {}
+    })
+}
+
+/// Renders the offers of the stored models, and that for an ONNX model of the user.
+pub fn offers(service: &ModelService) -> Markup {
+    let models = service.models.list().unwrap_or_default();
+    html! {
+        @if let Some(choice) = choice(&models, ModelTask::Transcribe) {
+            (offer("transcribe", "audio video", "Transcribe", &choice))
+        }
+        @if let Some(choice) = choice(&models, ModelTask::Generate) {
+            (offer("ask", "text", "Ask the model", &html! {
+                (choice)
+                (field("Question", &html! { input name="question" value="Summarize this."; }))
+            }))
+        }
+        (offer("onnx", "image tensor", "Run an ONNX model", &html! {
+            (field("Model, unless you dropped it too", &html! {
+                input name="model" type="file" accept=".onnx";
+            }))
+            (field("Arguments (optional)", &html! {
+                input name="args" maxlength="500" autocomplete="off" autocapitalize="none"
+                    spellcheck="false" placeholder="top=3, image 224x224 imagenet";
+            }))
+        }))
     }
 }
 

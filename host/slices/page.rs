@@ -17,17 +17,15 @@ mod buyer;
 
 use axum::Router;
 use axum::extract::rejection::QueryRejection;
-use axum::extract::{Path, Query, State};
+use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use axum::routing::get;
-use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::log::Routes as _;
 use compute_interface::page::{Document, PageFrame, respond};
 use compute_interface::problem::HttpProblem;
 
-use self::runs::ListQuery;
 use crate::base::text::{explained, printable};
 use crate::routes::slices::output::EndedRun;
 use crate::service::SliceService;
@@ -40,10 +38,9 @@ struct RunDocuments {
 }
 
 impl SliceService {
-    /// Returns the routes of the documents.
+    /// Returns the routes of the documents about single runs, and of the verifier.
     pub fn page_routes(self, frame: PageFrame) -> Router {
         let documents = Router::new()
-            .at("/runs", get(list))
             .at("/runs/{id}", get(run))
             .at("/proofs/{slice_id}", get(run))
             .with_state(RunDocuments { service: self.clone(), frame });
@@ -62,20 +59,6 @@ fn of_query(error: QueryRejection) -> HttpProblem {
     HttpProblem::malformed(explained(&error.body_text()))
 }
 
-/// `GET /runs`
-async fn list(
-    State(RunDocuments { service, frame }): State<RunDocuments>,
-    caller: Caller,
-    query: Result<Query<ListQuery>, QueryRejection>,
-) -> Result<Response, HttpProblem> {
-    caller.require(Permission::Run)?;
-    let Query(query) = query.map_err(of_query)?;
-    let (pools, tenant) = (service.pools.clone(), caller.tenant.clone());
-    let body = pools.on_disk(&tenant, move || runs::list(&service, &caller, &query)).await?;
-    let title = "Runs – Node".to_owned();
-    Ok(respond(StatusCode::OK, frame(&Document { title, root: "./", body })))
-}
-
 /// `GET /runs/{id}`, and `GET /proofs/{slice_id}`
 async fn run(
     State(RunDocuments { service, frame }): State<RunDocuments>,
@@ -85,13 +68,13 @@ async fn run(
     let name = id.clone();
     let page = service.read_for(&caller, move |service, tenant| run::page(service, tenant, &name));
     let (status, title, body) = match page.await? {
-        Ok(body) => (StatusCode::OK, format!("Run {} – Node", printable(&id)), body),
+        Ok(body) => (StatusCode::OK, format!("Run {}", printable(&id)), body),
         Err(problem) if problem.status() == StatusCode::NOT_FOUND => {
-            (StatusCode::NOT_FOUND, "No such run – Node".to_owned(), run::not_found())
+            (StatusCode::NOT_FOUND, "No such run".to_owned(), run::not_found())
         }
         Err(problem) => return Err(problem),
     };
-    Ok(respond(status, frame(&Document { title, root: "../", body })))
+    Ok(respond(status, frame(&caller, &Document { title, root: "../", body })))
 }
 
 /// `GET /page/run/{id}`

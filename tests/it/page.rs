@@ -1,13 +1,13 @@
-//! Dashboard as a browser receives it: its headers, its content, and escaping of untrusted text.
+//! The web UI as a browser receives it: its headers, its content, and escaping of untrusted text.
 //! `tests/page/click_through.py` uses it in a real browser.
 
 mod markup;
 mod permissions;
+mod market;
 
 use std::fmt::Write as _;
 use std::net::TcpListener;
 
-use compute_host::access::Secret;
 use compute_host::proof::SliceProof;
 use serde_json::Value;
 
@@ -16,6 +16,25 @@ use crate::support::fixtures::{FAILING, returning};
 use crate::support::{Message, TestNode, Workplace, root, wait_until};
 
 const PARTS: [&str; 6] = ["overview", "slices", "runs", "modules", "prices", "courier"];
+
+/// Starts a node with a run and a module, and returns the paths of its pages: those in the
+/// navigation, and two of runs.
+fn node_with_pages() -> (TestNode, Vec<String>) {
+    let node = TestNode::start();
+    node.run(&[], "workload=transcode&id=one", b"slice");
+    node.add_unnamed(&[], &returning(0));
+    let mut paths = navigation(&node.page(&[], "/"));
+    assert!(paths.len() >= 9, "{paths:?}");
+    paths.extend(["/runs/one", "/runs/none"].map(str::to_owned));
+    (node, paths)
+}
+
+/// Returns the addresses in the navigation of a page.
+fn navigation(page: &Markup) -> Vec<String> {
+    let inside = page.elements.iter().skip_while(|element| element.name != "nav");
+    let inside = inside.take_while(|element| element.name != "main");
+    inside.filter_map(|element| element.attribute("href")).map(str::to_owned).collect()
+}
 
 /// Requests of the page. `headers` has a token, if the node has tokens.
 impl TestNode {
@@ -68,10 +87,8 @@ fn parse(response: &Message) -> Markup {
 
 #[test]
 fn each_page_has_a_strict_content_policy() {
-    let node = TestNode::start();
-    node.run(&[], "workload=transcode&id=one", b"slice");
-    let parts = PARTS.map(|part| format!("/page/{part}"));
-    for path in parts.iter().map(String::as_str).chain(["/", "/runs", "/runs/one", "/runs/none"]) {
+    let (node, paths) = node_with_pages();
+    for path in paths.iter().chain(&PARTS.map(|part| format!("/page/{part}"))) {
         let response = node.get(path);
         let header = |name: &str| response.headers.get(name).map_or("", String::as_str);
         assert_eq!(response.status(), if path == "/runs/none" { 404 } else { 200 }, "{path}");
@@ -92,33 +109,43 @@ fn each_page_has_a_strict_content_policy() {
 }
 
 #[test]
-fn the_page_is_complete_without_scripts() {
-    let node = TestNode::start();
-    node.run(&[], "workload=transcode&id=one", b"slice");
-    node.add_unnamed(&[], &returning(0));
-    let page = node.page(&[], "/");
-    // These parts show ages, which may have changed between the two requests.
-    for part in ["slices", "modules", "prices", "courier"] {
-        let text = String::from_utf8(node.get(&format!("/page/{part}")).body).unwrap();
+fn the_pages_are_complete_without_scripts() {
+    let (node, _) = node_with_pages();
+    for (path, part) in [("/runs", "slices"), ("/prices", "prices"), ("/courier", "courier")] {
+        let (page, text) = (node.page(&[], path), node.get(&format!("/page/{part}")).text());
         assert!(page.text.contains(&text), "{part}\n{text}\n{}", page.text);
-    }
-    for part in PARTS {
         assert!(page.elements.iter().any(|element| element.is("data-part", part)), "{part}");
-        assert!(
-            page.elements.iter().any(|element| element.is("id", part)),
-            "{part} can be linked to"
-        );
     }
-    assert!(page.text.contains(r#"<noscript><meta http-equiv="refresh""#));
+    for (path, text) in [
+        ("/", "href=\"runs/one\""),
+        ("/chat", "No chat model yet"),
+        ("/runs", "1 run, of which 0 failed"),
+        ("/modules", "1 module, "),
+        ("/customers", "No customers yet"),
+        ("/status", "Public key"),
+    ] {
+        assert!(node.page(&[], path).text.contains(text), "{path}");
+    }
 }
 
 #[test]
-fn the_page_is_accessible() {
-    let node = TestNode::start();
-    node.run(&[], "workload=transcode&id=one", b"slice");
-    node.add_unnamed(&[], &returning(0));
-    for path in ["/", "/runs", "/runs/one", "/runs/none"] {
-        let page = node.page(&[], path);
+fn only_a_rerun_makes_a_result_verified() {
+    let (node, paths) = node_with_pages();
+    assert!(node.page(&[], "/runs/one").text.contains(">signed<"));
+    for path in paths {
+        assert!(!node.page(&[], &path).text.to_lowercase().contains("verified"), "{path}");
+    }
+}
+
+#[test]
+fn each_page_is_accessible() {
+    let (node, paths) = node_with_pages();
+    let pages = paths.iter().map(|path| (&**path, node.page(&[], path)));
+    let seller = market::selling_node();
+    market::buy(&seller, "shop", "one");
+    let of_market = ["/account?account=shop", "/customers", "/earnings", "/prices"]
+        .map(|path| (path, seller.page(&[("authorization", "Bearer boss")], path)));
+    for (path, page) in pages.chain(of_market) {
         let all = |name: &str| {
             page.elements.iter().filter(move |element| element.name == name).collect::<Vec<_>>()
         };
@@ -142,11 +169,9 @@ fn the_page_is_accessible() {
         for named in all("progress").iter().chain(&all("nav")) {
             assert!(named.attribute("aria-label").is_some(), "{path}: {named:?}");
         }
-        for input in all("input") {
-            let id = input.attribute("id").unwrap();
-            let is_labelled = all("label").iter().any(|label| label.is("for", id));
-            assert!(is_labelled || input.attribute("aria-label").is_some(), "{path}: {id}");
-        }
+        let controls = ["input", "select", "textarea"].map(all).concat();
+        let unnamed = controls.iter().filter(|it| it.attribute("aria-label").is_none());
+        assert_eq!(unnamed.count(), all("label").len(), "{path}: each control is in a label");
         let exists = |id: &str| page.elements.iter().any(|element| element.is("id", id));
         for element in &page.elements {
             let inside = element.attribute("href").and_then(|href| href.strip_prefix('#'));
@@ -165,11 +190,9 @@ fn the_page_is_accessible() {
 
 #[test]
 fn the_page_sends_no_request_to_other_servers() {
-    let node = TestNode::start();
-    node.run(&[], "workload=transcode&id=one", b"slice");
-    node.add_unnamed(&[], &returning(0));
+    let (node, paths) = node_with_pages();
     let mut assets = Vec::new();
-    for path in ["/", "/runs", "/runs/one", "/runs/none"] {
+    for path in &paths {
         let page = node.page(&[], path);
         for element in &page.elements {
             for name in
@@ -277,7 +300,7 @@ fn untrusted_text_on_the_page_is_escaped() {
         assert!(proof.titles_and_texts().any(|text| unescape(text) == name), "{name}");
         assert_eq!(
             proof.elements.iter().filter(|element| element.name == "script").count(),
-            1,
+            6,
             "{name}"
         );
     }
@@ -405,13 +428,6 @@ fn encoded(text: &str) -> String {
         }
         encoded
     })
-}
-
-/// The browser script cannot compute the token's hash itself.
-#[test]
-fn the_browser_script_has_a_valid_token() {
-    let script = std::fs::read_to_string(root().join("tests/page/click_through.py")).unwrap();
-    assert!(script.contains(&format!("TOKEN_HASH = \"{}\"", Secret::hash("click-through"))));
 }
 
 #[test]

@@ -23,16 +23,16 @@ pub struct PageAsset {
     pub address: String,
 }
 
-/// The style, the script of all pages, and those of the forms on the front page.
+/// The style, and the scripts in the order in which they run.
 pub static ASSETS: LazyLock<[PageAsset; 7]> = LazyLock::new(|| {
     let files = [
         ("/page/style.css", include_str!("style.css")),
         ("/page/script.js", include_str!("script.js")),
-        media::page::CONVERT_SCRIPT,
-        media::page::VIDEO_SCRIPT,
-        models::page::ONNX_SCRIPT,
+        ("/page/drop.js", include_str!("drop.js")),
+        ("/page/accounts.js", include_str!("accounts.js")),
         slices::page::form::SCRIPT,
-        models::page::CHAT_SCRIPT,
+        media::page::SCRIPT,
+        models::page::SCRIPT,
     ];
     files.map(|(path, text)| {
         let digest = Digest::of(text.as_bytes()).to_string();

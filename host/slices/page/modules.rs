@@ -1,4 +1,4 @@
-//! Modules part: the stored modules, and the upload of a new one.
+//! The stored modules, and the offer that adds one.
 
 use maud::{Markup, html};
 
@@ -9,6 +9,7 @@ use crate::service::SliceService;
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::figures::{ago, bytes, counted, short};
+use compute_interface::page::{empty, field, offer};
 use compute_interface::problem::HttpProblem;
 
 /// Limit on shown modules. `/v1/modules` lists all of them.
@@ -18,7 +19,8 @@ pub fn render(service: &SliceService, caller: &Caller) -> Result<Markup, HttpPro
     let newest = service.modules_of(caller).and_then(|view| view.newest(MODULES_MAX));
     let (listed, all) = newest.map_err(|error| of_stored(&error))?;
     if listed.is_empty() {
-        return Ok(html! { p .none { "No module is stored." } });
+        let hint = html! { "A module is a " code { ".wasm" } " or " code { ".wat" } " file." };
+        return Ok(empty("No modules yet", &hint));
     }
     let now_ms = service.now_ms();
     Ok(html! {
@@ -81,26 +83,23 @@ fn may_remove(caller: &Caller, record: &ModuleRecord) -> bool {
     record.is_added_by(&caller.name()) || caller.may(Permission::Admin)
 }
 
-/// Renders the upload form, which also shows the gate's report. The form is outside of the
-/// refreshed part, so that a refresh does not reset it.
-pub fn upload(caller: &Caller) -> Markup {
+/// Renders the link to the drop area.
+pub fn actions(caller: &Caller) -> Markup {
     html! {
         @if caller.may(Permission::Upload) {
-            div #drop .drop.scripted {
-                p {
-                    label for="upload-name" { "Name (optional) " }
-                    input #upload-name type="text" maxlength="64"
-                        autocomplete="off" autocapitalize="none" spellcheck="false";
-                }
-                p {
-                    button #upload-choose type="button" { "Add a module…" }
-                    input #upload-file type="file" hidden
-                        accept=".wasm,.wat,application/wasm" aria-label="A module, .wasm or .wat";
-                    span .note { " or drop a .wasm or .wat file here" }
-                }
-            }
-            p #upload-status role="status" {}
-            div #upload-report {}
+            p .actions.scripted { a .button href="./" { "Add a module" } }
+        }
+    }
+}
+
+/// Renders the offer that stores a dropped module.
+pub fn upload_offer(caller: &Caller) -> Markup {
+    let name = html! {
+        input name="name" maxlength="64" autocomplete="off" autocapitalize="none" spellcheck="false";
+    };
+    html! {
+        @if caller.may(Permission::Upload) {
+            (offer("upload", "module", "Add the module", &field("Name (optional)", &name)))
         }
     }
 }

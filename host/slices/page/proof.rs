@@ -3,7 +3,6 @@
 use maud::{Markup, html};
 
 use super::runs::address;
-use crate::base::program;
 use crate::base::text::printable;
 use crate::base::time::timestamp;
 use crate::digest::Digest;
@@ -36,7 +35,6 @@ pub fn details(proof: &SliceProof) -> Markup {
                 data-file={ (file) ".json" } { "Download the JSON" }
         }
         noscript { p { a href={ ".." (source) } download={ (file) ".json" } { "Download the JSON" } } }
-        p #proof-status .note role="status" {}
         table .record {
             caption { "Signed claim" }
             tbody {
@@ -80,14 +78,10 @@ pub fn details(proof: &SliceProof) -> Markup {
                 (row("Signature", &long(&proof.signature().to_string())))
             }
         }
-        h3 #json-title { "As JSON" }
-        // `tabindex` lets keyboard users focus and scroll this element.
-        pre #proof-json tabindex="0" role="region" aria-labelledby="json-title" { (json) }
-        p .note {
-            "Anyone can check this proof. "
-            code { (program::name()) " compute proof validate " (file) ".proof" }
-            " checks its format and its signature. " code { (program::name()) " compute verify" }
-            " runs the slice again and compares the results."
+        details {
+            summary #json-title { "The proof as JSON" }
+            // `tabindex` lets keyboard users focus and scroll this element.
+            pre #proof-json tabindex="0" role="region" aria-labelledby="json-title" { (json) }
         }
     }
 }

@@ -13,6 +13,7 @@ use crate::runs::{RunState, RunSummary, find};
 use crate::service::SliceService;
 use crate::tasks::{Status, TaskId, TaskPhase};
 use compute_interface::figures::{ago, bar, bytes, count, duration_us, long};
+use compute_interface::page::{empty, field, heading, live};
 use compute_interface::problem::HttpProblem;
 
 /// Refresh interval of a task that has not ended.
@@ -27,26 +28,14 @@ pub fn page(service: &SliceService, tenant: &Tenant, id: &str) -> Result<Markup,
     let is_live = matches!(run.state, RunState::Waiting | RunState::Running);
     let content = content(service, tenant, &run)?;
     Ok(html! {
-        header {
-            h1 { (runs::module(&run.module)) }
-            nav aria-label="Back" {
-                ul {
-                    li { a href="../#runs" { "Back to the node" } }
-                    li { a href="../runs" { "All runs" } }
-                }
+        h1 { (runs::module(&run.module)) }
+        @if is_live {
+            (live(&format!("run/{id}"), REFRESH_SECONDS, &content))
+            p .actions.scripted {
+                button type="button" data-cancel={ "/v1/slices/" (id) "/cancel" } { "Cancel" }
             }
-            p #freshness .note role="status" {}
-        }
-        main #main tabindex="-1" {
-            @if is_live {
-                div .part data-part={ "run/" (id) } data-seconds=(REFRESH_SECONDS) { (content) }
-                p .actions.scripted {
-                    button type="button" data-cancel={ "/v1/slices/" (id) "/cancel" } { "Cancel" }
-                }
-                p #cancel-status .note role="status" {}
-            } @else {
-                (content)
-            }
+        } @else {
+            (content)
         }
     })
 }
@@ -93,7 +82,10 @@ fn content(
         html! {}
     };
     Ok(html! {
-        p .outcome data-final[run.outcome.is_some()] { (runs::outcome(run)) }
+        p .outcome data-final[run.outcome.is_some()] {
+            (runs::outcome(run))
+            @if logged.is_some() { " " span #trust .badge { "signed" } }
+        }
         (progress)
         @if let Some((_, log)) = logged.as_ref().filter(|(_, log)| !log.is_empty()) {
             (self::log(run, log))
@@ -102,7 +94,6 @@ fn content(
             p .actions.scripted {
                 button type="button" data-retry={ "/v1/slices/" (task) "/retry" } { "Run again" }
             }
-            p #retry-status .note role="status" {}
         }
         (facts(run, service.now_ms()))
         @if let Some((proof, _)) = &logged { (result(service, tenant, run, proof)) }
@@ -150,30 +141,29 @@ fn result(service: &SliceService, tenant: &Tenant, run: &RunSummary, proof: &Sli
             h2 #output-title { "Output" }
             (output::show(id, ended.output.bytes, ended.read(service, tenant)))
         }
-        section aria-labelledby="next-title" {
-            h2 #next-title { "Next" }
-            ul {
-                // The form offers modules by name.
-                @if run.module != proof.job().module.to_string() {
-                    li {
-                        a href={ (runs::address("../?module=", &run.module)) "#slices" } {
-                            "Run other files with this module"
-                        }
+        section aria-labelledby="verify-title" {
+            h2 #verify-title { "Verify" }
+            p {
+                "The signature shows which node claims this result. Only another run verifies it: \
+                in this browser, or with " code { (program::name()) " compute verify PROOF FILE" } "."
+            }
+            @let source = runs::address("/runs/", id) + "/page";
+            div .fields.scripted {
+                (field("The input, which the node does not keep", &html! {
+                    input #original type="file" data-bytes=(proof.job().input.bytes);
+                }))
+                button .primary type="button" data-verify=(source) { "Verify in this browser" }
+                button type="button" data-page=(source)
+                    data-file={ (proof::file_name(proof)) ".html" } { "Save a page for a buyer" }
+            }
+            noscript { p { a href={ ".." (source) } download { "Save a page for a buyer" } } }
+            // The drop area offers modules by name.
+            @if run.module != proof.job().module.to_string() {
+                p {
+                    a href=(runs::address("../?module=", &run.module)) {
+                        "Run other files with this module"
                     }
                 }
-                li {
-                    @let source = runs::address("/runs/", id) + "/page";
-                    a href={ ".." (source) } download {
-                        "Save a page that proves the result to a buyer"
-                    }
-                    span .scripted {
-                        ", " label for="original" { "with the original" } ": "
-                        input #original type="file" data-page=(source)
-                            data-bytes=(proof.job().input.bytes)
-                            data-file={ (proof::file_name(proof)) ".html" };
-                    }
-                }
-                li { "Check the result: " code { (program::name()) " compute verify PROOF FILE" } }
             }
         }
         section aria-labelledby="proof-title" {
@@ -232,16 +222,6 @@ pub fn usual_gas(
 }
 
 pub fn not_found() -> Markup {
-    html! {
-        header {
-            h1 { "No such run" }
-            nav aria-label="Back" { ul { li { a href="../#runs" { "Back to the node" } } } }
-        }
-        main #main tabindex="-1" {
-            p {
-                "You have no run and no task with this id. The node may have removed its proof for \
-                newer ones; run the slice again to get a new one."
-            }
-        }
-    }
+    let hint = html! { "The node may have removed its proof for newer ones. Run the slice again." };
+    html! { (heading("No such run", "")) (empty("You have no run or task with this id", &hint)) }
 }

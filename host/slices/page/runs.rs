@@ -1,19 +1,22 @@
-//! Tasks and runs: the newest ones on the front page, and all of them on a page of their own, with
+//! Tasks and runs: the newest ones on the start page, and all of them on a page of their own, with
 //! filters that work without scripts.
 
+use axum::extract::Query;
+use axum::http::Uri;
 use maud::{Markup, html};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 
-use super::hours;
+use super::{hours, of_query};
 use crate::base::text::printable;
 use crate::runs::{ListRuns, RunPage, RunPosition, RunState, RunSummary};
 use crate::service::SliceService;
 use compute_interface::auth::Caller;
 use compute_interface::figures::{ago, bytes, duration_us, short};
+use compute_interface::page::{empty, field};
 use compute_interface::problem::HttpProblem;
 
-/// Number of runs on the front page, and on a page of the list.
+/// Number of runs on the start page, and on a page of the list.
 const NEWEST: usize = 10;
 const AT_ONCE: usize = 50;
 
@@ -23,7 +26,7 @@ const REASON_CHARS: usize = 120;
 /// Filters of the list, as the form sends them: an empty field is no filter.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub struct ListQuery {
+struct ListQuery {
     id: String,
     module: String,
     show: ShownRuns,
@@ -78,67 +81,60 @@ impl ListQuery {
     }
 }
 
-/// Renders the newest runs, and how many ended in the last hours.
+/// Renders the newest runs.
 pub fn newest(service: &SliceService, caller: &Caller) -> Result<Markup, HttpProblem> {
     let tenant = &caller.tenant;
     let newest =
         ListRuns { after: Some(RunPosition::ENDED), max: Some(NEWEST), ..ListRuns::default() };
     let page = RunPage::read(&service.queue, tenant, &newest)?;
     if page.runs.is_empty() {
-        return Ok(html! { p .none { "You have no runs yet." } });
+        return Ok(empty("No runs yet", &html! { "Each file that you process appears here." }));
     }
     Ok(html! {
-        (hours::figure(service, tenant)?)
         (table("Newest first", &page.runs, service.now_ms()))
         p { a href="runs" { "All runs and tasks" } }
     })
 }
 
-/// Renders the whole list, a page at a time.
-pub fn list(service: &SliceService, caller: &Caller, query: &ListQuery) -> Markup {
+/// Renders the chart of the last hours, and the list, a page at a time.
+pub fn list(service: &SliceService, caller: &Caller, query: &str) -> Result<Markup, HttpProblem> {
+    let uri = format!("/?{query}").parse::<Uri>();
+    let uri = uri.map_err(|error| HttpProblem::malformed(error.to_string()))?;
+    let Query(query) = Query::<ListQuery>::try_from_uri(&uri).map_err(of_query)?;
     let page = RunPage::read(&service.queue, &caller.tenant, &query.list());
-    html! {
-        header {
-            h1 { "Runs and tasks" }
-            nav aria-label="Back" { ul { li { a href="./#runs" { "Back to the node" } } } }
+    let text = |name: &str, value: &str| {
+        html! {
+            input name=(name) value=(value) maxlength="128" autocomplete="off" autocapitalize="none"
+                spellcheck="false";
         }
-        main #main tabindex="-1" {
-            form .filters method="get" action="runs" role="search" {
-                p {
-                    label for="show" { "Show " }
-                    select #show name="show" {
-                        @for (shown, name) in ShownRuns::ALL {
-                            option value=(name) selected[shown == query.show] { (name) }
-                        }
+    };
+    Ok(html! {
+        (hours::figure(service, &caller.tenant)?)
+        form .fields method="get" action="runs" role="search" {
+            (field("Show", &html! {
+                select name="show" {
+                    @for (shown, name) in ShownRuns::ALL {
+                        option value=(name) selected[shown == query.show] { (name) }
                     }
                 }
-                p {
-                    label for="module" { "Module " }
-                    input #module name="module" type="text" value=(query.module) maxlength="64"
-                        autocomplete="off" autocapitalize="none" spellcheck="false";
-                }
-                p {
-                    label for="id" { "Id begins with " }
-                    input #id name="id" type="text" value=(query.id) maxlength="128"
-                        autocomplete="off" autocapitalize="none" spellcheck="false";
-                }
-                p { button type="submit" { "Search" } }
-            }
-            @match &page {
-                Ok(page) => {
-                    @if page.runs.is_empty() {
-                        p .none { "Nothing here fits the search." }
-                    } @else {
-                        (table("Waiting and running tasks first, then the newest", &page.runs, service.now_ms()))
-                    }
-                    @if let Some(next) = &page.next {
-                        p { a href=(query.address(next)) { "Older" } }
-                    }
-                }
-                Err(error) => p .bad { (printable(&error.to_string())) }
-            }
+            }))
+            (field("Module", &text("module", &query.module)))
+            (field("Id begins with", &text("id", &query.id)))
+            button type="submit" { "Search" }
         }
-    }
+        @match &page {
+            Ok(page) if page.runs.is_empty() => {
+                (empty("No runs found", &html! {
+                    "Change the search, or " a href="./" { "drop a file" } "."
+                }))
+            }
+            Ok(page) => (table("Unfinished first, then the newest", &page.runs, service.now_ms())),
+            Err(error) => p .bad { (printable(&error.to_string())) }
+        }
+        @if let Ok(RunPage { next: Some(next), .. }) = &page {
+            p { a href=(query.address(next)) { "Older" } }
+        }
+    })
 }
 
 fn table(caption: &str, runs: &[RunSummary], now_ms: u64) -> Markup {
@@ -194,14 +190,14 @@ pub fn module(name: &str) -> Markup {
 
 /// Renders how a run ended, and why it failed.
 pub fn outcome(run: &RunSummary) -> Markup {
-    let Some(outcome) = &run.outcome else { return html! { (run.state.name()) } };
+    let Some(outcome) = &run.outcome else { return html! { span .badge { (run.state.name()) } } };
     if !run.has_failed() {
-        return html! { span .good { (outcome) } };
+        return html! { span .badge.good { (outcome) } };
     }
     let reason = printable(run.reason.as_deref().unwrap_or_default());
     let end = reason.char_indices().nth(REASON_CHARS);
     html! {
-        span .bad { (printable(outcome)) }
+        span .badge.bad { (printable(outcome)) }
         @if !reason.is_empty() {
             span .reason title=(reason) {
                 " " (reason[..end.map_or(reason.len(), |(at, _)| at)])
@@ -213,7 +209,7 @@ pub fn outcome(run: &RunSummary) -> Markup {
 
 /// Links to the page of a run. The ids `.` and `..` get no link, because browsers resolve them as
 /// path segments even when they are escaped.
-fn link(id: &str) -> Markup {
+pub fn link(id: &str) -> Markup {
     let name = short(id);
     if matches!(id, "." | "..") {
         return name;

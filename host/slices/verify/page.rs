@@ -138,7 +138,7 @@ impl Packed<'_> {
                     (BASE64.encode(&file.bytes))
                 }
             }
-            // The dashboard adds a file that the node does not have.
+            // The web UI adds a file that the node does not have.
             (PreEscaped("<!-- original -->"))
         };
         let title = html! { title { (self.title) " – Check a proof" } };

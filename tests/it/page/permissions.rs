@@ -7,31 +7,35 @@ use compute_host::access::Secret;
 use compute_host::job::{IMAGE, Workload};
 
 use super::markup::Markup;
-use super::{PARTS, parse};
+use super::{PARTS, navigation, parse};
 use crate::support::fixtures::ENDLESS;
 use crate::support::{Message, TestNode, wait_until};
 
-/// Starts a node with a token for each of these names, with these permissions. The secret is the
+/// Returns the config of a token for each of these names, with these permissions. The secret is the
 /// name.
-fn node_with_tokens(tokens: &[(&str, &str)]) -> TestNode {
+pub fn tokens(tokens: &[(&str, &str)]) -> String {
     let mut config = String::new();
     for (name, permissions) in tokens {
         let hash = Secret::hash(name);
         let _ = writeln!(config, "[tokens.{name}]\nhash = \"{hash}\"\nrights = [{permissions}]");
     }
-    TestNode::with_config(&config)
+    config
 }
 
-fn request_as(node: &TestNode, token: &str, line: &str, body: &[u8]) -> Message {
+fn node_with_tokens(names: &[(&str, &str)]) -> TestNode {
+    TestNode::with_config(&tokens(names))
+}
+
+pub fn request_as(node: &TestNode, token: &str, line: &str, body: &[u8]) -> Message {
     node.request(line, &[("authorization", &format!("Bearer {token}"))], body)
 }
 
-fn get_as(node: &TestNode, token: &str, path: &str) -> Message {
+pub fn get_as(node: &TestNode, token: &str, path: &str) -> Message {
     request_as(node, token, &format!("GET {path}"), b"")
 }
 
 #[track_caller]
-fn page_as(node: &TestNode, token: &str, path: &str) -> Markup {
+pub fn page_as(node: &TestNode, token: &str, path: &str) -> Markup {
     parse(&get_as(node, token, path))
 }
 
@@ -51,7 +55,7 @@ fn anybody_can_check_a_proof() {
 }
 
 #[test]
-fn each_token_sees_the_parts_of_its_permissions() {
+fn each_token_sees_the_pages_of_its_permissions() {
     let node = node_with_tokens(&[
         ("alice", "\"run\""),
         ("bob", "\"run\", \"upload\""),
@@ -67,30 +71,28 @@ fn each_token_sees_the_parts_of_its_permissions() {
     assert_eq!(node.get("/page/slices").status(), 401);
     let basic = [("authorization", "Basic d2hvZXZlcjphbGljZQ==")];
     assert_eq!(node.request("GET /", &basic, b"").status(), 200);
-    for (token, parts) in [
-        ("alice", &["overview", "slices", "runs", "modules", "prices"][..]),
-        ("bob", &["overview", "slices", "runs", "modules", "prices"]),
-        ("carol", &["overview", "courier"]),
-        ("dave", &PARTS),
-        ("erin", &["overview", "modules"]),
-        ("frank", &["overview", "prices"]),
+    let all = navigation(&page_as(&node, "dave", "/"));
+    for (token, pages, offers) in [
+        ("alice", "chat runs modules prices status", "proof image audio video onnx run"),
+        ("bob", "chat runs modules prices status", "proof upload image audio video onnx run"),
+        ("carol", "courier status", "proof"),
+        ("erin", "modules status", "proof upload"),
+        ("frank", "prices status", "proof"),
     ] {
-        let page = page_as(&node, token, "/");
-        for part in PARTS {
-            let is_shown = page
-                .elements
-                .iter()
-                .any(|element| element.is("data-part", part) || element.is("id", part));
-            assert_eq!(is_shown, parts.contains(&part), "{token}: {part}");
-            let status = get_as(&node, token, &format!("/page/{part}")).status();
-            assert_eq!(status, if is_shown { 200 } else { 404 }, "{token}: {part}");
+        let start = page_as(&node, token, "/");
+        let links = navigation(&start);
+        assert_eq!(links.join(" ").replace("./", "").trim(), pages, "{token}");
+        for link in &all {
+            let status = get_as(&node, token, &link[1..]).status();
+            assert_eq!(status, if links.contains(link) { 200 } else { 403 }, "{token}: {link}");
         }
-        let can_upload = ["bob", "dave", "erin"].contains(&token);
-        assert_eq!(
-            page.elements.iter().any(|element| element.is("id", "upload-file")),
-            can_upload,
-            "{token}"
-        );
+        for part in PARTS {
+            let page = part.replace("overview", "status").replace("slices", "runs");
+            let status = get_as(&node, token, &format!("/page/{part}")).status();
+            assert_eq!(status, if pages.contains(&page) { 200 } else { 404 }, "{token}: {part}");
+        }
+        let offered = start.elements.iter().filter_map(|element| element.attribute("data-offer"));
+        assert_eq!(offered.collect::<Vec<_>>().join(" "), offers, "{token}");
     }
     assert_eq!(get_as(&node, "carol", "/proofs/any").status(), 403);
 }

@@ -36,7 +36,7 @@ impl Tenants {
 
     /// Returns everything that `who` can read without naming a module.
     fn lists(&self, who: usize) -> String {
-        let paths = ["/", "/page/modules", "/v1/modules", "/v1/slices", "/metrics"];
+        let paths = ["/", "/modules", "/runs", "/v1/modules", "/v1/slices", "/metrics"];
         paths.map(|path| self.send(who, &format!("GET {path}"), "").text()).concat()
     }
 }

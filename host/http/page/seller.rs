@@ -1,0 +1,134 @@
+//! Pages for a seller: the customers with their usage, and the earnings.
+
+use compute_market::{Account, Money};
+use maud::{Markup, html};
+
+use super::accounts::{AccountFigures, AccountReader};
+use super::buyer::{name, tile};
+use super::navigation::UiPage;
+use super::usage::{AccountUsage, DAYS};
+use crate::base::program;
+use crate::http::AppState;
+use crate::interface::auth::Caller;
+use crate::interface::figures::count;
+use crate::interface::page::TableColumn::{Number, Text};
+use crate::interface::page::{empty, field, heading, table};
+use crate::interface::problem::HttpProblem;
+
+/// Returns all accounts, and the sums of the house.
+async fn read(
+    state: &AppState,
+    caller: &Caller,
+) -> Result<(Vec<AccountFigures>, AccountUsage), HttpProblem> {
+    let reader = AccountReader::new(state, caller);
+    let accounts = reader.accounts().await?;
+    let usage = match accounts.iter().find(|figures| figures.account == Account::House) {
+        Some(house) => state.usage.usage(&reader, house, state.slices.now_ms()).await?,
+        None => AccountUsage::default(),
+    };
+    Ok((accounts, usage))
+}
+
+const fn is_buyer(figures: &&AccountFigures) -> bool {
+    matches!(figures.account, Account::Buyer(_))
+}
+
+fn link(account: &Account) -> Markup {
+    html! { a href={ "account?account=" (account) } { (name(account)) } }
+}
+
+pub async fn customers(state: &AppState, caller: &Caller) -> Result<Markup, HttpProblem> {
+    let (accounts, usage) = read(state, caller).await?;
+    let (buyers, unit) = (accounts.iter().filter(is_buyer), state.market.market.unit());
+    let rows = buyers.clone().map(|AccountFigures { account, balance, held, used, .. }| {
+        let balance = html! { span .bad[*balance <= Money::ZERO] { (balance) } };
+        [link(account), balance, html! { (held) }, html! { (used) }]
+    });
+    let columns = [Text("Customer"), Number("Balance"), Number("Held"), Number("Used in total")];
+    let first_steps = html! {
+        @if state.market.market.price_list().is_none() {
+            "Set prices under " code { "[market]" } " in the config. "
+        }
+        "Give a customer a token with an account: "
+        code { (program::name()) " token new shop --permission run --account shop --save" }
+    };
+    Ok(html! {
+        (heading(UiPage::Customers.title(), UiPage::Customers.purpose()))
+        @if buyers.clone().next().is_none() {
+            (empty("No customers yet", &first_steps))
+        } @else {
+            (table(&format!("Amounts in {unit}"), columns, rows))
+            h2 { "Usage" }
+            (usage.warning())
+            (usage.chart(&unit, state.slices.now_ms()))
+            (transfer_form(buyers, &["deposit", "refund", "payout"], &unit))
+        }
+    })
+}
+
+pub async fn earnings(state: &AppState, caller: &Caller) -> Result<Markup, HttpProblem> {
+    let (accounts, usage) = read(state, caller).await?;
+    let unit = state.market.market.unit();
+    let house = accounts.iter().filter(|figures| figures.account == Account::House);
+    let owed = accounts.iter().filter(|figures| {
+        !is_buyer(figures) && !matches!(figures.account, Account::House | Account::Outside)
+    });
+    let balance = |figures: &AccountFigures| figures.balance;
+    let kinds = usage.kinds.iter().map(|(kind, sum)| {
+        [html! { (kind) }, html! { (count(sum.entries)) }, html! { (sum.amount) }]
+    });
+    let rows = owed.clone().map(|figures| [link(&figures.account), html! { (figures.balance) }]);
+    Ok(html! {
+        (heading(UiPage::Earnings.title(), UiPage::Earnings.purpose()))
+        @if usage.kinds.is_empty() {
+            (empty("No earnings yet", &html! {
+                "They appear when a " a href="customers" { "customer" } " pays for a run."
+            }))
+        } @else {
+            (usage.warning())
+            dl .tiles {
+                (tile("Earned, less payouts", house.clone().map(balance).sum(), &unit))
+                (tile(&format!("Charged in {DAYS} days"), usage.recent(), &unit))
+                (tile("Customers' funds", accounts.iter().filter(is_buyer).map(balance).sum(), &unit))
+            }
+            h2 { "Income and expenses" }
+            (table("Since the first entry", [Text("Entry"), Number("Count"), Number(&unit)], kinds))
+            p { a href="account?account=house" { "All entries, also as CSV" } }
+            @if owed.clone().next().is_some() {
+                h2 { "Owed to others" }
+                (table("Not yet paid out", [Text("Account"), Number(&unit)], rows))
+            }
+            (transfer_form(house.chain(owed), &["payout"], &unit))
+        }
+    })
+}
+
+/// Renders the form that records money which has moved outside.
+fn transfer_form<'a>(
+    accounts: impl Iterator<Item = &'a AccountFigures>,
+    kinds: &[&str],
+    unit: &str,
+) -> Markup {
+    html! {
+        form #transfer .scripted {
+            h2 { "Record a payment" }
+            div .fields.panel {
+                (field("Kind", &html! {
+                    select name="kind" { @for kind in kinds { option { (kind) } } }
+                }))
+                (field("Account", &html! {
+                    select name="account" {
+                        @for it in accounts { option value=(it.account) { (name(&it.account)) } }
+                    }
+                }))
+                (field(&format!("Amount in {unit}"), &html! {
+                    input name="amount" inputmode="decimal" required autocomplete="off";
+                }))
+                (field("Reference", &html! {
+                    input name="reference" required maxlength="140" autocomplete="off";
+                }))
+                button .primary type="submit" { "Record" }
+            }
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! The drop area, which takes any file. Its script shows the offers that fit the file.
+
+use maud::{Markup, html};
+
+use crate::http::AppState;
+use crate::interface::access::Permission;
+use crate::interface::auth::Caller;
+use crate::interface::page::offer;
+use crate::{media, models, slices};
+
+/// Renders the drop area, the offers that the caller may use, and the place for their results.
+pub fn drop_area(state: &AppState, caller: &Caller) -> Markup {
+    let may_run = caller.may(Permission::Run);
+    let check = html! {
+        p .note { "Runs the job again in this browser, in a new tab. Drop the job's files too." }
+    };
+    html! {
+        div #drop .scripted {
+            p { strong { "Drop files here" } }
+            p .note {
+                @if may_run { "Images, audio, video, tables, text, " }
+                @if caller.may(Permission::Upload) { "modules, " }
+                @if may_run || caller.may(Permission::Upload) { "or a proof" } @else { "A proof" }
+            }
+            button #choose .primary type="button" { "Choose files" }
+            input #files type="file" multiple hidden aria-label="Files";
+        }
+        p #chosen role="status" {}
+        div #offers {
+            (offer("proof", "proof", "Verify the proof", &check))
+            (slices::page::modules::upload_offer(caller))
+            @if may_run {
+                (media::page::offers())
+                (models::page::offers(&state.models))
+                (slices::page::form::run_offer(&state.slices, caller))
+            }
+        }
+        p #progress role="status" {}
+        ul #results aria-label="Results" {}
+    }
+}

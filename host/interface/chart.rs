@@ -1,0 +1,99 @@
+//! Bar charts of the web UI, as SVG. The style sheet replaces their colours, for light and dark
+//! mode.
+
+use maud::{Markup, PreEscaped, html};
+use plotters::prelude::*;
+
+/// Placeholders for colours, by which the style sheet selects the shapes.
+const BAR: RGBColor = RGBColor(0, 0, 1);
+const FAILED: RGBColor = RGBColor(0, 0, 2);
+
+/// Class, size and number of labels of each drawing. Scaled text would be unreadable on a phone.
+const LAYOUTS: [(&str, (u32, u32), usize); 2] =
+    [("wide", (900, 220), 10), ("narrow", (340, 180), 4)];
+
+const DIGIT_WIDTH: u32 = 8;
+
+/// One period of a chart.
+pub struct ChartBar {
+    /// Text below the bar, which must not come from a user.
+    pub label: String,
+    pub value: f64,
+    /// The part of the value that is marked as failed.
+    pub failed: f64,
+}
+
+/// Renders a chart with its caption. `table` has the same data as text.
+pub fn bar_chart(caption: &str, bars: &[ChartBar], table: &Markup) -> Markup {
+    html! {
+        figure {
+            figcaption { (caption) }
+            div .chart aria-hidden="true" {
+                @for (class, size, labels) in LAYOUTS {
+                    div .(class) { (PreEscaped(draw(bars, size, labels).unwrap_or_default())) }
+                }
+            }
+            details { summary { "Show as a table" } (table) }
+        }
+    }
+}
+
+fn draw(bars: &[ChartBar], size: (u32, u32), labels: usize) -> Option<String> {
+    let highest = bars.iter().map(|bar| bar.value).fold(0.0, f64::max);
+    let top = if highest > 0.0 { highest * 1.05 } else { 1.0 };
+    let decimals = (1.0 - top.log10().floor()).max(0.0) as usize;
+    let number = |value: &f64| match format!("{value:.decimals$}") {
+        text if decimals == 0 => text,
+        text => text.trim_end_matches('0').trim_end_matches('.').to_owned(),
+    };
+    let label = |at: &f64| bars.get(*at as usize).filter(|_| at.fract() == 0.0);
+    let digits = format!("{top:.decimals$}").len() as u32;
+    let mut svg = String::new();
+    {
+        let area = SVGBackend::with_string(&mut svg, size).into_drawing_area();
+        let mut chart = ChartBuilder::on(&area)
+            .margin_top(8)
+            .margin_right(12)
+            .x_label_area_size(24)
+            .y_label_area_size(DIGIT_WIDTH * (digits + 2))
+            .build_cartesian_2d(-0.5..bars.len() as f64 - 0.5, 0.0..top)
+            .ok()?;
+        chart
+            .configure_mesh()
+            .disable_x_mesh()
+            .max_light_lines(0)
+            .x_labels(labels)
+            .y_labels(5)
+            .x_label_formatter(&|at| label(at).map(|bar| bar.label.clone()).unwrap_or_default())
+            .y_label_formatter(&number)
+            .axis_style(TRANSPARENT)
+            .draw()
+            .ok()?;
+        let shapes = bars.iter().zip(0..).flat_map(|(bar, at)| {
+            let (left, right) = (f64::from(at) - 0.36, f64::from(at) + 0.36);
+            let parts = [(bar.value, BAR), (bar.failed, FAILED)].into_iter();
+            parts.filter(|(value, _)| *value > 0.0).map(move |(value, colour)| {
+                // A small value stays visible beside large ones.
+                Rectangle::new([(left, value.max(top / 100.0)), (right, 0.0)], colour.filled())
+            })
+        });
+        chart.draw_series(shapes).ok()?;
+        area.present().ok()?;
+    }
+    Some(svg)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_amount_gets_a_bar_and_a_scale() {
+        for (value, tick) in [(0.0, "0.4"), (4e-9, "0.000000002"), (40.0, "20"), (1e21, "0")] {
+            let bar = |value| ChartBar { label: "day".to_owned(), value, failed: 0.0 };
+            let svg = draw(&[bar(0.0), bar(value)], (900, 220), 10).unwrap();
+            assert_eq!(svg.matches("#000001").count(), usize::from(value > 0.0), "{svg}");
+            assert!(svg.lines().any(|line| line == tick), "{value}: {svg}");
+        }
+    }
+}
