@@ -1,6 +1,8 @@
-//! The web UI's section about the cluster: members, waiting slices, and earnings.
+//! The web UI's page about the cluster: members, waiting slices, and earnings.
 
 use compute_interface::figures::{count, counted, long};
+use compute_interface::page::TableColumn::{Number, Text};
+use compute_interface::page::table;
 use compute_interface::problem::HttpProblem;
 use maud::{Markup, html};
 
@@ -20,6 +22,12 @@ fn render(cluster: Option<&Coordinator>, runner: &WorkloadRunner) -> Result<Mark
     };
     let earnings = runner.market().map(|market| Earnings::of_owners(market));
     let status = cluster.status(earnings.unwrap_or_default());
+    let columns = [Text("Owner"), Text("Key"), Number("Jobs"), Number("Price"), Number("Slices")];
+    let members = status.members.iter().map(|member| {
+        let numbers = [member.jobs, member.price, member.slices];
+        let [jobs, price, slices] = numbers.map(|number| html! { (count(number)) });
+        [html! { (member.id.owner) }, long(&member.key.to_string()), jobs, price, slices]
+    });
     Ok(html! {
         dl .facts {
             div {
@@ -41,27 +49,7 @@ fn render(cluster: Option<&Coordinator>, runner: &WorkloadRunner) -> Result<Mark
                 }
             }
         }
-        @if !status.members.is_empty() {
-            table {
-                thead {
-                    tr {
-                        th { "Owner" } th { "Key" } th .number { "Jobs" } th .number { "Price" }
-                        th .number { "Slices" }
-                    }
-                }
-                tbody {
-                    @for member in &status.members {
-                        tr {
-                            td { (member.id.owner) }
-                            td { (long(&member.key.to_string())) }
-                            td .number { (count(member.jobs)) }
-                            td .number { (count(member.price)) }
-                            td .number { (count(member.slices)) }
-                        }
-                    }
-                }
-            }
-        }
+        @if !status.members.is_empty() { (table("Members", columns, members)) }
         dl .facts {
             @for (owner, earned) in &status.earnings {
                 div {

@@ -42,7 +42,9 @@ fn draw(bars: &[ChartBar], size: (u32, u32), labels: usize) -> Option<String> {
     let highest = bars.iter().map(|bar| bar.value).fold(0.0, f64::max);
     let top = if highest > 0.0 { highest * 1.05 } else { 1.0 };
     let decimals = (1.0 - top.log10().floor()).max(0.0) as usize;
+    let are_counts = bars.iter().all(|bar| bar.value.fract() == 0.0);
     let number = |value: &f64| match format!("{value:.decimals$}") {
+        _ if are_counts && value.fract() != 0.0 => String::new(),
         text if decimals == 0 => text,
         text => text.trim_end_matches('0').trim_end_matches('.').to_owned(),
     };
@@ -89,7 +91,7 @@ mod tests {
 
     #[test]
     fn any_amount_gets_a_bar_and_a_scale() {
-        for (value, tick) in [(0.0, "0.4"), (4e-9, "0.000000002"), (40.0, "20"), (1e21, "0")] {
+        for (value, tick) in [(0.0, "0"), (4e-9, "0.000000002"), (40.0, "20"), (1e21, "0")] {
             let bar = |value| ChartBar { label: "day".to_owned(), value, failed: 0.0 };
             let svg = draw(&[bar(0.0), bar(value)], (900, 220), 10).unwrap();
             assert_eq!(svg.matches("#000001").count(), usize::from(value > 0.0), "{svg}");

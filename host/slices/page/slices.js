@@ -27,7 +27,10 @@
     }
 
     offers.upload = {
-        async each(file, { name }, card) {
+        async each(file, { name }, card, files) {
+            if (name.trim() && files.filter((other) => /\.(wasm|wat)$/iu.test(other.name)).length > 1) {
+                throw new Error("a name is for one module; add them one at a time, or without a name");
+            }
             const query = name.trim() && `?${new URLSearchParams({ name: name.trim() })}`;
             try {
                 const module = await (await post(`/v1/modules${query}`, file)).json();
