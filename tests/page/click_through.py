@@ -69,7 +69,7 @@ class Node:
         with log.open("w") as file:
             command = [*self.program, "serve", "--listen", "127.0.0.1:0"]
             self.process = subprocess.Popen(command, stderr=file, cwd=self.directory)
-        while not (found := re.search(r"listening on (http://[0-9.:]+)\s", log.read_text())):
+        while not (found := re.search(r"listening on (http://[0-9.:]+)", log.read_text())):
             if self.process.poll() is not None:
                 raise SystemExit("the node has ended")
             time.sleep(0.05)
@@ -173,6 +173,7 @@ class Browser:
 
     def shot(self, name):
         """Saves a screenshot of the whole page, not only of its visible part."""
+        self.js("scrollTo(0, 0)")
         shown = self.cdp("Page.captureScreenshot", captureBeyondViewport=True)["data"]
         (self.screenshots / f"{name}.png").write_bytes(base64.b64decode(shown))
 

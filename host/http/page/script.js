@@ -210,11 +210,10 @@
             perform(button, () => actions[name](button.dataset, button));
         }
     });
-    const [links, current] = [document.querySelector("nav ul"), document.querySelector("[aria-current]")];
-    links.scrollLeft = (current?.offsetLeft ?? 0) - links.clientWidth / 3;
     // A bookmark such as `/#modules` names a page.
-    const named = [...links.querySelectorAll("a")].find(({ href }) => href.endsWith(`/${location.hash.slice(1)}`));
-    if (location.hash && named && named !== current) {
+    const links = [...document.querySelectorAll("nav a:not([aria-current])")];
+    const named = links.find(({ href }) => href.endsWith(`/${location.hash.slice(1)}`));
+    if (location.hash && named) {
         location.replace(named.href);
     }
 

@@ -121,7 +121,8 @@ impl AccountUsage {
         });
         let columns = [Text("Day"), Number("Runs"), Number(unit)];
         let runs = counted(self.days.values().map(|day| day.entries).sum(), "run");
-        let caption = format!("{unit} per day: {} for {runs} in {DAYS} days", self.recent());
+        let caption =
+            format!("Charges per day, in {unit}: {} for {runs} in {DAYS} days", self.recent());
         bar_chart(&caption, &bars, &table("Days with charges, in UTC", columns, rows))
     }
 }

@@ -54,7 +54,7 @@
             const { frames, frames_done: done = 0, frames_per_second: rate } = video;
             Object.assign(bar, frames && { max: frames, value: done });
             const speed = rate ? `, ${rate.toFixed(1)} fps` : "";
-            state.textContent = frames ? `${done} of ${frames} frames${speed}` : video.state;
+            state.textContent = frames ? `${done} of ${frames} frames${speed}` : printable(video.reason ?? video.state);
             await wait(POLL_SECONDS);
             if (!card.item.isConnected) {
                 return false;

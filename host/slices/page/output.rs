@@ -66,7 +66,7 @@ fn text(text: &str) -> Markup {
     let indented = structured.and_then(|json| serde_json::to_string_pretty(&json).ok());
     let shown = indented.as_deref().unwrap_or(text);
     let shown = shown.lines().map(printable).collect::<Vec<_>>().join("\n");
-    html! { pre tabindex="0" role="region" aria-label="Output" { (shown) } }
+    html! { pre tabindex="0" role="group" aria-label="Output" { (shown) } }
 }
 
 /// Renders a list of records, or one record, as a table. Returns `None` for all else.
@@ -91,7 +91,7 @@ fn table(json: &Value) -> Option<Markup> {
         && records.iter().all(|record| record.values().all(is_flat));
     is_table.then(|| {
         html! {
-            div .scrolls tabindex="0" role="region" aria-label="Output" {
+            div .scrolls tabindex="0" role="group" aria-label="Output" {
                 table {
                     caption { "JSON" }
                     thead { tr { @for name in &columns { th scope="col" { (printable(name)) } } } }

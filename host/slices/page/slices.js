@@ -17,7 +17,7 @@
 
     function showReport(card, report) {
         const refusal = ({ message, hint, code }) =>
-            element("li", {}, `${printable(message)}. ${printable(hint)} `, element("code", {}, code));
+            element("li", {}, `${printable(message)}; ${printable(hint)} `, element("code", {}, code));
         const whole = region("The gate's report", JSON.stringify(report, null, 2).slice(0, REPORT_CHARS_MAX));
         card.fail(
             "The gate refuses this module:",
@@ -58,15 +58,19 @@
             const query = new URLSearchParams(guest);
             args.split(" ").filter(Boolean).forEach((arg) => query.append("arg", arg));
             const response = await post(`/v1/slices?${query}`, file);
-            const { outcome, slice_id: id } = await response.json();
+            const { outcome, output, slice_id: id } = await response.json();
             const line = signedRun(response, [file], id);
             if (outcome.code !== "done") {
                 card.fail(`The guest ended with ${outcome.code}.`, line);
                 return false;
             }
+            if (output.bytes === 0) {
+                card.show(element("p", { className: "note" }, "The output is empty."), line);
+                return true;
+            }
             const path = `/runs/${encodeURIComponent(id)}/output`;
             const headers = { range: `bytes=0-${PREVIEW_CHARS_MAX}` };
-            const text = await request(path, { headers }).then((output) => output.text(), () => "");
+            const text = await request(path, { headers }).then((part) => part.text(), () => "");
             const isText = text && !/[\0\ufffd]/u.test(text.slice(0, -3));
             const link = element("a", { href: at(path), download: `${file.name}.output` }, "Save the output");
             card.show(isText ? region("Beginning of the output", text) : "", element("p", {}, link), line);
