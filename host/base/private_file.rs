@@ -35,7 +35,7 @@ pub fn read_shared(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
 }
 
 /// Opens a regular file. Does not block on a pipe.
-fn open_regular(path: &Path) -> io::Result<File> {
+pub fn open_regular(path: &Path) -> io::Result<File> {
     let nonblocking = rustix::fs::OFlags::NONBLOCK.bits().cast_signed();
     let opened = OpenOptions::new().read(true).custom_flags(nonblocking).open(path);
     let file = opened.map_err(|error| access::explain(path, error))?;
@@ -60,7 +60,7 @@ pub fn open(path: &Path, options: &mut OpenOptions) -> io::Result<File> {
 }
 
 /// Reads all of `file`. More than `bytes_max` bytes are an error.
-pub(crate) fn read_up_to(file: impl io::Read, bytes_max: u64) -> io::Result<Vec<u8>> {
+pub fn read_up_to(file: impl io::Read, bytes_max: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     file.take(bytes_max + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 <= bytes_max {

@@ -11,7 +11,7 @@ use super::left_out::LeftOut;
 use compute_base::node_files::NodeFiles;
 pub use compute_base::node_files::{read_input, read_up_to};
 pub use compute_base::system_files::is_of_system;
-use compute_slices::job::ASSETS_BYTES_MAX;
+use compute_slices::job::{Asset, COPIED_BYTES_MAX};
 
 /// Extensions of the audio files in a directory, for `convert` and for speech recognition.
 pub const AUDIO_EXTENSIONS: &[&str] = &[
@@ -182,10 +182,22 @@ pub fn check_distinct(files: &[PathBuf], is_case_sensitive: bool) -> anyhow::Res
     Ok(())
 }
 
-/// Reads an asset that is not a tree.
+/// Opens an asset that is not a tree: a regular file, or a pipe.
+pub fn open_asset(name: &str, path: &Path) -> anyhow::Result<Asset> {
+    if !path.is_file() {
+        return read_asset(name, path).map(Asset::new);
+    }
+    let asset = compute_slices::job::open_asset(path, &NodeFiles::default());
+    asset.with_context(|| unreadable_asset(name, path))
+}
+
+/// Reads an asset into memory.
 pub fn read_asset(name: &str, path: &Path) -> anyhow::Result<Vec<u8>> {
-    let bytes = read_up_to(path, ASSETS_BYTES_MAX);
-    bytes.with_context(|| format!("cannot read asset `{name}`, `{}`", path.display()))
+    read_up_to(path, COPIED_BYTES_MAX).with_context(|| unreadable_asset(name, path))
+}
+
+fn unreadable_asset(name: &str, path: &Path) -> String {
+    format!("cannot read asset `{name}`, `{}`", path.display())
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use compute_sandbox::{
     ArchiveContent, ArchiveEntry, ArchiveWriter, NotAModule, TarTree, format_of, is_file_name,
     read_archive,
 };
-use compute_slices::job::ASSETS_BYTES_MAX;
+use compute_slices::job::COPIED_BYTES_MAX;
 
 /// First bytes of data that gzip has compressed.
 const GZIP: &[u8] = b"\x1f\x8b";
@@ -55,7 +55,7 @@ pub fn read(path: &Path, named: Option<Digest>) -> anyhow::Result<PackedTree> {
         }
         .map(PackedTree::Made)
     } else {
-        let bytes = files::read_up_to(path, ASSETS_BYTES_MAX).with_context(context)?;
+        let bytes = files::read_up_to(path, COPIED_BYTES_MAX).with_context(context)?;
         if named == Some(Digest::of(&bytes)) {
             return Ok(PackedTree::AsFound(bytes));
         }
@@ -83,10 +83,10 @@ fn plain(bytes: Vec<u8>, left_out: &mut LeftOut) -> anyhow::Result<PackedTree> {
     let data = ArchivedData::among(tree.files());
     left_out.data.extend(tree.remove(|path| data.has(path)));
     if !tree.is_plain() {
-        let packed = tree.pack(ASSETS_BYTES_MAX).map_err(|error| match error.kind() {
+        let packed = tree.pack(COPIED_BYTES_MAX).map_err(|error| match error.kind() {
             io::ErrorKind::FileTooLarge => anyhow::anyhow!(
-                "its files have more than the {ASSETS_BYTES_MAX} bytes that a job may have as \
-                assets; leave some out"
+                "its files have more than the {COPIED_BYTES_MAX} bytes that a tree may have; \
+                leave some out"
             ),
             _ => error.into(),
         });
@@ -100,16 +100,16 @@ fn decompress(mut compressed: &[u8]) -> anyhow::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     while compressed.iter().any(|byte| *byte != 0) {
         let mut decoder = GzDecoder::new(compressed);
-        let left = ASSETS_BYTES_MAX + 1 - bytes.len() as u64;
+        let left = COPIED_BYTES_MAX + 1 - bytes.len() as u64;
         decoder
             .by_ref()
             .take(left)
             .read_to_end(&mut bytes)
             .context("it is compressed with gzip, and damaged; make or download it again")?;
-        if bytes.len() as u64 > ASSETS_BYTES_MAX {
+        if bytes.len() as u64 > COPIED_BYTES_MAX {
             bail!(
-                "it is compressed with gzip, and has more than the {ASSETS_BYTES_MAX} bytes that \
-                a job may have as assets; leave some files out"
+                "it is compressed with gzip, and has more than the {COPIED_BYTES_MAX} bytes that \
+                a tree may have; leave some files out"
             );
         }
         compressed = decoder.into_inner();
@@ -150,7 +150,7 @@ fn pack(
                 let target = fs::read_link(entry.path());
                 target.and_then(|target| archive.link(name, target.as_os_str().as_bytes()))
             } else if kind.is_file() {
-                let left = ASSETS_BYTES_MAX.saturating_sub(archive.destination().len() as u64);
+                let left = COPIED_BYTES_MAX.saturating_sub(archive.destination().len() as u64);
                 let bytes = files::read_input(&entry.path(), left, &nodes);
                 bytes.and_then(|bytes| archive.file(name, &bytes))
             } else {

@@ -18,7 +18,7 @@ use super::message::{self, BatchId, MemberId, NatsReply, NodeId, PIECE_BYTES, Re
 use super::store::StoreReader;
 use super::window::Window;
 use crate::digest::Digest;
-use crate::job::{ASSETS_BYTES_MAX, Asset, HELD_BYTES_MAX, Slice, SliceError};
+use crate::job::{Asset, COPIED_BYTES_MAX, HELD_BYTES_MAX, Slice, SliceError};
 
 /// Bytes of contents that are kept for later batches.
 const KEPT_BYTES_MAX: u64 = 256 << 20;
@@ -112,7 +112,7 @@ impl Contents {
         }
         let (bytes, first) = match self.request(from, digest, 0, false).await? {
             (NatsReply::Piece { bytes }, piece) => (bytes, piece),
-            (NatsReply::Stored { bytes, address }, _) if bytes <= ASSETS_BYTES_MAX => {
+            (NatsReply::Stored { bytes, address }, _) if bytes <= COPIED_BYTES_MAX => {
                 match self.stored(&address, bytes, digest).await {
                     Ok(content) => return Ok(content),
                     Err(why) => {
@@ -123,7 +123,7 @@ impl Contents {
             }
             _ => return Err(FetchError::Missing(digest)),
         };
-        if bytes > ASSETS_BYTES_MAX {
+        if bytes > COPIED_BYTES_MAX {
             return Err(FetchError::Missing(digest));
         }
         self.rest(from, digest, bytes, first).await

@@ -15,6 +15,7 @@ use crate::modules::StoredModules;
 use crate::proof::{Blob, CheckedSignatures, Job, SliceProof};
 use crate::runner::{Pay, RemoteRun, RunResult};
 use crate::sandbox::Input as _;
+use crate::sandbox::mapped::read_whole;
 
 /// Longest slice that is in the message with its batch.
 pub const SHORT_BYTES: u64 = 64 << 10;
@@ -83,8 +84,8 @@ impl RunContents {
         if *digest == self.job.world.environment {
             return Some(job.settings.world.environment.as_slice().into());
         }
-        let mut assets = job.settings.assets.iter();
-        assets.find(|asset| asset.digest() == *digest).map(|asset| asset.bytes()[..].into())
+        let asset = job.settings.assets.iter().find(|asset| asset.digest() == *digest)?;
+        read_whole(asset).ok().map(Into::into)
     }
 }
 

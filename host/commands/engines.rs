@@ -12,7 +12,9 @@ use flate2::write::GzDecoder;
 
 use super::nodejs;
 use compute_proof::SliceProof;
+use compute_sandbox::mapped::read_whole;
 use compute_sandbox::{EngineKind, deny_changes};
+use compute_slices::job::COPIED_BYTES_MAX;
 use compute_slices::verify::{CHECKER, JobInputs, SliceSource, Verdict};
 
 pub const V8: &str = "v8";
@@ -74,6 +76,13 @@ pub fn recheck_in_v8(
     wasm: &[u8],
     inputs: &JobInputs,
 ) -> anyhow::Result<Verdict> {
+    let bytes = inputs.settings.assets_bytes();
+    if bytes > COPIED_BYTES_MAX {
+        return Ok(Verdict::Unverifiable(format!(
+            "{V8}: the assets have {bytes} bytes, and this engine takes {COPIED_BYTES_MAX}; use \
+            another engine"
+        )));
+    }
     let nodejs = nodejs::first_on_path().context(
         "the engine `v8` needs Node.js, which is not on the PATH; install it, or leave `v8` out",
     )?;
@@ -97,7 +106,7 @@ pub fn recheck_in_v8(
         SliceSource::Bytes(bytes) => write("job.slice", bytes)?,
     });
     for (index, asset) in inputs.settings.assets.iter().enumerate() {
-        files.push(write(&format!("{index}.asset"), asset.bytes())?);
+        files.push(write(&format!("{index}.asset"), &read_whole(asset)?)?);
     }
     let options =
         [("--arg=", &*inputs.settings.args), ("--env=", &*inputs.settings.world.environment)];

@@ -93,7 +93,7 @@ impl JobInputArgs {
         let named = named.into_iter().map(Some).chain(std::iter::repeat(None));
         let assets = self.assets().zip(named).map(|((name, path), named)| match name {
             ROOT_TREE => Ok(Asset::new(tree::read(path, named)?.into_bytes())),
-            _ => files::read_asset(name, path).map(Asset::new),
+            _ => files::open_asset(name, path),
         });
         let asset_names = self.assets().map(|(name, _)| name.to_owned()).collect();
         let copy = spool.copy_of(file, config.slice_bytes_max)?;

@@ -9,7 +9,10 @@ use indicatif::HumanBytes;
 
 use super::onnx;
 use super::transformers::{ModelAssets, ModelKind, WEIGHTS};
-use compute_slices::job::ASSETS_BYTES_MAX;
+use compute_slices::job::{ASSETS_BYTES_MAX, COPIED_BYTES_MAX};
+
+/// Model types whose safetensors stay outside the guest's memory.
+const MAPPED_TYPES: [&str; 4] = ["llama", "mistral", "qwen2", "qwen3"];
 
 /// The use of a model, as far as it restricts the format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +57,7 @@ impl ModelUse {
             (Self::Rerun(format), ..) => Ok(format),
             (Self::PreferOnnx, _, Some(bytes))
             | (Self::Any | Self::OtherTokenizer, Err(_), Some(bytes)) => {
-                check_size(bytes).map(|()| ModelFormat::Onnx)
+                check_copied_size(bytes).map(|()| ModelFormat::Onnx)
             }
             (Self::Tables, Err(_), Some(_)) if weights.safetensors.is_none() => {
                 Err(anyhow!("a model in ONNX reads no tables; use a text model with `{WEIGHTS}`"))
@@ -77,8 +80,23 @@ fn check_safetensors(assets: &ModelAssets, bytes: Option<u64>) -> anyhow::Result
         ));
     };
     let task = hf_settings::check(assets)?;
-    check_size(bytes)?;
+    let config = assets.read("config").and_then(|text| serde_json::from_slice(&text).ok());
+    let is_mapped = config.is_some_and(|config: serde_json::Value| {
+        MAPPED_TYPES.iter().any(|model_type| config["model_type"] == *model_type)
+    });
+    if is_mapped { check_size(bytes) } else { check_copied_size(bytes) }?;
     Ok(task.into())
+}
+
+/// Checks the size of weights that a guest loads into its own memory.
+fn check_copied_size(bytes: u64) -> anyhow::Result<()> {
+    ensure!(
+        bytes <= COPIED_BYTES_MAX,
+        "the model has {}, and one of its type may have {}; use a smaller model",
+        HumanBytes(bytes),
+        HumanBytes(COPIED_BYTES_MAX)
+    );
+    Ok(())
 }
 
 pub fn check_size(bytes: u64) -> anyhow::Result<()> {

@@ -1,11 +1,15 @@
 use std::collections::HashSet;
+use std::io;
 
-use axum::body::{Body, Bytes};
+use axum::body::Body;
 use axum::http::Request;
+use axum::http::header::CONTENT_LENGTH;
 use compute_base::digest::Digest;
 use compute_interface::local_api::{ApiError, ApiServer};
+use compute_sandbox::mapped::{check_unchanged, read_at};
 use compute_slices::job::{Asset, JobSpec, Workload, included};
 use compute_slices::modules::{ModuleKey, StoredModules};
+use futures_util::stream;
 use tokio::sync::Mutex;
 use tokio::task::block_in_place;
 
@@ -13,6 +17,9 @@ use crate::modules::{self, ShowModule};
 
 /// Longest asset that is part of each request, because a request of its own would cost more.
 const INLINE_BYTES_MAX: usize = 4 << 10;
+
+/// Bytes of an asset that are read at once.
+const PIECE_BYTES: usize = 256 << 10;
 
 /// The digests of the modules and assets that the remote is known to have.
 #[derive(Default)]
@@ -43,8 +50,10 @@ impl RemoteContents {
             if !known.contains(&asset.digest()) {
                 let path = format!("/v1/assets/{}", asset.digest());
                 if is_missing(api.send(Request::get(&path).body(Body::empty())?).await)? {
-                    let bytes = Bytes::from_owner(AssetBytes(asset.clone()));
-                    api.send(Request::put(&path).body(Body::from(bytes))?).await?;
+                    let request = Request::put(&path).header(CONTENT_LENGTH, asset.bytes().len());
+                    let sent = api.send(request.body(body_of(asset.clone()))?).await;
+                    check_unchanged(asset)?;
+                    sent?;
                 }
                 known.insert(asset.digest());
             }
@@ -69,10 +78,12 @@ fn is_missing<T>(found: Result<T, ApiError>) -> Result<bool, ApiError> {
     }
 }
 
-struct AssetBytes(Asset);
-
-impl AsRef<[u8]> for AssetBytes {
-    fn as_ref(&self) -> &[u8] {
-        self.0.bytes()
-    }
+/// Returns a body that reads the asset while it is sent.
+fn body_of(asset: Asset) -> Body {
+    let bytes = asset.bytes().len();
+    Body::from_stream(stream::iter((0..bytes).step_by(PIECE_BYTES).map(move |offset| {
+        let mut piece = vec![0; PIECE_BYTES.min(bytes - offset)];
+        read_at(&asset, offset, &mut piece)?;
+        io::Result::Ok(piece)
+    })))
 }

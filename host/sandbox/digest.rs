@@ -25,6 +25,11 @@ impl HashThreads {
         Self { count, pool: OnceLock::new() }
     }
 
+    /// Creates a pool with a thread for each core.
+    pub fn for_each_core() -> Self {
+        Self::new(std::thread::available_parallelism().map_or(1, usize::from))
+    }
+
     /// Runs `work` in the pool, so that rayon's iterators use its threads. With only one thread, or
     /// if the system refuses more, `work` runs on the caller's thread.
     fn install<R: Send>(&self, work: impl FnOnce(bool) -> R + Send) -> R {

@@ -80,6 +80,9 @@ pub enum SandboxError {
     /// The input cannot be read, or changed.
     #[error(transparent)]
     Input(#[from] InputError),
+    /// The file of a mapped asset, with this path or digest, has changed since it was hashed.
+    #[error("the asset `{0}` changed while it was in use; run the job again when it is complete")]
+    AssetChanged(String),
     /// The time of [`RunControl::deadline`](crate::RunControl::deadline) has passed.
     #[error("the run reached its time limit; {TIME}")]
     Deadline,
@@ -114,6 +117,7 @@ impl SandboxError {
             Self::Worker(_) => "worker_failed",
             Self::HostMemory | Self::CodeMemory(_) => "host_memory",
             Self::MemoryLimitTooHigh(_) => "memory_limit_too_high",
+            Self::AssetChanged(_) => "asset_changed",
             Self::Deadline => "deadline",
             Self::Cancelled => "cancelled",
             Self::BeyondClaim(_) => "beyond_claim",

@@ -5,8 +5,9 @@
 //!
 //! 1. [`WorkerPool`] keeps spare workers that have run nothing. They are copies of a process
 //!    that has started before (`zygote`).
-//! 2. A worker receives the module's native code as a sealed file and maps it ([`CodeFile`]). Then
-//!    it gives up the ability to make any other memory executable, and its access to the system.
+//! 2. A worker receives the module's native code as a sealed file and maps it ([`CodeFile`]). It
+//!    also maps the job's long assets. Then it gives up the ability to make any other memory
+//!    executable, and its access to the system.
 //! 3. The host sends a run, and serves the worker's requests for input. It treats everything from
 //!    a worker as untrusted bytes (`channel`).
 //! 4. The worker waits for the next run of the same module and tenant, or is replaced. Meanwhile it
@@ -28,7 +29,6 @@ mod preparation;
 mod watch;
 mod host;
 mod starter;
-mod available;
 mod pool;
 
 pub use self::code_file::CodeFile;

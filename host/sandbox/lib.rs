@@ -62,12 +62,14 @@ mod priority;
 mod tar_tree;
 // Child processes that work on untrusted bytes.
 pub mod worker;
-// Files that are read like memory.
-mod file_map;
 // Errors of the host.
 mod error;
 // Huge pages for the memory of guests.
 mod huge_pages;
+// Memory that the system can still provide.
+mod available;
+// Assets in files, which child processes map.
+pub mod mapped;
 // Native code in memory.
 mod native;
 // Settings of wasmtime.
@@ -102,7 +104,6 @@ pub use compute_meter as meter;
 /// Limits of a run, and its usage.
 pub use compute_world::limits;
 
-pub use self::file_map::FileMap;
 pub use self::streaming::{OutputListener, STREAMED_BYTES_MAX};
 pub use compute_world::asset::{Asset, SharedBytes};
 pub use compute_world::format::{ModuleFormat, NotAModule, format_of};

@@ -8,6 +8,7 @@ use super::engine::{CodeTier, Engine};
 use super::error::SandboxError;
 use super::guest_engine::{GuestEngine, LoadedProgram};
 use super::isolation::{CodeFile, WorkerPool};
+use super::mapped::without_changes;
 use super::native::NativeCode;
 use super::streaming::{OutputListener, with_listener};
 use super::threads::with_guest_stack;
@@ -153,11 +154,13 @@ impl Sandbox {
     pub fn run_streaming(
         &self,
         program: &Program,
-        invocation: Invocation,
+        mut invocation: Invocation,
         listener: Option<OutputListener>,
     ) -> Result<Execution, SandboxError> {
         match &program.0 {
             ProgramPlace::Loaded(program) => {
+                let assets = invocation.assets.iter().map(without_changes);
+                invocation.assets = assets.collect::<Result<_, _>>()?;
                 let run = || with_listener(listener, || self.0.run(program, invocation));
                 Ok(with_guest_stack(run).map_err(SandboxError::Thread)??.into_execution())
             }

@@ -21,7 +21,7 @@ mod hello;
 pub(super) use self::confine::close_files_from;
 pub use self::confine::{Bounds, Confinement, confine, deny_access};
 pub use self::hello::{Hello, HelloError};
-pub use self::process::{ProcessExit, StartError, enter, start, supervise};
+pub use self::process::{ProcessExit, StartError, enter, start, start_with_socket, supervise};
 pub(super) use self::process::{excerpt, start_connected};
 pub(super) use self::system_calls::PAGEMAP_SCAN;
 pub use self::system_calls::ProcessPurpose;

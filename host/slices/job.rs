@@ -2,6 +2,7 @@
 //! all of it except the limit on the log. `RunOptions` decides only how this node runs it.
 
 mod allowance;
+mod asset_file;
 mod policy;
 mod slice;
 mod workload;
@@ -12,6 +13,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use self::allowance::{AMPLE, Allowance, LimitsChoice, limits_of};
+use self::asset_file::bytes_of;
+pub use self::asset_file::{ASSETS_BYTES_MAX, COPIED_BYTES_MAX, open_asset};
 pub use self::policy::{Placement, Policy, PolicyChoice, PolicyError};
 pub use self::slice::{OpenSlice, Slice, SliceError};
 pub use self::workload::{
@@ -25,6 +28,7 @@ pub use crate::proof::{
     ASSETS_MAX, NotASliceId, NotAnOwnerName, OWNERS_MAX, OwnerName, SliceId, WORKLOAD_NAMES,
 };
 use crate::proof::{Blob, Job, profile_of};
+use crate::sandbox::mapped::is_mapped;
 pub use crate::sandbox::{Asset, HELD_BYTES_MAX};
 use crate::sandbox::{
     OutputSource, Priority, ROOT_TREE, WorldSettings, first_misread, is_asset_name, is_file_name,
@@ -39,8 +43,6 @@ pub use compute_included::{AUDIO as SOUND, IMAGE as MEDIA, MUX as FILM};
 /// Maximum bytes of arguments. Arguments are hashed for each slice, so larger data should be an
 /// asset.
 pub const ARGS_BYTES_MAX: u64 = 1 << 20;
-/// Maximum bytes of all assets of a job, which are held in memory together.
-pub const ASSETS_BYTES_MAX: u64 = 1 << 30;
 /// Maximum bytes of the environment.
 pub const ENVIRONMENT_BYTES_MAX: u64 = 32 << 10;
 /// Maximum bytes of the names of all assets, which are in each proof.
@@ -189,7 +191,6 @@ impl RunSettings {
             bytes if bytes <= max => Ok(()),
             bytes => Err(JobError::TooLong { what, bytes, max }),
         };
-        let assets_bytes = self.assets.iter().map(|asset| asset.bytes().len() as u64).sum();
         let names = &self.world.asset_names;
         let input = Some(&self.world.input_name).filter(|name| !is_file_name(name));
         if let Some(name) = input.or_else(|| names.iter().find(|name| !is_asset_name(name))) {
@@ -205,7 +206,15 @@ impl RunSettings {
         within("arguments", self.args.len() as u64, ARGS_BYTES_MAX)?;
         within("environment", self.world.environment.len() as u64, ENVIRONMENT_BYTES_MAX)?;
         within("names of assets", names_bytes, NAMES_BYTES_MAX)?;
-        within("assets", assets_bytes, ASSETS_BYTES_MAX)
+        within("assets", self.assets_bytes(), ASSETS_BYTES_MAX)?;
+        within("files of the tree", bytes_of(self.tree()), COPIED_BYTES_MAX)?;
+        let copied = bytes_of(self.assets.iter().filter(|asset| !is_mapped(asset)));
+        within("assets that are not files of 16 MiB or more", copied, COPIED_BYTES_MAX)
+    }
+
+    /// Returns the total length of the assets.
+    pub fn assets_bytes(&self) -> u64 {
+        bytes_of(&self.assets)
     }
 
     /// Returns the archive of the tree that a program finds at `/`.
@@ -222,6 +231,8 @@ impl RunSettings {
     /// the headers of the archive, once for each upload: [`RunSettings::check`] is for each run.
     pub fn check_tree(&self) -> Result<(), JobError> {
         let Some(root) = self.tree() else { return Ok(()) };
+        // A tree over its limit is not read.
+        self.check()?;
         match first_misread(root.bytes()) {
             Ok(Some(path)) => Err(JobError::MisreadTree(path)),
             // The program's run refuses the archive, and says why.

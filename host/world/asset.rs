@@ -1,5 +1,6 @@
 //! `Asset`: a blob that a guest reads by its index.
 
+use std::any::Any;
 use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -8,12 +9,21 @@ use crate::digest::Digest;
 
 /// Bytes that several owners share, in memory or in a mapped file. A clone is cheap.
 #[derive(Clone)]
-pub struct SharedBytes(Arc<dyn AsRef<[u8]> + Send + Sync>);
+pub struct SharedBytes(Arc<dyn BytesOwner>);
+
+trait BytesOwner: AsRef<[u8]> + Any + Send + Sync {}
+
+impl<T: AsRef<[u8]> + Any + Send + Sync> BytesOwner for T {}
 
 impl SharedBytes {
     /// Shares the bytes of `owner`, which must always be the same.
     pub fn of(owner: impl AsRef<[u8]> + Send + Sync + 'static) -> Self {
         Self(Arc::new(owner))
+    }
+
+    /// Returns the owner of the bytes, if it is a `T`.
+    pub fn owner<T: Any>(&self) -> Option<&T> {
+        (&*self.0 as &dyn Any).downcast_ref()
     }
 }
 
@@ -42,17 +52,13 @@ pub struct Asset {
 impl Asset {
     /// Hashes `bytes`.
     pub fn new(bytes: impl Into<Arc<[u8]>>) -> Self {
-        Self::shared(SharedBytes::of(bytes.into()))
-    }
-
-    /// Hashes `bytes`.
-    pub fn shared(bytes: SharedBytes) -> Self {
+        let bytes = SharedBytes::of(bytes.into());
         Self { digest: Digest::of(&bytes), bytes }
     }
 
     /// Creates an asset from bytes whose digest is known.
-    pub fn known(bytes: Arc<[u8]>, digest: Digest) -> Self {
-        Self { bytes: SharedBytes::of(bytes), digest }
+    pub const fn known(bytes: SharedBytes, digest: Digest) -> Self {
+        Self { bytes, digest }
     }
 
     /// Returns the bytes.

@@ -146,7 +146,7 @@ mod tests {
         assert_eq!([(); 2].map(|()| mean(&first, Some(&resources))), [(2.0, alone.1); 2]);
         assert_eq!(mean(&other, Some(&resources)), (9.0, alone.1));
         // Only a false digest can show that the first two tokens come from the cache.
-        let forged = Asset::known(other.bytes().to_vec().into(), first.digest());
+        let forged = Asset::known(other.bytes().clone(), first.digest());
         assert_eq!(mean(&forged, Some(&resources)), (4.0, alone.1));
     }
 }

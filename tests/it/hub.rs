@@ -72,7 +72,7 @@ fn respond(mut stream: TcpStream, seen: &Mutex<Vec<(String, usize)>>) {
         path if path.ends_with(LETTERS[2]) => alphabet_files(2).remove(0),
         path if path.ends_with(LETTERS[3]) => alphabet_files(2).remove(1),
         path if path.starts_with("/api/models/refused/") => {
-            let size: u64 = if path.contains("large") { 14 << 30 } else { 1 };
+            let size: u64 = if path.contains("large") { 140 << 30 } else { 1 };
             let weights = json!({ "rfilename": "model.safetensors", "size": size });
             let files = ["config.json", "tokenizer.json"].map(|name| json!({ "rfilename": name }));
             json!({ "sha": COMMIT, "siblings": [weights, files[0], files[1]] }).to_string().into()
@@ -81,6 +81,7 @@ fn respond(mut stream: TcpStream, seen: &Mutex<Vec<(String, usize)>>) {
             let name = path.split('/').nth(2).unwrap();
             let config = match name {
                 "large" => json!({ "model_type": "llama" }),
+                "large-gpt2" => json!({ "model_type": "gpt2" }),
                 "yarn" => json!({ "model_type": "qwen2", "rope_scaling": { "type": name } }),
                 _ => json!({ "model_type": name }),
             };
@@ -164,14 +165,18 @@ fn a_model_that_the_hub_lacks_is_an_error_with_a_remedy() {
 #[test]
 fn a_model_that_cannot_run_is_refused_before_its_weights() {
     let (here, hub) = (Workplace::new(), Hub::start());
-    for (name, reason) in [("gemma", "type `gemma`"), ("yarn", "is `yarn`"), ("large", "14.00 GiB")]
-    {
+    for (name, reason) in [
+        ("gemma", "type `gemma`"),
+        ("yarn", "is `yarn`"),
+        ("large", "140.00 GiB, and the files of a job may have 64.00 GiB"),
+        ("large-gpt2", "may have 1.00 GiB"),
+    ] {
         let mut add = here.command(["compute", "model", "add", &format!("refused/{name}")]);
         add.env("HF_ENDPOINT", &hub.address).env("HF_HOME", here.path("hub"));
         let ran = Ran::of(add);
         assert!(ran.code == 2 && ran.stderr.contains(reason), "{ran:?}");
     }
-    assert_eq!(hub.requests_for("config.json").len(), 3);
+    assert_eq!(hub.requests_for("config.json").len(), 4);
     assert!(hub.requests_for(".safetensors").is_empty());
 }
 

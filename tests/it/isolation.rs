@@ -24,6 +24,7 @@ use crate::support::{NODE, Workplace, noise, require, wait_until};
 
 mod decoder;
 mod lies;
+mod mapped;
 mod scarce;
 mod snapshots;
 

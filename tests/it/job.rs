@@ -85,11 +85,11 @@ fn invalid_assets_are_named() {
     );
     let ran = here.run("compute run --module ./echo.wat --asset model data");
     assert!(ran.code == 2 && ran.stderr.contains("NAME=FILE is expected"), "{}", ran.stderr);
-    here.sparse("large.bin", (1 << 30) + 1);
+    here.sparse("large.bin", (64 << 30) + 1);
     here.run("compute run --module ./echo.wat --asset model=large.bin data").is(
         2,
         "",
-        "error: cannot read asset `model`, `large.bin`: it has more than 1073741824 bytes\n",
+        "error: cannot read asset `model`, `large.bin`: it has more than 68719476736 bytes\n",
     );
     let ran = here.run("compute run --module ./echo.wat --workload transcode data");
     assert!(ran.code == 2 && ran.stderr.contains("cannot be used with"), "{}", ran.stderr);

@@ -7,6 +7,7 @@ mod support;
 mod raw_http;
 
 mod aliases;
+mod assets;
 mod audio;
 mod bad_input;
 mod called;

@@ -13,11 +13,11 @@ use crate::{guest, proof};
 use compute_batch::NodeDir;
 use compute_batch::SliceConfig;
 use compute_batch::Spool;
-use compute_batch::files::read_asset;
+use compute_batch::files::{open_asset, read_asset};
 use compute_models::Model;
 use compute_proof::SliceProof;
 use compute_sandbox::{EngineKind, MeterFor, MeteredModule, WorldSettings};
-use compute_slices::job::{Asset, RunSettings, limits_of};
+use compute_slices::job::{RunSettings, limits_of};
 use compute_slices::modules::StoredError;
 use compute_slices::verify::{
     self, GuestError, GuestReader, JobInputs, NamedGuest, Verdict, Verifier,
@@ -127,7 +127,7 @@ fn add_model(settings: &mut RunSettings, model: &Path, proof: &SliceProof) -> an
         if is_earlier && !job.world.asset_names.contains(&name) {
             continue;
         }
-        settings.assets.push(Asset::new(read_asset(&name, &path)?));
+        settings.assets.push(open_asset(&name, &path)?);
         world.asset_names.push(name);
     }
     Ok(())

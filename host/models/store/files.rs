@@ -2,20 +2,20 @@
 
 use std::collections::HashMap;
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read as _};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
 
 use super::{ModelRecord, ModelsError, StoredFile, has_file};
-use compute_base::digest::{Digest, Hasher};
+use compute_base::digest::Digest;
 use compute_base::private_file;
-use compute_sandbox::{Asset, FileMap, SharedBytes};
+use compute_sandbox::Asset;
+use compute_sandbox::digest::HashThreads;
+use compute_sandbox::mapped::{check_unchanged, digest_of_file, map_private};
 
 /// Prefix of the names of unfinished files.
 const TEMPORARY: &str = ".new-";
-
-const PIECE_BYTES: usize = 1 << 20;
 
 pub struct ModelFiles {
     pub directory: PathBuf,
@@ -69,8 +69,8 @@ impl ModelFiles {
     pub fn open(&self, file: &StoredFile) -> Result<Option<Asset>, ModelsError> {
         let path = self.path(&file.digest);
         let mut open = self.open.lock();
-        // Those of removed models are no longer needed.
-        open.retain(|digest, _| self.path(digest).exists());
+        // Those of removed models are no longer needed, and a changed one is checked again.
+        open.retain(|digest, asset| self.path(digest).exists() && check_unchanged(asset).is_ok());
         if let Some(asset) = open.get(&file.digest) {
             return Ok(Some(asset.clone()));
         }
@@ -78,10 +78,11 @@ impl ModelFiles {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             opened => opened.map_err(ModelsError::at(&path))?,
         };
+        let part = 0..opened.metadata().map_err(ModelsError::at(&path))?.len();
         // SAFETY: a file gets its name when it is complete, in a private directory. From then on it
         // is only read and removed.
-        let map = unsafe { FileMap::of_constant(&opened) }.map_err(ModelsError::at(&path))?;
-        let asset = Asset::shared(SharedBytes::of(map));
+        let asset = unsafe { map_private(opened, part, &HashThreads::for_each_core(), ()) };
+        let asset = asset.map_err(ModelsError::at(&path))?;
         if asset.digest() != file.digest {
             return Ok(None);
         }
@@ -93,16 +94,9 @@ impl ModelFiles {
 /// Returns the digest and the length of a file.
 pub fn digest_of(path: &Path) -> Result<(Digest, u64), ModelsError> {
     let read = || {
-        let (mut file, mut hasher, mut bytes) = (File::open(path)?, Hasher::default(), 0);
-        let mut piece = vec![0; PIECE_BYTES];
-        loop {
-            let count = file.read(&mut piece)?;
-            if count == 0 {
-                return Ok((hasher.finish(), bytes));
-            }
-            hasher.update(&piece[..count]);
-            bytes += count as u64;
-        }
+        let file = private_file::open_regular(path)?;
+        let bytes = file.metadata()?.len();
+        Ok((digest_of_file(&file, &(0..bytes), &HashThreads::for_each_core())?, bytes))
     };
     read().map_err(ModelsError::at(path))
 }

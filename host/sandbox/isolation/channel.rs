@@ -40,6 +40,8 @@ pub const LOAD_BYTES: usize = 32 + 1;
 pub const IS_BASELINE: u8 = 1;
 /// Another worker has written a snapshot to the file.
 pub const HAS_SNAPSHOT: u8 = 2;
+/// The files of mapped assets follow the message.
+pub const HAS_MAPPED: u8 = 4;
 
 /// The host's message that starts a run. The arguments, the bytes of new assets, and the bytes of a
 /// short input follow.
@@ -75,7 +77,7 @@ impl StartRun {
 pub struct AssetHeader {
     pub digest: [u8; 32],
     pub bytes: u64,
-    /// Whether the bytes follow. Otherwise the worker has them from its last run.
+    /// Whether the bytes follow. Otherwise the worker maps them, or has them from its last run.
     pub is_sent: bool,
 }
 

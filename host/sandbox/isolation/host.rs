@@ -11,19 +11,20 @@ use rustix::process::Signal;
 use sendfd::SendWithFd as _;
 
 use super::channel::{
-    AssetHeader, Channel, HAS_SNAPSHOT, INLINE_BYTES_MAX, IS_BASELINE, LOAD_BYTES, RunEnd,
-    StartRun, WindowHalf, WorkerMessage, invalid,
+    AssetHeader, Channel, HAS_MAPPED, HAS_SNAPSHOT, INLINE_BYTES_MAX, IS_BASELINE, LOAD_BYTES,
+    RunEnd, StartRun, WindowHalf, WorkerMessage, invalid,
 };
 use super::code_file::CodeFile;
 use super::cores::CoreShare;
 use super::feed::{FeedError, InputFeed};
 use super::preparation::CommonSnapshot;
 use super::shared::{SharedMemory, Side};
-use super::watch::{CHECK_EVERY, WatchedStream};
+use super::watch::{CHECK_EVERY, LOAD_TIME, WatchedStream};
 use super::zygote::{Zygote, ZygoteCopy};
 use crate::digest::Digest;
 use crate::engine::CodeTier;
 use crate::error::{SandboxError, WorkerError};
+use crate::mapped::{MappedFiles, is_mapped};
 use crate::priority::Priority;
 use crate::snapshot::{SNAPSHOT_BYTES_MAX, SnapshotKey, SnapshotWanted, snapshot_file};
 use crate::streaming::{OutputListener, STREAMED_BYTES_MAX};
@@ -46,7 +47,10 @@ pub struct WorkerProcess {
     common: Option<Arc<CommonSnapshot>>,
     /// Assets that the worker has from its last run.
     assets: Vec<Digest>,
+    /// Bytes of those that it holds as copies.
     assets_bytes: u64,
+    /// The files that the worker maps. Each of its runs has these assets.
+    pub mapped: MappedFiles,
     /// Whether the process is stopped, and uses no CPU time.
     is_stopped: bool,
     /// Whether the last guest read a longer input. Then the next one gets the first part at once.
@@ -88,6 +92,7 @@ impl WorkerProcess {
             common: None,
             assets: Vec::new(),
             assets_bytes: 0,
+            mapped: MappedFiles::default(),
             is_stopped: false,
             reads_input: false,
         })
@@ -101,7 +106,12 @@ impl WorkerProcess {
         settings: &Digest,
         priority: Priority,
         common: Option<(Arc<CommonSnapshot>, SnapshotKey)>,
+        mapped: MappedFiles,
     ) -> Result<(), WorkerError> {
+        // A change to the files from which a snapshot was made must fail all runs that use it.
+        self.mapped = common.as_ref().map_or(mapped, |(common, _)| common.mapped.clone());
+        self.assets = self.mapped.digests().collect();
+        let has_mapped = if self.mapped.is_empty() { 0 } else { HAS_MAPPED };
         let snapshot =
             common.as_ref().and_then(|(common, key)| Some((key.clone(), common.bytes()?)));
         let is_baseline = if code.tier() == CodeTier::Baseline { IS_BASELINE } else { 0 };
@@ -115,10 +125,11 @@ impl WorkerProcess {
         let files: Vec<_> = files.map(|file| file.as_raw_fd()).collect();
         let mut message = [0; LOAD_BYTES];
         message[..32].copy_from_slice(settings.as_bytes());
-        message[32] = is_baseline | has_snapshot;
+        message[32] = is_baseline | has_snapshot | has_mapped;
         let stream = self.channel.stream();
         stream.watch_loading();
         let sent = stream.socket.send_with_fd(&message, &files);
+        let sent = sent.and_then(|bytes| send_mapped(&self.mapped, &stream.socket).map(|()| bytes));
         let hello = match sent {
             Ok(LOAD_BYTES) => Hello::read(stream, settings),
             Ok(_) => Err(HelloError::Pipe(io::ErrorKind::WriteZero.into())),
@@ -157,10 +168,11 @@ impl WorkerProcess {
     }
 
     /// Returns the memory that the worker keeps for its next run, with its part of a common
-    /// snapshot.
+    /// snapshot. A mapped file counts only if it would not exist without workers.
     pub fn kept_bytes(&self) -> u64 {
         let holders = self.common.as_ref().map_or(1, Arc::strong_count) as u64;
-        self.assets_bytes + self.snapshot.as_ref().map_or(0, |(_, bytes)| *bytes / holders)
+        let snapshot_bytes = self.snapshot.as_ref().map_or(0, |(_, bytes)| *bytes);
+        self.assets_bytes + (snapshot_bytes + self.mapped.orphaned_bytes()) / holders
     }
 
     /// Returns the memory of the worker's prefix cache. More than a job's memory is a lie.
@@ -215,6 +227,9 @@ impl WorkerProcess {
         let error = stream.watch.error.take();
         // A slow process that begins from a snapshot is still faster than a new one.
         let is_reusable = !stream.is_slow || self.snapshot.is_some();
+        if let Err(changed) = self.mapped.check() {
+            return (Err(changed), false);
+        }
         match result {
             Ok(end) => (Ok(end.into_execution()), is_reusable),
             Err(WorkerFailure::Reported(error)) => {
@@ -291,7 +306,8 @@ impl WorkerProcess {
         }
         self.channel.flush()?;
         self.assets = assets.iter().map(Asset::digest).collect();
-        self.assets_bytes = assets.iter().map(|asset| asset.bytes().len() as u64).sum();
+        let copies = assets.iter().filter(|asset| !is_mapped(asset));
+        self.assets_bytes = copies.map(|asset| asset.bytes().len() as u64).sum();
         self.reads_input = start.has_first_part;
         if start.has_first_part {
             feed.prepare_next(WindowHalf::Second);
@@ -369,6 +385,16 @@ impl From<FeedError> for WorkerFailure {
             FeedError::Input(error) => error.into(),
         }
     }
+}
+
+/// Sends the files of mapped assets, if there are any. Many do not fit in the socket's buffer.
+fn send_mapped(mapped: &MappedFiles, socket: &UnixStream) -> io::Result<()> {
+    if mapped.is_empty() {
+        return Ok(());
+    }
+    socket.set_write_timeout(Some(LOAD_TIME))?;
+    mapped.send(socket)?;
+    socket.set_write_timeout(Some(CHECK_EVERY))
 }
 
 fn time_left(deadline: Instant) -> Duration {

@@ -12,15 +12,16 @@ use crossbeam_channel::{RecvTimeoutError, Sender, unbounded};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::available::available_memory;
 use super::code_file::CodeFile;
 use super::cores::CoreShare;
 use super::host::WorkerProcess;
 use super::preparation::{COSTLY_BYTES, PreparationRole, Preparations, WorkerKey};
 use super::starter::Starter;
 use super::watch::CHECK_EVERY;
+use crate::available::available_memory;
 use crate::digest::Digest;
 use crate::error::{SandboxError, WorkerError};
+use crate::mapped::MappedFiles;
 use crate::priority::Priority;
 use crate::snapshot::SnapshotKey;
 use crate::streaming::OutputListener;
@@ -285,12 +286,14 @@ impl WorkerPool {
         let assets_bytes = invocation.assets.iter().map(|asset| asset.bytes().len() as u64);
         let is_large = assets_bytes.sum::<u64>() >= COSTLY_BYTES;
         let is_costly = is_large && self.isolation == Isolation::Tenant;
+        let mapped = MappedFiles::of(&invocation.assets);
+        mapped.check()?;
         let common = loop {
-            if let Some(process) = self.take_idle(key, snapshot.as_ref()) {
+            if let Some(process) = self.take_idle(key, snapshot.as_ref(), &mapped) {
                 return Ok(process);
             }
             let Some(job) = snapshot.as_ref().filter(|_| is_costly) else { break None };
-            match self.preparations.role(key, job) {
+            match self.preparations.role(key, job, &mapped) {
                 PreparationRole::Prepare(common) | PreparationRole::Use(common) => {
                     break Some((common, job.clone()));
                 }
@@ -303,7 +306,7 @@ impl WorkerPool {
             std::thread::sleep(CHECK_EVERY);
         };
         if common.is_none()
-            && let Some(process) = self.take_idle(key, None)
+            && let Some(process) = self.take_idle(key, None, &mapped)
         {
             return Ok(process);
         }
@@ -313,15 +316,23 @@ impl WorkerPool {
         } else {
             starter.take()?
         };
-        process.load(code, &self.settings, key.3, common)?;
+        process.load(code, &self.settings, key.3, common, mapped)?;
         Ok(process)
     }
 
-    /// Returns an idle worker that keeps `snapshot`, or that keeps none.
-    fn take_idle(&self, key: &WorkerKey, snapshot: Option<&SnapshotKey>) -> Option<WorkerProcess> {
+    /// Returns an idle worker that maps these assets, and keeps `snapshot`, or keeps none.
+    fn take_idle(
+        &self,
+        key: &WorkerKey,
+        snapshot: Option<&SnapshotKey>,
+        mapped: &MappedFiles,
+    ) -> Option<WorkerProcess> {
         let mut idle = self.idle.lock();
-        let fits =
-            |worker: &IdleWorker| worker.key == *key && worker.process.snapshot() == snapshot;
+        let fits = |worker: &IdleWorker| {
+            worker.key == *key
+                && worker.process.snapshot() == snapshot
+                && worker.process.mapped.can_replace(mapped)
+        };
         while let Some(at) = idle.iter().rposition(fits) {
             let mut process = idle.remove(at).process;
             if process.is_alive() && process.go_on() {

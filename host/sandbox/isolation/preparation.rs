@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 
 use crate::digest::Digest;
 use crate::engine::CodeTier;
+use crate::mapped::MappedFiles;
 use crate::priority::Priority;
 use crate::snapshot::{SnapshotKey, snapshot_file};
 
@@ -25,6 +26,8 @@ pub struct CommonSnapshot {
     file: OwnedFd,
     /// Its bytes, or one of the two other stages.
     stage: AtomicU64,
+    /// The files that all its workers map.
+    pub mapped: MappedFiles,
 }
 
 const PREPARING: u64 = u64::MAX;
@@ -71,12 +74,18 @@ pub struct Preparations(Mutex<Vec<(WorkerKey, SnapshotKey, Weak<CommonSnapshot>)
 
 impl Preparations {
     /// Decides what the next run of a job does.
-    pub fn role(&self, key: &WorkerKey, job: &SnapshotKey) -> PreparationRole {
+    pub fn role(
+        &self,
+        key: &WorkerKey,
+        job: &SnapshotKey,
+        mapped: &MappedFiles,
+    ) -> PreparationRole {
         let mut all = self.0.lock();
         // A snapshot is freed with its last worker.
         all.retain(|(.., snapshot)| snapshot.strong_count() > 0);
-        let same = all.iter().find(|(other, its_job, _)| other == key && its_job == job);
-        if let Some(snapshot) = same.and_then(|(.., snapshot)| snapshot.upgrade()) {
+        let same = all.iter().filter(|(other, its_job, _)| other == key && its_job == job);
+        let mut same = same.filter_map(|(.., snapshot)| snapshot.upgrade());
+        if let Some(snapshot) = same.find(|snapshot| snapshot.mapped.can_replace(mapped)) {
             return match snapshot.stage.load(Ordering::Acquire) {
                 PREPARING => PreparationRole::Wait,
                 ABSENT => PreparationRole::Alone,
@@ -84,7 +93,8 @@ impl Preparations {
             };
         }
         let Ok(file) = snapshot_file() else { return PreparationRole::Alone };
-        let snapshot = Arc::new(CommonSnapshot { file, stage: PREPARING.into() });
+        let (stage, mapped) = (PREPARING.into(), mapped.clone());
+        let snapshot = Arc::new(CommonSnapshot { file, stage, mapped });
         all.push((key.clone(), job.clone(), Arc::downgrade(&snapshot)));
         PreparationRole::Prepare(snapshot)
     }

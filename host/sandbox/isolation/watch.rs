@@ -28,7 +28,7 @@ const LONG_TIME: Duration = Duration::from_millis(10);
 const GRACE: Duration = Duration::from_millis(100);
 
 /// CPU time for a worker to load its module.
-const LOAD_TIME: Duration = Duration::from_secs(30);
+pub const LOAD_TIME: Duration = Duration::from_secs(30);
 
 /// The connection to a worker. While the host waits for the worker, it also checks the run.
 pub struct WatchedStream {

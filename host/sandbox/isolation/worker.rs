@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use sendfd::RecvWithFd as _;
 
 use super::channel::{
-    Channel, HAS_SNAPSHOT, INLINE_BYTES_MAX, IS_BASELINE, LOAD_BYTES, RunEnd, RunFault,
+    Channel, HAS_MAPPED, HAS_SNAPSHOT, INLINE_BYTES_MAX, IS_BASELINE, LOAD_BYTES, RunEnd, RunFault,
     STREAMED_CHUNK_BYTES, StartRun, WindowHalf, WorkerMessage, input_part, invalid,
 };
 use super::shared::{SharedMemory, Side};
@@ -25,12 +25,13 @@ use crate::digest::Digest;
 use crate::engine::{CodeTier, Engine};
 use crate::error::SandboxError;
 use crate::guest_engine::{GuestEngine, LoadedProgram};
+use crate::mapped::receive_assets;
 use crate::native::NativeCode;
 use crate::snapshot::{SnapshotMemory, SnapshotProgram, SnapshotWanted};
 use crate::streaming::{OutputListener, with_listener};
 use crate::threads::with_guest_stack;
 use crate::worker::{self, Bounds, Hello, ProcessPurpose};
-use compute_world::asset::Asset;
+use compute_world::asset::{Asset, SharedBytes};
 use compute_world::decoder_run::DecoderResources;
 use compute_world::gas_meter::RunControl;
 use compute_world::gate::Admitted;
@@ -43,7 +44,7 @@ use compute_world::world::WorldStart;
 /// Limits of a worker. Its CPU time is unlimited, because it serves many runs. Of the memory, 8 GiB
 /// are for arguments, assets, output and log, in addition to the address space that the engines
 /// have reserved. The rest is for the memory of a run that begins from a snapshot, with its guards,
-/// and for two maps of the snapshot.
+/// and for two maps of the snapshot. Mapped assets are added.
 const BOUNDS: Bounds = Bounds { cpu_seconds: u64::MAX, memory_bytes: (8 + 5 + 2 * 4) << 30 };
 
 type WorkerChannel = Channel<File>;
@@ -117,7 +118,7 @@ pub fn serve_runs() -> io::Result<()> {
     let numbers = shared.numbers();
     // Without this file, runs from a snapshot take longer.
     let pagemap = File::open("/proc/self/pagemap").ok();
-    let denied = worker::deny_access(BOUNDS, ProcessPurpose::RunGuests)?;
+    let mut denied = worker::deny_access(BOUNDS, ProcessPurpose::RunGuests)?;
     // These threads inherit the denial, and the filters apply to all. If the system has no helper
     // threads to give, runs take longer.
     let threads = || numbers.threads.load(Ordering::Relaxed) as usize;
@@ -126,6 +127,9 @@ pub fn serve_runs() -> io::Result<()> {
         denied.allow_loading()?;
         engines.warm_up().map_err(io::Error::other)?;
         let loaded = receive_program(&engines, &socket, pagemap)?;
+        let mapped = loaded.as_ref().map_or(&[][..], |loaded| &loaded.mapped);
+        denied.allow_mapped(mapped.iter().map(|asset| asset.bytes().len() as u64).sum());
+        let assets = mapped.iter().map(|asset| (asset.digest(), asset.clone())).collect();
         let confinement = denied.confine()?;
         // SAFETY: the host writes only 0 or 1, and this process nothing.
         let is_cancelled = unsafe { AtomicBool::from_ptr(numbers.cancelled.as_ptr().cast()) };
@@ -141,7 +145,7 @@ pub fn serve_runs() -> io::Result<()> {
             decoder_resources: Some(Arc::new(DecoderResources::new(threads))),
             ..RunControl::default()
         };
-        let mut worker = Worker { loaded, channel, control, assets: HashMap::new() };
+        let mut worker = Worker { loaded, channel, control, assets };
         loop {
             match worker.serve_run() {
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(()),
@@ -157,11 +161,13 @@ struct ServedProgram<'a> {
     program: LoadedProgram,
     /// `None` if no run can begin from a snapshot.
     snapshots: Option<SnapshotProgram<'a>>,
+    /// The assets that each run has as mapped files.
+    mapped: Vec<Asset>,
 }
 
 /// Receives the native code of a module: the digest of the host's engine settings, the kind of
-/// code, and the files of code and snapshot. Returns `None` if the host has other settings, so that
-/// the code cannot run here.
+/// code, and the files of code, snapshot and assets. Returns `None` if the host has other settings,
+/// so that the code cannot run here.
 fn receive_program<'a>(
     engines: &'a TierEngines,
     socket: &UnixStream,
@@ -183,6 +189,7 @@ fn receive_program<'a>(
         return Err(invalid("the first message has no code"));
     };
     let (settings, kind) = message.split_at(32);
+    let mapped = if kind[0] & HAS_MAPPED != 0 { receive_assets(socket)? } else { Vec::new() };
     let engine = if kind[0] & IS_BASELINE != 0 {
         engines.baseline.as_ref()
     } else {
@@ -210,7 +217,7 @@ fn receive_program<'a>(
             snapshots = Some(program);
         }
     }
-    Ok(Some(ServedProgram { engine, program, snapshots }))
+    Ok(Some(ServedProgram { engine, program, snapshots, mapped }))
 }
 
 struct Worker<'a> {
@@ -231,7 +238,7 @@ impl Worker<'_> {
             numbers.is_shared.store(is_shared.into(), Ordering::Relaxed);
             numbers.has_started.store(1, Ordering::Release);
         };
-        let ServedProgram { engine, program, snapshots } = &mut self.loaded;
+        let ServedProgram { engine, program, snapshots, .. } = &mut self.loaded;
         let run = || match (snapshots.as_mut(), wanted) {
             (Some(snapshots), Some(wanted)) => {
                 snapshots.run(engine, program, invocation, wanted, started)
@@ -291,7 +298,7 @@ impl Worker<'_> {
             let digest = Digest::from(header.digest);
             assets.push(match self.assets.get(&digest) {
                 _ if header.is_sent => {
-                    Asset::known(channel.receive_bytes(header.bytes)?.into(), digest)
+                    Asset::known(SharedBytes::of(channel.receive_bytes(header.bytes)?), digest)
                 }
                 Some(asset) => asset.clone(),
                 None => return Err(invalid("the worker does not have this asset")),

@@ -108,6 +108,11 @@ impl ConfinedProcess {
         Ok(())
     }
 
+    /// Adds `bytes` to the limit on address space, for files that the process has mapped since.
+    pub const fn allow_mapped(&mut self, bytes: u64) {
+        self.address_space_bytes = self.address_space_bytes.saturating_add(bytes);
+    }
+
     /// Executes the second half of [`confine`], for all threads of the process: it installs the
     /// system call filter and the resource limits.
     pub fn confine(self) -> io::Result<Confinement> {

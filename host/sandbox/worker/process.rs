@@ -2,6 +2,8 @@
 
 use std::fmt;
 use std::io::{self, Read as _};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, ExitStatus, Stdio};
@@ -61,6 +63,20 @@ pub struct ProcessExit {
 /// [`StartError`] names the program, the cause, and a remedy if there is one.
 pub fn start(program: &Path, arguments: &[&str]) -> Result<Child, StartError> {
     let child = start_connected(program, arguments, Stdio::piped(), Stdio::piped())?;
+    priority::lower_child(Pid::from_child(&child));
+    Ok(child)
+}
+
+/// Starts `program` like [`start`], but its standard input is a socket, which can pass files.
+///
+/// # Errors
+///
+/// The same as for [`start`].
+pub fn start_with_socket(program: &Path, arguments: &[&str]) -> Result<Child, StartError> {
+    let (socket, remote) =
+        UnixStream::pair().map_err(|cause| StartError { program: program.to_owned(), cause })?;
+    let mut child = start_connected(program, arguments, OwnedFd::from(remote), Stdio::piped())?;
+    child.stdin = Some(OwnedFd::from(socket).into());
     priority::lower_child(Pid::from_child(&child));
     Ok(child)
 }

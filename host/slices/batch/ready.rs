@@ -7,11 +7,10 @@ use std::time::Duration;
 use super::{AssetSource, BatchError, BatchFile, BatchRequest, Failure, StoredAssets};
 use crate::base::binary::Binary;
 use crate::base::node_files::NodeFiles;
-use crate::base::private_file;
 use crate::digest::Digest;
 use crate::job::{
-    ASSETS_BYTES_MAX, Allowance, Asset, JobSpec, Reuse, RunOptions, RunRequest, RunSettings, Slice,
-    SliceError, SliceId, USER_NAMES, Workload,
+    Allowance, Asset, JobSpec, Reuse, RunOptions, RunRequest, RunSettings, Slice, SliceError,
+    SliceId, USER_NAMES, Workload, open_asset,
 };
 use crate::runner::RunError;
 use crate::sandbox::WorldSettings;
@@ -82,10 +81,7 @@ fn read_assets(
         if let Some(asset) = stored.asset_at(&path) {
             return Ok(asset);
         }
-        let bytes = nodes
-            .check_path(&path)
-            .and_then(|()| private_file::read_shared(&path, ASSETS_BYTES_MAX));
-        bytes.map(Asset::new).map_err(|cause| BatchError::Asset { name, path, cause })
+        open_asset(&path, nodes).map_err(|cause| BatchError::Asset { name, path, cause })
     };
     assets.into_iter().map(read).collect()
 }

@@ -9,7 +9,7 @@ use crate::job::ASSETS_BYTES_MAX;
 use crate::service::SliceService;
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
-use compute_interface::body::{BodyPieces, UploadSource, check_length};
+use compute_interface::body::{BodyPieces, UploadSource, check_length, content_length};
 use compute_interface::problem::HttpProblem;
 use compute_interface::schema::{BinarySchema, DigestSchema};
 use compute_interface::spool::BodySpool;
@@ -38,8 +38,9 @@ pub async fn add(
     let digest: Digest = digest.parse().map_err(|_| other())?;
     check_length(request.headers(), ASSETS_BYTES_MAX)?;
     let (pools, owner) = (&service.pools, &caller.tenant);
-    let mut source = UploadSource::Body(BodyPieces::new(request.into_body()));
     let spool = BodySpool { pools, owner, bytes_max: ASSETS_BYTES_MAX };
+    spool.check_space(content_length(request.headers()).unwrap_or(0))?;
+    let mut source = UploadSource::Body(BodyPieces::new(request.into_body()));
     let file = spool.write(&mut source, Vec::new(), &mut pools.memory_of(owner)?).await?;
     let asset = pools.on_disk(owner, move || map_asset(file)).await??;
     if asset.digest() != digest {

@@ -14,7 +14,7 @@ use super::proof_writer::PendingReply;
 use super::remote::{RemoteRun, RunPlace};
 use super::single_flight::FlightRole;
 use super::{RunStep, RunnerCore, WorkloadRunner};
-use crate::job::{Placement, Reuse, RunOptions, RunRequest, SliceId};
+use crate::job::{COPIED_BYTES_MAX, JobError, Placement, Reuse, RunOptions, RunRequest, SliceId};
 use crate::proof::Blob;
 use crate::sandbox::{Input as _, RunControl};
 
@@ -29,7 +29,7 @@ impl WorkloadRunner {
         let request = Arc::new(request);
         let caller = CancelOnDrop::default();
         let runtime = Handle::current();
-        let (placement, mut was_declined) = (request.options.policy.placement, false);
+        let (placement, mut was_declined) = (placement_of(&request)?, false);
         loop {
             let remote = self.0.remote.get().filter(|remote| remote.is_ready());
             // Another machine reports its gas only at the end, too late to stop an unpaid run.
@@ -80,6 +80,18 @@ impl WorkloadRunner {
                     }
                 }
             }
+        }
+    }
+}
+
+/// Returns where a request may run. Other machines hold all assets of a job in memory.
+fn placement_of(request: &RunRequest) -> Result<Placement, JobError> {
+    let (bytes, max) = (request.job.settings.assets_bytes(), COPIED_BYTES_MAX);
+    match request.options.policy.placement {
+        placement if bytes <= max => Ok(placement),
+        Placement::Anywhere | Placement::Here => Ok(Placement::Here),
+        Placement::Quorum(_) => {
+            Err(JobError::TooLong { what: "assets of a job with a quorum", bytes, max })
         }
     }
 }

@@ -80,6 +80,7 @@ const fn may_pass_in_sandbox(error: &SandboxError) -> bool {
         | SandboxError::CompileLimit { .. }
         | SandboxError::MemoryLimitTooHigh(_)
         | SandboxError::Input(InputError::Changed)
+        | SandboxError::AssetChanged(_)
         | SandboxError::Deadline
         | SandboxError::BeyondClaim(_) => false,
     }

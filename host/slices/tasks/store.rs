@@ -260,9 +260,8 @@ impl TaskStore {
         if ended.is_some() && !keeps_input {
             return Err(damaged);
         }
-        let arguments =
-            arguments.read(&self.database, ASSETS, number, &self.files_directory(), id)?;
-        let input = blob::decode_arguments(&arguments, limits).ok_or(damaged)?;
+        let input =
+            arguments.settings(&self.database, number, &self.files_directory(), id, limits)?;
         let slice = slice.slice(&self.database, number, &self.files_directory(), id)?;
         Ok((input, slice))
     }

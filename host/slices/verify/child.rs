@@ -1,7 +1,11 @@
 //! Child process of the verifier, for one engine and one job. The child reads its job, opens its
 //! slice and confines itself. Only then does it compile and run the untrusted module.
 
+use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Write};
+use std::os::fd::{AsFd as _, OwnedFd};
+use std::os::unix::fs::FileTypeExt as _;
+use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::{ChildStdin, ChildStdout};
 use std::sync::atomic::AtomicU64;
@@ -10,9 +14,10 @@ use std::time::{Duration, Instant};
 
 use super::job::{EngineJob, EngineResult, EngineRun, SliceSource, read_code, write_code};
 use crate::digest::HashThreads;
-use crate::job::{OpenSlice, Slice};
+use crate::job::{Asset, OpenSlice, Slice};
 use crate::limits::Limits;
 use crate::proof::{Blob, profile};
+use crate::sandbox::mapped::{MappedFiles, receive_assets};
 use crate::sandbox::worker::{
     self, Bounds, Hello, HelloError, IDLE_MAX, ProcessExit, ProcessPurpose,
 };
@@ -52,17 +57,21 @@ pub fn run(program: &Path, job: &EngineJob) -> (Vec<JobAnswer>, Option<Vec<u8>>)
         // The child starts in the root directory.
         *path = absolute;
     }
-    let child = match worker::start(program, &[COMMAND]) {
+    let child = match worker::start_with_socket(program, &[COMMAND]) {
         Ok(child) => child,
         Err(error) => {
             return failed(format!("cannot start a process for {}, {error}", job.engine));
         }
     };
     let (mut answers, mut code) = (Vec::new(), None);
-    let exchange = |input: ChildStdin, output| {
+    let mapped = MappedFiles::of(&job.inputs.settings.assets);
+    let write_job = |input: ChildStdin| {
+        let socket = UnixStream::from(OwnedFd::from(input));
+        mapped.send(&socket).and_then(|()| job.write(&mut BufWriter::new(socket)))
+    };
+    let exchange = |input, output| {
         std::thread::scope(|scope| {
-            let writer =
-                Builder::new().spawn_scoped(scope, || job.write(&mut BufWriter::new(input)))?;
+            let writer = Builder::new().spawn_scoped(scope, || write_job(input))?;
             // The child's answer is more useful than the error of writing to it. If the answer is
             // invalid, its pipe is closed. So a child that keeps answering without reading its
             // job ends, and the writer thread ends too.
@@ -70,7 +79,11 @@ pub fn run(program: &Path, job: &EngineJob) -> (Vec<JobAnswer>, Option<Vec<u8>>)
             read.and(writer.join().unwrap_or(Ok(())))
         })
     };
-    match worker::supervise(child, IDLE_MAX, exchange) {
+    let supervised = worker::supervise(child, IDLE_MAX, exchange);
+    if let Err(changed) = mapped.check() {
+        return (vec![(self::failed(&changed), None)], None);
+    }
+    match supervised {
         Ok((Ok(()), _)) => (answers, code),
         Ok((Err(_), ProcessExit { has_hung: true, .. })) => {
             failed(format!("{} has done nothing for {} s", job.engine, IDLE_MAX.as_secs()))
@@ -118,7 +131,8 @@ fn bounds(job: &EngineJob) -> Bounds {
 /// Executes the job from standard input. The process is unusable afterwards.
 pub fn serve_one_job() -> io::Result<()> {
     worker::enter()?;
-    let job = EngineJob::read(&mut io::stdin().lock())?;
+    let mapped = mapped_assets()?;
+    let job = EngineJob::read(&mut io::stdin().lock(), mapped)?;
     let slice = match &job.inputs.slice {
         SliceSource::File(path) => Slice::from_file(path, u64::MAX),
         SliceSource::Bytes(bytes) => Ok(Slice::from_bytes(bytes.clone())),
@@ -136,6 +150,15 @@ pub fn serve_one_job() -> io::Result<()> {
         Hello { rules: profile().digest(), confinement }.write(&mut output)?;
         run_all(&job, slices, output)
     })?
+}
+
+/// Receives the mapped assets that precede the job. Only a socket can pass files.
+fn mapped_assets() -> io::Result<Vec<Asset>> {
+    let input = File::from(io::stdin().as_fd().try_clone_to_owned()?);
+    if !input.metadata()?.file_type().is_socket() {
+        return Ok(Vec::new());
+    }
+    receive_assets(&OwnedFd::from(input).into())
 }
 
 fn run_all(job: &EngineJob, slices: Vec<OpenSlice>, mut to: impl Write) -> io::Result<()> {

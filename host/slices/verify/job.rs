@@ -1,5 +1,5 @@
 //! Messages between the verifier and its worker: the job to run, and the results. Each begins with
-//! a frame of JSON, and a frame for each blob follows.
+//! a frame of JSON, and a frame for each blob follows. The files of mapped assets precede the job.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -14,6 +14,7 @@ use crate::digest::Digest;
 use crate::job::{Asset, RunSettings};
 use crate::limits::Limits;
 use crate::proof::Blob;
+use crate::sandbox::mapped::is_mapped;
 use crate::sandbox::meter::QUANTUM;
 use crate::sandbox::worker::frame;
 use crate::sandbox::{
@@ -86,8 +87,10 @@ struct Header {
     slice_is_file: bool,
     returns_code: bool,
     /// Number of blobs that follow: module, its code (or nothing), slice (or its path), arguments,
-    /// assets.
+    /// assets that are not mapped.
     blobs: usize,
+    /// Whether each asset is mapped.
+    mapped: Vec<bool>,
 }
 
 /// The result of a run.
@@ -217,7 +220,8 @@ impl EngineJob {
         };
         let code = self.code.as_deref().unwrap_or_default();
         let mut blobs: Vec<&[u8]> = vec![&self.module, code, slice_bytes, &settings.args];
-        blobs.extend(settings.assets.iter().map(|asset| &asset.bytes()[..]));
+        let copied = settings.assets.iter().filter(|asset| !is_mapped(asset));
+        blobs.extend(copied.map(|asset| &asset.bytes()[..]));
         let header = Header {
             engine: self.engine.name().to_owned(),
             limits: settings.limits,
@@ -231,12 +235,14 @@ impl EngineJob {
             slice_is_file: matches!(slice, SliceSource::File(_)),
             returns_code: self.returns_code,
             blobs: blobs.len(),
+            mapped: settings.assets.iter().map(is_mapped).collect(),
         };
         frame::write_json(to, JSON, &header)?;
         blobs.iter().try_for_each(|blob| frame::write(to, BLOB, blob))
     }
 
-    pub fn read(from: &mut impl Read) -> io::Result<Self> {
+    /// Reads a job, whose mapped assets are `mapped`.
+    pub fn read(from: &mut impl Read, mapped: Vec<Asset>) -> io::Result<Self> {
         let header: Header = frame::read_json(from, JSON, JSON_BYTES_MAX)?;
         if header.blobs > BLOBS_MAX {
             return Err(invalid("the job has too many blobs"));
@@ -245,6 +251,11 @@ impl EngineJob {
         let mut blobs = blobs?.into_iter();
         let mut next = || blobs.next().ok_or_else(|| invalid("the job has too few blobs"));
         let (module, code, slice, args) = (next()?, next()?, next()?, next()?);
+        let mut mapped = mapped.into_iter();
+        let assets = header.mapped.iter().map(|is_mapped| match is_mapped {
+            true => mapped.next().ok_or_else(|| invalid("the job has too few files")),
+            false => next().map(Asset::new),
+        });
         let inputs = JobInputs {
             slice: if header.slice_is_file {
                 SliceSource::File(OsString::from_vec(slice).into())
@@ -253,7 +264,7 @@ impl EngineJob {
             },
             settings: RunSettings {
                 args: args.into(),
-                assets: blobs.map(Asset::new).collect(),
+                assets: assets.collect::<io::Result<_>>()?,
                 limits: header.limits,
                 world: header.world.into(),
             },

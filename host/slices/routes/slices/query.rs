@@ -14,8 +14,8 @@ use super::super::remedy::Remedies;
 use super::super::schema::ReferenceWorkloadSchema;
 use super::upload::FormAsset;
 use crate::job::{
-    Allowance, JobSpec, LimitsChoice, PolicyChoice, PolicyError, Reuse, RunOptions, RunSettings,
-    SliceId, USER_NAMES, Workload, WorldChoice,
+    Allowance, COPIED_BYTES_MAX, JobSpec, LimitsChoice, PolicyChoice, PolicyError, Reuse,
+    RunOptions, RunSettings, SliceId, USER_NAMES, Workload, WorldChoice,
 };
 use crate::proof::{self, world_of};
 use crate::runs::check_limits;
@@ -202,9 +202,13 @@ impl RequestHead {
         let Self { mut job, options, args: mut all_args, .. } = self;
         all_args.extend(args);
         if let Some(asset_names) = asset_names {
+            // The search is free of charge, so it reads only the beginning of very long assets.
+            let bytes: usize = assets.iter().map(|asset| asset.content.bytes().len()).sum();
+            let max = COPIED_BYTES_MAX as usize;
+            let searched = if bytes <= max { max } else { max / assets.len() };
             let files = assets.iter().map(|asset| UploadedFile {
                 file_name: asset.file_name.as_deref(),
-                bytes: asset.content.bytes(),
+                bytes: asset.content.bytes().get(..searched).unwrap_or(asset.content.bytes()),
             });
             let names = block_in_place(|| asset_names(&files.collect::<Vec<_>>()));
             Arc::make_mut(&mut job.settings.world).asset_names = names;

@@ -2,14 +2,12 @@
 //! slice. A [`SliceSink`] receives the slice.
 
 use std::fs::File;
-use std::io;
 
 use axum::extract::Request;
 
-use crate::base::shares::Share;
-use crate::digest::Digest;
+use crate::digest::{Digest, HashThreads};
 use crate::job::{ARGS_BYTES_MAX, ASSETS_BYTES_MAX, ASSETS_MAX, Asset, Slice, Tenant};
-use crate::sandbox::{FileMap, SharedBytes};
+use crate::sandbox::mapped::map_private;
 use crate::service::SliceService;
 use crate::tasks::TaskUpload;
 use compute_interface::body::{
@@ -215,13 +213,20 @@ async fn receive_asset(
         .await?
     {
         ReceivedBytes::Held(bytes) => Ok(Asset::new(bytes)),
-        ReceivedBytes::File(file) => map_asset(file),
+        ReceivedBytes::File(file) => service.pools.on_disk(tenant, move || map_asset(file)).await?,
     }
 }
 
-pub fn map_asset(file: SpooledFile) -> Result<Asset, HttpProblem> {
-    let bytes = SpooledAsset::map(file);
-    bytes.map(Asset::shared).map_err(|error| HttpProblem::of_host("storage_failed", &error))
+/// Hashes and maps a file, on one thread. The asset holds the file's share of the disk quota.
+pub fn map_asset(SpooledFile { path, share }: SpooledFile) -> Result<Asset, HttpProblem> {
+    let map = || {
+        let file = File::open(&path)?;
+        path.close()?;
+        let bytes = file.metadata()?.len();
+        // SAFETY: the file is complete, and has no name by which anybody could open it.
+        unsafe { map_private(file, 0..bytes, &HashThreads::new(1), share) }
+    };
+    map().map_err(|error| HttpProblem::of_host("storage_failed", &error))
 }
 
 /// Returns an asset that the tenant has uploaded, or a file of a stored model.
@@ -241,25 +246,4 @@ pub async fn asset_named(
         let detail = format!("this node lacks the asset; send it with `PUT /v1/assets/{digest}`");
         HttpProblem::new(404, "no_such_asset", detail)
     })
-}
-
-/// The bytes of a long asset, and their share of the disk quota.
-struct SpooledAsset {
-    map: FileMap,
-    _share: Share<Tenant>,
-}
-
-impl SpooledAsset {
-    /// Maps the bytes, and removes the file's name, so that nobody can change them.
-    fn map(SpooledFile { path, share }: SpooledFile) -> io::Result<SharedBytes> {
-        let file = File::open(&path)?;
-        path.close()?;
-        Ok(SharedBytes::of(Self { map: FileMap::of_removed(&file)?, _share: share }))
-    }
-}
-
-impl AsRef<[u8]> for SpooledAsset {
-    fn as_ref(&self) -> &[u8] {
-        self.map.as_ref()
-    }
 }

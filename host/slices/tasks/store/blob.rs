@@ -4,17 +4,19 @@
 
 use std::fs::OpenOptions;
 use std::io::{self, Read as _, Seek as _};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
 use super::TaskStoreError;
 use crate::base::private_file;
-use crate::digest::Digest;
+use crate::digest::{Digest, HashThreads};
 use crate::job::{ASSETS_MAX, Asset, RunSettings, Slice, SliceError};
 use crate::limits::Limits;
 use crate::proof::Blob;
 use crate::sandbox::WorldSettings;
+use crate::sandbox::mapped::{MAPPED_BYTES_MIN, map_private};
 use crate::storage::{Database, StagedFile, StagingDirectory, StorageError, digest_of};
 use crate::tasks::task::{TaskId, TaskOutput};
 
@@ -86,7 +88,7 @@ impl StoredBlob {
     }
 
     /// Reads and verifies the accepted bytes.
-    pub fn read(
+    fn read(
         &self,
         database: &Database,
         prefix: u8,
@@ -115,6 +117,38 @@ impl StoredBlob {
         let is_whole =
             bytes.len() as u64 == self.blob.bytes && Digest::of(&bytes) == self.blob.blake3;
         if is_whole { Ok(bytes) } else { Err(TaskStoreError::TaskDamaged { id: *id }) }
+    }
+
+    /// Reads and verifies the bytes as arguments and assets. Long assets are mapped.
+    pub fn settings(
+        &self,
+        database: &Database,
+        number: u64,
+        files: &Path,
+        id: &TaskId,
+        limits: Limits,
+    ) -> Result<RunSettings, TaskStoreError> {
+        let damaged = TaskStoreError::TaskDamaged { id: *id };
+        if self.place != BlobLocation::File || self.blob.bytes < MAPPED_BYTES_MIN {
+            let bytes = self.read(database, ASSETS, number, files, id)?;
+            return decode_copied(&bytes, limits).ok_or(damaged);
+        }
+        let (path, threads) = (path(files, id, ASSETS), HashThreads::new(1));
+        let map = || {
+            let file = private_file::open(&path, OpenOptions::new().read(true))?;
+            // SAFETY: the file is complete and private. It is only read and removed.
+            let map = |part| unsafe { map_private(file.try_clone()?, part, &threads, ()) };
+            let whole = map(0..file.metadata()?.len())?;
+            let Some((mut settings, parts)) = decode_arguments(whole.bytes(), limits)
+                .filter(|_| whole.digest() == self.blob.blake3)
+            else {
+                return Ok(None);
+            };
+            let assets = parts.into_iter().map(|part| map(part.start as u64..part.end as u64));
+            settings.assets = assets.collect::<io::Result<_>>()?;
+            Ok(Some(settings))
+        };
+        map().map_err(TaskStoreError::at(&path))?.ok_or(damaged)
     }
 
     /// Returns the bytes as a slice. A file is read and verified when the slice is opened.
@@ -265,11 +299,20 @@ pub fn encode_arguments(input: &RunSettings) -> Vec<std::borrow::Cow<'_, [u8]>> 
         .collect()
 }
 
-/// Decodes what [`encode_arguments`] encoded. The limits are in the task's record.
-pub fn decode_arguments(bytes: &[u8], limits: Limits) -> Option<RunSettings> {
+/// Decodes what [`encode_arguments`] encoded, and copies the assets.
+fn decode_copied(bytes: &[u8], limits: Limits) -> Option<RunSettings> {
+    let (settings, parts) = decode_arguments(bytes, limits)?;
+    let assets = parts.into_iter().map(|part| Asset::new(&bytes[part])).collect();
+    Some(RunSettings { assets, ..settings })
+}
+
+/// Decodes what [`encode_arguments`] encoded: the settings without assets, and the place of each
+/// asset in `bytes`. The limits are in the task's record.
+fn decode_arguments(bytes: &[u8], limits: Limits) -> Option<(RunSettings, Vec<Range<usize>>)> {
     if bytes.is_empty() {
-        return Some(RunSettings { limits, ..RunSettings::default() });
+        return Some((RunSettings { limits, ..RunSettings::default() }, Vec::new()));
     }
+    let end = bytes.len();
     let (world, bytes) = match bytes.strip_prefix(&WITH_WORLD.to_le_bytes()) {
         Some(rest) => {
             let (length, rest) = number(rest)?;
@@ -283,14 +326,17 @@ pub fn decode_arguments(bytes: &[u8], limits: Limits) -> Option<RunSettings> {
         return None;
     }
     let (mut lengths, mut rest) = rest.split_at_checked(count * 8)?;
-    let mut assets = Vec::with_capacity(count);
+    let mut parts = Vec::with_capacity(count);
     while !lengths.is_empty() {
         let (length, more) = number(lengths)?;
-        let (asset, after) = rest.split_at_checked(length)?;
-        assets.push(Asset::new(asset));
+        let after = rest.get(length..)?;
+        parts.push(end - rest.len()..end - after.len());
         (lengths, rest) = (more, after);
     }
-    Some(RunSettings { args: rest.into(), assets, limits, world: world.into() })
+    Some((
+        RunSettings { args: rest.into(), assets: Vec::new(), limits, world: world.into() },
+        parts,
+    ))
 }
 
 fn number(bytes: &[u8]) -> Option<(usize, &[u8])> {
@@ -360,7 +406,7 @@ mod tests {
     fn arguments_without_a_world_are_decoded() {
         let numbers: Vec<u8> = [2_u64, 1, 3].into_iter().flat_map(u64::to_le_bytes).collect();
         let former = [&numbers, &b"a"[..], b"bcd", b"args"].concat();
-        let decode = |bytes| decode_arguments(bytes, Limits::DEFAULT);
+        let decode = |bytes| decode_copied(bytes, Limits::DEFAULT);
         let mut input = decode(&former).unwrap();
         assert_eq!((&*input.args, &*input.world), (&b"args"[..], &WorldSettings::default()));
         assert_eq!(encode_arguments(&input).concat(), former);
