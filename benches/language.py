@@ -1,35 +1,30 @@
 #!/usr/bin/env python3
-"""Times models of text and speech in a node, beside the fastest native programs that PyPI has.
+"""Times transcription and classification in a node, beside the fastest native programs that PyPI has.
 
     python3 benches/language.py target/release/node [ROW...]
 
-Prints a ratio of CPU time for each row: chat, prompt, speech, reviews. Each is a median of interleaved
-rounds on one thread. What both do once, such as reading the model, is measured apart and subtracted. The row
-`first` is the time until the first token of a prepared model arrives over HTTP. Needs the packages ctranslate2,
+Prints a ratio of CPU time for each row: speech, reviews. Each is a median of interleaved rounds on one thread.
+What both do once, such as reading the model, is measured apart and subtracted. Needs the packages ctranslate2,
 onnxruntime, torch and transformers, and espeak-ng for speech. The models stay in the Hub's cache.
 """
 
 import json
 import os
-import re
 import resource
 import statistics
 import subprocess
 import sys
 import tempfile
 import time
-import urllib.request
 import wave
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
 ROOT = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(ROOT / "tests/language"))
 import check  # type: ignore[import-not-found]  # noqa: E402
 
 ROUNDS = 5
-COMPLETION_TOKENS = 100
 REVIEWS = 500
 
 Seconds = Callable[[], float]
@@ -94,90 +89,6 @@ def converted(folder: Path, work: Path) -> str:
 
     to = work / folder.parents[1].name
     return str(TransformersConverter(str(folder)).convert(str(to), quantization="int8", force=True))
-
-
-def generator(node: Node) -> tuple[Any, Any, list[str]]:
-    """Returns the chat model in ctranslate2, its tokenizer, and the tokens of the prompt."""
-    import ctranslate2  # type: ignore[import-not-found]  # noqa: PLC0415
-    from transformers import AutoTokenizer  # type: ignore[import-not-found]  # noqa: PLC0415
-
-    folder = node.folder(check.CHAT)
-    tokenizer = AutoTokenizer.from_pretrained(folder)
-    model = ctranslate2.Generator(converted(folder, node.work), compute_type="int8", intra_threads=1)
-    messages = [{"role": "user", "content": check.QUESTION}]
-    chat = tokenizer.apply_chat_template(messages, add_generation_prompt=True, return_dict=False)
-    return model, tokenizer, tokenizer.convert_ids_to_tokens(chat)
-
-
-def chat(node: Node) -> None:
-    """Tokens a second of an answer."""
-    (node.work / "prompt.txt").write_text("Tell me a long story about a ship.")
-    node.wait_for_optimised_code(check.CHAT, "prompt.txt")
-    model, _, tokens = generator(node)
-
-    def ours() -> float:
-        long, short = (node.infer(check.CHAT, "prompt.txt", "--arg", f"tokens={n}") for n in (1 + COMPLETION_TOKENS, 1))
-        return long - short
-
-    def theirs() -> float:
-        def write(count: int) -> float:
-            options = {"max_length": count, "min_length": count, "sampling_topk": 1, "include_prompt_in_result": False}
-            return cpu_time(lambda: model.generate_batch([tokens], **options))
-
-        return write(1 + COMPLETION_TOKENS) - write(1)
-
-    our, their = interleaved(ours, theirs)
-    print(f"chat: {COMPLETION_TOKENS / our:.1f} tokens a second, {their / our:.2f} of ctranslate2", flush=True)
-
-
-def first(node: Node) -> None:
-    """Time from a prompt to the first token."""
-    (node.work / "prompt.txt").write_text(check.QUESTION)
-    node.wait_for_optimised_code(check.CHAT, "prompt.txt")
-    program = str(node.program)
-    subprocess.run([program, "compute", "model", "add", check.CHAT, "--name", "chat"], env=node.settings, check=True)
-    serve = [program, "serve", "--listen", "127.0.0.1:0"]
-    serving = subprocess.Popen(serve, env=node.settings, stderr=subprocess.PIPE, text=True)
-    try:
-        lines = iter(serving.stderr.readline, "") if serving.stderr else iter([])
-        address = next(found[0] for line in lines if (found := re.search(r"http://127[0-9.:]+", line)))
-
-        def time_to_first_token(number: int) -> float:
-            # A repeated prompt would be answered from its proof.
-            message = {"role": "user", "content": f"{check.QUESTION} {number}"}
-            body = {"model": "chat", "messages": [message], "stream": True, "max_tokens": 20}
-            headers = {"Content-Type": "application/json"}
-            request = urllib.request.Request(f"{address}/v1/chat/completions", json.dumps(body).encode(), headers)
-            begin = time.perf_counter()
-            with urllib.request.urlopen(request) as answer:
-                for line in answer:
-                    if b'"content":"' in line.replace(b" ", b"") and b'"content":""' not in line.replace(b" ", b""):
-                        return time.perf_counter() - begin
-            sys.exit("the completion has no tokens")
-
-        time_to_first_token(0)  # prepares the model
-        median = statistics.median(time_to_first_token(1 + number) for number in range(ROUNDS))
-        print(f"first: {median:.2f} s", flush=True)
-    finally:
-        serving.terminate()
-        serving.communicate()
-
-
-def prompt(node: Node) -> None:
-    """Prefill of a long prompt."""
-    text = " ".join([check.ONE_LINE] * 8)
-    (node.work / "long.txt").write_text(text)
-    (node.work / "short.txt").write_text("Hello.")
-    node.wait_for_optimised_code(check.CHAT, "short.txt")
-    model, tokenizer, _ = generator(node)
-    tokens = tokenizer.convert_ids_to_tokens(tokenizer(text)["input_ids"])
-
-    def ours() -> float:
-        long, short = (node.infer(check.CHAT, name, "--arg", "tokens=1") for name in ("long.txt", "short.txt"))
-        return long - short
-
-    our, their = interleaved(ours, lambda: cpu_time(lambda: model.forward_batch([tokens])))
-    print(f"prompt: {len(tokens) / our:.0f} tokens a second, {their / our:.2f} of ctranslate2", flush=True)
 
 
 def speech(node: Node) -> None:
@@ -260,12 +171,11 @@ def reviews(node: Node) -> None:
     print(f"reviews: {REVIEWS / our:.1f} a second, {their / our:.2f} of onnxruntime", flush=True)
 
 
-ROWS = {row.__name__: row for row in (chat, first, prompt, speech, reviews)}
+ROWS = {row.__name__: row for row in (speech, reviews)}
 
 
 def main(program: Path, rows: list[str]) -> None:
     with tempfile.TemporaryDirectory() as folder:
-        (Path(folder) / "prompt.txt").write_text(check.QUESTION)
         node = Node(program, Path(folder))
         for row in rows or ROWS:
             ROWS[row](node)

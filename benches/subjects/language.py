@@ -1,0 +1,153 @@
+"""Chat completions over HTTP from the same GGUF file, with all cores and default settings on both
+sides. The models are SmolLM2-Instruct; the 8B file has the shape of Llama 3 and random weights.
+Generation follows a short prompt. The node also signs and stores a proof of each completion.
+`llama-server` and `llama-quantize` must be on the PATH, and built with `GGML_NATIVE`.
+"""
+
+import itertools
+import json
+import re
+import socket
+import subprocess
+import sys
+import time
+import urllib.request
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import partial
+from importlib import import_module
+from pathlib import Path
+from statistics import median
+
+import random_gguf
+from harness import ROOT, require, wait_until
+from huggingface_hub import snapshot_download
+from measuring import CACHE, Bench, Row, children, timed
+
+sys.path.append(str(ROOT / "tests/language"))
+to_gguf = import_module("to_gguf")
+
+PEER = "llama.cpp"
+MODEL_FILES = ["model.safetensors", "config.json", "tokenizer*.json"]
+# Each prompt begins with a new number, so that no cache has it.
+NUMBERS = itertools.count(1000)
+
+
+@dataclass
+class Server:
+    url: str
+
+    def chat(self, *turns: str, tokens: int = 1) -> tuple[float, int]:
+        """Returns the milliseconds of a completion, and the tokens of its prompt."""
+        messages = [{"role": ("user", "assistant")[at % 2], "content": text} for at, text in enumerate(turns)]
+        no_end = {"0": -100, "2": -100}
+        body = {"model": "chat", "messages": messages, "max_tokens": tokens, "temperature": 0, "logit_bias": no_end}
+        headers = {"Content-Type": "application/json"}
+        request = urllib.request.Request(f"{self.url}/v1/chat/completions", json.dumps(body).encode(), headers)
+        began = time.perf_counter()
+        with urllib.request.urlopen(request) as response:
+            usage = json.load(response)["usage"]
+        if usage["completion_tokens"] != tokens:
+            sys.exit(f"{self.url} wrote {usage['completion_tokens']} tokens in place of {tokens}")
+        return 1000 * (time.perf_counter() - began), usage["prompt_tokens"]
+
+    def generation(self, tokens: int) -> float:
+        one, many = (self.chat(f"{next(NUMBERS)} Write a long story.", tokens=n)[0] for n in (1, 1 + tokens))
+        return (many - one) / tokens
+
+    def prompt(self, sentences: int) -> float:
+        milliseconds, tokens = self.chat(report(sentences))
+        return milliseconds / tokens
+
+    def turns(self) -> tuple[float, float]:
+        text = report(63)
+        return self.chat(text)[0], self.chat(text, "Noted.", "How many boats?")[0]
+
+    def is_ready(self) -> bool:
+        try:
+            urllib.request.urlopen(f"{self.url}/health").close()
+        except OSError:
+            return False
+        return True
+
+
+def report(sentences: int) -> str:
+    """Returns a text with 16 tokens in each sentence."""
+    boats = (f"Boat {number} left the harbour at dawn with a load of salt." for number in range(sentences))
+    return f"{next(NUMBERS)} {' '.join(boats)}"
+
+
+def model_file(size: str, quantization: str) -> Path:
+    """Returns a GGUF file, which is made once."""
+    file = CACHE / f"gguf/{size}-{quantization}.gguf"
+    if not file.exists():
+        file.parent.mkdir(exist_ok=True)
+        part = file.with_suffix(".part")
+        if size == "8B":
+            random_gguf.write(part, like=model_file("135M", "Q8_0"))
+        elif quantization == "Q8_0":
+            folder = snapshot_download(f"HuggingFaceTB/SmolLM2-{size}-Instruct", allow_patterns=MODEL_FILES)
+            to_gguf.convert(Path(folder), part)
+        else:
+            timed("llama-quantize", "--allow-requantize", model_file(size, "Q8_0"), part, quantization)
+        part.rename(file)
+    return file
+
+
+@contextmanager
+def llama_server(model: Path) -> Iterator[Server]:
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = str(free.getsockname()[1])
+    server = Server(f"http://127.0.0.1:{port}")
+    with subprocess.Popen(["llama-server", "--model", model, "--port", port], stderr=subprocess.DEVNULL) as process:
+        try:
+            wait_until("llama-server to be ready", server.is_ready)
+            yield server
+        finally:
+            process.terminate()
+
+
+def peak_megabytes(process: int) -> float:
+    """Returns the peak of the largest process in a tree, and the anonymous memory of the others."""
+    tree, sizes = [process], []
+    for member in tree:
+        tasks = Path(f"/proc/{member}/task")
+        tree += [int(child) for file in tasks.glob("*/children") for child in file.read_text().split()]
+        status = Path(f"/proc/{member}/status").read_text()
+        sizes.append([int(size) for size in re.findall(r"(?:VmHWM|RssAnon):\s+(\d+)", status)] or [0, 0])
+    (peak, _), *others = sorted(sizes, reverse=True)
+    return (peak + sum(anonymous for _, anonymous in others)) * 1024 / 1e6
+
+
+def compare(bench: Bench, ours: Server, theirs: Server, rounds: int, way: Callable[[Server], float]) -> list[float]:
+    return bench.medians(rounds, partial(way, ours), partial(way, theirs))
+
+
+def rows(bench: Bench) -> Iterator[Row]:
+    require("llama-server", "llama-quantize")
+    models = [*itertools.product(["135M", "360M"], ["Q8_0", "Q4_K_M"]), ("8B", "Q4_K_M")]
+    (prompt := bench.directory() / "prompt.txt").write_text("Hello")
+    optimised = bench.optimised_node("infer", model_file(*models[0]), prompt, "--arg", "tokens=1")
+    for size, quantization in models[: bench.count(len(models))]:
+        file, name, node = model_file(size, quantization), f"{size} {quantization}", bench.node(like=optimised)
+        node.output("compute", "model", "add", file, "--name", "chat")
+        rounds, tokens, sentences = (3, 12, 2) if size == "8B" else (3, 128, 55)
+        others = children()
+        with node.serving() as url:
+            (process,) = children() - others
+            with llama_server(file) as theirs:
+                both = partial(compare, bench, ours := Server(url), theirs)
+                both(1, partial(Server.generation, tokens=1))
+                own, peer = both(rounds, partial(Server.generation, tokens=tokens))
+                yield Row(f"{name}, generated token", "ms", own, peer, PEER, ratio_max=1.11 if size == "8B" else 1)
+                own, peer = both(rounds, partial(Server.prompt, sentences=sentences))
+                length = round(16 * sentences + 30, -1)
+                yield Row(f"{name}, token of a prompt of about {length}", "ms", own, peer, PEER, ratio_max=1.11)
+            if size == "8B":
+                megabytes = file.stat().st_size / 1e6
+                yield Row(f"{name}, peak memory", "MB", peak_megabytes(process), megabytes, "the file", ratio_max=1.2)
+            elif quantization == "Q8_0":
+                firsts, seconds = zip(*(ours.turns() for _ in range(bench.count(rounds))), strict=True)
+                case = f"{name}, first token of a second turn after 1,000 tokens"
+                yield Row(case, "ms", median(seconds), median(firsts), "the first turn", ratio_max=0.1)
