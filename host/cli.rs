@@ -236,7 +236,7 @@ pub fn main() -> ExitCode {
         NodeCommand::Compute(Deferred(ComputeCommand::Price(Deferred(WithJson {
             command,
             json,
-        })))) => price::main(command, json, &data_dir, |check| account(check, json, &data_dir)),
+        })))) => price::main(command, json, &data_dir),
         NodeCommand::Serve(Deferred(args)) => serve::serve(&args, &data_dir),
         NodeCommand::Work(Deferred(args)) => work::work(&args, &data_dir),
         NodeCommand::Cluster(Deferred(command)) => {

@@ -16,7 +16,10 @@ use compute_market::{DisputeRuling, DisputeVerdict, Money};
 use compute_media::VideoProof;
 use compute_slices::disputes::send_dispute;
 
-pub use compute_market::command_line::ACCOUNT_EXAMPLES;
+pub use compute_market::command_line::{ACCOUNT_EXAMPLES, check_statements};
+
+/// The arguments of `account statement check`.
+pub type StatementCheck = ledger::StatementCheckArgs<SampleArgs>;
 
 #[derive(Subcommand)]
 pub enum MarketCommand {

@@ -14,8 +14,7 @@ use compute_interface::remote::RemoteName;
 use compute_interface::terminal::{ExitStatus, print, print_one};
 use serde_json::to_value;
 
-pub use self::check::ProofSampling;
-use self::check::StatementCheckArgs;
+pub use self::check::{ProofSampling, StatementCheckArgs, check as check_statements};
 use super::account::Account;
 use super::money::Money;
 use super::operations::{
@@ -151,7 +150,7 @@ pub fn main<S: ProofSampling>(
         AccountCommand::Statement(StatementArgs {
             check: Some(StatementCommand::Check(args)),
             ..
-        }) => check::check(&args, json, verifier),
+        }) => Ok(check_statements(&args, json, verifier)?.0),
         AccountCommand::Statement(args) => statement(&open(&args.account.node)?, &args),
         AccountCommand::Export(args) => {
             ensure!(!json, "`account export` prints CSV; for JSON, use `account statement`");

@@ -25,7 +25,7 @@ pub mod command_line;
 pub use self::account::Account;
 pub use self::bill::Bill;
 pub use self::dispute::{Dispute, DisputeRuling, DisputeVerdict};
-pub use self::entry::{CarriedBundles, MemberWork};
+pub use self::entry::{CarriedBundles, EntryKind, MemberWork};
 pub use self::error::{DisputeError, PaymentError};
 pub use self::layer::{ACCOUNT_BALANCE, COST_MAX, PRICE_LIST, SLICE_COST, order_layer};
 pub use self::ledger::{Authorship, Earned, RewardCursor};
@@ -37,6 +37,7 @@ pub use self::price_list::{LaneGuest, PriceList, Rates, SignedPriceList};
 pub use self::reward::CreditedBundle;
 pub use self::routes::MarketService;
 pub use self::settings::Settings;
+pub use self::statement::SignedStatement;
 
 #[cfg(test)]
 mod tests;

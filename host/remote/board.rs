@@ -2,76 +2,39 @@
 //! of 10^9 gas, with the fees for runs and bytes, in 10^-9 units.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use anyhow::Context as _;
 use compute_base::key::PublicKey;
-use compute_base::node_files::read_up_to;
-use compute_base::text::{decoded, printable};
+use compute_base::text::printable;
 use compute_base::time::system_clock;
 use compute_interface::remote::Remotes;
 use compute_interface::terminal::print_error;
-use compute_market::{Money, PriceList};
+use compute_market::{EntryKind, Money, PriceList, SignedStatement};
 use compute_prices::{Lane, NewOffer, Price, PriceBoard, ProviderName, WorkLane};
 use compute_proof::Claim;
 use compute_slices::job::included;
-use serde::Deserialize;
 
 use crate::seller::{Seller, WorkSample};
 
 const GAS_PER_PRICE: i128 = 1_000_000_000;
 
-/// Longest file of statements, as for their check.
-const STATEMENTS_BYTES_MAX: u64 = 1 << 30;
-
-/// The parts of a signed statement that prices follow from.
-#[derive(Deserialize)]
-struct PaidStatement {
-    statement: PaidEntries,
-    seal: StatementSigner,
-}
-
-#[derive(Deserialize)]
-struct StatementSigner {
-    key: PublicKey,
-}
-
-#[derive(Deserialize)]
-struct PaidEntries {
-    entries: Vec<PaidEntry>,
-    price_lists: Vec<PriceList>,
-}
-
-#[derive(Deserialize)]
-struct PaidEntry {
-    kind: String,
-    amount: Money,
-    run: Option<PaidRun>,
-}
-
-#[derive(Deserialize)]
-struct PaidRun {
-    price_list: u64,
-    lane: String,
-    gas: u64,
-}
-
-/// Returns an offer for each lane with charges in a file of statements, which must have passed
-/// their check. The provider is the remote whose pinned key has signed them.
-pub fn paid_prices(file: &Path, remotes: &Remotes) -> anyhow::Result<Vec<NewOffer>> {
-    let text = decoded(&read_up_to(file, STATEMENTS_BYTES_MAX)?)?;
+/// Returns an offer for each lane with charges in statements, which must have passed their check.
+/// The provider is the remote whose pinned key has signed them.
+pub fn paid_prices(
+    statements: &[SignedStatement],
+    remotes: &Remotes,
+) -> anyhow::Result<Vec<NewOffer>> {
     let mut sums: BTreeMap<(ProviderName, String, String), (Money, i128)> = BTreeMap::new();
-    for signed in serde_json::Deserializer::from_str(&text).into_iter() {
-        let PaidStatement { statement: PaidEntries { entries, price_lists }, seal } = signed?;
+    for SignedStatement { statement, seal } in statements {
         let provider = provider_with(&seal.key, remotes)?;
-        for PaidEntry { kind, amount, run } in entries {
-            // Only a charge has a proof, and pays for its gas in full.
-            let Some(run) = run.filter(|_| kind == "charge") else { continue };
-            let list = price_lists.iter().find(|list| list.number == run.price_list);
+        // Only a charge has a proof, and pays for its gas in full.
+        for entry in statement.entries.iter().filter(|entry| entry.kind == EntryKind::Charge) {
+            let Some(run) = &entry.run else { continue };
+            let list = statement.price_lists.iter().find(|list| list.number == run.price_list);
             let list = list.context("a price list is missing")?;
             let key = (provider.clone(), work_of(list, &run.lane).to_owned(), list.unit.clone());
             let (cost, gas) = sums.entry(key).or_default();
-            (*cost, *gas) = (*cost + amount, *gas + i128::from(run.gas));
+            (*cost, *gas) = (*cost + entry.amount, *gas + i128::from(run.gas));
         }
     }
     let mut offers = Vec::new();

@@ -59,6 +59,11 @@ impl Seller {
             node.name,
             node.key
         );
+        ensure!(
+            !signed.has_expired(),
+            "the price list of the remote `{}` has expired; check the clocks of both machines",
+            node.name
+        );
         let account = if_found(api.call(&ShowOwnAccount {}).await)?;
         let terms = account.map(|it| SellerTerms { prices: signed.price_list, used: it.used });
         Ok(Self { node, api, terms })

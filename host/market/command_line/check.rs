@@ -58,11 +58,12 @@ pub struct StatementCheckArgs<S: ProofSampling> {
     sampling: S,
 }
 
+/// Checks statements, and prints the result. Returns the statements too.
 pub fn check<S: ProofSampling>(
     args: &StatementCheckArgs<S>,
     json: bool,
     verifier: &S::Verifier,
-) -> anyhow::Result<ExitStatus> {
+) -> anyhow::Result<(ExitStatus, Vec<SignedStatement>)> {
     let (mut statements, mut proofs) = (Vec::new(), SavedProofs::default());
     for file in &args.statements {
         let context = || format!("cannot read `{}` as a statement", file.display());
@@ -72,7 +73,7 @@ pub fn check<S: ProofSampling>(
         let context = || format!("cannot read the proofs in `{}`", directory.display());
         read_proofs::<S>(directory, &mut proofs).with_context(context)?;
     }
-    let audit = StatementAudit::of(statements, args.key, &proofs.claims);
+    let audit = StatementAudit::of(statements.clone(), args.key, &proofs.claims);
     if json {
         print_one(json, &serde_json::to_value(&audit)?, "")?;
     } else {
@@ -85,7 +86,7 @@ pub fn check<S: ProofSampling>(
         audit.billed.iter().filter_map(|claim| proofs.files.get(claim)).collect();
     let billed: Vec<PathBuf> = billed.into_iter().cloned().collect();
     let sampled = args.sampling.verify(&billed, json, verifier)?;
-    Ok(if audit.problems.is_empty() { sampled } else { ExitStatus::No })
+    Ok((if audit.problems.is_empty() { sampled } else { ExitStatus::No }, statements))
 }
 
 fn read_statements(file: &Path) -> anyhow::Result<Vec<SignedStatement>> {

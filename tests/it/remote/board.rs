@@ -37,7 +37,6 @@ fn a_checked_statement_becomes_an_offer_in_each_lane() {
     buyer.run("remote remove studio").output();
     let unknown = import();
     assert!(unknown.code == 2 && unknown.stderr.contains("add the seller"), "{unknown:?}");
-    buyer.run("compute price import -").is_error("a regular file is expected");
 }
 
 #[test]
