@@ -242,6 +242,8 @@ class Graph:
         for at, node in enumerate(self.nodes):
             positions = range(known if at < self.head else count - outputs, count)
             gas += len(positions) * (64 + node.width * {EMBEDDING: 9, ROTATIONS: 65}.get(node.operator, 1))
+            if node.operator == RMS_NORM:
+                gas += len(positions) * 32 * node.width // node.rest[0]
             if node.operator == MATMUL:
                 block, size = BLOCKS[node.rest[0].kind]
                 columns = round_up(node.rest[0].columns, 32)

@@ -83,15 +83,12 @@ impl<'a> TokenBatch<'a> {
         check: &impl Fn() -> Result<(), E>,
     ) -> Result<(), Stop<E>> {
         for index in nodes {
+            check().map_err(Stop::Interrupted)?;
             let node = &self.evaluator.graph.nodes[index];
             self.values[index] = match &node.operator {
                 GraphOperator::Constant(_) => vec![],
-                GraphOperator::Matmul { x, matrix } => {
-                    check().map_err(Stop::Interrupted)?;
-                    self.multiply(*x, matrix)
-                }
+                GraphOperator::Matmul { x, matrix } => self.multiply(*x, matrix),
                 GraphOperator::Attention { q, k, v, layer } => {
-                    check().map_err(Stop::Interrupted)?;
                     self.store(pages, layer, [*k, *v]);
                     self.attend(pages, layer, *q)
                 }

@@ -23,6 +23,7 @@ impl GraphNode {
         let (tokens, width) = (positions.len() as u128, self.width as u128);
         let work = match &self.operator {
             GraphOperator::Embedding(_) => 8 * width * tokens,
+            GraphOperator::RmsNorm { size, .. } => 32 * width / *size as u128 * tokens,
             GraphOperator::Rotations(_) => 64 * width * tokens,
             GraphOperator::Matmul { matrix, .. } => {
                 let (block, block_bytes) = matrix.format.block();

@@ -204,7 +204,7 @@ fn no_graph_causes_a_panic() {
 #[test]
 fn the_prices_are_fixed() {
     let graph = TestModel::transformer(12).parse().unwrap();
-    assert_eq!([graph.gas(0..1, 1), graph.gas(5..200, 7)], [90_170, 9_838_018]);
+    assert_eq!([graph.gas(0..1, 1), graph.gas(5..200, 7)], [90_234, 9_850_498]);
     assert_eq!(graph.kv_bytes(33), 64 * 2 * 2 * 64 * 4);
 }
 
