@@ -13,6 +13,7 @@ use super::PATH;
 use super::routes::DisputeQuery;
 use crate::job::RunSettings;
 use crate::proof::SliceProof;
+use crate::sandbox::mapped::read_whole;
 use crate::verify::{JobInputs, SliceSource, other_job};
 
 /// Error of a dispute that has got no ruling.
@@ -48,7 +49,7 @@ pub async fn send_dispute(
         let find = Request::get(format!("/v1/assets/{digest}")).body(Body::empty());
         match seller.send(find.map_err(io::Error::other)?).await {
             Ok(_) => form.add("asset_digest", digest.as_bytes()),
-            Err(_) => form.add("asset", asset.bytes()),
+            Err(_) => form.add("asset", &read_whole(asset)?),
         }
     }
     let environment = String::from_utf8_lossy(&world.environment);
