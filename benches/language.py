@@ -93,9 +93,9 @@ def converted(folder: Path, work: Path) -> str:
 
 def speech(node: Node) -> None:
     """Writing down of speech."""
-    import ctranslate2  # noqa: PLC0415
+    import ctranslate2  # type: ignore[import-not-found]  # noqa: PLC0415
     import numpy as np  # noqa: PLC0415
-    from transformers import WhisperProcessor  # noqa: PLC0415
+    from transformers import WhisperProcessor  # type: ignore[import-not-found]  # noqa: PLC0415
 
     spoken = check.speech(node.work)
     model = "openai/whisper-tiny"
