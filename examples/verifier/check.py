@@ -180,9 +180,13 @@ def run(check: Check) -> None:
     text, weights = decoder_guest.guest()
     (work / "decoder.wasm").write_bytes(wasmtime.wat2wasm(text))
     (work / "weights").write_bytes(weights)
-    for asset, outcome in [(work / "weights", "done"), (small, "trap_unreachable")]:
-        job = ["--asset", f"weights={asset}"]
-        check.guest(work / "decoder.wasm", small, outcome, *job, limits=["--memory", "8MiB"])
+    for file, outcome in [(small, "trap_unreachable"), (work / "weights", "done")]:
+        job = ["--module", work / "decoder.wasm", "--asset", f"weights={file}"]
+        if check.guest(job[1], small, outcome, *job[2:], limits=["--memory", "8MiB"]):
+            engines = ["--engines", "winch,pulley,wasmi,v8"]
+            verdict = check.run_node("verify", work / "small.proof", small, *job, *engines)
+            if not verdict.startswith("agree"):
+                sys.exit(f"the engines do not agree on the decoder\n{verdict}")
     for name, body in [("wrong-side", guests.WRONG_SIDE), ("wrong-count", guests.WRONG_COUNT)]:
         check.guest(check.small_guest(name, body), small, "trap_unreachable")
     wrong = check.small_guest("wrong-buffer", guests.WRONG_BUFFER)
