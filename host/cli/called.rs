@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     /// Options whose values are times, or that no command about a guest defines.
-    const OTHERS: [&str; 3] = ["time_unix_ms", "timeout_ms", "max"];
+    const OTHERS: [&str; 5] = ["time_unix_ms", "timeout_ms", "from", "until", "max"];
 
     /// Adds each option of `command` that takes a number or a duration, with its text format.
     fn quantities(command: &Command, found: &mut Vec<(Arg, &'static str)>) {

@@ -8,12 +8,13 @@ use clap::{Args, Subcommand};
 use super::job_inputs::JobInputArgs;
 use super::verify::{SampleArgs, inputs_of, read_proof};
 use super::{ExitStatus, print_one};
-use compute_batch::{NodeDir, Spool};
+use compute_batch::Spool;
 use compute_interface::local_api::LocalApi;
 use compute_interface::remote::RemoteName;
 use compute_market::command_line::{self as ledger, AccountCommand};
 use compute_market::{DisputeRuling, DisputeVerdict, Money};
 use compute_media::VideoProof;
+use compute_models::ModelDir;
 use compute_slices::disputes::send_dispute;
 
 pub use compute_market::command_line::{ACCOUNT_EXAMPLES, check_statements};
@@ -55,7 +56,7 @@ pub struct DisputeArgs {
 pub fn main(
     command: MarketCommand,
     json: bool,
-    data_dir: &(dyn NodeDir + 'static),
+    data_dir: &(dyn ModelDir + 'static),
     open_here: impl FnOnce() -> anyhow::Result<LocalApi>,
 ) -> anyhow::Result<ExitStatus> {
     let open_remote = |name: &RemoteName| Ok(LocalApi::remote(&data_dir.state(), name)?.0);
@@ -71,7 +72,7 @@ fn dispute(
     args: &DisputeArgs,
     json: bool,
     api: &LocalApi,
-    data_dir: &dyn NodeDir,
+    data_dir: &dyn ModelDir,
 ) -> anyhow::Result<ExitStatus> {
     ensure!(
         !VideoProof::is_at(&args.proof),

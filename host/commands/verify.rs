@@ -26,6 +26,7 @@ use compute_batch::Spool;
 use compute_batch::files;
 use compute_batch::warn_of_weak_confinement;
 use compute_media::VideoProof;
+use compute_models::ModelDir;
 use compute_remote::SampleSize;
 use compute_sandbox::isolation::{Isolation, WorkerPool};
 use compute_sandbox::{CodeTier, CompileEngine, Confinement, EngineKind, MeterFor};
@@ -153,7 +154,7 @@ Examples:
 Two machines with the same fingerprint computed bit-identical results in all tests.
 Exit codes: 0 all engines agree, 1 some do not.";
 
-pub fn verify(args: &VerifyArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
+pub fn verify(args: &VerifyArgs, data_dir: &dyn ModelDir) -> anyhow::Result<ExitStatus> {
     let checker = ProofChecker::open(args, data_dir)?;
     let check = |proof: &Path, file: &Path| checker.check(proof, file);
     let found = match args.paths.as_slice() {
@@ -182,14 +183,14 @@ pub fn verify(args: &VerifyArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitS
 /// Runs the jobs of proofs of any kind again.
 struct ProofChecker<'a> {
     args: &'a VerifyArgs,
-    data_dir: &'a dyn NodeDir,
+    data_dir: &'a dyn ModelDir,
     config: SliceConfig,
     reader: GuestReader,
     verifier: Verifier,
 }
 
 impl<'a> ProofChecker<'a> {
-    fn open(args: &'a VerifyArgs, data_dir: &'a dyn NodeDir) -> anyhow::Result<Self> {
+    fn open(args: &'a VerifyArgs, data_dir: &'a dyn ModelDir) -> anyhow::Result<Self> {
         let (config, reader) = (data_dir.config()?, guest::reader(data_dir)?);
         Ok(Self { args, data_dir, config, reader, verifier: guest::verifier(data_dir) })
     }
@@ -225,7 +226,7 @@ fn all_agree(
     verifier: &Verifier,
 ) -> anyhow::Result<ExitStatus> {
     if args.model.is_some() || args.answer.is_some() {
-        bail!("--model and --answer are for a proof; name a proof before the slice");
+        bail!("--model and --answer are for a proof; name the proof, and then its slice");
     }
     if args.engines.as_ref().is_some_and(|given| given.v8) {
         bail!("the engine `v8` only checks proofs; name a proof before the slice");

@@ -10,13 +10,13 @@ use super::{JobArgs, ShownVerdict, VerifyArgs, status_of};
 use crate::engines::{self, V8};
 use crate::job_inputs::{JobDefaults, JobInputArgs};
 use crate::{guest, proof};
-use compute_batch::NodeDir;
 use compute_batch::SliceConfig;
 use compute_batch::Spool;
 use compute_batch::files::{open_asset, read_asset};
-use compute_models::Model;
+use compute_models::{Model, ModelDir, Models};
 use compute_proof::SliceProof;
 use compute_sandbox::{EngineKind, MeterFor, MeteredModule, WorldSettings};
+use compute_slices::batch::StoredAssets as _;
 use compute_slices::job::{RunSettings, limits_of};
 use compute_slices::modules::StoredError;
 use compute_slices::verify::{
@@ -30,7 +30,7 @@ const ONE_PASS: &str = "the model generates this completion; it was verified in 
 pub fn recheck(
     args: &VerifyArgs,
     (proof_file, file): (&Path, &Path),
-    data_dir: &dyn NodeDir,
+    data_dir: &dyn ModelDir,
     (config, reader): (&SliceConfig, &GuestReader),
     verifier: &Verifier,
 ) -> anyhow::Result<ShownVerdict> {
@@ -96,7 +96,7 @@ pub fn read_proof(proof_file: &Path, file: &Path) -> anyhow::Result<SliceProof> 
 pub fn inputs_of(
     (proof, file): (&SliceProof, &Path),
     (given, model): (&JobInputArgs, Option<&Path>),
-    data_dir: &dyn NodeDir,
+    data_dir: &dyn ModelDir,
     config: &SliceConfig,
     spool: &mut Spool,
 ) -> anyhow::Result<JobInputs> {
@@ -111,23 +111,29 @@ pub fn inputs_of(
     };
     let mut inputs = given.resolve(file, config, defaults, spool)?;
     if let Some(model) = model {
-        add_model(&mut inputs.settings, model, proof)?;
+        add_model(&mut inputs.settings, model, &data_dir.models()?, proof)?;
     }
     Ok(inputs)
 }
 
 /// Adds the files of a model as `compute infer` names them. Earlier releases passed fewer files, so
 /// a proof with an earlier module needs only those that it names.
-fn add_model(settings: &mut RunSettings, model: &Path, proof: &SliceProof) -> anyhow::Result<()> {
+fn add_model(
+    settings: &mut RunSettings,
+    model: &Path,
+    stored: &Models,
+    proof: &SliceProof,
+) -> anyhow::Result<()> {
     let world = Arc::make_mut(&mut settings.world);
     let job = proof.job();
-    let model = Model::of_job(model, &job.world.asset_names)?;
+    let find = || Model::of_job(model, &job.world.asset_names);
+    let model = Model::stored(model, stored).map_or_else(find, Ok)?;
     let is_earlier = job.module != model.module.digest();
     for (name, path) in model.assets {
         if is_earlier && !job.world.asset_names.contains(&name) {
             continue;
         }
-        settings.assets.push(open_asset(&name, &path)?);
+        settings.assets.push(stored.asset_at(&path).map_or_else(|| open_asset(&name, &path), Ok)?);
         world.asset_names.push(name);
     }
     Ok(())

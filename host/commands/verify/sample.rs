@@ -7,8 +7,8 @@ use clap::Args;
 
 use super::{JobArgs, ProofChecker, VerifyArgs, folder};
 use crate::{ExitStatus, print_error, proof};
-use compute_batch::NodeDir;
 use compute_market::command_line::ProofSampling;
+use compute_models::ModelDir;
 use compute_proof::Claim;
 use compute_remote::SampleSize;
 
@@ -47,7 +47,7 @@ pub struct SampleArgs {
 }
 
 impl ProofSampling for SampleArgs {
-    type Verifier = dyn NodeDir;
+    type Verifier = dyn ModelDir;
 
     fn claims_in(file: &Path) -> anyhow::Result<Vec<Claim>> {
         proof::claims_in(file)

@@ -79,6 +79,7 @@ fn a_gguf_file_runs_with_a_proof_that_names_it() {
     assert_ne!(verify("other.gguf").code, 0);
 
     assert_eq!(here.run("compute model add alphabet.gguf").code, 0);
+    assert!(verify("alphabet").stdout.starts_with("agree"));
     let response = chat(&TestNode::start_in(&here), &json!({})).json();
     assert_eq!(response["choices"][0]["message"]["content"], ALPHABET, "{response}");
 }
