@@ -11,10 +11,9 @@ use crate::support::{Ran, Workplace, blake3, require, root};
 
 /// Pages whose `sh` blocks run here, unless CI runs them. `docs/tutorial.md` and
 /// `examples/programs/README.md` have their own tests.
-const DOCUMENTS: [&str; 10] = [
+const DOCUMENTS: [&str; 9] = [
     "README.md",
     "CONTRIBUTING.md",
-    "benches/README.md",
     "docs/audio.md",
     "docs/design/metering.md",
     "docs/images.md",
