@@ -60,7 +60,10 @@ def microseconds(url: str, secret: str, count: int) -> float:
 
 
 def new_token(node: Node, *options: str) -> str:
-    return node.output("token", "new", "shop", "--permission=run", "--save", *options).split()[0]
+    secret, _, config = node.output("token", "new", "shop", "--permission=run", *options).partition("\n")
+    # The default rate limit would bound both sides.
+    node.configure(config[config.index("[tokens") :] + "requests_per_second = 1_000_000")
+    return secret
 
 
 def rows(bench: Bench) -> Iterator[Row]:
