@@ -135,11 +135,14 @@ async fn respond(
     let body = match fields.format {
         TranscriptFormat::Json | TranscriptFormat::Verbose => {
             let mut transcript: Value = serde_json::from_slice(output).unwrap_or_default();
+            // Clients require the fields of OpenAI's usage.
+            let mut usage = json!(RunUsage::of(answer.result.proof.claim().gas()));
+            (usage["type"], usage["seconds"]) = ("duration".into(), transcript["duration"].clone());
             if fields.format == TranscriptFormat::Json {
                 transcript = json!({ "text": transcript["text"] });
             }
             transcript["slice_id"] = id.as_str().into();
-            transcript["usage"] = json!(RunUsage::of(answer.result.proof.claim().gas()));
+            transcript["usage"] = usage;
             let notes = notes::in_log(&answer.result.log);
             if !notes.is_empty() {
                 transcript["notes"] = notes.into();
@@ -204,6 +207,7 @@ impl EventFormat for SpeechEvents {
     }
 
     fn end(&self, output: &Value, usage: RunUsage) -> Vec<Value> {
-        vec![json!({ "type": "transcript.text.done", "text": output["text"], "usage": usage })]
+        // OpenAI's `usage` of this event has token counts, which the output lacks.
+        vec![json!({ "type": "transcript.text.done", "text": output["text"], "run_usage": usage })]
     }
 }
