@@ -23,7 +23,7 @@ use super::engine::{self, CodeTier, CompileEngine, IMAGE_BYTES_ALWAYS};
 use super::error::SandboxError;
 use super::worker::confine::Confinement;
 use crate::digest::Digest;
-use compute_world::format::NotAModule;
+use compute_world::format::{ModuleFormat, NotAModule, format_of};
 use compute_world::gate::{Admitted, GateLimits, GateReport, Refusal};
 
 /// Maximum size of native code, as a multiple of its module. Usual code is about three times as
@@ -177,16 +177,21 @@ impl Compiler {
         }
     }
 
-    /// Returns the module that runs for a component. The module has not passed the gate yet.
+    /// Returns the binary module for a text or a component. It has not passed the gate yet.
     ///
     /// # Errors
     ///
     /// The same as [`Compiler::prepare`].
-    pub fn link(&self, limits: &GateLimits, component: &[u8]) -> Result<Vec<u8>, PrepareError> {
+    pub fn to_binary(&self, limits: &GateLimits, bytes: &[u8]) -> Result<Vec<u8>, PrepareError> {
         let CompilerPlace::Child(children) = &self.0 else {
-            return Ok(work::binary_of(component)?.into_owned());
+            let binary = work::binary_of(bytes)?;
+            if format_of(&binary) != Ok(ModuleFormat::Binary) {
+                // Text can stand for any bytes, also for text.
+                return Err(PrepareError::Refused(Box::new(GateReport::of(&binary, limits))));
+            }
+            return Ok(binary.into_owned());
         };
-        match children.request(PrepareGoal::Binary, limits, component, ModuleOrigin::Stranger)? {
+        match children.request(PrepareGoal::Binary, limits, bytes, ModuleOrigin::Stranger)? {
             (Reply::Binary(binary), _) => Ok(binary),
             (Reply::Report(report), _) => Err(PrepareError::Refused(report)),
             _ => Err(unexpected_reply().into()),

@@ -231,36 +231,22 @@ impl Modules {
         let digest = Digest::of(&bytes);
         let form = format_of(&bytes).map_err(|error| Arc::new(error.into()))?;
         self.failures.check(&digest)?;
-        match form {
-            ModuleFormat::Component => match self.compiler.link(&self.gate, &bytes) {
+        if form != ModuleFormat::Binary {
+            return match self.compiler.to_binary(&self.gate, &bytes) {
                 Ok(module) => self.prepare_with(permit, module),
                 Err(error) => self
                     .compiled(|| Err(error))
                     .map_err(|error| self.failures.note(digest, Arc::new(error))),
-            },
-            // The digest of the module itself is known only after compilation.
-            ModuleFormat::Text => {
-                let prepared = self.compiled(|| self.compiler.prepare(&self.gate, bytes));
-                let prepared =
-                    prepared.map_err(|error| self.failures.note(digest, Arc::new(error)))?;
-                let module = prepared.admitted.digest();
-                let program =
-                    self.store_and_load(module, &prepared.code, CodeTier::Optimised, tenant);
-                self.programs.insert(module, program.map_err(Arc::new)?);
-                Ok(prepared.admitted)
-            }
-            ModuleFormat::Binary => {
-                let compile = |compiler: &Compiler| {
-                    let prepared = self.compiled(|| compiler.prepare(&self.gate, bytes.clone()))?;
-                    Ok(prepared.code)
-                };
-                self.load_or_compile(digest, tenant, || {
-                    self.compile_new(&digest, bytes.len() as u64, compile)
-                })?;
-                // The module has native code, so it has passed the gate.
-                Ok(Admitted::passed(&self.gate, bytes))
-            }
+            };
         }
+        let compile = |compiler: &Compiler| {
+            Ok(self.compiled(|| compiler.prepare(&self.gate, bytes.clone()))?.code)
+        };
+        self.load_or_compile(digest, tenant, || {
+            self.compile_new(&digest, bytes.len() as u64, compile)
+        })?;
+        // The module has native code, so it has passed the gate.
+        Ok(Admitted::passed(&self.gate, bytes))
     }
 
     /// Returns the program of `guest`. A compilation runs in the owner's tenant.

@@ -38,6 +38,16 @@ fn a_new_module_runs_on_two_compilers_with_one_result() {
 }
 
 #[test]
+fn a_long_text_first_runs_on_baseline_code() {
+    let here = Workplace::new();
+    here.file("data", "a slice");
+    let (fields, data) = (COPY.trim_end().strip_suffix(')').unwrap(), "x".repeat(40_000));
+    here.file("long.wat", format!("{fields} (data \"{data}\"))"));
+    let first = here.run("compute run --json --module long.wat data").json().remove(0);
+    assert_eq!(first["observed"]["engine"], BASELINE, "{first}");
+}
+
+#[test]
 fn without_tiers_the_first_run_has_optimised_code() {
     let node = TestNode::with_config("[modules]\ntiering = false");
     node.add_module("copy", long_copy());
