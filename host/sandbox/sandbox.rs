@@ -63,6 +63,8 @@ impl Program {
         code: impl Read,
         tier: CodeTier,
     ) -> Result<Self, SandboxError> {
+        // Reading the code of a large module takes longer than starting a process.
+        pool.warm_up();
         let code = Arc::new(CodeFile::new(code, tier)?);
         Ok(Self(ProgramPlace::Isolated { pool, code, module }))
     }

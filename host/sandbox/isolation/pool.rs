@@ -212,6 +212,11 @@ impl WorkerPool {
         Ok(())
     }
 
+    /// Starts the zygote in the background. If that fails, the first run reports it.
+    pub(crate) fn warm_up(&self) {
+        let _ = self.starter();
+    }
+
     /// Starts a worker without a module. Returns whether workers have namespaces of their own.
     ///
     /// # Errors

@@ -42,9 +42,13 @@ fn start_worker(
     }
     // The former one must end first: its namespaces may count towards a limit.
     *zygote = None;
-    let new = zygote.insert(Zygote::start(program)?);
-    has_namespaces.store(new.has_namespaces, Ordering::Relaxed);
-    WorkerProcess::start(new, share)
+    WorkerProcess::start(zygote.insert(start_zygote(program, has_namespaces)?), share)
+}
+
+fn start_zygote(program: &Path, has_namespaces: &AtomicBool) -> Result<Zygote, WorkerError> {
+    let zygote = Zygote::start(program)?;
+    has_namespaces.store(zygote.has_namespaces, Ordering::Relaxed);
+    Ok(zygote)
 }
 
 impl Starter {
@@ -54,7 +58,8 @@ impl Starter {
         let has_namespaces = Arc::<AtomicBool>::default();
         let shared = has_namespaces.clone();
         Builder::new().name("worker-starter".to_owned()).spawn(move || {
-            let mut zygote = None;
+            // After a failure, the first request tries again and gets the error.
+            let mut zygote = start_zygote(&program, &shared).ok();
             for request in waiting {
                 let (share, ready) =
                     Option::unwrap_or(request, (CoreShare::single(), ready.clone()));
