@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub use self::database::{Batch, Database, Epoch, KeyValue, unused_path};
-pub use self::group_commit::GroupCommit;
+pub use self::group_commit::{AsyncGroupCommit, GroupCommit};
 pub use self::journal::{JournalState, StoreJournal, is_behind};
 pub use self::record::{NotARecord, decode, default_at_end, encode, encode_extended};
 pub use self::record_log::{LogRecord, RecordIter, RecordLog};

@@ -139,8 +139,8 @@ impl Bill {
     }
 
     /// Waits until the entry is on disk.
-    pub fn flush(&self) -> Result<(), StorageError> {
-        self.order.market.ledger.flush()
+    pub async fn flush(&self) -> Result<(), StorageError> {
+        self.order.market.ledger.flush_async().await
     }
 
     /// Returns the amount that the task or video waits for.

@@ -9,10 +9,14 @@ use std::fs::{File, OpenOptions};
 use std::ops::{Deref, DerefMut, Range};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use compute_base::blocking::blocking;
 use compute_base::private_file;
-use compute_base::storage::{GroupCommit, LogRecord, RecordIter, RecordLog, StorageError};
+use compute_base::storage::{
+    AsyncGroupCommit, GroupCommit, LogRecord, RecordIter, RecordLog, StorageError,
+};
 use parking_lot::{Mutex, MutexGuard};
 
 pub use self::books::{Books, Payer};
@@ -31,6 +35,7 @@ pub struct Ledger {
     framing: RecordLog,
     state: Mutex<LedgerState>,
     flushes: GroupCommit<()>,
+    async_flushes: AsyncGroupCommit,
     /// After a failed flush, nobody knows which records are on disk until the file is read again.
     has_failed: AtomicBool,
 }
@@ -62,6 +67,7 @@ impl Ledger {
             framing: RecordLog::new(DOMAIN, &[], RECORD_BYTES_MAX),
             state: Mutex::default(),
             flushes: GroupCommit::default(),
+            async_flushes: AsyncGroupCommit::default(),
             has_failed: AtomicBool::new(false),
         };
         ledger.replay()?;
@@ -129,6 +135,19 @@ impl Ledger {
                 self.has_failed.store(true, Ordering::SeqCst);
             }
         });
+        self.check()
+    }
+
+    /// Does the same as [`Ledger::flush`], but all waiting tasks together occupy one thread.
+    pub async fn flush_async(self: &Arc<Self>) -> Result<(), StorageError> {
+        let ledger = self.clone();
+        let flush = async {
+            // Without a thread, the flush has not happened.
+            if blocking(move || ledger.flush()).await.is_err() {
+                self.has_failed.store(true, Ordering::SeqCst);
+            }
+        };
+        self.async_flushes.join(flush).await;
         self.check()
     }
 

@@ -23,7 +23,7 @@ const TRANSFER_MAX: Money = Money::from_units(1_000_000_000_000_000);
 const REFERENCE_CHARS_MAX: usize = 140;
 
 pub struct Market {
-    pub(crate) ledger: Ledger,
+    pub(crate) ledger: Arc<Ledger>,
     price_list: RwLock<Option<Arc<PriceList>>>,
     accounts: RwLock<HashMap<Tenant, Account>>,
     is_stopping: AtomicBool,
@@ -42,7 +42,7 @@ impl Market {
     /// Opens the ledger at `path`. Everything is free until [`Market::offer`].
     pub fn open(path: &Path) -> Result<Arc<Self>, StorageError> {
         Ok(Arc::new(Self {
-            ledger: Ledger::open(path)?,
+            ledger: Arc::new(Ledger::open(path)?),
             price_list: RwLock::default(),
             accounts: RwLock::default(),
             is_stopping: AtomicBool::new(false),
@@ -117,7 +117,8 @@ impl Market {
         amount: Money,
         reference: &str,
     ) -> Result<bool, TransferError> {
-        let (from, to) = sides(kind, account)?;
+        // A pasted reference often has a space at its end.
+        let (reference, (from, to)) = (reference.trim(), sides(kind, account)?);
         check_transfer(amount, reference)?;
         if !self.accounts().contains(account) {
             return Err(TransferError::NoSuchAccount(account.clone()));

@@ -4,6 +4,7 @@
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
+use tokio::sync::OnceCell;
 
 pub struct GroupCommit<T> {
     /// The group that callers join now. Its first caller computes the value for the whole group.
@@ -35,10 +36,33 @@ impl<T: Clone> GroupCommit<T> {
     }
 }
 
+/// A [`GroupCommit`] whose callers wait without a thread.
+#[derive(Default)]
+pub struct AsyncGroupCommit {
+    next: Mutex<Arc<OnceCell<()>>>,
+    committing: tokio::sync::Mutex<()>,
+}
+
+impl AsyncGroupCommit {
+    /// Waits for a `commit` that began after this call. If the caller that commits is cancelled,
+    /// another one of its group commits again.
+    pub async fn join(&self, commit: impl Future<Output = ()>) {
+        let group = self.next.lock().clone();
+        let lead = || async {
+            let _committing = self.committing.lock().await;
+            *self.next.lock() = Arc::default();
+            commit.await;
+        };
+        group.get_or_init(lead).await;
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
     use std::sync::mpsc;
+
+    use tokio::sync::Semaphore;
 
     use super::*;
 
@@ -58,6 +82,29 @@ mod tests {
                 });
             }
         });
+    }
+
+    #[tokio::test]
+    async fn tasks_share_a_commit_that_outlives_its_leader() {
+        let group = Arc::new(AsyncGroupCommit::default());
+        let (disk, commits) = (Arc::new(Semaphore::new(0)), Arc::new(AtomicU64::new(0)));
+        let mut callers = Vec::new();
+        for _ in 0..10 {
+            let (group, disk, commits) = (group.clone(), disk.clone(), commits.clone());
+            let commit = async move {
+                disk.acquire().await.unwrap().forget();
+                commits.fetch_add(1, Ordering::SeqCst);
+            };
+            callers.push(tokio::spawn(async move { group.join(commit).await }));
+            tokio::task::yield_now().await;
+        }
+        // The first caller commits alone. The second leads all others, and is cancelled.
+        callers.remove(1).abort();
+        disk.add_permits(10);
+        for caller in callers {
+            caller.await.unwrap();
+        }
+        assert_eq!(commits.load(Ordering::SeqCst), 2);
     }
 
     #[test]

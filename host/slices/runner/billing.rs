@@ -7,7 +7,6 @@ use compute_market::{Bill, Market, PaymentError};
 
 use super::active_runs::RunProgress;
 use super::answer::{RunAnswer, RunError};
-use crate::base::blocking::blocking;
 use crate::digest::Digest;
 use crate::job::{Reuse, RunRequest, SliceId};
 use crate::proof::Blob;
@@ -57,8 +56,7 @@ impl<'a> OpenBill<'a> {
             Err(RunError::Payment(_) | RunError::Sandbox(SandboxError::Deadline)) => self.stop(),
             Err(_) => self.bill.waive(),
         }
-        let bill = self.bill.clone();
-        blocking(move || bill.flush()).await.map_err(|_| RunError::Lost)??;
+        self.bill.flush().await?;
         result
     }
 
