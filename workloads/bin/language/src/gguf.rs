@@ -27,7 +27,7 @@ impl Gguf {
     pub fn open(assets: &Path) -> Result<Option<Self>, Failure> {
         let (mut parts, files) = (vec![], AssetFile::all(assets, "gguf"));
         for file in &files {
-            let Header { mut metadata, tensors } = Header::read(file)?;
+            let Header { mut metadata, tensors } = Header::read(file, files.len() > 1)?;
             let count = metadata.take::<usize>("split.count")?.unwrap_or(1).max(1);
             if count != files.len() {
                 return Err(Failure::Usage(format!(

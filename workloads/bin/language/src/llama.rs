@@ -2,6 +2,7 @@
 //! biases, Qwen3 normalizes queries and keys, Gemma 3 also the result of each block, and Phi-3
 //! fuses projections.
 
+pub mod activation;
 mod architecture;
 mod from_gguf;
 mod from_transformers;

@@ -48,9 +48,15 @@ pub struct TemplateOptions {
     pub reasoning_effort: Option<String>,
 }
 
-/// A JSON Schema that the output must match.
+/// A response format or the function of a tool, with the JSON Schema that the output must match.
+/// Another field is most likely a misplaced part of the schema.
 #[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct OutputSchema {
+    #[serde(default)]
+    pub name: String,
+    #[serde(rename = "description")]
+    _description: Option<String>,
     #[serde(alias = "parameters")]
     pub schema: Option<Map<String, Value>>,
     /// Whether a keyword that cannot be enforced is an error instead of a note.

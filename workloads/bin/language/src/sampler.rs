@@ -101,16 +101,16 @@ fn pick(candidates: impl Iterator<Item = (u32, f64)>, mut draw: f64) -> u32 {
     picked
 }
 
-/// Yields the tokens as [`likeliest`] orders them, and sorts only as many as are taken.
+/// Yields the tokens as [`top_k`] orders them, and sorts only as many as are taken.
 fn descending(logits: &[f32]) -> impl Iterator<Item = u32> {
     let more = |(_, end): &(usize, usize)| (*end < logits.len()).then_some((*end, end * GROWTH));
     let ranges = std::iter::successors(Some((0, FIRST_SORTED)), more);
-    ranges.flat_map(|(start, end)| likeliest(logits, end).into_iter().skip(start))
+    ranges.flat_map(|(start, end)| top_k(logits, end).into_iter().skip(start))
 }
 
 /// Returns the `count` tokens with the highest logits, in descending order. Leaves out those that a
 /// grammar has masked.
-pub fn likeliest(logits: &[f32], count: usize) -> Vec<u32> {
+pub fn top_k(logits: &[f32], count: usize) -> Vec<u32> {
     let Some(last) = count.checked_sub(1) else { return vec![] };
     let maxima: Vec<f32> = logits.chunks(BLOCK).map(|block| max(block, |logit| logit)).collect();
     // At least `count` logits reach the maximum of the block in that place.
@@ -133,7 +133,7 @@ pub fn likeliest(logits: &[f32], count: usize) -> Vec<u32> {
 
 /// Returns the index of the first maximum.
 pub fn argmax(logits: &[f32]) -> u32 {
-    likeliest(logits, 1).first().copied().unwrap_or_default()
+    top_k(logits, 1).first().copied().unwrap_or_default()
 }
 
 /// Returns a uniform number in [0, 1), by SplitMix64.

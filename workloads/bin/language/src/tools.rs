@@ -26,13 +26,6 @@ pub struct ToolCall {
     arguments: String,
 }
 
-#[derive(Debug, Deserialize)]
-struct Function {
-    name: String,
-    #[serde(flatten)]
-    parameters: OutputSchema,
-}
-
 /// The text of a call is `marker`, `before_name`, the name, `before_arguments`, the arguments and
 /// `end`.
 #[derive(Debug)]
@@ -49,7 +42,7 @@ struct CallSyntax {
 /// The tools that a completion can call.
 #[derive(Debug)]
 pub struct Tools {
-    functions: Vec<Function>,
+    functions: Vec<OutputSchema>,
     syntax: CallSyntax,
     /// Whether a completion must call a tool.
     is_required: bool,
@@ -67,7 +60,8 @@ impl Tools {
             return Ok(None);
         }
         let function = |tool: &Value| {
-            Function::deserialize(&tool["function"]).map_err(|_| invalid("tools", tool))
+            let function = OutputSchema::deserialize(&tool["function"]).ok();
+            function.filter(|it| !it.name.is_empty()).ok_or_else(|| invalid("tools", tool))
         };
         let mut functions: Vec<_> = input.tools.iter().map(function).collect::<Result<_, _>>()?;
         let is_named = choice != "auto" && choice != "required";
@@ -106,10 +100,10 @@ impl Tools {
         let more = separator.as_ref().map(|it| format!("({} {marker} call)*", literal(it)));
         let mut rules = vec![start, format!("calls: call {}", more.unwrap_or_default())];
         let mut calls = vec![];
-        for (index, Function { name, parameters }) in self.functions.iter().enumerate() {
-            let head = literal(&format!("{before_name}{name}{before_arguments}"));
+        for (index, function) in self.functions.iter().enumerate() {
+            let head = literal(&format!("{before_name}{}{before_arguments}", function.name));
             calls.push(format!("{head} arguments{index} {end}"));
-            let mut parameters = parameters.clone();
+            let mut parameters = function.clone();
             let none = || [("additionalProperties".into(), false.into())].into_iter().collect();
             parameters.schema.get_or_insert_with(none).entry("type").or_insert("object".into());
             rules.push(format!("arguments{index}: {}", json_rule(&parameters)));
@@ -132,7 +126,7 @@ impl Tools {
     /// Returns the next call, and the text after its arguments.
     fn parse_call<'a>(&self, text: &'a str) -> Option<(ToolCall, &'a str)> {
         let text = text.split_once(self.marker())?.1.strip_prefix(&self.syntax.before_name)?;
-        let (name, text) = self.functions.iter().find_map(|Function { name, .. }| {
+        let (name, text) = self.functions.iter().find_map(|OutputSchema { name, .. }| {
             Some((name, text.strip_prefix(name)?.strip_prefix(&self.syntax.before_arguments)?))
         })?;
         let mut values = serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>();

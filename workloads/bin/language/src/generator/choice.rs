@@ -208,7 +208,7 @@ impl<'a> Decoding<'a> {
         }
     }
 
-    /// Returns the log probabilities of a token and of the `top` likeliest, in OpenAI's format.
+    /// Returns the log probabilities of a token and of the `top` most likely, in OpenAI's format.
     fn logprobs(&self, logits: &[f32], token: u32, top: usize) -> Value {
         let offset = log_softmax(logits, token) - logits[token as usize];
         let entry = |token: u32| {
@@ -217,7 +217,7 @@ impl<'a> Decoding<'a> {
             json!({ "token": String::from_utf8_lossy(&bytes), "logprob": logprob, "bytes": bytes })
         };
         let mut own = entry(token);
-        own["top_logprobs"] = sampler::likeliest(logits, top).into_iter().map(entry).collect();
+        own["top_logprobs"] = sampler::top_k(logits, top).into_iter().map(entry).collect();
         own
     }
 }

@@ -61,7 +61,7 @@ struct Reader {
 }
 
 impl Header {
-    pub fn read(asset: &AssetFile) -> Result<Self, Failure> {
+    pub fn read(asset: &AssetFile, is_split: bool) -> Result<Self, Failure> {
         let read = || {
             let unreadable = |error| format!("cannot be read: {error}");
             let file = File::open(&asset.path).map_err(unreadable)?;
@@ -69,8 +69,10 @@ impl Header {
             let file = BufReader::with_capacity(BUFFER_BYTES, file);
             Reader { file, file_bytes, position: 0, buffer: vec![] }.header(asset)
         };
+        // The name of an asset is not that of the user's file.
+        let part = if is_split { format!(" `{}`", asset.name()) } else { String::new() };
         read().map_err(|reason| {
-            Failure::Input(format!("the file `{}` {reason}; download it again", asset.name()))
+            Failure::Input(format!("the model's file{part} {reason}; download it again"))
         })
     }
 }

@@ -5,8 +5,9 @@ use std::path::Path;
 
 use runtime::Failure;
 
+use super::activation::activate;
 use crate::graph::{Graph, HostDecoder, Node, RopePairs, VALUE_MAX};
-use crate::math::{Activation, GELU_TANH};
+use crate::math::Activation;
 use crate::tensors::Tensors;
 
 /// Limits that keep a graph within those of the host. The largest models stay far below them.
@@ -16,9 +17,6 @@ pub const LAYERS_MAX: usize = 512;
 
 /// The range of RoPE's frequencies, in radians per token.
 const FREQUENCIES: RangeInclusive<f64> = 1e-30..=1e3;
-
-/// ReLU is `x * sigmoid(x * RELU_SLOPE)`, with an error below 3e-7.
-const RELU_SLOPE: f32 = 1e6;
 
 #[derive(Debug)]
 pub struct Architecture {
@@ -163,34 +161,10 @@ impl Builder<'_> {
         let x = self.norm(&name("ffn_norm"), hidden, dim)?;
         let parts = ["ffn_gate", "ffn_up"].map(name);
         let [gate, up] = self.projections(&name("ffn_up"), parts, x, [ffn_dim; 2])?;
-        let gate = self.activation(gate);
+        let gate = activate(&mut self.graph, self.architecture.activation, gate);
         let gated = self.graph.mul(gate, up);
         let [output] = self.linear(&name("ffn_down"), gated, [dim], ffn_dim)?;
         self.optional_norm(&name("post_ffw_norm"), output, dim)
-    }
-
-    /// Builds the activation from sigmoids. The tanh approximation of GELU stands for the exact one
-    /// too; they differ by less than 5e-4.
-    fn activation(&mut self, x: Node) -> Node {
-        let graph = &mut self.graph;
-        let inner = match self.architecture.activation {
-            Activation::Silu => x,
-            Activation::Relu => graph.mul_constant(x, &[RELU_SLOPE]),
-            Activation::Tanh => graph.add(x, x),
-            Activation::Gelu | Activation::GeluTanh => {
-                let [linear, cubic] = GELU_TANH;
-                let square = graph.mul(x, x);
-                let square = graph.mul_constant(square, &[linear * cubic]);
-                let factor = graph.add_constant(square, &[linear]);
-                graph.mul(x, factor)
-            }
-        };
-        let sigmoid = graph.sigmoid(inner);
-        if self.architecture.activation != Activation::Tanh {
-            return graph.mul(x, sigmoid);
-        }
-        let doubled = graph.add(sigmoid, sigmoid);
-        graph.add_constant(doubled, &[-1.0])
     }
 
     /// Projects a hidden state by the linear layers `parts`, or else by the rows of `fused`.

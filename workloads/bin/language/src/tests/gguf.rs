@@ -192,7 +192,7 @@ fn a_truncated_file_is_refused() {
     let bytes = tiny().parts().concat();
     for length in (4..bytes.len()).step_by(997).chain([bytes.len() - 33]) {
         let refused = failure(&with_files([("a.gguf", bytes[..length].into())]), &[], "Hi");
-        assert!(refused.contains("`a.gguf` is truncated"), "{length}: {refused}");
+        assert!(refused.contains("the model's file is truncated"), "{length}: {refused}");
     }
     for (start, reason) in [(&b"<html>"[..], "is not a GGUF file"), (b"GGUF\x01", "GGUF version 1")]
     {

@@ -1,5 +1,7 @@
 //! Quantized kernels, activations and checkpoints.
 
+use crate::graph::{Graph, HostDecoder};
+use crate::llama::activation::activate;
 use crate::math::{Activation, exp};
 use crate::quantized::{QuantizedMatrix, QuantizedMatrix16};
 use crate::weights::Weights;
@@ -66,6 +68,25 @@ fn activations_are_close_to_libm() {
             activation.apply(&mut output);
             let exact = reference(f64::from(x));
             assert!((f64::from(output[0]) - exact).abs() <= 2e-6 * (1.0 + exact.abs()), "{x}");
+        }
+    }
+}
+
+#[test]
+fn the_activations_of_a_graph_match_those_of_the_guest() {
+    let steps = (-800..800).map(|step| step as f32 / 100.0);
+    let inputs: Vec<f32> = steps.chain([-1e4, -300.0, 300.0, 1e4]).collect();
+    let folder = TinyModel::default().save();
+    use Activation::{Gelu, GeluTanh, Relu, Silu, Tanh};
+    for activation in [Gelu, GeluTanh, Relu, Silu, Tanh] {
+        let mut graph = Graph::default();
+        let x = graph.constant(&inputs);
+        activate(&mut graph, activation, x);
+        let decoder = HostDecoder::new(graph, folder.path(), inputs.len(), 1).unwrap();
+        let mut expected = inputs.clone();
+        activation.apply(&mut expected);
+        for (actual, expected) in decoder.logits(&[0], 1).unwrap().into_iter().zip(expected) {
+            assert!((actual - expected).abs() <= 3e-6, "{activation:?}: {actual}, not {expected}");
         }
     }
 }

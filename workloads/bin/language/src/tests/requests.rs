@@ -192,12 +192,17 @@ fn a_part_that_the_template_would_omit_is_refused() {
     let with_call =
         after_user(json!({ "role": "assistant", "content": null, "tool_calls": [call] }));
     let with_result = after_user(json!({ "role": "tool", "content": "Rain." }));
+    let misplaced = json!({ "name": "a", "type": "object", "properties": {} });
+    let bare_schema = json!({ "type": "json_schema", "json_schema": misplaced });
+    let bare_parameters = json!({ "type": "function", "function": misplaced });
     for (template, fields, reason) in [
         (None, json!({ "tools": tools() }), "`tools` needs a model"),
         (None, json!({ "messages": with_call }), "the tool call of message 2"),
         (Some(only_users), json!({ "messages": with_result }), "the role \"tool\" of message 2"),
         (None, json!({ "reasoning_effort": "high" }), "`reasoning_effort` needs a reasoning"),
         (Some(HERMES), json!({ "tools": tools(), "tool_choice": "any" }), "invalid `tool_choice`"),
+        (None, json!({ "response_format": bare_schema }), "for `response_format`"),
+        (Some(HERMES), json!({ "tools": [bare_parameters] }), "for `tools`"),
         (None, json!({ "n": 0 }), "invalid value 0 for `n`"),
         (None, json!({ "logit_bias": { "999": 1 } }), "invalid token 999 in `logit_bias`"),
     ] {

@@ -1,7 +1,7 @@
 //! The choice of a token from its logits.
 
 use crate::options::SamplingOptions;
-use crate::sampler::{Sampler, argmax, likeliest};
+use crate::sampler::{Sampler, argmax, top_k};
 
 use super::tiny_model::noise;
 
@@ -16,12 +16,12 @@ fn logits_and_order(seed: usize) -> (Vec<f32>, Vec<u32>) {
 }
 
 #[test]
-fn the_likeliest_tokens_are_the_first_of_a_full_sort() {
+fn the_top_k_tokens_are_the_first_of_a_full_sort() {
     for seed in 0..20 {
         let (logits, order) = logits_and_order(seed);
         assert_eq!(argmax(&logits), order[0]);
         for count in [0, 1, 3, 8, 9, 500, 2000] {
-            assert_eq!(likeliest(&logits, count), order[..count.min(order.len())]);
+            assert_eq!(top_k(&logits, count), order[..count.min(order.len())]);
         }
     }
 }
