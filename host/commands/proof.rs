@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use self::any::{AnyProof, NotValid, ProofFile};
 use self::check::{CHECK_EXAMPLES, CheckArgs};
-pub use self::outputs::digest_at;
+pub use self::outputs::{digest_at, false_output_beside};
 use self::page::{PAGE_EXAMPLES, PageArgs};
 use super::{ExitStatus, print, print_error, printable};
 use compute_base::digest::Digest;

@@ -226,7 +226,7 @@ fn all_agree(
     verifier: &Verifier,
 ) -> anyhow::Result<ExitStatus> {
     if args.model.is_some() || args.answer.is_some() {
-        bail!("--model and --answer are for a proof; name the proof, and then its slice");
+        bail!("--model and --answer need two files: name the proof, and then its slice");
     }
     if args.engines.as_ref().is_some_and(|given| given.v8) {
         bail!("the engine `v8` only checks proofs; name a proof before the slice");

@@ -69,6 +69,21 @@ pub fn compare(
     paths.iter().map(compared).collect()
 }
 
+/// Returns the file in the place of a proof's output, if it has other bytes. For `NAME.proof`,
+/// `run` writes `NAME.output`, and `convert` and `infer` write `NAME`.
+pub fn false_output_beside(
+    proof: &SliceProof,
+    proof_file: &Path,
+) -> anyhow::Result<Option<PathBuf>> {
+    let has_output = proof.outcome().is_done() && proof_file.extension() == Some("proof".as_ref());
+    let places = ["output", ""].map(|extension| proof_file.with_extension(extension));
+    let found = places.into_iter().find(|place| place.exists());
+    let Some(file) = found.filter(|file| has_output && file.is_file()) else { return Ok(None) };
+    let is_false = compare(proof, proof_file, std::slice::from_ref(&file))? == [Fit::No]
+        && digest_at(&file)? != proof.job().input.blake3;
+    Ok(is_false.then_some(file))
+}
+
 /// Files as an archive has them: the path in it, and the file; `None` for a directory.
 pub struct OutputTree(Vec<(Vec<u8>, Option<PathBuf>)>);
 

@@ -65,6 +65,13 @@ pub fn recheck(
             "`{}` is what the program wrote; name the file that it has read",
             file.display()
         )),
+        Verdict::Agree => match proof::false_output_beside(&proof, proof_file)? {
+            Some(output) => Verdict::Disagree(format!(
+                "the proof is true, but `{}` beside it is not its output",
+                output.display()
+            )),
+            None => Verdict::Agree,
+        },
         verdict => verdict,
     };
     let (word, why) = (verdict.word(), verdict.why());

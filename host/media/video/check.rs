@@ -122,7 +122,12 @@ impl Check<'_> {
         if plan.jobs.len() != proof.jobs.len() {
             return Ok(disagrees("the proof has another number of segments than the video"));
         }
-        let concatenated = proof.concatenated(video)?;
+        let concatenated = match proof.concatenated(video) {
+            Err(error) if error.downcast_ref().is_some_and(is_too_short) => {
+                return Ok(disagrees("the video is shorter than the proven one"));
+            }
+            concatenated => concatenated?,
+        };
         for verdict in [
             proof.outputs(concatenated.as_file())?,
             self.job(&proof.last, &plan.last, concatenated.path())?,
@@ -303,6 +308,10 @@ impl VideoProof {
         let (digest, _) = made.write(concatenated, &mut io::sink())?;
         Ok(Digest::of(recipe) == output && digest == found)
     }
+}
+
+fn is_too_short(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::UnexpectedEof
 }
 
 fn disagrees(why: &str) -> Verdict {

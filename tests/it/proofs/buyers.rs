@@ -100,6 +100,28 @@ fn the_page_for_a_buyer_has_all_that_he_needs() {
 }
 
 #[test]
+fn a_true_proof_does_not_vouch_for_another_output() {
+    let here = Workplace::new();
+    here.file("data", "a slice");
+    here.file("copy.wat", fixtures::COPY);
+    here.file("a.png", fs::read(root().join("examples/digits/drawn-7.png")).unwrap());
+    here.run("compute run --module copy.wat --out . data").output();
+    here.run("compute convert a.png --to webp --proof").output();
+    for (output, files) in
+        [("data.output", "data.proof data --module copy.wat"), ("a.webp", "a.webp.proof a.png")]
+    {
+        let verify = || here.run(&format!("compute verify {files}"));
+        verify().is(0, "agree\n", "");
+        here.file(output, "forged");
+        let verdict =
+            format!("disagree: the proof is true, but `{output}` beside it is not its output\n");
+        verify().is(1, &verdict, "");
+        fs::remove_file(here.path(output)).unwrap();
+        verify().is(0, "agree\n", "");
+    }
+}
+
+#[test]
 fn nobody_types_arguments_that_the_node_knows() {
     let here = Workplace::new();
     here.file("data", "a\nb\n");
