@@ -38,6 +38,7 @@ use crate::{modules as stored, runs};
         tasks::cancel,
         retry::retry,
         events::events,
+        output::input,
         output::log,
         output::output,
         slices::proof,
@@ -59,6 +60,7 @@ impl SliceService {
             .at("/v1/slices/{task}/retry", post(retry::retry))
             .at("/v1/slices/{task}/again", post(retry::retry))
             .at("/v1/slices/{task}/events", get(events::events))
+            .at("/v1/slices/{task}/input", get(output::input))
             .at("/v1/slices/{task}/log", get(output::log))
             .at("/v1/slices/{task}/output", get(output::output))
             .at("/v1/proofs/{slice_id}", get(slices::proof))

@@ -48,7 +48,7 @@ pub struct ChatBody {
     n: Option<u32>,
     /// Whether to return the log probability of each token.
     logprobs: Option<bool>,
-    /// Number of the likeliest tokens to return for each position.
+    /// Number of the most likely tokens to return for each position.
     #[schema(maximum = 20)]
     top_logprobs: Option<u32>,
     /// The type `text`, `json_object`, or `json_schema` with its schema.

@@ -41,7 +41,7 @@ pub struct TextCompletionBody {
     /// Number of choices for each prompt.
     #[schema(minimum = 1, maximum = 128)]
     n: Option<u32>,
-    /// Returns log probabilities, with this many of the likeliest tokens for each position.
+    /// Returns log probabilities, with this many of the most likely tokens for each position.
     #[schema(maximum = 20)]
     logprobs: Option<u32>,
     /// The type `text`, `json_object`, or `json_schema` with its schema.

@@ -57,7 +57,7 @@ pub struct ResponsesBody {
     /// `message.output_text.logprobs` adds log probabilities. Other values name outputs that no
     /// response has.
     include: Option<Vec<String>>,
-    /// Number of the likeliest tokens to return for each position.
+    /// Number of the most likely tokens to return for each position.
     #[schema(maximum = 20)]
     top_logprobs: Option<u32>,
     /// Variables for the chat template, such as `enable_thinking`.

@@ -19,12 +19,8 @@ const OUTPUT_BYTES_MAX: u64 = 32 << 20;
 /// Returns the page of the run `id`. The node keeps no inputs but prompts, so the page's script
 /// adds the original.
 pub fn page(service: &SliceService, tenant: &Tenant, id: &str) -> Result<Response, HttpProblem> {
-    let of_store = |error| HttpProblem::of_host("store", &error);
     let run = EndedRun::find(service, tenant, id)?;
-    let proof = service.runner.proof(tenant, &run.slice_id).map_err(of_store)?;
-    let proof = proof.ok_or_else(|| {
-        HttpProblem::new(410, "proof_gone", "the proof is no longer stored; run the slice again")
-    })?;
+    let proof = run.proof(service, tenant)?;
     let (job, modules) = (proof.job(), service.runner.modules());
     let mut packed = Packed { title: file_name(&proof), ..Packed::default() };
     let mut add = |name: String, bytes: Vec<u8>| {

@@ -149,7 +149,7 @@ fn result(service: &SliceService, tenant: &Tenant, run: &RunSummary, proof: &Sli
             }
             @let source = runs::address("/runs/", id) + "/page";
             div .fields.scripted {
-                (field("The input, which the node does not keep", &html! {
+                (field("The input, unless it is a prompt that the node keeps", &html! {
                     input #original type="file" data-bytes=(proof.job().input.bytes);
                 }))
                 button .primary type="button" data-verify=(source) { "Verify in this browser" }

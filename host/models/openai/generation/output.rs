@@ -33,7 +33,7 @@ pub struct GeneratedChoice {
     pub logprobs: Option<Vec<SampledToken>>,
 }
 
-/// A token of a completion, and the likeliest tokens at its position.
+/// A token of a completion, and the most likely tokens at its position.
 #[derive(Deserialize, Serialize, ToSchema)]
 pub struct SampledToken {
     #[serde(flatten)]

@@ -47,9 +47,9 @@ pub struct SharedFields {
     temperature: Option<f64>,
     #[schema(minimum = 0, maximum = 1)]
     top_p: Option<f64>,
-    /// Number of the likeliest tokens to sample from; 0 and -1 mean all.
+    /// Number of the most likely tokens to sample from; 0 and -1 mean all.
     top_k: Option<i64>,
-    /// Least probability of a token, relative to the likeliest one.
+    /// Least probability of a token, relative to the most likely one.
     #[schema(minimum = 0, maximum = 1)]
     min_p: Option<f64>,
     /// Seed for sampling; random by default.

@@ -1,4 +1,4 @@
-//! Output and log of a run that has ended, found by its slice id or by a task's id.
+//! Input, output and log of a run that has ended, found by its slice id or by a task's id.
 
 use std::sync::Arc;
 
@@ -56,6 +56,22 @@ impl EndedRun {
         Self { slice_id, output: proof.output(), task }
     }
 
+    /// Returns the stored proof. Reads the disk.
+    pub fn proof(
+        &self,
+        service: &SliceService,
+        tenant: &Tenant,
+    ) -> Result<SliceProof, HttpProblem> {
+        let proof = service.runner.proof(tenant, &self.slice_id);
+        proof.map_err(|error| HttpProblem::of_host("store", &error))?.ok_or_else(|| {
+            HttpProblem::new(
+                410,
+                "proof_gone",
+                "the proof is no longer stored; run the slice again",
+            )
+        })
+    }
+
     /// Returns the output, from memory or from the stored outputs of tasks. Reads the disk.
     pub fn read(
         &self,
@@ -91,6 +107,32 @@ impl EndedRun {
 fn output_gone(reason: &str) -> HttpProblem {
     let detail = format!("{reason}; its proof remains. Send the slice again to compute the output");
     HttpProblem::new(410, "output_gone", detail)
+}
+
+/// Returns the slice that the node made of an OpenAI request, for `compute verify`.
+#[utoipa::path(
+    get, path = "/v1/slices/{task}/input", operation_id = "showInput", tag = "tasks",
+    params(("task" = SliceIdSchema, Path, description = "Slice id, percent-encoded.")),
+    responses(
+        (status = 200, body = BinarySchema, content_type = "application/octet-stream",
+            description = "The bytes that the guest read."),
+        (status = 404, description = "The caller has no task or run with this id."),
+        (status = 409, description = "The task has not ended yet, or it failed without a run."),
+        (status = 410, description = "The node has not kept the input, or the proof."),
+    ),
+)]
+pub async fn input(
+    State(service): State<SliceService>,
+    caller: Caller,
+    Path(id): Path<String>,
+) -> Result<Vec<u8>, HttpProblem> {
+    let found = service.read_for(&caller, move |service, tenant| {
+        let input = EndedRun::find(service, tenant, &id)?.proof(service, tenant)?.job().input;
+        let text = service.runner.modules().parts().and_then(|parts| parts.text(&input.blake3));
+        let detail = "the node keeps only recent prompts, unless a request has `\"store\": false`";
+        text.ok_or_else(|| HttpProblem::new(410, "input_gone", detail))
+    });
+    found.await?
 }
 
 /// Returns the output of a task or a run.
