@@ -161,6 +161,14 @@ pub fn fold_case(name: &str) -> String {
     name.to_uppercase().to_lowercase()
 }
 
+/// Creates the directory for the outputs of a command, so that no job runs or is paid in vain.
+/// Returns whether it distinguishes names that differ only in case.
+pub fn make_output_directory(out: &Path) -> anyhow::Result<bool> {
+    std::fs::create_dir_all(out)
+        .with_context(|| format!("cannot make the directory `{}`", out.display()))?;
+    is_case_sensitive(out)
+}
+
 /// Refuses two slices of the same name: each would overwrite the other's proof.
 pub fn check_distinct(files: &[PathBuf], is_case_sensitive: bool) -> anyhow::Result<()> {
     let mut seen = HashMap::new();

@@ -4,7 +4,6 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
-use anyhow::Context as _;
 use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser};
 use serde_json::{Value, json};
@@ -118,9 +117,7 @@ pub fn run(args: RunArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> 
         anyhow::bail!("--id names one slice, but {} are given", files.len());
     }
     if let Some(out) = &args.out {
-        std::fs::create_dir_all(out)
-            .with_context(|| format!("cannot make the directory `{}`", out.display()))?;
-        files::check_distinct(&files, files::is_case_sensitive(out)?)?;
+        files::check_distinct(&files, files::make_output_directory(out)?)?;
     }
     let mut spool = Spool::default();
     let bytes_max = data_dir.config()?.slice_bytes_max;

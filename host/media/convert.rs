@@ -28,7 +28,7 @@ use compute_batch::{self as batch, BatchArgs, BatchReporter};
 use compute_batch::{FileEnd, FilesSummary};
 use compute_interface::terminal::{ExitStatus, is_broken_pipe, print, print_error};
 use compute_slices::batch::{BatchRequest, SliceReport};
-use compute_slices::job::IMAGE;
+use compute_slices::job::{IMAGE, LimitsChoice};
 use compute_slices::runner::{CacheSource, RunAnswer};
 
 #[derive(Args)]
@@ -52,6 +52,8 @@ pub struct ConvertArgs {
     #[arg(long)]
     proof: bool,
     #[command(flatten)]
+    limits: LimitsChoice,
+    #[command(flatten)]
     batch: BatchArgs,
 }
 
@@ -70,8 +72,9 @@ Examples:
 
 Images: reads JPEG, HEIC, PNG, WebP, GIF, BMP, QOI and TIFF; writes jpg, png, webp or avif. They are
 auto-oriented, their metadata is removed, and they are upscaled only with enlarge=yes.
-Audio: reads WAV, FLAC, MP3, Ogg Vorbis, Opus, M4A, AAC and AIFF; writes wav, flac, opus or aac.
-Video: reads MP4, MOV, MKV and WebM; writes webm or mp4, a frame as an image, or the audio track.
+Audio: reads WAV, FLAC, MP3, Ogg, M4A, AAC, AIFF, WMA and more; writes wav, flac, opus or aac.
+Video: reads MP4, MOV, MKV, WebM, MPEG-TS, AVI, GIF and more; writes webm or mp4, a frame as an
+image, or the audio track.
 An output that the same conversion has already written is skipped.
 
 Exit codes: 0 all done, 1 a file cannot be converted, 2 an error, 130 interrupted.";
@@ -96,6 +99,7 @@ pub fn convert(args: &ConvertArgs, data_dir: &dyn NodeDir) -> anyhow::Result<Exi
         true => args.check_stdout(&files)?,
         false => sources.check_places(&new_files)?,
     }
+    out.map(batch::files::make_output_directory).transpose()?;
     if kind.is_of_videos() {
         ensure!(!to_stdout, "the outputs of a video are files; name a directory with --out");
         let videos = args.videos(&sources)?;
@@ -111,8 +115,9 @@ pub fn convert(args: &ConvertArgs, data_dir: &dyn NodeDir) -> anyhow::Result<Exi
     for (file, source) in old.iter_mut().zip(reporter.sources.iter()) {
         file.known_output = reporter.existing(source);
     }
-    let no_cache = args.batch.no_cache;
-    let request = BatchRequest { no_cache, ..batch::of_workload(kind.module, old, &args.to) };
+    let (limits, no_cache) = (args.limits, args.batch.no_cache);
+    let request =
+        BatchRequest { limits, no_cache, ..batch::of_workload(kind.module, old, &args.to) };
     batch::execute(data_dir, &args.batch, request, &mut spool, &mut reporter)
 }
 
@@ -146,6 +151,7 @@ impl ConvertArgs {
     fn video_options(&self) -> VideoOptions {
         VideoOptions {
             jobs: self.batch.jobs,
+            limits: self.limits,
             proof: self.proof,
             no_cache: self.batch.no_cache,
             json: self.batch.json,

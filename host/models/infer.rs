@@ -6,7 +6,7 @@ mod reporter;
 
 use std::path::PathBuf;
 
-use anyhow::{Context as _, bail};
+use anyhow::bail;
 use clap::Args;
 
 use self::reporter::InferReporter;
@@ -24,6 +24,7 @@ use compute_batch::files;
 use compute_batch::{self as batch, BatchArgs};
 use compute_interface::terminal::ExitStatus;
 use compute_slices::batch::BatchRequest;
+use compute_slices::job::LimitsChoice;
 
 /// Extensions of the inputs in a directory, for an ONNX model without a tokenizer.
 const ONNX_INPUTS: &[&str] = &[
@@ -90,6 +91,8 @@ pub struct InferArgs {
     #[arg(long, requires = "out")]
     proof: bool,
     #[command(flatten)]
+    limits: LimitsChoice,
+    #[command(flatten)]
     batch: BatchArgs,
 }
 
@@ -132,14 +135,13 @@ pub fn infer(args: &InferArgs, data_dir: &dyn ModelDir) -> anyhow::Result<ExitSt
         bail!("the subtitles of several files need a directory; name one with --out");
     }
     if let Some(out) = &args.out {
-        std::fs::create_dir_all(out)
-            .with_context(|| format!("cannot make the directory `{}`", out.display()))?;
-        files::check_distinct(&files, files::is_case_sensitive(out)?)?;
+        files::check_distinct(&files, files::make_output_directory(out)?)?;
     }
     let read = files.iter().chain(model.assets.iter().map(|(_, path)| path)).map(PathBuf::as_path);
     let new_files =
         NewFiles::new(data_dir.made_files(), read, "choose another directory with --out");
     let mut reporter = InferReporter::new(args, files.len(), new_files, &model);
+    reporter.check_places(&files)?;
     let mut inputs = spool.batch(&files, data_dir.config()?.slice_bytes_max)?;
     for (input, file) in inputs.iter_mut().zip(&files) {
         input.known_output = reporter.existing(file).map(|(_, digest)| digest);
@@ -147,6 +149,7 @@ pub fn infer(args: &InferArgs, data_dir: &dyn ModelDir) -> anyhow::Result<ExitSt
     let assets = model.assets.iter().map(|(name, path)| (name.as_str(), path.as_path()));
     let request = BatchRequest {
         assets: batch::assets(assets)?,
+        limits: args.limits,
         no_cache: args.batch.no_cache,
         is_streamed: reporter.stream.is_some(),
         ..batch::of_workload(model.module, inputs, &args.arguments())

@@ -261,13 +261,15 @@ fn each_example_gives_the_bytes_in_the_manual() {
 }
 
 #[test]
-fn convert_obeys_the_limits_of_the_config() {
+fn convert_obeys_the_limits_of_config_and_options() {
     let here = Workplace::new();
     here.config("[limits]\ngas = 1000");
     here.file("a.bmp", bmp(40, 20));
     let ran = convert(&here, &["a.bmp", "--to", "png"]);
     assert!(ran.code == 1 && ran.stderr.contains("gas"), "{ran:?}");
     assert!(!here.path("a.png").exists());
+    let raised = convert(&here, &["a.bmp", "--to", "png", "--gas", "1G"]);
+    assert!(raised.code == 0 && here.path("a.png").exists(), "{raised:?}");
 }
 
 #[test]

@@ -147,6 +147,9 @@ fn a_stored_model_runs_by_its_name() {
         assert_eq!(spelled.stdout, format!("{ALPHABET}\n"), "{spelled:?}");
     };
     infer();
+    here.run("compute infer some/alphabet prompt.txt --out .").is_error("would replace the inputs");
+    let limited = here.run("compute infer some/alphabet prompt.txt --gas 1000");
+    assert!(limited.code == 1 && limited.stderr.contains("gas"), "{limited:?}");
     let node = TestNode::start_in(&here);
     infer();
     let listed = node.get("/v1/models").json();
@@ -178,6 +181,15 @@ fn a_conversation_has_a_completion_with_a_proof() {
     assert_eq!(node.get(&format!("/v1/proofs/{id}")).json()["outcome"]["code"], "done");
     let page = node.get(&format!("/runs/{id}")).text();
     assert!(page.contains("<dd>Spell the alphabet.</dd>") && page.contains(ALPHABET), "{page}");
+    let buyer = Workplace::new();
+    buyer.file("chat.proof", node.get(&format!("/v1/proofs/{id}")).text());
+    for part in ["input", "output"] {
+        buyer.file(format!("chat.{part}"), node.get(&format!("/v1/slices/{id}/{part}")).text());
+    }
+    let verify = format!("compute verify chat.proof chat.input --model {}", folder.display());
+    buyer.run(&format!("{verify} --arg output=json")).is(0, "agree\n", "");
+    let unstored = chat(&node, &json!({ "store": false, "seed": 7 })).headers["slice-id"].clone();
+    node.get(&format!("/v1/slices/{unstored}/input")).is_error(410, "input_gone");
 
     let streamed = chat(&node, &json!({ "stream": true, "stop": "xyz", "max_tokens": 99 }));
     assert_eq!(streamed.headers["content-type"], "text/event-stream");

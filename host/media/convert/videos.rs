@@ -28,6 +28,7 @@ use compute_batch::NodeDir;
 use compute_batch::{self as batch, JobRunner};
 use compute_interface::terminal::{ExitStatus, print, print_error};
 use compute_slices::batch::{BatchFile, BatchRequest};
+use compute_slices::job::LimitsChoice;
 use compute_slices::runner::RunAnswer;
 
 /// Videos that are converted in parallel: while one is concatenated, the segments of the next keep
@@ -42,10 +43,12 @@ pub struct NewVideo {
     pub path: PathBuf,
 }
 
-/// Options of a conversion, which do not decide its result.
+/// Options of a command, which do not change the bytes of its videos.
 #[derive(Clone, Copy)]
 pub struct VideoOptions {
     pub jobs: Option<u64>,
+    /// Limits of each step.
+    pub limits: LimitsChoice,
     pub proof: bool,
     pub no_cache: bool,
     pub json: bool,
@@ -73,6 +76,7 @@ struct VideoCommand<'a> {
 /// Runs the steps of videos by the running node, or by this process.
 struct CommandSteps {
     runner: JobRunner,
+    limits: LimitsChoice,
     no_cache: bool,
 }
 
@@ -92,7 +96,7 @@ pub fn convert(
             }
             JobRunner::Node(_) | JobRunner::Remote(_) => SEGMENTS_AHEAD,
         };
-        let steps = CommandSteps { runner, no_cache: options.no_cache };
+        let steps = CommandSteps { runner, limits: options.limits, no_cache: options.no_cache };
         let converter = VideoConverter::new(steps, segments_ahead);
         let known = KnownVideos::of(data_dir);
         let command = VideoCommand { converter, options, new_files, known, bar: bar.clone() };
@@ -233,6 +237,7 @@ impl StepRunner for CommandSteps {
             known_output,
         };
         let request = BatchRequest {
+            limits: self.limits,
             no_cache: self.no_cache,
             with_compiling: false,
             ..batch::of_workload(step.module()?, vec![file], &step.args)

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use indicatif::HumanBytes;
 use serde_json::json;
 
@@ -62,6 +62,29 @@ impl<'a> InferReporter<'a> {
         }
     }
 
+    /// Refuses a command whose outputs would all replace its inputs, before any job runs.
+    pub fn check_places(&self, files: &[PathBuf]) -> anyhow::Result<()> {
+        let Some(out) = &self.args.out else { return Ok(()) };
+        let replaces_input = |file: &PathBuf| {
+            let path = self.extension_for(file).map(|it| output::path(out, file, it));
+            path.is_some_and(|path| self.new_files.uses(&path))
+        };
+        ensure!(
+            files.is_empty() || !files.iter().all(replaces_input),
+            "the outputs would replace the inputs in `{}`; choose another directory with --out",
+            out.display()
+        );
+        Ok(())
+    }
+
+    /// Returns the extension of a file's output, unless only its magic bytes tell.
+    fn extension_for(&self, file: &Path) -> Option<&'static str> {
+        match self.extension? {
+            "txt" if self.args.is_table() => Some(output::extension_of_table(file)),
+            extension => Some(extension),
+        }
+    }
+
     /// Returns path and digest of an output that is there already.
     pub fn existing(&self, file: &Path) -> Option<(PathBuf, Digest)> {
         let out = self.args.out.as_ref().filter(|_| !self.args.batch.no_cache)?;
@@ -84,11 +107,8 @@ impl<'a> InferReporter<'a> {
             (Some((path, _)), _) => path,
             (None, output) => {
                 let output = output.as_ref().context("the node returned no output")?;
-                let extension = match self.extension {
-                    Some("txt") if self.args.is_table() => output::extension_of_table(file),
-                    Some(extension) => extension,
-                    None => output::extension(output),
-                };
+                let extension =
+                    self.extension_for(file).unwrap_or_else(|| output::extension(output));
                 let path = output::path(out, file, extension);
                 self.new_files.write(&path, output)?;
                 path

@@ -43,6 +43,9 @@ fn each_proof_command_reads_the_proof_of_a_video() {
         for other in ["--output head", "--input head", "--arg mp4"] {
             assert_eq!(run(&format!("page {other}")).code, 2, "{format}: {other}");
         }
+        here.file(&video, &bytes[..bytes.len() / 2]);
+        let cut = here.run(&format!("compute verify {proof} lake.mp4"));
+        assert!(cut.code == 1 && cut.stdout.starts_with("disagree"), "{cut:?}");
     }
 }
 
@@ -53,6 +56,8 @@ fn videos_give_a_frame_or_their_audio_without_more_options() {
     here.node(["compute", "convert", "clips/lake.mp4", "--to", "png 8", "--proof"]).output();
     let verified = here.run("compute verify clips/lake.png.proof clips/lake.mp4").output();
     assert_eq!(verified, "agree: ran split, concatenation and the only segment again\n");
+    let limited = here.run("compute convert clips/lake.mp4 --to webm --gas 1000");
+    assert!(limited.code == 1 && limited.stderr.contains("gas"), "{limited:?}");
     let audio = here.node(["compute", "convert", "clips", "--to", "wav to=0.1s", "--out", "audio"]);
     assert_eq!(audio.code, 0, "{audio:?}");
     assert!(std::fs::read(here.path("audio/lake.wav")).unwrap().starts_with(b"RIFF"));
