@@ -25,7 +25,7 @@ pub enum TokenCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Remove a token from the config; a running node refuses it at once, and cancels its work
+    /// Remove a token from the config; a running node refuses it at once, and cancels its tasks
     Revoke { name: Tenant },
 }
 
@@ -98,6 +98,13 @@ fn create(token: NewToken, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
     };
     print(text.as_bytes())?;
     if save {
+        let is_free = entry.account.is_none() && entry.permissions.contains(&Permission::Run);
+        if is_free && data_dir.config()?.market.is_on() {
+            print_error(
+                "warning",
+                &format_args!("`{name}` has no --account, so its runs are free"),
+            );
+        }
         let url = reload(data_dir)?.unwrap_or_else(|| "URL".to_owned());
         let key = data_dir.keyring().node_key(SystemTime::now())?.0.public();
         let command = format!("node remote add NAME {url} --key {key} --token-file {name}.token");

@@ -3,6 +3,7 @@
 //! their shares are far above the expected cost; otherwise one runs alone, with all that is left.
 
 use std::collections::HashMap;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use anyhow::ensure;
@@ -33,6 +34,8 @@ pub struct CostBudget {
     turn: RwLock<()>,
     /// Held while a request chooses its cap, so that each sees the costs of those before it.
     choosing: tokio::sync::Mutex<()>,
+    /// The remote's refusal, once the account has run out of funds. No request follows it.
+    pub no_funds: OnceLock<String>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -62,8 +65,8 @@ impl RequestCap<'_> {
 
 impl CostBudget {
     pub fn new(terms: SellerTerms, cost_max: Money, parallel: usize) -> Self {
-        let (totals, seen, turn, choosing) = Default::default();
-        Self { terms, cost_max, parallel, totals, seen, turn, choosing }
+        let (totals, seen, turn, choosing, no_funds) = Default::default();
+        Self { terms, cost_max, parallel, totals, seen, turn, choosing, no_funds }
     }
 
     pub const fn prices(&self) -> &PriceList {
@@ -138,7 +141,7 @@ impl CostBudget {
         let alone = self.turn.write().await;
         let CostTotals { spent, open } = self.totals();
         for _ in (0..POLLS_MAX).filter(|_| open > Money::ZERO) {
-            let OwnAccount { used, held } = api.call(&ShowOwnAccount {}).await?;
+            let OwnAccount { used, held, .. } = api.call(&ShowOwnAccount {}).await?;
             if held == Money::ZERO {
                 let spent = (used - self.terms.used).clamp(spent, spent + open);
                 *self.totals.lock() = CostTotals { spent, open: Money::ZERO };

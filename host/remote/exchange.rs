@@ -154,17 +154,27 @@ impl SellerSession {
         let Seller { api, node, .. } = &self.seller;
         let mut cap = budget.reserve(api, &job.expected).await?;
         loop {
+            if let Some(refusal) = budget.no_funds.get() {
+                budget.settle(cap, Money::ZERO)?;
+                bail!("{refusal}");
+            }
             let mut request = job.request(accept).await?;
             let headers = request.headers_mut();
             headers.insert(COST_MAX, cap.amount.to_string().try_into()?);
             headers.insert(PRICE_LIST, budget.prices().digest().to_string().try_into()?);
             let response = node.send(request).await.map_err(ApiError::from)?;
             let (cost, was_all) = (cost_of(&response), cap.is_all());
+            let response = api.accepted(response).await;
+            if let Err(ApiError::Refused(problem)) = &response
+                && problem.code == "no_funds"
+            {
+                budget.no_funds.get_or_init(|| problem.detail.clone());
+            }
             match cost {
                 Some(cost) => budget.settle(cap, cost).with_context(|| self.rejection())?,
                 None => drop(cap),
             }
-            match api.accepted(response).await {
+            match response {
                 Err(ApiError::Refused(problem)) if problem.code == "cost_max" && was_all => {
                     let (cap, unit) = (budget.cost_max, &budget.prices().unit);
                     bail!(

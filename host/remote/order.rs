@@ -100,6 +100,11 @@ impl RemoteOrder {
         jobs: Option<usize>,
     ) -> anyhow::Result<Arc<SellerRunner>> {
         let mut others = self.sellers(sample).await?;
+        let funded = others.iter().position(|it| sample.is_none_or(|work| !it.lacks_funds(work)));
+        for poor in others.drain(..funded.unwrap_or(0)) {
+            let name = &poor.node.name;
+            print_error("skipped", &format_args!("your balance on `{name}` is below the estimate"));
+        }
         let seller = others.remove(0);
         let (name, parallel) = (&seller.node.name, jobs.unwrap_or(PARALLEL));
         if let Some(sample) = sample {

@@ -22,6 +22,7 @@ pub struct SellerTerms {
     pub prices: PriceList,
     /// The sum of the account's charges before the command.
     pub used: Money,
+    pub balance: Money,
 }
 
 #[derive(Serialize)]
@@ -31,6 +32,7 @@ pub struct ShowOwnAccount {}
 pub struct OwnAccount {
     pub used: Money,
     pub held: Money,
+    pub balance: Money,
 }
 
 impl Operation for ShowOwnAccount {
@@ -65,7 +67,9 @@ impl Seller {
             node.name
         );
         let account = if_found(api.call(&ShowOwnAccount {}).await)?;
-        let terms = account.map(|it| SellerTerms { prices: signed.price_list, used: it.used });
+        let prices = signed.price_list;
+        let terms =
+            account.map(|OwnAccount { used, balance, .. }| SellerTerms { prices, used, balance });
         Ok(Self { node, api, terms })
     }
 
@@ -74,6 +78,11 @@ impl Seller {
         self.terms.as_ref().map_or("free".to_owned(), |terms| {
             format!("about {} {}", self.estimate(sample), printable(&terms.prices.unit))
         })
+    }
+
+    /// Returns whether the balance is below the estimate.
+    pub fn lacks_funds(&self, sample: &WorkSample) -> bool {
+        self.terms.as_ref().is_some_and(|terms| terms.balance < self.estimate(sample))
     }
 
     /// Estimates the cost of a batch. Gas and output are taken to grow with the input.

@@ -48,6 +48,9 @@ fn a_buyer_recomputes_the_bill_from_the_proofs() {
     let here = seller.node.here.clone();
     (0..2).for_each(|_| seller.deposit("20", "bank-1"));
     here.run("account deposit shop 21 --reference bank-1").is_error("already recorded");
+    here.node(["account", "deposit", "shop", "21", "--reference", "bank-1 "]).is_error("already");
+    let free = here.run("token new guest --permission run --save");
+    assert!(free.stderr.contains("its runs are free"), "{free:?}");
     here.run("account deposit shoe 20 --reference bank-2").is_error("no token has the account");
     here.run("account payout shop 21 --reference bank-3").is_error("only 20.00 available");
     let mut left = money("20");

@@ -231,8 +231,13 @@ fn the_cap_covers_all_requests_of_a_command() {
     let trade = Trade::new(&charging("1"));
     let run = |options: &str| trade.buyer.run(&format!("{RUN} {options}"));
     run("").is_error("limit the cost of this command with --cost-max");
-    run("--cost-max 50").is_error("pay the node's operator");
+    let unfunded = run("--cost-max 50");
+    unfunded.is_error("pay the node's operator");
+    assert!(unfunded.stderr.ends_with("cost: 0.00 EUR on `studio`\n"), "{unfunded:?}");
     trade.deposit();
+    trade.buyer.file("a.png", "no image");
+    let blocked = "compute convert a.png --to webp --out copy.wat/x --on studio --cost-max 9";
+    trade.buyer.run(blocked).is_error("cannot make the directory");
     let capped = run("--cost-max 3.5");
     capped.is_error("--cost-max 3.50 EUR is not enough");
     assert_eq!(trade.used(), Money::from_units(3));

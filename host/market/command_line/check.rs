@@ -81,6 +81,9 @@ pub fn check<S: ProofSampling>(
             print(format!("{}\n", printable(&line)).as_bytes())?;
         }
     }
+    if args.key.is_none() {
+        print_error("note", &"anyone can sign a statement; --key checks that the seller has");
+    }
     // Other proofs in the directories would dilute the sample.
     let billed: BTreeSet<&PathBuf> =
         audit.billed.iter().filter_map(|claim| proofs.files.get(claim)).collect();

@@ -51,6 +51,10 @@ fn a_quote_finds_the_cheapest_seller() {
     let choice = "running on `lab`, the cheapest: about 0.003 EUR; `studio`: about 0.012 EUR";
     assert_eq!(ran.stderr, format!("note: {choice}\ncost: 0.003 EUR on `lab`\n"));
 
+    let _poor = Trade::of(dear.buyer.clone(), "poor", &charging("0.0001"));
+    let ran = buyer.run(&format!("{RUN},lab,poor --cost-max 0.003"));
+    assert!(ran.code == 0 && ran.stderr.starts_with("skipped: your balance on `poor`"), "{ran:?}");
+
     buyer.file("may", buyer.run("account statement --on lab").output());
     let paid = buyer.run("compute price import may --json").json().pop().unwrap();
     for provider in ["a", "b", "c", "d"] {
