@@ -81,13 +81,23 @@ class Bench:
         return node
 
 
-def children() -> set[int]:
-    return {int(pid) for file in Path("/proc/self/task").glob("*/children") for pid in file.read_text().split()}
+def children(parent: int | str = "self") -> set[int]:
+    return {int(pid) for file in Path(f"/proc/{parent}/task").glob("*/children") for pid in file.read_text().split()}
 
 
 def cpu_ms_of_children() -> float:
     usage = resource.getrusage(resource.RUSAGE_CHILDREN)
     return 1000 * (usage.ru_utime + usage.ru_stime)
+
+
+def cpu_ms_of_servers() -> float:
+    """Returns the CPU time of the processes that run in the background, and of all their descendants."""
+
+    def ticks(pid: int) -> int:
+        times = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:15]
+        return sum(map(int, times)) + sum(map(ticks, children(pid)))
+
+    return 1000 * sum(map(ticks, children())) / os.sysconf("SC_CLK_TCK")
 
 
 def timed(*command: object, stdin: bytes = b"") -> Timed:

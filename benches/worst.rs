@@ -1,8 +1,8 @@
 //! Worst cases, found by hill climbing. `gas` finds the most expensive unit of gas: three hundred
 //! kernels run in a loop, on return from a deep recursion, and combined with others. The search
 //! continues from the most expensive ones. `gas` also measures starts. `lowered` measures the code
-//! for WebAssembly 3.0, and `wasi` the functions of WASI. `verify` finds the most expensive check
-//! over its run. Each name alone runs that part.
+//! for WebAssembly 3.0, `wasi` the functions of WASI, and `decoder` the graphs of LLMs. `verify`
+//! finds the most expensive check over its run. Each name alone runs that part.
 //!
 //! Aims: a unit takes at most eight times the cheapest unit, except where the deadline is the bound
 //! (docs/design/metering.md), and never more than 8 ns.
@@ -10,6 +10,8 @@
 #[allow(dead_code, reason = "this bench runs operators without their names")]
 #[path = "calibration/chains.rs"]
 mod chains;
+#[path = "worst/decoder.rs"]
+mod decoder;
 #[path = "worst/kernels.rs"]
 mod kernels;
 #[allow(dead_code, reason = "code is run bare by the bench `calibration`")]
@@ -76,6 +78,9 @@ fn main() {
     }
     if is_selected("wasi") {
         wasi::measure(is_timed);
+    }
+    if is_selected("decoder") {
+        decoder::measure(is_timed);
     }
     if is_selected("verify") {
         verify::climb(&kernels, is_timed, |program| shown(program, &kernels));

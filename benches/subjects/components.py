@@ -3,11 +3,14 @@ result is timed from an empty data directory. Later runs have optimised code on 
 """
 
 from collections.abc import Iterator
+from urllib.request import Request, urlopen
 
 from harness import ROOT
-from measuring import WASMTIME, Bench, Row, compute, timed
+from measuring import WASMTIME, Bench, Row, compute, cpu_ms_of_servers, timed
 
 SOURCES, TEXT = ROOT / "examples/components", ROOT / "LICENSE"
+# Enough to make the 10 ms of a clock tick negligible.
+REQUESTS = 50
 
 
 def rows(bench: Bench) -> Iterator[Row]:
@@ -26,9 +29,20 @@ def rows(bench: Bench) -> Iterator[Row]:
     node, compiled = bench.optimised_node("module", "add", component, "--name=frequent"), bench.directory() / "code"
     compute(node, *run, "frequent")
     timed(WASMTIME, "compile", component, "-o", compiled)
-    ours, theirs = bench.medians(
-        15,
-        lambda: compute(node, *run, "frequent").cpu_ms,
-        lambda: timed(WASMTIME, "run", "--allow-precompiled", compiled, 1, stdin=text).cpu_ms,
-    )
-    yield Row("CPU time of a later run", "ms", ours, theirs, "`wasmtime run`", ratio_max=1.25)
+
+    def precompiled() -> float:
+        return timed(WASMTIME, "run", "--allow-precompiled", compiled, 1, stdin=text).cpu_ms
+
+    ours, theirs = bench.medians(15, lambda: compute(node, *run, "frequent").cpu_ms, precompiled)
+    yield Row("CPU time of a later run, as a command", "ms", ours, theirs, "`wasmtime run`", ratio_max=1.25)
+
+    def served(url: str) -> float:
+        began, count = cpu_ms_of_servers(), bench.count(REQUESTS)
+        for _ in range(count):
+            urlopen(Request(f"{url}/v1/slices?module=frequent&arg=1&no_cache=true&fail=true", text)).close()
+        return (cpu_ms_of_servers() - began) / count
+
+    with node.serving() as url:
+        served(url)
+        ours, theirs = bench.medians(7, lambda: served(url), precompiled)
+    yield Row("the same, in a serving node", "ms", ours, theirs, "`wasmtime run`", ratio_max=1.25)

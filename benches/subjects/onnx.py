@@ -2,6 +2,7 @@
 serving and has prepared the model; its time includes the command, the proofs and the output files.
 """
 
+import itertools
 import sys
 import time
 from collections.abc import Iterator
@@ -17,6 +18,7 @@ sys.path.append(str(ROOT / "tests/onnx"))
 inputs = import_module("inputs")
 
 BATCH = 32
+NUMBERS = itertools.count()
 # The case, the model in `tests/onnx/models.tsv`, and its input.
 MODELS = [
     ("object detection, YOLOv8n", "nudenet-320n", inputs.photograph),
@@ -27,15 +29,15 @@ MODELS = [
 
 def compare(bench: Bench, node: Node, model: Path, name: str, tensor: np.typing.NDArray[np.float32]) -> list[float]:
     files = [bench.directory() / f"{number}.npy" for number in range(bench.count(BATCH, quick=2))]
-    for number, file in enumerate(files):
-        # Equal inputs would be one job.
-        tensor.flat[0] = number / BATCH
-        np.save(file, tensor)
     shape = f"shape={name}:{'x'.join(map(str, tensor.shape))}"
     session = onnxruntime.InferenceSession(model, providers=["CPUExecutionProvider"])
 
     def ours() -> float:
-        ran = compute(node, "infer", model, *files, "--no-cache", "--arg", shape, "--out", bench.directory())
+        # Each input must be a new job. `--no-cache` would also prepare the model again for each.
+        for file in files:
+            tensor.flat[0] = next(NUMBERS) / 1000
+            np.save(file, tensor)
+        ran = compute(node, "infer", model, *files, "--arg", shape, "--out", bench.directory())
         return ran.wall_ms / len(files)
 
     def theirs() -> float:

@@ -1,0 +1,96 @@
+//! Time of a unit of gas in `decoder_forward`, for graphs whose shapes waste the most work.
+
+use std::sync::atomic::AtomicU64;
+
+use compute_host::digest::HashThreads;
+use compute_host::job::Slice;
+use compute_host::limits::Limits;
+use compute_host::sandbox::{Admitted, Asset, Invocation, Outcome, Sandbox, with_guest_stack};
+
+use super::lab::cpu_ns;
+
+/// Gas of a timed run, and of one that only shows that its graph is valid.
+const GAS: u64 = 200_000_000;
+const GAS_UNTIMED: u64 = 1_000_000;
+
+const ONE: u32 = 1_f32.to_bits();
+
+/// Addresses of the tokens and of the result. The graph is at 0.
+const TOKENS_AT: usize = 1 << 20;
+const RESULT_AT: usize = 2 << 20;
+
+/// Nodes that follow an embedding, which is node 0, and a constant of two elements, which is 1.
+struct Case {
+    name: &'static str,
+    width: u32,
+    /// An operator and its operands, as in `docs/design/decoder.md`. The graph repeats it.
+    node: &'static [u32],
+    tokens: u32,
+}
+
+const CASES: [Case; 12] = [
+    Case { name: "narrow add", width: 2, node: &[3, 0, 1], tokens: 1 },
+    Case { name: "wide add of a short operand", width: 1 << 16, node: &[3, 0, 1], tokens: 16 },
+    Case { name: "narrow sigmoid", width: 2, node: &[5, 0], tokens: 1 },
+    Case { name: "norms of one element", width: 1 << 16, node: &[6, 0, 1, ONE], tokens: 1 },
+    Case { name: "late rotations", width: 1, node: &[7, 1, 0, 0x3ff0_0000, 0, 0], tokens: 8_000 },
+    Case { name: "rope of tiny heads", width: 1 << 16, node: &[8, 0, 1, 2, 1], tokens: 16 },
+    Case { name: "attention of tiny heads", width: 256, node: &[9, 0, 0, 0, 1, 0], tokens: 1 },
+    Case { name: "long attention", width: 1, node: &[9, 0, 0, 0, 1, 0], tokens: 1_000 },
+    Case { name: "Q6_K embedding", width: 1, node: &[1, 14, 0, 0, 0, 2, 4_096], tokens: 4 },
+    Case { name: "Q5_1, one column", width: 32, node: &[2, 0, 7, 0, 0, 0, 4_096, 32], tokens: 1 },
+    Case { name: "Q4_0, one block", width: 32, node: &[2, 0, 2, 0, 0, 0, 1, 32], tokens: 1 },
+    Case { name: "F16, one row", width: 1 << 16, node: &[2, 0, 1, 0, 0, 0, 1, 1 << 16], tokens: 1 },
+];
+
+impl Case {
+    const REPEATS: u32 = 40;
+
+    /// Returns a guest that evaluates the graph until its gas ends, each time for other tokens.
+    fn guest(&self) -> String {
+        let mut words = vec![1, 0, 0, 0, 0, 2, self.width, 0, 2, ONE, ONE];
+        words.extend(self.node.repeat(Self::REPEATS as usize));
+        // Only the nodes before the last attention are evaluated for all tokens.
+        let zero = 2 + Self::REPEATS;
+        words.extend([0, 1, 0, 9, zero, zero, zero, 1, 1]);
+        let bytes = words.iter().flat_map(|word| word.to_le_bytes());
+        let graph: String = bytes.map(|byte| format!("\\{byte:02x}")).collect();
+        let (graph_len, count) = (4 * words.len(), self.tokens);
+        format!(
+            r#"(module (import "compute" "decoder_forward"
+                (func $forward (param i32 i32 i32 i32 i32 i32) (result i32)))
+            (memory (export "memory") 33) (data (i32.const 0) "{graph}")
+            (func (export "run") (result i32)
+              (loop
+                (i32.store (i32.const {TOKENS_AT}) (i32.eqz (i32.load (i32.const {TOKENS_AT}))))
+                (br_if 0 (i32.eqz (call $forward (i32.const 0) (i32.const {graph_len})
+                  (i32.const {TOKENS_AT}) (i32.const {count}) (i32.const 1)
+                  (i32.const {RESULT_AT})))))
+              (i32.const 1)))"#
+        )
+    }
+
+    fn ns_per_gas(&self, sandbox: &Sandbox, gas: u64) -> f64 {
+        let module = Admitted::new(wat::parse_str(self.guest()).unwrap()).unwrap();
+        let program = sandbox.compile(&module).unwrap();
+        let input = Slice::from_bytes(Vec::new()).open(&HashThreads::new(1), &AtomicU64::new(0));
+        let work = Invocation {
+            assets: [Asset::new(vec![0; 1 << 20])].into(),
+            ..Invocation::new(Box::new(input.unwrap()), Limits { gas, ..Limits::DEFAULT })
+        };
+        let before = cpu_ns();
+        let execution = sandbox.run(&program, work).unwrap();
+        assert_eq!(execution.outcome, Outcome::OutOfGas, "{}", self.name);
+        (cpu_ns() - before) / gas as f64
+    }
+}
+
+pub fn measure(is_timed: bool) {
+    let (sandbox, gas) = (Sandbox::new(1).unwrap(), if is_timed { GAS } else { GAS_UNTIMED });
+    let all = || CASES.each_ref().map(|case| (case.name, case.ns_per_gas(&sandbox, gas)));
+    let rows = with_guest_stack(all).unwrap();
+    if is_timed {
+        println!("\n{:<70} {:>8}", "decoder_forward", "ns/gas");
+        rows.iter().for_each(|(name, ns)| println!("  {name:<68} {ns:>8.2}"));
+    }
+}
