@@ -9,9 +9,8 @@ use compute_host::sandbox::{Admitted, Asset, Invocation, Outcome, Sandbox, with_
 
 use super::lab::cpu_ns;
 
-/// Gas of a timed run, and of one that only shows that its graph is valid.
-const GAS: u64 = 200_000_000;
-const GAS_UNTIMED: u64 = 1_000_000;
+/// Least gas of a timed run.
+const GAS_MIN: u64 = 200_000_000;
 
 const ONE: u32 = 1_f32.to_bits();
 
@@ -38,7 +37,7 @@ const CASES: [Case; 12] = [
     Case { name: "attention of tiny heads", width: 256, node: &[9, 0, 0, 0, 1, 0], tokens: 1 },
     Case { name: "long attention", width: 1, node: &[9, 0, 0, 0, 1, 0], tokens: 1_000 },
     Case { name: "Q6_K embedding", width: 1, node: &[1, 14, 0, 0, 0, 2, 4_096], tokens: 4 },
-    Case { name: "Q5_1, one column", width: 32, node: &[2, 0, 7, 0, 0, 0, 4_096, 32], tokens: 1 },
+    Case { name: "Q5_1, short rows", width: 32, node: &[2, 0, 7, 0, 0, 0, 4_096, 32], tokens: 1 },
     Case { name: "Q4_0, one block", width: 32, node: &[2, 0, 2, 0, 0, 0, 1, 32], tokens: 1 },
     Case { name: "F16, one row", width: 1 << 16, node: &[2, 0, 1, 0, 0, 0, 1, 1 << 16], tokens: 1 },
 ];
@@ -46,8 +45,8 @@ const CASES: [Case; 12] = [
 impl Case {
     const REPEATS: u32 = 40;
 
-    /// Returns a guest that evaluates the graph until its gas ends, each time for other tokens.
-    fn guest(&self) -> String {
+    /// Returns a guest that evaluates the graph `calls` times, each time for other tokens.
+    fn guest(&self, calls: u64) -> String {
         let mut words = vec![1, 0, 0, 0, 0, 2, self.width, 0, 2, ONE, ONE];
         words.extend(self.node.repeat(Self::REPEATS as usize));
         // Only the nodes before the last attention are evaluated for all tokens.
@@ -60,34 +59,44 @@ impl Case {
             r#"(module (import "compute" "decoder_forward"
                 (func $forward (param i32 i32 i32 i32 i32 i32) (result i32)))
             (memory (export "memory") 33) (data (i32.const 0) "{graph}")
-            (func (export "run") (result i32)
+            (func (export "run") (result i32) (local $call i64)
               (loop
                 (i32.store (i32.const {TOKENS_AT}) (i32.eqz (i32.load (i32.const {TOKENS_AT}))))
-                (br_if 0 (i32.eqz (call $forward (i32.const 0) (i32.const {graph_len})
-                  (i32.const {TOKENS_AT}) (i32.const {count}) (i32.const 1)
-                  (i32.const {RESULT_AT})))))
-              (i32.const 1)))"#
+                (if (call $forward (i32.const 0) (i32.const {graph_len}) (i32.const {TOKENS_AT})
+                    (i32.const {count}) (i32.const 1) (i32.const {RESULT_AT}))
+                  (then unreachable))
+                (local.set $call (i64.add (local.get $call) (i64.const 1)))
+                (br_if 0 (i64.lt_u (local.get $call) (i64.const {calls}))))
+              (i32.const 0)))"#
         )
     }
 
-    fn ns_per_gas(&self, sandbox: &Sandbox, gas: u64) -> f64 {
-        let module = Admitted::new(wat::parse_str(self.guest()).unwrap()).unwrap();
+    /// Returns the ns and the gas of a run.
+    fn run(&self, sandbox: &Sandbox, calls: u64) -> (f64, u64) {
+        let module = Admitted::new(wat::parse_str(self.guest(calls)).unwrap()).unwrap();
         let program = sandbox.compile(&module).unwrap();
         let input = Slice::from_bytes(Vec::new()).open(&HashThreads::new(1), &AtomicU64::new(0));
         let work = Invocation {
             assets: [Asset::new(vec![0; 1 << 20])].into(),
-            ..Invocation::new(Box::new(input.unwrap()), Limits { gas, ..Limits::DEFAULT })
+            ..Invocation::new(Box::new(input.unwrap()), Limits::DEFAULT)
         };
         let before = cpu_ns();
         let execution = sandbox.run(&program, work).unwrap();
-        assert_eq!(execution.outcome, Outcome::OutOfGas, "{}", self.name);
-        (cpu_ns() - before) / gas as f64
+        assert_eq!(execution.outcome, Outcome::Done, "{}", self.name);
+        (cpu_ns() - before, execution.usage.gas)
+    }
+
+    /// Doubles the calls until a run has used `gas_min`.
+    fn ns_per_gas(&self, sandbox: &Sandbox, gas_min: u64) -> f64 {
+        let mut runs = (0..).map(|power| self.run(sandbox, 1 << power));
+        let (ns, gas) = runs.find(|(_, gas)| *gas >= gas_min).unwrap();
+        ns / gas as f64
     }
 }
 
 pub fn measure(is_timed: bool) {
-    let (sandbox, gas) = (Sandbox::new(1).unwrap(), if is_timed { GAS } else { GAS_UNTIMED });
-    let all = || CASES.each_ref().map(|case| (case.name, case.ns_per_gas(&sandbox, gas)));
+    let (sandbox, gas_min) = (Sandbox::new(1).unwrap(), if is_timed { GAS_MIN } else { 0 });
+    let all = || CASES.each_ref().map(|case| (case.name, case.ns_per_gas(&sandbox, gas_min)));
     let rows = with_guest_stack(all).unwrap();
     if is_timed {
         println!("\n{:<70} {:>8}", "decoder_forward", "ns/gas");
