@@ -138,7 +138,8 @@ fn a_hundred_requests_at_once_overdraw_nothing() {
     let (done, refused): (Vec<_>, Vec<_>) = answers.iter().partition(|it| it.status() == 200);
     refused.iter().for_each(|answer| answer.is_error(402, "no_funds"));
     let charged: Money = done.iter().map(|answer| charge(&answer.json(), 1)).sum();
-    assert!(done.len() >= 20 && charged <= money("0.03"), "{} cost {charged}", done.len());
+    // At worst, 29 runs hold their base price at once, and the rest pays the gas of 13.
+    assert!(done.len() >= 13 && charged <= money("0.03"), "{} cost {charged}", done.len());
     assert_eq!(seller.kinds().iter().filter(|kind| *kind == "charge").count(), done.len());
     assert!((Money::ZERO..=money("0.03") - charged).contains(&seller.figure("balance")));
     assert_eq!(seller.figure("held"), Money::ZERO);
