@@ -148,7 +148,7 @@ pub fn input_beside(file: &Path) -> Option<PathBuf> {
 /// Returns the arguments of the run that a proof is about, if this node has made it, or if they are
 /// usual ones.
 pub fn known_args(proof: &SliceProof, data_dir: &dyn NodeDir) -> Option<Vec<u8>> {
-    let kept = data_dir.proof_parts().text(&proof.job().args);
+    let kept = data_dir.proof_parts().text_of_anyone(&proof.job().args);
     kept.or_else(|| likely_args(proof.job()))
 }
 

@@ -12,7 +12,7 @@ use compute_base::text::printable;
 use compute_interface::page::{empty, field, offer};
 use compute_interface::problem::HttpProblem;
 use compute_proof::SliceProof;
-use compute_slices::job::Conventions;
+use compute_slices::job::{Conventions, Tenant};
 use compute_slices::service::SliceService;
 
 /// Path and text of the script of [`chat`] and [`offers`].
@@ -74,12 +74,16 @@ pub fn offers(service: &ModelService) -> Markup {
 }
 
 /// Renders the prompt and the completion of a run, if the node has kept them.
-pub fn prompt_and_completion(service: &SliceService, proof: &SliceProof) -> Option<Markup> {
+pub fn prompt_and_completion(
+    service: &SliceService,
+    tenant: &Tenant,
+    proof: &SliceProof,
+) -> Option<Markup> {
     let job = proof.job();
     let parts = service.runner.modules().parts();
     let parts = parts.filter(|_| Conventions::of(&job.module).completes_prompts)?;
-    let prompt = String::from_utf8(parts.text(&job.input.blake3)?).ok()?;
-    let completion = String::from_utf8(parts.text(&proof.output().blake3)?).ok()?;
+    let prompt = String::from_utf8(parts.text(tenant, &job.input.blake3)?).ok()?;
+    let completion = String::from_utf8(parts.text(tenant, &proof.output().blake3)?).ok()?;
     let messages = messages(&prompt);
     Some(html! {
         section aria-labelledby="chat-title" {

@@ -33,7 +33,7 @@ pub struct SliceService {
     /// True when the node is to shut down.
     pub stopping: watch::Receiver<bool>,
     /// Renders what another package adds to the page of a run, above its output.
-    pub run_section: fn(&Self, &SliceProof) -> Option<Markup>,
+    pub run_section: fn(&Self, &Tenant, &SliceProof) -> Option<Markup>,
 }
 
 impl SliceService {

@@ -10,6 +10,7 @@ use std::path::PathBuf;
 
 use serde_json::{Value, json};
 
+use crate::page::permissions::{get_as, request_as, tokens};
 use crate::support::{Message, TestNode, Workplace, root};
 
 const ALPHABET: &str = "abcdefghijklmnopqrstuvwxyz";
@@ -160,6 +161,24 @@ fn a_stored_model_runs_by_its_name() {
     // The running node sees the change at once.
     assert_eq!(here.run("compute model remove digits").code, 0);
     node.get("/v1/models/digits").is_error(404, "model_not_found");
+}
+
+#[test]
+fn a_token_cannot_tell_that_another_stored_a_prompt() {
+    let here = Workplace::new();
+    here.config(tokens(&[("alice", "'run'"), ("bob", "'run'")]));
+    here.node(["compute", "model", "add", alphabet(&here).to_str().unwrap()]).output();
+    let node = TestNode::start_in(&here);
+    let shows_prompt = |token: &str, store: bool| {
+        let messages = [json!({ "role": "user", "content": "A secret" })];
+        let body = json!({ "model": "alphabet", "messages": messages, "seed": 1, "store": store });
+        let line = "POST /v1/chat/completions";
+        let id = &request_as(&node, token, line, body.to_string().as_bytes()).headers["slice-id"];
+        [format!("/v1/slices/{id}/input"), format!("/runs/{id}")]
+            .map(|path| get_as(&node, token, &path).text().contains("A secret"))
+    };
+    assert_eq!(shows_prompt("alice", true), [true; 2]);
+    assert_eq!(shows_prompt("bob", false), [false; 2]);
 }
 
 #[test]

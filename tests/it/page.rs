@@ -2,7 +2,7 @@
 //! `tests/page/click_through.py` uses it in a real browser.
 
 mod markup;
-mod permissions;
+pub mod permissions;
 mod market;
 
 use std::fmt::Write as _;

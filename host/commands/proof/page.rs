@@ -136,7 +136,7 @@ fn pack(
     let given = args.args.join("\0").into_bytes();
     let run_args = if given.is_empty() { known_args(claimed, data_dir) } else { Some(given) };
     let run_args = run_args.filter(|args| Digest::of(args) == job.args);
-    let environment = data_dir.proof_parts().text(&job.world.environment);
+    let environment = data_dir.proof_parts().text_of_anyone(&job.world.environment);
 
     let bytes = proof.to_bytes().into();
     let mut packed = Packed {

@@ -109,7 +109,8 @@ pub fn inputs_of(
 ) -> anyhow::Result<JobInputs> {
     let job = proof.job();
     // Nobody types again what this node has run itself.
-    let environment = data_dir.proof_parts().text(&job.world.environment).unwrap_or_default();
+    let environment =
+        data_dir.proof_parts().text_of_anyone(&job.world.environment).unwrap_or_default();
     let defaults = JobDefaults {
         limits: limits_of(job.limits, config.limits),
         world: WorldSettings { environment, ..job.world.settings() },

@@ -2,8 +2,9 @@
 //! arguments, environments, prompts with their completions, and the built-in modules, which change
 //! between releases.
 //!
-//! The owner's texts are in `texts/`, and those of a token in `tokens/NAME/`. Each of these folders
-//! has its own limit, so a tenant evicts only its own texts.
+//! The owner's texts are in `owner/`, and those of a token in `tokens/NAME/`. Each of these folders
+//! has its own limit, so a tenant evicts only its own texts. Earlier releases kept the texts of all
+//! tenants in `texts/`, which is only read.
 
 use std::collections::{HashMap, HashSet};
 use std::fs;
@@ -31,7 +32,8 @@ const MODULES_MAX: usize = 60;
 const TEMPORARY: &str = ".new-";
 
 pub struct ProofParts {
-    texts: Folder,
+    owner_texts: Folder,
+    shared_texts: PathBuf,
     /// Directory with a folder of texts for each token.
     tokens: PathBuf,
     /// The folders of those tokens that have run a job in this process.
@@ -45,7 +47,8 @@ impl ProofParts {
     /// Creates a handle for the parts in `directory`, which is created on first use.
     pub fn new(directory: &Path) -> Self {
         Self {
-            texts: Folder::new(directory.join("texts"), TEXTS_MAX),
+            owner_texts: Folder::new(directory.join("owner"), TEXTS_MAX),
+            shared_texts: directory.join("texts"),
             tokens: directory.join("tokens"),
             token_texts: Mutex::default(),
             modules: Folder::new(directory.join("modules"), MODULES_MAX),
@@ -80,7 +83,7 @@ impl ProofParts {
             return;
         }
         let _ = match tenant.token() {
-            None => self.texts.keep(digest, text, None),
+            None => self.owner_texts.keep(digest, text, None),
             Some(token) => {
                 let new = || Arc::new(Folder::new(self.tokens.join(token), TEXTS_MAX));
                 let folder =
@@ -90,15 +93,22 @@ impl ProofParts {
         };
     }
 
-    /// Returns the arguments, environment, prompt or completion with this digest, of any tenant.
-    pub fn text(&self, digest: &Digest) -> Option<Vec<u8>> {
-        let read = |folder: &Path| {
-            let text = private_file::read(&folder.join(digest.to_string()), TEXT_BYTES_MAX).ok()?;
-            (Digest::of(&text) == *digest).then_some(text)
+    /// Returns the arguments, environment, prompt or completion that a tenant has stored. Other
+    /// tenants are not searched, or a token could test which texts they have sent.
+    pub fn text(&self, tenant: &Tenant, digest: &Digest) -> Option<Vec<u8>> {
+        let own = match tenant.token() {
+            None => read_text(&self.owner_texts.path, digest),
+            Some(token) => read_text(&self.tokens.join(token), digest),
         };
-        let of_tokens =
-            || fs::read_dir(&self.tokens).ok()?.find_map(|token| read(&token.ok()?.path()));
-        read(&self.texts.path).or_else(of_tokens)
+        own.or_else(|| read_text(&self.shared_texts, digest))
+    }
+
+    /// Returns the text of any tenant, for commands that read the data directory themselves.
+    pub fn text_of_anyone(&self, digest: &Digest) -> Option<Vec<u8>> {
+        self.text(&Tenant::OWNER, digest).or_else(|| {
+            let mut tokens = fs::read_dir(&self.tokens).ok()?;
+            tokens.find_map(|token| read_text(&token.ok()?.path(), digest))
+        })
     }
 
     pub fn has_module(&self, digest: &Digest) -> bool {
@@ -113,6 +123,11 @@ impl ProofParts {
         GzDecoder::new(&*gzip).take(bytes_max).read_to_end(&mut wasm).ok()?;
         (Digest::of(&wasm) == *digest).then_some((wasm, gzip))
     }
+}
+
+fn read_text(folder: &Path, digest: &Digest) -> Option<Vec<u8>> {
+    let text = private_file::read(&folder.join(digest.to_string()), TEXT_BYTES_MAX).ok()?;
+    (Digest::of(&text) == *digest).then_some(text)
 }
 
 /// Files under the digests of what they have. Above a limit, the oldest ones are removed.
@@ -182,18 +197,18 @@ mod tests {
         let settings = RunSettings { args: b"webp 400"[..].into(), ..RunSettings::default() };
         let spec = JobSpec { workload: Workload::named("image").unwrap(), settings };
         let job = spec.on(Blob { blake3: Digest::of(b""), bytes: 0 });
-        assert_eq!(parts.text(&job.args), None);
+        assert_eq!(parts.text(&Tenant::OWNER, &job.args), None);
         parts.keep(&Tenant::OWNER, &spec, &job);
-        assert_eq!(parts.text(&job.args).as_deref(), Some(&b"webp 400"[..]));
+        assert_eq!(parts.text(&Tenant::OWNER, &job.args).as_deref(), Some(&b"webp 400"[..]));
         let (wasm, gzip) = parts.module(&job.module).unwrap();
         assert_eq!((Digest::of(&wasm), &*gzip), (IMAGE.digest(), IMAGE.gzip()));
 
         // Bytes that are not those of the digest are no part, and are replaced.
-        fs::write(parts.texts.path(&job.args), "jpg").unwrap();
-        assert_eq!(parts.text(&job.args), None);
+        fs::write(parts.owner_texts.path(&job.args), "jpg").unwrap();
+        assert_eq!(parts.text(&Tenant::OWNER, &job.args), None);
         let parts = ProofParts::new(directory.path());
         parts.keep(&Tenant::OWNER, &spec, &job);
-        assert!(parts.text(&job.args).is_some());
+        assert!(parts.text(&Tenant::OWNER, &job.args).is_some());
     }
 
     #[test]
@@ -203,14 +218,30 @@ mod tests {
         let [quiet, busy] = ["quiet", "busy"].map(|name| name.parse::<Tenant>().unwrap());
         parts.keep_completion(&quiet, b"prompt", b"shared");
         parts.keep_completion(&busy, b"evicted", b"shared");
-        // Releases have kept the texts of all tenants in the owner's folder.
-        parts.keep_completion(&Tenant::OWNER, b"old", b"");
         for number in 0..2 * TEXTS_MAX {
             parts.keep_completion(&busy, &number.to_le_bytes(), b"");
         }
         let parts = ProofParts::new(directory.path());
-        let is_kept = |text: &str| parts.text(&Digest::of(text.as_bytes())).is_some();
-        assert_eq!(["prompt", "shared", "old", "evicted"].map(is_kept), [true, true, true, false]);
+        let is_kept = |text: &str| parts.text_of_anyone(&Digest::of(text.as_bytes())).is_some();
+        assert_eq!(["prompt", "shared", "evicted"].map(is_kept), [true, true, false]);
+    }
+
+    #[test]
+    fn a_tenant_finds_its_own_texts_and_those_of_releases() {
+        let directory = tempfile::tempdir().unwrap();
+        let parts = ProofParts::new(directory.path());
+        let tenants = [Tenant::OWNER, "owner".parse().unwrap(), "other".parse().unwrap()];
+        parts.keep_completion(&tenants[0], b"the owner's", b"");
+        parts.keep_completion(&tenants[1], b"a token's", b"");
+        fs::create_dir(directory.path().join("texts")).unwrap();
+        fs::write(directory.path().join(format!("texts/{}", Digest::of(b"old"))), "old").unwrap();
+        let found_by = |text: &str| {
+            let digest = Digest::of(text.as_bytes());
+            tenants.each_ref().map(|tenant| parts.text(tenant, &digest).is_some())
+        };
+        assert_eq!(found_by("the owner's"), [true, false, false]);
+        assert_eq!(found_by("a token's"), [false, true, false]);
+        assert_eq!(found_by("old"), [true; 3]);
     }
 
     #[test]

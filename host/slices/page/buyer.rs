@@ -40,11 +40,11 @@ pub fn page(service: &SliceService, tenant: &Tenant, id: &str) -> Result<Respons
         add(name, output);
     }
     if let Some(parts) = modules.parts() {
-        if let Some(input) = parts.text(&job.input.blake3) {
+        if let Some(input) = parts.text(tenant, &job.input.blake3) {
             add("input".to_owned(), input);
         }
-        packed.args = parts.text(&job.args).unwrap_or_default();
-        packed.environment = parts.text(&job.world.environment).unwrap_or_default();
+        packed.args = parts.text(tenant, &job.args).unwrap_or_default();
+        packed.environment = parts.text(tenant, &job.world.environment).unwrap_or_default();
         if job.workload == "module" {
             let stored = modules.store()?;
             packed.files.extend(PackedFile::find_module(&job.module, stored, parts));

@@ -136,7 +136,7 @@ fn result(service: &SliceService, tenant: &Tenant, run: &RunSummary, proof: &Sli
     let id = proof.slice_id().as_str();
     let ended = EndedRun::of(service, tenant, proof);
     html! {
-        @if let Some(section) = (service.run_section)(service, proof) { (section) }
+        @if let Some(section) = (service.run_section)(service, tenant, proof) { (section) }
         section aria-labelledby="output-title" {
             h2 #output-title { "Output" }
             (output::show(id, ended.output.bytes, ended.read(service, tenant)))

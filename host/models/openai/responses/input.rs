@@ -149,6 +149,6 @@ impl EarlierResponses {
     }
 
     fn stored<T: DeserializeOwned>(&self, digest: &Digest) -> Option<T> {
-        serde_json::from_slice(&self.runner.modules().parts()?.text(digest)?).ok()
+        serde_json::from_slice(&self.runner.modules().parts()?.text(&self.tenant, digest)?).ok()
     }
 }

@@ -128,7 +128,8 @@ pub async fn input(
 ) -> Result<Vec<u8>, HttpProblem> {
     let found = service.read_for(&caller, move |service, tenant| {
         let input = EndedRun::find(service, tenant, &id)?.proof(service, tenant)?.job().input;
-        let text = service.runner.modules().parts().and_then(|parts| parts.text(&input.blake3));
+        let text =
+            service.runner.modules().parts().and_then(|parts| parts.text(tenant, &input.blake3));
         let detail = "the node keeps only recent prompts, unless a request has `\"store\": false`";
         text.ok_or_else(|| HttpProblem::new(410, "input_gone", detail))
     });
