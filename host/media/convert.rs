@@ -24,6 +24,7 @@ use compute_batch::FileLists;
 use compute_batch::NewFiles;
 use compute_batch::NodeDir;
 use compute_batch::Spool;
+use compute_batch::files::make_output_directory;
 use compute_batch::{self as batch, BatchArgs, BatchReporter};
 use compute_batch::{FileEnd, FilesSummary};
 use compute_interface::terminal::{ExitStatus, is_broken_pipe, print, print_error};
@@ -99,7 +100,9 @@ pub fn convert(args: &ConvertArgs, data_dir: &dyn NodeDir) -> anyhow::Result<Exi
         true => args.check_stdout(&files)?,
         false => sources.check_places(&new_files)?,
     }
-    out.map(batch::files::make_output_directory).transpose()?;
+    // Nobody should pay for outputs that cannot be written. Without `--on`, a read-only directory
+    // of finished outputs is no error.
+    out.filter(|_| data_dir.remote().is_some()).map(make_output_directory).transpose()?;
     if kind.is_of_videos() {
         ensure!(!to_stdout, "the outputs of a video are files; name a directory with --out");
         let videos = args.videos(&sources)?;

@@ -40,7 +40,10 @@ fn a_folder_of_images_is_converted_once() {
     assert!(first.stderr.contains("done: 2 converted; "), "{first:?}");
     assert_eq!(png_size(&std::fs::read(here.path("web/a.png")).unwrap()), (20, 10));
     assert_eq!(png_size(&std::fs::read(here.path("web/trip/b.png")).unwrap()), (20, 7));
+    let modified = || here.path("web").metadata().unwrap().modified().unwrap();
+    let before = modified();
     let again = convert(&here, &["photos", "--to", "PNG 20", "--out", "web"]);
+    assert_eq!(modified(), before, "the directory may be read-only");
     assert!(again.stderr.contains("done: 0 converted, 2 were there already; "), "{again:?}");
     std::fs::remove_file(here.path("web/a.png")).unwrap();
     let other = convert(&here, &["photos", "--to", "PNG 20", "--out", "web"]);
