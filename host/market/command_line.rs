@@ -11,7 +11,7 @@ use compute_base::text::printable;
 use compute_base::time::parse_timestamp;
 use compute_interface::local_api::{ApiServer, LocalApi};
 use compute_interface::remote::RemoteName;
-use compute_interface::terminal::{ExitStatus, print, print_one};
+use compute_interface::terminal::{ExitStatus, print, print_error, print_one};
 use serde_json::to_value;
 
 pub use self::check::{ProofSampling, StatementCheckArgs, check as check_statements};
@@ -150,7 +150,13 @@ pub fn main<S: ProofSampling>(
         AccountCommand::Statement(StatementArgs {
             check: Some(StatementCommand::Check(args)),
             ..
-        }) => Ok(check_statements(&args, json, verifier)?.0),
+        }) => {
+            let (status, _) = check_statements(&args, json, verifier)?;
+            if args.key.is_none() {
+                print_error("note", &"anyone can sign a statement; --key checks the signer");
+            }
+            Ok(status)
+        }
         AccountCommand::Statement(args) => statement(&open(&args.account.node)?, &args),
         AccountCommand::Export(args) => {
             ensure!(!json, "`account export` prints CSV; for JSON, use `account statement`");

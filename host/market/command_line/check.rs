@@ -53,7 +53,7 @@ pub struct StatementCheckArgs<S: ProofSampling> {
     proofs: Vec<PathBuf>,
     /// The public key of the seller, which must have signed
     #[arg(long, value_name = "KEY")]
-    key: Option<PublicKey>,
+    pub(super) key: Option<PublicKey>,
     #[command(flatten)]
     sampling: S,
 }
@@ -80,9 +80,6 @@ pub fn check<S: ProofSampling>(
         for line in report(&audit) {
             print(format!("{}\n", printable(&line)).as_bytes())?;
         }
-    }
-    if args.key.is_none() {
-        print_error("note", &"anyone can sign a statement; --key checks that the seller has");
     }
     // Other proofs in the directories would dilute the sample.
     let billed: BTreeSet<&PathBuf> =
