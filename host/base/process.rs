@@ -5,9 +5,9 @@ use std::cell::UnsafeCell;
 use std::io;
 use std::mem::{ManuallyDrop, MaybeUninit};
 use std::ptr::null_mut;
-use std::sync::OnceLock;
 use std::thread::Builder;
 
+pub use compute_world::cores::cores;
 use rustix::mm::{MapFlags, ProtFlags, mmap_anonymous, munmap};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::runtime::Runtime;
@@ -70,13 +70,6 @@ pub fn connections_max(files_max: u64) -> Result<u64, ProcessError> {
     Ok(available - (available / 2).min(FILES_OF_BODIES_MAX))
 }
 
-/// Returns the number of cores that this process may use. The value is cached, because it is read
-/// from several files.
-pub fn cores() -> usize {
-    static CORES: OnceLock<usize> = OnceLock::new();
-    *CORES.get_or_init(|| std::thread::available_parallelism().map_or(1, usize::from))
-}
-
 /// Starts this many threads at once, and ends them. Libraries panic or hang if they cannot start
 /// their threads.
 pub fn check_threads(needed: usize) -> Result<(), ProcessError> {
@@ -102,7 +95,7 @@ fn check_threads_with(
 }
 
 /// Threads that wait until this is dropped. They have neither a runtime of Rust nor memory of the
-/// allocator, which take longer than the thread itself: each short command starts some twenty.
+/// allocator, which take longer than the thread itself: each short command starts several.
 struct WaitingThreads {
     /// The threads wait for it, so it does not move.
     end: Box<UnsafeCell<libc::sem_t>>,

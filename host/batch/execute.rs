@@ -33,7 +33,7 @@ use compute_slices::batch::{
     GuestSource, SliceReport,
 };
 use compute_slices::defaults::JOBS_MAX;
-use compute_slices::job::{IncludedModule, LimitsChoice, PolicyChoice};
+use compute_slices::job::{IncludedModule, LimitsChoice, PolicyChoice, included_named};
 use compute_slices::runner::RunAnswer;
 
 /// Threads that write finished results to disk.
@@ -306,7 +306,8 @@ pub fn warn_of_weak_confinement<T: AsRef<str>>(lacks: &[T]) {
 }
 
 fn runtime() -> anyhow::Result<Runtime> {
-    process::check_threads(1 + process::THREADS_RESERVED)?;
+    // One worker and one blocking thread. The runner and the stores check their own.
+    process::check_threads(2)?;
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .max_blocking_threads(WRITERS)
@@ -340,6 +341,12 @@ fn results_here(
 ) -> impl Stream<Item = anyhow::Result<BatchPart>> {
     let open = move || {
         let is_of_others = matches!(request.guest, GuestSource::Stored(_) | GuestSource::Module(_));
+        // Only the reference guests run without workers, whose processes and threads count too.
+        let is_included =
+            matches!(&request.guest, GuestSource::Named(name) if included_named(name).is_some());
+        if is_of_others || is_included {
+            process::check_threads(process::THREADS_RESERVED)?;
+        }
         let batch = Batch::open(request, &node)?;
         if is_of_others {
             let confinement = node.runner.modules().confinement();

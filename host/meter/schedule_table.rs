@@ -1,6 +1,7 @@
 //! Canonical form of the gas schedule, from which its digest is made.
 
 use std::fmt::Write as _;
+use std::sync::LazyLock;
 
 use super::bulk::{PIECE_BYTES, SHORT_BYTES};
 use super::calls::CALL_HEIGHT_MAX;
@@ -16,6 +17,11 @@ use super::stack::{FRAME_MIN_BYTES, SLOT_BYTES, STACK_BYTES};
 /// line for each other figure. A line is the name, a space, and the number in decimal. The digest
 /// of this text identifies the schedule that a run was charged by.
 pub fn table() -> String {
+    static TABLE: LazyLock<String> = LazyLock::new(write_table);
+    TABLE.clone()
+}
+
+fn write_table() -> String {
     let figures = [
         ("quantum", QUANTUM),
         ("turn-of-loop", BACK_EDGE_COST),
@@ -44,7 +50,7 @@ pub fn table() -> String {
         ("frame-bytes-min", FRAME_MIN_BYTES),
         ("frame-bytes-per-slot", SLOT_BYTES),
     ];
-    let mut table = String::new();
+    let mut table = String::with_capacity(16 << 10);
     for (name, figure) in costs().chain(figures.map(|(name, figure)| (name.to_owned(), figure))) {
         _ = writeln!(table, "{name} {figure}");
     }

@@ -59,7 +59,7 @@ pub struct LocalAuditor {
 
 impl Default for LocalAuditor {
     fn default() -> Self {
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let cores = compute_base::process::cores();
         // No owner: the audits belong to one command.
         Self { guests: Mutex::default(), cores: Semaphore::new(cores) }
     }

@@ -27,7 +27,7 @@ impl HashThreads {
 
     /// Creates a pool with a thread for each core.
     pub fn for_each_core() -> Self {
-        Self::new(std::thread::available_parallelism().map_or(1, usize::from))
+        Self::new(compute_world::cores::cores())
     }
 
     /// Runs `work` in the pool, so that rayon's iterators use its threads. With only one thread, or

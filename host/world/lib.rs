@@ -31,6 +31,8 @@ pub mod format;
 pub mod gate;
 // Checkpoints of a run, to compare two runs.
 pub mod trace;
+// The number of cores.
+pub mod cores;
 // Threads and a prefix cache for transformer decoders.
 pub mod decoder_run;
 // The host's side of gas metering.

@@ -127,8 +127,12 @@ fn too_few_files_or_threads_are_an_error_with_a_remedy() {
     }
     let message = "cannot start enough threads";
     here.file("transcode.slice", "x");
+    here.file("guest.wat", returning(0));
+    let in_worker = ["compute", "run", "--module", "./guest.wat", "transcode.slice"];
     for threads in [1, 2, 4, 8, 12] {
-        for arguments in [&SERVE[..], &["compute", "run", "transcode.slice"]] {
+        // A reference guest needs no worker.
+        let in_process = (threads < 8).then_some(&["compute", "run", "transcode.slice"][..]);
+        for arguments in [&SERVE[..], &in_worker].into_iter().chain(in_process) {
             // The limit does not apply to root, and a user of its own has no other processes.
             let mut shell = Command::new("unshare");
             let script = format!(

@@ -15,12 +15,17 @@ use super::group_commit::GroupCommit;
 use super::reserve;
 use super::sync_file_range::{check_writes, sync_as_sled};
 use crate::private_file;
+use crate::process::check_threads;
 
 /// Cache size of sled. Its default of 1 GiB is meant for servers that do nothing else.
 const CACHE_BYTES: u64 = 8 << 20;
 
 /// Segment size of sled, which writes a segment at every open. Its default is 512 KiB.
 const SEGMENT_BYTES: usize = 64 << 10;
+
+/// Threads that sled starts for the first database of a process. It panics or hangs without them.
+const SLED_THREADS: usize = 8;
+static HAS_SLED_THREADS: AtomicBool = AtomicBool::new(false);
 
 /// Number of attempts to get sled's file lock.
 const LOCK_ATTEMPTS: u32 = 100;
@@ -121,6 +126,9 @@ impl Database {
         };
         let sled_failed = |error| on_open(path, error);
         let io = |cause| StorageError::Io { path: path.to_owned(), cause };
+        if !HAS_SLED_THREADS.load(Ordering::Relaxed) {
+            check_threads(SLED_THREADS).map_err(|error| failed(&error.to_string()))?;
+        }
         let log = path.join("db");
         let existed = log.exists();
         if existed {
@@ -146,6 +154,7 @@ impl Database {
             || reserve::shortage(path).unwrap_or_else(|| failed("its files are damaged"));
         let opened = catch_unwind(AssertUnwindSafe(open)).map_err(|_| panicked())?;
         let (db, stored) = opened.map_err(sled_failed)?;
+        HAS_SLED_THREADS.store(true, Ordering::Relaxed);
         match stored.as_deref() {
             Some([stored]) if *stored == version => {}
             Some([stored]) if *stored > version => {

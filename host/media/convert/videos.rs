@@ -91,7 +91,7 @@ pub fn convert(
     let work = async |runner: JobRunner| {
         let segments_ahead = match runner {
             JobRunner::InProcess(_) => {
-                let cores = std::thread::available_parallelism().map_or(1, usize::from);
+                let cores = compute_base::process::cores();
                 2 * options.jobs.map_or(cores, |jobs| jobs as usize)
             }
             JobRunner::Node(_) | JobRunner::Remote(_) => SEGMENTS_AHEAD,

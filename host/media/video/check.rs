@@ -205,7 +205,7 @@ impl Check<'_> {
                 other => *found.lock() = other,
             }
         };
-        let threads = std::thread::available_parallelism().map_or(1, usize::from);
+        let threads = compute_base::process::cores();
         std::thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(work))));
         found.into_inner()
     }
