@@ -143,7 +143,7 @@ pub use self::state::MeterState;
 
 /// Version of the code that the meter emits. It rises with each change of the output, also with one
 /// that changes no count. Native code from another version must be compiled again.
-pub const OUTPUT_VERSION: u16 = 5;
+pub const OUTPUT_VERSION: u16 = 6;
 
 /// Returns `wasm` in plain code, without exceptions and without atomic operators; `None` if it has
 /// neither. The functions keep their indices, and custom sections stay. The module has at most two

@@ -52,7 +52,8 @@ impl Lookahead {
     }
 
     /// Returns the locals that the next operators read before they write them. The lookahead
-    /// stops at the end of the enclosing block.
+    /// stops at the end of the enclosing block. Returns none if that block has a call itself,
+    /// because its locals must survive one in any case.
     pub fn locals(&mut self, operators: &[Operator<'_>], types: &[ValType]) -> Preserved {
         self.number += 1;
         let (mut found, mut depth) = (Vec::new(), 0);
@@ -68,6 +69,9 @@ impl Lookahead {
                 Operator::End => {
                     depth -= 1;
                     continue;
+                }
+                Operator::Call { .. } | Operator::CallIndirect { .. } if depth == 0 => {
+                    return Preserved::default();
                 }
                 Operator::LocalGet { local_index } => (*local_index, true),
                 Operator::LocalSet { local_index } | Operator::LocalTee { local_index } => {

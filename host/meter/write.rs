@@ -1,6 +1,7 @@
 //! Writer of the rewritten body: the module's own operators, with the meter's code between them.
 
 mod canonical;
+mod charge;
 mod inner_loop;
 
 use wasm_encoder::reencode::Reencode as _;
@@ -17,11 +18,7 @@ use super::gas::Charge;
 use super::live_across_call::{Lookahead, Preserved};
 use super::module::{Meter, val_type};
 use super::schedule::{BYTES_SHIFT, ELEMENT, ELEMENTS_SHIFT, PAGE};
-use super::state::GAS_OVERDRAWN;
 use super::walk::{BodyFindings, BodyWalk};
-
-/// Bits of the state that show an overdraft: the sign bit of the stack, and bit 30 of the gas.
-const OVERDRAWN: i64 = i64::MIN | GAS_OVERDRAWN;
 
 /// Writes one body of a function of type `ty`.
 pub fn body(
@@ -205,64 +202,6 @@ impl BodyWriter<'_> {
             self.next_local += 1;
             self.next_local - 1
         })
-    }
-
-    /// Gas: subtracts the cost of the next operators, and of the frame where the function begins.
-    fn charge(&mut self, charge: Charge, frame_bytes: u64, preserved: Preserved) {
-        let state = self.state;
-        let mut sink = self.sink();
-        let price = ((frame_bytes as i64) << 32) | charge.cost as i64;
-        if price > 0 {
-            sink.local_get(state).i64_const(price).i64_sub().local_set(state);
-            self.count(charge.cost as i64);
-        }
-        let mut sink = self.sink();
-        match (charge.is_poll_point, frame_bytes) {
-            (false, _) => {}
-            (true, 0) => {
-                sink.local_get(state).i64_const(GAS_OVERDRAWN).i64_and().i64_const(0).i64_ne();
-                self.refill_if(preserved);
-            }
-            (true, _) => {
-                sink.local_get(state).i64_const(OVERDRAWN).i64_and().i64_const(0).i64_ne();
-                self.refill_if(preserved);
-            }
-        }
-    }
-
-    /// Adds to the profile counter of this function.
-    fn count(&mut self, cost: i64) {
-        let counter = self.counter;
-        bulk::count(&mut self.sink(), counter, |sink| {
-            sink.i64_const(cost);
-        });
-    }
-
-    /// Calls `refill` if the top operand is not 0. A hint tells the compiler that this is rare. The
-    /// compiler then places the call after the function's own code. Values that the call would
-    /// force it to spill stay in registers on the hot path.
-    fn refill_if(&mut self, preserved: Preserved) {
-        self.hints.push((self.bytes.len(), 0));
-        self.sink().if_(BlockType::Empty);
-        self.call_refill(preserved);
-        self.sink().end();
-    }
-
-    fn call_refill(&mut self, Preserved { types, locals: mut preserved }: Preserved) {
-        let preserver = if preserved.is_empty() { None } else { self.meter.local_preserver(types) };
-        let (state, refill) = (self.state, preserver.unwrap_or(self.refill));
-        if preserver.is_none() {
-            preserved.clear();
-        }
-        let shifted = |local: u32| if local < state { local } else { local + 1 };
-        let mut sink = self.sink();
-        for local in &preserved {
-            sink.local_get(shifted(*local));
-        }
-        sink.local_get(state).call(refill).local_set(state);
-        for local in preserved.iter().rev() {
-            sink.local_set(shifted(*local));
-        }
     }
 
     /// Writes the replacement of `operator`. Returns `false` if the operator stays as it is.

@@ -14,6 +14,7 @@ mod atomics;
 mod nan;
 mod hostile;
 mod inner_loops;
+mod poll_points;
 mod endless;
 mod after_return;
 mod frames;

@@ -7,12 +7,12 @@
 //!   loop $again
 //!     block $overdrawn
 //!       loop
-//!         state -= cost; br_if $overdrawn
+//!         br_if $overdrawn (gas < cost); state -= cost
 //!         ...
 //!       end
 //!       br $done
 //!     end
-//!     state = refill(state) + cost; br $again
+//!     state = refill(state - cost) + cost; br $again
 //!   end
 //! end
 //! ```
@@ -26,7 +26,6 @@ use wasmparser::Operator;
 use super::BodyWriter;
 use crate::error::MeterError;
 use crate::live_across_call::Preserved;
-use crate::state::GAS_OVERDRAWN;
 
 /// Labels around the loop: `$overdrawn`, `$again` and `$done`.
 const ADDED_LABELS: u32 = 3;
@@ -36,7 +35,7 @@ pub struct InnerLoop {
     /// Open blocks of the module's own code, with the loop.
     depth: u32,
     /// Gas of the charge at its head.
-    cost: u64,
+    cost: i64,
     preserved: Preserved,
 }
 
@@ -62,12 +61,12 @@ pub fn is_inner_loop(operators: &[Operator<'_>]) -> bool {
 impl BodyWriter<'_> {
     /// Writes the operator `loop` with the blocks around it, and the charge at its head.
     pub(super) fn begin_inner_loop(&mut self, cost: u64, preserved: Preserved) {
-        let (state, empty) = (self.state, BlockType::Empty);
+        let (cost, empty) = (cost as i64, BlockType::Empty);
         self.sink().block(empty).loop_(empty).block(empty).loop_(empty);
-        self.charge_more(cost as i64);
-        self.sink().local_get(state).i64_const(GAS_OVERDRAWN).i64_and().i64_const(0).i64_ne();
+        self.lacks(cost);
         self.hints.push((self.bytes.len(), 0));
         self.sink().br_if(1);
+        self.subtract(cost);
         self.inner_loop = Some(InnerLoop { depth: self.depth, cost, preserved });
     }
 
@@ -75,15 +74,8 @@ impl BodyWriter<'_> {
     pub(super) fn end_inner_loop(&mut self) {
         let Some(ended) = self.inner_loop.take_if(|open| open.depth > self.depth) else { return };
         self.sink().br(2).end();
-        self.call_refill(ended.preserved);
-        self.charge_more(-(ended.cost as i64));
+        self.refill_for(ended.cost, ended.preserved);
         self.sink().br(0).end().end();
-    }
-
-    fn charge_more(&mut self, gas: i64) {
-        let state = self.state;
-        self.sink().local_get(state).i64_const(gas).i64_sub().local_set(state);
-        self.count(gas);
     }
 
     /// Returns the label that one of the module has here.

@@ -14,8 +14,8 @@
   (func (;1;) (type 0) (param i32 i64) (result i64 i64)
     (local i64 i32 i64)
     local.get 1
-    i64.const 3
-    i64.sub
+    i64.const -3
+    i64.add
     local.set 1
     block (result i64) ;; label = @1
       block ;; label = @2
@@ -27,8 +27,8 @@
         i32.and
         br_if 0 (;@2;)
         local.get 1
-        i64.const 6
-        i64.sub
+        i64.const -6
+        i64.add
         local.set 1
         local.get 3
         local.get 3
@@ -41,8 +41,8 @@
         br 1 (;@1;)
       end
       local.get 1
-      i64.const 1
-      i64.sub
+      i64.const -1
+      i64.add
       local.set 1
       i64.const 1
       global.set 0
@@ -53,8 +53,8 @@
   (func (;2;) (type 1) (param i32 i64) (result i32 i64)
     (local i32 i32 i32 i32)
     local.get 1
-    i64.const 9
-    i64.sub
+    i64.const -9
+    i64.add
     local.set 1
     block (result i32) ;; label = @1
       block ;; label = @2
@@ -86,8 +86,8 @@
   (func (;3;) (type 2) (param i64) (result i32 i64)
     (local i32)
     local.get 0
-    i64.const 3
-    i64.sub
+    i64.const -3
+    i64.add
     local.set 0
     block (result i32) ;; label = @1
       block ;; label = @2
@@ -99,16 +99,16 @@
         i32.and
         br_if 0 (;@2;)
         local.get 0
-        i64.const 3
-        i64.sub
+        i64.const -3
+        i64.add
         local.set 0
         local.get 1
         i32.load offset=2
         br 1 (;@1;)
       end
       local.get 0
-      i64.const 1
-      i64.sub
+      i64.const -1
+      i64.add
       local.set 0
       i64.const 1
       global.set 0

@@ -6,8 +6,8 @@
   (import "compute" "refill" (func (;0;) (type 3)))
   (func (;1;) (type 0) (param i32 i32 i64) (result i32 i64)
     local.get 2
-    i64.const 2
-    i64.sub
+    i64.const -2
+    i64.add
     local.set 2
     block (result i32) ;; label = @1
       local.get 0
@@ -20,8 +20,8 @@
   )
   (func (;2;) (type 1) (param i32 i64) (result i32 i64)
     local.get 1
-    i64.const 2
-    i64.sub
+    i64.const -2
+    i64.add
     local.set 1
     block (result i32) ;; label = @1
       block ;; label = @2
@@ -29,16 +29,16 @@
         i32.eqz
         br_if 0 (;@2;)
         local.get 1
-        i64.const 2
-        i64.sub
+        i64.const -2
+        i64.add
         local.set 1
         local.get 0
         i32.const 10
         i32.lt_s
         if ;; label = @3
           local.get 1
-          i64.const 6
-          i64.sub
+          i64.const -6
+          i64.add
           local.set 1
           i32.const 1000
           local.get 0
@@ -46,8 +46,8 @@
           local.set 0
         else
           local.get 1
-          i64.const 1
-          i64.sub
+          i64.const -1
+          i64.add
           local.set 1
           local.get 0
           i32.const 1
@@ -55,8 +55,8 @@
           local.set 0
         end
         local.get 1
-        i64.const 2
-        i64.sub
+        i64.const -2
+        i64.add
         local.set 1
         local.get 0
         i32.const 5
@@ -64,8 +64,8 @@
         local.set 0
       end
       local.get 1
-      i64.const 1
-      i64.sub
+      i64.const -1
+      i64.add
       local.set 1
       local.get 0
       i32.const 1
@@ -82,8 +82,8 @@
   )
   (func (;4;) (type 2) (param i64) (result i32 i64)
     local.get 0
-    i64.const 1649267441672
-    i64.sub
+    i64.const -1649267441672
+    i64.add
     local.set 0
     local.get 0
     i64.const -9223372035781033984

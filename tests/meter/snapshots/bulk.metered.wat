@@ -11,22 +11,29 @@
   (func (;1;) (type 0) (param i32 i64) (result i64)
     (local i32 i32 i32)
     local.get 1
-    i64.const 6
-    i64.sub
-    local.set 1
-    local.get 1
-    i64.const 1073741824
-    i64.and
-    i64.const 0
-    i64.ne
+    i32.wrap_i64
+    i32.const 6
+    i32.lt_s
     (@metadata.code.branch_hint "\00")
     if ;; label = @1
+      local.get 1
+      i64.const -6
+      i64.add
+      local.set 1
       local.get 0
       local.get 1
       call 5
       local.set 1
       local.set 0
+      local.get 1
+      i64.const 6
+      i64.add
+      local.set 1
     end
+    local.get 1
+    i64.const -6
+    i64.add
+    local.set 1
     block ;; label = @1
       i32.const 0
       i32.const 42
@@ -75,8 +82,8 @@
   (func (;2;) (type 0) (param i32 i64) (result i64)
     (local i32)
     local.get 1
-    i64.const 4
-    i64.sub
+    i64.const -4
+    i64.add
     local.set 1
     block ;; label = @1
       i32.const 0
@@ -110,8 +117,8 @@
   (func (;3;) (type 1) (param i32 i64) (result i32 i64)
     (local i32 i32)
     local.get 1
-    i64.const 60
-    i64.sub
+    i64.const -60
+    i64.add
     local.set 1
     block (result i32) ;; label = @1
       local.get 0
@@ -146,8 +153,8 @@
   (func (;4;) (type 1) (param i32 i64) (result i32 i64)
     (local i32 i32)
     local.get 1
-    i64.const 30
-    i64.sub
+    i64.const -30
+    i64.add
     local.set 1
     block (result i32) ;; label = @1
       ref.null func

@@ -14,16 +14,16 @@
   (export "compute_start_gas_4097" (memory 0))
   (func (;1;) (type 2) (param i32 i64) (result i32 i64)
     local.get 1
-    i64.const 1
-    i64.sub
+    i64.const -1
+    i64.add
     local.set 1
     block (result i32) ;; label = @1
       block ;; label = @2
         local.get 0
         if ;; label = @3
           local.get 1
-          i64.const 3
-          i64.sub
+          i64.const -3
+          i64.add
           local.set 1
           local.get 0
           i64.extend_i32_u
@@ -35,8 +35,8 @@
           br 1 (;@2;)
         end
         local.get 1
-        i64.const 1
-        i64.sub
+        i64.const -1
+        i64.add
         local.set 1
         i32.const 5
         br 1 (;@1;)
@@ -53,8 +53,8 @@
   )
   (func (;3;) (type 3) (param i64) (result i32 i64)
     local.get 0
-    i64.const 2267742732297
-    i64.sub
+    i64.const -2267742732297
+    i64.add
     local.set 0
     local.get 0
     i64.const -9223372035781033984
@@ -85,8 +85,8 @@
               br 1 (;@4;)
             end
             local.get 0
-            i64.const 3
-            i64.sub
+            i64.const -3
+            i64.add
             local.set 0
             global.get 0
             i32.wrap_i64
@@ -94,8 +94,8 @@
             i32.eq
             if ;; label = @5
               local.get 0
-              i64.const 4
-              i64.sub
+              i64.const -4
+              i64.add
               local.set 0
               global.get 0
               i64.const 32
@@ -109,8 +109,8 @@
           end
         end
         local.get 0
-        i64.const 1
-        i64.sub
+        i64.const -1
+        i64.add
         local.set 0
         br 1 (;@1;)
       end

@@ -1,12 +1,11 @@
 (module
   (type (;0;) (func (param i64 i64) (result i64 i64)))
-  (type (;1;) (func (param i64 i64) (result i64 i64)))
-  (type (;2;) (func (param i64) (result i64)))
-  (import "compute" "refill" (func (;0;) (type 2)))
+  (type (;1;) (func (param i64) (result i64)))
+  (import "compute" "refill" (func (;0;) (type 1)))
   (func (;1;) (type 0) (param i64 i64) (result i64 i64)
     local.get 1
-    i64.const 1
-    i64.sub
+    i64.const -1
+    i64.add
     local.set 1
     block (result i64) ;; label = @1
       local.get 0
@@ -17,8 +16,8 @@
   )
   (func (;2;) (type 0) (param i64 i64) (result i64 i64)
     local.get 1
-    i64.const 2061584302082
-    i64.sub
+    i64.const -2061584302082
+    i64.add
     local.set 1
     local.get 1
     i64.const -9223372035781033984
@@ -27,11 +26,9 @@
     i64.ne
     (@metadata.code.branch_hint "\00")
     if ;; label = @1
-      local.get 0
       local.get 1
-      call 3
+      call 0
       local.set 1
-      local.set 0
     end
     block (result i64) ;; label = @1
       local.get 0
@@ -41,8 +38,8 @@
         br 1 (;@1;)
       end
       local.get 1
-      i64.const 9
-      i64.sub
+      i64.const -9
+      i64.add
       local.set 1
       local.get 0
       local.get 1
@@ -59,11 +56,6 @@
     local.get 1
     i64.const 2061584302080
     i64.add
-  )
-  (func (;3;) (type 1) (param i64 i64) (result i64 i64)
-    local.get 0
-    local.get 1
-    call 0
   )
 )
 

@@ -17,8 +17,8 @@
   (elem (;0;) (i32.const 0) func 2 3)
   (func (;2;) (type 0) (param i32 i32 i64) (result i32 i64)
     local.get 2
-    i64.const 1
-    i64.sub
+    i64.const -1
+    i64.add
     local.set 2
     block (result i32) ;; label = @1
       local.get 0
@@ -30,8 +30,8 @@
   (func (;3;) (type 0) (param i32 i32 i64) (result i32 i64)
     (local i32)
     local.get 2
-    i64.const 2
-    i64.sub
+    i64.const -2
+    i64.add
     local.set 2
     block (result i32) ;; label = @1
       local.get 0
@@ -47,8 +47,8 @@
   (func (;4;) (type 3) (param i64) (result i32 i64)
     (local i32)
     local.get 0
-    i64.const 1924145348620
-    i64.sub
+    i64.const -1924145348620
+    i64.add
     local.set 0
     local.get 0
     i64.const -9223372035781033984

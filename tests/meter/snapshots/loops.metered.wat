@@ -7,10 +7,9 @@
   (func (;1;) (type 0) (param i32 i64) (result i64 i64)
     (local i64)
     local.get 1
-    i64.const 1073741824
-    i64.and
-    i64.const 0
-    i64.ne
+    i32.wrap_i64
+    i32.const 0
+    i32.lt_s
     (@metadata.code.branch_hint "\00")
     if ;; label = @1
       local.get 0
@@ -27,16 +26,15 @@
           block ;; label = @4
             loop ;; label = @5
               local.get 1
-              i64.const 5
-              i64.sub
-              local.set 1
-              local.get 1
-              i64.const 1073741824
-              i64.and
-              i64.const 0
-              i64.ne
+              i32.wrap_i64
+              i32.const 5
+              i32.lt_s
               (@metadata.code.branch_hint "\00")
               br_if 1 (;@4;)
+              local.get 1
+              i64.const -5
+              i64.add
+              local.set 1
               local.get 2
               local.get 0
               i64.extend_i32_u
@@ -50,6 +48,10 @@
             end
             br 2 (;@2;)
           end
+          local.get 1
+          i64.const -5
+          i64.add
+          local.set 1
           local.get 0
           local.get 2
           local.get 1
@@ -58,8 +60,8 @@
           local.set 2
           local.set 0
           local.get 1
-          i64.const -5
-          i64.sub
+          i64.const 5
+          i64.add
           local.set 1
           br 0 (;@3;)
         end
@@ -70,10 +72,9 @@
   )
   (func (;2;) (type 1) (param i64) (result i64)
     local.get 0
-    i64.const 1073741824
-    i64.and
-    i64.const 0
-    i64.ne
+    i32.wrap_i64
+    i32.const 0
+    i32.lt_s
     (@metadata.code.branch_hint "\00")
     if ;; label = @1
       local.get 0
@@ -86,26 +87,29 @@
           block ;; label = @4
             loop ;; label = @5
               local.get 0
-              i64.const 1
-              i64.sub
-              local.set 0
-              local.get 0
-              i64.const 1073741824
-              i64.and
-              i64.const 0
-              i64.ne
+              i32.wrap_i64
+              i32.const 1
+              i32.lt_s
               (@metadata.code.branch_hint "\00")
               br_if 1 (;@4;)
+              local.get 0
+              i64.const -1
+              i64.add
+              local.set 0
               br 0 (;@5;)
             end
             br 2 (;@2;)
           end
           local.get 0
+          i64.const -1
+          i64.add
+          local.set 0
+          local.get 0
           call 0
           local.set 0
           local.get 0
-          i64.const -1
-          i64.sub
+          i64.const 1
+          i64.add
           local.set 0
           br 0 (;@3;)
         end

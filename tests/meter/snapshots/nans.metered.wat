@@ -11,8 +11,8 @@
   (func (;1;) (type 0) (param f64 f64 i64) (result f64 i64)
     (local f64)
     local.get 2
-    i64.const 32
-    i64.sub
+    i64.const -32
+    i64.add
     local.set 2
     block (result f64) ;; label = @1
       local.get 0
@@ -39,10 +39,9 @@
   (func (;2;) (type 1) (param f64 i32 i64) (result f64 i64)
     (local f64 f64)
     local.get 2
-    i64.const 1073741824
-    i64.and
-    i64.const 0
-    i64.ne
+    i32.wrap_i64
+    i32.const 0
+    i32.lt_s
     (@metadata.code.branch_hint "\00")
     if ;; label = @1
       local.get 1
@@ -61,16 +60,15 @@
           block ;; label = @4
             loop ;; label = @5
               local.get 2
-              i64.const 20
-              i64.sub
-              local.set 2
-              local.get 2
-              i64.const 1073741824
-              i64.and
-              i64.const 0
-              i64.ne
+              i32.wrap_i64
+              i32.const 20
+              i32.lt_s
               (@metadata.code.branch_hint "\00")
               br_if 1 (;@4;)
+              local.get 2
+              i64.const -20
+              i64.add
+              local.set 2
               local.get 3
               local.get 0
               f64.mul
@@ -85,6 +83,10 @@
             end
             br 2 (;@2;)
           end
+          local.get 2
+          i64.const -20
+          i64.add
+          local.set 2
           local.get 1
           local.get 3
           local.get 0
@@ -95,8 +97,8 @@
           local.set 3
           local.set 1
           local.get 2
-          i64.const -20
-          i64.sub
+          i64.const 20
+          i64.add
           local.set 2
           br 0 (;@3;)
         end
@@ -118,8 +120,8 @@
   (func (;3;) (type 2) (param i32 i32 i64) (result i64)
     (local f64)
     local.get 2
-    i64.const 4
-    i64.sub
+    i64.const -4
+    i64.add
     local.set 2
     block ;; label = @1
       local.get 1
@@ -134,8 +136,8 @@
   (func (;4;) (type 3) (param i32 i64) (result i64)
     (local v128)
     local.get 1
-    i64.const 12
-    i64.sub
+    i64.const -12
+    i64.add
     local.set 1
     block ;; label = @1
       local.get 0

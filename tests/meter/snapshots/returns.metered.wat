@@ -6,8 +6,8 @@
   (import "compute" "refill" (func (;0;) (type 3)))
   (func (;1;) (type 0) (param i32 i64) (result i32 i64)
     local.get 1
-    i64.const 1
-    i64.sub
+    i64.const -1
+    i64.add
     local.set 1
     block (result i32) ;; label = @1
       local.get 0
@@ -18,8 +18,8 @@
   )
   (func (;2;) (type 0) (param i32 i64) (result i32 i64)
     local.get 1
-    i64.const 1855425871873
-    i64.sub
+    i64.const -1855425871873
+    i64.add
     local.set 1
     local.get 1
     i64.const -9223372035781033984
@@ -38,8 +38,8 @@
       local.get 0
       if (result i32) ;; label = @2
         local.get 1
-        i64.const 6
-        i64.sub
+        i64.const -6
+        i64.add
         local.set 1
         local.get 0
         i32.const 1
@@ -59,8 +59,8 @@
   )
   (func (;3;) (type 1) (param i32 i64) (result i64 i64)
     local.get 1
-    i64.const 2130303778817
-    i64.sub
+    i64.const -2130303778817
+    i64.add
     local.set 1
     local.get 1
     i64.const -9223372035781033984
@@ -79,8 +79,8 @@
       local.get 0
       if ;; label = @2
         local.get 1
-        i64.const 4
-        i64.sub
+        i64.const -4
+        i64.add
         local.set 1
         local.get 0
         i32.const 1
@@ -91,20 +91,27 @@
         drop
       end
       local.get 1
-      i64.const 19
-      i64.sub
-      local.set 1
-      local.get 1
-      i64.const 1073741824
-      i64.and
-      i64.const 0
-      i64.ne
+      i32.wrap_i64
+      i32.const 19
+      i32.lt_s
       (@metadata.code.branch_hint "\00")
       if ;; label = @2
         local.get 1
+        i64.const -19
+        i64.add
+        local.set 1
+        local.get 1
         call 0
         local.set 1
+        local.get 1
+        i64.const 19
+        i64.add
+        local.set 1
       end
+      local.get 1
+      i64.const -19
+      i64.add
+      local.set 1
       i64.const 9
       i64.const 2
       i64.div_u
@@ -119,8 +126,8 @@
   )
   (func (;4;) (type 1) (param i32 i64) (result i64 i64)
     local.get 1
-    i64.const 1924145348630
-    i64.sub
+    i64.const -1924145348630
+    i64.add
     local.set 1
     local.get 1
     i64.const -9223372035781033984
@@ -129,11 +136,9 @@
     i64.ne
     (@metadata.code.branch_hint "\00")
     if ;; label = @1
-      local.get 0
       local.get 1
-      call 5
+      call 0
       local.set 1
-      local.set 0
     end
     block (result i64) ;; label = @1
       local.get 0
