@@ -7,6 +7,7 @@
 //! make `matmul-f64` a tenth slower.
 //!
 //! Arguments select kernels by parts of their names. With `--test` everything runs once, untimed.
+//! `--json` prints the milliseconds of each kernel and setting instead, for `headline.py`.
 
 #[path = "common/large.rs"]
 mod large;
@@ -20,13 +21,9 @@ use compute_host::sandbox::meter;
 
 use self::guest::{Guest, SETTINGS, Setting, cpu_time};
 
-/// Number of runs of each setting. The best time counts, because every disturbance makes a run
-/// longer. All times are CPU times, so other processes have little effect on them.
-const ROUNDS: usize = 15;
-
-/// Maximum cost of the meter relative to plain: as a geometric mean, and for any one kernel.
-const MEAN_AIM: f64 = 1.03;
-const WORST_AIM: f64 = 1.20;
+/// Number of runs of each setting. All times are CPU times, so other processes have little effect
+/// on them.
+const ROUNDS: usize = 9;
 
 /// Aim for the speed of rewriting, on one thread.
 const REWRITING_AIM_MB_S: f64 = 20.0;
@@ -42,7 +39,11 @@ fn main() {
         .into_iter()
         .filter(|(name, _)| names.is_empty() || names.iter().any(|part| name.contains(part)))
         .collect();
-    tax(&kernels, if is_timed { ROUNDS } else { 1 }, is_timed);
+    let rounds = if is_timed { ROUNDS } else { 1 };
+    if arguments.iter().any(|a| a == "--json") {
+        return kernels.iter().for_each(|(name, wasm)| print_json(name, wasm, rounds));
+    }
+    tax(&kernels, rounds, is_timed);
     if names.is_empty() {
         rewriting(&kernels, is_timed);
     }
@@ -62,6 +63,14 @@ fn kernels() -> Vec<(String, Vec<u8>)> {
     kernels
 }
 
+fn print_json(name: &str, wasm: &[u8], rounds: usize) {
+    let mut line = serde_json::json!({ "kernel": name });
+    for (setting, time) in SETTINGS.iter().zip(medians(name, wasm, rounds).0) {
+        line[setting.name] = (time.as_secs_f64() * 1e3).into();
+    }
+    println!("{line}");
+}
+
 /// Measures each kernel under each setting, as the ratio to plain.
 fn tax(kernels: &[(String, Vec<u8>)], rounds: usize, is_timed: bool) {
     if is_timed {
@@ -71,14 +80,14 @@ fn tax(kernels: &[(String, Vec<u8>)], rounds: usize, is_timed: bool) {
     }
     let mut ratios = Vec::new();
     for (name, wasm) in kernels {
-        let (best, gas) = best(name, wasm, rounds);
+        let (times, gas) = medians(name, wasm, rounds);
         if !is_timed {
             continue;
         }
-        let over_plain = best.map(|time| time.as_secs_f64() / best[0].as_secs_f64());
-        print!("{name:<16} {:>5.1} ms", best[0].as_secs_f64() * 1e3);
+        let over_plain = times.map(|time| time.as_secs_f64() / times[0].as_secs_f64());
+        print!("{name:<16} {:>5.1} ms", times[0].as_secs_f64() * 1e3);
         over_plain[1..].iter().for_each(|ratio| print!(" {ratio:>10.3}"));
-        let metered_ps = best[SETTINGS.len() - 1].as_secs_f64() * 1e12;
+        let metered_ps = times[SETTINGS.len() - 1].as_secs_f64() * 1e12;
         println!(" {:>8.1} {:>9.0}", gas as f64 / 1e6, metered_ps / gas as f64);
         ratios.push(over_plain);
     }
@@ -93,18 +102,17 @@ fn tax(kernels: &[(String, Vec<u8>)], rounds: usize, is_timed: bool) {
         (1..SETTINGS.len()).for_each(|setting| print!(" {:>10.3}", figure(setting)));
         println!();
     }
-    println!("aim: a mean of {MEAN_AIM}, a worst of {WORST_AIM}");
 }
 
-/// Returns the best time of each setting, and the gas of the metered one.
-fn best(name: &str, wasm: &[u8], rounds: usize) -> ([Duration; SETTINGS.len()], u64) {
+/// Returns the median time of each setting, and the gas of the metered one.
+fn medians(name: &str, wasm: &[u8], rounds: usize) -> ([Duration; SETTINGS.len()], u64) {
     let guests = SETTINGS.each_ref().map(|setting: &Setting| Guest::new(setting, wasm));
-    let mut best = [Duration::MAX; SETTINGS.len()];
+    let mut times = [const { Vec::new() }; SETTINGS.len()];
     let mut gas = None;
     for _ in 0..rounds {
         let runs = guests.each_ref().map(Guest::run);
-        for (best, run) in best.iter_mut().zip(&runs) {
-            *best = (*best).min(run.time);
+        for (times, run) in times.iter_mut().zip(&runs) {
+            times.push(run.time);
         }
         let [.., with_canonical_nans, metered] = &runs;
         assert_eq!(metered.output, with_canonical_nans.output, "{name} puts out something else");
@@ -114,7 +122,7 @@ fn best(name: &str, wasm: &[u8], rounds: usize) -> ([Duration; SETTINGS.len()], 
             "{name} uses another amount of gas each time"
         );
     }
-    (best, gas.unwrap_or_default())
+    (times.map(|mut times| *times.select_nth_unstable(rounds / 2).1), gas.unwrap_or_default())
 }
 
 /// Measures the speed of rewriting: all kernels, and a module with code like a Rust compiler's.
