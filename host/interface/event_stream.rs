@@ -123,8 +123,9 @@ impl ApiServer {
         let mut line = Vec::new();
         while let Some(piece) = pieces.next().await {
             let piece = piece.map_err(|error| broken(io::Error::other(error)))?;
-            for part in piece.split_inclusive(|byte| *byte == b'\n') {
-                line.extend_from_slice(part);
+            // `read_until` searches with `memchr`, and a line can have megabytes.
+            let mut rest = &piece[..];
+            while io::BufRead::read_until(&mut rest, b'\n', &mut line).map_err(broken)? > 0 {
                 if line.len() > EVENT_BYTES_MAX {
                     return Err(ApiError::NotUnderstood);
                 }
