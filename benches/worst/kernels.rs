@@ -75,6 +75,7 @@ pub fn kernels() -> Vec<Kernel> {
         .chain(hashes)
         .chain(products)
         .chain(integer_products())
+        .chain(convolutions())
         .chain(cold)
         .chain(others)
         .collect()
@@ -101,6 +102,27 @@ fn integer_products() -> impl Iterator<Item = Kernel> {
                 format!("{tiny} {call}"),
             ),
         ]
+    })
+}
+
+/// Convolutions with SiLU, also of denormal weights.
+fn convolutions() -> impl Iterator<Item = Kernel> {
+    let shapes =
+        [[1, 1, 1, 1], [8, 1, 1, 2_048], [8, 1, 2_048, 1], [1, 9, 1, 512], [8, 200, 1, 64]];
+    shapes.into_iter().flat_map(|[channels, taps, height, width]: [u32; 4]| {
+        // `TINY` makes the weights, the offsets and the input.
+        let operands = [4_096, 32_768, 16_384, (height * width).max(16), 2 << 20, height * width];
+        let fields = [channels, taps, height, width, width].into_iter().chain(operands).chain([2]);
+        let store =
+            |(at, value)| format!("i32.const {} i32.const {value} i32.store ", 512 + 4 * at);
+        let call = fields.enumerate().map(store).collect::<String>() + "i32.const 512 call $conv";
+        let name = format!("conv_f32 of {channels}, {taps}, {height} x {width}");
+        let zeros = "i32.const 32768 i32.const 0 i32.const 1024 memory.fill";
+        [(name.clone(), zeros), (format!("{name}, denormal"), TINY)].map(|(name, setup)| Kernel {
+            name,
+            code: format!("local.get $cold drop {setup} {call}"),
+            is_cold: false,
+        })
     })
 }
 

@@ -4,12 +4,13 @@ from array import array
 from ctypes import c_float
 from itertools import product, takewhile
 from math import isnan
-from struct import pack
+from struct import pack, unpack
 from typing import Any, Callable, NamedTuple
 
 from blake3 import blake3
 from wasmtime import ValType
 
+import convolution
 import decoder
 
 QUANTUM, STACK_BYTES = 262_144, 67_108_864
@@ -174,6 +175,23 @@ class Run:
             result += b"\0\0\xc0\x7f" if isnan(total) else pack("<f", total)
         self.memory.write(self.store, result, products)
 
+    def conv_f32(self, ptr: int) -> None:
+        self.charge_call(56)
+        conv = convolution.Convolution(*unpack(convolution.LAYOUT, self.load(ptr, 56)))
+        if not conv.is_valid():
+            raise Ended("trap_unreachable")
+        self.charge(conv.gas())
+        weights = array("f", self.load(conv.weights, 4 * (conv.taps + 1) * conv.channels))
+        offsets = array("I", self.load(conv.offsets, 4 * conv.taps))
+        inputs = array("f", self.load(conv.input, 4 * conv.input_len))
+        starts = [conv.output + 4 * conv.output_stride * at for at in range(conv.channels)]
+        self.checked(starts[-1], 4 * conv.height * conv.width)
+        if max(offsets) + conv.positions() > conv.input_len:
+            raise Ended("trap_unreachable")
+        for at, start in enumerate(starts):
+            outputs = conv.channel(weights[at :: conv.channels], offsets, inputs)
+            self.memory.write(self.store, outputs, start)
+
     def decoder_forward(self, graph: int, graph_len: int, *rest: int) -> int:
         ptr, count, outputs, dst = rest
         self.charge_call(graph_len + 4 * count + 8 * len(self.job.assets))
@@ -251,6 +269,7 @@ ABI: dict[str, tuple[list[Callable], list[Callable]]] = {
     "blake3_finish": ([I], []),
     "matmul_tile_f32": ([I, I, I, I, I, I], []),
     "matmul_i8": ([I, I, I, I, I, I, I, I], []),
+    "conv_f32": ([I], []),
     "decoder_forward": ([I, I, I, I, I, I], [I]),
     "args_len": ([], [L]),
     "args_read": ([I, L, I], [I]),

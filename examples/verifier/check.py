@@ -16,6 +16,7 @@ from typing import Any
 import wasmtime
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
+import convolution_guest
 import decoder_guest
 import guests
 from verify import proofs
@@ -69,6 +70,11 @@ class Check:
         self.proofs += 1
         print(f"{outcome:36}{name}")
         return arguments
+
+    def on_all_engines(self, *job: object) -> None:
+        verdict = self.run_node("verify", *job, "--engines", "winch,pulley,wasmi,v8")
+        if not verdict.startswith("agree"):
+            sys.exit(f"the engines do not agree on {job}\n{verdict}")
 
     def small_guest(self, name: str, body: str) -> Path:
         module = self.work / f"{name}.wasm"
@@ -183,10 +189,10 @@ def run(check: Check) -> None:
     for file, outcome in [(small, "trap_unreachable"), (work / "weights", "done")]:
         job = ["--module", work / "decoder.wasm", "--asset", f"weights={file}"]
         if check.guest(job[1], small, outcome, *job[2:], limits=["--memory", "8MiB"]):
-            engines = ["--engines", "winch,pulley,wasmi,v8"]
-            verdict = check.run_node("verify", work / "small.proof", small, *job, *engines)
-            if not verdict.startswith("agree"):
-                sys.exit(f"the engines do not agree on the decoder\n{verdict}")
+            check.on_all_engines(work / "small.proof", small, *job)
+    (work / "conv.wasm").write_bytes(wasmtime.wat2wasm(convolution_guest.guest()))
+    if check.guest(work / "conv.wasm", small, "done"):
+        check.on_all_engines(work / "small.proof", small, "--module", work / "conv.wasm")
     for name, body in [("wrong-side", guests.WRONG_SIDE), ("wrong-count", guests.WRONG_COUNT)]:
         check.guest(check.small_guest(name, body), small, "trap_unreachable")
     wrong = check.small_guest("wrong-buffer", guests.WRONG_BUFFER)

@@ -58,6 +58,10 @@ export declare function matmulI8(
   vectors: usize, vectorScales: usize, count: u32, products: usize,
 ): void;
 
+/** Computes the convolution that the fields at `ptr` describe; see docs/design/abi.md. */
+@external("compute", "conv_f32")
+export declare function convF32(ptr: usize): void;
+
 /** Runs a transformer decoder whose weights stay in the assets; see docs/design/decoder.md. */
 @external("compute", "decoder_forward")
 export declare function decoderForward(

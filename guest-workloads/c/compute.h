@@ -44,6 +44,21 @@ COMPUTE_IMPORT(matmul_i8) void matmul_i8(size_t groups, const int8_t *weights, c
                                          const int16_t *vectors, const float *vector_scales, size_t count,
                                          float *products);
 
+/* Computes up to 8 channels of a convolution, with an activation (docs/design/abi.md). */
+enum compute_activation { COMPUTE_CLAMP, COMPUTE_HARD_SWISH, COMPUTE_SILU };
+struct compute_conv {
+    size_t channels, taps, height, width, pitch;
+    const float *weights;
+    const uint32_t *offsets;
+    const float *input;
+    size_t input_len;
+    float *output;
+    size_t output_stride;
+    enum compute_activation activation;
+    float a, b;
+};
+COMPUTE_IMPORT(conv_f32) void conv_f32(const struct compute_conv *conv);
+
 /* Runs a transformer decoder whose weights stay in the assets (docs/design/decoder.md), and writes
  * the outputs of the last `outputs` tokens. Returns 0, or why it wrote nothing. */
 COMPUTE_IMPORT(decoder_forward) int decoder_forward(const void *graph, size_t graph_len, const uint32_t *tokens,

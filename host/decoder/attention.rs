@@ -3,7 +3,9 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::math::{exp, highest, largest_bits, sum, to_f16};
+use compute_matmul::exp;
+
+use crate::math::{highest, largest_bits, sum, to_f16};
 use crate::simd::Simd;
 
 /// Tokens of a page, and dimensions of a panel of values.

@@ -1,13 +1,12 @@
 //! Operations on the vector of one token. The compiler vectorizes these loops where they are
 //! inlined; it never changes the order of a float sum.
 
+use compute_matmul::exp;
+
 use crate::simd::{MAGNITUDE_MASK, TINY_BITS};
 
 /// The bits of 2^50, the least magnitude that is out of range.
 const HUGE_BITS: u32 = (127 + 50) << 23;
-
-/// 1.5 * 2^23: a float of this magnitude has no fraction, so its low bits are an integer.
-pub const ROUNDING_SHIFT: f32 = 12_582_912.0;
 
 /// The value of a node: a row for each token, or one row for all.
 #[derive(Clone, Copy)]
@@ -65,19 +64,6 @@ pub fn highest(values: &[f32]) -> f32 {
     let ordered = |bits: i32| bits ^ ((bits >> 31) & i32::MAX);
     let all = values.iter().map(|value| ordered(value.to_bits().cast_signed()));
     f32::from_bits(ordered(all.fold(i32::MIN, i32::max)).cast_unsigned())
-}
-
-#[inline(always)]
-pub fn exp(x: f32) -> f32 {
-    let x = x.clamp(-32.0, 32.0);
-    let shifted = x * std::f32::consts::LOG2_E + ROUNDING_SHIFT;
-    let power = shifted - ROUNDING_SHIFT;
-    let r = (x - power * (355.0 / 512.0)) + power * 2.121_944_4e-4;
-    let mut series = 1.0 / 720.0;
-    for coefficient in [1.0 / 120.0, 1.0 / 24.0, 1.0 / 6.0, 0.5, 1.0, 1.0] {
-        series = series * r + coefficient;
-    }
-    f32::from_bits(f32::to_bits(series).wrapping_add(shifted.to_bits() << 23))
 }
 
 /// Combines each element of `x` with one of `y`, which repeats.

@@ -4,8 +4,10 @@
 use std::array;
 use std::borrow::Cow;
 
+use compute_matmul::ROUNDING_SHIFT;
+
 use crate::format::{FLOAT_GROUP, GROUP, RowPanel, WeightFormat, WeightGroup, WeightSink};
-use crate::math::{ROUNDING_SHIFT, TokenRows, largest_bits};
+use crate::math::{TokenRows, largest_bits};
 use crate::simd::scalar::Scalar;
 use crate::simd::{LANES_MAX, Simd};
 

@@ -4,9 +4,11 @@
 use std::convert::Infallible;
 use std::sync::Mutex;
 
+use compute_matmul::exp;
+
 use super::*;
 use crate::format::WeightFormat;
-use crate::math::{exp, to_f16};
+use crate::math::to_f16;
 use crate::simd::Simd as _;
 use crate::simd::scalar::Scalar;
 

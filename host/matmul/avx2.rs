@@ -4,9 +4,9 @@ use std::arch::x86_64::{
     __m256, _mm256_add_ps, _mm256_loadu_ps, _mm256_mul_ps, _mm256_set1_ps, _mm256_storeu_ps,
 };
 
-use super::blocks::add_product_by_blocks;
+use super::blocks::kernels_by_blocks;
 
-add_product_by_blocks! {
+kernels_by_blocks! {
     feature: "avx2", vector: [__m256; 8], rows: [4, 2],
     load: _mm256_loadu_ps, store: _mm256_storeu_ps, splat: _mm256_set1_ps,
     multiply: _mm256_mul_ps, add: _mm256_add_ps,

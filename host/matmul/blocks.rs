@@ -1,17 +1,19 @@
 //! The loop over blocks, for SIMD instruction sets. A block is a part of C whose sums stay
 //! in registers for all steps.
 
-/// Defines `add_product` for one instruction set, like that of [`scalar`](super::scalar).
+/// Defines `add_product` and `convolve` for one instruction set, like [`scalar`](super::scalar).
 ///
 /// A block has two SIMD registers in each row, or one where no more columns are left. `rows` are
 /// the heights of blocks, the largest first. The largest is the one whose sums, with the factors of
 /// a step, fit in the registers.
-macro_rules! add_product_by_blocks {
+macro_rules! kernels_by_blocks {
     (
         feature: $feature:literal, vector: [$vector:ident; $lanes:literal],
-        rows: [$($rows:literal),*], load: $load:ident, store: $store:ident, splat: $splat:ident,
+        rows: [$highest:literal, $($rows:literal),*],
+        load: $load:ident, store: $store:ident, splat: $splat:ident,
         multiply: $multiply:ident, add: $add:ident $(,)?
     ) => {
+        use super::taps::Taps;
         use super::factors::{Factors, Element};
 
         /// Adds the product of the factors to `sums`, which has the rows of A and the columns of B.
@@ -37,6 +39,7 @@ macro_rules! add_product_by_blocks {
             let mut row = 0;
             while row < factors.rows {
                 row += match factors.rows - row {
+                    $highest.. => add_block::<$highest, VECTORS>(factors, (row, column), sums),
                     $($rows.. => add_block::<$rows, VECTORS>(factors, (row, column), sums),)*
                     _ => add_block::<1, VECTORS>(factors, (row, column), sums),
                 };
@@ -60,27 +63,93 @@ macro_rules! add_product_by_blocks {
                 }
             }
             for (a, b) in factors.steps() {
-                let a = &a[row..][..ROWS];
-                let (b, _) = b[column..][..VECTORS * $lanes].as_chunks();
-                let mut vectors = [$splat(0.0); VECTORS];
-                for (vector, b) in vectors.iter_mut().zip(b) {
-                    *vector = load(b);
-                }
-                for (block, a) in block.iter_mut().zip(a) {
-                    let a = $splat(f32::from_le_bytes(*a));
-                    for (sum, b) in block.iter_mut().zip(vectors) {
-                        *sum = $add(*sum, $multiply(a, b));
-                    }
+                add_step(&mut block, &a[row..], &b[column..]);
+            }
+            store_block(&block, &mut sums[row * factors.columns + column..], factors.columns);
+            ROWS
+        }
+
+        /// Writes the outputs of a convolution to `sums`, which has a row for each channel.
+        #[target_feature(enable = $feature)]
+        pub fn convolve(taps: Taps<'_>, sums: &mut [Element]) {
+            let (whole, rest) = (taps.biases.len() / $highest, taps.biases.len() % $highest);
+            for block in 0..whole {
+                convolve_rows::<$highest, 2>(taps, block * $highest, sums);
+            }
+            // A single row needs more vectors, to hide the latency of its additions.
+            for row in 0..rest {
+                convolve_rows::<1, 4>(taps, whole * $highest + row, sums);
+            }
+            taps.activate(sums);
+        }
+
+        /// Computes the blocks of some rows from the first position to the last.
+        #[target_feature(enable = $feature)]
+        fn convolve_rows<const ROWS: usize, const VECTORS: usize>(
+            taps: Taps<'_>,
+            row: usize,
+            sums: &mut [Element],
+        ) {
+            let mut column = 0;
+            while column < taps.positions {
+                column += if taps.positions - column >= VECTORS * $lanes {
+                    convolve_block::<ROWS, VECTORS>(taps, (row, column), sums)
+                } else {
+                    convolve_block::<ROWS, 1>(taps, (row, column), sums)
+                };
+            }
+        }
+
+        /// Computes the block that begins at a row and a column, and returns its width.
+        #[inline]
+        #[target_feature(enable = $feature)]
+        fn convolve_block<const ROWS: usize, const VECTORS: usize>(
+            taps: Taps<'_>,
+            (row, column): (usize, usize),
+            sums: &mut [Element],
+        ) -> usize {
+            let mut block = [[$splat(0.0); VECTORS]; ROWS];
+            for (weights, inputs) in taps.steps(column, VECTORS * $lanes) {
+                add_step(&mut block, &weights[row..], inputs);
+            }
+            store_block(&block, &mut sums[row * taps.positions + column..], taps.positions);
+            VECTORS * $lanes
+        }
+
+        /// Adds the products of the first elements of a column of A and of a row of B.
+        #[inline]
+        #[target_feature(enable = $feature)]
+        fn add_step<const ROWS: usize, const VECTORS: usize>(
+            block: &mut [[$vector; VECTORS]; ROWS],
+            a: &[Element],
+            b: &[Element],
+        ) {
+            let mut vectors = [$splat(0.0); VECTORS];
+            for (vector, b) in vectors.iter_mut().zip(b[..VECTORS * $lanes].as_chunks().0) {
+                *vector = load(b);
+            }
+            for (block, a) in block.iter_mut().zip(&a[..ROWS]) {
+                let a = $splat(f32::from_le_bytes(*a));
+                for (sum, b) in block.iter_mut().zip(vectors) {
+                    *sum = $add(*sum, $multiply(a, b));
                 }
             }
-            let rows = sums.chunks_exact_mut(factors.columns).skip(row);
-            for (block, sums) in block.iter().zip(rows) {
-                let (vectors, _) = sums[column..].as_chunks_mut();
+        }
+
+        /// Stores a block at the start of `sums`, whose rows are `stride` apart.
+        #[inline]
+        #[target_feature(enable = $feature)]
+        fn store_block<const ROWS: usize, const VECTORS: usize>(
+            block: &[[$vector; VECTORS]; ROWS],
+            sums: &mut [Element],
+            stride: usize,
+        ) {
+            for (row, block) in block.iter().enumerate() {
+                let (vectors, _) = sums[row * stride..][..VECTORS * $lanes].as_chunks_mut();
                 for (sum, vector) in block.iter().zip(vectors) {
                     store(vector, *sum);
                 }
             }
-            ROWS
         }
 
         #[inline]
@@ -98,4 +167,4 @@ macro_rules! add_product_by_blocks {
         }
     };
 }
-pub(super) use add_product_by_blocks;
+pub(super) use kernels_by_blocks;

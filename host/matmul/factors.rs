@@ -3,6 +3,15 @@
 /// An `f32`: little-endian bytes at any address.
 pub type Element = [u8; 4];
 
+/// The canonical NaN of WebAssembly.
+const CANONICAL_NAN: Element = 0x7fc0_0000_u32.to_le_bytes();
+
+/// Returns the element, or the canonical NaN for any NaN.
+#[inline(always)]
+pub fn canonical(element: Element) -> Element {
+    if f32::from_le_bytes(element).is_nan() { CANONICAL_NAN } else { element }
+}
+
 /// Maximum lanes of a SIMD register. Kernels compute whole registers, so the columns of B are a
 /// multiple of it.
 pub const LANES_MAX: usize = 16;

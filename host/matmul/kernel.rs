@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use super::factors::{Element, Factors};
-use super::scalar;
+use super::taps::Taps;
 
 /// An implementation of matrix multiplication, for an instruction set that this CPU has. All have
 /// the same results.
@@ -12,6 +12,18 @@ pub struct Kernel {
     name: &'static str,
     /// The caller must know that the CPU has the instruction set.
     add_product: unsafe fn(Factors<'_>, &mut [Element]),
+    convolve: unsafe fn(Taps<'_>, &mut [Element]),
+}
+
+/// Returns the kernel in a module of this crate.
+macro_rules! kernel {
+    ($name:literal, $module:ident) => {
+        Kernel {
+            name: $name,
+            add_product: crate::$module::add_product,
+            convolve: crate::$module::convolve,
+        }
+    };
 }
 
 impl Kernel {
@@ -26,20 +38,19 @@ impl Kernel {
         let mut all = Vec::new();
         #[cfg(target_arch = "x86_64")]
         {
-            use super::{avx2, avx512, sse2};
             if is_x86_feature_detected!("avx512f") {
-                all.push(Self { name: "AVX-512", add_product: avx512::add_product });
+                all.push(kernel!("AVX-512", avx512));
             }
             if is_x86_feature_detected!("avx2") {
-                all.push(Self { name: "AVX2", add_product: avx2::add_product });
+                all.push(kernel!("AVX2", avx2));
             }
-            all.push(Self { name: "SSE2", add_product: sse2::add_product });
+            all.push(kernel!("SSE2", sse2));
         }
         #[cfg(all(target_arch = "aarch64", target_endian = "little"))]
-        all.push(Self { name: "NEON", add_product: super::neon::add_product });
+        all.push(kernel!("NEON", neon));
         #[cfg(target_arch = "wasm32")]
-        all.push(Self { name: "SIMD128", add_product: super::simd128::add_product });
-        all.push(Self { name: "scalar", add_product: scalar::add_product });
+        all.push(kernel!("SIMD128", simd128));
+        all.push(kernel!("scalar", scalar));
         all
     }
 
@@ -52,5 +63,11 @@ impl Kernel {
     pub(super) fn add_product(self, factors: Factors<'_>, sums: &mut [Element]) {
         // SAFETY: only `all` makes kernels, and only for instruction sets that the CPU has.
         unsafe { (self.add_product)(factors, sums) }
+    }
+
+    /// Writes the outputs of a convolution to `sums`, which has a row for each channel.
+    pub(super) fn convolve(self, taps: Taps<'_>, sums: &mut [Element]) {
+        // SAFETY: as above.
+        unsafe { (self.convolve)(taps, sums) }
     }
 }

@@ -1,5 +1,5 @@
-//! Matrix multiplication that is bit-identical on every CPU: of small `f32` matrices, and of
-//! quantized [`integers`].
+//! Matrix multiplication that is bit-identical on every CPU: of small `f32` matrices, of
+//! quantized [`integers`], and as a [`convolution`].
 //!
 //! [`Tile`] is a matrix C of up to [`DIMENSION_MAX`] rows and columns. Products A * B are added to
 //! it. Each element of C is one sum:
@@ -18,6 +18,12 @@
 
 // Elements as bytes, and the factors of a product.
 mod factors;
+// The exponential function.
+mod exp;
+// Activation functions.
+mod activation;
+// The operands of a convolution.
+mod taps;
 // The scalar loop, for any CPU.
 mod scalar;
 // The loop over blocks, for SIMD instruction sets.
@@ -37,11 +43,14 @@ mod sse2;
 mod kernel;
 // The matrix C.
 mod tile;
+// Convolution with a fused activation.
+pub mod convolution;
 // Quantized matrix multiplication.
 pub mod integers;
 #[cfg(test)]
 mod tests;
 
+pub use self::exp::{ROUNDING_SHIFT, exp};
 pub use self::kernel::Kernel;
 #[doc(hidden)]
 pub use self::tile::DIMENSION_MAX as SIDE_MAX;

@@ -2,9 +2,9 @@
 
 use std::arch::aarch64::{float32x4_t, vaddq_f32, vdupq_n_f32, vld1q_f32, vmulq_f32, vst1q_f32};
 
-use super::blocks::add_product_by_blocks;
+use super::blocks::kernels_by_blocks;
 
-add_product_by_blocks! {
+kernels_by_blocks! {
     feature: "neon", vector: [float32x4_t; 4], rows: [8, 4, 2],
     load: vld1q_f32, store: vst1q_f32, splat: vdupq_n_f32,
     multiply: vmulq_f32, add: vaddq_f32,

@@ -2,9 +2,9 @@
 
 use std::arch::wasm32::{f32x4_add, f32x4_mul, f32x4_splat, v128, v128_load, v128_store};
 
-use super::blocks::add_product_by_blocks;
+use super::blocks::kernels_by_blocks;
 
-add_product_by_blocks! {
+kernels_by_blocks! {
     feature: "simd128", vector: [v128; 4], rows: [4, 2],
     load: v128_load, store: v128_store, splat: f32x4_splat,
     multiply: f32x4_mul, add: f32x4_add,

@@ -2,9 +2,9 @@
 
 use std::arch::x86_64::{__m128, _mm_add_ps, _mm_loadu_ps, _mm_mul_ps, _mm_set1_ps, _mm_storeu_ps};
 
-use super::blocks::add_product_by_blocks;
+use super::blocks::kernels_by_blocks;
 
-add_product_by_blocks! {
+kernels_by_blocks! {
     feature: "sse2", vector: [__m128; 4], rows: [4, 2],
     load: _mm_loadu_ps, store: _mm_storeu_ps, splat: _mm_set1_ps,
     multiply: _mm_mul_ps, add: _mm_add_ps,

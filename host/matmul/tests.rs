@@ -19,7 +19,7 @@ impl Lcg {
 
 /// Kinds of numbers. Each has other traps for an instruction set.
 #[derive(Clone, Copy, Debug)]
-enum Kind {
+pub enum Kind {
     /// From -1 to 1. Each sum is rounded in many steps.
     Fractions,
     /// Rare NaNs of any bits, infinities, signed zeros, and the ends of the range.
@@ -46,7 +46,7 @@ const SPECIAL: [u32; 12] = [
 ];
 
 impl Kind {
-    const ALL: [Self; 4] = [Self::Fractions, Self::Special, Self::Denormal, Self::Any];
+    pub const ALL: [Self; 4] = [Self::Fractions, Self::Special, Self::Denormal, Self::Any];
 
     fn number(self, random: &mut Lcg) -> f32 {
         let bits = random.next();
@@ -61,7 +61,7 @@ impl Kind {
         }
     }
 
-    fn numbers(self, count: usize, random: &mut Lcg) -> Vec<f32> {
+    pub fn numbers(self, count: usize, random: &mut Lcg) -> Vec<f32> {
         (0..count).map(|_| self.number(random)).collect()
     }
 }
@@ -82,7 +82,7 @@ fn add_by_definition((rows, columns): (usize, usize), a: &[f32], b: &[f32], c: &
 }
 
 /// Returns the numbers as bytes that begin at an address which is not aligned.
-fn unaligned(numbers: &[f32]) -> Vec<u8> {
+pub fn unaligned(numbers: &[f32]) -> Vec<u8> {
     [0].into_iter().chain(numbers.iter().flat_map(|number| number.to_le_bytes())).collect()
 }
 

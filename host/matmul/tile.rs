@@ -1,6 +1,6 @@
 //! The matrix C, to which products are added.
 
-use super::factors::{Element, Factors, LANES_MAX};
+use super::factors::{Element, Factors, LANES_MAX, canonical};
 use super::kernel::Kernel;
 
 /// Maximum rows and columns of a tile. Its sums then take 16 KiB, which fit in a level-1 cache.
@@ -9,14 +9,6 @@ pub const DIMENSION_MAX: usize = 64;
 /// Steps whose factors a kernel gets at a time. It reads them once for each block of C. Those of
 /// 32 rows and columns take 16 KiB, which stay in the level-1 cache beside the sums.
 const STEPS: usize = 64;
-
-/// The canonical NaN of WebAssembly.
-const CANONICAL_NAN: Element = 0x7fc0_0000_u32.to_le_bytes();
-
-/// Returns the element, or the canonical NaN for any NaN.
-pub fn canonical(element: Element) -> Element {
-    if f32::from_le_bytes(element).is_nan() { CANONICAL_NAN } else { element }
-}
 
 /// A matrix C in memory of its own. So A and B may overlap the memory that C comes from.
 pub struct Tile {

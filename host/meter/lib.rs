@@ -133,8 +133,8 @@ pub use self::names::{
 };
 pub use self::nan::NAN_RULE_VERSION;
 pub use self::schedule::{
-    HASH_END_BYTES, QUANTUM, SCHEDULE_VERSION, costs, hash_gas, host_call_gas, matmul_gas,
-    matmul_i8_gas, output_gas,
+    HASH_END_BYTES, QUANTUM, SCHEDULE_VERSION, conv_gas, costs, hash_gas, host_call_gas,
+    matmul_gas, matmul_i8_gas, output_gas,
 };
 pub use self::schedule_table::table;
 pub use self::stack::{FRAMES_MAX, STACK_BYTES, STACK_RULE_VERSION};

@@ -91,6 +91,17 @@ pub const fn matmul_i8_gas(groups: u32, rows: u32, vectors: u32) -> u64 {
     HOST_CALL.saturating_add(rows.saturating_mul(groups as u64 + 1).saturating_mul(group))
 }
 
+/// Returns the price of a convolution that computes `positions` sums for each of its `channels`,
+/// from `input_len` elements. A tap costs as much as a step of [`matmul_gas`].
+///
+/// This price is not in [`table`](crate::table) either, for the reason that [`matmul_gas`] has.
+#[inline]
+pub const fn conv_gas(channels: u32, taps: u32, positions: u32, input_len: u32) -> u64 {
+    let sums = channels as u64 * positions as u64;
+    let read = input_len as u64 * size_of::<f32>() as u64 / HOST_BYTES_PER_UNIT;
+    sums.saturating_mul(taps as u64 + ACTIVATION).saturating_add(read)
+}
+
 pub const HOST_CALL: u64 = 64;
 pub const HOST_BYTES_PER_UNIT: u64 = 8;
 pub const HASH_SHORT_BYTES: u64 = 8 << 10;
@@ -99,6 +110,9 @@ pub const OUTPUT_BYTES_PER_UNIT: u64 = 2;
 
 /// Columns of a product that are charged together: the lanes of the widest SIMD register.
 pub const MATMUL_LANES: u64 = 16;
+
+/// Cost of the bias and the activation of a sum, and of writing the result.
+pub const ACTIVATION: u64 = 8;
 
 /// Cost of reading 64 weights of 8 bits, and of their product with a vector.
 pub const GROUP_READ: u64 = 8;
@@ -298,9 +312,8 @@ fn text_name(visit: &str) -> String {
         _ => {}
     }
     match name.split_once('_') {
-        Some((first @ ("br" | "call" | "return"), rest)) => format!("{first}_{rest}"),
-        Some((first, rest)) => format!("{first}.{rest}"),
-        None => name.to_owned(),
+        Some(("br" | "call" | "return", _)) | None => name.to_owned(),
+        Some((first, rest)) => [first, rest].join("."),
     }
 }
 
@@ -333,5 +346,6 @@ mod tests {
         for ((groups, rows, vectors), gas) in integers {
             assert_eq!(matmul_i8_gas(groups, rows, vectors), gas, "{message}");
         }
+        assert_eq!(conv_gas(8, 27, 48, 1_001), 8 * 48 * 35 + 500, "{message}");
     }
 }

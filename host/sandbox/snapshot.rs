@@ -204,6 +204,7 @@ impl Snapshot {
             world,
             met,
             hasher,
+            convolution: _,
             decoder,
         } = run;
         let knows_job = world.as_ref().is_some_and(|world| world.knows_job());

@@ -21,6 +21,7 @@ use super::trace::Tracer;
 use super::world::{OutputSource, World, WorldStart};
 use crate::digest::{Digest, Hasher};
 use crate::limits::Limits;
+use compute_matmul::convolution::ConvolutionOutputs;
 use compute_meter::{HASH_END_BYTES, MeterState, hash_gas, host_call_gas, output_gas};
 
 /// The result of a host call, or the reason why it ends the run.
@@ -42,6 +43,7 @@ pub struct HostState {
     pub world: Option<Box<World>>,
     pub met: MetLimits,
     pub hasher: Option<Box<Hasher>>,
+    pub convolution: ConvolutionOutputs,
     pub decoder: Option<Box<DecoderRun>>,
 }
 
@@ -66,6 +68,7 @@ impl HostState {
             world: None,
             met: MetLimits::default(),
             hasher: None,
+            convolution: ConvolutionOutputs::default(),
             decoder: None,
         }
     }

@@ -26,6 +26,7 @@ macro_rules! with_compute_functions {
                 groups: u32, weights: u32, scales: u32, rows: u32, vectors: u32,
                 vector_scales: u32, count: u32, products: u32
             ) -> ()
+            conv_f32(ptr: u32) -> ()
             decoder_forward(
                 graph: u32, graph_len: u32, tokens: u32, count: u32, outputs: u32, dst: u32
             ) -> u32

@@ -55,6 +55,8 @@ pub mod invocation;
 pub mod abi;
 // Matrix multiplication, as a host function.
 mod matmul;
+// Convolution, as a host function.
+mod convolution;
 // Transformer decoders, as a host function.
 mod decoder;
 // WASI, as host functions.

@@ -9,6 +9,7 @@ mod atomics;
 mod proposals;
 mod host_calls;
 mod matmul;
+mod convolution;
 mod interface;
 mod memory;
 mod names;
@@ -41,6 +42,7 @@ const PRELUDE: &str = r#"
     (import "compute" "blake3_finish" (func $blake3_finish (param i32)))
     (import "compute" "matmul_tile_f32" (func $matmul (param i32 i32 i32 i32 i32 i32)))
     (import "compute" "matmul_i8" (func $matmul_i8 (param i32 i32 i32 i32 i32 i32 i32 i32)))
+    (import "compute" "conv_f32" (func $conv (param i32)))
     (import "compute" "args_len" (func $args_len (result i64)))
     (import "compute" "args_read" (func $args_read (param i32 i64 i32) (result i32)))
     (import "compute" "asset_len" (func $asset_len (param i32) (result i64)))

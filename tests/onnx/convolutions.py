@@ -11,12 +11,15 @@ from numpy.typing import ArrayLike
 from onnx import TensorProto, helper, numpy_helper, save
 
 CHANNELS = 6
-# Shapes of the inputs. The host multiplies 16 to 64 positions at once: a row of `wide` has more, and `tiny` fewer.
+# Shapes of the inputs. The host takes 16 to 4,096 positions at once: `tiny` has fewer, `large` more, and `long` more
+# in each row.
 INPUTS = {
     "wide": (1, CHANNELS, 11, 75),
     "pair": (2, CHANNELS, 7, 5),
     "tiny": (1, CHANNELS, 3, 3),
     "line": (2, CHANNELS, 700),
+    "large": (1, CHANNELS, 131, 127),
+    "long": (1, CHANNELS, 3, 9_001),
 }
 
 
@@ -30,6 +33,7 @@ class Form:
     # Operators behind it, with their operands: `y` is the result so far, and `convolved` that of the convolution.
     # `each` has a number for each channel, and `row` one for each column.
     then: tuple[str, ...] = ()
+    operator: str = "Conv"
 
 
 SAME = {"pads": [1, 1, 1, 1]}
@@ -58,6 +62,22 @@ FORMS = [
     Form("line", 8, (5,), {"pads": [2, 2]}),
     Form("line", 8, (64,), {"strides": [20]}),
     Form("line", 6, (3,), {"group": 6, "dilations": [4]}),
+    Form("large", 3, (1, 1), {}),
+    Form("large", 3, (3, 3), SAME),
+    Form("large", 6, (3, 3), {"group": 6}),
+    Form("large", 3, (4, 4), {"auto_pad": "SAME_UPPER", "strides": [2, 2]}),
+    Form("large", 2, (3, 3), {"pads": [70, 2, 90, 0], "dilations": [9, 2]}),
+    Form("long", 2, (3, 3), SAME),
+    Form("long", 6, (2, 5), {"group": 6, "pads": [0, 3, 1, 4], "strides": [1, 2]}),
+]
+FORMS += [
+    Form(name, channels, sides, {"strides": list(sides)} | attributes, then, "ConvTranspose")
+    for name, channels, sides, attributes, then in [
+        ("wide", 5, (2, 2), {}, ("Mul each y", "Add y each", "Relu y")),
+        ("pair", 1, (3, 4), {}, ("Add y -1",)),
+        ("pair", 4, (2, 2), {"pads": [1, 0, 0, 0], "output_padding": [1, 0]}, ()),
+        ("pair", 4, (3, 3), {"strides": [2, 2]}, ()),
+    ]
 ]
 FOLLOWERS = [
     ("Relu y",),
@@ -72,6 +92,8 @@ FOLLOWERS = [
     ("Add y 100", "Div each y"),
     ("HardSwish y", "Mul y 2"),
     ("Sigmoid y", "Mul y convolved"),
+    ("Relu y", "HardSwish y"),
+    ("HardSwish y", "Min y 2"),
 ]
 FORMS += [
     Form(name, CHANNELS, (3, 3), SAME | {"group": group}, then)
@@ -113,9 +135,10 @@ class Graph:
     def add(self, form: Form) -> str:
         """Adds a convolution and its followers, and returns the name of the result."""
         group = form.attributes.get("group", 1)
-        weights = self.constant(self.random.normal(size=(form.channels, CHANNELS // group, *form.sides)))
+        channels = (form.channels, CHANNELS // group) if form.operator == "Conv" else (CHANNELS, form.channels)
+        weights = self.constant(self.random.normal(size=(*channels, *form.sides)))
         terms = self.constant(self.random.normal(size=form.channels))
-        result = convolved = self.node("Conv", [form.input, weights, terms], form.attributes)
+        result = convolved = self.node(form.operator, [form.input, weights, terms], form.attributes)
         shapes = {"each": (form.channels, 1, 1), "row": (INPUTS[form.input][-1],)}
 
         def operand(word: str) -> str:

@@ -3,7 +3,7 @@
 use super::kernel::IntegerKernel;
 use super::panel::{PANEL_ROWS, Panel, PanelSums};
 use super::row::{InputGroup, WeightRow};
-use crate::tile::canonical;
+use crate::factors::canonical;
 
 /// Maximum groups in a row. The longest rows of known models have 900.
 pub const GROUPS_MAX: usize = 1_024;

@@ -19,17 +19,6 @@ unsafe extern "C" {
     fn matmul_tile_f32(k: u32, a: *const u8, mr: u32, b: *const u8, nr: u32, c: *mut f32);
 }
 
-/// Maximum number of rows and columns in one call of the host.
-pub const TILE: usize = 64;
-
-/// Computes `c += a * b`. `a` is column-major; `b` and `c` are row-major.
-pub fn add(a: &[f32], b: &[f32], (rows, columns): (usize, usize), c: &mut [f32]) {
-    let depth = a.len() / rows;
-    let (b, c) = (b[..depth * columns].as_ptr().cast(), c[..rows * columns].as_mut_ptr());
-    // SAFETY: the slices cover all elements that the host reads and writes.
-    unsafe { matmul_tile_f32(depth as u32, a.as_ptr().cast(), rows as u32, b, columns as u32, c) }
-}
-
 /// Columns in a tile of tract.
 const COLUMNS: usize = 32;
 

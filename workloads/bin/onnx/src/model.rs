@@ -213,8 +213,8 @@ impl Plan {
         self.inputs.len() == signatures.len() && self.inputs.iter().zip(signatures).all(&mut fits)
     }
 
-    pub fn run(&self, inputs: &[Tensor]) -> Result<Vec<Tensor>, Failure> {
-        let inputs = inputs.iter().map(|input| input.clone().into_tvalue()).collect();
+    pub fn run(&self, inputs: Vec<Tensor>) -> Result<Vec<Tensor>, Failure> {
+        let inputs = inputs.into_iter().map(IntoTValue::into_tvalue).collect();
         let outputs = self.runnable.run(inputs).map_err(|error| {
             Failure::Input(format!("inference failed on this slice: {}", causes(&error)))
         })?;

@@ -3,6 +3,7 @@
 
 mod planes;
 mod filter;
+mod pixel_shuffle;
 mod convolution;
 mod pooling;
 mod softmax;
@@ -60,6 +61,8 @@ impl FastOperator {
         let (from, to) = (static_shape(inputs.first()?)?, static_shape(&output.fact)?);
         let kernel = if let Some(convolution) = node.op_as() {
             Kernel::Convolution(Convolution::of(convolution, &inputs[1..], from, to)?)
+        } else if let Some(deconv) = node.op_as() {
+            Kernel::Convolution(Convolution::transposed(deconv, &inputs[1..], from, to)?)
         } else if let Some(pooling) = node.op_as() {
             Kernel::MaxPooling(MaxPooling::of(pooling, from, to)?)
         } else {
@@ -121,10 +124,13 @@ impl TypedOp for FastOperator {
         let Kernel::Convolution(convolution) = &*self.kernel else { return Ok(None) };
         let [successor] = node.outputs[0].successors[..] else { return Ok(None) };
         let next = model.node(successor.node);
+        let fused = if let Some(operator) = next.op_as() {
+            convolution.fused(operator, model.outlet_fact(next.inputs[1 - successor.slot])?)
+        } else {
+            next.op_as().and_then(|operator| convolution.activated(operator))
+        };
         let is_hidden = !model.outputs.contains(&node.id.into());
-        let Some(operator) = next.op_as().filter(|_| is_hidden) else { return Ok(None) };
-        let operand = model.outlet_fact(next.inputs[1 - successor.slot])?;
-        let Some(fused) = convolution.fused(operator, operand) else { return Ok(None) };
+        let Some(fused) = fused.filter(|_| is_hidden) else { return Ok(None) };
         let fused = Self { kernel: Kernel::Convolution(fused).into(), shape: self.shape.clone() };
         let mut patch = TypedModelPatch::default();
         let input = patch.taps(model, &node.inputs)?;

@@ -236,14 +236,14 @@ impl Session {
         let mut runs = vec![];
         for row in 0..request.rows.unwrap_or(1) {
             let inputs = request.inputs(row);
-            runs.push(plan.run(&inputs.map_err(|error| Failure::Input(error.to_string()))?)?);
+            runs.push(plan.run(inputs.map_err(|error| Failure::Input(error.to_string()))?)?);
         }
         let mut outputs = vec![];
         for (index, spec) in self.model.outputs.iter().enumerate() {
             if !request.outputs.is_empty() && !request.outputs.contains(&spec.name) {
                 continue;
             }
-            let rows: Vec<Tensor> = runs.iter().map(|run| run[index].clone()).collect();
+            let rows = runs.iter_mut().map(|run| std::mem::take(&mut run[index])).collect();
             outputs.push((spec.name.clone(), concatenate(rows, spec)?));
         }
         if outputs.is_empty() {
@@ -271,10 +271,10 @@ fn is_logits(outputs: &[NamedTensor]) -> bool {
 
 /// Concatenates the outputs of all rows, and casts them to the declared type: tract has a type of
 /// its own for dimensions.
-fn concatenate(rows: Vec<Tensor>, spec: &TensorSpec) -> Result<Tensor, Failure> {
+fn concatenate(mut rows: Vec<Tensor>, spec: &TensorSpec) -> Result<Tensor, Failure> {
     let is_row = |row: &Tensor| row.shape().first() == Some(&1);
     let tensor = match &rows[..] {
-        [one] => Ok(one.clone()),
+        [_] => Ok(rows.remove(0)),
         rows if rows.iter().all(is_row) => Tensor::stack_tensors(0, rows),
         _ => {
             return Err(Failure::Input(format!(
@@ -283,7 +283,10 @@ fn concatenate(rows: Vec<Tensor>, spec: &TensorSpec) -> Result<Tensor, Failure> 
             )));
         }
     };
-    let tensor = tensor.and_then(|tensor| Ok(tensor.cast_to_dt(spec.dtype)?.into_owned()));
+    let tensor = tensor.and_then(|tensor| match tensor.datum_type() == spec.dtype {
+        true => Ok(tensor),
+        false => Ok(tensor.cast_to_dt(spec.dtype)?.into_owned()),
+    });
     tensor.map_err(|error| {
         Failure::Input(format!("cannot convert the output `{}`: {error}", spec.name))
     })

@@ -33,39 +33,32 @@ pub fn map_in_place(elements: &mut [f32], map: impl Fn(v128) -> v128) {
     rest.iter_mut().for_each(|value| *value = map_scalar(*value, &map));
 }
 
-/// Copies elements through `map`. For short rows, this is also faster than `memory.copy`, which
-/// calls the host.
+/// Copies between slices of the same length. `memory.copy` calls the host, so it is slower for
+/// short rows.
 #[inline(always)]
-pub fn copy(from: &[f32], to: &mut [f32], map: impl Fn(v128) -> v128) {
+pub fn copy(from: &[f32], to: &mut [f32]) {
     match from.len() {
-        16.. => copy_by::<16>(from, to, map),
-        4.. => copy_by::<4>(from, to, map),
-        _ => from.iter().zip(to).for_each(|(from, to)| *to = map_scalar(*from, &map)),
+        128.. | ..4 => to.copy_from_slice(from),
+        16.. => copy_by::<16>(from, to),
+        4.. => copy_by::<4>(from, to),
     }
 }
 
 /// Copies in blocks. The last block may overlap the previous one.
 #[inline(always)]
-fn copy_by<const BLOCK: usize>(from: &[f32], to: &mut [f32], map: impl Fn(v128) -> v128) {
-    let to = &mut to[..from.len()];
-    for (from, to) in from.as_chunks::<BLOCK>().0.iter().zip(to.as_chunks_mut().0) {
-        copy_block(from, to, &map);
+fn copy_by<const BLOCK: usize>(from: &[f32], to: &mut [f32]) {
+    let copy = |from: &[f32; BLOCK], to: &mut [f32; BLOCK]| {
+        for index in 0..BLOCK / LANES {
+            store(to, index, load(from, index));
+        }
+    };
+    for (from, to) in from.as_chunks().0.iter().zip(to.as_chunks_mut().0) {
+        copy(from, to);
     }
     if !from.len().is_multiple_of(BLOCK)
-        && let Some((from, to)) = from.last_chunk::<BLOCK>().zip(to.last_chunk_mut())
+        && let Some((from, to)) = from.last_chunk().zip(to.last_chunk_mut())
     {
-        copy_block(from, to, &map);
-    }
-}
-
-#[inline(always)]
-pub fn copy_block<const BLOCK: usize>(
-    from: &[f32; BLOCK],
-    to: &mut [f32; BLOCK],
-    map: impl Fn(v128) -> v128,
-) {
-    for index in 0..BLOCK / LANES {
-        store(to, index, map(load(from, index)));
+        copy(from, to);
     }
 }
 

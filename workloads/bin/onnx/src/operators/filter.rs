@@ -1,40 +1,97 @@
-//! Packed convolution weights and their kernels. Each output adds its products in the order of the
-//! weights, and then its bias.
+//! Packed convolution weights, which the host applies: `conv_f32` in `docs/design/abi.md`.
 
-use std::arch::wasm32::{f32x4_add, f32x4_mul, f32x4_splat};
-use std::borrow::Cow;
+use super::planes::Planes;
 
-use crate::matmul::{self, TILE};
-use crate::simd::{self, LANES};
+#[link(wasm_import_module = "compute")]
+unsafe extern "C" {
+    fn conv_f32(call: *const HostConvolution);
+}
 
-use super::planes::{Clamp, Planes, VECTORS};
+/// The argument of [`conv_f32`].
+#[repr(C)]
+struct HostConvolution {
+    channels: usize,
+    taps: usize,
+    height: usize,
+    width: usize,
+    pitch: usize,
+    weights: *const f32,
+    offsets: *const usize,
+    input: *const f32,
+    input_len: usize,
+    output: *mut f32,
+    output_stride: usize,
+    activation: Activation,
+}
 
-/// The host computes and meters columns in multiples of this.
-pub const POSITIONS_MIN: usize = 16;
+/// The function that the host applies to each sum.
+#[derive(Clone, Copy, Debug, PartialEq)]
+#[repr(u32)]
+pub enum Activation {
+    /// Propagates NaN.
+    Clamp { min: f32, max: f32 } = 0,
+    /// `x * clamp(x + 3, 0, 6) * factor + bias`
+    HardSwish { factor: f32, bias: f32 } = 1,
+    /// The host ignores the parameters.
+    Silu([f32; 2]) = 2,
+}
+
+impl Activation {
+    pub const NONE: Self = Self::Clamp { min: f32::NEG_INFINITY, max: f32::INFINITY };
+}
+
+/// The host computes and meters positions in multiples of this.
+pub const POSITIONS_STEP: usize = 16;
+
+/// Limits of one call: on its channels, its positions, its taps times its positions, and its input.
+const CHANNELS_MAX: usize = 8;
+const POSITIONS_MAX: usize = 1 << 12;
+const STEPS_MAX: usize = 1 << 20;
+const INPUT_MAX: usize = 1 << 24;
+
+/// Elements in the planes of a band, which stay in the level-2 cache for all output channels.
+const BAND_ELEMENTS: usize = 1 << 16;
+
+/// A shorter band would waste too many lanes, and read the weights too often.
+const BAND_POSITIONS_MIN: usize = 256;
 
 #[derive(Clone, Debug)]
 pub struct Filter {
+    planes: Planes,
     /// Each group of output channels reads only its own group of input channels.
     groups: Vec<Vec<ChannelBlock>>,
+    /// Input channels in a group.
+    inputs: usize,
     /// Number of weights for one output channel.
     depth: usize,
+    /// Maximum positions in a band.
+    positions: usize,
 }
 
-/// The output channels of one matmul tile.
+/// The output channels of one call.
 #[derive(Clone, Debug)]
 struct ChannelBlock {
     first: usize,
     channels: usize,
-    /// Column-major weights. The biases are the last column, whose input is 1.
+    /// Column-major weights. The biases are the last column.
     weights: Vec<f32>,
 }
 
 impl Filter {
-    /// Takes the weights in OIHW order, and one bias for each output channel.
-    pub fn new(weights: &[f32], biases: &[f32], groups: usize) -> Self {
+    /// Takes the weights in OIHW order, and one bias for each output channel. Returns `None` if a
+    /// band would exceed the host's limits.
+    pub fn new(planes: Planes, weights: &[f32], biases: &[f32], groups: usize) -> Option<Self> {
         let (depth, group_channels) = (weights.len() / biases.len(), biases.len() / groups);
+        let inputs = depth / planes.offsets().len();
+        let cached = BAND_ELEMENTS / (inputs * planes.count());
+        let allowed = cached.clamp(BAND_POSITIONS_MIN, POSITIONS_MAX).min(STEPS_MAX / depth);
+        let positions = allowed - allowed % POSITIONS_STEP;
+        let fits = |band: Planes| band.length() <= (INPUT_MAX - POSITIONS_STEP) / inputs;
+        if positions == 0 || !planes.bands(positions).all(fits) {
+            return None;
+        }
         let block = |first: usize, end: usize| {
-            let channels = first..end.min(first + TILE);
+            let channels = first..end.min(first + CHANNELS_MAX);
             let mut all = Vec::with_capacity((depth + 1) * channels.len());
             for k in 0..depth {
                 all.extend(channels.clone().map(|channel| weights[channel * depth + k]));
@@ -44,9 +101,10 @@ impl Filter {
         };
         let group = |index: usize| {
             let end = (index + 1) * group_channels;
-            (end - group_channels..end).step_by(TILE).map(|first| block(first, end)).collect()
+            let firsts = (end - group_channels..end).step_by(CHANNELS_MAX);
+            firsts.map(|first| block(first, end)).collect()
         };
-        Self { groups: (0..groups).map(group).collect(), depth }
+        Some(Self { planes, groups: (0..groups).map(group).collect(), inputs, depth, positions })
     }
 
     /// Scales each output channel.
@@ -66,100 +124,45 @@ impl Filter {
         }
     }
 
-    pub fn groups(&self) -> usize {
-        self.groups.len()
-    }
-
-    /// Computes a depthwise convolution. The host's matmul would not help, because no input is
-    /// reused.
-    pub fn convolve_depthwise(&self, planes: &Planes, clamp: Clamp, from: &[f32], to: &mut [f32]) {
-        let offsets: Vec<usize> = planes.offsets().collect();
-        planes.each_channel(0.0, clamp, from, to, |channel, input, sums| {
-            sum_taps(&self.groups[channel][0].weights, &offsets, input, sums);
-        });
-    }
-
-    /// Computes a convolution as a matrix multiplication (im2col). Needs at least [`POSITIONS_MIN`]
-    /// positions.
-    pub fn convolve_im2col(&self, planes: &Planes, clamp: Clamp, from: &[f32], to: &mut [f32]) {
-        let (positions, length) = (planes.positions(), planes.output_length());
-        let channels = (0..).map(|channel| channel * planes.length());
-        let offsets = channels.flat_map(|start| planes.offsets().map(move |one| start + one));
-        let offsets: Vec<usize> = offsets.take(self.depth).collect();
-        let mut panel = vec![0.0; (self.depth + 1) * TILE];
-        let mut tile = vec![0.0; TILE * TILE];
-        let inputs = from.chunks_exact(from.len() / self.groups.len());
-        for (blocks, input) in self.groups.iter().zip(inputs) {
-            let input = pack_channels(planes, input);
-            let mut done = 0;
-            while done < positions {
-                let rest = (positions - done).next_multiple_of(POSITIONS_MIN);
-                let columns = rest.min(TILE).min(positions - positions % POSITIONS_MIN);
-                // The last tile may overlap the previous one.
-                let first = done.min(positions - columns);
-                let panel = &mut panel[..(self.depth + 1) * columns];
-                gather(&input[first..], &offsets, columns, panel);
-                let runs = planes.runs(done..first + columns);
+    /// Convolves one item of a batch.
+    pub fn convolve(&self, activation: Activation, from: &[f32], to: &mut [f32]) {
+        let (planes, mut packed) = (&self.planes, vec![]);
+        let output_stride = planes.output_length();
+        for band in planes.bands(self.positions) {
+            let (taps, packer, length) = (band.offsets(), band.packer(), band.length());
+            let mut offsets = Vec::with_capacity(self.depth);
+            for channel in 0..self.inputs {
+                offsets.extend(taps.iter().map(|tap| channel * length + tap));
+            }
+            if packer.has_padding {
+                packed.clear();
+            }
+            packed.resize(self.inputs * length + POSITIONS_STEP, 0.0);
+            let mut channels = from.chunks_exact(planes.input_length());
+            for blocks in &self.groups {
+                let slots = packed.chunks_exact_mut(length).take(self.inputs);
+                slots.zip(&mut channels).for_each(|(slot, channel)| packer.pack(channel, slot));
                 for block in blocks {
-                    let tile = &mut tile[..block.channels * columns];
-                    tile.fill(0.0);
-                    matmul::add(&block.weights, panel, (block.channels, columns), tile);
-                    let channels = to[block.first * length..].chunks_exact_mut(length);
-                    for (sums, channel) in tile.chunks_exact(columns).zip(channels) {
-                        clamp.write(sums, first, &runs, channel);
-                    }
+                    let outputs = &mut to[block.first * output_stride..];
+                    let outputs = &mut outputs[..block.channels * output_stride];
+                    let call = HostConvolution {
+                        channels: block.channels,
+                        taps: self.depth,
+                        height: band.height(),
+                        width: band.width(),
+                        pitch: band.pitch(),
+                        weights: block.weights.as_ptr(),
+                        offsets: offsets.as_ptr(),
+                        input: packed.as_ptr(),
+                        input_len: packed.len(),
+                        output: outputs[planes.start_of(&band)..].as_mut_ptr(),
+                        output_stride,
+                        activation,
+                    };
+                    // SAFETY: the host writes only the band of each channel in `outputs`.
+                    unsafe { conv_f32(&call) };
                 }
-                done = first + columns;
             }
-        }
-    }
-}
-
-/// Packs channels into planes.
-fn pack_channels<'a>(planes: &Planes, channels: &'a [f32]) -> Cow<'a, [f32]> {
-    if planes.is_identity() {
-        return channels.into();
-    }
-    let channels = channels.chunks_exact(planes.input_length());
-    let mut all = vec![0.0; channels.len() * planes.length()];
-    for (channel, packed) in channels.zip(all.chunks_exact_mut(planes.length())) {
-        planes.pack(channel, packed);
-    }
-    all.into()
-}
-
-/// Fills one row of the im2col panel for each offset, and the last row with ones.
-#[inline(never)]
-fn gather(input: &[f32], offsets: &[usize], columns: usize, panel: &mut [f32]) {
-    let (rows, ones) = panel.split_at_mut(offsets.len() * columns);
-    ones.fill(1.0);
-    if columns == TILE {
-        for (row, offset) in rows.as_chunks_mut::<TILE>().0.iter_mut().zip(offsets) {
-            let elements = input[*offset..].first_chunk().expect("planes have all positions");
-            simd::copy_block(elements, row, |vector| vector);
-        }
-    } else {
-        for (row, offset) in rows.chunks_exact_mut(columns).zip(offsets) {
-            simd::copy(&input[*offset..][..columns], row, |vector| vector);
-        }
-    }
-}
-
-/// Computes one channel of a depthwise convolution. The bias follows the weights.
-#[inline(never)]
-fn sum_taps(weights: &[f32], offsets: &[usize], input: &[f32], sums: &mut [f32]) {
-    let bias = f32x4_splat(weights[offsets.len()]);
-    for (at, sums) in sums.as_chunks_mut::<{ VECTORS * LANES }>().0.iter_mut().enumerate() {
-        let mut vectors = [f32x4_splat(0.0); VECTORS];
-        for (weight, offset) in weights.iter().zip(offsets) {
-            let elements = &input[at * VECTORS * LANES + offset..][..VECTORS * LANES];
-            for (index, sum) in vectors.iter_mut().enumerate() {
-                let product = f32x4_mul(f32x4_splat(*weight), simd::load(elements, index));
-                *sum = f32x4_add(*sum, product);
-            }
-        }
-        for (index, sum) in vectors.iter().enumerate() {
-            simd::store(sums, index, f32x4_add(*sum, bias));
         }
     }
 }

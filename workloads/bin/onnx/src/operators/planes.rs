@@ -5,7 +5,7 @@
 //! Rows of a plane are longer than rows of the output, so the results at some positions are
 //! discarded.
 
-use std::arch::wasm32::{f32x4_pmax, f32x4_pmin, f32x4_splat, i32x4_shuffle};
+use std::arch::wasm32::i32x4_shuffle;
 use std::ops::Range;
 
 use tract_onnx::tract_core::ops::cnn::PoolSpec;
@@ -13,17 +13,16 @@ use tract_onnx::tract_core::ops::nn::DataFormat;
 
 use crate::simd::{self, LANES};
 
-/// Number of SIMD accumulators that stay in registers across all taps.
-pub const VECTORS: usize = 8;
-
 /// Maximum number of positions for each output element. tract is faster for a kernel that is nearly
 /// as wide as its input.
 const OVERHEAD_MAX: usize = 2;
 
-/// The geometry of a kernel along one spatial axis.
+/// The geometry of a kernel along one spatial axis, for a range of the outputs.
 #[derive(Clone, Copy, Debug)]
 struct Axis {
     input: usize,
+    /// Index of the first output, and their number.
+    first: usize,
     output: usize,
     /// Padding before the input.
     padding: usize,
@@ -33,8 +32,15 @@ struct Axis {
 }
 
 impl Axis {
-    /// The missing axis of a 1D kernel.
-    const NONE: Self = Self { input: 1, output: 1, padding: 0, taps: 1, stride: 1, dilation: 1 };
+    /// Returns an axis on which each output reads only its own input.
+    const fn pointwise(length: usize) -> Self {
+        let (input, output) = (length, length);
+        Self { input, first: 0, output, padding: 0, taps: 1, stride: 1, dilation: 1 }
+    }
+
+    fn is_pointwise(self) -> bool {
+        self.taps == 1 && self.stride == 1 && self.padding == 0 && self.output == self.input
+    }
 
     /// Returns the distance from the first tap to the last.
     fn reach(self) -> usize {
@@ -54,47 +60,23 @@ impl Axis {
     /// Returns the indices of a phase that are not padding, and the input index of the first.
     fn inside(self, phase: usize) -> (Range<usize>, usize) {
         let index = |padded: usize| padded.saturating_sub(phase).div_ceil(self.stride);
-        let (start, end) = (index(self.padding), index(self.padding + self.input));
-        (start..end.min(self.length()), start * self.stride + phase - self.padding)
+        let start = index(self.padding).max(self.first);
+        let end = index(self.padding + self.input).saturating_sub(self.first).min(self.length());
+        (start - self.first..end, start * self.stride + phase - self.padding)
     }
 
-    fn is_identity(self) -> bool {
-        self.stride == 1 && self.padding == 0 && self.length() == self.input
+    /// Splits the outputs into ranges of up to `length`.
+    fn split(self, length: usize) -> impl Iterator<Item = Self> {
+        let part = move |first| Self { first, output: length.min(self.output - first), ..self };
+        (0..self.output).step_by(length).map(part)
     }
 }
 
-/// The planes of one channel.
+/// The planes of one channel, for the whole output or for a band of it.
 #[derive(Clone, Copy, Debug)]
 pub struct Planes {
     vertical: Axis,
     horizontal: Axis,
-}
-
-/// Consecutive positions whose results belong to the output.
-pub struct Run {
-    positions: Range<usize>,
-    /// The index of the first result in an output channel.
-    output: usize,
-}
-
-/// A fused clamp of the output, which propagates NaN.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Clamp {
-    pub min: f32,
-    pub max: f32,
-}
-
-impl Clamp {
-    pub const NONE: Self = Self { min: f32::NEG_INFINITY, max: f32::INFINITY };
-
-    /// Copies the results of the positions from `first` on to an output channel.
-    pub fn write(self, elements: &[f32], first: usize, runs: &[Run], channel: &mut [f32]) {
-        let (min, max) = (f32x4_splat(self.min), f32x4_splat(self.max));
-        for Run { positions, output } in runs {
-            let elements = &elements[positions.start - first..positions.end - first];
-            simd::copy(elements, &mut channel[*output..], |x| f32x4_pmin(f32x4_pmax(x, min), max));
-        }
-    }
 }
 
 impl Planes {
@@ -106,18 +88,60 @@ impl Planes {
         let paddings = filter.computed_padding(&from[2..]);
         let axis = |dim: usize| Axis {
             input: from[2 + dim],
+            first: 0,
             output: to[2 + dim],
             padding: paddings[dim].pad_before,
             taps: filter.kernel_shape[dim],
             stride: filter.stride(dim),
             dilation: filter.dilation(dim),
         };
-        let planes = match filter.rank() {
-            1 => Self { vertical: Axis::NONE, horizontal: axis(0) },
-            2 => Self { vertical: axis(0), horizontal: axis(1) },
+        let (vertical, horizontal) = match filter.rank() {
+            1 => (Axis::pointwise(1), axis(0)),
+            2 if axis(0).is_pointwise() && axis(1).is_pointwise() => {
+                return Some(Self::pointwise(from[2] * from[3]));
+            }
+            2 => (axis(0), axis(1)),
             _ => return None,
         };
+        let planes = Self { vertical, horizontal };
         (planes.positions() <= OVERHEAD_MAX * planes.output_length()).then_some(planes)
+    }
+
+    /// Returns the plane of a 1x1 kernel, which is one long row.
+    pub const fn pointwise(length: usize) -> Self {
+        Self { vertical: Axis::pointwise(1), horizontal: Axis::pointwise(length) }
+    }
+
+    /// Splits the output into bands of up to `positions`. A band is contiguous in the output: whole
+    /// rows, or a part of one.
+    pub fn bands(&self, positions: usize) -> impl Iterator<Item = Self> {
+        let rows = self.vertical.split((positions / self.pitch()).max(1));
+        rows.flat_map(move |vertical| {
+            self.horizontal.split(positions).map(move |horizontal| Self { vertical, horizontal })
+        })
+    }
+
+    /// Returns the index of a band's first element in an output channel.
+    pub fn start_of(&self, band: &Self) -> usize {
+        band.vertical.first * self.width() + band.horizontal.first
+    }
+
+    pub fn height(&self) -> usize {
+        self.vertical.output
+    }
+
+    pub fn width(&self) -> usize {
+        self.horizontal.output
+    }
+
+    /// Returns the number of positions in a row.
+    pub fn pitch(&self) -> usize {
+        self.horizontal.length()
+    }
+
+    /// Returns the number of planes.
+    pub fn count(&self) -> usize {
+        self.vertical.phases() * self.horizontal.phases()
     }
 
     /// Returns the number of elements in an input channel.
@@ -126,97 +150,68 @@ impl Planes {
     }
 
     pub fn length(&self) -> usize {
-        self.vertical.phases() * self.horizontal.phases() * self.plane_length()
+        self.count() * self.plane_length()
     }
 
     pub fn output_length(&self) -> usize {
-        self.vertical.output * self.horizontal.output
+        self.height() * self.width()
     }
 
     fn plane_length(&self) -> usize {
-        self.vertical.length() * self.horizontal.length()
+        self.vertical.length() * self.pitch()
     }
 
     /// Returns the number of positions up to the last one of the output.
     pub fn positions(&self) -> usize {
-        (self.vertical.output - 1) * self.horizontal.length() + self.horizontal.output
-    }
-
-    /// Returns whether the input already has this layout.
-    pub fn is_identity(&self) -> bool {
-        self.vertical.is_identity() && self.horizontal.is_identity()
+        (self.height() - 1) * self.pitch() + self.width()
     }
 
     /// Returns the offset of each tap, in row-major order.
-    pub fn offsets(&self) -> impl Iterator<Item = usize> + Clone {
+    pub fn offsets(&self) -> Vec<usize> {
         let Self { vertical, horizontal } = *self;
         let indices = |dim: Axis| (0..dim.taps).map(move |tap| tap * dim.dilation);
-        let plane_length = self.plane_length();
-        indices(vertical).flat_map(move |y| {
-            indices(horizontal).map(move |x| {
-                let plane = y % vertical.stride * horizontal.phases() + x % horizontal.stride;
-                plane * plane_length
-                    + y / vertical.stride * horizontal.length()
-                    + x / horizontal.stride
-            })
-        })
-    }
-
-    /// Returns the runs within a range of positions.
-    pub fn runs(&self, positions: Range<usize>) -> Vec<Run> {
-        let (pitch, width) = (self.horizontal.length(), self.horizontal.output);
-        if pitch == width {
-            return vec![Run { output: positions.start, positions }];
-        }
-        let run = |row: usize| {
-            let start = positions.start.max(row * pitch);
-            let end = positions.end.min(row * pitch + width);
-            (start < end)
-                .then(|| Run { positions: start..end, output: start - row * (pitch - width) })
+        let offset = |y: usize, x: usize| {
+            let plane = y % vertical.stride * horizontal.phases() + x % horizontal.stride;
+            plane * self.plane_length() + y / vertical.stride * self.pitch() + x / horizontal.stride
         };
-        (positions.start / pitch..positions.end.div_ceil(pitch)).filter_map(run).collect()
+        indices(vertical).flat_map(|y| indices(horizontal).map(move |x| offset(y, x))).collect()
     }
 
-    /// Computes each output channel from its input channel. `compute` gets the channel's index and
-    /// planes, and writes one result for each position, in whole blocks of [`VECTORS`] vectors.
-    pub fn each_channel(
-        &self,
-        padding: f32,
-        clamp: Clamp,
-        from: &[f32],
-        to: &mut [f32],
-        compute: impl Fn(usize, &[f32], &mut [f32]),
-    ) {
-        let runs = self.runs(0..self.positions());
-        let mut planes = vec![padding; self.length() + VECTORS * LANES];
-        let mut results = vec![0.0; self.positions().next_multiple_of(VECTORS * LANES)];
-        let channels = from.chunks_exact(self.input_length());
-        for (index, (from, to)) in
-            channels.zip(to.chunks_exact_mut(self.output_length())).enumerate()
-        {
-            self.pack(from, &mut planes);
-            compute(index, &planes, &mut results);
-            clamp.write(&results, 0, &runs, to);
-        }
-    }
-
-    /// Copies a channel into its planes, and leaves their padding unchanged.
-    pub fn pack(&self, channel: &[f32], planes: &mut [f32]) {
+    /// Returns the copies that make these planes of a channel.
+    pub fn packer(&self) -> Packer {
         let Self { vertical, horizontal } = *self;
-        let mut planes = planes.chunks_exact_mut(self.plane_length());
-        for phase in 0..vertical.phases() {
-            let (rows, top) = vertical.inside(phase);
-            for (phase, plane) in (0..horizontal.phases()).zip(&mut planes) {
-                let (columns, left) = horizontal.inside(phase);
-                if columns.is_empty() {
-                    continue;
-                }
-                for (index, row) in rows.clone().enumerate() {
-                    let from =
-                        &channel[(top + index * vertical.stride) * horizontal.input + left..];
-                    let to = &mut plane[row * horizontal.length()..][columns.clone()];
-                    copy_strided(horizontal.stride, from, to);
-                }
+        let mut copies = vec![];
+        for plane in 0..self.count() {
+            let (rows, top) = vertical.inside(plane / horizontal.phases());
+            let (columns, left) = horizontal.inside(plane % horizontal.phases());
+            for (index, row) in rows.enumerate().filter(|_| !columns.is_empty()) {
+                let from = (top + index * vertical.stride) * horizontal.input + left;
+                let to = plane * self.plane_length() + row * self.pitch();
+                copies.push((from, to + columns.start..to + columns.end));
+            }
+        }
+        let copied: usize = copies.iter().map(|(_, to)| to.len()).sum();
+        Packer { stride: horizontal.stride, copies, has_padding: copied < self.length() }
+    }
+}
+
+/// Copies channels into their planes.
+pub struct Packer {
+    stride: usize,
+    /// For each row, its first element in the channel, and its place in the planes.
+    copies: Vec<(usize, Range<usize>)>,
+    /// Whether the planes have elements that [`Packer::pack`] leaves unchanged.
+    pub has_padding: bool,
+}
+
+impl Packer {
+    #[inline(never)]
+    pub fn pack(&self, channel: &[f32], planes: &mut [f32]) {
+        for (from, to) in &self.copies {
+            let (from, to) = (&channel[*from..], &mut planes[to.clone()]);
+            match self.stride {
+                1 => simd::copy(&from[..to.len()], to),
+                stride => copy_strided(stride, from, to),
             }
         }
     }
@@ -225,9 +220,6 @@ impl Planes {
 /// Fills `to` with every `stride`th element.
 #[inline(always)]
 fn copy_strided(stride: usize, from: &[f32], to: &mut [f32]) {
-    if stride == 1 {
-        return simd::copy(&from[..to.len()], to, |vector| vector);
-    }
     let mut done = 0;
     if stride == 2 {
         for (from, to) in from.chunks_exact(2 * LANES).zip(to.chunks_exact_mut(LANES)) {

@@ -6,7 +6,10 @@ use tract_onnx::tract_core::ops::cnn::MaxPool;
 
 use crate::simd::{self, LANES};
 
-use super::planes::{Clamp, Planes, VECTORS};
+use super::planes::Planes;
+
+/// Number of SIMD accumulators that stay in registers across all taps.
+const VECTORS: usize = 8;
 
 #[derive(Debug)]
 pub struct MaxPooling(Planes);
@@ -18,9 +21,18 @@ impl MaxPooling {
     }
 
     pub fn compute(&self, from: &[f32], to: &mut [f32]) {
-        let offsets: Vec<usize> = self.0.offsets().collect();
-        let find = |_, input: &[f32], maxima: &mut [f32]| window_max(&offsets, input, maxima);
-        self.0.each_channel(f32::NEG_INFINITY, Clamp::NONE, from, to, find);
+        let Self(planes) = self;
+        let (offsets, packer) = (planes.offsets(), planes.packer());
+        let mut packed = vec![f32::NEG_INFINITY; planes.length() + VECTORS * LANES];
+        let mut maxima = vec![0.0; planes.positions().next_multiple_of(VECTORS * LANES)];
+        let channels = from.chunks_exact(planes.input_length());
+        for (from, to) in channels.zip(to.chunks_exact_mut(planes.output_length())) {
+            packer.pack(from, &mut packed);
+            window_max(&offsets, &packed, &mut maxima);
+            for (from, to) in maxima.chunks(planes.pitch()).zip(to.chunks_mut(planes.width())) {
+                simd::copy(&from[..to.len()], to);
+            }
+        }
     }
 }
 
