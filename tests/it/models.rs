@@ -182,6 +182,18 @@ fn a_token_cannot_tell_that_another_stored_a_prompt() {
 }
 
 #[test]
+fn only_a_stored_completion_outlives_a_restart() {
+    let here = Workplace::new();
+    here.node(["compute", "model", "add", alphabet(&here).to_str().unwrap()]).output();
+    let node = TestNode::start_in(&here);
+    let [stored, unstored] = [json!({}), json!({ "store": false, "max_tokens": 3 })]
+        .map(|more| format!("/v1/slices/{}/output", chat(&node, &more).headers["slice-id"]));
+    let node = node.restart();
+    assert!(node.get(&stored).text().contains(ALPHABET));
+    node.get(&unstored).is_error(410, "output_gone");
+}
+
+#[test]
 fn a_conversation_has_a_completion_with_a_proof() {
     let here = Workplace::new();
     let folder = alphabet(&here);

@@ -72,7 +72,7 @@ impl EndedRun {
         })
     }
 
-    /// Returns the output, from memory or from the stored outputs of tasks. Reads the disk.
+    /// Returns the output, from memory, a task or the stored completions. Reads the disk.
     pub fn read(
         &self,
         service: &SliceService,
@@ -89,7 +89,10 @@ impl EndedRun {
             return Ok(ContentLocation::Memory(Bytes::new()));
         }
         let Some(task) = &self.task else {
-            return Err(output_gone("the output is no longer in memory"));
+            let parts = service.runner.modules().parts();
+            let completion = parts.and_then(|parts| parts.text(tenant, &self.output.blake3));
+            let completion = completion.map(|text| ContentLocation::Memory(text.into()));
+            return completion.ok_or_else(|| output_gone("the output is no longer in memory"));
         };
         match service.queue.output(tenant, task) {
             Ok(TaskOutput::Held(output)) => Ok(ContentLocation::Memory(output.into())),
@@ -130,7 +133,7 @@ pub async fn input(
         let input = EndedRun::find(service, tenant, &id)?.proof(service, tenant)?.job().input;
         let text =
             service.runner.modules().parts().and_then(|parts| parts.text(tenant, &input.blake3));
-        let detail = "the node keeps only recent prompts, unless a request has `\"store\": false`";
+        let detail = "the node keeps only recent prompts, and none with `\"store\": false`";
         text.ok_or_else(|| HttpProblem::new(410, "input_gone", detail))
     });
     found.await?
@@ -138,7 +141,8 @@ pub async fn input(
 
 /// Returns the output of a task or a run.
 ///
-/// The output of a task is stored. That of another run is only in memory, for a while.
+/// The output of a task is stored, as is a recent completion. That of another run is only in
+/// memory, for a while.
 #[utoipa::path(
     get, path = "/v1/slices/{task}/output", operation_id = "showOutput", tag = "tasks",
     params(
