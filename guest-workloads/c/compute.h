@@ -44,7 +44,8 @@ COMPUTE_IMPORT(matmul_i8) void matmul_i8(size_t groups, const int8_t *weights, c
                                          const int16_t *vectors, const float *vector_scales, size_t count,
                                          float *products);
 
-/* Computes up to 8 channels of a convolution, with an activation (docs/design/abi.md). */
+/* Computes up to 8 channels of a convolution, with an activation (docs/design/abi.md). The input
+ * needs up to 15 spare elements at its end. */
 enum compute_activation { COMPUTE_CLAMP, COMPUTE_HARD_SWISH, COMPUTE_SILU };
 struct compute_conv {
     size_t channels, taps, height, width, pitch;
