@@ -314,6 +314,6 @@ fn a_frame_with_little_work_left_is_charged_once() {
     )
     .unwrap();
     let text = wasmprinter::print_bytes(crate::engines::metered(&wasm)).unwrap();
-    // The head of the function, and one for each arm.
-    assert_eq!(text.matches("i64.sub").count(), 3, "{text}");
+    // The head of the function, one for each arm, and the release of the frame.
+    assert_eq!(text.matches("i64.add").count(), 4, "{text}");
 }

@@ -233,8 +233,8 @@ mod tests {
         let tenants = [Tenant::OWNER, "owner".parse().unwrap(), "other".parse().unwrap()];
         parts.keep_completion(&tenants[0], b"the owner's", b"");
         parts.keep_completion(&tenants[1], b"a token's", b"");
-        fs::create_dir(directory.path().join("texts")).unwrap();
-        fs::write(directory.path().join(format!("texts/{}", Digest::of(b"old"))), "old").unwrap();
+        let of_releases = Folder::new(directory.path().join("texts"), TEXTS_MAX);
+        of_releases.keep(&Digest::of(b"old"), b"old", None).unwrap();
         let found_by = |text: &str| {
             let digest = Digest::of(text.as_bytes());
             tenants.each_ref().map(|tenant| parts.text(tenant, &digest).is_some())
