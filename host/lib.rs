@@ -46,6 +46,8 @@ pub use compute_slices::{self as slices, batch, runs, tasks};
 /// Jobs, modules, the runner, and verification: everything that runs a guest on a slice.
 pub use compute_slices::{job, modules, runner, verify};
 
+#[cfg(feature = "jemalloc")]
+mod allocator;
 #[doc(hidden)]
 pub mod metrics;
 #[doc(hidden)]

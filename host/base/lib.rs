@@ -7,7 +7,6 @@
 /// BLAKE3 digests.
 pub use compute_world::digest;
 
-pub mod allocator;
 pub mod binary;
 pub mod text;
 pub mod program;

@@ -22,7 +22,6 @@ use self::log::{Log, LogFormat};
 use self::signals::{SignalEffect, Signals};
 use super::ExitStatus;
 use crate::access::{Exposure, Tokens};
-use crate::base::allocator;
 use crate::base::blocking::blocking;
 use crate::base::process;
 use crate::base::time::system_clock;
@@ -180,7 +179,8 @@ fn serve_and_log(
             tls: tls.clone(),
             market: state.market.market.clone(),
         });
-        allocator::free_in_background();
+        #[cfg(feature = "jemalloc")]
+        crate::allocator::free_in_background();
         tokio::spawn(handle_signals(signals, stop, reload.clone()));
         let addresses = exposure
             .identifies_by_address()

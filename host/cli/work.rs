@@ -6,7 +6,6 @@ use tokio::sync::watch;
 use super::ExitStatus;
 use super::serve::log::{self, Log, LogFormat};
 use super::serve::signals::{self, SignalEffect, Signals};
-use crate::base::allocator;
 use crate::base::process;
 use crate::base::quantity::{count, counts};
 use crate::cluster::{ClusterAccess, Member, MemberOffer};
@@ -53,7 +52,8 @@ pub fn work(args: &WorkArgs, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
     let capacity = data_dir.config()?.capacity(jobs);
     process::check_threads(RUNTIME_THREADS + capacity.jobs + process::THREADS_RESERVED)?;
     let log = log::start(args.log_format).context("cannot start the thread that writes the log")?;
-    allocator::free_in_background();
+    #[cfg(feature = "jemalloc")]
+    crate::allocator::free_in_background();
     let end = work_and_log(args, data_dir, capacity.jobs, &log);
     log.finish();
     end
