@@ -87,7 +87,7 @@ tests:
             exp_annotations:
               summary: Most runs of the module words fail on a.
               remedy: >-
-                `compute-node compute list --failed` shows the reasons. Tell the owner of the
+                `compute-node list --failed` shows the reasons. Tell the owner of the
                 module.
 
   - name: a disk with little space, and one that loses a gigabyte a minute
@@ -130,8 +130,8 @@ tests:
             exp_annotations:
               summary: b has bundles for 2 destinations that do not accept them.
               remedy: >-
-                `compute-node compute courier list` shows the bundles, and `compute-node compute
-                courier show` the last error of one. `compute-node compute courier peer list` shows
+                `compute-node courier list` shows the bundles, and `compute-node
+                courier show` the last error of one. `compute-node courier peer list` shows
                 the addresses.
       - eval_time: 105m
         alertname: CourierDeadLetters
@@ -140,8 +140,8 @@ tests:
             exp_annotations:
               summary: b has given up some bundles.
               remedy: >-
-                `compute-node compute courier list --dead` shows the reasons, and `compute-node
-                compute courier retry` tries them again.
+                `compute-node courier list --dead` shows the reasons, and `compute-node
+                courier retry` tries them again.
 
   - name: a queue that only grows, and a certificate with a week left
     interval: 1m

@@ -49,7 +49,7 @@ groups:
         annotations:
           summary: Most runs of the module {{ $labels.name }} fail on {{ $labels.instance }}.
           remedy: >-
-            `compute-node compute list --failed` shows the reasons. Tell the owner of the module.
+            `compute-node list --failed` shows the reasons. Tell the owner of the module.
 
       - alert: NodeDiskLow
         # 640 MiB with the default settings.
@@ -83,8 +83,8 @@ groups:
             {{ $labels.instance }} has bundles for {{ $value }} destinations that do not accept
             them.
           remedy: >-
-            `compute-node compute courier list` shows the bundles, and `compute-node compute courier
-            show` the last error of one. `compute-node compute courier peer list` shows the
+            `compute-node courier list` shows the bundles, and `compute-node courier
+            show` the last error of one. `compute-node courier peer list` shows the
             addresses.
 
       - alert: CourierDeadLetters
@@ -93,7 +93,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has given up some bundles."
           remedy: >-
-            `compute-node compute courier list --dead` shows the reasons, and `compute-node compute
+            `compute-node courier list --dead` shows the reasons, and `compute-node
             courier retry` tries them again.
 
       - alert: NodeQueueGrows

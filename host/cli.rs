@@ -63,18 +63,18 @@ struct Cli {
 
 const EXAMPLES: &str = "\
 Examples:
-  node compute convert photos --to 'webp 800'   convert images, audio or video
-  node compute infer MODEL prompt.txt           run a model from a folder or the Hugging Face Hub
-  node compute run transcode.slice              run one slice and print its proof hash
-  node compute run --out proofs slices/         run a directory's slices, keep their proofs
-  node compute module check guest.wasm          check whether this node accepts a module
-  node compute module add guest.wasm --name g   store a module as `g`
-  node compute run --module g data.bin          run it on a slice
-  node compute proof show proofs/a.slice.proof  read a proof
-  node compute proof validate proofs/*.proof    check proofs, and show who signed them
-  node compute courier send bundle.bin alice    accept a bundle from `alice`, for a peer
-  node compute price offer 120 --lane transcode record a price offer for transcode work
-  node compute price bands --lane transcode     print the quartiles of recent offers
+  node convert photos --to 'webp 800'   convert images, audio or video
+  node infer MODEL prompt.txt           run a model from a folder or the Hugging Face Hub
+  node run transcode.slice              run one slice and print its proof hash
+  node run --out proofs slices/         run a directory's slices, keep their proofs
+  node module check guest.wasm          check whether this node accepts a module
+  node module add guest.wasm --name g   store a module as `g`
+  node run --module g data.bin          run it on a slice
+  node proof show proofs/a.slice.proof  read a proof
+  node proof validate proofs/*.proof    check proofs, and show who signed them
+  node courier send bundle.bin alice    accept a bundle from `alice`, for a peer
+  node price offer 120 --lane transcode record a price offer for transcode work
+  node price bands --lane transcode     print the quartiles of recent offers
   node serve                                    offer all of this over HTTP
   node work --join nats://127.0.0.1:4222        run slices for the nodes of a cluster
   node health                                   check whether the running node accepts work
@@ -87,12 +87,10 @@ few offers, the node is not ready), 2 an error, 130 interrupted.";
 
 #[derive(Subcommand)]
 enum NodeCommand {
-    /// Run modules, convert media, run models, and verify proofs
-    #[command(
-        subcommand,
-        after_help = "Examples:\n  node compute run transcode.slice\n  node compute proof show \
-        proofs/transcode.slice.proof"
-    )]
+    #[command(flatten)]
+    Short(ComputeCommand),
+    /// The prefix that these commands had in earlier releases; they also work without it
+    #[command(subcommand, hide = true, after_help = "Example:\n  node run --help")]
     Compute(Deferred<ComputeCommand>),
     /// Accept modules, slices and bundles over HTTP and forward pending bundles, until stopped by a
     /// signal
@@ -154,6 +152,7 @@ enum NodeCommand {
     },
 }
 
+// The commands that also work after `compute`.
 #[derive(Subcommand)]
 enum ComputeCommand {
     #[command(flatten)]
@@ -212,8 +211,8 @@ pub fn main() -> ExitCode {
         return ExitStatus::Error.into();
     }
     let end = match command {
-        NodeCommand::Compute(Deferred(ComputeCommand::Slices(command))) => {
-            crate::commands::main(command, &data_dir)
+        NodeCommand::Short(command) | NodeCommand::Compute(Deferred(command)) => {
+            compute(command, &data_dir)
         }
         NodeCommand::RunOnOneEngine => run_on_one_engine(),
         NodeCommand::RunGuests => run_guests(),
@@ -223,20 +222,6 @@ pub fn main() -> ExitCode {
         }
         NodeCommand::CompileForLater => compile_for_later(&data_dir),
         NodeCommand::CompileIncluded { directory } => compile_included(&directory),
-        NodeCommand::Compute(Deferred(ComputeCommand::Courier(Deferred(WithJson {
-            command,
-            json,
-        })))) => {
-            let open = || executor::api(&data_dir, |locked| Ok(locked.courier_routes()));
-            let (state, cache) = (data_dir.state(), data_dir.cache());
-            let settings = || Ok(data_dir.config()?.courier);
-            let node = CourierNode { state, cache, settings: &settings, open: &open };
-            courier::main(command, json, &node)
-        }
-        NodeCommand::Compute(Deferred(ComputeCommand::Price(Deferred(WithJson {
-            command,
-            json,
-        })))) => price::main(command, json, &data_dir),
         NodeCommand::Serve(Deferred(args)) => serve::serve(&args, &data_dir),
         NodeCommand::Work(Deferred(args)) => work::work(&args, &data_dir),
         NodeCommand::Cluster(Deferred(command)) => {
@@ -263,6 +248,23 @@ pub fn main() -> ExitCode {
         Err(error) => {
             print_error("error", &format_args!("{error:#}"));
             ExitStatus::Error.into()
+        }
+    }
+}
+
+fn compute(command: ComputeCommand, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
+    match command {
+        ComputeCommand::Slices(command) => crate::commands::main(command, data_dir),
+        ComputeCommand::Courier(Deferred(WithJson { command, json })) => {
+            let open = || executor::api(data_dir, |locked| Ok(locked.courier_routes()));
+            let state = data_dir.state();
+            let cache = data_dir.cache();
+            let settings = || Ok(data_dir.config()?.courier);
+            let node = CourierNode { state, cache, settings: &settings, open: &open };
+            courier::main(command, json, &node)
+        }
+        ComputeCommand::Price(Deferred(WithJson { command, json })) => {
+            price::main(command, json, data_dir)
         }
     }
 }

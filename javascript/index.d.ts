@@ -30,7 +30,7 @@ export interface Verdict {
   verdict: 'agree' | 'disagree' | 'not comparable' | 'unverifiable' | 'invalid';
   /** The reason, unless the verdict is `agree`. */
   why?: string | null;
-  /** The proof, as `compute proof show --json` prints it. Trust its signer only if you know the key. */
+  /** The proof, as `node proof show --json` prints it. Trust its signer only if you know the key. */
   proof?: Proof;
   /** Who signed the certificate, and whose members agreed. */
   certificate?: { signer: string; short: string; owners: { owner: string; signer: string }[] } | null;

@@ -75,7 +75,7 @@ def check_licenses(folder: Path, pattern: str) -> None:
 def try_deb(package: Path, scratch: Path) -> bytes:
     run("dpkg-deb", "-x", package, scratch / "root")
     usr = scratch / "root/usr"
-    assert (usr / f"share/man/man1/{NAME}-compute-run.1.gz").exists()
+    assert (usr / f"share/man/man1/{NAME}-run.1.gz").exists()
     assert (usr / f"lib/systemd/system/{NAME}.service").exists()
     run("bash", "-n", usr / f"share/bash-completion/completions/{NAME}")
     check_licenses(usr, f"share/doc/{NAME}/copyright")

@@ -29,9 +29,9 @@ def parse_arguments() -> argparse.Namespace:
         "--metered",
         type=Path,
         required=True,
-        help="its metered form, from `node compute module export --metered`",
+        help="its metered form, from `node module export --metered`",
     )
-    parser.add_argument("--arg", action="append", default=[], help="as in `node compute run`")
+    parser.add_argument("--arg", action="append", default=[], help="as in `node run`")
     parser.add_argument("--asset", action="append", default=[], metavar="NAME=FILE")
     parser.add_argument("--env", action="append", default=[], metavar="NAME=VALUE")
     return parser.parse_args()

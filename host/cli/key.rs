@@ -72,7 +72,7 @@ Examples:
   node key trust remove studio-b
 
 A name stands for one key; after `follow`, also for the keys before it. To require a proof by that
-name: `node compute proof validate --signer NAME PROOF`";
+name: `node proof validate --signer NAME PROOF`";
 
 pub fn main(command: KeyCommand, json: bool, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
     let now = SystemTime::now();

@@ -1,4 +1,4 @@
-//! `node compute price`: the commands of the board, and `import`, which also needs the market.
+//! `node price`: the commands of the board, and `import`, which also needs the market.
 
 use anyhow::Context as _;
 use clap::Subcommand;

@@ -51,7 +51,7 @@ pub const REMOTE_EXAMPLES: &str = "\
 Examples:
   node remote add studio https://node.example:7700 --key KEY --token-file studio.token
   node remote list
-  node compute convert photos --to 'webp 800' --on studio --out web
+  node convert photos --to 'webp 800' --on studio --out web
 
 There is no default remote: a command without --on runs on this machine.";
 

@@ -45,7 +45,7 @@ pub struct DisputeArgs {
     /// The most that a lost dispute may cost [default: one run at the seller's prices]
     #[arg(long, value_name = "AMOUNT")]
     cost_max: Option<Money>,
-    /// The model that `compute infer` ran for the proof
+    /// The model that `node infer` ran for the proof
     #[arg(long, value_name = "MODEL")]
     model: Option<PathBuf>,
     #[command(flatten)]
@@ -77,7 +77,7 @@ fn dispute(
     ensure!(
         !VideoProof::is_at(&args.proof),
         "`{}` is the proof of a video, which cannot be disputed; send the seller the output of \
-        `node compute verify`, and ask for a refund",
+        `node verify`, and ask for a refund",
         args.proof.display()
     );
     ensure!(args.job.limits.timeout_ms.is_none(), "a dispute has no time limit; omit --timeout");

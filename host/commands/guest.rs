@@ -35,10 +35,10 @@ pub fn find(module: &OsStr, stored: &StoredModules) -> anyhow::Result<NamedModul
         Some(Ok(digest)) => Ok(NamedModule::Stored(digest)),
         Some(Err(StoredError::NotFound(key))) if !file.exists() => {
             let remedy = match KnownProgram::named(&key.to_string()) {
-                Some(known) => format!("`node compute module get {}` fetches it", known.name),
+                Some(known) => format!("`node module get {}` fetches it", known.name),
                 None => {
                     let directory = stored.directory().display();
-                    format!("`node compute module list` shows what `{directory}` has")
+                    format!("`node module list` shows what `{directory}` has")
                 }
             };
             bail!("there is neither a stored module nor a file `{key}`; {remedy}")
@@ -91,7 +91,7 @@ pub fn not_found(error: StoredError, stored: &StoredModules) -> anyhow::Error {
 pub fn no_module(key: &ModuleKey, stored: &StoredModules) -> anyhow::Error {
     let directory = stored.directory().display();
     anyhow::anyhow!(
-        "no module `{key}` is stored in `{directory}`; `node compute module list` shows the stored \
+        "no module `{key}` is stored in `{directory}`; `node module list` shows the stored \
         modules"
     )
 }

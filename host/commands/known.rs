@@ -62,7 +62,7 @@ impl KnownProgram {
         let remedy = || {
             format!(
                 "install pip, or get `{}` of the package {} in another way, and store it with \
-                `node compute module add FILE --name {}`",
+                `node module add FILE --name {}`",
                 self.file, self.package, self.name
             )
         };

@@ -1,4 +1,4 @@
-//! The commands below `node compute` that run or verify slices: `run`, `verify`, `proof`, `module`
+//! The commands that run or verify slices: `run`, `verify`, `proof`, `module`
 //! and the others. `infer` and `model` come from `compute_models`, and `convert` from
 //! `compute_media`. The modules are in reading order, and each uses only those above it.
 

@@ -1,4 +1,4 @@
-//! `node compute module`.
+//! `node module`.
 
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
@@ -96,21 +96,21 @@ pub enum ModuleCommand {
 
 const PROFILE_EXAMPLES: &str = "\
 Examples:
-  node compute module profile m.wasm data
-  node compute module profile word-count data --top 5
+  node module profile m.wasm data
+  node module profile word-count data --top 5
 
 The gas of a function excludes the functions that it calls. A run that fails forfeits the gas that
 it was granted and did not use; that gas has a line of its own.";
 
 pub const MODULE_EXAMPLES: &str = "\
 Examples:
-  node compute module check guest.wasm
-  node compute module add guest.wasm --name word-count
-  wat2wasm guest.wat --output=- | node compute module add -
-  node compute module get python
-  node compute module export word-count copy.wasm
-  node compute module export --metered guest.wasm metered.wasm
-  node compute module remove word-count
+  node module check guest.wasm
+  node module add guest.wasm --name word-count
+  wat2wasm guest.wat --output=- | node module add -
+  node module get python
+  node module export word-count copy.wasm
+  node module export --metered guest.wasm metered.wasm
+  node module remove word-count
 
 Exit codes: 0 done, 1 the module is refused, 2 an error.";
 

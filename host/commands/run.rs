@@ -1,4 +1,4 @@
-//! `node compute run`.
+//! `node run`.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
@@ -42,12 +42,12 @@ pub struct RunArgs {
     /// .wat)
     #[arg(long, value_name = "NAME|DIGEST|FILE", conflicts_with = "workload")]
     module: Option<OsString>,
-    /// Run this script in CPython; each slice is its standard input. `node compute module get
+    /// Run this script in CPython; each slice is its standard input. `node module get
     /// python` gets CPython first
     #[arg(long, value_name = "SCRIPT", conflicts_with_all = ["module", "workload"])]
     python: Option<PathBuf>,
     /// Run this script in QuickJS, with its modules `std` and `os`; each slice is its standard
-    /// input. `node compute module get quickjs` gets QuickJS first
+    /// input. `node module get quickjs` gets QuickJS first
     #[arg(long, value_name = "SCRIPT", conflicts_with_all = ["module", "workload", "python"])]
     javascript: Option<PathBuf>,
     #[command(flatten)]
@@ -68,17 +68,17 @@ pub struct RunArgs {
 
 const RUN_EXAMPLES: &str = "\
 Examples:
-  node compute run transcode.slice inference-7.slice
-  node compute run --workload transcode --jobs 4 camera.raw
-  node compute run --json slices/ | jq -r .proof
-  node compute run transcode.slice | b3sum --check
-  camera | node compute run --workload transcode -
-  node compute run --workload transcode --files-from names.txt
-  find footage -name '*.raw' -print0 | node compute run --workload transcode --files0-from -
-  node compute run --module word-count --arg --lines --out counted notes.txt
-  node compute run --python count.py --out counted data/
-  node compute run --javascript count.js --out counted data/
-  node compute run --module ./guest.wasm --asset model=weights.bin --memory 1GiB image.raw
+  node run transcode.slice inference-7.slice
+  node run --workload transcode --jobs 4 camera.raw
+  node run --json slices/ | jq -r .proof
+  node run transcode.slice | b3sum --check
+  camera | node run --workload transcode -
+  node run --workload transcode --files-from names.txt
+  find footage -name '*.raw' -print0 | node run --workload transcode --files0-from -
+  node run --module word-count --arg --lines --out counted notes.txt
+  node run --python count.py --out counted data/
+  node run --javascript count.js --out counted data/
+  node run --module ./guest.wasm --asset model=weights.bin --memory 1GiB image.raw
 
 In --memory, K, M and G are powers of 1024 (64MiB, 500k). In --gas and other numbers, they are
 powers of 1000 (100M, 2e9).

@@ -1,4 +1,4 @@
-//! `node compute list`, `logs`, `cancel` and `retry`: tasks and runs.
+//! `node list`, `logs`, `cancel` and `retry`: tasks and runs.
 
 use std::path::Path;
 use std::time::Duration;
@@ -52,11 +52,11 @@ pub struct CancelArgs {
 
 pub const LIST_EXAMPLES: &str = "\
 Examples:
-  node compute list
-  node compute list --failed
-  node compute logs 3f7a
-  node compute cancel 91c0
-  node compute retry 91c0 --gas 10G
+  node list
+  node list --failed
+  node logs 3f7a
+  node cancel 91c0
+  node retry 91c0 --gas 10G
 
 The list has the tasks that wait or run, and then all that has ended.
 The end of each log is kept beside the proof.";

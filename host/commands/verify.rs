@@ -1,4 +1,4 @@
-//! `node compute verify`, `diff` and `doctor`.
+//! `node verify`, `diff` and `doctor`.
 
 mod recheck;
 mod video;
@@ -46,7 +46,7 @@ pub struct VerifyArgs {
     paths: Vec<PathBuf>,
     #[command(flatten)]
     job: JobArgs,
-    /// The model that `compute infer` ran for the proof, instead of an --asset for each of its
+    /// The model that `node infer` ran for the proof, instead of an --asset for each of its
     /// files
     #[arg(long, value_name = "MODEL")]
     model: Option<PathBuf>,
@@ -122,14 +122,14 @@ pub struct DoctorArgs {
 
 pub const VERIFY_EXAMPLES: &str = "\
 Examples:
-  node compute verify transcode.slice
-  node compute verify clip.raw --module transcode.wat --module transcode-streaming.wat
-  node compute verify lake.webp.proof lake.jpg
-  node compute verify web/ photos/ --sample 5%
-  node compute verify clip.webm.proof clip.mp4 --parts 5
-  node compute verify proofs/transcode.slice.proof transcode.slice
-  node compute verify PROOF.json data --module word-count --engines all
-  node compute verify out/prompt.txt.proof prompt.txt --answer out/prompt.txt \
+  node verify transcode.slice
+  node verify clip.raw --module transcode.wat --module transcode-streaming.wat
+  node verify lake.webp.proof lake.jpg
+  node verify web/ photos/ --sample 5%
+  node verify clip.webm.proof clip.mp4 --parts 5
+  node verify proofs/transcode.slice.proof transcode.slice
+  node verify PROOF.json data --module word-count --engines all
+  node verify out/prompt.txt.proof prompt.txt --answer out/prompt.txt \
     --model HuggingFaceTB/SmolLM2-135M-Instruct
 
 With a proof, the verdict is one of four: agree, disagree, not comparable (the proof is of another
@@ -139,17 +139,17 @@ Exit codes: 0 all agree, 1 something disagrees, 2 not comparable, unverifiable, 
 
 pub const DIFF_EXAMPLES: &str = "\
 Examples:
-  node compute diff data --module m.wasm
-  node compute diff data --module m.wasm --engines cranelift,winch
-  node compute diff data --module m.wasm --engines cranelift --keep trace.json
-  node compute diff data --module m.wasm --engines pulley --with trace.json
+  node diff data --module m.wasm
+  node diff data --module m.wasm --engines cranelift,winch
+  node diff data --module m.wasm --engines cranelift --keep trace.json
+  node diff data --module m.wasm --engines pulley --with trace.json
 
 Exit codes: 0 the runs are the same, 1 they differ, 2 an error.";
 
 pub const DOCTOR_EXAMPLES: &str = "\
 Examples:
-  node compute doctor
-  node compute doctor --json | jq -r .fingerprint
+  node doctor
+  node doctor --json | jq -r .fingerprint
 
 Two machines with the same fingerprint computed bit-identical results in all tests.
 Exit codes: 0 all engines agree, 1 some do not.";

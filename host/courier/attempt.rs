@@ -99,7 +99,7 @@ impl AttemptFailure {
                     }
                     (None, Some(code)) if code == "not_for_this_node" => {
                         "; if it has rotated its key, ask for the statement, and follow it: `node \
-                        compute courier peer follow FILE`"
+                        courier peer follow FILE`"
                             .to_owned()
                     }
                     (None, Some(_)) if (400..500).contains(&status) => {

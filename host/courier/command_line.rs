@@ -1,4 +1,4 @@
-//! `node compute courier`: commands for the courier.
+//! `node courier`: commands for the courier.
 
 mod args;
 mod mounts;

@@ -124,12 +124,12 @@ pub enum CourierRequestError {
     #[error(transparent)]
     Find(#[from] FindError),
     #[error(
-        "no received bundle has an id that begins with `{0}`; `node compute courier list \
+        "no received bundle has an id that begins with `{0}`; `node courier list \
         --received` shows the ids"
     )]
     NotReceived(IdPrefix),
     #[error(
-        "the file of the received bundle {0} is missing; `node compute courier fsck` checks all"
+        "the file of the received bundle {0} is missing; `node courier fsck` checks all"
     )]
     BundleMissing(ReceiptId),
     #[error("the receipt {0} has no acknowledgement yet")]

@@ -10,7 +10,7 @@ pub enum FindError {
     #[error(transparent)]
     Store(#[from] CourierStoreError),
     #[error(
-        "no receipt has an id that begins with `{0}`; `node compute courier list` shows the ids"
+        "no receipt has an id that begins with `{0}`; `node courier list` shows the ids"
     )]
     NoSuchReceipt(IdPrefix),
     #[error("several ids begin with `{prefix}`, for example {one} and {other}; use more digits")]

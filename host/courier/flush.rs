@@ -298,7 +298,7 @@ impl<F: Forwarder> FlushRun<F> {
             }
             let error = format!(
                 "the receipt has expired: it was sent at {}, its time ended at {}, and it is {} by \
-                this node's clock; `node compute courier retry` extends its time",
+                this node's clock; `node courier retry` extends its time",
                 timestamp(receipt.created_ms),
                 timestamp(receipt.expires_ms),
                 timestamp(now_ms)

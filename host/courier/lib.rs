@@ -79,7 +79,7 @@ pub enum CourierError {
     #[error(transparent)]
     Http(#[from] HttpSetupError),
     #[error(
-        "the courier has failed: {0}; if this happens again, stop the node and run `node compute \
+        "the courier has failed: {0}; if this happens again, stop the node and run `node \
         courier fsck`"
     )]
     Task(#[from] tokio::task::JoinError),
@@ -193,7 +193,7 @@ impl Courier {
         };
         self.peers().named(name).cloned().ok_or_else(|| {
             format!(
-                "no peer has the name `{name}`; add it with `node compute courier peer add \
+                "no peer has the name `{name}`; add it with `node courier peer add \
                 {name} KEY ADDRESS`"
             )
         })
@@ -207,8 +207,8 @@ impl Courier {
         }
         let name = &peer.name;
         Err(format!(
-            "the peer `{name}` has no address; add one with `node compute courier peer add {name} \
-            KEY ADDRESS`, or use `node compute courier export`"
+            "the peer `{name}` has no address; add one with `node courier peer add {name} \
+            KEY ADDRESS`, or use `node courier export`"
         ))
     }
 

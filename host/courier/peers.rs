@@ -28,24 +28,24 @@ pub struct Peer {
 pub enum PeersError {
     #[error(
         "the name `{name}` belongs to the peer with the key {key}; use another name, or remove \
-        that peer first with `node compute courier peer remove {name}`"
+        that peer first with `node courier peer remove {name}`"
     )]
     NameTaken { name: KeyName, key: PublicKey },
     #[error(
         "the key {key} belongs to the peer `{name}`; use that name, or remove that peer first with \
-        `node compute courier peer remove {name}`"
+        `node courier peer remove {name}`"
     )]
     KeyTaken { name: KeyName, key: PublicKey },
     #[error(
-        "no peer has the key {0}, which the statement replaces; `node compute courier peer list` \
+        "no peer has the key {0}, which the statement replaces; `node courier peer list` \
         shows the keys"
     )]
     NoSuchKey(PublicKey),
-    #[error("no peer has the name `{0}`; `node compute courier peer list` shows the names")]
+    #[error("no peer has the name `{0}`; `node courier peer list` shows the names")]
     NoSuchName(KeyName),
     #[error(
         "the list has {PEERS_MAX} peers, which is the maximum; remove unused ones with `node \
-        compute courier peer remove NAME`"
+        courier peer remove NAME`"
     )]
     TooMany,
 }

@@ -22,7 +22,7 @@ const FULL_RETRY: Duration = Duration::from_secs(60);
 pub enum DeliveryRefusal {
     #[error(
         "the carrier is not a peer of this node; this node's owner can add its key with `node \
-        compute courier peer add NAME KEY`"
+        courier peer add NAME KEY`"
     )]
     UnknownCarrier,
     #[error("the delivery is not signed by its carrier")]

@@ -17,8 +17,8 @@ const TOKENS_QUOTA_PERCENT: u64 = 50;
 #[derive(Debug, thiserror::Error)]
 pub enum SendError {
     #[error(
-        "no peer has the name `{0}`; add it with `node compute courier peer add {0} KEY ADDRESS`, \
-        or choose one of `node compute courier peer list`"
+        "no peer has the name `{0}`; add it with `node courier peer add {0} KEY ADDRESS`, \
+        or choose one of `node courier peer list`"
     )]
     UnknownPeer(KeyName),
     #[error(

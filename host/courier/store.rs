@@ -59,7 +59,7 @@ pub enum CourierStoreError {
     #[error(transparent)]
     Storage(#[from] StorageError),
     #[error(
-        "the courier's store `{}` is damaged: {message}; `node compute courier fsck` rebuilds it \
+        "the courier's store `{}` is damaged: {message}; `node courier fsck` rebuilds it \
         from the bundles and the archive",
         path.display()
     )]
@@ -70,18 +70,18 @@ pub enum CourierStoreError {
     #[error("`{}` has format {found}, and this program reads format {known}; use the version that \
     wrote it", path.display())]
     Format { path: PathBuf, found: u16, known: u16 },
-    #[error("{0}; `node compute courier fsck` reports all damage, and rebuilds the indexes")]
+    #[error("{0}; `node courier fsck` reports all damage, and rebuilds the indexes")]
     ArchiveDamaged(Damage),
     #[error(
         "the archive has lost acknowledgements: `{}` has {bytes} bytes, and the database has \
-        recorded {known}; restore the file from a backup, or run `node compute courier fsck` to \
+        recorded {known}; restore the file from a backup, or run `node courier fsck` to \
         continue without them",
         path.display()
     )]
     ArchiveShort { path: PathBuf, bytes: u64, known: u64 },
     #[error(
         "the database may be an older copy: `{}` has {bytes} bytes of acknowledgements that it \
-        has not recorded, more than a crash leaves; `node compute courier fsck` adds them to the \
+        has not recorded, more than a crash leaves; `node courier fsck` adds them to the \
         database",
         path.display()
     )]

@@ -1,4 +1,4 @@
-//! `node compute convert`: an image or an audio file is one job of the workload `image` or `audio`,
+//! `node convert`: an image or an audio file is one job of the workload `image` or `audio`,
 //! and a video is many jobs.
 
 mod kind;
@@ -60,16 +60,16 @@ pub struct ConvertArgs {
 
 pub const CONVERT_EXAMPLES: &str = "\
 Examples:
-  node compute convert photo.jpg --to webp
-  node compute convert photos/ --to 'webp 800' --out web
-  node compute convert --files-from names.txt --to 'jpg 1600'
-  node compute convert logo.png --to 'small.png 64' --to 'large.avif 1600x900 fit=cover'
-  node compute convert songs/ --to 'opus mono 24k' --out small
-  node compute convert speech.mp3 --to 'wav rate=16000 mono' --to 'flac loudness=-16'
-  node compute convert - --to 'webp 400' --out - < photo.jpg > new.webp
-  node compute convert clip.mp4 --to 'webm 720' --proof
-  node compute convert clip.mov --to 'mp4 filesize=25MB fps=30' --to opus
-  node compute convert holiday/ --to 'mp4 1080' --to 'jpg 640 at=3s' --out web
+  node convert photo.jpg --to webp
+  node convert photos/ --to 'webp 800' --out web
+  node convert --files-from names.txt --to 'jpg 1600'
+  node convert logo.png --to 'small.png 64' --to 'large.avif 1600x900 fit=cover'
+  node convert songs/ --to 'opus mono 24k' --out small
+  node convert speech.mp3 --to 'wav rate=16000 mono' --to 'flac loudness=-16'
+  node convert - --to 'webp 400' --out - < photo.jpg > new.webp
+  node convert clip.mp4 --to 'webm 720' --proof
+  node convert clip.mov --to 'mp4 filesize=25MB fps=30' --to opus
+  node convert holiday/ --to 'mp4 1080' --to 'jpg 640 at=3s' --out web
 
 Images: reads JPEG, HEIC, PNG, WebP, GIF, BMP, QOI and TIFF; writes jpg, png, webp or avif. They are
 auto-oriented, their metadata is removed, and they are upscaled only with enlarge=yes.

@@ -343,7 +343,7 @@ pub async fn output(
     service.file(&caller, &video, VideoFile::Video, &headers).await
 }
 
-/// Returns the proof of the new video, for `node compute verify`.
+/// Returns the proof of the new video, for `node verify`.
 #[utoipa::path(
     get, path = "/v1/videos/{video}/proof", operation_id = "showVideoProof", tag = "videos",
     params(("video" = TaskIdSchema, Path, description = "The field `video` of the response 202.")),

@@ -1,4 +1,4 @@
-//! `node compute model`: the models that requests can name.
+//! `node model`: the models that requests can name.
 
 use std::path::{Path, PathBuf};
 
@@ -29,7 +29,7 @@ pub trait ModelDir: NodeDir {
 pub enum ModelCommand {
     /// Store a model; download it first if it is on the Hugging Face Hub
     Add {
-        /// The model, as for `compute infer`: a file, a folder, or its name on the Hugging Face Hub
+        /// The model, as for `node infer`: a file, a folder, or its name on the Hugging Face Hub
         #[arg(value_name = "MODEL")]
         model: PathBuf,
         /// Name for the model [default: that on the Hub, or that of the file or folder]
@@ -47,11 +47,11 @@ pub enum ModelCommand {
 
 pub const MODEL_EXAMPLES: &str = "\
 Examples:
-  node compute model add HuggingFaceTB/SmolLM2-135M-Instruct --name chat
-  node compute model add Qwen/Qwen3-8B-GGUF:Q4_K_M
-  node compute model add models/resnet.onnx
-  node compute infer chat prompt.txt
-  node compute model remove chat
+  node model add HuggingFaceTB/SmolLM2-135M-Instruct --name chat
+  node model add Qwen/Qwen3-8B-GGUF:Q4_K_M
+  node model add models/resnet.onnx
+  node infer chat prompt.txt
+  node model remove chat
 
 OpenAI-compatible clients can use stored models over HTTP; see docs/openai.md.
 

@@ -1,4 +1,4 @@
-//! `node compute infer`: runs a model on input files, with the workload `onnx` or `language`.
+//! `node infer`: runs a model on input files, with the workload `onnx` or `language`.
 
 mod output;
 mod terminal_stream;
@@ -98,16 +98,16 @@ pub struct InferArgs {
 
 pub const INFER_EXAMPLES: &str = "\
 Examples:
-  node compute infer HuggingFaceTB/SmolLM2-135M-Instruct prompt.txt
-  node compute infer model.gguf prompt.txt
-  node compute infer openai/whisper-tiny speech.mp3 --arg srt --out text
-  node compute infer distilbert/distilbert-base-uncased-finetuned-sst-2-english reviews.csv \
+  node infer HuggingFaceTB/SmolLM2-135M-Instruct prompt.txt
+  node infer model.gguf prompt.txt
+  node infer openai/whisper-tiny speech.mp3 --arg srt --out text
+  node infer distilbert/distilbert-base-uncased-finetuned-sst-2-english reviews.csv \
     --column review --out rated
-  node compute infer net.onnx --describe
-  node compute infer digits.onnx seven.png
-  node compute infer resnet.onnx photos/ --arg 'image imagenet' --labels names.txt --top 3
-  node compute infer vad.onnx audio/*.npz --out speech
-  node compute infer all-MiniLM-L6-v2/ notes/*.txt --out embeddings
+  node infer net.onnx --describe
+  node infer digits.onnx seven.png
+  node infer resnet.onnx photos/ --arg 'image imagenet' --labels names.txt --top 3
+  node infer vad.onnx audio/*.npz --out speech
+  node infer all-MiniLM-L6-v2/ notes/*.txt --out embeddings
 
 Images are auto-oriented and resized to the model's input. Tensors are read in NumPy's formats, or
 in the JSON of KServe and Triton. Text needs the model's tokenizer.json.

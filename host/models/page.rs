@@ -33,7 +33,7 @@ fn choice(models: &[ModelRecord], task: ModelTask) -> Option<Markup> {
 pub fn chat(service: &ModelService) -> Result<Markup, HttpProblem> {
     let models = service.models.list().map_err(|error| HttpProblem::of_host("store", &error))?;
     let Some(choice) = choice(&models, ModelTask::Generate) else {
-        let command = " compute model add HuggingFaceTB/SmolLM2-135M-Instruct --name chat";
+        let command = " model add HuggingFaceTB/SmolLM2-135M-Instruct --name chat";
         let hint = html! { "The node's owner can add one: " code { (program::name()) (command) } };
         return Ok(empty("No chat model yet", &hint));
     };

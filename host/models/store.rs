@@ -62,7 +62,7 @@ pub enum ModelsError {
     Damaged { path: PathBuf, name: ModelName },
     #[error(
         "the model needs {bytes} bytes, and {free} are left of `models.bytes_max` ({max}); remove \
-        another one with `node compute model remove`, or raise the limit"
+        another one with `node model remove`, or raise the limit"
     )]
     TooLarge { bytes: u64, free: u64, max: u64 },
     #[error("{MODELS_MAX} models are stored, which is the maximum; remove one")]
@@ -178,7 +178,7 @@ impl Models {
         let names: Vec<String> =
             self.list()?.iter().map(|record| format!("`{}`", record.name)).collect();
         let known = match names.len() {
-            0 => "the node's owner adds one with `node compute model add`".to_owned(),
+            0 => "the node's owner adds one with `node model add`".to_owned(),
             _ => format!("the stored models are {}", names.join(", ")),
         };
         Err(ModelsError::NotFound {

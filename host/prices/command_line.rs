@@ -1,4 +1,4 @@
-//! `node compute price`: commands for the price board.
+//! `node price`: commands for the price board.
 
 mod plot;
 mod show;
@@ -56,12 +56,12 @@ pub enum PriceCommand {
 
 const PRICE_EXAMPLES: &str = "\
 Examples:
-  node compute price offer 120 --lane transcode --provider anna
-  node compute price offer --file may.csv       columns: price,lane,provider
-  node compute price import may.statement       the prices that a seller has charged
-  node compute price bands --lane transcode --quantile p99.9
-  node compute price suggest --lane transcode --backlog 40
-  node compute price history --plot
+  node price offer 120 --lane transcode --provider anna
+  node price offer --file may.csv       columns: price,lane,provider
+  node price import may.statement       the prices that a seller has charged
+  node price bands --lane transcode --quantile p99.9
+  node price suggest --lane transcode --backlog 40
+  node price history --plot
 
 An offer counts for up to 60 hours, and while it is among the last `prices.window` offers of its
 lane. Unless that is a lane WORK@UNIT, it also counts in `all`.

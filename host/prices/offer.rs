@@ -93,7 +93,7 @@ impl Lane {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "unknown lane; a lane is `all`, `transcode`, `inference`, or a module's digest of 64 lowercase \
-    hexadecimal digits, as `node compute module list` prints it; or `WORK@UNIT` in lowercase, \
+    hexadecimal digits, as `node module list` prints it; or `WORK@UNIT` in lowercase, \
     such as `image@eur`"
 )]
 pub struct NotALane;

@@ -104,7 +104,7 @@ impl SliceProof {
             Ok(proof)
         } else {
             Err(DecodeError::Json(
-                "a value differs from the text that `node compute proof show --json` writes"
+                "a value differs from the text that `node proof show --json` writes"
                     .to_owned(),
             ))
         }

@@ -159,7 +159,7 @@ pub enum RunsError {
     Module(#[from] StoredError),
     #[error(transparent)]
     ModuleName(#[from] NotAName),
-    #[error("no run or task has the id `{0}`; `node compute list` shows the last ones")]
+    #[error("no run or task has the id `{0}`; `node list` shows the last ones")]
     NoSuchRun(String),
     #[error("several runs have ids that begin with `{0}`; write more of it")]
     SeveralRuns(String),

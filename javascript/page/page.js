@@ -209,7 +209,7 @@ function runOf(/** @type {any} */ result) {
   if (verdict === 'invalid') return ['bad', 'Not a valid proof', reason];
   if (result.is_missing) return ['', 'Signed; not run yet', `${reason} Drop it here, too.`];
   if (verdict === 'not comparable') return ['', 'These files are not those of the proof', reason];
-  return ['', 'Cannot be decided here', `${reason} The command \`node compute verify\` may decide it.`];
+  return ['', 'Cannot be decided here', `${reason} The command \`node verify\` may decide it.`];
 }
 
 /** Says first whether the files are those of the proof, then what the run adds. */

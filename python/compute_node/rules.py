@@ -1,6 +1,6 @@
 """Rules that hold for the result of any run. A proof that breaks one contradicts itself.
 
-These are the rules of `compute proof validate` (docs/proofs.md, *Contradictions*).
+These are the rules of `node proof validate` (docs/proofs.md, *Contradictions*).
 """
 
 from __future__ import annotations

@@ -26,7 +26,7 @@ class NewVideo:
     path: Path | None
     """The file with the new video, if one was wanted."""
     proof: bytes = field(repr=False)
-    """The proof of the whole video, for `check` and `node compute verify`."""
+    """The proof of the whole video, for `check` and `node verify`."""
     _content: bytes = field(repr=False)
 
     @property

@@ -41,10 +41,10 @@ fn all_help_texts_use_the_name_of_the_program() {
         let other = text.lines().find(|line| is_other(line));
         assert_eq!(other, None, "{words}");
     }
-    let shown = Ran::of(called(&here, "compute-node", "compute run --help")).output();
-    assert!(shown.contains("\nUsage: compute-node compute run "), "{shown}");
+    let shown = Ran::of(called(&here, "compute-node", "run --help")).output();
+    assert!(shown.contains("\nUsage: compute-node run "), "{shown}");
     assert!(
-        shown.contains("\n  compute-node compute run --json slices/ | jq -r .proof\n"),
+        shown.contains("\n  compute-node run --json slices/ | jq -r .proof\n"),
         "{shown}"
     );
     let version = Ran::of(called(&here, "compute-node", "--version")).output();
@@ -67,7 +67,7 @@ fn an_installed_program_has_its_data_at_home() {
     let unknown =
         Ran::of(called(&here, "compute-node", "compute run --module none transcode.slice"));
     let searched = here.path("home/.local/share/compute-node/state/modules");
-    let remedy = "`compute-node compute module list`";
+    let remedy = "`compute-node module list`";
     let names = |text: &str| unknown.stderr.contains(text);
     assert!(names(searched.to_str().unwrap()) && names(remedy), "{unknown:?}");
     assert!(!here.path("node-data").exists());

@@ -1,4 +1,4 @@
-//! `node compute run` and related commands when everything succeeds.
+//! `node run` and related commands when everything succeeds.
 
 mod limits;
 
@@ -263,7 +263,7 @@ fn each_command_has_a_man_page() {
     let here = Workplace::new();
     here.run("man pages/man1").is(0, "", "");
     let page = |name: &str| std::fs::read_to_string(here.path("pages/man1").join(name)).unwrap();
-    assert!(page("node-compute-run.1").contains("no\\-cache"));
+    assert!(page("node-run.1").contains("no\\-cache"));
     assert!(page("node.1").contains("node\\-serve(1)"));
     here.file("file", "");
     let refused = here.run("man file");

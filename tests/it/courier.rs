@@ -81,7 +81,7 @@ impl Side {
         self.here.public_key()
     }
 
-    /// Runs `node compute courier` with arguments that contain no spaces.
+    /// Runs `node courier` with arguments that contain no spaces.
     fn run(&self, line: &str) -> Ran {
         self.here.run(&format!("compute courier {line}"))
     }

@@ -1,4 +1,4 @@
-//! `compute infer` with the name of a model on the Hugging Face Hub, which the test mocks.
+//! `node infer` with the name of a model on the Hugging Face Hub, which the test mocks.
 
 mod faults;
 

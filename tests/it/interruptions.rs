@@ -129,7 +129,7 @@ fn a_command_with_an_unread_output_can_be_interrupted() {
     assert_eq!(node.wait().unwrap().code(), Some(130));
 }
 
-/// The reader of the output may stop early: `node compute run in | head -1`.
+/// The reader of the output may stop early: `node run in | head -1`.
 #[test]
 fn a_closed_output_pipe_is_no_error() {
     let here = Workplace::new();

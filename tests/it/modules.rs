@@ -68,10 +68,10 @@ fn a_module_is_added_run_exported_and_removed() {
     here.run("compute run --module other data").is(0, &format!("{}  data\n", hash("one")), "");
     here.run("compute module remove other").is(0, &format!("removed {one}\n"), "");
     here.run("compute module list").is(0, "", "");
-    let unknown = "error: there is neither a stored module nor a file `other`; `node compute module \
+    let unknown = "error: there is neither a stored module nor a file `other`; `node module \
     list` shows what `node-data/state/modules` has\n";
     here.run("compute run --module other data").is(2, "", unknown);
-    let unknown = "error: no module `other` is stored in `node-data/state/modules`; `node compute \
+    let unknown = "error: no module `other` is stored in `node-data/state/modules`; `node \
     module list` shows the stored modules\n";
     for command in ["show", "remove"] {
         here.run(&format!("compute module {command} other")).is(2, "", unknown);

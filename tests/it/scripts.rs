@@ -26,7 +26,7 @@ fn a_program_with_another_digest_is_refused() {
     assert_eq!(other.code, 2, "{other:?}");
     assert!(other.stderr.contains("has another `bin/python.wasm` than expected"), "{other:?}");
     let offline = get(&here, "echo 'no such host' >&2; exit 1");
-    for said in ["no such host", "node compute module add FILE --name python"] {
+    for said in ["no such host", "node module add FILE --name python"] {
         assert!(offline.code == 2 && offline.stderr.contains(said), "{said}: {offline:?}");
     }
     assert_eq!(here.run("compute module list").output(), "", "nothing is stored");

@@ -69,8 +69,8 @@ impl ProofFile {
         let bytes = private_file::read_shared(file, bytes_max)?;
         if VideoProof::is_begun_by(&bytes) {
             return Err(io::Error::other(
-                "it is the proof of a video; give it as a regular file to `compute verify`, or to \
-                `compute proof check`, `show`, `page` or `validate`",
+                "it is the proof of a video; give it as a regular file to `node verify`, or to \
+                `node proof check`, `show`, `page` or `validate`",
             ));
         }
         let bytes = text::plain(bytes);

@@ -1,4 +1,4 @@
-//! `node compute proof check`: explains a proof to a buyer, and compares files with it.
+//! `node proof check`: explains a proof to a buyer, and compares files with it.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -46,8 +46,8 @@ pub struct CheckArgs {
 
 pub const CHECK_EXAMPLES: &str = "\
 Examples:
-  node compute proof check lake.webp.proof --output lake.webp
-  node compute proof check lake.webp.proof --input lake.jpg --output lake.webp
+  node proof check lake.webp.proof --output lake.webp
+  node proof check lake.webp.proof --input lake.jpg --output lake.webp
 
 Exit codes: 0 signed, and the files match; 1 not signed, or a file does not match; 2 an error, or
 only a run can tell.";
@@ -115,7 +115,7 @@ pub fn check(args: &CheckArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitSta
             }
         };
         lines.push(format!(
-            "To verify the claim, run it again: {program} compute verify {name} \
+            "To verify the claim, run it again: {program} verify {name} \
             {input}{needs}"
         ));
         lines.iter().map(|line| printable(line) + "\n").collect()
@@ -219,7 +219,7 @@ fn told(own: &OwnFile<'_>) -> String {
         Fit::Unknown => format!(
             "`{path}` is NOT shown to be what the program wrote: it wrote several files together, \
             and the others are missing, or one of them is another one. A run tells them apart: \
-            open the page that `{} compute proof page` writes.",
+            open the page that `{} proof page` writes.",
             program::name()
         ),
     }

@@ -1,4 +1,4 @@
-//! `node compute proof page`: writes one file with which a buyer checks a proof in a browser.
+//! `node proof page`: writes one file with which a buyer checks a proof in a browser.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -51,9 +51,9 @@ pub struct PageArgs {
 
 pub const PAGE_EXAMPLES: &str = "\
 Examples:
-  node compute proof page lake.webp.proof --input lake.jpg
-  node compute proof page answer.proof mail.html --input photo.jpg --asset model.onnx
-  node compute proof page verify.html
+  node proof page lake.webp.proof --input lake.jpg
+  node proof page answer.proof mail.html --input photo.jpg --asset model.onnx
+  node proof page verify.html
 
 With a proof, the page embeds all that a buyer needs: the proof, the files, the arguments and the
 program. It runs the program again in the browser, offline. Without a proof, the buyer drops the
@@ -80,7 +80,7 @@ pub fn write(args: &PageArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStat
     if bytes > PACKED_BYTES_MAX {
         bail!(
             "the files have {}, and a page can have {}; send them beside an empty page, which \
-            `compute proof page verify.html` writes",
+            `node proof page verify.html` writes",
             HumanBytes(bytes),
             HumanBytes(PACKED_BYTES_MAX)
         );
@@ -223,7 +223,7 @@ fn pack_video(
     for digest in digests {
         match PackedFile::find_module(&digest, &stored, &parts) {
             Some(module) => files.push(PackedFile { name: format!("{digest}.wasm"), ..module }),
-            None => note_missing(&format!("the module {digest} (`compute module add`)")),
+            None => note_missing(&format!("the module {digest} (`node module add`)")),
         }
     }
     Ok(Packed { title, files, ..Packed::default() })

@@ -1,4 +1,4 @@
-//! `node compute verify DIR`: checks the proofs in a directory, or a sample of them.
+//! `node verify DIR`: checks the proofs in a directory, or a sample of them.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! `node compute verify PROOF FILE`: runs the job of a proof again.
+//! `node verify PROOF FILE`: runs the job of a proof again.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -124,7 +124,7 @@ pub fn inputs_of(
     Ok(inputs)
 }
 
-/// Adds the files of a model as `compute infer` names them. Earlier releases passed fewer files, so
+/// Adds the files of a model as `node infer` names them. Earlier releases passed fewer files, so
 /// a proof with an earlier module needs only those that it names.
 fn add_model(
     settings: &mut RunSettings,
@@ -166,7 +166,7 @@ fn claimed_guest(
         [] => reader.of_job(proof.job()).map_err(|error| match error {
             GuestError::Stored(StoredError::NotFound(key)) => anyhow::anyhow!(
                 "the program of this proof, {key}, is not here. The node that ran it writes it to \
-                a file: `compute module export {key} program.wasm`. Then add --module program.wasm"
+                a file: `node module export {key} program.wasm`. Then add --module program.wasm"
             ),
             error => error.into(),
         }),

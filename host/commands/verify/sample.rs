@@ -39,7 +39,7 @@ pub struct SampleArgs {
     /// Run only a random sample again, such as 5% or 10 [default: all]
     #[arg(long, value_name = "SHARE")]
     sample: Option<SampleSize>,
-    /// The model that `compute infer` ran for the proofs
+    /// The model that `node infer` ran for the proofs
     #[arg(long, value_name = "MODEL")]
     model: Option<PathBuf>,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! `node compute verify PROOF VIDEO`: runs the jobs of a video again.
+//! `node verify PROOF VIDEO`: runs the jobs of a video again.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! Arguments of `node compute courier`.
+//! Arguments of `node courier`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -119,14 +119,14 @@ pub enum CourierCommand {
 
 const COURIER_EXAMPLES: &str = "\
 Examples:
-  node compute courier peer add bob PUBLIC_KEY http://192.0.2.7:7700
-  node compute courier send Documents --to bob           print the id of the receipt
-  node compute courier send bundle.bin alice --to bob    name another sender
-  node compute courier flush                             forward all pending bundles
-  node compute courier list --dead                       list dead bundles, and why
-  node compute courier list --received                   list received bundles
-  node compute courier save 3f9a Documents               save one under its name
-  node compute courier rewards                           show the earned credit
+  node courier peer add bob PUBLIC_KEY http://192.0.2.7:7700
+  node courier send Documents --to bob           print the id of the receipt
+  node courier send bundle.bin alice --to bob    name another sender
+  node courier flush                             forward all pending bundles
+  node courier list --dead                       list dead bundles, and why
+  node courier list --received                   list received bundles
+  node courier save 3f9a Documents               save one under its name
+  node courier rewards                           show the earned credit
 
 With `destination = \"bob\"` under `[courier]` in config.toml, --to is not needed.
 Exit codes: 0 all forwarded, 1 some remain or are dead, 2 an error, 130 interrupted (nothing is
@@ -156,10 +156,10 @@ pub enum PeerCommand {
 
 const PEER_EXAMPLES: &str = "\
 Examples:
-  node compute courier peer add bob d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a http://192.0.2.7:7700
-  node compute courier peer list
-  node compute courier peer follow bob.rotation     after bob's `node key rotate`
-  node compute courier peer remove bob
+  node courier peer add bob d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a http://192.0.2.7:7700
+  node courier peer list
+  node courier peer follow bob.rotation     after bob's `node key rotate`
+  node courier peer remove bob
 
 This node accepts bundles from peers only. An acknowledgement counts only if the pinned key of the
 peer has signed it.";
@@ -181,7 +181,7 @@ pub enum AckCommand {
 
 const ACK_EXAMPLES: &str = "\
 Examples:
-  node compute courier ack export 3f9a bundle.ack
-  node compute courier ack verify bundle.ack
+  node courier ack export 3f9a bundle.ack
+  node courier ack verify bundle.ack
 
 Exit codes of verify: 0 all are valid, 1 one is not, 2 an error.";

@@ -161,7 +161,7 @@ impl SavedFile {
             };
             bail!(
                 "it is sealed for {owner}, and only that node can open it; to pass it on, use \
-                `node compute courier onward`"
+                `node courier onward`"
             );
         }
         let opened = header.open(&key, bundle)?;
@@ -196,7 +196,7 @@ impl Read for StoredBundle {
         if count == 0 && !buffer.is_empty() && self.hasher.finish() != self.digest {
             let file = self.path.display();
             return Err(io::Error::other(format!(
-                "its file `{file}` is damaged; `node compute courier fsck` checks all"
+                "its file `{file}` is damaged; `node courier fsck` checks all"
             )));
         }
         Ok(count)

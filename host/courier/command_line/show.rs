@@ -44,7 +44,7 @@ pub fn text(event: &CourierEvent) -> Table {
             let before = match was {
                 SendStatus::New | SendStatus::Pending => String::new(),
                 SendStatus::Dead => {
-                    format!("; it was dead; `node compute courier retry {id}` tries it again")
+                    format!("; it was dead; `node courier retry {id}` tries it again")
                 }
                 SendStatus::Acknowledged => "; it was acknowledged before".to_owned(),
             };
@@ -92,7 +92,7 @@ fn flush(event: &FlushEvent) -> Table {
         ),
         FlushEvent::DeadLettered { id, error, .. } => Table::Aside(
             "error",
-            format!("{id} is dead: {error}; `node compute courier retry {id}` tries it again"),
+            format!("{id} is dead: {error}; `node courier retry {id}` tries it again"),
         ),
         FlushEvent::NoRoute { reason, .. } => Table::Aside("error", reason.clone()),
     }
@@ -127,7 +127,7 @@ fn summed_up(summary: &Summary) -> String {
     if *dead > *dead_lettered {
         let before = count(*dead - *dead_lettered);
         parts.push(format!(
-            "{before} already dead; `node compute courier retry --dead` tries them again"
+            "{before} already dead; `node courier retry --dead` tries them again"
         ));
     }
     if *pending > 0 {

@@ -76,7 +76,7 @@ impl Forwarder for DirectoryForwarder {
             match fault {
                 ReadFault::Damaged => {
                     let text = format!(
-                        "{text}: this node's copy is damaged; `node compute courier fsck` checks \
+                        "{text}: this node's copy is damaged; `node courier fsck` checks \
                         all bundles"
                     );
                     ForwardError::Damaged { message: Message::new(&text) }

@@ -199,8 +199,8 @@ impl Exchange<'_> {
 fn no_address(peer: &Peer) -> ForwardError {
     let name = &peer.name;
     let text = format!(
-        "the peer `{name}` has no address: export its bundles with `node compute courier export`, \
-        or add an address with `node compute courier peer add {name} {} ADDRESS`",
+        "the peer `{name}` has no address: export its bundles with `node courier export`, \
+        or add an address with `node courier peer add {name} {} ADDRESS`",
         peer.public_key
     );
     ForwardError::NoRoute { message: Message::new(&text) }

@@ -1,4 +1,4 @@
-//! `node compute convert` for videos: runs the `VideoConverter`, and writes its output files.
+//! `node convert` for videos: runs the `VideoConverter`, and writes its output files.
 
 mod known;
 mod progress;

@@ -182,8 +182,8 @@ impl Check<'_> {
         let module = self.checker.reader.of_job(proof.job()).with_context(|| {
             format!(
                 "the proof needs the module {digest} of an earlier release; write it to a file \
-                with `compute module export` on the node that ran it, and store it here with \
-                `compute module add`"
+                with `node module export` on the node that ran it, and store it here with \
+                `node module add`"
             )
         })?;
         Ok(guests.entry(digest).or_insert(NamedGuest::new("module", module)).clone())

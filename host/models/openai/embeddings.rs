@@ -215,7 +215,7 @@ fn embedding_of(output: &[u8]) -> Result<(Vec<f32>, u64), HttpProblem> {
         (shape.last() == Some(&(data.len() as u64))).then_some(data)
     });
     let values = values.ok_or_else(|| {
-        unsupported("model", "this is not an embedding model; run it with `compute infer`")
+        unsupported("model", "this is not an embedding model; run it with `node infer`")
     })?;
     Ok((values, tokens))
 }

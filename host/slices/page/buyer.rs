@@ -13,7 +13,7 @@ use crate::service::SliceService;
 use crate::verify::{Packed, PackedFile, extension_of};
 use compute_interface::problem::HttpProblem;
 
-/// Longest output in a page that the node makes; `compute proof page` takes longer ones.
+/// Longest output in a page that the node makes; `node proof page` takes longer ones.
 const OUTPUT_BYTES_MAX: u64 = 32 << 20;
 
 /// Returns the page of the run `id`. The node keeps no inputs but prompts, so the page's script

@@ -145,7 +145,7 @@ fn result(service: &SliceService, tenant: &Tenant, run: &RunSummary, proof: &Sli
             h2 #verify-title { "Verify" }
             p {
                 "The signature shows which node claims this result. Only another run verifies it: \
-                in this browser, or with " code { (program::name()) " compute verify PROOF FILE" } "."
+                in this browser, or with " code { (program::name()) " verify PROOF FILE" } "."
             }
             @let source = runs::address("/runs/", id) + "/page";
             div .fields.scripted {

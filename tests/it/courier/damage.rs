@@ -72,7 +72,7 @@ fn fsck_rebuilds_a_damaged_database_with_all_receipts() {
             ),
             code => {
                 assert!(
-                    code == 2 && ran.stderr.contains("node compute courier fsck"),
+                    code == 2 && ran.stderr.contains("node courier fsck"),
                     "{what}: {ran:?}"
                 );
                 assert!(!ran.stderr.contains("panicked"), "{what}: {ran:?}");

@@ -1,4 +1,4 @@
-//! `node compute proof validate`: checks form and signature, names the signer, and runs nothing.
+//! `node proof validate`: checks form and signature, names the signer, and runs nothing.
 
 use serde_json::json;
 

@@ -1,4 +1,4 @@
-//! The proof of a video in the commands `compute proof`.
+//! The proof of a video in the commands `node proof`.
 
 use compute_media::VideoProof;
 

@@ -21,7 +21,7 @@ pub fn explanation(status: StatusCode) -> Option<&'static str> {
     Some(match status.as_u16() {
         300..=399 => {
             "this network may ask for a login; if the peer has moved, set its new address with \
-            `node compute courier peer add`"
+            `node courier peer add`"
         }
         400 => "another server responds; its address may need `https://`",
         401 | 407 | 511 => {

@@ -43,7 +43,7 @@ impl PeerName<'_> {
             ReadFault::Damaged => {
                 let text = format!(
                     "did not get the bundle of the receipt {receipt}: this node's copy is damaged; \
-                    `node compute courier fsck` checks all bundles"
+                    `node courier fsck` checks all bundles"
                 );
                 ForwardError::Damaged { message: self.message(&text) }
             }

@@ -165,7 +165,7 @@ fn an_archive_that_has_lost_entries_is_not_opened() {
     ] {
         let error = fixture.open(wrong).err().unwrap();
         assert!(matches!(error, CourierStoreError::ArchiveShort { .. }), "{wrong:?}: {error}");
-        assert!(error.to_string().contains("node compute courier fsck"), "{error}");
+        assert!(error.to_string().contains("node courier fsck"), "{error}");
     }
     assert_eq!(fixture.files(), files, "the files are unchanged");
     fs::remove_file(&path).unwrap();

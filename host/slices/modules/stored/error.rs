@@ -14,7 +14,7 @@ pub enum StoredError {
     Io { path: PathBuf, cause: io::Error },
     #[error("this node has no module store")]
     NoStore,
-    #[error("no module `{0}` is stored; `node compute module list` shows the stored modules")]
+    #[error("no module `{0}` is stored; `node module list` shows the stored modules")]
     NotFound(ModuleKey),
     #[error("`{}` is damaged; remove the module `{digest}`, and add it again", path.display())]
     Damaged { path: PathBuf, digest: Digest },

@@ -112,7 +112,7 @@ fn output_gone(reason: &str) -> HttpProblem {
     HttpProblem::new(410, "output_gone", detail)
 }
 
-/// Returns the slice that the node made of an OpenAI request, for `compute verify`.
+/// Returns the slice that the node made of an OpenAI request, for `node verify`.
 #[utoipa::path(
     get, path = "/v1/slices/{task}/input", operation_id = "showInput", tag = "tasks",
     params(("task" = SliceIdSchema, Path, description = "Slice id, percent-encoded.")),
