@@ -41,7 +41,6 @@ fn run(sandbox: &Sandbox, modules: &Modules, guest: WorkloadGuest<'_>) {
     assert!(sandbox.run(&program, work).unwrap().outcome.is_done());
 }
 
-#[expect(clippy::too_many_lines, reason = "a list of benches")]
 fn of_a_mebibyte(c: &mut Criterion) {
     let wasm = large::module(1 << 20);
     let sandbox = Arc::new(Sandbox::new(1).unwrap());

@@ -21,7 +21,6 @@ const INVALID: Outcome = Outcome::Trap(Trap::Unreachable);
 
 impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
     /// Evaluates a graph for a sequence of tokens, as `docs/design/decoder.md` specifies.
-    #[expect(clippy::too_many_arguments, reason = "these are the parameters of the ABI")]
     pub fn decoder_forward(
         &mut self,
         graph: u32,

@@ -22,7 +22,6 @@ const PIECE_GROUPS: u64 = 1 << 17;
 /// Rows that are multiplied together, so that a piece has whole ones of these.
 const PIECE_ROWS: u64 = 16;
 
-#[expect(clippy::too_many_arguments, reason = "these are the parameters of the ABI")]
 impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
     /// Adds A * B to C, as [`compute_matmul`] defines it. A has `mr` rows and is stored by columns.
     /// B has `nr` columns and is stored by rows, like C. All three are read before C is written, so

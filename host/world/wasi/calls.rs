@@ -26,7 +26,6 @@ impl HostState {
     }
 }
 
-#[expect(clippy::too_many_arguments, reason = "these are the parameters of WASI")]
 impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
     /// Charges a call that moves `bytes`, and `more` gas for other work.
     pub(super) fn pay(&mut self, bytes: u64, more: u64) -> WasiResult<()> {

@@ -52,7 +52,6 @@ impl ResolvedPath {
     }
 }
 
-#[expect(clippy::too_many_arguments, reason = "these are the parameters of WASI")]
 impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
     /// Reads a path from the guest's memory.
     fn path(&mut self, ptr: u32, len: u32) -> WasiResult<Vec<u8>> {

@@ -81,7 +81,6 @@ impl Writer {
         })
     }
 
-    #[expect(clippy::too_many_lines, reason = "a table of operators")]
     fn operator(
         &mut self,
         pass: &mut Enliven,

@@ -275,7 +275,6 @@ fn a_malformed_acknowledgement_is_counted_as_invalid() {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "a table of cases")]
 fn a_forged_acknowledgement_is_counted_as_invalid() {
     fn forged(request: &Message, forger: &Forger, change: fn(&mut Delivery)) -> Vec<u8> {
         let mut delivery = request.delivery();

@@ -138,7 +138,6 @@ impl<'a> ObservedRun<'a> {
     }
 
     /// Adds a call in the form of the golden file.
-    #[expect(clippy::too_many_lines, reason = "one case for each form of an argument")]
     fn add(&mut self, call: &'a str) {
         let mut list = std::mem::take(&mut self.list);
         let at = list.told;
