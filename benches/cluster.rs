@@ -113,7 +113,7 @@ impl Front {
         };
         let access = ClusterAccess::read(&server.url()).unwrap();
         let coordinator = Coordinator::connect(&access, parts).await.unwrap();
-        runner.set_remote(coordinator.clone());
+        runner.set_cluster(coordinator.clone());
         tokio::spawn(coordinator.clone().work(std::future::pending()));
         Self { runner, coordinator, _here: here }
     }

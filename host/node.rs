@@ -238,11 +238,11 @@ impl LockedDataDir {
         Ok(Node { config, keyring, signer, runner, reserve, models, _lock: lock })
     }
 
-    /// Opens all components of a serving node. In a cluster, other machines run up to `remote_jobs`
+    /// Opens all components of a serving node. In a cluster, other machines run up to `cluster_jobs`
     /// of its guests at once.
     pub fn open_services(
         self,
-        remote_jobs: usize,
+        cluster_jobs: usize,
         notify: fn(OpenNotice),
     ) -> Result<Services, NodeError> {
         let directory = self.directory.clone();
@@ -257,13 +257,13 @@ impl LockedDataDir {
         let market = open_market(&directory, &config)?;
         Earnings::import(&market, proofs.earnings()?)?;
         // The results of other machines are audited one at a time.
-        let auditors = remote_jobs.min(1) as u32;
+        let auditors = cluster_jobs.min(1) as u32;
         let node = self.open(config, capacity, recompile, Some(proofs), auditors)?;
         node.runner.set_market(market.clone());
         let courier = open_courier(&directory, node.signer.clone(), &node.config)?;
-        let queue = open_queue(&directory, &node, capacity, remote_jobs)?;
+        let queue = open_queue(&directory, &node, capacity, cluster_jobs)?;
         queue.store().set_reserve(node.reserve.clone());
-        let videos = open_videos(&directory, &node, capacity.jobs.max(remote_jobs))?;
+        let videos = open_videos(&directory, &node, capacity.jobs.max(cluster_jobs))?;
         courier.store().set_reserve(&node.reserve);
         courier.set_market(market.clone());
         // Counts the stored modules now, so that a later request finds the count.
@@ -373,12 +373,12 @@ fn open_queue(
     directory: &DataDir,
     node: &Node,
     capacity: Capacity,
-    remote_jobs: usize,
+    cluster_jobs: usize,
 ) -> Result<Arc<TaskQueue>, TaskStoreError> {
     let settings = Settings {
         quota: node.config.queue,
         slice_bytes_max: node.config.serve.slice_bytes_max,
-        jobs: capacity.jobs.max(remote_jobs),
+        jobs: capacity.jobs.max(cluster_jobs),
         spare_jobs: capacity.spare_jobs,
         clock: system_clock,
     };

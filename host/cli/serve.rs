@@ -136,8 +136,8 @@ fn serve_and_log(
         signals::disregard().context("cannot handle signals")?;
     }
     let cluster = args.cluster.as_deref().map(ClusterAccess::read).transpose()?;
-    let remote_jobs = if args.cluster.is_some() { REMOTE_JOBS } else { 0 };
-    let services = data_dir.lock(&log::notice)?.open_services(remote_jobs, log::notice)?;
+    let cluster_jobs = if args.cluster.is_some() { REMOTE_JOBS } else { 0 };
+    let services = data_dir.lock(&log::notice)?.open_services(cluster_jobs, log::notice)?;
     let settings = services.node.config.serve.clone();
     let listen = args.listen.as_ref().unwrap_or(&settings.listen);
     let addresses =
@@ -153,7 +153,7 @@ fn serve_and_log(
     if let Some(access) = &cluster {
         let parts = coordinator_parts(&state, signer, data_dir)?;
         let cluster = runtime.block_on(Coordinator::connect(access, parts))?;
-        state.slices.runner.set_remote(cluster.clone());
+        state.slices.runner.set_cluster(cluster.clone());
         state.cluster = Some(cluster);
     }
     state.metrics.observe_dropped_lines(log.dropped());

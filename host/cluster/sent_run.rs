@@ -13,7 +13,7 @@ use crate::job::{OpenSlice, OwnerName, RunRequest, SliceId, WorkloadGuest};
 use crate::key::PublicKey;
 use crate::modules::StoredModules;
 use crate::proof::{Blob, CheckedSignatures, Job, SliceProof};
-use crate::runner::{Pay, RemoteRun, RunResult};
+use crate::runner::{ClusterRun, Pay, RunResult};
 use crate::sandbox::Input as _;
 use crate::sandbox::mapped::read_whole;
 
@@ -32,9 +32,9 @@ pub struct RunContents {
     slice: Mutex<OpenSlice>,
 }
 
-impl From<RemoteRun> for RunContents {
-    fn from(run: RemoteRun) -> Self {
-        let RemoteRun { request, id, job, slice } = run;
+impl From<ClusterRun> for RunContents {
+    fn from(run: ClusterRun) -> Self {
+        let ClusterRun { request, id, job, slice } = run;
         Self { request, id, job_digest: job.digest(), job, slice: Mutex::new(slice) }
     }
 }

@@ -41,7 +41,7 @@ impl RunDefaults {
         runner: &WorkloadRunner,
     ) -> Result<Policy, PolicyError> {
         choice.check()?;
-        match (runner.has_remote(), choice.quorum) {
+        match (runner.has_cluster(), choice.quorum) {
             (true, _) => Ok(choice.or(self.policy_of(tenant))),
             (false, Some(_)) => Err(PolicyError::NoCluster),
             (false, None) => Ok(Policy::default()),

@@ -16,7 +16,7 @@ mod billing;
 mod observation;
 mod proof_store;
 mod proof_writer;
-mod remote;
+mod cluster;
 mod execute;
 mod attempt;
 mod streaming_run;
@@ -32,13 +32,18 @@ pub use self::active_runs::{ActiveRun, RunProgress};
 pub use self::answer::{CacheSource, RunAnswer, RunError, RunResult, reason_of};
 use self::billing::OpenBill;
 pub use self::capacity::Capacity;
+use self::cluster::ClusterStep;
+pub use self::cluster::{ClusterAnswer, ClusterAnswerFuture, ClusterRun, ClusterRunner};
+#[doc(hidden)]
+pub use self::cluster::{
+    ClusterAnswer as RemoteAnswer, ClusterAnswerFuture as RemoteAnswerFuture,
+    ClusterRun as RemoteRun, ClusterRunner as RemoteRunner,
+};
 pub use self::earnings::{Earnings, Pay};
 use self::observation::{AnswerCounts, UsageGuard};
 pub use self::observation::{Observation, RequestUsage, SourceCounts};
 pub use self::proof_store::{NewProof, NumberedProofs, OpenedProofs, ProofStore};
 use self::proof_writer::ProofWriter;
-use self::remote::RemoteStep;
-pub use self::remote::{RemoteAnswer, RemoteAnswerFuture, RemoteRun, RemoteRunner};
 use self::single_flight::{Follower, SingleFlight};
 #[doc(hidden)]
 pub use self::streaming_run::StreamingRun as HeardRun;
@@ -81,7 +86,7 @@ struct RunnerCore {
     threads: SliceThreads,
     counts: AnswerCounts,
     /// Other machines that run guests for this node.
-    remote: OnceLock<Arc<dyn RemoteRunner>>,
+    cluster: OnceLock<Arc<dyn ClusterRunner>>,
     /// The ledger and the prices, in a node that serves.
     market: OnceLock<Arc<Market>>,
     /// Whether results wait for others, to share a signature with them.
@@ -125,7 +130,7 @@ impl WorkloadRunner {
             permits: FairSemaphore::new(jobs, capacity.spare_jobs, WAITING_MAX),
             threads: SliceThreads::start(capacity.guests())?,
             counts: AnswerCounts::default(),
-            remote: OnceLock::new(),
+            cluster: OnceLock::new(),
             market: OnceLock::new(),
             gathers: AtomicBool::new(false),
         })))
@@ -144,10 +149,10 @@ impl WorkloadRunner {
         &self.0.modules
     }
 
-    /// Lets `remote` run guests as long as it is ready. Only the first one counts.
-    pub fn set_remote(&self, remote: Arc<dyn RemoteRunner>) {
+    /// Lets `cluster` run guests as long as it is ready. Only the first one counts.
+    pub fn set_cluster(&self, cluster: Arc<dyn ClusterRunner>) {
         // An earlier one stays.
-        let _ = self.0.remote.set(remote);
+        let _ = self.0.cluster.set(cluster);
     }
 
     /// Bills the requests of paying tokens, and records the earnings of other machines. Only the
@@ -163,8 +168,8 @@ impl WorkloadRunner {
     }
 
     /// Returns whether there can ever be other machines.
-    pub fn has_remote(&self) -> bool {
-        self.0.remote.get().is_some()
+    pub fn has_cluster(&self) -> bool {
+        self.0.cluster.get().is_some()
     }
 
     pub fn store(&self) -> Option<&ProofStore> {
@@ -353,7 +358,7 @@ impl WorkloadRunner {
 enum RunStep {
     Done(Result<RunAnswer, RunError>),
     /// Another machine is to run the guest.
-    Remote(Box<RemoteStep>),
+    Cluster(Box<ClusterStep>),
     /// Another caller already makes this result. While the caller waits for it, the slice and the
     /// thread are released.
     JoinedAnother {

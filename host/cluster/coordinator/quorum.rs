@@ -13,7 +13,9 @@ use crate::base::random::random_below;
 use crate::fleet::{SliceCopy, WaitingRun};
 use crate::job::{OwnerName, Placement};
 use crate::proof::{Agreement, OwnersProof, SliceProof};
-use crate::runner::{Pay, RemoteAnswer, RemoteAnswerFuture, RemoteRun, RemoteRunner, RunResult};
+use crate::runner::{
+    ClusterAnswer, ClusterAnswerFuture, ClusterRun, ClusterRunner, Pay, RunResult,
+};
 use crate::sent_run::{MemberEnd, RunContents, SHORT_BYTES, SentRun};
 use crate::verify::Finding;
 
@@ -37,28 +39,28 @@ impl Drop for Copies<'_> {
 
 impl Coordinator {
     /// Lets as many members run a slice as its caller wants.
-    async fn run_remotely(&self, contents: Arc<RunContents>) -> RemoteAnswer {
+    async fn run_on_members(&self, contents: Arc<RunContents>) -> ClusterAnswer {
         match contents.request.options.policy.placement {
             Placement::Quorum(count) => self.run_at_owners(contents, count).await,
             Placement::Anywhere | Placement::Here => self.run_at_one(contents).await,
         }
     }
 
-    async fn run_at_one(&self, contents: Arc<RunContents>) -> RemoteAnswer {
+    async fn run_at_one(&self, contents: Arc<RunContents>) -> ClusterAnswer {
         let (owner, result) = match self.run_copy(contents.clone(), None).await {
             MemberEnd::Ran { owner, result } => (owner, result),
             // A member's clock is not trusted. If this node runs the slice, its own clock decides.
-            MemberEnd::Deadline | MemberEnd::Declined => return RemoteAnswer::Declined,
+            MemberEnd::Deadline | MemberEnd::Declined => return ClusterAnswer::Declined,
         };
         if !self.passes_audit(&contents, &result.proof).await {
             self.judge(&contents, Results::from([(owner, result)])).await;
             // This node's own result counts.
-            return RemoteAnswer::Declined;
+            return ClusterAnswer::Declined;
         }
-        RemoteAnswer::Ran(result)
+        ClusterAnswer::Ran(result)
     }
 
-    async fn run_at_owners(&self, contents: Arc<RunContents>, count: NonZeroU8) -> RemoteAnswer {
+    async fn run_at_owners(&self, contents: Arc<RunContents>, count: NonZeroU8) -> ClusterAnswer {
         let slice = self.next_slice.fetch_add(1, Ordering::Relaxed);
         let _copies = Copies { coordinator: self, slice };
         let (mut results, mut was_late) = (Results::new(), false);
@@ -70,8 +72,8 @@ impl Coordinator {
                     MemberEnd::Ran { owner, result } => drop(results.insert(owner, result)),
                     // Members of other owners may be faster, or more honest.
                     MemberEnd::Deadline => was_late = true,
-                    MemberEnd::Declined if was_late => return RemoteAnswer::Deadline,
-                    MemberEnd::Declined => return RemoteAnswer::TooFewOwners,
+                    MemberEnd::Declined if was_late => return ClusterAnswer::Deadline,
+                    MemberEnd::Declined => return ClusterAnswer::TooFewOwners,
                 }
             }
             let mut claims = results.values().map(|result| result.proof.claim());
@@ -87,7 +89,7 @@ impl Coordinator {
                 return self.agreed(results);
             }
         }
-        if was_late { RemoteAnswer::Deadline } else { RemoteAnswer::TooFewOwners }
+        if was_late { ClusterAnswer::Deadline } else { ClusterAnswer::TooFewOwners }
     }
 
     async fn run_copy(&self, contents: Arc<RunContents>, copy: Option<SliceCopy>) -> MemberEnd {
@@ -147,7 +149,7 @@ impl Coordinator {
     }
 
     /// Returns a result on which several owners agree.
-    fn agreed(&self, results: Results) -> RemoteAnswer {
+    fn agreed(&self, results: Results) -> ClusterAnswer {
         let pay: Vec<Pay> = results.values().flat_map(|result| result.pay.clone()).collect();
         let proofs = results.iter().zip(&pay).map(|((owner, result), pay)| OwnersProof {
             owner: owner.clone(),
@@ -158,20 +160,20 @@ impl Coordinator {
             (Some(agreement), Some(mut result)) => {
                 result.agreement = Some(agreement);
                 result.pay = pay;
-                RemoteAnswer::Ran(result)
+                ClusterAnswer::Ran(result)
             }
-            _ => RemoteAnswer::TooFewOwners,
+            _ => ClusterAnswer::TooFewOwners,
         }
     }
 }
 
-impl RemoteRunner for Coordinator {
+impl ClusterRunner for Coordinator {
     fn is_ready(&self) -> bool {
         self.connection.is_open() && self.fleet.lock().has_members()
     }
 
-    fn run(&self, run: RemoteRun) -> RemoteAnswerFuture<'_> {
-        Box::pin(self.run_remotely(Arc::new(run.into())))
+    fn run(&self, run: ClusterRun) -> ClusterAnswerFuture<'_> {
+        Box::pin(self.run_on_members(Arc::new(run.into())))
     }
 
     fn blame(&self, owner: &OwnerName, proof: &SliceProof, why: &str) {

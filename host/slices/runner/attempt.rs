@@ -9,9 +9,9 @@ use tokio::sync::oneshot;
 
 use super::active_runs::{ActiveRunGuard, RunProgress};
 use super::answer::{CacheSource, RunAnswer, RunError};
+use super::cluster::{ClusterRun, RunPlace};
 use super::execute::CallerLink;
 use super::proof_writer::PendingReply;
-use super::remote::{RemoteRun, RunPlace};
 use super::single_flight::FlightRole;
 use super::{RunStep, RunnerCore, WorkloadRunner};
 use crate::job::{COPIED_BYTES_MAX, JobError, Placement, Reuse, RunOptions, RunRequest, SliceId};
@@ -31,11 +31,11 @@ impl WorkloadRunner {
         let runtime = Handle::current();
         let (placement, mut was_declined) = (placement_of(&request)?, false);
         loop {
-            let remote = self.0.remote.get().filter(|remote| remote.is_ready());
+            let cluster = self.0.cluster.get().filter(|cluster| cluster.is_ready());
             // Another machine reports its gas only at the end, too late to stop an unpaid run.
             let may_leave = placement != Placement::Anywhere
                 || bill.as_ref().is_none_or(|bill| bill.could_pay(request.job.settings.limits.gas));
-            let place = RunPlace::of(placement, remote.is_some() && !was_declined && may_leave);
+            let place = RunPlace::of(placement, cluster.is_some() && !was_declined && may_leave);
             let (reply, step) = oneshot::channel();
             let (core, attempt, runtime) = (self.0.clone(), request.clone(), runtime.clone());
             let control = RunControl {
@@ -61,9 +61,9 @@ impl WorkloadRunner {
             drop(queued);
             match step {
                 RunStep::Done(result) => return result,
-                RunStep::Remote(step) => {
-                    let Some(remote) = remote else { continue };
-                    match step.finish(self.0.clone(), &**remote, progress, bill.as_deref()).await {
+                RunStep::Cluster(step) => {
+                    let Some(cluster) = cluster else { continue };
+                    match step.finish(self.0.clone(), &**cluster, progress, bill.as_deref()).await {
                         Some(result) => return result,
                         None => was_declined = true,
                     }
@@ -176,7 +176,7 @@ fn run_step(
         RunPlace::Nowhere => Err(RunError::TooFewOwners),
         RunPlace::Elsewhere => {
             drop(active);
-            let run = RemoteRun { request: request.clone(), id, job, slice: opened.slice };
+            let run = ClusterRun { request: request.clone(), id, job, slice: opened.slice };
             return reply.hand_over(run, known);
         }
     };

@@ -77,7 +77,7 @@ pub enum FinishedResult {
     /// A result of this node, not signed yet.
     Own(UnsignedResult),
     /// A result that another machine has signed.
-    Remote(RunResult),
+    Cluster(RunResult),
 }
 
 impl From<UnsignedResult> for FinishedResult {
@@ -88,7 +88,7 @@ impl From<UnsignedResult> for FinishedResult {
 
 impl From<Box<RunResult>> for FinishedResult {
     fn from(result: Box<RunResult>) -> Self {
-        Self::Remote(*result)
+        Self::Cluster(*result)
     }
 }
 
@@ -96,7 +96,7 @@ impl FinishedResult {
     const fn claim(&self) -> &Claim {
         match self {
             Self::Own(result) => result.claim(),
-            Self::Remote(result) => result.proof.claim(),
+            Self::Cluster(result) => result.proof.claim(),
         }
     }
 }
@@ -206,19 +206,19 @@ impl WriterGuard {
 /// Signs, stores and sends the results of one runner.
 fn finish(finished: Vec<FinishedRun>) {
     let Some(core) = finished.first().map(|run| run.reply.core.clone()) else { return };
-    let (mut replies, mut own, mut remote) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut replies, mut own, mut cluster) = (Vec::new(), Vec::new(), Vec::new());
     for FinishedRun { reply, result, is_stored } in finished {
         replies.push((reply, is_stored));
         match result {
             FinishedResult::Own(result) => {
                 own.push(result);
-                remote.push(None);
+                cluster.push(None);
             }
-            FinishedResult::Remote(result) => remote.push(Some(result)),
+            FinishedResult::Cluster(result) => cluster.push(Some(result)),
         }
     }
     let mut own = UnsignedResult::sign_all(own, &core.signer.key()).into_iter();
-    let signed = remote.into_iter().filter_map(|result| result.or_else(|| own.next()));
+    let signed = cluster.into_iter().filter_map(|result| result.or_else(|| own.next()));
     let signed: Vec<Arc<RunResult>> = signed.map(Arc::new).collect();
     let new: Vec<NewProof<'_>> = replies
         .iter()

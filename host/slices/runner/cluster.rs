@@ -1,4 +1,4 @@
-//! Remote runs: a node can let other machines run a guest. Everything else of a request stays
+//! Cluster runs: a node can let other machines run a guest. Everything else of a request stays
 //! here: the cache, the single flight, and the store of proofs.
 
 use std::pin::Pin;
@@ -18,7 +18,7 @@ use crate::proof::{Job, SliceProof};
 use crate::sandbox::SandboxError;
 
 /// A run that another machine can do.
-pub struct RemoteRun {
+pub struct ClusterRun {
     pub request: Arc<RunRequest>,
     pub id: SliceId,
     pub job: Job,
@@ -26,7 +26,7 @@ pub struct RemoteRun {
 }
 
 /// The result of a run on other machines.
-pub enum RemoteAnswer {
+pub enum ClusterAnswer {
     /// The result. Its proof has been checked: it is signed, and it is for this slice and this job.
     Ran(Box<RunResult>),
     /// The guest's time limit has passed.
@@ -37,15 +37,15 @@ pub enum RemoteAnswer {
     TooFewOwners,
 }
 
-pub type RemoteAnswerFuture<'a> = Pin<Box<dyn Future<Output = RemoteAnswer> + Send + 'a>>;
+pub type ClusterAnswerFuture<'a> = Pin<Box<dyn Future<Output = ClusterAnswer> + Send + 'a>>;
 
 /// Other machines that run guests for this node.
-pub trait RemoteRunner: Send + Sync {
+pub trait ClusterRunner: Send + Sync {
     /// Returns whether a machine is there to run something.
     fn is_ready(&self) -> bool;
 
     /// Runs a guest elsewhere. A caller that drops the future cancels the run.
-    fn run(&self, run: RemoteRun) -> RemoteAnswerFuture<'_>;
+    fn run(&self, run: ClusterRun) -> ClusterAnswerFuture<'_>;
 
     /// Gives no more work to the machines of an owner, because one has signed a false proof.
     fn blame(&self, _owner: &OwnerName, _proof: &SliceProof, _why: &str) {}
@@ -72,10 +72,10 @@ impl RunPlace {
 
 impl PendingReply {
     /// Leaves the run to another machine. The caller's task waits for it, without a thread.
-    pub fn hand_over(self, run: RemoteRun, known: Option<RunAnswer>) {
+    pub fn hand_over(self, run: ClusterRun, known: Option<RunAnswer>) {
         let Self { core, leader, reply } = self;
         drop(core);
-        drop(reply.send(RunStep::Remote(Box::new(RemoteStep { run, leader, known }))));
+        drop(reply.send(RunStep::Cluster(Box::new(ClusterStep { run, leader, known }))));
     }
 }
 
@@ -86,9 +86,19 @@ impl WorkloadRunner {
         self.0.gathers.store(true, Ordering::Relaxed);
     }
 
-    /// Calls [`RemoteRunner::blame`], if there are other machines.
+    #[doc(hidden)]
+    pub fn set_remote(&self, cluster: Arc<dyn ClusterRunner>) {
+        self.set_cluster(cluster);
+    }
+
+    #[doc(hidden)]
+    pub fn has_remote(&self) -> bool {
+        self.has_cluster()
+    }
+
+    /// Calls [`ClusterRunner::blame`], if there are other machines.
     pub(crate) fn blame(&self, owner: &OwnerName, proof: &SliceProof, why: &str) {
-        self.0.remote.get().into_iter().for_each(|remote| remote.blame(owner, proof, why));
+        self.0.cluster.get().into_iter().for_each(|cluster| cluster.blame(owner, proof, why));
     }
 
     /// Creates a runner for audits: it runs one guest at a time, and keeps nothing.
@@ -100,28 +110,28 @@ impl WorkloadRunner {
 }
 
 /// A run that is handed to another machine by the leader of its single flight.
-pub struct RemoteStep {
-    pub run: RemoteRun,
+pub struct ClusterStep {
+    pub run: ClusterRun,
     pub leader: Leader<ResultKey, RunAnswer>,
     /// The earlier result, if the caller wants another run.
     pub known: Option<RunAnswer>,
 }
 
-impl RemoteStep {
-    /// Lets `remote` do the run. Returns `None` if this node must do it.
+impl ClusterStep {
+    /// Lets `cluster` do the run. Returns `None` if this node must do it.
     pub async fn finish(
         self,
         core: Arc<RunnerCore>,
-        remote: &dyn RemoteRunner,
+        cluster: &dyn ClusterRunner,
         progress: &RunProgress,
         bill: Option<&Bill>,
     ) -> Option<Result<RunAnswer, RunError>> {
         let Self { run, leader, known } = self;
-        let result = match remote.run(run).await {
-            RemoteAnswer::Ran(result) => result,
-            RemoteAnswer::Deadline => return Some(Err(SandboxError::Deadline.into())),
-            RemoteAnswer::TooFewOwners => return Some(Err(RunError::TooFewOwners)),
-            RemoteAnswer::Declined => return None,
+        let result = match cluster.run(run).await {
+            ClusterAnswer::Ran(result) => result,
+            ClusterAnswer::Deadline => return Some(Err(SandboxError::Deadline.into())),
+            ClusterAnswer::TooFewOwners => return Some(Err(RunError::TooFewOwners)),
+            ClusterAnswer::Declined => return None,
         };
         progress.gas_counter().store(result.proof.claim().gas(), Ordering::Relaxed);
         let (reply, step) = oneshot::channel();
