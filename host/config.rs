@@ -64,7 +64,7 @@ pub struct Config {
     pub tokens: BTreeMap<String, TokenEntry>,
     /// Limits of the built-in workloads, if the file changes any.
     #[serde(skip)]
-    of_included: Option<Allowance>,
+    of_built_in: Option<Allowance>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -207,7 +207,7 @@ impl Config {
         let table = DeTable::parse(text).map_err(|error| with_quotes_hint(text, toml(error)))?;
         check_keys(table.get_ref())?;
         let mut config: Self = toml::from_str(text).map_err(toml)?;
-        config.of_included = config.set_for_included(table.get_ref());
+        config.of_built_in = config.set_for_built_in(table.get_ref());
         config.serve.isolate_tenants |= config.market.is_on();
         config.check(|table_name, key| span_start(table.get_ref(), table_name, key))?;
         Ok(config)

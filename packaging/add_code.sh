@@ -1,5 +1,5 @@
 #!/bin/sh
-# Adds the native code of the included modules to a program, so that its first run compiles nothing:
+# Adds the native code of the built-in modules to a program, so that its first run compiles nothing:
 #
 #     packaging/add_code.sh target/release/compute-node compute-node
 #

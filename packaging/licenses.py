@@ -4,7 +4,7 @@
     packaging/licenses.py > LICENSE
 
 A library that may be used under the Apache License 2.0, the program's own, is named below that. All
-others have their texts. The included modules are programs too, with libraries of their own.
+others have their texts. The built-in modules are programs too, with libraries of their own.
 """
 
 from __future__ import annotations

@@ -33,7 +33,7 @@ use compute_slices::batch::{
     GuestSource, SliceReport,
 };
 use compute_slices::defaults::JOBS_MAX;
-use compute_slices::job::{IncludedModule, LimitsChoice, PolicyChoice, included_named};
+use compute_slices::job::{BuiltInModule, LimitsChoice, PolicyChoice, built_in_named};
 use compute_slices::runner::RunAnswer;
 
 /// Threads that write finished results to disk.
@@ -82,7 +82,7 @@ pub trait BatchReporter {
 
 /// Returns the request to run a workload of this program on its user's own files.
 pub fn of_workload(
-    workload: &IncludedModule,
+    workload: &BuiltInModule,
     files: Vec<BatchFile>,
     args: &[String],
 ) -> BatchRequest {
@@ -342,9 +342,9 @@ fn results_here(
     let open = move || {
         let is_of_others = matches!(request.guest, GuestSource::Stored(_) | GuestSource::Module(_));
         // Only the reference guests run without workers, whose processes and threads count too.
-        let is_included =
-            matches!(&request.guest, GuestSource::Named(name) if included_named(name).is_some());
-        if is_of_others || is_included {
+        let is_built_in =
+            matches!(&request.guest, GuestSource::Named(name) if built_in_named(name).is_some());
+        if is_of_others || is_built_in {
             process::check_threads(process::THREADS_RESERVED)?;
         }
         let batch = Batch::open(request, &node)?;

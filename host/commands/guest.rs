@@ -13,7 +13,7 @@ use compute_batch::NodeDir;
 use compute_batch::files;
 use compute_remote::modules::ShowModule;
 use compute_sandbox::{GateReport, LimitName, MeterFor, MeteredModule, PrepareError};
-use compute_slices::job::{IncludedModule, included_named};
+use compute_slices::job::{BuiltInModule, built_in_named};
 use compute_slices::modules::{ModuleKey, StoredError, StoredModules};
 use compute_slices::verify::{GuestError, GuestReader, Verifier};
 
@@ -66,9 +66,9 @@ pub fn find_anywhere(module: &OsStr, data_dir: &dyn NodeDir) -> anyhow::Result<N
 fn find_stored(key: &ModuleKey, stored: &StoredModules) -> Result<Digest, StoredError> {
     let digest = stored.find(key)?;
     let ModuleKey::Name(name) = key else { return Ok(digest) };
-    let included = included_named(name.as_str()).map(IncludedModule::digest);
-    let hides_another = match (included, KnownProgram::named(name.as_str())) {
-        (Some(included), _) => included != digest,
+    let built_in = built_in_named(name.as_str()).map(BuiltInModule::digest);
+    let hides_another = match (built_in, KnownProgram::named(name.as_str())) {
+        (Some(built_in), _) => built_in != digest,
         (None, Some(known)) => !known.has_digest(&digest),
         (None, None) => Path::new(name.as_str()).is_file(),
     };
@@ -77,7 +77,7 @@ fn find_stored(key: &ModuleKey, stored: &StoredModules) -> Result<Digest, Stored
     }
     let why = "a token has set this name; to run that module, name its digest";
     print_error("note", &format_args!("ignoring the stored module `{name}`: {why} {digest}"));
-    included.ok_or_else(|| StoredError::NotFound(key.clone()))
+    built_in.ok_or_else(|| StoredError::NotFound(key.clone()))
 }
 
 /// Adds the directory that was searched, if there is no such module.

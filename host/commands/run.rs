@@ -23,7 +23,7 @@ use compute_batch::{NewContent, NewFiles};
 use compute_media::format_of;
 use compute_sandbox::{OutputSource, WorldSettings};
 use compute_slices::batch::{BatchFile, BatchRequest, Failure, GuestSource, SliceReport};
-use compute_slices::job::{PolicyChoice, SliceId, USER_NAMES, included_named};
+use compute_slices::job::{PolicyChoice, SliceId, USER_NAMES, built_in_named};
 use compute_slices::runner::RunAnswer;
 
 #[derive(Args)]
@@ -140,7 +140,7 @@ fn guest(args: &RunArgs, data_dir: &dyn NodeDir) -> anyhow::Result<GuestSource> 
 
 /// Returns the name of a workload as a value of `--workload`.
 fn with_alias(name: &'static str) -> PossibleValue {
-    PossibleValue::new(name).aliases(included_named(name).map(|module| module.released_name))
+    PossibleValue::new(name).aliases(built_in_named(name).map(|module| module.released_name))
 }
 
 fn request(
@@ -317,7 +317,7 @@ impl<'a> ResultFiles<'a> {
         let is_converter = args
             .workload
             .as_deref()
-            .and_then(included_named)
+            .and_then(built_in_named)
             .is_some_and(|module| module.conventions.file_per_argument);
         let format =
             is_converter.then(|| format_of(&String::from_utf8_lossy(&args.inputs.joined())));

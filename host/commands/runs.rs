@@ -11,7 +11,7 @@ use super::{ExitStatus, print, proof};
 use compute_base::text::printable;
 use compute_base::time::system_clock;
 use compute_batch::NodeDir;
-use compute_slices::job::included_named;
+use compute_slices::job::built_in_named;
 use compute_slices::runs::{
     CancelRun, ListRuns, PAGE_RUNS_MAX, RetryRun, RunSummary, ShowRun, ShownRun,
 };
@@ -128,7 +128,7 @@ fn columns([slice, module, outcome, input, time, began]: [&str; 6]) -> String {
 fn line(run: &RunSummary, now_ms: u64) -> String {
     let age = Duration::from_millis(now_ms.saturating_sub(run.started_unix_ms));
     let module = run.module.get(..SHORT).filter(|_| run.module.len() == 64).unwrap_or(&run.module);
-    let module = included_named(module).map_or(module, |workload| workload.name);
+    let module = built_in_named(module).map_or(module, |workload| workload.name);
     let id = run.slice_id.as_ref().or(run.task.as_ref());
     let id: String = id.into_iter().flat_map(|id| id.chars().take(SHORT)).collect();
     let duration = run.duration_us.map(|duration_us| format!("{} ms", duration_us / 1000));

@@ -10,7 +10,7 @@ use crate::slices::defaults::RunDefaults;
 
 impl Config {
     /// Returns the limits of the built-in workloads if `file` sets any; the others stay [`AMPLE`].
-    pub(super) fn set_for_included(&self, file: &DeTable<'_>) -> Option<Allowance> {
+    pub(super) fn set_for_built_in(&self, file: &DeTable<'_>) -> Option<Allowance> {
         let or_ample = |name: &str, key: &str, value: u64, ample: u64| {
             let table = file.get(name).and_then(|table| table.get_ref().as_table());
             if table.is_some_and(|table| table.contains_key(key)) { value } else { ample }
@@ -35,7 +35,7 @@ impl Config {
         RunDefaults {
             slice_bytes_max: self.compute.slice_bytes_max,
             of_strangers: Allowance { limits, timeout_ms },
-            of_included: self.of_included.unwrap_or(AMPLE),
+            of_built_in: self.of_built_in.unwrap_or(AMPLE),
             policy: Policy { placement, ..Policy::default() },
             policies: policies.collect(),
         }

@@ -21,7 +21,7 @@ fn the_commented_file_shows_the_defaults() {
     assert_eq!(
         set,
         Config {
-            of_included: Some(Allowance { limits, timeout_ms: compute.timeout_ms }),
+            of_built_in: Some(Allowance { limits, timeout_ms: compute.timeout_ms }),
             compute: ComputeConfig { jobs: Some(2), ..compute },
             sandbox: SandboxConfig { kept_bytes_max: Some(8 << 30), ..SandboxConfig::default() },
             serve: Serve {

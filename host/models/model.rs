@@ -9,7 +9,7 @@ use super::hub::HubName;
 use super::transformers::{self, ModelAssets, ModelKind};
 use super::{gguf, onnx, sentence_transformers};
 use crate::store::{ModelTask, Models};
-use compute_slices::job::{IncludedModule, LANGUAGE, ONNX, included_named};
+use compute_slices::job::{BuiltInModule, LANGUAGE, ONNX, built_in_named};
 
 /// Configuration files of a model folder, with their names as assets.
 const SETTINGS: [(&str, &str); 7] = [
@@ -27,7 +27,7 @@ const ONNX_ASSET: &str = "model";
 
 /// A model, and the workload that runs it.
 pub struct Model {
-    pub module: &'static IncludedModule,
+    pub module: &'static BuiltInModule,
     /// `None` for a model in ONNX.
     pub kind: Option<ModelKind>,
     /// Name and path of each asset.
@@ -38,7 +38,7 @@ impl Model {
     /// Returns the model that a node has stored under this name. A local path takes precedence.
     pub fn stored(name: &Path, models: &Models) -> Option<Self> {
         let record = models.find(name.to_str().filter(|_| !name.exists())?).ok()?;
-        let module = included_named(&record.workload)?;
+        let module = built_in_named(&record.workload)?;
         let kind = match record.task {
             ModelTask::Generate => Some(ModelKind::Generator),
             ModelTask::Transcribe => Some(ModelKind::Transcriber),

@@ -12,7 +12,7 @@ use compute_interface::terminal::print_error;
 use compute_market::{EntryKind, Money, PriceList, SignedStatement};
 use compute_prices::{Lane, NewOffer, Price, PriceBoard, ProviderName, WorkLane};
 use compute_proof::Claim;
-use compute_slices::job::included;
+use compute_slices::job::built_in;
 
 use crate::seller::{Seller, WorkSample};
 
@@ -78,7 +78,7 @@ fn provider_with(key: &PublicKey, remotes: &Remotes) -> anyhow::Result<ProviderN
 /// Returns the name of a seller's lane. A built-in workload gets its own name, not an alias.
 fn work_of<'a>(list: &'a PriceList, lane: &'a str) -> &'a str {
     let named = list.lanes.iter().find(|it| it.name == lane && it.guest.weights.is_none());
-    named.and_then(|it| included(&it.guest.module)).map_or(lane, |workload| workload.name)
+    named.and_then(|it| built_in(&it.guest.module)).map_or(lane, |workload| workload.name)
 }
 
 fn price_of(cost: Money, gas: i128) -> Option<Price> {

@@ -9,7 +9,7 @@ use compute_interface::negotiate::{BYTES, CERTIFICATE, JSON};
 use compute_interface::terminal::print_error;
 use compute_market::{COST_MAX, Money, PRICE_LIST, SLICE_COST};
 use compute_proof::{CERTIFICATE_BYTES_MAX, SliceProof};
-use compute_slices::job::included;
+use compute_slices::job::built_in;
 use compute_slices::modules::StoredModules;
 use compute_slices::runner::CacheSource;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -133,7 +133,7 @@ impl SellerSession {
                 api.send(request).await.map(|response| (response, None)).map_err(Into::into)
             }
         };
-        match (posted.as_ref().err().and_then(code_of), included(&job.expected.module)) {
+        match (posted.as_ref().err().and_then(code_of), built_in(&job.expected.module)) {
             (Some("no_such_asset"), _) => self.contents.forget().await,
             (Some("no_such_module"), Some(workload)) => bail!(
                 "the remote `{}` has another version of the workload `{}`; use the same release",

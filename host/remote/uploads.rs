@@ -7,7 +7,7 @@ use axum::http::header::CONTENT_LENGTH;
 use compute_base::digest::Digest;
 use compute_interface::local_api::{ApiError, ApiServer};
 use compute_sandbox::mapped::{check_unchanged, read_at};
-use compute_slices::job::{Asset, JobSpec, Workload, included};
+use compute_slices::job::{Asset, JobSpec, Workload, built_in};
 use compute_slices::modules::{ModuleKey, StoredModules};
 use futures_util::stream;
 use tokio::sync::Mutex;
@@ -35,7 +35,7 @@ impl RemoteContents {
     ) -> anyhow::Result<()> {
         let mut known = self.0.lock().await;
         let digest = job.workload.digest();
-        let is_built_in = job.workload.name() != "module" || included(&digest).is_some();
+        let is_built_in = job.workload.name() != "module" || built_in(&digest).is_some();
         if !is_built_in && !known.contains(&digest) {
             if is_missing(api.call(&ShowModule { module: ModuleKey::Digest(digest) }).await)? {
                 let wasm = match &job.workload {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::job::{Allowance, Policy, PolicyChoice, PolicyError, Tenant, Workload, included};
+use crate::job::{Allowance, Policy, PolicyChoice, PolicyError, Tenant, Workload, built_in};
 use crate::runner::WorkloadRunner;
 
 /// Limit on `compute.jobs`. Each job is a thread and reserves 4 GiB of address space, of which a
@@ -18,7 +18,7 @@ pub struct RunDefaults {
     /// Allowance of an untrusted module.
     pub of_strangers: Allowance,
     /// Use of a module that comes with this program.
-    pub of_included: Allowance,
+    pub of_built_in: Allowance,
     pub policy: Policy,
     /// Policies by the names of tokens.
     pub policies: BTreeMap<String, PolicyChoice>,
@@ -27,8 +27,8 @@ pub struct RunDefaults {
 impl RunDefaults {
     /// Returns what a run of `workload` may use.
     pub fn allowance(&self, workload: &Workload) -> Allowance {
-        match included(&workload.digest()) {
-            Some(_) => self.of_included,
+        match built_in(&workload.digest()) {
+            Some(_) => self.of_built_in,
             None => self.of_strangers,
         }
     }

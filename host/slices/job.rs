@@ -33,12 +33,15 @@ pub use crate::sandbox::{Asset, HELD_BYTES_MAX};
 use crate::sandbox::{
     OutputSource, Priority, ROOT_TREE, WorldSettings, first_misread, is_asset_name, is_file_name,
 };
-pub use compute_included::{
-    AUDIO, Conventions, IMAGE, INCLUDED, IncludedModule, LANGUAGE, MUX, ONNX, VIDEO, included,
-    included_named,
+pub use compute_built_in::{
+    AUDIO, BUILT_IN, BuiltInModule, Conventions, IMAGE, LANGUAGE, MUX, ONNX, VIDEO, built_in,
+    built_in_named,
 };
 #[doc(hidden)]
-pub use compute_included::{AUDIO as SOUND, IMAGE as MEDIA, MUX as FILM};
+pub use compute_built_in::{
+    AUDIO as SOUND, BUILT_IN as INCLUDED, BuiltInModule as IncludedModule, IMAGE as MEDIA,
+    MUX as FILM, built_in as included, built_in_named as included_named,
+};
 
 /// Maximum bytes of arguments. Arguments are hashed for each slice, so larger data should be an
 /// asset.

@@ -36,7 +36,7 @@ use self::tiers::Recompiler;
 use crate::base::process;
 use crate::base::semaphore::{FairSemaphore, Permit};
 use crate::digest::Digest;
-use crate::job::{Tenant, WorkloadGuest, included, is_reference};
+use crate::job::{Tenant, WorkloadGuest, built_in, is_reference};
 use crate::sandbox::isolation::WorkerPool;
 use crate::sandbox::{
     Admitted, CodeTier, Compiler, Confinement, GateLimits, ModuleFormat, NativeCode, Program,
@@ -291,7 +291,7 @@ impl Modules {
             let load = |tier| self.load_file(digest, tier, tenant);
             let shipped = || {
                 let place = self.place(digest, CodeTier::Optimised);
-                self.load(shipped::read_by(included(&digest)?, &self.gate, place)?).ok()
+                self.load(shipped::read_by(built_in(&digest)?, &self.gate, place)?).ok()
             };
             let found = load(CodeTier::Optimised).or_else(shipped);
             if let Some(program) = found.or_else(|| load(CodeTier::Baseline)) {

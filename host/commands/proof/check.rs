@@ -19,7 +19,7 @@ use compute_base::time::timestamp;
 use compute_batch::NodeDir;
 use compute_media::VideoProof;
 use compute_proof::SliceProof;
-use compute_slices::job::included;
+use compute_slices::job::built_in;
 use compute_slices::routes::slices::media::media_type;
 
 /// Digits of a digest that distinguish it for people.
@@ -180,7 +180,7 @@ fn signature(proof: &SliceProof, owner: &KeyOwner) -> String {
 /// Describes what the module read and wrote.
 fn run(proof: &SliceProof, args: Option<&[u8]>) -> String {
     let job = proof.job();
-    let module = match included(&job.module) {
+    let module = match built_in(&job.module) {
         Some(module) => format!("The program `{}`", module.name),
         None if job.workload == "module" => {
             format!("The module {:.SHORT$}…", job.module.to_string())

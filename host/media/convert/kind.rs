@@ -6,10 +6,10 @@ use anyhow::bail;
 
 use crate::options::format_of;
 use compute_batch::files::AUDIO_EXTENSIONS;
-use compute_slices::job::{AUDIO, IMAGE, IncludedModule, MUX};
+use compute_slices::job::{AUDIO, BuiltInModule, IMAGE, MUX};
 
 pub struct MediaKind {
-    pub module: &'static IncludedModule,
+    pub module: &'static BuiltInModule,
     /// The noun for one file, and for several.
     pub noun: &'static str,
     pub plural: &'static str,

@@ -163,7 +163,7 @@ impl Check<'_> {
     /// Any other module could return anything.
     fn has_workload(&self, proof: &SliceProof, step: &PlannedStep) -> anyhow::Result<bool> {
         let module = &proof.job().module;
-        Ok(step.module()?.has_version(module) || self.checker.reader.was_included(module))
+        Ok(step.module()?.has_version(module) || self.checker.reader.was_built_in(module))
     }
 
     /// Meters the module that `proof` names.

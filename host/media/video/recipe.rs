@@ -9,7 +9,7 @@ use anyhow::{Context as _, ensure};
 use serde::{Deserialize, Serialize};
 
 use compute_base::digest::{Digest, Hasher};
-use compute_included::{IncludedModule, MUX, included_named};
+use compute_built_in::{BuiltInModule, MUX, built_in_named};
 
 const RECIPE_MAGIC: [u8; 8] = *b"recipe 1";
 const PLAN_MAGIC: [u8; 8] = *b"filmpln1";
@@ -70,9 +70,9 @@ impl PlannedStep {
     }
 
     /// Returns the built-in workload that runs the step.
-    pub fn module(&self) -> anyhow::Result<&'static IncludedModule> {
+    pub fn module(&self) -> anyhow::Result<&'static BuiltInModule> {
         let name = &self.workload;
-        included_named(name).with_context(|| format!("the plan names an unknown workload `{name}`"))
+        built_in_named(name).with_context(|| format!("the plan names an unknown workload `{name}`"))
     }
 
     pub fn args(&self) -> Vec<u8> {

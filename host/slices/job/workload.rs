@@ -7,7 +7,7 @@
 use std::path::Path;
 use std::sync::LazyLock;
 
-use compute_included::{INCLUDED, included_named};
+use compute_built_in::{BUILT_IN, built_in_named};
 
 use crate::digest::Digest;
 use crate::sandbox::{Admitted, GateLimits, NotAModule, Refusal, to_binary};
@@ -32,12 +32,12 @@ const INFERENCE_WASM: &[u8] = include_bytes!("../../../guest-workloads/inference
 const REFERENCE_NAMES: [&str; 2] = ["transcode", "inference"];
 
 /// Names that a user can give for [`Workload::named`].
-pub static USER_NAMES: [&str; REFERENCE_NAMES.len() + INCLUDED.len()] = {
+pub static USER_NAMES: [&str; REFERENCE_NAMES.len() + BUILT_IN.len()] = {
     let mut names = [""; _];
     let mut at = 0;
     while at < names.len() {
         names[at] = match at.checked_sub(REFERENCE_NAMES.len()) {
-            Some(module) => INCLUDED[module].name,
+            Some(module) => BUILT_IN[module].name,
             None => REFERENCE_NAMES[at],
         };
         at += 1;
@@ -67,7 +67,7 @@ impl Workload {
         match name {
             "transcode" => Some(Self::Transcode),
             "inference" => Some(Self::Inference),
-            _ => included_named(name).map(|module| Self::Stored(module.digest())),
+            _ => built_in_named(name).map(|module| Self::Stored(module.digest())),
         }
     }
 

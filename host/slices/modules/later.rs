@@ -10,7 +10,7 @@ use std::thread::Builder;
 
 use super::{Modules, ModulesError};
 use crate::digest::Digest;
-use crate::job::{Tenant, Workload, WorkloadGuest, included};
+use crate::job::{Tenant, Workload, WorkloadGuest, built_in};
 use crate::sandbox::{CodeTier, ModuleOrigin};
 
 /// Hidden subcommand that compiles the module from standard input, and leaves its code in the data
@@ -95,5 +95,5 @@ impl Modules {
 
 /// Returns the origin of a module, which decides how long the compiler may take.
 pub fn origin_of(module: &Digest) -> ModuleOrigin {
-    included(module).map_or(ModuleOrigin::Stranger, |_| ModuleOrigin::Program)
+    built_in(module).map_or(ModuleOrigin::Stranger, |_| ModuleOrigin::Program)
 }

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 
 use crate::base::private_file;
 use crate::digest::Digest;
-use crate::job::{JobSpec, Tenant, included};
+use crate::job::{JobSpec, Tenant, built_in};
 use crate::proof::Job;
 use crate::sandbox::LimitName;
 use crate::storage::Reserve;
@@ -66,7 +66,7 @@ impl ProofParts {
     pub fn keep(&self, tenant: &Tenant, spec: &JobSpec, job: &Job) {
         self.keep_text(tenant, &job.args, &spec.settings.args);
         self.keep_text(tenant, &job.world.environment, &spec.settings.world.environment);
-        if let Some(module) = included(&job.module) {
+        if let Some(module) = built_in(&job.module) {
             let _ = self.modules.keep(&job.module, module.gzip(), self.reserve.as_ref());
         }
     }

@@ -1,4 +1,4 @@
-//! Native code of the [included modules](crate::job::included) in the program's own file, so that
+//! Native code of the [built-in modules](crate::job::built_in) in the program's own file, so that
 //! the first run after an installation compiles nothing. `packaging/add_code.sh` adds it, as a
 //! section for each module. Without these sections, the program compiles a module when it needs it.
 
@@ -11,7 +11,7 @@ use object::read::elf::ElfFile64;
 use object::{Object as _, ObjectSection as _, ReadCache};
 
 use super::code_name;
-use crate::job::{INCLUDED, IncludedModule};
+use crate::job::{BUILT_IN, BuiltInModule};
 use crate::sandbox::{
     Admitted, CODE_BYTES_MAX, Compiler, GateLimits, SandboxError, portable_settings,
 };
@@ -21,7 +21,7 @@ const PROGRAM: &str = "/proc/self/exe";
 /// Each section begins with the name of the code: see [`code_name`].
 const NAME_BYTES: usize = 32;
 
-fn section_of(module: &IncludedModule) -> String {
+fn section_of(module: &BuiltInModule) -> String {
     format!(".code.{}", module.name)
 }
 
@@ -29,7 +29,7 @@ fn section_of(module: &IncludedModule) -> String {
 /// Returns `None` if the program's file has no code for it, or if this CPU lacks some of its
 /// instructions.
 pub fn read_by<T, E>(
-    module: &IncludedModule,
+    module: &BuiltInModule,
     gate: &GateLimits,
     load: impl FnOnce(&mut dyn Read, usize) -> Result<T, E>,
 ) -> Option<T> {
@@ -38,7 +38,7 @@ pub fn read_by<T, E>(
 
 fn read_from<T, E>(
     program: &Path,
-    module: &IncludedModule,
+    module: &BuiltInModule,
     gate: &GateLimits,
     load: impl FnOnce(&mut dyn Read, usize) -> Result<T, E>,
 ) -> Option<T> {
@@ -68,18 +68,18 @@ pub enum ShipError {
     Io(#[from] io::Error),
 }
 
-/// Compiles the included modules, and writes each section to a file in `directory` with its name.
+/// Compiles the built-in modules, and writes each section to a file in `directory` with its name.
 /// Keeps a file that already has the right code.
 pub fn write_sections(directory: &Path) -> Result<(), ShipError> {
     fs::create_dir_all(directory)?;
     let compiler = Compiler::portable()?;
-    for module in INCLUDED {
+    for module in BUILT_IN {
         let name = code_name(&module.digest(), &compiler.settings_digest(), &GateLimits::DEFAULT);
         let path = directory.join(section_of(module));
         if fs::read(&path).is_ok_and(|section| section.starts_with(name.as_bytes())) {
             continue;
         }
-        let admitted = Admitted::new(module.wasm()).expect("the tests run each included module");
+        let admitted = Admitted::new(module.wasm()).expect("the tests run each built-in module");
         let code = compiler.compile(&admitted)?;
         let mut section = tempfile::NamedTempFile::new_in(directory)?;
         section.write_all(name.as_bytes())?;

@@ -30,7 +30,7 @@ pub use self::record::{ModuleRecord, tenant_of};
 pub use self::view::ModuleView;
 use super::names::{ModuleKey, ModuleName};
 use crate::digest::Digest;
-use crate::job::{IncludedModule, Tenant, included, included_named};
+use crate::job::{BuiltInModule, Tenant, built_in, built_in_named};
 use crate::storage::Reserve;
 
 /// Limits of the store. A module of several adders counts once for each adder.
@@ -194,7 +194,7 @@ impl StoredModules {
 
     /// Returns the bytes of a module that is stored, or that comes with the program.
     pub fn read(&self, digest: &Digest) -> Result<Vec<u8>, StoredError> {
-        match included(digest) {
+        match built_in(digest) {
             Some(module) => Ok(module.wasm()),
             None => self.read_stored(digest),
         }
@@ -210,7 +210,7 @@ impl StoredModules {
 
     /// Returns the length of a module that is stored, or that comes with the program.
     pub fn bytes_of(&self, digest: &Digest) -> Result<u64, StoredError> {
-        match included(digest) {
+        match built_in(digest) {
             Some(module) => Ok(module.bytes()),
             None => Ok(self.record(digest)?.bytes),
         }
@@ -228,17 +228,17 @@ impl StoredModules {
     }
 
     /// Returns the digest of the module, if it is stored, or if it comes with the program. A stored
-    /// module takes precedence over an included one of its name.
+    /// module takes precedence over a built-in one of its name.
     pub fn find(&self, key: &ModuleKey) -> Result<Digest, StoredError> {
         let digest = match key {
             ModuleKey::Digest(digest) => Some(*digest),
             ModuleKey::Name(name) => {
-                let included = || included_named(name.as_str()).map(IncludedModule::digest);
-                self.named(name)?.map(|named| named.digest).or_else(included)
+                let built_in = || built_in_named(name.as_str()).map(BuiltInModule::digest);
+                self.named(name)?.map(|named| named.digest).or_else(built_in)
             }
         };
         digest
-            .filter(|digest| included(digest).is_some() || self.contains(digest))
+            .filter(|digest| built_in(digest).is_some() || self.contains(digest))
             .ok_or_else(|| StoredError::NotFound(key.clone()))
     }
 
@@ -341,7 +341,7 @@ impl StoredModules {
     /// Returns the first name of a stored module, or the released name of a built-in one: programs
     /// read it in lists of runs, in metrics and in the log.
     pub fn name_of(&self, digest: &Digest) -> Result<Option<String>, StoredError> {
-        if let Some(module) = included(digest) {
+        if let Some(module) = built_in(digest) {
             return Ok(Some(module.released_name.to_owned()));
         }
         self.read_index(|index| {

@@ -19,7 +19,7 @@ use serde::Deserialize;
 
 use super::of_query;
 use crate::digest::Digest;
-use crate::job::{Tenant, included};
+use crate::job::{Tenant, built_in};
 use crate::service::SliceService;
 use crate::verify::page;
 use compute_interface::negotiate::WASM;
@@ -83,7 +83,7 @@ async fn find(
     service: SliceService,
     digest: Digest,
 ) -> Result<Option<(Vec<u8>, Cow<'static, [u8]>)>, HttpProblem> {
-    if let Some(module) = included(&digest) {
+    if let Some(module) = built_in(&digest) {
         return Ok(Some((module.wasm(), module.gzip().into())));
     }
     let pools = service.pools.clone();

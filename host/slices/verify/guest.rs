@@ -105,7 +105,7 @@ impl GuestReader {
     }
 
     /// Returns whether an earlier program of this node had this module built in, and has run it.
-    pub fn was_included(&self, module: &Digest) -> bool {
+    pub fn was_built_in(&self, module: &Digest) -> bool {
         self.parts.as_ref().is_some_and(|parts| parts.has_module(module))
     }
 

@@ -13,10 +13,10 @@ use maud::{PreEscaped, html};
 use sha2::{Digest as _, Sha256};
 
 use crate::digest::Digest;
-use crate::job::included;
+use crate::job::built_in;
 use crate::modules::{ProofParts, StoredModules};
 use crate::proof::Job;
-pub use compute_included::VERIFIER_GZIP as CHECKER;
+pub use compute_built_in::VERIFIER_GZIP as CHECKER;
 
 /// Most bytes of the files in a page. Browsers have a limit on the length of a text, which is
 /// 512 MiB in Chromium.
@@ -58,7 +58,7 @@ impl PackedFile<'_> {
         stored: &StoredModules,
         parts: &ProofParts,
     ) -> Option<Self> {
-        if let Some(module) = included(digest) {
+        if let Some(module) = built_in(digest) {
             return Some(Self::compressed(&format!("{}.wasm", module.name), module.gzip()));
         }
         let former = || Some(Self::compressed(MODULE_NAME, parts.module(digest)?.1));

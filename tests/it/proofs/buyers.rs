@@ -162,7 +162,7 @@ fn the_proofs_of_an_earlier_program_are_verified() {
 }
 
 #[test]
-fn an_included_module_that_made_a_proof_is_kept() {
+fn a_built_in_module_that_made_a_proof_is_kept() {
     let here = Workplace::new();
     converted(&here, &["png 4"]);
     let proof = SliceProof::read(&fs::read(here.path("lake.png.proof")).unwrap()).unwrap();

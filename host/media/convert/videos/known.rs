@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use compute_base::digest::{Digest, Hasher};
 use compute_base::private_file;
 use compute_batch::NodeDir;
-use compute_slices::job::INCLUDED;
+use compute_slices::job::BUILT_IN;
 
 /// Length of a line: two digests in hexadecimal digits, a space, and the line's end.
 const LINE_BYTES: usize = 130;
@@ -28,7 +28,7 @@ impl KnownVideos {
     pub fn conversion(source: &Digest, to: &str) -> Digest {
         let mut hasher = Hasher::default();
         hasher.update(source.as_bytes());
-        INCLUDED.iter().for_each(|module| hasher.update(module.digest().as_bytes()));
+        BUILT_IN.iter().for_each(|module| hasher.update(module.digest().as_bytes()));
         hasher.update(to.as_bytes());
         hasher.finish()
     }

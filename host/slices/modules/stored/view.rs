@@ -10,7 +10,7 @@ use super::list::{Listed, Page};
 use super::record::ModuleRecord;
 use super::{StoredError, StoredModules, StoredTotals};
 use crate::digest::Digest;
-use crate::job::{Tenant, included_named};
+use crate::job::{Tenant, built_in_named};
 use crate::modules::{ModuleKey, ModuleName};
 
 #[derive(Clone, Copy)]
@@ -43,9 +43,9 @@ impl ModuleView<'_> {
             return Ok((key.clone(), digest));
         }
         // Another token's name must not replace a built-in workload, nor hide it.
-        let included = included_named(&key.to_string()).map(|module| module.digest());
-        let included = included.ok_or_else(|| StoredError::NotFound(key.clone()))?;
-        Ok((ModuleKey::Digest(included), included))
+        let built_in = built_in_named(&key.to_string()).map(|module| module.digest());
+        let built_in = built_in.ok_or_else(|| StoredError::NotFound(key.clone()))?;
+        Ok((ModuleKey::Digest(built_in), built_in))
     }
 
     pub fn find(&self, key: &ModuleKey) -> Result<Digest, StoredError> {
@@ -103,7 +103,7 @@ impl ModuleView<'_> {
             ModuleKey::Name(name) => self.hides_name(index, name),
             ModuleKey::Digest(digest) => {
                 index.module(digest).is_some_and(|module| !self.sees(module))
-                    && crate::job::included(digest).is_none()
+                    && crate::job::built_in(digest).is_none()
             }
         }
     }

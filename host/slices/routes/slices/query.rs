@@ -21,7 +21,7 @@ use crate::proof::{self, world_of};
 use crate::runs::check_limits;
 use crate::sandbox::{Priority, WorldSettings};
 use crate::service::SliceService;
-use compute_included::{AssetNames, Conventions, UploadedFile};
+use compute_built_in::{AssetNames, Conventions, UploadedFile};
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::problem::HttpProblem;

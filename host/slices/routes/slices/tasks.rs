@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::super::schema::{TaskBody, TaskErrorBody};
-use crate::job::{SliceId, Tenant, included};
+use crate::job::{SliceId, Tenant, built_in};
 use crate::proof::SliceProof;
 use crate::runs::RunState;
 use crate::sandbox::Outcome;
@@ -148,7 +148,7 @@ pub fn describe(id: &TaskId, status: &Status, log: Option<String>) -> TaskBody {
     let workload = match task.workload {
         TaskWorkload::Transcode => "transcode".to_owned(),
         TaskWorkload::Inference => "inference".to_owned(),
-        TaskWorkload::Stored(digest) => included(&digest)
+        TaskWorkload::Stored(digest) => built_in(&digest)
             .map_or_else(|| digest.to_string(), |module| module.released_name.to_owned()),
     };
     let body = TaskBody {

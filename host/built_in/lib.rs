@@ -13,7 +13,7 @@ use flate2::bufread::GzDecoder;
 
 pub use self::external_data::UploadedFile;
 
-pub struct IncludedModule {
+pub struct BuiltInModule {
     pub name: &'static str,
     /// Name of the workload in the first release that had it. It stays an alias, and JSON has it.
     pub released_name: &'static str,
@@ -53,14 +53,14 @@ impl Conventions {
 
     /// Returns the conventions of the module with this digest.
     pub fn of(module: &Digest) -> Self {
-        included(module).map_or(Self::NONE, |module| module.conventions)
+        built_in(module).map_or(Self::NONE, |module| module.conventions)
     }
 }
 
 /// Embeds what `build.rs` has made of `workloads/dist/NAME.wasm`.
 macro_rules! module {
     ($name:literal) => {
-        IncludedModule {
+        BuiltInModule {
             name: $name,
             released_name: $name,
             conventions: Conventions::NONE,
@@ -73,7 +73,7 @@ macro_rules! module {
 }
 
 /// Converts images.
-pub static IMAGE: IncludedModule = IncludedModule {
+pub static IMAGE: BuiltInModule = BuiltInModule {
     released_name: "media",
     conventions: Conventions { file_per_argument: true, ..Conventions::NONE },
     released_digests: &["8f38d5cd67e68f3874802e79332f6c3863427cc3dbdbeea1f7ceb777935c74fa"],
@@ -81,7 +81,7 @@ pub static IMAGE: IncludedModule = IncludedModule {
 };
 
 /// Converts audio.
-pub static AUDIO: IncludedModule = IncludedModule {
+pub static AUDIO: BuiltInModule = BuiltInModule {
     released_name: "sound",
     conventions: Conventions { file_per_argument: true, ..Conventions::NONE },
     released_digests: &["8c21c2a4669a760dcbec49810565b6e7a43317d634986a48028d0473b3da4d6d"],
@@ -89,20 +89,20 @@ pub static AUDIO: IncludedModule = IncludedModule {
 };
 
 /// Transcodes a segment of a video.
-pub static VIDEO: IncludedModule = IncludedModule {
+pub static VIDEO: BuiltInModule = BuiltInModule {
     released_digests: &["392345fc9c28aa662e1a9f138e466b34143032a2f28e81346de0bcbe905e55c0"],
     ..module!("video")
 };
 
 /// Splits a video into segments, and concatenates the transcoded ones.
-pub static MUX: IncludedModule = IncludedModule {
+pub static MUX: BuiltInModule = BuiltInModule {
     released_name: "film",
     released_digests: &["b11b77690fc6fc8faa5c9a493336027d08044b288bc406bedd0494c6c4077df6"],
     ..module!("mux")
 };
 
 /// Runs ONNX models.
-pub static ONNX: IncludedModule = IncludedModule {
+pub static ONNX: BuiltInModule = BuiltInModule {
     conventions: Conventions {
         fixed_seed: true,
         asset_names: Some(external_data::asset_names),
@@ -112,18 +112,18 @@ pub static ONNX: IncludedModule = IncludedModule {
 };
 
 /// Runs Transformers models of text and speech.
-pub static LANGUAGE: IncludedModule = IncludedModule {
+pub static LANGUAGE: BuiltInModule = BuiltInModule {
     conventions: Conventions { fixed_seed: true, completes_prompts: true, ..Conventions::NONE },
     ..module!("language")
 };
 
 /// All modules that come with the program.
-pub static INCLUDED: [&IncludedModule; 6] = [&IMAGE, &AUDIO, &VIDEO, &MUX, &ONNX, &LANGUAGE];
+pub static BUILT_IN: [&BuiltInModule; 6] = [&IMAGE, &AUDIO, &VIDEO, &MUX, &ONNX, &LANGUAGE];
 
 /// The verifier for JavaScript engines (`javascript/dist/verify.wasm`), compressed by gzip.
 pub static VERIFIER_GZIP: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/verify.gz"));
 
-impl IncludedModule {
+impl BuiltInModule {
     pub fn digest(&self) -> Digest {
         (*self.digest).into()
     }
@@ -147,19 +147,19 @@ impl IncludedModule {
     pub fn wasm(&self) -> Vec<u8> {
         let mut wasm = Vec::with_capacity(self.bytes() as usize);
         let read = GzDecoder::new(self.gzip).read_to_end(&mut wasm);
-        read.expect("a test decompresses each included module");
+        read.expect("a test decompresses each built-in module");
         wasm
     }
 }
 
-/// Returns the included module with this digest.
-pub fn included(digest: &Digest) -> Option<&'static IncludedModule> {
-    INCLUDED.into_iter().find(|module| module.digest() == *digest)
+/// Returns the built-in module with this digest.
+pub fn built_in(digest: &Digest) -> Option<&'static BuiltInModule> {
+    BUILT_IN.into_iter().find(|module| module.digest() == *digest)
 }
 
-/// Returns the included module with this name or alias.
-pub fn included_named(name: &str) -> Option<&'static IncludedModule> {
-    INCLUDED.into_iter().find(|module| [module.name, module.released_name].contains(&name))
+/// Returns the built-in module with this name or alias.
+pub fn built_in_named(name: &str) -> Option<&'static BuiltInModule> {
+    BUILT_IN.into_iter().find(|module| [module.name, module.released_name].contains(&name))
 }
 
 #[cfg(test)]
@@ -167,8 +167,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_included_module_has_its_digest_and_length() {
-        for module in INCLUDED {
+    fn each_built_in_module_has_its_digest_and_length() {
+        for module in BUILT_IN {
             let wasm = module.wasm();
             assert_eq!((Digest::of(&wasm), wasm.len() as u64), (module.digest(), module.bytes()));
         }
