@@ -5,7 +5,7 @@
 //! modules are in reading order.
 
 /// BLAKE3 digests.
-pub use compute_world::digest;
+pub use compute_primitives::digest;
 
 pub mod binary;
 pub mod text;

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use compute_primitives::settings::is_asset_name;
 use compute_proof::ASSETS_MAX;
-use compute_world::world::is_asset_name;
 use memchr::memmem::find_iter;
 
 /// Start of the entry by which an ONNX model names a file with weights: `StringStringEntryProto` of

@@ -8,7 +8,7 @@ mod external_data;
 
 use std::io::Read as _;
 
-use compute_world::digest::Digest;
+use compute_primitives::digest::Digest;
 use flate2::bufread::GzDecoder;
 
 pub use self::external_data::UploadedFile;

@@ -15,7 +15,7 @@ use crate::base::private_file;
 use crate::base::shares::Share;
 use crate::base::tenant::Tenant;
 use crate::storage::Reserve;
-use compute_world::input::HELD_BYTES_MAX;
+use compute_primitives::limits::HELD_BYTES_MAX;
 
 /// Receiver of a body of at most `bytes_max` bytes.
 pub struct BodySpool<'a> {

@@ -8,11 +8,11 @@ use std::fs;
 use compute_base::digest::Digest;
 use compute_base::key::NodeKey;
 use compute_base::tenant::Tenant;
+use compute_primitives::execution::Execution;
+use compute_primitives::limits::{Limits, Usage};
+use compute_primitives::outcome::Outcome;
+use compute_primitives::settings::WorldSettings;
 use compute_proof::{Blob, Claim, Job};
-use compute_world::limits::{Limits, Usage};
-use compute_world::outcome::Outcome;
-use compute_world::run::Execution;
-use compute_world::world::WorldSettings;
 use tempfile::TempDir;
 
 use super::entry::{ChainLink, EntryKind};

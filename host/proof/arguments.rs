@@ -1,7 +1,7 @@
 //! Arguments of a job, which a proof names by their digest alone.
 
 use super::Job;
-use compute_world::digest::Digest;
+use compute_primitives::digest::Digest;
 
 /// Image and audio formats, as people give them to the converters.
 const FORMATS: [&str; 8] = ["webp", "jpg", "jpeg", "png", "avif", "opus", "flac", "wav"];
@@ -26,7 +26,7 @@ pub fn likely_args(job: &Job) -> Option<Vec<u8>> {
 mod tests {
     use super::*;
     use crate::{Blob, JobLimits};
-    use compute_world::world::WorldSettings;
+    use compute_primitives::settings::WorldSettings;
 
     #[test]
     fn usual_arguments_are_found_by_their_digest() {

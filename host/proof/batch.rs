@@ -10,7 +10,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::key::{NodeKey, PublicKey};
-use compute_world::digest::Digest;
+use compute_primitives::digest::Digest;
 
 /// Most proofs under one signature.
 pub const BATCH_MAX: usize = 256;

@@ -169,7 +169,7 @@ fn content(agreement: &Agreement, signer: &PublicKey) -> Vec<u8> {
 mod tests {
     use super::super::tests::{claim, signed_by};
     use super::*;
-    use compute_world::outcome::Outcome;
+    use compute_primitives::outcome::Outcome;
 
     fn key(number: u8) -> NodeKey {
         NodeKey::from_secret([number; 32])

@@ -63,8 +63,8 @@ use super::rules::{self, Contradiction};
 use super::{Blob, Claim, Job, JobLimits, JobWorld, Observed, SliceProof, VERSION};
 use crate::key::{PublicKey, Signature};
 use crate::names::ASSETS_MAX;
-use compute_world::digest::Digest;
-use compute_world::outcome::Outcome;
+use compute_primitives::digest::Digest;
+use compute_primitives::outcome::Outcome;
 
 const MAGIC: &[u8; 8] = b"SLCPROOF";
 const FILE_DOMAIN: &str = "compute-host proof file v2";

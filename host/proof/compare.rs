@@ -1,8 +1,8 @@
 //! Comparison of a proof with files and with another run, with messages.
 
 use super::{Blob, Claim, Job, JobWorld, world_of};
-use compute_world::digest::Digest;
-use compute_world::outcome::Outcome;
+use compute_primitives::digest::Digest;
+use compute_primitives::outcome::Outcome;
 
 /// The part of a run's result that a claim states.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -121,7 +121,7 @@ impl Claim {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use compute_world::world::WorldSettings;
+    use compute_primitives::settings::WorldSettings;
 
     #[test]
     fn each_setting_of_the_world_is_compared() {

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 
 use super::{BatchPlace, Blob, Claim, DecodeError, Job, Observed, SliceProof, VERSION};
 use crate::explain::explained;
-use compute_world::digest::Digest;
-use compute_world::outcome::Outcome;
+use compute_primitives::digest::Digest;
+use compute_primitives::outcome::Outcome;
 
 /// Maximum bytes of a proof in JSON. JSON text is at most six times as long as its canonical bytes;
 /// space between tokens is not content.

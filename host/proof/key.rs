@@ -11,7 +11,7 @@ use std::str::FromStr;
 use data_encoding::HEXLOWER;
 use ed25519_dalek::{Signer as _, SigningKey, VerifyingKey};
 
-use compute_world::digest::Digest;
+use compute_primitives::digest::Digest;
 
 /// Context of the short names for people ([`PublicKey::short`]).
 const SHORT_CONTEXT: &str = "compute-host key id v1";

@@ -31,11 +31,11 @@ use std::time::{Duration, SystemTime};
 use serde::{Deserialize, Serialize};
 
 use self::key::{NodeKey, PublicKey, Signature};
-use compute_world::digest::Digest;
-use compute_world::limits::{Limits, Usage};
-use compute_world::outcome::Outcome;
-use compute_world::run::Execution;
-use compute_world::world::WorldSettings;
+use compute_primitives::digest::Digest;
+use compute_primitives::execution::Execution;
+use compute_primitives::limits::{Limits, Usage};
+use compute_primitives::outcome::Outcome;
+use compute_primitives::settings::WorldSettings;
 
 pub use self::arguments::likely_args;
 pub use self::batch::{BATCH_MAX, BatchPlace, statement};

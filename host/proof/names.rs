@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use compute_world::digest::Digest;
+use compute_primitives::digest::Digest;
 
 /// All possible names of a workload in a proof.
 pub const WORKLOAD_NAMES: [&str; 3] = ["transcode", "inference", "module"];

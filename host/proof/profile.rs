@@ -28,10 +28,9 @@ use std::sync::LazyLock;
 use serde::Serialize;
 
 use compute_meter as meter;
-use compute_world::digest::Digest;
-use compute_world::input::{GROUP_BYTES, HELD_BYTES_MAX};
-use compute_world::limits::TABLE_GROWTH_MAX;
-use compute_world::world::WorldVersion;
+use compute_primitives::digest::Digest;
+use compute_primitives::limits::{GROUP_BYTES, HELD_BYTES_MAX, TABLE_GROWTH_MAX};
+use compute_primitives::version::WorldVersion;
 
 const DOMAIN: &str = "compute-host execution profile v3";
 

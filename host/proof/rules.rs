@@ -7,10 +7,10 @@ use std::sync::LazyLock;
 use super::{Blob, Claim, Observed, world_of};
 use crate::names::WORKLOAD_NAMES;
 use compute_meter::QUANTUM;
-use compute_world::digest::Digest;
-use compute_world::limits::Limits;
-use compute_world::outcome::Outcome;
-use compute_world::world::{OutputSource, is_asset_name, is_file_name};
+use compute_primitives::digest::Digest;
+use compute_primitives::limits::Limits;
+use compute_primitives::outcome::Outcome;
+use compute_primitives::settings::{OutputSource, is_asset_name, is_file_name};
 
 /// The rule by which a proof contradicts itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -111,7 +111,7 @@ mod tests {
     use super::*;
     use crate::key::NodeKey;
     use crate::{DecodeError, Job, JobLimits, SliceProof, profile};
-    use compute_world::world::WorldSettings;
+    use compute_primitives::settings::WorldSettings;
 
     fn valid() -> (Claim, Observed) {
         let job = Job {

@@ -11,7 +11,7 @@ use blake3::hazmat::{self, ChainingValue, HasherExt as _};
 use rayon::prelude::*;
 
 pub use compute_world::digest::{Digest, Hasher, MacKey, NotADigest};
-pub use compute_world::input::GROUP_BYTES;
+pub use compute_world::limits::GROUP_BYTES;
 
 /// Thread pool that hashes long inputs. It starts with the first long input.
 pub struct HashThreads {
@@ -27,7 +27,7 @@ impl HashThreads {
 
     /// Creates a pool with a thread for each core.
     pub fn for_each_core() -> Self {
-        Self::new(compute_world::cores::cores())
+        Self::new(compute_primitives::cores::cores())
     }
 
     /// Runs `work` in the pool, so that rayon's iterators use its threads. With only one thread, or

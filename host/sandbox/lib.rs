@@ -112,9 +112,10 @@ pub use compute_world::gate::{
     Admitted, FILE_BYTES_MAX, GateLimits, GateReport, LIMITS, Limit, LimitName, LongestFunction,
     Position, ProgramKind, Refusal, Rule,
 };
-pub use compute_world::input::{HELD_BYTES_MAX, Input};
+pub use compute_world::input::Input;
 pub use compute_world::interrupt::{ClaimedAmount, InputError};
 pub use compute_world::invocation::Invocation;
+pub use compute_world::limits::HELD_BYTES_MAX;
 pub use compute_world::outcome::{Outcome, Trap};
 pub use compute_world::remarks::remark_on;
 pub use compute_world::remedies;

@@ -4,15 +4,7 @@ use std::cell::Cell;
 
 use super::interrupt::InputError;
 use crate::digest::Digest;
-
-/// Maximum bytes of an input that a host holds in memory during a run. A longer input is read and
-/// charged in groups of [`GROUP_BYTES`].
-pub const HELD_BYTES_MAX: u64 = 1 << 20;
-
-/// Bytes of a group: the maximum cost of one checked read of a long input. A host stores a chaining
-/// value of 32 bytes for each group. The size is a power of two of BLAKE3's chunks, so that each
-/// group is a subtree. Smaller groups hash measurably slower (`benches/`).
-pub const GROUP_BYTES: usize = 256 * 1024;
+use crate::limits::{GROUP_BYTES, HELD_BYTES_MAX};
 
 /// The input bytes of a guest. Long inputs are not held in memory, so each read can fail.
 pub trait Input: Send {

@@ -13,12 +13,8 @@
 //!    bind them: `host/sandbox/link.rs`, `host/sandbox/wasmi.rs`, `javascript/src/imports.rs`.
 //! 4. [`StoreData::conclude`](run::StoreData::conclude) makes the result of the run from its end.
 
-// BLAKE3 digests.
-pub mod digest;
-// Limits of a run, and its usage.
-pub mod limits;
-// Outcomes: terminations that a guest causes.
-pub mod outcome;
+pub use compute_primitives::{digest, limits, outcome};
+
 // Reasons why the host ends a run early.
 pub mod interrupt;
 // Names and types of the ABI.
@@ -31,8 +27,6 @@ pub mod format;
 pub mod gate;
 // Checkpoints of a run, to compare two runs.
 pub mod trace;
-// The number of cores.
-pub mod cores;
 // Threads and a prefix cache for transformer decoders.
 pub mod decoder_run;
 // The host's side of gas metering.

@@ -14,23 +14,7 @@ use super::trace::{Trace, Tracer};
 use crate::digest::Digest;
 use crate::limits::{Limits, TABLE_GROWTH_MAX, Usage};
 
-/// The result of a run.
-#[derive(Debug)]
-pub struct Execution {
-    /// The outcome that the guest caused.
-    pub outcome: Outcome,
-    /// The digest that the guest committed, or else the digest of its output. `None` unless the
-    /// outcome is [`Outcome::Done`].
-    pub proof: Option<Digest>,
-    /// The output that the guest wrote, up to the point where the run ended.
-    pub output: Vec<u8>,
-    /// The lines that the guest logged, up to [`Limits::log_bytes`].
-    pub log: Vec<u8>,
-    /// Gas and memory that the run used.
-    pub usage: Usage,
-    /// Present if [`Invocation::trace`] requested it, and the guest ran in this process.
-    pub trace: Option<Trace>,
-}
+pub use compute_primitives::execution::Execution;
 
 /// The end of a run that the guest caused, before its output is hashed.
 pub struct GuestEnd {

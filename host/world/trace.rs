@@ -1,12 +1,12 @@
 //! Trace: the state of a run at each refill. Every engine reaches a refill at the same instruction.
 //! So the traces of two runs with different results show where the runs began to differ.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
 
 use crate::digest::{Digest, Hasher};
 use compute_meter::QUANTUM;
+
+pub use compute_primitives::execution::{Checkpoint, Trace, TracedCall};
 
 /// Maximum checkpoints of one run. At this number, the trace drops every second one, and records
 /// only every second one from then on. So a trace has at most about 2 MiB of JSON.
@@ -68,56 +68,6 @@ impl TraceWindow {
             _ => QUANTUM,
         }
     }
-}
-
-/// The state of a run at one refill.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Checkpoint {
-    /// Gas used so far.
-    pub gas: u64,
-    /// Digest of the linear memory.
-    pub memory: Digest,
-    /// Digest of the mutable numeric globals, in order.
-    pub globals: Digest,
-    /// Number of host calls so far. `calls_digest` covers their names, arguments and results.
-    pub calls: u64,
-    /// See `calls`.
-    pub calls_digest: Digest,
-}
-
-/// One host call.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct TracedCall {
-    /// Name of the function.
-    pub name: String,
-    /// Arguments, as the bits of unsigned numbers.
-    pub arguments: Vec<u64>,
-    /// Return value, if the function has one.
-    pub answer: Option<u64>,
-}
-
-/// The trace of a finished run.
-#[derive(Clone, Debug, Default)]
-pub struct Trace {
-    /// Recorded checkpoints, in the order of the run.
-    pub checkpoints: Vec<Checkpoint>,
-    /// One checkpoint is recorded out of this many: a power of two.
-    pub recorded_every: u64,
-    /// Digest of all checkpoints, including dropped ones, of all host calls, and of the final
-    /// memory.
-    pub digest: Option<Digest>,
-    /// Host calls inside the window.
-    pub calls: Vec<TracedCall>,
-    /// The memory at [`TraceWindow::memory_at`].
-    pub memory: Option<Vec<u8>>,
-    /// Digest of the final memory, if the whole run is traced and its gas pays for the hash.
-    pub end: Option<Digest>,
-    /// For each host call, how often it was called and its total gas.
-    pub host: BTreeMap<String, (u64, u64)>,
-    /// Gas of each function, for a module that was metered with counters.
-    pub counters: Vec<u64>,
 }
 
 /// Records the trace of a run while it runs.

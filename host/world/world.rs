@@ -1,30 +1,26 @@
 //! The world of one run: its files, open descriptors, clock and random bytes. docs/wasi.md has a
 //! description.
 
-mod version;
 mod errno;
 mod file_bytes;
 mod directory;
 mod tree;
 mod archive;
 
-use std::fmt;
-use std::str::FromStr;
 use std::sync::Arc;
-
-use serde::{Deserialize, Serialize};
 
 pub use self::archive::{ArchiveContent, ArchiveEntry, ArchiveError, ArchiveWriter, read_archive};
 pub use self::directory::{ContentKind, Inode};
 pub use self::errno::{Errno, WasiFailure, WasiResult, errno_of, no_result};
 pub use self::file_bytes::FileBytes;
-pub use self::tree::{Content, FILE_BYTES_MAX, Files, NAME_BYTES_MAX, NODES_MAX, ROOT};
-pub use self::version::WorldVersion;
+pub use self::tree::{Content, FILE_BYTES_MAX, Files, NODES_MAX, ROOT};
+pub use compute_primitives::settings::{
+    NAME_BYTES_MAX, NotAnOutput, OutputSource, ROOT_TREE, WorldSettings, is_asset_name,
+    is_file_name,
+};
+pub use compute_primitives::version::WorldVersion;
 
 use crate::digest::Digest;
-
-/// Maximum bytes of the path of the output, which is in each proof.
-const PATH_BYTES_MAX: usize = 1_024;
 
 /// Most open descriptors.
 pub(crate) const DESCRIPTORS_MAX: usize = 1_024;
@@ -32,125 +28,10 @@ pub(crate) const DESCRIPTORS_MAX: usize = 1_024;
 /// Descriptor of the top directory, which programs find as preopened.
 pub(crate) const PREOPENED: u32 = 3;
 
-/// Name of the asset whose archive has the files of the whole tree.
-pub const ROOT_TREE: &str = "/";
-
 /// Time that passes with each reading of a clock, in nanoseconds.
 const TICK_NS: u64 = 1_000;
 /// The monotonic clock at the start of a run.
 const MONOTONIC_START_NS: u64 = 1_000_000_000;
-
-/// Settings of the world, in addition to the arguments, the input and the assets. They are part of
-/// the job.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct WorldSettings {
-    /// Version of the rules. A proof has it in its profile.
-    pub version: WorldVersion,
-    /// The environment: `NAME=VALUE`, with a zero byte between two.
-    pub environment: Vec<u8>,
-    /// Time of the real-time clock at the start, in milliseconds since 1970.
-    pub time_unix_ms: u64,
-    /// The seed of all random bytes. Without one, they depend on the whole job.
-    pub seed: Option<u64>,
-    /// Name of the input in `/in`.
-    pub input_name: String,
-    /// Names of the assets in `/assets`, in the order of their indices. One may be [`ROOT_TREE`].
-    pub asset_names: Vec<String>,
-    /// Which bytes are the output of the run.
-    pub output: OutputSource,
-}
-
-/// Which bytes of a WASI program are the output of its run.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(into = "String", try_from = "String")]
-pub enum OutputSource {
-    /// Its standard output.
-    #[default]
-    Stdout,
-    /// The file of this name in `/out`, or at this path if it begins with a slash. Standard output
-    /// goes to the log.
-    File(String),
-    /// All directories and files in `/out`, as a tar archive. Standard output goes to the log.
-    Tree,
-}
-
-/// A text that is neither `stdout` nor `tree` nor `file:` and a file.
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "`stdout`, `tree` or `file:NAME` is expected; NAME is a file in /out, without a slash, or a \
-    path from / on, such as /report.csv"
-)]
-pub struct NotAnOutput;
-
-impl fmt::Display for OutputSource {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Stdout => f.write_str("stdout"),
-            Self::File(name) => write!(f, "file:{name}"),
-            Self::Tree => f.write_str("tree"),
-        }
-    }
-}
-
-impl FromStr for OutputSource {
-    type Err = NotAnOutput;
-
-    fn from_str(text: &str) -> Result<Self, NotAnOutput> {
-        match text.strip_prefix("file:") {
-            Some(name) if is_output_file(name) => Ok(Self::File(name.to_owned())),
-            None if text == "stdout" => Ok(Self::Stdout),
-            None if text == "tree" => Ok(Self::Tree),
-            _ => Err(NotAnOutput),
-        }
-    }
-}
-
-impl From<OutputSource> for String {
-    fn from(output: OutputSource) -> Self {
-        output.to_string()
-    }
-}
-
-impl TryFrom<String> for OutputSource {
-    type Error = NotAnOutput;
-
-    fn try_from(text: String) -> Result<Self, NotAnOutput> {
-        text.parse()
-    }
-}
-
-/// Returns whether `name` can name a file in a directory.
-pub fn is_file_name(name: &str) -> bool {
-    let is_long = name.len() > NAME_BYTES_MAX;
-    !matches!(name, "" | "." | "..") && !is_long && !name.contains(['/', '\0'])
-}
-
-/// Returns whether `file` can name the file that is the output: in `/out`, or by its path.
-fn is_output_file(file: &str) -> bool {
-    let is_path = |path: &str| path.len() <= PATH_BYTES_MAX && path.split('/').all(is_file_name);
-    file.strip_prefix('/').map_or_else(|| is_file_name(file), is_path)
-}
-
-/// Returns whether `name` can name an asset.
-pub fn is_asset_name(name: &str) -> bool {
-    name == ROOT_TREE || is_file_name(name)
-}
-
-impl Default for WorldSettings {
-    fn default() -> Self {
-        Self {
-            version: WorldVersion::default(),
-            environment: Vec::new(),
-            // 2000-01-01.
-            time_unix_ms: 946_684_800_000,
-            seed: None,
-            input_name: "slice".to_owned(),
-            asset_names: Vec::new(),
-            output: OutputSource::Stdout,
-        }
-    }
-}
 
 /// Settings of a run, and the key of its random bytes.
 #[derive(Clone, Debug, Default)]

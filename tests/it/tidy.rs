@@ -237,6 +237,37 @@ fn each_dependency_has_a_reason_and_a_home() {
     assert_eq!(named, homes, "the manifests and docs/dependencies.md differ");
 }
 
+/// Returns the packages of the program that the build of a package includes, and the package.
+fn built_for(package: &str) -> BTreeSet<String> {
+    let manifest = root().join("host").join(package).join("Cargo.toml");
+    let manifest: toml::Table = read(manifest).parse().unwrap();
+    let tables = ["dependencies", "dev-dependencies"].iter().filter_map(|name| manifest.get(*name));
+    let names = tables.flat_map(|table| table.as_table().unwrap().keys());
+    let own = names.filter_map(|name| name.strip_prefix("compute-"));
+    own.flat_map(|name| built_for(&name.replace('-', "_"))).chain([package.to_owned()]).collect()
+}
+
+#[test]
+fn an_edit_of_a_kernel_rebuilds_no_courier() {
+    assert!(built_for("slices").contains("matmul"));
+    for package in ["base", "proof", "interface", "prices", "market", "courier"] {
+        let built = built_for(package);
+        for kernel in ["matmul", "decoder"] {
+            assert!(!built.contains(kernel), "`{package}` depends on `{kernel}`: {built:?}");
+        }
+    }
+}
+
+#[test]
+fn cargo_test_includes_each_package() {
+    let manifest: toml::Table = read(root().join("Cargo.toml")).parse().unwrap();
+    let members = manifest["workspace"]["default-members"].as_array().unwrap();
+    for (package, folder) in packages() {
+        let is_listed = members.iter().any(|path| root().join(path.as_str().unwrap()) == folder);
+        assert!(is_listed, "`default-members` in Cargo.toml lacks `{package}`");
+    }
+}
+
 /// Returns whether more than half of the lines of a source are the methods of one type.
 fn is_of_one_type(source: &str) -> bool {
     let (mut methods, mut current) = (BTreeMap::<&str, usize>::new(), None);

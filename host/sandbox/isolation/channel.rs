@@ -17,7 +17,7 @@ use super::shared::{BusyWaitStream, SharedMemory, Side, WINDOW_BYTES};
 use crate::digest::GROUP_BYTES;
 use crate::error::SandboxError;
 use crate::snapshot::SnapshotWanted;
-use compute_world::input::HELD_BYTES_MAX;
+use compute_world::limits::HELD_BYTES_MAX;
 use compute_world::limits::Limits;
 use compute_world::outcome::Outcome;
 use compute_world::world::WorldSettings;

@@ -16,7 +16,7 @@ pub struct CoreShare {
 impl CoreShare {
     /// Shares the machine's cores, but no more than `limit`.
     pub fn new(limit: usize) -> Self {
-        let cores = compute_world::cores::cores().min(limit);
+        let cores = compute_primitives::cores::cores().min(limit);
         Self { cores: (cores as u64).clamp(1, THREADS_MAX), running: Arc::default() }
     }
 

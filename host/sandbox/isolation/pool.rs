@@ -129,7 +129,7 @@ impl IdleWorker {
 /// Removes the workers above a limit that were idle longest, of the tenant that holds most. So a
 /// tenant with many workers does not end those of others.
 fn surplus(idle: &mut Vec<IdleWorker>, kept_bytes_max: u64) -> Vec<IdleWorker> {
-    let cores = compute_world::cores::cores() as u64;
+    let cores = compute_primitives::cores::cores() as u64;
     let kept_bytes: HeldAmount =
         |worker| worker.process.kept_bytes() + worker.process.prefix_bytes();
     let kept: u64 = idle.iter().map(kept_bytes).sum();

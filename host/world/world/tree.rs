@@ -13,9 +13,6 @@ use crate::interrupt::HostInterrupt;
 pub const NODES_MAX: usize = 65_536;
 /// Maximum bytes of all files that the guest wrote, and of all link targets.
 pub const FILE_BYTES_MAX: u64 = 256 << 20;
-/// Maximum bytes of one name.
-pub const NAME_BYTES_MAX: usize = 255;
-
 /// The top directory.
 pub const ROOT: Inode = 1;
 

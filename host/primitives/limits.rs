@@ -6,6 +6,15 @@ use serde::{Deserialize, Serialize};
 /// for more. A table that begins with more elements is admitted, and cannot grow.
 pub const TABLE_GROWTH_MAX: u64 = 10_000;
 
+/// Maximum bytes of an input that a host holds in memory during a run. A longer input is read and
+/// charged in groups of [`GROUP_BYTES`].
+pub const HELD_BYTES_MAX: u64 = 1 << 20;
+
+/// Bytes of a group: the maximum cost of one checked read of a long input. A host stores a chaining
+/// value of 32 bytes for each group. The size is a power of two of BLAKE3's chunks, so that each
+/// group is a subtree. Smaller groups hash measurably slower (`benches/`).
+pub const GROUP_BYTES: usize = 256 * 1024;
+
 /// The limits of one run. `gas`, `memory_bytes` and `output_bytes` can affect the result, so they
 /// are part of the proof.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
