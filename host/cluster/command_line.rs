@@ -15,7 +15,7 @@ use super::setup::{CERTIFICATE_FILE, KEY_FILE, NewCluster, invite};
 use super::status::{ClusterRequest, ClusterResponse, ClusterStatus};
 use crate::base::private_file;
 use crate::base::program;
-use crate::base::quantity::counts;
+use crate::base::quantity::{counts, duration};
 use crate::base::text::printable;
 use crate::base::time::system_clock;
 use crate::job::OwnerName;
@@ -26,6 +26,8 @@ use crate::tasks::TaskId;
 const ACCESS_FILE: &str = "node.access";
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+/// Maximum lifetime of an access: ten years.
+const ACCESS_DAYS_MAX: u32 = 3650;
 
 #[derive(Subcommand)]
 #[command(after_help = CLUSTER_EXAMPLES)]
@@ -47,10 +49,13 @@ pub enum ClusterCommand {
         directory: PathBuf,
         /// Name of the owner: 1 to 32 of a-z, 0-9 and `-`
         owner: OwnerName,
-        /// Days after which the access expires
-        #[arg(long, value_name = "N", default_value = "90")]
-        #[arg(value_parser = counts::<u32>(1..=3650))]
-        days: u32,
+        /// Time after which the access expires, such as 12h or 30d
+        #[arg(long, value_name = "TIME", default_value = "90d", value_parser = lifetime)]
+        expires: Duration,
+        /// The released form of --expires
+        #[arg(long, hide = true, value_name = "N", conflicts_with = "expires")]
+        #[arg(value_parser = counts::<u32>(1..=ACCESS_DAYS_MAX.into()))]
+        days: Option<u32>,
     },
     /// Give no more slices to the machines of an owner
     Expel {
@@ -84,6 +89,12 @@ Examples:
 
 `expel`, `readmit`, `status` and `why` ask the running node, which must serve with --cluster.";
 
+fn lifetime(text: &str) -> Result<Duration, String> {
+    let time = duration(text).map_err(|error| error.to_string())?;
+    let is_allowed = (Duration::from_secs(1)..=ACCESS_DAYS_MAX * DAY).contains(&time);
+    is_allowed.then_some(time).ok_or(format!("a time from 1s to {ACCESS_DAYS_MAX}d is expected"))
+}
+
 /// Executes a command. `open` returns the API of the running node.
 pub fn main(
     command: ClusterCommand,
@@ -91,9 +102,10 @@ pub fn main(
 ) -> anyhow::Result<ExitStatus> {
     match command {
         ClusterCommand::Init { directory, server } => return init(&directory, server),
-        ClusterCommand::Invite { directory, owner, days } => {
+        ClusterCommand::Invite { directory, owner, expires, days } => {
             let access = ClusterAccess::read(&directory.join(ACCESS_FILE).to_string_lossy())?;
-            let expires = Duration::from_secs(system_clock() / 1_000) + days * DAY;
+            let lifetime = days.map_or(expires, |days| days * DAY);
+            let expires = Duration::from_secs(system_clock() / 1_000) + lifetime;
             let file = directory.join(format!("{owner}.access"));
             let former = ClusterAccess::read(&file.to_string_lossy());
             let is_renewed = former.is_ok_and(|former| former.owner == owner);

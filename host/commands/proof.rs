@@ -29,8 +29,8 @@ pub enum ProofCommand {
     #[command(after_help = CHECK_EXAMPLES)]
     Check(CheckArgs),
     /// Print the content of a proof file
-    #[command(after_help = "Examples:\n  node proof show proofs/transcode.slice.proof\n  \
-        node proof show --json proofs/transcode.slice.proof > PROOF.json")]
+    #[command(after_help = "Examples:\n  node proof show lake.webp.proof\n  \
+        node proof show --json lake.webp.proof > PROOF.json")]
     Show {
         /// A proof in binary or JSON format, a certificate, or the proof of a video
         #[arg(value_name = "FILE")]
@@ -62,13 +62,13 @@ pub const PROOF_EXAMPLES: &str = "\
 Examples:
   node proof check lake.webp.proof --input lake.jpg --output lake.webp
   node proof page lake.webp.proof --input lake.jpg
-  node proof show proofs/transcode.slice.proof
+  node proof show lake.webp.proof
   node proof validate proofs/*.proof";
 
 const VALIDATE_EXAMPLES: &str = "\
 Examples:
   node proof validate proofs/*.proof
-  node proof validate --signer self proofs/transcode.slice.proof
+  node proof validate --signer self lake.webp.proof
   node proof validate --signer studio-b --json PROOF.json
 
 A valid proof is exactly what its signer signed. To check that its claim is true, run the job again

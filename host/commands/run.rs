@@ -68,16 +68,13 @@ pub struct RunArgs {
 
 const RUN_EXAMPLES: &str = "\
 Examples:
-  node run transcode.slice inference-7.slice
-  node run --workload transcode --jobs 4 camera.raw
-  node run --json slices/ | jq -r .proof
-  node run transcode.slice | b3sum --check
-  camera | node run --workload transcode -
-  node run --workload transcode --files-from names.txt
-  find footage -name '*.raw' -print0 | node run --workload transcode --files0-from -
+  node run --module ./guest.wasm --out results data/
   node run --module word-count --arg --lines --out counted notes.txt
   node run --python count.py --out counted data/
   node run --javascript count.js --out counted data/
+  node run --module word-count --json notes/ | jq -r .proof
+  camera | node run --module detect -
+  find logs -name '*.log' -print0 | node run --module word-count --files0-from -
   node run --module ./guest.wasm --asset model=weights.bin --memory 1GiB image.raw
 
 In --memory, K, M and G are powers of 1024 (64MiB, 500k). In --gas and other numbers, they are

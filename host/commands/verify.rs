@@ -60,7 +60,8 @@ pub struct VerifyArgs {
     engines: Option<ProofEngines>,
     /// For the proof of a video: the number of randomly sampled segments to transcode again
     /// [default: all]
-    #[arg(long, value_name = "N", value_parser = counts::<u64>(1..=1_000_000))]
+    #[arg(long = "segments", alias = "parts", value_name = "N")]
+    #[arg(value_parser = counts::<u64>(1..=1_000_000))]
     parts: Option<u64>,
     /// For a directory of proofs: check a random sample, such as 5% or 10 [default: all]
     #[arg(long, value_name = "SHARE")]
@@ -122,18 +123,17 @@ pub struct DoctorArgs {
 
 pub const VERIFY_EXAMPLES: &str = "\
 Examples:
-  node verify transcode.slice
-  node verify clip.raw --module transcode.wat --module transcode-streaming.wat
   node verify lake.webp.proof lake.jpg
   node verify web/ photos/ --sample 5%
-  node verify clip.webm.proof clip.mp4 --parts 5
-  node verify proofs/transcode.slice.proof transcode.slice
+  node verify clip.webm.proof clip.mp4 --segments 5
   node verify PROOF.json data --module word-count --engines all
+  node verify data --module old.wasm --module new.wasm
   node verify out/prompt.txt.proof prompt.txt --answer out/prompt.txt \
     --model HuggingFaceTB/SmolLM2-135M-Instruct
 
-With a proof, the verdict is one of four: agree, disagree, not comparable (the proof is of another
-job than what is given here) or unverifiable (it could not be run).
+With a proof, --gas, --memory and the options of WASI programs default to those of its job. The
+verdict is one of four: agree, disagree, not comparable (the proof is of another job than what is
+given here) or unverifiable (it could not be run).
 
 Exit codes: 0 all agree, 1 something disagrees, 2 not comparable, unverifiable, or an error.";
 
@@ -162,7 +162,9 @@ pub fn verify(args: &VerifyArgs, data_dir: &dyn ModelDir) -> anyhow::Result<Exit
             let (files, _) = files::expand_with_others(std::slice::from_ref(proofs), &["proof"])?;
             return folder::verify(args, (&files, inputs.first().unwrap_or(proofs)), check);
         }
-        _ if args.sample.is_some() => bail!("--sample needs a directory of proofs"),
+        _ if args.sample.is_some() => {
+            bail!("--sample needs a directory of proofs; for a video, use --segments")
+        }
         [file] if VideoProof::is_at(file) => {
             bail!("`{}` is the proof of a video; name the source video after it", file.display())
         }

@@ -153,7 +153,7 @@ pub fn main<S: ProofSampling>(
         }) => {
             let (status, _) = check_statements(&args, json, verifier)?;
             if args.key.is_none() {
-                print_error("note", &"anyone can sign a statement; --key checks the signer");
+                print_error("note", &"anyone can sign a statement; --signer checks who did");
             }
             Ok(status)
         }

@@ -142,8 +142,8 @@ fn missing_output(written: &[String]) -> String {
     match written {
         [] => "the output is missing, because the program wrote no file".to_owned(),
         [first, ..] => format!(
-            "the output is not where `--output` says, and the program wrote `{}`; `--output \
-            file:{first}` takes this file (`output=file:{first}` in a request)",
+            "the output is not where `--output-from` says, and the program wrote `{}`; \
+            `--output-from file:{first}` takes this file (`output=file:{first}` in a request)",
             written.join("`, `")
         ),
     }

@@ -132,7 +132,7 @@ fn a_file_and_a_directory_replace_each_other() {
     here.file("cat.wat", cat("in/slice"));
     here.file("tree.wat", writer("out/a.txt"));
     here.file("data", "hi");
-    let [file, tree] = ["--module cat.wat", "--module tree.wat --output tree"]
+    let [file, tree] = ["--module cat.wat", "--module tree.wat --output-from tree"]
         .map(|guest| format!("compute run {guest} --out out data"));
     for _ in 0..2 {
         here.run(&tree).output();
@@ -152,9 +152,9 @@ fn files_outside_of_an_empty_output_are_named() {
     let here = Workplace::new();
     here.file("report.wat", writer("report.csv"));
     here.file("data", "hi");
-    let ran = here.run("compute run --module report.wat --output tree --out out data");
+    let ran = here.run("compute run --module report.wat --output-from tree --out out data");
     assert_eq!(ran.code, 0, "{ran:?}");
-    assert!(ran.stderr.contains("`--output file:/report.csv` takes this file"), "{ran:?}");
+    assert!(ran.stderr.contains("`--output-from file:/report.csv` takes this file"), "{ran:?}");
     here.run("compute run --module report.wat --output file:/report.csv --out out data").output();
     assert_eq!(fs::read(here.path("out/data.output")).unwrap(), b"a,b\n");
 }

@@ -48,7 +48,7 @@ pub enum CourierCommand {
         #[arg(long)]
         force: bool,
         /// A backup of this node's former key, for a bundle that was sealed before a rotation
-        #[arg(long, value_name = "FILE")]
+        #[arg(long = "key-file", alias = "key", value_name = "FILE")]
         key: Option<PathBuf>,
     },
     /// Carry a received bundle on to another peer, and print the id of its new receipt

@@ -154,7 +154,7 @@ impl SavedFile {
             let owner = match (keyring.owners()?.of(recipient), node.peers()?.of_key(recipient)) {
                 (KeyOwner::ThisNodeFormerly | KeyOwner::ThisNode, _) => bail!(
                     "it is sealed for this node's key {recipient}; name a backup of that key with \
-                    --key, or ask its sender to send it again"
+                    --key-file, or ask its sender to send it again"
                 ),
                 (_, Some(peer)) => format!("the peer `{}`", peer.name),
                 _ => format!("the key {recipient}"),

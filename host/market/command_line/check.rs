@@ -52,7 +52,7 @@ pub struct StatementCheckArgs<S: ProofSampling> {
     #[arg(long, value_name = "DIR")]
     proofs: Vec<PathBuf>,
     /// The public key of the seller, which must have signed
-    #[arg(long, value_name = "KEY")]
+    #[arg(long = "signer", alias = "key", value_name = "KEY")]
     pub(super) key: Option<PublicKey>,
     #[command(flatten)]
     sampling: S,

@@ -33,13 +33,11 @@ pub struct Allowance {
 #[derive(Args, Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct LimitsChoice {
-    /// Gas limit of a run, such as 500M or 2e9 [default: `limits.gas` in the config; to verify,
-    /// that of the proof]
+    /// Gas limit of a run, such as 500M or 2e9 [default: `limits.gas` in the config]
     #[arg(long, value_name = "N", value_parser = counts::<u64>(1..=i64::MAX as u64))]
     #[param(minimum = 1, maximum = 9_223_372_036_854_775_807_u64)]
     pub gas: Option<u64>,
-    /// Memory limit of a run, such as 64MiB [default: `limits.memory_bytes` in the config; to
-    /// verify, that of the proof]
+    /// Memory limit of a run, such as 64MiB [default: `limits.memory_bytes` in the config]
     #[arg(long = "memory", value_name = "BYTES")]
     #[arg(value_parser = sizes(1..=Limits::MEMORY_BYTES_MAX))]
     #[param(minimum = 1, maximum = 4_294_967_296_u64)]

@@ -23,21 +23,21 @@ pub struct WorldChoice {
     #[param(style = Form, explode, required = false)]
     environment: Vec<String>,
     /// Time at which a WASI program starts, such as 2026-01-31T12:00:00Z; as a parameter, in
-    /// milliseconds since 1970 [default: that of the proof, or 2000-01-01]
+    /// milliseconds since 1970 [default: 2000-01-01]
     #[arg(help_heading = WORLD_HEADING, long = "time", value_name = "TIME")]
     #[arg(value_parser = time_ms)]
     time_unix_ms: Option<u64>,
-    /// Seed of a WASI program's random bytes [default: that of the proof; without a seed, each job
-    /// has others]
+    /// Seed of a WASI program's random bytes [default: other bytes for each job]
     #[arg(help_heading = WORLD_HEADING, long, value_name = "N", value_parser = count)]
     seed: Option<u64>,
-    /// Name of the slice in a WASI program's directory /in [default: that of the proof, or `slice`]
+    /// Name of the slice in a WASI program's directory /in [default: `slice`]
     #[arg(help_heading = WORLD_HEADING, long, value_name = "NAME", value_parser = parse_name)]
     input_name: Option<String>,
     /// Which bytes of a WASI program are the output: `stdout`, `file:NAME` for a file in /out,
     /// `file:/PATH` for another, or `tree` for all of /out, over HTTP as a tar archive [default:
-    /// that of the proof, or `stdout`]
-    #[arg(help_heading = WORLD_HEADING, long, value_name = "SOURCE")]
+    /// `stdout`]
+    #[arg(help_heading = WORLD_HEADING, long = "output-from", alias = "output")]
+    #[arg(value_name = "SOURCE")]
     #[param(value_type = Option<String>)]
     output: Option<OutputSource>,
 }

@@ -85,7 +85,7 @@ fn a_file_outside_of_out_is_named_and_can_be_the_output() {
     let run = "compute run --module program.wat --out out --output";
     let missing = here.run(&format!("{run} file:report.csv data"));
     assert_eq!((missing.code, &*missing.stdout), (1, "no_output_file  data\n"));
-    assert!(missing.stderr.contains("`--output file:/report.csv`"), "{missing:?}");
+    assert!(missing.stderr.contains("`--output-from file:/report.csv`"), "{missing:?}");
     here.run(&format!("{run} file:/report.csv data")).output();
     assert_eq!(std::fs::read(here.path("out/data.output")).unwrap(), b"a,b");
     let verify = "compute verify out/data.proof data --module program.wat --engines all";

@@ -151,8 +151,8 @@ fn a_backup_opens_what_was_sealed_before_a_rotation() {
     destination.here.run("key export backup.key").output();
     destination.here.run("key rotate").output();
     let ran = destination.run(&format!("save {id}"));
-    ran.is_error("--key");
-    destination.run(&format!("save {id} --key backup.key")).output();
+    ran.is_error("--key-file");
+    destination.run(&format!("save {id} --key-file backup.key")).output();
     assert_eq!(fs::read(destination.here.path("house.txt")).unwrap(), SECRET);
 
     let statement = destination.state().join(format!("keys/retired/{former}.rotation"));

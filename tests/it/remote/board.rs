@@ -30,7 +30,7 @@ fn a_checked_statement_becomes_an_offer_in_each_lane() {
     let imported = import();
     assert!(imported.code == 0 && imported.stderr.contains("`inference` gets no offer"));
     // The import checks the pinned key, and a plain check none.
-    assert!(!imported.stderr.contains("--key"), "{imported:?}");
+    assert!(!imported.stderr.contains("--signer"), "{imported:?}");
     assert!(buyer.run("account statement check may").stderr.contains("anyone can sign"));
     let price = (6_000_000 * 1_000_000_000 + gas / 2) / gas;
     assert_eq!(history("default@eur"), json!([["studio", price]]));
