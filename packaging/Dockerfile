@@ -36,6 +36,6 @@ ARG REVISION=unknown
 LABEL org.opencontainers.image.title="compute-node" \
       org.opencontainers.image.description="Runs WebAssembly on slices of data, signs the results" \
       org.opencontainers.image.licenses="Apache-2.0 AND LGPL-2.1-or-later" \
-      org.opencontainers.image.version="0.2.0" \
+      org.opencontainers.image.version="0.3.0" \
       org.opencontainers.image.revision="$REVISION" \
       org.opencontainers.image.base.name="docker.io/library/debian:trixie-slim"
