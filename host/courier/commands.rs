@@ -128,9 +128,7 @@ pub enum CourierRequestError {
         --received` shows the ids"
     )]
     NotReceived(IdPrefix),
-    #[error(
-        "the file of the received bundle {0} is missing; `node courier fsck` checks all"
-    )]
+    #[error("the file of the received bundle {0} is missing; `node courier fsck` checks all")]
     BundleMissing(ReceiptId),
     #[error("the receipt {0} has no acknowledgement yet")]
     NotAcknowledged(ReceiptId),

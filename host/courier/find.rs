@@ -9,9 +9,7 @@ use crate::key::PublicKey;
 pub enum FindError {
     #[error(transparent)]
     Store(#[from] CourierStoreError),
-    #[error(
-        "no receipt has an id that begins with `{0}`; `node courier list` shows the ids"
-    )]
+    #[error("no receipt has an id that begins with `{0}`; `node courier list` shows the ids")]
     NoSuchReceipt(IdPrefix),
     #[error("several ids begin with `{prefix}`, for example {one} and {other}; use more digits")]
     Ambiguous { prefix: IdPrefix, one: ReceiptId, other: ReceiptId },

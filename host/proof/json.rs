@@ -104,8 +104,7 @@ impl SliceProof {
             Ok(proof)
         } else {
             Err(DecodeError::Json(
-                "a value differs from the text that `node proof show --json` writes"
-                    .to_owned(),
+                "a value differs from the text that `node proof show --json` writes".to_owned(),
             ))
         }
     }

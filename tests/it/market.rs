@@ -75,8 +75,10 @@ fn a_buyer_recomputes_the_bill_from_the_proofs() {
     assert_eq!(seller.node.stop(), 0);
 
     let statement = here.run("account statement shop").output();
-    let check =
-        format!("account statement check may --proofs proofs --json --signer {}", here.public_key());
+    let check = format!(
+        "account statement check may --proofs proofs --json --signer {}",
+        here.public_key()
+    );
     here.file("may", &statement);
     let audit = here.run(&check);
     assert_eq!((audit.code, &audit.json()[0]["without_proof"]), (0, &Value::Array(Vec::new())));

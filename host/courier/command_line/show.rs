@@ -126,9 +126,7 @@ fn summed_up(summary: &Summary) -> String {
     }
     if *dead > *dead_lettered {
         let before = count(*dead - *dead_lettered);
-        parts.push(format!(
-            "{before} already dead; `node courier retry --dead` tries them again"
-        ));
+        parts.push(format!("{before} already dead; `node courier retry --dead` tries them again"));
     }
     if *pending > 0 {
         let due = summary

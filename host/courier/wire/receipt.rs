@@ -58,9 +58,7 @@ pub struct ReceiptId([u8; ReceiptId::BYTES]);
 
 /// Error of a text that is not a receipt's id.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "a receipt's id is 32 lowercase hexadecimal digits, as `node courier send` prints it"
-)]
+#[error("a receipt's id is 32 lowercase hexadecimal digits, as `node courier send` prints it")]
 pub struct NotAReceiptId;
 
 impl ReceiptId {

@@ -71,10 +71,7 @@ fn fsck_rebuilds_a_damaged_database_with_all_receipts() {
                 "{what}: no receipt is lost without an error"
             ),
             code => {
-                assert!(
-                    code == 2 && ran.stderr.contains("node courier fsck"),
-                    "{what}: {ran:?}"
-                );
+                assert!(code == 2 && ran.stderr.contains("node courier fsck"), "{what}: {ran:?}");
                 assert!(!ran.stderr.contains("panicked"), "{what}: {ran:?}");
             }
         }
