@@ -2,7 +2,8 @@
 //! time and the outcome of both compilers, each in its confined process. Then the real modules in
 //! the folder `REAL_MODULES`, if it is set: how much of each limit they use, and what they cost.
 //!
-//! `cargo bench --bench compile_cost -- NAME` measures the shapes whose name contains NAME.
+//! `cargo bench --features jemalloc --bench compile_cost -- NAME` measures the shapes whose name
+//! contains NAME.
 
 #[path = "common/bombs.rs"]
 mod bombs;

@@ -5,7 +5,8 @@
 //! Aim: the 99th percentile is at most three times the latency alone, and no refusal occurs that
 //! the well-behaved token did not cause.
 //!
-//! `cargo bench --bench fairness -- NAME` measures the attacks whose name contains NAME.
+//! `cargo bench --features jemalloc --bench fairness -- NAME` measures the attacks whose name
+//! contains NAME.
 //! `FAIRNESS_SOAK_SECONDS=600` runs all attacks at once for that long instead, and prints the
 //! node's resources during the attack and after a minute's rest.
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures the node beside its peers, and writes the tables of benches/README.md.
+"""Measures the node beside its peers, and writes the tables of benches/README.md and README.md.
 
 Each module in `subjects/` is a subject: its docstring introduces its table, and its function
 `rows(bench)` yields the rows. The peers and the Python packages are those of `.ci/install`.
@@ -21,14 +21,17 @@ from pathlib import Path
 sys.path.append(str(Path(__file__).resolve().parents[1] / "tests/support"))
 from harness import ROOT
 from measuring import Bench, Row
+from summary import with_summary
 
-README = ROOT / "benches/README.md"
+TABLES = ROOT / "benches/README.md"
+README = ROOT / "README.md"
 SUBJECTS = [module.name for module in pkgutil.iter_modules([str(ROOT / "benches/subjects")])]
 HEADER = "| case | this program | peer | ratio | aim |\n|---|---|---|---|---|"
 
 
 def build() -> Path:
-    command = ["cargo", "build", "--release", "--bin", "node", "--message-format=json-render-diagnostics"]
+    command = ["cargo", "build", "--release", "--features=jemalloc", "--bin=node"]
+    command.append("--message-format=json-render-diagnostics")
     built = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, check=True)
     return Path(next(filter(None, (json.loads(line).get("executable") for line in built.stdout.splitlines()))))
 
@@ -67,25 +70,41 @@ def with_section(readme: str, name: str, text: str) -> str:
     return before + "\n" + "\n\n".join(parts) + "\n\n" + after
 
 
+def summarised_readme() -> str:
+    return with_summary(README.read_text(), TABLES.read_text())
+
+
+def measure(bench: Bench, subjects: list[str]) -> None:
+    for name in subjects:
+        began = time.monotonic()
+        text = section(name, bench)
+        print(f"{text}\n\n`{name}` took {time.monotonic() - began:.0f} s.\n", flush=True)
+        if not bench.is_quick:
+            TABLES.write_text(with_section(TABLES.read_text(), name, text))
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("subjects", nargs="*", metavar="SUBJECT", help=f"{', '.join(SUBJECTS)}; by default all")
     parser.add_argument("--node", type=Path, metavar="PATH", help="use this release build instead of building one")
     parser.add_argument("--quick", action="store_true", help="one round on few inputs; writes nothing")
+    parser.add_argument("--readme", choices=["write", "check"], help="only derive README.md's table from the results")
     options = parser.parse_args()
+    if options.readme and (options.subjects or options.node or options.quick):
+        parser.error("--readme measures nothing, so it takes no other argument")
     if unknown := set(options.subjects) - set(SUBJECTS):
         parser.error(f"there is no subject `{min(unknown)}`; the subjects are {', '.join(SUBJECTS)}")
-    program = options.node.resolve() if options.node else build()
-    if program.parent.name == "debug" and not options.quick:
-        parser.error("the tables are for the release profile; add --quick to try a debug build")
-    with tempfile.TemporaryDirectory() as work:
-        bench = Bench(program, Path(work), is_quick=options.quick)
-        for name in options.subjects or SUBJECTS:
-            began = time.monotonic()
-            text = section(name, bench)
-            print(f"{text}\n\n`{name}` took {time.monotonic() - began:.0f} s.\n", flush=True)
-            if not options.quick:
-                README.write_text(with_section(README.read_text(), name, text))
+    if not options.readme:
+        program = options.node.resolve() if options.node else build()
+        if program.parent.name == "debug" and not options.quick:
+            parser.error("the tables are for the release profile; add --quick to try a debug build")
+        with tempfile.TemporaryDirectory() as work:
+            measure(Bench(program, Path(work), is_quick=options.quick), options.subjects or SUBJECTS)
+    if options.readme == "check":
+        if summarised_readme() != README.read_text():
+            sys.exit("the figures of README.md are not those of the results; run `benches/headline.py --readme write`")
+    elif not options.quick:
+        README.write_text(summarised_readme())
 
 
 if __name__ == "__main__":

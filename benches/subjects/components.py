@@ -1,5 +1,6 @@
 """The Python program of the tutorial, as componentize-py packs it with its interpreter. The first
-result is timed from an empty data directory. Later runs have optimised code on both sides.
+result is timed from an empty data directory. Later runs have optimised code on both sides. The last
+row shows what a server saves, not a faster engine: only the peer starts a process.
 """
 
 from collections.abc import Iterator
@@ -45,4 +46,4 @@ def rows(bench: Bench) -> Iterator[Row]:
     with node.serving() as url:
         served(url)
         ours, theirs = bench.medians(7, lambda: served(url), precompiled)
-    yield Row("the same, in a serving node", "ms", ours, theirs, "`wasmtime run`", ratio_max=1.25)
+    yield Row("the same, in a serving node", "ms", ours, theirs, "`wasmtime run`")

@@ -1,11 +1,16 @@
-"""Chat completions over HTTP from the same GGUF file, with all cores and default settings on both
-sides. The models are SmolLM2-Instruct; the 8B file has the shape of Llama 3 and random weights.
-Generation follows a short prompt. The node also signs and stores a proof of each completion.
-`llama-server` and `llama-quantize` must be on the PATH, and built with `GGML_NATIVE`.
+"""Chat completions over HTTP from the same GGUF file. Generation follows a short prompt, and the node
+also signs and stores a proof of each completion. The models are SmolLM2-Instruct. Their widths are
+no multiples of 256, so most of their Q4_K_M tensors have other formats, and those rows are not
+typical. The 8B file has the shape of Llama 3 and random weights, and generates only 12 tokens.
+
+Both sides get one thread for each virtual core. A peer whose threads are not recorded had its
+default, the physical cores, and so perhaps half as many. `llama-server` and `llama-quantize` must
+be on the PATH. Build them with `GGML_NATIVE`: those of `.ci/install` are not tuned for the CPU.
 """
 
 import itertools
 import json
+import os
 import re
 import socket
 import subprocess
@@ -28,7 +33,8 @@ from measuring import CACHE, Bench, Row, children, timed
 sys.path.append(str(ROOT / "tests/language"))
 to_gguf = import_module("to_gguf")
 
-PEER = "llama.cpp"
+# Instruction sets as llama.cpp names them, widest first.
+SIMD = ["AMX_INT8", "AVX512", "AVX2", "AVX", "SVE", "NEON"]
 MODEL_FILES = ["model.safetensors", "config.json", "tokenizer*.json"]
 # Each prompt begins with a new number, so that no cache has it.
 NUMBERS = itertools.count(1000)
@@ -37,6 +43,7 @@ NUMBERS = itertools.count(1000)
 @dataclass
 class Server:
     url: str
+    name: str = "the node"
 
     def chat(self, *turns: str, tokens: int = 1) -> tuple[float, int]:
         """Returns the milliseconds of a completion, and the tokens of its prompt."""
@@ -95,14 +102,28 @@ def model_file(size: str, quantization: str) -> Path:
     return file
 
 
+def llama_name(log: str) -> str:
+    """Returns the version, threads and widest SIMD that the peer reports."""
+    printed = subprocess.run(["llama-server", "--version"], capture_output=True, text=True, check=True)
+    version = re.search(r"version: (.+)", printed.stdout + printed.stderr)
+    threads = re.search(r"system_info: n_threads = (\d+)", log)
+    if not version or not threads:
+        sys.exit(f"llama-server reports no version or no threads:\n{printed.stderr}{log}")
+    simd = next((name for name in SIMD if f" {name} = 1" in log), "no wide SIMD")
+    return f"llama.cpp {version[1]}, {threads[1]} threads, {simd}"
+
+
 @contextmanager
-def llama_server(model: Path) -> Iterator[Server]:
+def llama_server(model: Path, log: Path) -> Iterator[Server]:
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = str(free.getsockname()[1])
     server = Server(f"http://127.0.0.1:{port}")
-    with subprocess.Popen(["llama-server", "--model", model, "--port", port], stderr=subprocess.DEVNULL) as process:
+    threads = str(len(os.sched_getaffinity(0)))
+    command = ["llama-server", "--model", str(model), "--port", port, "--threads", threads]
+    with log.open("w") as file, subprocess.Popen(command, stderr=file) as process:
         try:
             wait_until("llama-server to be ready", server.is_ready)
+            server.name = llama_name(log.read_text(errors="replace"))
             yield server
         finally:
             process.terminate()
@@ -136,14 +157,15 @@ def rows(bench: Bench) -> Iterator[Row]:
         others = children()
         with node.serving() as url:
             (process,) = children() - others
-            with llama_server(file) as theirs:
+            with llama_server(file, node.work / "llama.log") as theirs:
                 both = partial(compare, bench, ours := Server(url), theirs)
                 both(1, partial(Server.generation, tokens=1))
                 own, peer = both(rounds, partial(Server.generation, tokens=tokens))
-                yield Row(f"{name}, generated token", "ms", own, peer, PEER, ratio_max=1.11 if size == "8B" else 1)
+                aim = 1.11 if size == "8B" else 1
+                yield Row(f"{name}, generated token", "ms", own, peer, theirs.name, ratio_max=aim)
                 own, peer = both(rounds, partial(Server.prompt, sentences=sentences))
                 length = round(16 * sentences + 30, -1)
-                yield Row(f"{name}, token of a prompt of about {length}", "ms", own, peer, PEER, ratio_max=1.11)
+                yield Row(f"{name}, token of a prompt of about {length}", "ms", own, peer, theirs.name, ratio_max=1.11)
             if size == "8B":
                 megabytes = file.stat().st_size / 1e6
                 yield Row(f"{name}, peak memory", "MB", peak_megabytes(process), megabytes, "the file", ratio_max=1.2)

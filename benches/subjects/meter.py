@@ -1,5 +1,5 @@
 """CPU time of the [kernels](kernels/README.md) with the meter, beside the unchanged modules on the
-same engine. It is measured by `cargo bench --bench metering`, also with `--node`.
+same engine. The bench `metering` measures it, also with `--node`.
 """
 
 import json
@@ -15,7 +15,8 @@ BUILT_IN = "wasmtime with fuel, epochs and canonical NaNs"
 
 
 def rows(bench: Bench) -> Iterator[Row]:
-    command = ["cargo", "bench", "--bench", "metering", "--", "--json", *(["--test", "fib"] if bench.is_quick else [])]
+    quick = ["--test", "fib"] if bench.is_quick else []
+    command = ["cargo", "bench", "--features=jemalloc", "--bench=metering", "--", "--json", *quick]
     printed = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, check=True).stdout
     kernels = [json.loads(line) for line in printed.splitlines()]
     ours, plain, built_in = (geometric_mean(one[name] for one in kernels) for name in ("ours", "plain", "all + NaN"))

@@ -11,10 +11,10 @@ compute_interface::metrics! {
     CLUSTER_CONNECTED: Gauge "node_cluster_connected" [],
         "1 if the node is connected to the server of its cluster; absent without a cluster, as the \
         next five";
-    CLUSTER_MEMBERS: Gauge "node_cluster_members" ["owner"], "machines that run slices, by owner";
-    CLUSTER_WAITING: Gauge "node_cluster_waiting" [], "slices that wait for a machine";
+    CLUSTER_MEMBERS: Gauge "node_cluster_members" ["owner"], "members, by owner";
+    CLUSTER_WAITING: Gauge "node_cluster_waiting" [], "slices that wait for a member";
     CLUSTER_RUNS: Counter "node_cluster_runs_total" ["result"],
-        "runs at other machines, by result: `proved`, `deadline`, or `failed`";
+        "runs on members, by result: `proved`, `deadline`, or `failed`";
     CLUSTER_AUDITS: Counter "node_cluster_audits_total" ["result"],
         "results that this node audited, by result: `true` or `false`";
     CLUSTER_EXPELLED: Gauge "node_cluster_expelled" [], "expelled owners";

@@ -19,7 +19,7 @@ compute_interface::metrics! {
         "slices requested, by outcome: the code of the outcome, or of the error, whose source is \
         `none`";
     HOST_FAILURES: Counter "node_host_failures_total" ["code"],
-        "slices without a result because of the host, by the code of the error";
+        "slices that ended with a host error, by its code";
     MODULE_RUNS: Counter "node_module_runs_total" ["module", "result"],
         "runs by the digest of the module, and by result: `done` or `failed`; `other` beyond 50 \
         modules";
@@ -34,18 +34,18 @@ compute_interface::metrics! {
     CACHE_HITS: Counter "node_cache_hits_total" ["cache"],
         "results from memory, and from the proof store";
     CACHE_MISSES: Counter "node_cache_misses_total" [], "results for which a guest was run";
-    GUESTS_RUNNING: Gauge "node_guests_running" [], "requests that have a thread for guests";
-    GUESTS_WAITING: Gauge "node_guests_waiting" [], "requests that wait for a thread for guests";
+    GUESTS_RUNNING: Gauge "node_guests_running" [], "running guests";
+    GUESTS_WAITING: Gauge "node_guests_waiting" [], "requests that wait to run";
     WORKERS: Gauge "node_workers" ["state"],
-        "processes for the guests of others, by state: `running` a guest, or `idle`";
+        "worker processes, by state: `running` or `idle`";
     WORKER_DEATHS: Counter "node_worker_deaths_total" [],
-        "processes for guests that died during a run; the run is an error of the host";
-    QUEUE_WAITING: Gauge "node_queue_waiting" [], "tasks that wait for their turn";
+        "workers that died during a run";
+    QUEUE_WAITING: Gauge "node_queue_waiting" [], "queued tasks";
     QUEUE_RUNNING: Gauge "node_queue_running" [], "tasks in progress";
     QUEUE_BYTES: Gauge "node_queue_bytes" [],
-        "bytes of the tasks that wait or are in progress, and of those being uploaded";
+        "bytes of uploading, queued and running tasks";
     QUEUE_OUTPUT_BYTES: Gauge "node_queue_output_bytes" [],
-        "bytes of the stored outputs of tasks that have ended";
+        "bytes of stored task outputs";
     COMPILATIONS: Counter "node_compilations_total" ["result"],
         "modules passed to the compiler, by result: `compiled`, or the code of the error";
     COMPILE_SECONDS: Histogram "node_compile_duration_seconds" [],

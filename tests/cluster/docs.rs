@@ -1,5 +1,6 @@
 //! The commands of docs/cluster.md.
 
+use std::os::unix::fs::symlink;
 use std::process::Command;
 
 use crate::server::free_port;
@@ -17,11 +18,13 @@ fn the_documented_trial_works() {
         .replace("4222", &free_port().to_string())
         .replace("7701", &free_port().to_string());
     let here = Workplace::new();
-    let slice = std::fs::read(root().join("LICENSE")).unwrap();
-    here.file("LICENSE", &slice);
+    for name in ["guest-workloads", "LICENSE"] {
+        symlink(root().join(name), here.path(name)).unwrap();
+    }
     let mut shell = Command::new("bash");
     shell.args(["-c", &script]).current_dir(here.path(""));
     let ran = Ran::of(shell);
-    assert!(ran.stdout.contains(&format!("{}  LICENSE\n", blake3(slice))), "{ran:?}");
+    let counted = blake3("{\"lines\":176,\"words\":1413}\n");
+    assert!(ran.stdout.contains(&format!("{counted}  LICENSE\n")), "{ran:?}");
     assert!(ran.stdout.contains("earned   local: 0 with 1 slices"), "{ran:?}");
 }

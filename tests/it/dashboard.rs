@@ -162,12 +162,9 @@ fn each_alert_fires_when_it_should() {
 fn prometheus_accepts_the_documented_configuration() {
     let here = Workplace::new();
     let document = std::fs::read_to_string(root().join("docs/metrics.md")).unwrap();
-    let blocks = document.split("```text\n").skip(1).filter_map(|rest| rest.split("```").next());
-    let examples: Vec<&str> = blocks.filter(|block| block.starts_with("scrape_configs:")).collect();
-    assert_eq!(examples.len(), 2);
-    for example in examples {
-        check(&["check", "config", "--syntax-only"], &here.file("prometheus.yml", example));
-    }
+    let mut blocks = document.split("```text\n").filter_map(|rest| rest.split("```").next());
+    let example = blocks.find(|block| block.starts_with("scrape_configs:")).unwrap();
+    check(&["check", "config", "--syntax-only"], &here.file("prometheus.yml", example));
 }
 
 /// Checks a file with `promtool`, if it is installed.

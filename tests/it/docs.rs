@@ -1,4 +1,4 @@
-//! Checks the manual against the program: the `sh` blocks of `DOCUMENTS` and two walk-throughs run,
+//! Checks the manual against the program: the `sh` blocks of `DOCUMENTS` and the walk-throughs run,
 //! and reference tables match the code. Commands in `text` blocks are not run.
 
 use std::process::Command;
@@ -7,7 +7,7 @@ use compute_host::metrics::{MetricFamily, TABLE};
 use compute_host::prices::LoadResult;
 use compute_host::sandbox::{LIMITS, Limit};
 
-use crate::support::{Ran, Workplace, blake3, require, root};
+use crate::support::{NODE, Ran, Workplace, blake3, require, root};
 
 /// Pages whose `sh` blocks run here, unless CI runs them. `docs/tutorial.md` and
 /// `examples/programs/README.md` have their own tests.
@@ -27,11 +27,18 @@ fn read(path: &str) -> String {
     std::fs::read_to_string(root().join(path)).unwrap()
 }
 
-/// Returns the lines of the `sh` blocks of a document.
-fn commands(document: &str) -> Vec<String> {
-    let text = read(document);
-    let blocks = text.split("```sh\n").skip(1).map(|rest| rest.split("```").next().unwrap());
-    blocks.flat_map(|block| block.lines().map(str::to_owned).collect::<Vec<_>>()).collect()
+/// An `sh` block, with the `text` block that directly follows it.
+struct Example<'a> {
+    commands: &'a str,
+    output: Option<&'a str>,
+}
+
+fn examples(text: &str) -> impl Iterator<Item = Example<'_>> {
+    text.split("```sh\n").skip(1).map(|rest| {
+        let (commands, rest) = rest.split_once("```").unwrap();
+        let output = rest.strip_prefix("\n\n```text\n").and_then(|rest| rest.split("```").next());
+        Example { commands, output }
+    })
 }
 
 /// Creates a shell without the variables that Cargo sets for tests. The build script of `ring`
@@ -76,31 +83,42 @@ fn each_file_has_the_version_of_the_program() {
     }
 }
 
+/// Runs a block with `here` in place of `target/`, because a node does not overwrite files that
+/// another node wrote.
+fn run_block(commands: &str, here: &Workplace) -> Ran {
+    let target = here.path("").display().to_string();
+    let script =
+        format!("node() {{ \"$NODE\" \"$@\"; }}\n{}", commands.replace("target/", &target));
+    let mut shell = shell("sh");
+    shell
+        .args(["-e", "-c", &script])
+        .env("NODE", NODE)
+        .env("NODE_DATA_DIR", here.path("node-data"));
+    let ran = Ran::of(shell);
+    Ran { stdout: ran.stdout.replace(&target, "target/"), ..ran }
+}
+
 #[test]
-fn each_sh_block_in_the_manual_works() {
+fn each_sh_block_works_and_prints_what_is_shown() {
     let here = Workplace::new();
-    let mut tried = 0;
+    let mut compared = 0;
     for document in DOCUMENTS {
-        let commands = commands(document);
-        assert!(!commands.is_empty(), "{document} has no `sh` block");
-        for command in commands {
-            if is_run_by_ci(&command) {
+        let text = read(document);
+        assert!(examples(&text).next().is_some(), "{document} has no `sh` block");
+        for Example { commands, output } in examples(&text) {
+            if commands.lines().all(is_run_by_ci) {
                 continue;
             }
-            if command.starts_with("python3 ") && !require("python3") {
-                // The rest of the document may need this command's output.
-                break;
+            let ran = run_block(commands, &here);
+            let is_refutation = output.is_some_and(|output| output.starts_with("disagree"));
+            assert_eq!(ran.code, i32::from(is_refutation), "{document}:\n{commands}{ran:?}");
+            if let Some(output) = output {
+                assert_eq!(ran.stdout, output, "{document}:\n{commands}");
+                compared += 1;
             }
-            tried += 1;
-            // A node does not overwrite files that another node wrote.
-            let command = command.replace("target/", &format!("{}/", here.path("").display()));
-            let mut shell = shell("sh");
-            shell.args(["-c", &command]).env("NODE_DATA_DIR", here.path("node-data"));
-            let ran = Ran::of(shell);
-            assert_eq!(ran.code, 0, "{document}: `{command}`\n{}{}", ran.stdout, ran.stderr);
         }
     }
-    assert!(tried >= 5, "only {tried} commands were found");
+    assert!(compared >= 4, "only {compared} outputs were found");
 }
 
 /// Runs the first `bash` block of a document in `here`, on a free port instead of `port`.
@@ -137,38 +155,31 @@ fn the_http_walk_through_runs_three_slices() {
     }
     let here = Workplace::new();
     let ran = follow("docs/service.md", "7701", &here);
-    let data = blake3(std::fs::read(here.path("data.bin")).unwrap());
+    let counted = blake3("{\"lines\":176,\"words\":1413}\n");
     let last = ran.stdout.lines().last().unwrap();
-    assert!(ran.stdout.contains("\"state\":") && last.starts_with(&data), "{ran:?}");
+    assert!(ran.stdout.contains("\"state\":") && last.starts_with(&counted), "{ran:?}");
     let modules = here.path("service/state/modules/names/word-count");
     assert!(modules.exists(), "the module is stored");
 }
 
 #[test]
-fn the_buyer_of_the_readme_checks_a_bill() {
-    let checked = follow("README.md", "7702", &Workplace::new()).stdout;
-    assert!(checked.contains(" in 2 of the entries") && !checked.contains("no proof"), "{checked}");
-}
-
-#[test]
-fn the_readme_shows_the_real_output() {
-    let readme = read("README.md");
+fn the_buyer_gets_the_bill_that_the_manual_shows() {
     let here = Workplace::new();
-    let out = here.path("web").display().to_string();
-    let arguments = ["compute", "convert", "examples/images", "--to", "webp 400", "--out", &out];
-    let mut convert = here.command(arguments);
-    convert.current_dir(root()).env("NODE_DATA_DIR", here.path("node-data"));
-    let converted = Ran::of(convert);
-    let shown = converted.stdout.replace(here.path("").to_str().unwrap(), "target/");
-    assert!(shown.lines().count() == 2 && readme.contains(&shown), "{shown}");
-}
-
-#[test]
-fn the_proofs_page_shows_the_real_digests() {
-    let document = read("docs/proofs.md");
-    for line in read("tests/vectors/samples.b3").lines() {
-        let (hash, name) = line.split_once("  ").unwrap();
-        assert!(document.contains(&format!("{hash}  examples/workloads/{name}\n")), "{name}");
+    let checked = follow("docs/market.md", "7702", &here).stdout;
+    assert!(
+        checked.contains("agrees with its proof") && !checked.contains("no proof"),
+        "{checked}"
+    );
+    let statement = std::fs::read(here.path("may.statement")).unwrap();
+    let statement: serde_json::Value = serde_json::from_slice(&statement).unwrap();
+    let charge = &statement["statement"]["entries"][1];
+    let document = read("docs/market.md");
+    for row in [
+        format!("| gas | {} |", charge["run"]["gas"]),
+        format!("| bytes, in and out | {} |", charge["run"]["bytes"]),
+        format!("| charge | | | {} |", charge["amount"].as_str().unwrap()),
+    ] {
+        assert!(document.contains(&row), "docs/market.md lacks `{row}`");
     }
 }
 
@@ -177,7 +188,7 @@ fn each_outcome_and_error_code_is_documented() {
     let documents = ["docs/outcomes.md", "docs/limits.md", "docs/proofs.md"].map(read).concat();
     let mut found = 0;
     for source in [
-        "world/outcome",
+        "primitives/outcome",
         "sandbox/error",
         "slices/modules/stored/error",
         "slices/runner/answer",

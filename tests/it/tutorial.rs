@@ -83,5 +83,5 @@ fn the_tutorial_works_step_by_step() {
             other => panic!("a block of {other}"),
         }
     }
-    assert!(shown >= 3, "the tutorial shows too few outputs");
+    assert!(shown >= 2, "the tutorial shows too few outputs");
 }

@@ -177,7 +177,7 @@ def check(places, programs, arguments, slice_file):
     """Runs one job in the node and on this machine. Returns the output."""
     wasm, native = programs
     options = [f"--arg={argument}" for argument in arguments]
-    command = [str(places.node), "compute", "run", "--module", str(wasm), *options,
+    command = [str(places.node), "run", "--module", str(wasm), *options,
                "--out", str(places.out), str(slice_file)]
     ran = places.run(command)
     if ran.returncode != 0:
@@ -206,7 +206,7 @@ def check_ripgrep(places, folder, wasmtime):
             run(["cargo", "install", "ripgrep", "--version", RIPGREP_VERSION, "--locked",
                  "--target", "wasm32-wasip1", "--target-dir", work, "--root", installed],
                 Unavailable)
-    command = [str(places.node), "compute", "run", "--module", str(module), "--root", "docs",
+    command = [str(places.node), "run", "--module", str(module), "--root", "docs",
                *(f"--arg={argument}" for argument in SEARCH), "--out", str(places.out), "LICENSE"]
     result = check_run(command, "", places, wasmtime)
     check_engines(command, places)

@@ -79,7 +79,7 @@ def check_engines(command, places):
 def check_system(places, wasmtime, python):
     """Compares each line of system.py. Lines in DIFFERENCES must differ, and others must not."""
     program, script = places.programs / f"{python}.wasm", ROOT / "tests/programs/system.py"
-    command = [str(places.node), "compute", "run", "--module", str(program), "--arg=/in/slice",
+    command = [str(places.node), "run", "--module", str(program), "--arg=/in/slice",
                "--out", str(places.out), str(script)]
     job, ran = Job(command), places.run(command)
     if "the guest failed with code 3" not in ran.stderr:
@@ -118,8 +118,8 @@ def main():
     with tempfile.TemporaryDirectory(prefix="programs-") as work:
         places = Places(options.node, options.programs, Path(work))
         for command, shown in commands(places):
-            if command[2] != "run":
-                words = command[1:3] if command[0] == str(places.node) else command[:1]
+            if command[1] != "run":
+                words = command[1:2] if command[0] == str(places.node) else command[:1]
                 attempt(shlex.join(words), check_command, command, places)
                 continue
             job = Job(command)

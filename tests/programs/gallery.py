@@ -36,10 +36,10 @@ class Places:
 
 
 class Job:
-    """One `compute run` of the gallery."""
+    """One `node run` of the gallery."""
 
     def __init__(self, command):
-        parser = argparse.ArgumentParser(prog="compute run", allow_abbrev=False)
+        parser = argparse.ArgumentParser(prog="node run", allow_abbrev=False)
         parser.add_argument("--module", type=Path, required=True)
         for name in ("--arg", "--env", "--asset"):
             parser.add_argument(name, action="append", default=[])
@@ -47,13 +47,13 @@ class Job:
         parser.add_argument("--output", default="stdout")
         parser.add_argument("--out", type=Path, required=True)
         parser.add_argument("slice", type=Path)
-        options = parser.parse_args(command[3:])
+        options = parser.parse_args(command[2:])
         self.module, self.slice, self.output = options.module, ROOT / options.slice, options.output
         self.args, self.env, self.root = options.arg, options.env, options.root
         self.assets = [asset.split("=", 1) for asset in options.asset]
         self.result = options.out / f"{self.slice.name}.output"
         # The options that describe the job to each command of the node.
-        self.options = command[3:command.index("--out")]
+        self.options = command[2:command.index("--out")]
 
     def in_wasmtime(self, wasmtime, module, root):
         """Runs the program in wasmtime with the files that the node would show to it.

@@ -111,11 +111,11 @@ def jobs(places):
     for name, program, *args in MORE:
         words = [f"--arg={arg}" for arg in args]
         module = str(places.programs / f"{program}.wasm")
-        command = [str(places.node), "compute", "run", "--module", module, *words,
+        command = [str(places.node), "run", "--module", module, *words,
                    "--out", str(places.out), "LICENSE"]
         found.append((name, command))
     for command, _ in commands(places):
-        if command[2] != "run":
+        if command[1] != "run":
             continue
         job = Job(command)
         if not (job.assets or job.root) and job.slice.is_file():
@@ -163,7 +163,7 @@ def measure(name, command, compiled, options, places, node):
             raise RuntimeError(f"{name}: wasmtime ended with {status}")
 
     def run_process():
-        places.run([*command[:3], "--no-cache", *command[3:]]).check_returncode()
+        places.run([*command[:2], "--no-cache", *command[2:]]).check_returncode()
 
     ways = [run_wasmtime, run_process, lambda: node.run(job)]
     # The first round fills caches.

@@ -1,0 +1,57 @@
+"""Derives the table under "Performance" in README.md from the results in benches/README.md."""
+
+import re
+import sys
+from dataclasses import dataclass
+
+HEADER = "| task | time | ratio | peer |\n|---|---|---|---|"
+# Each task, with its subject and a pattern for its cases. The worst ratios belong here too.
+TASKS = [
+    ("resize an 11-megapixel photo", "images", "one photo"),
+    ("generate a token, 135M and 360M parameters", "language", ".* Q8_0, generated token"),
+    ("run an ONNX vision model", "onnx", ".*"),
+    ("run 16 compute kernels, on average", "meter", "geometric mean of 16 kernels"),
+    ("run a Python component as a command", "components", ".* later run, as a command"),
+    ("hash seven bytes as a command", "start", "one small slice"),
+]
+
+
+@dataclass
+class Result:
+    """One row of the results, as it is printed."""
+
+    case: str
+    ours: str
+    peer: str
+    ratio: str
+
+
+def results(tables: str, subject: str) -> list[Result]:
+    section = tables.partition(f"\n### {subject}\n")[2].partition("\n#")[0]
+    rows = re.findall(r"(?m)^\| (.+?) \| (.+?) \| .+?, (.+?) \| ([\d.]+) \|", section.replace("**", ""))
+    return [Result(*cells) for cells in rows]
+
+
+def span(figures: list[str]) -> str:
+    """Returns the range of figures with one unit, such as `1.50 to 12.3 ms`."""
+    ordered = sorted(figures, key=lambda figure: float(figure.split()[0].replace(",", "")))
+    return ordered[0] if ordered[0] == ordered[-1] else f"{ordered[0].split()[0]} to {ordered[-1]}"
+
+
+def line(tables: str, task: str, subject: str, cases: str) -> str:
+    found = [result for result in results(tables, subject) if re.fullmatch(cases, result.case)]
+    if not found:
+        sys.exit(f"the README needs a result `{cases}`; run `benches/headline.py {subject}`")
+    time = span([result.ours for result in found])
+    ratio = span([result.ratio for result in found])
+    return f"| {task} | {time} | {ratio} | {found[0].peer} |"
+
+
+def with_summary(readme: str, tables: str) -> str:
+    """Replaces the table of the README."""
+    before, header, rest = readme.partition(HEADER)
+    if not header:
+        sys.exit(f"README.md needs a table that begins with\n{HEADER}")
+    rows = "\n".join(line(tables, *task) for task in TASKS)
+    after = rest.partition("\n\n")[2]
+    return f"{before}{HEADER}\n{rows}\n\n{after}"
