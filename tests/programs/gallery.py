@@ -44,7 +44,7 @@ class Job:
         for name in ("--arg", "--env", "--asset"):
             parser.add_argument(name, action="append", default=[])
         parser.add_argument("--root", type=Path)
-        parser.add_argument("--output", default="stdout")
+        parser.add_argument("--output-from", dest="output", default="stdout")
         parser.add_argument("--out", type=Path, required=True)
         parser.add_argument("slice", type=Path)
         options = parser.parse_args(command[2:])
