@@ -2,8 +2,7 @@
 
 mod nodejs;
 mod called;
-mod executor;
-mod node_dir;
+mod connect;
 mod health;
 mod key;
 mod serve;
@@ -32,9 +31,10 @@ use crate::cluster::command_line::{self as cluster, ClusterCommand};
 use crate::commands::account::{self, ACCOUNT_EXAMPLES, MarketCommand};
 use crate::commands::{SliceCommand, WithJson};
 use crate::courier::command_line::{self as courier, CourierCommand, CourierNode};
+use crate::interface::client::BlockingClient;
 use crate::interface::terminal::{ExitStatus, is_broken_pipe, print, print_error, print_one};
 use crate::modules::LATER_COMMAND;
-use crate::node::{DataDir, OpenNotice};
+use crate::node::{DataDir, LockedDataDir, OpenNotice};
 use crate::sandbox::isolation::{COMMAND as RUN_COMMAND, serve_runs};
 use crate::sandbox::worker::Bounds;
 use crate::sandbox::{
@@ -226,7 +226,9 @@ pub fn main() -> ExitCode {
         NodeCommand::Work(Deferred(args)) => work::work(&args, &data_dir),
         NodeCommand::Cluster(Deferred(command)) => {
             let missing = || format!("no node serves `{}`", data_dir.path().display());
-            cluster::main(command, || executor::running(&data_dir)?.with_context(missing))
+            cluster::main(command, || {
+                BlockingClient::running(&data_dir.state())?.with_context(missing)
+            })
         }
         NodeCommand::Health => health::health(&data_dir),
         NodeCommand::Token(Deferred(command)) => token::main(command, &data_dir),
@@ -254,9 +256,11 @@ pub fn main() -> ExitCode {
 
 fn compute(command: ComputeCommand, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
     match command {
-        ComputeCommand::Slices(command) => crate::commands::main(command, data_dir),
+        ComputeCommand::Slices(command) => {
+            crate::commands::main(command, connect::session(data_dir))
+        }
         ComputeCommand::Courier(Deferred(WithJson { command, json })) => {
-            let open = || executor::api(data_dir, |locked| Ok(locked.courier_routes()));
+            let open = || connect::api(data_dir, |locked| Ok(locked.courier_routes()));
             let state = data_dir.state();
             let cache = data_dir.cache();
             let settings = || Ok(data_dir.config()?.courier);
@@ -270,8 +274,8 @@ fn compute(command: ComputeCommand, data_dir: &DataDir) -> anyhow::Result<ExitSt
 }
 
 fn account(command: MarketCommand, json: bool, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
-    let open = || executor::api(data_dir, |locked| Ok(locked.market_routes()?));
-    account::main(command, json, data_dir, open)
+    let open = || connect::api(data_dir, LockedDataDir::market_routes);
+    account::main(command, json, &connect::session(data_dir), open)
 }
 
 fn compile(bounds: Bounds, threads: usize, tier: CodeTier) -> anyhow::Result<ExitStatus> {

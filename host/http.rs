@@ -1,6 +1,7 @@
 //! HTTP service of the node: the routes of all subjects, in their layers.
 //!
 //! * Each subject brings its own routes.
+//! * `aliases` has the released paths that lead to other routes.
 //! * `page` is the web UI.
 //! * `probes` answers health checks and the metrics scraper.
 //! * `openapi` describes the API.
@@ -9,6 +10,7 @@
 //! `relative_links`, `answer_before_the_end`, `order_layer`, `check_codings`, `reserve_response`
 //! and `check_free_space`, in this order: the layer that the code adds last is the first.
 
+mod aliases;
 mod stores;
 mod probes;
 mod openapi;
@@ -31,11 +33,11 @@ use crate::cluster::{ClusterService, Coordinator};
 use crate::courier::{Courier, CourierService};
 use crate::digest::Digest;
 use crate::interface::auth::{Authenticator, auth_layer, owner_layer};
+use crate::interface::client::OWNERS_BODY_BYTES_MAX;
 use crate::interface::disk::check_free_space;
 use crate::interface::forwarded::relative_links;
 use crate::interface::keys::KeyService;
 use crate::interface::line_limit::LineLimit;
-use crate::interface::local_api::OWNERS_BODY_BYTES_MAX;
 use crate::interface::log::{Routes as _, trace_request};
 use crate::interface::negotiate::check_codings;
 use crate::interface::pools::ServicePools;
@@ -78,7 +80,7 @@ pub struct AppState {
 impl AppState {
     /// `stopping` is true when the node is to shut down.
     pub fn new(services: Services, stopping: watch::Receiver<bool>) -> Self {
-        let Services { node, courier, queue, videos, prices, market, judge, spool } = services;
+        let Services { node, courier, queues, prices, market, judge, spool } = services;
         let metrics = Arc::new(Metrics::new(system_clock()));
         let counts = metrics.clone();
         let (modules, limit) = (node.runner.modules().clone(), LineLimit::default());
@@ -102,11 +104,11 @@ impl AppState {
             clock: system_clock,
             is_stored: Arc::new(is_stored),
         };
-        let slices = node.slices(queue, pools.clone(), stopping);
+        let slices = node.slices(&queues, pools.clone(), stopping);
         Self {
             models: ModelService { models: node.models, slices: slices.clone() },
             slices,
-            videos: VideoService { queue: videos, pools: pools.clone() },
+            videos: VideoService { queue: queues.videos, pools: pools.clone() },
             courier: Arc::new(courier),
             prices,
             market: MarketService { market, signer: node.signer.clone(), pools: pools.clone() },
@@ -176,7 +178,7 @@ fn routes(state: AppState) -> Router {
         (state.models.clone(), state.courier_service(), state.market.clone());
     let disputes = DisputeService { slices: slices.clone(), judge: state.judge.clone() };
     let bytes_max = slices.upload_bytes_max;
-    page::routes(&state)
+    let routes = page::routes(&state)
         .at("/v1/openapi.json", get(openapi::describe))
         .at("/metrics", get(probes::scrape))
         .at("/healthz", get(probes::alive))
@@ -197,7 +199,8 @@ fn routes(state: AppState) -> Router {
         .layer(from_fn_with_state((reserve, bytes_max), check_free_space))
         .layer(from_fn_with_state(pools, reserve_response))
         .layer(from_fn(check_codings))
-        .layer(map_response(nosniff))
+        .layer(map_response(nosniff));
+    aliases::with_aliases(routes)
 }
 
 /// Responds to a request that the node has not finished when it stops, while there is still time.

@@ -42,7 +42,7 @@ pub use compute_models as models;
 #[doc(hidden)]
 pub use compute_prices as prices;
 #[doc(hidden)]
-pub use compute_slices::{self as slices, batch, runs, tasks};
+pub use compute_slices::{self as slices, batch, queue, runs, tasks};
 /// Jobs, modules, the runner, and verification: everything that runs a guest on a slice.
 pub use compute_slices::{job, modules, runner, verify};
 

@@ -24,19 +24,21 @@ use crate::interface::keys::KeyService;
 use crate::interface::pools::ServicePools;
 use crate::job::Tenant;
 use crate::key::{KeyError, Keyring, Signer};
-use crate::media::VideoQueue;
+use crate::media::{self, VideoQueue};
 use crate::models::{self, Models};
 use crate::modules::{
     self, CompiledCode, LaterCompiler, Modules, ModulesError, Recompile, StoredModules,
 };
 use crate::prices::{PriceService, SharedBoard};
+use crate::queue::TaskStoreError;
 use crate::runner::{Capacity, Earnings, ProofStore, ThreadsError, WorkloadRunner};
+use crate::runs::NodeRuns;
 use crate::sandbox::isolation::{Isolation, WorkerPool};
 use crate::sandbox::{Compiler, Sandbox, SandboxError};
 use crate::slices::disputes::DisputeJudge;
 use crate::slices::service::SliceService;
 use crate::storage::{Reserve, StorageError};
-use crate::tasks::{Settings, TaskQueue, TaskStoreError};
+use crate::tasks::{Settings, SliceQueue};
 use crate::verify::{GuestReader, Verifier};
 
 /// Path of this very program, which also works if its file was replaced after the start.
@@ -56,13 +58,18 @@ pub struct Node {
 pub struct Services {
     pub node: Node,
     pub courier: Courier,
-    pub queue: Arc<TaskQueue>,
-    pub videos: Arc<VideoQueue>,
+    pub queues: Queues,
     pub prices: SharedBoard,
     pub market: Arc<Market>,
     pub judge: DisputeJudge,
     /// An empty directory for temporary files.
     pub spool: PathBuf,
+}
+
+/// The queues of all kinds of tasks.
+pub struct Queues {
+    pub slices: Arc<SliceQueue>,
+    pub videos: Arc<VideoQueue>,
 }
 
 /// Messages to the owner while the node opens.
@@ -114,24 +121,25 @@ pub enum NodeError {
 impl Node {
     /// Returns what runs the batches of the node's owner.
     pub fn batch_runner(&self) -> BatchRunner {
-        let (runner, stored_assets) = (self.runner.clone(), self.models.clone());
-        BatchRunner { runner, stored_assets, defaults: Arc::new(self.config.run_defaults()) }
+        let defaults = Arc::new(self.config.run_defaults());
+        BatchRunner::of_owner(self.runner.clone(), self.models.clone(), defaults)
     }
 
     /// Returns what the routes of slices need.
     pub fn slices(
         &self,
-        queue: Arc<TaskQueue>,
+        queues: &Queues,
         pools: ServicePools,
         stopping: watch::Receiver<bool>,
     ) -> SliceService {
-        let BatchRunner { runner, stored_assets, defaults } = self.batch_runner();
+        let BatchRunner { runner, stored_assets, defaults, .. } = self.batch_runner();
         let upload_bytes_max = self.config.serve.slice_bytes_max;
         SliceService {
             runner,
             stored_assets,
             uploaded_assets: Arc::default(),
-            queue,
+            queue: queues.slices.clone(),
+            runs: NodeRuns::new(queues.slices.clone(), [queues.videos.clone() as _]),
             defaults,
             upload_bytes_max,
             pools,
@@ -261,9 +269,9 @@ impl LockedDataDir {
         let node = self.open(config, capacity, recompile, Some(proofs), auditors)?;
         node.runner.set_market(market.clone());
         let courier = open_courier(&directory, node.signer.clone(), &node.config)?;
-        let queue = open_queue(&directory, &node, capacity, cluster_jobs)?;
-        queue.store().set_reserve(node.reserve.clone());
-        let videos = open_videos(&directory, &node, capacity.jobs.max(cluster_jobs))?;
+        let queues = open_queues(&directory, &node, capacity, cluster_jobs)?;
+        queues.slices.set_reserve(node.reserve.clone());
+        queues.videos.set_reserve(node.reserve.clone());
         courier.store().set_reserve(&node.reserve);
         courier.set_market(market.clone());
         // Counts the stored modules now, so that a later request finds the count.
@@ -273,18 +281,18 @@ impl LockedDataDir {
         }
         let prices = open_prices(&directory, &node.config, &notify);
         let judge = open_judge(&directory, &node.config)?;
-        Ok(Services { node, courier, queue, videos, prices, market, judge, spool })
+        Ok(Services { node, courier, queues, prices, market, judge, spool })
     }
 
     /// Opens the node and its tasks, and returns the routes of runs. No task runs meanwhile.
     pub fn run_routes(self, notify: fn(OpenNotice)) -> Result<Router, NodeError> {
         let directory = self.directory.clone();
         let node = self.open_node(None, notify)?;
-        let queue = open_queue(&directory, &node, node.config.capacity(None), 0)?;
+        let queues = open_queues(&directory, &node, node.config.capacity(None), 0)?;
         let pools = ServicePools::new(&node.config.serve, directory.cache(), node.reserve.clone());
         // No request outlives the command.
         let (_, stopping) = watch::channel(false);
-        Ok(node.slices(queue, pools, stopping).routes())
+        Ok(node.slices(&queues, pools, stopping).routes())
     }
 
     /// Opens the node, and returns the route of commands that change its modules.
@@ -369,30 +377,25 @@ fn open_judge(directory: &DataDir, config: &Config) -> Result<DisputeJudge, Sand
     Ok(DisputeJudge::new(reader.with_parts(directory.proof_parts()), verifier))
 }
 
-fn open_queue(
+fn open_queues(
     directory: &DataDir,
     node: &Node,
     capacity: Capacity,
     cluster_jobs: usize,
-) -> Result<Arc<TaskQueue>, TaskStoreError> {
+) -> Result<Queues, NodeError> {
+    let jobs = capacity.jobs.max(cluster_jobs);
     let settings = Settings {
         quota: node.config.queue,
         slice_bytes_max: node.config.serve.slice_bytes_max,
-        jobs: capacity.jobs.max(cluster_jobs),
+        jobs,
         spare_jobs: capacity.spare_jobs,
         clock: system_clock,
     };
-    TaskQueue::open(&directory.state().join("accepted"), node.runner.clone(), settings)
-}
-
-fn open_videos(
-    directory: &DataDir,
-    node: &Node,
-    jobs: usize,
-) -> Result<Arc<VideoQueue>, StorageError> {
-    let BatchRunner { runner, defaults, .. } = node.batch_runner();
-    let (path, reserve) = (directory.state().join("film-tasks"), node.reserve.clone());
-    VideoQueue::open(path, reserve, (runner, defaults), jobs, node.config.videos, system_clock)
+    let state = directory.state();
+    let slices = SliceQueue::open(&state.join("accepted"), node.runner.clone(), settings)?;
+    let videos =
+        media::open_queue(state.join("film-tasks"), node.batch_runner(), jobs, node.config.videos)?;
+    Ok(Queues { slices, videos })
 }
 
 fn open_courier(

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use axum::Router;
 use tokio::net::{TcpListener, UnixListener};
-use tokio::task::{JoinError, JoinHandle};
+use tokio::task::{JoinError, JoinSet};
 
 use crate::http::{AppState, local_routes, network_routes};
 use crate::interface::access::Permission;
@@ -49,9 +49,8 @@ pub async fn serve(state: AppState, listeners: Listeners) -> Result<(), ServiceE
     let flush = tokio::spawn(state.courier.clone().work(state.stopping()));
     let save = tokio::spawn(save_prices(state.clone()));
     let reopen = tokio::spawn(reopen_stores(state.clone()));
-    let (queue, stop) = (state.slices.queue.clone(), stopping(&state));
-    let tasks = tokio::spawn(async move { queue.work(stop).await });
-    let videos = tokio::spawn(state.videos.queue.clone().work(stopping(&state)));
+    let queues = state.slices.runs.queues.iter();
+    let tasks = queues.map(|queue| queue.clone().work_until(Box::pin(stopping(&state)))).collect();
     let cluster = tokio::spawn(give_runs_away(state.clone()));
     let revoke = tokio::spawn(cancel_revoked(state.clone(), authenticator.clone()));
     let network_routes = network_routes(state.clone(), authenticator);
@@ -68,7 +67,6 @@ pub async fn serve(state: AppState, listeners: Listeners) -> Result<(), ServiceE
     let failed = |work| move |cause| ServiceError { work, cause };
     flush.await.map_err(failed("forwards bundles"))?;
     save.await.map_err(failed("saves the price board"))?;
-    videos.await.map_err(failed("converts videos"))?;
     cluster.await.map_err(failed("gives slices to the cluster"))?;
     reopen.await.map_err(failed("reopens the stores"))
 }
@@ -81,19 +79,18 @@ async fn give_runs_away(state: AppState) {
     }
 }
 
-/// Cancels the tasks and the video conversions of tokens that are revoked, have expired, or have
-/// lost the permission `run`.
+/// Cancels the tasks of tokens that are revoked, have expired, or have lost the
+/// permission `run`.
 async fn cancel_revoked(state: AppState, authenticator: Arc<Authenticator>) {
     loop {
         let kept = authenticator.tenants_with(Permission::Run);
-        let tasks = state.slices.queue.cancel_all_but(&kept).await.map_err(anyhow::Error::from);
-        let videos = state.videos.queue.cancel_all_but(&kept).await.map_err(anyhow::Error::from);
-        for (work, cancelled) in [("tasks", tasks), ("videos", videos)] {
-            match cancelled {
+        for queue in state.slices.runs.queues.iter() {
+            let kind = queue.name();
+            match queue.clone().cancel_others(kept.clone()).await {
                 Ok(0) => {}
-                Ok(count) => tracing::info!(count, "cancelled the {work} of revoked tokens"),
+                Ok(count) => tracing::info!(count, "cancelled the {kind}s of revoked tokens"),
                 Err(error) => {
-                    tracing::error!("cannot cancel the {work} of revoked tokens: {error}")
+                    tracing::error!("cannot cancel the {kind}s of revoked tokens: {error}")
                 }
             }
         }
@@ -108,16 +105,18 @@ fn stopping(state: &AppState) -> impl Future<Output = ()> + use<> {
 }
 
 /// Gives tasks that still run the same time to finish as connections when the node shuts down.
-async fn end_tasks(mut tasks: JoinHandle<()>, stopping: impl Future<Output = ()>) {
+async fn end_tasks(mut queues: JoinSet<()>, stopping: impl Future<Output = ()>) {
     stopping.await;
     tracing::info!("stopping; requests and tasks in progress have {} s", DRAIN.as_secs());
-    match tokio::time::timeout(DRAIN, &mut tasks).await {
-        Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::error!("the queue of tasks has failed: {error}"),
-        Err(_) => {
-            tasks.abort();
-            tracing::info!("tasks that still run start again at the next start");
+    let end = async {
+        while let Some(ended) = queues.join_next().await {
+            if let Err(error) = ended {
+                tracing::error!("a queue of tasks has failed: {error}");
+            }
         }
+    };
+    if tokio::time::timeout(DRAIN, end).await.is_err() {
+        tracing::info!("tasks that still run start again at the next start");
     }
 }
 

@@ -3,38 +3,32 @@
 
 use std::path::{Path, PathBuf};
 use std::pin::pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Args;
-use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use futures_util::StreamExt as _;
 use tokio::runtime::Runtime;
-use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval_at};
 
 use super::files::read_asset;
 use super::progress::BatchProgress;
+use super::results::{ENDED_EARLY, RunningBatch, run_one};
+use super::session::{BatchClient, Session};
 use super::spool::Spool;
 use super::tree::{self, PackedTree};
-use crate::node_dir::{BatchExecutor, NodeDir};
 use compute_base::binary::Binary;
-use compute_base::blocking::blocking;
 use compute_base::process;
 use compute_base::quantity::counts;
-use compute_interface::local_api::ApiServer;
-use compute_interface::terminal::{ExitStatus, is_broken_pipe, print_error};
-use compute_remote::{RemoteOrder, SellerRunner, WorkSample};
-use compute_sandbox::{Confinement, ROOT_TREE, WorldSettings};
+use compute_interface::client::NodeClient;
+use compute_interface::terminal::{ExitStatus, interrupted, is_broken_pipe};
+use compute_remote::{RemoteOrder, WorkSample};
+use compute_sandbox::{ROOT_TREE, WorldSettings};
 use compute_slices::batch::{
-    AssetSource, Batch, BatchEvent, BatchFile, BatchPart, BatchRequest, BatchRunner, EventReader,
-    GuestSource, SliceReport,
+    AssetSource, BatchFile, BatchPart, BatchRequest, GuestSource, SliceReport,
 };
 use compute_slices::defaults::JOBS_MAX;
-use compute_slices::job::{BuiltInModule, LimitsChoice, PolicyChoice, built_in_named};
-use compute_slices::runner::RunAnswer;
+use compute_slices::job::{BuiltInModule, LimitsChoice, PolicyChoice};
 
 /// Threads that write finished results to disk.
 const WRITERS: usize = 64;
@@ -125,54 +119,32 @@ pub fn assets<'a>(
 
 /// Executes a batch and reports each result. `spool` has the data from pipes.
 pub fn execute(
-    data_dir: &dyn NodeDir,
+    session: &Session,
     args: &BatchArgs,
     mut request: BatchRequest,
     spool: &mut Spool,
     reporter: &mut impl BatchReporter,
 ) -> anyhow::Result<ExitStatus> {
     let files = request.files.iter().map(|file| file.path.clone().into_path()).collect();
-    let (runtime, jobs) = (runtime()?, args.jobs.map(|jobs| jobs as usize));
-    let runner = match data_dir.remote() {
-        None => JobRunner::here(data_dir, &runtime, jobs)?,
+    let runtime = runtime()?;
+    let jobs = args.jobs.map(|jobs| jobs as usize);
+    let client = match &session.remote {
+        None => session.node.batch_client(&runtime, jobs)?,
         Some(order) => {
-            let sample = sample(data_dir, order, &runtime, &request)?;
+            let sample = sample(session, order, &runtime, &request)?;
             if let Some(sample) = sample.as_ref().filter(|_| order.is_quote()) {
                 return runtime.block_on(order.quote(sample, args.json)).map(|()| ExitStatus::Done);
             }
-            JobRunner::Remote(runtime.block_on(order.open(sample.as_ref(), jobs))?)
+            NodeClient::Remote(runtime.block_on(order.open(sample.as_ref(), jobs))?)
         }
     };
+    if matches!(client, NodeClient::Socket(_)) {
+        make_absolute(&mut request)?;
+        spool.shorten(&mut request)?;
+    }
     runtime.spawn(leave_if_nobody_reads());
-    let end = match runner {
-        JobRunner::Remote(node) => {
-            runtime.block_on(follow(files, node.run(request), &BatchProgress::default, reporter))
-        }
-        JobRunner::InProcess(node) => {
-            let bytes = Arc::new(AtomicU64::new(0));
-            let progress = || BatchProgress {
-                bytes_read: node.runner.bytes_read(),
-                bytes: bytes.load(Ordering::Relaxed),
-                gas: node.runner.gas_granted(),
-                is_compiling: node.runner.modules().is_compiling(),
-            };
-            let results = results_here(request, node.clone(), bytes.clone());
-            runtime.block_on(follow(files, results, &progress, reporter))
-        }
-        JobRunner::Node(node) => {
-            make_absolute(&mut request)?;
-            spool.shorten(&mut request)?;
-            let is_compiling = Arc::new(AtomicBool::new(false));
-            let progress = || BatchProgress {
-                is_compiling: is_compiling.load(Ordering::Relaxed),
-                ..BatchProgress::default()
-            };
-            runtime.block_on(async {
-                let results = results_of_node(node, request, is_compiling.clone());
-                follow(files, results, &progress, reporter).await
-            })
-        }
-    };
+    let end = runtime
+        .block_on(async { follow(files, RunningBatch::start(client, request), reporter).await });
     // The command ends now, and its threads with it. To end the runtime would only take time. After
     // an interruption, a guest that still runs is not waited for. Finished proofs are on disk.
     std::mem::forget(runtime);
@@ -181,7 +153,7 @@ pub fn execute(
 
 /// Runs a small, a medium and a large file of a batch here, if `order` needs an estimate.
 fn sample(
-    data_dir: &dyn NodeDir,
+    session: &Session,
     order: &RemoteOrder,
     runtime: &Runtime,
     request: &BatchRequest,
@@ -196,15 +168,16 @@ fn sample(
     let mut files: Vec<(u64, BatchFile)> = request.files.iter().filter_map(sized).collect();
     anyhow::ensure!(!files.is_empty(), "cannot estimate the cost: none of the files exists");
     files.sort_by_key(|(bytes, _)| *bytes);
-    let (runner, count) =
-        (JobRunner::here(data_dir, runtime, None)?, files.len().min(SAMPLE_FILES));
+    let client = session.node.batch_client(runtime, None)?;
+    let count = files.len().min(SAMPLE_FILES);
     let mut claims = Vec::new();
     for index in 0..count {
         let files = vec![files[(2 * index + 1) * files.len() / (2 * count)].1.clone()];
-        let (policy, id) = (PolicyChoice::default(), None);
-        let mut one = BatchRequest { files, policy, id, with_output: false, ..request.clone() };
+        let policy = PolicyChoice::default();
+        let mut one =
+            BatchRequest { files, policy, id: None, with_output: false, ..request.clone() };
         make_absolute(&mut one)?;
-        let answer = runtime.block_on(runner.run(one)).context("cannot estimate the cost")?;
+        let answer = runtime.block_on(run_one(&client, one)).context("cannot estimate the cost")?;
         claims.push(answer.result.proof.claim().clone());
     }
     let bytes = files.iter().map(|(bytes, _)| bytes).sum();
@@ -226,83 +199,29 @@ fn make_absolute(request: &mut BatchRequest) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Runs jobs one by one.
-#[derive(Clone)]
-pub enum JobRunner {
-    InProcess(BatchRunner),
-    Node(ApiServer),
-    Remote(Arc<SellerRunner>),
-}
-
-impl JobRunner {
-    /// Returns the running node, or else the runner of this process.
-    fn here(
-        data_dir: &dyn NodeDir,
-        runtime: &Runtime,
-        jobs: Option<usize>,
-    ) -> anyhow::Result<Self> {
-        Ok(match data_dir.executor(runtime, jobs)? {
-            BatchExecutor::InProcess(node) => Self::InProcess(node),
-            BatchExecutor::Node(node) => Self::Node(node),
-        })
-    }
-
-    /// Runs a batch of one slice. A guest's failure is not an `Err`.
-    pub async fn run(&self, request: BatchRequest) -> anyhow::Result<RunAnswer> {
-        let results = match self {
-            Self::InProcess(node) => {
-                results_here(request, node.clone(), Arc::default()).left_stream().left_stream()
-            }
-            Self::Node(node) => {
-                results_of_node(node.clone(), request, Arc::default()).right_stream().left_stream()
-            }
-            Self::Remote(node) => node.clone().run_step(request).right_stream(),
-        };
-        let mut results = pin!(results);
-        while let Some(part) = results.next().await {
-            if let BatchPart::Ended((result, _)) = part? {
-                return result.map_err(|failure| anyhow::anyhow!(failure.message));
-            }
-        }
-        anyhow::bail!("the running node has ended before all slices were done")
-    }
-}
-
 /// Executes `work`, which runs jobs. Returns `None` if a signal comes first.
-pub fn with_runner<T>(
-    data_dir: &dyn NodeDir,
+pub fn with_client<T>(
+    session: &Session,
     jobs: Option<u64>,
-    work: impl AsyncFnOnce(JobRunner) -> anyhow::Result<T>,
+    work: impl AsyncFnOnce(BatchClient) -> anyhow::Result<T>,
 ) -> anyhow::Result<Option<T>> {
-    let (runtime, jobs) = (runtime()?, jobs.map(|jobs| jobs as usize));
-    let runner = match data_dir.remote() {
-        Some(order) => JobRunner::Remote(runtime.block_on(order.open_for_steps(jobs))?),
-        None => JobRunner::here(data_dir, &runtime, jobs)?,
+    process::check_threads(process::THREADS_RESERVED)?;
+    let runtime = runtime()?;
+    let jobs = jobs.map(|jobs| jobs as usize);
+    let client = match &session.remote {
+        Some(order) => NodeClient::Remote(runtime.block_on(order.open_for_steps(jobs))?),
+        None => session.node.batch_client(&runtime, jobs)?,
     };
     runtime.spawn(leave_if_nobody_reads());
     let end = runtime.block_on(async {
-        let mut interrupt = signal(SignalKind::interrupt())?;
-        let mut terminate = signal(SignalKind::terminate())?;
         tokio::select! {
             biased;
-            _ = interrupt.recv() => Ok(None),
-            _ = terminate.recv() => Ok(None),
-            end = work(runner) => end.map(Some),
+            () = interrupted() => Ok(None),
+            end = work(client) => end.map(Some),
         }
     });
     process::end_runtime(runtime);
     end
-}
-
-/// Warns that the compiler ran an untrusted module with less confinement than SECURITY.md promises.
-pub fn warn_of_weak_confinement<T: AsRef<str>>(lacks: &[T]) {
-    if !lacks.is_empty() {
-        let lacks: Vec<&str> = lacks.iter().map(AsRef::as_ref).collect();
-        print_error(
-            "warning",
-            &format_args!("this kernel confines child processes without {}", lacks.join(" and ")),
-        );
-    }
 }
 
 fn runtime() -> anyhow::Result<Runtime> {
@@ -319,88 +238,28 @@ fn runtime() -> anyhow::Result<Runtime> {
 /// Exits after a signal even if a write is blocked: writing a line waits for its reader, and that
 /// code then sees no signal.
 async fn leave_if_nobody_reads() {
-    let (Ok(mut interrupt), Ok(mut terminate)) =
-        (signal(SignalKind::interrupt()), signal(SignalKind::terminate()))
-    else {
-        return;
-    };
-    tokio::select! {
-        _ = interrupt.recv() => {}
-        _ = terminate.recv() => {}
-    }
+    interrupted().await;
     tokio::time::sleep(LEAVE_AFTER).await;
     std::process::exit(ExitStatus::Interrupted as i32);
 }
 
-/// Opens the batch, which may compile its module, and returns the results of this process. Writes
-/// the length of all slices to `bytes`.
-fn results_here(
-    request: BatchRequest,
-    node: BatchRunner,
-    bytes: Arc<AtomicU64>,
-) -> impl Stream<Item = anyhow::Result<BatchPart>> {
-    let open = move || {
-        let is_of_others = matches!(request.guest, GuestSource::Stored(_) | GuestSource::Module(_));
-        // Only the reference guests run without workers, whose processes and threads count too.
-        let is_built_in =
-            matches!(&request.guest, GuestSource::Named(name) if built_in_named(name).is_some());
-        if is_of_others || is_built_in {
-            process::check_threads(process::THREADS_RESERVED)?;
-        }
-        let batch = Batch::open(request, &node)?;
-        if is_of_others {
-            let confinement = node.runner.modules().confinement();
-            let missing = confinement.map(Confinement::missing).unwrap_or_default();
-            warn_of_weak_confinement(&missing);
-        }
-        bytes.store(batch.bytes(), Ordering::Relaxed);
-        anyhow::Ok(batch)
-    };
-    let opened = async { anyhow::Ok(blocking(open).await??.run().map(Ok)) };
-    stream::once(opened).try_flatten()
-}
-
-/// Returns the running node's results, slice by slice. Writes to `is_compiling` whether the node
-/// compiles the module.
-fn results_of_node(
-    node: ApiServer,
-    request: BatchRequest,
-    is_compiling: Arc<AtomicBool>,
-) -> impl Stream<Item = anyhow::Result<BatchPart>> {
-    // No owner: the results belong to one command.
-    let (results, received) = mpsc::unbounded_channel();
-    tokio::spawn(async move {
-        let mut reader = EventReader::default();
-        let sent = node.follow(&request, tokio::io::empty(), |event| {
-            is_compiling.store(event == BatchEvent::Compiling, Ordering::Relaxed);
-            if let Some(part) = reader.read(event).transpose() {
-                drop(results.send(part.map_err(|message| anyhow::anyhow!(message))));
-            }
-        });
-        if let Err(error) = sent.await {
-            let _ = results.send(Err(error.into()));
-        }
-    });
-    stream::unfold(received, |mut received| async { Some((received.recv().await?, received)) })
-}
-
 async fn follow(
     files: Vec<PathBuf>,
-    results: impl Stream<Item = anyhow::Result<BatchPart>>,
-    progress: &dyn Fn() -> BatchProgress,
+    RunningBatch { mut parts, progress }: RunningBatch,
     reporter: &mut impl BatchReporter,
 ) -> anyhow::Result<ExitStatus> {
-    let (mut results, mut files) = (pin!(results), files.into_iter().peekable());
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut terminate = signal(SignalKind::terminate())?;
+    let mut files = files.into_iter().peekable();
+    let mut interrupted = pin!(interrupted());
     let mut ticks = interval_at(tokio::time::Instant::now() + PROGRESS_AFTER, PROGRESS_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        let is_interrupted = tokio::select! {
+        tokio::select! {
             biased;
-            _ = interrupt.recv() => true,
-            _ = terminate.recv() => true,
-            part = results.next() => {
+            () = &mut interrupted => {
+                reporter.interrupted();
+                return Ok(ExitStatus::Interrupted);
+            }
+            part = parts.next() => {
                 let reported = match (part.transpose()?, files.peek()) {
                     (Some(BatchPart::Written(output)), _) => reporter.written(&output),
                     (Some(BatchPart::Ended(result)), Some(file)) => {
@@ -408,24 +267,15 @@ async fn follow(
                         files.next();
                         reported
                     }
-                    (None, Some(_)) => anyhow::bail!("the running node has ended before all \
-                    slices were done"),
+                    (None, Some(_)) => anyhow::bail!(ENDED_EARLY),
                     (_, None) => break,
                 };
                 match reported {
                     Err(error) if is_broken_pipe(&error) => break,
                     reported => reported?,
                 }
-                false
-            },
-            _ = ticks.tick() => {
-                reporter.progress(progress());
-                false
             }
-        };
-        if is_interrupted {
-            reporter.interrupted();
-            return Ok(ExitStatus::Interrupted);
+            _ = ticks.tick() => reporter.progress(progress()),
         }
     }
     Ok(reporter.end())

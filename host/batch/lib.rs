@@ -8,8 +8,7 @@
 pub mod deferred;
 /// Files that commands have written.
 mod made_files;
-/// The data directory of a command's node.
-mod node_dir;
+mod session;
 /// Notes about files in a directory that a command skips.
 pub mod left_out;
 /// Input files.
@@ -24,16 +23,15 @@ pub mod tree;
 mod new_files;
 mod progress;
 mod summary;
+mod results;
 mod execute;
 
-pub use self::execute::{
-    BatchArgs, BatchReporter, JobRunner, assets, execute, of_workload, warn_of_weak_confinement,
-    with_runner,
-};
+pub use self::execute::{BatchArgs, BatchReporter, assets, execute, of_workload, with_client};
 pub use self::lists::FileLists;
 pub use self::made_files::MadeFiles;
 pub use self::new_files::{NewContent, NewFiles};
-pub use self::node_dir::{BatchExecutor, NodeDir, SliceConfig};
 pub use self::progress::{BatchProgress, WorkBar};
+pub use self::results::{run_one, warn_of_weak_confinement};
+pub use self::session::{ApiPart, BatchClient, LocalNode, Session, SliceConfig};
 pub use self::spool::Spool;
 pub use self::summary::{FileEnd, FilesSummary};

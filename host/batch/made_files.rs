@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 use std::fs::OpenOptions;
 use std::io::{self, Write as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use compute_base::digest::Digest;
 use compute_base::private_file;
@@ -23,8 +23,8 @@ pub struct MadeFiles {
 
 impl MadeFiles {
     /// Creates a handle. Reads nothing yet.
-    pub const fn new(path: PathBuf) -> Self {
-        Self { path }
+    pub fn in_state(state: &Path) -> Self {
+        Self { path: state.join("made") }
     }
 
     /// Adds a file that is about to be written.
@@ -70,7 +70,7 @@ mod tests {
     #[test]
     fn the_list_begins_with_what_was_proved() {
         let directory = tempfile::tempdir().unwrap();
-        let made = MadeFiles::new(directory.path().join("made"));
+        let made = MadeFiles::in_state(directory.path());
         let [proved, written, never] = [b"a", b"b", b"c"].map(|bytes| Digest::of(bytes));
         assert!(made.read().is_empty());
         made.create([proved].into_iter()).unwrap();

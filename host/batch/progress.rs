@@ -1,10 +1,10 @@
 //! Progress bar of a command that works on files: how many are done, how fast, and the time left.
 //! For the file in progress, it shows what its run has used so far.
 
-use std::io::{self, IsTerminal as _};
 use std::time::{Duration, Instant};
 
-use indicatif::{HumanBytes, HumanCount, HumanDuration, ProgressBar, ProgressStyle};
+use compute_interface::terminal::progress_bar;
+use indicatif::{HumanBytes, HumanCount, HumanDuration, ProgressBar};
 
 /// Duration of a compilation before the bar says so.
 const COMPILING_AFTER: Duration = Duration::from_secs(1);
@@ -58,13 +58,10 @@ impl WorkBar {
     }
 
     pub fn show(&mut self, progress: BatchProgress) {
-        if self.bar.length().is_none() && io::stderr().is_terminal() {
+        if self.bar.length().is_none() {
             let template = if self.total > 1 { "{bar:20} {msg}" } else { "{spinner} {msg}" };
-            let style = ProgressStyle::with_template(template);
-            self.bar = ProgressBar::new(self.total)
-                .with_elapsed(self.began.elapsed())
-                .with_position(self.finished)
-                .with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));
+            let bar = progress_bar(self.total, template);
+            self.bar = bar.with_elapsed(self.began.elapsed()).with_position(self.finished);
         }
         self.compiling_since = match self.compiling_since {
             _ if !progress.is_compiling => None,

@@ -5,8 +5,8 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::Request;
 
-use super::{ExitStatus, executor, print};
-use crate::interface::local_api::ApiError;
+use super::{ExitStatus, print};
+use crate::interface::client::{ApiError, NodeClient, runtime};
 use crate::node::DataDir;
 
 /// Longest wait for the response. A node that has not responded by then counts as not ready.
@@ -25,10 +25,10 @@ Exit codes: 0 the node accepts work, 1 it does not, or no node serves, 2 an erro
 /// Asks the running node whether it accepts work. Never opens the data directory itself: a node
 /// that starts meanwhile needs it.
 pub fn health(data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
-    let runtime = executor::runtime()?;
+    let runtime = runtime()?;
     let answer = runtime.block_on(async {
         let probe = async {
-            match executor::connect(data_dir).await? {
+            match <NodeClient>::running(&data_dir.state()).await? {
                 Some(node) => {
                     let request = Request::get("/readyz").body(Body::empty())?;
                     match node.send(request).await {

@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use clap::Subcommand;
 use serde_json::{Value, json};
 
-use super::{ExitStatus, executor, print, print_one, printable};
+use super::{ExitStatus, connect, print, print_one, printable};
 use crate::base::time::timestamp;
 use crate::key::commands::{KeyAnswer, KeyRequest};
 use crate::key::{KeyName, Keyring, PublicKey, RetiredKey, read_rotation};
@@ -132,7 +132,7 @@ fn formerly(RetiredKey { rotation, statement }: &RetiredKey) -> Value {
 
 /// Changes the node's key: through the running node, which signs with it, or else in this process.
 fn change(mut request: KeyRequest, json: bool, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
-    let api = executor::api(data_dir, |locked| Ok(locked.key_routes()))?;
+    let api = connect::api(data_dir, |locked| Ok(locked.key_routes()))?;
     if let KeyRequest::Import { file } = &mut request {
         *file = api.path_of(file)?;
     }

@@ -3,7 +3,7 @@
 use anyhow::Context as _;
 use clap::Subcommand;
 
-use super::{ExitStatus, executor, print_error, print_notice};
+use super::{ExitStatus, connect, print_error, print_notice};
 use crate::commands::account::{StatementCheck, check_statements};
 use crate::interface::remote::Remotes;
 use crate::node::DataDir;
@@ -20,10 +20,10 @@ pub enum BoardCommand {
 }
 
 pub fn main(command: BoardCommand, json: bool, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
-    let open = || executor::api(data_dir, |locked| Ok(locked.price_routes(print_notice)?));
+    let open = || connect::api(data_dir, |locked| locked.price_routes(print_notice));
     let (status, statements) = match command {
         BoardCommand::Board(command) => return board::main(command, json, open),
-        BoardCommand::Import(args) => check_statements(&args, json, data_dir)?,
+        BoardCommand::Import(args) => check_statements(&args, json, &connect::session(data_dir))?,
     };
     if status != ExitStatus::Done {
         print_error("note", &REFUSED);

@@ -31,7 +31,7 @@ use crate::config::Config;
 use crate::http::AppState;
 use crate::interface::addresses::Addresses;
 use crate::interface::auth::Authenticator;
-use crate::interface::local_api::bind_socket;
+use crate::interface::client::bind_socket;
 use crate::interface::operation::Operation;
 use crate::interface::problem::HttpProblem;
 use crate::interface::serve::{ListenerConfig, listen};
@@ -106,7 +106,8 @@ fn coordinator_parts(
     data_dir: &DataDir,
 ) -> anyhow::Result<CoordinatorParts> {
     let (runner, config) = (&state.slices.runner, data_dir.config()?);
-    let (reader, verifier) = (reader(data_dir)?, verifier(data_dir));
+    let session = super::connect::session(data_dir);
+    let (reader, verifier) = (reader(&session)?, verifier(&session));
     let prices = state.prices.board.clone();
     Ok(CoordinatorParts {
         modules: runner.modules().clone(),

@@ -7,11 +7,12 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 
 use super::serve::ReloadAccess;
-use super::{ExitStatus, executor, print, print_error, print_one};
+use super::{ExitStatus, print, print_error, print_one};
 use crate::access::{Expiry, Permission, Secret};
 use crate::base::quantity::duration_ms;
 use crate::base::time::{system_clock, timestamp};
 use crate::config::{ConfigFile, TokenEntry, account_name};
+use crate::interface::client::BlockingClient;
 use crate::job::Tenant;
 use crate::node::DataDir;
 
@@ -165,7 +166,9 @@ fn revoke(name: &str, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
 
 /// Makes the running node read its tokens again, if there is one, and returns its address.
 fn reload(data_dir: &DataDir) -> anyhow::Result<Option<String>> {
-    let url = executor::running(data_dir)?.map(|node| node.call(&ReloadAccess {})).transpose();
+    let url = BlockingClient::running(&data_dir.state())?
+        .map(|node| node.call(&ReloadAccess {}))
+        .transpose();
     url.context("the config is saved, but the running node still uses its former tokens")
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Subcommand;
-use compute_interface::local_api::LocalApi;
+use compute_interface::client::BlockingClient;
 use compute_interface::terminal::{ExitStatus, print};
 
 use super::access::ClusterAccess;
@@ -20,7 +20,7 @@ use crate::base::text::printable;
 use crate::base::time::system_clock;
 use crate::job::OwnerName;
 use crate::runner::Earnings;
-use crate::tasks::TaskId;
+use compute_slices::queue::TaskId;
 
 /// Access for the nodes that accept slices, which can also invite others.
 const ACCESS_FILE: &str = "node.access";
@@ -98,7 +98,7 @@ fn lifetime(text: &str) -> Result<Duration, String> {
 /// Executes a command. `open` returns the API of the running node.
 pub fn main(
     command: ClusterCommand,
-    open: impl FnOnce() -> anyhow::Result<LocalApi>,
+    open: impl FnOnce() -> anyhow::Result<BlockingClient>,
 ) -> anyhow::Result<ExitStatus> {
     match command {
         ClusterCommand::Init { directory, server } => return init(&directory, server),

@@ -13,14 +13,14 @@ use tokio::task::block_in_place;
 
 use super::{ClusterRequest, ClusterResponse, Coordinator};
 use crate::runner::{Earnings, WorkloadRunner};
-use crate::tasks::TaskQueue;
+use crate::tasks::SliceQueue;
 
 /// The cluster of a node, and what its route needs.
 #[derive(Clone)]
 pub struct ClusterService {
     /// `None` if the node is in no cluster.
     pub cluster: Option<Arc<Coordinator>>,
-    pub queue: Arc<TaskQueue>,
+    pub queue: Arc<SliceQueue>,
     pub runner: WorkloadRunner,
 }
 

@@ -8,7 +8,7 @@ use super::connection::ClusterAddress;
 use super::fleet::{MemberStatus, WaitingSlices};
 use crate::job::OwnerName;
 use crate::runner::Earnings;
-use crate::tasks::TaskId;
+use compute_slices::queue::TaskId;
 
 /// A command of the node's owner.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,13 +8,13 @@ use clap::{Args, Subcommand};
 use super::job_inputs::JobInputArgs;
 use super::verify::{SampleArgs, inputs_of, read_proof};
 use super::{ExitStatus, print_one};
+use compute_batch::Session;
 use compute_batch::Spool;
-use compute_interface::local_api::LocalApi;
+use compute_interface::client::BlockingClient;
 use compute_interface::remote::RemoteName;
 use compute_market::command_line::{self as ledger, AccountCommand};
 use compute_market::{DisputeRuling, DisputeVerdict, Money};
 use compute_media::VideoProof;
-use compute_models::ModelDir;
 use compute_slices::disputes::send_dispute;
 
 pub use compute_market::command_line::{ACCOUNT_EXAMPLES, check_statements};
@@ -56,23 +56,23 @@ pub struct DisputeArgs {
 pub fn main(
     command: MarketCommand,
     json: bool,
-    data_dir: &(dyn ModelDir + 'static),
-    open_here: impl FnOnce() -> anyhow::Result<LocalApi>,
+    session: &Session,
+    open_here: impl FnOnce() -> anyhow::Result<BlockingClient>,
 ) -> anyhow::Result<ExitStatus> {
-    let open_remote = |name: &RemoteName| Ok(LocalApi::remote(&data_dir.state(), name)?.0);
+    let open_remote = |name: &RemoteName| BlockingClient::remote(&session.state, name);
     match command {
         MarketCommand::Ledger(command) => {
-            ledger::main(command, json, data_dir, |name| name.map_or_else(open_here, open_remote))
+            ledger::main(command, json, session, |name| name.map_or_else(open_here, open_remote))
         }
-        MarketCommand::Dispute(args) => dispute(&args, json, &open_remote(&args.on)?, data_dir),
+        MarketCommand::Dispute(args) => dispute(&args, json, &open_remote(&args.on)?, session),
     }
 }
 
 fn dispute(
     args: &DisputeArgs,
     json: bool,
-    api: &LocalApi,
-    data_dir: &dyn ModelDir,
+    api: &BlockingClient,
+    session: &Session,
 ) -> anyhow::Result<ExitStatus> {
     ensure!(
         !VideoProof::is_at(&args.proof),
@@ -81,10 +81,11 @@ fn dispute(
         args.proof.display()
     );
     ensure!(args.job.limits.timeout_ms.is_none(), "a dispute has no time limit; omit --timeout");
-    let (proof, mut spool) = (read_proof(&args.proof, &args.file)?, Spool::default());
-    let given = (&args.job, args.model.as_deref());
-    let inputs = inputs_of((&proof, &args.file), given, data_dir, &data_dir.config()?, &mut spool)?;
-    let ruling = api.runtime.block_on(send_dispute(&api.server, &proof, &inputs, args.cost_max))?;
+    let proof = read_proof(&args.proof, &args.file)?;
+    let model = args.model.as_deref();
+    let mut spool = Spool::default();
+    let inputs = inputs_of(&proof, &args.file, &args.job, model, session, &mut spool)?;
+    let ruling = api.runtime.block_on(send_dispute(&api.client, &proof, &inputs, args.cost_max))?;
     let DisputeRuling { verdict, new, amount, balance, unit } = &ruling;
     let (end, line) = match (verdict, new) {
         (DisputeVerdict::Refuted, true) => {

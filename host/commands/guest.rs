@@ -9,7 +9,7 @@ use super::job_inputs::PROGRAM;
 use super::known::KnownProgram;
 use super::print_error;
 use compute_base::digest::Digest;
-use compute_batch::NodeDir;
+use compute_batch::Session;
 use compute_batch::files;
 use compute_remote::modules::ShowModule;
 use compute_sandbox::{GateReport, LimitName, MeterFor, MeteredModule, PrepareError};
@@ -49,9 +49,9 @@ pub fn find(module: &OsStr, stored: &StoredModules) -> anyhow::Result<NamedModul
 }
 
 /// Finds `module` like [`find`], or else among the modules of the command's remote.
-pub fn find_anywhere(module: &OsStr, data_dir: &dyn NodeDir) -> anyhow::Result<NamedModule> {
+pub fn find_anywhere(module: &OsStr, session: &Session) -> anyhow::Result<NamedModule> {
     let key = module.to_str().and_then(|text| text.parse::<ModuleKey>().ok());
-    match (find(module, &data_dir.modules()?), data_dir.remote(), key) {
+    match (find(module, &session.node.modules()?), session.remote.as_ref(), key) {
         (Err(_), Some(_), Some(ModuleKey::Digest(digest))) => Ok(NamedModule::Stored(digest)),
         (Err(error), Some(remote), Some(key)) if !Path::new(module).exists() => {
             let found = remote.api()?.call(&ShowModule { module: key });
@@ -97,15 +97,15 @@ pub fn no_module(key: &ModuleKey, stored: &StoredModules) -> anyhow::Error {
 }
 
 /// Opens the reader for the modules of a data directory.
-pub fn reader(data_dir: &dyn NodeDir) -> anyhow::Result<GuestReader> {
+pub fn reader(session: &Session) -> anyhow::Result<GuestReader> {
     let reader =
-        GuestReader::new(Path::new(PROGRAM), data_dir.modules()?, data_dir.config()?.gate)?;
-    Ok(reader.with_parts(data_dir.proof_parts()))
+        GuestReader::new(Path::new(PROGRAM), session.node.modules()?, session.node.config()?.gate)?;
+    Ok(reader.with_parts(session.proof_parts()))
 }
 
 /// Creates the verifier, which keeps compiled code in the data directory, if that exists.
-pub fn verifier(data_dir: &dyn NodeDir) -> Verifier {
-    Verifier::new(PROGRAM, data_dir.verifier_code())
+pub fn verifier(session: &Session) -> Verifier {
+    Verifier::new(PROGRAM, session.node.verifier_code())
 }
 
 /// Meters the guest that `--module` names.

@@ -10,7 +10,7 @@ mod job_inputs;
 mod known;
 /// Guests of the command line, and what reads and verifies them.
 pub mod guest;
-mod remote;
+mod place;
 mod module;
 mod proof;
 mod runs;
@@ -22,16 +22,17 @@ pub mod account;
 
 use clap::{Args, Subcommand};
 use compute_base::text::printable;
+use compute_batch::Session;
 use compute_batch::deferred::Deferred;
 use compute_interface::terminal::{ExitStatus, print, print_error, print_one};
 use compute_media::{CONVERT_EXAMPLES, ConvertArgs};
-use compute_models::{INFER_EXAMPLES, InferArgs, MODEL_EXAMPLES, ModelCommand, ModelDir};
+use compute_models::{INFER_EXAMPLES, InferArgs, MODEL_EXAMPLES, ModelCommand};
 use compute_remote::OnRemote;
 use compute_slices::runs::RetryRun;
 
 use self::module::{MODULE_EXAMPLES, ModuleCommand};
+use self::place::Placed;
 use self::proof::{PROOF_EXAMPLES, ProofCommand};
-use self::remote::Placed;
 use self::run::RunArgs;
 use self::runs::{CancelArgs, LIST_EXAMPLES, ListArgs, LogsArgs};
 use self::verify::{
@@ -90,38 +91,28 @@ pub struct WithJson<C: Subcommand> {
 }
 
 /// Executes a command.
-pub fn main(command: SliceCommand, data_dir: &dyn ModelDir) -> anyhow::Result<ExitStatus> {
+pub fn main(command: SliceCommand, session: Session) -> anyhow::Result<ExitStatus> {
     match command {
-        SliceCommand::Run(Deferred(args)) => {
-            args.execute(data_dir, |args, dir| run::run(args, dir))
-        }
-        SliceCommand::List(Deferred(args)) => {
-            args.execute(data_dir, |args, dir| runs::list(args, dir))
-        }
-        SliceCommand::Logs(Deferred(args)) => {
-            args.execute(data_dir, |args, dir| runs::logs(args, dir))
-        }
-        SliceCommand::Cancel(Deferred(args)) => {
-            args.execute(data_dir, |args, dir| runs::cancel(args, dir))
-        }
-        SliceCommand::Retry(Deferred(args)) => {
-            args.execute(data_dir, |args, dir| runs::retry(&args, dir))
-        }
+        SliceCommand::Run(Deferred(args)) => args.execute(session, run::run),
+        SliceCommand::List(Deferred(args)) => args.execute(session, runs::list),
+        SliceCommand::Logs(Deferred(args)) => args.execute(session, runs::logs),
+        SliceCommand::Cancel(Deferred(args)) => args.execute(session, runs::cancel),
+        SliceCommand::Retry(Deferred(args)) => args.execute(session, runs::retry),
         SliceCommand::Infer(Deferred(args)) => {
-            args.execute(data_dir, |args, dir| compute_models::infer(&args, dir))
+            args.execute(session, |args, session| compute_models::infer(&args, session))
         }
         SliceCommand::Convert(Deferred(args)) => {
-            args.execute(data_dir, |args, dir| compute_media::convert(&args, dir))
+            args.execute(session, |args, session| compute_media::convert(&args, session))
         }
-        SliceCommand::Verify(Deferred(args)) => verify::verify(&args, data_dir),
-        SliceCommand::Diff(Deferred(args)) => verify::diff(&args, data_dir),
-        SliceCommand::Doctor(Deferred(args)) => verify::doctor(&args, data_dir),
+        SliceCommand::Verify(Deferred(args)) => verify::verify(&args, &session),
+        SliceCommand::Diff(Deferred(args)) => verify::diff(&args, &session),
+        SliceCommand::Doctor(Deferred(args)) => verify::doctor(&args, &session),
         SliceCommand::Model(Deferred(WithJson { command, json })) => {
-            compute_models::model(command, json, data_dir)
+            compute_models::model(command, json, &session)
         }
         SliceCommand::Module(Deferred(args)) => {
-            args.execute(data_dir, |args, dir| module::main(args.command, args.json, dir))
+            args.execute(session, |args, session| module::main(args.command, args.json, session))
         }
-        SliceCommand::Proof(Deferred(command)) => proof::main(command, data_dir),
+        SliceCommand::Proof(Deferred(command)) => proof::main(command, &session),
     }
 }

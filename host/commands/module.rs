@@ -18,10 +18,11 @@ use compute_base::binary::Binary;
 use compute_base::digest::Digest;
 use compute_base::quantity::counts;
 use compute_base::time::timestamp;
+use compute_batch::ApiPart;
 use compute_batch::NewFiles;
-use compute_batch::NodeDir;
+use compute_batch::Session;
 use compute_batch::{Spool, warn_of_weak_confinement};
-use compute_interface::local_api::{ApiError, ApiServer, LocalApi, ReceivedProblem};
+use compute_interface::client::{ApiError, BlockingClient, NodeClient, ReceivedProblem};
 use compute_remote::modules as remote;
 use compute_sandbox::{GateReport, MeterFor, ModuleFormat, format_of};
 use compute_slices::modules::commands::{self, ListedModule, ModuleAnswer, ModuleRequest};
@@ -118,38 +119,34 @@ Exit codes: 0 done, 1 the module is refused, 2 an error.";
 const PROGRESS_AFTER: Duration = Duration::from_millis(500);
 const PROGRESS_EVERY: Duration = Duration::from_millis(100);
 
-pub fn main(
-    command: ModuleCommand,
-    json: bool,
-    data_dir: &dyn NodeDir,
-) -> anyhow::Result<ExitStatus> {
+pub fn main(command: ModuleCommand, json: bool, session: &Session) -> anyhow::Result<ExitStatus> {
     let is_local = matches!(
         command,
         ModuleCommand::Check { .. }
             | ModuleCommand::Profile { .. }
             | ModuleCommand::Export { metered: true, .. }
     );
-    if is_local && data_dir.remote().is_some() {
+    if is_local && session.remote.is_some() {
         bail!("this command stores nothing, and works on this machine; omit --on");
     }
     match command {
-        ModuleCommand::Add { file, name } => add(&file, name.as_ref(), json, data_dir),
-        ModuleCommand::Get { program } => get(&program, json, data_dir),
+        ModuleCommand::Add { file, name } => add(&file, name.as_ref(), json, session),
+        ModuleCommand::Get { program } => get(&program, json, session),
         ModuleCommand::Profile { module, file, inputs, top } => {
-            profile(&module, &file, &inputs, top, json, data_dir)
+            profile(&module, &file, &inputs, top, json, session)
         }
-        ModuleCommand::Check { file } => check(&file, json, data_dir),
-        ModuleCommand::List => list(json, data_dir),
-        ModuleCommand::Show { module } => show(&module, json, data_dir),
-        ModuleCommand::Remove { module } => remove(&module, json, data_dir),
+        ModuleCommand::Check { file } => check(&file, json, session),
+        ModuleCommand::List => list(json, session),
+        ModuleCommand::Show { module } => show(&module, json, session),
+        ModuleCommand::Remove { module } => remove(&module, json, session),
         ModuleCommand::Export { module, file, metered } => {
             let (digest, wasm) = if metered {
-                let guest = guest::meter(&guest::reader(data_dir)?, MeterFor::Runs, &module)?;
+                let guest = guest::meter(&guest::reader(session)?, MeterFor::Runs, &module)?;
                 (guest.admitted.digest(), guest.metered.to_vec())
             } else {
-                stored(&module, data_dir)?
+                stored(&module, session)?
             };
-            export(&digest, &wasm, (&module, &file), json, data_dir)
+            export(&digest, &wasm, &module, &file, json, session)
         }
     }
 }
@@ -158,16 +155,16 @@ fn add(
     file: &Path,
     name: Option<&ModuleName>,
     json: bool,
-    data_dir: &dyn NodeDir,
+    session: &Session,
 ) -> anyhow::Result<ExitStatus> {
-    add_read(file, guest::read(file)?, name, json, data_dir)
+    add_read(file, guest::read(file)?, name, json, session)
 }
 
-fn get(program: &str, json: bool, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
+fn get(program: &str, json: bool, session: &Session) -> anyhow::Result<ExitStatus> {
     let known = KnownProgram::named(program).context("clap admits only known programs")?;
     let wasm = while_showing("fetching", || known.fetch())?;
     let name: ModuleName = program.parse()?;
-    add_read(Path::new(program), wasm, Some(&name), json, data_dir)
+    add_read(Path::new(program), wasm, Some(&name), json, session)
 }
 
 /// Stores the module that was read from `file`.
@@ -176,12 +173,12 @@ fn add_read(
     wasm: Vec<u8>,
     name: Option<&ModuleName>,
     json: bool,
-    data_dir: &dyn NodeDir,
+    session: &Session,
 ) -> anyhow::Result<ExitStatus> {
     format_of(&wasm).with_context(|| format!("cannot use `{}`", file.display()))?;
     let by = format!("user {}", rustix::process::getuid().as_raw());
     let request = ModuleRequest::Add { wasm: Binary(wasm), name: name.cloned(), by };
-    let added = match execute(request, data_dir) {
+    let added = match execute(request, session) {
         Ok(ModuleAnswer::Refused(report)) => return refused(file, &report, json),
         Err(error) => match refusal(&error) {
             Some(problem) if problem.code == "not_a_module" => {
@@ -214,14 +211,14 @@ fn add_read(
 }
 
 /// Changes the store: through the running node, or else in this process.
-fn execute(request: ModuleRequest, data_dir: &dyn NodeDir) -> anyhow::Result<ModuleAnswer> {
-    let api = data_dir.module_api()?;
+fn execute(request: ModuleRequest, session: &Session) -> anyhow::Result<ModuleAnswer> {
+    let api = session.api(ApiPart::Modules)?;
     while_showing("compiling", || call(&api, request))
 }
 
-fn call(api: &LocalApi, request: ModuleRequest) -> anyhow::Result<ModuleAnswer> {
-    match api.server {
-        ApiServer::Remote(_) => api.runtime.block_on(remote::execute(&api.server, request)),
+fn call(api: &BlockingClient, request: ModuleRequest) -> anyhow::Result<ModuleAnswer> {
+    match api.client {
+        NodeClient::Remote(_) => api.runtime.block_on(remote::execute(&api.client, request)),
         _ => Ok(api.call(&request)?),
     }
 }
@@ -240,14 +237,14 @@ fn profile(
     inputs: &JobInputArgs,
     top: usize,
     json: bool,
-    data_dir: &dyn NodeDir,
+    session: &Session,
 ) -> anyhow::Result<ExitStatus> {
-    let config = data_dir.config()?;
-    let guest = guest::meter(&guest::reader(data_dir)?, MeterFor::Profiles, module)?;
+    let config = session.node.config()?;
+    let guest = guest::meter(&guest::reader(session)?, MeterFor::Profiles, module)?;
     let mut spool = Spool::default();
     let inputs = inputs.resolve(file, &config, JobDefaults::of(&config), &mut spool)?;
     let profiled =
-        while_showing("running", || verify::profile(&guest::verifier(data_dir), &guest, &inputs));
+        while_showing("running", || verify::profile(&guest::verifier(session), &guest, &inputs));
     let profile = profiled.map_err(|why| anyhow::anyhow!("`{}`: {why}", file.display()))?;
     let shown = if json {
         format!("{}\n", report::profile_json(&profile))
@@ -267,9 +264,9 @@ fn refused(file: &Path, report: &GateReport, json: bool) -> anyhow::Result<ExitS
     Ok(ExitStatus::No)
 }
 
-fn check(file: &Path, json: bool, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
-    let config = data_dir.config()?;
-    let (reader, bytes) = (guest::reader(data_dir)?, guest::read(file)?);
+fn check(file: &Path, json: bool, session: &Session) -> anyhow::Result<ExitStatus> {
+    let config = session.node.config()?;
+    let (reader, bytes) = (guest::reader(session)?, guest::read(file)?);
     let report = while_showing("checking", || reader.report(&bytes));
     let report =
         report.map_err(|error| anyhow::anyhow!("cannot use `{}`: {error}", file.display()))?;
@@ -283,12 +280,15 @@ fn check(file: &Path, json: bool, data_dir: &dyn NodeDir) -> anyhow::Result<Exit
 }
 
 /// Prints all pages, one after another, from the running node or else from the files.
-fn list(json: bool, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
+fn list(json: bool, session: &Session) -> anyhow::Result<ExitStatus> {
     let (mut end, mut after) = (ExitStatus::Done, None);
-    let node = data_dir.running()?;
+    let node = match &session.remote {
+        Some(order) => Some(order.api()?),
+        None => BlockingClient::running(&session.state)?,
+    };
     loop {
         let answer = match &node {
-            None => commands::list(&data_dir.modules()?, after.as_ref())?,
+            None => commands::list(&session.node.modules()?, after.as_ref())?,
             Some(node) => call(node, ModuleRequest::List { after })?,
         };
         let ModuleAnswer::Listed { modules, next } = answer else {
@@ -317,10 +317,10 @@ fn joined(names: &[ModuleName]) -> String {
     names.iter().map(ModuleName::as_str).collect::<Vec<_>>().join(" ")
 }
 
-fn show(module: &ModuleKey, json: bool, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
-    let config = data_dir.config()?;
-    let reader = guest::reader(data_dir)?;
-    let (digest, record, names, wasm) = match data_dir.remote() {
+fn show(module: &ModuleKey, json: bool, session: &Session) -> anyhow::Result<ExitStatus> {
+    let config = session.node.config()?;
+    let reader = guest::reader(session)?;
+    let (digest, record, names, wasm) = match session.remote.as_ref() {
         Some(order) => {
             let (found, wasm) = remote::fetch(&order.api()?, module.clone())?;
             (found.digest, found.record(), found.names, wasm)
@@ -345,14 +345,14 @@ fn show(module: &ModuleKey, json: bool, data_dir: &dyn NodeDir) -> anyhow::Resul
     Ok(ExitStatus::Done)
 }
 
-fn remove(module: &ModuleKey, json: bool, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
-    let removed = execute(ModuleRequest::Remove { module: module.clone() }, data_dir);
+fn remove(module: &ModuleKey, json: bool, session: &Session) -> anyhow::Result<ExitStatus> {
+    let removed = execute(ModuleRequest::Remove { module: module.clone() }, session);
     let (digest, gone) = match removed {
         Ok(ModuleAnswer::Removed { digest, module_removed }) => (digest, module_removed),
         Ok(_) => bail!("the running node sent a response to another command"),
-        Err(error) if data_dir.remote().is_some() => return Err(error),
+        Err(error) if session.remote.is_some() => return Err(error),
         Err(error) if refusal(&error).is_some_and(|problem| problem.code == "no_such_module") => {
-            return Err(guest::no_module(module, &data_dir.modules()?));
+            return Err(guest::no_module(module, &session.node.modules()?));
         }
         Err(error) => return Err(error),
     };
@@ -365,19 +365,19 @@ fn remove(module: &ModuleKey, json: bool, data_dir: &dyn NodeDir) -> anyhow::Res
 }
 
 /// Reads a stored module.
-fn stored(module: &OsStr, data_dir: &dyn NodeDir) -> anyhow::Result<(Digest, Vec<u8>)> {
+fn stored(module: &OsStr, session: &Session) -> anyhow::Result<(Digest, Vec<u8>)> {
     let key: Result<ModuleKey, _> = module.to_string_lossy().parse();
     let key = key.with_context(|| format!("cannot export `{}`", Path::new(module).display()))?;
-    if let Some(order) = data_dir.remote() {
+    if let Some(order) = session.remote.as_ref() {
         return remote::fetch(&order.api()?, key).map(|(found, wasm)| (found.digest, wasm));
     }
     // A module that came with an earlier program.
     if let ModuleKey::Digest(digest) = &key
-        && let Some((wasm, _)) = data_dir.proof_parts().module(digest)
+        && let Some((wasm, _)) = session.proof_parts().module(digest)
     {
         return Ok((*digest, wasm));
     }
-    let stored = data_dir.modules()?;
+    let stored = session.node.modules()?;
     let digest = stored.find(&key).map_err(|error| guest::not_found(error, &stored))?;
     Ok((digest, stored.read(&digest)?))
 }
@@ -386,19 +386,20 @@ fn stored(module: &OsStr, data_dir: &dyn NodeDir) -> anyhow::Result<(Digest, Vec
 fn export(
     digest: &Digest,
     wasm: &[u8],
-    (module, file): (&OsStr, &Path),
+    module: &OsStr,
+    file: &Path,
     json: bool,
-    data_dir: &dyn NodeDir,
+    session: &Session,
 ) -> anyhow::Result<ExitStatus> {
     if file == Path::new("-") {
         print(wasm)?;
         return Ok(ExitStatus::Done);
     }
-    let stored = data_dir.modules()?;
+    let stored = session.node.modules()?;
     let key = module.to_str().and_then(|text| text.parse::<ModuleKey>().ok());
     let is_stored = key.is_some_and(|key| stored.find(&key).is_ok());
     let read = (!is_stored).then_some(Path::new(module));
-    let new_files = NewFiles::new(data_dir.made_files(), read, "name another file");
+    let new_files = NewFiles::new(session.made_files(), read, "name another file");
     // An earlier export may have been of another module.
     let is_module = |there: &Path, _: &Digest| {
         std::fs::read(there).is_ok_and(|there| format_of(&there) == Ok(ModuleFormat::Binary))

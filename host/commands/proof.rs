@@ -19,7 +19,7 @@ use super::{ExitStatus, print, print_error, printable};
 use compute_base::digest::Digest;
 use compute_base::key::{KeyName, KeyOwner, KnownKeys, PublicKey};
 use compute_base::time::timestamp;
-use compute_batch::NodeDir;
+use compute_batch::Session;
 use compute_proof::{Claim, DecodeError, SliceProof, likely_args};
 use compute_slices::job::OwnerName;
 
@@ -76,13 +76,13 @@ with `node verify`.
 
 Exit codes: 0 all valid, 1 some are not, 2 an error.";
 
-pub fn main(command: ProofCommand, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
+pub fn main(command: ProofCommand, session: &Session) -> anyhow::Result<ExitStatus> {
     match command {
-        ProofCommand::Check(args) => check::check(&args, data_dir),
+        ProofCommand::Check(args) => check::check(&args, session),
         ProofCommand::Show { file, json } => show(&file, json),
-        ProofCommand::Page(args) => page::write(&args, data_dir),
+        ProofCommand::Page(args) => page::write(&args, session),
         ProofCommand::Validate { files, signer, json } => {
-            validate(&files, signer.as_deref(), json, data_dir)
+            validate(&files, signer.as_deref(), json, session)
         }
     }
 }
@@ -147,8 +147,8 @@ pub fn input_beside(file: &Path) -> Option<PathBuf> {
 
 /// Returns the arguments of the run that a proof is about, if this node has made it, or if they are
 /// usual ones.
-pub fn known_args(proof: &SliceProof, data_dir: &dyn NodeDir) -> Option<Vec<u8>> {
-    let kept = data_dir.proof_parts().text_of_anyone(&proof.job().args);
+pub fn known_args(proof: &SliceProof, session: &Session) -> Option<Vec<u8>> {
+    let kept = session.proof_parts().text_of_anyone(&proof.job().args);
     kept.or_else(|| likely_args(proof.job()))
 }
 
@@ -156,9 +156,9 @@ fn validate(
     files: &[PathBuf],
     signer: Option<&str>,
     json: bool,
-    data_dir: &dyn NodeDir,
+    session: &Session,
 ) -> anyhow::Result<ExitStatus> {
-    let owners = data_dir.keyring().owners()?;
+    let owners = session.keyring().owners()?;
     let wanted = signer.map(|signer| RequiredSigner::find(signer, &owners)).transpose()?;
     let mut end = ExitStatus::Done;
     for file in files {

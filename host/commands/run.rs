@@ -14,7 +14,7 @@ use super::known::{PYTHON, QUICKJS};
 use super::{ExitStatus, print, print_error};
 use compute_base::binary::Binary;
 use compute_batch::FileLists;
-use compute_batch::NodeDir;
+use compute_batch::Session;
 use compute_batch::Spool;
 use compute_batch::files;
 use compute_batch::{self as batch, BatchArgs, BatchReporter};
@@ -100,7 +100,7 @@ impl RunArgs {
     }
 }
 
-pub fn run(args: RunArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
+pub fn run(args: RunArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let args = &args.with_interpreter();
     let named = args.lists.named(&args.paths)?;
     // A file's name need only say something if it selects the guest.
@@ -117,19 +117,19 @@ pub fn run(args: RunArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> 
         files::check_distinct(&files, files::make_output_directory(out)?)?;
     }
     let mut spool = Spool::default();
-    let bytes_max = data_dir.config()?.slice_bytes_max;
+    let bytes_max = session.node.config()?.slice_bytes_max;
     let slices = spool.batch(&files, bytes_max)?;
-    let request = request(args, slices, guest(args, data_dir)?)?;
-    let mut reporter = RunReporter::new(args, &files, data_dir);
-    batch::execute(data_dir, &args.batch, request, &mut spool, &mut reporter)
+    let request = request(args, slices, guest(args, session)?)?;
+    let mut reporter = RunReporter::new(args, &files, session);
+    batch::execute(session, &args.batch, request, &mut spool, &mut reporter)
 }
 
 /// Returns the guest to run on the slices.
-fn guest(args: &RunArgs, data_dir: &dyn NodeDir) -> anyhow::Result<GuestSource> {
+fn guest(args: &RunArgs, session: &Session) -> anyhow::Result<GuestSource> {
     let Some(module) = &args.module else {
         return Ok(args.workload.clone().map_or(GuestSource::FromFileName, GuestSource::Named));
     };
-    Ok(match guest::find_anywhere(module, data_dir)? {
+    Ok(match guest::find_anywhere(module, session)? {
         NamedModule::Stored(digest) => GuestSource::Stored(digest),
         NamedModule::File(bytes) => GuestSource::Module(Binary(bytes)),
     })
@@ -178,12 +178,12 @@ struct RunReporter<'a> {
 }
 
 impl<'a> RunReporter<'a> {
-    fn new(args: &'a RunArgs, files: &[PathBuf], data_dir: &dyn NodeDir) -> Self {
+    fn new(args: &'a RunArgs, files: &[PathBuf], session: &Session) -> Self {
         let total = files.len();
         let out = args.out.as_deref();
         Self {
             args,
-            result_files: out.map(|out| ResultFiles::new(args, out, files, data_dir)),
+            result_files: out.map(|out| ResultFiles::new(args, out, files, session)),
             end: ExitStatus::Done,
             proven: 0,
             total,
@@ -303,12 +303,12 @@ struct ResultFiles<'a> {
 }
 
 impl<'a> ResultFiles<'a> {
-    fn new(args: &RunArgs, out: &'a Path, slices: &[PathBuf], data_dir: &dyn NodeDir) -> Self {
+    fn new(args: &RunArgs, out: &'a Path, slices: &[PathBuf], session: &Session) -> Self {
         let read = slices.iter().map(PathBuf::as_path);
         let read = read.chain(args.inputs.assets().map(|(_, path)| path));
         let read = read.chain(args.module.as_ref().map(Path::new));
         let new_files =
-            NewFiles::new(data_dir.made_files(), read, "choose another directory with --out");
+            NewFiles::new(session.made_files(), read, "choose another directory with --out");
         let world = args.inputs.world.or(WorldSettings::default());
         let new_files = new_files.with_time(world.time_unix_ms / 1_000);
         let is_converter = args

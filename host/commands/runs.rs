@@ -10,10 +10,11 @@ use indicatif::{HumanBytes, HumanDuration};
 use super::{ExitStatus, print, proof};
 use compute_base::text::printable;
 use compute_base::time::system_clock;
-use compute_batch::NodeDir;
+use compute_batch::{ApiPart, Session};
+use compute_interface::client::ApiError;
 use compute_slices::job::built_in_named;
 use compute_slices::runs::{
-    CancelRun, ListRuns, PAGE_RUNS_MAX, RetryRun, RunSummary, ShowRun, ShownRun,
+    CancelRun, ListRuns, ListSlices, PAGE_RUNS_MAX, RetryRun, RunSummary, ShowRun, ShownRun,
 };
 
 /// Digits of a slice id and of a digest that identify them among others in a list.
@@ -58,15 +59,21 @@ Examples:
   node cancel 91c0
   node retry 91c0 --gas 10G
 
-The list has the tasks that wait or run, and then all that has ended.
+The list has the tasks and videos that wait or run, and then all that has ended.
 The end of each log is kept beside the proof.";
 
-pub fn list(args: ListArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
+pub fn list(args: ListArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let ListArgs { mut list, max, json } = args;
-    let (api, mut runs) = (data_dir.run_api()?, Vec::new());
+    let api = session.api(ApiPart::Runs)?;
+    let mut runs = Vec::new();
     loop {
         list.max = Some((max as usize - runs.len()).min(PAGE_RUNS_MAX));
-        let page = api.call(&list)?;
+        let page = match api.call(&list) {
+            Err(ApiError::NotUnderstood | ApiError::NotANode(..)) => {
+                api.call(&ListSlices(&list))?
+            }
+            page => page?,
+        };
         runs.extend(page.runs);
         list.after = page.next;
         if list.after.is_none() || runs.len() >= max as usize {
@@ -86,7 +93,7 @@ pub fn list(args: ListArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus
     Ok(ExitStatus::Done)
 }
 
-pub fn logs(args: LogsArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
+pub fn logs(args: LogsArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let (run, path) = (&args.run, Path::new(&args.run));
     let id = match path.is_file() {
         true => {
@@ -97,7 +104,8 @@ pub fn logs(args: LogsArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus
         }
         false => run.clone(),
     };
-    let ShownRun { summary, log } = data_dir.run_api()?.call(&ShowRun { id, ..args.show })?;
+    let ShownRun { summary, log } =
+        session.api(ApiPart::Runs)?.call(&ShowRun { id, ..args.show })?;
     let log = log.as_deref().filter(|log| !log.is_empty()).or(summary.reason.as_deref());
     let lines = log.unwrap_or_default().lines();
     let shown: String = lines.map(|line| printable(line).to_string() + "\n").collect();
@@ -105,8 +113,8 @@ pub fn logs(args: LogsArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus
     Ok(ExitStatus::Done)
 }
 
-pub fn cancel(args: CancelArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
-    let api = data_dir.run_api()?;
+pub fn cancel(args: CancelArgs, session: &Session) -> anyhow::Result<ExitStatus> {
+    let api = session.api(ApiPart::Runs)?;
     for id in args.tasks {
         let ShownRun { summary, .. } = api.call(&CancelRun { id, ..args.cancel.clone() })?;
         print(line(&summary, system_clock()).as_bytes())?;
@@ -114,8 +122,8 @@ pub fn cancel(args: CancelArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitSt
     Ok(ExitStatus::Done)
 }
 
-pub fn retry(repeat: &RetryRun, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
-    let ShownRun { summary, .. } = data_dir.run_api()?.call(repeat)?;
+pub fn retry(repeat: RetryRun, session: &Session) -> anyhow::Result<ExitStatus> {
+    let ShownRun { summary, .. } = session.api(ApiPart::Runs)?.call(&repeat)?;
     print(line(&summary, system_clock()).as_bytes())?;
     Ok(ExitStatus::Done)
 }
@@ -129,8 +137,7 @@ fn line(run: &RunSummary, now_ms: u64) -> String {
     let age = Duration::from_millis(now_ms.saturating_sub(run.started_unix_ms));
     let module = run.module.get(..SHORT).filter(|_| run.module.len() == 64).unwrap_or(&run.module);
     let module = built_in_named(module).map_or(module, |workload| workload.name);
-    let id = run.slice_id.as_ref().or(run.task.as_ref());
-    let id: String = id.into_iter().flat_map(|id| id.chars().take(SHORT)).collect();
+    let id: String = run.id().chars().take(SHORT).collect();
     let duration = run.duration_us.map(|duration_us| format!("{} ms", duration_us / 1000));
     let mut line = columns([
         &id,

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use clap::Args;
-use indicatif::{ProgressBar, ProgressStyle};
+use compute_interface::terminal::progress_bar;
 use serde_json::{Value, json};
 
 pub use self::recheck::{inputs_of, read_proof};
@@ -20,13 +20,12 @@ use super::job_inputs::{JobDefaults, JobInputArgs, PROGRAM};
 use super::{ExitStatus, guest, matrix, print, print_error, print_one, proof};
 use compute_base::quantity::counts;
 use compute_batch::NewFiles;
-use compute_batch::NodeDir;
+use compute_batch::Session;
 use compute_batch::SliceConfig;
 use compute_batch::Spool;
 use compute_batch::files;
 use compute_batch::warn_of_weak_confinement;
 use compute_media::VideoProof;
-use compute_models::ModelDir;
 use compute_remote::SampleSize;
 use compute_sandbox::isolation::{Isolation, WorkerPool};
 use compute_sandbox::{CodeTier, CompileEngine, Confinement, EngineKind, MeterFor};
@@ -37,6 +36,9 @@ use compute_slices::verify::{
 
 /// Largest trace file.
 const TRACE_BYTES_MAX: u64 = 1 << 30;
+
+/// Template of the progress bar.
+const BAR: &str = "{bar:30} {pos}/{len} {elapsed}";
 
 #[derive(Args)]
 pub struct VerifyArgs {
@@ -154,13 +156,12 @@ Examples:
 Two machines with the same fingerprint computed bit-identical results in all tests.
 Exit codes: 0 all engines agree, 1 some do not.";
 
-pub fn verify(args: &VerifyArgs, data_dir: &dyn ModelDir) -> anyhow::Result<ExitStatus> {
-    let checker = ProofChecker::open(args, data_dir)?;
-    let check = |proof: &Path, file: &Path| checker.check(proof, file);
+pub fn verify(args: &VerifyArgs, session: &Session) -> anyhow::Result<ExitStatus> {
+    let checker = ProofChecker::open(args, session)?;
     let found = match args.paths.as_slice() {
         [proofs, inputs @ ..] if proofs.is_dir() => {
             let (files, _) = files::expand_with_others(std::slice::from_ref(proofs), &["proof"])?;
-            return folder::verify(args, (&files, inputs.first().unwrap_or(proofs)), check);
+            return folder::verify(&checker, &files, inputs.first().unwrap_or(proofs));
         }
         _ if args.sample.is_some() => {
             bail!("--sample needs a directory of proofs; for a video, use --segments")
@@ -168,13 +169,10 @@ pub fn verify(args: &VerifyArgs, data_dir: &dyn ModelDir) -> anyhow::Result<Exit
         [file] if VideoProof::is_at(file) => {
             bail!("`{}` is the proof of a video; name the source video after it", file.display())
         }
-        [proof, file] => check(proof, file)?,
+        [proof, file] => checker.check(proof, file)?,
         [file, ..] => match proof::input_beside(file) {
-            Some(slice) => check(file, &slice)?,
-            None => {
-                let ProofChecker { config, reader, verifier, .. } = &checker;
-                return all_agree(args, file, (config, reader), verifier);
-            }
+            Some(slice) => checker.check(file, &slice)?,
+            None => return all_agree(&checker, file),
         },
         [] => bail!("a slice is expected"),
     };
@@ -185,23 +183,23 @@ pub fn verify(args: &VerifyArgs, data_dir: &dyn ModelDir) -> anyhow::Result<Exit
 /// Runs the jobs of proofs of any kind again.
 struct ProofChecker<'a> {
     args: &'a VerifyArgs,
-    data_dir: &'a dyn ModelDir,
+    session: &'a Session,
     config: SliceConfig,
     reader: GuestReader,
     verifier: Verifier,
 }
 
 impl<'a> ProofChecker<'a> {
-    fn open(args: &'a VerifyArgs, data_dir: &'a dyn ModelDir) -> anyhow::Result<Self> {
-        let (config, reader) = (data_dir.config()?, guest::reader(data_dir)?);
-        Ok(Self { args, data_dir, config, reader, verifier: guest::verifier(data_dir) })
+    fn open(args: &'a VerifyArgs, session: &'a Session) -> anyhow::Result<Self> {
+        let config = session.node.config()?;
+        let reader = guest::reader(session)?;
+        Ok(Self { args, session, config, reader, verifier: guest::verifier(session) })
     }
 
     fn check(&self, proof: &Path, file: &Path) -> anyhow::Result<ShownVerdict> {
-        let Self { args, data_dir, config, reader, verifier } = self;
         match VideoProof::is_at(proof) {
-            true => video::check(args, (proof, file), (config, reader), verifier),
-            false => recheck::recheck(args, (proof, file), *data_dir, (config, reader), verifier),
+            true => video::check(self, proof, file),
+            false => recheck::recheck(self, proof, file),
         }
     }
 }
@@ -221,12 +219,8 @@ const fn status_of(verdict: &Verdict) -> ExitStatus {
     }
 }
 
-fn all_agree(
-    args: &VerifyArgs,
-    file: &Path,
-    (config, reader): (&SliceConfig, &GuestReader),
-    verifier: &Verifier,
-) -> anyhow::Result<ExitStatus> {
+fn all_agree(checker: &ProofChecker, file: &Path) -> anyhow::Result<ExitStatus> {
+    let ProofChecker { args, config, reader, verifier, .. } = checker;
     if args.model.is_some() || args.answer.is_some() {
         bail!("--model and --answer need two files: name the proof, and then its slice");
     }
@@ -236,12 +230,11 @@ fn all_agree(
     let guests = guests(&args.job, file, reader)?;
     let mut spool = Spool::default();
     let inputs = args.job.inputs.resolve(file, config, JobDefaults::of(config), &mut spool)?;
-    let (engines, jobs) = (
-        args.engines.as_ref().map_or(EngineKind::ALL.as_slice(), |given| &given.own),
-        args.jobs as usize,
-    );
+    let engines = args.engines.as_ref().map_or(EngineKind::ALL.as_slice(), |given| &given.own);
+    let jobs = args.jobs as usize;
     let waves = if jobs > 1 { 2 } else { 1 };
-    let bar = bar((guests.len() * engines.len() * waves) as u64);
+    let runs = guests.len() * engines.len() * waves;
+    let bar = progress_bar(runs as u64, BAR);
     let progress = || bar.inc(1);
     let found = Matrix::of(
         verifier,
@@ -299,19 +292,14 @@ fn given(module: &OsString, reader: &GuestReader) -> anyhow::Result<NamedGuest> 
     Ok(NamedGuest::new(name, guest::meter(reader, MeterFor::Runs, module)?))
 }
 
-fn bar(len: u64) -> ProgressBar {
-    let style = ProgressStyle::with_template("{bar:30} {pos}/{len} {elapsed}");
-    ProgressBar::new(len).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))
-}
-
-pub fn diff(args: &DiffArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
-    let config = data_dir.config()?;
-    let mut guests = guests(&args.job, &args.file, &guest::reader(data_dir)?)?;
+pub fn diff(args: &DiffArgs, session: &Session) -> anyhow::Result<ExitStatus> {
+    let config = session.node.config()?;
+    let mut guests = guests(&args.job, &args.file, &guest::reader(session)?)?;
     let (Some(guest), true) = (guests.pop(), guests.is_empty()) else { bail!("give one --module") };
     let mut spool = Spool::default();
     let inputs =
         args.job.inputs.resolve(&args.file, &config, JobDefaults::of(&config), &mut spool)?;
-    let verifier = guest::verifier(data_dir);
+    let verifier = guest::verifier(session);
     let sides: Vec<DiffSide> = args
         .engines
         .0
@@ -331,8 +319,7 @@ pub fn diff(args: &DiffArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatu
                 let json = files::read_up_to(path, TRACE_BYTES_MAX);
                 json.is_ok_and(|json| TraceFile::from_json(&json).is_ok())
             };
-            let new_files =
-                NewFiles::new(data_dir.made_files(), [&*args.file], "name another file");
+            let new_files = NewFiles::new(session.made_files(), [&*args.file], "name another file");
             new_files.or_replace(is_trace).write(file, trace.to_json().as_bytes())?;
             print(
                 format!("{} checkpoints in {}\n", trace.checkpoints(), file.display()).as_bytes(),
@@ -394,12 +381,12 @@ fn difference_json(difference: Option<&verify::Difference>) -> String {
     format!("{:#}\n", json!({ "same": object.is_none(), "difference": object }))
 }
 
-pub fn doctor(args: &DoctorArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
+pub fn doctor(args: &DoctorArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let engines = &args.engines.0;
-    let bar = bar(14 * engines.len() as u64);
+    let bar = progress_bar(14 * engines.len() as u64, BAR);
     let diagnosis = verify::doctor(&Verifier::new(PROGRAM, None), engines, &|| bar.inc(1));
     bar.finish_and_clear();
-    let reader = guest::reader(data_dir)?;
+    let reader = guest::reader(session)?;
     let compiler = reader.compiler();
     compiler.probe()?;
     let missing = compiler.confinement().map(Confinement::missing).unwrap_or_default();

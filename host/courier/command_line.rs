@@ -15,8 +15,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
+use compute_interface::client::{BlockingClient, NodeClient};
 use compute_interface::event_stream::FollowingFile;
-use compute_interface::local_api::{ApiServer, LocalApi};
 use compute_interface::remote::RemoteName;
 use compute_interface::terminal::{ExitStatus, interrupted, print, print_error, print_one};
 use indicatif::HumanCount;
@@ -50,7 +50,7 @@ pub struct CourierNode<'a> {
     /// Reads the settings, which only some commands need.
     pub settings: &'a dyn Fn() -> anyhow::Result<Settings>,
     /// Returns the API of the node.
-    pub open: &'a dyn Fn() -> anyhow::Result<LocalApi>,
+    pub open: &'a dyn Fn() -> anyhow::Result<BlockingClient>,
 }
 
 impl CourierNode<'_> {
@@ -189,16 +189,16 @@ impl CourierSession<'_> {
         if let Some(remote) = &self.remote
             && let CourierRequest::Send { to: Some(to), name, expires_in_ms, .. } = request
         {
-            let (api, _) = LocalApi::remote(&self.node.state, remote)?;
+            let api = BlockingClient::remote(&self.node.state, remote)?;
             on_event(remote::send(api, &OutboxQuery { to, name, expires_in_ms }, bundle)?);
             return Ok(());
         }
-        let LocalApi { runtime, server } = (self.node.open)()?;
+        let BlockingClient { runtime, client } = (self.node.open)()?;
         let is_interrupted = runtime.block_on(async {
             tokio::select! {
-                done = server.follow(&request, bundle, &mut on_event) => done.map(|()| false),
+                done = client.follow(&request, bundle, &mut on_event) => done.map(|()| false),
                 // This process ends its own work by the same signals, and reports what is done.
-                () = interrupted(), if matches!(server, ApiServer::Node(_)) => Ok(true),
+                () = interrupted(), if matches!(client, NodeClient::Socket(_)) => Ok(true),
                 () = unwanted => Ok(false),
             }
         });

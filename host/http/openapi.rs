@@ -11,7 +11,7 @@ use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityScheme};
 use utoipa::openapi::{self, Content, Header, Object, Ref, RefOr, Type};
 use utoipa::{Modify, OpenApi, ToSchema as _};
 
-use super::probes;
+use super::{aliases, probes};
 use crate::courier::CourierService;
 use crate::interface::negotiate;
 use crate::interface::problem::PROBLEM;
@@ -20,7 +20,6 @@ use crate::interface::schema::{NameSchema, ProblemBody};
 use crate::media::VideoService;
 use crate::models::OpenAiApi;
 use crate::prices::PriceService;
-use crate::runs::RunApi;
 use crate::slices::disputes::DisputeService;
 use crate::slices::routes::SliceApi;
 
@@ -44,12 +43,13 @@ struct NodeApi;
 
 static TEXT: LazyLock<String> = LazyLock::new(|| {
     let mut api = ApiDescription::openapi();
-    let slices = [SliceApi::openapi(), OpenAiApi::openapi(), NodeApi::openapi(), RunApi::openapi()];
+    let slices = [SliceApi::openapi(), OpenAiApi::openapi(), NodeApi::openapi()];
     let others = [VideoService::openapi(), PriceService::openapi(), CourierService::openapi()];
     let market = [MarketService::openapi(), DisputeService::openapi()];
     for subject in slices.into_iter().chain(others).chain(market) {
         api.merge(subject);
     }
+    aliases::describe(&mut api);
     SharedParts.modify(&mut api);
     let text = api.to_pretty_json().expect("all keys are texts");
     // Doc comments are wrapped, and descriptions are not.

@@ -13,8 +13,7 @@ use crate::storage::{Reserve, StorageError, is_no_space};
 
 /// Paths of requests whose data is stored. Bundles are not among them: their handler checks the
 /// carrier's signature first.
-const STORING_PATHS: [&str; 5] =
-    ["/v1/modules", "/v1/slices", "/v1/videos", "/v1/films", "/v1/prices"];
+const STORING_PATHS: [&str; 4] = ["/v1/modules", "/v1/slices", "/v1/videos", "/v1/prices"];
 
 /// Middleware that refuses a request before its body is read, if a disk accepts no writes, or if
 /// the data would leave less free space than the reserve. Passes on a body of more than

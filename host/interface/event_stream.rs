@@ -18,7 +18,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::io::{ReaderStream, StreamReader};
 use tracing::Instrument as _;
 
-use super::local_api::{ApiError, ApiServer};
+use super::client::{ApiError, NodeClient};
 use super::problem::HttpProblem;
 
 /// Longest request without its file: a module as text, or the names of very many files.
@@ -42,7 +42,8 @@ pub trait LongOperation: Serialize + DeserializeOwned {
 
 /// The reason why a request or a part of it failed: a stable code for programs, and a sentence. The
 /// effects of earlier events stay.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error("{message}")]
 pub struct Failure {
     pub code: String,
     pub message: String,
@@ -103,7 +104,7 @@ async fn read<O: DeserializeOwned>(body: &mut (impl AsyncRead + Unpin)) -> io::R
     serde_json::from_slice(&request).map_err(io::Error::other)
 }
 
-impl ApiServer {
+impl NodeClient {
     /// Sends `operation` and then `file`, and passes each event to `on_event`.
     pub async fn follow<O: LongOperation>(
         &self,

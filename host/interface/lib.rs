@@ -36,6 +36,6 @@ pub mod query;
 pub mod operation;
 pub mod keys;
 pub mod remote;
-pub mod local_api;
+pub mod client;
 pub mod event_stream;
 pub mod terminal;

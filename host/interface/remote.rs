@@ -18,7 +18,7 @@ use crate::base::key::PublicKey;
 /// find a dead connection.
 const KEEPALIVE: Duration = Duration::from_secs(15);
 
-/// A client for another node. `LocalApi::remote` sends operations with it.
+/// A client for another node. `BlockingClient::remote` sends operations with it.
 pub struct RemoteNode {
     pub name: RemoteName,
     /// The pinned key, which must sign all that the node states.

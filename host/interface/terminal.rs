@@ -5,6 +5,7 @@ use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use anyhow::Context as _;
+use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::Value;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -45,6 +46,12 @@ pub fn print_one(json: bool, object: &Value, line: &str) -> anyhow::Result<ExitS
     let shown = if json { object.to_string() } else { printable(line) };
     print(format!("{shown}\n").as_bytes())?;
     Ok(ExitStatus::Done)
+}
+
+/// Returns a progress bar on standard error, which is hidden unless that is a terminal.
+pub fn progress_bar(length: u64, template: &str) -> ProgressBar {
+    let style = ProgressStyle::with_template(template);
+    ProgressBar::new(length).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))
 }
 
 /// Waits for a signal that interrupts this process: SIGINT or SIGTERM.

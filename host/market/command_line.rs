@@ -9,7 +9,7 @@ use clap::{Args, Subcommand};
 use compute_base::quantity::counts;
 use compute_base::text::printable;
 use compute_base::time::parse_timestamp;
-use compute_interface::local_api::{ApiServer, LocalApi};
+use compute_interface::client::{BlockingClient, NodeClient};
 use compute_interface::remote::RemoteName;
 use compute_interface::terminal::{ExitStatus, print, print_error, print_one};
 use serde_json::to_value;
@@ -129,7 +129,7 @@ pub fn main<S: ProofSampling>(
     command: AccountCommand<S>,
     json: bool,
     verifier: &S::Verifier,
-    open: impl FnOnce(Option<&RemoteName>) -> anyhow::Result<LocalApi>,
+    open: impl FnOnce(Option<&RemoteName>) -> anyhow::Result<BlockingClient>,
 ) -> anyhow::Result<ExitStatus> {
     let open = |node: &NodeChoice| open(node.on.as_ref());
     match command {
@@ -166,7 +166,7 @@ pub fn main<S: ProofSampling>(
 }
 
 fn transfer(
-    api: &LocalApi,
+    api: &BlockingClient,
     kind: TransferKind,
     TransferArgs { account, amount, reference, .. }: TransferArgs,
     json: bool,
@@ -198,7 +198,7 @@ fn balances(accounts: &[AccountSummary], json: bool) -> anyhow::Result<ExitStatu
     table(["account", "balance", "held", "used", "unit"], rows)
 }
 
-fn prices(api: &LocalApi, json: bool) -> anyhow::Result<ExitStatus> {
+fn prices(api: &BlockingClient, json: bool) -> anyhow::Result<ExitStatus> {
     let signed = api.call(&ShowPriceList {})?;
     check_signer(api, &signed.seal, signed.is_valid())?;
     ensure!(!signed.has_expired(), "the price list has expired; check the clocks of both machines");
@@ -222,7 +222,7 @@ fn prices(api: &LocalApi, json: bool) -> anyhow::Result<ExitStatus> {
 
 /// Prints all entries, as one line of JSON for each statement, or as CSV.
 fn statement(
-    api: &LocalApi,
+    api: &BlockingClient,
     args: &StatementArgs<impl ProofSampling>,
 ) -> anyhow::Result<ExitStatus> {
     let mut is_first = true;
@@ -233,7 +233,7 @@ fn statement(
     Ok(ExitStatus::Done)
 }
 
-fn export(api: &LocalApi, args: &ExportArgs) -> anyhow::Result<ExitStatus> {
+fn export(api: &BlockingClient, args: &ExportArgs) -> anyhow::Result<ExitStatus> {
     let (period, mut is_first) = (args.from.unwrap_or(0)..args.until.unwrap_or(u64::MAX), true);
     ensure!(!period.is_empty(), "--until must be after --from");
     for AccountSummary { account, .. } in api.call(&ListAccounts {})? {
@@ -246,7 +246,7 @@ fn export(api: &LocalApi, args: &ExportArgs) -> anyhow::Result<ExitStatus> {
 
 /// Fetches the statements with the entries of an account that follow its first `after`.
 fn for_each_statement(
-    api: &LocalApi,
+    api: &BlockingClient,
     account: Option<&Account>,
     mut after: u32,
     mut consume: impl FnMut(&SignedStatement) -> anyhow::Result<()>,
@@ -263,9 +263,9 @@ fn for_each_statement(
 }
 
 /// Checks that a response is signed, and by the pinned key if it comes from a remote node.
-fn check_signer(api: &LocalApi, seal: &NodeSeal, is_valid: bool) -> anyhow::Result<()> {
+fn check_signer(api: &BlockingClient, seal: &NodeSeal, is_valid: bool) -> anyhow::Result<()> {
     ensure!(is_valid, "the node's response has no valid signature");
-    if let ApiServer::Remote(node) = &api.server {
+    if let NodeClient::Remote(node) = &api.client {
         let (name, key) = (&node.name, seal.key);
         ensure!(key == node.key, "`{name}` has signed with {key}, which is not its pinned key");
     }

@@ -22,7 +22,7 @@ use compute_base::digest::Digest;
 use compute_batch::BatchProgress;
 use compute_batch::FileLists;
 use compute_batch::NewFiles;
-use compute_batch::NodeDir;
+use compute_batch::Session;
 use compute_batch::Spool;
 use compute_batch::files::make_output_directory;
 use compute_batch::{self as batch, BatchArgs, BatchReporter};
@@ -83,7 +83,7 @@ Exit codes: 0 all done, 1 a file cannot be converted, 2 an error, 130 interrupte
 const FRAME_ADVICE: &str = "this is a video; convert videos with a separate command, where an \
     option such as at=3s selects the frame";
 
-pub fn convert(args: &ConvertArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
+pub fn convert(args: &ConvertArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let paths = args.lists.named(&args.paths)?;
     let to_stdout = args.is_for_stdout(MediaKind::of(&args.to, &paths)?);
     let out = args.out.as_deref().filter(|_| !to_stdout);
@@ -95,18 +95,18 @@ pub fn convert(args: &ConvertArgs, data_dir: &dyn NodeDir) -> anyhow::Result<Exi
     }
     let read = files.iter().map(PathBuf::as_path);
     let new_files =
-        NewFiles::new(data_dir.made_files(), read, "choose another directory with --out");
+        NewFiles::new(session.made_files(), read, "choose another directory with --out");
     match to_stdout {
         true => args.check_stdout(&files)?,
         false => sources.check_places(&new_files)?,
     }
     // Nobody should pay for outputs that cannot be written. Without `--on`, a read-only directory
     // of finished outputs is no error.
-    out.filter(|_| data_dir.remote().is_some()).map(make_output_directory).transpose()?;
+    out.filter(|_| session.remote.is_some()).map(make_output_directory).transpose()?;
     if kind.is_of_videos() {
         ensure!(!to_stdout, "the outputs of a video are files; name a directory with --out");
         let videos = args.videos(&sources)?;
-        let end = videos::convert(data_dir, &videos, args.video_options(), &new_files)?;
+        let end = videos::convert(session, &videos, args.video_options(), &new_files)?;
         if let Some(note) = sources.left_out() {
             print_error("note", &note);
         }
@@ -114,14 +114,14 @@ pub fn convert(args: &ConvertArgs, data_dir: &dyn NodeDir) -> anyhow::Result<Exi
     }
     let mut reporter = ConvertReporter::new(args, sources, new_files, to_stdout);
     let mut spool = Spool::default();
-    let mut old = spool.batch(&files, data_dir.config()?.slice_bytes_max)?;
+    let mut old = spool.batch(&files, session.node.config()?.slice_bytes_max)?;
     for (file, source) in old.iter_mut().zip(reporter.sources.iter()) {
         file.known_output = reporter.existing(source);
     }
     let (limits, no_cache) = (args.limits, args.batch.no_cache);
     let request =
         BatchRequest { limits, no_cache, ..batch::of_workload(kind.module, old, &args.to) };
-    batch::execute(data_dir, &args.batch, request, &mut spool, &mut reporter)
+    batch::execute(session, &args.batch, request, &mut spool, &mut reporter)
 }
 
 impl ConvertArgs {

@@ -15,9 +15,9 @@ pub mod page;
 mod convert;
 
 pub use self::convert::{CONVERT_EXAMPLES, ConvertArgs, convert};
-pub use self::metrics::TABLE as METRICS;
+pub use self::metrics::{TABLE as METRICS, read_metrics};
 pub use self::options::format_of;
-pub use self::queue::{Settings, VideoQueue};
+pub use self::queue::{Settings, VideoQueue, open_queue};
 pub use self::routes::VideoService;
 pub use self::video::check::{VideoChecker, VideoVerdict};
 pub use self::video::proof::VideoProof;

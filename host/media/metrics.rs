@@ -1,9 +1,12 @@
 //! Metrics of the videos of clients.
 
+use std::sync::atomic::Ordering;
+
 use compute_interface::metrics::{MetricFamily, register_counter, register_gauge};
+use compute_slices::queue::QueueStats;
 use prometheus::Registry;
 
-use super::queue::{VideoQueue, VideoStats};
+use super::queue::VideoQueue;
 
 compute_interface::metrics! {
     VIDEOS: Gauge "node_videos" ["state"],
@@ -24,17 +27,16 @@ const ALIASES: [MetricFamily; 4] = [
     MetricFamily { name: "node_film_frames_total", ..FRAMES },
 ];
 
-impl VideoQueue {
-    /// Registers the present figures.
-    pub fn read_metrics(&self, registry: &Registry) {
-        let VideoStats { waiting, running, bytes, finished_bytes, frames } = self.stats();
-        let videos = [(&["waiting"][..], waiting as f64), (&["running"], running as f64)];
-        let standard = [VIDEOS, VIDEO_BYTES, FINISHED_BYTES, FRAMES];
-        for [of_videos, of_bytes, of_finished, of_frames] in [standard, ALIASES] {
-            register_gauge(registry, &of_videos, videos);
-            register_gauge(registry, &of_bytes, [(&[], bytes as f64)]);
-            register_gauge(registry, &of_finished, [(&[], finished_bytes as f64)]);
-            register_counter(registry, &of_frames, [(&[], frames)]);
-        }
+/// Registers the present figures.
+pub fn read_metrics(queue: &VideoQueue, registry: &Registry) {
+    let QueueStats { waiting, running, bytes, output_bytes } = queue.depth();
+    let frames = queue.kind().frames.load(Ordering::Relaxed);
+    let videos = [(&["waiting"][..], waiting as f64), (&["running"], running as f64)];
+    let standard = [VIDEOS, VIDEO_BYTES, FINISHED_BYTES, FRAMES];
+    for [of_videos, of_bytes, of_finished, of_frames] in [standard, ALIASES] {
+        register_gauge(registry, &of_videos, videos);
+        register_gauge(registry, &of_bytes, [(&[], bytes as f64)]);
+        register_gauge(registry, &of_finished, [(&[], output_bytes as f64)]);
+        register_counter(registry, &of_frames, [(&[], frames)]);
     }
 }

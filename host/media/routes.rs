@@ -7,43 +7,30 @@ use axum::http::header::{HeaderValue, LOCATION};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use axum::{Extension, Json, Router};
+use axum::{Json, Router};
 use serde::Deserialize;
 use utoipa::{IntoParams, OpenApi};
 
 use super::options::check_conversion;
-use super::queue::store::VideoFile;
-use super::queue::task::{OPTIONS_BYTES_MAX, VideoOutcome};
-use super::queue::{VideoPhase, VideoQueue, VideoRefused, VideoStatus, VideoUpload};
+use super::queue::task::OPTIONS_BYTES_MAX;
+use super::queue::{VideoKind, VideoQueue, VideoStatus};
 use super::schema::{Collection, VideoBody, VideoFormSchema, VideoPageBody};
-use compute_base::tenant::Tenant;
+use compute_base::blocking::blocking;
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::body::{BodyPieces, FormReader, UploadSource, content_length, is_form};
 use compute_interface::disk::of_storage;
 use compute_interface::log::Routes as _;
-use compute_interface::negotiate::BYTES;
-
 use compute_interface::pools::{RequestMemory, ServicePools};
-use compute_interface::problem::{HOST_RETRY, HttpProblem};
+use compute_interface::problem::HttpProblem;
 use compute_interface::query::Parameters;
-use compute_interface::response::{ContentLocation, ImmutableContent};
 use compute_interface::schema::{BinarySchema, TaskIdSchema};
-use compute_slices::routes::slices::media::media_type;
-use compute_slices::tasks::TaskId;
-
-const PATHS: [&str; 4] =
-    ["/v1/videos", "/v1/videos/{video}", "/v1/videos/{video}/output", "/v1/videos/{video}/proof"];
-
-/// Aliases of [`PATHS`].
-const RELEASED_PATHS: [&str; 4] =
-    ["/v1/films", "/v1/films/{film}", "/v1/films/{film}/output", "/v1/films/{film}/proof"];
+use compute_slices::queue::TaskUpload;
+use compute_slices::routes::slices::upload::SliceSink as _;
+use compute_slices::runs::{AnyQueue as _, TaskFile};
 
 /// Number of videos in one page of a list, if the request has none.
 const PAGE_VIDEOS: usize = 100;
-
-/// Bytes by which the media type of a video is recognised.
-const HEAD_BYTES: usize = 16;
 
 /// The videos of a node's clients. The description of its routes is its `OpenApi`.
 #[derive(Clone, OpenApi)]
@@ -55,22 +42,19 @@ pub struct VideoService {
 
 impl VideoService {
     pub fn routes(self) -> Router {
-        let routes = |[videos, video, output_path, proof_path]: [&'static str; 4]| {
-            Router::new()
-                .at(videos, post(convert).put(convert).get(list))
-                .at(video, get(status).delete(remove))
-                .at(output_path, get(output))
-                .at(proof_path, get(proof))
-                .layer(Extension(Collection(videos)))
-        };
-        routes(PATHS).merge(routes(RELEASED_PATHS)).with_state(self)
+        Router::new()
+            .at("/v1/videos", post(convert).put(convert).get(list))
+            .at("/v1/videos/{video}", get(status).delete(remove))
+            .at("/v1/videos/{video}/output", get(output))
+            .at("/v1/videos/{video}/proof", get(proof))
+            .with_state(self)
     }
 
     /// Returns a video of the caller.
     fn find(&self, caller: &Caller, id: &str) -> Result<VideoStatus, HttpProblem> {
         caller.require(Permission::Run)?;
-        let found = id.parse().ok().and_then(|id| self.queue.status(&caller.tenant, &id));
-        found.ok_or_else(no_such_video)
+        let id = id.parse().map_err(|_| no_such_video())?;
+        self.queue.status(&caller.tenant, &id)?.ok_or_else(no_such_video)
     }
 
     /// Returns a file of a converted video.
@@ -78,25 +62,16 @@ impl VideoService {
         self,
         caller: &Caller,
         id: &str,
-        which: VideoFile,
+        which: TaskFile,
         headers: &HeaderMap,
     ) -> Result<Response, HttpProblem> {
-        let VideoStatus { id, phase, .. } = self.find(caller, id)?;
-        let VideoPhase::Ended(VideoOutcome::Done { video, proof, .. }) = phase else {
-            let detail = "there is no new video; the status says whether it is still being \
-                converted or has failed";
-            return Err(HttpProblem::new(409, "not_done", detail));
-        };
-        let blob = if which == VideoFile::Video { video } else { proof };
-        let open = move || {
-            let file = self.queue.store().open_file(&id, which)?;
-            let bytes = ContentLocation::File { file, bytes: blob.bytes };
-            let head = bytes.first(HEAD_BYTES).unwrap_or_default();
-            Ok((media_type(&head).unwrap_or(BYTES), bytes))
-        };
-        let opened = self.pools.on_disk(&caller.tenant, open).await?;
-        let (media_type, bytes) = opened.map_err(|error| of_storage("store", &error))?;
-        ImmutableContent { media_type, digest: blob.blake3, bytes }.respond(headers)
+        let VideoStatus { id, .. } = self.find(caller, id)?;
+        let tenant = caller.tenant.clone();
+        let open = move || self.queue.open(&tenant, &id, which);
+        let detail = "there is no new video; the status says whether it is still being converted \
+            or has failed";
+        let content = self.pools.on_disk(&caller.tenant, open).await??;
+        content.ok_or_else(|| HttpProblem::new(409, "not_done", detail))?.respond(headers)
     }
 }
 
@@ -130,7 +105,7 @@ pub struct NewVideoQuery {
 pub async fn convert(
     State(service): State<VideoService>,
     caller: Caller,
-    Extension(collection): Extension<Collection>,
+    collection: Collection,
     Parameters(NewVideoQuery { to }): Parameters<NewVideoQuery>,
     request: Request,
 ) -> Result<Response, HttpProblem> {
@@ -140,32 +115,31 @@ pub async fn convert(
     let upload = service.queue.begin(tenant)?;
     let mut memory = service.pools.memory_of(tenant)?;
     let (to, upload) = receive(to, upload, request, &mut memory).await?;
-    if upload.bytes() == 0 {
+    if upload.is_empty() {
         return Err(HttpProblem::malformed("the video is missing: send its bytes as the body"));
     }
     let id = service.pools.on_disk(tenant, move || upload.finish(to)).await??;
     tracing::debug!(video = %id, "accepted a video");
     // A quick client may have deleted it.
-    let status = service.queue.status(tenant, &id).ok_or_else(no_such_video)?;
-    let location = HeaderValue::try_from(format!("/v1/{}/{id}", collection.name()))?;
-    Ok((StatusCode::ACCEPTED, [(LOCATION, location)], Json(collection.body(&status)))
-        .into_response())
+    let body = collection.body(&service.queue.status(tenant, &id)?.ok_or_else(no_such_video)?);
+    let location = HeaderValue::try_from(&body.status)?;
+    Ok((StatusCode::ACCEPTED, [(LOCATION, location)], Json(body)).into_response())
 }
 
 /// Receives the video, and the output options unless the query has them.
 async fn receive(
     mut to: Option<String>,
-    mut upload: VideoUpload,
+    mut upload: TaskUpload<VideoKind>,
     request: Request,
     memory: &mut RequestMemory,
-) -> Result<(String, VideoUpload), HttpProblem> {
+) -> Result<(String, TaskUpload<VideoKind>), HttpProblem> {
     let missing =
         || HttpProblem::malformed("`to` is missing: name the output format, as in `?to=webm+720`");
     if !is_form(request.headers()) {
         let to = to.ok_or_else(missing)?;
         upload.reserve(content_length(request.headers()).unwrap_or(0))?;
-        let source = UploadSource::Body(BodyPieces::new(request.into_body()));
-        return Ok((to, write(source, upload, memory).await?));
+        let mut source = UploadSource::Body(BodyPieces::new(request.into_body()));
+        return Ok((to, upload.store(&mut source, memory).await?));
     }
     let (parts, body) = request.into_parts();
     let mut form = FormReader::new(&parts.headers, body)?;
@@ -181,7 +155,7 @@ async fn receive(
             }
             Some("video" | "film") => {
                 let to = to.ok_or_else(missing)?;
-                let upload = write(source, upload, memory).await?;
+                let upload = upload.store(&mut source, memory).await?;
                 return match form.next_part().await? {
                     None => Ok((to, upload)),
                     Some(_) => {
@@ -196,15 +170,6 @@ async fn receive(
             }
         }
     }
-}
-
-async fn write(
-    mut source: UploadSource<'_>,
-    upload: VideoUpload,
-    memory: &mut RequestMemory,
-) -> Result<VideoUpload, HttpProblem> {
-    let write = |upload: &mut VideoUpload, bytes: &[u8]| Ok(upload.write(bytes)?);
-    source.write_to(Vec::new(), memory, upload, write, Ok).await
 }
 
 fn check_options(to: &str) -> Result<(), HttpProblem> {
@@ -246,21 +211,21 @@ pub struct VideosQuery {
 pub async fn list(
     State(service): State<VideoService>,
     caller: Caller,
-    Extension(collection): Extension<Collection>,
+    collection: Collection,
     Parameters(VideosQuery { max, after }): Parameters<VideosQuery>,
 ) -> Result<Json<VideoPageBody>, HttpProblem> {
     caller.require(Permission::Run)?;
     let max = max.unwrap_or(PAGE_VIDEOS);
     let before = match after {
-        Some(after) => service.find(&caller, &after)?.task.number,
+        Some(after) => service.find(&caller, &after)?.known.task.number,
         None => u64::MAX,
     };
-    let mut videos = service.queue.list(&caller.tenant);
-    videos.retain(|video| video.task.number < before);
-    let has_more = videos.len() > max;
-    videos.truncate(max);
-    let next = videos.last().filter(|_| has_more).map(|video| video.id.to_string());
-    let videos: Vec<VideoBody> = videos.iter().map(|video| collection.body(video)).collect();
+    let ids = service.queue.kind().store.ids(&caller.tenant, before);
+    let mut videos = Vec::new();
+    for id in ids.iter().take(max) {
+        videos.extend(service.queue.status(&caller.tenant, id)?.map(|it| collection.body(&it)));
+    }
+    let next = videos.last().filter(|_| ids.len() > max).map(|video| video.video.clone());
     Ok(Json(VideoPageBody { released_key: videos.clone(), videos, next }))
 }
 
@@ -276,7 +241,7 @@ pub async fn list(
 pub async fn status(
     State(service): State<VideoService>,
     caller: Caller,
-    Extension(collection): Extension<Collection>,
+    collection: Collection,
     Path(video): Path<String>,
 ) -> Result<Json<VideoBody>, HttpProblem> {
     service.find(&caller, &video).map(|status| Json(collection.body(&status)))
@@ -297,21 +262,16 @@ pub async fn remove(
     Path(video): Path<String>,
 ) -> Result<StatusCode, HttpProblem> {
     let VideoStatus { id, .. } = service.find(&caller, &video)?;
-    let permit = service.pools.disk_permit(&caller.tenant).await?;
-    let removed = remove_whole(&service.queue, &caller.tenant, id).await;
-    drop(permit);
-    if removed? { Ok(StatusCode::NO_CONTENT) } else { Err(no_such_video()) }
-}
-
-/// Removes a video completely, even if the client disconnects.
-async fn remove_whole(
-    queue: &Arc<VideoQueue>,
-    tenant: &Tenant,
-    id: TaskId,
-) -> Result<bool, HttpProblem> {
-    let (queue, tenant) = (queue.clone(), tenant.clone());
-    let removed = tokio::spawn(async move { queue.remove(&tenant, id).await }).await?;
-    removed.map_err(|error| of_storage("store", &error))
+    let _permit = service.pools.disk_permit(&caller.tenant).await?;
+    // The video is removed completely, even if the client disconnects.
+    let remove = async move {
+        let queue = service.queue;
+        queue.kind().store.forget_unfinished(&id);
+        queue.cancel(&caller.tenant, &id).await?;
+        let removed = blocking(move || queue.kind().store.remove(&id)).await?;
+        removed.map_err(|error| of_storage("store", &error))
+    };
+    tokio::spawn(remove).await?.map(|()| StatusCode::NO_CONTENT)
 }
 
 /// Returns the converted video, or a byte range of it, so that players can seek.
@@ -340,7 +300,7 @@ pub async fn output(
     Path(video): Path<String>,
     headers: HeaderMap,
 ) -> Result<Response, HttpProblem> {
-    service.file(&caller, &video, VideoFile::Video, &headers).await
+    service.file(&caller, &video, TaskFile::Output, &headers).await
 }
 
 /// Returns the proof of the new video, for `node verify`.
@@ -362,24 +322,10 @@ pub async fn proof(
     Path(video): Path<String>,
     headers: HeaderMap,
 ) -> Result<Response, HttpProblem> {
-    service.file(&caller, &video, VideoFile::Proof, &headers).await
+    service.file(&caller, &video, TaskFile::Proof, &headers).await
 }
 
 fn no_such_video() -> HttpProblem {
     let detail = "this token has no video with this id, or it was evicted for newer ones";
     HttpProblem::new(404, "no_such_film", detail)
-}
-
-impl From<VideoRefused> for HttpProblem {
-    fn from(error: VideoRefused) -> Self {
-        match &error {
-            VideoRefused::Full => {
-                Self::new(429, "queue_full", error.to_string()).after(Some(HOST_RETRY))
-            }
-            VideoRefused::TooLarge { .. } => Self::new(413, "too_large", error.to_string()),
-            VideoRefused::Store(cause) => of_storage("store", cause),
-            VideoRefused::Payment(error) => error.into(),
-            VideoRefused::Random(_) => Self::of_host("no_randomness", &error),
-        }
-    }
 }

@@ -1,11 +1,17 @@
 //! JSON bodies of the routes.
 
+use std::convert::Infallible;
+
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::queue::VideoStatus;
 use super::queue::task::VideoOutcome;
-use super::queue::{VideoPhase, VideoStatus};
+use compute_interface::log::Route;
 use compute_interface::schema::{BinarySchema, TaskIdSchema};
+use compute_slices::queue::TaskPhase;
 use compute_slices::routes::schema::TaskErrorBody;
 use compute_slices::runs::RunState;
 
@@ -97,15 +103,21 @@ pub struct VideoFormSchema {
 
 /// Path of the videos as a request spells it. The paths in its response have the same spelling.
 #[derive(Clone, Copy)]
-pub struct Collection(pub &'static str);
+pub struct Collection(&'static str);
+
+impl<S: Sync> FromRequestParts<S> for Collection {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
+        let alias = parts.extensions.get::<Route>();
+        let is_released = alias.is_some_and(|alias| alias.0.starts_with("/v1/films"));
+        Ok(Self(if is_released { "/v1/films" } else { "/v1/videos" }))
+    }
+}
 
 impl Collection {
-    /// Returns the last part of the path.
-    pub fn name(self) -> &'static str {
-        self.0.trim_start_matches("/v1/")
-    }
-
-    pub fn body(self, VideoStatus { id, task, phase, shortfall }: &VideoStatus) -> VideoBody {
+    pub fn body(self, VideoStatus { id, known, phase, shortfall }: &VideoStatus) -> VideoBody {
+        let task = &known.task;
         let status = format!("{}/{id}", self.0);
         let body = VideoBody {
             video: id.to_string(),
@@ -116,15 +128,18 @@ impl Collection {
             ..VideoBody::default()
         };
         let body = match phase {
-            VideoPhase::Waiting => VideoBody { reason: shortfall.clone(), ..body },
-            VideoPhase::Running(counts) => VideoBody {
-                state: RunState::Running,
-                frames: Some(counts.frames).filter(|frames| *frames > 0),
-                frames_done: Some(counts.finished),
-                frames_per_second: counts.per_second,
-                ..body
-            },
-            VideoPhase::Ended(VideoOutcome::Done { frames, video, notes, .. }) => VideoBody {
+            TaskPhase::Waiting { .. } => VideoBody { reason: shortfall.clone(), ..body },
+            TaskPhase::Running { progress } => {
+                let counts = progress.counts();
+                VideoBody {
+                    state: RunState::Running,
+                    frames: Some(counts.frames).filter(|frames| *frames > 0),
+                    frames_done: Some(counts.finished),
+                    frames_per_second: counts.per_second,
+                    ..body
+                }
+            }
+            TaskPhase::Ended(VideoOutcome::Done { frames, video, notes, .. }) => VideoBody {
                 state: RunState::Done,
                 frames: Some(*frames),
                 output: Some(format!("{status}/output")),
@@ -133,7 +148,7 @@ impl Collection {
                 notes: Some(notes.clone()).filter(|notes| !notes.is_empty()),
                 ..body
             },
-            VideoPhase::Ended(VideoOutcome::Failed { code, message }) => {
+            TaskPhase::Ended(VideoOutcome::Failed { code, message }) => {
                 let error = TaskErrorBody { code: code.clone(), message: message.clone() };
                 VideoBody { state: RunState::Failed, error: Some(error), ..body }
             }

@@ -1,5 +1,5 @@
-//! Conversion of one video by many jobs, and its proof. `VideoConverter` runs the jobs by any
-//! `StepRunner`, and `VideoChecker` verifies the proof.
+//! Conversion of one video by many jobs, and its proof. `VideoConverter` runs the jobs on any
+//! node, and `VideoChecker` verifies the proof.
 
 pub mod recipe;
 pub mod proof;

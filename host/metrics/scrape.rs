@@ -7,7 +7,7 @@ use crate::base::time::system_clock;
 use crate::cluster::Coordinator;
 use crate::courier::{Courier, CourierError};
 use crate::interface::metrics::register;
-use crate::media::VideoQueue;
+use crate::media::{self, VideoQueue};
 use crate::modules::StoredError;
 use crate::prices::SharedBoard;
 use crate::slices::service::SliceService;
@@ -51,7 +51,7 @@ impl ScrapeSources<'_> {
         if let Some(cluster) = self.cluster {
             cluster.read_metrics(registry);
         }
-        self.videos.read_metrics(registry);
+        media::read_metrics(self.videos, registry);
         self.prices.read_metrics(system_clock(), registry);
         Ok(self.courier.read_metrics(registry)?)
     }

@@ -13,17 +13,8 @@ use crate::store::{ModelName, ModelRecord, ModelTask, Models, NewModel, bytes_of
 use crate::transformers::ModelKind;
 use crate::trial;
 use compute_base::time::system_clock;
-use compute_batch::NodeDir;
+use compute_batch::Session;
 use compute_interface::terminal::{ExitStatus, print_one};
-
-/// A data directory with its stored models.
-pub trait ModelDir: NodeDir {
-    /// Returns the stored models. Several processes may change them.
-    fn models(&self) -> anyhow::Result<Models>;
-
-    /// Returns the stored models for adding one. Creates the directory if needed.
-    fn models_for_new(&self) -> anyhow::Result<Models>;
-}
 
 #[derive(Subcommand)]
 pub enum ModelCommand {
@@ -57,14 +48,10 @@ OpenAI-compatible clients can use stored models over HTTP; see docs/openai.md.
 
 Exit codes: 0 done, 2 an error.";
 
-pub fn main(
-    command: ModelCommand,
-    json: bool,
-    data_dir: &dyn ModelDir,
-) -> anyhow::Result<ExitStatus> {
-    let models = data_dir.models()?;
+pub fn main(command: ModelCommand, json: bool, session: &Session) -> anyhow::Result<ExitStatus> {
+    let models = Models::of(session)?;
     match command {
-        ModelCommand::Add { model, name } => add(data_dir, &model, name, json),
+        ModelCommand::Add { model, name } => add(session, &model, name, json),
         ModelCommand::List => {
             for record in models.list()? {
                 let size = HumanBytes(bytes_of(&record)).to_string();
@@ -80,12 +67,12 @@ pub fn main(
 }
 
 fn add(
-    data_dir: &dyn ModelDir,
+    session: &Session,
     model: &Path,
     name: Option<ModelName>,
     json: bool,
 ) -> anyhow::Result<ExitStatus> {
-    let models = data_dir.models_for_new()?;
+    let models = Models::of(session)?.with_reserve(session.node.create()?);
     let name = match name {
         Some(name) => name,
         None => name_of(model)?,
@@ -93,8 +80,7 @@ fn add(
     let found = Model::find(model)?;
     found.check_files()?;
     if found.is_gguf() {
-        trial::run(&found, data_dir)
-            .with_context(|| format!("cannot run `{}`", model.display()))?;
+        trial::run(&found, session).with_context(|| format!("cannot run `{}`", model.display()))?;
     }
     let task = match found.kind {
         Some(ModelKind::Generator) => ModelTask::Generate,

@@ -24,7 +24,7 @@ use super::format::{self, ModelFormat, ModelUse, WeightsBytes};
 use super::transformers::{self, INDEX, WEIGHTS, shards};
 use super::{gguf, onnx, sentence_transformers};
 use compute_base::http_client;
-use compute_interface::local_api;
+use compute_interface::client;
 use compute_interface::terminal::print_error;
 
 const ENDPOINT: &str = "https://huggingface.co";
@@ -126,7 +126,7 @@ impl HubName {
             );
             return unchecked(error, "HF_HUB_OFFLINE is set");
         }
-        let fetched = local_api::runtime()?.block_on(async {
+        let fetched = client::runtime()?.block_on(async {
             let hub = Hub::of_user()?;
             match hub.list(self, cache.commit()).await {
                 Ok(list) => self.fetch(&hub, &list, &cache, wanted).await,

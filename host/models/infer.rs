@@ -10,7 +10,6 @@ use anyhow::bail;
 use clap::Args;
 
 use self::reporter::InferReporter;
-use crate::command_line::ModelDir;
 use crate::format::ModelUse;
 use crate::hub::HubName;
 use crate::model::{self, Model};
@@ -19,6 +18,7 @@ use crate::transformers::ModelKind;
 use compute_base::quantity::counts;
 use compute_batch::FileLists;
 use compute_batch::NewFiles;
+use compute_batch::Session;
 use compute_batch::Spool;
 use compute_batch::files;
 use compute_batch::{self as batch, BatchArgs};
@@ -113,9 +113,9 @@ Images are auto-oriented and resized to the model's input. Tensors are read in N
 in the JSON of KServe and Triton. Text needs the model's tokenizer.json.
 Exit codes: 0 all done, 1 the model failed on an input, 2 an error, 130 interrupted.";
 
-pub fn infer(args: &InferArgs, data_dir: &dyn ModelDir) -> anyhow::Result<ExitStatus> {
+pub fn infer(args: &InferArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     args.check_order()?;
-    let model = args.model(&data_dir.models()?)?;
+    let model = args.model(&Models::of(session)?)?;
     let extensions = match model.kind {
         _ if args.is_table() => TABLES,
         Some(ModelKind::Transcriber) => files::AUDIO_EXTENSIONS,
@@ -139,10 +139,10 @@ pub fn infer(args: &InferArgs, data_dir: &dyn ModelDir) -> anyhow::Result<ExitSt
     }
     let read = files.iter().chain(model.assets.iter().map(|(_, path)| path)).map(PathBuf::as_path);
     let new_files =
-        NewFiles::new(data_dir.made_files(), read, "choose another directory with --out");
+        NewFiles::new(session.made_files(), read, "choose another directory with --out");
     let mut reporter = InferReporter::new(args, files.len(), new_files, &model);
     reporter.check_places(&files)?;
-    let mut inputs = spool.batch(&files, data_dir.config()?.slice_bytes_max)?;
+    let mut inputs = spool.batch(&files, session.node.config()?.slice_bytes_max)?;
     for (input, file) in inputs.iter_mut().zip(&files) {
         input.known_output = reporter.existing(file).map(|(_, digest)| digest);
     }
@@ -154,7 +154,7 @@ pub fn infer(args: &InferArgs, data_dir: &dyn ModelDir) -> anyhow::Result<ExitSt
         is_streamed: reporter.stream.is_some(),
         ..batch::of_workload(model.module, inputs, &args.arguments())
     };
-    batch::execute(data_dir, &args.batch, request, &mut spool, &mut reporter)
+    batch::execute(session, &args.batch, request, &mut spool, &mut reporter)
 }
 
 impl InferArgs {

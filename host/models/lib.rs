@@ -21,7 +21,7 @@ mod trial;
 mod command_line;
 mod infer;
 
-pub use self::command_line::{MODEL_EXAMPLES, ModelCommand, ModelDir, main as model};
+pub use self::command_line::{MODEL_EXAMPLES, ModelCommand, main as model};
 pub use self::infer::{INFER_EXAMPLES, InferArgs, infer};
 pub use self::model::Model;
 pub use self::openai::{OpenAiApi, add_errors};

@@ -26,6 +26,7 @@ pub use self::record::{ModelName, ModelRecord, ModelTask, StoredFile};
 use compute_base::digest::Digest;
 use compute_base::private_file;
 use compute_base::storage::{Reserve, StorageError};
+use compute_batch::Session;
 use compute_sandbox::Asset;
 use compute_slices::batch::StoredAssets;
 
@@ -83,6 +84,15 @@ impl Models {
     pub fn new(directory: PathBuf, bytes_max: u64) -> Self {
         let files = ModelFiles { directory: directory.join("files"), open: Mutex::default() };
         Self { directory, bytes_max, reserve: None, files }
+    }
+
+    pub fn in_state(state: &Path, bytes_max: u64) -> Self {
+        Self::new(state.join("models"), bytes_max)
+    }
+
+    /// Returns the models in the data directory of a command.
+    pub fn of(session: &Session) -> anyhow::Result<Self> {
+        Ok(Self::in_state(&session.state, session.node.config()?.models_bytes_max))
     }
 
     /// Sets the disk reserve that added models must leave free.

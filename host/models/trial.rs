@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::{anyhow, ensure};
 
 use crate::model::Model;
-use compute_batch::{self as batch, BatchArgs, BatchProgress, BatchReporter, NodeDir, Spool};
+use compute_batch::{self as batch, BatchArgs, BatchProgress, BatchReporter, Session, Spool};
 use compute_interface::terminal::ExitStatus;
 use compute_slices::batch::{BatchRequest, SliceReport};
 
@@ -16,7 +16,7 @@ const REQUEST: &[u8] = br#"{"raw_prompt": "a", "max_tokens": 1}"#;
 struct TrialReporter;
 
 /// Lets a model generate one token.
-pub fn run(model: &Model, data_dir: &dyn NodeDir) -> anyhow::Result<()> {
+pub fn run(model: &Model, session: &Session) -> anyhow::Result<()> {
     let mut spool = Spool::default();
     let slice = spool.keep(REQUEST)?;
     let files = spool.batch(&[slice], REQUEST.len() as u64)?;
@@ -26,7 +26,7 @@ pub fn run(model: &Model, data_dir: &dyn NodeDir) -> anyhow::Result<()> {
         ..batch::of_workload(model.module, files, &[])
     };
     let args = BatchArgs { jobs: None, no_cache: false, json: false };
-    let status = batch::execute(data_dir, &args, request, &mut spool, &mut TrialReporter)?;
+    let status = batch::execute(session, &args, request, &mut spool, &mut TrialReporter)?;
     ensure!(status == ExitStatus::Done, "its trial run was interrupted");
     Ok(())
 }

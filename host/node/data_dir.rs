@@ -19,7 +19,7 @@
 //! | `state/made`                    | files written for the owner (`made_files`)      |
 //! | `state/films`                   | videos converted for the owner (`media`)        |
 //! | `state/film-tasks/`             | videos of clients (`media`)                     |
-//! | `state/node.sock`               | the owner's socket (`interface::local_api`)     |
+//! | `state/node.sock`               | the owner's socket (`interface::client`)     |
 //! | `state/lock`, `state/cache.key` | the lock, and the secret of `cache/`            |
 
 use std::collections::HashSet;
@@ -37,7 +37,7 @@ use crate::base::private_file::{self, CreatedFile};
 use crate::base::random::random_bytes;
 use crate::config::{COMMENTED, Config};
 use crate::digest::MacKey;
-use crate::interface::local_api::SOCKET;
+use crate::interface::client::SOCKET;
 use crate::key::Keyring;
 use crate::models::Models;
 use crate::modules::{CompiledCode, ProofParts, StoredModules};
@@ -134,7 +134,7 @@ impl DataDir {
 
     /// Returns the list of files that commands have written for the owner.
     pub fn made_files(&self) -> MadeFiles {
-        MadeFiles::new(self.state().join("made"))
+        MadeFiles::in_state(&self.state())
     }
 
     /// Returns the stored modules, which may only be read.
@@ -144,12 +144,12 @@ impl DataDir {
 
     /// Returns the stored models. Several processes may change them.
     pub fn models(&self, config: &Config) -> Models {
-        Models::new(self.state().join("models"), config.models.bytes_max)
+        Models::in_state(&self.state(), config.models.bytes_max)
     }
 
     /// Returns what proofs name by digest.
     pub fn proof_parts(&self) -> ProofParts {
-        ProofParts::new(&self.state().join("parts"))
+        ProofParts::in_state(&self.state())
     }
 
     /// Opens the cache of code for the engine that serves. Returns `None` where no node has been

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use clap::Subcommand;
-use compute_interface::local_api::LocalApi;
+use compute_interface::client::BlockingClient;
 use compute_interface::terminal::{ExitStatus, print, print_error};
 use serde::Serialize;
 
@@ -82,7 +82,7 @@ pub enum PriceResponse {
 pub fn main(
     command: PriceCommand,
     json: bool,
-    open: impl FnOnce() -> anyhow::Result<LocalApi>,
+    open: impl FnOnce() -> anyhow::Result<BlockingClient>,
 ) -> anyhow::Result<ExitStatus> {
     let responses = match command {
         PriceCommand::Offer { price, file, lane, provider } => {
@@ -105,7 +105,11 @@ pub fn main(
 }
 
 /// Records offers, and prints them.
-pub fn offer(offers: Vec<NewOffer>, json: bool, api: &LocalApi) -> anyhow::Result<ExitStatus> {
+pub fn offer(
+    offers: Vec<NewOffer>,
+    json: bool,
+    api: &BlockingClient,
+) -> anyhow::Result<ExitStatus> {
     let recorded = api.call(&OfferPrices(offers))?.into_iter();
     respond(&recorded.map(PriceResponse::Recorded).collect::<Vec<_>>(), json)
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use compute_base::digest::Digest;
-use compute_interface::local_api::{ApiError, ApiServer};
+use compute_interface::client::{ApiError, NodeClient};
 use compute_market::{Money, PriceList};
 use compute_proof::{Claim, Job};
 use parking_lot::Mutex;
@@ -78,7 +78,7 @@ impl CostBudget {
     }
 
     /// Reserves a share for a job, or else all that is left.
-    pub async fn reserve(&self, api: &ApiServer, job: &Job) -> Result<RequestCap<'_>, ApiError> {
+    pub async fn reserve(&self, api: &NodeClient, job: &Job) -> Result<RequestCap<'_>, ApiError> {
         let _choosing = self.choosing.lock().await;
         let shared = self.turn.read().await;
         if let Some(amount) = self.take_share(job) {
@@ -92,7 +92,7 @@ impl CostBudget {
         })
     }
 
-    pub async fn reserve_all(&self, api: &ApiServer) -> Result<RequestCap<'_>, ApiError> {
+    pub async fn reserve_all(&self, api: &NodeClient) -> Result<RequestCap<'_>, ApiError> {
         Ok(self.take_all(self.wait_for_others(api).await?))
     }
 
@@ -137,7 +137,10 @@ impl CostBudget {
 
     /// Waits until no request runs. Then bounds the cost of requests without a response by the
     /// charges of the account, which include those of other commands.
-    async fn wait_for_others(&self, api: &ApiServer) -> Result<RwLockWriteGuard<'_, ()>, ApiError> {
+    async fn wait_for_others(
+        &self,
+        api: &NodeClient,
+    ) -> Result<RwLockWriteGuard<'_, ()>, ApiError> {
         let alone = self.turn.write().await;
         let CostTotals { spent, open } = self.totals();
         for _ in (0..POLLS_MAX).filter(|_| open > Money::ZERO) {

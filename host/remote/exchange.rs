@@ -4,7 +4,7 @@ use anyhow::{Context as _, bail};
 use axum::body::{Body, Bytes};
 use axum::http::header::ACCEPT;
 use axum::http::{Request, Response, StatusCode};
-use compute_interface::local_api::ApiError;
+use compute_interface::client::ApiError;
 use compute_interface::negotiate::{BYTES, CERTIFICATE, JSON};
 use compute_interface::terminal::print_error;
 use compute_market::{COST_MAX, Money, PRICE_LIST, SLICE_COST};

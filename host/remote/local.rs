@@ -2,7 +2,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use compute_base::digest::Digest;
-use compute_interface::local_api::ApiServer;
+use compute_interface::client::NodeClient;
 use compute_interface::remote::Remotes;
 use compute_proof::SliceProof;
 use compute_sandbox::limits::Limits;
@@ -69,7 +69,7 @@ impl LocalAuditor {
     pub async fn audit(
         &self,
         local: &LocalParts,
-        api: &ApiServer,
+        api: &NodeClient,
         job: &RemoteJob,
         proof: &SliceProof,
     ) -> anyhow::Result<Verdict> {
@@ -87,7 +87,7 @@ impl LocalAuditor {
     async fn guest(
         &self,
         local: &LocalParts,
-        api: &ApiServer,
+        api: &NodeClient,
         workload: &Workload,
     ) -> anyhow::Result<NamedGuest> {
         let (mut guests, digest) = (self.guests.lock().await, workload.digest());

@@ -3,7 +3,7 @@ use axum::body::Body;
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::http::{Method, Request};
 use compute_base::digest::Digest;
-use compute_interface::local_api::{ApiServer, LocalApi};
+use compute_interface::client::{BlockingClient, NodeClient};
 use compute_interface::negotiate::{BYTES, WASM};
 use compute_interface::operation::Operation;
 use compute_interface::query;
@@ -89,7 +89,7 @@ impl Operation for ListModules {
 }
 
 /// Executes a command of an owner with the routes for tokens.
-pub async fn execute(api: &ApiServer, request: ModuleRequest) -> anyhow::Result<ModuleAnswer> {
+pub async fn execute(api: &NodeClient, request: ModuleRequest) -> anyhow::Result<ModuleAnswer> {
     Ok(match request {
         ModuleRequest::Add { wasm, name, .. } => {
             let RemoteModule { digest, bytes, new, renamed, .. } = add(api, wasm.0, name).await?;
@@ -113,7 +113,7 @@ pub async fn execute(api: &ApiServer, request: ModuleRequest) -> anyhow::Result<
 }
 
 pub async fn add(
-    api: &ApiServer,
+    api: &NodeClient,
     wasm: Vec<u8>,
     name: Option<ModuleName>,
 ) -> anyhow::Result<RemoteModule> {
@@ -123,14 +123,14 @@ pub async fn add(
 }
 
 /// Returns the record and the bytes of a module.
-pub fn fetch(api: &LocalApi, module: ModuleKey) -> anyhow::Result<(RemoteModule, Vec<u8>)> {
+pub fn fetch(api: &BlockingClient, module: ModuleKey) -> anyhow::Result<(RemoteModule, Vec<u8>)> {
     let found = api.call(&ShowModule { module })?;
-    let wasm = api.runtime.block_on(download(&api.server, &found.digest))?;
+    let wasm = api.runtime.block_on(download(&api.client, &found.digest))?;
     Ok((found, wasm))
 }
 
 /// Returns the bytes of a module, verified against its digest.
-pub async fn download(api: &ApiServer, digest: &Digest) -> anyhow::Result<Vec<u8>> {
+pub async fn download(api: &NodeClient, digest: &Digest) -> anyhow::Result<Vec<u8>> {
     let request = Request::get(format!("{}/{digest}", ListModules::PATH)).header(ACCEPT, WASM);
     let response = api.send(request.body(Body::empty())?).await?;
     let wasm = api.bytes(response, FILE_BYTES_MAX as usize).await?;

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context as _, bail, ensure};
-use compute_interface::local_api::{ApiServer, LocalApi, runtime};
+use compute_interface::client::{BlockingClient, NodeClient, runtime};
 use compute_interface::remote::RemoteNode;
 use compute_interface::terminal::{print_error, print_one};
 use compute_market::Money;
@@ -55,8 +55,9 @@ impl RemoteOrder {
     }
 
     /// Returns the API of the first remote.
-    pub fn api(&self) -> anyhow::Result<LocalApi> {
-        Ok(LocalApi::new(runtime()?, ApiServer::Remote(self.nodes[0].clone())))
+    pub fn api(&self) -> anyhow::Result<BlockingClient> {
+        let client = NodeClient::Remote(self.nodes[0].clone());
+        Ok(BlockingClient { runtime: runtime()?, client })
     }
 
     pub const fn is_quote(&self) -> bool {

@@ -3,7 +3,7 @@ use std::sync::Arc;
 use anyhow::ensure;
 use axum::http::StatusCode;
 use compute_base::text::printable;
-use compute_interface::local_api::{ApiError, ApiServer};
+use compute_interface::client::{ApiError, NodeClient};
 use compute_interface::operation::Operation;
 use compute_interface::remote::RemoteNode;
 use compute_market::{Money, PriceList, ShowPriceList};
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 pub struct Seller {
     pub node: Arc<RemoteNode>,
-    pub api: ApiServer,
+    pub api: NodeClient,
     /// `None` if the token pays nothing.
     pub terms: Option<SellerTerms>,
 }
@@ -51,7 +51,7 @@ pub struct WorkSample {
 impl Seller {
     /// Asks a remote for its prices, which its pinned key must have signed.
     pub async fn connect(node: Arc<RemoteNode>) -> anyhow::Result<Self> {
-        let api = ApiServer::Remote(node.clone());
+        let api = NodeClient::Remote(node.clone());
         let Some(signed) = if_found(api.call(&ShowPriceList {}).await)? else {
             return Ok(Self { node, api, terms: None });
         };

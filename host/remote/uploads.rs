@@ -5,7 +5,7 @@ use axum::body::Body;
 use axum::http::Request;
 use axum::http::header::CONTENT_LENGTH;
 use compute_base::digest::Digest;
-use compute_interface::local_api::{ApiError, ApiServer};
+use compute_interface::client::{ApiError, NodeClient};
 use compute_sandbox::mapped::{check_unchanged, read_at};
 use compute_slices::job::{Asset, JobSpec, Workload, built_in};
 use compute_slices::modules::{ModuleKey, StoredModules};
@@ -29,7 +29,7 @@ impl RemoteContents {
     /// Uploads what the job needs and the remote lacks. Other jobs wait meanwhile.
     pub async fn complete(
         &self,
-        api: &ApiServer,
+        api: &NodeClient,
         job: &JobSpec,
         stored: &StoredModules,
     ) -> anyhow::Result<()> {

@@ -18,7 +18,8 @@ use crate::base::binary::Binary;
 use crate::defaults::RunDefaults;
 use crate::digest::Digest;
 use crate::job::{
-    Asset, LimitsChoice, NotASliceId, PolicyChoice, PolicyError, RunOptions, Tenant, Workload,
+    Asset, LimitsChoice, NotASliceId, PolicyChoice, PolicyError, RunOptions, RunRequest, Tenant,
+    Workload,
 };
 use crate::modules::ModulesError;
 use crate::runner::{
@@ -174,12 +175,25 @@ pub trait StoredAssets: Send + Sync {
     fn asset_of(&self, digest: &Digest) -> Option<Asset>;
 }
 
-/// Runner of the batches of the owner, with the stored assets and the defaults of the node.
+/// Runner of the batches of one tenant, with the stored assets and the defaults of the node.
 #[derive(Clone)]
 pub struct BatchRunner {
     pub runner: WorkloadRunner,
     pub stored_assets: Arc<dyn StoredAssets>,
     pub defaults: Arc<RunDefaults>,
+    pub tenant: Tenant,
+    pub priority: Priority,
+}
+
+impl BatchRunner {
+    /// Creates the runner of commands. Somebody waits for them, so they have their own priority.
+    pub fn of_owner(
+        runner: WorkloadRunner,
+        stored_assets: Arc<dyn StoredAssets>,
+        defaults: Arc<RunDefaults>,
+    ) -> Self {
+        Self { runner, stored_assets, defaults, tenant: Tenant::OWNER, priority: Priority::Command }
+    }
 }
 
 /// A batch that is ready to run.
@@ -191,10 +205,9 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// Reads the assets, compiles the module, and opens the slices. May wait for the disk. Somebody
-    /// waits for the command, so a running node works for it with its own priority.
+    /// Reads the assets, compiles the module, and opens the slices. May wait for the disk.
     pub fn open(request: BatchRequest, node: &BatchRunner) -> Result<Self, BatchError> {
-        Priority::Command.during(|| Self::open_now(request, node))
+        node.priority.during(|| Self::open_now(request, node))
     }
 
     fn open_now(mut request: BatchRequest, node: &BatchRunner) -> Result<Self, BatchError> {
@@ -218,14 +231,16 @@ impl Batch {
             .as_ref()
             .map_or(defaults.of_strangers, |workload| defaults.allowance(workload));
         let options = RunOptions {
-            policy: defaults.policy(&Tenant::OWNER, &request.policy, &node.runner)?,
-            priority: Priority::Command,
+            tenant: node.tenant.clone(),
+            policy: defaults.policy(&node.tenant, &request.policy, &node.runner)?,
+            priority: node.priority,
             ..RunOptions::default()
         };
-        let (with_output, is_streamed) = (request.with_output, request.is_streamed);
-        let (assets, bytes_max) = (&*node.stored_assets, defaults.slice_bytes_max);
-        let slices = request.slices(workload, allowance, options, assets, bytes_max)?;
-        let is_streamed = is_streamed && slices.len() == 1;
+        let with_output = request.with_output;
+        let is_streamed = request.is_streamed && request.files.len() == 1;
+        let assets = &*node.stored_assets;
+        let slices =
+            request.slices(workload, allowance, options, assets, defaults.slice_bytes_max)?;
         Ok(Self { runner: node.runner.clone(), slices, with_output, is_streamed })
     }
 
@@ -235,6 +250,13 @@ impl Batch {
             .iter()
             .filter_map(|slice| Some(slice.request.as_ref().ok()?.slice.bytes()))
             .sum()
+    }
+
+    /// Runs the first slice. The outer error says why it could not be opened.
+    pub async fn run_first(self) -> Result<Result<RunAnswer, RunError>, Failure> {
+        let first = self.slices.into_iter().next();
+        let slice = first.ok_or_else(|| Failure::new("malformed", &"the batch has no slice"))?;
+        Ok(run_slice(&self.runner, slice.request?, self.with_output, slice.known_output).await)
     }
 
     /// Runs the slices, several at once, and returns the results in the order of the files.
@@ -254,16 +276,24 @@ impl Batch {
                         Ok(request) => request,
                         Err(failure) => return BatchPart::Ended((Err(failure), None)),
                     };
-                    let ran = if with_output {
-                        runner.run_for_other_output(request, known_output).await
-                    } else {
-                        runner.run(request).await
-                    };
+                    let ran = run_slice(&runner, request, with_output, known_output).await;
                     ended(ran, &file, &runner)
                 }
             })
             .buffered(AHEAD);
         Either::Right(answers)
+    }
+}
+
+async fn run_slice(
+    runner: &WorkloadRunner,
+    request: RunRequest,
+    with_output: bool,
+    known_output: Option<Digest>,
+) -> Result<RunAnswer, RunError> {
+    match with_output {
+        true => runner.run_for_other_output(request, known_output).await,
+        false => runner.run(request).await,
     }
 }
 

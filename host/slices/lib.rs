@@ -1,7 +1,7 @@
 //! Slices: everything that runs a guest on a slice of data, and proves the result.
 //!
 //! `job` describes what to run, `modules` stores and compiles programs, `runner` computes each
-//! result once and signs it, `tasks` accepts slices that outlive the process, and `verify` runs a
+//! result once and signs it, `queue` accepts tasks that outlive the process, and `verify` runs a
 //! job again. `routes` and `page` serve all of it. The modules are in reading order, and each uses
 //! only those above it.
 
@@ -15,17 +15,19 @@ pub mod job;
 pub mod modules;
 /// `WorkloadRunner`: cache, single flight, dispatch.
 pub mod runner;
-/// Tasks: slices that are accepted on disk, and run to an end across restarts.
+/// `Queue`: tasks of any kind, which are accepted on disk, and run to an end across restarts.
+pub mod queue;
+/// Slices as a kind of task.
 pub mod tasks;
 /// Limits, policies and other decisions of the node's owner about all runs.
 pub mod defaults;
 /// Batches: the slices of a command, run by the running node or by the command itself.
 pub mod batch;
-/// `SliceService`: what the routes and the web UI need.
-pub mod assets;
-pub mod service;
 /// Runs: lists of tasks and of runs that have ended, with the reason of each failure.
 pub mod runs;
+pub mod assets;
+/// `SliceService`: what the routes and the web UI need.
+pub mod service;
 /// Verification: runs a job again on each engine, in its own process.
 pub mod verify;
 /// Metrics of slices, tasks and modules.

@@ -7,8 +7,8 @@ use compute_interface::problem::HttpProblem;
 
 use crate::job::JobError;
 pub use crate::modules::{of_module, of_stored};
+use crate::queue::{QueueError, RetryError, TaskStoreError};
 use crate::runs::RunsError;
-use crate::tasks::{AcceptError, QueueError, RetryError, TaskStoreError};
 
 /// Delay until a retry while the queue is full. A task may have ended by then.
 const FULL_RETRY: Duration = Duration::from_secs(10);
@@ -22,21 +22,23 @@ pub fn of_job(error: &JobError) -> HttpProblem {
     HttpProblem::new(status, error.code(), error.to_string())
 }
 
+impl From<TaskStoreError> for HttpProblem {
+    fn from(error: TaskStoreError) -> Self {
+        Self::of_host("store", &error)
+    }
+}
+
 impl From<QueueError> for HttpProblem {
     fn from(error: QueueError) -> Self {
         match &error {
-            QueueError::Accept(AcceptError::Full { .. }) => {
+            QueueError::Full { .. } => {
                 Self::new(429, error.code(), error.to_string()).after(Some(FULL_RETRY))
             }
             QueueError::TooLarge { .. } => Self::new(413, error.code(), error.to_string()),
             QueueError::Job(error) => of_job(error),
             QueueError::Payment(error) => error.into(),
-            QueueError::Accept(AcceptError::Store(TaskStoreError::Storage(cause))) => {
-                of_storage(error.code(), cause)
-            }
-            QueueError::Accept(AcceptError::Store(_)) | QueueError::Random(_) => {
-                Self::of_host(error.code(), &error)
-            }
+            QueueError::Store(TaskStoreError::Storage(cause)) => of_storage(error.code(), cause),
+            QueueError::Store(_) | QueueError::Random(_) => Self::of_host(error.code(), &error),
         }
     }
 }
@@ -47,7 +49,8 @@ impl From<RetryError> for HttpProblem {
         match error {
             RetryError::NoSuchTask(_) => Self::new(404, "no_such_task", message),
             RetryError::NotEnded => Self::new(409, "not_ended", message),
-            RetryError::NoInput => Self::new(410, "input_gone", message),
+            RetryError::NoInput(_) => Self::new(410, "input_gone", message),
+            RetryError::FixedLimits(_) => Self::malformed(message),
             RetryError::Queue(error) => error.into(),
             RetryError::Store(_) | RetryError::Slice(_) => Self::of_host("store", &error),
         }
@@ -62,7 +65,8 @@ impl From<RunsError> for HttpProblem {
             RunsError::NoSuchRun(_) => Self::new(404, "no_such_run", error.to_string()),
             RunsError::Storage(_) | RunsError::Tasks(_) => Self::of_host("store", &error),
             RunsError::ModuleName(_)
-            | RunsError::Token(_)
+            | RunsError::NoSuchKind(..)
+            | RunsError::Position(_)
             | RunsError::SeveralRuns(_)
             | RunsError::HasEnded(_)
             | RunsError::NoTask(_) => Self::malformed(error.to_string()),

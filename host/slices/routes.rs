@@ -1,12 +1,13 @@
 //! Routes of slices and modules.
 //!
-//! * `modules`, `assets` and `slices` are the API for module authors and buyers.
+//! * `modules`, `assets`, `slices` and `runs` are the API for module authors and buyers.
 //! * `schema` has the JSON bodies.
 
 pub mod schema;
 pub mod remedy;
 pub mod modules;
 pub mod slices;
+mod runs;
 mod assets;
 mod batch;
 
@@ -14,16 +15,18 @@ use axum::Router;
 use axum::routing::{any, get, post};
 use compute_interface::event_stream::LongOperation as _;
 use compute_interface::log::Routes as _;
+use compute_interface::operation::Operation as _;
 use compute_interface::schema::{SliceIdSchema, TaskIdSchema};
 use utoipa::OpenApi;
 
 use self::schema::{ReferenceWorkloadSchema, TaskBody};
 use self::slices::{events, handler, output, retry, tasks};
 use crate::batch::BatchRequest;
+use crate::modules as stored;
+use crate::runs::{CancelRun, ListRuns, RetryRun, ShowRun};
 use crate::service::SliceService;
-use crate::{modules as stored, runs};
 
-/// OpenAPI description of the routes, except those of `runs`.
+/// OpenAPI description of the routes.
 #[derive(OpenApi)]
 #[openapi(
     paths(
@@ -38,9 +41,14 @@ use crate::{modules as stored, runs};
         tasks::cancel,
         retry::retry,
         events::events,
+        runs::list,
+        runs::show,
+        runs::cancel,
+        runs::retry,
         output::input,
         output::log,
         output::output,
+        output::proof,
         slices::proof,
     ),
     components(schemas(ReferenceWorkloadSchema, SliceIdSchema, TaskBody, TaskIdSchema))
@@ -58,17 +66,20 @@ impl SliceService {
             .at("/v1/slices/{task}", get(tasks::status))
             .at("/v1/slices/{task}/cancel", post(tasks::cancel))
             .at("/v1/slices/{task}/retry", post(retry::retry))
-            .at("/v1/slices/{task}/again", post(retry::retry))
             .at("/v1/slices/{task}/events", get(events::events))
-            .at("/v1/slices/{task}/input", get(output::input))
-            .at("/v1/slices/{task}/log", get(output::log))
-            .at("/v1/slices/{task}/output", get(output::output))
+            .at(ListRuns::PATH, get(runs::list))
+            .at(ShowRun::PATH, get(runs::show))
+            .at(CancelRun::PATH, post(runs::cancel))
+            .at(RetryRun::PATH, post(runs::retry))
+            .at("/v1/runs/{id}/input", get(output::input))
+            .at("/v1/runs/{id}/log", get(output::log))
+            .at("/v1/runs/{id}/output", get(output::output))
+            .at("/v1/runs/{id}/proof", get(output::proof))
             .at("/v1/proofs/{slice_id}", get(slices::proof))
             .at("/handlers/{module}", any(handler::call))
             .at("/handlers/{module}/", any(handler::call))
             .at("/handlers/{module}/{*path}", any(handler::call))
-            .with_state(self.clone())
-            .merge(runs::routes(self))
+            .with_state(self)
     }
 
     /// Returns the routes for the commands of the node's owner.

@@ -1,156 +1,46 @@
-//! Tasks and runs of a tenant, as people see them: in one list, newest first, with the reason of
-//! each failure.
+//! Tasks of all kinds and runs of a tenant, as people see them: in one list, newest first, with the
+//! reason of each failure.
 
+mod summary;
+mod queues;
 mod position;
 mod operations;
 mod page;
-mod routes;
 
 use std::sync::Arc;
 
-use clap::ValueEnum;
-use compute_interface::schema::{SliceIdSchema, TaskIdSchema};
-use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use compute_interface::access::Permission;
+use compute_interface::auth::Caller;
+use compute_interface::problem::HttpProblem;
 
 pub use self::operations::{
-    CancelRun, ListRuns, PAGE_RUNS_MAX, RetryRun, RunPage, ShowRun, ShownRun,
+    CancelRun, ListRuns, ListSlices, PAGE_RUNS_MAX, RetryRun, RunPage, ShowRun, ShownRun,
 };
 pub use self::position::{NotAPosition, RunPosition};
-pub use self::routes::{RunApi, check_limits, routes};
+pub use self::queues::{AnyQueue, ListedEnd, ListedKind, ListedTask, TaskFile};
+pub use self::summary::{RunState, RunSummary};
 use crate::digest::Digest;
-use crate::job::{LimitsChoice, NotATokenName, SliceId, Tenant, Workload};
+use crate::job::{Allowance, LimitsChoice, SliceId, Tenant, Workload};
 use crate::modules::{ModuleKey, ModuleView, NotAName, StoredError};
-use crate::proof::SliceProof;
-use crate::runner::{WorkloadRunner, reason_of};
+use crate::queue::{RetryError, TaskStoreError};
+use crate::runner::WorkloadRunner;
 use crate::storage::StorageError;
-use crate::tasks::{RetryError, Status, TaskId, TaskOutcome, TaskPhase, TaskQueue, TaskStoreError};
+use crate::tasks::SliceQueue;
 
-/// Task, or run that has ended.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct RunSummary {
-    /// Absent for a task without a run.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<SliceIdSchema>, nullable = false)]
-    pub slice_id: Option<String>,
-    /// Absent for a run that no task has requested.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<TaskIdSchema>, nullable = false)]
-    pub task: Option<String>,
-    /// A run is `done` even if its guest has failed; `outcome` tells the two apart.
-    pub state: RunState,
-    /// Name of the module, or its digest if it has none.
-    pub module: String,
-    /// Code of the outcome, or of the error if there was no run.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub outcome: Option<String>,
-    /// Why the guest or the task failed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub reason: Option<String>,
-    pub input_bytes: u64,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub output_bytes: Option<u64>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub gas: Option<u64>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub duration_us: Option<u64>,
-    /// Start of the run, or acceptance of the task.
-    pub started_unix_ms: u64,
-}
-
-/// State of a task.
-#[derive(
-    Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, ValueEnum,
-)]
-#[serde(rename_all = "snake_case")]
-#[schema(as = TaskState)]
-pub enum RunState {
-    #[default]
-    Waiting,
-    Running,
-    Done,
-    Failed,
-}
-
-impl RunState {
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Waiting => "waiting",
-            Self::Running => "running",
-            Self::Done => "done",
-            Self::Failed => "failed",
-        }
-    }
-}
-
-impl RunSummary {
-    /// Returns whether it ended otherwise than with the outcome `done`.
-    pub fn has_failed(&self) -> bool {
-        self.outcome.as_ref().is_some_and(|outcome| outcome != "done")
-    }
-
-    fn of_task(runner: &WorkloadRunner, id: &TaskId, status: &Status) -> Self {
-        let task = &status.known.task;
-        let (state, outcome) = state_of(&status.phase);
-        let reason = match &status.phase {
-            TaskPhase::Ended(TaskOutcome::Failed { message, .. }) => Some(message.clone()),
-            _ => status.shortfall.clone(),
-        };
-        let workload = Workload::from(task.workload);
-        Self {
-            slice_id: None,
-            task: Some(id.to_string()),
-            state,
-            module: runner.modules().name_of(&workload.digest(), workload.name()),
-            outcome: outcome.map(str::to_owned),
-            reason,
-            input_bytes: status.known.slice_bytes,
-            output_bytes: None,
-            gas: None,
-            duration_us: None,
-            started_unix_ms: task.accepted_ms,
-        }
-    }
-
-    fn of_run(runner: &WorkloadRunner, proof: &SliceProof, log: &[u8]) -> Self {
-        let (job, observed, outcome) = (proof.job(), proof.observed(), proof.outcome());
-        Self {
-            slice_id: Some(proof.slice_id().as_str().to_owned()),
-            task: None,
-            state: RunState::Done,
-            module: runner.modules().name_of(&job.module, &job.workload),
-            outcome: Some(outcome.code().0.to_owned()),
-            reason: (!outcome.is_done()).then(|| reason_of(outcome, log)),
-            input_bytes: job.input.bytes,
-            output_bytes: Some(proof.output().bytes),
-            gas: Some(proof.claim().gas()),
-            duration_us: Some(observed.duration_us),
-            started_unix_ms: observed.started_unix_ms,
-        }
-    }
-}
-
-/// Returns the state of a task, and the code of its outcome or error.
-fn state_of(phase: &TaskPhase) -> (RunState, Option<&str>) {
-    match phase {
-        TaskPhase::Waiting { .. } => (RunState::Waiting, None),
-        TaskPhase::Running { .. } => (RunState::Running, None),
-        TaskPhase::Ended(TaskOutcome::Done { outcome, .. }) => {
-            (RunState::Done, Some(outcome.code().0))
-        }
-        TaskPhase::Ended(TaskOutcome::Failed { code, .. }) => (RunState::Failed, Some(code)),
-    }
+/// The runs of a node, and its tasks.
+#[derive(Clone)]
+pub struct NodeRuns {
+    slices: Arc<SliceQueue>,
+    /// The queues of all kinds, including that of slices.
+    pub queues: Arc<[Arc<dyn AnyQueue>]>,
 }
 
 #[derive(Debug, thiserror::Error)]
 pub enum RunsError {
-    #[error(transparent)]
-    Token(#[from] NotATokenName),
+    #[error("there is no kind `{0}`; the kinds are {1}")]
+    NoSuchKind(String, String),
+    #[error("`after`: {0}")]
+    Position(#[from] NotAPosition),
     #[error(transparent)]
     Storage(#[from] StorageError),
     #[error(transparent)]
@@ -174,88 +64,126 @@ pub enum RunsError {
     Retry(#[from] RetryError),
 }
 
-/// Cancels the task whose id is `id` or begins with it.
-pub async fn cancel(
-    queue: &Arc<TaskQueue>,
-    tenant: &Tenant,
-    id: &str,
-) -> Result<ShownRun, RunsError> {
-    let summary = find(queue, tenant, id)?;
-    let task = match (summary.state, summary.task.as_ref().map(|task| task.parse())) {
-        (RunState::Waiting | RunState::Running, Some(Ok(task))) => task,
-        _ => return Err(RunsError::HasEnded(id.to_owned())),
-    };
-    queue.cancel(tenant, &task).await?;
-    show(queue, tenant, &task.to_string())
+impl NodeRuns {
+    pub fn new(
+        slices: Arc<SliceQueue>,
+        others: impl IntoIterator<Item = Arc<dyn AnyQueue>>,
+    ) -> Self {
+        let first: Arc<dyn AnyQueue> = slices.clone();
+        Self { slices, queues: std::iter::once(first).chain(others).collect() }
+    }
+
+    /// Returns the task or run whose id is `id`, or the only one whose id begins with it. Reads the
+    /// disk.
+    pub fn show(&self, tenant: &Tenant, id: &str) -> Result<ShownRun, RunsError> {
+        if let Some(found) = self.show_exactly(tenant, id)? {
+            return Ok(found);
+        }
+        let mut list = ListRuns { id: Some(id.to_owned()), max: Some(2), ..ListRuns::default() };
+        let mut found = Vec::new();
+        loop {
+            let page = self.page(tenant, &list)?;
+            found.extend(page.runs);
+            list.after = page.next;
+            if list.after.is_none() || found.len() > 1 {
+                break;
+            }
+        }
+        let found = match &found[..] {
+            [] => None,
+            [only] => self.show_exactly(tenant, only.id())?,
+            _ => return Err(RunsError::SeveralRuns(id.to_owned())),
+        };
+        found.ok_or_else(|| RunsError::NoSuchRun(id.to_owned()))
+    }
+
+    fn show_exactly(&self, tenant: &Tenant, id: &str) -> Result<Option<ShownRun>, RunsError> {
+        if let Some(ListedTask { summary, run, log, .. }) = self.task(tenant, id)? {
+            let run = run.map(|run| self.run(tenant, &run, summary.task.clone())).transpose()?;
+            return Ok(run.flatten().or(Some(ShownRun { summary, log })));
+        }
+        let Ok(id) = id.parse() else { return Ok(None) };
+        let task = self.slices.store().task_of_run(tenant, &id);
+        Ok(self.run(tenant, &id, task.map(|task| task.to_string()))?)
+    }
+
+    fn run(
+        &self,
+        tenant: &Tenant,
+        id: &SliceId,
+        task: Option<String>,
+    ) -> Result<Option<ShownRun>, StorageError> {
+        let runner = self.slices.runner();
+        Ok(runner.logged(tenant, id)?.map(|(proof, log)| ShownRun {
+            summary: RunSummary { task, ..RunSummary::of_run(runner, &proof, &log) },
+            log: Some(String::from_utf8_lossy(&log).into_owned()),
+        }))
+    }
+
+    /// Returns the task of any kind whose id is `id`. Reads the disk.
+    pub fn task(&self, tenant: &Tenant, id: &str) -> Result<Option<ListedTask>, TaskStoreError> {
+        let Ok(id) = id.parse() else { return Ok(None) };
+        self.queues.iter().find_map(|queue| queue.clone().find(tenant, &id).transpose()).transpose()
+    }
+
+    /// Returns the task that `id` names as in [`NodeRuns::show`]; `None` for a run without a task.
+    fn task_named(&self, tenant: &Tenant, id: &str) -> Result<Option<ListedTask>, RunsError> {
+        let task = self.show(tenant, id)?.summary.task;
+        Ok(self.task(tenant, &task.unwrap_or_default())?)
+    }
+
+    /// Cancels the task whose id is `id` or begins with it.
+    pub async fn cancel(&self, tenant: &Tenant, id: &str) -> Result<ShownRun, RunsError> {
+        let live = self.task_named(tenant, id)?.filter(|task| task.summary.outcome.is_none());
+        let task = live.ok_or_else(|| RunsError::HasEnded(id.to_owned()))?;
+        task.queue.cancel_task(tenant.clone(), task.id).await?;
+        self.show(tenant, &task.id.to_string())
+    }
+
+    /// Submits the failed task whose id is `id`, or begins with it, once more. `limits` may refuse
+    /// other limits for its workload. Reads the disk.
+    pub fn retry<E: From<RunsError>>(
+        &self,
+        tenant: &Tenant,
+        id: &str,
+        limits: impl FnOnce(&Workload) -> Result<LimitsChoice, E>,
+    ) -> Result<ShownRun, E> {
+        let found = self.task_named(tenant, id)?;
+        let task = found.ok_or_else(|| RunsError::NoTask(id.to_owned()))?;
+        let limits = limits(&Workload::Stored(task.module))?;
+        let new = task.queue.retry(tenant, &task.id, limits).map_err(RunsError::from)?;
+        Ok(self.show(tenant, &new.to_string())?)
+    }
 }
 
-/// Submits the failed task whose id is `id`, or begins with it, once more. `check` may refuse other
-/// limits for its workload. Reads the disk.
-pub fn repeat<E: From<RunsError>>(
-    queue: &Arc<TaskQueue>,
-    tenant: &Tenant,
-    id: &str,
-    limits: impl FnOnce(&Workload) -> Result<LimitsChoice, E>,
-) -> Result<ShownRun, E> {
-    let task = find(queue, tenant, id)?.task.and_then(|task| task.parse().ok());
-    let task = task.ok_or_else(|| RunsError::NoTask(id.to_owned()))?;
-    let status = queue.status(tenant, &task).map_err(RunsError::from)?;
-    let workload = status.map_or(Workload::Transcode, |status| status.known.task.workload.into());
-    let new = queue.resubmit(tenant, &task, limits(&workload)?).map_err(RunsError::from)?;
-    Ok(show(queue, tenant, &new.to_string())?)
-}
-
-/// Finds the task or run whose id is `id`, or the only one whose id begins with it.
-pub fn find(queue: &TaskQueue, tenant: &Tenant, id: &str) -> Result<RunSummary, RunsError> {
-    let runner = queue.runner();
-    if let Ok(task) = id.parse::<TaskId>()
-        && let Some(status) = queue.status(tenant, &task)?
-    {
-        if let TaskPhase::Ended(TaskOutcome::Done { slice_id, .. }) = &status.phase
-            && let Some((proof, log)) = runner.logged(tenant, slice_id)?
+/// Refuses limits above `max`, which are those of the config. A higher limit needs a token with the
+/// permission `admin`.
+pub fn check_limits(
+    caller: &Caller,
+    choice: &LimitsChoice,
+    max: &Allowance,
+) -> Result<(), HttpProblem> {
+    let limits = [
+        ("limits", "gas", choice.gas, max.limits.gas),
+        ("limits", "memory_bytes", choice.memory_bytes, max.limits.memory_bytes),
+        ("compute", "timeout_ms", choice.timeout_ms, max.timeout_ms),
+    ];
+    for (table, name, requested, max) in limits {
+        if let Some(requested) = requested.filter(|requested| *requested > max)
+            && !caller.holds(Permission::Admin)
         {
-            let task = Some(task.to_string());
-            return Ok(RunSummary { task, ..RunSummary::of_run(runner, &proof, &log) });
-        }
-        return Ok(RunSummary::of_task(runner, &task, &status));
-    }
-    if let Ok(whole) = id.parse::<SliceId>()
-        && let Some((proof, log)) = runner.logged(tenant, &whole)?
-    {
-        let task = queue.store().task_of_run(tenant, &whole).map(|task| task.to_string());
-        return Ok(RunSummary { task, ..RunSummary::of_run(runner, &proof, &log) });
-    }
-    let mut list = ListRuns { id: Some(id.to_owned()), max: Some(2), ..ListRuns::default() };
-    let mut found = Vec::new();
-    loop {
-        let page = RunPage::read(queue, tenant, &list)?;
-        found.extend(page.runs);
-        list.after = page.next;
-        if list.after.is_none() || found.len() > 1 {
-            break;
+            let detail = format!(
+                "`{name}` is {requested}, and this node allows at most {max}; its owner can raise \
+                `{name}` below `[{table}]` in config.toml, and start the node again"
+            );
+            return Err(HttpProblem::new(422, "limit_too_high", detail));
         }
     }
-    match (found.pop(), found.pop()) {
-        (Some(summary), None) => Ok(summary),
-        (None, _) => Err(RunsError::NoSuchRun(id.to_owned())),
-        (Some(_), Some(_)) => Err(RunsError::SeveralRuns(id.to_owned())),
-    }
-}
-
-/// Returns the task or run whose id is `id` or begins with it, and its log.
-pub fn show(queue: &TaskQueue, tenant: &Tenant, id: &str) -> Result<ShownRun, RunsError> {
-    let summary = find(queue, tenant, id)?;
-    let slice_id = summary.slice_id.as_ref().and_then(|id| id.parse().ok());
-    let logged = match slice_id {
-        Some(id) => queue.runner().logged(tenant, &id)?,
-        None => None,
-    };
-    let log = logged.map(|(_, log)| String::from_utf8_lossy(&log).into_owned());
-    Ok(ShownRun { summary, log })
+    Ok(())
 }
 
 /// Returns the digest of the module that a person has named in the runs of `tenant`.
-pub fn module_digest(
+fn module_digest(
     runner: &WorkloadRunner,
     tenant: &Tenant,
     name: &str,

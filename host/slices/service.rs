@@ -17,7 +17,8 @@ use crate::job::Tenant;
 use crate::modules::{ModuleView, StoredError};
 use crate::proof::SliceProof;
 use crate::runner::WorkloadRunner;
-use crate::tasks::TaskQueue;
+use crate::runs::NodeRuns;
+use crate::tasks::SliceQueue;
 
 /// The slices of a node. `routes` and `page` have its routes.
 #[derive(Clone)]
@@ -25,7 +26,8 @@ pub struct SliceService {
     pub runner: WorkloadRunner,
     pub stored_assets: Arc<dyn StoredAssets>,
     pub uploaded_assets: Arc<UploadedAssets>,
-    pub queue: Arc<TaskQueue>,
+    pub queue: Arc<SliceQueue>,
+    pub runs: NodeRuns,
     pub defaults: Arc<RunDefaults>,
     /// Longest slice that a request can upload.
     pub upload_bytes_max: u64,

@@ -12,12 +12,11 @@ use compute_host::digest::Digest;
 use compute_host::job::{JobSpec, RunOptions, SliceId, Tenant, Workload};
 use compute_host::key::Signer;
 use compute_host::modules::{ModuleRecord, Modules, Quota, StoredModules};
+use compute_host::queue::{TaskId, TaskPhase};
 use compute_host::runner::{Capacity, ProofStore, WorkloadRunner};
 use compute_host::sandbox::isolation::{Isolation, WorkerPool};
 use compute_host::sandbox::{Outcome, Sandbox};
-use compute_host::tasks::{
-    QueueLimits, Settings, TaskId, TaskOutcome, TaskOutput, TaskPhase, TaskQueue,
-};
+use compute_host::tasks::{QueueLimits, Settings, SliceJob, SliceQueue, TaskOutcome, TaskOutput};
 use serde::{Deserialize, Serialize};
 
 use crate::nodes;
@@ -69,7 +68,7 @@ fn copy(modules: &Modules) -> JobSpec {
     JobSpec::new(Workload::Stored(module.digest()))
 }
 
-fn open(directory: &Path) -> (Arc<TaskQueue>, JobSpec) {
+fn open(directory: &Path) -> (Arc<SliceQueue>, JobSpec) {
     let sandbox = Arc::new(Sandbox::new(2).expect("the quota has space"));
     let stored = StoredModules::new(
         directory.join("modules"),
@@ -95,7 +94,7 @@ fn open(directory: &Path) -> (Arc<TaskQueue>, JobSpec) {
     let settings =
         Settings { quota, slice_bytes_max: 1 << 20, jobs: 2, spare_jobs: 0, clock: || 0 };
     (
-        TaskQueue::open(&directory.join("accepted"), runner, settings)
+        SliceQueue::open(&directory.join("accepted"), runner, settings)
             .expect("a store can be opened after a kill"),
         copy,
     )
@@ -118,7 +117,8 @@ pub fn run(role: &QueueRole) {
                 for number in numbers {
                     let mut upload = queue.begin(&tenant(*number)).expect("the quota has space");
                     upload.write(&slice(*number)).expect("the quota has space");
-                    let id = upload.finish(copy.clone(), RunOptions::default());
+                    let id = upload
+                        .finish(SliceJob { job: copy.clone(), options: RunOptions::default() });
                     print(&format!("task {} {number}", id.expect("the quota has space")));
                 }
             });
@@ -129,7 +129,7 @@ pub fn run(role: &QueueRole) {
     }
 }
 
-async fn run_tasks(queue: &Arc<TaskQueue>, role: &QueueRole) {
+async fn run_tasks(queue: &Arc<SliceQueue>, role: &QueueRole) {
     let reports = Arc::new(AtomicU64::new(0));
     let mut waiting = tokio::task::JoinSet::new();
     for id in role.tasks.clone() {
@@ -143,7 +143,7 @@ async fn run_tasks(queue: &Arc<TaskQueue>, role: &QueueRole) {
                     continue;
                 };
                 let TaskPhase::Ended(TaskOutcome::Done { slice_id, .. }) = status.phase else {
-                    panic!("{status:?}")
+                    panic!("{:?}", status.phase)
                 };
                 print(&format!("ended {id} {slice_id}"));
                 let reports = reports.fetch_add(1, Ordering::Relaxed) + 1;
@@ -210,7 +210,7 @@ impl Reports {
     }
 }
 
-fn output(queue: &TaskQueue, tenant: &Tenant, id: &TaskId) -> Vec<u8> {
+fn output(queue: &SliceQueue, tenant: &Tenant, id: &TaskId) -> Vec<u8> {
     match queue.output(tenant, id).expect("the output is not damaged") {
         TaskOutput::Held(bytes) => bytes,
         TaskOutput::File { mut file, .. } => {

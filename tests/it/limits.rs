@@ -90,7 +90,7 @@ const READERS: [(&str, &str); 5] = [
     ("interface/body.rs", "the one place"),
     ("interface/body/drain.rs", "it is thrown away"),
     ("interface/event_stream.rs", "the same user's command line, over a socket"),
-    ("interface/local_api.rs", "the body of a response, not of a request"),
+    ("interface/client.rs", "the body of a response, not of a request"),
     ("interface/remote.rs", "the body of a request that this process sends"),
 ];
 

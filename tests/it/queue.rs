@@ -11,12 +11,10 @@ use compute_host::digest::Digest;
 use compute_host::job::{Asset, JobSpec, Reuse, RunOptions, Tenant, Workload};
 use compute_host::key::{NodeKey, Signer};
 use compute_host::modules::{ModuleRecord, Modules, Quota, StoredModules};
+use compute_host::queue::{QueueError, QueueStats, TaskId, TaskPhase};
 use compute_host::runner::{Capacity, ProofStore, WorkloadRunner};
 use compute_host::sandbox::{Outcome, Sandbox};
-use compute_host::tasks::{
-    AcceptError, QueueError, QueueLimits, QueueStats, Settings, TaskId, TaskOutcome, TaskPhase,
-    TaskQueue,
-};
+use compute_host::tasks::{QueueLimits, Settings, SliceJob, SliceQueue, TaskOutcome};
 use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, yield_now};
 
@@ -50,8 +48,8 @@ fn runner(here: &Workplace) -> WorkloadRunner {
     WorkloadRunner::new(sandbox, modules, signer(), Some(store), capacity).unwrap()
 }
 
-fn open(here: &Workplace) -> Arc<TaskQueue> {
-    TaskQueue::open(&here.path("accepted"), runner(here), SETTINGS).unwrap()
+fn open(here: &Workplace) -> Arc<SliceQueue> {
+    SliceQueue::open(&here.path("accepted"), runner(here), SETTINGS).unwrap()
 }
 
 fn tenant(name: &str) -> Tenant {
@@ -60,7 +58,7 @@ fn tenant(name: &str) -> Tenant {
 
 /// Submits a slice with the default options.
 fn submit(
-    queue: &Arc<TaskQueue>,
+    queue: &Arc<SliceQueue>,
     tenant: &Tenant,
     slice: &[u8],
     job: JobSpec,
@@ -69,7 +67,7 @@ fn submit(
 }
 
 fn submit_with(
-    queue: &Arc<TaskQueue>,
+    queue: &Arc<SliceQueue>,
     tenant: &Tenant,
     slice: &[u8],
     job: JobSpec,
@@ -77,10 +75,10 @@ fn submit_with(
 ) -> Result<TaskId, QueueError> {
     let mut upload = queue.begin(tenant)?;
     slice.chunks(10_000).try_for_each(|piece| upload.write(piece))?;
-    upload.finish(job, options)
+    upload.finish(SliceJob { job, options })
 }
 
-fn submit_transcode(queue: &Arc<TaskQueue>, tenant: &Tenant, slice: &[u8]) -> TaskId {
+fn submit_transcode(queue: &Arc<SliceQueue>, tenant: &Tenant, slice: &[u8]) -> TaskId {
     submit(queue, tenant, slice, JobSpec::new(Workload::Transcode)).unwrap()
 }
 
@@ -91,7 +89,7 @@ struct Worker {
 }
 
 impl Worker {
-    fn start(queue: &Arc<TaskQueue>) -> Self {
+    fn start(queue: &Arc<SliceQueue>) -> Self {
         let (stop, stopped) = oneshot::channel();
         let queue = queue.clone();
         let works = tokio::spawn(async move {
@@ -107,7 +105,7 @@ impl Worker {
 }
 
 /// Waits for the task to end, and returns its outcome.
-async fn end(queue: &TaskQueue, tenant: &Tenant, id: &TaskId) -> TaskOutcome {
+async fn end(queue: &SliceQueue, tenant: &Tenant, id: &TaskId) -> TaskOutcome {
     if let Some(mut changes) = queue.watch(tenant, id) {
         while changes.changed().await.is_ok() {}
     }
@@ -169,8 +167,12 @@ async fn a_task_runs_with_its_job_and_options() {
     });
     let id = submit_with(&queue, &owner, b"slice", job, named("mine")).unwrap();
     let status = queue.status(&owner, &id).unwrap().unwrap();
-    assert!(matches!(status.phase, TaskPhase::Waiting { ahead: 0, attempts: 0 }), "{status:?}");
-    assert_eq!((status.known.task.accepted_ms, status.known.slice_bytes), (1_234, 5));
+    assert!(
+        matches!(status.phase, TaskPhase::Waiting { ahead: 0, attempts: 0 }),
+        "{:?}",
+        status.phase
+    );
+    assert_eq!((status.known.task.accepted_ms, status.known.input_bytes), (1_234, 5));
     let long = submit_transcode(&queue, &owner, &noise(1, 3 << 20));
     assert_eq!((queue.depth().waiting, queue.depth().running), (2, 0));
     let worker = Worker::start(&queue);
@@ -196,7 +198,7 @@ async fn a_task_is_visible_to_its_token_only() {
     let queue = open(&here);
     let (a, b) = (tenant("a"), tenant("b"));
     let id = submit_transcode(&queue, &a, b"slice");
-    let is_hidden = |queue: &TaskQueue| {
+    let is_hidden = |queue: &SliceQueue| {
         [&b, &Tenant::OWNER].iter().all(|other| {
             queue.status(other, &id).unwrap().is_none() && queue.watch(other, &id).is_none()
         })
@@ -216,10 +218,7 @@ async fn a_token_that_floods_the_queue_delays_no_other() {
     let flood: Vec<TaskId> =
         (0..90_u8).map(|at| submit_transcode(&queue, &greedy, &[at])).collect();
     let one_more = submit(&queue, &greedy, b"x", JobSpec::new(Workload::Transcode));
-    assert!(
-        matches!(one_more, Err(QueueError::Accept(AcceptError::Full { entries: 90, .. }))),
-        "{one_more:?}"
-    );
+    assert!(matches!(one_more, Err(QueueError::Full { entries: 90, .. })), "{one_more:?}");
     let id = submit_transcode(&queue, &modest, b"x");
     let TaskPhase::Waiting { ahead, .. } = queue.status(&modest, &id).unwrap().unwrap().phase
     else {
@@ -313,6 +312,38 @@ async fn a_task_that_is_too_large_is_refused() {
     assert!(entries(&here.path("accepted/files/staged")).is_empty());
 }
 
+#[test]
+fn uploads_and_tasks_share_the_quota() {
+    let here = Workplace::new();
+    let owner = Tenant::OWNER;
+    let quota = QueueLimits { entries_max: 3, bytes_max: 50_000, ..SETTINGS.quota };
+    let open = || {
+        SliceQueue::open(&here.path("accepted"), runner(&here), Settings { quota, ..SETTINGS })
+            .unwrap()
+    };
+    let refused =
+        |result: Result<(), QueueError>| assert_eq!(result.unwrap_err().code(), "queue_full");
+    let queue = open();
+    let mut upload = queue.begin(&owner).unwrap();
+    upload.write(&[0; 50_000]).unwrap();
+    refused(upload.write(b"x"));
+    refused(queue.begin(&owner).unwrap().check_space(1));
+    let others = [queue.begin(&owner).unwrap(), queue.begin(&owner).unwrap()];
+    refused(queue.begin(&owner).map(drop));
+    drop((upload, others));
+    let long_args =
+        with(JobSpec::new(Workload::Transcode), |job| job.settings.args = [0; 60_000].into());
+    refused(submit(&queue, &owner, b"", long_args).map(drop));
+    assert_eq!(queue.depth(), QueueStats::default(), "a discarded upload reserves nothing");
+
+    let id = submit_transcode(&queue, &owner, &[0; 50_000]);
+    drop(queue);
+    let queue = open();
+    refused(queue.begin(&owner).unwrap().write(b"x"));
+    tokio::runtime::Runtime::new().unwrap().block_on(queue.cancel(&owner, &id)).unwrap();
+    queue.begin(&owner).unwrap().write(&[0; 50_000]).unwrap();
+}
+
 fn entries(directory: &Path) -> Vec<std::path::PathBuf> {
     std::fs::read_dir(directory)
         .map_or_else(|_| Vec::new(), |entries| entries.map(|entry| entry.unwrap().path()).collect())
@@ -359,7 +390,7 @@ async fn a_task_of_an_aborted_worker_is_not_lost() {
     let id = {
         let runner = runner(&here);
         let endless = endless(&runner);
-        let queue = TaskQueue::open(&here.path("accepted"), runner.clone(), SETTINGS).unwrap();
+        let queue = SliceQueue::open(&here.path("accepted"), runner.clone(), SETTINGS).unwrap();
         let id = submit(&queue, &owner, b"x", endless).unwrap();
         let worker = Worker::start(&queue);
         let mut changes = queue.watch(&owner, &id).unwrap();
@@ -377,7 +408,7 @@ async fn a_task_of_an_aborted_worker_is_not_lost() {
     };
     let queue = open(&here);
     let status = queue.status(&owner, &id).unwrap().unwrap();
-    assert!(matches!(status.phase, TaskPhase::Waiting { ahead: 0, .. }), "{status:?}");
+    assert!(matches!(status.phase, TaskPhase::Waiting { ahead: 0, .. }), "{:?}", status.phase);
 }
 
 #[tokio::test]
@@ -385,7 +416,7 @@ async fn running_and_waiting_tasks_can_be_cancelled() {
     let here = Workplace::new();
     let (owner, runner) = (Tenant::OWNER, runner(&here));
     let endless = endless(&runner);
-    let queue = TaskQueue::open(&here.path("accepted"), runner.clone(), SETTINGS).unwrap();
+    let queue = SliceQueue::open(&here.path("accepted"), runner.clone(), SETTINGS).unwrap();
     let runs = submit(&queue, &owner, b"x", endless.clone()).unwrap();
     let waits: Vec<TaskId> =
         (0..3_u8).map(|at| submit(&queue, &owner, &[at], endless.clone()).unwrap()).collect();

@@ -7,14 +7,15 @@ use super::Coordinator;
 use crate::job::Tenant;
 use crate::runner::{RunProgress, WorkloadRunner};
 use crate::sent_run::SentRun;
-use crate::tasks::{TaskId, TaskPhase, TaskQueue, TaskStoreError};
+use crate::tasks::SliceQueue;
+use compute_slices::queue::{TaskId, TaskPhase, TaskStoreError};
 
 impl Coordinator {
     /// Returns a sentence for each reason; `None` if there is no such task. Reads the disk.
     pub fn why(
         &self,
         id: &TaskId,
-        queue: &TaskQueue,
+        queue: &SliceQueue,
         runner: &WorkloadRunner,
     ) -> Result<Option<Vec<String>>, TaskStoreError> {
         let Some(known) = queue.store().task(id)? else { return Ok(None) };

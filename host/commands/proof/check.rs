@@ -16,7 +16,7 @@ use crate::{ExitStatus, print, printable};
 use compute_base::key::KeyOwner;
 use compute_base::program;
 use compute_base::time::timestamp;
-use compute_batch::NodeDir;
+use compute_batch::Session;
 use compute_media::VideoProof;
 use compute_proof::SliceProof;
 use compute_slices::job::built_in;
@@ -60,7 +60,7 @@ struct OwnFile<'a> {
     fit: Fit,
 }
 
-pub fn check(args: &CheckArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
+pub fn check(args: &CheckArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let name = args.proof.display();
     let content =
         AnyProof::read(&args.proof).with_context(|| format!("cannot read proof `{name}`"))?;
@@ -77,7 +77,7 @@ pub fn check(args: &CheckArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitSta
         }
     };
     let (proof, files) = (content.proof(), own_files(args, &content)?);
-    let (owners, others) = (data_dir.keyring().owners()?, content.other_signers());
+    let (owners, others) = (session.keyring().owners()?, content.other_signers());
     let owner = owners.of(&proof.signer());
     let said = if args.json {
         let mut said = json!({
@@ -105,7 +105,7 @@ pub fn check(args: &CheckArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitSta
             lines.push(conversion(video));
             ", with the new video beside its proof"
         } else {
-            let known_args = known_args(proof, data_dir);
+            let known_args = known_args(proof, session);
             lines.push(run(proof, known_args.as_deref()));
             match (known_args, proof.job().assets.is_empty()) {
                 (Some(_), true) => "",

@@ -14,7 +14,7 @@ use super::outputs::{Fit, OutputTree, compare, digest_at};
 use crate::{ExitStatus, guest, print, print_error, printable};
 use compute_base::digest::Digest;
 use compute_batch::NewFiles;
-use compute_batch::NodeDir;
+use compute_batch::Session;
 use compute_batch::files;
 use compute_media::VideoProof;
 use compute_proof::{Blob, Job, SliceProof};
@@ -59,7 +59,7 @@ With a proof, the page embeds all that a buyer needs: the proof, the files, the 
 program. It runs the program again in the browser, offline. Without a proof, the buyer drops the
 files on it.";
 
-pub fn write(args: &PageArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStatus> {
+pub fn write(args: &PageArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let found = AnyProof::read(&args.file);
     let is_named = args.page.is_some()
         || args.input.is_some()
@@ -67,14 +67,14 @@ pub fn write(args: &PageArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStat
         || VideoProof::is_at(&args.file)
         || matches!(found, Ok(Ok(_)));
     if !is_named {
-        return put(&args.file, page(), &[], data_dir);
+        return put(&args.file, page(), &[], session);
     }
     let proof = found.map_err(anyhow::Error::from);
     let proof = proof.and_then(|proof| proof.map_err(|fault| anyhow!(fault.why)));
     let packed =
         match proof.with_context(|| format!("cannot read proof `{}`", args.file.display()))? {
-            AnyProof::Job(proof) => pack(args, &proof, data_dir)?,
-            AnyProof::Video(video) => pack_video(args, &video, data_dir)?,
+            AnyProof::Job(proof) => pack(args, &proof, session)?,
+            AnyProof::Video(video) => pack_video(args, &video, session)?,
         };
     let bytes: u64 = packed.files.iter().map(|file| file.bytes.len() as u64).sum();
     if bytes > PACKED_BYTES_MAX {
@@ -88,7 +88,7 @@ pub fn write(args: &PageArgs, data_dir: &dyn NodeDir) -> anyhow::Result<ExitStat
     let beside = || PathBuf::from(format!("{}.html", stem_of(&args.file).display()));
     let read = [&args.file].into_iter().chain(&args.input).chain(&args.outputs).chain(&args.assets);
     let read: Vec<&Path> = read.map(PathBuf::as_path).collect();
-    put(&args.page.clone().unwrap_or_else(beside), &packed.page(), &read, data_dir)
+    put(&args.page.clone().unwrap_or_else(beside), &packed.page(), &read, session)
 }
 
 /// Returns the path of a proof without its ending.
@@ -100,12 +100,7 @@ fn stem_of(proof: &Path) -> PathBuf {
 }
 
 /// Writes the page in the place of an earlier one, but of no other file.
-fn put(
-    path: &Path,
-    page: &str,
-    read: &[&Path],
-    data_dir: &dyn NodeDir,
-) -> anyhow::Result<ExitStatus> {
+fn put(path: &Path, page: &str, read: &[&Path], session: &Session) -> anyhow::Result<ExitStatus> {
     if path == Path::new("-") {
         print(page.as_bytes())?;
         return Ok(ExitStatus::Done);
@@ -115,7 +110,7 @@ fn put(
         let there = fs::read(there);
         there.is_ok_and(|there| there.is_empty() || there.starts_with(beginning.as_bytes()))
     };
-    NewFiles::new(data_dir.made_files(), read.iter().copied(), "name another file for the page")
+    NewFiles::new(session.made_files(), read.iter().copied(), "name another file for the page")
         .or_replace(is_page)
         .write(path, page.as_bytes())?;
     print(printable(&format!("{}: open it in a browser", path.display())).as_bytes())?;
@@ -124,19 +119,15 @@ fn put(
 }
 
 /// Collects what a buyer needs. Says what is missing, because the page then checks less.
-fn pack(
-    args: &PageArgs,
-    proof: &ProofFile,
-    data_dir: &dyn NodeDir,
-) -> anyhow::Result<Packed<'static>> {
+fn pack(args: &PageArgs, proof: &ProofFile, session: &Session) -> anyhow::Result<Packed<'static>> {
     let claimed = proof.proof();
     let job = claimed.job();
     let stem = stem_of(&args.file);
     let name = stem.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let given = args.args.join("\0").into_bytes();
-    let run_args = if given.is_empty() { known_args(claimed, data_dir) } else { Some(given) };
+    let run_args = if given.is_empty() { known_args(claimed, session) } else { Some(given) };
     let run_args = run_args.filter(|args| Digest::of(args) == job.args);
-    let environment = data_dir.proof_parts().text_of_anyone(&job.world.environment);
+    let environment = session.proof_parts().text_of_anyone(&job.world.environment);
 
     let bytes = proof.to_bytes().into();
     let mut packed = Packed {
@@ -169,7 +160,7 @@ fn pack(
     if packed.lacks_assets(job) {
         missing.push("the assets of the run (`--asset FILE` for each)");
     }
-    match module(args, job, data_dir)? {
+    match module(args, job, session)? {
         Some(module) => packed.files.extend(module),
         None => missing.push("the program (`--module FILE`)"),
     }
@@ -189,7 +180,7 @@ fn pack(
 fn pack_video(
     args: &PageArgs,
     video: &VideoProof,
-    data_dir: &dyn NodeDir,
+    session: &Session,
 ) -> anyhow::Result<Packed<'static>> {
     ensure!(
         args.assets.is_empty() && args.module.is_none(),
@@ -218,7 +209,7 @@ fn pack_video(
         }
         None => note_missing("the source video (`--input FILE`)"),
     }
-    let (stored, parts) = (data_dir.modules()?, data_dir.proof_parts());
+    let (stored, parts) = (session.node.modules()?, session.proof_parts());
     let digests: BTreeSet<Digest> = video.proofs().map(|proof| proof.job().module).collect();
     for digest in digests {
         match PackedFile::find_module(&digest, &stored, &parts) {
@@ -274,16 +265,16 @@ fn file(path: &Path) -> anyhow::Result<PackedFile<'static>> {
 fn module(
     args: &PageArgs,
     job: &Job,
-    data_dir: &dyn NodeDir,
+    session: &Session,
 ) -> anyhow::Result<Option<Option<PackedFile<'static>>>> {
     if job.workload != "module" {
         return Ok(Some(None));
     }
     let Some(module) = &args.module else {
-        let (stored, parts) = (data_dir.modules()?, data_dir.proof_parts());
+        let (stored, parts) = (session.node.modules()?, session.proof_parts());
         return Ok(PackedFile::find_module(&job.module, &stored, &parts).map(Some));
     };
-    let reader = guest::reader(data_dir)?;
+    let reader = guest::reader(session)?;
     let read = guest::meter(&reader, MeterFor::Runs, module.as_os_str())?.admitted;
     if read.digest() != job.module {
         bail!("`{}` is not the program of this proof, {}", module.display(), job.module);

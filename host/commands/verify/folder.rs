@@ -6,30 +6,32 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use serde_json::json;
 
-use super::{ShownVerdict, VerifyArgs};
+use super::{ProofChecker, ShownVerdict};
 use crate::{ExitStatus, print_error, print_one, proof};
 use compute_base::digest::Digest;
 use compute_batch::files;
 use compute_media::VideoProof;
 use compute_proof::Blob;
 
-/// Calls `check` with each chosen proof and its input, which is somewhere below `inputs`.
+/// Checks each chosen proof with its input, which is somewhere below `inputs`.
 pub fn verify(
-    args: &VerifyArgs,
-    (proofs, inputs): (&[PathBuf], &Path),
-    check: impl Fn(&Path, &Path) -> anyhow::Result<ShownVerdict>,
+    checker: &ProofChecker,
+    proofs: &[PathBuf],
+    inputs: &Path,
 ) -> anyhow::Result<ExitStatus> {
+    let args = checker.args;
     let mut index = InputIndex::of(files::expand(&[inputs.to_owned()], files::ANY)?);
     let all = || (0..proofs.len()).collect();
     let chosen = args.sample.map_or_else(all, |size| size.choose(proofs.len()));
-    let (mut end, mut agreeing) = (ExitStatus::Done, 0);
+    let mut end = ExitStatus::Done;
+    let mut agreeing = 0;
     for path in chosen.iter().map(|number| &proofs[*number]) {
         let checked = input_of(path).and_then(|blob| {
             let remedy = || {
                 let inputs = inputs.display();
                 format!("its input is not found in `{inputs}`; name the directory of the inputs")
             };
-            check(path, &index.find(blob).with_context(remedy)?)
+            checker.check(path, &index.find(blob).with_context(remedy)?)
         });
         let ShownVerdict { status, mut object, line } = checked.unwrap_or_else(|error| {
             let why = format!("{error:#}");
@@ -43,7 +45,8 @@ pub fn verify(
         end =
             if [end, status].contains(&ExitStatus::No) { ExitStatus::No } else { end.max(status) };
     }
-    let (checked, all) = (chosen.len(), proofs.len());
+    let checked = chosen.len();
+    let all = proofs.len();
     print_error("note", &format_args!("checked {checked} of {all} proofs; {agreeing} agree"));
     Ok(end)
 }

@@ -6,34 +6,30 @@ use std::sync::Arc;
 use anyhow::{Context as _, bail};
 use serde_json::json;
 
-use super::{JobArgs, ShownVerdict, VerifyArgs, status_of};
+use super::{JobArgs, ProofChecker, ShownVerdict, status_of};
 use crate::engines::{self, V8};
 use crate::job_inputs::{JobDefaults, JobInputArgs};
 use crate::{guest, proof};
-use compute_batch::SliceConfig;
-use compute_batch::Spool;
 use compute_batch::files::{open_asset, read_asset};
-use compute_models::{Model, ModelDir, Models};
+use compute_batch::{Session, Spool};
+use compute_models::{Model, Models};
 use compute_proof::SliceProof;
 use compute_sandbox::{EngineKind, MeterFor, MeteredModule, WorldSettings};
 use compute_slices::batch::StoredAssets as _;
 use compute_slices::job::{RunSettings, limits_of};
 use compute_slices::modules::StoredError;
-use compute_slices::verify::{
-    self, GuestError, GuestReader, JobInputs, NamedGuest, Verdict, Verifier,
-};
+use compute_slices::verify::{self, GuestError, GuestReader, JobInputs, NamedGuest, Verdict};
 
 /// Result of a check without a run.
 const ONE_PASS: &str = "the model generates this completion; it was verified in one forward pass, \
                         without repeating the run";
 
 pub fn recheck(
-    args: &VerifyArgs,
-    (proof_file, file): (&Path, &Path),
-    data_dir: &dyn ModelDir,
-    (config, reader): (&SliceConfig, &GuestReader),
-    verifier: &Verifier,
+    checker: &ProofChecker,
+    proof_file: &Path,
+    file: &Path,
 ) -> anyhow::Result<ShownVerdict> {
+    let ProofChecker { args, session, reader, verifier, .. } = checker;
     let proof = read_proof(proof_file, file)?;
     // A check costs about as much as the run. The interpreters would take many times as long.
     let engines =
@@ -45,8 +41,8 @@ pub fn recheck(
             let wasm = v8.then(|| module.admitted.wasm().to_vec());
             let guest = NamedGuest::new(&*proof.job().workload, module);
             let mut spool = Spool::default();
-            let given = (&args.job.inputs, args.model.as_deref());
-            let inputs = inputs_of((&proof, file), given, data_dir, config, &mut spool)?;
+            let model = args.model.as_deref();
+            let inputs = inputs_of(&proof, file, &args.job.inputs, model, session, &mut spool)?;
             let verdict = match &args.answer {
                 Some(answer) => {
                     let answer = read_asset("answer", answer)?;
@@ -74,7 +70,8 @@ pub fn recheck(
         },
         verdict => verdict,
     };
-    let (word, why) = (verdict.word(), verdict.why());
+    let word = verdict.word();
+    let why = verdict.why();
     let own = engines.iter().map(|engine| engine.name());
     let object = json!({
         "verdict": word,
@@ -101,25 +98,27 @@ pub fn read_proof(proof_file: &Path, file: &Path) -> anyhow::Result<SliceProof> 
 
 /// Returns the inputs of a proof's job, from the options, a model, and what the proof implies.
 pub fn inputs_of(
-    (proof, file): (&SliceProof, &Path),
-    (given, model): (&JobInputArgs, Option<&Path>),
-    data_dir: &dyn ModelDir,
-    config: &SliceConfig,
+    proof: &SliceProof,
+    file: &Path,
+    given: &JobInputArgs,
+    model: Option<&Path>,
+    session: &Session,
     spool: &mut Spool,
 ) -> anyhow::Result<JobInputs> {
+    let config = &session.node.config()?;
     let job = proof.job();
     // Nobody types again what this node has run itself.
     let environment =
-        data_dir.proof_parts().text_of_anyone(&job.world.environment).unwrap_or_default();
+        session.proof_parts().text_of_anyone(&job.world.environment).unwrap_or_default();
     let defaults = JobDefaults {
         limits: limits_of(job.limits, config.limits),
         world: WorldSettings { environment, ..job.world.settings() },
         assets: job.assets.clone(),
-        args: proof::known_args(proof, data_dir).unwrap_or_default(),
+        args: proof::known_args(proof, session).unwrap_or_default(),
     };
     let mut inputs = given.resolve(file, config, defaults, spool)?;
     if let Some(model) = model {
-        add_model(&mut inputs.settings, model, &data_dir.models()?, proof)?;
+        add_model(&mut inputs.settings, model, &Models::of(session)?, proof)?;
     }
     Ok(inputs)
 }

@@ -7,8 +7,8 @@ use clap::Args;
 
 use super::{JobArgs, ProofChecker, VerifyArgs, folder};
 use crate::{ExitStatus, print_error, proof};
+use compute_batch::Session;
 use compute_market::command_line::ProofSampling;
-use compute_models::ModelDir;
 use compute_proof::Claim;
 use compute_remote::SampleSize;
 
@@ -47,7 +47,7 @@ pub struct SampleArgs {
 }
 
 impl ProofSampling for SampleArgs {
-    type Verifier = dyn ModelDir;
+    type Verifier = Session;
 
     fn claims_in(file: &Path) -> anyhow::Result<Vec<Claim>> {
         proof::claims_in(file)
@@ -57,7 +57,7 @@ impl ProofSampling for SampleArgs {
         &self,
         proofs: &[PathBuf],
         json: bool,
-        data_dir: &Self::Verifier,
+        session: &Self::Verifier,
     ) -> anyhow::Result<ExitStatus> {
         let Some(inputs) = &self.input_directory else { return Ok(ExitStatus::Done) };
         ensure!(!proofs.is_empty(), "--proofs has no proof that the statements charge for");
@@ -74,9 +74,8 @@ impl ProofSampling for SampleArgs {
             jobs: 1,
             json,
         };
-        let checker = ProofChecker::open(&args, data_dir)?;
-        let end =
-            folder::verify(&args, (proofs, inputs), |proof, file| checker.check(proof, file))?;
+        let checker = ProofChecker::open(&args, session)?;
+        let end = folder::verify(&checker, proofs, inputs)?;
         if end == ExitStatus::No {
             print_error("note", &"for a refund, run `node account dispute PROOF FILE --on NAME`");
         }

@@ -4,19 +4,14 @@ use std::path::Path;
 
 use serde_json::json;
 
-use super::{ShownVerdict, VerifyArgs, status_of};
-use compute_batch::SliceConfig;
+use super::{ProofChecker, ShownVerdict, status_of};
 use compute_media::{VideoChecker, VideoVerdict};
 use compute_sandbox::EngineKind;
-use compute_slices::verify::{GuestReader, Verifier};
 
-pub fn check(
-    args: &VerifyArgs,
-    (proof, source): (&Path, &Path),
-    (config, reader): (&SliceConfig, &GuestReader),
-    verifier: &Verifier,
-) -> anyhow::Result<ShownVerdict> {
-    let (engines, ordered) = (args.engines.as_ref(), args.job.inputs.joined());
+pub fn check(checker: &ProofChecker, proof: &Path, source: &Path) -> anyhow::Result<ShownVerdict> {
+    let ProofChecker { args, config, reader, verifier, .. } = checker;
+    let engines = args.engines.as_ref();
+    let ordered = args.job.inputs.joined();
     let checker = VideoChecker {
         reader,
         verifier,
@@ -27,7 +22,8 @@ pub fn check(
     };
     let found = checker.check(proof, source)?;
     let VideoVerdict { verdict, segments, run_again, signer, .. } = &found;
-    let (word, why) = (verdict.word(), verdict.why());
+    let word = verdict.word();
+    let why = verdict.why();
     let object = json!({
         "verdict": word, "why": why, "parts": segments, "run_again": run_again, "signer": signer,
     });

@@ -3,8 +3,8 @@
 use anyhow::bail;
 use axum::body::Body;
 use axum::http::Request;
+use compute_interface::client::BlockingClient;
 use compute_interface::event_stream::FollowingFile;
-use compute_interface::local_api::LocalApi;
 use compute_interface::query;
 use tokio_util::io::ReaderStream;
 
@@ -17,13 +17,13 @@ const PIECE_BYTES: usize = 256 << 10;
 
 /// Uploads a bundle, and returns its receipt.
 pub fn send(
-    LocalApi { runtime, server }: LocalApi,
+    BlockingClient { runtime, client }: BlockingClient,
     query: &OutboxQuery,
     bundle: FollowingFile,
 ) -> anyhow::Result<CourierEvent> {
     let body = Body::from_stream(ReaderStream::with_capacity(bundle, PIECE_BYTES));
     let request = Request::post(format!("{OUTBOX_PATH}?{}", query::format(query)?)).body(body)?;
-    let sent = runtime.block_on(async { server.json(server.send(request).await?).await });
+    let sent = runtime.block_on(async { client.json(client.send(request).await?).await });
     // A blocking read from a pipe cannot be cancelled.
     process::end_runtime(runtime);
     match sent? {

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
 use anyhow::{Context as _, bail, ensure};
-use compute_interface::local_api::runtime;
+use compute_interface::client::runtime;
 use compute_interface::terminal::{ExitStatus, interrupted, print_one};
 use serde_json::json;
 

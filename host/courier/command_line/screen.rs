@@ -1,9 +1,9 @@
 //! Output of events as they arrive.
 
-use std::io::{self, IsTerminal as _, Write as _};
+use std::io::{self, Write as _};
 
-use compute_interface::terminal::{ExitStatus, print, print_error};
-use indicatif::{ProgressBar, ProgressStyle};
+use compute_interface::terminal::{ExitStatus, print, print_error, progress_bar};
+use indicatif::ProgressBar;
 
 use super::show;
 use crate::FlushEvent;
@@ -32,15 +32,9 @@ impl Screen {
 
     pub fn show(&mut self, event: CourierEvent) {
         match &event {
-            CourierEvent::Flush(FlushEvent::Begun { pending, .. })
-                if !self.json && io::stderr().is_terminal() =>
-            {
-                let style = ProgressStyle::with_template(
-                    "{bar:30} {pos}/{len} forwarded, {per_sec}, {elapsed}",
-                );
-                let bar = ProgressBar::new(*pending)
-                    .with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));
-                self.bar = Some(bar);
+            CourierEvent::Flush(FlushEvent::Begun { pending, .. }) if !self.json => {
+                let template = "{bar:30} {pos}/{len} forwarded, {per_sec}, {elapsed}";
+                self.bar = Some(progress_bar(*pending, template));
             }
             CourierEvent::Flush(FlushEvent::Forwarded { .. } | FlushEvent::Exported { .. }) => {
                 self.bar.iter().for_each(|bar| bar.inc(1));

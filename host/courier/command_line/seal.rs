@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
+use compute_interface::client::runtime;
 use compute_interface::event_stream::FollowingFile;
-use compute_interface::local_api::runtime;
 use compute_interface::terminal::print_error;
 
 use super::CourierNode;

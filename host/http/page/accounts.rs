@@ -7,11 +7,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::http::AppState;
 use crate::interface::auth::Caller;
-use crate::interface::local_api::{ApiError, ApiServer};
+use crate::interface::client::{ApiError, NodeClient};
 use crate::interface::operation::Operation;
 use crate::interface::problem::HttpProblem;
 
-pub struct AccountReader(ApiServer);
+pub struct AccountReader(NodeClient);
 
 /// The state of an account.
 #[derive(Deserialize)]
@@ -97,7 +97,7 @@ impl Operation for ReadStatement {
 
 impl AccountReader {
     pub fn new(state: &AppState, caller: &Caller) -> Self {
-        Self(ApiServer::Here(state.market.clone().routes().layer(Extension(caller.clone()))))
+        Self(NodeClient::InProcess(state.market.clone().routes().layer(Extension(caller.clone()))))
     }
 
     /// Returns the named account, or else the caller's own.

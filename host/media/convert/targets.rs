@@ -392,7 +392,7 @@ mod tests {
         std::fs::write(&other, "other").unwrap();
         let files = [one, other.clone()];
         let sources = Sources::find(&files, None, &["jpg".to_owned()]).unwrap();
-        let made = MadeFiles::new(top.path().join("made"));
+        let made = MadeFiles::in_state(top.path());
         let new_files = NewFiles::new(made, files.iter().map(|file| &**file), "");
         assert!(sources.check_places(&new_files).is_ok());
         assert_eq!(sources.write(&sources[0], b"new", &new_files).unwrap().len(), 1);

@@ -16,24 +16,16 @@ use serde_json::json;
 use self::known::KnownVideos;
 use self::progress::FrameBar;
 use crate::video::converter::{
-    GuestFailure, SEGMENTS_AHEAD, StepRun, StepRunner, VideoConverter, VideoOrder,
+    GuestFailure, SEGMENTS_AHEAD, VIDEOS_AT_ONCE, VideoConverter, VideoOrder,
 };
 use crate::video::proof::VideoProof;
-use compute_base::binary::Binary;
 use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
 use compute_base::storage::digest_of;
-use compute_batch::NewFiles;
-use compute_batch::NodeDir;
-use compute_batch::{self as batch, JobRunner};
+use compute_batch::{BatchClient, NewFiles, Session, with_client};
+use compute_interface::client::NodeClient;
 use compute_interface::terminal::{ExitStatus, print, print_error};
-use compute_slices::batch::{BatchFile, BatchRequest};
 use compute_slices::job::LimitsChoice;
-use compute_slices::runner::RunAnswer;
-
-/// Videos that are converted in parallel: while one is concatenated, the segments of the next keep
-/// all cores busy.
-const VIDEOS_AT_ONCE: usize = 2;
 
 /// A video to make.
 pub struct NewVideo {
@@ -66,39 +58,32 @@ struct Converted {
 
 /// All that the conversions of a command share.
 struct VideoCommand<'a> {
-    converter: VideoConverter<CommandSteps>,
+    converter: VideoConverter,
     options: VideoOptions,
     new_files: &'a NewFiles,
     known: KnownVideos,
     bar: FrameBar,
 }
 
-/// Runs the steps of videos by the running node, or by this process.
-struct CommandSteps {
-    runner: JobRunner,
-    limits: LimitsChoice,
-    no_cache: bool,
-}
-
 /// Converts the videos, and reports each to the user.
 pub fn convert(
-    data_dir: &dyn NodeDir,
+    session: &Session,
     videos: &[NewVideo],
     options: VideoOptions,
     new_files: &NewFiles,
 ) -> anyhow::Result<ExitStatus> {
     let bar = FrameBar::default();
-    let work = async |runner: JobRunner| {
-        let segments_ahead = match runner {
-            JobRunner::InProcess(_) => {
+    let work = async |client: BatchClient| {
+        let segments_ahead = match client {
+            NodeClient::InProcess(_) => {
                 let cores = compute_base::process::cores();
                 2 * options.jobs.map_or(cores, |jobs| jobs as usize)
             }
-            JobRunner::Node(_) | JobRunner::Remote(_) => SEGMENTS_AHEAD,
+            NodeClient::Socket(_) | NodeClient::Remote(_) => SEGMENTS_AHEAD,
         };
-        let steps = CommandSteps { runner, limits: options.limits, no_cache: options.no_cache };
-        let converter = VideoConverter::new(steps, segments_ahead);
-        let known = KnownVideos::of(data_dir);
+        let converter =
+            VideoConverter::new(client, options.limits, options.no_cache, segments_ahead);
+        let known = KnownVideos::of(session);
         let command = VideoCommand { converter, options, new_files, known, bar: bar.clone() };
         let command = &command;
         let mut ended = stream::iter(videos)
@@ -110,7 +95,7 @@ pub fn convert(
         }
         Ok(end)
     };
-    let end = batch::with_runner(data_dir, options.jobs, work);
+    let end = with_client(session, options.jobs, work);
     bar.clear();
     Ok(end?.unwrap_or_else(|| {
         print_error("interrupted", &"finished segments are kept; repeat the command to resume");
@@ -172,11 +157,11 @@ impl VideoCommand<'_> {
         }
         let order = VideoOrder {
             source: &video.source,
+            is_upload: false,
             to: &video.to,
             // A disk with space for the output has space for its segments.
             directory: video.path.parent().unwrap_or(Path::new("")),
             name: video.path.file_name().unwrap_or_default(),
-            uses_segments: !self.options.no_cache,
             bytes_max: u64::MAX,
         };
         let bar = &self.bar;
@@ -224,25 +209,6 @@ impl VideoCommand<'_> {
         let bytes = video.path.metadata()?.len();
         let notes = BTreeSet::new();
         Ok(is_enough.then_some(Converted { bytes, frames: 0, was_there: true, notes }))
-    }
-}
-
-impl StepRunner for CommandSteps {
-    async fn run(&self, run: StepRun<'_>) -> anyhow::Result<RunAnswer> {
-        let StepRun { step, video, slice, known_output } = run;
-        let absolute = |path: &Path| std::path::absolute(path).map(Binary::of_path);
-        let file = BatchFile {
-            path: absolute(video)?,
-            copy: slice.map(absolute).transpose()?,
-            known_output,
-        };
-        let request = BatchRequest {
-            limits: self.limits,
-            no_cache: self.no_cache,
-            with_compiling: false,
-            ..batch::of_workload(step.module()?, vec![file], &step.args)
-        };
-        self.runner.run(request).await
     }
 }
 

@@ -7,11 +7,13 @@ use parking_lot::Mutex;
 use crate::video::converter::VideoEvent;
 
 /// Frames of a video, as its conversion reports them.
-#[derive(Default)]
-pub struct VideoProgress(Mutex<Option<Conversion>>);
+#[derive(Debug, Default)]
+pub struct VideoProgress(Mutex<Conversion>);
 
+#[derive(Debug, Default)]
 struct Conversion {
-    since: Instant,
+    /// `None` until the video is split.
+    since: Option<Instant>,
     frames: u64,
     finished: u64,
     /// Finished frames that were not there before.
@@ -29,24 +31,12 @@ pub struct FrameCounts {
 }
 
 impl VideoProgress {
-    /// Begins a conversion.
-    pub fn begin(&self) {
-        let since = Instant::now();
-        *self.0.lock() = Some(Conversion { since, frames: 0, finished: 0, converted: 0 });
-    }
-
-    /// Ends a conversion that will be tried again.
-    pub fn pause(&self) {
-        *self.0.lock() = None;
-    }
-
     pub fn report(&self, event: VideoEvent) {
         let mut conversion = self.0.lock();
-        let Some(conversion) = &mut *conversion else { return };
         match event {
             VideoEvent::Planned { frames } => {
                 conversion.frames = frames;
-                conversion.since = Instant::now();
+                conversion.since = Some(Instant::now());
             }
             VideoEvent::Finished { frames, was_there } => {
                 conversion.finished += frames;
@@ -56,13 +46,11 @@ impl VideoProgress {
         }
     }
 
-    /// Returns `None` while the video waits.
-    pub fn counts(&self) -> Option<FrameCounts> {
-        self.0.lock().as_ref().map(|Conversion { since, frames, finished, converted }| {
-            let rate = *converted as f64 / since.elapsed().as_secs_f64().max(f64::EPSILON);
-            let per_second = (*converted > 0).then_some(rate);
-            FrameCounts { frames: *frames, finished: *finished, per_second }
-        })
+    pub fn counts(&self) -> FrameCounts {
+        let Conversion { since, frames, finished, converted } = *self.0.lock();
+        let rate =
+            |since: Instant| converted as f64 / since.elapsed().as_secs_f64().max(f64::EPSILON);
+        FrameCounts { frames, finished, per_second: since.filter(|_| converted > 0).map(rate) }
     }
 }
 
@@ -73,18 +61,14 @@ mod tests {
     #[test]
     fn frames_that_were_there_do_not_count_as_speed() {
         let progress = VideoProgress::default();
-        assert_eq!(progress.counts(), None);
-        progress.begin();
-        assert_eq!(progress.counts(), Some(FrameCounts::default()));
+        assert_eq!(progress.counts(), FrameCounts::default());
         progress.report(VideoEvent::Planned { frames: 100 });
         progress.report(VideoEvent::Finished { frames: 40, was_there: true });
         let counts = progress.counts();
-        assert_eq!(counts, Some(FrameCounts { frames: 100, finished: 40, per_second: None }));
+        assert_eq!(counts, FrameCounts { frames: 100, finished: 40, per_second: None });
         progress.report(VideoEvent::Finished { frames: 10, was_there: false });
-        let counts = progress.counts().unwrap();
+        let counts = progress.counts();
         assert_eq!(counts.finished, 50);
         assert!(counts.per_second.is_some_and(|rate| rate > 0.0));
-        progress.pause();
-        assert_eq!(progress.counts(), None);
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! | name     | content                                                      |
 //! |----------|--------------------------------------------------------------|
-//! | `source` | the uploaded video, until it is converted                    |
+//! | `source` | the uploaded video, until it is converted; kept for a retry  |
 //! | `task`   | `VideoTask`. Without this file, the video was not accepted   |
 //! | `parts/` | finished segments, until the video is converted              |
 //! | `film`   | the output                                                   |
@@ -12,22 +12,27 @@
 //!
 //! `staged/` beside them has videos that are being sent.
 
+use std::collections::HashMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufWriter, Write as _};
 use std::path::{Path, PathBuf};
 
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
+use super::settings::Settings;
 use super::task::{VideoOutcome, VideoTask};
 use crate::video::converter::ConcatenatedVideo;
 use compute_base::digest::Digest;
 use compute_base::private_file;
 use compute_base::storage::{
-    Reserve, StagedFile, StagingDirectory, StorageError, WrittenFile, decode, encode, entries,
+    Evicted, Retention, StagingDirectory, StorageError, WrittenFile, decode, encode, entries,
     if_exists,
 };
+use compute_base::tenant::Tenant;
 use compute_proof::Blob;
-use compute_slices::tasks::TaskId;
+use compute_slices::queue::{KEPT_INPUT_SHARE, NewTask, TaskId, TaskInfo, WaitingTask};
+use compute_slices::runs::TaskFile;
 
 /// Beginning of the name of a directory that is being deleted.
 const REMOVED: &str = "removed-";
@@ -37,83 +42,108 @@ const RECORD_BYTES_MAX: u64 = 64 << 10;
 
 pub struct VideoStore {
     directory: PathBuf,
-    staging: StagingDirectory,
+    pub staging: StagingDirectory,
+    pub settings: Settings,
+    index: Mutex<VideoIndex>,
 }
 
-/// A video that was accepted, and how it has ended.
-pub struct StoredVideo {
-    pub id: TaskId,
-    pub task: VideoTask,
-    pub outcome: Option<VideoOutcome>,
-}
+pub type StoredVideo = TaskInfo<VideoTask, VideoOutcome>;
 
-/// A file that a client can fetch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum VideoFile {
-    Video,
-    Proof,
+/// The records of all videos.
+#[derive(Default)]
+struct VideoIndex {
+    videos: HashMap<TaskId, StoredVideo>,
+    ended: Retention<Tenant, TaskId>,
+    last_number: u64,
 }
 
 impl VideoStore {
-    /// Opens the store, and returns its videos in the order of their acceptance. No other process
-    /// may have it open. New videos leave `reserve` free.
+    /// Opens the store, and returns its unfinished videos in the order of their acceptance. No
+    /// other process may have it open.
     pub fn open(
         directory: PathBuf,
-        reserve: Reserve,
-    ) -> Result<(Self, Vec<StoredVideo>), StorageError> {
+        settings: Settings,
+    ) -> Result<(Self, Vec<WaitingTask>), StorageError> {
         let staging = StagingDirectory::new(directory.clone());
-        staging.set_reserve(reserve);
         staging.remove_leftovers()?;
-        let store = Self { directory, staging };
-        let mut videos = Vec::new();
+        let store = Self { directory, staging, settings, index: Mutex::default() };
+        let mut waiting = Vec::new();
         for entry in entries(&store.directory)? {
             let path = entry.map_err(StorageError::at(&store.directory))?.path();
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             if let Ok(id) = name.parse::<TaskId>() {
-                videos.extend(store.read(id)?);
+                waiting.extend(store.read(id)?);
             } else if name.starts_with(REMOVED) {
                 fs::remove_dir_all(&path).map_err(StorageError::at(&path))?;
             }
         }
-        videos.sort_by_key(|video| video.task.number);
-        Ok((store, videos))
+        store.evict_over_quota();
+        waiting.sort_by_key(|video| video.number);
+        Ok((store, waiting))
     }
 
-    /// Reads a video. Removes what a killed process has left of one that was not accepted, or is
-    /// converted.
-    fn read(&self, id: TaskId) -> Result<Option<StoredVideo>, StorageError> {
+    /// Adds a video to the index, and returns it if it is unfinished. Removes what a killed process
+    /// has left of one that was not accepted, or has ended.
+    fn read(&self, id: TaskId) -> Result<Option<WaitingTask>, StorageError> {
         let directory = self.directory_of(&id);
-        let Some(task) = record(&directory.join("task"))? else {
-            self.remove(&id)?;
+        let Some(task) = record::<VideoTask>(&directory.join("task"))? else {
+            self.delete(&id)?;
             return Ok(None);
         };
-        let outcome = record(&directory.join("ending"))?;
-        if let Some(outcome) = &outcome {
-            remove_rest(&directory, outcome);
-        }
-        Ok(Some(StoredVideo { id, task, outcome }))
+        let waiting =
+            WaitingTask { number: task.number, tenant: task.tenant(), id, bytes: task.bytes };
+        self.index.lock().add(id, task);
+        let Some(outcome) = record(&directory.join("ending"))? else { return Ok(Some(waiting)) };
+        self.end(&id, outcome);
+        Ok(None)
     }
 
-    /// Begins to write a video that a client sends.
-    pub fn stage(&self) -> Result<StagedFile, StorageError> {
-        self.staging.stage()
-    }
-
-    /// Returns when the video is on disk, together with what its client wants.
+    /// Returns the number of a new video when it is on disk, together with its options `to`.
     pub fn accept(
         &self,
-        id: &TaskId,
+        NewTask { id, tenant, accepted_ms }: &NewTask,
+        to: String,
         source: WrittenFile,
-        task: &VideoTask,
-    ) -> Result<(), StorageError> {
+    ) -> Result<u64, StorageError> {
+        let number = self.index.lock().next_number();
+        let token = tenant.token().map(str::to_owned);
+        let task =
+            VideoTask { number, token, to, bytes: source.bytes(), accepted_ms: *accepted_ms };
         let directory = self.directory_of(id);
         let write = || {
             private_file::make_directory(&directory).map_err(StorageError::at(&directory))?;
             source.rename_durably(&self.source(id))?;
             let path = directory.join("task");
-            private_file::create(&path, &encode(task)).map_err(StorageError::at(&path))
+            private_file::create(&path, &encode(&task)).map_err(StorageError::at(&path))
         };
-        write().inspect_err(|_| drop(self.remove(id)))
+        write().inspect_err(|_| drop(self.delete(id)))?;
+        self.index.lock().add(*id, task);
+        Ok(number)
+    }
+
+    pub fn video(&self, id: &TaskId) -> Option<StoredVideo> {
+        self.index.lock().videos.get(id).cloned()
+    }
+
+    /// Returns the ids of the videos of `tenant` with numbers below `before`, the newest first.
+    pub fn ids(&self, tenant: &Tenant, before: u64) -> Vec<TaskId> {
+        let index = self.index.lock();
+        let is_wanted = |task: &VideoTask| task.number < before && task.tenant() == *tenant;
+        let mut own: Vec<_> = index.videos.iter().filter(|(_, it)| is_wanted(&it.task)).collect();
+        own.sort_unstable_by_key(|(_, video)| std::cmp::Reverse(video.task.number));
+        own.into_iter().map(|(id, _)| *id).collect()
+    }
+
+    /// Returns the numbers and ids of up to `max` such videos that have ended.
+    pub fn ended(&self, tenant: &Tenant, before: u64, max: usize) -> Vec<(u64, TaskId)> {
+        let index = self.index.lock();
+        let ended = index.ended.newest_first(tenant, before);
+        ended.map(|(number, id)| (number, *id)).take(max).collect()
+    }
+
+    /// Returns the bytes of the videos that have ended.
+    pub fn held_bytes(&self) -> u64 {
+        self.index.lock().ended.all().bytes
     }
 
     pub fn source(&self, id: &TaskId) -> PathBuf {
@@ -127,7 +157,7 @@ impl VideoStore {
 
     /// Returns when the new video and its proof are on disk.
     pub fn write(&self, id: &TaskId, concatenated: &ConcatenatedVideo) -> io::Result<(Blob, Blob)> {
-        let path = self.path(id, VideoFile::Video);
+        let path = self.path(id, TaskFile::Output);
         let options = &mut OpenOptions::new();
         let file = private_file::open(&path, options.write(true).create(true).truncate(true))?;
         let mut to = BufWriter::new(file);
@@ -135,28 +165,87 @@ impl VideoStore {
         to.flush()?;
         to.get_ref().sync_all()?;
         let proof = concatenated.proof()?.to_bytes()?;
-        private_file::replace(&self.path(id, VideoFile::Proof), &proof)?;
+        private_file::replace(&self.path(id, TaskFile::Proof), &proof)?;
         let proof = Blob { blake3: Digest::of(&proof), bytes: proof.len() as u64 };
         Ok((Blob { blake3, bytes }, proof))
     }
 
-    /// Returns when the end is on disk. The video that was sent is deleted then, and so are its
-    /// segments.
+    /// Returns when the end is on disk. Deletes a video that was forgotten instead.
     pub fn finish(&self, id: &TaskId, outcome: &VideoOutcome) -> Result<(), StorageError> {
-        let directory = self.directory_of(id);
-        let path = directory.join("ending");
-        private_file::replace(&path, &encode(outcome)).map_err(StorageError::at(&path))?;
-        remove_rest(&directory, outcome);
+        if self.video(id).is_some() {
+            let path = self.directory_of(id).join("ending");
+            private_file::replace(&path, &encode(outcome)).map_err(StorageError::at(&path))?;
+        }
+        if !self.end(id, outcome.clone()) {
+            return self.delete(id);
+        }
+        self.evict_over_quota();
         Ok(())
     }
 
-    pub fn open_file(&self, id: &TaskId, file: VideoFile) -> Result<File, StorageError> {
+    /// Publishes an outcome that is on disk, and returns whether the video is known. Deletes what
+    /// only a conversion needs. A failed video keeps its source, unless that is too long.
+    fn end(&self, id: &TaskId, outcome: VideoOutcome) -> bool {
+        let Some(VideoTask { bytes, .. }) = self.video(id).map(|video| video.task) else {
+            return false;
+        };
+        let has_failed = matches!(outcome, VideoOutcome::Failed { .. });
+        let keeps_input = has_failed
+            && bytes <= self.settings.finished_bytes_max / KEPT_INPUT_SHARE
+            && self.source(id).exists();
+        // The next start tries again what fails here.
+        let _ = fs::remove_dir_all(self.segments(id));
+        if !keeps_input {
+            let _ = fs::remove_file(self.source(id));
+        }
+        if has_failed {
+            let _ = fs::remove_file(self.path(id, TaskFile::Output));
+            let _ = fs::remove_file(self.path(id, TaskFile::Proof));
+        }
+        let VideoIndex { videos, ended, .. } = &mut *self.index.lock();
+        let Some(video) = videos.get_mut(id) else { return false };
+        let held_bytes = if keeps_input { bytes } else { outcome.bytes() };
+        ended.add(&video.task.tenant(), video.task.number, *id, held_bytes);
+        video.ending = Some(outcome);
+        video.keeps_input = keeps_input;
+        true
+    }
+
+    fn evict_over_quota(&self) {
+        let Settings { finished_max, finished_bytes_max, .. } = self.settings;
+        loop {
+            let mut index = self.index.lock();
+            let Some(victim) = index.ended.next_victim(finished_max, finished_bytes_max) else {
+                return;
+            };
+            index.remove(&victim.entry);
+            drop(index);
+            if let Err(error) = self.delete(&victim.entry) {
+                tracing::warn!(video = %victim.entry, "cannot delete a video: {error}");
+            }
+        }
+    }
+
+    /// Removes a video from the index if it has not ended. Its end then deletes its files.
+    pub fn forget_unfinished(&self, id: &TaskId) {
+        let mut index = self.index.lock();
+        if index.videos.get(id).is_some_and(|video| video.ending.is_none()) {
+            index.remove(id);
+        }
+    }
+
+    /// Deletes all of a video that nothing converts.
+    pub fn remove(&self, id: &TaskId) -> Result<(), StorageError> {
+        self.index.lock().remove(id);
+        self.delete(id)
+    }
+
+    pub fn open_file(&self, id: &TaskId, file: TaskFile) -> Result<File, StorageError> {
         let path = self.path(id, file);
         File::open(&path).map_err(StorageError::at(&path))
     }
 
-    /// Deletes all of a video.
-    pub fn remove(&self, id: &TaskId) -> Result<(), StorageError> {
+    fn delete(&self, id: &TaskId) -> Result<(), StorageError> {
         let removed = self.directory.join(format!("{REMOVED}{id}"));
         let renamed = if_exists(fs::rename(self.directory_of(id), &removed))
             .and_then(|found| found.map_or(Ok(()), |()| fs::remove_dir_all(&removed)));
@@ -167,24 +256,30 @@ impl VideoStore {
         self.directory.join(id.to_string())
     }
 
-    fn path(&self, id: &TaskId, file: VideoFile) -> PathBuf {
+    fn path(&self, id: &TaskId, file: TaskFile) -> PathBuf {
         self.directory_of(id).join(match file {
-            VideoFile::Video => "film",
-            VideoFile::Proof => "proof",
+            TaskFile::Output => "film",
+            TaskFile::Proof => "proof",
         })
     }
 }
 
-/// Deletes what only a conversion needs, and a new video that is too large. The next start tries
-/// again what fails here.
-fn remove_rest(directory: &Path, outcome: &VideoOutcome) {
-    let _ = fs::remove_dir_all(directory.join("parts"));
-    let made: &[&str] = match outcome {
-        VideoOutcome::Done { .. } => &[],
-        VideoOutcome::Failed { .. } => &["film", "proof"],
-    };
-    for name in ["source"].iter().chain(made) {
-        let _ = fs::remove_file(directory.join(name));
+impl VideoIndex {
+    const fn next_number(&mut self) -> u64 {
+        self.last_number += 1;
+        self.last_number
+    }
+
+    fn add(&mut self, id: TaskId, task: VideoTask) {
+        self.last_number = self.last_number.max(task.number);
+        let input_bytes = task.bytes;
+        self.videos.insert(id, TaskInfo { task, input_bytes, ending: None, keeps_input: false });
+    }
+
+    fn remove(&mut self, id: &TaskId) {
+        if let Some(TaskInfo { task, .. }) = self.videos.remove(id) {
+            self.ended.remove(&task.tenant(), task.number, Evicted::Entry);
+        }
     }
 }
 
@@ -203,46 +298,48 @@ fn record<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, StorageError> {
 mod tests {
     use super::*;
 
-    fn open(directory: &Path) -> (VideoStore, Vec<StoredVideo>) {
-        VideoStore::open(directory.join("videos"), Reserve::new(Vec::new(), 0)).unwrap()
+    /// The source of a failed video is kept up to 7 bytes.
+    fn open(directory: &Path) -> (VideoStore, Vec<WaitingTask>) {
+        let settings = Settings { finished_bytes_max: 7 * KEPT_INPUT_SHARE, ..Settings::default() };
+        VideoStore::open(directory.join("videos"), settings).unwrap()
     }
 
-    fn accept(store: &VideoStore, number: u64) -> TaskId {
-        let id = TaskId::from_bytes([number as u8; 16]);
-        let mut staged = store.stage().unwrap();
-        staged.write(b"a video").unwrap();
-        let task =
-            VideoTask { number, token: None, to: "webm".to_owned(), bytes: 6, accepted_ms: number };
-        store.accept(&id, staged.finish().unwrap(), &task).unwrap();
+    fn accept(store: &VideoStore, number: u8, source: &[u8]) -> TaskId {
+        let id = TaskId::from_bytes([number; 16]);
+        let mut staged = store.staging.stage().unwrap();
+        staged.write(source).unwrap();
+        let new = NewTask { id, tenant: Tenant::OWNER, accepted_ms: 0 };
+        store.accept(&new, "webm".to_owned(), staged.finish().unwrap()).unwrap();
         id
     }
 
-    /// Each `return` stands for a kill.
     #[test]
     fn a_killed_process_leaves_whole_videos_or_nothing() {
         let top = tempfile::tempdir().unwrap();
         let (store, _) = open(top.path());
-        let [second, first, unaccepted, ended] = [2, 1, 3, 4].map(|number| accept(&store, number));
+        let [first, second, unaccepted, kept] =
+            [2, 1, 3, 4].map(|it| accept(&store, it, b"a video"));
+        let long = accept(&store, 5, b"a long video");
         fs::remove_file(store.directory_of(&unaccepted).join("task")).unwrap();
-        let failed = VideoOutcome::failed("guest_failed", "no video");
-        store.finish(&ended, &failed).unwrap();
-        let video = store.path(&ended, VideoFile::Video);
-        for left in [&store.source(&ended), &video] {
+        for id in [kept, long] {
+            store.finish(&id, &VideoOutcome::failed("guest_failed", "no video")).unwrap();
+        }
+        let video = store.path(&long, TaskFile::Output);
+        for left in [&store.source(&long), &video] {
             fs::write(left, "left").unwrap();
         }
         fs::create_dir(top.path().join("videos").join(format!("{REMOVED}x"))).unwrap();
-        let unfinished = store.stage().unwrap();
-        std::mem::forget(unfinished);
+        std::mem::forget(store.staging.stage().unwrap());
 
-        let (store, videos) = open(top.path());
-        let found: Vec<(TaskId, bool)> =
-            videos.iter().map(|video| (video.id, video.outcome.is_some())).collect();
-        assert_eq!(found, [(first, false), (second, false), (ended, true)]);
-        assert_eq!(fs::read(store.source(&first)).unwrap(), b"a video");
-        assert!(!store.source(&ended).exists() && !video.exists());
-        assert_eq!(entries(&store.directory).unwrap().count(), 4, "three videos and `staged`");
+        let (store, waiting) = open(top.path());
+        assert_eq!(waiting.iter().map(|video| video.id).collect::<Vec<_>>(), [first, second]);
+        assert_eq!(fs::read(store.source(&kept)).unwrap(), b"a video");
+        assert_eq!([kept, long].map(|id| store.video(&id).unwrap().keeps_input), [true, false]);
+        assert!(!store.source(&long).exists() && !video.exists());
+        assert_eq!(store.held_bytes(), 7);
+        assert_eq!(entries(&store.directory).unwrap().count(), 5, "four videos and `staged`");
         store.remove(&first).unwrap();
         store.remove(&first).unwrap();
-        assert_eq!(open(top.path()).1.len(), 2);
+        assert_eq!(open(top.path()).1.len(), 1);
     }
 }

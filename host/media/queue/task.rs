@@ -40,8 +40,9 @@ pub enum VideoOutcome {
 }
 
 impl VideoTask {
-    pub fn is_of(&self, tenant: &Tenant) -> bool {
-        self.token.as_deref() == tenant.token()
+    /// Its token had a valid name.
+    pub fn tenant(&self) -> Tenant {
+        self.token.as_deref().and_then(|name| name.parse().ok()).unwrap_or(Tenant::OWNER)
     }
 }
 

@@ -14,38 +14,30 @@ use tokio::sync::Semaphore;
 use super::proof::{self, VideoProof};
 use super::recipe::{Plan, PlannedStep, Recipe};
 use super::segments::SegmentFiles;
+use compute_base::binary::Binary;
 use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
 use compute_base::storage::digest_of;
+use compute_batch::{BatchClient, of_workload, run_one};
 use compute_proof::SliceProof;
-use compute_slices::job::MUX;
+use compute_slices::batch::{BatchFile, BatchRequest};
+use compute_slices::job::{LimitsChoice, MUX};
 use compute_slices::runner::{CacheSource, RunAnswer};
+
+/// Videos that are converted in parallel: while one is concatenated, the segments of the next keep
+/// all cores busy.
+pub const VIDEOS_AT_ONCE: usize = 2;
 
 /// Segments that run or wait: enough for the machines of a cluster. Each has its slice on disk,
 /// some megabytes.
 pub const SEGMENTS_AHEAD: usize = 64;
 
-/// Runs the jobs of a video.
-pub trait StepRunner: Sync {
-    /// Runs a step, and returns its output. A guest's failure is not an `Err`.
-    fn run(&self, run: StepRun<'_>) -> impl Future<Output = anyhow::Result<RunAnswer>> + Send;
-}
-
-/// One run of a step.
-#[derive(Clone, Copy)]
-pub struct StepRun<'a> {
-    pub step: &'a PlannedStep,
-    pub video: &'a Path,
-    /// File with the bytes to work on, if these are not the video itself.
-    pub slice: Option<&'a Path>,
-    /// Digest of an output that already exists. If this is the result, the runner may omit it.
-    pub known_output: Option<Digest>,
-}
-
 /// A video to convert.
 #[derive(Clone, Copy)]
 pub struct VideoOrder<'a> {
     pub source: &'a Path,
+    /// Whether the source is in the node's own state, whose other files never enter a job.
+    pub is_upload: bool,
     /// Format and options, such as `webm 720`.
     pub to: &'a str,
     /// Directory for the finished segments, from which an interrupted conversion resumes.
@@ -53,8 +45,6 @@ pub struct VideoOrder<'a> {
     /// Name of the new video there. Copies of one video have segments of their own, because each
     /// conversion deletes its segments.
     pub name: &'a OsStr,
-    /// Whether finished segments are reused. The runner must have their proofs, too.
-    pub uses_segments: bool,
     /// Most bytes of all finished segments.
     pub bytes_max: u64,
 }
@@ -81,8 +71,12 @@ pub struct GuestFailure(String);
 pub struct VideoTooLarge(pub u64);
 
 /// Converts videos, whose segments share its limit.
-pub struct VideoConverter<R> {
-    runner: R,
+pub struct VideoConverter {
+    client: BatchClient,
+    /// Limits of each step.
+    limits: LimitsChoice,
+    /// Whether known results and finished segments are computed again.
+    no_cache: bool,
     segments: Semaphore,
 }
 
@@ -110,11 +104,16 @@ struct FinishedSegment {
     log: Vec<u8>,
 }
 
-impl<R: StepRunner> VideoConverter<R> {
+impl VideoConverter {
     /// At most `segments_ahead` segments run or wait at once.
-    pub fn new(runner: R, segments_ahead: usize) -> Self {
+    pub fn new(
+        client: BatchClient,
+        limits: LimitsChoice,
+        no_cache: bool,
+        segments_ahead: usize,
+    ) -> Self {
         // No owner: the videos of a converter belong to one.
-        Self { runner, segments: Semaphore::new(segments_ahead) }
+        Self { client, limits, no_cache, segments: Semaphore::new(segments_ahead) }
     }
 
     /// Converts a video, and tells `report` how far it is.
@@ -187,8 +186,9 @@ impl<R: StepRunner> VideoConverter<R> {
     ) -> anyhow::Result<FinishedSegment> {
         let _permit = self.segments.acquire().await?;
         let job = &plan.jobs[index];
-        let (slice, source, is_used) =
-            (job.slice.clone(), video.source.to_owned(), video.uses_segments);
+        let slice = job.slice.clone();
+        let source = video.source.to_owned();
+        let is_used = !self.no_cache;
         let to = files.clone();
         let written = blocking(move || -> std::io::Result<Option<Digest>> {
             to.write_slice(index, &slice, &source)?;
@@ -206,7 +206,8 @@ impl<R: StepRunner> VideoConverter<R> {
             }
             answer => answer?,
         };
-        let (result, to) = (answer.result.clone(), files.clone());
+        let result = answer.result.clone();
+        let to = files.clone();
         blocking(move || match &result.output {
             Some(output) => to.write_output(index, &output[..]),
             None => Ok(()),
@@ -219,7 +220,8 @@ impl<R: StepRunner> VideoConverter<R> {
         Ok(FinishedSegment { proof: answer.result.proof.clone(), log: answer.result.log.clone() })
     }
 
-    /// Runs a step on a slice, or else on the video itself.
+    /// Runs a step on a slice, or else on the video itself. If its output is `known_output`, the
+    /// result may lack it.
     async fn run(
         &self,
         video: VideoOrder<'_>,
@@ -227,8 +229,20 @@ impl<R: StepRunner> VideoConverter<R> {
         slice: Option<&Path>,
         known_output: Option<Digest>,
     ) -> anyhow::Result<RunAnswer> {
-        let run = StepRun { step, video: video.source, slice, known_output };
-        let answer = self.runner.run(run).await?;
+        let absolute = |path: &Path| std::path::absolute(path).map(Binary::of_path);
+        let copy = slice.or(video.is_upload.then_some(video.source));
+        let file = BatchFile {
+            path: absolute(video.source)?,
+            copy: copy.map(absolute).transpose()?,
+            known_output,
+        };
+        let request = BatchRequest {
+            limits: self.limits,
+            no_cache: self.no_cache,
+            with_compiling: false,
+            ..of_workload(step.module()?, vec![file], &step.args)
+        };
+        let answer = run_one(&self.client, request).await?;
         match answer.result.outcome.is_done() {
             true => Ok(answer),
             false => Err(GuestFailure(answer.result.reason()).into()),

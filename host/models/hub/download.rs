@@ -2,11 +2,12 @@
 //! and has its checksum.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{IsTerminal as _, Seek as _, SeekFrom, Write as _};
+use std::io::{Seek as _, SeekFrom, Write as _};
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context as _, bail};
-use indicatif::{ProgressBar, ProgressStyle};
+use compute_interface::terminal::progress_bar;
+use indicatif::ProgressBar;
 use reqwest::{Response, StatusCode};
 
 use super::checksum::Checksum;
@@ -143,11 +144,6 @@ impl Download {
 }
 
 fn bar(name: &str) -> ProgressBar {
-    if !std::io::stderr().is_terminal() {
-        return ProgressBar::hidden();
-    }
     let template = "{msg} {bar:20} {bytes} of {total_bytes}, {bytes_per_sec}, {eta} left";
-    let style = ProgressStyle::with_template(template);
-    let style = style.unwrap_or_else(|_| ProgressStyle::default_bar());
-    ProgressBar::no_length().with_style(style).with_message(name.to_owned())
+    progress_bar(0, template).with_message(name.to_owned())
 }

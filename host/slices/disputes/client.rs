@@ -5,7 +5,7 @@ use std::io;
 use axum::body::Body;
 use axum::http::Request;
 use compute_interface::body::FormWriter;
-use compute_interface::local_api::{ApiError, ApiServer};
+use compute_interface::client::{ApiError, NodeClient};
 use compute_interface::query;
 use compute_market::{COST_MAX, DisputeRuling, Money};
 
@@ -29,7 +29,7 @@ pub enum SendDisputeError {
 
 /// Sends a proof with the files of its job, and waits for the ruling. The slice must be a file.
 pub async fn send_dispute(
-    seller: &ApiServer,
+    seller: &NodeClient,
     proof: &SliceProof,
     inputs: &JobInputs,
     cost_max: Option<Money>,

@@ -8,10 +8,10 @@ use crate::base::text::printable;
 use crate::digest::Digest;
 use crate::job::{Tenant, Workload};
 use crate::proof::SliceProof;
+use crate::queue::{TaskId, TaskPhase};
 use crate::routes::slices::output::EndedRun;
-use crate::runs::{RunState, RunSummary, find};
+use crate::runs::{RunState, RunSummary, ShownRun};
 use crate::service::SliceService;
-use crate::tasks::{Status, TaskId, TaskPhase};
 use compute_interface::figures::{ago, bar, bytes, count, duration_us, long};
 use compute_interface::page::{empty, field, heading, live};
 use compute_interface::problem::HttpProblem;
@@ -19,20 +19,21 @@ use compute_interface::problem::HttpProblem;
 /// Refresh interval of a task that has not ended.
 const REFRESH_SECONDS: u32 = 2;
 
-/// Longest part of a log on the page; `/v1/slices/{id}/log` has all of it.
+/// Longest part of a log on the page; `/v1/runs/{id}/log` has all of it.
 const LOG_BYTES_MAX: usize = 64 << 10;
 
 /// Renders the page of the run or task whose id is `id`.
 pub fn page(service: &SliceService, tenant: &Tenant, id: &str) -> Result<Markup, HttpProblem> {
-    let run = find(&service.queue, tenant, id)?;
+    let shown = service.runs.show(tenant, id)?;
+    let run = &shown.summary;
     let is_live = matches!(run.state, RunState::Waiting | RunState::Running);
-    let content = content(service, tenant, &run)?;
+    let content = content(service, tenant, &shown)?;
     Ok(html! {
         h1 { (runs::module(&run.module)) }
         @if is_live {
             (live(&format!("run/{id}"), REFRESH_SECONDS, &content))
             p .actions.scripted {
-                button type="button" data-cancel={ "/v1/slices/" (id) "/cancel" } { "Cancel" }
+                button type="button" data-cancel={ "/v1/runs/" (id) "/cancel" } { "Cancel" }
             }
         } @else {
             (content)
@@ -40,63 +41,44 @@ pub fn page(service: &SliceService, tenant: &Tenant, id: &str) -> Result<Markup,
     })
 }
 
-/// Returns the id of a failed task if the node still has its input.
-fn repeatable_task(
-    service: &SliceService,
-    tenant: &Tenant,
-    run: &RunSummary,
-) -> Result<Option<TaskId>, HttpProblem> {
-    let status = status(service, tenant, run)?.filter(|status| status.known.keeps_input);
-    Ok(status.map(|status| status.known.task.id))
-}
-
-fn status(
-    service: &SliceService,
-    tenant: &Tenant,
-    run: &RunSummary,
-) -> Result<Option<Status>, HttpProblem> {
-    let task = run.task.as_ref().and_then(|task| task.parse().ok());
-    let status = task.map(|task| service.queue.status(tenant, &task)).transpose();
-    Ok(status.map_err(|error| HttpProblem::of_host("store", &error))?.flatten())
-}
-
 /// Renders the part of the page that changes while a task runs.
 pub fn part(service: &SliceService, tenant: &Tenant, id: &str) -> Result<Markup, HttpProblem> {
-    content(service, tenant, &find(&service.queue, tenant, id)?)
+    content(service, tenant, &service.runs.show(tenant, id)?)
 }
 
 fn content(
     service: &SliceService,
     tenant: &Tenant,
-    run: &RunSummary,
+    ShownRun { summary: run, log }: &ShownRun,
 ) -> Result<Markup, HttpProblem> {
     let slice_id = run.slice_id.as_ref().and_then(|id| id.parse().ok());
-    let of_store = |error| HttpProblem::of_host("store", &error);
-    let logged = match slice_id {
-        Some(id) => service.runner.logged(tenant, &id).map_err(of_store)?,
-        None => None,
-    };
-    let progress = if run.slice_id.is_none() {
-        progress(service, tenant, run)?
-    } else {
-        html! {}
-    };
+    let proof = slice_id.map(|id| service.runner.proof(tenant, &id)).transpose();
+    let proof = proof.map_err(|error| HttpProblem::of_host("store", &error))?.flatten();
+    let task = service.runs.task(tenant, run.task.as_deref().unwrap_or_default())?;
     Ok(html! {
         p .outcome data-final[run.outcome.is_some()] {
             (runs::outcome(run))
-            @if logged.is_some() { " " span #trust .badge { "signed" } }
+            @if proof.is_some() { " " span #trust .badge { "signed" } }
         }
-        (progress)
-        @if let Some((_, log)) = logged.as_ref().filter(|(_, log)| !log.is_empty()) {
-            (self::log(run, log))
+        @if let Some(task) = &task { (progress(service, tenant, &task.id)?) }
+        @if let Some(log) = log.as_ref().filter(|log| !log.is_empty()) {
+            (self::log(run, log.as_bytes()))
         }
-        @if let Some(task) = repeatable_task(service, tenant, run)? {
+        @if let Some(task) = task.as_ref().filter(|task| task.can_retry) {
             p .actions.scripted {
-                button type="button" data-retry={ "/v1/slices/" (task) "/retry" } { "Run again" }
+                button type="button" data-retry={ "/v1/runs/" (task.id) "/retry" } { "Run again" }
             }
         }
         (facts(run, service.now_ms()))
-        @if let Some((proof, _)) = &logged { (result(service, tenant, run, proof)) }
+        @if let Some(proof) = &proof {
+            (result(service, tenant, run, proof))
+        } @else if run.output_bytes.is_some() {
+            @let path = runs::address("../v1/runs/", run.id());
+            p .actions {
+                a href={ (path) "/output" } download { "Save the output" }
+                a href={ (path) "/proof" } download { "Save the proof" }
+            }
+        }
     })
 }
 
@@ -173,13 +155,9 @@ fn result(service: &SliceService, tenant: &Tenant, run: &RunSummary, proof: &Sli
     }
 }
 
-/// Renders how far a task is.
-fn progress(
-    service: &SliceService,
-    tenant: &Tenant,
-    run: &RunSummary,
-) -> Result<Markup, HttpProblem> {
-    let Some(status) = status(service, tenant, run)? else { return Ok(html! {}) };
+/// Renders how far the task of a slice is.
+fn progress(service: &SliceService, tenant: &Tenant, id: &TaskId) -> Result<Markup, HttpProblem> {
+    let Some(status) = service.queue.status(tenant, id)? else { return Ok(html! {}) };
     Ok(match &status.phase {
         TaskPhase::Waiting { ahead, attempts } => html! {
             p { (count(*ahead)) " tasks run before this one." }

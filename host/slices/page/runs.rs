@@ -84,9 +84,9 @@ impl ListQuery {
 /// Renders the newest runs.
 pub fn newest(service: &SliceService, caller: &Caller) -> Result<Markup, HttpProblem> {
     let tenant = &caller.tenant;
-    let newest =
-        ListRuns { after: Some(RunPosition::ENDED), max: Some(NEWEST), ..ListRuns::default() };
-    let page = RunPage::read(&service.queue, tenant, &newest)?;
+    let after = Some(service.runs.after_unfinished());
+    let page =
+        service.runs.page(tenant, &ListRuns { after, max: Some(NEWEST), ..ListRuns::default() })?;
     if page.runs.is_empty() {
         return Ok(empty("No runs yet", &html! { "Each file that you process appears here." }));
     }
@@ -101,7 +101,7 @@ pub fn list(service: &SliceService, caller: &Caller, query: &str) -> Result<Mark
     let uri = format!("/?{query}").parse::<Uri>();
     let uri = uri.map_err(|error| HttpProblem::malformed(error.to_string()))?;
     let Query(query) = Query::<ListQuery>::try_from_uri(&uri).map_err(of_query)?;
-    let page = RunPage::read(&service.queue, &caller.tenant, &query.list());
+    let page = service.runs.page(&caller.tenant, &query.list());
     let text = |name: &str, value: &str| {
         html! {
             input name=(name) value=(value) maxlength="128" autocomplete="off" autocapitalize="none"
@@ -154,7 +154,7 @@ fn table(caption: &str, runs: &[RunSummary], now_ms: u64) -> Markup {
             }
             tbody {
                 @for run in runs {
-                    @let id = id(run);
+                    @let id = run.id();
                     tr data-key=(id) {
                         th scope="row" { (link(id)) }
                         td data-label="Module" { (module(&run.module)) }
@@ -172,11 +172,6 @@ fn table(caption: &str, runs: &[RunSummary], now_ms: u64) -> Markup {
             }
         }
     }
-}
-
-/// Returns the id by which a run is found: its slice id, or that of its task.
-fn id(run: &RunSummary) -> &str {
-    run.slice_id.as_deref().or(run.task.as_deref()).unwrap_or_default()
 }
 
 /// Returns the name of a module, or the beginning of its digest.

@@ -10,7 +10,7 @@ use crate::base::time::unix_ms;
 use crate::job::Workload;
 use crate::runner::ActiveRun;
 use crate::service::SliceService;
-use crate::tasks::Status;
+use crate::tasks::SliceStatus;
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::figures::{ago, bar, bytes, count, short};
@@ -117,7 +117,7 @@ fn key(run: &ActiveRun) -> String {
 fn waiting_table(
     service: &SliceService,
     count_of_all: u64,
-    first: &[Status],
+    first: &[SliceStatus],
     now_ms: u64,
 ) -> Markup {
     html! {
@@ -145,7 +145,7 @@ fn waiting_table(
                             @let modules = service.runner.modules();
                             (module(&modules.name_of(&workload.digest(), workload.name())))
                         }
-                        td data-label="Slice" { (bytes(status.known.slice_bytes)) }
+                        td data-label="Slice" { (bytes(status.known.input_bytes)) }
                         td data-label="Accepted" { (ago(task.accepted_ms, now_ms)) }
                     }
                 }

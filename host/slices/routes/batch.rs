@@ -40,7 +40,7 @@ async fn run(
         })
     });
     let SliceService { runner, stored_assets, defaults, .. } = service.clone();
-    let node = BatchRunner { runner, stored_assets, defaults };
+    let node = BatchRunner::of_owner(runner, stored_assets, defaults);
     // Reading assets and compiling block on the disk.
     let batch = block_in_place(|| Batch::open(request, &node));
     if let Some(compiling) = compiling {

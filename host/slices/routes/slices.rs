@@ -31,6 +31,7 @@ use crate::problems::{of_job, of_module};
 use crate::proof::SliceProof;
 use crate::runner::{RunAnswer, RunError, RunResult};
 use crate::service::SliceService;
+use crate::tasks::SliceJob;
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::body::{content_length, is_form};
@@ -242,7 +243,8 @@ async fn enqueue(
         upload::receive(service, &tenant, memory, request, staged).await?;
     let (job, options) = head.with_body(args, assets);
     check_tree(&job.settings)?;
-    let id = service.pools.on_disk(&tenant, move || staged.finish(job, options)).await??;
+    let id =
+        service.pools.on_disk(&tenant, move || staged.finish(SliceJob { job, options })).await??;
     tracing::debug!(task = %id, "accepted a task");
     tasks::accepted(service, tenant, id).await
 }

@@ -7,7 +7,8 @@ use compute_interface::schema::NameSchema;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::{RunPosition, RunState, RunSummary};
+use super::position::RunPosition;
+use super::summary::{RunState, RunSummary};
 use crate::base::quantity::{counts, duration_ms};
 
 /// Maximum number of entries in one page.
@@ -16,6 +17,9 @@ pub const PAGE_RUNS_MAX: usize = 1_000;
 #[derive(Args, Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ListRuns {
+    /// Show only this kind: `slice` or `video`
+    #[arg(long, value_name = "KIND")]
+    pub kind: Option<String>,
     /// Show only what is `waiting`, `running`, `done` or `failed`
     #[arg(long, value_enum)]
     pub state: Option<RunState>,
@@ -83,7 +87,7 @@ pub struct ShowRun {
 pub struct ShownRun {
     #[serde(flatten)]
     pub summary: RunSummary,
-    /// Absent if there was no run.
+    /// The log of a run, or the notes on a video. Absent until there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub log: Option<String>,
@@ -126,7 +130,16 @@ pub struct RetryRun {
 
 impl Operation for ListRuns {
     type Answer = RunPage;
-    const PATH: &str = "/v1/slices";
+    const PATH: &str = "/v1/runs";
+}
+
+/// [`ListRuns`] for a node of an earlier release, which lists only slices.
+#[derive(Serialize)]
+pub struct ListSlices<'a>(pub &'a ListRuns);
+
+impl Operation for ListSlices<'_> {
+    type Answer = RunPage;
+    const PATH: &'static str = "/v1/slices";
 }
 
 impl Operation for ShowRun {

@@ -1,13 +1,16 @@
 //! Pages of the list of tasks and runs.
 
-use super::{
-    ListRuns, RunPage, RunPosition, RunState, RunSummary, RunsError, module_digest, state_of,
-};
+use std::iter::Peekable;
+use std::sync::Arc;
+
+use super::operations::{ListRuns, RunPage};
+use super::position::{NotAPosition, RunPosition};
+use super::queues::AnyQueue;
+use super::summary::RunSummary;
+use super::{NodeRuns, RunsError, module_digest};
 use crate::digest::Digest;
-use crate::job::{Tenant, Workload};
-use crate::proof::SliceProof;
-use crate::storage::StorageError;
-use crate::tasks::{Status, TaskId, TaskPhase, TaskQueue};
+use crate::job::Tenant;
+use crate::queue::TaskId;
 
 /// Default number of entries in a page.
 const PAGE_RUNS: usize = 100;
@@ -15,121 +18,144 @@ const PAGE_RUNS: usize = 100;
 /// Entries that one page may read from disk. A page whose filter admits few of them is short.
 const READ_MAX: usize = 1_000;
 
-impl RunPage {
-    /// Reads the tasks and runs of `tenant` that `list` asks for.
-    pub fn read(queue: &TaskQueue, tenant: &Tenant, list: &ListRuns) -> Result<Self, RunsError> {
-        let runner = queue.runner();
+/// An entry, with its number in its source.
+struct ListEntry {
+    number: u64,
+    summary: RunSummary,
+    module: Digest,
+}
+
+/// Entries in the order of falling numbers.
+type ListSource<'a> = Box<dyn Iterator<Item = Result<ListEntry, RunsError>> + 'a>;
+
+impl NodeRuns {
+    /// Reads the tasks and runs of `tenant` that `list` asks for. Tasks that have not ended come
+    /// first, then all else by time.
+    pub fn page(&self, tenant: &Tenant, list: &ListRuns) -> Result<RunPage, RunsError> {
+        let runner = self.slices.runner();
         let module =
             list.module.as_deref().map(|name| module_digest(runner, tenant, name)).transpose()?;
-        let (mut position, max) =
-            (list.after.unwrap_or(RunPosition::FIRST), list.max.unwrap_or(PAGE_RUNS));
-        let filter = ResolvedFilter { list, module };
+        self.check_kind(list)?;
+        let mut position = list.after.clone().unwrap_or_else(|| self.position(u64::MAX));
+        let mut sources: Vec<_> =
+            self.sources(tenant, &position)?.into_iter().map(Iterator::peekable).collect();
         let mut runs = Vec::new();
-        for (number, id) in queue.live(tenant, position.live) {
-            if runs.len() == max {
-                return Ok(Self { runs, next: Some(position) });
-            }
-            position.live = number;
-            // The task may have ended in the meantime. Then it is listed below.
-            let status = queue.status(tenant, &id)?;
-            let live = status.filter(|status| !matches!(status.phase, TaskPhase::Ended(_)));
-            if let Some(status) = live.filter(|status| filter.admits_task(&id, status)) {
-                runs.push(RunSummary::of_task(runner, &id, &status));
-            }
-        }
-        position.live = 0;
-        let tasks = queue.store().failed(tenant, position.failed, READ_MAX);
-        let mut tasks = tasks.into_iter().filter_map(|(number, id)| {
-            let status = queue.status(tenant, &id).transpose()?;
-            Some(status.map(|status| (number, id, status)))
-        });
-        let mut proofs = runner.newest(tenant, position.run);
-        let mut task = tasks.next().transpose()?;
-        let mut proof = proofs.next().transpose()?;
         for _ in 0..READ_MAX {
-            let is_run_next = match (&proof, &task) {
-                (None, None) => return Ok(Self { runs, next: None }),
-                (Some((_, proof)), Some((_, _, status))) => {
-                    proof.observed().started_unix_ms >= status.known.task.accepted_ms
-                }
-                (proof, _) => proof.is_some(),
+            let Some(index) = next_source(&mut sources) else {
+                return Ok(RunPage { runs, next: None });
             };
-            if runs.len() == max {
+            if runs.len() == list.max.unwrap_or(PAGE_RUNS) {
                 break;
             }
-            if is_run_next {
-                let Some((number, run)) = proof.take() else { break };
-                position.run = number;
-                let task = queue.store().task_of_run(tenant, run.slice_id());
-                if filter.admits_run(&run, task.as_ref()) {
-                    let task = task.map(|task| task.to_string());
-                    runs.push(RunSummary { task, ..summary(queue, tenant, &run)? });
-                }
-                proof = proofs.next().transpose()?;
-            } else {
-                let Some((number, id, status)) = task.take() else { break };
-                position.failed = number;
-                if filter.admits_task(&id, &status) {
-                    runs.push(RunSummary::of_task(runner, &id, &status));
-                }
-                task = tasks.next().transpose()?;
+            let Some(entry) = sources[index].next().transpose()? else { break };
+            position.0[index] = entry.number;
+            if module.is_none_or(|wanted| wanted == entry.module) && list.admits(&entry.summary) {
+                runs.push(entry.summary);
             }
         }
-        Ok(Self { runs, next: Some(position) })
+        Ok(RunPage { runs, next: Some(position) })
+    }
+
+    /// Returns the position after the tasks that have not ended.
+    pub fn after_unfinished(&self) -> RunPosition {
+        self.position(0)
+    }
+
+    /// Returns a position before all that has ended. The order is that of [`NodeRuns::sources`].
+    fn position(&self, unfinished: u64) -> RunPosition {
+        let of_queues = self.queues.iter().flat_map(|_| [unfinished, u64::MAX]);
+        RunPosition(std::iter::once(u64::MAX).chain(of_queues).collect())
+    }
+
+    fn check_kind(&self, list: &ListRuns) -> Result<(), RunsError> {
+        let kinds: Vec<&str> = self.queues.iter().map(|queue| queue.name()).collect();
+        match list.kind.as_deref().filter(|kind| !kinds.contains(kind)) {
+            Some(kind) => Err(RunsError::NoSuchKind(kind.to_owned(), kinds.join(", "))),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the runs, and then the unfinished and the ended tasks of each queue.
+    fn sources<'a>(
+        &'a self,
+        tenant: &'a Tenant,
+        RunPosition(before): &RunPosition,
+    ) -> Result<Vec<ListSource<'a>>, NotAPosition> {
+        if before.len() != 1 + 2 * self.queues.len() {
+            return Err(NotAPosition);
+        }
+        let mut sources = vec![self.runs(tenant, before[0])];
+        for (queue, before) in self.queues.iter().zip(before[1..].chunks(2)) {
+            let unfinished = tasks(queue, tenant, queue.unfinished(tenant, before[0]));
+            // A task that has ended in the meantime is listed with the ended ones.
+            sources.push(Box::new(
+                unfinished.filter(|entry| !matches!(entry, Ok(it) if it.has_ended())),
+            ));
+            let ended = tasks(queue, tenant, queue.ended(tenant, before[1], READ_MAX + 1));
+            sources
+                .push(Box::new(ended.filter(|entry| !matches!(entry, Ok(it) if !it.has_ended()))));
+        }
+        Ok(sources)
+    }
+
+    fn runs<'a>(&'a self, tenant: &'a Tenant, before: u64) -> ListSource<'a> {
+        let runner = self.slices.runner();
+        Box::new(runner.newest(tenant, before).map(move |run| {
+            let (number, proof) = run?;
+            // The log has the reason of a failure.
+            let logged = match proof.outcome().is_done() {
+                true => None,
+                false => runner.logged(tenant, proof.slice_id())?,
+            };
+            let log = logged.map(|(_, log)| log).unwrap_or_default();
+            let task = self.slices.store().task_of_run(tenant, proof.slice_id());
+            let task = task.map(|task| task.to_string());
+            let summary = RunSummary { task, ..RunSummary::of_run(runner, &proof, &log) };
+            Ok(ListEntry { number, summary, module: proof.job().module })
+        }))
     }
 }
 
-/// Describes a run. Reads its log if the guest has failed.
-fn summary(
-    queue: &TaskQueue,
-    tenant: &Tenant,
-    run: &SliceProof,
-) -> Result<RunSummary, StorageError> {
-    let logged = match run.outcome().is_done() {
-        true => None,
-        false => queue.runner().logged(tenant, run.slice_id())?,
+fn tasks<'a>(
+    queue: &'a Arc<dyn AnyQueue>,
+    tenant: &'a Tenant,
+    ids: Vec<(u64, TaskId)>,
+) -> impl Iterator<Item = Result<ListEntry, RunsError>> + 'a {
+    ids.into_iter().filter_map(move |(number, id)| {
+        let task = queue.clone().find(tenant, &id).map_err(RunsError::from).transpose()?;
+        Some(task.map(|task| ListEntry { number, summary: task.summary, module: task.module }))
+    })
+}
+
+/// Returns the index of the source whose next entry comes first. An error precedes all entries.
+fn next_source(sources: &mut [Peekable<ListSource<'_>>]) -> Option<usize> {
+    let rank = |entry: &Result<ListEntry, _>| match entry {
+        Ok(entry) => (!entry.has_ended(), entry.summary.started_unix_ms),
+        Err(_) => (true, u64::MAX),
     };
-    let log = logged.map(|(_, log)| log).unwrap_or_default();
-    Ok(RunSummary::of_run(queue.runner(), run, &log))
+    let heads = sources.iter_mut().enumerate();
+    let ranks = heads.filter_map(|(index, source)| Some((index, rank(source.peek()?))));
+    // Of equal entries, the first source wins.
+    ranks.rev().max_by_key(|(_, rank)| *rank).map(|(index, _)| index)
 }
 
-/// Filter whose module is known by its digest.
-struct ResolvedFilter<'a> {
-    list: &'a ListRuns,
-    module: Option<Digest>,
+impl ListEntry {
+    const fn has_ended(&self) -> bool {
+        self.summary.outcome.is_some()
+    }
 }
 
-impl ResolvedFilter<'_> {
-    fn admits_run(&self, run: &SliceProof, task: Option<&TaskId>) -> bool {
-        let ids = [Some(run.slice_id().to_string()), task.map(ToString::to_string)];
-        let (outcome, started) = (run.outcome().code().0, run.observed().started_unix_ms);
-        self.admits(ids, RunState::Done, Some(outcome), &run.job().module, started)
-    }
-
-    fn admits_task(&self, id: &TaskId, status: &Status) -> bool {
-        let task = &status.known.task;
-        let (state, outcome) = state_of(&status.phase);
-        let module = Workload::from(task.workload).digest();
-        self.admits([Some(id.to_string()), None], state, outcome, &module, task.accepted_ms)
-    }
-
-    fn admits(
-        &self,
-        ids: [Option<String>; 2],
-        state: RunState,
-        outcome: Option<&str>,
-        module: &Digest,
-        started_unix_ms: u64,
-    ) -> bool {
-        let filter = self.list;
-        let has_failed = outcome.is_some_and(|outcome| outcome != "done");
-        let begins = |id: &String| ids.iter().flatten().any(|own| own.starts_with(id));
-        filter.state.is_none_or(|wanted| wanted == state)
-            && filter.failed.is_none_or(|wanted| wanted == has_failed)
-            && filter.outcome.as_deref().is_none_or(|wanted| Some(wanted) == outcome)
-            && self.module.is_none_or(|wanted| wanted == *module)
-            && filter.id.as_ref().is_none_or(begins)
-            && filter.since_unix_ms.is_none_or(|since| since <= started_unix_ms)
-            && filter.until_unix_ms.is_none_or(|until| started_unix_ms <= until)
+impl ListRuns {
+    /// Applies all filters but that of the module.
+    fn admits(&self, run: &RunSummary) -> bool {
+        let ids = [&run.slice_id, &run.task];
+        let begins = |id: &String| ids.into_iter().flatten().any(|own| own.starts_with(id));
+        self.kind.as_ref().is_none_or(|wanted| *wanted == run.kind)
+            && self.state.is_none_or(|wanted| wanted == run.state)
+            && self.failed.is_none_or(|wanted| wanted == run.has_failed())
+            && (self.outcome.is_none() || self.outcome == run.outcome)
+            && self.id.as_ref().is_none_or(begins)
+            && self.since_unix_ms.is_none_or(|since| since <= run.started_unix_ms)
+            && self.until_unix_ms.is_none_or(|until| run.started_unix_ms <= until)
     }
 }

@@ -23,28 +23,27 @@
 mod blob;
 mod record;
 mod index;
-mod staged;
 
 use std::collections::HashSet;
-use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use self::blob::{ALL, ASSETS, BlobWriter, INPUTS, OUTPUT, SLICE, StoredBlob};
-use self::index::{EndedTask, TaskIndex, Unreported, damaged, read};
+use self::blob::{ALL, ASSETS, INPUTS, OUTPUT, SLICE, StoredBlob};
+use self::index::{EndedTask, TaskIndex, damaged, read};
 use self::record::{EndRecord, TaskCounts, TaskRecord, TasksState};
-use super::quota::QueueLimits;
-use super::task::{Task, TaskId, TaskInfo, TaskOutcome, TaskOutput, WaitingTask};
+use super::limits::QueueLimits;
+use super::task::{Task, TaskOutcome, TaskOutput};
 use crate::base::private_file;
-use crate::job::{RunSettings, Slice, SliceId, Tenant};
+use crate::job::{JobSpec, RunRequest, RunSettings, Slice, SliceId, Tenant};
+use crate::queue::{KEPT_INPUT_SHARE, TaskId, TaskInfo, TaskStoreError, WaitingTask};
 use crate::storage::{
-    Amount, Batch, Database, Epoch, Evicted, Eviction, Reserve, StagingDirectory, StorageError,
-    StoreJournal, encode, is_behind,
+    Batch, Database, Epoch, Evicted, Eviction, StagingDirectory, StorageError, StoreJournal,
+    encode, is_behind,
 };
 
-pub use self::staged::{AcceptError, StagedTask};
+pub use self::blob::BlobWriter;
 
 /// Version of the database.
 const VERSION: u8 = 1;
@@ -53,46 +52,14 @@ const TALLY: &[u8] = b"t";
 const CHANGES: &[u8] = b"n";
 const RECORD: u8 = b'e';
 
-/// Part of `queue.outputs_bytes_max` that the input of one failed task may take. So a failure
-/// evicts few results of others.
-const KEPT_INPUT_SHARE: u64 = 16;
+/// Returns the bytes that the arguments and assets of a task take.
+pub fn job_bytes(settings: &RunSettings) -> u64 {
+    blob::encode_arguments(settings).iter().map(|piece| piece.len() as u64).sum()
+}
 
 /// Returns the key of a record. The number grows with each accepted task.
 fn record_key(number: u64) -> Vec<u8> {
     [&[RECORD][..], &number.to_be_bytes()].concat()
-}
-
-#[derive(Debug, thiserror::Error)]
-pub enum TaskStoreError {
-    #[error(transparent)]
-    Storage(#[from] StorageError),
-    #[error(
-        "the queue of tasks `{}` is damaged: {message}; restore it from a backup, or move the \
-        directory away: the node then starts with an empty queue, and the tasks that had not \
-        ended are lost",
-        path.display()
-    )]
-    Damaged { path: PathBuf, message: String },
-    #[error("the stored input of task `{id}` is damaged; submit the slice again")]
-    TaskDamaged { id: TaskId },
-    #[error("the stored output `{}` is damaged or missing; submit the slice again to get \
-    it", path.display())]
-    OutputDamaged { path: PathBuf },
-}
-
-impl TaskStoreError {
-    fn at(path: &Path) -> impl Fn(io::Error) -> Self + Copy + '_ {
-        move |cause| StorageError::at(path)(cause).into()
-    }
-}
-
-impl From<TaskStoreError> for StorageError {
-    fn from(error: TaskStoreError) -> Self {
-        match error {
-            TaskStoreError::Storage(error) => error,
-            error => Self::Owner(Box::new(error)),
-        }
-    }
 }
 
 pub struct TaskStore {
@@ -101,8 +68,6 @@ pub struct TaskStore {
     staging: StagingDirectory,
     directory: PathBuf,
     quota: QueueLimits,
-    /// Disk space that uploads must leave free for running work.
-    reserve: OnceLock<Reserve>,
     /// Locked by each caller that makes a change.
     index: Mutex<TaskIndex>,
 }
@@ -138,7 +103,7 @@ impl TaskStore {
         {
             return Err(damaged("its database is empty, but the files beside it are not"));
         }
-        let (index, waiting) = TaskIndex::read(&database, directory, &quota)?;
+        let (index, waiting) = TaskIndex::read(&database, directory)?;
         if is_behind(&index.state, latest.as_ref()) {
             return Err(damaged("it has lost changes that were on disk"));
         }
@@ -153,7 +118,6 @@ impl TaskStore {
             staging: StagingDirectory::new(files),
             directory: directory.to_owned(),
             quota,
-            reserve: OnceLock::new(),
             index: Mutex::new(index),
         };
         if is_new {
@@ -177,18 +141,6 @@ impl TaskStore {
         Ok(OpenedTasks { store: Arc::new(store), waiting })
     }
 
-    /// Sets the disk reserve that later uploads must leave free. Only the first call has an effect.
-    pub fn set_reserve(&self, reserve: Reserve) {
-        self.reserve.get_or_init(|| reserve);
-    }
-
-    /// Notes that a write may have failed because of the disk.
-    pub fn suspect_disk(&self) {
-        if let Some(reserve) = self.reserve.get() {
-            reserve.suspect();
-        }
-    }
-
     /// Returns the error if the store has failed and accepts no writes.
     pub fn check(&self) -> Result<(), StorageError> {
         self.database.check()
@@ -204,37 +156,24 @@ impl TaskStore {
                 return Ok(false);
             }
             self.database.reopen()?;
-            let read = index.read_again(&self.database, &self.directory, &self.quota);
+            let read = index.read_again(&self.database, &self.directory);
             read.map_err(|error| self.database.fail(error.into()))?;
-            let is_withdrawn =
-                |(_, doubt): &(&TaskId, &Unreported)| **doubt == Unreported::Withdrawn;
-            index.unreported.iter().filter(is_withdrawn).map(|(id, _)| *id).collect()
+            index.withdrawn.iter().copied().collect()
         };
         withdrawn.iter().for_each(|id| self.withdraw(id));
         Ok(true)
     }
 
-    pub fn directory(&self) -> &Path {
-        &self.directory
-    }
-
-    /// Returns the number of tasks that have not ended, and their bytes. Uploads in progress are
-    /// included.
-    pub fn reserved(&self) -> (u64, u64) {
-        let Amount { entries, bytes } = self.index.lock().reserved.all();
-        (entries, bytes)
-    }
-
     /// Returns the task and, if it has ended, its outcome.
-    pub fn task(&self, id: &TaskId) -> Result<Option<TaskInfo>, TaskStoreError> {
+    pub fn task(&self, id: &TaskId) -> Result<Option<TaskInfo<Task, TaskOutcome>>, TaskStoreError> {
         let Some((_, record)) = self.record(id)? else { return Ok(None) };
         let task = record.task().ok_or(TaskStoreError::TaskDamaged { id: *id })?;
         let ending = match &record.ended {
             Some(ended) => Some(ended.ending().ok_or(TaskStoreError::TaskDamaged { id: *id })?),
             None => None,
         };
-        let (slice_bytes, keeps_input) = (record.slice.bytes(), record.keeps_input);
-        Ok(Some(TaskInfo { task, slice_bytes, ending, keeps_input }))
+        let input_bytes = record.slice.bytes();
+        Ok(Some(TaskInfo { task, input_bytes, ending, keeps_input: record.keeps_input }))
     }
 
     /// Returns the tasks of `tenant` that failed without a run, newest first, with their numbers.
@@ -266,28 +205,56 @@ impl TaskStore {
         Ok((input, slice))
     }
 
-    fn accept(
+    /// Reads the request of a task whose input is stored.
+    pub fn request(&self, id: &TaskId) -> Result<RunRequest, TaskStoreError> {
+        let known = self.task(id)?.ok_or(TaskStoreError::TaskDamaged { id: *id })?;
+        let (settings, slice) = self.content(id)?;
+        let Task { workload, options, .. } = known.task;
+        let job = JobSpec { workload: workload.into(), settings };
+        Ok(RunRequest { job, slice, options })
+    }
+
+    /// Appends bytes to a slice that is being uploaded.
+    pub fn write(&self, slice: &mut BlobWriter, bytes: &[u8]) -> Result<(), TaskStoreError> {
+        Ok(slice.write(&self.staging, bytes)?)
+    }
+
+    /// Returns the number of a new task when the task and all its input are on disk. After an
+    /// error, nothing of it is stored.
+    pub fn accept(
         &self,
         task: &Task,
-        (arguments, arguments_inline): (StoredBlob, Vec<u8>),
-        (slice, slice_inline): (StoredBlob, Vec<u8>),
+        settings: &RunSettings,
+        slice: BlobWriter,
     ) -> Result<u64, TaskStoreError> {
+        self.insert(task, settings, slice).inspect_err(|_| self.withdraw(&task.id))
+    }
+
+    fn insert(
+        &self,
+        task: &Task,
+        settings: &RunSettings,
+        slice: BlobWriter,
+    ) -> Result<u64, TaskStoreError> {
+        let mut arguments = BlobWriter::default();
+        for piece in blob::encode_arguments(settings) {
+            self.write(&mut arguments, &piece)?;
+        }
+        let directory = self.files_directory();
+        let (arguments, arguments_inline) = arguments.finish(&directory, &task.id, ASSETS)?;
+        let (slice, slice_inline) = slice.finish(&directory, &task.id, SLICE)?;
         let record = TaskRecord::new(task, arguments, slice);
         let insert = |_: &TaskIndex, change: &mut TaskChange| {
             let number = change.tally.accepted;
             change.batch.insert(record_key(number), encode(&record));
-            for (prefix, part, inline) in
-                [(ASSETS, arguments, arguments_inline), (SLICE, slice, slice_inline)]
-            {
-                change.insert_pieces(prefix, number, part, &inline);
-            }
+            change.insert_pieces(ASSETS, number, arguments, &arguments_inline);
+            change.insert_pieces(SLICE, number, slice, &slice_inline);
             change.tally.accepted += 1;
             change.tally.waiting += 1;
             Ok(number)
         };
         self.change(insert, |index, number| {
             index.numbers.insert(task.id, *number);
-            index.unreported.insert(task.id, Unreported::Flushing);
         })
     }
 
@@ -309,8 +276,8 @@ impl TaskStore {
         });
         let mut index = self.index.lock();
         match removed {
-            Ok(()) => index.unreported.remove(id),
-            Err(_) => index.unreported.insert(*id, Unreported::Withdrawn),
+            Ok(()) => index.withdrawn.remove(id),
+            Err(_) => index.withdrawn.insert(*id),
         };
     }
 
@@ -372,7 +339,7 @@ impl TaskStore {
 }
 
 enum TaskEnd {
-    Now { tenant: Tenant, takes: Amount, order: u64, keeps_input: bool, held_bytes: u64 },
+    Now { tenant: Tenant, order: u64, keeps_input: bool, held_bytes: u64 },
     Before(TaskOutcome),
 }
 
@@ -408,14 +375,12 @@ impl TaskStore {
             if let Some(ended) = &record.ended {
                 return Ok(TaskEnd::Before(ended.ending().ok_or_else(damaged)?));
             }
-            let (tenant, takes, order) = (
-                record.task().ok_or_else(damaged)?.options.tenant,
-                record.takes(),
-                change.tally.ended,
-            );
+            let tenant = record.task().ok_or_else(damaged)?.options.tenant;
+            let order = change.tally.ended;
             let is_success =
                 matches!(ending, TaskOutcome::Done { outcome, .. } if outcome.is_done());
-            record.keeps_input = !is_success && takes.bytes <= outputs_bytes_max / KEPT_INPUT_SHARE;
+            record.keeps_input =
+                !is_success && record.input_bytes() <= outputs_bytes_max / KEPT_INPUT_SHARE;
             if !record.keeps_input {
                 change.remove_pieces(number, &record);
             }
@@ -428,14 +393,13 @@ impl TaskStore {
             change.tally.ended += 1;
             change.tally.waiting = change.tally.waiting.saturating_sub(1);
             change.tally.finished += 1;
-            let (keeps_input, held_bytes) = (record.keeps_input, record.held_bytes());
-            Ok(TaskEnd::Now { tenant, takes, order, keeps_input, held_bytes })
+            let held_bytes = record.held_bytes();
+            Ok(TaskEnd::Now { tenant, order, keeps_input: record.keeps_input, held_bytes })
         };
         let (ended, mut last) = self.apply(ends, |index, ended| {
-            let TaskEnd::Now { tenant, takes, order, keeps_input, held_bytes } = ended else {
+            let TaskEnd::Now { tenant, order, keeps_input, held_bytes } = ended else {
                 return;
             };
-            index.reserved.release(tenant, *takes);
             index.add_ended(tenant, *order, EndedTask::new(*id, ending, *keeps_input), *held_bytes);
         })?;
         let evicted = self.evict_over_quota(&mut last)?;

@@ -12,11 +12,11 @@ fn copy(runner: &WorkloadRunner) -> JobSpec {
     stored(runner, COPY)
 }
 
-fn open_with(here: &Workplace, runner: &WorkloadRunner) -> Arc<TaskQueue> {
-    TaskQueue::open(&here.path("accepted"), runner.clone(), SETTINGS).unwrap()
+fn open_with(here: &Workplace, runner: &WorkloadRunner) -> Arc<SliceQueue> {
+    SliceQueue::open(&here.path("accepted"), runner.clone(), SETTINGS).unwrap()
 }
 
-fn output(queue: &TaskQueue, tenant: &Tenant, id: &TaskId) -> Option<Vec<u8>> {
+fn output(queue: &SliceQueue, tenant: &Tenant, id: &TaskId) -> Option<Vec<u8>> {
     match queue.output(tenant, id).unwrap() {
         TaskOutput::Held(bytes) => Some(bytes),
         TaskOutput::File { mut file, .. } => {
@@ -112,7 +112,7 @@ async fn a_stored_proof_is_enough_if_the_output_is_lost() {
     let runner = runner(&here);
     let settings =
         Settings { quota: QueueLimits { outputs_bytes_max: 200, ..SETTINGS.quota }, ..SETTINGS };
-    let queue = TaskQueue::open(&here.path("accepted"), runner.clone(), settings).unwrap();
+    let queue = SliceQueue::open(&here.path("accepted"), runner.clone(), settings).unwrap();
     let long = submit(&queue, &owner, &noise(2, 300), job.clone()).unwrap();
     let worker = Worker::start(&queue);
     done(&end(&queue, &owner, &long).await);

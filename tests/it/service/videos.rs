@@ -3,7 +3,7 @@
 use std::io::Write as _;
 use std::path::PathBuf;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::access::{bearer, token};
 use crate::raw_http::{read_status, send_head};
@@ -72,10 +72,109 @@ fn a_sent_video_becomes_the_same_as_by_command() {
     assert!(proof.body == by_command("lake.webm.proof"), "the proof differs");
 
     let list = node.get("/v1/videos").json();
-    assert_eq!(list, serde_json::json!({ "videos": [status], "films": [status] }));
+    assert_eq!(list, json!({ "videos": [status], "films": [status] }));
     assert_eq!(node.request(&format!("DELETE {path}"), &[], b"").status(), 204);
     node.get(&path).is_error(404, "no_such_film");
     assert_eq!(stored(&node.here).len(), 0);
+}
+
+/// Returns what `node list` shows of the videos: id, state and outcome.
+fn listed(here: &Workplace) -> Vec<[Value; 3]> {
+    let runs = here.run("list --kind video --json").json();
+    runs.iter().map(|run| ["task", "state", "outcome"].map(|key| run[key].clone())).collect()
+}
+
+#[test]
+fn commands_list_cancel_and_retry_a_queued_video() {
+    let node = TestNode::with_config("[compute]\njobs = 1\n");
+    let here = node.here.clone();
+    node.add_module("endless", ENDLESS);
+    let endless = node.submit(&[], "module=endless&gas=9e18&timeout_ms=1h", b"");
+    wait_until("the only job to be busy", || node.metric("node_guests_running") == 1.0);
+    // Two videos begin, and the third waits for its turn.
+    let paths = [0, 1, 2].map(|_| send(&node, &[], "to=jpg+64", &lake()));
+    let [first, second, third] = paths.each_ref().map(|path| &path["/v1/videos/".len()..]);
+    let entry =
+        |id: &str, state: &str, outcome: Option<&str>| [json!(id), json!(state), json!(outcome)];
+    wait_until("two videos to begin", || node.get(&paths[1]).json()["state"] == "running");
+    let running = [second, first].map(|id| entry(id, "running", None));
+    assert_eq!(listed(&here), [&[entry(third, "waiting", None)], &running[..]].concat());
+    let list = here.run("list").output();
+    assert!(list.contains(&format!("{}  video         waiting", &third[..12])), "{list}");
+    assert_eq!(
+        node.get("/v1/slices").json()["runs"].as_array().unwrap().len(),
+        1,
+        "only the slice"
+    );
+
+    for id in [third, first] {
+        assert!(here.run(&format!("cancel {}", &id[..12])).output().contains("cancelled"));
+        assert_eq!(node.get(&format!("/v1/videos/{id}")).json()["error"]["code"], "cancelled");
+    }
+    assert!(here.run(&format!("logs {first}")).output().contains("cancelled by its client"));
+    node.get(&format!("/v1/runs/{first}/output")).is_error(409, "not_done");
+    node.post(&format!("/v1/runs/{second}/retry"), b"").is_error(409, "not_ended");
+    node.post(&format!("/v1/runs/{first}/retry?gas=1G"), b"").is_error(422, "malformed");
+
+    // Without a running node, the commands open the queue themselves.
+    node.post(&format!("{endless}/cancel"), b"");
+    node.finished_task(&[], &paths[1]);
+    drop(node);
+    here.run(&format!("retry {first}")).output();
+    let again = listed(&here)[0][0].as_str().unwrap().to_owned();
+    let cancelled = |id| entry(id, "failed", Some("cancelled"));
+    let done = entry(second, "done", Some("done"));
+    assert_eq!(
+        listed(&here),
+        [entry(&again, "waiting", None), cancelled(third), done, cancelled(first)]
+    );
+
+    let node = TestNode::start_in(&here);
+    assert_eq!(node.finished_task(&[], &format!("/v1/videos/{again}"))["state"], "done");
+    for file in ["output", "proof"] {
+        let content = node.get(&format!("/v1/runs/{again}/{file}"));
+        assert_eq!(content.status(), 200);
+        assert!(content.body == node.get(&format!("/v1/videos/{second}/{file}")).body, "{file}");
+    }
+    assert!(node.get(&format!("/runs/{again}")).text().contains("Save the output"));
+    node.post(&format!("/v1/runs/{again}/retry"), b"").is_error(410, "input_gone");
+}
+
+#[test]
+fn the_pages_of_the_list_have_each_video_and_run_once() {
+    let node = TestNode::start();
+    for number in 0..3_u8 {
+        node.finished_task(&[], &send(&node, &[], "to=webm", &[number]));
+        node.post("/v1/slices?workload=transcode", &[number]);
+    }
+    let all = node.get("/v1/runs").json()["runs"].as_array().unwrap().clone();
+    // Each video has the run that has failed to split it.
+    let kinds: Vec<&Value> = all.iter().map(|run| &run["kind"]).collect();
+    assert_eq!(kinds, ["slice", "slice", "video"].repeat(3));
+    let mut paged = Vec::new();
+    let mut page = node.get("/v1/runs?max=2").json();
+    loop {
+        paged.extend(page["runs"].as_array().unwrap().clone());
+        let Some(next) = page["next"].as_str() else { break };
+        page = node.get(&format!("/v1/runs?max=2&after={next}")).json();
+    }
+    assert_eq!(paged, all);
+    for query in ["kind=film", "after=1-2"] {
+        node.get(&format!("/v1/runs?{query}")).is_error(422, "malformed");
+    }
+}
+
+#[test]
+fn deleting_an_unfinished_video_evicts_no_other() {
+    let node = TestNode::with_config("[compute]\njobs = 1\n[videos]\nfinished_max = 1\n");
+    let kept = send(&node, &[], "to=webm", b"no video");
+    node.finished_task(&[], &kept);
+    node.add_module("endless", ENDLESS);
+    node.submit(&[], "module=endless&gas=9e18&timeout_ms=1h", b"");
+    wait_until("the only job to be busy", || node.metric("node_guests_running") == 1.0);
+    let path = send(&node, &[], "to=webm", &lake());
+    assert_eq!(node.request(&format!("DELETE {path}"), &[], b"").status(), 204);
+    assert_eq!((node.get(&kept).status(), stored(&node.here).len()), (200, 1));
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use compute_base::digest::{Digest, Hasher};
 use compute_base::private_file;
-use compute_batch::NodeDir;
+use compute_batch::Session;
 use compute_slices::job::BUILT_IN;
 
 /// Length of a line: two digests in hexadecimal digits, a space, and the line's end.
@@ -20,8 +20,8 @@ const VIDEOS_MAX: usize = 100_000;
 pub struct KnownVideos(PathBuf);
 
 impl KnownVideos {
-    pub fn of(data_dir: &dyn NodeDir) -> Self {
-        Self(data_dir.state().join("films"))
+    pub fn of(session: &Session) -> Self {
+        Self(session.state.join("films"))
     }
 
     /// Returns the digest of a conversion: the source, the options and the modules.

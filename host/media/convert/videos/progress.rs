@@ -1,11 +1,11 @@
 //! Progress bar of videos: frames, frames per second, and the time left.
 
 use std::fmt::Write;
-use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 
 use crate::video::converter::VideoEvent;
-use indicatif::{HumanDuration, ProgressBar, ProgressDrawTarget, ProgressStyle};
+use compute_interface::terminal::progress_bar;
+use indicatif::{HumanDuration, ProgressBar, ProgressState};
 
 /// Interval at which the time in the bar changes.
 const TICK_EVERY: Duration = Duration::from_millis(500);
@@ -16,23 +16,19 @@ pub struct FrameBar(ProgressBar);
 
 impl Default for FrameBar {
     fn default() -> Self {
-        let target = match io::stderr().is_terminal() {
-            true => ProgressDrawTarget::stderr(),
-            false => ProgressDrawTarget::hidden(),
-        };
-        let template = "{bar:20} {pos}/{len} frames, {per_second}, {left}";
-        let style = ProgressStyle::with_template(template)
-            .unwrap_or_else(|_| ProgressStyle::default_bar())
-            .with_key("per_second", |state: &indicatif::ProgressState, to: &mut dyn Write| {
+        let bar = progress_bar(0, "{bar:20} {pos}/{len} frames, {per_second}, {left}");
+        let style = bar
+            .style()
+            .with_key("per_second", |state: &ProgressState, to: &mut dyn Write| {
                 let _ = write!(to, "{:.1}/s", state.per_sec());
             })
-            .with_key("left", |state: &indicatif::ProgressState, to: &mut dyn Write| {
+            .with_key("left", |state: &ProgressState, to: &mut dyn Write| {
                 let _ = match state.pos() {
                     0 => write!(to, "{}", HumanDuration(state.elapsed())),
                     _ => write!(to, "{} left", HumanDuration(state.eta())),
                 };
             });
-        Self(ProgressBar::with_draw_target(Some(0), target).with_style(style))
+        Self(bar.with_style(style))
     }
 }
 

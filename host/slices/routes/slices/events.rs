@@ -16,8 +16,9 @@ use super::super::schema::{TaskBody, TaskEventSchema};
 use super::tasks::{describe, log_of, parse_task, status_of};
 use crate::base::shares::Share;
 use crate::job::Tenant;
+use crate::queue::{PhaseOf, TaskPhase};
 use crate::service::SliceService;
-use crate::tasks::{Status, TaskId, TaskPhase};
+use crate::tasks::{SliceKind, SliceStatus};
 use compute_interface::auth::Caller;
 use compute_interface::problem::HttpProblem;
 use compute_interface::schema::TaskIdSchema;
@@ -79,7 +80,7 @@ pub async fn events(
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
     let subscription =
-        TaskSubscription { service, tenant, id, status, changes, last: None, _permit: permit };
+        TaskSubscription { service, tenant, status, changes, last: None, _permit: permit };
     let events = stream::unfold(Some(subscription), TaskSubscription::next);
     let events = Sse::new(events).keep_alive(KeepAlive::new().interval(HEARTBEAT));
     Ok((OF_STREAMS, events).into_response())
@@ -89,10 +90,9 @@ pub async fn events(
 struct TaskSubscription {
     service: SliceService,
     tenant: Tenant,
-    id: TaskId,
-    status: Status,
+    status: SliceStatus,
     /// `None` once the task has ended.
-    changes: Option<watch::Receiver<TaskPhase>>,
+    changes: Option<watch::Receiver<PhaseOf<SliceKind>>>,
     /// The last event.
     last: Option<TaskBody>,
     _permit: Share<Tenant>,
@@ -106,7 +106,7 @@ impl TaskSubscription {
             let has_ended = matches!(this.status.phase, TaskPhase::Ended(_));
             // The status has the log too, if it cannot be read now.
             let log = log_of(&this.service, &this.tenant, &this.status).await.unwrap_or_default();
-            let body = describe(&this.id, &this.status, log);
+            let body = describe(&this.status, log);
             if has_ended || this.last.as_ref() != Some(&body) {
                 let event = Event::default().event("status").json_data(&body).ok()?;
                 let event = if has_ended { event.id(LAST_EVENT) } else { event };
@@ -133,7 +133,7 @@ impl TaskSubscription {
                 (&self.status.phase, &phase),
                 (TaskPhase::Running { .. }, TaskPhase::Running { .. })
             );
-            self.status.shortfall = self.service.queue.shortfall(&self.id, &phase);
+            self.status.shortfall = self.service.queue.shortfall(&self.status.id, &phase);
             self.status.phase = phase;
             if !has_progress {
                 return Some(());

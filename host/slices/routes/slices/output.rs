@@ -1,4 +1,4 @@
-//! Input, output and log of a run that has ended, found by its slice id or by a task's id.
+//! Input, output, log and proof of a run that has ended, found by its slice id or by a task's id.
 
 use std::sync::Arc;
 
@@ -9,13 +9,16 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 
 use super::bytes_of;
+use crate::digest::Digest;
 use crate::job::{SliceId, Tenant};
 use crate::proof::{Blob, SliceProof};
+use crate::queue::{TaskId, TaskPhase, TaskStoreError};
 use crate::runner::RunResult;
+use crate::runs::TaskFile;
 use crate::service::SliceService;
-use crate::tasks::{TaskId, TaskOutcome, TaskOutput, TaskPhase, TaskStoreError};
+use crate::tasks::{TaskOutcome, TaskOutput};
 use compute_interface::auth::Caller;
-use compute_interface::negotiate::BYTES;
+use compute_interface::negotiate::{BYTES, PROOF};
 use compute_interface::problem::HttpProblem;
 use compute_interface::response::{ContentLocation, ImmutableContent};
 use compute_interface::schema::{BinarySchema, SliceIdSchema};
@@ -30,16 +33,14 @@ pub struct EndedRun {
 impl EndedRun {
     /// Finds the run of `tenant` whose slice id, or whose task's id, is `id`. Reads the disk.
     pub fn find(service: &SliceService, tenant: &Tenant, id: &str) -> Result<Self, HttpProblem> {
-        let of_store = |error: TaskStoreError| HttpProblem::of_host("store", &error);
-        if let Ok(task) = id.parse::<TaskId>()
-            && let Some(status) = service.queue.status(tenant, &task).map_err(of_store)?
-        {
-            let TaskPhase::Ended(TaskOutcome::Done { slice_id, output, .. }) = status.phase else {
+        if let Some(task) = service.runs.task(tenant, id)? {
+            let phase = service.queue.status(tenant, &task.id)?.map(|status| status.phase);
+            let Some(TaskPhase::Ended(TaskOutcome::Done { slice_id, output, .. })) = phase else {
                 let detail = "the task has no output and no log; its status says whether it still \
                     runs or has failed";
                 return Err(HttpProblem::new(409, "not_done", detail));
             };
-            return Ok(Self { slice_id, output, task: Some(task) });
+            return Ok(Self { slice_id, output, task: Some(task.id) });
         }
         let proof = id.parse::<SliceId>().ok().map(|id| service.runner.proof(tenant, &id));
         let proof = proof.transpose().map_err(|error| HttpProblem::of_host("store", &error))?;
@@ -107,6 +108,33 @@ impl EndedRun {
     }
 }
 
+/// Opens a file of a task or a run. Reads the disk.
+fn open(
+    service: &SliceService,
+    tenant: &Tenant,
+    id: &str,
+    file: TaskFile,
+) -> Result<ImmutableContent, HttpProblem> {
+    if let Some(task) = service.runs.task(tenant, id)?
+        && let Some(content) = task.queue.open(tenant, &task.id, file)?
+    {
+        return Ok(content);
+    }
+    let run = EndedRun::find(service, tenant, id)?;
+    Ok(match file {
+        TaskFile::Output => {
+            let bytes = run.read(service, tenant)?;
+            ImmutableContent { media_type: BYTES, digest: run.output.blake3, bytes }
+        }
+        TaskFile::Proof => {
+            let proof = run.proof(service, tenant)?.to_bytes();
+            let digest = Digest::of(&proof);
+            let bytes = ContentLocation::Memory(proof.into());
+            ImmutableContent { media_type: PROOF, digest, bytes }
+        }
+    })
+}
+
 fn output_gone(reason: &str) -> HttpProblem {
     let detail = format!("{reason}; its proof remains. Send the slice again to compute the output");
     HttpProblem::new(410, "output_gone", detail)
@@ -114,8 +142,8 @@ fn output_gone(reason: &str) -> HttpProblem {
 
 /// Returns the slice that the node made of an OpenAI request, for `node verify`.
 #[utoipa::path(
-    get, path = "/v1/slices/{task}/input", operation_id = "showInput", tag = "tasks",
-    params(("task" = SliceIdSchema, Path, description = "Slice id, percent-encoded.")),
+    get, path = "/v1/runs/{id}/input", operation_id = "showRunInput", tag = "runs",
+    params(("id" = SliceIdSchema, Path, description = "Slice id, percent-encoded.")),
     responses(
         (status = 200, body = BinarySchema, content_type = "application/octet-stream",
             description = "The bytes that the guest read."),
@@ -144,9 +172,9 @@ pub async fn input(
 /// The output of a task is stored, as is a recent completion. That of another run is only in
 /// memory, for a while.
 #[utoipa::path(
-    get, path = "/v1/slices/{task}/output", operation_id = "showOutput", tag = "tasks",
+    get, path = "/v1/runs/{id}/output", operation_id = "showRunOutput", tag = "runs",
     params(
-        ("task" = SliceIdSchema, Path,
+        ("id" = SliceIdSchema, Path,
             description = "Task id, the field `task` of the response 202; or a slice id, \
                 percent-encoded."),
         ("Range" = Option<String>, Header, nullable = false,
@@ -154,10 +182,12 @@ pub async fn input(
                 whole."),
     ),
     responses(
-        (status = 200, body = BinarySchema, content_type = "application/octet-stream",
-            description = "The bytes that the guest wrote."),
-        (status = 206, body = BinarySchema, content_type = "application/octet-stream",
-            description = "The bytes of the output that `Range` selects."),
+        (status = 200, description = "The bytes that the guest wrote, or the new video.",
+            content((BinarySchema = "application/octet-stream"), (BinarySchema = "video/*"),
+                (BinarySchema = "image/*"))),
+        (status = 206, description = "The bytes of the output that `Range` selects.",
+            content((BinarySchema = "application/octet-stream"), (BinarySchema = "video/*"),
+                (BinarySchema = "image/*"))),
         (status = 304, description = "The output is unchanged: `If-None-Match` has its `ETag`."),
         (status = 404, description = "The caller has no task or run with this id, or it ended \
             long ago and was forgotten."),
@@ -173,18 +203,38 @@ pub async fn output(
     Path(id): Path<String>,
     headers: HeaderMap,
 ) -> Result<Response, HttpProblem> {
-    let found = service.read_for(&caller, move |service, tenant| {
-        let run = EndedRun::find(service, tenant, &id)?;
-        Ok::<_, HttpProblem>((run.output.blake3, run.read(service, tenant)?))
-    });
-    let (digest, bytes) = found.await??;
-    ImmutableContent { media_type: BYTES, digest, bytes }.respond(&headers)
+    let open = move |service: &_, tenant: &_| open(service, tenant, &id, TaskFile::Output);
+    service.read_for(&caller, open).await??.respond(&headers)
+}
+
+/// Returns the proof of a task or a run, for `node verify`.
+#[utoipa::path(
+    get, path = "/v1/runs/{id}/proof", operation_id = "showRunProof", tag = "runs",
+    params(("id" = SliceIdSchema, Path, description = "Task id, or a slice id, percent-encoded.")),
+    responses(
+        (status = 200, description = "The proof of a slice, or the proofs of all jobs of a video.",
+            content((BinarySchema = "application/vnd.compute-host.proof"),
+                (BinarySchema = "application/octet-stream"))),
+        (status = 304, description = "The proof is unchanged: `If-None-Match` has its `ETag`."),
+        (status = 404, description = "The caller has no task or run with this id."),
+        (status = 409, description = "The task has not ended yet, or it failed without a run."),
+        (status = 410, description = "The proof was evicted."),
+    ),
+)]
+pub async fn proof(
+    State(service): State<SliceService>,
+    caller: Caller,
+    Path(id): Path<String>,
+    headers: HeaderMap,
+) -> Result<Response, HttpProblem> {
+    let open = move |service: &_, tenant: &_| open(service, tenant, &id, TaskFile::Proof);
+    service.read_for(&caller, open).await??.respond(&headers)
 }
 
 /// Returns the log of a task or a run.
 #[utoipa::path(
-    get, path = "/v1/slices/{task}/log", operation_id = "showLog", tag = "tasks",
-    params(("task" = SliceIdSchema, Path,
+    get, path = "/v1/runs/{id}/log", operation_id = "showRunLog", tag = "runs",
+    params(("id" = SliceIdSchema, Path,
         description = "Task id, the field `task` of the response 202; or a slice id, \
             percent-encoded.")),
     responses(
@@ -202,14 +252,17 @@ pub async fn log(
     Path(id): Path<String>,
 ) -> Result<Response, HttpProblem> {
     let found = service.read_for(&caller, move |service, tenant| {
+        if let Some(log) = service.runs.task(tenant, &id)?.and_then(|task| task.log) {
+            return Ok(Some(log.into_bytes()));
+        }
         let run = EndedRun::find(service, tenant, &id)?;
         let logged = service.runner.logged(tenant, &run.slice_id);
         let logged = logged.map_err(|error| HttpProblem::of_host("store", &error))?;
         // Once the proof is evicted, the slice's id may belong to another job.
         let of_run = logged.filter(|(proof, _)| proof.output() == run.output);
-        Ok::<_, HttpProblem>(of_run.map(|(_, log)| log).filter(|log| !log.is_empty()))
+        Ok::<_, HttpProblem>(of_run.map(|(_, log)| log))
     });
-    Ok(match found.await?? {
+    Ok(match found.await??.filter(|log| !log.is_empty()) {
         Some(log) => {
             let text = String::from_utf8_lossy(&log).into_owned();
             ([(CONTENT_TYPE, "text/plain; charset=utf-8")], text).into_response()

@@ -6,8 +6,8 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::super::schema::TaskBody;
-use super::tasks::{accepted, parse_task};
-use crate::job::{LimitsChoice, Workload};
+use super::tasks::{accepted, parse_task, status_of};
+use crate::job::LimitsChoice;
 use crate::runs::check_limits;
 use crate::service::SliceService;
 use compute_interface::auth::Caller;
@@ -53,12 +53,11 @@ pub async fn retry(
     Parameters(RetryQuery { gas, timeout_ms }): Parameters<RetryQuery>,
 ) -> Result<Response, HttpProblem> {
     let (tenant, id) = parse_task(&caller, &task)?;
-    let status = service.queue.status(&tenant, &id);
-    let status = status.map_err(|error| HttpProblem::of_host("store", &error))?;
-    let workload = status.map_or(Workload::Transcode, |status| status.known.task.workload.into());
+    let workload = status_of(&service, &tenant, &id).await?.known.task.workload.into();
     let limits = LimitsChoice { gas, timeout_ms, ..LimitsChoice::default() };
     check_limits(&caller, &limits, &service.defaults.allowance(&workload))?;
-    let (queue, owner) = (service.queue.clone(), tenant.clone());
+    let queue = service.queue.clone();
+    let owner = tenant.clone();
     let submit = compute_market::carry(move || queue.resubmit(&owner, &id, limits));
     let new = service.pools.on_disk(&tenant, submit).await??;
     accepted(&service, tenant, new).await

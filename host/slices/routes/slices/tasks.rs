@@ -10,10 +10,11 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use super::super::schema::{TaskBody, TaskErrorBody};
 use crate::job::{SliceId, Tenant, built_in};
 use crate::proof::SliceProof;
+use crate::queue::{TaskId, TaskInfo, TaskPhase};
 use crate::runs::RunState;
 use crate::sandbox::Outcome;
 use crate::service::SliceService;
-use crate::tasks::{Status, TaskId, TaskInfo, TaskOutcome, TaskPhase, TaskWorkload};
+use crate::tasks::{SliceStatus, TaskOutcome, TaskWorkload};
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::negotiate::RESPOND_ASYNC;
@@ -76,7 +77,7 @@ pub async fn cancel(
     let permit = service.pools.disk_permit(&tenant).await?;
     let cancelled = service.queue.cancel(&tenant, &id).await;
     drop(permit);
-    cancelled.map_err(|error| HttpProblem::of_host("store", &error))?;
+    cancelled?;
     body_of(&service, &tenant, &id).await.map(Json)
 }
 
@@ -93,7 +94,7 @@ async fn body_of(
     id: &TaskId,
 ) -> Result<TaskBody, HttpProblem> {
     let status = status_of(service, tenant, id).await?;
-    Ok(describe(id, &status, log_of(service, tenant, &status).await?))
+    Ok(describe(&status, log_of(service, tenant, &status).await?))
 }
 
 /// Returns the log of a task whose guest did not end as `done`. The text of a guest may have any
@@ -101,7 +102,7 @@ async fn body_of(
 pub async fn log_of(
     service: &SliceService,
     tenant: &Tenant,
-    status: &Status,
+    status: &SliceStatus,
 ) -> Result<Option<String>, HttpProblem> {
     let (slice_id, outcome, output) = match &status.phase {
         TaskPhase::Ended(TaskOutcome::Done { slice_id, outcome, output })
@@ -117,7 +118,7 @@ pub async fn log_of(
     // Once the proof is evicted, the slice's id may belong to another job.
     let is_of_task = |proof: &SliceProof| {
         (proof.outcome(), proof.output()) == (outcome, output)
-            && proof.job().input.bytes == status.known.slice_bytes
+            && proof.job().input.bytes == status.known.input_bytes
     };
     let log = logged.filter(|(proof, log)| is_of_task(proof) && !log.is_empty());
     Ok(log.map(|(_, log)| String::from_utf8_lossy(&log).into_owned()))
@@ -127,10 +128,15 @@ pub async fn status_of(
     service: &SliceService,
     tenant: &Tenant,
     id: &TaskId,
-) -> Result<Status, HttpProblem> {
-    let (queue, owner, id) = (service.queue.clone(), tenant.clone(), *id);
-    let status = service.pools.on_disk(tenant, move || queue.status(&owner, &id)).await?;
-    status.map_err(|error| HttpProblem::of_host("store", &error))?.ok_or_else(no_such_task)
+) -> Result<SliceStatus, HttpProblem> {
+    let queue = service.queue.clone();
+    let owner = tenant.clone();
+    let id = *id;
+    service
+        .pools
+        .on_disk(tenant, move || queue.status(&owner, &id))
+        .await??
+        .ok_or_else(no_such_task)
 }
 
 fn no_such_task() -> HttpProblem {
@@ -143,8 +149,9 @@ fn path_of(id: &TaskId) -> String {
 }
 
 /// Returns the body for a status. `log` is that of a guest that failed.
-pub fn describe(id: &TaskId, status: &Status, log: Option<String>) -> TaskBody {
-    let TaskInfo { task, slice_bytes, .. } = &status.known;
+pub fn describe(status: &SliceStatus, log: Option<String>) -> TaskBody {
+    let id = &status.id;
+    let TaskInfo { task, input_bytes, .. } = &status.known;
     let workload = match task.workload {
         TaskWorkload::Transcode => "transcode".to_owned(),
         TaskWorkload::Inference => "inference".to_owned(),
@@ -154,7 +161,7 @@ pub fn describe(id: &TaskId, status: &Status, log: Option<String>) -> TaskBody {
     let body = TaskBody {
         task: id.to_string(),
         workload,
-        slice_bytes: *slice_bytes,
+        slice_bytes: *input_bytes,
         accepted_unix_ms: task.accepted_ms,
         status: path_of(id),
         events: path_of(id) + "/events",

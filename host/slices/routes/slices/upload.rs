@@ -7,9 +7,9 @@ use axum::extract::Request;
 
 use crate::digest::{Digest, HashThreads};
 use crate::job::{ARGS_BYTES_MAX, ASSETS_BYTES_MAX, ASSETS_MAX, Asset, Slice, Tenant};
+use crate::queue::{TaskKind, TaskUpload};
 use crate::sandbox::mapped::map_private;
 use crate::service::SliceService;
-use crate::tasks::TaskUpload;
 use compute_interface::body::{
     BodyPieces, FormReader, UploadSource, check_length, content_length, is_form,
 };
@@ -134,12 +134,12 @@ pub async fn receive_form<S: SliceSink>(
     Err(HttpProblem::malformed(format!("the form has more than {PARTS_MAX} parts")))
 }
 
-/// Sink for a slice that waits in the queue of tasks.
-impl SliceSink for TaskUpload {
+/// Sink for the input of a task.
+impl<K: TaskKind> SliceSink for TaskUpload<K> {
     type Stored = Self;
 
     fn check_space(&self, bytes: u64) -> Result<(), HttpProblem> {
-        Ok(self.check_quota(bytes)?)
+        Ok(Self::check_space(self, bytes)?)
     }
 
     async fn store(

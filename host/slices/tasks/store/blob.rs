@@ -9,16 +9,16 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use super::TaskStoreError;
 use crate::base::private_file;
 use crate::digest::{Digest, HashThreads};
 use crate::job::{ASSETS_MAX, Asset, RunSettings, Slice, SliceError};
 use crate::limits::Limits;
 use crate::proof::Blob;
+use crate::queue::{TaskId, TaskStoreError};
 use crate::sandbox::WorldSettings;
 use crate::sandbox::mapped::{MAPPED_BYTES_MIN, map_private};
 use crate::storage::{Database, StagedFile, StagingDirectory, StorageError, digest_of};
-use crate::tasks::task::{TaskId, TaskOutput};
+use crate::tasks::task::TaskOutput;
 
 /// Longest part in the database. For longer ones, the three more syncs of a file cost less than two
 /// writes of the bytes by sled: to its log, and once more later.
@@ -221,13 +221,6 @@ pub struct BlobWriter {
 }
 
 impl BlobWriter {
-    pub const fn bytes(&self) -> u64 {
-        match &self.file {
-            Some(file) => file.bytes(),
-            None => self.held.len() as u64,
-        }
-    }
-
     pub fn write(&mut self, staging: &StagingDirectory, bytes: &[u8]) -> Result<(), StorageError> {
         if self.file.is_none() && self.held.len() + bytes.len() <= INLINE_BYTES_MAX {
             self.held.extend_from_slice(bytes);

@@ -1,30 +1,24 @@
 //! In-memory index of the tasks.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::path::Path;
 
 use super::record::{TaskCounts, TaskRecord, TasksState};
-use super::{CHANGES, RECORD, TALLY, TaskStoreError};
-use crate::base::shares::ShareRefused;
+use super::{CHANGES, RECORD, TALLY};
 use crate::job::{SliceId, Tenant};
-use crate::storage::{
-    Amount, Database, Evicted, Eviction, NotARecord, Retention, StorageError, decode,
-};
-use crate::tasks::quota::{QueueLimits, TaskQuota};
-use crate::tasks::task::{TaskId, TaskOutcome, WaitingTask};
+use crate::queue::{TaskId, TaskStoreError, WaitingTask};
+use crate::storage::{Database, Evicted, Eviction, NotARecord, Retention, StorageError, decode};
+use crate::tasks::task::TaskOutcome;
 
+#[derive(Default)]
 pub struct TaskIndex {
     pub state: TasksState,
-    pub reserved: TaskQuota,
     pub numbers: HashMap<TaskId, u64>,
     pub retention: Retention<Tenant, EndedTask>,
     /// The last task that ended with each run.
     tasks_of_runs: HashMap<(Tenant, SliceId), TaskId>,
-    /// The part of `reserved` that uploads in progress hold, without a record.
-    pub uploads: HashMap<Tenant, Amount>,
-    /// Records whose acceptance was not reported to the client. `uploads` includes their
-    /// reservation.
-    pub unreported: HashMap<TaskId, Unreported>,
+    /// Records that must be removed, because their clients were told of a failure.
+    pub withdrawn: HashSet<TaskId>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,53 +39,30 @@ impl EndedTask {
     }
 }
 
-/// Reason why a record's acceptance was not reported.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unreported {
-    /// The record may not be on disk yet.
-    Flushing,
-    /// The record must be removed: its client was told of a failure.
-    Withdrawn,
-}
-
 impl TaskIndex {
     /// Reads all records. Returns the tasks that have not ended.
     pub fn read(
         database: &Database,
         directory: &Path,
-        quota: &QueueLimits,
     ) -> Result<(Self, Vec<WaitingTask>), TaskStoreError> {
-        let mut index = Self {
-            state: read_state(database, directory)?.unwrap_or_default(),
-            reserved: TaskQuota::new(quota),
-            numbers: HashMap::new(),
-            retention: Retention::default(),
-            tasks_of_runs: HashMap::new(),
-            uploads: HashMap::new(),
-            unreported: HashMap::new(),
-        };
+        let state = read_state(database, directory)?.unwrap_or_default();
+        let mut index = Self { state, ..Self::default() };
         let waiting = index.read_records(database, directory)?;
         Ok((index, waiting))
     }
 
-    /// Reads all records again after the database was reopened. Uploads in progress keep their
-    /// reservation.
+    /// Reads all records again after the database was reopened.
     pub fn read_again(
         &mut self,
         database: &Database,
         directory: &Path,
-        quota: &QueueLimits,
     ) -> Result<(), TaskStoreError> {
-        let state = read_state(database, directory)?.unwrap_or_default();
-        if state.changes < database.flushed() {
+        let (index, _) = Self::read(database, directory)?;
+        if index.state.changes < database.flushed() {
             return Err(damaged(directory, "it has lost changes that were on disk"));
         }
-        (self.state, self.reserved) = (state, TaskQuota::new(quota));
-        (self.numbers, self.retention) = (HashMap::new(), Retention::default());
-        self.tasks_of_runs.clear();
-        self.read_records(database, directory)?;
-        self.uploads.iter().for_each(|(tenant, taken)| self.reserved.restore(tenant, *taken));
-        database.set_flushed(state.changes);
+        database.set_flushed(index.state.changes);
+        *self = Self { withdrawn: std::mem::take(&mut self.withdrawn), ..index };
         Ok(())
     }
 
@@ -119,10 +90,9 @@ impl TaskIndex {
                     self.add_ended(&task.options.tenant, ended.order, entry, record.held_bytes());
                 }
                 None => {
-                    if !self.unreported.contains_key(&task.id) {
-                        self.reserved.restore(&task.options.tenant, record.takes());
-                    }
-                    waiting.push(WaitingTask { number, tenant: task.options.tenant, id: task.id });
+                    let tenant = task.options.tenant;
+                    let bytes = record.input_bytes();
+                    waiting.push(WaitingTask { number, tenant, id: task.id, bytes });
                 }
             }
         }
@@ -161,25 +131,6 @@ impl TaskIndex {
     /// Returns the last task of `tenant` that ended with the run `id`.
     pub fn task_of_run(&self, tenant: &Tenant, id: &SliceId) -> Option<TaskId> {
         self.tasks_of_runs.get(&(tenant.clone(), id.clone())).copied()
-    }
-
-    /// Reserves space for an upload.
-    pub fn take(&mut self, tenant: &Tenant, more: Amount) -> Result<(), ShareRefused> {
-        self.reserved.take(tenant, more)?;
-        let uploads = self.uploads.entry(tenant.clone()).or_default();
-        *uploads = uploads.and(more);
-        Ok(())
-    }
-
-    /// Removes `taken` from the reservations of uploads. The space then belongs to a record, or the
-    /// caller releases it.
-    pub fn hand_over(&mut self, tenant: &Tenant, taken: Amount) {
-        if let Some(uploads) = self.uploads.get_mut(tenant) {
-            *uploads = uploads.without(taken);
-            if *uploads == Amount::default() {
-                self.uploads.remove(tenant);
-            }
-        }
     }
 }
 

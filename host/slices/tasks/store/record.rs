@@ -9,9 +9,10 @@ use super::blob::StoredBlob;
 use crate::base::time::millis;
 use crate::job::{OWNERS_MAX, OwnerName, Placement, Policy, Reuse, RunOptions, Tenant};
 use crate::limits::Limits;
+use crate::queue::TaskId;
 use crate::sandbox::{Outcome, Priority};
-use crate::storage::{Amount, JournalState, default_at_end};
-use crate::tasks::task::{Task, TaskId, TaskOutcome, TaskWorkload};
+use crate::storage::{JournalState, default_at_end};
+use crate::tasks::task::{Task, TaskOutcome, TaskWorkload};
 
 /// Counts of records, to detect missing ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -146,15 +147,15 @@ impl TaskRecord {
         })
     }
 
-    /// Returns the task's share of the quota until it ends.
-    pub const fn takes(&self) -> Amount {
-        Amount { entries: 1, bytes: self.arguments.bytes().saturating_add(self.slice.bytes()) }
+    /// Returns the bytes of the slice, the arguments and the assets.
+    pub const fn input_bytes(&self) -> u64 {
+        self.arguments.bytes().saturating_add(self.slice.bytes())
     }
 
     /// Returns the bytes that an ended task holds: its output, and its input if that is kept.
     pub fn held_bytes(&self) -> u64 {
         let output = self.output().map_or(0, |output| output.stored_bytes());
-        output + if self.keeps_input { self.takes().bytes } else { 0 }
+        output + if self.keeps_input { self.input_bytes() } else { 0 }
     }
 
     /// Returns the guest's output, if the task is done.

@@ -52,10 +52,14 @@ fn with_args(count: usize) -> RunSettings {
     RunSettings { args: bytes(count).into(), ..RunSettings::default() }
 }
 
-fn accept(store: &Arc<TaskStore>, task: &Task, slice: &[u8]) -> WaitingTask {
-    let mut staged = store.begin(&task.options.tenant).unwrap();
-    slice.chunks(5_000).for_each(|piece| staged.write(piece).unwrap());
-    staged.finish(task, &with_args(0)).unwrap()
+fn staged(store: &TaskStore, slice: &[u8]) -> BlobWriter {
+    let mut staged = BlobWriter::default();
+    slice.chunks(1_000).for_each(|piece| store.write(&mut staged, piece).unwrap());
+    staged
+}
+
+fn accept(store: &TaskStore, task: &Task, slice: &[u8]) {
+    store.accept(task, &with_args(0), staged(store, slice)).unwrap();
 }
 
 fn read(slice: &Slice) -> Result<Vec<u8>, SliceError> {
@@ -112,18 +116,20 @@ fn accepted_tasks_are_unchanged_after_a_restart() {
     let mut expected = Vec::new();
     for (at, task) in tasks.iter().enumerate() {
         let store = open(here.path()).store;
-        let mut staged = store.begin(&task.options.tenant).unwrap();
-        bytes(sizes[at]).chunks(1_000).for_each(|piece| staged.write(piece).unwrap());
-        assert_eq!(staged.bytes(), sizes[at] as u64);
         let input = RunSettings { assets: assets(at), ..with_args(at * 100) };
-        expected.push(staged.finish(task, &input).unwrap());
+        expected.push(WaitingTask {
+            number: store.accept(task, &input, staged(&store, &bytes(sizes[at]))).unwrap(),
+            tenant: task.options.tenant.clone(),
+            id: task.id,
+            bytes: sizes[at] as u64 + job_bytes(&input),
+        });
     }
     let OpenedTasks { store, waiting } = open(here.path());
     assert_eq!(waiting, expected);
     for (at, task) in tasks.iter().enumerate() {
         let known = TaskInfo {
             task: task.clone(),
-            slice_bytes: sizes[at] as u64,
+            input_bytes: sizes[at] as u64,
             ending: None,
             keeps_input: false,
         };
@@ -134,7 +140,6 @@ fn accepted_tasks_are_unchanged_after_a_restart() {
         let digests = |assets: &[Asset]| assets.iter().map(Asset::digest).collect::<Vec<_>>();
         assert_eq!(digests(&input.assets), digests(&assets(at)));
     }
-    assert_eq!(store.reserved().0, tasks.len() as u64);
     assert_eq!(store.task(&TaskId::from_bytes([99; 16])).unwrap(), None);
 }
 
@@ -156,7 +161,6 @@ fn the_first_outcome_is_final_and_deletes_the_input() {
         );
         let failed = TaskOutcome::failed("deadline", "it was late");
         assert_eq!(store.finish(&large.id, &failed, None).unwrap(), failed);
-        assert_eq!(store.reserved(), (0, 0));
         assert!(matches!(store.content(&small.id), Err(TaskStoreError::TaskDamaged { .. })));
     }
     let OpenedTasks { store, waiting } = open(here.path());
@@ -164,7 +168,7 @@ fn the_first_outcome_is_final_and_deletes_the_input() {
     assert_eq!(
         store.task(&small.id).unwrap(),
         Some(TaskInfo {
-            slice_bytes: 10_000,
+            input_bytes: 10_000,
             ending: Some(done("a")),
             task: small,
             keeps_input: false
@@ -197,34 +201,6 @@ fn the_task_that_ended_first_is_evicted_first() {
         [None, Some(true), Some(true), Some(false), Some(true), None],
         "three ended tasks remain, and all tasks that have not ended"
     );
-}
-
-#[test]
-fn a_full_queue_accepts_no_more_tasks() {
-    let here = tempfile::tempdir().unwrap();
-    let quota = QueueLimits { entries_max: 3, bytes_max: 50_000, ..QUOTA };
-    let store = TaskStore::open(here.path(), quota).unwrap().store;
-    let refused =
-        |result: Result<(), AcceptError>| assert!(matches!(result, Err(AcceptError::Full { .. })));
-    let mut staged = store.begin(&Tenant::OWNER).unwrap();
-    staged.write(&bytes(50_000)).unwrap();
-    refused(staged.write(b"x"));
-    refused(store.begin(&Tenant::OWNER).unwrap().write(b"x"));
-    let others = [store.begin(&Tenant::OWNER).unwrap(), store.begin(&Tenant::OWNER).unwrap()];
-    refused(store.begin(&Tenant::OWNER).map(drop));
-    drop((staged, others));
-    assert_eq!(store.reserved(), (0, 0), "a discarded upload reserves nothing");
-    let staged = store.begin(&Tenant::OWNER).unwrap();
-    refused(staged.finish(&task(1), &with_args(60_000)).map(drop));
-    assert_eq!((store.reserved(), store.task(&task(1).id).unwrap()), ((0, 0), None));
-    accept(&store, &task(2), &bytes(50_000));
-    refused(store.begin(&Tenant::OWNER).unwrap().write(b"x"));
-    drop(store);
-    let store = TaskStore::open(here.path(), quota).unwrap().store;
-    assert_eq!(store.reserved(), (1, 50_000));
-    refused(store.begin(&Tenant::OWNER).unwrap().write(b"x"));
-    store.finish(&task(2).id, &done("a"), None).unwrap();
-    store.begin(&Tenant::OWNER).unwrap().write(b"x").unwrap();
 }
 
 #[test]
@@ -301,8 +277,7 @@ fn changed_input_bytes_are_not_run() {
         let store = open(here.path()).store;
         accept(&store, &task(1), &bytes(2_000));
         accept(&store, &task(2), &bytes(20_000));
-        let staged = store.begin(&Tenant::OWNER).unwrap();
-        staged.finish(&task(3), &with_args(20_000)).unwrap();
+        store.accept(&task(3), &with_args(20_000), BlobWriter::default()).unwrap();
         accept(&store, &task(4), &bytes(20_000));
     }
     tamper(here.path(), |database, batch| {
@@ -340,7 +315,7 @@ fn long_values_stay_in_the_pages_of_the_database() {
             let store = &store;
             scope.spawn(move || {
                 (0..10).for_each(|number| {
-                    drop(accept(store, &task(thread * 10 + number), &bytes(16 << 10)))
+                    accept(store, &task(thread * 10 + number), &bytes(16 << 10));
                 });
             });
         }

@@ -81,27 +81,18 @@ fn a_reopened_store_has_exactly_the_reported_tasks() {
     let store = open(here.path()).store;
     accept(&store, &task(1), &bytes(20_000));
     accept(&store, &task(2), &bytes(100));
-    let mut half = store.begin(&Tenant::OWNER).unwrap();
-    half.write(&bytes(30_000)).unwrap();
-    let taken = store.reserved();
+    let half = staged(&store, &bytes(30_000));
 
     store.database.break_sync();
-    let staged = store.begin(&Tenant::OWNER).unwrap();
-    assert!(staged.finish(&task(3), &with_args(0)).is_err());
+    assert!(store.accept(&task(3), &with_args(0), BlobWriter::default()).is_err());
     assert!(store.finish(&task(1).id, &done("a"), None).is_err(), "until it is mended");
     assert!(store.check().is_err());
 
     assert!(store.reopen().unwrap() && store.check().is_ok() && !store.reopen().unwrap());
-    assert_eq!(
-        store.reserved(),
-        taken,
-        "a staged task has a reservation, and a refused one has none"
-    );
     assert_eq!(store.task(&task(3).id).unwrap(), None);
     assert_eq!(store.finish(&task(1).id, &done("a"), None).unwrap(), done("a"));
-    half.finish(&task(4), &with_args(0)).unwrap();
+    store.accept(&task(4), &with_args(0), half).unwrap();
     accept(&store, &task(5), b"slice");
-    assert_eq!(store.reserved(), (3, 30_105));
     drop(store);
     let OpenedTasks { store, waiting } = open(here.path());
     assert_eq!(

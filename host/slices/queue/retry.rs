@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use super::store::TaskStoreError;
-use super::task::{TaskId, TaskOutcome};
+use super::error::TaskStoreError;
+use super::id::TaskId;
 use crate::job::SliceError;
 use crate::modules::{ModulesError, StoredError};
 use crate::runner::RunError;
@@ -26,17 +26,76 @@ pub fn delay(attempts: u32) -> Duration {
 /// again, and accepted tasks wait for that.
 pub const STORE_ATTEMPTS: u32 = 4;
 
-/// Returns whether the task has to wait for the node's own store, for machines of more owners, or
-/// for a deposit. Such a failure does not count as an attempt at the task.
-pub const fn is_for_waiting(error: &RunError) -> bool {
-    match error {
-        RunError::Payment(error) => error.is_transient(),
-        _ => matches!(error, RunError::Store(_) | RunError::TooFewOwners),
+/// The failure of an attempt.
+#[derive(Debug)]
+pub struct AttemptError {
+    pub(super) retry: RetryRule,
+    /// The cause, for the node's owner.
+    pub(super) cause: String,
+    pub(super) code: &'static str,
+    /// The message for the client, if no attempt follows. It does not reveal the host's files.
+    pub(super) message: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum RetryRule {
+    Never,
+    /// Up to [`ATTEMPTS_MAX`].
+    Counted,
+    /// The task waits for the node's own store, for machines of more owners, or for a deposit.
+    Always,
+}
+
+impl RetryRule {
+    /// Returns how many of `attempts` count; `None` if no further one can succeed.
+    pub fn counted(self, attempts: u32) -> Option<u32> {
+        match self {
+            Self::Never => None,
+            Self::Counted => Some(attempts),
+            Self::Always => Some(attempts.min(STORE_ATTEMPTS)),
+        }
+    }
+}
+
+impl AttemptError {
+    /// Creates an error of the task itself, which ends it.
+    pub fn of_task(code: &'static str, message: String) -> Self {
+        Self { retry: RetryRule::Never, cause: message.clone(), code, message }
+    }
+
+    /// Creates an error of the host, which may pass.
+    pub fn of_host(code: &'static str, cause: String) -> Self {
+        let message = "the node could not run this task; submit it again later".to_owned();
+        Self { retry: RetryRule::Counted, cause, code, message }
+    }
+
+    /// Creates the error of a task whose stored bytes differ from what was accepted.
+    pub fn damaged(id: &TaskId) -> Self {
+        Self::of_task("task_damaged", TaskStoreError::TaskDamaged { id: *id }.to_string())
+    }
+
+    pub fn of_run(id: &TaskId, error: &RunError) -> Self {
+        let of_host = Self::of_host(error.code(), error.to_string());
+        match error {
+            RunError::Store(_) | RunError::TooFewOwners | RunError::Payment(_)
+                if is_transient(error) =>
+            {
+                Self { retry: RetryRule::Always, ..of_host }
+            }
+            _ if is_transient(error) => of_host,
+            RunError::Slice(_) => Self::damaged(id),
+            RunError::Module(module)
+                if matches!(**module, ModulesError::Stored(StoredError::Damaged { .. })) =>
+            {
+                Self { retry: RetryRule::Never, ..of_host }
+            }
+            _ => Self::of_task(error.code(), error.to_string()),
+        }
     }
 }
 
 /// Returns whether the error is transient, so that another attempt may succeed.
-pub fn is_transient(error: &RunError) -> bool {
+fn is_transient(error: &RunError) -> bool {
     match error {
         RunError::Store(_)
         | RunError::Threads(_)
@@ -86,29 +145,6 @@ const fn may_pass_in_sandbox(error: &SandboxError) -> bool {
     }
 }
 
-/// Returns the outcome of a task whose last attempt failed with `error`. The message does not
-/// reveal the host's files to the caller.
-pub fn ending(id: &TaskId, error: &RunError) -> TaskOutcome {
-    let host_failed = || {
-        TaskOutcome::failed(error.code(), "the node could not run this task; submit it again later")
-    };
-    match error {
-        _ if is_transient(error) => host_failed(),
-        RunError::Slice(_) => damaged(id),
-        RunError::Module(module)
-            if matches!(**module, ModulesError::Stored(StoredError::Damaged { .. })) =>
-        {
-            host_failed()
-        }
-        _ => TaskOutcome::failed(error.code(), &error.to_string()),
-    }
-}
-
-/// Returns the outcome of a task whose stored bytes differ from what was accepted.
-pub fn damaged(id: &TaskId) -> TaskOutcome {
-    TaskOutcome::failed("task_damaged", &TaskStoreError::TaskDamaged { id: *id }.to_string())
-}
-
 #[cfg(test)]
 mod tests {
     use std::io;
@@ -142,11 +178,9 @@ mod tests {
             (RunError::Sandbox(SandboxError::Deadline), false, "deadline"),
             (RunError::SliceIdConflict("x".parse().unwrap()), false, "slice_id_conflict"),
         ] {
-            assert_eq!(is_transient(&error), is_retried, "{error}");
-            let TaskOutcome::Failed { code: found, message } = ending(&id, &error) else {
-                panic!("{error}")
-            };
-            assert_eq!(found, code);
+            let AttemptError { retry, code: found, message, .. } =
+                AttemptError::of_run(&id, &error);
+            assert_eq!((retry != RetryRule::Never, found), (is_retried, code), "{error}");
             assert!(!message.contains("secret"), "{message}");
         }
     }

@@ -1,6 +1,6 @@
-//! `LocalApi`: the HTTP API of this machine's node, for the commands of its owner. The running node
-//! responds over a socket that only its user can reach. Without one, this process serves the same
-//! routes. Operations go to a remote in the same way.
+//! `NodeClient`: the way from a command to its node. The running node responds over a socket that
+//! only its user can reach. Without one, this process does the node's work. With `--on`, another
+//! node does it.
 
 use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd};
@@ -43,21 +43,21 @@ pub const OWNERS_BODY_BYTES_MAX: usize = 256 << 20;
 /// Longest JSON response: the damage report of a store, with a thousand paths of up to 4 KiB twice.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
 
-/// The API, for one command.
-pub struct LocalApi {
-    pub runtime: Runtime,
-    pub server: ApiServer,
+/// The node that works for a command. By default, the client sends requests of the HTTP API. The
+/// client of batches has a runner in place of the routes `L` and of the connection `R`.
+#[derive(Clone)]
+pub enum NodeClient<L = Router, R = Arc<RemoteNode>> {
+    InProcess(L),
+    /// The running node, by its state directory.
+    Socket(PathBuf),
+    /// Another node, which has no routes for an owner.
+    Remote(R),
 }
 
-/// The process that responds.
-#[derive(Clone)]
-pub enum ApiServer {
-    /// The running node, by its state directory.
-    Node(PathBuf),
-    /// This process.
-    Here(Router),
-    /// Another node, which has no routes for an owner.
-    Remote(Arc<RemoteNode>),
+/// A client with its own runtime.
+pub struct BlockingClient {
+    pub runtime: Runtime,
+    pub client: NodeClient,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -101,44 +101,48 @@ pub fn runtime() -> anyhow::Result<Runtime> {
         .context("cannot start the threads of this command")
 }
 
-impl LocalApi {
-    pub fn new(runtime: Runtime, server: ApiServer) -> Self {
-        Self { runtime, server }
+impl BlockingClient {
+    /// Returns the client of the node that runs on this state directory, if one runs.
+    pub fn running(state: &Path) -> anyhow::Result<Option<Self>> {
+        let runtime = runtime()?;
+        let client = runtime.block_on(NodeClient::running(state))?;
+        Ok(client.map(|client| Self { runtime, client }))
     }
 
-    /// Returns the API of the remote `name` of this state directory, and the remote itself.
-    pub fn remote(state: &Path, name: &RemoteName) -> anyhow::Result<(Self, Arc<RemoteNode>)> {
-        let node =
-            Arc::new(RemoteNode::new(name.clone(), &Remotes::in_state(state).record(name)?)?);
-        Ok((Self::new(runtime()?, ApiServer::Remote(node.clone())), node))
+    /// Returns the client of the remote `name` of this state directory.
+    pub fn remote(state: &Path, name: &RemoteName) -> anyhow::Result<Self> {
+        let node = RemoteNode::new(name.clone(), &Remotes::in_state(state).record(name)?)?;
+        Ok(Self { runtime: runtime()?, client: NodeClient::Remote(Arc::new(node)) })
     }
 
     /// Returns `path` as the server finds it: another process may have another working directory.
     pub fn path_of(&self, path: &Path) -> io::Result<PathBuf> {
-        match self.server {
-            ApiServer::Node(_) | ApiServer::Remote(_) => std::path::absolute(path),
-            ApiServer::Here(_) => Ok(path.to_owned()),
+        match self.client {
+            NodeClient::Socket(_) | NodeClient::Remote(_) => std::path::absolute(path),
+            NodeClient::InProcess(_) => Ok(path.to_owned()),
         }
     }
 
     /// Sends an operation, and waits for its response.
     pub fn call<O: Operation>(&self, operation: &O) -> Result<O::Answer, ApiError> {
-        self.runtime.block_on(self.server.call(operation))
+        self.runtime.block_on(self.client.call(operation))
     }
 }
 
-impl ApiServer {
-    /// Returns the node that runs on this state directory; `None` if no node runs.
-    pub async fn running(state: &Path) -> io::Result<Option<Self>> {
-        Ok(connect(state).await?.map(|_| Self::Node(state.to_owned())))
+impl<L, R> NodeClient<L, R> {
+    /// Returns the client of the node that runs on this state directory, if one runs.
+    pub async fn running(state: &Path) -> anyhow::Result<Option<Self>> {
+        let stream = connect(state).await.context("cannot connect to the running node")?;
+        Ok(stream.map(|_| Self::Socket(state.to_owned())))
     }
+}
 
-    /// Returns this process as the server, with these routes. Each request is the owner's.
-    pub fn here(routes: Router) -> Self {
-        let limit = DefaultBodyLimit::max(OWNERS_BODY_BYTES_MAX);
-        Self::Here(routes.layer(limit).layer(from_fn(owner_layer)))
-    }
+/// Returns the routes for a client in this process: each request is the owner's.
+pub fn as_owner(routes: Router) -> Router {
+    routes.layer(DefaultBodyLimit::max(OWNERS_BODY_BYTES_MAX)).layer(from_fn(owner_layer))
+}
 
+impl NodeClient {
     pub async fn call<O: Operation>(&self, operation: &O) -> Result<O::Answer, ApiError> {
         let invalid = |error: &dyn std::fmt::Display| {
             ApiError::Connection(io::Error::other(error.to_string()))
@@ -184,11 +188,11 @@ impl ApiServer {
         }
         let response = match self {
             Self::Remote(node) => node.send(request).await?,
-            Self::Here(routes) => {
+            Self::InProcess(routes) => {
                 let Ok(response) = routes.clone().oneshot(request).await;
                 response
             }
-            Self::Node(state) => {
+            Self::Socket(state) => {
                 let stream = connect(state).await.map_err(ApiError::Connection)?;
                 let broken = |error: hyper::Error| ApiError::Connection(io::Error::other(error));
                 let ended = || ApiError::Connection(io::ErrorKind::ConnectionRefused.into());

@@ -2,16 +2,17 @@
 //! many tasks one tenant has, each task of another tenant waits for at most one of them per own
 //! task.
 
-use super::task::{TaskId, WaitingTask};
+use super::id::TaskId;
+use super::kind::WaitingTask;
 use crate::base::round_robin::RoundRobin;
 use crate::job::Tenant;
 
 #[derive(Default)]
-pub struct FairQueue(RoundRobin<Tenant, TaskId>);
+pub struct FairQueue(RoundRobin<Tenant, WaitingTask>);
 
 impl FairQueue {
-    pub fn push(&mut self, WaitingTask { number, tenant, id }: WaitingTask) {
-        self.0.push(&tenant, number, id);
+    pub fn push(&mut self, waiting: WaitingTask) {
+        self.0.push(&waiting.tenant.clone(), waiting.number, waiting);
     }
 
     /// Dequeues the next task of a tenant to which `permit` gives a permit, and returns both.
@@ -20,8 +21,7 @@ impl FairQueue {
         let (tenant, permit) =
             tenants.find_map(|tenant| Some((tenant.clone(), permit(tenant)?)))?;
         drop(tenants);
-        let (number, id) = self.0.pop(&tenant)?;
-        Some((WaitingTask { number, tenant, id }, permit))
+        self.0.pop(&tenant).map(|(_, waiting)| (waiting, permit))
     }
 
     pub fn remove(&mut self, WaitingTask { number, tenant, .. }: &WaitingTask) {
@@ -31,7 +31,7 @@ impl FairQueue {
     /// Returns how many tasks of a tenant wait, and the first `max` of them.
     pub fn first_of(&self, tenant: &Tenant, max: usize) -> (u64, Vec<TaskId>) {
         let Some(own) = self.0.entries(tenant) else { return (0, Vec::new()) };
-        (own.len() as u64, own.values().take(max).copied().collect())
+        (own.len() as u64, own.values().take(max).map(|waiting| waiting.id).collect())
     }
 
     /// Returns how many tasks would run before this one, in the current state.
@@ -59,7 +59,8 @@ mod tests {
     fn waiting(tenant: &str, number: u64) -> WaitingTask {
         let mut id = [0; 16];
         id[..8].copy_from_slice(&number.to_be_bytes());
-        WaitingTask { number, tenant: tenant.parse().unwrap(), id: TaskId::from_bytes(id) }
+        let tenant = tenant.parse().unwrap();
+        WaitingTask { number, tenant, id: TaskId::from_bytes(id), bytes: 0 }
     }
 
     const fn anywhere(_: &Tenant) -> Option<()> {

@@ -1,0 +1,85 @@
+//! `Session`: the data directory of a command, and the node that works for it.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use compute_base::key::Keyring;
+use compute_base::storage::Reserve;
+use compute_interface::client::{BlockingClient, NodeClient};
+use compute_remote::{PriceBoard, RemoteOrder, SellerRunner};
+use compute_sandbox::GateLimits;
+use compute_sandbox::limits::Limits;
+use compute_slices::batch::BatchRunner;
+use compute_slices::modules::{CompiledCode, ProofParts, StoredModules};
+use tokio::runtime::Runtime;
+
+use crate::made_files::MadeFiles;
+
+/// The client that runs batches. In this process, their outputs are not copied into responses.
+pub type BatchClient = NodeClient<BatchRunner, Arc<SellerRunner>>;
+
+pub struct Session {
+    /// The state directory, which need not exist yet.
+    pub state: PathBuf,
+    pub node: Box<dyn LocalNode>,
+    /// The remotes of `--on`, which then run the jobs and respond to the API.
+    pub remote: Option<RemoteOrder>,
+}
+
+/// The parts of this machine's node that need its config. The program implements them, because the
+/// config has the settings of all packages.
+pub trait LocalNode {
+    fn config(&self) -> anyhow::Result<SliceConfig>;
+
+    /// Creates the data directory if needed. Returns the space that its disks must keep free.
+    fn create(&self) -> anyhow::Result<Reserve>;
+
+    /// Returns the stored modules, which may only be read.
+    fn modules(&self) -> anyhow::Result<StoredModules>;
+
+    /// Opens the cache of code for the engines that verify, if there is one.
+    fn verifier_code(&self) -> Option<CompiledCode>;
+
+    /// Returns a copy of the price board, if there is one.
+    fn price_board(&self) -> Option<PriceBoard>;
+
+    fn api(&self, part: ApiPart) -> anyhow::Result<BlockingClient>;
+
+    /// `jobs` overrides the config, unless a node is running.
+    fn batch_client(&self, runtime: &Runtime, jobs: Option<usize>) -> anyhow::Result<BatchClient>;
+}
+
+/// Settings of the config that commands read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SliceConfig {
+    pub limits: Limits,
+    pub slice_bytes_max: u64,
+    pub gate: GateLimits,
+    pub models_bytes_max: u64,
+}
+
+/// The routes that a command needs. This process opens only their stores.
+#[derive(Clone, Copy)]
+pub enum ApiPart {
+    Runs,
+    Modules,
+}
+
+impl Session {
+    pub fn api(&self, part: ApiPart) -> anyhow::Result<BlockingClient> {
+        self.remote.as_ref().map_or_else(|| self.node.api(part), RemoteOrder::api)
+    }
+
+    /// Returns the node's keys, which may not exist yet.
+    pub fn keyring(&self) -> Keyring {
+        Keyring::new(self.state.clone())
+    }
+
+    pub fn made_files(&self) -> MadeFiles {
+        MadeFiles::in_state(&self.state)
+    }
+
+    pub fn proof_parts(&self) -> ProofParts {
+        ProofParts::in_state(&self.state)
+    }
+}

@@ -1,0 +1,100 @@
+//! Connects a command to the node of its data directory: the running one, or else this process.
+
+use std::time::Duration;
+
+use axum::Router;
+use compute_batch::{ApiPart, BatchClient, LocalNode, Session, SliceConfig};
+use tokio::runtime::Runtime;
+
+use super::{print_error, print_notice};
+use crate::base::time::system_clock;
+use crate::interface::client::{BlockingClient, NodeClient, as_owner, runtime};
+use crate::modules::{CompiledCode, StoredModules};
+use crate::node::{DataDir, LockedDataDir, NodeError, OpenNotice};
+use crate::prices::{PriceBoard, saved_board};
+use crate::storage::Reserve;
+
+/// Poll interval while another process holds the directory: it may be released, or a node may start
+/// to serve.
+const POLL_EVERY: Duration = Duration::from_millis(50);
+
+/// Connects to the running node. Without one, locks the data directory and calls `open`. Waits
+/// while another process holds the directory.
+fn connect<L, R>(
+    data_dir: &DataDir,
+    runtime: &Runtime,
+    open: impl FnOnce(LockedDataDir) -> Result<L, NodeError>,
+) -> anyhow::Result<NodeClient<L, R>> {
+    let mut is_waiting = false;
+    loop {
+        if let Some(client) = runtime.block_on(NodeClient::running(&data_dir.state()))? {
+            print_error("note", &"the running node executes this command");
+            return Ok(client);
+        }
+        if let Some(locked) = data_dir.try_lock()? {
+            return Ok(NodeClient::InProcess(open(locked)?));
+        }
+        if !std::mem::replace(&mut is_waiting, true) {
+            print_notice(OpenNotice::Waiting { directory: data_dir.path().to_owned() });
+        }
+        std::thread::sleep(POLL_EVERY);
+    }
+}
+
+/// Returns a client of the HTTP API. `open` returns the routes that the command needs, and opens
+/// only their stores.
+pub fn api(
+    data_dir: &DataDir,
+    open: impl FnOnce(LockedDataDir) -> Result<Router, NodeError>,
+) -> anyhow::Result<BlockingClient> {
+    let runtime = runtime()?;
+    let client = connect(data_dir, &runtime, |locked| open(locked).map(as_owner))?;
+    Ok(BlockingClient { runtime, client })
+}
+
+/// Returns the session of a command without `--on`.
+pub fn session(data_dir: &DataDir) -> Session {
+    Session { state: data_dir.state(), node: Box::new(data_dir.clone()), remote: None }
+}
+
+impl LocalNode for DataDir {
+    fn config(&self) -> anyhow::Result<SliceConfig> {
+        let config = self.config()?;
+        Ok(SliceConfig {
+            limits: config.limits,
+            slice_bytes_max: config.compute.slice_bytes_max,
+            gate: config.gate,
+            models_bytes_max: config.models.bytes_max,
+        })
+    }
+
+    fn create(&self) -> anyhow::Result<Reserve> {
+        let config = self.config()?;
+        self.create()?;
+        Ok(Reserve::new(self.disks(), config.store.reserve_bytes))
+    }
+
+    fn modules(&self) -> anyhow::Result<StoredModules> {
+        Ok(self.modules(&self.config()?))
+    }
+
+    fn verifier_code(&self) -> Option<CompiledCode> {
+        self.verifier_code(&self.config().ok()?)
+    }
+
+    fn price_board(&self) -> Option<PriceBoard> {
+        let settings = self.config().ok()?.prices;
+        saved_board(&self.path().join(&settings.file), &settings, system_clock())
+    }
+
+    fn api(&self, part: ApiPart) -> anyhow::Result<BlockingClient> {
+        api(self, |locked| match part {
+            ApiPart::Runs => locked.run_routes(print_notice),
+            ApiPart::Modules => locked.module_routes(print_notice),
+        })
+    }
+
+    fn batch_client(&self, runtime: &Runtime, jobs: Option<usize>) -> anyhow::Result<BatchClient> {
+        connect(self, runtime, |locked| Ok(locked.open_node(jobs, print_notice)?.batch_runner()))
+    }
+}

@@ -1,0 +1,108 @@
+//! Released paths that are aliases of other routes.
+
+use axum::Router;
+use axum::extract::Request;
+use axum::http::{Method, Uri};
+use axum::middleware::{Next, from_fn};
+use axum::response::Response;
+use utoipa::openapi::path::ParameterIn;
+use utoipa::openapi::{Deprecated, OpenApi, RefOr};
+
+use crate::interface::log::Route;
+
+struct RouteAlias {
+    pattern: &'static str,
+    /// Pattern of the route. If it has a query, the alias is only for reading.
+    route: &'static str,
+    /// Id of its `GET` in the OpenAPI description, for generated clients. Without one, the
+    /// description lacks the alias.
+    operation: Option<&'static str>,
+}
+
+const ALIASES: [RouteAlias; 10] = [
+    alias("/v1/slices", "/v1/runs?kind=slice", Some("listRuns")),
+    alias("/v1/slices/{task}/input", "/v1/runs/{id}/input", Some("showInput")),
+    alias("/v1/slices/{task}/log", "/v1/runs/{id}/log", Some("showLog")),
+    alias("/v1/slices/{task}/output", "/v1/runs/{id}/output", Some("showOutput")),
+    alias("/v1/slices/{task}/again", "/v1/slices/{task}/retry", None),
+    alias("/v1/runs/{id}/again", "/v1/runs/{id}/retry", None),
+    alias("/v1/films", "/v1/videos", None),
+    alias("/v1/films/{film}", "/v1/videos/{video}", None),
+    alias("/v1/films/{film}/output", "/v1/videos/{video}/output", None),
+    alias("/v1/films/{film}/proof", "/v1/videos/{video}/proof", None),
+];
+
+const fn alias(
+    pattern: &'static str,
+    route: &'static str,
+    operation: Option<&'static str>,
+) -> RouteAlias {
+    RouteAlias { pattern, route, operation }
+}
+
+/// Returns `routes` and their aliases.
+pub fn with_aliases(routes: Router) -> Router {
+    Router::new().fallback_service(routes).layer(from_fn(rewrite))
+}
+
+/// Sends the request for an alias to its route. The metrics count it under the alias.
+async fn rewrite(mut request: Request, next: Next) -> Response {
+    let found = ALIASES.iter().find_map(|alias| Some((alias.pattern, alias.target(&request)?)));
+    let Some((pattern, target)) = found else { return next.run(request).await };
+    *request.uri_mut() = target;
+    request.extensions_mut().insert(Route(pattern));
+    let mut response = next.run(request).await;
+    response.extensions_mut().insert(Route(pattern));
+    response
+}
+
+impl RouteAlias {
+    /// Returns the address in the route, if the request is for this alias.
+    fn target(&self, request: &Request) -> Option<Uri> {
+        let path = request.uri().path();
+        let mut target = match around_parameter(self.pattern).zip(around_parameter(self.route)) {
+            Some(([start, _, end], [new_start, _, new_end])) => {
+                let id = path.strip_prefix(start)?.strip_suffix(end)?;
+                (!id.is_empty() && !id.contains('/')).then(|| [new_start, id, new_end].concat())?
+            }
+            None => (path == self.pattern).then(|| self.route.to_owned())?,
+        };
+        let has_query = self.route.contains('?');
+        if has_query && !matches!(*request.method(), Method::GET | Method::HEAD) {
+            return None;
+        }
+        if let Some(query) = request.uri().query() {
+            target.extend([if has_query { "&" } else { "?" }, query]);
+        }
+        target.parse().ok()
+    }
+}
+
+/// Splits a pattern into its start, the name of its parameter, and its end.
+fn around_parameter(pattern: &str) -> Option<[&str; 3]> {
+    let (start, rest) = pattern.split_once('{')?;
+    let (name, end) = rest.split_once('}')?;
+    Some([start, name, end])
+}
+
+/// Adds the aliases to the description, each as a deprecated copy of its route.
+pub fn describe(api: &mut OpenApi) {
+    for RouteAlias { pattern, route, operation } in ALIASES {
+        let (path, query) = route.split_once('?').unwrap_or((route, ""));
+        let get = operation.and_then(|_| api.paths.paths.get(path)?.get.clone());
+        let Some(mut get) = get else { continue };
+        get.operation_id = operation.map(str::to_owned);
+        get.deprecated = Some(Deprecated::True);
+        get.summary = Some(format!("Alias of `{route}`."));
+        get.parameters.get_or_insert_default().retain_mut(|parameter| {
+            let RefOr::T(parameter) = parameter else { return true };
+            if let Some([_, name, _]) = around_parameter(pattern)
+                && parameter.parameter_in == ParameterIn::Path
+            {
+                parameter.name = name.to_owned();
+            }
+            !query.starts_with(&format!("{}=", parameter.name))
+        });
+        api.paths.paths.entry(pattern.to_owned()).or_default().get = Some(get);
+    }
+}

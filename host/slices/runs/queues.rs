@@ -1,0 +1,238 @@
+//! The queues of all kinds behind one interface, so that the list of runs needs to know no kind.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use compute_interface::problem::HttpProblem;
+use compute_interface::response::ImmutableContent;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+
+use super::summary::{RunState, RunSummary};
+use crate::digest::Digest;
+use crate::job::{LimitsChoice, SliceId, Tenant, Workload};
+use crate::queue::{Queue, RetryError, TaskId, TaskKind, TaskPhase, TaskStoreError};
+use crate::sandbox::Outcome;
+use crate::tasks::{SliceKind, Task, TaskOutcome};
+
+/// A kind of task, as the list of runs shows it.
+pub trait ListedKind: TaskKind {
+    /// Returns the numbers and ids of the tasks of `tenant` that have ended without a run of their
+    /// own, newest first. The numbers are below `before`.
+    fn ended(&self, tenant: &Tenant, before: u64, max: usize) -> Vec<(u64, TaskId)>;
+
+    fn workload(task: &Self::Task) -> Workload;
+
+    fn accepted_ms(task: &Self::Task) -> u64;
+
+    fn end(outcome: &Self::Outcome) -> ListedEnd<'_>;
+
+    /// Opens a file of a task that has ended as [`ListedEnd::Files`].
+    fn open(
+        &self,
+        _id: &TaskId,
+        _outcome: &Self::Outcome,
+        _file: TaskFile,
+    ) -> Option<Result<ImmutableContent, HttpProblem>> {
+        None
+    }
+}
+
+/// The end of a task.
+pub enum ListedEnd<'a> {
+    /// The result is one run, which has the proof and the log.
+    Run {
+        id: &'a SliceId,
+        outcome: Outcome,
+    },
+    /// The kind stores the output and the proof.
+    Files {
+        output_bytes: u64,
+        log: &'a [String],
+    },
+    Failed {
+        code: &'a str,
+        message: &'a str,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TaskFile {
+    Output,
+    Proof,
+}
+
+/// A task of any kind.
+pub struct ListedTask {
+    pub queue: Arc<dyn AnyQueue>,
+    pub id: TaskId,
+    pub summary: RunSummary,
+    pub module: Digest,
+    /// The run that is its result.
+    pub run: Option<SliceId>,
+    /// The log, if the task has one of its own.
+    pub log: Option<String>,
+    pub can_retry: bool,
+}
+
+/// A [`Queue`] of any kind. The methods that return no future may read the disk.
+pub trait AnyQueue: Send + Sync {
+    fn name(&self) -> &'static str;
+
+    /// Returns the numbers and ids of the tasks that have not ended, like [`ListedKind::ended`].
+    fn unfinished(&self, tenant: &Tenant, before: u64) -> Vec<(u64, TaskId)>;
+
+    fn ended(&self, tenant: &Tenant, before: u64, max: usize) -> Vec<(u64, TaskId)>;
+
+    fn find(
+        self: Arc<Self>,
+        tenant: &Tenant,
+        id: &TaskId,
+    ) -> Result<Option<ListedTask>, TaskStoreError>;
+
+    /// Opens a file of a task, if the task has ended with files.
+    fn open(
+        &self,
+        tenant: &Tenant,
+        id: &TaskId,
+        file: TaskFile,
+    ) -> Result<Option<ImmutableContent>, HttpProblem>;
+
+    fn retry(
+        self: Arc<Self>,
+        tenant: &Tenant,
+        id: &TaskId,
+        limits: LimitsChoice,
+    ) -> Result<TaskId, RetryError>;
+
+    fn cancel_task(self: Arc<Self>, tenant: Tenant, id: TaskId) -> StoreFuture<()>;
+
+    /// See [`Queue::cancel_all_but`].
+    fn cancel_others(self: Arc<Self>, kept: HashSet<Tenant>) -> StoreFuture<usize>;
+
+    /// See [`Queue::work`].
+    fn work_until(self: Arc<Self>, stop: BoxFuture<'static, ()>) -> BoxFuture<'static, ()>;
+}
+
+type StoreFuture<T> = BoxFuture<'static, Result<T, TaskStoreError>>;
+
+impl<K: ListedKind> AnyQueue for Queue<K> {
+    fn name(&self) -> &'static str {
+        K::NAME
+    }
+
+    fn unfinished(&self, tenant: &Tenant, before: u64) -> Vec<(u64, TaskId)> {
+        let live = self.live(|owner| owner == tenant).into_iter();
+        live.filter(|task| task.number < before).map(|task| (task.number, task.id)).collect()
+    }
+
+    fn ended(&self, tenant: &Tenant, before: u64, max: usize) -> Vec<(u64, TaskId)> {
+        self.kind().ended(tenant, before, max)
+    }
+
+    fn find(
+        self: Arc<Self>,
+        tenant: &Tenant,
+        id: &TaskId,
+    ) -> Result<Option<ListedTask>, TaskStoreError> {
+        let Some(status) = self.status(tenant, id)? else { return Ok(None) };
+        let workload = K::workload(&status.known.task);
+        let module = workload.digest();
+        let summary = RunSummary {
+            kind: K::NAME.to_owned(),
+            task: Some(id.to_string()),
+            module: self.runner().modules().name_of(&module, workload.name()),
+            reason: status.shortfall,
+            input_bytes: status.known.input_bytes,
+            started_unix_ms: K::accepted_ms(&status.known.task),
+            ..RunSummary::default()
+        };
+        let can_retry = status.known.keeps_input;
+        let mut task =
+            ListedTask { queue: self, id: *id, summary, module, run: None, log: None, can_retry };
+        match &status.phase {
+            TaskPhase::Waiting { .. } => task.summary.state = RunState::Waiting,
+            TaskPhase::Running { .. } => task.summary.state = RunState::Running,
+            TaskPhase::Ended(outcome) => task.set_end(K::end(outcome)),
+        }
+        Ok(Some(task))
+    }
+
+    fn open(
+        &self,
+        tenant: &Tenant,
+        id: &TaskId,
+        file: TaskFile,
+    ) -> Result<Option<ImmutableContent>, HttpProblem> {
+        let outcome = self.kind().read(tenant, id)?.and_then(|known| known.ending);
+        outcome.and_then(|outcome| self.kind().open(id, &outcome, file)).transpose()
+    }
+
+    fn retry(
+        self: Arc<Self>,
+        tenant: &Tenant,
+        id: &TaskId,
+        limits: LimitsChoice,
+    ) -> Result<TaskId, RetryError> {
+        self.resubmit(tenant, id, limits)
+    }
+
+    fn cancel_task(self: Arc<Self>, tenant: Tenant, id: TaskId) -> StoreFuture<()> {
+        async move { self.cancel(&tenant, &id).await.map(drop) }.boxed()
+    }
+
+    fn cancel_others(self: Arc<Self>, kept: HashSet<Tenant>) -> StoreFuture<usize> {
+        async move { self.cancel_all_but(&kept).await }.boxed()
+    }
+
+    fn work_until(self: Arc<Self>, stop: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
+        async move { self.work(stop).await }.boxed()
+    }
+}
+
+impl ListedTask {
+    fn set_end(&mut self, end: ListedEnd<'_>) {
+        let summary = &mut self.summary;
+        summary.state = RunState::Done;
+        let code = match end {
+            ListedEnd::Run { id, outcome } => {
+                self.run = Some(id.clone());
+                outcome.code().0
+            }
+            ListedEnd::Files { output_bytes, log } => {
+                summary.output_bytes = Some(output_bytes);
+                self.log = Some(log.iter().map(|line| line.clone() + "\n").collect());
+                Outcome::Done.code().0
+            }
+            ListedEnd::Failed { code, message } => {
+                summary.state = RunState::Failed;
+                summary.reason = Some(message.to_owned());
+                code
+            }
+        };
+        summary.outcome = Some(code.to_owned());
+    }
+}
+
+impl ListedKind for SliceKind {
+    fn ended(&self, tenant: &Tenant, before: u64, max: usize) -> Vec<(u64, TaskId)> {
+        self.store.failed(tenant, before, max)
+    }
+
+    fn workload(task: &Task) -> Workload {
+        task.workload.into()
+    }
+
+    fn accepted_ms(task: &Task) -> u64 {
+        task.accepted_ms
+    }
+
+    fn end(outcome: &TaskOutcome) -> ListedEnd<'_> {
+        match outcome {
+            TaskOutcome::Done { slice_id, outcome, .. } => {
+                ListedEnd::Run { id: slice_id, outcome: *outcome }
+            }
+            TaskOutcome::Failed { code, message } => ListedEnd::Failed { code, message },
+        }
+    }
+}
