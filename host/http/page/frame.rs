@@ -43,7 +43,7 @@ pub fn frame(state: &AppState, caller: &Caller, page: UiPage, document: &Documen
                 }
                 div #outcome role="status" {}
                 footer {
-                    "compute-host " (env!("CARGO_PKG_VERSION"))
+                    "compute-node " (env!("CARGO_PKG_VERSION"))
                     " · " a href={ (root) "verify" } { "Check a proof" }
                     " · " a href={ (root) "metrics" } { "Metrics" }
                     " · " a href={ (root) "readyz" } { "Readiness" }
