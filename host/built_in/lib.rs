@@ -76,7 +76,10 @@ macro_rules! module {
 pub static IMAGE: BuiltInModule = BuiltInModule {
     released_name: "media",
     conventions: Conventions { file_per_argument: true, ..Conventions::NONE },
-    released_digests: &["8f38d5cd67e68f3874802e79332f6c3863427cc3dbdbeea1f7ceb777935c74fa"],
+    released_digests: &[
+        "8f38d5cd67e68f3874802e79332f6c3863427cc3dbdbeea1f7ceb777935c74fa",
+        "0c492dc04a83d0a6a6f172212de298df79916a31108e9144b87c0466b81b75ee",
+    ],
     ..module!("image")
 };
 
@@ -84,20 +87,29 @@ pub static IMAGE: BuiltInModule = BuiltInModule {
 pub static AUDIO: BuiltInModule = BuiltInModule {
     released_name: "sound",
     conventions: Conventions { file_per_argument: true, ..Conventions::NONE },
-    released_digests: &["8c21c2a4669a760dcbec49810565b6e7a43317d634986a48028d0473b3da4d6d"],
+    released_digests: &[
+        "8c21c2a4669a760dcbec49810565b6e7a43317d634986a48028d0473b3da4d6d",
+        "d2fa70d460bfd2813abbb5450696302d6eda1c6dc5bc4db7e32512203bd25f30",
+    ],
     ..module!("audio")
 };
 
 /// Transcodes a segment of a video.
 pub static VIDEO: BuiltInModule = BuiltInModule {
-    released_digests: &["392345fc9c28aa662e1a9f138e466b34143032a2f28e81346de0bcbe905e55c0"],
+    released_digests: &[
+        "392345fc9c28aa662e1a9f138e466b34143032a2f28e81346de0bcbe905e55c0",
+        "7b0e5fff0a1c4b0dcf24de9d3e978f8ffcaf6696ace8f2a2aa66b02768a67157",
+    ],
     ..module!("video")
 };
 
 /// Splits a video into segments, and concatenates the transcoded ones.
 pub static MUX: BuiltInModule = BuiltInModule {
     released_name: "film",
-    released_digests: &["b11b77690fc6fc8faa5c9a493336027d08044b288bc406bedd0494c6c4077df6"],
+    released_digests: &[
+        "b11b77690fc6fc8faa5c9a493336027d08044b288bc406bedd0494c6c4077df6",
+        "b327b8066dfd45dc134dcfa828d4d2a7d2cc37e34f45b92cd84be10d6a055a39",
+    ],
     ..module!("mux")
 };
 

@@ -1,6 +1,6 @@
-//! Stored data of earlier programs: this one opens all of it. Each archive in `tests/releases/` is
-//! a data directory with three receipts, three modules, a rotated key, offers, three ended tasks,
-//! and one task that a kill interrupted.
+//! Stored data of earlier programs: this one opens all of it. Each `COMMIT.tar.gz` in
+//! `tests/releases/` is a data directory with three receipts, three modules, a rotated key, offers,
+//! three ended tasks, and one task that a kill interrupted.
 
 use std::io::Read as _;
 use std::process::Command;
@@ -11,21 +11,26 @@ use flate2::read::GzDecoder;
 use crate::support::{TestNode, Workplace, root};
 
 /// Time shortly after the last offer in the archive of a commit. Offers count for 60 hours.
-const OFFERED_MS: [(&str, u64); 4] = [
+const OFFERED_MS: [(&str, u64); 5] = [
     ("40de36c", 1_797_806_400_000),
     ("4e559fe", 1_797_806_400_000),
     ("994d714", 1_797_927_600_000),
     ("37d1d10b", 1_798_240_800_000),
+    ("f98a293d", 1_798_319_000_000),
 ];
+
+/// The version that each release prints.
+const VERSIONS: [(&str, &str); 4] =
+    [("4e559fe", "0.1.0"), ("994d714", "0.2.0"), ("37d1d10b", "0.2.0"), ("f98a293d", "0.2.0")];
 
 /// Result of the module `words` on [`LINES`], from the program that wrote the archive.
 const WORDS: &str = "afbf3c147004a9990bf2e4fc1ee11ccefbb3198d043a4eb15461c5cea6f7dc6d";
 const LINES: &str = "b\na\nc\n";
 
-/// Unpacks the data directory that the program of this commit wrote.
-fn written_by(commit: &str) -> Workplace {
+/// Unpacks the files that a release wrote. The name of an archive begins with its commit.
+fn written_by(name: &str) -> Workplace {
     let here = Workplace::new();
-    let archive = root().join(format!("tests/releases/{commit}.tar.gz"));
+    let archive = root().join(format!("tests/releases/{name}.tar.gz"));
     let unpack = ["--extract", "--gzip", "--no-same-owner", "--preserve-permissions", "--file"];
     let unpacked =
         Command::new("tar").args(unpack).arg(archive).current_dir(here.path("")).status();
@@ -82,6 +87,48 @@ fn opened_whole(commit: &str, tasks: [&str; 4]) -> TestNode {
 fn assert_has_proof(node: &TestNode) {
     let proof = node.get("/v1/proofs/my-own-id");
     assert_eq!((proof.status(), &proof.json()["slice_id"]), (200, &"my-own-id".into()));
+}
+
+#[test]
+fn the_version_is_that_of_no_release() {
+    for file in std::fs::read_dir(root().join("tests/releases")).unwrap() {
+        let name = file.unwrap().file_name().into_string().unwrap();
+        let Some(commit) = name.strip_suffix(".interface") else { continue };
+        let release = VERSIONS.into_iter().find(|(known, _)| *known == commit);
+        let (_, version) = release.unwrap_or_else(|| panic!("add {commit} to VERSIONS"));
+        assert_ne!(env!("CARGO_PKG_VERSION"), version, "raise the version after {commit}");
+    }
+}
+
+#[test]
+fn data_of_f98a293d_opens_whole() {
+    let tasks = [
+        "d70a7c056915045fc99c7becd17a22a9",
+        "dffa4f3af4bf16887b339bc44ab39d8e",
+        "6d5445b323f2caddd9ae40b425426a5d",
+        "5ca65886eb5dd48341c490ef54451462",
+    ];
+    assert_has_proof(&opened_whole("f98a293d", tasks));
+}
+
+/// The archive has a seller's data directory, and a buyer's with three proofs and a statement.
+#[test]
+fn a_trade_of_f98a293d_goes_on() {
+    let here = written_by("f98a293d-market");
+    let read = |name: &str| std::fs::read_to_string(here.path(name)).unwrap();
+    let buyer = |line: &str| printed(&here, &format!("--data-dir buyer {line}"));
+    let check = format!("account statement check --proofs bought --key {}", read("key"));
+    let balances = printed(&here, "account list --json");
+    assert!(balances.contains(read("balance").trim()), "{balances}");
+    buyer(&format!("{check} first.statement --inputs in"));
+
+    let seller = TestNode::start_in(&here);
+    let remote = "buyer/state/remotes/studio.json";
+    here.file(remote, read(remote).replace("http://127.0.0.1:7943", &seller.url()));
+    here.file("in/transcode-4.slice", "4");
+    buyer("compute run in/transcode-4.slice --on studio --cost-max 1 --out bought");
+    here.file("second.statement", buyer("account statement --on studio"));
+    buyer(&format!("{check} first.statement second.statement"));
 }
 
 /// The archive also has a stored model, and a video conversion that a kill interrupted.
@@ -215,4 +262,42 @@ fn proofs_of_37d1d10b_are_verified() {
     }
     let other = verify("clip.webm.proof", &path("clip.mp4"), &["--arg", "mp4 1080"]);
     assert!(other.code == 2 && other.stdout.contains("another conversion"), "{other:?}");
+}
+
+/// The built-in modules are still those of the release. When one changes, add the former one to
+/// `tests/releases` and store it here, as for 37d1d10b.
+#[test]
+fn proofs_of_f98a293d_are_verified() {
+    let here = written_by("f98a293d-proofs");
+    for file in [
+        "examples/digits/digits.onnx",
+        "examples/digits/drawn-7.png",
+        "tests/releases/37d1d10b/clip.mp4",
+        "tests/releases/37d1d10b/tone.mp3",
+        "tests/vectors/link-v1-command.wasm",
+    ] {
+        let path = root().join(file);
+        here.file(path.file_name().unwrap(), std::fs::read(&path).unwrap());
+    }
+    let verify = |proof: &str, more: &[&str]| {
+        let proof = format!("proofs/{proof}.proof");
+        // Cranelift would take a minute for all built-in modules.
+        let verify = ["compute", "verify", &proof, "--engines", "winch"];
+        let verified = here.node([&verify, more].concat());
+        assert!(verified.code == 0 && verified.stdout.starts_with("agree"), "{verified:?}");
+    };
+    for (name, module) in [
+        ("component", "link-v1-command.wasm"),
+        ("exception-values", "exception-values.wat"),
+        ("garbage-collection", "garbage-collection.wat"),
+        ("memory64", "memory64.wat"),
+        ("tail-calls", "tail-calls.wat"),
+    ] {
+        verify(&format!("{name}/words.txt"), &["words.txt", "--module", module, "--arg", "words"]);
+    }
+    verify("prompt.txt", &["prompt.txt", "--model", "tiny.gguf"]);
+    verify("drawn-7.png.json", &["drawn-7.png", "--model", "digits.onnx"]);
+    verify("drawn-7.webp", &["drawn-7.png", "--arg", "webp 20"]);
+    verify("tone.opus", &["tone.mp3", "--arg", "opus mono 24k"]);
+    verify("clip.webm", &["clip.mp4", "--parts", "1"]);
 }
