@@ -50,7 +50,7 @@ fn shell(program: &str) -> Command {
             shell.env_remove(name);
         }
     }
-    shell.current_dir(root());
+    shell.current_dir(root()).env("NODE_NO_EAGER_COMPILE", "1");
     shell
 }
 
@@ -75,6 +75,7 @@ fn each_file_has_the_version_of_the_program() {
         ("packaging/README.md", "compute-node_"),
         ("packaging/README.md", "compute_node-"),
         ("packaging/README.md", "compute-node-"),
+        ("tests/aarch64/README.md", "compute-node-"),
         ("packaging/Dockerfile", "image.version=\""),
         ("javascript/package.json", "\"version\": \""),
     ] {

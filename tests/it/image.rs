@@ -151,7 +151,6 @@ fn an_original_that_looks_like_a_result_is_named() {
     assert!(ran.stderr.contains("was not converted either"), "{ran:?}");
 }
 
-/// The optimising compiler takes many seconds for the converter, and a command ends before that.
 #[test]
 fn a_command_keeps_the_compiled_converter() {
     let here = Workplace::new();

@@ -90,6 +90,8 @@ impl Workplace {
     ) -> Command {
         command.args(arguments).current_dir(self.0.path()).stdin(Stdio::null());
         command.env_remove("NODE_DATA_DIR").env_remove("NODE_JOBS").env_remove("RUST_BACKTRACE");
+        // Most tests end long before the optimising compiler would.
+        command.env("NODE_NO_EAGER_COMPILE", "1");
         command
     }
 

@@ -16,7 +16,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
 
@@ -111,22 +111,29 @@ impl CompiledCode {
     /// Writes the gas that the code under `name` has used. A lost or forged sum only moves the time
     /// of a compilation, so it has no MAC and is not synced.
     pub fn set_cost(&self, name: &Digest, gas: u64) {
-        let options = &mut OpenOptions::new();
-        let file = private_file::open(
-            &self.cost_path(name),
-            options.write(true).create(true).truncate(false),
-        );
-        let _ = file.and_then(|mut file| file.write_all(&gas.to_le_bytes()));
+        let _ = self.open_cost(name).and_then(|mut file| file.write_all(&gas.to_le_bytes()));
     }
 
     /// Claims the compilation of the code under `name`, by a lock on the file of its cost. Returns
     /// `None` if another process has begun it. The claim ends when the returned file is closed.
     pub fn claim(&self, name: &Digest) -> Option<File> {
-        let options = &mut OpenOptions::new();
-        let options = options.write(true).create(true).truncate(false);
-        let file = private_file::open(&self.cost_path(name), options).ok()?;
+        let file = self.open_cost(name).ok()?;
         file.try_lock().ok()?;
         Some(file)
+    }
+
+    /// Records an attempt to compile the code under `name`, as the time of the file of its cost.
+    /// Returns false instead if any process has recorded one within `pause`.
+    pub fn begin_attempt(&self, name: &Digest, pause: Duration) -> bool {
+        let last = fs::metadata(self.cost_path(name)).and_then(|file| file.modified());
+        let is_recent = last.is_ok_and(|last| last.elapsed().is_ok_and(|since| since < pause));
+        let record = || self.open_cost(name)?.set_modified(SystemTime::now());
+        !is_recent && record().is_ok()
+    }
+
+    fn open_cost(&self, name: &Digest) -> io::Result<File> {
+        let mut options = OpenOptions::new();
+        private_file::open(&self.cost_path(name), options.write(true).create(true).truncate(false))
     }
 
     /// Records a use, and deletes files that fit in no tenant's share any more.
@@ -154,7 +161,7 @@ impl CompiledCode {
     fn scan(&self) -> CodeUsers {
         let mut found: Vec<(SystemTime, Digest, u64)> = Vec::new();
         for entry in fs::read_dir(&self.directory).into_iter().flatten().flatten() {
-            let (name, path) = (entry.file_name(), entry.path());
+            let name = entry.file_name();
             let digest = name.to_str().and_then(|name| name.strip_suffix(SUFFIX)?.parse().ok());
             match (digest, entry.metadata()) {
                 (Some(digest), Ok(metadata)) => {
@@ -165,7 +172,7 @@ impl CompiledCode {
                     ));
                 }
                 _ if name.to_str().is_some_and(|name| name.starts_with(TEMPORARY)) => {
-                    drop(fs::remove_file(path))
+                    drop(fs::remove_file(entry.path()))
                 }
                 _ => {}
             }
@@ -255,6 +262,16 @@ mod tests {
         assert!(files.claim(&name("b")).is_some(), "another module");
         drop(claim);
         assert!(files.claim(&name("a")).is_some());
+    }
+
+    #[test]
+    fn a_compilation_is_attempted_again_only_after_a_pause() {
+        let fixture = CodeFixture::new();
+        let attempt = |text, pause| fixture.files(1, 10).begin_attempt(&name(text), pause);
+        assert!(attempt("a", Duration::MAX));
+        assert!(!attempt("a", Duration::MAX));
+        assert!(attempt("b", Duration::MAX), "another module");
+        assert!(attempt("a", Duration::ZERO));
     }
 
     fn name(text: &str) -> Digest {

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::thread::Builder;
+use std::time::Duration;
 
 use super::{Modules, ModulesError};
 use crate::digest::Digest;
@@ -16,6 +17,14 @@ use crate::sandbox::{CodeTier, ModuleOrigin};
 /// Hidden subcommand that compiles the module from standard input, and leaves its code in the data
 /// directory by [`Modules::compile_for_later`].
 pub const LATER_COMMAND: &str = "compile-for-later";
+
+/// If this variable is not empty, a built-in module waits for better code like any other. It is for
+/// data directories that are thrown away, such as those of tests.
+const NO_EAGER_VARIABLE: &str = "NODE_NO_EAGER_COMPILE";
+
+/// Time after which another command starts the compiler for a built-in module again, because the
+/// first one may have been killed. A compiler that always fails costs no more than one try in it.
+const ATTEMPT_PAUSE: Duration = Duration::from_secs(600);
 
 /// The way to start a process that compiles for later commands.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,7 +57,8 @@ impl LaterCompiler {
 impl Modules {
     /// Compiles a module for later processes, unless they have its code. Runs nothing.
     pub fn compile_for_later(&self, wasm: Vec<u8>) -> Result<(), ModulesError> {
-        let (digest, tenant) = (Digest::of(&wasm), Tenant::OWNER);
+        let digest = Digest::of(&wasm);
+        let tenant = Tenant::OWNER;
         let Some(name) = self.file_name(&digest, CodeTier::Optimised) else { return Ok(()) };
         let Some(files) = &self.code else { return Ok(()) };
         // Commands go on while one process compiles, and may soon have cost as much again.
@@ -61,6 +71,17 @@ impl Modules {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether this command starts the compiler at its first run. Only the first
+    /// command with a built-in module does, because that module is likely to run again.
+    pub(super) fn begin_eager_attempt(&self, module: &Digest) -> bool {
+        let is_off = std::env::var_os(NO_EAGER_VARIABLE).is_some_and(|value| !value.is_empty());
+        if is_off || built_in(module).is_none() {
+            return false;
+        }
+        let code = self.code.as_ref().zip(self.file_name(module, CodeTier::Optimised));
+        code.is_some_and(|(files, name)| files.begin_attempt(&name, ATTEMPT_PAUSE))
     }
 
     /// Starts [`Self::compile_for_later`] in a process of its own. If this process still runs when
@@ -78,7 +99,8 @@ impl Modules {
         };
         // Without the process, the same gas later leads to the next attempt.
         let Ok(mut process) = started else { return Ok(()) };
-        let (modules, tenant) = (Arc::downgrade(self), tenant.clone());
+        let modules = Arc::downgrade(self);
+        let tenant = tenant.clone();
         let wait = move || {
             let is_done = process.wait().is_ok_and(|status| status.success());
             let modules = modules.upgrade().filter(|_| is_done);

@@ -39,7 +39,7 @@ pub enum Recompile {
     WhenIdle,
     /// A command often ends after a few runs. It keeps baseline code in a file for the next
     /// command. When that code has cost as much, in all commands together, another process compiles
-    /// the module again.
+    /// the module again. For a built-in module, that process starts at the first run.
     ForLater(LaterCompiler),
 }
 
@@ -173,8 +173,8 @@ impl Modules {
         }
     }
 
-    /// Begins to count a run on baseline code, whose progress is `gas_granted`. A node that serves
-    /// compiles the module again on idle cores. Call it in a runtime of tokio.
+    /// Begins to count a run on baseline code, whose progress is `gas_granted`. The first one may
+    /// start the optimising compiler: see [`Recompile`]. Call it in a runtime of tokio.
     pub fn begin_baseline_run(
         self: &Arc<Self>,
         workload: &Workload,
@@ -185,12 +185,23 @@ impl Modules {
         let digest = workload.digest();
         let is_first = !recompiler.costs.contains_key(&digest);
         let cost = recompiler.costs.get_with(digest, || Arc::new(self.cost_of(workload)));
-        if is_first && recompiler.reason == Recompile::WhenIdle {
-            self.recompile_in_turn(&recompiler.idle_turns, Cores::Idle, workload, tenant);
+        match &recompiler.reason {
+            Recompile::WhenIdle if is_first => {
+                self.recompile_in_turn(&recompiler.idle_turns, Cores::Idle, workload, tenant);
+            }
+            // After a failure, the gas of the runs leads to the next attempt.
+            Recompile::ForLater(compiler) if is_first && self.begin_eager_attempt(&digest) => {
+                let _ = self.start_later(compiler, workload, tenant);
+            }
+            Recompile::WhenIdle | Recompile::ForLater(_) => {}
         }
-        let (modules, workload, tenant) = (self.clone(), workload.clone(), tenant.clone());
-        let counted = AtomicU64::new(0);
-        let run = Arc::new(BaselineRun { modules, workload, tenant, cost, counted });
+        let run = Arc::new(BaselineRun {
+            modules: self.clone(),
+            workload: workload.clone(),
+            tenant: tenant.clone(),
+            cost,
+            counted: AtomicU64::new(0),
+        });
         run.watch(gas_granted);
         Some(run)
     }
@@ -216,7 +227,9 @@ impl Modules {
         workload: &Workload,
         tenant: &Tenant,
     ) {
-        let (modules, workload, tenant) = (self.clone(), workload.clone(), tenant.clone());
+        let modules = self.clone();
+        let workload = workload.clone();
+        let tenant = tenant.clone();
         let turns = turns.clone();
         tokio::spawn(async move {
             let Ok(turn) = turns.acquire(&tenant).await else { return };
@@ -235,7 +248,8 @@ impl Modules {
     }
 
     fn recompile(&self, workload: &Workload, tenant: &Tenant) -> Result<(), ModulesError> {
-        let (digest, tier) = (workload.digest(), CodeTier::Optimised);
+        let digest = workload.digest();
+        let tier = CodeTier::Optimised;
         if self.programs.get(&digest).is_some_and(|program| program.tier() == tier) {
             return Ok(());
         }

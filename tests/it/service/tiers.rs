@@ -1,9 +1,14 @@
 //! A new module runs before the optimising compiler has compiled it.
 
+use std::fs;
+use std::path::Path;
+use std::process::Stdio;
+
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use crate::support::fixtures::{COPY, long};
-use crate::support::{TestNode, Workplace, wait_for};
+use crate::support::{Ran, TestNode, Workplace, wait_for, wait_until};
 
 const BASELINE: &str = "wasmtime 48 winch";
 const OPTIMISED: &str = "wasmtime 48 cranelift";
@@ -76,4 +81,55 @@ fn commands_get_better_code_when_the_first_has_cost_as_much() {
         (answer["observed"]["engine"] == OPTIMISED).then_some(answer)
     });
     assert_eq!(first["gas"], later["gas"]);
+}
+
+/// Runs the smallest built-in module as a user does, and returns the engine.
+fn run_built_in(here: &Workplace) -> Value {
+    here.file("data", "no audio");
+    let line = "run --no-cache --json --workload audio --arg wav data";
+    let mut command = here.plain_command(line.split(' '));
+    command.env_remove("NODE_NO_EAGER_COMPILE");
+    Ran::of(command).json()[0]["observed"]["engine"].clone()
+}
+
+/// Returns the processes that compile for later commands with this data directory.
+fn background_compilers(data_dir: &Path) -> Vec<Pid> {
+    let arguments = format!("{}\0compile-for-later\0", data_dir.display());
+    let compiler = |process: fs::DirEntry| {
+        let line = fs::read_to_string(process.path().join("cmdline")).ok()?;
+        let id = process.file_name().to_str()?.parse().ok()?;
+        Pid::from_raw(id).filter(|_| line.ends_with(&arguments))
+    };
+    fs::read_dir("/proc").unwrap().flatten().filter_map(compiler).collect()
+}
+
+#[test]
+fn a_built_in_module_is_optimised_from_its_first_use() {
+    let here = Workplace::new();
+    let data_dir = here.path("").canonicalize().unwrap().join("node-data");
+    assert_eq!(run_built_in(&here), BASELINE);
+    wait_until("the compiler's end", || background_compilers(&data_dir).is_empty());
+    assert_eq!(run_built_in(&here), OPTIMISED);
+}
+
+#[test]
+fn only_the_first_command_starts_a_compiler() {
+    let here = Workplace::new();
+    let data_dir = here.path("").canonicalize().unwrap().join("node-data");
+    run_built_in(&here);
+    let [compiler] = background_compilers(&data_dir)[..] else { panic!("one compiler runs") };
+    kill_process(compiler, Signal::KILL).unwrap();
+    wait_until("the compiler's end", || background_compilers(&data_dir).is_empty());
+    assert_eq!(run_built_in(&here), BASELINE);
+    assert_eq!(background_compilers(&data_dir), []);
+}
+
+#[test]
+fn a_background_compiler_ends_with_its_data_directory() {
+    let here = Workplace::new();
+    here.file("node-data/cache/file", "");
+    // The process waits for its module as long as the pipe is open.
+    let mut compiler = here.command(["compile-for-later"]).stdin(Stdio::piped()).spawn().unwrap();
+    fs::remove_dir_all(here.path("node-data")).unwrap();
+    wait_for("the compiler's end", || compiler.try_wait().unwrap());
 }

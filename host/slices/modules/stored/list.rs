@@ -51,7 +51,11 @@ impl StoredModules {
     /// Returns the first `max` modules after `after`, in the order of their digests.
     pub fn page(&self, after: Option<&Digest>, max: usize) -> Result<Page, StoredError> {
         let page = match &*self.lock() {
-            Some(index) => index.modules_after(after).take(max).map(named).collect(),
+            Some(index) => index
+                .modules_after(after)
+                .take(max)
+                .map(|(digest, module)| named(digest, module))
+                .collect(),
             None => self.page_of_files(after, max)?,
         };
         Page::of(page, max, |digest| self.record(digest))
@@ -92,7 +96,7 @@ impl StoredModules {
     }
 }
 
-fn named((digest, module): (&Digest, &Module)) -> (Digest, Vec<ModuleName>) {
+fn named(digest: &Digest, module: &Module) -> (Digest, Vec<ModuleName>) {
     (*digest, module.names.iter().cloned().collect())
 }
 
