@@ -1,6 +1,8 @@
 //! Command line: one short function for each command, and the messages to the user.
 
 mod nodejs;
+mod help;
+mod suggestion;
 mod called;
 mod connect;
 mod health;
@@ -14,6 +16,7 @@ mod price;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use clap::{Parser, Subcommand};
@@ -44,9 +47,12 @@ use crate::verify::{VERIFY_COMMAND, serve_one_job};
 use compute_batch::NewFiles;
 use compute_batch::deferred::Deferred;
 
-/// Runs untrusted WebAssembly on slices of data and returns proofs that anyone can verify.
+/// Interval at which a background compiler checks that its data directory still exists.
+const CACHE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Runs untrusted WebAssembly on your files, with proofs that anyone can verify.
 #[derive(Parser)]
-#[command(name = "node", version, after_help = EXAMPLES, max_term_width = 100)]
+#[command(name = "node", version, max_term_width = 100)]
 struct Cli {
     /// Directory of the node's config, state and cache
     #[arg(
@@ -60,30 +66,6 @@ struct Cli {
     #[command(subcommand)]
     command: NodeCommand,
 }
-
-const EXAMPLES: &str = "\
-Examples:
-  node convert photos --to 'webp 800'   convert images, audio or video
-  node infer MODEL prompt.txt           run a model from a folder or the Hugging Face Hub
-  node run transcode.slice              run one slice and print its proof hash
-  node run --out proofs slices/         run a directory's slices, keep their proofs
-  node module check guest.wasm          check whether this node accepts a module
-  node module add guest.wasm --name g   store a module as `g`
-  node run --module g data.bin          run it on a slice
-  node proof show proofs/a.slice.proof  read a proof
-  node proof validate proofs/*.proof    check proofs, and show who signed them
-  node courier send bundle.bin alice    accept a bundle from `alice`, for a peer
-  node price offer 120 --lane transcode record a price offer for transcode work
-  node price bands --lane transcode     print the quartiles of recent offers
-  node serve                                    offer all of this over HTTP
-  node work --join nats://127.0.0.1:4222        run slices for the nodes of a cluster
-  node health                                   check whether the running node accepts work
-  node key show                                 print the key that verifies its proofs
-  node completions bash                         print a completion script
-  node man man1                                 write the man pages
-
-Exit codes: 0 done, 1 a negative answer (a guest failed, a proof is not valid, bundles remain, too
-few offers, the node is not ready), 2 an error, 130 interrupted.";
 
 #[derive(Subcommand)]
 enum NodeCommand {
@@ -285,6 +267,14 @@ fn compile(bounds: Bounds, threads: usize, tier: CodeTier) -> anyhow::Result<Exi
 
 fn compile_for_later(data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
     lower_background_thread();
+    // The code has no use without the cache, as after a command with a temporary data directory.
+    let cache = data_dir.cache();
+    std::thread::Builder::new().spawn(move || {
+        while cache.is_dir() {
+            std::thread::sleep(CACHE_CHECK_INTERVAL);
+        }
+        std::process::exit(ExitStatus::Error as i32)
+    })?;
     let mut wasm = Vec::new();
     io::stdin().take(FILE_BYTES_MAX).read_to_end(&mut wasm)?;
     data_dir.compile_for_later(wasm)?;
@@ -336,7 +326,7 @@ fn print_notice(notice: OpenNotice) {
 
 fn completions(shell: clap_complete::Shell) -> anyhow::Result<ExitStatus> {
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut called::command(), program::name(), &mut script);
+    clap_complete::generate(shell, &mut called::shown_command(), program::name(), &mut script);
     print(&script)?;
     Ok(ExitStatus::Done)
 }

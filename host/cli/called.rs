@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use clap::builder::StyledStr;
 use clap::{Arg, Command, CommandFactory as _, FromArgMatches as _};
 
-use super::{Cli, nodejs};
+use super::{Cli, help, nodejs, suggestion};
 use crate::base::program::{self, NODE, named};
 use compute_batch::deferred::deferring;
 
@@ -26,8 +26,9 @@ pub fn parse() -> Cli {
     program::called_as(&env::args_os().next().unwrap_or_default());
     let matches = deferring(completed, || without_empty_settings(command()).try_get_matches());
     let parsed = matches.and_then(|matches| Cli::from_arg_matches(&matches));
-    parsed.unwrap_or_else(|error| {
+    parsed.unwrap_or_else(|mut error| {
         nodejs::hand_over(&error);
+        suggestion::improve(&mut error, command);
         error.exit()
     })
 }
@@ -49,12 +50,22 @@ fn completed(command: Command) -> Command {
 
 /// Returns the definition of the command line, for its help, man pages and completions, too.
 pub fn command() -> Command {
-    let command = Cli::command();
+    let command = help::with_overview(Cli::command());
     if program::name() == NODE {
         return command;
     }
     let data_dir = |arg: Arg| arg.help(HOME_HELP).hide_default_value(true);
     with_name(command.name(program::name()).mut_arg("data_dir", data_dir))
+}
+
+/// Returns the definition without its hidden commands, which `clap_complete` would offer.
+pub fn shown_command() -> Command {
+    let all = command();
+    let shown = all.get_subcommands().filter(|command| !command.is_hide_set());
+    Command::new(program::name())
+        .version(env!("CARGO_PKG_VERSION"))
+        .args(all.get_arguments())
+        .subcommands(shown)
 }
 
 /// Puts the program's name into the texts of a command and of all below it.

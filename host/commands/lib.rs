@@ -41,7 +41,7 @@ use self::verify::{
 
 #[derive(Subcommand)]
 pub enum SliceCommand {
-    /// Run slices and print a line for each: its proof hash and its file
+    /// Run a module or a script on each file, and print its proof hash
     Run(Deferred<Box<Placed<RunArgs>>>),
     /// List the tasks, and the runs that have ended
     #[command(after_help = LIST_EXAMPLES)]
@@ -53,13 +53,13 @@ pub enum SliceCommand {
     /// Retry a failed task, optionally with other limits
     #[command(alias = "again")]
     Retry(Deferred<Placed<RetryRun, OnRemote>>),
-    /// Run a model on text, audio, images or tensors, with a proof of each output
+    /// Run a model on text, audio, images or tensors, with proofs
     #[command(after_help = INFER_EXAMPLES)]
     Infer(Deferred<Box<Placed<InferArgs>>>),
     /// Convert images, audio and videos, with a proof of each conversion
     #[command(after_help = CONVERT_EXAMPLES)]
     Convert(Deferred<Box<Placed<ConvertArgs>>>),
-    /// Check a proof by running its job again, or compare all engines on a slice
+    /// Check a proof by running its job again, or compare all engines
     #[command(after_help = VERIFY_EXAMPLES)]
     Verify(Deferred<Box<VerifyArgs>>),
     /// Find the first difference between two runs

@@ -1,6 +1,10 @@
 //! Released names that stay as aliases of the standard ones (docs/aliases.md).
 
+use std::time::UNIX_EPOCH;
+
 use compute_host::job::Workload;
+use data_encoding::BASE64URL_NOPAD;
+use serde_json::Value;
 
 use crate::image::bmp;
 use crate::support::{TestNode, Workplace};
@@ -64,4 +68,28 @@ fn rights_are_permissions() {
     let bearer = format!("Bearer {}", token["secret"].as_str().unwrap());
     let node = TestNode::with_config(&config);
     assert_eq!(node.request("GET /v1/slices", &[("authorization", &bearer)], b"").status(), 200);
+}
+
+#[test]
+fn an_invitation_expires_after_a_time_or_after_days() {
+    let here = Workplace::new();
+    here.run("cluster init lab --server nats://127.0.0.1:4222").output();
+    let hours_left = |options: &str| {
+        here.run(&format!("cluster invite lab anna {options}")).output();
+        let access = std::fs::read(here.path("lab/anna.access")).unwrap();
+        let access: Value = serde_json::from_slice(&access).unwrap();
+        let claims = access["login"]["jwt"].as_str().unwrap().split('.').nth(1).unwrap();
+        let claims = BASE64URL_NOPAD.decode(claims.as_bytes()).unwrap();
+        let claims: Value = serde_json::from_slice(&claims).unwrap();
+        let now = UNIX_EPOCH.elapsed().unwrap().as_secs();
+        (claims["exp"].as_u64().unwrap() - now).div_ceil(3600)
+    };
+    assert_eq!(["", "--expires 12h", "--days 2"].map(hours_left), [90 * 24, 12, 48]);
+    for (options, message) in [
+        ("--expires 0s", "from 1s to 3650d"),
+        ("--expires 3651d", "from 1s to 3650d"),
+        ("--expires 1d --days 1", "cannot be used with"),
+    ] {
+        here.run(&format!("cluster invite lab anna {options}")).is_error(message);
+    }
 }

@@ -1,5 +1,6 @@
 //! `node run` and related commands when everything succeeds.
 
+mod help;
 mod limits;
 
 use serde_json::{Value, json};
@@ -228,48 +229,4 @@ fn only_the_owner_can_read_state_and_keys() {
     assert_eq!(mode("node-data/cache"), 0o700);
     assert_eq!(mode("node-data/state/cache.key"), 0o600);
     assert_eq!(mode("node-data/state/node.key"), 0o600);
-}
-
-#[test]
-fn the_help_of_each_command_has_an_example() {
-    let here = Workplace::new();
-    for command in [
-        "",
-        "compute",
-        "compute run",
-        "compute proof",
-        "compute proof show",
-        "compute proof validate",
-        "health",
-        "key",
-        "key trust",
-        "completions",
-    ] {
-        let help = here.run(&format!("{command} --help")).output();
-        assert!(help.contains("Example"), "`node {command} --help`:\n{help}");
-    }
-}
-
-#[test]
-fn each_shell_gets_completions() {
-    let here = Workplace::new();
-    for shell in ["bash", "elvish", "fish", "powershell", "zsh"] {
-        assert!(here.run(&format!("completions {shell}")).output().contains("no-cache"), "{shell}");
-    }
-}
-
-#[test]
-fn each_command_has_a_man_page() {
-    let here = Workplace::new();
-    here.run("man pages/man1").is(0, "", "");
-    let page = |name: &str| std::fs::read_to_string(here.path("pages/man1").join(name)).unwrap();
-    assert!(page("node-run.1").contains("no\\-cache"));
-    assert!(page("node.1").contains("node\\-serve(1)"));
-    here.file("file", "");
-    let refused = here.run("man file");
-    assert_eq!(refused.code, 2);
-    assert!(
-        refused.stderr.starts_with("error: cannot write the man pages to `file`: "),
-        "{refused:?}"
-    );
 }

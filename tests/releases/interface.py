@@ -6,6 +6,7 @@ with their parameters and answers, config keys, and metrics.
     interface.py NODE RELEASE.interface        names all that the node lacks of that release; then the exit code is 1
 """
 
+import functools
 import json
 import re
 import subprocess
@@ -18,9 +19,9 @@ from typing import Any
 
 METHODS = ("get", "post", "put", "delete", "patch", "head")
 MODULE = b'(module (memory (export "memory") 1) (func (export "run") (result i32) (i32.const 0)))'
-# Released names that the help and the OpenAPI description leave out, with their standard names.
+# Released names that the OpenAPI description leaves out, with their standard names.
 # tests/it/aliases.rs uses each of them.
-ALIASES = {"/v1/films": "/v1/videos", "/again": "/retry", "compute again": "compute retry", "--right": "--permission"}
+ALIASES = {"/v1/films": "/v1/videos", "/again": "/retry"}
 TYPE = {"Content-Type": "text/plain"}
 
 
@@ -28,10 +29,12 @@ def commands(node: Path, words: tuple[str, ...] = ()) -> Iterator[str]:
     """All commands below `words`, with their options."""
     text = subprocess.run([node, *words, "--help"], capture_output=True, text=True, check=True).stdout
     name = " ".join(words)
-    for option in re.findall(r"^ +(?:-\w, )?(--[\w-]+)", text, re.MULTILINE):
+    # The first page has its options in the usage line, and several commands on a line.
+    for option in re.findall(r"(?:^ +(?:-\w, )?|\[)(--[\w-]+)", text, re.MULTILINE):
         yield f"option {name} {option}"
     listed = re.search(r"^Commands:\n((?: .*\n|\n)+)", text, re.MULTILINE)
-    for command in re.findall(r"^  (\w[\w-]*)", listed[1] if listed else "", re.MULTILINE):
+    lines = re.findall(r"^  (\w[\w-]*(?:, \w[\w-]*)*)", listed[1] if listed else "", re.MULTILINE)
+    for command in (command for line in lines for command in line.split(", ")):
         if command != "help":
             yield f"command {name} {command}"
             yield from commands(node, (*words, command))
@@ -84,11 +87,39 @@ def config_keys(text: str) -> Iterator[str]:
 
 
 def accepts(node: Path, item: str) -> bool:
+    """Whether the node accepts an item of a release that it does not list, such as an alias."""
+    kind, _, rest = item.partition(" ")
+    if kind == "command":
+        return has_command(node, tuple(rest.split()))
+    if kind == "option":
+        *words, option = rest.split()
+        return has_option(node, tuple(words), option)
+    return kind == "config" and has_config_key(node, rest)
+
+
+@functools.cache
+def ask_help(node: Path, words: tuple[str, ...]) -> subprocess.CompletedProcess[str]:
+    return subprocess.run([node, *words, "--help"], capture_output=True, text=True)
+
+
+def has_command(node: Path, words: tuple[str, ...]) -> bool:
+    """Whether the last word has a help page of its own, and is not just an argument of the others."""
+    page = ask_help(node, words)
+    return page.returncode == 0 and page.stdout != ask_help(node, words[:-1]).stdout
+
+
+def has_option(node: Path, words: tuple[str, ...], option: str) -> bool:
+    """Whether a command knows the option. It must refuse an invented one, or else that says nothing."""
+
+    def is_unknown(name: str) -> bool:
+        return f"unexpected argument '{name}'" in ask_help(node, (*words, f"{name}=1")).stderr
+
+    return has_command(node, words) and is_unknown("--invented") and not is_unknown(option)
+
+
+def has_config_key(node: Path, setting: str) -> bool:
     """Whether the config may have the key of a release, which may be without effect."""
-    kind, _, line = item.partition(" ")
-    table, _, line = line.partition(" ")
-    if kind != "config":
-        return False
+    table, _, line = setting.partition(" ")
     with tempfile.TemporaryDirectory() as directory:
         (Path(directory) / "config.toml").write_text(f"[{table}]\n{line}\n")
         command = [node, "--data-dir", directory, "compute", "module", "list"]

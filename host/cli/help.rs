@@ -1,0 +1,40 @@
+//! The first page of the help, which fits a screen of 24 lines and 80 columns.
+
+use clap::Command;
+
+/// Commands that come first, each with its own line.
+const MAIN: [&str; 4] = ["convert", "infer", "run", "verify"];
+
+/// All other commands. A test checks that none is missing.
+const GROUPS: &str = "
+  list, logs, cancel, retry            Follow runs and queued tasks
+  module, model                        Store modules and models
+  proof, key, diff, doctor             Inspect proofs, keys and engines
+  serve, health, token, work, cluster  Serve over HTTP, or work in a cluster
+  remote, account, price, courier      Buy and sell runs, and deliver files
+  help, completions, man               Show the options of each command";
+
+const EXAMPLES: &str = "\
+Examples:
+  node convert photo.jpg --to 'webp 800' --proof
+  node verify photo.webp.proof photo.jpg
+  node infer HuggingFaceTB/SmolLM2-135M-Instruct prompt.txt
+  node run --module ./guest.wasm --out results data/
+
+Exit codes: 0 done, 1 a guest or a check failed, 2 an error, 130 interrupted.";
+
+/// Replaces clap's list of commands, which has a line for each and no groups.
+pub fn with_overview(command: Command) -> Command {
+    let header = *command.get_styles().get_header();
+    let line = |name: &str| {
+        let about = command.find_subcommand(name)?.get_about()?;
+        Some(format!("  {name:7}  {about}\n"))
+    };
+    let main: String = MAIN.into_iter().filter_map(line).collect();
+    let template = format!(
+        "{{about}}\n\n\
+        {{usage-heading}} {{name}} [--data-dir <DIR>] [--help] [--version] <COMMAND>\n\n\
+        {header}Commands:{header:#}\n{main}{GROUPS}{{after-help}}"
+    );
+    command.help_template(template).after_help(EXAMPLES)
+}
