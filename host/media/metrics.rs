@@ -14,7 +14,7 @@ compute_interface::metrics! {
     VIDEO_BYTES: Gauge "node_videos_bytes" [],
         "bytes of these videos, of their segments, and of those being sent";
     FINISHED_BYTES: Gauge "node_videos_finished_bytes" [],
-        "bytes of the converted videos that are kept for clients, and of their proofs";
+        "bytes kept for clients: converted videos, their proofs, and the sources of failed ones";
     FRAMES: Counter "node_video_frames_total" [],
         "frames that were converted for clients";
 }

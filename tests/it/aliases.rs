@@ -60,6 +60,24 @@ fn again_retries_a_task() {
 }
 
 #[test]
+fn the_files_of_a_run_are_at_their_released_paths() {
+    let node = TestNode::start();
+    let task = node.submit(&[], "workload=image&arg=png", b"no image");
+    let status = node.finished_task(&[], &task);
+    let run = task.replace("/v1/slices/", "/v1/runs/");
+    for (file, code) in [("output", 200), ("log", 200), ("input", 410)] {
+        let [old, new] = [&task, &run].map(|path| node.get(&format!("{path}/{file}")));
+        assert_eq!((old.status(), &old.body), (code, &new.body), "{file}");
+    }
+    let binary = [("accept", "application/vnd.compute-host.proof")];
+    let proof = node.request(&format!("GET {}", status["proof"].as_str().unwrap()), &binary, b"");
+    assert_eq!(node.get(&format!("{run}/proof")).body, proof.body);
+    assert_eq!(node.get("/v1/slices?max=1").json(), node.get("/v1/runs?max=1").json());
+    let metrics = node.get("/metrics").text();
+    assert!(metrics.contains(r#"route="/v1/slices/{task}/log""#), "{metrics}");
+}
+
+#[test]
 fn rights_are_permissions() {
     let token = Workplace::new().run("token new a --right run --json").json().remove(0);
     assert_eq!(token["rights"][0], "run");

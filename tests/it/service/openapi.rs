@@ -52,7 +52,9 @@ fn each_described_request_is_documented() {
             .replace("{video}", "VIDEO")
             .replace("{task}", "TASK")
             .replace("{slice_id}", "SLICE_ID");
-        for method in item.as_object().unwrap().keys().filter(|method| *method != "parameters") {
+        // docs/aliases.md has the deprecated ones.
+        let methods = item.as_object().unwrap().keys();
+        for method in methods.filter(|it| *it != "parameters" && item[it]["deprecated"] != true) {
             // The document lists a path with several methods once for each, or with the methods
             // separated by commas.
             let line = text
