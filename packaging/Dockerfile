@@ -14,6 +14,7 @@ FROM debian:trixie-slim
 # The courier checks the certificates of peers against these authorities.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 COPY --from=build /out/compute-node /usr/local/bin/compute-node
+COPY --from=build /src/NOTICES /usr/share/doc/compute-node/copyright
 # Scripts of older images call `node`. Node.js is not in this image.
 RUN ln -s compute-node /usr/local/bin/node
 # A new volume gets the owner and the mode that the directory has here. With another user than the
@@ -35,7 +36,7 @@ CMD ["serve", "--listen", "0.0.0.0:7700"]
 ARG REVISION=unknown
 LABEL org.opencontainers.image.title="compute-node" \
       org.opencontainers.image.description="Runs WebAssembly on slices of data, signs the results" \
-      org.opencontainers.image.licenses="Apache-2.0 AND LGPL-2.1-or-later" \
+      org.opencontainers.image.licenses="Apache-2.0 AND Apache-2.0 WITH LLVM-exception AND BSD-2-Clause AND BSD-3-Clause AND IJG AND ISC AND LGPL-2.1-or-later AND MIT AND MPL-2.0 AND Unicode-3.0 AND Zlib" \
       org.opencontainers.image.version="0.3.0" \
       org.opencontainers.image.revision="$REVISION" \
       org.opencontainers.image.base.name="docker.io/library/debian:trixie-slim"

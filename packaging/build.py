@@ -1,11 +1,13 @@
 #!/usr/bin/env python3
-"""Builds a package of the program: a Debian package, a Python wheel, or an archive.
+"""Builds the packages of the program: a Debian package, a Python wheel, an archive, and the sources.
 
-    packaging/build.py deb wheel tarball
+    packaging/build.py deb wheel tarball source
+
+Publish `source` with the others: FFmpeg's licence requires that.
 
 The packages go to target/packages, and SHA256SUMS there has the digest of each. The wheel needs
 maturin (`pip install maturin`), the Debian package `dpkg-deb`, and all need binutils.
-`--profile dev` packs the program of the tests, which is larger and slower, but built already.
+`--profile dev` reuses the build of the tests, which is larger and slower.
 
 `--machine aarch64` builds packages for another kind of machine. It needs Debian's packages
 `g++-aarch64-linux-gnu` and `qemu-user-static`, and Rust's target `aarch64-unknown-linux-gnu`.
@@ -23,18 +25,18 @@ import platform
 import re
 import shutil
 import subprocess
+import sys
 import tempfile
 import time
 import zipfile
 from dataclasses import dataclass
 from pathlib import Path
 
-from licenses import licenses
-
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent
 NAME = "compute-node"
 MANIFEST = HERE / NAME / "Cargo.toml"
+NOTICES = ROOT / "NOTICES"
 # Debian's names of processors.
 ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 # Completion scripts of the shells, below `share`. Debian's zsh reads those of packages elsewhere.
@@ -155,7 +157,7 @@ def install(built: Build, prefix: Path) -> None:
     shutil.copyfile(HERE / unit.name, unit)
     license = prefix / f"share/doc/{NAME}/LICENSE"
     license.parent.mkdir(parents=True)
-    license.write_text(licenses())
+    shutil.copyfile(NOTICES, license)
 
 
 def deb(built: Build, scratch: Path) -> Path:
@@ -184,15 +186,32 @@ def deb(built: Build, scratch: Path) -> Path:
     return package
 
 
-def tarball(built: Build, scratch: Path) -> Path:
-    name = f"{NAME}-{built.version}-{built.machine.name}-linux"
-    install(built, scratch / name)
-    package = built.out / f"{name}.tar.{'gz' if built.is_quick else 'xz'}"
+def pack(built: Build, directory: Path) -> Path:
+    """Returns an archive with the name of a directory."""
+    package = built.out / f"{directory.name}.tar.{'gz' if built.is_quick else 'xz'}"
     seconds = os.environ.get("SOURCE_DATE_EPOCH", int(time.time()))
     owner = ["--owner=0", "--group=0", "--numeric-owner", "--sort=name", f"--mtime=@{seconds}"]
     packed = "gzip -1" if built.is_quick else "xz -9"
-    run("tar", "-c", "-C", scratch, *owner, "-I", packed, "-f", package, name)
+    run("tar", "-c", "-C", directory.parent, *owner, "-I", packed, "-f", package, directory.name)
     return package
+
+
+def tarball(built: Build, scratch: Path) -> Path:
+    root = scratch / f"{NAME}-{built.version}-{built.machine.name}-linux"
+    install(built, root)
+    return pack(built, root)
+
+
+def source(built: Build, scratch: Path) -> Path:
+    """Packs the tracked files as they were built, and the archives of FFmpeg and the other C libraries."""
+    root = scratch / f"{NAME}-{built.version}-source"
+    for name in run("git", "ls-files", "-z").split("\0")[:-1]:
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(ROOT / name, root / name, follow_symlinks=False)
+    (root / "workloads/archives").mkdir()
+    for archive in run(sys.executable, "workloads/archives.py").splitlines():
+        shutil.copy(archive, root / "workloads/archives")
+    return pack(built, root)
 
 
 def wheel(built: Build, scratch: Path) -> Path:
@@ -202,22 +221,20 @@ def wheel(built: Build, scratch: Path) -> Path:
     run(*command, "--out", scratch / "wheel", env=built.machine.settings())
     [made] = (scratch / "wheel").iterdir()
     package = built.out / made.name
-    ours = {"/licenses/LICENSE": licenses().encode(), f"/scripts/{NAME}": built.program.read_bytes()}
+    script = f"/scripts/{NAME}"
+    program = built.program.read_bytes()
+    digest = base64.urlsafe_b64encode(hashlib.sha256(program).digest()).decode().rstrip("=")
     with zipfile.ZipFile(made) as old, zipfile.ZipFile(package, "w") as new:
         for entry in old.infolist():
-            content = old.read(entry)
-            for end, content_of_ours in ours.items():
-                if entry.filename.endswith(end):
-                    content = content_of_ours
-                elif entry.filename.endswith("/RECORD"):
-                    digest = base64.urlsafe_b64encode(hashlib.sha256(content_of_ours).digest()).decode()
-                    line = f"{end},sha256={digest.rstrip('=')},{len(content_of_ours)}"
-                    content = re.sub(f"{end},.*", line, content.decode()).encode()
+            content = program if entry.filename.endswith(script) else old.read(entry)
+            if entry.filename.endswith("/RECORD"):
+                line = f"{script},sha256={digest},{len(program)}"
+                content = re.sub(f"{script},.*", line, content.decode()).encode()
             new.writestr(entry, content, compresslevel=1 if built.is_quick else 9)
     return package
 
 
-FORMS = {"deb": deb, "tarball": tarball, "wheel": wheel}
+FORMS = {"deb": deb, "tarball": tarball, "wheel": wheel, "source": source}
 
 
 def main() -> None:
@@ -232,6 +249,8 @@ def main() -> None:
     )
     parser.add_argument("--out", type=Path, help="directory for the packages [target/packages]")
     arguments = parser.parse_args()
+    if run(HERE / "licenses.py") != NOTICES.read_text():
+        sys.exit("NOTICES does not match the dependencies; run `packaging/licenses.py > NOTICES`")
     with tempfile.TemporaryDirectory() as scratch:
         built = build(Machine(arguments.machine), arguments.profile, arguments.out, Path(scratch))
         for form in arguments.forms:

@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
-"""Prints the licences of the program and of all that is compiled into it, for its packages.
+"""Prints the licences of the program and of all that is compiled into it. The packages, the image and
+the proof pages carry the result, which CI compares:
 
-    packaging/licenses.py > LICENSE
+    packaging/licenses.py > NOTICES
 
 A library that may be used under the Apache License 2.0, the program's own, is named below that. All
 others have their texts. The built-in modules are programs too, with libraries of their own.
@@ -15,7 +16,6 @@ import subprocess
 import textwrap
 from collections import defaultdict
 from collections.abc import Iterator
-from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -48,8 +48,26 @@ NONINFRINGEMENT. IN NO EVENT SHALL THE AUTHORS OR COPYRIGHT HOLDERS BE LIABLE FO
 OR OTHER LIABILITY, WHETHER IN AN ACTION OF CONTRACT, TORT OR OTHERWISE, ARISING FROM, OUT OF OR IN
 CONNECTION WITH THE SOFTWARE OR THE USE OR OTHER DEALINGS IN THE SOFTWARE."""
 TITLE = """\
-This program has the licence below. Packages from https://crates.io are compiled into it, where each
-has its source. These are used under the same licence, as is Rust's standard library:
+These notices cover the program compute-node, its built-in workloads, and its proof pages.
+
+The workloads audio, language, mux and video contain libraries of FFmpeg, copyright (c) the FFmpeg
+developers, under the GNU Lesser General Public License, version 2.1 or later. Its text is below.
+You may modify these workloads, and reverse engineer them to debug your modifications.
+
+Each release publishes compute-node-VERSION-source.tar.xz next to its packages. `compute-node
+--version` and the footer of a proof page show the version. That archive has the sources of FFmpeg,
+the changes to them, and the sources of the workloads. Its workloads/lib/ffmpeg/README.md tells how
+to link another FFmpeg. If you got no archive, ask whoever gave you this copy: the licence obliges
+them to provide the sources. FFmpeg's unchanged sources are also here:
+
+    https://ffmpeg.org/releases/ffmpeg-7.1.5.tar.xz
+    SHA-256 de668509caf9e35e3cd162473441fdb29538c6d96ed080292b3cf9e6fc5d558f
+
+This software is based in part on the work of the Independent JPEG Group.
+
+The program has the Apache License below. Packages from https://crates.io are compiled into it,
+where each has its source; the files Cargo.lock in the archive name their versions. These are used
+under the same licence, as is Rust's standard library:
 
 """
 
@@ -97,10 +115,11 @@ def texts(package: dict[str, Any]) -> Iterator[str]:
 
 
 def listed(names: list[str]) -> str:
-    return textwrap.fill(", ".join(names), 100, break_on_hyphens=False) + "\n"
+    """Omits the versions, so that most updates of a package change nothing."""
+    bare = dict.fromkeys(name.split()[0] for name in names)
+    return textwrap.fill(", ".join(bare), 100, break_on_hyphens=False) + "\n"
 
 
-@cache
 def licenses() -> str:
     """The licences as one text."""
     found = [package for program in PROGRAMS.items() for package in libraries(*program)]
@@ -117,7 +136,7 @@ def licenses() -> str:
         for text in parts:
             users[text].append(name)
     for file in sorted(C_LIBRARIES.iterdir()):
-        users[file.read_text().strip()].append(file.name)
+        users[file.read_text().strip("\n")].append(file.name)
     sections = [TITLE + listed(apache), (ROOT / "LICENSE").read_text()]
     sections += [f"{listed(names)}\n{text}\n" for text, names in users.items()]
     return f"\n{'-' * 80}\n\n".join(sections)

@@ -32,6 +32,7 @@ MIRROR = "http://deb.debian.org/debian"
 # Longest wait for any one event.
 PATIENCE_S = 60
 AUTHORITIES = "/etc/ssl/certs/ca-certificates.crt"
+NOTICES = HERE.parent / "NOTICES"
 
 # Runs a command as the container's first process. The arguments: root, volume, its place, user.
 START = """
@@ -66,7 +67,7 @@ class Image:
     def __init__(self, root, program):
         self.root = root
         self.env = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
-        built = {"/out/compute-node": program, AUTHORITIES: Path(AUTHORITIES)}
+        built = {"/out/compute-node": program, AUTHORITIES: Path(AUTHORITIES), "/src/NOTICES": NOTICES}
         for keyword, rest in last_stage(HERE / "Dockerfile"):
             if keyword == "COPY":
                 source, target = rest.removeprefix("--from=build ").split()
@@ -160,6 +161,8 @@ def try_image(image, scratch):
     code, output = image.run(volume, ["--version"])
     version = image.labels["org.opencontainers.image.version"]
     expect((code, output) == (0, f"compute-node {version}\n"), "the label has the version", output)
+    notices = image.root / "usr/share/doc/compute-node/copyright"
+    expect(notices.is_file() and notices.read_text() == NOTICES.read_text(), "the image has the notices", notices)
     code, output = image.run(volume, ["compute", "doctor"])
     is_confined = code == 0 and re.search(r"^compiler +confined$", output, re.M)
     expect(is_confined, "the compiler is confined", output)

@@ -28,6 +28,7 @@ HERE = Path(__file__).resolve().parent
 NAME = "compute-node"
 IMAGE = HERE.parent / "examples/images/lake.jpg"
 DIGITS = HERE.parent / "examples/digits"
+NOTICED = ["wasmtime", "jemalloc", "jpeg-encoder", "WebM", "GNU LESSER GENERAL", f"{NAME}-VERSION-source.tar.xz"]
 # Longest time of one command: a wheel fetches its dependencies.
 TIMEOUT_S = 300
 
@@ -60,6 +61,8 @@ def convert(programs: Path, home: Path) -> bytes:
     assert sorted(file.name for file in place.iterdir()) == ["lake.jpg", "lake.webp"]
     usage = run(NAME, "--help", env=env)
     assert f"Usage: {NAME} " in usage and not re.search(r"(`|  )node ", usage), usage
+    statistics = env | {"_RJEM_MALLOC_CONF": "stats_print:true"}
+    assert "jemalloc statistics" in run("sh", "-c", f"{NAME} --version 2>&1", env=statistics), "jemalloc allocates"
     version = run("npm", "--version", env=env)
     assert re.fullmatch(r"[0-9.]+\n", version), f"npm still runs: {version}"
     return (place / "lake.webp").read_bytes()
@@ -69,7 +72,7 @@ def check_licenses(folder: Path, pattern: str) -> None:
     """Checks that a package has the licences of the libraries, also of those in its modules."""
     [file] = folder.glob(pattern)
     text = file.read_text()
-    assert all(f"{name} " in text for name in ("wasmtime", "jpeg-encoder", "unsafe-libopus", "WebM")), file
+    assert all(name in text for name in NOTICED), file
 
 
 def try_deb(package: Path, scratch: Path) -> bytes:
@@ -105,8 +108,20 @@ def try_wheel(package: Path, scratch: Path) -> bytes:
     python = scratch / "venv/bin/python"
     run(python, "-m", "pip", "install", "-q", package)
     run(python, "-c", "import compute_node", cwd=scratch)
-    check_licenses(scratch / "venv/lib", "python3*/site-packages/compute_node-*.dist-info/licenses/LICENSE")
+    check_licenses(scratch / "venv/lib", "python3*/site-packages/compute_node-*.dist-info/licenses/NOTICES")
+    declared = run(python, "-c", f"import importlib.metadata as m; print(m.metadata('{NAME}')['License-Expression'])")
+    assert "LGPL-2.1-or-later" in declared, declared
     return convert(python.parent, scratch / "home")
+
+
+def try_source(package: Path, scratch: Path) -> None:
+    """Checks that the archive has the sources of the built-in modules, with those of the C libraries."""
+    run("tar", "-x", "-f", package, "-C", scratch)
+    [unpacked] = scratch.iterdir()
+    run(sys.executable, unpacked / "workloads/build.py", "--check")
+    archives = [Path(line) for line in run(sys.executable, unpacked / "workloads/archives.py").splitlines()]
+    assert all(archive.is_relative_to(unpacked) for archive in archives), f"none is downloaded: {archives}"
+    assert any(archive.name.startswith("ffmpeg_") for archive in archives), archives
 
 
 TRIALS = {".deb": try_deb, ".xz": try_tarball, ".gz": try_tarball, ".whl": try_wheel}
@@ -119,7 +134,12 @@ def main() -> None:
     arguments = parser.parse_args()
     require("dpkg-deb", "npm")
     run("sha256sum", "--check", "SHA256SUMS", cwd=arguments.packages)
-    packages = [file for file in sorted(arguments.packages.iterdir()) if file.suffix in TRIALS]
+    sources = list(arguments.packages.glob("*-source.tar.*"))
+    assert len(sources) == 1, "the packages need one source archive: run `packaging/build.py source`"
+    with tempfile.TemporaryDirectory() as scratch:
+        try_source(sources[0], Path(scratch).resolve())
+    print(f"  ok     {sources[0].name}")
+    packages = [file for file in sorted(arguments.packages.iterdir()) if file.suffix in TRIALS and file not in sources]
     results = set()
     for package in packages:
         with tempfile.TemporaryDirectory() as scratch:

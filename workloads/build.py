@@ -10,6 +10,7 @@ import shutil
 import sys
 from pathlib import Path
 
+from archives import SIMDE, fetch
 from sources import CODECS, Workspace, digest, library_files, source_files
 from toolchains import CACHE, Failed, Unavailable, blake3, environment, fetched, record, run, zig
 
@@ -87,11 +88,11 @@ class Builder:
         script = HERE / CODECS / f"{name}.sh"
         # Cargo compiles the shim.
         sources = [file for file in library_files(script) if "shim" not in (file.stem, file.parent.name)]
-        key = digest([self.workspace.toolchain["zig"], options], [*sources, *source_files(SIMD)], HERE)
+        key = digest([self.workspace.toolchain["zig"], SIMDE.sha256, options], [*sources, *source_files(SIMD)], HERE)
 
         def make(directory: Path) -> None:
             directory.mkdir()
-            run([script, "fetch"], Unavailable, directory, self.env)
+            fetch(script, directory, self.env)
             run([script, "build", *options], Failed, directory, self.env | {"ZIG": str(self.zig)})
 
         return fetched(f"{name}-{key[:16]}", make)

@@ -104,10 +104,37 @@ fn the_unit_lets_workers_enter_their_namespaces() {
 /// A user of the wheel needs the packages that the client's tests install.
 #[test]
 fn the_wheel_requires_the_packages_of_its_client() {
-    let file = |name: &str| fs::read_to_string(root().join(name)).unwrap();
-    let project: toml::Table = file("pyproject.toml").parse().unwrap();
+    let project = toml_at("pyproject.toml");
     let named = project["project"]["dependencies"].as_array().unwrap();
     let named: Vec<&str> = named.iter().map(|line| line.as_str().unwrap()).collect();
-    let used = file("python/requirements.txt");
+    let used = fs::read_to_string(root().join("python/requirements.txt")).unwrap();
     assert_eq!(named, used.lines().collect::<Vec<_>>());
+}
+
+fn toml_at(name: &str) -> toml::Table {
+    fs::read_to_string(root().join(name)).unwrap().parse().unwrap()
+}
+
+/// `cargo deny` checks that the crates have no other licences.
+#[test]
+fn the_wheel_and_the_image_declare_each_licence() {
+    let deny = toml_at("deny.toml");
+    let allowed = deny["licenses"]["allow"].as_array().unwrap();
+    let mut licences: Vec<&str> = allowed.iter().map(|name| name.as_str().unwrap()).collect();
+    licences.extend(["IJG", "LGPL-2.1-or-later"]);
+    licences.sort_unstable();
+    let expression = licences.join(" AND ");
+    assert_eq!(toml_at("pyproject.toml")["project"]["license"].as_str(), Some(&*expression));
+    assert!(packaged("Dockerfile").contains(&format!("image.licenses=\"{expression}\"")));
+}
+
+/// `packaging/try_packages.py` asks the built programs.
+#[test]
+fn each_package_is_built_with_jemalloc() {
+    const MANIFEST: &str = "packaging/compute-node/Cargo.toml";
+    let features = &toml_at(MANIFEST)["dependencies"]["compute-host"]["features"];
+    assert!(features.as_array().unwrap().contains(&"jemalloc".into()));
+    let wheel = toml_at("pyproject.toml");
+    assert_eq!(wheel["tool"]["maturin"]["manifest-path"].as_str(), Some(MANIFEST));
+    assert!(packaged("Dockerfile").contains(&format!("--manifest-path {MANIFEST}")));
 }

@@ -104,6 +104,7 @@ pub fn page() -> &'static str {
             ("{script}", script.to_owned()),
             ("{code}", BASE64.encode(CHECKER)),
             ("{worker}", check + "\nserve(self);\n"),
+            ("{notices}", html! { (include_str!("../../../NOTICES")) }.into_string()),
             ("{version}", env!("CARGO_PKG_VERSION").to_owned()),
             ("{style}", include_str!("../../../javascript/page/page.css").to_owned()),
             ("{policy}", policy(script)),

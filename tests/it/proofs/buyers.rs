@@ -76,6 +76,10 @@ fn the_page_for_a_buyer_has_all_that_he_needs() {
         assert!(page.contains(&format!(r#" data-name="{part}""#)), "{part}");
     }
     assert!(page.contains(r#"data-args="[&quot;png 40 keep=metadata&quot;]""#));
+    // A page hands out modules, so it has their notices. The web UI's page has the same footer.
+    for notice in ["compute-node-VERSION-source.tar.xz", "GNU LESSER GENERAL PUBLIC LICENSE"] {
+        assert!(page.contains(notice), "{notice}");
+    }
 
     // A file that does not fit never gets into a page, and no other file is replaced by one.
     here.file("other.jpg", "other");

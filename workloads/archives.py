@@ -1,0 +1,87 @@
+"""Finds the source archives of the C libraries, also after Debian has replaced them.
+
+The scripts in `lib/codecs-sys` pin the digests of their archives, but ask Debian for its current
+version. So each script gets its pinned archive before it asks.
+"""
+
+import hashlib
+import re
+import shutil
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from urllib.parse import quote
+
+from toolchains import Failed, Unavailable, fetched, run
+
+# The source archive of a release has the archives here.
+ENCLOSED = Path(__file__).resolve().parent / "archives"
+# The first has only current versions. The second has those of a day, on which all pins were current.
+MIRRORS = ["http://deb.debian.org/debian", "https://snapshot.debian.org/archive/debian/20261226T000000Z"]
+
+
+@dataclass(frozen=True)
+class Archive:
+    """A file of one of Debian's source packages."""
+
+    package: str
+    name: str
+    sha256: str
+
+    def path(self) -> Path:
+        """Returns the enclosed file, or else a cached download."""
+        file = ENCLOSED / self.name
+        if not file.exists():
+            file = fetched(f"archive-{self.sha256[:16]}", self.download) / self.name
+        if hashlib.sha256(file.read_bytes()).hexdigest() != self.sha256:
+            raise Failed(f"`{file}` does not have the SHA-256 {self.sha256}; replace or remove it")
+        return file
+
+    def download(self, directory: Path) -> None:
+        directory.mkdir()
+        initial = self.package[: 4 if self.package.startswith("lib") else 1]
+        errors = []
+        for mirror in MIRRORS:
+            url = f"{mirror}/pool/main/{initial}/{self.package}/{quote(self.name)}"
+            # Unlike urllib, this obeys apt's settings for proxies.
+            helper = ["/usr/lib/apt/apt-helper", "-o", "APT::Sandbox::User=", "download-file"]
+            try:
+                return run([*helper, url, directory / self.name, f"SHA256:{self.sha256}"], Unavailable)
+            except Unavailable as error:
+                errors.append(str(error))
+        remedy = f"copy `{self.name}` from the source archive of a release to `{ENCLOSED}`"
+        raise Unavailable("\n".join([remedy, *errors]))
+
+
+# The scripts of libaom and libvpx unpack these headers to `simde`, and name no version.
+SIMDE = Archive(
+    "simde", "libsimde-dev_0.8.2-3_all.deb", "277dcde3fb84223b7026174042646e236da42adce2fcb77031807ede8166a51e"
+)
+
+
+def pinned_by(script: Path) -> Archive:
+    """Returns the archive whose digest a script checks."""
+    text = script.read_text()
+    (version,) = re.findall(r"^version=(\S+)$", text, re.MULTILINE)
+    ((sha256, name),) = re.findall(r"^([0-9a-f]{64})  (\S+)$", text, re.MULTILINE)
+    return Archive(name.split("_")[0], name.replace("$version", version), sha256)
+
+
+def fetch(script: Path, directory: Path, env: Mapping[str, str]) -> None:
+    """Unpacks the pinned sources of a script in an empty directory."""
+    shutil.copy(pinned_by(script).path(), directory)
+    run([script, "fetch"], Unavailable, directory, env)
+    if (directory / "simde").exists():
+        shutil.rmtree(directory / "simde")
+        run(["dpkg", "-x", SIMDE.path(), directory / "simde"], Failed)
+
+
+def all_archives() -> list[Archive]:
+    """Returns the archives of all C libraries."""
+    scripts = sorted((ENCLOSED.parent / "lib/codecs-sys").glob("*.sh"))
+    return [*(pinned_by(script) for script in scripts if script.with_suffix("").is_dir()), SIMDE]
+
+
+if __name__ == "__main__":
+    for archive in all_archives():
+        print(archive.path())
