@@ -22,6 +22,12 @@ use crate::key::{PublicKey, Signature};
 /// Bundles up to this size are read into memory before the attempt. Larger ones are streamed.
 const IN_MEMORY_BYTES_MAX: u64 = 64 << 10;
 
+pub struct EndedAttempt {
+    pub outcome: AttemptOutcome,
+    /// Time of the transfer, without that of recording its result.
+    pub took: Duration,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AttemptOutcome {
     /// Success: acknowledged and credited, on disk.
@@ -130,7 +136,7 @@ impl Courier {
         to: Peer,
         breaker: Arc<Mutex<CircuitBreaker>>,
         abandoned: impl Future<Output = ()>,
-    ) -> Result<(AttemptOutcome, Duration), CourierError> {
+    ) -> Result<EndedAttempt, CourierError> {
         let failures_before = breaker.lock().failures();
         let began = Instant::now();
         let (delivery, signature, name) = {
@@ -140,15 +146,20 @@ impl Courier {
             let name = receipt.name.as_ref().map(|name| name.sign(&delivery, &key));
             (delivery, signature, name)
         };
-        let signed = (&delivery, signature, name);
+        let sending = self.send_bundle(&*forwarder, &receipt, &to, &delivery, signature, name);
         let sent = tokio::select! {
             biased;
-            sent = self.send_bundle(&*forwarder, &receipt, &to, signed) => sent?,
-            () = abandoned => return Ok((AttemptOutcome::Abandoned, began.elapsed())),
+            sent = sending => sent?,
+            () = abandoned => {
+                let took = began.elapsed();
+                return Ok(EndedAttempt { outcome: AttemptOutcome::Abandoned, took });
+            }
         };
         let took = began.elapsed();
         let acknowledged = match sent {
-            Ok(ForwardOutcome::Exported) => return Ok((AttemptOutcome::Exported, took)),
+            Ok(ForwardOutcome::Exported) => {
+                return Ok(EndedAttempt { outcome: AttemptOutcome::Exported, took });
+            }
             Ok(ForwardOutcome::Acknowledged(bytes)) => verify(&bytes, &delivery, &to),
             Err(failure) => Err(failure),
         };
@@ -158,7 +169,7 @@ impl Courier {
                 self.record_failure(&receipt, &to, failure, &breaker, failures_before).await?
             }
         };
-        Ok((outcome, took))
+        Ok(EndedAttempt { outcome, took })
     }
 
     async fn send_bundle(
@@ -166,9 +177,13 @@ impl Courier {
         forwarder: &impl Forwarder,
         receipt: &Receipt,
         to: &Peer,
-        (delivery, signature, name): (&Delivery, Signature, Option<Vec<u8>>),
+        delivery: &Delivery,
+        signature: Signature,
+        name: Option<Vec<u8>>,
     ) -> Result<Result<ForwardOutcome, AttemptFailure>, CourierError> {
-        let (bundle, courier, of) = (receipt.bundle, self.clone(), receipt.clone());
+        let bundle = receipt.bundle;
+        let courier = self.clone();
+        let of = receipt.clone();
         let content = blocking(move || {
             let Some(mut file) = courier.store.bundle(&bundle)? else {
                 return Ok(Err("the bundle's file is missing in this node's store".to_owned()));

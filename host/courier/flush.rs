@@ -21,7 +21,7 @@ use tokio::task::JoinSet;
 use self::archiving::PendingArchive;
 use self::destination::DestinationQueue;
 pub use self::event::{FlushEvent, FlushMode, Summary};
-use super::attempt::AttemptOutcome;
+use super::attempt::{AttemptOutcome, EndedAttempt};
 use super::circuit_breaker::AttemptKind;
 use super::forward::Forwarder;
 use super::store::DestinationTag;
@@ -38,7 +38,7 @@ const PAGE: usize = 64;
 const SLEEP_MS_MAX: u64 = 1_000;
 
 /// Attempts in progress: each returns the index of its queue, its receipt, and its result.
-type RunningAttempts = JoinSet<(usize, Receipt, Result<(AttemptOutcome, Duration), CourierError>)>;
+type RunningAttempts = JoinSet<(usize, Receipt, Result<EndedAttempt, CourierError>)>;
 
 impl Courier {
     /// Attempts the receipts that `mode` selects, through `forwarder`. `route` returns the peer for
@@ -381,7 +381,7 @@ impl<F: Forwarder> FlushRun<F> {
         &mut self,
         at: usize,
         receipt: &Receipt,
-        (outcome, took): (AttemptOutcome, Duration),
+        attempt: EndedAttempt,
         on_event: &mut impl FnMut(FlushEvent),
     ) {
         let queue = &mut self.queues[at];
@@ -390,7 +390,10 @@ impl<F: Forwarder> FlushRun<F> {
         }
         // Check again for receipts that were postponed.
         queue.check_at_ms = 0;
-        let (id, to, bytes) = (receipt.id, queue.to.name.clone(), receipt.bundle.bytes);
+        let id = receipt.id;
+        let to = queue.to.name.clone();
+        let bytes = receipt.bundle.bytes;
+        let EndedAttempt { outcome, took } = attempt;
         let took_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         let summary = &mut self.summary;
         let is_attempt = !matches!(outcome, AttemptOutcome::Exported | AttemptOutcome::Abandoned);

@@ -21,7 +21,8 @@ pub struct CarrierQuotas {
     /// Slots for concurrent deliveries.
     slots: Pool<PublicKey>,
     /// Limits on stored bundles, and on their bytes.
-    capacity: (u64, u64),
+    bundles_max: u64,
+    bytes_max: u64,
     /// `None` until the first delivery: a command that receives nothing need not count the stored
     /// bundles.
     stored: Arc<Mutex<Option<CarrierUse>>>,
@@ -57,8 +58,12 @@ pub struct DeliveryReservation {
 
 impl CarrierQuotas {
     pub fn new(settings: &Settings) -> Self {
-        let capacity = (settings.received_max, settings.received_bytes_max);
-        Self { slots: Pool::new(RECEIVING_MAX), capacity, stored: Arc::default() }
+        Self {
+            slots: Pool::new(RECEIVING_MAX),
+            bundles_max: settings.received_max,
+            bytes_max: settings.received_bytes_max,
+            stored: Arc::default(),
+        }
     }
 
     /// Reserves space for a bundle of `bytes` from `carrier`. `partial_bytes` of them are on disk,
@@ -74,8 +79,10 @@ impl CarrierQuotas {
         let mut stored = self.stored.lock();
         let counted = match &mut *stored {
             Some(counted) => counted,
-            uncounted => uncounted
-                .insert(CarrierUse::count(self.capacity, store).map_err(QuotaError::Storage)?),
+            uncounted => uncounted.insert(
+                CarrierUse::count(self.bundles_max, self.bytes_max, store)
+                    .map_err(QuotaError::Storage)?,
+            ),
         };
         counted.bundles.reserve(&carrier, 1).map_err(|ShareRefused| QuotaError::Full)?;
         counted.bytes.release(&carrier, partial_bytes);
@@ -150,10 +157,11 @@ impl Drop for DeliveryReservation {
 
 impl CarrierUse {
     fn count(
-        (bundles, bytes): (u64, u64),
+        bundles_max: u64,
+        bytes_max: u64,
         store: &CourierStore,
     ) -> Result<Self, CourierStoreError> {
-        let mut stored = Self { bundles: Shares::new(bundles), bytes: Shares::new(bytes) };
+        let mut stored = Self { bundles: Shares::new(bundles_max), bytes: Shares::new(bytes_max) };
         for partial in store.partial().list()? {
             stored.bytes.restore(&partial.id.carrier, partial.bytes);
         }

@@ -41,7 +41,8 @@ impl Courier {
         while cursor < end {
             let from = ArchiveOffset { segment: cursor.segment, offset: cursor.offset };
             let archived = self.store.acknowledged_from(from, ARCHIVED_AT_ONCE)?;
-            let bundles: Vec<CreditedBundle> = archived.into_iter().map(credited).collect();
+            let bundles: Vec<CreditedBundle> =
+                archived.into_iter().map(|(ack, end)| credited(ack, end)).collect();
             let Some(last) = bundles.last() else { break };
             market.reward(&bundles)?;
             cursor = last.end;
@@ -66,7 +67,7 @@ const fn cursor_at(ArchiveOffset { segment, offset }: ArchiveOffset) -> RewardCu
     RewardCursor { segment, offset }
 }
 
-fn credited((archived, end): (ArchivedAck, ArchiveOffset)) -> CreditedBundle {
+fn credited(archived: ArchivedAck, end: ArchiveOffset) -> CreditedBundle {
     let delivery = archived.acknowledgement.delivery();
     CreditedBundle {
         receipt: delivery.receipt.to_string(),

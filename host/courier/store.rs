@@ -267,7 +267,7 @@ impl CourierStore {
             let tally = self.tally();
             (tally.changes, tally)
         };
-        self.database.flush((sequence, epoch), applied, |tally| self.journal.write(&tally))?;
+        self.database.flush(sequence, epoch, applied, |tally| self.journal.write(&tally))?;
         Ok(result)
     }
 

@@ -223,15 +223,24 @@ impl<'a, S: Simd> RowPanel<'a, S> {
         let dmin = S::mul(S::from_f16(S::shr(first, 16)), S::floats(-1.0));
         let fifth = if bits == 5 { self.load_32(at + 16) } else { [S::words(0); 8] };
         let start = at + 16 + 32 * (bits as usize - 4);
-        let scales = [field::<S>(scales, 0, 6), join::<S>((shared, 0), (scales, 6, 2))];
-        let minimums = [field::<S>(minimums, 0, 6), join::<S>((shared, 4), (minimums, 6, 2))];
+        let scales = [
+            field::<S>(scales, 0, 6),
+            join::<S>(field::<S>(shared, 0, 4), field::<S>(scales, 6, 2)),
+        ];
+        let minimums = [
+            field::<S>(minimums, 0, 6),
+            join::<S>(field::<S>(shared, 4, 4), field::<S>(minimums, 6, 2)),
+        ];
         for pair in 0..4 {
             let nibbles = self.load_32(start + 32 * pair);
             for group in [2 * pair, 2 * pair + 1] {
                 let mut integers = nibbles;
                 for (integers, fifth) in integers.iter_mut().zip(fifth) {
                     let group = group as u32;
-                    *integers = join::<S>((*integers, 4 * (group % 2)), (fifth, group, 1));
+                    *integers = join::<S>(
+                        field::<S>(*integers, 4 * (group % 2), 4),
+                        field::<S>(fifth, group, 1),
+                    );
                 }
                 let scale = S::mul(d, signed_byte::<S>(&scales, group));
                 let offset = Some(S::mul(dmin, signed_byte::<S>(&minimums, group)));
@@ -252,7 +261,10 @@ impl<'a, S: Simd> RowPanel<'a, S> {
                 let mut integers = nibbles[group % 2];
                 for (integers, high) in integers.iter_mut().zip(high) {
                     let group = group as u32;
-                    *integers = join::<S>((*integers, 4 * (group / 2)), (high, 2 * group, 2));
+                    *integers = join::<S>(
+                        field::<S>(*integers, 4 * (group / 2), 4),
+                        field::<S>(high, 2 * group, 2),
+                    );
                 }
                 let index = 8 * half + 2 * group;
                 let scale = S::mul(d, signed_byte::<S>(&scales, index));
@@ -269,10 +281,10 @@ fn field<S: Simd>(bytes: S::Words, start: u32, bits: u32) -> S::Words {
     S::and(S::shr(bytes, start), S::words(EACH_BYTE * ((1 << bits) - 1)))
 }
 
-/// Returns a nibble of each byte, with the bits of another [`field`] above it.
+/// Returns the nibbles `low`, with the bits of `high` above each.
 #[inline(always)]
-fn join<S: Simd>((low, low_start): (S::Words, u32), high: (S::Words, u32, u32)) -> S::Words {
-    S::xor(field::<S>(low, low_start, 4), S::shl(field::<S>(high.0, high.1, high.2), 4))
+fn join<S: Simd>(low: S::Words, high: S::Words) -> S::Words {
+    S::xor(low, S::shl(high, 4))
 }
 
 #[inline(always)]

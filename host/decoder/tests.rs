@@ -87,7 +87,8 @@ impl TestModel {
 
     fn forward(
         &self,
-        (instructions, threads): (InstructionSet, &Threads),
+        instructions: InstructionSet,
+        threads: &Threads,
         sequence: &mut Sequence,
         tokens: &[u32],
         outputs: usize,
@@ -100,7 +101,7 @@ impl TestModel {
     }
 
     fn last(&self, sequence: &mut Sequence, tokens: &[u32]) -> Result<Vec<u32>, Stop<Infallible>> {
-        self.forward((InstructionSet::fastest(), &Threads::default()), sequence, tokens, 1)
+        self.forward(InstructionSet::fastest(), &Threads::default(), sequence, tokens, 1)
     }
 }
 
@@ -115,11 +116,14 @@ fn instruction_sets_and_threads_give_the_same_bits() {
     for format in FORMATS {
         let (model, tokens) = (TestModel::transformer(format), tokens(71));
         let mut results = vec![];
-        for means in InstructionSet::all().flat_map(|set| threads.each_ref().map(|all| (set, all)))
+        for (set, threads) in
+            InstructionSet::all().flat_map(|set| threads.each_ref().map(|all| (set, all)))
         {
             let sequence = &mut Sequence::default();
-            let prompt = model.forward(means, sequence, &tokens[..70], 3).unwrap();
-            results.push([prompt, model.forward(means, sequence, &tokens, 1).unwrap()].concat());
+            let prompt = model.forward(set, threads, sequence, &tokens[..70], 3).unwrap();
+            results.push(
+                [prompt, model.forward(set, threads, sequence, &tokens, 1).unwrap()].concat(),
+            );
         }
         assert!(results.iter().all(|result| *result == results[0]), "format {format}");
         checksum = results[0].iter().fold(checksum, |sum, bits| sum.rotate_left(5) ^ bits);
@@ -130,8 +134,9 @@ fn instruction_sets_and_threads_give_the_same_bits() {
 #[test]
 fn a_prompt_and_its_single_tokens_give_the_same_bits() {
     let (model, tokens) = (TestModel::transformer(12), tokens(100));
-    let means = (InstructionSet::fastest(), &Threads::default());
-    let together = model.forward(means, &mut Sequence::default(), &tokens, 64).unwrap();
+    let set = InstructionSet::fastest();
+    let together =
+        model.forward(set, &Threads::default(), &mut Sequence::default(), &tokens, 64).unwrap();
     let sequence = &mut Sequence::default();
     let single = (1..=100).map(|count| model.last(sequence, &tokens[..count]).unwrap());
     assert_eq!(together, single.collect::<Vec<_>>()[36..].concat());

@@ -8,9 +8,19 @@ use plotters::prelude::*;
 const BAR: RGBColor = RGBColor(0, 0, 1);
 const FAILED: RGBColor = RGBColor(0, 0, 2);
 
-/// Class, size and number of labels of each drawing. Scaled text would be unreadable on a phone.
-const LAYOUTS: [(&str, (u32, u32), usize); 2] =
-    [("wide", (900, 220), 10), ("narrow", (340, 180), 4)];
+/// One drawing of a chart.
+struct ChartLayout {
+    class: &'static str,
+    width: u32,
+    height: u32,
+    labels: usize,
+}
+
+/// A chart is drawn twice, because scaled text would be unreadable on a phone.
+const LAYOUTS: [ChartLayout; 2] = [
+    ChartLayout { class: "wide", width: 900, height: 220, labels: 10 },
+    ChartLayout { class: "narrow", width: 340, height: 180, labels: 4 },
+];
 
 const DIGIT_WIDTH: u32 = 8;
 
@@ -29,8 +39,8 @@ pub fn bar_chart(caption: &str, bars: &[ChartBar], table: &Markup) -> Markup {
         figure {
             figcaption { (caption) }
             div .chart aria-hidden="true" {
-                @for (class, size, labels) in LAYOUTS {
-                    div .(class) { (PreEscaped(draw(bars, size, labels).unwrap_or_default())) }
+                @for layout in &LAYOUTS {
+                    div .(layout.class) { (PreEscaped(draw(bars, layout).unwrap_or_default())) }
                 }
             }
             details { summary { "Show as a table" } (table) }
@@ -38,7 +48,7 @@ pub fn bar_chart(caption: &str, bars: &[ChartBar], table: &Markup) -> Markup {
     }
 }
 
-fn draw(bars: &[ChartBar], size: (u32, u32), labels: usize) -> Option<String> {
+fn draw(bars: &[ChartBar], layout: &ChartLayout) -> Option<String> {
     let highest = bars.iter().map(|bar| bar.value).fold(0.0, f64::max);
     let top = if highest > 0.0 { highest * 1.05 } else { 1.0 };
     let decimals = (1.0 - top.log10().floor()).max(0.0) as usize;
@@ -52,7 +62,8 @@ fn draw(bars: &[ChartBar], size: (u32, u32), labels: usize) -> Option<String> {
     let digits = format!("{top:.decimals$}").len() as u32;
     let mut svg = String::new();
     {
-        let area = SVGBackend::with_string(&mut svg, size).into_drawing_area();
+        let area =
+            SVGBackend::with_string(&mut svg, (layout.width, layout.height)).into_drawing_area();
         let mut chart = ChartBuilder::on(&area)
             .margin_top(8)
             .margin_right(12)
@@ -64,7 +75,7 @@ fn draw(bars: &[ChartBar], size: (u32, u32), labels: usize) -> Option<String> {
             .configure_mesh()
             .disable_x_mesh()
             .max_light_lines(0)
-            .x_labels(labels)
+            .x_labels(layout.labels)
             .y_labels(5)
             .x_label_formatter(&|at| label(at).map(|bar| bar.label.clone()).unwrap_or_default())
             .y_label_formatter(&number)
@@ -72,7 +83,8 @@ fn draw(bars: &[ChartBar], size: (u32, u32), labels: usize) -> Option<String> {
             .draw()
             .ok()?;
         let shapes = bars.iter().zip(0..).flat_map(|(bar, at)| {
-            let (left, right) = (f64::from(at) - 0.36, f64::from(at) + 0.36);
+            let left = f64::from(at) - 0.36;
+            let right = f64::from(at) + 0.36;
             let parts = [(bar.value, BAR), (bar.failed, FAILED)].into_iter();
             parts.filter(|(value, _)| *value > 0.0).map(move |(value, colour)| {
                 // A small value stays visible beside large ones.
@@ -93,7 +105,7 @@ mod tests {
     fn any_amount_gets_a_bar_and_a_scale() {
         for (value, tick) in [(0.0, "0"), (4e-9, "0.000000002"), (40.0, "20"), (1e21, "0")] {
             let bar = |value| ChartBar { label: "day".to_owned(), value, failed: 0.0 };
-            let svg = draw(&[bar(0.0), bar(value)], (900, 220), 10).unwrap();
+            let svg = draw(&[bar(0.0), bar(value)], &LAYOUTS[0]).unwrap();
             assert_eq!(svg.matches("#000001").count(), usize::from(value > 0.0), "{svg}");
             assert!(svg.lines().any(|line| line == tick), "{value}: {svg}");
         }

@@ -94,7 +94,9 @@ pub fn lower(module: &mut EditedModule<'_>) -> Result<(), LowerError> {
     let arrays: Vec<u32> = heap.tables.iter().map(|table| table.global).collect();
     let mut start = StartWriter::new(module, &mut heap);
     globals.into_iter().try_for_each(|global| start.global(global))?;
-    arrays.into_iter().zip(&tables).try_for_each(|(global, table)| start.table(global, table))?;
+    for (global, (ty, initial)) in arrays.into_iter().zip(&tables) {
+        start.table(global, ty, initial)?;
+    }
     (0..).zip(&segments).try_for_each(|(index, list)| start.segment(index, list))?;
     start.finish();
     add_statics(module, &heap, &roots);

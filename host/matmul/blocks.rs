@@ -39,9 +39,9 @@ macro_rules! kernels_by_blocks {
             let mut row = 0;
             while row < factors.rows {
                 row += match factors.rows - row {
-                    $highest.. => add_block::<$highest, VECTORS>(factors, (row, column), sums),
-                    $($rows.. => add_block::<$rows, VECTORS>(factors, (row, column), sums),)*
-                    _ => add_block::<1, VECTORS>(factors, (row, column), sums),
+                    $highest.. => add_block::<$highest, VECTORS>(factors, row, column, sums),
+                    $($rows.. => add_block::<$rows, VECTORS>(factors, row, column, sums),)*
+                    _ => add_block::<1, VECTORS>(factors, row, column, sums),
                 };
             }
             VECTORS * $lanes
@@ -51,7 +51,8 @@ macro_rules! kernels_by_blocks {
         #[target_feature(enable = $feature)]
         fn add_block<const ROWS: usize, const VECTORS: usize>(
             factors: Factors<'_>,
-            (row, column): (usize, usize),
+            row: usize,
+            column: usize,
             sums: &mut [Element],
         ) -> usize {
             let mut block = [[$splat(0.0); VECTORS]; ROWS];
@@ -93,9 +94,9 @@ macro_rules! kernels_by_blocks {
             let mut column = 0;
             while column < taps.positions {
                 column += if taps.positions - column >= VECTORS * $lanes {
-                    convolve_block::<ROWS, VECTORS>(taps, (row, column), sums)
+                    convolve_block::<ROWS, VECTORS>(taps, row, column, sums)
                 } else {
-                    convolve_block::<ROWS, 1>(taps, (row, column), sums)
+                    convolve_block::<ROWS, 1>(taps, row, column, sums)
                 };
             }
         }
@@ -105,7 +106,8 @@ macro_rules! kernels_by_blocks {
         #[target_feature(enable = $feature)]
         fn convolve_block<const ROWS: usize, const VECTORS: usize>(
             taps: Taps<'_>,
-            (row, column): (usize, usize),
+            row: usize,
+            column: usize,
             sums: &mut [Element],
         ) -> usize {
             let mut block = [[$splat(0.0); VECTORS]; ROWS];

@@ -67,7 +67,7 @@ impl Kind {
 }
 
 /// Adds A * B to C by the definition.
-fn add_by_definition((rows, columns): (usize, usize), a: &[f32], b: &[f32], c: &mut [f32]) {
+fn add_by_definition(rows: usize, columns: usize, a: &[f32], b: &[f32], c: &mut [f32]) {
     for row in 0..rows {
         for column in 0..columns {
             let sum = &mut c[row * columns + column];
@@ -97,7 +97,8 @@ fn each_kernel_has_the_bits_of_the_definition() {
             0 => 8 << random.below(4),
             _ => 1 + random.below(DIMENSION_MAX),
         };
-        let dimensions @ (rows, columns) = (dimension(&mut random), dimension(&mut random));
+        let rows = dimension(&mut random);
+        let columns = dimension(&mut random);
         let steps = random.below(100);
         let a = kind.numbers(steps * rows, &mut random);
         let b = kind.numbers(steps * columns, &mut random);
@@ -107,14 +108,14 @@ fn each_kernel_has_the_bits_of_the_definition() {
             _ => kind.numbers(rows * columns, &mut random),
         };
         let mut expected = c.clone();
-        add_by_definition(dimensions, &a, &b, &mut expected);
+        add_by_definition(rows, columns, &a, &b, &mut expected);
         nans += expected.iter().filter(|sum| sum.is_nan()).count();
         denormals += expected.iter().filter(|sum| sum.is_subnormal()).count();
         let expected = unaligned(&expected);
         let (a, b, c) = (unaligned(&a), unaligned(&b), unaligned(&c));
         for kernel in Kernel::all() {
             let mut found = c.clone();
-            let mut tile = Tile::read(kernel, dimensions, &c[1..]).unwrap();
+            let mut tile = Tile::read(kernel, (rows, columns), &c[1..]).unwrap();
             // A product may be added in parts.
             let part = random.below(steps + 1);
             let ((a1, a2), (b1, b2)) =

@@ -88,7 +88,8 @@ impl HostState {
         &mut self,
         memory: &mut M,
         state: i64,
-        (name, arguments): (&str, &[u64]),
+        name: &str,
+        arguments: &[u64],
         function: impl FnOnce(&mut HostCall<'_, M>) -> HostResult<R>,
     ) -> HostResult<(R, i64)> {
         let state = MeterState::from_i64(state);
@@ -98,7 +99,7 @@ impl HostState {
         let state = call.state;
         if let Some(tracer) = &mut self.tracer {
             let gas = self.gas_meter.charged(state) - charged;
-            tracer.call((self.gas_meter.granted(), gas), name, arguments, result.number());
+            tracer.call(self.gas_meter.granted(), gas, name, arguments, result.number());
         }
         Ok((result, state.to_i64()))
     }
@@ -300,7 +301,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
     pub fn args_read(&mut self, dst: u32, offset: u64, len: u32) -> HostResult<u32> {
         self.charge(len.into())?;
         let target = self.memory.part(dst, len.into())?;
-        copy(&self.run.args, offset, (&mut *self.memory, target), &self.run.gas_meter)
+        copy(&self.run.args, offset, &mut *self.memory, target, &self.run.gas_meter)
     }
 
     /// Returns the length of an asset, or -1 if the job has no asset with this index. So a guest
@@ -314,7 +315,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         self.charge(len.into())?;
         let target = self.memory.part(dst, len.into())?;
         let asset = self.run.assets.get(index as usize).ok_or(Outcome::NoSuchAsset)?;
-        copy(asset.bytes(), offset, (&mut *self.memory, target), &self.run.gas_meter)
+        copy(asset.bytes(), offset, &mut *self.memory, target, &self.run.gas_meter)
     }
 
     pub fn output_write(&mut self, ptr: u32, len: u32) -> HostResult<()> {
@@ -420,7 +421,8 @@ fn hash<M: GuestMemory + ?Sized>(
 fn copy<M: GuestMemory + ?Sized>(
     source: &[u8],
     offset: u64,
-    (memory, mut target): (&mut M, Range<u64>),
+    memory: &mut M,
+    mut target: Range<u64>,
     gas_meter: &GasMeter,
 ) -> HostResult<u32> {
     let rest =

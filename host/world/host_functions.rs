@@ -30,11 +30,12 @@ pub trait GuestAccess {
 pub fn host_call<G: GuestAccess, R: HostReturn>(
     mut guest: G,
     state: i64,
-    call: (&str, &[u64]),
+    name: &str,
+    arguments: &[u64],
     function: impl FnOnce(&mut HostCall<'_, G::Memory>) -> HostResult<R>,
 ) -> Result<R::WithState, G::Error> {
     let (memory, run) = guest.parts()?;
-    match run.call(memory, state, call, function) {
+    match run.call(memory, state, name, arguments, function) {
         Ok((result, state)) => Ok(result.with_state(state)),
         Err(interrupt) => Err(guest.interrupt(interrupt)),
     }
@@ -80,7 +81,7 @@ macro_rules! bind_compute_functions {
             stringify!($name),
             |guest: $guest, $($argument: $type,)* state: i64| {
                 let arguments = [$(u64::from($argument)),*];
-                host_call($access(guest), state, (stringify!($name), &arguments), |call| {
+                host_call($access(guest), state, stringify!($name), &arguments, |call| {
                     call.$name($($argument),*)
                 })
             },
@@ -112,7 +113,7 @@ macro_rules! bind_wasi_functions {
             stringify!($name),
             |guest: $guest, $($argument: $type,)* state: i64| {
                 let arguments = [$(u64::from($argument)),*];
-                host_call($access(guest), state, (stringify!($name), &arguments), |call| {
+                host_call($access(guest), state, stringify!($name), &arguments, |call| {
                     call.begin_world()?;
                     let result = call.$name($($argument),*);
                     $result(call.noting_limits(result))

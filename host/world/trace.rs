@@ -105,13 +105,17 @@ impl Tracer {
     /// Records a host call that took `gas`, in a run that has been granted `granted`.
     pub fn call(
         &mut self,
-        (granted, gas): (u64, u64),
+        granted: u64,
+        gas: u64,
         name: &str,
         arguments: &[u64],
         answer: Option<u64>,
     ) {
         match self.trace.host.get_mut(name) {
-            Some((calls, sum)) => (*calls, *sum) = (*calls + 1, *sum + gas),
+            Some((calls, sum)) => {
+                *calls += 1;
+                *sum += gas;
+            }
             None => drop(self.trace.host.insert(name.to_owned(), (1, gas))),
         }
         let counts = [name.len() as u8, arguments.len() as u8, u8::from(answer.is_some())];
@@ -216,7 +220,7 @@ mod tests {
     fn the_digest_covers_each_part_of_a_host_call() {
         let digest = |name: &str, arguments: &[u64], answer| {
             let mut tracer = Tracer::new(TraceWindow::WHOLE);
-            tracer.call((0, 0), name, arguments, answer);
+            tracer.call(0, 0, name, arguments, answer);
             tracer.calls_digest.finish()
         };
         let it = digest("a", &[1, 2], Some(3));

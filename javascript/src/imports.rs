@@ -35,7 +35,7 @@ fn host_call<R: HostReturn>(
 ) -> R {
     let result = SESSION.with_borrow_mut(|session| {
         let data = session.run.as_mut()?;
-        let result = data.run.call(&mut session.memory, state, ("", &[]), function);
+        let result = data.run.call(&mut session.memory, state, "", &[], function);
         session.memory.give_back();
         result.map_err(|interrupt| data.interrupt = Some(interrupt)).ok()
     });

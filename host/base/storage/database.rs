@@ -326,7 +326,8 @@ impl Database {
     /// reopened.
     pub fn flush<T>(
         &self,
-        (sequence, epoch): (u64, Epoch),
+        sequence: u64,
+        epoch: Epoch,
         applied: impl FnOnce() -> (u64, T),
         then: impl FnOnce(T) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {

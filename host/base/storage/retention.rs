@@ -184,10 +184,12 @@ mod tests {
 
     /// Adds the entries one by one. Returns the evictions.
     fn evictions(
-        (entries_max, bytes_max): (u64, u64),
+        entries_max: u64,
+        bytes_max: u64,
         added: &[(&str, u64)],
     ) -> (Vec<(Evicted, usize)>, Retention<String, usize>) {
-        let (mut retained, mut evicted) = (Retention::default(), Vec::new());
+        let mut retained = Retention::default();
+        let mut evicted = Vec::new();
         for (at, (name, bytes)) in added.iter().enumerate() {
             retained.add(&(*name).to_owned(), at as u64, at, *bytes);
             while let Some(eviction) = retained.next_victim(entries_max, bytes_max) {
@@ -201,9 +203,9 @@ mod tests {
     #[test]
     fn the_oldest_entry_is_evicted_first() {
         let ended: Vec<_> = (0..6).map(|_| ("a", 0)).collect();
-        assert_eq!(evictions((4, 100), &ended).0, [(Evicted::Entry, 0), (Evicted::Entry, 1)]);
+        assert_eq!(evictions(4, 100, &ended).0, [(Evicted::Entry, 0), (Evicted::Entry, 1)]);
         assert_eq!(
-            evictions((0, 100), &ended[..2]).0,
+            evictions(0, 100, &ended[..2]).0,
             [(Evicted::Entry, 0)],
             "the newest entry always stays"
         );
@@ -213,7 +215,7 @@ mod tests {
     fn a_flood_of_entries_evicts_only_its_own_entries() {
         let modest = [("modest", 1), ("modest", 1)];
         let flood = [("greedy", 1); 20];
-        let (evicted, retained) = evictions((10, 100), &[&modest[..], &flood].concat());
+        let (evicted, retained) = evictions(10, 100, &[&modest[..], &flood].concat());
         assert_eq!(evicted, (2..14).map(|at| (Evicted::Entry, at)).collect::<Vec<_>>());
         assert_eq!(retained.all(), Amount { entries: 10, bytes: 10 }, "bytes go with their entry");
     }
@@ -228,7 +230,7 @@ mod tests {
             ("greedy", 30),
             ("other", 20),
         ];
-        let (evicted, retained) = evictions((100, 110), &ended);
+        let (evicted, retained) = evictions(100, 110, &ended);
         assert_eq!(evicted, [(Evicted::Bytes, 1), (Evicted::Bytes, 2)]);
         assert_eq!(retained.all(), Amount { entries: 6, bytes: 90 });
         let mut with_bytes: Vec<usize> = retained.with_bytes().copied().collect();
@@ -238,13 +240,13 @@ mod tests {
 
     #[test]
     fn the_largest_bytes_are_evicted_even_if_they_are_new() {
-        let (evicted, _) = evictions((100, 100), &[("a", 30), ("b", 30), ("c", 90)]);
+        let (evicted, _) = evictions(100, 100, &[("a", 30), ("b", 30), ("c", 90)]);
         assert_eq!(evicted, [(Evicted::Bytes, 2)]);
     }
 
     #[test]
     fn of_equal_owners_the_one_with_the_oldest_entry_loses_it() {
-        let (evicted, retained) = evictions((3, 100), &[("b", 0), ("a", 0), ("d", 0), ("c", 0)]);
+        let (evicted, retained) = evictions(3, 100, &[("b", 0), ("a", 0), ("d", 0), ("c", 0)]);
         assert_eq!(evicted, [(Evicted::Entry, 0)]);
         assert_eq!(retained.by_owner.len(), 3, "an owner without entries is removed");
     }

@@ -67,7 +67,7 @@ impl Coordinator {
         let reply = match message::decode::<Report>(report.bytes.clone()) {
             Ok((Report::Content { batch, content, offset, is_direct }, _)) => {
                 let node = self.clone();
-                let find = move || node.content(&batch, &member, (&content, offset), is_direct);
+                let find = move || node.content(&batch, &member, &content, offset, is_direct);
                 match blocking(find).await {
                     Ok(Some((reply, found))) => {
                         piece = found;
@@ -103,7 +103,8 @@ impl Coordinator {
         &self,
         batch: &BatchId,
         member: &MemberId,
-        (digest, offset): (&Digest, u64),
+        digest: &Digest,
+        offset: u64,
         is_direct: bool,
     ) -> Option<(NatsReply, Vec<u8>)> {
         let runs = self.fleet.lock().runs(batch, member);

@@ -195,7 +195,8 @@ impl CourierStore {
                 let is_intact = self.is_intact(
                     &self.bundles,
                     &receipt.bundle,
-                    ("receipt", &id),
+                    "receipt",
+                    &id,
                     is_needed,
                     report,
                 )?;
@@ -221,7 +222,8 @@ impl CourierStore {
                 self.is_intact(
                     &self.received,
                     &received.bundle,
-                    ("delivery", id),
+                    "delivery",
+                    id,
                     is_needed,
                     report,
                 )?;
@@ -235,7 +237,8 @@ impl CourierStore {
         &self,
         files: &BundleFiles,
         bundle: &Blob,
-        (owner, id): (&str, &ReceiptId),
+        record: &str,
+        id: &ReceiptId,
         is_needed: impl Fn() -> Result<bool, CourierStoreError>,
         report: &mut FsckReport,
     ) -> Result<Option<bool>, CourierStoreError> {
@@ -248,11 +251,13 @@ impl CourierStore {
         }
         match files.verify(&bundle.blake3, bundle.bytes)? {
             Health::Intact => return Ok(Some(true)),
-            Health::Missing => report.problem(format!("the bundle of the {owner} {id} is missing")),
+            Health::Missing => {
+                report.problem(format!("the bundle of the {record} {id} is missing"))
+            }
             Health::Damaged => {
                 let aside: PathBuf = files.quarantine(&bundle.blake3)?;
                 report.problem(format!(
-                    "the bundle of the {owner} {id} was damaged; it was moved to `{}`",
+                    "the bundle of the {record} {id} was damaged; it was moved to `{}`",
                     aside.display()
                 ));
             }

@@ -19,8 +19,9 @@ impl Avx2 {
     /// Like [`Simd::dot`], for `bits` bits of each weight from the bit `shift` on. `vpmaddubsw` and
     /// the 16-bit sums cannot overflow: `2^(7 - bits)` pairs of products stay below 2^15.
     #[inline(always)]
-    fn dot_bits(weights: &[__m256i], (shift, bits): (u32, u32), inputs: &[u32]) -> __m256i {
-        let (mask, steps) = (Self::words(0x0101_0101 * ((1 << bits) - 1)), 1 << (7 - bits));
+    fn dot_bits(weights: &[__m256i], shift: u32, bits: u32, inputs: &[u32]) -> __m256i {
+        let mask = Self::words(0x0101_0101 * ((1 << bits) - 1));
+        let steps = 1 << (7 - bits);
         let mut sums = Self::words(0);
         for (weights, inputs) in weights.chunks(steps).zip(inputs.chunks(steps)) {
             let mut pairs = Self::words(0);
@@ -68,10 +69,10 @@ impl Simd for Avx2 {
     #[inline(always)]
     fn dot(sums: __m256i, weights: &[__m256i], bits: u32, inputs: &[u32]) -> __m256i {
         if bits < 8 {
-            return Self::add_words(sums, Self::dot_bits(weights, (0, bits), inputs));
+            return Self::add_words(sums, Self::dot_bits(weights, 0, bits, inputs));
         }
-        let sums = Self::add_words(sums, Self::dot_bits(weights, (0, 4), inputs));
-        Self::add_words(sums, Self::dot_bits(weights, (4, 4), inputs))
+        let sums = Self::add_words(sums, Self::dot_bits(weights, 0, 4, inputs));
+        Self::add_words(sums, Self::dot_bits(weights, 4, 4, inputs))
     }
 
     intrinsics! {

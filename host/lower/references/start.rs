@@ -56,7 +56,8 @@ impl<'a, 'b> StartWriter<'a, 'b> {
     pub fn table(
         &mut self,
         global: u32,
-        (ty, initial): &(TableType, Initializer<'_>),
+        ty: &TableType,
+        initial: &Initializer<'_>,
     ) -> Result<(), LowerError> {
         self.evaluate(initial)?;
         self.code.sink().i32_const(ty.minimum as i32);

@@ -110,9 +110,9 @@ pub async fn complete(
 }
 
 impl TextChoice {
-    fn of((index, choice): (usize, GeneratedChoice)) -> Self {
-        let (text, logprobs) = (choice.text, choice.logprobs.map(TextLogprobs::of));
-        Self { index, text, logprobs, finish_reason: Some(choice.finish_reason) }
+    fn of(index: usize, choice: GeneratedChoice) -> Self {
+        let logprobs = choice.logprobs.map(TextLogprobs::of);
+        Self { index, text: choice.text, logprobs, finish_reason: Some(choice.finish_reason) }
     }
 }
 
@@ -144,8 +144,9 @@ impl TextFormat for TextCompletionFormat {
     const RENAMED: &[(&str, &str)] = &[("top_logprobs", "logprobs")];
 
     fn body(&self, output: GeneratedOutput) -> impl Serialize {
-        let (head, usage) = (self.head(), output.usage());
-        TextCompletion { head, choices: output.choices().map(TextChoice::of).collect(), usage }
+        let usage = output.usage();
+        let choices = output.choices().map(|(index, choice)| TextChoice::of(index, choice));
+        TextCompletion { head: self.head(), choices: choices.collect(), usage }
     }
 }
 

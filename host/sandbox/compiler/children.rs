@@ -130,7 +130,7 @@ impl Children {
         }
         let mut messages = ChildMessages::default();
         let exchange =
-            |input, output| self.exchange(input, output, (goal, limits, bytes), &mut messages);
+            |input, output| self.exchange(input, output, goal, limits, bytes, &mut messages);
         let child = self.start(bounds).map_err(SandboxError::from)?;
         let (reply, exit) = worker::supervise(child, IDLE_MAX, exchange)
             .map_err(|error| SandboxError::from(CompilerError::Supervise(error)))?;
@@ -156,7 +156,9 @@ impl Children {
         &self,
         mut input: ChildStdin,
         mut output: ChildStdout,
-        (goal, limits, bytes): (PrepareGoal, &GateLimits, &[u8]),
+        goal: PrepareGoal,
+        limits: &GateLimits,
+        bytes: &[u8],
         messages: &mut ChildMessages,
     ) -> Result<Reply, ChildFailure> {
         self.read_hello(&mut output)?;

@@ -319,7 +319,8 @@ impl TaskStore {
             let state = self.index.lock().state;
             (state.changes, state)
         };
-        Ok(self.database.flush(unflushed, applied, |state| self.journal.write(&state))?)
+        let (sequence, epoch) = unflushed;
+        Ok(self.database.flush(sequence, epoch, applied, |state| self.journal.write(&state))?)
     }
 
     fn record(&self, id: &TaskId) -> Result<Option<(u64, TaskRecord)>, TaskStoreError> {

@@ -99,7 +99,7 @@ impl GateReport {
             "data_bytes": self.data_bytes,
             "memory_pages": self.memory_pages.map(|(pages, _)| pages),
             "memory_pages_max": self.memory_pages.and_then(|(_, max)| max),
-            "imports": self.imports.iter().map(import).collect::<Vec<_>>(),
+            "imports": self.imports.iter().map(|(module, name)| import(module, name)).collect::<Vec<_>>(),
             "exports": self.exports,
             "features": self.features,
             "float_free": self.float_free,
@@ -179,7 +179,7 @@ fn listed<T>(mut names: Vec<T>) -> Vec<T> {
     names
 }
 
-fn import((module, name): &(String, String)) -> Value {
+fn import(module: &str, name: &str) -> Value {
     json!({ "module": module, "name": name })
 }
 

@@ -327,8 +327,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         if world.files.node(inode).is_directory() && self.is_within(to.parent, inode)? {
             return Err(Errno::Invalid.into());
         }
-        let (from, to) = ((from.parent, &*from.name), (to.parent, &*to.name));
-        Ok(self.run.world().files.rename(from, to, now)?)
+        Ok(self.run.world().files.rename(from.parent, &from.name, to.parent, &to.name, now)?)
     }
 
     pub fn path_link(

@@ -244,8 +244,10 @@ impl Files {
     /// below itself.
     pub fn rename(
         &mut self,
-        (from, name): (Inode, &[u8]),
-        (to, new_name): (Inode, &[u8]),
+        from: Inode,
+        name: &[u8],
+        to: Inode,
+        new_name: &[u8],
         now: u64,
     ) -> Result<(), Errno> {
         let inode = self.directory_mut(from)?.find(name).ok_or(Errno::NoEntry)?;

@@ -3,7 +3,7 @@
 use super::*;
 
 fn flush(database: &Database, sequence: u64) -> Result<(), StorageError> {
-    database.flush((sequence, database.epoch()), || (sequence + 1, ()), |()| Ok(()))
+    database.flush(sequence, database.epoch(), || (sequence + 1, ()), |()| Ok(()))
 }
 
 fn put(database: &Database, key: &[u8]) {
@@ -47,7 +47,7 @@ fn a_reopened_database_reports_unsynced_changes_as_lost() {
     // The old change is reported lost even if a new change has its number and is on disk.
     put(&database, b"after");
     flush(&database, 1).unwrap();
-    let error = database.flush((1, unsure), || (2, ()), |()| Ok(())).unwrap_err();
+    let error = database.flush(1, unsure, || (2, ()), |()| Ok(())).unwrap_err();
     assert!(error.to_string().contains("may be lost"), "{error}");
     flush(&database, 0).unwrap();
     drop(database);
@@ -60,7 +60,7 @@ fn a_failed_journal_write_fails_the_flush_until_reopening() {
     let directory = tempfile::tempdir().unwrap();
     let database = Database::open(&directory.path().join("database"), 1).unwrap();
     let full = |()| Err(StorageError::Failed { path: PathBuf::new(), message: "full".to_owned() });
-    database.flush((0, database.epoch()), || (1, ()), full).unwrap_err();
+    database.flush(0, database.epoch(), || (1, ()), full).unwrap_err();
     assert!(!database.is_flushed(0));
     flush(&database, 0).unwrap_err();
     database.reopen().unwrap();

@@ -150,7 +150,8 @@ fn a_bundle_that_is_removed_during_a_check_is_no_problem() {
         let checked = store.is_intact(
             &store.bundles,
             &missing.bundle,
-            ("receipt", &missing.id),
+            "receipt",
+            &missing.id,
             || Ok(is_needed),
             &mut report,
         );

@@ -199,7 +199,7 @@ impl ProofTable {
             last = Some(self.insert_batch(batch)?);
         }
         let applied = || (self.next.lock().sequence, ());
-        last.map_or(Ok(()), |last| self.database.flush((last, epoch), applied, |()| Ok(())))
+        last.map_or(Ok(()), |last| self.database.flush(last, epoch, applied, |()| Ok(())))
     }
 
     /// Writes the proofs and evicts what exceeds the limit, in one batch. Returns the last proof's

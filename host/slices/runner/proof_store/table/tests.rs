@@ -31,7 +31,7 @@ fn keys_of_the_owners_proofs_are_plain_ids() {
     batch.insert(b"c", &1_u64.to_be_bytes());
     let database = Database::open(&path, VERSION).unwrap();
     database.apply(batch).unwrap();
-    database.flush((0, database.epoch()), || (1, ()), |()| Ok(())).unwrap();
+    database.flush(0, database.epoch(), || (1, ()), |()| Ok(())).unwrap();
     drop(database);
 
     let (store, token) = (ProofTable::open(&path, 2).unwrap().0, "a".parse::<Tenant>().unwrap());
