@@ -37,7 +37,7 @@ impl Pace {
     };
 
     /// Returns how long `bytes` bytes take at the lowest rate.
-    pub fn time_for(self, bytes: u64) -> Duration {
+    pub(crate) fn time_for(self, bytes: u64) -> Duration {
         let rate = u64::from(self.bytes_per_second_min);
         Duration::from_secs(bytes / rate)
             + Duration::from_secs(bytes % rate) / self.bytes_per_second_min

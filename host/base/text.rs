@@ -3,7 +3,8 @@
 
 mod encoding;
 
-pub use self::encoding::{NotText, decoded, decoded_of_windows, filled_lines, plain, plain_lines};
+pub use self::encoding::{NotText, decoded, decoded_of_windows, plain};
+pub(crate) use self::encoding::{filled_lines, plain_lines};
 pub use compute_proof::explained;
 
 /// Escapes control characters in `text`, and characters that change the direction of writing. The

@@ -162,7 +162,7 @@ impl Coordinator {
     }
 
     /// Gives no more work to the members of an owner, until the owner is readmitted.
-    pub fn expel(&self, owner: &OwnerName, reason: &str, evidence: Option<&SliceProof>) {
+    pub(crate) fn expel(&self, owner: &OwnerName, reason: &str, evidence: Option<&SliceProof>) {
         tracing::error!(%owner, "expelled an owner from the cluster: {reason}");
         if let Err(error) = self.expelled.add(owner, reason, evidence) {
             tracing::error!(%owner, "the owner is expelled until the next start only: {error}");

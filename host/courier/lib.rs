@@ -86,7 +86,7 @@ pub enum CourierError {
 }
 
 /// Returns the path of a received bundle's file, for the node with this state directory.
-pub fn received_path(state: &Path, bundle: &Blob) -> PathBuf {
+pub(crate) fn received_path(state: &Path, bundle: &Blob) -> PathBuf {
     CourierStore::received_path_in(&directory_in(state), bundle)
 }
 
@@ -168,7 +168,7 @@ impl Courier {
         &self.store
     }
 
-    pub fn peers(&self) -> Arc<Peers> {
+    pub(crate) fn peers(&self) -> Arc<Peers> {
         self.peers.read().clone()
     }
 
@@ -185,7 +185,7 @@ impl Courier {
     }
 
     /// Returns the peer for a destination, or the reason why there is none.
-    pub fn peer_for(&self, destination: Option<&KeyName>) -> Result<Peer, String> {
+    pub(crate) fn peer_for(&self, destination: Option<&KeyName>) -> Result<Peer, String> {
         let Some(name) = destination.or(self.settings.destination.as_ref()) else {
             return Err("no default destination is set; set `destination` under `[courier]` in \
             config.toml to the name of a peer, or send with --to"
@@ -200,7 +200,7 @@ impl Courier {
     }
 
     /// Returns the peer as [`Courier::peer_for`] does, if it has an address.
-    pub fn peer_over_http(&self, destination: Option<&KeyName>) -> Result<Peer, String> {
+    pub(crate) fn peer_over_http(&self, destination: Option<&KeyName>) -> Result<Peer, String> {
         let peer = self.peer_for(destination)?;
         if peer.address.is_some() {
             return Ok(peer);
@@ -242,12 +242,12 @@ impl Courier {
     }
 
     /// Counts a failure of the store that the caller has logged.
-    pub fn count_storage_failure(&self) {
+    pub(crate) fn count_storage_failure(&self) {
         self.storage_failures.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Returns the number of store failures since this process opened the store.
-    pub fn storage_failures(&self) -> u64 {
+    pub(crate) fn storage_failures(&self) -> u64 {
         self.storage_failures.load(Ordering::Relaxed)
     }
 }

@@ -46,7 +46,7 @@ pub enum ReceivedPart {
 
 impl Courier {
     /// Checks a delivery. Returns the bytes of its acknowledgement if the bundle was received.
-    pub fn find_acknowledgement(
+    pub(crate) fn find_acknowledgement(
         &self,
         delivery: &Delivery,
         signature: &Signature,
@@ -57,17 +57,17 @@ impl Courier {
     /// Waits until no other request uses the partial bundle of `delivery`, which must be signed by
     /// its carrier. A former request ends: its connection is probably broken. Returns `None` if it
     /// does not end in time.
-    pub async fn take_partial(&self, delivery: &Delivery) -> Option<PartialLease> {
+    pub(crate) async fn take_partial(&self, delivery: &Delivery) -> Option<PartialLease> {
         self.partial_leases.take(PartialId::of(delivery)).await
     }
 
     /// Returns the number of bytes that have arrived, when they are on disk.
-    pub fn arrived_bytes(&self, lease: &PartialLease) -> Result<u64, DeliveryRefusal> {
+    pub(crate) fn arrived_bytes(&self, lease: &PartialLease) -> Result<u64, DeliveryRefusal> {
         self.count_failure(self.store.partial().flush(lease.id()).map_err(DeliveryRefusal::from))
     }
 
     /// Starts to receive a part that begins at byte `offset`. The delivery was checked.
-    pub fn begin_part(
+    pub(crate) fn begin_part(
         self: &Arc<Self>,
         delivery: Delivery,
         offset: u64,
@@ -130,7 +130,7 @@ impl Courier {
     }
 
     /// Removes the partial bundles to which nothing was added for a long time.
-    pub fn expire_partials(&self) -> Result<(), CourierError> {
+    pub(crate) fn expire_partials(&self) -> Result<(), CourierError> {
         for partial in self.store.partial().list().map_err(CourierStoreError::from)? {
             self.remove_partial(&partial, AGE_MS_MAX)?;
         }

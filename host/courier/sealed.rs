@@ -45,7 +45,7 @@ const PIECE_BYTES: usize = 64 << 10;
 const SEALED_PIECE_BYTES: usize = PIECE_BYTES + 16;
 
 /// Name that a sealed bundle has for its carriers.
-pub const SEALED_NAME: &str = "sealed";
+pub(crate) const SEALED_NAME: &str = "sealed";
 
 /// HTTP header by which a node tells that it can open sealed bundles. Its value is [`SEALED_NAME`].
 pub(crate) const ACCEPTS_HEADER: &str = "courier-accepts";

@@ -84,7 +84,7 @@ impl Courier {
     }
 
     /// Starts to accept a received bundle for relay to the peer `to`.
-    pub fn begin_relay(
+    pub(crate) fn begin_relay(
         self: &Arc<Self>,
         received: &Received,
         to: KeyName,

@@ -34,17 +34,17 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use self::archive::Archive;
-pub use self::archive::{ArchiveOffset, ArchivedAck, Damage};
+pub(crate) use self::archive::{ArchiveOffset, ArchivedAck, Damage};
 use self::bundles::BundleFiles;
 pub use self::bundles::blob_of;
-pub use self::check::FsckReport;
-pub use self::keys::DestinationTag;
-pub use self::ledger::{ARCHIVED_AT_ONCE, Credit, CreditTotals};
-pub use self::outbox::{BreakerRecord, FailedAttempt, SubmitResult};
-pub use self::partial::{PartialBundle, PartialBundles, PartialFile, PartialId};
+pub(crate) use self::check::{FsckReport};
+pub(crate) use self::keys::{DestinationTag};
+pub(crate) use self::ledger::{ARCHIVED_AT_ONCE, Credit, CreditTotals};
+pub(crate) use self::outbox::{BreakerRecord, FailedAttempt, SubmitResult};
+pub(crate) use self::partial::{PartialBundle, PartialBundles, PartialFile, PartialId};
 use self::records::NamedRecord;
-pub use self::records::Received;
-pub use self::tally::CourierTally;
+pub(crate) use self::records::{Received};
+pub(crate) use self::tally::{CourierTally};
 use self::tally::{LatestTally, ScrubCursor};
 use crate::base::private_file;
 use crate::storage::{
@@ -183,7 +183,7 @@ impl CourierStore {
         self.partial.set_reserve(reserve.clone());
     }
 
-    pub const fn partial(&self) -> &PartialBundles {
+    pub(crate) const fn partial(&self) -> &PartialBundles {
         &self.partial
     }
 

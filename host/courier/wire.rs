@@ -12,12 +12,15 @@ mod statement;
 mod acknowledgement;
 mod refusal;
 
-pub use self::acknowledgement::{ACKNOWLEDGEMENT_BYTES_MAX, Acknowledgement};
-pub use self::delivery::{Delivery, NotADelivery};
-pub use self::name::{BundleName, NotABundleName};
-pub use self::receipt::{
-    CLOCK_SET_MS, IdPrefix, NotASender, Receipt, ReceiptId, ReceiptState, Sender,
-};
-pub use self::refusal::{REFUSAL_BYTES_MAX, SignedRefusal, is_refusal_code};
-pub use self::signed_name::{NotASignedName, SIGNED_NAME_BYTES_MAX};
-pub use self::statement::NotAStatement;
+pub use self::acknowledgement::{Acknowledgement};
+pub(crate) use self::acknowledgement::{ACKNOWLEDGEMENT_BYTES_MAX};
+pub use self::delivery::{Delivery};
+pub(crate) use self::delivery::{NotADelivery};
+pub use self::name::{BundleName};
+pub(crate) use self::name::{NotABundleName};
+pub use self::receipt::{Receipt, ReceiptId, ReceiptState, Sender};
+pub(crate) use self::receipt::{CLOCK_SET_MS, IdPrefix, NotASender};
+pub use self::refusal::{SignedRefusal};
+pub(crate) use self::refusal::{REFUSAL_BYTES_MAX, is_refusal_code};
+pub(crate) use self::signed_name::{NotASignedName, SIGNED_NAME_BYTES_MAX};
+pub(crate) use self::statement::{NotAStatement};

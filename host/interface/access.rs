@@ -17,7 +17,7 @@ use crate::digest::Digest;
 
 /// Limit on tokens. Every presented secret is compared with all tokens, so that the time of the
 /// comparison says nothing about the secrets.
-pub const TOKENS_MAX: usize = 1_000;
+pub(crate) const TOKENS_MAX: usize = 1_000;
 
 /// Longest secret that is hashed: several times the length of a real one.
 const SECRET_BYTES_MAX: usize = 256;

@@ -11,7 +11,7 @@ use axum::http::header::CONTENT_LENGTH;
 use futures_util::StreamExt as _;
 use tokio::time::{Instant, timeout};
 
-pub use self::drain::drain_on_drop;
+pub(crate) use self::drain::{drain_on_drop};
 pub use self::form::{FormReader, is_form};
 pub use self::form_writer::FormWriter;
 use super::pools::RequestMemory;
@@ -86,7 +86,7 @@ impl UploadSource<'_> {
 
     /// Reads bytes into memory, counted there, until the end or until they are more than
     /// `bytes_max`.
-    pub async fn collect_first(
+    pub(crate) async fn collect_first(
         &mut self,
         bytes_max: u64,
         memory: &mut RequestMemory,

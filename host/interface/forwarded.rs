@@ -28,7 +28,7 @@ const FORWARDED_FOR: &str = "x-forwarded-for";
 
 /// Returns the address of the request's client. Behind a proxy, that is the address that this proxy
 /// has added; a client can send others before it.
-pub fn client_address(request: &Request, exposure: Exposure) -> Option<IpAddr> {
+pub(crate) fn client_address(request: &Request, exposure: Exposure) -> Option<IpAddr> {
     let forwarded = || {
         let last = request.headers().get_all(FORWARDED_FOR).iter().next_back()?;
         last.to_str().ok()?.rsplit(',').next()?.trim().parse().ok()
@@ -43,7 +43,7 @@ pub fn client_address(request: &Request, exposure: Exposure) -> Option<IpAddr> {
 
 /// Returns a header that only a proxy sends, if the request has one. Some proxies send none: nginx
 /// and HAProxy add only the headers that their configuration names.
-pub fn forwarding_header(headers: &HeaderMap) -> Option<&HeaderName> {
+pub(crate) fn forwarding_header(headers: &HeaderMap) -> Option<&HeaderName> {
     headers.keys().find(|name| is_forwarding(name))
 }
 

@@ -47,7 +47,7 @@ impl LineLimit {
 }
 
 /// Logs a request whose token is unknown, and never the token.
-pub fn log_refused_login(limit: &LineLimit, client: Option<IpAddr>) {
+pub(crate) fn log_refused_login(limit: &LineLimit, client: Option<IpAddr>) {
     if let Some(AdmittedLine { left_out }) = limit.admit(Instant::now()) {
         let client = client.map(|client| client.to_string());
         tracing::info!(client, left_out, "refused a login with an unknown token");

@@ -36,7 +36,7 @@ pub struct Route(pub &'static str);
 
 /// Token of the request, attached to its response.
 #[derive(Clone)]
-pub struct RequestToken(pub Tenant);
+pub(crate) struct RequestToken(pub Tenant);
 
 /// Extension of routers that attaches the route's pattern to each response.
 pub trait Routes<S> {
@@ -88,7 +88,7 @@ pub async fn trace_request(
 }
 
 /// Adds the token's name to the log span of this request.
-pub fn record_token(name: &str) {
+pub(crate) fn record_token(name: &str) {
     Span::current().record("token", name);
 }
 

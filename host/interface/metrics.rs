@@ -10,7 +10,7 @@ use std::time::Duration;
 use prometheus::core::Collector;
 use prometheus::{GaugeVec, HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry};
 
-pub use self::token_counters::{TOKEN_LABELS_MAX, TokenCounters};
+pub(crate) use self::token_counters::{TOKEN_LABELS_MAX, TokenCounters};
 use crate::base::tenant::Tenant;
 
 /// Prometheus type of a metric.
@@ -197,7 +197,7 @@ impl HttpMetrics {
     }
 
     /// Counts a connection that was refused because its address has too many.
-    pub fn connection_refused(&self) {
+    pub(crate) fn connection_refused(&self) {
         self.connections_refused.with_label_values::<&str>(&[]).inc();
     }
 }

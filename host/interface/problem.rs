@@ -14,11 +14,11 @@ use crate::base::program;
 
 /// Code of an error, attached to its response for the log.
 #[derive(Clone, Copy)]
-pub struct ErrorCode(pub &'static str);
+pub(crate) struct ErrorCode(pub &'static str);
 
 /// Cause of an error that only the node's owner may see, attached to the response for the log.
 #[derive(Clone)]
-pub struct ErrorCause(pub String);
+pub(crate) struct ErrorCause(pub String);
 
 /// Cause of a failure of this node, attached to the response for [`for_owner`].
 #[derive(Clone)]
@@ -85,7 +85,7 @@ impl HttpProblem {
     }
 
     /// Adds the cause, which only the node's owner gets.
-    pub fn because(mut self, cause: &dyn std::fmt::Display) -> Self {
+    pub(crate) fn because(mut self, cause: &dyn std::fmt::Display) -> Self {
         self.0.cause = Some(cause.to_string());
         self
     }
@@ -126,7 +126,7 @@ impl HttpProblem {
 }
 
 /// Returns the response for the node's owner: its detail is the cause of a failure of this node.
-pub fn for_owner(response: Response) -> Response {
+pub(crate) fn for_owner(response: Response) -> Response {
     let extensions = response.extensions();
     match (extensions.get(), extensions.get()) {
         (Some(HostCause(cause)), Some(ErrorCode(code))) => {

@@ -131,7 +131,7 @@ impl PriceList {
             .map_or((DEFAULT_LANE, self.default), |lane| (&lane.name, lane.rates))
     }
 
-    pub fn rates_named(&self, name: &str) -> Option<Rates> {
+    pub(crate) fn rates_named(&self, name: &str) -> Option<Rates> {
         let lane = self.lanes.iter().find(|lane| lane.name == name);
         lane.map(|lane| lane.rates).or((name == DEFAULT_LANE).then_some(self.default))
     }

@@ -113,7 +113,7 @@ impl PriceBoard {
 
     /// Records an offer that is made at its own `time_ms`: in its own lane, unless a full board has
     /// no slot for that lane, and in the overall lane, unless its price has a unit of its own.
-    pub fn record_of(&mut self, offer: &Offer, standing: ModuleStanding) {
+    pub(crate) fn record_of(&mut self, offer: &Offer, standing: ModuleStanding) {
         self.revision += 1;
         if !matches!(offer.lane, Lane::Work(_)) {
             self.push(Offer { lane: Lane::All, ..offer.clone() }, standing);
@@ -135,7 +135,7 @@ impl PriceBoard {
     }
 
     /// Returns how many modules can have a lane at once.
-    pub fn module_lanes_max(&self) -> usize {
+    pub(crate) fn module_lanes_max(&self) -> usize {
         MODULE_LANES_MAX.min(OFFERS_MAX / self.limits.offers)
     }
 
@@ -176,12 +176,12 @@ impl PriceBoard {
     }
 
     /// Suggests a price for a lane in which `backlog` pieces of work wait.
-    pub fn suggest(&mut self, lane: Lane, backlog: u32, now_ms: u64) -> Suggestion {
+    pub(crate) fn suggest(&mut self, lane: Lane, backlog: u32, now_ms: u64) -> Suggestion {
         Suggestion::of(self.bands(lane, &[], now_ms), backlog)
     }
 
     /// Returns the last offers that count in a lane, at most `last`, the oldest first.
-    pub fn history(&mut self, lane: Lane, last: usize, now_ms: u64) -> Vec<Offer> {
+    pub(crate) fn history(&mut self, lane: Lane, last: usize, now_ms: u64) -> Vec<Offer> {
         let Some(window) = self.current(lane, now_ms) else { return Vec::new() };
         let skipped = window.offers().len().saturating_sub(last);
         window.offers().skip(skipped).cloned().collect()

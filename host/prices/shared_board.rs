@@ -107,12 +107,12 @@ impl SharedBoard {
     }
 
     /// Suggests a price for a lane in which `backlog` pieces of work wait.
-    pub fn suggest(&self, lane: Lane, backlog: u32, now_ms: u64) -> Suggestion {
+    pub(crate) fn suggest(&self, lane: Lane, backlog: u32, now_ms: u64) -> Suggestion {
         self.board.lock().board.suggest(lane, backlog, now_ms)
     }
 
     /// Returns the last offers that count in a lane, at most `last`, the oldest first.
-    pub fn history(&self, lane: Lane, last: usize, now_ms: u64) -> Vec<Offer> {
+    pub(crate) fn history(&self, lane: Lane, last: usize, now_ms: u64) -> Vec<Offer> {
         self.board.lock().board.history(lane, last, now_ms)
     }
 

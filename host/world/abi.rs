@@ -106,7 +106,7 @@ impl HostState {
 
     /// Returns whether a checkpoint is taken at this refill. Called once per refill, before the
     /// globals are read.
-    pub fn is_at_checkpoint(&mut self, memory_bytes: u64) -> bool {
+    pub(crate) fn is_at_checkpoint(&mut self, memory_bytes: u64) -> bool {
         let granted = self.gas_meter.granted();
         self.tracer.as_mut().is_some_and(|tracer| tracer.is_due(granted, memory_bytes))
     }
@@ -128,7 +128,7 @@ impl HostState {
     }
 
     /// Checks that the output may have `len` bytes, and reserves memory for them.
-    pub fn reserve_output(&mut self, len: u64) -> HostResult<()> {
+    pub(crate) fn reserve_output(&mut self, len: u64) -> HostResult<()> {
         if len > self.limits.output_bytes {
             return Err(Outcome::OutputLimit.into());
         }
@@ -149,7 +149,7 @@ impl HostState {
 
     /// Appends bytes to the log. Beyond its limit the log loses its beginning, because a program
     /// says last why it fails. It may have twice as many bytes until the run ends.
-    pub fn append_log(&mut self, bytes: &[u8]) -> HostResult<()> {
+    pub(crate) fn append_log(&mut self, bytes: &[u8]) -> HostResult<()> {
         let end = self.end_for_log(0..bytes.len() as u64);
         let bytes = &bytes[end.start as usize..];
         let bytes_max = self.limits.log_bytes as usize;
@@ -358,7 +358,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
     }
 
     /// Appends a part of the guest's memory to the log.
-    pub fn append_log(&mut self, part: Range<u64>) -> HostResult<()> {
+    pub(crate) fn append_log(&mut self, part: Range<u64>) -> HostResult<()> {
         let part = self.run.end_for_log(part);
         self.run.append_log(self.memory.read(part))
     }
@@ -385,7 +385,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         self.charge_gas(hash_gas(bytes))
     }
 
-    pub fn charge_gas(&mut self, gas: u64) -> HostResult<()> {
+    pub(crate) fn charge_gas(&mut self, gas: u64) -> HostResult<()> {
         self.state = self.run.gas_meter.charge(self.state, gas)?;
         Ok(())
     }

@@ -207,12 +207,12 @@ impl GasMeter {
 
     /// Returns the gas of a run that ended in any other way: all that it was granted. Only the
     /// guest knew where in its last grant it ended.
-    pub const fn forfeit(&self) -> u64 {
+    pub(crate) const fn forfeit(&self) -> u64 {
         self.granted
     }
 
     /// Returns the output bytes that the claim states, for a run that is checked against a claim.
-    pub fn output_bytes_claimed(&self) -> Option<u64> {
+    pub(crate) fn output_bytes_claimed(&self) -> Option<u64> {
         self.control.claimed.map(|claimed| claimed.output_bytes)
     }
 

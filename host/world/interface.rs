@@ -160,7 +160,7 @@ macro_rules! function_table {
 pub const ABI_FUNCTIONS: &[AbiFunction] = with_compute_functions!(function_table);
 
 /// The functions of WASI preview 1.
-pub const WASI_FUNCTIONS: &[AbiFunction] = with_wasi_functions!(function_table);
+pub(crate) const WASI_FUNCTIONS: &[AbiFunction] = with_wasi_functions!(function_table);
 
 /// Returns the function that a guest may import under these names.
 pub(crate) fn known_import(module: &str, name: &str) -> Option<&'static AbiFunction> {

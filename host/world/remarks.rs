@@ -48,7 +48,7 @@ pub fn remark_on(outcome: Outcome, limits: &Limits) -> Option<String> {
 }
 
 /// Appends the remarks on a run to its log, and truncates the log to its limit. Its end is kept.
-pub fn append(log: &mut Vec<u8>, outcome: Outcome, limits: &Limits, met: &MetLimits) {
+pub(crate) fn append(log: &mut Vec<u8>, outcome: Outcome, limits: &Limits, met: &MetLimits) {
     let mut remarks = remark_on(outcome, limits).unwrap_or_default();
     // A program that succeeded has coped with the limits, but its output can be elsewhere.
     if !outcome.is_done() {

@@ -10,6 +10,6 @@ pub const MEMORY: &str =
 pub const TIME: &str =
     "`--timeout` raises it, or `timeout_ms` in a request, or `compute.timeout_ms` in config.toml";
 /// The way to raise the limit of the output.
-pub const OUTPUT: &str = "`limits.output_bytes` in config.toml raises it";
+pub(crate) const OUTPUT: &str = "`limits.output_bytes` in config.toml raises it";
 /// The way to raise the limit of the log.
-pub const LOG: &str = "`limits.log_bytes` in config.toml raises it";
+pub(crate) const LOG: &str = "`limits.log_bytes` in config.toml raises it";

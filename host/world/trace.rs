@@ -137,7 +137,7 @@ impl Tracer {
     }
 
     /// Returns whether a checkpoint is due at this refill of a run that has been granted `granted`.
-    pub fn is_due(&mut self, granted: u64, memory_bytes: u64) -> bool {
+    pub(crate) fn is_due(&mut self, granted: u64, memory_bytes: u64) -> bool {
         let is_within = (self.window.from..self.window.to).contains(&granted);
         if !is_within || !self.is_paid_for(granted, memory_bytes) {
             return false;
@@ -165,7 +165,7 @@ impl Tracer {
             || hashed_bytes <= FREE_HASHED_BYTES.saturating_add(granted / GAS_A_HASHED_BYTE)
     }
 
-    pub fn checkpoint(&mut self, gas: u64, memory: &[u8], globals: &[u8]) {
+    pub(crate) fn checkpoint(&mut self, gas: u64, memory: &[u8], globals: &[u8]) {
         let checkpoint = Checkpoint {
             gas,
             memory: self.hash(memory),

@@ -10,14 +10,14 @@ mod archive;
 use std::sync::Arc;
 
 pub use self::archive::{ArchiveContent, ArchiveEntry, ArchiveError, ArchiveWriter, read_archive};
-pub use self::directory::{ContentKind, Inode};
-pub use self::errno::{Errno, WasiFailure, WasiResult, errno_of, no_result};
-pub use self::file_bytes::FileBytes;
-pub use self::tree::{Content, FILE_BYTES_MAX, Files, NODES_MAX, ROOT};
-pub use compute_primitives::settings::{
-    NAME_BYTES_MAX, NotAnOutput, OutputSource, ROOT_TREE, WorldSettings, is_asset_name,
-    is_file_name,
-};
+pub(crate) use self::directory::{ContentKind, Inode};
+pub use self::errno::{Errno, errno_of, no_result};
+pub(crate) use self::errno::{WasiFailure, WasiResult};
+pub(crate) use self::file_bytes::{FileBytes};
+pub use self::tree::{Content, FILE_BYTES_MAX, Files, ROOT};
+pub(crate) use self::tree::{NODES_MAX};
+pub use compute_primitives::settings::{NotAnOutput, OutputSource, ROOT_TREE, WorldSettings, is_asset_name, is_file_name};
+pub(crate) use compute_primitives::settings::{NAME_BYTES_MAX};
 pub use compute_primitives::version::WorldVersion;
 
 use crate::digest::Digest;
@@ -150,7 +150,7 @@ impl World {
     }
 
     /// Creates the devices, except where the tree of the job has something else.
-    pub fn add_devices(&mut self) {
+    pub(crate) fn add_devices(&mut self) {
         let now = self.now();
         let Ok(directory) = self.files.enter_directory(ROOT, b"dev", now) else { return };
         for (name, content) in [("null", Content::Null), ("urandom", Content::Random)] {
@@ -165,7 +165,7 @@ impl World {
 
     /// Reads a clock. Some time passes with each reading, so that a program that waits for a time
     /// ends.
-    pub fn read_clock(&mut self, id: u32) -> Result<u64, Errno> {
+    pub(crate) fn read_clock(&mut self, id: u32) -> Result<u64, Errno> {
         let time = self.clock(id)?;
         self.elapsed_ns = self.elapsed_ns.saturating_add(TICK_NS);
         Ok(time)
@@ -180,11 +180,11 @@ impl World {
         }
     }
 
-    pub const fn elapse(&mut self, ns: u64) {
+    pub(crate) const fn elapse(&mut self, ns: u64) {
         self.elapsed_ns = self.elapsed_ns.saturating_add(ns);
     }
 
-    pub fn fill_random(&mut self, bytes: &mut [u8]) {
+    pub(crate) fn fill_random(&mut self, bytes: &mut [u8]) {
         self.is_random_read = true;
         self.random.fill(bytes);
     }
@@ -195,7 +195,7 @@ impl World {
     }
 
     /// Returns the lowest free number of a descriptor.
-    pub fn free_descriptor(&mut self) -> Result<usize, Errno> {
+    pub(crate) fn free_descriptor(&mut self) -> Result<usize, Errno> {
         let later = self.descriptors.get(self.free_from..).unwrap_or_default();
         self.free_from += later.iter().position(Option::is_none).unwrap_or(later.len());
         if self.free_from < DESCRIPTORS_MAX { Ok(self.free_from) } else { Err(Errno::TooManyFiles) }
@@ -221,7 +221,7 @@ impl World {
     }
 
     /// Moves a descriptor to the number of another one, which is closed.
-    pub fn renumber(&mut self, from: u32, to: u32) -> Result<(), Errno> {
+    pub(crate) fn renumber(&mut self, from: u32, to: u32) -> Result<(), Errno> {
         let moved = *self.descriptor(from)?;
         let replaced = self.descriptor(to)?.inode;
         if from != to {
@@ -234,7 +234,7 @@ impl World {
     }
 
     /// Returns the top directory's name if the descriptor is the preopened one.
-    pub fn preopened(&mut self, number: u32) -> Result<&'static [u8], Errno> {
+    pub(crate) fn preopened(&mut self, number: u32) -> Result<&'static [u8], Errno> {
         let is_preopened = number == PREOPENED && self.descriptor(number)?.inode == ROOT;
         if is_preopened { Ok(b"/") } else { Err(Errno::BadFile) }
     }

@@ -80,7 +80,7 @@ impl HttpForwarder {
     }
 
     /// Asks a peer whether it can open sealed bundles. Returns `None` if there is no response.
-    pub async fn opens_sealed(&self, peer: &Peer) -> Option<bool> {
+    pub(crate) async fn opens_sealed(&self, peer: &Peer) -> Option<bool> {
         let address = peer.address.as_ref()?;
         let request = self.client.request(Method::OPTIONS, address.bundles_url().clone());
         let response = request.timeout(PROBE_TIMEOUT).send().await.ok()?;

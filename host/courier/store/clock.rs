@@ -15,7 +15,7 @@ impl CourierStore {
     ///
     /// Reads the next page while all receipts of a page needed correction. So the receipts that
     /// remain are due soon, or are found by the next check.
-    pub fn correct_times(
+    pub(crate) fn correct_times(
         &self,
         tag: DestinationTag,
         now_ms: u64,
@@ -52,7 +52,7 @@ impl CourierStore {
 
     /// Makes a receipt that has expired by this node's clock a dead letter. If the clock is later
     /// set back before that time, [`CourierStore::revive_unexpired`] finds the receipt again.
-    pub fn give_up_expired(&self, id: &ReceiptId, reason: &str) -> Result<(), CourierStoreError> {
+    pub(crate) fn give_up_expired(&self, id: &ReceiptId, reason: &str) -> Result<(), CourierStoreError> {
         self.change(|change| {
             let Some(former) = change.get::<Receipt>(&keys::receipt(id))? else { return Ok(()) };
             let receipt = Receipt {
@@ -68,7 +68,7 @@ impl CourierStore {
 
     /// Revives the receipts that became dead letters because the clock was ahead, and that have not
     /// expired at `now_ms`. Returns their number.
-    pub fn revive_unexpired(&self, now_ms: u64) -> Result<u64, CourierStoreError> {
+    pub(crate) fn revive_unexpired(&self, now_ms: u64) -> Result<u64, CourierStoreError> {
         let mut count = 0;
         loop {
             let (from, to) = (keys::expired_after(now_ms), keys::after(keys::EXPIRED));

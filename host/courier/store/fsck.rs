@@ -28,7 +28,7 @@ impl CourierStore {
     /// Checks the store in `directory`: all records, all bundles' bytes, and all acknowledgements'
     /// signatures. Rebuilds the database if it is damaged or has lost data. No other process may
     /// have the store open.
-    pub fn fsck(directory: &Path) -> Result<FsckReport, CourierStoreError> {
+    pub(crate) fn fsck(directory: &Path) -> Result<FsckReport, CourierStoreError> {
         let mut report = FsckReport::default();
         // sled may panic on damage, even during a read.
         let open = || {

@@ -32,7 +32,7 @@ impl Received {
 
 impl CourierStore {
     /// Creates a file for the bytes of a bundle that is being received.
-    pub fn stage_received(&self) -> Result<StagedFile, CourierStoreError> {
+    pub(crate) fn stage_received(&self) -> Result<StagedFile, CourierStoreError> {
         Ok(self.received.stage()?)
     }
 
@@ -84,7 +84,7 @@ impl CourierStore {
 
     /// Returns the received bundles that are still stored, oldest first, at most `max`, after
     /// `after` if it is given.
-    pub fn received_list(
+    pub(crate) fn received_list(
         &self,
         after: Option<(u64, PublicKey, ReceiptId)>,
         max: usize,
@@ -105,7 +105,7 @@ impl CourierStore {
 
     /// Returns the received bundles with this id prefix, from all carriers, at most `max`. Scans
     /// all received bundles.
-    pub fn received_named(
+    pub(crate) fn received_named(
         &self,
         prefix: &IdPrefix,
         max: usize,
@@ -123,12 +123,12 @@ impl CourierStore {
     }
 
     /// Returns the path of a received bundle's file in the store at `directory`.
-    pub fn received_path_in(directory: &Path, bundle: &Blob) -> PathBuf {
+    pub(crate) fn received_path_in(directory: &Path, bundle: &Blob) -> PathBuf {
         received_in(directory).path(&bundle.blake3)
     }
 
     /// Returns the path of a received bundle's file.
-    pub fn received_path(&self, bundle: &Blob) -> PathBuf {
+    pub(crate) fn received_path(&self, bundle: &Blob) -> PathBuf {
         self.received.path(&bundle.blake3)
     }
 
@@ -139,7 +139,7 @@ impl CourierStore {
 
     /// Drops a received bundle. Its acknowledgement is stored until its carrier can no longer ask.
     /// Returns `None` if there is no such bundle.
-    pub fn drop_received(
+    pub(crate) fn drop_received(
         &self,
         carrier: &PublicKey,
         id: &ReceiptId,

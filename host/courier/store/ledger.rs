@@ -56,7 +56,7 @@ impl CourierStore {
     ///
     /// The caller must have checked that the acknowledgement matches what was sent, and that the
     /// destination signed it.
-    pub fn acknowledge(
+    pub(crate) fn acknowledge(
         &self,
         acknowledgement: &Acknowledgement,
         credit: u64,
@@ -268,7 +268,7 @@ impl CourierStore {
 
     /// Returns at most `max` archived acknowledgements from `from` on, each with the position
     /// behind it.
-    pub fn acknowledged_from(
+    pub(crate) fn acknowledged_from(
         &self,
         from: ArchiveOffset,
         max: usize,

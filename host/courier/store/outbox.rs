@@ -88,7 +88,7 @@ impl CourierStore {
     }
 
     /// Returns receipts with this id prefix, at most `max`.
-    pub fn receipts_named(
+    pub(crate) fn receipts_named(
         &self,
         prefix: &IdPrefix,
         max: usize,
@@ -104,7 +104,7 @@ impl CourierStore {
     }
 
     /// Returns receipts in this state, oldest first, at most `max`, after `after` if it is given.
-    pub fn receipts_in(
+    pub(crate) fn receipts_in(
         &self,
         state: ReceiptState,
         after: Option<&Receipt>,
@@ -118,7 +118,7 @@ impl CourierStore {
     }
 
     /// Returns the creation time of the oldest pending receipt.
-    pub fn oldest_pending_ms(&self) -> Result<Option<u64>, CourierStoreError> {
+    pub(crate) fn oldest_pending_ms(&self) -> Result<Option<u64>, CourierStoreError> {
         Ok(self
             .receipts_in(ReceiptState::Pending, None, 1)?
             .first()
@@ -140,7 +140,7 @@ impl CourierStore {
     }
 
     /// Returns the destinations with pending receipts. Reads one key for each.
-    pub fn destinations(&self) -> Result<Vec<(DestinationTag, BreakerRecord)>, CourierStoreError> {
+    pub(crate) fn destinations(&self) -> Result<Vec<(DestinationTag, BreakerRecord)>, CourierStoreError> {
         let mut destinations = Vec::new();
         let mut from = vec![keys::QUEUE];
         loop {
@@ -176,7 +176,7 @@ impl CourierStore {
     }
 
     /// Returns the earliest time at which a receipt for one of these destinations may be attempted.
-    pub fn next_due_ms(&self, tags: &[DestinationTag]) -> Result<Option<u64>, CourierStoreError> {
+    pub(crate) fn next_due_ms(&self, tags: &[DestinationTag]) -> Result<Option<u64>, CourierStoreError> {
         let mut next: Option<u64> = None;
         for tag in tags {
             if let Some(receipt) = self.page(*tag, None, u64::MAX, 1)?.first() {
@@ -194,12 +194,12 @@ impl CourierStore {
     }
 
     /// Moves a damaged bundle aside, so that it is no longer used.
-    pub fn quarantine(&self, bundle: &Blob) -> Result<std::path::PathBuf, CourierStoreError> {
+    pub(crate) fn quarantine(&self, bundle: &Blob) -> Result<std::path::PathBuf, CourierStoreError> {
         self.bundles.quarantine(&bundle.blake3)
     }
 
     /// Records a failed attempt and the destination's circuit breaker.
-    pub fn record_failure(
+    pub(crate) fn record_failure(
         &self,
         id: &ReceiptId,
         attempt: &FailedAttempt,
@@ -236,7 +236,7 @@ impl CourierStore {
 
     /// Sets a receipt to pending, due at `due_ms`, even if it was dead. Extends its expiry to
     /// `expires_ms` if it would expire earlier. Returns `None` if there is no such receipt.
-    pub fn revive(
+    pub(crate) fn revive(
         &self,
         id: &ReceiptId,
         due_ms: u64,
@@ -264,7 +264,7 @@ impl CourierStore {
     }
 
     /// Records a destination's circuit breaker without an attempt for a receipt.
-    pub fn record_breaker(&self, breaker: &BreakerRecord) -> Result<(), CourierStoreError> {
+    pub(crate) fn record_breaker(&self, breaker: &BreakerRecord) -> Result<(), CourierStoreError> {
         self.change(|change| {
             change.put_breaker(breaker);
             Ok(())
@@ -273,7 +273,7 @@ impl CourierStore {
 
     /// Removes a receipt, and its bundle if no other receipt needs it. Returns `None` if there is
     /// no such receipt.
-    pub fn drop_receipt(&self, id: &ReceiptId) -> Result<Option<Receipt>, CourierStoreError> {
+    pub(crate) fn drop_receipt(&self, id: &ReceiptId) -> Result<Option<Receipt>, CourierStoreError> {
         let _removing = self.bundle_gc.write();
         let dropped = self.change(|change| {
             let Some(receipt) = change.get::<Receipt>(&keys::receipt(id))? else { return Ok(None) };

@@ -34,7 +34,7 @@ impl Acknowledgement {
     }
 
     /// Returns the time at which the bundle was on disk, by the destination's clock.
-    pub const fn stored_ms(&self) -> u64 {
+    pub(crate) const fn stored_ms(&self) -> u64 {
         self.at_ms()
     }
 

@@ -25,7 +25,7 @@ impl BundleName {
     pub const BYTES_MAX: usize = 255;
 
     /// Returns whether the bundle is an archive of a folder.
-    pub fn is_folder(&self) -> bool {
+    pub(crate) fn is_folder(&self) -> bool {
         self.0.ends_with('/')
     }
 
@@ -35,7 +35,7 @@ impl BundleName {
     }
 
     /// Returns the name of the folder that has this name.
-    pub fn of_folder(&self) -> Result<Self, NotABundleName> {
+    pub(crate) fn of_folder(&self) -> Result<Self, NotABundleName> {
         format!("{}/", self.file_name()).parse()
     }
 }

@@ -32,10 +32,10 @@ name_type!(Sender);
 pub struct NotASender;
 
 impl Sender {
-    pub const CHARS_MAX: usize = 128;
+    pub(crate) const CHARS_MAX: usize = 128;
 
     /// Returns the name of a node as a sender: the short form of its key.
-    pub fn of_node(key: &PublicKey) -> Self {
+    pub(crate) fn of_node(key: &PublicKey) -> Self {
         Self(key.short())
     }
 }
@@ -168,20 +168,20 @@ pub struct Receipt {
 
 impl Receipt {
     /// Maximum number of hops. A longer path is a loop.
-    pub const HOPS_MAX: u8 = 32;
+    pub(crate) const HOPS_MAX: u8 = 32;
 
     /// Maximum length of a stored error, in bytes.
-    pub const ERROR_BYTES_MAX: usize = 512;
+    pub(crate) const ERROR_BYTES_MAX: usize = 512;
 
     /// Longest wait for the next attempt: the day that a destination may request, plus an hour.
-    pub const WAIT_MS_MAX: u64 = 25 * 60 * 60 * 1_000;
+    pub(crate) const WAIT_MS_MAX: u64 = 25 * 60 * 60 * 1_000;
 
     /// Returns a corrected receipt if its times come from another clock than `now_ms`: one that was
     /// ahead and was set back, or one that had never been set. The corrected times count from
     /// `now_ms`. Returns `None` if the times need no correction.
     ///
     /// A corrected receipt is due at once, whether or not it was attempted.
-    pub fn with_corrected_times(&self, now_ms: u64) -> Option<Self> {
+    pub(crate) fn with_corrected_times(&self, now_ms: u64) -> Option<Self> {
         let was_never_set = self.created_ms < CLOCK_SET_MS && now_ms >= CLOCK_SET_MS;
         let is_from_future = self.created_ms > now_ms;
         let mut receipt = self.clone();

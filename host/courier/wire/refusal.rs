@@ -46,7 +46,7 @@ impl StatementFields for Refused {
 
 impl SignedRefusal {
     /// Code of a refusal because the delivery has expired by the destination's clock.
-    pub const EXPIRED: &str = "expired";
+    pub(crate) const EXPIRED: &str = "expired";
 
     /// Signs a refusal. `key` is the key of `delivery`'s destination.
     ///

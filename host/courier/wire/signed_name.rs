@@ -42,7 +42,7 @@ impl BundleName {
     }
 
     /// Reads a statement, and checks that the carrier of `delivery` has signed it for this bundle.
-    pub fn read_signed(bytes: &[u8], delivery: &Delivery) -> Result<Self, NotASignedName> {
+    pub(crate) fn read_signed(bytes: &[u8], delivery: &Delivery) -> Result<Self, NotASignedName> {
         let (name, signature) = split(bytes).ok_or(NotASignedName::Damaged)?;
         if !delivery.carrier.verifies(CONTEXT, &signed_bytes(name, delivery), &signature) {
             return Err(NotASignedName::Signature);

@@ -63,7 +63,7 @@ impl HostState {
     }
 
     /// Returns the position at which a reader finds the end of a file.
-    pub fn end_of(&mut self, inode: Inode) -> u64 {
+    pub(crate) fn end_of(&mut self, inode: Inode) -> u64 {
         match self.kind(inode) {
             ContentKind::Random => u64::MAX,
             _ => self.size(inode),

@@ -173,7 +173,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
     }
 
     /// Charges the copy of a file from an archive, which its first change needs.
-    pub fn charge_copy(&mut self, inode: Inode) -> WasiResult<()> {
+    pub(crate) fn charge_copy(&mut self, inode: Inode) -> WasiResult<()> {
         if let Content::File(packed @ FileBytes::Packed(..)) =
             &self.run.world().files.node(inode).content
         {
@@ -185,7 +185,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
 
     /// Allocates space for output up to `end`, of which the guest writes `count` bytes now. The
     /// output never becomes shorter, so a run that repeats a proof can end as soon as it has more.
-    pub fn grow_output(&mut self, end: u64, count: u64) -> WasiResult<()> {
+    pub(crate) fn grow_output(&mut self, end: u64, count: u64) -> WasiResult<()> {
         // The host hashes and passes on each byte of output.
         let more =
             end.min(self.run.limits.output_bytes).saturating_sub(self.run.output.len() as u64);

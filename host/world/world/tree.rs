@@ -119,7 +119,7 @@ impl Files {
         &self.nodes[&inode]
     }
 
-    pub fn node_mut(&mut self, inode: Inode) -> &mut WorldNode {
+    pub(crate) fn node_mut(&mut self, inode: Inode) -> &mut WorldNode {
         self.nodes.get_mut(&inode).expect("entries and descriptors keep their nodes")
     }
 
@@ -154,7 +154,7 @@ impl Files {
     }
 
     /// Creates a node that only a descriptor refers to.
-    pub fn create_stream(&mut self, content: Content, now: u64) -> Inode {
+    pub(crate) fn create_stream(&mut self, content: Content, now: u64) -> Inode {
         let inode = self.insert(content, now);
         self.node_mut(inode).links = 1;
         inode
@@ -179,7 +179,7 @@ impl Files {
         Ok(inode)
     }
 
-    pub fn create_directory(
+    pub(crate) fn create_directory(
         &mut self,
         parent: Inode,
         name: &[u8],
@@ -299,7 +299,7 @@ impl Files {
     }
 
     /// Records that the content of a node has changed.
-    pub fn touch(&mut self, inode: Inode, now: u64) {
+    pub(crate) fn touch(&mut self, inode: Inode, now: u64) {
         let node = self.node_mut(inode);
         (node.modified, node.changed) = (now, now);
     }
@@ -337,7 +337,7 @@ impl Files {
     }
 
     /// Returns the bytes of a file to be changed. Those in an archive are copied first.
-    pub fn own_bytes(&mut self, inode: Inode) -> WasiResult<&mut Vec<u8>> {
+    pub(crate) fn own_bytes(&mut self, inode: Inode) -> WasiResult<&mut Vec<u8>> {
         if let Content::File(packed @ FileBytes::Packed(..)) = &self.node(inode).content {
             let mut own = Vec::new();
             own.try_reserve_exact(packed.len()).map_err(|_| HostInterrupt::HostMemory)?;
@@ -381,7 +381,7 @@ impl Files {
     }
 
     /// Takes the bytes of a file in `/out`, or at a path that begins with a slash.
-    pub fn take_file(&mut self, file: &str) -> Option<Vec<u8>> {
+    pub(crate) fn take_file(&mut self, file: &str) -> Option<Vec<u8>> {
         let inode = match file.strip_prefix('/') {
             None => self.find(&[b"out", file.as_bytes()]),
             Some(path) => self.find(&path.split('/').map(str::as_bytes).collect::<Vec<_>>()),
@@ -412,7 +412,7 @@ impl Files {
     }
 
     /// Returns the directory of this name, which is created if nothing has the name.
-    pub fn enter_directory(
+    pub(crate) fn enter_directory(
         &mut self,
         parent: Inode,
         name: &[u8],
