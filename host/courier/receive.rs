@@ -241,7 +241,11 @@ impl Courier {
 
     /// Returns the bytes of this node's signed refusal of `delivery`, if the refusal is final and
     /// the delivery is for this node.
-    pub(crate) fn sign_refusal(&self, delivery: &Delivery, refusal: &DeliveryRefusal) -> Option<Vec<u8>> {
+    pub(crate) fn sign_refusal(
+        &self,
+        delivery: &Delivery,
+        refusal: &DeliveryRefusal,
+    ) -> Option<Vec<u8>> {
         let key = self.signer.key();
         let may_sign = refusal.is_final() && delivery.destination == key.public();
         let sign = || {

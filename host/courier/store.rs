@@ -37,14 +37,14 @@ use self::archive::Archive;
 pub(crate) use self::archive::{ArchiveOffset, ArchivedAck, Damage};
 use self::bundles::BundleFiles;
 pub use self::bundles::blob_of;
-pub(crate) use self::check::{FsckReport};
-pub(crate) use self::keys::{DestinationTag};
+pub(crate) use self::check::FsckReport;
+pub(crate) use self::keys::DestinationTag;
 pub(crate) use self::ledger::{ARCHIVED_AT_ONCE, Credit, CreditTotals};
 pub(crate) use self::outbox::{BreakerRecord, FailedAttempt, SubmitResult};
 pub(crate) use self::partial::{PartialBundle, PartialBundles, PartialFile, PartialId};
 use self::records::NamedRecord;
-pub(crate) use self::records::{Received};
-pub(crate) use self::tally::{CourierTally};
+pub(crate) use self::records::Received;
+pub(crate) use self::tally::CourierTally;
 use self::tally::{LatestTally, ScrubCursor};
 use crate::base::private_file;
 use crate::storage::{

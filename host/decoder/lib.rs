@@ -37,8 +37,8 @@ mod prefix_cache;
 mod tests;
 
 pub use self::batch::{Evaluator, Stop};
-pub use self::graph::{Graph};
-use self::graph::{AssetSlices};
+use self::graph::AssetSlices;
+pub use self::graph::Graph;
 pub use self::instruction_set::InstructionSet;
 pub use self::prefix_cache::PrefixCache;
 pub use self::sequence::Sequence;

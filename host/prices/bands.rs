@@ -3,8 +3,9 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
-use super::offer::{Lane, Offer, Price};
+use super::offer::{Lane, LaneSchema, Offer, Price};
 use super::quantile::{BILLION, Quantile, Rational};
 use super::window::OfferWindow;
 
@@ -17,8 +18,9 @@ pub const PROVIDERS_MIN: usize = 3;
 const P75_TIMES_MAX: u64 = 4;
 
 /// The quantiles of a lane at one time, and the offers behind them.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Bands {
+    #[schema(value_type = LaneSchema)]
     pub lane: Lane,
     /// Capacity of the window, in offers.
     pub window: usize,
@@ -26,8 +28,7 @@ pub struct Bands {
     pub providers: usize,
     pub oldest_age_ms: Option<u64>,
     pub newest_age_ms: Option<u64>,
-    /// True with fewer than [`SAMPLES_MIN`] offers or [`PROVIDERS_MIN`] providers; then there are
-    /// no quantiles.
+    /// True if there are too few offers or providers; then there are no quantiles.
     pub insufficient: bool,
     pub p25: Option<Band>,
     pub median: Option<Band>,
@@ -36,11 +37,15 @@ pub struct Bands {
     pub others: Vec<Band>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// One quantile of the offers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Band {
+    #[schema(value_type = String)]
     pub quantile: Quantile,
-    /// Price in units, [rounded](Rational::rounded).
+    /// Price in whole units, rounded.
     pub price: u64,
+    /// Exact price, as a whole number or a fraction.
+    #[schema(value_type = String)]
     pub exact: Rational,
 }
 
@@ -96,14 +101,16 @@ fn counted(count: usize, what: &str) -> String {
 }
 
 /// A suggested price: median * (1 + backlog / window), at most four times the upper quartile. The
-/// backlog is never negative, so the price is at least the median. `Display` explains it in a
-/// sentence.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// backlog is never negative, so the price is at least the median.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Suggestion {
-    /// Price in units, [rounded](Rational::rounded); `None` if the offers are insufficient.
+    /// Price in whole units, rounded; none if the offers are insufficient.
     pub price: Option<u64>,
+    /// Exact price, as a whole number or a fraction.
+    #[schema(value_type = Option<String>)]
     pub exact: Option<Rational>,
-    /// The bound that lowered the price, if one did.
+    /// The bound that lowered the price: `four_times_p75` or `price_max`.
+    #[schema(value_type = Option<String>)]
     pub clamped_by: Option<SuggestionBound>,
     pub backlog: u32,
     pub bands: Bands,

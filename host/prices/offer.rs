@@ -4,7 +4,9 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use compute_interface::schema::NameSchema;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use super::work_lane::WorkLane;
 use crate::base::quantity::count;
@@ -13,20 +15,26 @@ use crate::base::text::{NAME_BYTES_MAX, is_name, name_type, serde_as_text};
 use crate::digest::Digest;
 
 /// An offer: a provider would do a lane's work at this price.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = CountedOffer)]
 pub struct Offer {
     pub price: Price,
+    #[schema(value_type = LaneSchema)]
     pub lane: Lane,
+    #[schema(value_type = NameSchema)]
     pub provider: ProviderName,
     /// Time of arrival by this node's clock, in milliseconds since 1970. The provider cannot set
     /// it.
     pub time_ms: u64,
 }
 
-/// A price: from 1 to [`Price::MAX`] whole units. Zero is not allowed, because a flood of free
+/// A price: from 1 to 2^53 - 1 whole units. Zero is not allowed, because a flood of free
 /// offers would cost its author nothing.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema,
+)]
 #[serde(try_from = "u64")]
+#[schema(minimum = 1, maximum = 9_007_199_254_740_991_u64)]
 pub struct Price(u64);
 
 impl Price {
@@ -68,6 +76,14 @@ impl fmt::Display for Price {
         fmt::Display::fmt(&self.0, f)
     }
 }
+
+/// Lane of offers: `all`, a reference workload, the digest of a module, or `WORK@UNIT`.
+#[derive(Deserialize, Serialize, ToSchema)]
+#[schema(
+    as = Lane,
+    pattern = "^(all|transcode|inference|[0-9a-f]{64}|[a-z0-9._/-]{1,64}@[a-z0-9._/-]{1,31})$"
+)]
+pub struct LaneSchema(String);
 
 /// The lane of an offer. Each lane has a window of its own. Every offer outside of
 /// [`Lane::Work`] also counts in [`Lane::All`]; an offer made in that lane counts only there.

@@ -4,12 +4,11 @@ use axum::http::Method;
 use clap::Args;
 use compute_interface::operation::{FieldLocation, Operation};
 use serde::{Deserialize, Serialize};
-use utoipa::IntoParams;
+use utoipa::{IntoParams, ToSchema};
 
 use super::bands::{Bands, Suggestion};
-use super::offer::{Lane, Offer, Price, ProviderName};
+use super::offer::{Lane, LaneSchema, Offer, Price, ProviderName};
 use super::quantile::Quantile;
-use super::schema::{LaneSchema, QuantileSchema};
 use crate::base::quantity::counts;
 
 /// Limit on quantiles in one request.
@@ -30,13 +29,19 @@ pub struct NewOffer {
 
 /// A recorded offer, and the number of offers and providers in its lane after it; both are 0 if the
 /// lane was not created and the offer counts only overall.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = Recorded)]
 pub struct RecordedOffer {
     #[serde(flatten)]
     pub offer: Offer,
     pub samples: usize,
     pub providers: usize,
 }
+
+/// Quantile, as a decimal fraction.
+#[derive(Deserialize, Serialize, ToSchema)]
+#[schema(as = Quantile, pattern = "^0\\.[0-9]{1,6}$")]
+pub struct QuantileSchema(String);
 
 #[derive(Args, Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]

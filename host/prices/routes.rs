@@ -20,13 +20,12 @@ use compute_interface::spool::BodySpool;
 use utoipa::OpenApi;
 
 use super::list::{self, LIST_BYTES_MAX};
+use super::offer::LaneSchema;
 use super::operations::{
-    ListOffers, NewOffer, OfferPrices, QUANTILES_MAX, RecordedOffer, ShowBands, SuggestPrice,
+    ListOffers, NewOffer, OfferPrices, QUANTILES_MAX, QuantileSchema, RecordedOffer, ShowBands,
+    SuggestPrice,
 };
-use super::schema::{
-    BandsSchema, CountedOfferSchema, LaneSchema, OffersSchema, QuantileSchema,
-    RecordedOffersSchema, SuggestionSchema,
-};
+use super::schema::{OffersSchema, RecordedOffersSchema};
 use super::{Bands, Lane, Offer, ProviderName, Settings, SharedBoard, Suggestion};
 use crate::base::time::Clock;
 use crate::digest::Digest;
@@ -143,7 +142,7 @@ pub async fn offer(
 #[utoipa::path(
     get, path = "/v1/prices/bands", operation_id = "showBands", params(ShowBands),
     responses(
-        (status = 200, body = BandsSchema,
+        (status = 200, body = Bands,
             description = "The bands of the lane. With too few offers or providers, `insufficient` \
                 is true and there are no bands."),
         (status = 403, description = "The token lacks the permission `price` or `run`."),
@@ -170,7 +169,7 @@ pub async fn bands(
 #[utoipa::path(
     get, path = "/v1/prices/suggestion", operation_id = "suggestPrice", params(SuggestPrice),
     responses(
-        (status = 200, body = SuggestionSchema,
+        (status = 200, body = Suggestion,
             description = "The price, and the bands from which it was calculated."),
         (status = 403, description = "The token lacks the permission `price` or `run`."),
         (status = 422, description = "A parameter is invalid, unknown or missing."),
@@ -189,7 +188,7 @@ pub async fn suggestion(
 #[utoipa::path(
     get, path = "/v1/prices/history", operation_id = "listOffers", params(ListOffers),
     responses(
-        (status = 200, body = Vec<CountedOfferSchema>, description = "The offers, the oldest first."),
+        (status = 200, body = Vec<Offer>, description = "The offers, the oldest first."),
         (status = 403, description = "The token lacks the permission `price` or `run`."),
         (status = 422, description = "A parameter is invalid or unknown."),
     ),

@@ -13,11 +13,13 @@ pub use self::archive::{ArchiveContent, ArchiveEntry, ArchiveError, ArchiveWrite
 pub(crate) use self::directory::{ContentKind, Inode};
 pub use self::errno::{Errno, errno_of, no_result};
 pub(crate) use self::errno::{WasiFailure, WasiResult};
-pub(crate) use self::file_bytes::{FileBytes};
+pub(crate) use self::file_bytes::FileBytes;
+pub(crate) use self::tree::NODES_MAX;
 pub use self::tree::{Content, FILE_BYTES_MAX, Files, ROOT};
-pub(crate) use self::tree::{NODES_MAX};
-pub use compute_primitives::settings::{NotAnOutput, OutputSource, ROOT_TREE, WorldSettings, is_asset_name, is_file_name};
-pub(crate) use compute_primitives::settings::{NAME_BYTES_MAX};
+pub(crate) use compute_primitives::settings::NAME_BYTES_MAX;
+pub use compute_primitives::settings::{
+    NotAnOutput, OutputSource, ROOT_TREE, WorldSettings, is_asset_name, is_file_name,
+};
 pub use compute_primitives::version::WorldVersion;
 
 use crate::digest::Digest;

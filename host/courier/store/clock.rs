@@ -52,7 +52,11 @@ impl CourierStore {
 
     /// Makes a receipt that has expired by this node's clock a dead letter. If the clock is later
     /// set back before that time, [`CourierStore::revive_unexpired`] finds the receipt again.
-    pub(crate) fn give_up_expired(&self, id: &ReceiptId, reason: &str) -> Result<(), CourierStoreError> {
+    pub(crate) fn give_up_expired(
+        &self,
+        id: &ReceiptId,
+        reason: &str,
+    ) -> Result<(), CourierStoreError> {
         self.change(|change| {
             let Some(former) = change.get::<Receipt>(&keys::receipt(id))? else { return Ok(()) };
             let receipt = Receipt {

@@ -140,7 +140,9 @@ impl CourierStore {
     }
 
     /// Returns the destinations with pending receipts. Reads one key for each.
-    pub(crate) fn destinations(&self) -> Result<Vec<(DestinationTag, BreakerRecord)>, CourierStoreError> {
+    pub(crate) fn destinations(
+        &self,
+    ) -> Result<Vec<(DestinationTag, BreakerRecord)>, CourierStoreError> {
         let mut destinations = Vec::new();
         let mut from = vec![keys::QUEUE];
         loop {
@@ -176,7 +178,10 @@ impl CourierStore {
     }
 
     /// Returns the earliest time at which a receipt for one of these destinations may be attempted.
-    pub(crate) fn next_due_ms(&self, tags: &[DestinationTag]) -> Result<Option<u64>, CourierStoreError> {
+    pub(crate) fn next_due_ms(
+        &self,
+        tags: &[DestinationTag],
+    ) -> Result<Option<u64>, CourierStoreError> {
         let mut next: Option<u64> = None;
         for tag in tags {
             if let Some(receipt) = self.page(*tag, None, u64::MAX, 1)?.first() {
@@ -194,7 +199,10 @@ impl CourierStore {
     }
 
     /// Moves a damaged bundle aside, so that it is no longer used.
-    pub(crate) fn quarantine(&self, bundle: &Blob) -> Result<std::path::PathBuf, CourierStoreError> {
+    pub(crate) fn quarantine(
+        &self,
+        bundle: &Blob,
+    ) -> Result<std::path::PathBuf, CourierStoreError> {
         self.bundles.quarantine(&bundle.blake3)
     }
 
@@ -273,7 +281,10 @@ impl CourierStore {
 
     /// Removes a receipt, and its bundle if no other receipt needs it. Returns `None` if there is
     /// no such receipt.
-    pub(crate) fn drop_receipt(&self, id: &ReceiptId) -> Result<Option<Receipt>, CourierStoreError> {
+    pub(crate) fn drop_receipt(
+        &self,
+        id: &ReceiptId,
+    ) -> Result<Option<Receipt>, CourierStoreError> {
         let _removing = self.bundle_gc.write();
         let dropped = self.change(|change| {
             let Some(receipt) = change.get::<Receipt>(&keys::receipt(id))? else { return Ok(None) };
