@@ -37,7 +37,6 @@ mod prefix_cache;
 mod tests;
 
 pub use self::batch::{Evaluator, Stop};
-use self::graph::AssetSlices;
 pub use self::graph::Graph;
 pub use self::instruction_set::InstructionSet;
 pub use self::prefix_cache::PrefixCache;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use prometheus::core::Collector;
 use prometheus::{GaugeVec, HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry};
 
-pub(crate) use self::token_counters::{TOKEN_LABELS_MAX, TokenCounters};
+pub(crate) use self::token_counters::TokenCounters;
 use crate::base::tenant::Tenant;
 
 /// Prometheus type of a metric.
