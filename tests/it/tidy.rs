@@ -1,6 +1,7 @@
 //! Rules for the sources, as the documents state them.
 
 mod documents;
+mod parameters;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

@@ -160,7 +160,8 @@ impl EventFormat for TextCompletionFormat {
         let (mut output, head) = (GeneratedOutput::of(output, usage), self.head());
         output.first.text.clear();
         let usage = output.usage();
-        let mut events = output.choices().map(|it| head.chunk(TextChoice::of(it))).collect();
+        let chunk = |(index, choice)| head.chunk(TextChoice::of(index, choice));
+        let mut events = output.choices().map(chunk).collect();
         self.0.add_usage(&mut events, usage);
         events
     }
