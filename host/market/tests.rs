@@ -16,6 +16,7 @@ use compute_proof::{Blob, Claim, Job};
 use tempfile::TempDir;
 
 use super::entry::{ChainLink, EntryKind};
+use super::price_list::{Rates, SignedPriceList};
 use super::statement::{AccountStatement, SignedStatement, StatementAudit, to_csv};
 use super::*;
 

@@ -168,10 +168,10 @@ pub struct Receipt {
 
 impl Receipt {
     /// Maximum number of hops. A longer path is a loop.
-    pub(crate) const HOPS_MAX: u8 = 32;
+    pub const HOPS_MAX: u8 = 32;
 
     /// Maximum length of a stored error, in bytes.
-    pub(crate) const ERROR_BYTES_MAX: usize = 512;
+    pub const ERROR_BYTES_MAX: usize = 512;
 
     /// Longest wait for the next attempt: the day that a destination may request, plus an hour.
     pub(crate) const WAIT_MS_MAX: u64 = 25 * 60 * 60 * 1_000;

@@ -51,7 +51,7 @@ impl SignedRefusal {
     /// Signs a refusal. `key` is the key of `delivery`'s destination.
     ///
     /// # Panics
-    /// If `code` is not one that [`is_refusal_code`] allows: codes are compiled in.
+    /// If `code` is not one that `is_refusal_code` allows: codes are compiled in.
     pub fn sign(delivery: Delivery, refused_ms: u64, code: &str, key: &NodeKey) -> Self {
         assert!(is_refusal_code(code), "`{code}` is not a valid refusal code");
         Self::of(delivery, refused_ms, Refused { code: code.to_owned() }, key)
