@@ -246,8 +246,8 @@ impl LockedDataDir {
         Ok(Node { config, keyring, signer, runner, reserve, models, _lock: lock })
     }
 
-    /// Opens all components of a serving node. In a cluster, other machines run up to `cluster_jobs`
-    /// of its guests at once.
+    /// Opens all components of a serving node. In a cluster, other machines run up to
+    /// `cluster_jobs` of its guests at once.
     pub fn open_services(
         self,
         cluster_jobs: usize,

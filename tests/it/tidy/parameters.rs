@@ -3,8 +3,8 @@
 use super::{read, sources};
 use crate::support::root;
 
-/// Sources that may have tuple parameters. `Tile::read` is a released item of the library.
-const EXEMPT: [&str; 4] = ["matmul/tile.rs", "commands", "media", "slices"];
+/// `Tile::read` is a released item of the library, and `From` takes one value.
+const EXEMPT: [&str; 2] = ["matmul/tile.rs", "slices/runner/proof_store.rs"];
 
 #[test]
 fn no_parameter_is_a_tuple() {
