@@ -78,6 +78,16 @@ fn a_sent_video_becomes_the_same_as_by_command() {
     assert_eq!(stored(&node.here).len(), 0);
 }
 
+/// Starts a node whose only job is busy. Returns the path of the task that occupies it.
+fn busy_node(config: &str) -> (TestNode, String) {
+    let limits = "[compute]\njobs = 1\ntimeout_ms = '1h'\n[limits]\ngas = '9e18'\n";
+    let node = TestNode::with_config(&format!("{limits}{config}"));
+    node.add_module("endless", ENDLESS);
+    let endless = node.submit(&[], "module=endless", b"");
+    wait_until("the only job to be busy", || node.metric("node_guests_running") == 1.0);
+    (node, endless)
+}
+
 /// Returns what `node list` shows of the videos: id, state and outcome.
 fn listed(here: &Workplace) -> Vec<[Value; 3]> {
     let runs = here.run("list --kind video --json").json();
@@ -86,11 +96,8 @@ fn listed(here: &Workplace) -> Vec<[Value; 3]> {
 
 #[test]
 fn commands_list_cancel_and_retry_a_queued_video() {
-    let node = TestNode::with_config("[compute]\njobs = 1\n");
+    let (node, endless) = busy_node("");
     let here = node.here.clone();
-    node.add_module("endless", ENDLESS);
-    let endless = node.submit(&[], "module=endless&gas=9e18&timeout_ms=1h", b"");
-    wait_until("the only job to be busy", || node.metric("node_guests_running") == 1.0);
     // Two videos begin, and the third waits for its turn.
     let paths = [0, 1, 2].map(|_| send(&node, &[], "to=jpg+64", &lake()));
     let [first, second, third] = paths.each_ref().map(|path| &path["/v1/videos/".len()..]);
@@ -166,12 +173,9 @@ fn the_pages_of_the_list_have_each_video_and_run_once() {
 
 #[test]
 fn deleting_an_unfinished_video_evicts_no_other() {
-    let node = TestNode::with_config("[compute]\njobs = 1\n[videos]\nfinished_max = 1\n");
-    let kept = send(&node, &[], "to=webm", b"no video");
-    node.finished_task(&[], &kept);
-    node.add_module("endless", ENDLESS);
-    node.submit(&[], "module=endless&gas=9e18&timeout_ms=1h", b"");
-    wait_until("the only job to be busy", || node.metric("node_guests_running") == 1.0);
+    let (node, _) = busy_node("[videos]\nfinished_max = 1\n");
+    let kept = send(&node, &[], "to=webm", &lake());
+    node.post(&format!("{}/cancel", kept.replace("videos", "runs")), b"");
     let path = send(&node, &[], "to=webm", &lake());
     assert_eq!(node.request(&format!("DELETE {path}"), &[], b"").status(), 204);
     assert_eq!((node.get(&kept).status(), stored(&node.here).len()), (200, 1));
