@@ -23,7 +23,7 @@ fn the_first_page_has_all_commands_on_one_screen() {
     here.run("man pages").output();
     let page = std::fs::read_to_string(here.path("pages/node.1")).unwrap();
     let all = page.lines().filter_map(|line| line.strip_prefix("node\\-")?.strip_suffix("(1)"));
-    assert_eq!(BTreeSet::from_iter(listed), all.collect());
+    assert_eq!(BTreeSet::from_iter(listed), all.chain(["help"]).collect());
 }
 
 #[test]
