@@ -15,6 +15,7 @@ mod shared {
     pub mod agree;
     mod constants;
     mod enliven;
+    mod input;
     pub mod subject;
     mod wasmi_faults;
 

@@ -1,23 +1,23 @@
 //! Fuzz target: arbitrary bytes pass through the gate, the compiler, and a run with small limits.
-//! The first byte says whether the rest is a module, or the choices for a generator of valid
-//! modules. A panic is a finding, and so is an input that exceeds libFuzzer's `-timeout`.
+//! Bytes that do not start like a module are the choices for a generator of valid modules. A panic
+//! is a finding, and so is an input that exceeds libFuzzer's `-timeout`.
 #![no_main]
 
-use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, LazyLock};
 
 use arbitrary::Unstructured;
-use compute_host::digest::HashThreads;
-use compute_host::job::Slice;
-use compute_host::limits::Limits;
-use compute_host::sandbox::{
-    Admitted, Asset, Compiler, GateLimits, GateReport, Input, Invocation, NativeCode, Outcome,
-    Sandbox, SandboxError,
+use compute_sandbox::limits::Limits;
+use compute_sandbox::{
+    Admitted, Asset, Compiler, GateLimits, GateReport, Invocation, NativeCode, Outcome, Sandbox,
+    SandboxError,
 };
 use compute_world::interface::{ABI_FUNCTIONS, ABI_MODULE};
 use libfuzzer_sys::{Corpus, fuzz_target};
 use wasm_smith::{Config, Module};
 use wasmparser::ValType;
+
+#[path = "../../tests/fuzz/input.rs"]
+mod input;
 
 const LIMITS: Limits =
     Limits { gas: 200_000, memory_bytes: 4 << 16, output_bytes: 1000, log_bytes: 100 };
@@ -29,11 +29,8 @@ static SANDBOX: LazyLock<Sandbox> =
 static SHAPE: LazyLock<Config> = LazyLock::new(shape);
 
 fuzz_target!(|bytes: &[u8]| -> Corpus {
-    let Some((kind, rest)) = bytes.split_first() else { return Corpus::Reject };
-    let is_generated = kind % 2 == 1;
-    let Some(wasm) = (if is_generated { generated(rest) } else { Some(rest.to_vec()) }) else {
-        return Corpus::Reject;
-    };
+    let wasm = if bytes.starts_with(b"\0asm") { Some(bytes.to_vec()) } else { generated(bytes) };
+    let Some(wasm) = wasm else { return Corpus::Reject };
     let admitted = match Admitted::new(wasm.as_slice()) {
         Ok(admitted) => admitted,
         Err(refusal) => {
@@ -60,12 +57,7 @@ fn run(admitted: &Admitted) {
     // SAFETY: our own compiler has just produced the code, for an engine with the same settings.
     let program = unsafe { SANDBOX.load(NativeCode::of(&code).expect("the host has memory")) }
         .expect("compiled code can be loaded");
-    let input: Box<dyn Input> = {
-        let slice = Slice::from_bytes(&b"abcdefghij"[..]);
-        Box::new(
-            slice.open(&HashThreads::new(1), &AtomicU64::new(0)).expect("the slice is in memory"),
-        )
-    };
+    let input = Box::new(input::InputBytes(b"abcdefghij".into()));
     let invocation = Invocation {
         args: (*b"arguments").into(),
         assets: Arc::new([Asset::new(*b"weights")]),

@@ -3,19 +3,18 @@
 use std::any::Any;
 use std::cell::Cell;
 use std::panic::{self, AssertUnwindSafe};
-use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Once, OnceLock};
 
-use compute_host::digest::{Digest, HashThreads};
-use compute_host::job::Slice;
-use compute_host::limits::{Limits, Usage};
-use compute_host::sandbox::isolation::{Isolation, WorkerPool};
-use compute_host::sandbox::{
-    Admitted, Asset, Checkpoint, CodeTier, Compiler, EngineKind, Execution, Input, Invocation,
-    Outcome, Program, ReferenceEngine, Refusal, RunControl, Sandbox, SandboxError, TraceWindow,
-    TracedCall, meter,
+use compute_sandbox::digest::Digest;
+use compute_sandbox::isolation::{Isolation, WorkerPool};
+use compute_sandbox::limits::{Limits, Usage};
+use compute_sandbox::{
+    Admitted, Asset, Checkpoint, CodeTier, Compiler, EngineKind, Execution, Invocation, Outcome,
+    Program, ReferenceEngine, Refusal, RunControl, Sandbox, SandboxError, TraceWindow, TracedCall,
+    meter,
 };
 
+use super::input::InputBytes;
 use super::scramble::scrambled;
 use super::wasmi_faults::avoided;
 
@@ -199,8 +198,7 @@ pub fn differs_in_a_worker(program: &str, wasm: &[u8], gas: u64) -> Option<Strin
 
 fn work(gas: u64) -> Invocation {
     let bytes: Vec<u8> = (0..INPUT_BYTES).map(|at| (at * at / 7) as u8).collect();
-    let input = Slice::from_bytes(bytes.clone()).open(&HashThreads::new(1), &AtomicU64::new(0));
-    let input: Box<dyn Input> = Box::new(input.expect("the slice is in memory"));
+    let input = Box::new(InputBytes(bytes.clone()));
     Invocation {
         args: (*b"arguments").into(),
         assets: Arc::new([Asset::new(bytes)]),

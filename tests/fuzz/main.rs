@@ -6,6 +6,7 @@ mod wasmi_faults;
 mod enliven;
 mod constants;
 mod subject;
+mod input;
 mod agree;
 mod tally;
 

@@ -2,7 +2,7 @@
 //! makes its choices from the rest. The same bytes make the same module.
 
 use arbitrary::{Result, Unstructured};
-use compute_host::sandbox::meter;
+use compute_sandbox::meter;
 use wasm_encoder::reencode::{Error, Reencode, utils};
 use wasm_encoder::{AbstractHeapType, ConstExpr};
 use wasm_smith::{Config, InstructionKind, InstructionKinds, Module};
