@@ -36,7 +36,7 @@ use crate::commands::{SliceCommand, WithJson};
 use crate::courier::command_line::{self as courier, CourierCommand, CourierNode};
 use crate::interface::client::BlockingClient;
 use crate::interface::terminal::{ExitStatus, is_broken_pipe, print, print_error, print_one};
-use crate::modules::LATER_COMMAND;
+use crate::modules::{LATER_COMMAND, write_sections};
 use crate::node::{DataDir, LockedDataDir, OpenNotice};
 use crate::sandbox::isolation::{COMMAND as RUN_COMMAND, serve_runs};
 use crate::sandbox::worker::Bounds;
@@ -196,14 +196,14 @@ pub fn main() -> ExitCode {
         NodeCommand::Short(command) | NodeCommand::Compute(Deferred(command)) => {
             compute(command, &data_dir)
         }
-        NodeCommand::RunOnOneEngine => run_on_one_engine(),
-        NodeCommand::RunGuests => run_guests(),
+        NodeCommand::RunOnOneEngine => done(serve_one_job()),
+        NodeCommand::RunGuests => done(serve_runs()),
         NodeCommand::CompileOneModule { cpu_seconds, memory_bytes, threads, baseline } => {
             let tier = if baseline { CodeTier::Baseline } else { CodeTier::Optimised };
-            compile(Bounds { cpu_seconds, memory_bytes }, threads, tier)
+            done(serve_one_module(Bounds { cpu_seconds, memory_bytes }, threads, tier))
         }
         NodeCommand::CompileForLater => compile_for_later(&data_dir),
-        NodeCommand::CompileIncluded { directory } => compile_included(&directory),
+        NodeCommand::CompileIncluded { directory } => done(write_sections(&directory)),
         NodeCommand::Serve(Deferred(args)) => serve::serve(&args, &data_dir),
         NodeCommand::Work(Deferred(args)) => work::work(&args, &data_dir),
         NodeCommand::Cluster(Deferred(command)) => {
@@ -260,9 +260,9 @@ fn account(command: MarketCommand, json: bool, data_dir: &DataDir) -> anyhow::Re
     account::main(command, json, &connect::session(data_dir), open)
 }
 
-fn compile(bounds: Bounds, threads: usize, tier: CodeTier) -> anyhow::Result<ExitStatus> {
-    serve_one_module(bounds, threads, tier)?;
-    Ok(ExitStatus::Done)
+/// Returns the status of a command that has no negative answer.
+fn done(result: Result<(), impl Into<anyhow::Error>>) -> anyhow::Result<ExitStatus> {
+    result.map(|()| ExitStatus::Done).map_err(Into::into)
 }
 
 fn compile_for_later(data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
@@ -277,58 +277,18 @@ fn compile_for_later(data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
     })?;
     let mut wasm = Vec::new();
     io::stdin().take(FILE_BYTES_MAX).read_to_end(&mut wasm)?;
-    data_dir.compile_for_later(wasm)?;
-    Ok(ExitStatus::Done)
-}
-
-fn compile_included(directory: &Path) -> anyhow::Result<ExitStatus> {
-    crate::modules::write_sections(directory)?;
-    Ok(ExitStatus::Done)
-}
-
-fn run_guests() -> anyhow::Result<ExitStatus> {
-    serve_runs()?;
-    Ok(ExitStatus::Done)
-}
-
-fn run_on_one_engine() -> anyhow::Result<ExitStatus> {
-    serve_one_job()?;
-    Ok(ExitStatus::Done)
+    done(data_dir.compile_for_later(wasm))
 }
 
 fn print_notice(notice: OpenNotice) {
-    match notice {
-        OpenNotice::Waiting { directory } => {
-            print_error(
-                "note",
-                &format_args!("waiting until another process releases `{}`", directory.display()),
-            );
-        }
-        OpenNotice::StoreMovedAside { to, finding } => {
-            print_error(
-                "warning",
-                &format_args!(
-                    "the proof store {finding}; it was moved to `{}`, and a new one was created",
-                    to.display()
-                ),
-            );
-        }
-        OpenNotice::ConfigWasEmpty { path } => {
-            print_error(
-                "note",
-                &format_args!("`{}` was empty; it now contains the defaults", path.display()),
-            );
-        }
-        OpenNotice::StateWasOpen(state) => print_error("warning", &state),
-        OpenNotice::PricesLost { result } => print_error("warning", &result),
-    }
+    let is_note = matches!(notice, OpenNotice::Waiting { .. } | OpenNotice::ConfigWasEmpty { .. });
+    print_error(if is_note { "note" } else { "warning" }, &notice);
 }
 
 fn completions(shell: clap_complete::Shell) -> anyhow::Result<ExitStatus> {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut called::shown_command(), program::name(), &mut script);
-    print(&script)?;
-    Ok(ExitStatus::Done)
+    done(print(&script))
 }
 
 fn man_pages(directory: &Path, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {

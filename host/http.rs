@@ -198,9 +198,8 @@ fn routes(state: AppState) -> Router {
         })
         .layer(from_fn_with_state((reserve, bytes_max), check_free_space))
         .layer(from_fn_with_state(pools, reserve_response))
-        .layer(from_fn(check_codings))
-        .layer(map_response(nosniff));
-    aliases::with_aliases(routes)
+        .layer(from_fn(check_codings));
+    aliases::with_aliases(routes).layer(map_response(nosniff))
 }
 
 /// Responds to a request that the node has not finished when it stops, while there is still time.

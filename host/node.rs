@@ -37,7 +37,7 @@ use crate::sandbox::isolation::{Isolation, WorkerPool};
 use crate::sandbox::{Compiler, Sandbox, SandboxError};
 use crate::slices::disputes::DisputeJudge;
 use crate::slices::service::SliceService;
-use crate::storage::{Reserve, StorageError};
+use crate::storage::{Reserve, StorageError, if_exists};
 use crate::tasks::{Settings, SliceQueue};
 use crate::verify::{GuestReader, Verifier};
 
@@ -73,19 +73,20 @@ pub struct Queues {
 }
 
 /// Messages to the owner while the node opens.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OpenNotice {
-    /// Another process holds the data directory; this process waits.
+    #[error("waiting until another process releases `{}`", directory.display())]
     Waiting { directory: PathBuf },
     /// Others had access to the state, which is private again.
+    #[error("{0}")]
     StateWasOpen(OpenState),
-    /// The config file was empty, as after a first start on a full disk. It was replaced by the
-    /// default file.
+    /// The config file was empty, as after a first start on a full disk.
+    #[error("`{}` was empty; it now contains the defaults", path.display())]
     ConfigWasEmpty { path: PathBuf },
-    /// The proof store was unusable, because of `finding`. It was moved to `to`, and a new one was
-    /// created.
+    #[error("the proof store {finding}; it was moved to `{}`, and a new one was created", to.display())]
     StoreMovedAside { to: PathBuf, finding: &'static str },
     /// The price board could not be read, and starts empty. `result` says why.
+    #[error("{result}")]
     PricesLost { result: String },
 }
 
@@ -417,9 +418,6 @@ fn open_prices(directory: &DataDir, config: &Config, notify: &impl Fn(OpenNotice
 
 /// Creates an empty directory. Any earlier content belonged to a process that has ended.
 fn make_empty(directory: &Path) -> io::Result<()> {
-    match std::fs::remove_dir_all(directory) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
+    if_exists(std::fs::remove_dir_all(directory))?;
     DirBuilder::new().mode(0o700).create(directory)
 }

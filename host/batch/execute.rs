@@ -13,7 +13,7 @@ use tokio::time::{MissedTickBehavior, interval_at};
 
 use super::files::read_asset;
 use super::progress::BatchProgress;
-use super::results::{ENDED_EARLY, RunningBatch, run_one};
+use super::results::{ENDED_EARLY, RunningBatch, make_absolute, run_one};
 use super::session::{BatchClient, Session};
 use super::spool::Spool;
 use super::tree::{self, PackedTree};
@@ -174,29 +174,12 @@ fn sample(
     for index in 0..count {
         let files = vec![files[(2 * index + 1) * files.len() / (2 * count)].1.clone()];
         let policy = PolicyChoice::default();
-        let mut one =
-            BatchRequest { files, policy, id: None, with_output: false, ..request.clone() };
-        make_absolute(&mut one)?;
+        let one = BatchRequest { files, policy, id: None, with_output: false, ..request.clone() };
         let answer = runtime.block_on(run_one(&client, one)).context("cannot estimate the cost")?;
         claims.push(answer.result.proof.claim().clone());
     }
     let bytes = files.iter().map(|(bytes, _)| bytes).sum();
     Ok(Some(WorkSample { claims, files: files.len() as u64, bytes }))
-}
-
-/// Makes the paths of a batch absolute, because the running node has another working directory.
-fn make_absolute(request: &mut BatchRequest) -> anyhow::Result<()> {
-    let files = request.files.iter_mut().filter(|file| file.copy.is_none());
-    let assets = request.assets.iter_mut().filter_map(|(_, source)| match source {
-        AssetSource::File(path) => Some(path),
-        AssetSource::Inline(_) => None,
-    });
-    for path in files.map(|file| &mut file.path).chain(assets) {
-        let given = path.clone().into_path();
-        let absolute = given.canonicalize().or_else(|_| std::path::absolute(given));
-        *path = Binary::of_path(absolute.context("cannot find the absolute path of a file")?);
-    }
-    Ok(())
 }
 
 /// Executes `work`, which runs jobs. Returns `None` if a signal comes first.

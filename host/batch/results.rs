@@ -4,19 +4,21 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use anyhow::Context as _;
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use tokio::sync::mpsc;
 
 use crate::progress::BatchProgress;
 use crate::session::BatchClient;
+use compute_base::binary::Binary;
 use compute_base::blocking::blocking;
 use compute_base::process;
 use compute_interface::client::NodeClient;
 use compute_interface::terminal::print_error;
 use compute_sandbox::Confinement;
 use compute_slices::batch::{
-    Batch, BatchEvent, BatchPart, BatchRequest, BatchRunner, EventReader, GuestSource,
+    AssetSource, Batch, BatchEvent, BatchPart, BatchRequest, BatchRunner, EventReader, GuestSource,
 };
 use compute_slices::job::built_in_named;
 use compute_slices::runner::RunAnswer;
@@ -64,7 +66,7 @@ impl RunningBatch {
 }
 
 /// Runs a batch of one slice, which is one of many steps. A guest's failure is not an `Err`.
-pub async fn run_one(client: &BatchClient, request: BatchRequest) -> anyhow::Result<RunAnswer> {
+pub async fn run_one(client: &BatchClient, mut request: BatchRequest) -> anyhow::Result<RunAnswer> {
     let parts = match client.clone() {
         // The queue needs the type of an error, to decide on another attempt.
         NodeClient::InProcess(node) => {
@@ -72,17 +74,33 @@ pub async fn run_one(client: &BatchClient, request: BatchRequest) -> anyhow::Res
             return Ok(batch.run_first().await??);
         }
         NodeClient::Socket(state) => {
+            make_absolute(&mut request)?;
             results_of_node(NodeClient::Socket(state), request, Arc::default()).left_stream()
         }
         NodeClient::Remote(seller) => seller.run_step(request).right_stream(),
     };
     let mut parts = pin!(parts);
     while let Some(part) = parts.next().await {
-        if let BatchPart::Ended((result, _)) = part? {
-            return Ok(result?);
+        if let BatchPart::Ended(report) = part? {
+            return Ok(report.result?);
         }
     }
     anyhow::bail!(ENDED_EARLY)
+}
+
+/// Makes the paths of a batch absolute, because the running node has another working directory.
+pub fn make_absolute(request: &mut BatchRequest) -> anyhow::Result<()> {
+    let files = request.files.iter_mut().filter(|file| file.copy.is_none());
+    let assets = request.assets.iter_mut().filter_map(|(_, source)| match source {
+        AssetSource::File(path) => Some(path),
+        AssetSource::Inline(_) => None,
+    });
+    for path in files.map(|file| &mut file.path).chain(assets) {
+        let given = path.clone().into_path();
+        let absolute = given.canonicalize().or_else(|_| std::path::absolute(given));
+        *path = Binary::of_path(absolute.context("cannot find the absolute path of a file")?);
+    }
+    Ok(())
 }
 
 /// Warns that the compiler ran an untrusted module with less confinement than SECURITY.md promises.

@@ -43,8 +43,7 @@ impl ClusterService {
             return Err(HttpProblem::new(409, "no_cluster", detail));
         };
         if let ClusterRequest::Why(task) = &request {
-            let why = cluster.why(task, &self.queue, &self.runner);
-            let why = why.map_err(|error| HttpProblem::of_host("store", &error))?;
+            let why = cluster.why(task, &self.queue, &self.runner)?;
             let missing =
                 || HttpProblem::new(404, "no_such_task", format!("the node has no task `{task}`"));
             return why.map(ClusterResponse::Why).ok_or_else(missing);

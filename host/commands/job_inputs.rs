@@ -8,10 +8,8 @@ use clap::Args;
 
 use compute_base::digest::Digest;
 use compute_base::node_files::NodeFiles;
-use compute_batch::SliceConfig;
-use compute_batch::Spool;
-use compute_batch::files;
 use compute_batch::tree;
+use compute_batch::{SliceConfig, Spool, files};
 use compute_sandbox::limits::Limits;
 use compute_sandbox::{ROOT_TREE, WorldSettings, is_asset_name};
 use compute_slices::job::{Asset, LimitsChoice, RunSettings, WORLD_HEADING, WorldChoice};

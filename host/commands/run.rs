@@ -13,13 +13,10 @@ use super::job_inputs::JobInputArgs;
 use super::known::{PYTHON, QUICKJS};
 use super::{ExitStatus, print, print_error};
 use compute_base::binary::Binary;
-use compute_batch::FileLists;
-use compute_batch::Session;
-use compute_batch::Spool;
-use compute_batch::files;
-use compute_batch::{self as batch, BatchArgs, BatchReporter};
-use compute_batch::{BatchProgress, WorkBar};
-use compute_batch::{NewContent, NewFiles};
+use compute_batch::{
+    self as batch, BatchArgs, BatchProgress, BatchReporter, FileLists, NewContent, NewFiles,
+    Session, Spool, WorkBar, files,
+};
 use compute_media::format_of;
 use compute_sandbox::{OutputSource, WorldSettings};
 use compute_slices::batch::{BatchFile, BatchRequest, Failure, GuestSource, SliceReport};
@@ -211,10 +208,10 @@ impl BatchReporter for RunReporter<'_> {
         self.bar.show(progress);
     }
 
-    fn report(&mut self, file: &Path, (result, certificate): SliceReport) -> anyhow::Result<()> {
-        let result = result.and_then(|answer| {
+    fn report(&mut self, file: &Path, report: SliceReport) -> anyhow::Result<()> {
+        let result = report.result.and_then(|answer| {
             let written = match &self.result_files {
-                Some(to) => to.write(file, &answer, certificate.as_deref()),
+                Some(to) => to.write(file, &answer, report.certificate.as_deref()),
                 None => Ok(()),
             };
             let failed = |error| Failure::new("proof_not_written", &format_args!("{error:#}"));

@@ -2,13 +2,14 @@
 
 use axum::Router;
 use axum::extract::Request;
-use axum::http::{Method, Uri};
+use axum::http::{Method, StatusCode, Uri};
 use axum::middleware::{Next, from_fn};
-use axum::response::Response;
+use axum::response::{IntoResponse as _, Response};
 use utoipa::openapi::path::ParameterIn;
 use utoipa::openapi::{Deprecated, OpenApi, RefOr};
 
 use crate::interface::log::Route;
+use crate::media::no_such_video;
 
 struct RouteAlias {
     pattern: &'static str,
@@ -19,26 +20,20 @@ struct RouteAlias {
     operation: Option<&'static str>,
 }
 
-const ALIASES: [RouteAlias; 10] = [
-    alias("/v1/slices", "/v1/runs?kind=slice", Some("listRuns")),
-    alias("/v1/slices/{task}/input", "/v1/runs/{id}/input", Some("showInput")),
-    alias("/v1/slices/{task}/log", "/v1/runs/{id}/log", Some("showLog")),
-    alias("/v1/slices/{task}/output", "/v1/runs/{id}/output", Some("showOutput")),
-    alias("/v1/slices/{task}/again", "/v1/slices/{task}/retry", None),
-    alias("/v1/runs/{id}/again", "/v1/runs/{id}/retry", None),
-    alias("/v1/films", "/v1/videos", None),
-    alias("/v1/films/{film}", "/v1/videos/{video}", None),
-    alias("/v1/films/{film}/output", "/v1/videos/{video}/output", None),
-    alias("/v1/films/{film}/proof", "/v1/videos/{video}/proof", None),
+const ALIASES: [RouteAlias; 12] = [
+    RouteAlias::of("/v1/slices", "/v1/runs?kind=slice").described("listRuns"),
+    RouteAlias::of("/v1/slices/{task}/input", "/v1/runs/{id}/input").described("showInput"),
+    RouteAlias::of("/v1/slices/{task}/log", "/v1/runs/{id}/log").described("showLog"),
+    RouteAlias::of("/v1/slices/{task}/output", "/v1/runs/{id}/output").described("showOutput"),
+    RouteAlias::of("/v1/slices/{task}/again", "/v1/slices/{task}/retry"),
+    RouteAlias::of("/v1/runs/{id}/again", "/v1/runs/{id}/retry"),
+    RouteAlias::of("/v1/videos/{video}/output", "/v1/runs/{id}/output").described("showNewVideo"),
+    RouteAlias::of("/v1/videos/{video}/proof", "/v1/runs/{id}/proof").described("showVideoProof"),
+    RouteAlias::of("/v1/films", "/v1/videos"),
+    RouteAlias::of("/v1/films/{film}", "/v1/videos/{video}"),
+    RouteAlias::of("/v1/films/{film}/output", "/v1/runs/{id}/output"),
+    RouteAlias::of("/v1/films/{film}/proof", "/v1/runs/{id}/proof"),
 ];
-
-const fn alias(
-    pattern: &'static str,
-    route: &'static str,
-    operation: Option<&'static str>,
-) -> RouteAlias {
-    RouteAlias { pattern, route, operation }
-}
 
 /// Returns `routes` and their aliases.
 pub fn with_aliases(routes: Router) -> Router {
@@ -52,11 +47,23 @@ async fn rewrite(mut request: Request, next: Next) -> Response {
     *request.uri_mut() = target;
     request.extensions_mut().insert(Route(pattern));
     let mut response = next.run(request).await;
+    let is_of_videos = ["/v1/videos", "/v1/films"].iter().any(|start| pattern.starts_with(start));
+    if is_of_videos && response.status() == StatusCode::NOT_FOUND {
+        response = no_such_video().into_response();
+    }
     response.extensions_mut().insert(Route(pattern));
     response
 }
 
 impl RouteAlias {
+    const fn of(pattern: &'static str, route: &'static str) -> Self {
+        Self { pattern, route, operation: None }
+    }
+
+    const fn described(self, operation: &'static str) -> Self {
+        Self { operation: Some(operation), ..self }
+    }
+
     /// Returns the address in the route, if the request is for this alias.
     fn target(&self, request: &Request) -> Option<Uri> {
         let path = request.uri().path();

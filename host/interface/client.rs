@@ -30,6 +30,7 @@ use super::operation::{FieldLocation, Operation};
 use super::query;
 use super::remote::{RemoteName, RemoteNode, Remotes, Unreachable};
 use crate::base::process;
+use crate::storage::if_exists;
 
 /// Name of the owner's socket in the state directory.
 pub const SOCKET: &str = "node.sock";
@@ -243,10 +244,7 @@ impl NodeClient {
 
 /// Connects to the node that runs on this state directory; `None` if no node runs.
 async fn connect(state: &Path) -> io::Result<Option<UnixStream>> {
-    let directory = match open_directory(state) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        opened => opened?,
-    };
+    let Some(directory) = if_exists(open_directory(state))? else { return Ok(None) };
     match UnixStream::connect(socket_in(&directory)).await {
         Ok(stream) => Ok(Some(stream)),
         Err(error)
@@ -264,10 +262,7 @@ async fn connect(state: &Path) -> io::Result<Option<UnixStream>> {
 /// Opens the socket in the state directory, and replaces one that an earlier node left behind. The
 /// caller must hold the lock of the data directory.
 pub fn bind_socket(state: &Path) -> io::Result<UnixListener> {
-    match std::fs::remove_file(state.join(SOCKET)) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
+    if_exists(std::fs::remove_file(state.join(SOCKET)))?;
     UnixListener::bind(socket_in(&open_directory(state)?))
 }
 

@@ -11,6 +11,7 @@ use tokio::task::JoinError;
 
 use super::schema::ProblemBody;
 use crate::base::program;
+use crate::storage::StorageError;
 
 /// Code of an error, attached to its response for the log.
 #[derive(Clone, Copy)]
@@ -133,6 +134,12 @@ pub(crate) fn for_owner(response: Response) -> Response {
             HttpProblem::new(response.status().as_u16(), code, cause.clone()).into_response()
         }
         _ => response,
+    }
+}
+
+impl From<StorageError> for HttpProblem {
+    fn from(error: StorageError) -> Self {
+        Self::of_host("store", &error)
     }
 }
 

@@ -25,19 +25,21 @@ pub mod command_line;
 pub use self::account::Account;
 pub use self::bill::Bill;
 pub use self::dispute::{Dispute, DisputeRuling, DisputeVerdict};
-pub use self::entry::{CarriedBundles, EntryKind, MemberWork};
+pub use self::entry::{CarriedBundles, EntryKind, LedgerEntry, MemberWork};
 pub use self::error::{DisputeError, PaymentError};
 pub use self::layer::{COST_MAX, PRICE_LIST, SLICE_COST, order_layer};
 pub use self::ledger::{Authorship, Earned, RewardCursor};
 pub use self::market::{Market, MarketTerms};
 pub use self::money::Money;
-pub use self::operations::ShowPriceList;
+pub use self::operations::{
+    AccountSummary, ListAccounts, ShowAccount, ShowPriceList, ShowStatement,
+};
 pub use self::order::{Order, carry, within};
 pub use self::price_list::{LaneGuest, PriceList};
 pub use self::reward::CreditedBundle;
 pub use self::routes::MarketService;
 pub use self::settings::Settings;
-pub use self::statement::SignedStatement;
+pub use self::statement::{AccountStatement, SignedStatement};
 
 #[cfg(test)]
 mod tests;

@@ -19,14 +19,11 @@ use self::targets::{NewFile, Source, Sources};
 use self::videos::{NewVideo, VideoOptions};
 use crate::options::format_of;
 use compute_base::digest::Digest;
-use compute_batch::BatchProgress;
-use compute_batch::FileLists;
-use compute_batch::NewFiles;
-use compute_batch::Session;
-use compute_batch::Spool;
 use compute_batch::files::make_output_directory;
-use compute_batch::{self as batch, BatchArgs, BatchReporter};
-use compute_batch::{FileEnd, FilesSummary};
+use compute_batch::{
+    self as batch, BatchArgs, BatchProgress, BatchReporter, FileEnd, FileLists, FilesSummary,
+    NewFiles, Session, Spool,
+};
 use compute_interface::terminal::{ExitStatus, is_broken_pipe, print, print_error};
 use compute_slices::batch::{BatchRequest, SliceReport};
 use compute_slices::job::{IMAGE, LimitsChoice};
@@ -238,7 +235,11 @@ impl<'a> ConvertReporter<'a> {
 }
 
 impl BatchReporter for ConvertReporter<'_> {
-    fn report(&mut self, file: &Path, (result, _): SliceReport) -> anyhow::Result<()> {
+    fn report(
+        &mut self,
+        file: &Path,
+        SliceReport { result, .. }: SliceReport,
+    ) -> anyhow::Result<()> {
         let source = &self.sources[self.next];
         self.next += 1;
         let name = file.display();

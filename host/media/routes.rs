@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use axum::extract::{Path, Request, State};
+use axum::http::StatusCode;
 use axum::http::header::{HeaderValue, LOCATION};
-use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
@@ -27,14 +27,13 @@ use compute_interface::query::Parameters;
 use compute_interface::schema::{BinarySchema, TaskIdSchema};
 use compute_slices::queue::TaskUpload;
 use compute_slices::routes::slices::upload::SliceSink as _;
-use compute_slices::runs::{AnyQueue as _, TaskFile};
 
 /// Number of videos in one page of a list, if the request has none.
 const PAGE_VIDEOS: usize = 100;
 
 /// The videos of a node's clients. The description of its routes is its `OpenApi`.
 #[derive(Clone, OpenApi)]
-#[openapi(paths(convert, list, status, remove, output, proof), components(schemas(TaskIdSchema)))]
+#[openapi(paths(convert, list, status, remove), components(schemas(TaskIdSchema)))]
 pub struct VideoService {
     pub queue: Arc<VideoQueue>,
     pub pools: ServicePools,
@@ -45,8 +44,6 @@ impl VideoService {
         Router::new()
             .at("/v1/videos", post(convert).put(convert).get(list))
             .at("/v1/videos/{video}", get(status).delete(remove))
-            .at("/v1/videos/{video}/output", get(output))
-            .at("/v1/videos/{video}/proof", get(proof))
             .with_state(self)
     }
 
@@ -55,23 +52,6 @@ impl VideoService {
         caller.require(Permission::Run)?;
         let id = id.parse().map_err(|_| no_such_video())?;
         self.queue.status(&caller.tenant, &id)?.ok_or_else(no_such_video)
-    }
-
-    /// Returns a file of a converted video.
-    async fn file(
-        self,
-        caller: &Caller,
-        id: &str,
-        which: TaskFile,
-        headers: &HeaderMap,
-    ) -> Result<Response, HttpProblem> {
-        let VideoStatus { id, .. } = self.find(caller, id)?;
-        let tenant = caller.tenant.clone();
-        let open = move || self.queue.open(&tenant, &id, which);
-        let detail = "there is no new video; the status says whether it is still being converted \
-            or has failed";
-        let content = self.pools.on_disk(&caller.tenant, open).await??;
-        content.ok_or_else(|| HttpProblem::new(409, "not_done", detail))?.respond(headers)
     }
 }
 
@@ -274,58 +254,7 @@ pub async fn remove(
     tokio::spawn(remove).await?.map(|()| StatusCode::NO_CONTENT)
 }
 
-/// Returns the converted video, or a byte range of it, so that players can seek.
-#[utoipa::path(
-    get, path = "/v1/videos/{video}/output", operation_id = "showNewVideo", tag = "videos",
-    params(
-        ("video" = TaskIdSchema, Path, description = "The field `video` of the response 202."),
-        ("Range" = Option<String>, Header, nullable = false,
-            description = "One range of bytes, such as `bytes=100-`. Several ranges return the \
-                whole."),
-    ),
-    responses(
-        (status = 200, description = "The new video.",
-            content((BinarySchema = "video/*"), (BinarySchema = "image/*"))),
-        (status = 206, description = "The bytes of the new video that `Range` selects.",
-            content((BinarySchema = "video/*"), (BinarySchema = "image/*"))),
-        (status = 304, description = "The video is unchanged: `If-None-Match` has its `ETag`."),
-        (status = 404, description = "The caller has no video with this id."),
-        (status = 409, description = "The video is not converted yet, or that has failed."),
-        (status = 416, description = "The range begins after the last byte of the video."),
-    ),
-)]
-pub async fn output(
-    State(service): State<VideoService>,
-    caller: Caller,
-    Path(video): Path<String>,
-    headers: HeaderMap,
-) -> Result<Response, HttpProblem> {
-    service.file(&caller, &video, TaskFile::Output, &headers).await
-}
-
-/// Returns the proof of the new video, for `node verify`.
-#[utoipa::path(
-    get, path = "/v1/videos/{video}/proof", operation_id = "showVideoProof", tag = "videos",
-    params(("video" = TaskIdSchema, Path, description = "The field `video` of the response 202.")),
-    responses(
-        (status = 200, body = BinarySchema, content_type = "application/octet-stream",
-            description = "The proofs of the split, each segment, the audio and the \
-                concatenation."),
-        (status = 304, description = "The proof is unchanged: `If-None-Match` has its `ETag`."),
-        (status = 404, description = "The caller has no video with this id."),
-        (status = 409, description = "The video is not converted yet, or that has failed."),
-    ),
-)]
-pub async fn proof(
-    State(service): State<VideoService>,
-    caller: Caller,
-    Path(video): Path<String>,
-    headers: HeaderMap,
-) -> Result<Response, HttpProblem> {
-    service.file(&caller, &video, TaskFile::Proof, &headers).await
-}
-
-fn no_such_video() -> HttpProblem {
+pub fn no_such_video() -> HttpProblem {
     let detail = "this token has no video with this id, or it was evicted for newer ones";
     HttpProblem::new(404, "no_such_film", detail)
 }

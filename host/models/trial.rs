@@ -1,19 +1,13 @@
 //! A trial run of a model, which shows whether the workload accepts its files.
 
-use std::path::Path;
-
-use anyhow::{anyhow, ensure};
+use anyhow::{Context as _, ensure};
 
 use crate::model::Model;
-use compute_batch::{self as batch, BatchArgs, BatchProgress, BatchReporter, Session, Spool};
-use compute_interface::terminal::ExitStatus;
-use compute_slices::batch::{BatchRequest, SliceReport};
+use compute_batch::{self as batch, Session, Spool};
+use compute_slices::batch::BatchRequest;
 
 /// A request for one token.
 const REQUEST: &[u8] = br#"{"raw_prompt": "a", "max_tokens": 1}"#;
-
-/// Turns a failed run into an error, and prints nothing.
-struct TrialReporter;
 
 /// Lets a model generate one token.
 pub fn run(model: &Model, session: &Session) -> anyhow::Result<()> {
@@ -25,24 +19,8 @@ pub fn run(model: &Model, session: &Session) -> anyhow::Result<()> {
         assets: batch::assets(assets)?,
         ..batch::of_workload(model.module, files, &[])
     };
-    let args = BatchArgs { jobs: None, no_cache: false, json: false };
-    let status = batch::execute(session, &args, request, &mut spool, &mut TrialReporter)?;
-    ensure!(status == ExitStatus::Done, "its trial run was interrupted");
+    let run = async |client| batch::run_one(&client, request).await;
+    let run = batch::with_client(session, None, run)?.context("its trial run was interrupted")?;
+    ensure!(run.result.outcome.is_done(), run.result.reason());
     Ok(())
-}
-
-impl BatchReporter for TrialReporter {
-    fn report(&mut self, _: &Path, (result, _): SliceReport) -> anyhow::Result<()> {
-        let run = result.map_err(|failure| anyhow!(failure.message))?;
-        ensure!(run.result.outcome.is_done(), run.result.reason());
-        Ok(())
-    }
-
-    fn progress(&mut self, _: BatchProgress) {}
-
-    fn interrupted(&mut self) {}
-
-    fn end(&mut self) -> ExitStatus {
-        ExitStatus::Done
-    }
 }

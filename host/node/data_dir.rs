@@ -41,6 +41,7 @@ use crate::interface::client::SOCKET;
 use crate::key::Keyring;
 use crate::models::Models;
 use crate::modules::{CompiledCode, ProofParts, StoredModules};
+use crate::storage::if_exists;
 use compute_batch::MadeFiles;
 
 /// Name of the file in the state directory with the secret for `cache/`.
@@ -183,10 +184,7 @@ impl DataDir {
             });
         }
         let is_new = !state.join(LOCK).exists();
-        let forget_secret = || match std::fs::remove_file(state.join(CACHE_KEY)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => Ok(()),
-        };
+        let forget_secret = || if_exists(std::fs::remove_file(state.join(CACHE_KEY))).map(drop);
         let closed = private_file::close(&state, &Keyring::SECRETS, forget_secret);
         if let Some(mode) = closed.map_err(|cause| self.failed(cause))? {
             notify(OpenNotice::StateWasOpen(OpenState { path: state, mode }));

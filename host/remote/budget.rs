@@ -9,12 +9,12 @@ use std::time::Duration;
 use anyhow::ensure;
 use compute_base::digest::Digest;
 use compute_interface::client::{ApiError, NodeClient};
-use compute_market::{Money, PriceList};
+use compute_market::{AccountSummary, Money, PriceList, ShowAccount};
 use compute_proof::{Claim, Job};
 use parking_lot::Mutex;
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use crate::seller::{OwnAccount, SellerTerms, ShowOwnAccount};
+use crate::seller::SellerTerms;
 
 /// Least ratio of a share to the expected cost.
 const MARGIN: i128 = 4;
@@ -144,7 +144,8 @@ impl CostBudget {
         let alone = self.turn.write().await;
         let CostTotals { spent, open } = self.totals();
         for _ in (0..POLLS_MAX).filter(|_| open > Money::ZERO) {
-            let OwnAccount { used, held, .. } = api.call(&ShowOwnAccount {}).await?;
+            let AccountSummary { used, held, .. } =
+                api.call(&ShowAccount { account: None }).await?;
             if held == Money::ZERO {
                 let spent = (used - self.terms.used).clamp(spent, spent + open);
                 *self.totals.lock() = CostTotals { spent, open: Money::ZERO };

@@ -114,18 +114,18 @@ impl SellerRunner {
         }
         let job = match request.and_then(|request| block_in_place(|| job_of(request, &batch))) {
             Ok(job) => job,
-            Err(failure) => return Ok((Err(failure), None)),
+            Err(failure) => return Ok(failure.into()),
         };
         let is_wanted = |output: &Digest| batch.with_output && known_output != Some(*output);
         let error = match self.exchange(&job, is_wanted, is_audited).await {
-            Ok((answer, certificate)) => return Ok((Ok(answer), certificate)),
+            Ok(report) => return Ok(report),
             Err(error) => error.context(format!("`{}`", file.display())),
         };
         if block_in_place(|| blob_at(&job.path)).ok() != Some(job.expected.input) {
-            return Ok((Err(failure_of(SliceError::Changed { path: file })), None));
+            return Ok(failure_of(SliceError::Changed { path: file }).into());
         }
         match code_of(&error).filter(|code| OF_ONE_FILE.contains(code)) {
-            Some(code) => Ok((Err(Failure::new(code, &format_args!("{error:#}"))), None)),
+            Some(code) => Ok(Failure::new(code, &format_args!("{error:#}")).into()),
             None => bail!("{}", self.stopped.get_or_init(|| format!("{error:#}"))),
         }
     }
@@ -135,7 +135,7 @@ impl SellerRunner {
         job: &RemoteJob,
         is_wanted: impl Fn(&Digest) -> bool,
         is_audited: bool,
-    ) -> anyhow::Result<(RunAnswer, Option<Vec<u8>>)> {
+    ) -> anyhow::Result<SliceReport> {
         let stored = self.local.reader.stored();
         let (proof, RunRemarks { source, log }) = self.session.run(job, stored).await?;
         let output = match proof.output() {
@@ -154,7 +154,7 @@ impl SellerRunner {
         }
         block_in_place(|| self.local.proof_parts.keep(&Tenant::OWNER, &job.spec, proof.job()));
         let result = Arc::new(RunResult::of(proof, output, log.into_bytes()));
-        Ok((RunAnswer { result, source }, certificate))
+        Ok(SliceReport { result: Ok(RunAnswer { result, source }), certificate })
     }
 
     /// Runs a job again here, and keeps a refuted proof as evidence.

@@ -4,11 +4,9 @@ use anyhow::ensure;
 use axum::http::StatusCode;
 use compute_base::text::printable;
 use compute_interface::client::{ApiError, NodeClient};
-use compute_interface::operation::Operation;
 use compute_interface::remote::RemoteNode;
-use compute_market::{Money, PriceList, ShowPriceList};
+use compute_market::{AccountSummary, Money, PriceList, ShowAccount, ShowPriceList};
 use compute_proof::Claim;
-use serde::{Deserialize, Serialize};
 
 pub struct Seller {
     pub node: Arc<RemoteNode>,
@@ -23,21 +21,6 @@ pub struct SellerTerms {
     /// The sum of the account's charges before the command.
     pub used: Money,
     pub balance: Money,
-}
-
-#[derive(Serialize)]
-pub struct ShowOwnAccount {}
-
-#[derive(Deserialize)]
-pub struct OwnAccount {
-    pub used: Money,
-    pub held: Money,
-    pub balance: Money,
-}
-
-impl Operation for ShowOwnAccount {
-    type Answer = OwnAccount;
-    const PATH: &str = "/v1/account";
 }
 
 /// Some results of a batch, computed on the buyer's machine.
@@ -66,10 +49,13 @@ impl Seller {
             "the price list of the remote `{}` has expired; check the clocks of both machines",
             node.name
         );
-        let account = if_found(api.call(&ShowOwnAccount {}).await)?;
+        let account = if_found(api.call(&ShowAccount { account: None }).await)?;
         let prices = signed.price_list;
-        let terms =
-            account.map(|OwnAccount { used, balance, .. }| SellerTerms { prices, used, balance });
+        let terms = account.map(|AccountSummary { used, balance, .. }| SellerTerms {
+            prices,
+            used,
+            balance,
+        });
         Ok(Self { node, api, terms })
     }
 

@@ -99,8 +99,17 @@ pub enum BatchPart {
     Ended(SliceReport),
 }
 
-/// The result of a slice, and the certificate of several owners, if there is one.
-pub type SliceReport = (Result<RunAnswer, Failure>, Option<Vec<u8>>);
+pub struct SliceReport {
+    pub result: Result<RunAnswer, Failure>,
+    /// Present if several owners have run the slice.
+    pub certificate: Option<Vec<u8>>,
+}
+
+impl From<Failure> for SliceReport {
+    fn from(failure: Failure) -> Self {
+        Self { result: Err(failure), certificate: None }
+    }
+}
 
 /// A slice file, under its name in messages.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -274,7 +283,7 @@ impl Batch {
                 async move {
                     let request = match request {
                         Ok(request) => request,
-                        Err(failure) => return BatchPart::Ended((Err(failure), None)),
+                        Err(failure) => return BatchPart::Ended(failure.into()),
                     };
                     let ran = run_slice(&runner, request, with_output, known_output).await;
                     ended(ran, &file, &runner)
@@ -316,7 +325,8 @@ fn streamed(
 fn ended(ran: Result<RunAnswer, RunError>, file: &Path, runner: &WorkloadRunner) -> BatchPart {
     let agreement = ran.as_ref().ok().and_then(|answer| answer.result.agreement.clone());
     let certificate = agreement.map(|agreement| runner.certify(agreement).to_bytes());
-    BatchPart::Ended((ran.map_err(|error| slice_failure(file, &error)), certificate))
+    let result = ran.map_err(|error| slice_failure(file, &error));
+    BatchPart::Ended(SliceReport { result, certificate })
 }
 
 /// Sends the result of a slice as events, until the receiver is gone.
@@ -354,10 +364,11 @@ impl EventReader {
                 let output = std::mem::take(&mut self.output);
                 let result = RunResult::from_wire(&proof.0, has_output.then_some(output), log.0);
                 let result = result.map_err(|error| error.to_string())?.into();
+                let result = Ok(RunAnswer { result, source });
                 let certificate = certificate.map(|certificate| certificate.0);
-                Some(BatchPart::Ended((Ok(RunAnswer { result, source }), certificate)))
+                Some(BatchPart::Ended(SliceReport { result, certificate }))
             }
-            BatchEvent::NotRun(failure) => Some(BatchPart::Ended((Err(failure), None))),
+            BatchEvent::NotRun(failure) => Some(BatchPart::Ended(failure.into())),
             BatchEvent::Written { piece } => Some(BatchPart::Written(piece.0)),
             BatchEvent::Compiling => None,
         })

@@ -33,7 +33,7 @@ pub mod verify;
 /// Metrics of slices, tasks and modules.
 pub mod metrics;
 /// Errors as responses of the HTTP API.
-pub mod problems;
+mod problems;
 /// Log lines about guests that failed.
 pub mod incidents;
 /// Routes of the HTTP API.

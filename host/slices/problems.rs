@@ -60,7 +60,6 @@ impl From<RetryError> for HttpProblem {
 impl From<RunsError> for HttpProblem {
     fn from(error: RunsError) -> Self {
         match error {
-            RunsError::Retry(error) => error.into(),
             RunsError::Module(_) => Self::new(404, "no_such_module", error.to_string()),
             RunsError::NoSuchRun(_) => Self::new(404, "no_such_run", error.to_string()),
             RunsError::Storage(_) | RunsError::Tasks(_) => Self::of_host("store", &error),

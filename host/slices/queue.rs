@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 pub use self::error::{InputLimit, QueueError, RetryError, TaskStoreError};
-pub use self::id::{NotATaskId, TaskId};
+pub use self::id::TaskId;
 pub use self::kind::{
     ActiveTask, InfoOf, KEPT_INPUT_SHARE, NewTask, TaskInfo, TaskKind, WaitingTask,
 };
@@ -175,36 +175,6 @@ impl<K: TaskKind> Queue<K> {
     /// ended or belongs to another tenant.
     pub fn watch(&self, tenant: &Tenant, id: &TaskId) -> Option<watch::Receiver<PhaseOf<K>>> {
         self.state.lock().watch(tenant, id)
-    }
-
-    /// Returns how many tasks of one tenant wait, and the first `max` of them in the order of their
-    /// turns. Reads the disk.
-    pub fn waiting(
-        &self,
-        tenant: &Tenant,
-        max: usize,
-    ) -> Result<(u64, Vec<TaskStatus<K>>), TaskStoreError> {
-        let (count, first) = {
-            let state = self.state.lock();
-            let (in_turn, mut first) = state.turns.first_of(tenant, max);
-            let later: Vec<TaskId> = state
-                .delayed
-                .values()
-                .filter(|waiting| waiting.tenant == *tenant)
-                .map(|waiting| waiting.id)
-                .collect();
-            first.extend(later.iter().take(max - first.len()));
-            (in_turn + later.len() as u64, first)
-        };
-        let mut waiting = Vec::new();
-        for id in first {
-            // The task may have started in the meantime.
-            waiting.extend(
-                self.status(tenant, &id)?
-                    .filter(|status| matches!(status.phase, TaskPhase::Waiting { .. })),
-            );
-        }
-        Ok((count, waiting))
     }
 
     pub fn depth(&self) -> QueueStats {

@@ -5,9 +5,9 @@
 
 pub mod schema;
 pub mod remedy;
-pub mod modules;
-pub mod slices;
+mod modules;
 mod runs;
+pub mod slices;
 mod assets;
 mod batch;
 
@@ -20,7 +20,7 @@ use compute_interface::schema::{SliceIdSchema, TaskIdSchema};
 use utoipa::OpenApi;
 
 use self::schema::{ReferenceWorkloadSchema, TaskBody};
-use self::slices::{events, handler, output, retry, tasks};
+use self::slices::{events, handler, output, tasks};
 use crate::batch::BatchRequest;
 use crate::modules as stored;
 use crate::runs::{CancelRun, ListRuns, RetryRun, ShowRun};
@@ -39,7 +39,7 @@ use crate::service::SliceService;
         slices::run,
         tasks::status,
         tasks::cancel,
-        retry::retry,
+        tasks::retry,
         events::events,
         runs::list,
         runs::show,
@@ -65,7 +65,7 @@ impl SliceService {
             .at("/v1/slices", post(slices::run).put(slices::run))
             .at("/v1/slices/{task}", get(tasks::status))
             .at("/v1/slices/{task}/cancel", post(tasks::cancel))
-            .at("/v1/slices/{task}/retry", post(retry::retry))
+            .at("/v1/slices/{task}/retry", post(tasks::retry))
             .at("/v1/slices/{task}/events", get(events::events))
             .at(ListRuns::PATH, get(runs::list))
             .at(ShowRun::PATH, get(runs::show))

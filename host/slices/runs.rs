@@ -16,13 +16,15 @@ use compute_interface::problem::HttpProblem;
 pub use self::operations::{
     CancelRun, ListRuns, ListSlices, PAGE_RUNS_MAX, RetryRun, RunPage, ShowRun, ShownRun,
 };
-pub use self::position::{NotAPosition, RunPosition};
-pub use self::queues::{AnyQueue, ListedEnd, ListedKind, ListedTask, TaskFile};
+use self::position::NotAPosition;
+pub(crate) use self::position::RunPosition;
+use self::queues::ListedTask;
+pub use self::queues::{AnyQueue, ListedEnd, ListedKind, TaskFile};
 pub use self::summary::{RunState, RunSummary};
 use crate::digest::Digest;
 use crate::job::{Allowance, LimitsChoice, SliceId, Tenant, Workload};
 use crate::modules::{ModuleKey, ModuleView, NotAName, StoredError};
-use crate::queue::{RetryError, TaskStoreError};
+use crate::queue::TaskStoreError;
 use crate::runner::WorkloadRunner;
 use crate::storage::StorageError;
 use crate::tasks::SliceQueue;
@@ -60,8 +62,6 @@ pub enum RunsError {
         --no-cache if its result is known"
     )]
     NoTask(String),
-    #[error(transparent)]
-    Retry(#[from] RetryError),
 }
 
 impl NodeRuns {
@@ -127,7 +127,7 @@ impl NodeRuns {
     }
 
     /// Returns the task that `id` names as in [`NodeRuns::show`]; `None` for a run without a task.
-    fn task_named(&self, tenant: &Tenant, id: &str) -> Result<Option<ListedTask>, RunsError> {
+    pub fn task_named(&self, tenant: &Tenant, id: &str) -> Result<Option<ListedTask>, RunsError> {
         let task = self.show(tenant, id)?.summary.task;
         Ok(self.task(tenant, &task.unwrap_or_default())?)
     }
@@ -138,21 +138,6 @@ impl NodeRuns {
         let task = live.ok_or_else(|| RunsError::HasEnded(id.to_owned()))?;
         task.queue.cancel_task(tenant.clone(), task.id).await?;
         self.show(tenant, &task.id.to_string())
-    }
-
-    /// Submits the failed task whose id is `id`, or begins with it, once more. `limits` may refuse
-    /// other limits for its workload. Reads the disk.
-    pub fn retry<E: From<RunsError>>(
-        &self,
-        tenant: &Tenant,
-        id: &str,
-        limits: impl FnOnce(&Workload) -> Result<LimitsChoice, E>,
-    ) -> Result<ShownRun, E> {
-        let found = self.task_named(tenant, id)?;
-        let task = found.ok_or_else(|| RunsError::NoTask(id.to_owned()))?;
-        let limits = limits(&Workload::Stored(task.module))?;
-        let new = task.queue.retry(tenant, &task.id, limits).map_err(RunsError::from)?;
-        Ok(self.show(tenant, &new.to_string())?)
     }
 }
 

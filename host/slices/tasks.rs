@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 pub use self::kind::{SliceJob, SliceKind};
 pub use self::limits::QueueLimits;
-pub use self::store::{OpenedTasks, TaskStore};
+use self::store::{OpenedTasks, TaskStore};
 pub use self::task::{Task, TaskOutcome, TaskOutput, TaskWorkload};
 use crate::base::time::Clock;
 use crate::job::Tenant;

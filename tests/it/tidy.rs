@@ -45,7 +45,7 @@ fn read(path: impl AsRef<Path>) -> String {
 /// The names of the modules that a file declares, in their order.
 fn declared(file: &Path) -> Vec<String> {
     let name = |line: &str| {
-        let line = line.trim_start_matches("pub ");
+        let line = line.split_once(' ').filter(|_| line.starts_with("pub")).map_or(line, |it| it.1);
         Some(line.strip_prefix("mod ")?.strip_suffix(';')?.to_owned())
     };
     read(file).lines().filter_map(name).collect()

@@ -156,20 +156,8 @@ impl<W: Write> Write for LineWriter<W> {
 /// Logs a message to the owner while the node opens.
 pub fn notice(notice: OpenNotice) {
     match notice {
-        OpenNotice::Waiting { directory } => {
-            tracing::info!("waiting until another process releases `{}`", directory.display());
-        }
-        OpenNotice::StoreMovedAside { to, finding } => {
-            tracing::warn!(
-                "the proof store {finding}; it was moved to `{}`, and a new one was created",
-                to.display()
-            );
-        }
-        OpenNotice::ConfigWasEmpty { path } => {
-            tracing::warn!("`{}` was empty; it now contains the defaults", path.display());
-        }
-        OpenNotice::StateWasOpen(state) => tracing::warn!("{state}"),
-        OpenNotice::PricesLost { result } => tracing::warn!("{result}"),
+        OpenNotice::Waiting { .. } => tracing::info!("{notice}"),
+        _ => tracing::warn!("{notice}"),
     }
 }
 

@@ -1,11 +1,11 @@
 //! Pages for a buyer: an account with its statement, and the prices of this node.
 
-use compute_market::{Account, Money};
+use compute_market::{Account, AccountSummary, LedgerEntry, Money};
 use maud::{Markup, html};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::accounts::{AccountFigures, AccountReader, StatementLine};
+use super::accounts::AccountReader;
 use super::navigation::UiPage;
 use crate::base::program;
 use crate::base::text::printable;
@@ -48,7 +48,7 @@ pub async fn account(
     let figures = reader.account(account).await?;
     let usage = state.usage.usage(&reader, &figures, now_ms).await?;
     let statement = statement(&reader, &figures, until, caller, now_ms).await?;
-    let AccountFigures { account, unit, balance, held, used, .. } = &figures;
+    let AccountSummary { account, unit, balance, held, used, .. } = &figures;
     let is_buyer = matches!(account, Account::Buyer(_));
     Ok(html! {
         (heading(&format!("Account {}", name(account)), UiPage::Account.purpose()))
@@ -83,12 +83,12 @@ pub fn name(account: &Account) -> String {
 /// Renders the entries up to number `until`, the newest first.
 async fn statement(
     reader: &AccountReader,
-    figures: &AccountFigures,
+    figures: &AccountSummary,
     until: Option<u64>,
     caller: &Caller,
     now_ms: u64,
 ) -> Result<Markup, HttpProblem> {
-    let AccountFigures { account, unit, entries, .. } = figures;
+    let AccountSummary { account, unit, entries, .. } = figures;
     if *entries == 0 {
         return Ok(empty("No entries yet", &html! { "Deposits and charges appear here." }));
     }
@@ -100,7 +100,7 @@ async fn statement(
         let change = entry.change_of(account);
         balance += change;
         [
-            html! { (entry.kind) },
+            html! { (entry.kind.name()) },
             subject(entry, caller),
             ago(entry.time_unix_ms, now_ms),
             html! { @if change > Money::ZERO { span .good { "+" (change) } } @else { (change) } },
@@ -126,7 +126,7 @@ async fn statement(
 }
 
 /// Renders the reference and the run of an entry. Only its own token can open a run.
-fn subject(entry: &StatementLine, caller: &Caller) -> Markup {
+fn subject(entry: &LedgerEntry, caller: &Caller) -> Markup {
     html! {
         @if let Some(run) = &entry.run {
             @if caller.tenant.token() == Some(&run.token) {

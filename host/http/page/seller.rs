@@ -1,9 +1,9 @@
 //! Pages for a seller: the customers with their usage, and the earnings.
 
-use compute_market::{Account, Money};
+use compute_market::{Account, AccountSummary, Money};
 use maud::{Markup, html};
 
-use super::accounts::{AccountFigures, AccountReader};
+use super::accounts::AccountReader;
 use super::buyer::{name, tile};
 use super::navigation::UiPage;
 use super::usage::{AccountUsage, DAYS};
@@ -19,7 +19,7 @@ use crate::interface::problem::HttpProblem;
 async fn read(
     state: &AppState,
     caller: &Caller,
-) -> Result<(Vec<AccountFigures>, AccountUsage), HttpProblem> {
+) -> Result<(Vec<AccountSummary>, AccountUsage), HttpProblem> {
     let reader = AccountReader::new(state, caller);
     let accounts = reader.accounts().await?;
     let usage = match accounts.iter().find(|figures| figures.account == Account::House) {
@@ -29,7 +29,7 @@ async fn read(
     Ok((accounts, usage))
 }
 
-const fn is_buyer(figures: &&AccountFigures) -> bool {
+const fn is_buyer(figures: &&AccountSummary) -> bool {
     matches!(figures.account, Account::Buyer(_))
 }
 
@@ -40,7 +40,7 @@ fn link(account: &Account) -> Markup {
 pub async fn customers(state: &AppState, caller: &Caller) -> Result<Markup, HttpProblem> {
     let (accounts, usage) = read(state, caller).await?;
     let (buyers, unit) = (accounts.iter().filter(is_buyer), state.market.market.unit());
-    let rows = buyers.clone().map(|AccountFigures { account, balance, held, used, .. }| {
+    let rows = buyers.clone().map(|AccountSummary { account, balance, held, used, .. }| {
         let balance = html! { span .bad[*balance <= Money::ZERO] { (balance) } };
         [link(account), balance, html! { (held) }, html! { (used) }]
     });
@@ -73,7 +73,7 @@ pub async fn earnings(state: &AppState, caller: &Caller) -> Result<Markup, HttpP
     let owed = accounts.iter().filter(|figures| {
         !is_buyer(figures) && !matches!(figures.account, Account::House | Account::Outside)
     });
-    let balance = |figures: &AccountFigures| figures.balance;
+    let balance = |figures: &AccountSummary| figures.balance;
     let kinds = usage.kinds.iter().map(|(kind, sum)| {
         [html! { (kind) }, html! { (count(sum.entries)) }, html! { (sum.amount) }]
     });
@@ -105,7 +105,7 @@ pub async fn earnings(state: &AppState, caller: &Caller) -> Result<Markup, HttpP
 
 /// Renders the form that records money which has moved outside.
 fn transfer_form<'a>(
-    accounts: impl Iterator<Item = &'a AccountFigures>,
+    accounts: impl Iterator<Item = &'a AccountSummary>,
     kinds: &[&str],
     unit: &str,
 ) -> Markup {

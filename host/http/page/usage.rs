@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use compute_market::{Account, Money};
+use compute_market::{Account, AccountSummary, LedgerEntry, Money};
 use maud::{Markup, html};
 use parking_lot::Mutex;
 
-use super::accounts::{AccountFigures, AccountReader, StatementLine};
+use super::accounts::AccountReader;
 use crate::base::time::timestamp;
 use crate::interface::chart::{ChartBar, bar_chart};
 use crate::interface::figures::{count, counted};
@@ -36,7 +36,7 @@ pub struct AccountUsage {
     /// The billed runs of each day since 1970, in UTC.
     days: BTreeMap<u64, EntrySum>,
     /// The changes of the balance, by the name of the entry's kind.
-    pub kinds: BTreeMap<String, EntrySum>,
+    pub kinds: BTreeMap<&'static str, EntrySum>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -57,7 +57,7 @@ impl UsageCache {
     pub async fn usage(
         &self,
         reader: &AccountReader,
-        figures: &AccountFigures,
+        figures: &AccountSummary,
         now_ms: u64,
     ) -> Result<AccountUsage, HttpProblem> {
         let account = &figures.account;
@@ -78,9 +78,9 @@ impl UsageCache {
 }
 
 impl AccountUsage {
-    fn add(&mut self, account: &Account, entry: &StatementLine) {
+    fn add(&mut self, account: &Account, entry: &LedgerEntry) {
         self.read += 1;
-        self.kinds.entry(entry.kind.clone()).or_default().add(entry.change_of(account));
+        self.kinds.entry(entry.kind.name()).or_default().add(entry.change_of(account));
         // A refund may name a run too, but no buyer pays it.
         if entry.run.is_some() && matches!(entry.from, Account::Buyer(_)) {
             self.days.entry(entry.time_unix_ms / DAY_MS).or_default().add(entry.amount);
@@ -129,26 +129,31 @@ impl AccountUsage {
 
 #[cfg(test)]
 mod tests {
-    use super::super::accounts::StatementRun;
+    use serde_json::json;
+
     use super::*;
 
     #[test]
     fn only_charges_are_usage_and_every_kind_has_a_sum() {
-        let (shop, mut usage) = (Account::Buyer("shop".to_owned()), AccountUsage::default());
-        for (time_unix_ms, kind, from, units) in [
-            (DAY_MS - 1, "charge", &shop, 1),
-            (DAY_MS, "charge", &shop, 2),
-            (DAY_MS, "stopped", &shop, 4),
-            (DAY_MS, "unheard-of", &Account::House, 8),
+        let shop = Account::Buyer("shop".to_owned());
+        let mut usage = AccountUsage::default();
+        let run = json!({
+            "token": "", "slice_id": "", "price_list": 1, "lane": "", "gas": 0, "bytes": 0,
+        });
+        for (time_unix_ms, kind, from, to, amount) in [
+            (DAY_MS - 1, "charge", &shop, &Account::House, "1"),
+            (DAY_MS, "charge", &shop, &Account::House, "2"),
+            (DAY_MS, "stopped", &shop, &Account::House, "4"),
+            (DAY_MS, "refund", &Account::House, &shop, "8"),
         ] {
-            let (token, slice_id, lane) = Default::default();
-            let run = Some(StatementRun { token, slice_id, lane });
-            let (kind, from, amount) = (kind.to_owned(), from.clone(), Money::from_units(units));
-            let entry = StatementLine { time_unix_ms, kind, from, amount, reference: None, run };
-            usage.add(&shop, &entry);
+            let entry = json!({
+                "time_unix_ms": time_unix_ms, "kind": kind, "from": from, "to": to,
+                "amount": amount, "run": run,
+            });
+            usage.add(&shop, &serde_json::from_value(entry).unwrap());
         }
         let sum = |entries, amount: &str| EntrySum { entries, amount: amount.parse().unwrap() };
         assert_eq!(usage.days, [(0, sum(1, "1")), (1, sum(2, "6"))].into());
-        assert_eq!((usage.kinds["charge"], usage.kinds["unheard-of"]), (sum(2, "-3"), sum(1, "8")));
+        assert_eq!((usage.kinds["charge"], usage.kinds["refund"]), (sum(2, "-3"), sum(1, "8")));
     }
 }

@@ -13,9 +13,8 @@ use super::kind::{MediaKind, VIDEOS};
 use super::names;
 use compute_base::digest::Digest;
 use compute_base::storage::digest_of;
-use compute_batch::NewFiles;
 use compute_batch::left_out::count_by_extension;
-use compute_batch::{files, tree};
+use compute_batch::{NewFiles, files, tree};
 use compute_sandbox::{ArchiveContent, ArchiveEntry, is_file_name, read_archive};
 
 /// An image or an audio file to convert.

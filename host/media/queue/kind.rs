@@ -189,10 +189,6 @@ impl ListedKind for VideoKind {
         Workload::Stored(VIDEO.digest())
     }
 
-    fn accepted_ms(task: &VideoTask) -> u64 {
-        task.accepted_ms
-    }
-
     fn end(outcome: &VideoOutcome) -> ListedEnd<'_> {
         match outcome {
             VideoOutcome::Done { video, notes, .. } => {

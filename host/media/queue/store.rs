@@ -272,8 +272,9 @@ impl VideoIndex {
 
     fn add(&mut self, id: TaskId, task: VideoTask) {
         self.last_number = self.last_number.max(task.number);
-        let input_bytes = task.bytes;
-        self.videos.insert(id, TaskInfo { task, input_bytes, ending: None, keeps_input: false });
+        let VideoTask { bytes: input_bytes, accepted_ms, .. } = task;
+        let video = TaskInfo { task, input_bytes, accepted_ms, ending: None, keeps_input: false };
+        self.videos.insert(id, video);
     }
 
     fn remove(&mut self, id: &TaskId) {

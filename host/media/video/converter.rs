@@ -85,11 +85,8 @@ pub struct ConcatenatedVideo {
     pub frames: u64,
     /// Remarks of the guests.
     pub notes: BTreeSet<String>,
-    to: String,
-    split: SliceProof,
-    plan: Vec<u8>,
-    jobs: Vec<SliceProof>,
-    last: SliceProof,
+    /// The proof, without the parts that [`ConcatenatedVideo::proof`] adds.
+    proofs: VideoProof,
     /// Output of the last job: the video, or its recipe.
     output: Vec<u8>,
     recipe: Option<Recipe>,
@@ -160,19 +157,17 @@ impl VideoConverter {
             true => Some(Recipe::read(&output, slice.metadata()?.len())?),
             false => None,
         };
-        Ok(ConcatenatedVideo {
-            frames: plan.frames(),
-            notes,
+        let frames = plan.frames();
+        let proofs = VideoProof {
             to: video.to.to_owned(),
             split: split.result.proof.clone(),
             plan: plan_bytes,
             jobs: jobs.into_iter().map(|job| job.proof).collect(),
             last: last.result.proof.clone(),
-            output,
-            recipe,
-            slice,
-            files,
-        })
+            recipe: None,
+            rest: Vec::new(),
+        };
+        Ok(ConcatenatedVideo { frames, notes, proofs, output, recipe, slice, files })
     }
 
     /// Converts a segment, unless an interrupted conversion has done so.
@@ -229,13 +224,9 @@ impl VideoConverter {
         slice: Option<&Path>,
         known_output: Option<Digest>,
     ) -> anyhow::Result<RunAnswer> {
-        let absolute = |path: &Path| std::path::absolute(path).map(Binary::of_path);
         let copy = slice.or(video.is_upload.then_some(video.source));
-        let file = BatchFile {
-            path: absolute(video.source)?,
-            copy: copy.map(absolute).transpose()?,
-            known_output,
-        };
+        let copy = copy.map(std::path::absolute).transpose()?.map(Binary::of_path);
+        let file = BatchFile { path: Binary::of_path(video.source.to_owned()), copy, known_output };
         let request = BatchRequest {
             limits: self.limits,
             no_cache: self.no_cache,
@@ -266,13 +257,9 @@ impl ConcatenatedVideo {
     pub fn proof(&self) -> std::io::Result<VideoProof> {
         let nothing = Recipe::default();
         Ok(VideoProof {
-            to: self.to.clone(),
-            split: self.split.clone(),
-            plan: self.plan.clone(),
-            jobs: self.jobs.clone(),
-            last: self.last.clone(),
             rest: proof::rest_of(self.recipe.as_ref().unwrap_or(&nothing), &self.slice)?,
             recipe: self.recipe.is_some().then(|| self.output.clone()),
+            ..self.proofs.clone()
         })
     }
 

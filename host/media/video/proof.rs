@@ -38,6 +38,7 @@ struct StoredVideoProof {
     rest: Vec<u8>,
 }
 
+#[derive(Clone)]
 pub struct VideoProof {
     /// Output format and options.
     pub to: String,

@@ -13,11 +13,7 @@ use super::{InferArgs, NOTES_MAX};
 use crate::model::Model;
 use crate::notes;
 use compute_base::digest::Digest;
-use compute_batch::BatchProgress;
-use compute_batch::BatchReporter;
-use compute_batch::NewFiles;
-use compute_batch::files;
-use compute_batch::{FileEnd, FilesSummary};
+use compute_batch::{BatchProgress, BatchReporter, FileEnd, FilesSummary, NewFiles, files};
 use compute_interface::terminal::{ExitStatus, print};
 use compute_slices::batch::SliceReport;
 use compute_slices::runner::{CacheSource, RunAnswer};
@@ -183,7 +179,11 @@ impl<'a> InferReporter<'a> {
 }
 
 impl BatchReporter for InferReporter<'_> {
-    fn report(&mut self, file: &Path, (result, _): SliceReport) -> anyhow::Result<()> {
+    fn report(
+        &mut self,
+        file: &Path,
+        SliceReport { result, .. }: SliceReport,
+    ) -> anyhow::Result<()> {
         let name = if self.args.describe { &self.args.model } else { file }.display();
         let processed = match &result {
             Err(failure) => Err((ExitStatus::Error, failure.message.clone())),

@@ -44,9 +44,12 @@ pub struct ProofParts {
 }
 
 impl ProofParts {
-    /// Creates a handle for the parts in a state directory. Their folder is created on first use.
     pub fn in_state(state: &Path) -> Self {
-        let directory = state.join("parts");
+        Self::new(&state.join("parts"))
+    }
+
+    /// Creates a handle for the parts in `directory`, which is created on first use.
+    pub fn new(directory: &Path) -> Self {
         Self {
             owner_texts: Folder::new(directory.join("owner"), TEXTS_MAX),
             shared_texts: directory.join("texts"),
@@ -194,7 +197,7 @@ mod tests {
     #[test]
     fn parts_of_a_job_are_found_by_the_digests_in_its_proof() {
         let directory = tempfile::tempdir().unwrap();
-        let parts = ProofParts::in_state(directory.path());
+        let parts = ProofParts::new(directory.path());
         let settings = RunSettings { args: b"webp 400"[..].into(), ..RunSettings::default() };
         let spec = JobSpec { workload: Workload::named("image").unwrap(), settings };
         let job = spec.on(Blob { blake3: Digest::of(b""), bytes: 0 });
@@ -207,7 +210,7 @@ mod tests {
         // Bytes that are not those of the digest are no part, and are replaced.
         fs::write(parts.owner_texts.path(&job.args), "jpg").unwrap();
         assert_eq!(parts.text(&Tenant::OWNER, &job.args), None);
-        let parts = ProofParts::in_state(directory.path());
+        let parts = ProofParts::new(directory.path());
         parts.keep(&Tenant::OWNER, &spec, &job);
         assert!(parts.text(&Tenant::OWNER, &job.args).is_some());
     }
@@ -215,14 +218,14 @@ mod tests {
     #[test]
     fn a_tenant_evicts_only_its_own_texts() {
         let directory = tempfile::tempdir().unwrap();
-        let parts = ProofParts::in_state(directory.path());
+        let parts = ProofParts::new(directory.path());
         let [quiet, busy] = ["quiet", "busy"].map(|name| name.parse::<Tenant>().unwrap());
         parts.keep_completion(&quiet, b"prompt", b"shared");
         parts.keep_completion(&busy, b"evicted", b"shared");
         for number in 0..2 * TEXTS_MAX {
             parts.keep_completion(&busy, &number.to_le_bytes(), b"");
         }
-        let parts = ProofParts::in_state(directory.path());
+        let parts = ProofParts::new(directory.path());
         let is_kept = |text: &str| parts.text_of_anyone(&Digest::of(text.as_bytes())).is_some();
         assert_eq!(["prompt", "shared", "evicted"].map(is_kept), [true, true, false]);
     }
@@ -230,11 +233,11 @@ mod tests {
     #[test]
     fn a_tenant_finds_its_own_texts_and_those_of_releases() {
         let directory = tempfile::tempdir().unwrap();
-        let parts = ProofParts::in_state(directory.path());
+        let parts = ProofParts::new(directory.path());
         let tenants = [Tenant::OWNER, "owner".parse().unwrap(), "other".parse().unwrap()];
         parts.keep_completion(&tenants[0], b"the owner's", b"");
         parts.keep_completion(&tenants[1], b"a token's", b"");
-        let of_releases = Folder::new(directory.path().join("parts/texts"), TEXTS_MAX);
+        let of_releases = Folder::new(directory.path().join("texts"), TEXTS_MAX);
         of_releases.keep(&Digest::of(b"old"), b"old", None).unwrap();
         let found_by = |text: &str| {
             let digest = Digest::of(text.as_bytes());

@@ -30,7 +30,7 @@ pub fn figure(service: &SliceService, tenant: &Tenant) -> Result<Markup, HttpPro
     let first = (service.now_ms() / HOUR_MS).saturating_sub(HOURS as u64 - 1);
     let mut hours = vec![Hour::default(); HOURS];
     for proof in service.runner.newest(tenant, u64::MAX).take(RUNS_MAX) {
-        let (_, proof) = proof.map_err(|error| HttpProblem::of_host("store", &error))?;
+        let (_, proof) = proof?;
         let observed = proof.observed();
         let Some(at) = (observed.started_unix_ms / HOUR_MS).checked_sub(first) else { break };
         let hour = &mut hours[(at as usize).min(HOURS - 1)];

@@ -52,8 +52,7 @@ fn content(
     ShownRun { summary: run, log }: &ShownRun,
 ) -> Result<Markup, HttpProblem> {
     let slice_id = run.slice_id.as_ref().and_then(|id| id.parse().ok());
-    let proof = slice_id.map(|id| service.runner.proof(tenant, &id)).transpose();
-    let proof = proof.map_err(|error| HttpProblem::of_host("store", &error))?.flatten();
+    let proof = slice_id.map(|id| service.runner.proof(tenant, &id)).transpose()?.flatten();
     let task = service.runs.task(tenant, run.task.as_deref().unwrap_or_default())?;
     Ok(html! {
         p .outcome data-final[run.outcome.is_some()] {
@@ -191,7 +190,7 @@ pub fn usual_gas(
     module: &Digest,
 ) -> Result<Option<u64>, HttpProblem> {
     for proof in service.runner.newest(tenant, u64::MAX).take(SEARCHED) {
-        let (_, proof) = proof.map_err(|error| HttpProblem::of_host("store", &error))?;
+        let (_, proof) = proof?;
         if proof.job().module == *module && proof.outcome().is_done() {
             return Ok(Some(proof.claim().gas()));
         }

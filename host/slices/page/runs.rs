@@ -137,7 +137,7 @@ pub fn list(service: &SliceService, caller: &Caller, query: &str) -> Result<Mark
     })
 }
 
-fn table(caption: &str, runs: &[RunSummary], now_ms: u64) -> Markup {
+pub(super) fn table(caption: &str, runs: &[RunSummary], now_ms: u64) -> Markup {
     html! {
         table .stacks {
             caption { (caption) }

@@ -5,18 +5,17 @@ use std::time::SystemTime;
 use maud::{Markup, html};
 
 use super::run::{gas, usual_gas};
-use super::runs::module;
+use super::runs::{module, table};
 use crate::base::time::unix_ms;
-use crate::job::Workload;
 use crate::runner::ActiveRun;
+use crate::runs::{ListRuns, RunState};
 use crate::service::SliceService;
-use crate::tasks::SliceStatus;
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::figures::{ago, bar, bytes, count, short};
 use compute_interface::problem::HttpProblem;
 
-/// Limit on the waiting slices that the web UI shows.
+/// Limit on the waiting tasks that the web UI shows.
 const WAITING_MAX: usize = 10;
 
 pub fn render(service: &SliceService, caller: &Caller) -> Result<Markup, HttpProblem> {
@@ -24,8 +23,9 @@ pub fn render(service: &SliceService, caller: &Caller) -> Result<Markup, HttpPro
     let mut running = service.runner.running();
     running.retain(|run| sees_all || run.tenant == caller.tenant);
     running.sort_by_key(|run| run.since);
-    let waiting = service.queue.waiting(&caller.tenant, WAITING_MAX);
-    let (waiting, first) = waiting.map_err(|error| HttpProblem::of_host("store", &error))?;
+    let state = Some(RunState::Waiting);
+    let list = ListRuns { state, max: Some(WAITING_MAX), ..ListRuns::default() };
+    let waiting = service.runs.page(&caller.tenant, &list)?;
     let now_ms = service.now_ms();
     Ok(html! {
         @if running.is_empty() {
@@ -33,8 +33,9 @@ pub fn render(service: &SliceService, caller: &Caller) -> Result<Markup, HttpPro
         } @else {
             (running_table(service, &running, sees_all, now_ms)?)
         }
-        @if waiting > 0 {
-            (waiting_table(service, waiting, &first, now_ms))
+        @if !waiting.runs.is_empty() {
+            (table("Waiting, the newest first", &waiting.runs, now_ms))
+            @if waiting.next.is_some() { p { a href="runs?show=waiting" { "All waiting tasks" } } }
         } @else if !sees_all {
             p .none { "No slice of yours is waiting." }
         }
@@ -112,44 +113,4 @@ fn running_table(
 fn key(run: &ActiveRun) -> String {
     let since = run.since.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     format!("{}-{}", run.tenant.token().unwrap_or_default(), since.as_nanos())
-}
-
-fn waiting_table(
-    service: &SliceService,
-    count_of_all: u64,
-    first: &[SliceStatus],
-    now_ms: u64,
-) -> Markup {
-    html! {
-        table .stacks {
-            caption {
-                "Waiting: " (count(count_of_all))
-                @if count_of_all > first.len() as u64 { "; the next " (first.len()) " are shown" }
-            }
-            thead {
-                tr {
-                    th scope="col" { "Task" }
-                    th scope="col" { "Module" }
-                    th scope="col" { "Slice" }
-                    th scope="col" { "Accepted" }
-                }
-            }
-            tbody {
-                @for status in first {
-                    @let task = &status.known.task;
-                    @let id = task.id.to_string();
-                    tr data-key=(id) {
-                        th scope="row" { a href={ "runs/" (id) } { (short(&id)) } }
-                        td data-label="Module" {
-                            @let workload = Workload::from(task.workload);
-                            @let modules = service.runner.modules();
-                            (module(&modules.name_of(&workload.digest(), workload.name())))
-                        }
-                        td data-label="Slice" { (bytes(status.known.input_bytes)) }
-                        td data-label="Accepted" { (ago(task.accepted_ms, now_ms)) }
-                    }
-                }
-            }
-        }
-    }
 }

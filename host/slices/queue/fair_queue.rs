@@ -2,7 +2,6 @@
 //! many tasks one tenant has, each task of another tenant waits for at most one of them per own
 //! task.
 
-use super::id::TaskId;
 use super::kind::WaitingTask;
 use crate::base::round_robin::RoundRobin;
 use crate::job::Tenant;
@@ -28,12 +27,6 @@ impl FairQueue {
         self.0.remove(tenant, *number);
     }
 
-    /// Returns how many tasks of a tenant wait, and the first `max` of them.
-    pub fn first_of(&self, tenant: &Tenant, max: usize) -> (u64, Vec<TaskId>) {
-        let Some(own) = self.0.entries(tenant) else { return (0, Vec::new()) };
-        (own.len() as u64, own.values().take(max).map(|waiting| waiting.id).collect())
-    }
-
     /// Returns how many tasks would run before this one, in the current state.
     pub fn ahead(&self, tenant: &Tenant, number: u64) -> u64 {
         let Some(own) = self.0.entries(tenant) else { return 0 };
@@ -55,6 +48,7 @@ impl FairQueue {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::queue::TaskId;
 
     fn waiting(tenant: &str, number: u64) -> WaitingTask {
         let mut id = [0; 16];

@@ -113,6 +113,7 @@ pub struct WaitingTask {
 pub struct TaskInfo<T, O> {
     pub task: T,
     pub input_bytes: u64,
+    pub accepted_ms: u64,
     /// `None` while the task has not ended.
     pub ending: Option<O>,
     /// Whether the task has ended and can be submitted again, because its input is still stored.

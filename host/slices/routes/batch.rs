@@ -12,7 +12,9 @@ use tokio::sync::mpsc;
 use tokio::task::block_in_place;
 
 use crate::base::binary::Binary;
-use crate::batch::{Batch, BatchEvent, BatchPart, BatchRequest, BatchRunner, Failure, send_answer};
+use crate::batch::{
+    Batch, BatchEvent, BatchPart, BatchRequest, BatchRunner, Failure, SliceReport, send_answer,
+};
 use crate::service::SliceService;
 use compute_interface::event_stream;
 
@@ -54,10 +56,10 @@ async fn run(
                 BatchPart::Written(piece) => {
                     events.send(BatchEvent::Written { piece: Binary(piece) }).await
                 }
-                BatchPart::Ended((Ok(answer), certificate)) => {
+                BatchPart::Ended(SliceReport { result: Ok(answer), certificate }) => {
                     send_answer(answer, certificate, events).await
                 }
-                BatchPart::Ended((Err(failure), _)) => {
+                BatchPart::Ended(SliceReport { result: Err(failure), .. }) => {
                     events.send(BatchEvent::NotRun(failure)).await
                 }
             };

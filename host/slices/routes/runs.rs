@@ -7,12 +7,15 @@ use compute_interface::auth::Caller;
 use compute_interface::problem::HttpProblem;
 use compute_interface::query::Parameters;
 
-use crate::job::{LimitsChoice, Tenant};
-use crate::runs::{CancelRun, ListRuns, RetryRun, RunPage, ShowRun, ShownRun, check_limits};
+use crate::job::{LimitsChoice, Tenant, Workload};
+use crate::queue::TaskId;
+use crate::runs::{
+    CancelRun, ListRuns, RetryRun, RunPage, RunsError, ShowRun, ShownRun, check_limits,
+};
 use crate::service::SliceService;
 
 /// Returns the tenant whose runs `caller` asks for: its own, or those of `token`.
-fn tenant_of(caller: &Caller, token: Option<&str>) -> Result<Tenant, HttpProblem> {
+pub fn tenant_of(caller: &Caller, token: Option<&str>) -> Result<Tenant, HttpProblem> {
     caller.require(Permission::Run)?;
     let Some(token) = token else { return Ok(caller.tenant.clone()) };
     caller.require(Permission::Admin)?;
@@ -110,15 +113,24 @@ pub async fn retry(
     Parameters(query): Parameters<RetryRun>,
 ) -> Result<Json<ShownRun>, HttpProblem> {
     let tenant = tenant_of(&caller, query.token.as_deref())?;
-    let SliceService { runs, pools, defaults, .. } = service;
+    let new = resubmit(&service, caller, RetryRun { id, ..query }).await?;
+    Ok(Json(service.runs.show(&tenant, &new.to_string())?))
+}
+
+/// Submits a failed task of any kind once more, and returns the id of the new one.
+pub async fn resubmit(
+    service: &SliceService,
+    caller: Caller,
+    RetryRun { id, gas, timeout_ms, token }: RetryRun,
+) -> Result<TaskId, HttpProblem> {
+    let tenant = tenant_of(&caller, token.as_deref())?;
+    let SliceService { runs, pools, defaults, .. } = service.clone();
     let owner = caller.tenant.clone();
     let submit = move || {
-        runs.retry(&tenant, &id, |workload| {
-            let RetryRun { gas, timeout_ms, .. } = query;
-            let limits = LimitsChoice { gas, timeout_ms, ..LimitsChoice::default() };
-            check_limits(&caller, &limits, &defaults.allowance(workload))?;
-            Ok::<_, HttpProblem>(limits)
-        })
+        let task = runs.task_named(&tenant, &id)?.ok_or(RunsError::NoTask(id))?;
+        let limits = LimitsChoice { gas, timeout_ms, ..LimitsChoice::default() };
+        check_limits(&caller, &limits, &defaults.allowance(&Workload::Stored(task.module)))?;
+        Ok(task.queue.retry(&tenant, &task.id, limits)?)
     };
-    Ok(Json(pools.on_disk(&owner, compute_market::carry(submit)).await??))
+    pools.on_disk(&owner, compute_market::carry(submit)).await?
 }

@@ -3,11 +3,10 @@
 pub mod upload;
 mod query;
 pub mod media;
-pub mod output;
+pub(crate) mod output;
 pub mod tasks;
 pub mod events;
-pub mod retry;
-pub mod handler;
+pub(super) mod handler;
 
 use std::sync::Arc;
 
@@ -218,8 +217,7 @@ async fn check_id(
         return Ok(());
     };
     let (runner, owner, key) = (service.runner.clone(), tenant.clone(), id.clone());
-    let known = service.pools.on_disk(tenant, move || runner.proof(&owner, &key)).await?;
-    let known = known.map_err(|error| HttpProblem::of_host("store", &error))?;
+    let known = service.pools.on_disk(tenant, move || runner.proof(&owner, &key)).await??;
     let input_bytes = length.filter(|_| !is_form(headers));
     match known {
         Some(known) if !head.may_be(known.job(), input_bytes) => {
@@ -376,16 +374,14 @@ pub async fn proof(
     let runner = service.runner.clone();
     if format == ResponseFormat::Certificate {
         let find = move || runner.certificate(&tenant, &id);
-        let found = service.pools.on_disk(&caller.tenant, find).await?;
-        let found = found.map_err(|error| HttpProblem::of_host("store", &error))?;
+        let found = service.pools.on_disk(&caller.tenant, find).await??;
         let found = found.ok_or_else(|| {
             let detail = "no several owners have run this slice; run it with `quorum`";
             HttpProblem::new(404, "no_certificate", detail)
         })?;
         return Ok(([(CONTENT_TYPE, negotiate::CERTIFICATE)], found.to_bytes()).into_response());
     }
-    let proof = service.pools.on_disk(&caller.tenant, move || runner.proof(&tenant, &id)).await?;
-    let proof = proof.map_err(|error| HttpProblem::of_host("store", &error))?;
+    let proof = service.pools.on_disk(&caller.tenant, move || runner.proof(&tenant, &id)).await??;
     let proof = proof.ok_or_else(|| {
         HttpProblem::new(404, "no_such_proof", "this node has no proof for this slice id")
     })?;

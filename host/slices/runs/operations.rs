@@ -117,9 +117,11 @@ pub struct RetryRun {
     pub id: String,
     /// Gas limit in place of that of the failed task
     #[arg(long, value_name = "N", value_parser = counts::<u64>(1..=i64::MAX as u64))]
+    #[param(minimum = 1, maximum = 9_223_372_036_854_775_807_u64)]
     pub gas: Option<u64>,
     /// Time limit in place of that of the failed task, such as 30s; as a parameter, in milliseconds
     #[arg(long = "timeout", value_name = "TIME", value_parser = duration_ms)]
+    #[param(minimum = 1, maximum = 9_223_372_036_854_775_807_u64)]
     pub timeout_ms: Option<u64>,
     /// The token that has requested the task, which needs the permission `admin` [default:
     /// yourself]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::operations::{ListRuns, RunPage};
 use super::position::{NotAPosition, RunPosition};
 use super::queues::AnyQueue;
-use super::summary::RunSummary;
+use super::summary::{RunState, RunSummary};
 use super::{NodeRuns, RunsError, module_digest};
 use crate::digest::Digest;
 use crate::job::Tenant;
@@ -39,9 +39,12 @@ impl NodeRuns {
         let mut position = list.after.clone().unwrap_or_else(|| self.position(u64::MAX));
         let mut sources: Vec<_> =
             self.sources(tenant, &position)?.into_iter().map(Iterator::peekable).collect();
+        let may_have_ended = !matches!(list.state, Some(RunState::Waiting | RunState::Running));
         let mut runs = Vec::new();
         for _ in 0..READ_MAX {
-            let Some(index) = next_source(&mut sources) else {
+            let next = next_source(&mut sources);
+            let is_wanted = |(_, is_unfinished): &(usize, bool)| *is_unfinished || may_have_ended;
+            let Some((index, _)) = next.filter(is_wanted) else {
                 return Ok(RunPage { runs, next: None });
             };
             if runs.len() == list.max.unwrap_or(PAGE_RUNS) {
@@ -127,8 +130,9 @@ fn tasks<'a>(
     })
 }
 
-/// Returns the index of the source whose next entry comes first. An error precedes all entries.
-fn next_source(sources: &mut [Peekable<ListSource<'_>>]) -> Option<usize> {
+/// Returns the index of the source whose next entry comes first, and whether that is unfinished. An
+/// error precedes all entries.
+fn next_source(sources: &mut [Peekable<ListSource<'_>>]) -> Option<(usize, bool)> {
     let rank = |entry: &Result<ListEntry, _>| match entry {
         Ok(entry) => (!entry.has_ended(), entry.summary.started_unix_ms),
         Err(_) => (true, u64::MAX),
@@ -136,7 +140,10 @@ fn next_source(sources: &mut [Peekable<ListSource<'_>>]) -> Option<usize> {
     let heads = sources.iter_mut().enumerate();
     let ranks = heads.filter_map(|(index, source)| Some((index, rank(source.peek()?))));
     // Of equal entries, the first source wins.
-    ranks.rev().max_by_key(|(_, rank)| *rank).map(|(index, _)| index)
+    ranks
+        .rev()
+        .max_by_key(|(_, rank)| *rank)
+        .map(|(index, (is_unfinished, _))| (index, is_unfinished))
 }
 
 impl ListEntry {

@@ -23,8 +23,6 @@ pub trait ListedKind: TaskKind {
 
     fn workload(task: &Self::Task) -> Workload;
 
-    fn accepted_ms(task: &Self::Task) -> u64;
-
     fn end(outcome: &Self::Outcome) -> ListedEnd<'_>;
 
     /// Opens a file of a task that has ended as [`ListedEnd::Files`].
@@ -144,7 +142,7 @@ impl<K: ListedKind> AnyQueue for Queue<K> {
             module: self.runner().modules().name_of(&module, workload.name()),
             reason: status.shortfall,
             input_bytes: status.known.input_bytes,
-            started_unix_ms: K::accepted_ms(&status.known.task),
+            started_unix_ms: status.known.accepted_ms,
             ..RunSummary::default()
         };
         let can_retry = status.known.keeps_input;
@@ -221,10 +219,6 @@ impl ListedKind for SliceKind {
 
     fn workload(task: &Task) -> Workload {
         task.workload.into()
-    }
-
-    fn accepted_ms(task: &Task) -> u64 {
-        task.accepted_ms
     }
 
     fn end(outcome: &TaskOutcome) -> ListedEnd<'_> {

@@ -172,8 +172,9 @@ impl TaskStore {
             Some(ended) => Some(ended.ending().ok_or(TaskStoreError::TaskDamaged { id: *id })?),
             None => None,
         };
-        let input_bytes = record.slice.bytes();
-        Ok(Some(TaskInfo { task, input_bytes, ending, keeps_input: record.keeps_input }))
+        let TaskRecord { slice, keeps_input, .. } = record;
+        let accepted_ms = task.accepted_ms;
+        Ok(Some(TaskInfo { task, input_bytes: slice.bytes(), accepted_ms, ending, keeps_input }))
     }
 
     /// Returns the tasks of `tenant` that failed without a run, newest first, with their numbers.

@@ -64,7 +64,7 @@ pub fn recheck(
     for engine in engines {
         let random_key = Some(proof.job().digest());
         let job = EngineJob { random_key, ..EngineJob::new(*engine, &guest.module, &inputs, 1) };
-        let what = match verifier.run(&checked((named, claimed), job)).pop() {
+        let what = match verifier.run(&checked(named, claimed, job)).pop() {
             Some((EngineResult::Found(found), _)) => differs(proof, &found),
             Some((EngineResult::Beyond(ClaimedAmount::Gas), _)) => Some(format!(
                 "more than {} gas (claimed: {})",
@@ -95,8 +95,8 @@ pub fn recheck(
 
 /// Returns the job for a run that is compared with a claim. It takes no checkpoints, because a
 /// claim has none to compare.
-fn checked(claimed: (Blob, Claimed), job: EngineJob) -> EngineJob {
-    EngineJob { window: None, claimed: Some(claimed), ..job }
+fn checked(output: Blob, claimed: Claimed, job: EngineJob) -> EngineJob {
+    EngineJob { window: None, claimed: Some((output, claimed)), ..job }
 }
 
 /// Returns the inputs in the world of the proof, or the reason why that is impossible.
@@ -164,7 +164,7 @@ mod tests {
             for gas in [0, 7, QUANTUM, u64::MAX] {
                 let claimed = Claimed { gas, output_bytes: 0 };
                 let job = EngineJob::new(EngineKind::Wasmi, &Arc::default(), &inputs, 1);
-                let job = checked((blob, claimed), job);
+                let job = checked(blob, claimed, job);
                 assert_eq!(job.gas_max(), gas.saturating_add(QUANTUM).min(gas_max));
                 assert!(job.window.is_none(), "nothing is hashed that nothing compares");
             }

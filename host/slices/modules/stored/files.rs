@@ -2,11 +2,12 @@
 //! files.
 
 use std::fs::{self, OpenOptions};
-use std::io::{self, Read as _, Write as _};
+use std::io::{Read as _, Write as _};
 use std::path::Path;
 
 use super::StoredError;
 use crate::base::private_file;
+use crate::storage::if_exists;
 
 /// Prefix of the names of unfinished files.
 pub const TEMPORARY: &str = ".new-";
@@ -38,11 +39,11 @@ pub fn read_up_to(path: &Path, bytes_max: u64) -> Result<Option<Vec<u8>>, Stored
         file.take(bytes_max.saturating_add(1)).read_to_end(&mut bytes)?;
         Ok(bytes)
     };
-    if_there(read()).map_err(StoredError::at(path))
+    if_exists(read()).map_err(StoredError::at(path))
 }
 
 pub fn delete(path: &Path) -> Result<(), StoredError> {
-    if_there(fs::remove_file(path)).map(drop).map_err(StoredError::at(path))
+    if_exists(fs::remove_file(path)).map(drop).map_err(StoredError::at(path))
 }
 
 /// Lists the names in a directory that are valid text. A missing directory has none.
@@ -54,19 +55,11 @@ pub fn entries(directory: &Path) -> Result<Vec<String>, StoredError> {
 
 /// The same, without a list of them.
 pub fn each_entry(directory: &Path, mut each: impl FnMut(&str)) -> Result<(), StoredError> {
-    let found = if_there(fs::read_dir(directory)).map_err(StoredError::at(directory))?;
+    let found = if_exists(fs::read_dir(directory)).map_err(StoredError::at(directory))?;
     for entry in found.into_iter().flatten() {
         if let Some(name) = entry.map_err(StoredError::at(directory))?.file_name().to_str() {
             each(name);
         }
     }
     Ok(())
-}
-
-fn if_there<T>(result: io::Result<T>) -> io::Result<Option<T>> {
-    match result {
-        Ok(value) => Ok(Some(value)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error),
-    }
 }

@@ -43,8 +43,7 @@ impl EndedRun {
             return Ok(Self { slice_id, output, task: Some(task.id) });
         }
         let proof = id.parse::<SliceId>().ok().map(|id| service.runner.proof(tenant, &id));
-        let proof = proof.transpose().map_err(|error| HttpProblem::of_host("store", &error))?;
-        let proof = proof.flatten().ok_or_else(|| {
+        let proof = proof.transpose()?.flatten().ok_or_else(|| {
             let detail = "this token has no run or task with this id, or it ended long ago";
             HttpProblem::new(404, "no_such_task", detail)
         })?;
@@ -63,8 +62,7 @@ impl EndedRun {
         service: &SliceService,
         tenant: &Tenant,
     ) -> Result<SliceProof, HttpProblem> {
-        let proof = service.runner.proof(tenant, &self.slice_id);
-        proof.map_err(|error| HttpProblem::of_host("store", &error))?.ok_or_else(|| {
+        service.runner.proof(tenant, &self.slice_id)?.ok_or_else(|| {
             HttpProblem::new(
                 410,
                 "proof_gone",
@@ -256,8 +254,7 @@ pub async fn log(
             return Ok(Some(log.into_bytes()));
         }
         let run = EndedRun::find(service, tenant, &id)?;
-        let logged = service.runner.logged(tenant, &run.slice_id);
-        let logged = logged.map_err(|error| HttpProblem::of_host("store", &error))?;
+        let logged = service.runner.logged(tenant, &run.slice_id)?;
         // Once the proof is evicted, the slice's id may belong to another job.
         let of_run = logged.filter(|(proof, _)| proof.output() == run.output);
         Ok::<_, HttpProblem>(of_run.map(|(_, log)| log))

@@ -1,4 +1,4 @@
-//! Tasks: slices that were accepted to be run later. Their status and cancellation.
+//! Tasks: slices that were accepted to be run later. Their status, cancellation and retry.
 
 use axum::Json;
 use axum::extract::{Path, State};
@@ -7,11 +7,12 @@ use axum::http::header::{HeaderName, HeaderValue, LOCATION};
 use axum::response::{IntoResponse, Response};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
+use super::super::runs::{resubmit, tenant_of};
 use super::super::schema::{TaskBody, TaskErrorBody};
 use crate::job::{SliceId, Tenant, built_in};
 use crate::proof::SliceProof;
 use crate::queue::{TaskId, TaskInfo, TaskPhase};
-use crate::runs::RunState;
+use crate::runs::{RetryRun, RunState};
 use crate::sandbox::Outcome;
 use crate::service::SliceService;
 use crate::tasks::{SliceStatus, TaskOutcome, TaskWorkload};
@@ -19,6 +20,7 @@ use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::negotiate::RESPOND_ASYNC;
 use compute_interface::problem::HttpProblem;
+use compute_interface::query::Parameters;
 use compute_interface::schema::TaskIdSchema;
 
 const PREFERENCE_APPLIED: HeaderName = HeaderName::from_static("preference-applied");
@@ -81,6 +83,38 @@ pub async fn cancel(
     body_of(&service, &tenant, &id).await.map(Json)
 }
 
+/// Submits a failed task once more.
+///
+/// The new task has the same module, arguments and input, and runs even if the result is known.
+#[utoipa::path(
+    post, path = "/v1/slices/{task}/retry", operation_id = "retryTask",
+    params(("task" = TaskIdSchema, Path,
+        description = "Task id: the field `task` of the response 202."), RetryRun),
+    responses(
+        (status = 202, body = TaskBody, description = "The new task is accepted, and on disk."),
+        (status = 404, description = "The caller has no task with this id, or the task ended long \
+            ago and was forgotten."),
+        (status = 409, description = "The task has not ended."),
+        (status = 410, description = "The node has no copy of the input: it keeps only that of \
+            failed tasks, and not forever. Submit the slice again."),
+        (status = 422, description = "A parameter is invalid, unknown, or higher than this node \
+            allows."),
+        (status = 429, description = "The queue or the token's share of it is full; retry after \
+            the seconds in `Retry-After`."),
+    ),
+)]
+pub async fn retry(
+    State(service): State<SliceService>,
+    caller: Caller,
+    Path(task): Path<String>,
+    Parameters(query): Parameters<RetryRun>,
+) -> Result<Response, HttpProblem> {
+    let tenant = tenant_of(&caller, query.token.as_deref())?;
+    status_of(&service, &tenant, &task.parse().map_err(|_| no_such_task())?).await?;
+    let new = resubmit(&service, caller, RetryRun { id: task, ..query }).await?;
+    accepted(&service, tenant, new).await
+}
+
 /// Returns the caller's tenant and the id of its task.
 pub fn parse_task(caller: &Caller, task: &str) -> Result<(Tenant, TaskId), HttpProblem> {
     caller.require(Permission::Run)?;
@@ -113,8 +147,7 @@ pub async fn log_of(
         _ => return Ok(None),
     };
     let (runner, owner) = (service.runner.clone(), tenant.clone());
-    let logged = service.pools.on_disk(tenant, move || runner.logged(&owner, &slice_id)).await?;
-    let logged = logged.map_err(|error| HttpProblem::of_host("store", &error))?;
+    let logged = service.pools.on_disk(tenant, move || runner.logged(&owner, &slice_id)).await??;
     // Once the proof is evicted, the slice's id may belong to another job.
     let is_of_task = |proof: &SliceProof| {
         (proof.outcome(), proof.output()) == (outcome, output)

@@ -130,6 +130,7 @@ fn accepted_tasks_are_unchanged_after_a_restart() {
         let known = TaskInfo {
             task: task.clone(),
             input_bytes: sizes[at] as u64,
+            accepted_ms: task.accepted_ms,
             ending: None,
             keeps_input: false,
         };
@@ -169,6 +170,7 @@ fn the_first_outcome_is_final_and_deletes_the_input() {
         store.task(&small.id).unwrap(),
         Some(TaskInfo {
             input_bytes: 10_000,
+            accepted_ms: 1,
             ending: Some(done("a")),
             task: small,
             keeps_input: false
