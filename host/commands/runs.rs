@@ -3,11 +3,11 @@
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use clap::Args;
 use indicatif::{HumanBytes, HumanDuration};
 
-use super::{ExitStatus, print, proof};
+use super::{ExitStatus, print, print_error, proof};
 use compute_base::text::printable;
 use compute_base::time::system_clock;
 use compute_batch::{ApiPart, Session};
@@ -75,6 +75,10 @@ pub fn list(args: ListArgs, session: &Session) -> anyhow::Result<ExitStatus> {
             page => page?,
         };
         runs.extend(page.runs);
+        ensure!(
+            page.next.is_none() || page.next != list.after,
+            "the node repeats a page of its list"
+        );
         list.after = page.next;
         if list.after.is_none() || runs.len() >= max as usize {
             break;
@@ -115,11 +119,18 @@ pub fn logs(args: LogsArgs, session: &Session) -> anyhow::Result<ExitStatus> {
 
 pub fn cancel(args: CancelArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let api = session.api(ApiPart::Runs)?;
+    let mut end = ExitStatus::Done;
     for id in args.tasks {
-        let ShownRun { summary, .. } = api.call(&CancelRun { id, ..args.cancel.clone() })?;
-        print(line(&summary, system_clock()).as_bytes())?;
+        match api.call(&CancelRun { id, ..args.cancel.clone() }) {
+            Ok(ShownRun { summary, .. }) => print(line(&summary, system_clock()).as_bytes())?,
+            Err(error @ ApiError::Refused(_)) => {
+                print_error("error", &error);
+                end = ExitStatus::Error;
+            }
+            Err(error) => return Err(error.into()),
+        }
     }
-    Ok(ExitStatus::Done)
+    Ok(end)
 }
 
 pub fn retry(repeat: RetryRun, session: &Session) -> anyhow::Result<ExitStatus> {

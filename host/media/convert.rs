@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use self::kind::{MediaKind, is_video_file};
 use self::targets::{NewFile, Source, Sources};
-use self::videos::{NewVideo, VideoOptions};
+use self::videos::NewVideo;
 use crate::options::format_of;
 use compute_base::digest::Digest;
 use compute_batch::files::make_output_directory;
@@ -103,7 +103,7 @@ pub fn convert(args: &ConvertArgs, session: &Session) -> anyhow::Result<ExitStat
     if kind.is_of_videos() {
         ensure!(!to_stdout, "the outputs of a video are files; name a directory with --out");
         let videos = args.videos(&sources)?;
-        let end = videos::convert(session, &videos, args.video_options(), &new_files)?;
+        let end = videos::convert(session, &videos, args, &new_files)?;
         if let Some(note) = sources.left_out() {
             print_error("note", &note);
         }
@@ -146,17 +146,6 @@ impl ConvertArgs {
                 videos.collect::<Vec<_>>()
             };
         Ok(sources.iter().flat_map(of_source).collect())
-    }
-
-    fn video_options(&self) -> VideoOptions {
-        VideoOptions {
-            jobs: self.batch.jobs,
-            limits: self.limits,
-            proof: self.proof,
-            no_cache: self.batch.no_cache,
-            json: self.batch.json,
-            may_replace: self.out.is_some(),
-        }
     }
 
     /// Returns whether the new file goes to standard output: where `--out` says so, and where a

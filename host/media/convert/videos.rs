@@ -15,6 +15,7 @@ use serde_json::json;
 
 use self::known::KnownVideos;
 use self::progress::FrameBar;
+use super::ConvertArgs;
 use crate::video::converter::{
     GuestFailure, SEGMENTS_AHEAD, VIDEOS_AT_ONCE, VideoConverter, VideoOrder,
 };
@@ -25,7 +26,6 @@ use compute_base::storage::digest_of;
 use compute_batch::{BatchClient, NewFiles, Session, with_client};
 use compute_interface::client::NodeClient;
 use compute_interface::terminal::{ExitStatus, print, print_error};
-use compute_slices::job::LimitsChoice;
 
 /// A video to make.
 pub struct NewVideo {
@@ -33,19 +33,6 @@ pub struct NewVideo {
     /// Format and options, such as `webm 720`.
     pub to: String,
     pub path: PathBuf,
-}
-
-/// Options of a command, which do not change the bytes of its videos.
-#[derive(Clone, Copy)]
-pub struct VideoOptions {
-    pub jobs: Option<u64>,
-    /// Limits of each step.
-    pub limits: LimitsChoice,
-    pub proof: bool,
-    pub no_cache: bool,
-    pub json: bool,
-    /// Whether the new video may replace another of this node.
-    pub may_replace: bool,
 }
 
 struct Converted {
@@ -59,7 +46,7 @@ struct Converted {
 /// All that the conversions of a command share.
 struct VideoCommand<'a> {
     converter: VideoConverter,
-    options: VideoOptions,
+    args: &'a ConvertArgs,
     new_files: &'a NewFiles,
     known: KnownVideos,
     bar: FrameBar,
@@ -69,7 +56,7 @@ struct VideoCommand<'a> {
 pub fn convert(
     session: &Session,
     videos: &[NewVideo],
-    options: VideoOptions,
+    args: &ConvertArgs,
     new_files: &NewFiles,
 ) -> anyhow::Result<ExitStatus> {
     let bar = FrameBar::default();
@@ -77,25 +64,25 @@ pub fn convert(
         let segments_ahead = match client {
             NodeClient::InProcess(_) => {
                 let cores = compute_base::process::cores();
-                2 * options.jobs.map_or(cores, |jobs| jobs as usize)
+                2 * args.batch.jobs.map_or(cores, |jobs| jobs as usize)
             }
             NodeClient::Socket(_) | NodeClient::Remote(_) => SEGMENTS_AHEAD,
         };
         let converter =
-            VideoConverter::new(client, options.limits, options.no_cache, segments_ahead);
+            VideoConverter::new(client, args.limits, args.batch.no_cache, segments_ahead);
         let known = KnownVideos::of(session);
-        let command = VideoCommand { converter, options, new_files, known, bar: bar.clone() };
+        let command = VideoCommand { converter, args, new_files, known, bar: bar.clone() };
         let command = &command;
         let mut ended = stream::iter(videos)
             .map(|video| async move { (video, command.convert(video).await) })
             .buffered(VIDEOS_AT_ONCE);
         let mut end = ExitStatus::Done;
         while let Some((video, converted)) = ended.next().await {
-            end = end.max(report(video, converted, options.json, &bar)?);
+            end = end.max(report(video, converted, args.batch.json, &bar)?);
         }
         Ok(end)
     };
-    let end = with_client(session, options.jobs, work);
+    let end = with_client(session, args.batch.jobs, work);
     bar.clear();
     Ok(end?.unwrap_or_else(|| {
         print_error("interrupted", &"finished segments are kept; repeat the command to resume");
@@ -173,7 +160,7 @@ impl VideoCommand<'_> {
             written.with_context(|| format!("cannot write `{}`", video.path.display()))?;
         drop(to);
         let proof_path = with_suffix(&video.path, ".proof");
-        if self.options.proof {
+        if self.args.proof {
             self.new_files.write(&proof_path, &concatenated.proof()?.to_bytes()?)?;
         } else if there != Some(digest) {
             self.new_files.remove(&proof_path)?;
@@ -199,13 +186,14 @@ impl VideoCommand<'_> {
         there: &Digest,
     ) -> anyhow::Result<Option<Converted>> {
         let is_same = self.known.find(conversion).as_ref() == Some(there);
+        // Only in a directory that the user has named may the new video replace another.
         ensure!(
-            is_same || self.options.may_replace,
+            is_same || self.args.out.is_some(),
             "`{}` exists, and is another video; choose another directory with --out",
             video.path.display()
         );
         let has_proof = || VideoProof::is_at(&with_suffix(&video.path, ".proof"));
-        let is_enough = is_same && !self.options.no_cache && (!self.options.proof || has_proof());
+        let is_enough = is_same && !self.args.batch.no_cache && (!self.args.proof || has_proof());
         let bytes = video.path.metadata()?.len();
         let notes = BTreeSet::new();
         Ok(is_enough.then_some(Converted { bytes, frames: 0, was_there: true, notes }))

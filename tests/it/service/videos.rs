@@ -115,7 +115,9 @@ fn commands_list_cancel_and_retry_a_queued_video() {
     );
 
     for id in [third, first] {
-        assert!(here.run(&format!("cancel {}", &id[..12])).output().contains("cancelled"));
+        let ran = here.run(&format!("cancel unknown {}", &id[..12]));
+        assert!(ran.stdout.contains("cancelled") && ran.stderr.contains("`unknown`"), "{ran:?}");
+        assert_eq!(ran.code, 2);
         assert_eq!(node.get(&format!("/v1/videos/{id}")).json()["error"]["code"], "cancelled");
     }
     assert!(here.run(&format!("logs {first}")).output().contains("cancelled by its client"));

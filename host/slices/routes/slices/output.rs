@@ -36,8 +36,8 @@ impl EndedRun {
         if let Some(task) = service.runs.task(tenant, id)? {
             let phase = service.queue.status(tenant, &task.id)?.map(|status| status.phase);
             let Some(TaskPhase::Ended(TaskOutcome::Done { slice_id, output, .. })) = phase else {
-                let detail = "the task has no output and no log; its status says whether it still \
-                    runs or has failed";
+                let detail =
+                    "the task has no such file; its status says whether it has ended, and how";
                 return Err(HttpProblem::new(409, "not_done", detail));
             };
             return Ok(Self { slice_id, output, task: Some(task.id) });
