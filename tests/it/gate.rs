@@ -28,6 +28,16 @@ fn code(fields: &str) -> &'static str {
 }
 
 #[test]
+fn report_and_gate_agree_on_a_segment_before_lowered_code() {
+    let segment = "(table 1 funcref) (elem (i32.const 5) 0)";
+    assert_eq!(code(&format!("{MEMORY} {RUN} {segment}")), "segment_range");
+    let lowered = "(func (drop (ref.i31 (i32.const 0))))";
+    let wasm = wat::parse_str(format!("(module {MEMORY} {RUN} {segment} {lowered})")).unwrap();
+    assert!(GateReport::of(&wasm, &GateLimits::DEFAULT).refusals.is_empty());
+    assert!(Admitted::new(wasm).is_ok());
+}
+
+#[test]
 fn the_gate_refuses_unknown_imports_and_exports() {
     for (expected, fields) in [
         ("no_run_export", MEMORY.to_owned()),

@@ -11,8 +11,13 @@ impl GatePass<'_> {
     /// Replaces the findings about `wasm` with those about its lowered form, if a feature may be
     /// the reason for a refusal.
     pub(super) fn retry_lowered(&mut self, wasm: &[u8]) {
-        let is_of_feature =
-            |it: &Refusal| matches!(it.rule, Rule::Invalid { .. } | Rule::Exceptions { .. });
+        // A pass that stops at a segment has not seen the code, and the lowering moves segments.
+        let is_of_feature = |it: &Refusal| {
+            matches!(
+                it.rule,
+                Rule::Invalid { .. } | Rule::Exceptions { .. } | Rule::SegmentRange { .. }
+            )
+        };
         if !self.refusals.iter().any(is_of_feature) {
             return;
         }
