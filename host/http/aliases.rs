@@ -2,6 +2,7 @@
 
 use axum::Router;
 use axum::extract::Request;
+use axum::http::header::ALLOW;
 use axum::http::{Method, StatusCode, Uri};
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse as _, Response};
@@ -15,20 +16,23 @@ struct RouteAlias {
     pattern: &'static str,
     /// Pattern of the route. If it has a query, the alias is only for reading.
     route: &'static str,
-    /// Id of its `GET` in the OpenAPI description, for generated clients. Without one, the
-    /// description lacks the alias.
+    /// Its `GET` in the OpenAPI description as `TAG/ID`, from which generated clients take their
+    /// names. Without one, the description lacks the alias.
     operation: Option<&'static str>,
 }
 
 const ALIASES: [RouteAlias; 12] = [
-    RouteAlias::of("/v1/slices", "/v1/runs?kind=slice").described("listRuns"),
-    RouteAlias::of("/v1/slices/{task}/input", "/v1/runs/{id}/input").described("showInput"),
-    RouteAlias::of("/v1/slices/{task}/log", "/v1/runs/{id}/log").described("showLog"),
-    RouteAlias::of("/v1/slices/{task}/output", "/v1/runs/{id}/output").described("showOutput"),
+    RouteAlias::of("/v1/slices", "/v1/runs?kind=slice").described("slices/listRuns"),
+    RouteAlias::of("/v1/slices/{task}/input", "/v1/runs/{id}/input").described("tasks/showInput"),
+    RouteAlias::of("/v1/slices/{task}/log", "/v1/runs/{id}/log").described("tasks/showLog"),
+    RouteAlias::of("/v1/slices/{task}/output", "/v1/runs/{id}/output")
+        .described("tasks/showOutput"),
     RouteAlias::of("/v1/slices/{task}/again", "/v1/slices/{task}/retry"),
     RouteAlias::of("/v1/runs/{id}/again", "/v1/runs/{id}/retry"),
-    RouteAlias::of("/v1/videos/{video}/output", "/v1/runs/{id}/output").described("showNewVideo"),
-    RouteAlias::of("/v1/videos/{video}/proof", "/v1/runs/{id}/proof").described("showVideoProof"),
+    RouteAlias::of("/v1/videos/{video}/output", "/v1/runs/{id}/output")
+        .described("videos/showNewVideo"),
+    RouteAlias::of("/v1/videos/{video}/proof", "/v1/runs/{id}/proof")
+        .described("videos/showVideoProof"),
     RouteAlias::of("/v1/films", "/v1/videos"),
     RouteAlias::of("/v1/films/{film}", "/v1/videos/{video}"),
     RouteAlias::of("/v1/films/{film}/output", "/v1/runs/{id}/output"),
@@ -43,7 +47,7 @@ pub fn with_aliases(routes: Router) -> Router {
 /// Sends the request for an alias to its route. The metrics count it under the alias.
 async fn rewrite(mut request: Request, next: Next) -> Response {
     let found = ALIASES.iter().find_map(|alias| Some((alias.pattern, alias.target(&request)?)));
-    let Some((pattern, target)) = found else { return next.run(request).await };
+    let Some((pattern, target)) = found else { return allow_reading(request, next).await };
     *request.uri_mut() = target;
     request.extensions_mut().insert(Route(pattern));
     let mut response = next.run(request).await;
@@ -52,6 +56,18 @@ async fn rewrite(mut request: Request, next: Next) -> Response {
         response = no_such_video().into_response();
     }
     response.extensions_mut().insert(Route(pattern));
+    response
+}
+
+/// Adds the methods of an alias that is only for reading to the `Allow` of its path.
+async fn allow_reading(request: Request, next: Next) -> Response {
+    let has_alias = ALIASES.iter().any(|alias| alias.pattern == request.uri().path());
+    let mut response = next.run(request).await;
+    if let Some(allow) = response.headers_mut().get_mut(ALLOW).filter(|_| has_alias)
+        && let Ok(all) = [b"GET,HEAD,", allow.as_bytes()].concat().try_into()
+    {
+        *allow = all;
+    }
     response
 }
 
@@ -96,9 +112,11 @@ fn around_parameter(pattern: &str) -> Option<[&str; 3]> {
 pub fn describe(api: &mut OpenApi) {
     for RouteAlias { pattern, route, operation } in ALIASES {
         let (path, query) = route.split_once('?').unwrap_or((route, ""));
-        let get = operation.and_then(|_| api.paths.paths.get(path)?.get.clone());
+        let Some((tag, id)) = operation.and_then(|name| name.split_once('/')) else { continue };
+        let get = api.paths.paths.get(path).and_then(|item| item.get.clone());
         let Some(mut get) = get else { continue };
-        get.operation_id = operation.map(str::to_owned);
+        get.tags = Some(vec![tag.to_owned()]);
+        get.operation_id = Some(id.to_owned());
         get.deprecated = Some(Deprecated::True);
         get.summary = Some(format!("Alias of `{route}`."));
         get.parameters.get_or_insert_default().retain_mut(|parameter| {

@@ -36,6 +36,7 @@ class Run:
     output_bytes: int | None = None
     gas: int | None = None
     duration_us: int | None = None
+    kind: str = "slice"
 
     @classmethod
     def from_json(cls, record: dict[str, Any]) -> Run:

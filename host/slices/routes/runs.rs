@@ -26,7 +26,7 @@ pub fn tenant_of(caller: &Caller, token: Option<&str>) -> Result<Tenant, HttpPro
 ///
 /// Tasks that have not ended come first, then all else by time; the newest is always first.
 #[utoipa::path(
-    get, path = "/v1/runs", operation_id = "listAllRuns", tag = "runs", params(ListRuns),
+    get, path = "/v1/runs", operation_id = "listAllRuns", tag = "slices", params(ListRuns),
     responses(
         (status = 200, body = RunPage, description = "A page of the list. With a filter it \
             may be short or empty although others follow."),
@@ -46,7 +46,7 @@ pub async fn list(
 
 /// Shows a task or run with its log.
 #[utoipa::path(
-    get, path = "/v1/runs/{id}", operation_id = "showRun", tag = "runs",
+    get, path = "/v1/runs/{id}", operation_id = "showRun", tag = "slices",
     params(("id" = String, Path,
         description = "Slice id or task id, or a prefix of one."), ShowRun),
     responses(
@@ -70,7 +70,7 @@ pub async fn show(
 
 /// Cancels a task that waits or runs.
 #[utoipa::path(
-    post, path = "/v1/runs/{id}/cancel", operation_id = "cancelRun", tag = "runs",
+    post, path = "/v1/runs/{id}/cancel", operation_id = "cancelRun", tag = "slices",
     params(("id" = String, Path, description = "Task id, or a prefix of one."), CancelRun),
     responses(
         (status = 200, body = ShownRun, description = "The task, which has ended."),
@@ -93,7 +93,7 @@ pub async fn cancel(
 
 /// Submits a failed task once more, also with other limits.
 #[utoipa::path(
-    post, path = "/v1/runs/{id}/retry", operation_id = "retryRun", tag = "runs",
+    post, path = "/v1/runs/{id}/retry", operation_id = "retryRun", tag = "slices",
     params(("id" = String, Path, description = "Task id, or a prefix of one."), RetryRun),
     responses(
         (status = 200, body = ShownRun, description = "The new task, which is on disk."),

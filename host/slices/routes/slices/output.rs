@@ -140,7 +140,7 @@ fn output_gone(reason: &str) -> HttpProblem {
 
 /// Returns the slice that the node made of an OpenAI request, for `node verify`.
 #[utoipa::path(
-    get, path = "/v1/runs/{id}/input", operation_id = "showRunInput", tag = "runs",
+    get, path = "/v1/runs/{id}/input", operation_id = "showRunInput", tag = "slices",
     params(("id" = SliceIdSchema, Path, description = "Slice id, percent-encoded.")),
     responses(
         (status = 200, body = BinarySchema, content_type = "application/octet-stream",
@@ -170,7 +170,7 @@ pub async fn input(
 /// The output of a task is stored, as is a recent completion. That of another run is only in
 /// memory, for a while.
 #[utoipa::path(
-    get, path = "/v1/runs/{id}/output", operation_id = "showRunOutput", tag = "runs",
+    get, path = "/v1/runs/{id}/output", operation_id = "showRunOutput", tag = "slices",
     params(
         ("id" = SliceIdSchema, Path,
             description = "Task id, the field `task` of the response 202; or a slice id, \
@@ -207,7 +207,7 @@ pub async fn output(
 
 /// Returns the proof of a task or a run, for `node verify`.
 #[utoipa::path(
-    get, path = "/v1/runs/{id}/proof", operation_id = "showRunProof", tag = "runs",
+    get, path = "/v1/runs/{id}/proof", operation_id = "showRunProof", tag = "slices",
     params(("id" = SliceIdSchema, Path, description = "Task id, or a slice id, percent-encoded.")),
     responses(
         (status = 200, description = "The proof of a slice, or the proofs of all jobs of a video.",
@@ -231,7 +231,7 @@ pub async fn proof(
 
 /// Returns the log of a task or a run.
 #[utoipa::path(
-    get, path = "/v1/runs/{id}/log", operation_id = "showRunLog", tag = "runs",
+    get, path = "/v1/runs/{id}/log", operation_id = "showRunLog", tag = "slices",
     params(("id" = SliceIdSchema, Path,
         description = "Task id, the field `task` of the response 202; or a slice id, \
             percent-encoded.")),

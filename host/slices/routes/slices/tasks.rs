@@ -87,7 +87,7 @@ pub async fn cancel(
 ///
 /// The new task has the same module, arguments and input, and runs even if the result is known.
 #[utoipa::path(
-    post, path = "/v1/slices/{task}/retry", operation_id = "retryTask",
+    post, path = "/v1/slices/{task}/retry", operation_id = "retryTask", tag = "retry",
     params(("task" = TaskIdSchema, Path,
         description = "Task id: the field `task` of the response 202."), RetryRun),
     responses(
