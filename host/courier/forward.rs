@@ -53,8 +53,7 @@ pub enum BundleContent {
 /// Result of a successful attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ForwardOutcome {
-    /// Reply of the peer, not verified yet: at most [`super::wire::ACKNOWLEDGEMENT_BYTES_MAX`]
-    /// bytes.
+    /// Reply of the peer, not verified yet: at most `ACKNOWLEDGEMENT_BYTES_MAX` bytes.
     Acknowledged(Vec<u8>),
     /// Exported. The acknowledgement returns by the same transport, and a later attempt finds it.
     Exported,
@@ -75,8 +74,7 @@ pub enum ForwardError {
         /// Reason code of `POST /v1/courier/bundles`, if the reply contains one: up to 64 of
         /// `a`-`z`, `0`-`9` and `_`.
         code: Option<String>,
-        /// The peer's signed refusal, not verified yet: up to [`super::wire::REFUSAL_BYTES_MAX`]
-        /// bytes.
+        /// The peer's signed refusal, not verified yet: up to `REFUSAL_BYTES_MAX` bytes.
         signed: Option<Vec<u8>>,
         /// Pause that the peer requested, at most `RETRY_AFTER_MAX`.
         retry_after: Option<Duration>,

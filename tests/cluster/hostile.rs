@@ -161,6 +161,8 @@ async fn an_owner_cannot_crowd_out_the_reports_of_others() {
     let node = serve(&Workplace::new(), &server.url());
     let anna = Member::of("anna", &server);
     let mallory = FakeMember::join(&server, "mallory").await;
+    // A heartbeat is lost unless the node listens already.
+    tokio::task::block_in_place(|| wait_for_members(&node, 1));
     mallory.beat().await;
     let slice = noise(0, 1 << 20);
     tokio::task::block_in_place(|| {

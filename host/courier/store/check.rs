@@ -65,7 +65,7 @@ impl FsckReport {
 }
 
 impl CourierStore {
-    /// Checks the store while it is in use, as [`CourierStore::fsck`] does. Damage that `fsck`
+    /// Checks the store while it is in use, as `fsck` does. Damage that `fsck`
     /// would repair by a rebuild is reported as a problem. Stops early when `is_over` returns true.
     pub fn check(&self, is_over: impl Fn() -> bool) -> Result<FsckReport, CourierStoreError> {
         let mut report = FsckReport::default();

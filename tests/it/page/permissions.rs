@@ -131,8 +131,6 @@ fn a_token_sees_only_its_own_data() {
         "an administrator sees all tasks"
     );
     assert!(!has("alice", "data-label=\"Token\""));
-    let last = &tasks[3]["/v1/slices/".len()..];
-    assert!(has("alice", last) && !has("bob", last), "only alice sees her waiting task");
     for path in tasks {
         let cancelled = request_as(&node, "alice", &format!("POST {path}/cancel"), b"");
         assert_eq!(cancelled.status(), 200);

@@ -65,7 +65,7 @@ fn an_expired_token_is_refused_and_its_tasks_end() {
     node.submit(&bob, "module=endless&gas=9e18&timeout_ms=1h", b"1");
     node.here.config(format!("{entry}\nexpires = 2020-01-01T00:00:00+01:00\n"));
     node.signal(rustix::process::Signal::HUP);
-    wait_until("the cancellation", || node.has_logged("cancelled the tasks"));
+    wait_until("the cancellation", || node.has_logged("cancelled the slices of revoked tokens"));
     let refused = node.request("GET /v1/modules", &bob, b"").json();
     assert!(refused["detail"].as_str().unwrap().contains("has expired"), "{refused}");
 }

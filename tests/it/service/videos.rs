@@ -143,8 +143,10 @@ fn commands_list_cancel_and_retry_a_queued_video() {
     for file in ["output", "proof"] {
         let content = node.get(&format!("/v1/runs/{again}/{file}"));
         assert_eq!(content.status(), 200);
-        assert!(content.body == node.get(&format!("/v1/videos/{second}/{file}")).body, "{file}");
+        assert!(content.body == node.get(&format!("/v1/videos/{again}/{file}")).body, "{file}");
     }
+    let output = |id: &str| node.get(&format!("/v1/runs/{id}/output")).body;
+    assert!(output(&again) == output(second));
     assert!(node.get(&format!("/runs/{again}")).text().contains("Save the output"));
     node.post(&format!("/v1/runs/{again}/retry"), b"").is_error(410, "input_gone");
 }
