@@ -7,6 +7,7 @@ mod called;
 mod connect;
 mod health;
 mod key;
+mod reload;
 mod serve;
 mod work;
 mod token;

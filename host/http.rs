@@ -36,6 +36,7 @@ use crate::interface::auth::{Authenticator, auth_layer, owner_layer};
 use crate::interface::client::OWNERS_BODY_BYTES_MAX;
 use crate::interface::disk::check_free_space;
 use crate::interface::forwarded::relative_links;
+use crate::interface::interim::interim_layer;
 use crate::interface::keys::KeyService;
 use crate::interface::line_limit::LineLimit;
 use crate::interface::log::{Routes as _, trace_request};
@@ -74,8 +75,13 @@ pub struct AppState {
     pub reserve: Reserve,
     pools: ServicePools,
     usage: page::UsageCache,
+    /// Adds a customer to the config, and returns the secret; `None` unless the node serves.
+    pub invite: Option<Arc<InviteCustomer>>,
     started: Instant,
 }
+
+#[doc(hidden)]
+pub type InviteCustomer = dyn Fn(&str) -> anyhow::Result<String> + Send + Sync;
 
 impl AppState {
     /// `stopping` is true when the node is to shut down.
@@ -111,7 +117,12 @@ impl AppState {
             videos: VideoService { queue: queues.videos, pools: pools.clone() },
             courier: Arc::new(courier),
             prices,
-            market: MarketService { market, signer: node.signer.clone(), pools: pools.clone() },
+            market: MarketService::new(
+                market,
+                node.signer.clone(),
+                node.keyring.clone(),
+                pools.clone(),
+            ),
             judge: Arc::new(judge),
             cluster: None,
             keys: KeyService { keyring: node.keyring, signer: Some(node.signer) },
@@ -119,6 +130,7 @@ impl AppState {
             reserve: node.reserve,
             pools,
             usage: page::UsageCache::default(),
+            invite: None,
             started: Instant::now(),
         }
     }
@@ -144,14 +156,16 @@ impl AppState {
 pub fn network_routes(state: AppState, authenticator: Arc<Authenticator>) -> Router {
     let connections = state.pools.connections.clone();
     let (metrics, stopping) = (state.metrics.http.clone(), state.stopping());
-    let market = state.market.market.clone();
+    let market = state.market.clone();
     routes(state)
-        .layer(from_fn_with_state(market, order_layer))
+        .layer(from_fn_with_state(market.clone(), order_layer))
         .layer(from_fn_with_state(stopping, answer_before_the_end))
         .layer(from_fn_with_state(authenticator.exposure(), relative_links))
         .layer(from_fn_with_state((authenticator, connections), auth_layer))
+        .layer(from_fn_with_state(market.market, page::sign_in_layer))
         .layer(from_fn(add_errors))
         .layer(from_fn_with_state(metrics, trace_request))
+        .layer(from_fn(interim_layer))
 }
 
 /// Returns the routes for the local socket, where every request is the owner's.

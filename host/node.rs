@@ -2,13 +2,14 @@
 
 mod data_dir;
 mod market;
+mod tokens;
 
 use std::fs::{DirBuilder, File};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use axum::{Extension, Router};
 use compute_market::{Market, MarketService};
@@ -23,6 +24,7 @@ use crate::digest::Digest;
 use crate::interface::keys::KeyService;
 use crate::interface::pools::ServicePools;
 use crate::job::Tenant;
+use crate::job::Workload;
 use crate::key::{KeyError, Keyring, Signer};
 use crate::media::{self, VideoQueue};
 use crate::models::{self, Models};
@@ -268,7 +270,11 @@ impl LockedDataDir {
         // The results of other machines are audited one at a time.
         let auditors = cluster_jobs.min(1) as u32;
         let node = self.open(config, capacity, recompile, Some(proofs), auditors)?;
-        node.runner.set_market(market.clone());
+        let defaults = node.config.run_defaults();
+        let timeout_of = move |workload: &Workload| {
+            Duration::from_millis(defaults.allowance(workload).timeout_ms)
+        };
+        node.runner.set_market(market.clone(), Box::new(timeout_of));
         let courier = open_courier(&directory, node.signer.clone(), &node.config)?;
         let queues = open_queues(&directory, &node, capacity, cluster_jobs)?;
         queues.slices.set_reserve(node.reserve.clone());
@@ -331,11 +337,9 @@ impl LockedDataDir {
     /// Opens the market alone, and returns its routes.
     pub fn market_routes(self) -> Result<Router, NodeError> {
         let config = self.directory.config()?;
-        let service = MarketService {
-            market: open_market(&self.directory, &config)?,
-            signer: signer(&self.keyring())?,
-            pools: self.pools(&config),
-        };
+        let market = open_market(&self.directory, &config)?;
+        let keyring = self.keyring();
+        let service = MarketService::new(market, signer(&keyring)?, keyring, self.pools(&config));
         Ok(service.routes().layer(Extension(Arc::new(self.lock))))
     }
 
@@ -367,8 +371,7 @@ fn signer(keyring: &Keyring) -> Result<Arc<Signer>, KeyError> {
 
 fn open_market(directory: &DataDir, config: &Config) -> Result<Arc<Market>, NodeError> {
     let market = Market::open(&directory.state().join("ledger"))?;
-    let terms = directory.market_terms(config).map_err(NodeError::Market)?;
-    market.offer(terms).map_err(NodeError::Market)?;
+    market.offer(directory.market_terms(config)).map_err(NodeError::Market)?;
     Ok(market)
 }
 

@@ -73,5 +73,6 @@ fn check(bytes: &[u8]) -> anyhow::Result<(ExitStatus, Vec<SignedStatement>)> {
     let file = NamedTempFile::new().unwrap();
     std::fs::write(&file, bytes).unwrap();
     let command = Command::parse_from([OsStr::new("check"), file.path().as_os_str()]);
-    check_statements(&command.args, false, &())
+    // A state directory without books.
+    check_statements(&command.args, false, &file.path().with_extension("state"), &())
 }

@@ -22,7 +22,7 @@ use compute_base::process;
 use compute_base::quantity::counts;
 use compute_interface::client::NodeClient;
 use compute_interface::terminal::{ExitStatus, interrupted, is_broken_pipe};
-use compute_remote::{RemoteOrder, WorkSample};
+use compute_remote::WorkSample;
 use compute_sandbox::{ROOT_TREE, WorldSettings};
 use compute_slices::batch::{
     AssetSource, BatchFile, BatchPart, BatchRequest, GuestSource, SliceReport,
@@ -131,11 +131,22 @@ pub fn execute(
     let client = match &session.remote {
         None => session.node.batch_client(&runtime, jobs)?,
         Some(order) => {
-            let sample = sample(session, order, &runtime, &request)?;
+            let sample = order.needs_sample().then(|| sample(session, &runtime, &request));
+            let sample = sample.transpose()?;
             if let Some(sample) = sample.as_ref().filter(|_| order.is_quote()) {
                 return runtime.block_on(order.quote(sample, args.json)).map(|()| ExitStatus::Done);
             }
-            NodeClient::Remote(runtime.block_on(order.open(sample.as_ref(), jobs))?)
+            let runner = runtime.block_on(order.open(sample.as_ref(), jobs))?;
+            if let Some(gas) =
+                runner.gas_for_sample(request.files.len()).filter(|_| sample.is_none())
+            {
+                let gas = Some(request.limits.gas.map_or(gas, |own| own.min(gas)));
+                let limits = LimitsChoice { gas, ..request.limits };
+                // A module or a model that only the remote has gets no estimate.
+                let request = BatchRequest { limits, ..request.clone() };
+                self::sample(session, &runtime, &request).iter().for_each(|it| runner.expect(it));
+            }
+            NodeClient::Remote(runner)
         }
     };
     if matches!(client, NodeClient::Socket(_)) {
@@ -151,16 +162,12 @@ pub fn execute(
     end
 }
 
-/// Runs a small, a medium and a large file of a batch here, if `order` needs an estimate.
+/// Runs a small, a medium and a large file of a batch here, for an estimate.
 fn sample(
     session: &Session,
-    order: &RemoteOrder,
     runtime: &Runtime,
     request: &BatchRequest,
-) -> anyhow::Result<Option<WorkSample>> {
-    if !order.needs_sample() {
-        return Ok(None);
-    }
+) -> anyhow::Result<WorkSample> {
     let sized = |file: &BatchFile| {
         let path = file.copy.as_ref().unwrap_or(&file.path).clone().into_path();
         Some((path.metadata().ok()?.len(), file.clone()))
@@ -179,22 +186,47 @@ fn sample(
         claims.push(answer.result.proof.claim().clone());
     }
     let bytes = files.iter().map(|(bytes, _)| bytes).sum();
-    Ok(Some(WorkSample { claims, files: files.len() as u64, bytes }))
+    Ok(WorkSample::of_files(claims, files.len() as u64, bytes))
 }
 
-/// Executes `work`, which runs jobs. Returns `None` if a signal comes first.
-pub fn with_client<T>(
+/// Executes `work`, which runs jobs on this machine. Returns `None` if a signal comes first.
+pub fn with_local_client<T>(
     session: &Session,
-    jobs: Option<u64>,
+    jobs: Option<usize>,
+    work: impl AsyncFnOnce(BatchClient) -> anyhow::Result<T>,
+) -> anyhow::Result<Option<T>> {
+    until_signal(|runtime| session.node.batch_client(runtime, jobs), work)
+}
+
+/// Does the same where the session runs its jobs. If a remote needs an estimate, `sample` makes it.
+pub fn with_client(
+    session: &Session,
+    args: &BatchArgs,
+    sample: impl AsyncFnOnce(BatchClient) -> anyhow::Result<WorkSample>,
+    work: impl AsyncFnOnce(BatchClient) -> anyhow::Result<ExitStatus>,
+) -> anyhow::Result<Option<ExitStatus>> {
+    let jobs = args.jobs.map(|jobs| jobs as usize);
+    let Some(order) = &session.remote else { return with_local_client(session, jobs, work) };
+    let sample = order.needs_sample().then(|| with_local_client(session, None, sample));
+    let sample = match sample.transpose().context("cannot estimate the cost")? {
+        Some(None) => return Ok(None),
+        sample => sample.flatten(),
+    };
+    if let Some(sample) = sample.as_ref().filter(|_| order.is_quote()) {
+        runtime()?.block_on(order.quote(sample, args.json))?;
+        return Ok(Some(ExitStatus::Done));
+    }
+    let open = |runtime: &Runtime| runtime.block_on(order.open_for_steps(sample.as_ref(), jobs));
+    until_signal(|runtime| open(runtime).map(NodeClient::Remote), work)
+}
+
+fn until_signal<T>(
+    connect: impl FnOnce(&Runtime) -> anyhow::Result<BatchClient>,
     work: impl AsyncFnOnce(BatchClient) -> anyhow::Result<T>,
 ) -> anyhow::Result<Option<T>> {
     process::check_threads(process::THREADS_RESERVED)?;
     let runtime = runtime()?;
-    let jobs = jobs.map(|jobs| jobs as usize);
-    let client = match &session.remote {
-        Some(order) => NodeClient::Remote(runtime.block_on(order.open_for_steps(jobs))?),
-        None => session.node.batch_client(&runtime, jobs)?,
-    };
+    let client = connect(&runtime)?;
     runtime.spawn(leave_if_nobody_reads());
     let end = runtime.block_on(async {
         tokio::select! {

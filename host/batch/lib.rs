@@ -26,7 +26,11 @@ mod summary;
 mod results;
 mod execute;
 
-pub use self::execute::{BatchArgs, BatchReporter, assets, execute, of_workload, with_client};
+pub use compute_remote::{EstimatedWork, WorkSample};
+
+pub use self::execute::{
+    BatchArgs, BatchReporter, assets, execute, of_workload, with_client, with_local_client,
+};
 pub use self::lists::FileLists;
 pub use self::made_files::MadeFiles;
 pub use self::new_files::{NewContent, NewFiles};

@@ -93,7 +93,7 @@ pub fn make_absolute(request: &mut BatchRequest) -> anyhow::Result<()> {
     let files = request.files.iter_mut().filter(|file| file.copy.is_none());
     let assets = request.assets.iter_mut().filter_map(|(_, source)| match source {
         AssetSource::File(path) => Some(path),
-        AssetSource::Inline(_) => None,
+        AssetSource::Inline(_) | AssetSource::OnRemote(_) => None,
     });
     for path in files.map(|file| &mut file.path).chain(assets) {
         let given = path.clone().into_path();

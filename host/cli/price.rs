@@ -23,7 +23,9 @@ pub fn main(command: BoardCommand, json: bool, data_dir: &DataDir) -> anyhow::Re
     let open = || connect::api(data_dir, |locked| locked.price_routes(print_notice));
     let (status, statements) = match command {
         BoardCommand::Board(command) => return board::main(command, json, open),
-        BoardCommand::Import(args) => check_statements(&args, json, &connect::session(data_dir))?,
+        BoardCommand::Import(args) => {
+            check_statements(&args, json, &data_dir.state(), &connect::session(data_dir))?
+        }
     };
     if status != ExitStatus::Done {
         print_error("note", &REFUSED);

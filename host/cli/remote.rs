@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::{ExitStatus, print_one};
 use crate::base::text::decoded;
-use crate::interface::remote::{RemoteName, RemoteNode, RemoteRecord, Remotes};
+use crate::interface::remote::{Invitation, RemoteName, RemoteNode, RemoteRecord, Remotes};
 use crate::key::PublicKey;
 use crate::node::DataDir;
 use compute_batch::files::read_up_to;
@@ -30,11 +30,12 @@ pub enum RemoteCommand {
 pub struct NewRemote {
     /// The name of the remote: 1 to 64 of a-z, 0-9, `.`, `_` and `-`
     name: RemoteName,
-    /// The address of the node, such as `https://node.example:7700`
+    /// The address of the node, such as `https://node.example:7700`, or an invitation (`-` reads
+    /// one from standard input)
     url: String,
     /// The public key that must sign each proof, as `node key show` prints it on that node
     #[arg(long, value_name = "KEY")]
-    key: PublicKey,
+    key: Option<PublicKey>,
     /// File with the secret of the token (`-` is standard input); it is copied
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
@@ -50,6 +51,7 @@ pub struct NewRemote {
 pub const REMOTE_EXAMPLES: &str = "\
 Examples:
   node remote add studio https://node.example:7700 --key KEY --token-file studio.token
+  node remote add studio - < invitation.txt
   node remote list
   node convert photos --to 'webp 800' --on studio --out web
 
@@ -79,7 +81,20 @@ pub fn main(command: RemoteCommand, json: bool, data_dir: &DataDir) -> anyhow::R
 
 impl NewRemote {
     fn record(&self) -> anyhow::Result<RemoteRecord> {
-        let mut record = RemoteRecord::new(&self.url, self.key)?;
+        let link = if self.url == "-" { read_text(Path::new("-"))? } else { self.url.clone() };
+        let mut record = match (Invitation::read(&link), self.key) {
+            (Some(Invitation { url, key, token }), _) => {
+                ensure!(self.key.is_none_or(|own| own == key), "the invitation has the key {key}");
+                ensure!(self.token_file.is_none(), "the invitation has a token; omit --token-file");
+                let mut record = RemoteRecord::new(&url, key)?;
+                record.token = Some(token);
+                record
+            }
+            (None, Some(key)) => RemoteRecord::new(&link, key)?,
+            (None, None) => anyhow::bail!(
+                "an address needs --key; an invitation has its own, and needs quotes in a shell"
+            ),
+        };
         ensure!(
             self.allow_http || !record.is_exposed(),
             "{} would get the token and the files without encryption; use https, or add \
@@ -90,7 +105,7 @@ impl NewRemote {
             self.certificate.is_none() || record.url.starts_with("https:"),
             "--certificate needs an address that begins with https"
         );
-        record.token = self.token_file.as_deref().map(read_secret).transpose()?;
+        record.token = self.token_file.as_deref().map(read_secret).transpose()?.or(record.token);
         record.certificate = self.certificate.as_deref().map(read_text).transpose()?;
         RemoteNode::new(self.name.clone(), &record)?;
         Ok(record)

@@ -9,34 +9,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use axum::http::Method;
-use axum::routing::post;
-use axum::{Json, Router};
-use compute_market::Market;
 use sd_notify::NotifyState;
-use serde::Serialize;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use self::log::{Log, LogFormat};
 use self::signals::{SignalEffect, Signals};
 use super::ExitStatus;
-use crate::access::{Exposure, Tokens};
-use crate::base::blocking::blocking;
+use super::reload::{AccessSettings, Reload};
+use crate::access::Exposure;
 use crate::base::process;
 use crate::base::time::system_clock;
 use crate::cluster::{ClusterAccess, Coordinator, CoordinatorParts, Referee, StoreAddress};
 use crate::commands::guest::{reader, verifier};
-use crate::config::Config;
 use crate::http::AppState;
 use crate::interface::addresses::Addresses;
 use crate::interface::auth::Authenticator;
 use crate::interface::client::bind_socket;
-use crate::interface::operation::Operation;
-use crate::interface::problem::HttpProblem;
 use crate::interface::serve::{ListenerConfig, listen};
-use crate::interface::settings::{ListenAddress, Serve};
-use crate::interface::tls::{ServerCertificate, Tls, certificate};
+use crate::interface::settings::ListenAddress;
+use crate::interface::tls::Tls;
 use crate::key::Signer;
 use crate::node::DataDir;
 use crate::runner::Capacity;
@@ -147,6 +139,7 @@ fn serve_and_log(
     let exposure =
         Exposure::of(&addresses, &access.tokens, access.certificate.is_some(), args.behind_proxy)?;
     let authenticator = Arc::new(Authenticator::new(access.tokens, exposure, &settings));
+    authenticator.set_shop(services.node.config.market.shop.is_some());
     let tls = access.certificate.map(Tls::new).transpose()?;
     let (stop, stopping) = watch::channel(false);
     let signer = services.node.signer.clone();
@@ -189,6 +182,8 @@ fn serve_and_log(
         let config =
             ListenerConfig { tls: tls.map(|tls| tls.acceptor), connections_max, addresses };
         tell_manager(&[NotifyState::Ready]);
+        let inviting = reload.clone();
+        state.invite = Some(Arc::new(move |name| inviting.invite(name)));
         let reload = reload.route();
         service::serve(state, Listeners { network, config, authenticator, socket, reload }).await?;
         tracing::info!("stopped");
@@ -231,104 +226,6 @@ fn listen_at(addresses: &[SocketAddr]) -> anyhow::Result<Vec<TcpListener>> {
             Err(error).with_context(|| format!("cannot listen on {address}"))
         }
         _ => Ok(listeners),
-    }
-}
-
-/// Access settings, read from the config.
-struct AccessSettings {
-    tokens: Tokens,
-    /// `None` if TLS is not configured.
-    certificate: Option<ServerCertificate>,
-}
-
-impl AccessSettings {
-    fn read(config: &Config, data_dir: &DataDir) -> anyhow::Result<Self> {
-        let Serve { tls_certificate, tls_key, .. } = &config.serve;
-        let certificate = match (tls_certificate, tls_key) {
-            (Some(chain), Some(key)) => {
-                Some(certificate(&data_dir.path().join(chain), &data_dir.path().join(key))?)
-            }
-            _ => None,
-        };
-        Ok(Self { tokens: config.tokens()?, certificate })
-    }
-}
-
-/// Reloads the running node as SIGHUP does. The response is the node's address for its clients.
-#[derive(Serialize)]
-pub struct ReloadAccess {}
-
-impl Operation for ReloadAccess {
-    type Answer = String;
-    const METHOD: Method = Method::POST;
-    const PATH: &str = "/v1/local/reload";
-}
-
-/// State for a reload, by SIGHUP or by a command.
-struct Reload {
-    data_dir: DataDir,
-    addresses: Vec<SocketAddr>,
-    is_behind_proxy: bool,
-    exposure: Exposure,
-    authenticator: Arc<Authenticator>,
-    tls: Option<Tls>,
-    market: Arc<Market>,
-}
-
-impl Reload {
-    fn route(self: Arc<Self>) -> Router {
-        let reload = async move || match self.clone().execute_and_log().await {
-            Ok(()) => Ok(Json(self.url())),
-            Err(error) => Err(HttpProblem::malformed(format!("{error:#}"))),
-        };
-        Router::new().route(ReloadAccess::PATH, post(reload))
-    }
-
-    /// Returns the address for clients, with a placeholder for what only the owner knows.
-    fn url(&self) -> String {
-        let scheme = if self.tls.is_some() { "https" } else { "http" };
-        match self.addresses.first().filter(|_| !self.is_behind_proxy) {
-            Some(all) if all.ip().is_unspecified() => format!("{scheme}://HOST:{}", all.port()),
-            Some(address) => format!("{scheme}://{address}"),
-            None => "https://HOST".to_owned(),
-        }
-    }
-
-    async fn execute_and_log(self: Arc<Self>) -> anyhow::Result<()> {
-        let reloaded = blocking(move || self.execute()).await?;
-        match &reloaded {
-            Ok(tokens) => tracing::info!(tokens, "reloaded tokens and certificate"),
-            Err(error) => tracing::error!(
-                "cannot reload tokens and certificate; the former ones stay in use: {error:#}"
-            ),
-        }
-        reloaded.map(drop)
-    }
-
-    /// Replaces the tokens, the prices and the certificate, all or none. Returns the number of
-    /// tokens.
-    fn execute(&self) -> anyhow::Result<usize> {
-        // No owner: a slow reload must not overwrite a later one.
-        static ONE_AT_A_TIME: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
-        let _turn = ONE_AT_A_TIME.lock();
-        let config = self.data_dir.read_config()?;
-        let AccessSettings { tokens, certificate } = AccessSettings::read(&config, &self.data_dir)?;
-        let exposure =
-            Exposure::of(&self.addresses, &tokens, certificate.is_some(), self.is_behind_proxy)?;
-        if exposure != self.exposure || certificate.is_some() != self.tls.is_some() {
-            anyhow::bail!("TLS can only be turned on or off at a start; restart the node");
-        }
-        if config.market.is_on() != self.data_dir.config()?.market.is_on() {
-            anyhow::bail!("`[market]` can only be turned on or off at a start; restart the node");
-        }
-        // A new token must not run before its account is known.
-        self.market.offer(self.data_dir.market_terms(&config)?)?;
-        let count = tokens.list().len();
-        self.authenticator.replace(tokens);
-        if let (Some(tls), Some(certificate)) = (&self.tls, certificate) {
-            tls.replace(certificate);
-        }
-        Ok(count)
     }
 }
 

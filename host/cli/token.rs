@@ -6,13 +6,14 @@ use anyhow::{Context as _, ensure};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::serve::ReloadAccess;
+use super::reload::{ReloadAccess, RevokeToken};
 use super::{ExitStatus, print, print_error, print_one};
 use crate::access::{Expiry, Permission, Secret};
 use crate::base::quantity::duration_ms;
 use crate::base::time::{system_clock, timestamp};
 use crate::config::{ConfigFile, TokenEntry, account_name};
 use crate::interface::client::BlockingClient;
+use crate::interface::remote::{Invitation, RemoteRecord};
 use crate::job::Tenant;
 use crate::node::DataDir;
 
@@ -20,6 +21,16 @@ use crate::node::DataDir;
 pub enum TokenCommand {
     /// Create a token: print its secret, for its holder, and the lines to add to the config
     New(NewToken),
+    /// Create a customer with an account and a token, and print the link for a browser and for
+    /// `node remote add`
+    Invite {
+        /// The name of the customer: 1 to 64 of a-z, 0-9, `.`, `_` and `-`
+        #[arg(value_parser = account_name)]
+        name: String,
+        /// The address at which the customer reaches this node [default: that of the running node]
+        #[arg(long)]
+        url: Option<String>,
+    },
     /// Print a line for each token: name, permissions, account, expiry
     List {
         /// Print one JSON object a line instead
@@ -56,6 +67,7 @@ Examples:
   node token new alice --permission run --permission upload --save > alice.token
   node token new shop --permission run --account shop --expires 30d --save
   node token new prometheus --permission courier --json
+  node token invite shop --url https://node.example:7700
   node token list
   node token revoke alice
 
@@ -65,6 +77,7 @@ or expires, the node cancels its tasks and videos.";
 pub fn main(command: TokenCommand, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
     match command {
         TokenCommand::New(token) => create(token, data_dir),
+        TokenCommand::Invite { name, url } => invite(&name, url, data_dir),
         TokenCommand::List { json } => list(json, data_dir),
         TokenCommand::Revoke { name } => revoke(name.token().unwrap_or_default(), data_dir),
     }
@@ -85,7 +98,7 @@ fn create(token: NewToken, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
     let entry = TokenEntry::new(Secret::hash(secret.as_str()), permissions.into_iter().collect());
     let entry = TokenEntry { account, expires, ..entry };
     if save {
-        add(name, &entry, data_dir)?;
+        data_dir.add_token(name, &entry)?;
     }
     let text = if json {
         let mut object = object(name, &entry);
@@ -117,19 +130,23 @@ fn create(token: NewToken, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
     Ok(ExitStatus::Done)
 }
 
-/// Adds a token to the config, in place of an expired one of its name.
-fn add(name: &str, entry: &TokenEntry, data_dir: &DataDir) -> anyhow::Result<()> {
+fn invite(name: &str, url: Option<String>, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
+    let url = match url {
+        Some(url) => url,
+        None => reload(data_dir)?.filter(|url| !url.contains("//HOST")).context(
+            "the address of this node is not known; name it with --url, such as \
+            https://node.example:7700",
+        )?,
+    };
     data_dir.create()?;
-    let mut file = ConfigFile::lock(&data_dir.config_file())?;
-    if let Some(former) = file.config().tokens.get(name) {
-        ensure!(
-            former.expires.is_some_and(Expiry::has_passed),
-            "the token `{name}` exists; run `node token revoke {name}` first"
-        );
-        file.remove_token(name)?;
-    }
-    file.add_token(name, entry)?;
-    file.save()
+    let key = data_dir.keyring().node_key(SystemTime::now())?.0.public();
+    let url = RemoteRecord::new(&url, key)?.url;
+    let token = data_dir.add_customer(name)?;
+    print(format!("{}\n", Invitation { url, key, token }).as_bytes())?;
+    reload(data_dir)?;
+    let next = format!("`node account deposit {name} AMOUNT --reference TEXT` records its payment");
+    print_error("note", &format_args!("the link is secret; send it to the customer, and {next}"));
+    Ok(ExitStatus::Done)
 }
 
 fn list(json: bool, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
@@ -147,21 +164,38 @@ fn list(json: bool, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
 }
 
 fn revoke(name: &str, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
+    let removed = remove(name, data_dir);
+    // The running node is told by name, because a reload needs all settings to be valid.
+    let running = BlockingClient::running(&data_dir.state())?;
+    let request = RevokeToken { name: name.to_owned() };
+    let is_refused = running.is_some_and(|node| node.call(&request).unwrap_or(false));
+    if let Err(error) = removed {
+        let rest = "the running node refuses the token until its next reload; remove it by hand";
+        return Err(if is_refused { anyhow::anyhow!("{error:#}; {rest}") } else { error });
+    }
+    match reload(data_dir) {
+        Err(error) if is_refused => print_error("warning", &error.root_cause()),
+        reloaded => _ = reloaded?,
+    }
+    print(format!("revoked {name}\n").as_bytes())?;
+    Ok(ExitStatus::Done)
+}
+
+fn remove(name: &str, data_dir: &DataDir) -> anyhow::Result<()> {
     let unknown = || format!("there is no token `{name}`; `node token list` shows the tokens");
     ensure!(data_dir.config_file().exists(), unknown());
     let mut file = ConfigFile::lock(&data_dir.config_file())?;
-    let entry = file.config().tokens.get(name).with_context(unknown)?.clone();
+    ensure!(file.token_names().any(|known| known == name), unknown());
+    let entry = file.token(name);
     file.remove_token(name)?;
-    if file.config().tokens.is_empty() {
+    if file.token_names().next().is_none() {
+        let entry = entry.with_context(|| format!("the settings of `{name}` are invalid"))?;
         let expires = Some(Expiry { unix_ms: system_clock() });
         file.add_token(name, &TokenEntry { expires, ..entry })?;
         let why = "a node without tokens would accept everybody";
         print_error("note", &format_args!("`{name}` stays in the config as expired: {why}"));
     }
-    file.save()?;
-    reload(data_dir)?;
-    print(format!("revoked {name}\n").as_bytes())?;
-    Ok(ExitStatus::Done)
+    file.save()
 }
 
 /// Makes the running node read its tokens again, if there is one, and returns its address.

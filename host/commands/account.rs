@@ -1,20 +1,24 @@
 //! `node account`: the commands of `compute_market`, and `dispute`.
 
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use anyhow::ensure;
+use anyhow::{bail, ensure};
 use clap::{Args, Subcommand};
 
 use super::job_inputs::JobInputArgs;
 use super::verify::{SampleArgs, inputs_of, read_proof};
-use super::{ExitStatus, print_one};
+use super::{ExitStatus, guest, print_error, print_one};
 use compute_batch::{Session, Spool};
 use compute_interface::client::BlockingClient;
-use compute_interface::remote::RemoteName;
+use compute_interface::remote::{RemoteName, Remotes};
 use compute_market::command_line::{self as ledger, AccountCommand};
-use compute_market::{DisputeRuling, DisputeVerdict, Money};
-use compute_media::VideoProof;
+use compute_market::{DisputeRuling, DisputeVerdict, Money, PurchaseLog, ShowAccount};
+use compute_media::{VideoChecker, VideoProof};
+use compute_proof::SliceProof;
+use compute_sandbox::EngineKind;
 use compute_slices::disputes::send_dispute;
+use compute_slices::verify::JobInputs;
 
 pub use compute_market::command_line::{ACCOUNT_EXAMPLES, check_statements};
 
@@ -32,7 +36,7 @@ pub enum MarketCommand {
 
 #[derive(Args)]
 pub struct DisputeArgs {
-    /// The proof that you have paid for
+    /// The proof that you have paid for; of a video, each job is disputed that is false here
     #[arg(value_name = "PROOF")]
     proof: PathBuf,
     /// The input of its job
@@ -61,7 +65,9 @@ pub fn main(
     let open_remote = |name: &RemoteName| BlockingClient::remote(&session.state, name);
     match command {
         MarketCommand::Ledger(command) => {
-            ledger::main(command, json, session, |name| name.map_or_else(open_here, open_remote))
+            ledger::main(command, json, &session.state, session, |name| {
+                name.map_or_else(open_here, open_remote)
+            })
         }
         MarketCommand::Dispute(args) => dispute(&args, json, &open_remote(&args.on)?, session),
     }
@@ -73,19 +79,56 @@ fn dispute(
     api: &BlockingClient,
     session: &Session,
 ) -> anyhow::Result<ExitStatus> {
-    ensure!(
-        !VideoProof::is_at(&args.proof),
-        "`{}` is the proof of a video, which cannot be disputed; send the seller the output of \
-        `node verify`, and ask for a refund",
-        args.proof.display()
-    );
     ensure!(args.job.limits.timeout_ms.is_none(), "a dispute has no time limit; omit --timeout");
+    let key = Remotes::in_state(&session.state).record(&args.on)?.key;
+    let books =
+        PurchaseLog::begin(&session.state, &key, &api.call(&ShowAccount { account: None })?)?;
+    let send = |proof: &SliceProof, inputs: &JobInputs| {
+        books.add_dispute(proof.claim_digest())?;
+        let ruling =
+            api.runtime.block_on(send_dispute(&api.client, proof, inputs, args.cost_max))?;
+        print_ruling(&ruling, json)
+    };
+    if VideoProof::is_at(&args.proof) {
+        return dispute_video(args, session, &send);
+    }
     let proof = read_proof(&args.proof, &args.file)?;
     let model = args.model.as_deref();
     let mut spool = Spool::default();
-    let inputs = inputs_of(&proof, &args.file, &args.job, model, session, &mut spool)?;
-    let ruling = api.runtime.block_on(send_dispute(&api.client, &proof, &inputs, args.cost_max))?;
-    let DisputeRuling { verdict, new, amount, balance, unit } = &ruling;
+    send(&proof, &inputs_of(&proof, &args.file, &args.job, model, session, &mut spool)?)
+}
+
+/// Verifies a video, and disputes the jobs that it refutes.
+fn dispute_video(
+    args: &DisputeArgs,
+    session: &Session,
+    send: &(impl Fn(&SliceProof, &JobInputs) -> anyhow::Result<ExitStatus> + Sync),
+) -> anyhow::Result<ExitStatus> {
+    let is_won = AtomicBool::new(false);
+    let dispute = |proof: &SliceProof, inputs: &JobInputs| {
+        is_won.fetch_or(send(proof, inputs)? == ExitStatus::Done, Ordering::Relaxed);
+        Ok(())
+    };
+    let checker = VideoChecker {
+        reader: &guest::reader(session)?,
+        verifier: &guest::verifier(session),
+        engines: &[EngineKind::Cranelift],
+        limits: session.node.config()?.limits,
+        segments: None,
+        ordered: None,
+        on_refuted: Some(&dispute),
+    };
+    let verdict = checker.check(&args.proof, &args.file)?.verdict;
+    match verdict.why() {
+        _ if is_won.into_inner() => return Ok(ExitStatus::Done),
+        Some(why) => bail!("no job of the video can be disputed: {why}"),
+        None => print_error("note", &"no job of the video is refuted"),
+    }
+    Ok(ExitStatus::No)
+}
+
+fn print_ruling(ruling: &DisputeRuling, json: bool) -> anyhow::Result<ExitStatus> {
+    let DisputeRuling { verdict, new, amount, balance, unit } = ruling;
     let (end, line) = match (verdict, new) {
         (DisputeVerdict::Refuted, true) => {
             (ExitStatus::Done, format!("refuted: {amount} {unit} are refunded"))
@@ -99,6 +142,6 @@ fn dispute(
         (DisputeVerdict::Confirmed, false) => (ExitStatus::No, "confirmed before".into()),
     };
     let line = format!("{line}; the balance is {balance} {unit}");
-    print_one(json, &serde_json::to_value(&ruling)?, &line)?;
+    print_one(json, &serde_json::to_value(ruling)?, &line)?;
     Ok(end)
 }

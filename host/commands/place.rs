@@ -4,7 +4,6 @@ use clap::Args;
 
 use super::{ExitStatus, guest, print_error};
 use compute_batch::Session;
-use compute_interface::remote::Remotes;
 use compute_interface::terminal::is_broken_pipe;
 use compute_models::Models;
 use compute_remote::{LocalParts, RemoteOptions, RemoteOrder};
@@ -42,12 +41,12 @@ impl<A: Args, P: Args + Into<RemoteOptions>> Placed<A, P> {
             verifier: guest::verifier(&session),
             stored_assets: Box::new(Models::of(&session)?),
             proof_parts: session.proof_parts(),
-            remotes: Remotes::in_state(&session.state),
+            state: session.state.clone(),
             slice_bytes_max: session.node.config()?.slice_bytes_max,
         };
         session.remote = Some(RemoteOrder::new(options, local, || session.node.price_board())?);
         let end = command(self.args, &session).unwrap_or_else(|error| failed(&error));
-        session.remote.iter().for_each(RemoteOrder::report);
+        session.remote.iter().try_for_each(RemoteOrder::end)?;
         Ok(end)
     }
 }

@@ -158,6 +158,7 @@ fn line(run: &RunSummary, now_ms: u64) -> String {
         &duration.unwrap_or_default(),
         &format!("{} ago", HumanDuration(age)),
     ]);
+    line.extend(run.cost.map(|cost| format!("  cost {cost}")));
     if let Some(reason) = &run.reason {
         line += &format!("  {reason}");
     }

@@ -8,16 +8,19 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, anyhow, ensure};
 use toml::de::{DeTable, DeValue};
 
-use super::Config;
 use super::tokens::TokenEntry;
+use super::{Config, FILE_BYTES_MAX};
 use crate::base::private_file;
 use crate::base::text::decoded;
 
-/// A config that no other command changes meanwhile.
+/// A config that no other command changes meanwhile. Only its syntax must be valid, so that no
+/// wrong setting prevents a revocation.
 pub struct ConfigFile {
     path: PathBuf,
     text: String,
-    config: Config,
+    /// The table `tokens`, and all others.
+    tokens: toml::Table,
+    others: toml::Table,
     /// The locked directory. The file itself is replaced, so its lock would be lost.
     _lock: File,
 }
@@ -29,13 +32,32 @@ impl ConfigFile {
         let path = path.canonicalize().with_context(failed)?;
         let lock = File::open(path.parent().unwrap_or(&path)).with_context(failed)?;
         lock.lock().with_context(failed)?;
-        let config = Config::read(&path)?;
-        let text = decoded(&std::fs::read(&path).with_context(failed)?)?;
-        Ok(Self { path, text, config, _lock: lock })
+        let text = decoded(&private_file::read_up_to(File::open(&path)?, FILE_BYTES_MAX)?);
+        let (tokens, others) = Default::default();
+        let mut file = Self { path, text: String::new(), tokens, others, _lock: lock };
+        file.change(text?)?;
+        Ok(file)
     }
 
-    pub const fn config(&self) -> &Config {
-        &self.config
+    /// Returns all settings, if they are valid.
+    pub fn config(&self) -> anyhow::Result<Config> {
+        self.parse(&self.text)
+    }
+
+    fn parse(&self, text: &str) -> anyhow::Result<Config> {
+        let path = self.path.display();
+        Config::parse(text).map_err(|(line, why)| anyhow!("`{path}`, line {line}: {why}"))
+    }
+
+    pub fn token_names(&self) -> impl Iterator<Item = &String> {
+        self.tokens.keys()
+    }
+
+    /// Returns a token without its rate and its policy, if it is there and valid.
+    pub fn token(&self, name: &str) -> Option<TokenEntry> {
+        let mut entry = self.tokens.get(name)?.as_table()?.clone();
+        entry.retain(|key, _| !["requests_per_second", "policy"].contains(&key));
+        entry.try_into().ok()
     }
 
     pub fn add_token(&mut self, name: &str, entry: &TokenEntry) -> anyhow::Result<()> {
@@ -59,11 +81,12 @@ impl ConfigFile {
             !spans.iter().any(|span| span.start < end && start < span.end)
         });
         let text = kept.collect();
-        let mut expected = self.config.clone();
-        expected.tokens.remove(name);
+        let mut tokens = self.tokens.clone();
+        tokens.remove(name);
+        let others = self.others.clone();
         self.change(text)?;
         ensure!(
-            self.config == expected,
+            self.tokens == tokens && self.others == others,
             "the token `{name}` shares a line with other settings; remove it from `{}` by hand",
             self.path.display()
         );
@@ -85,8 +108,13 @@ impl ConfigFile {
     }
 
     fn change(&mut self, text: String) -> anyhow::Result<()> {
-        let invalid = |(_, why)| anyhow!("cannot change `{}`: {why}", self.path.display());
-        self.config = Config::parse(&text).map_err(invalid)?;
+        // The error of the whole config has the line.
+        let invalid =
+            |error: toml::de::Error| self.parse(&text).err().unwrap_or_else(|| error.into());
+        let mut others: toml::Table = text.parse().map_err(invalid)?;
+        let tokens = others.remove("tokens").map(toml::Value::try_into).transpose();
+        self.tokens = tokens.map_err(invalid)?.unwrap_or_default();
+        self.others = others;
         self.text = text;
         Ok(())
     }

@@ -35,7 +35,7 @@ const KEYS: &[(&str, &[&str])] = &[
         ],
     ),
     ("cluster", &["audit_one_in", "price_max", "quorum", "store"]),
-    ("market", &["unit", "prices", "credit_price"]),
+    ("market", &["unit", "prices", "credit_price", "shop"]),
     ("prices", &["window", "file", "provider_share_percent"]),
     (
         "courier",

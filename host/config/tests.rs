@@ -31,7 +31,9 @@ fn the_commented_file_shows_the_defaults() {
                 ..Serve::default()
             },
             market: toml::from_str(
-                "unit = 'EUR'\nprices.default.gas = '0.0002'\ncredit_price = '0.01'"
+                "unit = 'EUR'\nprices.default.gas = '0.0002'\ncredit_price = '0.01'\n[shop]\n\
+                name = 'Studio'\ncontact = 'Write to studio@node.example.'\n\
+                payment = 'Bank transfer.'"
             )
             .unwrap(),
             courier: Settings { destination: "bob".parse().ok(), ..Settings::default() },

@@ -7,38 +7,53 @@
 
 mod assets;
 mod navigation;
+mod money;
 mod frame;
 mod overview;
 mod start;
 mod accounts;
 mod usage;
+mod bill;
 mod buyer;
 mod seller;
+mod front_door;
 
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::{Path, RawQuery, State};
+use axum::extract::{Path, RawQuery, Request, State};
 use axum::http::StatusCode;
 use axum::response::Response;
-use axum::routing::get;
+use axum::routing::{get, post};
 use maud::{Markup, html};
 
 use self::assets::{ASSETS, asset};
 use self::frame::frame;
+pub use self::front_door::sign_in_layer;
 use self::navigation::UiPage;
 pub use self::usage::UsageCache;
 use super::AppState;
 use crate::interface::auth::Caller;
+use crate::interface::credentials::{SIGN_IN, SIGN_OUT};
 use crate::interface::log::Routes as _;
 use crate::interface::page::{Document, empty, heading, live, respond};
 use crate::interface::problem::HttpProblem;
+use crate::interface::spool::BodySpool;
 use crate::models;
 use crate::slices::page::{modules, runs, slices};
 
+/// Longest answer of a model that is rendered.
+const MARKDOWN_BYTES_MAX: u64 = 256 << 10;
+
 /// Returns the routes of all pages, their parts and their assets.
 pub fn routes(state: &AppState) -> Router<AppState> {
-    let mut routes = Router::new().at("/page/{part}", get(part));
+    let mut routes = Router::new()
+        .at("/page/{part}", get(part))
+        .at("/page/markdown", post(markdown))
+        .at("/page/invitation", post(seller::invite))
+        .at("/shop", get(front_door::shop))
+        .at(SIGN_IN, get(front_door::sign_in_page).post(front_door::sign_in))
+        .at(SIGN_OUT, post(front_door::sign_out));
     for page in UiPage::ALL {
         let show = move |State(state), caller, RawQuery(query)| show(page, state, caller, query);
         routes = routes.at(page.path(), get(show));
@@ -146,4 +161,17 @@ async fn part(
     let (pools, tenant) = (state.pools.clone(), caller.tenant.clone());
     let part = pools.on_disk(&tenant, move || render_part(&name, &state, &caller)).await??;
     Ok(respond(StatusCode::OK, part))
+}
+
+/// `POST /page/markdown`
+async fn markdown(
+    State(AppState { pools, .. }): State<AppState>,
+    Caller { tenant, .. }: Caller,
+    request: Request,
+) -> Result<Response, HttpProblem> {
+    let mut memory = pools.memory_of(&tenant)?;
+    let spool = BodySpool { pools: &pools, owner: &tenant, bytes_max: MARKDOWN_BYTES_MAX };
+    let text = spool.collect(request, &mut memory).await?;
+    let render = move || models::page::markdown(&String::from_utf8_lossy(&text));
+    Ok(respond(StatusCode::OK, pools.on_disk(&tenant, render).await?))
 }

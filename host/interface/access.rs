@@ -108,7 +108,7 @@ impl std::str::FromStr for Expiry {
 pub struct Token {
     pub name: Tenant,
     /// Hash of the secret, by [`Secret::hash`].
-    hash: Digest,
+    pub hash: Digest,
     pub permissions: BTreeSet<Permission>,
     /// Rate limit. Requests above it wait for up to a second; beyond that they get the status
     /// 429.
@@ -180,6 +180,16 @@ impl Tokens {
             if token.hash.equals_in_constant_time(&hash) { Some(index) } else { found }
         };
         self.0.iter().enumerate().fold(None, check)
+    }
+
+    /// Returns these tokens, of which the revoked ones have expired. They stay, because a node
+    /// without tokens accepts everybody.
+    pub(crate) fn without(&self, is_revoked: impl Fn(&Token) -> bool) -> Self {
+        let mut tokens = self.0.clone();
+        for token in tokens.iter_mut().filter(|token| is_revoked(token)) {
+            token.expires = Some(Expiry { unix_ms: 0 });
+        }
+        Self(tokens)
     }
 
     pub fn list(&self) -> &[Token] {

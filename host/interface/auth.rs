@@ -8,19 +8,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::extract::{FromRequestParts, Request, State};
-use axum::http::header::{AUTHORIZATION, CONNECTION, HOST, HeaderValue, ORIGIN, WWW_AUTHENTICATE};
+use axum::http::header::{CONNECTION, HOST, HeaderValue, ORIGIN};
 use axum::http::request::Parts;
 use axum::http::uri::Authority;
-use axum::http::{HeaderMap, Method, Version};
+use axum::http::{Method, Version};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use data_encoding::BASE64;
 use parking_lot::RwLock;
 use tokio::sync::Notify;
 
 use super::access::{Exposure, Permission, Token, Tokens};
 use super::body::drain_on_drop;
 use super::connection::{ConnectionOwner, too_many_connections};
+use super::credentials::{SIGN_IN, SIGN_OUT, secret, unauthorized};
 use super::forwarded::{client_address, forwarding_header};
 use super::line_limit::{LineLimit, log_refused_login};
 use super::log::{RequestToken, record_token};
@@ -36,16 +36,24 @@ const REFUSAL_DELAY: Duration = Duration::from_millis(100);
 
 /// Routes that need no token: the response says nothing about any tenant, or the sender signs the
 /// request.
-const OPEN_ROUTES: [(&str, Method); 8] = [
+const OPEN_ROUTES: [(&str, Method); 13] = [
     (PROBES[0], Method::GET),
     (PROBES[1], Method::GET),
     ("/v1/openapi.json", Method::GET),
     ("/verify", Method::GET),
+    (SIGN_IN, Method::GET),
+    (SIGN_OUT, Method::POST),
+    ("/page/style.css", Method::GET),
+    ("/page/script.js", Method::GET),
+    ("/page/sign-in.js", Method::GET),
     ("/v1/courier/bundles", Method::POST),
     ("/v1/courier/bundles", Method::PATCH),
     ("/v1/courier/bundles", Method::HEAD),
     ("/v1/courier/bundles", Method::OPTIONS),
 ];
+
+/// Paths that anybody may read while the node has a public page.
+const SHOP: [&str; 2] = ["/shop", "/v1/price-list"];
 
 /// Paths of health checks. Some load balancers send them in HTTP/1.0.
 const PROBES: [&str; 2] = ["/healthz", "/readyz"];
@@ -110,6 +118,7 @@ pub struct Authenticator {
     hosts: Option<Vec<String>>,
     /// True once the log has a warning about a proxy that sends no header of its own.
     has_warned: AtomicBool,
+    has_shop: AtomicBool,
     exposure: Exposure,
     isolates_tenants: bool,
     refused_logins: LineLimit,
@@ -141,6 +150,7 @@ impl Authenticator {
             replaced: Notify::new(),
             hosts,
             has_warned: AtomicBool::new(false),
+            has_shop: AtomicBool::new(false),
             exposure,
             isolates_tenants: settings.isolate_tenants,
             refused_logins: LineLimit::default(),
@@ -151,6 +161,20 @@ impl Authenticator {
     pub fn replace(&self, tokens: Tokens) {
         *self.known.write() = KnownTokens::of(tokens);
         self.replaced.notify_one();
+    }
+
+    /// Lets the tokens expire now for which `is_revoked` holds. Returns whether there are any.
+    pub fn revoke(&self, is_revoked: impl Fn(&Token) -> bool) -> bool {
+        let mut known = self.known.write();
+        let has_any = known.tokens.list().iter().any(&is_revoked);
+        *known = KnownTokens::of(known.tokens.without(is_revoked));
+        self.replaced.notify_one();
+        has_any
+    }
+
+    /// Opens or closes the public page and the price list for callers without a token.
+    pub fn set_shop(&self, is_open: bool) {
+        self.has_shop.store(is_open, Ordering::Relaxed);
     }
 
     /// Completes when the tokens have been replaced since the last call. Only one task may wait.
@@ -191,7 +215,9 @@ impl Authenticator {
         }
         let authority = authority(request)?;
         let known = self.known();
-        let is_open = is_open(request);
+        let is_of_shop = request.method().is_safe() && SHOP.contains(&request.uri().path());
+        let is_open = is_open(request) || is_of_shop && self.has_shop.load(Ordering::Relaxed);
+        let unauthorized = |detail| unauthorized(detail, request.headers());
         if known.tokens.is_empty() && !is_open {
             self.check_is_direct(request)?;
         }
@@ -386,40 +412,6 @@ fn is_bare_probe(request: &Request) -> bool {
         && [HOST, ORIGIN].iter().all(|name| !request.headers().contains_key(name))
 }
 
-/// Returns the secret of `Bearer SECRET`, or the password of `Basic`, which browsers send. Refuses
-/// a second `Authorization` header, because a proxy may have checked the other one.
-fn secret(headers: &HeaderMap) -> Result<Option<String>, HttpProblem> {
-    let mut values = headers.get_all(AUTHORIZATION).iter();
-    match (values.next(), values.next()) {
-        (_, Some(_)) => {
-            let detail = "the request must not have more than one `Authorization` header";
-            Err(HttpProblem::new(400, "malformed", detail))
-        }
-        (value, None) => Ok(value.and_then(secret_of)),
-    }
-}
-
-fn secret_of(value: &HeaderValue) -> Option<String> {
-    let (scheme, value) = value.to_str().ok()?.split_once(' ')?;
-    if scheme.eq_ignore_ascii_case("bearer") {
-        return Some(value.trim().to_owned());
-    }
-    if !scheme.eq_ignore_ascii_case("basic") {
-        return None;
-    }
-    let pair = String::from_utf8(BASE64.decode(value.trim().as_bytes()).ok()?).ok()?;
-    // No secret has spaces, and `echo` adds a line end to what it encodes.
-    Some(pair.split_once(':')?.1.trim().to_owned())
-}
-
-fn unauthorized(detail: &'static str) -> HttpProblem {
-    // One header each: Chromium reads only the first challenge of a header.
-    let basic = HeaderValue::from_static("Basic realm=\"node\", charset=\"UTF-8\"");
-    HttpProblem::new(401, "unauthorized", detail)
-        .header(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"))
-        .header(WWW_AUTHENTICATE, basic)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -435,15 +427,6 @@ mod tests {
             ("fd00::5", "fd00::5"),
         ] {
             assert_eq!(host_name(written), name);
-        }
-    }
-
-    #[test]
-    fn a_secret_may_have_been_encoded_with_a_line_end() {
-        for pair in ["any:secret", "any:secret\n", ":secret\r\n"] {
-            let value = format!("Basic {}", BASE64.encode(pair.as_bytes()));
-            let secret = secret_of(&HeaderValue::try_from(value).unwrap());
-            assert_eq!(secret.as_deref(), Some("secret"));
         }
     }
 }

@@ -71,7 +71,7 @@ pub enum ApiError {
     Unreachable(#[from] Unreachable),
     #[error(
         "the remote `{0}` sent a response that this program does not understand (status {1}); \
-        check its address and its version"
+        check its address and its version, and the limits of a proxy before it"
     )]
     NotANode(RemoteName, StatusCode),
     #[error("{}", .0.detail)]

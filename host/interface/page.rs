@@ -76,6 +76,7 @@ pub fn offer(name: &str, kinds: &str, action: &str, fields: &Markup) -> Markup {
     html! {
         form .offer.panel data-offer=(name) data-kinds=(kinds) hidden {
             (fields)
+            @if !["proof", "upload"].contains(&name) { p .estimate {} }
             button type="submit" { (action) span .share {} }
         }
     }

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use super::account::Account;
 use super::entry::{BilledRun, EntryKind, LedgerEntry};
 use super::error::PaymentError;
-use super::ledger::{Books, LedgerRecord, Payer};
+use super::ledger::{Books, LedgerRecord};
 use super::money::Money;
 use super::order::Order;
 use super::price_list::{Rates, billed_bytes};
@@ -32,6 +32,8 @@ pub struct Bill {
 #[derive(Default)]
 struct BillState {
     held: Money,
+    /// Whether this may be the repeat of a run that its key has paid for. That needs no funds.
+    is_prepaid: bool,
     /// The result that the hold covers.
     result: Option<BilledRun>,
     is_closed: bool,
@@ -42,7 +44,9 @@ impl Bill {
     pub fn open(order: Arc<Order>, job: &Job, is_rerun: bool) -> Result<Self, PaymentError> {
         let (lane, rates) = order.price_list.lane_of(job);
         let (lane, input_bytes) = (lane.to_owned(), job.input.bytes);
-        let bill = Self { order, lane, rates, input_bytes, is_rerun, state: Mutex::default() };
+        let is_prepaid = order.totals.lock().is_repeat;
+        let state = Mutex::new(BillState { is_prepaid, ..BillState::default() });
+        let bill = Self { order, lane, rates, input_bytes, is_rerun, state };
         let Order { market, totals, .. } = &*bill.order;
         market.ledger.check()?;
         totals.lock().has_run = true;
@@ -58,15 +62,24 @@ impl Bill {
     /// Returns whether the account and the cap could pay for so much gas now.
     pub fn could_pay(&self, gas: u64) -> bool {
         let books = self.order.market.ledger.lock();
-        let budget = self.order.budget(&books, self.state.lock().held);
-        self.rates.charge(gas, self.input_bytes) <= budget
+        let state = self.state.lock();
+        let budget = self.order.budget(&books, state.held);
+        state.is_prepaid || self.rates.charge(gas, self.input_bytes) <= budget
+    }
+
+    /// Notes the slice of the run. If the key has paid for another one, this run needs funds.
+    pub fn identify(&self, slice_id: &str) {
+        let books = self.order.market.ledger.lock();
+        let mut state = self.state.lock();
+        let is_paid = |id: &String| books.has_order_paid_slice(id, slice_id);
+        state.is_prepaid = state.is_prepaid && self.order.id.as_ref().is_some_and(is_paid);
     }
 
     /// Extends the hold to the gas that the guest has used so far.
     pub fn extend(&self, gas: u64) -> Result<(), PaymentError> {
         let (mut books, mut state) = (self.order.market.ledger.lock(), self.state.lock());
         let needed = self.rates.charge(gas, self.input_bytes);
-        if state.result.is_some() || needed <= state.held {
+        if state.is_prepaid || state.result.is_some() || needed <= state.held {
             return Ok(());
         }
         self.hold(&mut books, &mut state, needed)
@@ -95,10 +108,12 @@ impl Bill {
     /// allow. If there is a result, charges for that. A video that has run out of funds ends its
     /// other segments for free.
     pub fn stop(&self, slice_id: &str, gas: u64) -> Result<(), StorageError> {
+        self.identify(slice_id);
         self.close(|books, state| match state.result.take() {
             _ if self.order.market.is_stopping() => None,
             Some(run) => self.charge(books, &run).map(|(kind, amount)| (kind, amount, run)),
             None if self.needed(books) > Money::ZERO => None,
+            None if state.is_prepaid => None,
             None => (gas > 0).then(|| {
                 let budget = self.order.budget(books, state.held);
                 let amount = self.rates.charge(gas, self.input_bytes).min(budget);
@@ -135,7 +150,7 @@ impl Bill {
 
     /// Returns whether the work waits for a deposit after `error`, and so pays nothing now.
     pub fn waits_after(&self, error: &PaymentError) -> bool {
-        self.order.id.is_some() && error.is_transient()
+        self.order.queued_id().is_some() && error.is_transient()
     }
 
     /// Waits until the entry is on disk.
@@ -145,19 +160,18 @@ impl Bill {
 
     /// Returns the amount that the task or video waits for.
     fn needed(&self, books: &Books) -> Money {
-        let accepted = self.order.id.as_ref().and_then(|id| books.orders.get(id));
-        accepted.map_or(Money::ZERO, |order| order.needed)
+        self.order.queued_id().and_then(|id| books.needed.get(id).copied()).unwrap_or_default()
     }
 
-    /// Returns the charge for a result; `None` if this very task or video has paid for it.
+    /// Returns the charge for a result; `None` if this very order has paid for it.
     fn charge(&self, books: &Books, run: &BilledRun) -> Option<(EntryKind, Money)> {
-        let has_paid = |payer| run.claim.is_some_and(|claim| books.has_paid(payer, &claim));
         let full = self.rates.charge(run.gas, run.bytes);
-        match has_paid(Payer::Account(&self.order.account)) {
-            true if self.order.id.as_deref().map(Payer::Order).is_some_and(has_paid) => None,
-            true if self.is_rerun => Some((EntryKind::Rerun, full)),
-            true => Some((EntryKind::Repeat, self.rates.repeat(run.bytes))),
-            false => Some((EntryKind::Charge, full)),
+        let paid = run.claim.filter(|claim| books.paid(&self.order.account, claim).is_some());
+        match (paid, &self.order.id) {
+            (Some(claim), Some(id)) if books.has_order_paid(id, &claim) => None,
+            (Some(_), _) if self.is_rerun => Some((EntryKind::Rerun, full)),
+            (Some(_), _) => Some((EntryKind::Repeat, self.rates.repeat(run.bytes))),
+            (None, _) => Some((EntryKind::Charge, full)),
         }
     }
 
@@ -173,10 +187,10 @@ impl Bill {
             return Err(PaymentError::CostMax { cost_max: Money::ZERO, needed, unit });
         }
         let checked = self.order.check(books, state.held, needed);
-        if let Some(order) = self.order.id.as_ref().and_then(|id| books.orders.get_mut(id)) {
+        if let Some(id) = self.order.queued_id() {
             match checked {
-                Err(PaymentError::NoFunds { .. }) => order.needed = needed,
-                Ok(()) if needed >= order.needed => order.needed = Money::ZERO,
+                Err(PaymentError::NoFunds { .. }) => _ = books.needed.insert(id.into(), needed),
+                Ok(()) if needed >= self.needed(books) => _ = books.needed.remove(id),
                 _ => {}
             }
         }

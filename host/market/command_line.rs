@@ -1,8 +1,13 @@
 //! `node account`: commands of sellers and buyers.
 
+mod fetch;
 mod check;
+mod reconcile;
 
+use std::io::{Seek as _, Write as _};
 use std::mem::take;
+use std::ops::Range;
+use std::path::Path;
 
 use anyhow::ensure;
 use clap::{Args, Subcommand};
@@ -15,15 +20,19 @@ use compute_interface::terminal::{ExitStatus, print, print_error, print_one};
 use serde_json::to_value;
 
 pub use self::check::{ProofSampling, StatementCheckArgs, check as check_statements};
+use self::fetch::{check_signer, for_each_statement};
+use self::reconcile::{HistoryWatch, ReconcileArgs, reconcile};
 use super::account::Account;
 use super::money::Money;
+use super::month::Month;
 use super::operations::{
-    AccountSummary, ListAccounts, RecordTransfer, ShowAccount, ShowPriceList, ShowStatement,
-    TransferKind,
+    AccountSummary, ListAccounts, RecordTransfer, RecordedTransfer, ReverseTransfer, ShowAccount,
+    ShowBill, ShowPriceList, TransferKind,
 };
-use super::price_list::{DEFAULT_LANE, Rates};
-use super::seal::{NodeSeal, json as compact};
-use super::statement::{SignedStatement, csv_between, to_csv};
+use super::price_list::Rates;
+use super::purchases::BuyerBooks;
+use super::seal::json as compact;
+use super::statement::{BYTE_ORDER_MARK, bill_as_csv, csv_between};
 
 #[derive(Subcommand)]
 pub enum AccountCommand<S: ProofSampling> {
@@ -33,12 +42,18 @@ pub enum AccountCommand<S: ProofSampling> {
     Payout(TransferArgs),
     /// Return charges to the balance of a buyer
     Refund(TransferArgs),
+    /// Take a wrong deposit, payout or refund back
+    Reverse(ReverseArgs),
     /// Print the balances of all accounts
     List(NodeChoice),
     /// Print the balance of one account
     Show(AccountChoice),
     /// Print the price list
     Prices(NodeChoice),
+    /// Compare a seller's statement with the books of your own commands
+    Check(ReconcileArgs),
+    /// Print a customer's month by kind of work and token, in cents
+    Bill(BillArgs),
     /// Print the signed statement of an account, or check statements
     Statement(StatementArgs<S>),
     /// Print the entries of all accounts as CSV, each once for each of its two accounts
@@ -48,7 +63,9 @@ pub enum AccountCommand<S: ProofSampling> {
 pub const ACCOUNT_EXAMPLES: &str = "\
 Examples:
   node account deposit shop 20 --reference bank-0142
-  node account list
+  node account reverse deposit shop --reference bank-0142
+  node account bill shop --month 2027-01 --csv > shop.csv
+  node account check --on studio
   node account export --from 2027-01-01 --until 2027-02-01 > january.csv
   node account statement --on studio > may.statement
   node account statement check may.statement --proofs web --inputs photos --sample 5
@@ -83,6 +100,26 @@ pub struct TransferArgs {
     reference: String,
     #[command(flatten)]
     node: NodeChoice,
+}
+
+#[derive(Args)]
+pub struct ReverseArgs {
+    #[command(flatten)]
+    entry: ReverseTransfer,
+    #[command(flatten)]
+    node: NodeChoice,
+}
+
+#[derive(Args)]
+pub struct BillArgs {
+    #[command(flatten)]
+    account: AccountChoice,
+    /// The month in UTC, such as 2027-01 [default: the current one]
+    #[arg(long)]
+    month: Option<Month>,
+    /// Print CSV
+    #[arg(long, conflicts_with = "json")]
+    csv: bool,
 }
 
 #[derive(Args)]
@@ -124,10 +161,12 @@ fn parse_date(text: &str) -> Result<u64, &'static str> {
     time.ok_or("a date such as 2027-01-01, or a time such as 2027-01-01T12:00:00Z, is expected")
 }
 
-/// Executes a command. `open` returns the API of a remote node, or else of this one.
+/// Executes a command. `open` returns the API of a remote node, or else of this one. `state` is the
+/// directory with the buyer's books.
 pub fn main<S: ProofSampling>(
     command: AccountCommand<S>,
     json: bool,
+    state: &Path,
     verifier: &S::Verifier,
     open: impl FnOnce(Option<&RemoteName>) -> anyhow::Result<BlockingClient>,
 ) -> anyhow::Result<ExitStatus> {
@@ -142,6 +181,13 @@ pub fn main<S: ProofSampling>(
         AccountCommand::Refund(args) => {
             transfer(&open(&args.node)?, TransferKind::Refund, args, json)
         }
+        AccountCommand::Reverse(args) => {
+            print_recorded(&open(&args.node)?.call(&args.entry)?, "reversed", json)
+        }
+        AccountCommand::Check(args) => {
+            reconcile(open(&NodeChoice { on: Some(args.on.clone()) })?, &args, state, json)
+        }
+        AccountCommand::Bill(args) => bill(&open(&args.account.node)?, args, json),
         AccountCommand::List(node) => balances(&open(&node)?.call(&ListAccounts {})?, json),
         AccountCommand::Show(AccountChoice { account, node }) => {
             balances(&[open(&node)?.call(&ShowAccount { account })?], json)
@@ -151,13 +197,13 @@ pub fn main<S: ProofSampling>(
             check: Some(StatementCommand::Check(args)),
             ..
         }) => {
-            let (status, _) = check_statements(&args, json, verifier)?;
-            if args.key.is_none() {
+            let (status, _) = check_statements(&args, json, state, verifier)?;
+            if args.signers.is_empty() {
                 print_error("note", &"anyone can sign a statement; --signer checks who did");
             }
             Ok(status)
         }
-        AccountCommand::Statement(args) => statement(&open(&args.account.node)?, &args),
+        AccountCommand::Statement(args) => statement(&open(&args.account.node)?, &args, state),
         AccountCommand::Export(args) => {
             ensure!(!json, "`account export` prints CSV; for JSON, use `account statement`");
             export(&open(&args.node)?, &args)
@@ -171,11 +217,43 @@ fn transfer(
     TransferArgs { account, amount, reference, .. }: TransferArgs,
     json: bool,
 ) -> anyhow::Result<ExitStatus> {
-    let recorded = api.call(&RecordTransfer { kind, account, amount, reference })?;
+    print_recorded(
+        &api.call(&RecordTransfer { kind, account, amount, reference })?,
+        "recorded",
+        json,
+    )
+}
+
+fn print_recorded(
+    recorded: &RecordedTransfer,
+    verb: &str,
+    json: bool,
+) -> anyhow::Result<ExitStatus> {
     let AccountSummary { account, balance, unit, .. } = &recorded.account;
-    let when = if recorded.new { "recorded" } else { "already recorded" };
-    let line = format!("{when}; `{account}` has {balance} {unit}");
-    print_one(json, &to_value(&recorded)?, line.trim_end())
+    let when = if recorded.new { "" } else { "already " };
+    let line = format!("{when}{verb}; `{account}` has {balance} {unit}");
+    print_one(json, &to_value(recorded)?, line.trim_end())
+}
+
+fn bill(api: &BlockingClient, args: BillArgs, json: bool) -> anyhow::Result<ExitStatus> {
+    let bill = api.call(&ShowBill { account: args.account.account, month: args.month })?;
+    if json {
+        return print_one(json, &to_value(&bill)?, "");
+    }
+    if args.csv {
+        return print(&bill_as_csv(&bill)?).map(|()| ExitStatus::Done);
+    }
+    let row = |texts: [&str; 4], amount: Money| {
+        let [kind, work, token, entries] = texts.map(str::to_owned);
+        [kind, work, token, entries, format!("{amount:>12}")]
+    };
+    let lines = bill.lines.iter().map(|line| {
+        row([line.kind.name(), &line.work, &line.token, &line.entries.to_string()], line.amount)
+    });
+    let rows = [row(["opening balance", "", "", ""], bill.opening)].into_iter().chain(lines);
+    let rows = rows.chain([row(["closing balance", "", "", ""], bill.closing)]);
+    let unit = format!("{:>12}", bill.unit);
+    table([bill.month.as_str(), "work", "token", "entries", &unit], rows)
 }
 
 fn balances(accounts: &[AccountSummary], json: bool) -> anyhow::Result<ExitStatus> {
@@ -206,9 +284,7 @@ fn prices(api: &BlockingClient, json: bool) -> anyhow::Result<ExitStatus> {
         return print_one(json, &to_value(&signed)?, "");
     }
     let list = &signed.price_list;
-    let lanes = list.lanes.iter().map(|lane| (&*lane.name, lane.rates));
-    let rows = [(DEFAULT_LANE, list.default)].into_iter().chain(lanes);
-    let rows = rows.map(|(name, Rates { run, gas, bytes })| {
+    let rows = list.rates().map(|(name, Rates { run, gas, bytes })| {
         let [run, gas, bytes] = [run, gas, bytes].map(|price| price.money().to_string());
         [name.to_owned(), run, gas, bytes, list.unit.clone()]
     });
@@ -220,56 +296,61 @@ fn prices(api: &BlockingClient, json: bool) -> anyhow::Result<ExitStatus> {
     Ok(ExitStatus::Done)
 }
 
-/// Prints all entries, as one line of JSON for each statement, or as CSV.
+/// Prints all entries, as one line of JSON for each statement, or as CSV. The statement of a remote
+/// must continue its last one.
 fn statement(
     api: &BlockingClient,
     args: &StatementArgs<impl ProofSampling>,
+    state: &Path,
 ) -> anyhow::Result<ExitStatus> {
-    let mut is_first = true;
-    for_each_statement(api, args.account.account.as_ref(), args.after, |signed| match args.csv {
-        true => print(&to_csv(&signed.statement, take(&mut is_first))?),
-        false => print(&[&compact(signed)[..], b"\n"].concat()),
+    let account = args.account.account.as_ref();
+    if args.csv {
+        return print_csv(api, [account.cloned()], args.after, 0..u64::MAX);
+    }
+    let mut history = None;
+    for_each_statement(api, account, args.after, |signed| {
+        if let (None, NodeClient::Remote(node)) = (&history, &api.client) {
+            let books = BuyerBooks::of(state, &node.key, &[], &signed.statement.account);
+            history = Some(HistoryWatch::of(books)?);
+        }
+        history.iter_mut().for_each(|history| history.see(&signed));
+        print(&[&compact(&signed)[..], b"\n"].concat())
     })?;
-    Ok(ExitStatus::Done)
+    let Some(problem) = history.map(|it| it.end(false)).transpose()?.flatten() else {
+        return Ok(ExitStatus::Done);
+    };
+    print_error("wrong", &problem);
+    Ok(ExitStatus::No)
 }
 
 fn export(api: &BlockingClient, args: &ExportArgs) -> anyhow::Result<ExitStatus> {
-    let (period, mut is_first) = (args.from.unwrap_or(0)..args.until.unwrap_or(u64::MAX), true);
+    let period = args.from.unwrap_or(0)..args.until.unwrap_or(u64::MAX);
     ensure!(!period.is_empty(), "--until must be after --from");
-    for AccountSummary { account, .. } in api.call(&ListAccounts {})? {
-        for_each_statement(api, Some(&account), 0, |signed| {
-            print(&csv_between(&signed.statement, take(&mut is_first), &period)?)
+    let accounts = api.call(&ListAccounts {})?.into_iter().map(|summary| Some(summary.account));
+    print_csv(api, accounts, 0, period)
+}
+
+/// Prints entries as CSV. They wait in a file, because a late one can need the byte order mark.
+fn print_csv(
+    api: &BlockingClient,
+    accounts: impl IntoIterator<Item = Option<Account>>,
+    after: u32,
+    period: Range<u64>,
+) -> anyhow::Result<ExitStatus> {
+    let mut file = tempfile::tempfile()?;
+    let mut is_first = true;
+    let mut is_ascii = true;
+    for account in accounts {
+        for_each_statement(api, account.as_ref(), after, |signed| {
+            let rows = csv_between(&signed.statement, take(&mut is_first), &period)?;
+            is_ascii &= rows.is_ascii();
+            Ok(file.write_all(&rows)?)
         })?;
     }
+    print(if is_ascii { b"" } else { BYTE_ORDER_MARK })?;
+    file.rewind()?;
+    std::io::copy(&mut file, &mut std::io::stdout().lock())?;
     Ok(ExitStatus::Done)
-}
-
-/// Fetches the statements with the entries of an account that follow its first `after`.
-fn for_each_statement(
-    api: &BlockingClient,
-    account: Option<&Account>,
-    mut after: u32,
-    mut consume: impl FnMut(&SignedStatement) -> anyhow::Result<()>,
-) -> anyhow::Result<()> {
-    loop {
-        let signed = api.call(&ShowStatement { account: account.cloned(), after: Some(after) })?;
-        check_signer(api, &signed.seal, signed.is_valid())?;
-        consume(&signed)?;
-        match u32::try_from(signed.statement.closing.entries)? {
-            next if signed.statement.has_more && next > after => after = next,
-            _ => return Ok(()),
-        }
-    }
-}
-
-/// Checks that a response is signed, and by the pinned key if it comes from a remote node.
-fn check_signer(api: &BlockingClient, seal: &NodeSeal, is_valid: bool) -> anyhow::Result<()> {
-    ensure!(is_valid, "the node's response has no valid signature");
-    if let NodeClient::Remote(node) = &api.client {
-        let (name, key) = (&node.name, seal.key);
-        ensure!(key == node.key, "`{name}` has signed with {key}, which is not its pinned key");
-    }
-    Ok(())
 }
 
 /// Prints aligned columns.

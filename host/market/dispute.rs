@@ -79,7 +79,7 @@ impl Dispute {
     /// Returns the owners whose members have earned for the result.
     pub fn authors(&self) -> Vec<String> {
         let books = self.order.market.ledger.lock();
-        books.authors.get(&self.claim).into_iter().flatten().map(|it| it.owner.clone()).collect()
+        books.authors(&self.claim).into_iter().map(|author| author.owner).collect()
     }
 
     /// Records the verdict durably. If another dispute has ended first, returns its ruling.
@@ -98,19 +98,19 @@ impl Dispute {
     /// Ends a dispute whose job could not be run, without a charge.
     pub fn abandon(self, why: String) -> DisputeError {
         let mut books = self.order.market.ledger.lock();
-        if let Some(paid) = books.paid_mut(&self.order.account, &self.claim) {
-            paid.undecided = paid.undecided.saturating_add(1);
-        }
+        let tries = books.undecided.entry((self.order.account.clone(), self.claim)).or_default();
+        *tries = tries.saturating_add(1);
         DisputeError::Undecided(why)
     }
 
     fn verdict(&self) -> Result<Option<DisputeVerdict>, DisputeError> {
-        let paid = self.order.market.ledger.lock().paid(&self.order.account, &self.claim);
-        let paid = paid.ok_or(DisputeError::NotCharged)?;
+        let books = self.order.market.ledger.lock();
+        let paid = books.paid(&self.order.account, &self.claim).ok_or(DisputeError::NotCharged)?;
+        let tries = books.undecided.get(&(self.order.account.clone(), self.claim));
         match paid.ruling {
             Some(EntryKind::Refund) => Ok(Some(DisputeVerdict::Refuted)),
             Some(_) => Ok(Some(DisputeVerdict::Confirmed)),
-            None if paid.undecided < UNDECIDED_MAX => Ok(None),
+            None if tries.is_none_or(|tries| *tries < UNDECIDED_MAX) => Ok(None),
             None => Err(DisputeError::Undecided(format!("it has tried {UNDECIDED_MAX} times"))),
         }
     }
@@ -127,8 +127,7 @@ impl Dispute {
             refuted: Some(self.claim),
             ..LedgerEntry::new(kind, from, to, amount)
         };
-        while let Some(author) = books.authors.get(&self.claim).and_then(|all| all.last()) {
-            let Authorship { owner, gas, amount, .. } = author.clone();
+        for Authorship { owner, gas, amount, .. } in books.authors(&self.claim).into_iter().rev() {
             let reversal =
                 entry(EntryKind::Reversal, Account::Owner(owner), Account::House, amount);
             let work = Some(MemberWork { slices: 1, gas });

@@ -11,6 +11,14 @@ use super::seal::json;
 
 const CHAIN_CONTEXT: &str = "compute-host account chain v1";
 
+/// Time for which a repeated `Idempotency-Key` is not charged again.
+pub const KEY_LIFETIME_MS: u64 = 24 * 60 * 60 * 1_000;
+
+/// Returns the `Idempotency-Key` in the id of an order; `None` for a task or a video.
+pub fn key_of_order(id: &str) -> Option<&str> {
+    Some(id.split_once('/')?.1)
+}
+
 /// An amount that has moved.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -20,7 +28,7 @@ pub struct LedgerEntry {
     pub from: Account,
     pub to: Account,
     pub amount: Money,
-    /// The operator's text for a deposit, a payout or a refund.
+    /// The operator's text for a deposit, a payout or a refund, and for its reversal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reference: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -55,7 +63,7 @@ pub enum EntryKind {
     /// The run that has confirmed a disputed proof.
     Dispute,
     Earning,
-    /// The earning for a refuted proof, taken back.
+    /// An entry of the operator, or the earning for a refuted proof, taken back.
     Reversal,
     /// The courier's credit for delivered bundles.
     Reward,
@@ -84,7 +92,7 @@ impl EntryKind {
 #[serde(deny_unknown_fields)]
 pub struct BilledRun {
     pub token: String,
-    /// Id of the task or video; absent for a request that waited for its result.
+    /// Id of the task or video, or `TOKEN/KEY` for a request with an `Idempotency-Key`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub order: Option<String>,
     pub slice_id: String,
@@ -152,6 +160,18 @@ impl LedgerEntry {
     pub fn price_list(&self) -> Option<u64> {
         let of_reward = || self.carried.as_ref()?.price_list;
         self.run.as_ref().map(|run| run.price_list).or_else(of_reward)
+    }
+
+    /// Returns the kind and the account of the operator's entry that this one is, or reverses.
+    pub fn manual(&self) -> Option<(EntryKind, &Account)> {
+        self.reference.as_ref()?;
+        let is_reversal = self.kind == EntryKind::Reversal;
+        match if is_reversal { (&self.to, &self.from) } else { (&self.from, &self.to) } {
+            (Account::Outside, to @ Account::Buyer(_)) => Some((EntryKind::Deposit, to)),
+            (Account::House, to @ Account::Buyer(_)) => Some((EntryKind::Refund, to)),
+            (from, Account::Outside) => Some((EntryKind::Payout, from)),
+            _ => None,
+        }
     }
 
     /// Returns the change of an account's balance.

@@ -17,6 +17,11 @@ pub enum PaymentError {
     NoFunds { account: Account, available: Money, needed: Money, unit: String },
     #[error("this work costs at least {needed} {unit}, and its cap is {cost_max}; raise the cap")]
     CostMax { cost_max: Money, needed: Money, unit: String },
+    #[error(
+        "the run of this `Idempotency-Key` was stopped, and has cost {cost} {unit}; use a new key \
+        to run it again"
+    )]
+    Stopped { cost: Money, unit: String },
     #[error(transparent)]
     Ledger(#[from] StorageError),
 }
@@ -27,13 +32,14 @@ impl PaymentError {
         match self {
             Self::NoFunds { .. } => "no_funds",
             Self::CostMax { .. } => "cost_max",
+            Self::Stopped { .. } => "order_stopped",
             Self::Ledger(_) => "store",
         }
     }
 
     /// Returns whether accepted work should wait, and try again.
     pub const fn is_transient(&self) -> bool {
-        !matches!(self, Self::CostMax { .. })
+        matches!(self, Self::NoFunds { .. } | Self::Ledger(_))
     }
 }
 
@@ -41,6 +47,7 @@ impl From<&PaymentError> for HttpProblem {
     fn from(error: &PaymentError) -> Self {
         match error {
             PaymentError::Ledger(cause) => of_storage(error.code(), cause),
+            PaymentError::Stopped { .. } => Self::new(409, error.code(), error.to_string()),
             _ => Self::new(402, error.code(), error.to_string()),
         }
     }
@@ -69,7 +76,7 @@ impl From<DisputeError> for HttpProblem {
     }
 }
 
-/// The reason why a deposit, a payout or a refund is not recorded.
+/// The reason why a deposit, a payout, a refund or a reversal is not recorded.
 #[derive(Debug, thiserror::Error)]
 pub enum TransferError {
     #[error("{0}")]
@@ -78,6 +85,15 @@ pub enum TransferError {
     NoSuchAccount(Account),
     #[error("this reference is already recorded with the amount {0}; use another reference")]
     ReferenceConflict(Money),
+    #[error("this reference and amount were recorded and reversed; use another reference")]
+    Reversed,
+    #[error(
+        "the account `{account}` has charges of only {refundable} that are not refunded; to give \
+        it more, record a deposit"
+    )]
+    AboveCharges { account: Account, refundable: Money },
+    #[error("the account `{0}` has no such entry; `node account statement --csv` lists references")]
+    NoSuchEntry(Account),
     #[error("the account `{account}` has only {available} available")]
     Overdrawn { account: Account, available: Money },
     #[error(transparent)]
@@ -90,7 +106,11 @@ impl From<TransferError> for HttpProblem {
         match error {
             TransferError::Invalid(_) => Self::malformed(detail),
             TransferError::NoSuchAccount(_) => Self::new(404, "no_such_account", detail),
-            TransferError::ReferenceConflict(_) => Self::new(409, "reference_conflict", detail),
+            TransferError::NoSuchEntry(_) => Self::new(404, "no_such_entry", detail),
+            TransferError::ReferenceConflict(_) | TransferError::Reversed => {
+                Self::new(409, "reference_conflict", detail)
+            }
+            TransferError::AboveCharges { .. } => Self::new(409, "above_charges", detail),
             TransferError::Overdrawn { .. } => Self::new(409, "overdrawn", detail),
             TransferError::Ledger(cause) => of_storage("store", &cause),
         }

@@ -5,29 +5,34 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::Response;
 use compute_base::digest::Digest;
 use compute_interface::auth::Caller;
 use compute_interface::problem::HttpProblem;
+use futures_util::FutureExt as _;
+use tokio::sync::OnceCell;
 
-use super::market::Market;
 use super::money::Money;
-use super::order::{Order, within};
+use super::order::{KeyedRequest, Order, within};
+use super::outlive::outliving;
+use super::routes::MarketService;
 
 /// Request header: the most that the request, with its task or video, may cost.
 pub const COST_MAX: HeaderName = HeaderName::from_static("cost-max");
 /// Request header: the digest of the price list that the buyer agrees to.
 pub const PRICE_LIST: HeaderName = HeaderName::from_static("price-list");
-/// Response header: the sum of the request's charges.
+/// Response header: the sum of the charges of the request, and of earlier ones with its key.
 pub const SLICE_COST: HeaderName = HeaderName::from_static("slice-cost");
 pub const ACCOUNT_BALANCE: HeaderName = HeaderName::from_static("account-balance");
+/// Response header that keeps OpenAI's clients from a retry.
+const SHOULD_RETRY: HeaderName = HeaderName::from_static("x-should-retry");
 
 pub async fn order_layer(
-    State(market): State<Arc<Market>>,
+    State(MarketService { market, pools, stand_ins, .. }): State<MarketService>,
     caller: Caller,
-    request: Request,
+    mut request: Request,
     next: Next,
 ) -> Result<Response, HttpProblem> {
     let Some(order) = market.new_order(&caller.tenant) else { return Ok(next.run(request).await) };
@@ -40,11 +45,29 @@ pub async fn order_layer(
         let detail = "the prices have changed; `GET /v1/price-list` returns the current ones";
         return Err(HttpProblem::new(409, "price_list_changed", detail));
     }
-    let order = Arc::new(Order { cost_max, ..order });
-    let mut response = within(Some(order.clone()), next.run(request)).await;
+    let id_of = |key: &str| format!("{}/{key}", order.token);
+    let is_stopped = |key: &str| market.ledger.lock().charges_of(&id_of(key)).is_stopped;
+    let identity = stand_ins.identify(&pools, &caller.tenant, &mut request, is_stopped).await?;
+    let id = identity.as_ref().map(|identity| id_of(&identity.key));
+    let keyed = id.as_ref().map(|id| KeyedRequest {
+        key: market.keys.join(id),
+        target: request.uri().to_string(),
+        turn: OnceCell::new(),
+    });
+    let order = Arc::new(Order { cost_max, id, keyed, ..order });
+    let work = within(Some(order.clone()), next.run(request));
+    let mut response = match order.keyed.as_ref().zip(identity.as_ref()) {
+        Some((keyed, it)) => outliving(&order, &keyed.key, it.is_named, work.boxed()).await,
+        None => work.await,
+    };
     let totals = *order.totals.lock();
+    let is_charged = totals.spent > Money::ZERO;
+    let status = response.status();
+    if status == StatusCode::GATEWAY_TIMEOUT || is_charged && !status.is_success() {
+        response.headers_mut().insert(SHOULD_RETRY, HeaderValue::from_static("false"));
+    }
     // A streamed response begins before its cost is known.
-    if totals.has_run && totals.held == Money::ZERO {
+    if (totals.has_run || is_charged) && totals.held == Money::ZERO {
         let balance = market.ledger.lock().balance(&order.account);
         for (name, amount) in [(SLICE_COST, totals.spent), (ACCOUNT_BALANCE, balance)] {
             response.headers_mut().insert(name, HeaderValue::try_from(amount.to_string())?);

@@ -9,17 +9,23 @@ mod seal;
 mod price_list;
 mod settings;
 mod entry;
+mod month;
 mod ledger;
 mod error;
+mod keys;
 mod market;
+mod transfer;
 mod order;
 mod bill;
 mod dispute;
 mod reward;
 mod statement;
 mod operations;
-mod layer;
+mod purchases;
+mod identity;
+mod outlive;
 mod routes;
+mod layer;
 pub mod command_line;
 
 pub use self::account::Account;
@@ -27,18 +33,21 @@ pub use self::bill::Bill;
 pub use self::dispute::{Dispute, DisputeRuling, DisputeVerdict};
 pub use self::entry::{CarriedBundles, EntryKind, LedgerEntry, MemberWork};
 pub use self::error::{DisputeError, PaymentError};
+pub use self::identity::IDEMPOTENCY_KEY;
 pub use self::layer::{COST_MAX, PRICE_LIST, SLICE_COST, order_layer};
 pub use self::ledger::{Authorship, Earned, RewardCursor};
-pub use self::market::{Market, MarketTerms};
+pub use self::market::{Market, MarketTerms, PriceSource};
 pub use self::money::Money;
+pub use self::month::{Month, MonthlyBill};
 pub use self::operations::{
-    AccountSummary, ListAccounts, ShowAccount, ShowPriceList, ShowStatement,
+    AccountSummary, CancelOrder, ListAccounts, ShowAccount, ShowBill, ShowPriceList, ShowStatement,
 };
 pub use self::order::{Order, carry, within};
-pub use self::price_list::{LaneGuest, PriceList};
+pub use self::price_list::{LaneGuest, PriceList, Rates, SignedPriceList, billed_bytes};
+pub use self::purchases::PurchaseLog;
 pub use self::reward::CreditedBundle;
 pub use self::routes::MarketService;
-pub use self::settings::Settings;
+pub use self::settings::{Settings, Storefront};
 pub use self::statement::{AccountStatement, SignedStatement};
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! `Market`: the ledger, the current terms, and the entries that belong to no run of a buyer.
+//! `Market`: the ledger, the current terms, and the earnings of cluster members.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
@@ -8,52 +8,66 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use anyhow::ensure;
 use compute_base::storage::StorageError;
 use compute_base::tenant::Tenant;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
 use super::account::Account;
 use super::entry::{EntryKind, LedgerEntry};
-use super::error::TransferError;
-use super::ledger::{Authorship, Earned, Ledger, LedgerRecord};
-use super::money::Money;
+use super::keys::ActiveKeys;
+use super::ledger::{Authorship, CHECKPOINT_EVERY, Earned, Ledger, LedgerRecord};
 use super::price_list::PriceList;
-
-/// Largest deposit, payout or refund: far below the amounts that a statement can show.
-const TRANSFER_MAX: Money = Money::from_units(1_000_000_000_000_000);
-
-const REFERENCE_CHARS_MAX: usize = 140;
+use super::settings::Storefront;
 
 pub struct Market {
     pub(crate) ledger: Arc<Ledger>,
-    price_list: RwLock<Option<Arc<PriceList>>>,
+    pub(crate) keys: ActiveKeys,
+    prices: Mutex<Option<CurrentPrices>>,
     accounts: RwLock<HashMap<Tenant, Account>>,
+    shop: RwLock<Option<Storefront>>,
     is_stopping: AtomicBool,
 }
 
+/// Returns the price list at its first call, and then whenever its names may stand for other work.
+pub type PriceSource = Box<dyn FnMut() -> Option<PriceList> + Send>;
+
 /// The part of the config that decides who pays how much.
-#[derive(Default)]
 pub struct MarketTerms {
-    /// `None` if everything is free.
-    pub price_list: Option<PriceList>,
+    /// Returns no list at all if everything is free.
+    pub prices: PriceSource,
     /// The account of each token that pays.
     pub accounts: HashMap<Tenant, Account>,
+    pub shop: Option<Storefront>,
+}
+
+struct CurrentPrices {
+    list: Arc<PriceList>,
+    source: PriceSource,
 }
 
 impl Market {
     /// Opens the ledger at `path`. Everything is free until [`Market::offer`].
     pub fn open(path: &Path) -> Result<Arc<Self>, StorageError> {
-        Ok(Arc::new(Self {
-            ledger: Arc::new(Ledger::open(path)?),
-            price_list: RwLock::default(),
+        Ledger::open(path, CHECKPOINT_EVERY).map(Self::of)
+    }
+
+    pub(crate) fn of(ledger: Ledger) -> Arc<Self> {
+        Arc::new(Self {
+            ledger: Arc::new(ledger),
+            keys: ActiveKeys::default(),
+            prices: Mutex::default(),
             accounts: RwLock::default(),
+            shop: RwLock::default(),
             is_stopping: AtomicBool::new(false),
-        }))
+        })
     }
 
     /// Sets the terms of new orders. A price list that differs from the last gets the next number.
     pub fn offer(&self, terms: MarketTerms) -> anyhow::Result<()> {
-        let list = terms.price_list.map(|list| self.publish(list)).transpose()?;
-        *self.price_list.write() = list;
-        *self.accounts.write() = terms.accounts;
+        let MarketTerms { prices: mut source, accounts, shop } = terms;
+        let mut prices = self.prices.lock();
+        let list = source().map(|list| self.publish(list)).transpose()?;
+        *prices = list.map(|list| CurrentPrices { list, source });
+        *self.accounts.write() = accounts;
+        *self.shop.write() = shop;
         Ok(())
     }
 
@@ -61,11 +75,11 @@ impl Market {
         let mut books = self.ledger.lock();
         if let Some(last) = books.price_lists.last() {
             list.number = last.number;
-            if **last == list {
-                return Ok(last.clone());
+            if *last == list {
+                return Ok(Arc::new(list));
             }
             ensure!(
-                last.unit == list.unit || !books.has_transfers(),
+                last.unit == list.unit || !books.has_transfers,
                 "the ledger has deposits in `{}`, so `market.unit` cannot change",
                 last.unit
             );
@@ -79,7 +93,19 @@ impl Market {
 
     /// Returns the current prices; `None` if everything is free.
     pub fn price_list(&self) -> Option<Arc<PriceList>> {
-        self.price_list.read().clone()
+        let mut prices = self.prices.lock();
+        let CurrentPrices { list, source } = prices.as_mut()?;
+        match source().map(|renewed| self.publish(renewed)) {
+            Some(Ok(renewed)) => *list = renewed,
+            Some(Err(error)) => tracing::error!("cannot renew the price list: {error}"),
+            None => {}
+        }
+        Some(list.clone())
+    }
+
+    /// Returns the texts of the public page, if there is one.
+    pub fn shop(&self) -> Option<Storefront> {
+        self.shop.read().clone()
     }
 
     /// Returns the label of the unit, which is empty if the node has never charged.
@@ -107,39 +133,6 @@ impl Market {
 
     pub(crate) fn is_stopping(&self) -> bool {
         self.is_stopping.load(Ordering::Relaxed)
-    }
-
-    /// Records a deposit, a payout or a refund durably. Returns false if it was recorded before.
-    pub(crate) fn transfer(
-        &self,
-        kind: EntryKind,
-        account: &Account,
-        amount: Money,
-        reference: &str,
-    ) -> Result<bool, TransferError> {
-        // A pasted reference often has a space at its end.
-        let (reference, (from, to)) = (reference.trim(), sides(kind, account)?);
-        check_transfer(amount, reference)?;
-        if !self.accounts().contains(account) {
-            return Err(TransferError::NoSuchAccount(account.clone()));
-        }
-        let mut books = self.ledger.lock();
-        let (recorded, available) =
-            (books.referenced(account, kind, reference), books.available(account));
-        match recorded {
-            Some(other) if other != amount => return Err(TransferError::ReferenceConflict(other)),
-            Some(_) => {}
-            None if kind == EntryKind::Payout && amount > available => {
-                return Err(TransferError::Overdrawn { account: account.clone(), available });
-            }
-            None => books.append(LedgerRecord::Entry(LedgerEntry {
-                reference: Some(reference.to_owned()),
-                ..LedgerEntry::new(kind, from, to, amount)
-            }))?,
-        }
-        drop(books);
-        self.ledger.flush()?;
-        Ok(recorded.is_none())
     }
 
     /// Records what the owners of cluster members have earned, by their names. Durable on return.
@@ -170,32 +163,4 @@ impl Market {
         });
         owners.collect()
     }
-}
-
-/// Returns the accounts from which and to which a transfer moves money.
-fn sides(kind: EntryKind, account: &Account) -> Result<(Account, Account), TransferError> {
-    let account = account.clone();
-    match (kind, &account) {
-        (EntryKind::Deposit, Account::Buyer(_)) => Ok((Account::Outside, account)),
-        (EntryKind::Refund, Account::Buyer(_)) => Ok((Account::House, account)),
-        (EntryKind::Payout, Account::Buyer(_) | Account::Owner(_) | Account::House) => {
-            Ok((account, Account::Outside))
-        }
-        _ => Err(TransferError::Invalid(format!(
-            "`{}` cannot be recorded for `{account}`: a buyer can have a deposit, a refund or a \
-            payout, and an owner or the house a payout",
-            kind.name()
-        ))),
-    }
-}
-
-fn check_transfer(amount: Money, reference: &str) -> Result<(), TransferError> {
-    let problem = if amount <= Money::ZERO || amount > TRANSFER_MAX {
-        format!("the amount must be above 0, and at most {TRANSFER_MAX}")
-    } else if !(1..=REFERENCE_CHARS_MAX).contains(&reference.chars().count()) {
-        format!("the reference must have 1 to {REFERENCE_CHARS_MAX} characters")
-    } else {
-        return Ok(());
-    };
-    Err(TransferError::Invalid(problem))
 }

@@ -37,6 +37,12 @@ impl Money {
         self.0
     }
 
+    /// Rounds to the nearest hundredth of a unit.
+    pub const fn in_cents(self) -> Self {
+        const CENT: i128 = NANOS_PER_UNIT / 100;
+        Self((self.0 + CENT / 2).div_euclid(CENT) * CENT)
+    }
+
     /// Rounds to the nearest whole unit.
     pub const fn rounded_units(self) -> i128 {
         (self.0 + NANOS_PER_UNIT / 2).div_euclid(NANOS_PER_UNIT)

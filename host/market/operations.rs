@@ -8,6 +8,7 @@ use utoipa::{IntoParams, ToSchema};
 use super::account::Account;
 use super::entry::EntryKind;
 use super::money::Money;
+use super::month::{Month, MonthlyBill};
 use super::price_list::SignedPriceList;
 use super::statement::SignedStatement;
 
@@ -33,7 +34,7 @@ impl Operation for ShowAccount {
 }
 
 /// The state of an account.
-#[derive(Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
 pub struct AccountSummary {
     pub account: Account,
     pub unit: String,
@@ -44,6 +45,9 @@ pub struct AccountSummary {
     pub used: Money,
     /// The number of its entries.
     pub entries: u64,
+    /// Seconds for which a repeated `Idempotency-Key` is not charged again.
+    #[serde(default)]
+    pub key_lifetime_seconds: u64,
 }
 
 #[derive(Serialize, Deserialize, IntoParams)]
@@ -55,11 +59,60 @@ pub struct ShowStatement {
     /// The number of entries to skip: `closing.entries` of the previous statement.
     #[param(maximum = 4_294_967_295_u32)]
     pub after: Option<u32>,
+    /// Whether the statement has `issued_unix_ms`, which programs before version 0.3 do not read.
+    pub dated: Option<bool>,
 }
 
 impl Operation for ShowStatement {
     type Answer = SignedStatement;
     const PATH: &str = "/v1/account/statement";
+}
+
+#[derive(Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct ShowBill {
+    /// Another account than the token's own, which needs the permission `admin`.
+    #[param(inline)]
+    pub account: Option<Account>,
+    /// The month in UTC, such as `2027-01`; by default the current one.
+    #[param(inline)]
+    pub month: Option<Month>,
+}
+
+impl Operation for ShowBill {
+    type Answer = MonthlyBill;
+    const PATH: &str = "/v1/account/bill";
+}
+
+#[derive(Serialize)]
+pub struct ListRotations {}
+
+impl Operation for ListRotations {
+    type Answer = Vec<String>;
+    const PATH: &str = "/v1/key-rotations";
+}
+
+#[derive(Serialize)]
+pub struct CancelOrder {
+    #[serde(skip)]
+    pub key: String,
+}
+
+impl Operation for CancelOrder {
+    type Answer = CancelledOrder;
+    const METHOD: Method = Method::POST;
+    const PATH: &str = "/v1/orders/{key}/cancel";
+
+    fn name(&self) -> Option<String> {
+        Some(self.key.clone())
+    }
+}
+
+/// The effect of a cancellation.
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct CancelledOrder {
+    /// False if no request with this key was in progress.
+    pub cancelled: bool,
 }
 
 #[derive(Serialize)]
@@ -71,7 +124,7 @@ impl Operation for ListAccounts {
 }
 
 /// The kinds of entries that the operator records.
-#[derive(Clone, Copy, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Serialize, Deserialize, ToSchema, clap::ValueEnum)]
 #[serde(rename_all = "snake_case")]
 pub enum TransferKind {
     Deposit,
@@ -108,7 +161,27 @@ impl Operation for RecordTransfer {
     const PATH: &str = "/v1/accounts/entries";
 }
 
-/// An account after a deposit, a payout or a refund.
+/// A deposit, a payout or a refund that is to be taken back.
+#[derive(Serialize, Deserialize, ToSchema, clap::Args)]
+#[serde(deny_unknown_fields)]
+pub struct ReverseTransfer {
+    /// The kind of the wrong entry.
+    pub kind: TransferKind,
+    /// The account of that entry.
+    pub account: Account,
+    /// The reference of that entry.
+    #[arg(long, value_name = "TEXT")]
+    pub reference: String,
+}
+
+impl Operation for ReverseTransfer {
+    type Answer = RecordedTransfer;
+    const METHOD: Method = Method::POST;
+    const FIELDS: FieldLocation = FieldLocation::Body;
+    const PATH: &str = "/v1/accounts/reversals";
+}
+
+/// An account after a deposit, a payout, a refund or a reversal.
 #[derive(Serialize, Deserialize, ToSchema)]
 pub struct RecordedTransfer {
     /// False if the reference was recorded before.

@@ -5,11 +5,14 @@
 
 use std::sync::Arc;
 
+use compute_base::digest::Digest;
 use compute_base::tenant::Tenant;
 use parking_lot::Mutex;
+use tokio::sync::{OnceCell, OwnedMutexGuard};
 
 use super::account::Account;
 use super::error::PaymentError;
+use super::keys::ActiveKey;
 use super::ledger::{AcceptedOrder, Books, LedgerRecord};
 use super::market::Market;
 use super::money::Money;
@@ -34,17 +37,29 @@ pub struct Order {
     pub(crate) market: Arc<Market>,
     pub(crate) account: Account,
     pub(crate) token: String,
-    /// Id of the task or video.
+    /// Id of the task or video, or `TOKEN/KEY`.
     pub(crate) id: Option<String>,
+    pub(crate) keyed: Option<KeyedRequest>,
     pub(crate) cost_max: Option<Money>,
     pub(crate) price_list: Arc<PriceList>,
     /// Locked only while the ledger is, or alone.
     pub(crate) totals: Mutex<OrderTotals>,
 }
 
+/// A request with an `Idempotency-Key`.
+pub struct KeyedRequest {
+    pub key: Arc<ActiveKey>,
+    /// Path and query of the request.
+    pub target: String,
+    /// Held from its first run on.
+    pub turn: OnceCell<OwnedMutexGuard<()>>,
+}
+
 #[derive(Clone, Copy, Default)]
 pub struct OrderTotals {
     pub spent: Money,
+    /// Whether earlier requests with the same key have paid.
+    pub is_repeat: bool,
     pub held: Money,
     pub has_run: bool,
 }
@@ -64,28 +79,36 @@ impl Market {
     /// accepted for free gets the current terms.
     pub fn resume(self: &Arc<Self>, tenant: &Tenant, id: String) -> Option<Arc<Order>> {
         let books = self.ledger.lock();
-        let accepted = books.orders.get(&id).cloned();
-        let list = accepted.as_ref().and_then(|order| books.price_list(order.price_list));
+        let accepted = books.accepted(&id);
+        let list = accepted.as_ref().and_then(|order| books.price_list(order.price_list).cloned());
+        let spent = books.charges_of(&id).amount;
         drop(books);
         let order = match accepted.zip(list) {
-            Some((AcceptedOrder { account, cost_max, spent, .. }, list)) => Order {
-                cost_max,
-                totals: Mutex::new(OrderTotals { spent, ..OrderTotals::default() }),
-                ..self.order(tenant, account, list)
-            },
+            Some((AcceptedOrder { account, cost_max, .. }, list)) => {
+                Order { cost_max, ..self.order(tenant, account, Arc::new(list)) }
+            }
             None => self.new_order(tenant)?,
         };
+        order.totals.lock().spent = spent;
         Some(Arc::new(Order { id: Some(id), ..order }))
     }
 
     /// Returns why a task or a video cannot go on, if it waits for a deposit.
     pub fn shortfall(&self, id: &str) -> Option<String> {
         let books = self.ledger.lock();
-        let AcceptedOrder { account, needed, price_list, .. } = books.orders.get(id)?.clone();
-        let (available, unit) =
-            (books.available(&account), books.price_list(price_list)?.unit.clone());
+        let needed = *books.needed.get(id)?;
+        let AcceptedOrder { account, price_list, .. } = books.accepted(id)?;
+        let available = books.available(&account);
+        let unit = books.price_list(price_list)?.unit.clone();
         let error = PaymentError::NoFunds { account, available, needed, unit };
         (needed > available).then(|| format!("waits for a deposit: {error}"))
+    }
+
+    /// Returns the charges of a task or a video so far; `None` if it is free.
+    pub fn cost_of(&self, id: &str) -> Option<Money> {
+        let books = self.ledger.lock();
+        let cost = books.charges_of(id).amount;
+        (cost > Money::ZERO || books.accepted(id).is_some()).then_some(cost)
     }
 
     fn order(self: &Arc<Self>, tenant: &Tenant, account: Account, list: Arc<PriceList>) -> Order {
@@ -94,6 +117,7 @@ impl Market {
             account,
             token: tenant.token().unwrap_or_default().to_owned(),
             id: None,
+            keyed: None,
             cost_max: None,
             price_list: list,
             totals: Mutex::default(),
@@ -111,6 +135,37 @@ impl Order {
         self.totals.lock().spent
     }
 
+    /// Returns a digest that each repeat of this request has too; `None` without a key. All that
+    /// would be random follows from it: the seed for sampling, and the id of a task.
+    pub fn identity(&self) -> Option<Digest> {
+        let target = &self.keyed.as_ref()?.target;
+        Some(Digest::of(format!("{} {target}", self.id.as_ref()?).as_bytes()))
+    }
+
+    /// Waits until the earlier requests with the same key have ended, and returns whether they have
+    /// paid. A key pays for at most one stopped run, so it ends with that.
+    pub async fn take_turn(&self) -> Result<bool, PaymentError> {
+        let Some((keyed, id)) = self.keyed.as_ref().zip(self.id.as_ref()) else { return Ok(false) };
+        let wait = async || {
+            let turn = keyed.key.turn().await;
+            let charges = self.market.ledger.lock().charges_of(id);
+            let cost = charges.amount;
+            let is_repeat = cost > Money::ZERO;
+            *self.totals.lock() = OrderTotals { spent: cost, is_repeat, ..Default::default() };
+            match charges.is_stopped {
+                true => Err(PaymentError::Stopped { cost, unit: self.price_list.unit.clone() }),
+                false => Ok(turn),
+            }
+        };
+        keyed.turn.get_or_try_init(wait).await?;
+        Ok(self.totals.lock().is_repeat)
+    }
+
+    /// Returns the id of a task or a video, which can wait for a deposit.
+    pub(crate) fn queued_id(&self) -> Option<&str> {
+        self.id.as_deref().filter(|_| self.keyed.is_none())
+    }
+
     /// Records the terms of the task or video `id` durably, before that is stored. An account
     /// without funds cannot fill the queue.
     pub fn accept(&self, id: String) -> Result<(), PaymentError> {
@@ -122,8 +177,6 @@ impl Order {
             account: self.account.clone(),
             cost_max: self.cost_max,
             price_list: self.price_list.number,
-            spent: Money::ZERO,
-            needed: Money::ZERO,
         }))?;
         drop(books);
         Ok(self.market.ledger.flush()?)
@@ -134,7 +187,8 @@ impl Order {
         let totals = *self.totals.lock();
         let left = self.cost_max.map(|cost_max| cost_max - totals.spent - totals.held);
         let available = books.available(&self.account);
-        held + left.map_or(available, |left| left.min(available))
+        // The reversal of a deposit can leave a debt.
+        held + left.map_or(available, |left| left.min(available)).max(Money::ZERO)
     }
 
     /// Checks that a run, which holds `held` already, may cost `needed`.

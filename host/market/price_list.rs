@@ -68,6 +68,16 @@ impl Rates {
         self.run.0 + self.gas.of(gas, GAS_PER_PRICE) + self.repeat(bytes)
     }
 
+    /// Returns the charge for several runs, from the sums of their gas and their bytes.
+    pub fn of_runs(&self, runs: u64, gas: u64, bytes: u64) -> Money {
+        self.run.of(runs.saturating_sub(1), 1) + self.charge(gas, bytes)
+    }
+
+    /// Returns whether no price is higher than in `other`.
+    pub fn is_within(&self, other: &Self) -> bool {
+        self.run.0 <= other.run.0 && self.gas.0 <= other.gas.0 && self.bytes.0 <= other.bytes.0
+    }
+
     /// Returns the charge for a result that the account has paid for.
     pub fn repeat(&self, bytes: u64) -> Money {
         self.bytes.of(bytes, BYTES_PER_PRICE)
@@ -120,6 +130,12 @@ impl PriceList {
         Digest::in_domain(CONTEXT, &json(self))
     }
 
+    /// Returns the rates of a module that runs without a stored model.
+    pub fn rates_of_module(&self, module: Digest) -> Rates {
+        let guest = LaneGuest { module, weights: None };
+        self.lanes.iter().find(|lane| lane.guest == guest).map_or(self.default, |lane| lane.rates)
+    }
+
     /// Returns the name and the rates of a job's lane: its model's, or else its module's.
     pub fn lane_of(&self, job: &Job) -> (&str, Rates) {
         let of_module = || self.lanes.iter().filter(|lane| lane.guest.module == job.module);
@@ -131,9 +147,14 @@ impl PriceList {
             .map_or((DEFAULT_LANE, self.default), |lane| (&lane.name, lane.rates))
     }
 
+    /// Returns the name and the rates of each lane, the default one first.
+    pub fn rates(&self) -> impl Iterator<Item = (&str, Rates)> {
+        let lanes = self.lanes.iter().map(|lane| (&*lane.name, lane.rates));
+        [(DEFAULT_LANE, self.default)].into_iter().chain(lanes)
+    }
+
     pub(crate) fn rates_named(&self, name: &str) -> Option<Rates> {
-        let lane = self.lanes.iter().find(|lane| lane.name == name);
-        lane.map(|lane| lane.rates).or((name == DEFAULT_LANE).then_some(self.default))
+        Some(self.rates().find(|(lane, _)| *lane == name)?.1)
     }
 
     /// Returns the full charge for a result. A repeat costs less.

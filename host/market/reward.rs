@@ -74,7 +74,7 @@ impl Market {
             let mut books = self.ledger.lock();
             let entry = match terms_of(last) {
                 Some((account, price, number)) => {
-                    let amount = price.min(books.available(&account));
+                    let amount = price.min(books.available(&account)).max(Money::ZERO);
                     let (receipt, price_list) = (Some(last.receipt.clone()), Some(number));
                     reward(account, amount, CarriedBundles { receipt, price_list, ..carried })
                 }

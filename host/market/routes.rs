@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Request, State};
+use axum::extract::{Path, Request, State};
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use compute_base::key::Signer;
+use compute_base::key::{Keyring, Signer};
 use compute_base::text::explained;
+use compute_base::time::system_clock;
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::disk::of_storage;
@@ -20,17 +21,21 @@ use compute_interface::pools::ServicePools;
 use compute_interface::problem::HttpProblem;
 use compute_interface::query::Parameters;
 use compute_interface::spool::BodySpool;
+use serde::de::DeserializeOwned;
 use utoipa::OpenApi;
 
 use super::account::Account;
+use super::entry::KEY_LIFETIME_MS;
 use super::error::TransferError;
+use super::identity::StandInKeys;
 use super::market::Market;
+use super::month::{Month, MonthlyBill, MonthlySums};
 use super::operations::{
-    AccountSummary, ListAccounts, RecordTransfer, RecordedTransfer, ShowAccount, ShowPriceList,
-    ShowStatement,
+    AccountSummary, CancelOrder, CancelledOrder, ListAccounts, ListRotations, RecordTransfer,
+    RecordedTransfer, ReverseTransfer, ShowAccount, ShowBill, ShowPriceList, ShowStatement,
 };
 use super::price_list::{PriceList, SignedPriceList};
-use super::statement::{SignedStatement, to_csv};
+use super::statement::{SignedStatement, bill_as_csv, marked, to_csv};
 
 const CSV: &str = "text/csv";
 
@@ -39,19 +44,36 @@ const ENTRY_BYTES_MAX: u64 = 4 << 10;
 
 /// The market of a node, and what its routes need. Their description is its `OpenApi`.
 #[derive(Clone, OpenApi)]
-#[openapi(paths(price_list, account, statement, accounts, record))]
+#[openapi(paths(
+    price_list, account, statement, bill, rotations, cancel, accounts, record, reverse
+))]
 pub struct MarketService {
     pub market: Arc<Market>,
     pub signer: Arc<Signer>,
-    pub pools: ServicePools,
+    pub(crate) keyring: Keyring,
+    pub(crate) pools: ServicePools,
+    pub(crate) stand_ins: StandInKeys,
 }
 
 impl MarketService {
+    pub fn new(
+        market: Arc<Market>,
+        signer: Arc<Signer>,
+        keyring: Keyring,
+        pools: ServicePools,
+    ) -> Self {
+        Self { market, signer, keyring, pools, stand_ins: StandInKeys::default() }
+    }
+
     pub fn routes(self) -> Router {
         Router::new()
             .at(ShowPriceList::PATH, get(price_list))
             .at(ShowAccount::PATH, get(account))
             .at(ShowStatement::PATH, get(statement))
+            .at(ShowBill::PATH, get(bill))
+            .at(ListRotations::PATH, get(rotations))
+            .at(CancelOrder::PATH, post(cancel))
+            .at(ReverseTransfer::PATH, post(reverse))
             .at(ListAccounts::PATH, get(accounts))
             .at(RecordTransfer::PATH, post(record))
             .with_state(self)
@@ -77,7 +99,32 @@ impl MarketService {
         let book = books.accounts.get(&account);
         let figures = book.map(|book| (book.last.balance, book.held, book.used, book.last.entries));
         let (balance, held, used, entries) = figures.unwrap_or_default();
-        AccountSummary { account, unit, balance, held, used, entries }
+        let key_lifetime_seconds = KEY_LIFETIME_MS / 1_000;
+        AccountSummary { account, unit, balance, held, used, entries, key_lifetime_seconds }
+    }
+
+    /// Reads an entry of the operator, and records it with `record`, which returns whether it is
+    /// new, and its account.
+    async fn record<T: DeserializeOwned + Send + 'static>(
+        self,
+        caller: &Caller,
+        request: Request,
+        record: impl FnOnce(&Market, T) -> Result<(bool, Account), TransferError> + Send + 'static,
+    ) -> Result<(StatusCode, Json<RecordedTransfer>), HttpProblem> {
+        caller.require(Permission::Admin)?;
+        negotiate::check_content_type(request.headers(), &[negotiate::JSON])?;
+        let pools = self.pools.clone();
+        let owner = &caller.tenant;
+        let spool = BodySpool { pools: &pools, owner, bytes_max: ENTRY_BYTES_MAX };
+        let body = spool.collect(request, &mut pools.memory_of(owner)?).await?;
+        let entry = serde_json::from_slice(&body)
+            .map_err(|error| HttpProblem::malformed(explained(&error.to_string())))?;
+        let response = pools.on_disk(owner, move || {
+            let (new, account) = record(&self.market, entry)?;
+            let status = if new { StatusCode::CREATED } else { StatusCode::OK };
+            Ok((status, Json(RecordedTransfer { new, account: self.summary(account) })))
+        });
+        response.await?
     }
 }
 
@@ -129,24 +176,96 @@ async fn account(
 async fn statement(
     State(service): State<MarketService>,
     caller: Caller,
-    Parameters(ShowStatement { account, after }): Parameters<ShowStatement>,
+    Parameters(ShowStatement { account, after, dated }): Parameters<ShowStatement>,
     headers: HeaderMap,
 ) -> Result<Response, HttpProblem> {
     let account = service.account(&caller, account)?;
-    let is_csv =
-        headers.get(ACCEPT).is_some_and(|types| types.as_bytes().starts_with(CSV.as_bytes()));
-    let MarketService { market, signer, pools } = service;
+    let MarketService { market, signer, pools, .. } = service;
     let response = pools.on_disk(&caller.tenant, move || {
-        let statement = market.statement(account, after.unwrap_or(0) as usize);
-        let statement = statement.map_err(|error| of_storage("store", &error))?;
-        if !is_csv {
-            return Ok(Json(SignedStatement::of(statement, &signer.key())).into_response());
+        let statement = market.statement(account, after.unwrap_or(0).into());
+        let mut statement = statement.map_err(|error| of_storage("store", &error))?;
+        statement.issued_unix_ms.take_if(|_| dated != Some(true));
+        match wants_csv(&headers) {
+            true => csv_response(to_csv(&statement, true).map(marked)),
+            false => Ok(Json(SignedStatement::of(statement, &signer.key())).into_response()),
         }
-        let rows =
-            to_csv(&statement, true).map_err(|error| HttpProblem::internal(error.to_string()));
-        Ok(([(CONTENT_TYPE, "text/csv; charset=utf-8")], rows?).into_response())
     });
     response.await?
+}
+
+/// Shows a month of a customer, by kind of work and token.
+#[utoipa::path(
+    get, path = "/v1/account/bill", operation_id = "showBill", params(ShowBill),
+    responses(
+        (status = 200, description = "The sums, in cents; as CSV for `Accept: text/csv`.",
+            content((MonthlyBill = "application/json"), (String = "text/csv"))),
+        (status = 404, description = "There is no such account of a customer."),
+        (status = 422, description = "A parameter is invalid or unknown."),
+    ),
+)]
+async fn bill(
+    State(service): State<MarketService>,
+    caller: Caller,
+    Parameters(ShowBill { account, month }): Parameters<ShowBill>,
+    headers: HeaderMap,
+) -> Result<Response, HttpProblem> {
+    let account = service.account(&caller, account)?;
+    if !matches!(account, Account::Buyer(_)) {
+        let detail = format!("`{account}` is no customer, and has only a statement");
+        return Err(HttpProblem::new(404, "no_such_account", detail));
+    }
+    let month = month.unwrap_or_else(|| Month::at(system_clock()));
+    let unit = service.market.unit();
+    let bill = match service.market.ledger.lock().accounts.get(&account) {
+        Some(book) => book.months.bill(account, unit, month),
+        None => MonthlySums::default().bill(account, unit, month),
+    };
+    if wants_csv(&headers) {
+        csv_response(bill_as_csv(&bill))
+    } else {
+        Ok(Json(bill).into_response())
+    }
+}
+
+fn wants_csv(headers: &HeaderMap) -> bool {
+    headers.get(ACCEPT).is_some_and(|types| types.as_bytes().starts_with(CSV.as_bytes()))
+}
+
+fn csv_response(rows: csv::Result<Vec<u8>>) -> Result<Response, HttpProblem> {
+    let rows = rows.map_err(|error| HttpProblem::internal(error.to_string()))?;
+    Ok(([(CONTENT_TYPE, "text/csv; charset=utf-8")], rows).into_response())
+}
+
+/// Lists the rotations of this node's key.
+#[utoipa::path(
+    get, path = "/v1/key-rotations", operation_id = "listRotations",
+    responses((status = 200, body = Vec<String>,
+        description = "For each former key, the statement that it and its successor have signed.")),
+)]
+async fn rotations(
+    State(MarketService { keyring, pools, .. }): State<MarketService>,
+    caller: Caller,
+) -> Result<Json<Vec<String>>, HttpProblem> {
+    caller.require(Permission::Run)?;
+    let former = pools.on_disk(&caller.tenant, move || keyring.former()).await?;
+    let former = former.map_err(|error| HttpProblem::of_host("key", &error))?;
+    Ok(Json(former.iter().map(|retired| retired.rotation.to_text()).collect()))
+}
+
+/// Cancels the run of a paid request, which would otherwise outlive its connection.
+#[utoipa::path(
+    post, path = "/v1/orders/{key}/cancel", operation_id = "cancelOrder",
+    params(("key" = String, Path, description = "The `Idempotency-Key`, percent-encoded.")),
+    responses((status = 200, body = CancelledOrder, description = "No run of this key goes on.")),
+)]
+async fn cancel(
+    State(service): State<MarketService>,
+    caller: Caller,
+    Path(key): Path<String>,
+) -> Result<Json<CancelledOrder>, HttpProblem> {
+    caller.require(Permission::Run)?;
+    let id = format!("{}/{key}", caller.tenant.token().unwrap_or_default());
+    Ok(Json(CancelledOrder { cancelled: service.market.keys.cancel(&id) }))
 }
 
 /// Lists all accounts of this node.
@@ -175,8 +294,8 @@ async fn accounts(
         (status = 201, body = RecordedTransfer, description = "The entry is on disk."),
         (status = 403, description = "The token lacks the permission `admin`."),
         (status = 404, description = "There is no such account."),
-        (status = 409, description = "The reference has another amount, or a payout is more than \
-            the account has."),
+        (status = 409, description = "The reference has another amount, a payout is more than \
+            the account has, or a refund is more than its charges."),
         (status = 413, description = "The body is longer than 4 KiB."),
         (status = 422, description = "The entry is not valid."),
         (status = 507, description = "The disk has too little free space."),
@@ -187,17 +306,35 @@ async fn record(
     caller: Caller,
     request: Request,
 ) -> Result<(StatusCode, Json<RecordedTransfer>), HttpProblem> {
-    caller.require(Permission::Admin)?;
-    negotiate::check_content_type(request.headers(), &[negotiate::JSON])?;
-    let (pools, owner) = (service.pools.clone(), &caller.tenant);
-    let spool = BodySpool { pools: &pools, owner, bytes_max: ENTRY_BYTES_MAX };
-    let body = spool.collect(request, &mut pools.memory_of(owner)?).await?;
-    let RecordTransfer { kind, account, amount, reference } = serde_json::from_slice(&body)
-        .map_err(|error| HttpProblem::malformed(explained(&error.to_string())))?;
-    let response = pools.on_disk(owner, move || {
-        let new = service.market.transfer(kind.into(), &account, amount, &reference)?;
-        let status = if new { StatusCode::CREATED } else { StatusCode::OK };
-        Ok((status, Json(RecordedTransfer { new, account: service.summary(account) })))
-    });
-    response.await?
+    let transfer = |market: &Market, entry: RecordTransfer| {
+        let RecordTransfer { kind, account, amount, reference } = entry;
+        Ok((market.transfer(kind.into(), &account, amount, &reference)?, account))
+    };
+    service.record(&caller, request, transfer).await
+}
+
+/// Reverses a deposit, a payout or a refund.
+#[utoipa::path(
+    post, path = "/v1/accounts/reversals", operation_id = "reverseTransfer",
+    request_body = ReverseTransfer,
+    responses(
+        (status = 200, body = RecordedTransfer, description = "The entry was reversed before."),
+        (status = 201, body = RecordedTransfer, description = "The reversal is on disk."),
+        (status = 403, description = "The token lacks the permission `admin`."),
+        (status = 404, description = "The account has no entry of this kind with this reference."),
+        (status = 413, description = "The body is longer than 4 KiB."),
+        (status = 422, description = "The body is not valid."),
+        (status = 507, description = "The disk has too little free space."),
+    ),
+)]
+async fn reverse(
+    State(service): State<MarketService>,
+    caller: Caller,
+    request: Request,
+) -> Result<(StatusCode, Json<RecordedTransfer>), HttpProblem> {
+    let reverse = |market: &Market, entry: ReverseTransfer| {
+        let ReverseTransfer { kind, account, reference } = entry;
+        Ok((market.reverse(kind.into(), &account, &reference)?, account))
+    };
+    service.record(&caller, request, reverse).await
 }

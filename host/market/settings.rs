@@ -17,6 +17,18 @@ pub struct Settings {
     unit: Option<String>,
     prices: BTreeMap<String, RatesChoice>,
     credit_price: Option<UnitPrice>,
+    pub shop: Option<Storefront>,
+}
+
+/// The texts of a seller's public page.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Storefront {
+    pub name: String,
+    /// The way to get an account.
+    pub contact: String,
+    /// The way to pay.
+    pub payment: String,
 }
 
 /// Rates in the config. A missing one is that of the default lane, or else 0.
@@ -53,7 +65,11 @@ impl Settings {
             Ok(())
         } else if !self.unit.as_ref().is_some_and(is_unit) {
             let rule = format!("a label of 1 to {UNIT_CHARS_MAX} characters, such as \"EUR\"");
-            let other = if self.credit_price.is_some() { "credit_price" } else { "prices" };
+            let other = match (&self.credit_price, &self.shop) {
+                (Some(_), _) => "credit_price",
+                (_, Some(_)) => "shop",
+                _ => "prices",
+            };
             let key = if self.unit.is_some() { "unit" } else { other };
             Err((key, format!("`market.unit` must be {rule}")))
         } else if !self.prices.contains_key(DEFAULT_LANE) {
@@ -67,35 +83,29 @@ impl Settings {
     }
 
     /// Returns the price list, without a number yet; `None` if the node does not charge. `find`
-    /// resolves the name of a lane.
-    pub fn price_list(
-        &self,
-        find: impl Fn(&str) -> Option<LaneGuest>,
-    ) -> Result<Option<PriceList>, String> {
-        let (Some(unit), Some(default)) = (&self.unit, self.prices.get(DEFAULT_LANE)) else {
-            return Ok(None);
-        };
-        let default = default.or(Rates::default());
+    /// resolves the name of a lane. Models and modules come and go, so an unknown name is no error.
+    pub fn price_list(&self, find: impl Fn(&str) -> Option<LaneGuest>) -> Option<PriceList> {
+        let default = self.prices.get(DEFAULT_LANE)?.or(Rates::default());
         let mut lanes: Vec<PricedLane> = Vec::new();
         for (name, rates) in self.prices.iter().filter(|(name, _)| *name != DEFAULT_LANE) {
-            let guest = find(name).ok_or_else(|| {
-                format!(
-                    "`market.prices` has the lane `{name}`, which is no workload, stored model, \
-                    module of the node's owner, or digest; add it, or remove the lane"
-                )
-            })?;
-            if let Some(other) = lanes.iter().find(|other| other.guest == guest) {
-                let other = &other.name;
-                return Err(format!("the lanes `{other}` and `{name}` are the same; remove one"));
+            let Some(guest) = find(name) else {
+                tracing::warn!(
+                    "the lane `{name}` of `market.prices` is not offered: no workload, stored \
+                    model or module of the node's owner has this name; add it, or remove the lane"
+                );
+                continue;
+            };
+            match lanes.iter().find(|other| other.guest == guest) {
+                Some(PricedLane { name: other, .. }) => tracing::warn!(
+                    "the lanes `{other}` and `{name}` of `market.prices` are the same work, which \
+                    has the prices of `{other}`; remove one"
+                ),
+                None => {
+                    lanes.push(PricedLane { name: name.clone(), guest, rates: rates.or(default) })
+                }
             }
-            lanes.push(PricedLane { name: name.clone(), guest, rates: rates.or(default) });
         }
-        Ok(Some(PriceList {
-            number: 0,
-            unit: unit.clone(),
-            default,
-            lanes,
-            credit: self.credit_price,
-        }))
+        let unit = self.unit.clone()?;
+        Some(PriceList { number: 0, unit, default, lanes, credit: self.credit_price })
     }
 }

@@ -1,6 +1,7 @@
 //! Crashes at each byte of the ledger, rounding, and forged statements.
 
 mod model;
+mod recovery;
 
 use std::collections::HashMap;
 use std::fs;
@@ -40,8 +41,9 @@ fn account() -> Account {
 
 fn terms(prices: &str) -> MarketTerms {
     let settings: Settings = serde_json::from_str(prices).unwrap();
-    let price_list = settings.price_list(|_| None).unwrap();
-    MarketTerms { price_list, accounts: [(tenant(), account())].into() }
+    let mut list = settings.price_list(|_| None);
+    let accounts = [(tenant(), account())].into();
+    MarketTerms { prices: Box::new(move || list.take()), accounts, shop: None }
 }
 
 fn claim(gas: u64) -> Claim {
@@ -73,9 +75,19 @@ impl Shop {
     }
 
     fn open(directory: TempDir) -> Self {
-        let market = Market::open(&directory.path().join("ledger")).unwrap();
+        Self::with_checkpoints(directory, ledger::CHECKPOINT_EVERY)
+    }
+
+    fn with_checkpoints(directory: TempDir, every: u64) -> Self {
+        let ledger = ledger::Ledger::open(&directory.path().join("ledger"), every);
+        let market = Market::of(ledger.unwrap());
         market.offer(terms(PRICES)).unwrap();
         Self { directory, market }
+    }
+
+    fn restart(self, checkpoint_every: u64) -> Self {
+        drop(self.market);
+        Self::with_checkpoints(self.directory, checkpoint_every)
     }
 
     fn deposit(&self, nanos: i128, reference: &str) {
@@ -115,16 +127,17 @@ impl Shop {
         (balance.nanos(), (balance - books.available(&account())).nanos())
     }
 
-    fn statement(&self, after: usize) -> AccountStatement {
+    fn statement(&self, after: u64) -> AccountStatement {
         self.market.statement(account(), after).unwrap()
     }
 }
 
 fn problems(statements: &[AccountStatement], claims: &[Claim]) -> Vec<String> {
     let key = NodeKey::from_secret([1; 32]);
-    let signed = statements.iter().map(|it| SignedStatement::of(it.clone(), &key)).collect();
+    let signed: Vec<_> =
+        statements.iter().map(|it| SignedStatement::of(it.clone(), &key)).collect();
     let claims: HashMap<_, _> = claims.iter().map(|it| (it.digest(), it.clone())).collect();
-    StatementAudit::of(signed, Some(key.public()), &claims).problems
+    StatementAudit::of(&signed, &[key.public()], &claims).problems
 }
 
 #[test]
@@ -181,10 +194,11 @@ fn a_task_keeps_its_prices_and_pays_once() {
 
 #[test]
 fn statements_of_a_long_account_continue_each_other() {
-    let shop = Shop::new();
+    let shop = Shop::new().restart(300);
     shop.deposit(10_000_000, "first");
     (1..=2_500).for_each(|gas| shop.run(gas));
     assert_eq!(shop.figures().0, 10_000_000 - 2_500 * RUN_NANOS - 2_500 * 2_501 / 2);
+    let shop = shop.restart(300);
     let statements = [0, 2_000, 1_024, 1_500, 9_999].map(|after| shop.statement(after));
     let ranges = statements.each_ref().map(|it| (it.opening.entries, it.closing.entries));
     assert_eq!(
@@ -242,12 +256,14 @@ fn text_in_a_csv_statement_is_no_formula() {
     let shop = Shop::new();
     shop.deposit(100, "@SUM(A1), \"b\"");
     shop.run(5);
+    shop.deposit(1, "x;=1+1; \"@a\t-2");
     let rows = String::from_utf8(to_csv(&shop.statement(0), true).unwrap()).unwrap();
     assert!(
         rows.contains(",deposit,0.0000001,0.0000001,outside,\"'@SUM(A1), \"\"b\"\"\","),
         "{rows}"
     );
     assert!(rows.contains(",charge,-0.000000015,0.000000085,house,,till,'=1+1,"), "{rows}");
+    assert!(rows.contains("x;'=1+1;' \"\"@a\t'-2"), "{rows}");
 }
 
 #[test]
@@ -295,7 +311,8 @@ fn imported_rewards_are_free_and_not_counted_twice() {
 
 #[test]
 fn the_signature_of_a_price_list_covers_its_expiry() {
-    let (list, key) = (terms(PRICES).price_list.unwrap(), NodeKey::from_secret([1; 32]));
+    let list = (terms(PRICES).prices)().unwrap();
+    let key = NodeKey::from_secret([1; 32]);
     let signed = SignedPriceList::of(list, &key);
     assert!(signed.is_valid() && !signed.has_expired());
     let old = SignedPriceList { expires_unix_ms: 1, ..signed };

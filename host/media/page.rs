@@ -9,11 +9,11 @@ pub const SCRIPT: (&str, &str) = ("/page/media.js", include_str!("page/media.js"
 /// Renders an offer for each kind of media.
 pub fn offers() -> Markup {
     let kinds = [
-        ("image", "Convert images", ["webp 800", "avif 1600x900 fit=cover", "jpg 1200"]),
         ("audio", "Convert audio", ["opus", "opus mono 24k", "flac"]),
         ("video", "Convert videos", ["webm 720", "mp4 1080", "jpg 640 at=3s"]),
     ];
     html! {
+        (offer("image", "image", "Convert images", &image_controls()))
         @for (kind, action, [usual, second, third]) in kinds {
             (offer(kind, kind, action, &html! {
                 (field("Format and options", &html! {
@@ -23,5 +23,25 @@ pub fn offers() -> Markup {
                 p .note { "For example " code { (second) } " or " code { (third) } }
             }))
         }
+    }
+}
+
+fn image_controls() -> Markup {
+    let formats = [("webp", "WebP"), ("avif", "AVIF"), ("jpg", "JPEG"), ("png", "PNG")];
+    html! {
+        (field("Format", &html! {
+            select name="format" { @for (value, name) in formats { option value=(value) { (name) } } }
+        }))
+        (field("Width in pixels", &html! {
+            input name="width" type="number" min="1" value="800" placeholder="as it is";
+        }))
+        label {
+            span { "Quality " b { "80" } }
+            input name="quality" type="range" min="0" max="100" value="80";
+        }
+        (field("More options", &html! {
+            input name="more" maxlength="500" autocomplete="off" autocapitalize="none"
+                spellcheck="false" placeholder="enlarge=yes";
+        }))
     }
 }

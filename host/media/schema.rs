@@ -11,6 +11,7 @@ use super::queue::VideoStatus;
 use super::queue::task::VideoOutcome;
 use compute_interface::log::Route;
 use compute_interface::schema::{BinarySchema, TaskIdSchema};
+use compute_market::Money;
 use compute_slices::queue::TaskPhase;
 use compute_slices::routes::schema::TaskErrorBody;
 use compute_slices::runs::RunState;
@@ -34,6 +35,10 @@ pub struct VideoBody {
     pub accepted_unix_ms: u64,
     /// Path of this status.
     pub status: String,
+    /// Its charges so far; absent if it is free.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, inline)]
+    pub cost: Option<Money>,
     /// `waiting`: present if the video waits for a deposit, and says how much it needs.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -116,7 +121,10 @@ impl<S: Sync> FromRequestParts<S> for Collection {
 }
 
 impl Collection {
-    pub fn body(self, VideoStatus { id, known, phase, shortfall }: &VideoStatus) -> VideoBody {
+    pub fn body(
+        self,
+        VideoStatus { id, known, phase, shortfall, cost }: &VideoStatus,
+    ) -> VideoBody {
         let task = &known.task;
         let status = format!("{}/{id}", self.0);
         let body = VideoBody {
@@ -125,6 +133,7 @@ impl Collection {
             to: task.to.clone(),
             source_bytes: task.bytes,
             accepted_unix_ms: task.accepted_ms,
+            cost: *cost,
             ..VideoBody::default()
         };
         let body = match phase {

@@ -5,4 +5,5 @@ pub mod recipe;
 pub mod proof;
 mod segments;
 pub mod converter;
+pub mod estimate;
 pub mod check;

@@ -3,12 +3,14 @@
 mod output;
 mod terminal_stream;
 mod reporter;
+mod remote_model;
 
 use std::path::PathBuf;
 
 use anyhow::bail;
 use clap::Args;
 
+use self::remote_model::RemoteModel;
 use self::reporter::InferReporter;
 use crate::format::ModelUse;
 use crate::hub::HubName;
@@ -46,7 +48,8 @@ const NOTES_MAX: usize = 20;
 pub struct InferArgs {
     /// The model: a GGUF or ONNX file, a Hugging Face model folder, the name of a stored model, or
     /// a name on the Hugging Face Hub such as `openai/whisper-tiny`, `OWNER/NAME:Q4_K_M` or
-    /// `OWNER/NAME@REVISION`, which is downloaded once
+    /// `OWNER/NAME@REVISION`, which is downloaded once; with --on,
+    /// also the name of a model that the remote has stored
     #[arg(value_name = "MODEL")]
     model: PathBuf,
     /// Inputs (`-` is standard input): prompts or other text, audio, images, tensors (.npy, .npz)
@@ -110,7 +113,7 @@ Exit codes: 0 all done, 1 the model failed on an input, 2 an error, 130 interrup
 
 pub fn infer(args: &InferArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     args.check_order()?;
-    let model = args.model(&Models::of(session)?)?;
+    let (model, on_remote) = args.model(session)?;
     let extensions = match model.kind {
         _ if args.is_table() => TABLES,
         Some(ModelKind::Transcriber) => files::AUDIO_EXTENSIONS,
@@ -141,9 +144,15 @@ pub fn infer(args: &InferArgs, session: &Session) -> anyhow::Result<ExitStatus> 
     for (input, file) in inputs.iter_mut().zip(&files) {
         input.known_output = reporter.existing(file).map(|(_, digest)| digest);
     }
-    let assets = model.assets.iter().map(|(name, path)| (name.as_str(), path.as_path()));
+    let mut assets = Vec::new();
+    for (name, path) in &model.assets {
+        match on_remote.as_ref().filter(|_| path.as_os_str().is_empty()) {
+            Some(remote) => assets.extend(remote.source_of(name).map(|it| (name.clone(), it))),
+            None => assets.extend(batch::assets([(&**name, &**path)].into_iter())?),
+        }
+    }
     let request = BatchRequest {
-        assets: batch::assets(assets)?,
+        assets,
         limits: args.limits,
         no_cache: args.batch.no_cache,
         is_streamed: reporter.stream.is_some(),
@@ -213,15 +222,25 @@ impl InferArgs {
     }
 
     /// Finds the model. A file with an option of its own replaces the one in the model's folder.
-    fn model(&self, stored: &Models) -> anyhow::Result<Model> {
-        if !self.model.exists()
-            && HubName::of(&self.model).is_none()
-            && let Err(error) = stored.find(&self.model.to_string_lossy())
-        {
-            bail!("{}; {error}", model::not_found(&self.model));
-        }
+    fn model(&self, session: &Session) -> anyhow::Result<(Model, Option<RemoteModel>)> {
+        let stored = Models::of(session)?;
+        let is_on_hub = HubName::of(&self.model).is_some();
+        let missing =
+            stored.find(&self.model.to_string_lossy()).err().filter(|_| !self.model.exists());
+        let asks_remote = missing.is_some() && session.remote.is_some();
+        let on_remote =
+            match (asks_remote.then(|| RemoteModel::find(&self.model, session)), missing) {
+                (Some(Ok(remote)), _) => Some(remote),
+                _ if is_on_hub => None,
+                (Some(Err(error)), _) => bail!("{}; {error}", model::not_found(&self.model)),
+                (None, Some(error)) => bail!("{}; {error}", model::not_found(&self.model)),
+                (None, None) => None,
+            };
         let find = || Model::find_for(&self.model, self.model_use());
-        let mut model = Model::stored(&self.model, stored).map_or_else(find, Ok)?;
+        let mut model = match &on_remote {
+            Some(remote) => remote.model()?,
+            None => Model::stored(&self.model, &stored).map_or_else(find, Ok)?,
+        };
         if self.labels.is_some() && model.kind.is_some() {
             bail!("--labels needs a model in ONNX; this one has its labels in `config.json`");
         }
@@ -232,7 +251,7 @@ impl InferArgs {
                 assets.push((name.to_owned(), file.clone()));
             }
         }
-        Ok(model)
+        Ok((model, on_remote))
     }
 }
 

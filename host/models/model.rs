@@ -38,15 +38,24 @@ impl Model {
     /// Returns the model that a node has stored under this name. A local path takes precedence.
     pub fn stored(name: &Path, models: &Models) -> Option<Self> {
         let record = models.find(name.to_str().filter(|_| !name.exists())?).ok()?;
-        let module = built_in_named(&record.workload)?;
-        let kind = match record.task {
+        let assets = record.files.iter().map(|file| (file.name.clone(), models.path_of(file)));
+        Self::of_task(&record.workload, record.task, assets.collect())
+    }
+
+    /// Returns a stored model; `None` if this program lacks its workload.
+    pub(crate) fn of_task(
+        workload: &str,
+        task: ModelTask,
+        assets: Vec<(String, PathBuf)>,
+    ) -> Option<Self> {
+        let module = built_in_named(workload)?;
+        let kind = match task {
             ModelTask::Generate => Some(ModelKind::Generator),
             ModelTask::Transcribe => Some(ModelKind::Transcriber),
             ModelTask::Encode if module.name == LANGUAGE.name => Some(ModelKind::Encoder),
             ModelTask::Encode | ModelTask::Other => None,
         };
-        let assets = record.files.iter().map(|file| (file.name.clone(), models.path_of(file)));
-        Some(Self { module, kind, assets: assets.collect() })
+        Some(Self { module, kind, assets })
     }
 
     /// Finds the files of a model: of a file, of a folder, or of a name on the Hub.

@@ -1,9 +1,12 @@
 //! Models in the web UI: the chat, the offers for dropped files, and the prompt and completion on
 //! the page of a run.
 
+mod markdown;
+
 use maud::{Markup, html};
 use serde_json::Value;
 
+pub use self::markdown::markdown;
 use crate::service::ModelService;
 use crate::store::{ModelRecord, ModelTask};
 use crate::streamed_text::whole_text;
@@ -42,7 +45,9 @@ pub fn chat(service: &ModelService) -> Result<Markup, HttpProblem> {
         form #chat .panel.fields.scripted {
             (field("Message", &html! { textarea name="prompt" rows="2" required {} }))
             (choice)
+            p .estimate {}
             button type="reset" { "New chat" }
+            button #stop type="button" hidden { "Stop" }
             button .primary type="submit" { "Send" }
         }
     })

@@ -20,7 +20,8 @@ pub fn run(model: &Model, session: &Session) -> anyhow::Result<()> {
         ..batch::of_workload(model.module, files, &[])
     };
     let run = async |client| batch::run_one(&client, request).await;
-    let run = batch::with_client(session, None, run)?.context("its trial run was interrupted")?;
+    let run =
+        batch::with_local_client(session, None, run)?.context("its trial run was interrupted")?;
     ensure!(run.result.outcome.is_done(), run.result.reason());
     Ok(())
 }

@@ -1,21 +1,50 @@
 //! The terms of the market, from the config and from the stored models and modules that it names.
 
-use compute_market::{Account, LaneGuest, MarketTerms};
+use std::path::PathBuf;
+use std::time::{Duration, Instant, SystemTime};
+
+use compute_market::{Account, LaneGuest, MarketTerms, PriceSource};
 
 use super::DataDir;
 use crate::config::Config;
 use crate::job::Workload;
 use crate::modules::ModuleKey;
 
+/// Age below which a time of modification may hide a second change, as file systems round it.
+const SETTLED: Duration = Duration::from_millis(50);
+
+/// Interval at which lanes are resolved without a change, in case a read has failed.
+const RESOLVE_EVERY: Duration = Duration::from_secs(60);
+
 impl DataDir {
-    pub fn market_terms(&self, config: &Config) -> anyhow::Result<MarketTerms> {
-        let price_list = config.market.price_list(|name| self.lane_guest(config, name));
+    pub fn market_terms(&self, config: &Config) -> MarketTerms {
         let accounts = config.tokens.iter().filter_map(|(token, entry)| {
             Some((token.parse().ok()?, Account::Buyer(entry.account.clone()?)))
         });
-        Ok(MarketTerms {
-            price_list: price_list.map_err(anyhow::Error::msg)?,
+        MarketTerms {
+            prices: self.price_source(config.clone()),
             accounts: accounts.collect(),
+            shop: config.market.shop.clone(),
+        }
+    }
+
+    /// Returns prices that follow the names of models and modules. Other processes change these, so
+    /// each order looks at their directories.
+    fn price_source(&self, config: Config) -> PriceSource {
+        let directory = self.clone();
+        let names = ["models/names", "modules/names"].map(|names| self.state().join(names));
+        let mut last = None;
+        Box::new(move || {
+            let modified = |path: &PathBuf| path.metadata().and_then(|it| it.modified()).ok();
+            let times = names.each_ref().map(modified);
+            let is_current =
+                |(known, at): (_, Instant)| known == times && at.elapsed() < RESOLVE_EVERY;
+            if last.is_some_and(is_current) {
+                return None;
+            }
+            let is_fresh = |time: &SystemTime| time.elapsed().is_ok_and(|age| age < SETTLED);
+            last = (!times.iter().flatten().any(is_fresh)).then(|| (times, Instant::now()));
+            config.market.price_list(|name| directory.lane_guest(&config, name))
         })
     }
 

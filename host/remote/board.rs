@@ -14,7 +14,8 @@ use compute_prices::{Lane, NewOffer, Price, PriceBoard, ProviderName, WorkLane};
 use compute_proof::Claim;
 use compute_slices::job::built_in;
 
-use crate::seller::{Seller, WorkSample};
+use crate::estimate::WorkSample;
+use crate::seller::Seller;
 
 const GAS_PER_PRICE: i128 = 1_000_000_000;
 
@@ -55,7 +56,7 @@ pub fn above_the_band(
     seller: &Seller,
     sample: &WorkSample,
 ) -> Option<String> {
-    let (list, claims) = (&seller.terms.as_ref()?.prices, &sample.claims);
+    let (list, claims) = (&seller.terms.as_ref()?.prices.price_list, &sample.claims);
     let lane = WorkLane::of(work_of(list, list.lane_of(claims.first()?.job()).0), &list.unit)?;
     let cost = claims.iter().map(|claim| list.charge(claim)).sum();
     let price = price_of(cost, claims.iter().map(Claim::gas).map(i128::from).sum())?.units();

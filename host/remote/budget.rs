@@ -9,12 +9,10 @@ use std::time::Duration;
 use anyhow::ensure;
 use compute_base::digest::Digest;
 use compute_interface::client::{ApiError, NodeClient};
-use compute_market::{AccountSummary, Money, PriceList, ShowAccount};
+use compute_market::{AccountSummary, Money, Rates, ShowAccount, billed_bytes};
 use compute_proof::{Claim, Job};
 use parking_lot::Mutex;
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
-
-use crate::seller::SellerTerms;
 
 /// Least ratio of a share to the expected cost.
 const MARGIN: i128 = 4;
@@ -24,7 +22,8 @@ const POLLS_MAX: usize = 10;
 const POLL_EVERY: Duration = Duration::from_millis(200);
 
 pub struct CostBudget {
-    terms: SellerTerms,
+    /// The sum of the account's charges before the command.
+    used: Money,
     pub cost_max: Money,
     parallel: usize,
     totals: Mutex<CostTotals>,
@@ -64,13 +63,9 @@ impl RequestCap<'_> {
 }
 
 impl CostBudget {
-    pub fn new(terms: SellerTerms, cost_max: Money, parallel: usize) -> Self {
+    pub fn new(used: Money, cost_max: Money, parallel: usize) -> Self {
         let (totals, seen, turn, choosing, no_funds) = Default::default();
-        Self { terms, cost_max, parallel, totals, seen, turn, choosing, no_funds }
-    }
-
-    pub const fn prices(&self) -> &PriceList {
-        &self.terms.prices
+        Self { used, cost_max, parallel, totals, seen, turn, choosing, no_funds }
     }
 
     pub fn totals(&self) -> CostTotals {
@@ -107,9 +102,9 @@ impl CostBudget {
     }
 
     /// Compares the cost of a result with the price list, and expects such costs from now on.
-    pub fn check(&self, claim: &Claim, cost: Option<Money>) -> anyhow::Result<()> {
-        let (charge, job) = (self.prices().charge(claim), claim.job());
-        let cost = cost.unwrap_or(charge);
+    pub fn check(&self, claim: &Claim, rates: Rates, cost: Money) -> anyhow::Result<()> {
+        let job = claim.job();
+        let charge = rates.charge(claim.gas(), billed_bytes(claim));
         ensure!(cost <= charge, "it charged {cost}, and its price list gives {charge}");
         let mut seen = self.seen.lock();
         let (highest, longest) = seen.entry(job.module).or_default();
@@ -147,7 +142,7 @@ impl CostBudget {
             let AccountSummary { used, held, .. } =
                 api.call(&ShowAccount { account: None }).await?;
             if held == Money::ZERO {
-                let spent = (used - self.terms.used).clamp(spent, spent + open);
+                let spent = (used - self.used).clamp(spent, spent + open);
                 *self.totals.lock() = CostTotals { spent, open: Money::ZERO };
                 break;
             }

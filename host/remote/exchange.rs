@@ -1,13 +1,12 @@
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
 use axum::body::{Body, Bytes};
 use axum::http::header::ACCEPT;
-use axum::http::{Request, Response, StatusCode};
+use axum::http::{HeaderMap, Request, Response};
 use compute_interface::client::ApiError;
 use compute_interface::negotiate::{BYTES, CERTIFICATE, JSON};
-use compute_interface::terminal::print_error;
-use compute_market::{COST_MAX, Money, PRICE_LIST, SLICE_COST};
+use compute_market::{COST_MAX, Money, SLICE_COST, ShowAccount};
 use compute_proof::{CERTIFICATE_BYTES_MAX, SliceProof};
 use compute_slices::job::built_in;
 use compute_slices::modules::StoredModules;
@@ -16,29 +15,24 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::budget::CostBudget;
 use crate::check;
+use crate::payer::{Payer, Purchase};
 use crate::request::RemoteJob;
+use crate::retries::{Retries, code_of, is_interruption, retried};
 use crate::seller::Seller;
 use crate::uploads::RemoteContents;
 
-/// Retries of a request. Their delays double up to the longest, and add up to about a minute: time
-/// for a restart of the remote.
-const RETRIES_MAX: u32 = 10;
-const FIRST_DELAY: Duration = Duration::from_millis(250);
-const DELAY_MAX: Duration = Duration::from_secs(10);
+/// Longest response with a proof and a log.
+const RUN_BYTES_MAX: usize = 16 << 20;
 
-/// The retry from which the user is told.
-const FIRST_NOTED_RETRY: u32 = 3;
-
-/// Codes of refusals that end by themselves, or by an upload.
-const TRANSIENT: [&str; 4] = ["busy", "too_many_requests", "stopping", "no_such_asset"];
+/// Duration of an attempt from which its end is a proxy's timeout, and not a failure of the remote.
+const LONG_ATTEMPT: Duration = Duration::from_secs(1);
 
 /// The requests of one command to its seller.
 pub struct SellerSession {
     pub seller: Seller,
     /// `None` if the token pays nothing.
-    pub budget: Option<CostBudget>,
+    pub payer: Option<Payer>,
     pub contents: RemoteContents,
 }
 
@@ -48,6 +42,17 @@ pub struct RunRemarks {
     pub source: CacheSource,
     #[serde(default)]
     pub log: String,
+    #[serde(skip)]
+    pub purchase: Option<Purchase>,
+}
+
+/// A request that runs a job.
+#[derive(Clone, Copy)]
+struct JobPost<'a> {
+    job: &'a RemoteJob,
+    stored: &'a StoredModules,
+    accept: &'static str,
+    bytes_max: usize,
 }
 
 impl SellerSession {
@@ -57,19 +62,16 @@ impl SellerSession {
         job: &RemoteJob,
         stored: &StoredModules,
     ) -> anyhow::Result<(SliceProof, RunRemarks)> {
-        let (mut body, cost) = self
-            .retried(|| async {
-                let (response, cost) = self.post(job, JSON, stored).await?;
-                Ok((self.seller.api.json::<Value>(response).await?, cost))
-            })
-            .await?;
-        let mut read = || {
+        let post = JobPost { job, stored, accept: JSON, bytes_max: RUN_BYTES_MAX };
+        let (body, purchase) = self.order(post, None).await?;
+        let read = || {
+            let mut body: Value = serde_json::from_slice(&body)?;
             let remarks = RunRemarks::deserialize(&body)?;
             body.as_object_mut().and_then(|body| body.remove("log"));
             let proof = SliceProof::from_json(body.to_string().as_bytes())?;
             check::proof(&proof, job, &self.seller.node.key)?;
-            self.check_cost(&proof, cost)?;
-            anyhow::Ok((proof, remarks))
+            self.record(purchase.as_ref(), &proof)?;
+            anyhow::Ok((proof, RunRemarks { purchase, ..remarks }))
         };
         read().with_context(|| self.rejection())
     }
@@ -79,22 +81,19 @@ impl SellerSession {
         &self,
         job: &RemoteJob,
         proof: &SliceProof,
+        purchase: Option<&Purchase>,
         stored: &StoredModules,
     ) -> anyhow::Result<Vec<u8>> {
         let path = format!("/v1/slices/{}/output", encoded_id(proof));
         let bytes_max = usize::try_from(proof.output().bytes)?;
-        let job = &RemoteJob { no_cache: false, ..job.clone() };
-        let (output, cost) = match self.get(&path, BYTES, bytes_max).await {
+        let job = &RemoteJob { no_cache: false, stream: None, ..job.clone() };
+        let (output, purchase) = match self.get(&path, BYTES, bytes_max).await {
             Err(error) if matches!(code_of(&error), Some("output_gone" | "no_such_task")) => {
-                let again = || async {
-                    let (response, cost) = self.post(job, BYTES, stored).await?;
-                    Ok((self.seller.api.bytes(response, bytes_max).await?, cost))
-                };
-                self.retried(again).await?
+                self.order(JobPost { job, stored, accept: BYTES, bytes_max }, purchase).await?
             }
             output => (output?, None),
         };
-        let checked = check::output(&output, proof).and_then(|()| self.check_cost(proof, cost));
+        let checked = check::output(&output, proof).and(self.record(purchase.as_ref(), proof));
         checked.with_context(|| self.rejection())?;
         Ok(output.into())
     }
@@ -108,108 +107,127 @@ impl SellerSession {
 
     async fn get(&self, path: &str, accept: &str, bytes_max: usize) -> anyhow::Result<Bytes> {
         let api = &self.seller.api;
-        self.retried(|| async {
+        retried(|| async {
             let request = Request::get(path).header(ACCEPT, accept).body(Body::empty())?;
             Ok(api.bytes(api.send(request).await?, bytes_max).await?)
         })
         .await
     }
 
-    /// Sends a job, after its module and its assets. Returns the response and its stated cost.
-    async fn post(
+    /// Sends a job until its response arrives. `earlier` is the order that has paid for its result.
+    async fn order(
         &self,
-        job: &RemoteJob,
-        accept: &'static str,
-        stored: &StoredModules,
-    ) -> anyhow::Result<(Response<Body>, Option<Money>)> {
-        let Seller { api, node, .. } = &self.seller;
-        self.contents.complete(api, &job.spec, stored).await?;
-        let posted = match &self.budget {
-            Some(budget) => self.post_within(budget, job, accept).await,
-            None => {
-                let mut request = job.request(accept).await?;
-                // The remote may begin to charge during the command.
-                request.headers_mut().insert(COST_MAX, 0.into());
-                api.send(request).await.map(|response| (response, None)).map_err(Into::into)
-            }
+        post: JobPost<'_>,
+        earlier: Option<&Purchase>,
+    ) -> anyhow::Result<(Bytes, Option<Purchase>)> {
+        let Some(payer) = &self.payer else {
+            // The remote may begin to charge during the command.
+            let free = || HeaderMap::from_iter([(COST_MAX, 0.into())]);
+            return Ok((retried(|| async { self.send(post, free()).await.0 }).await?, None));
         };
-        match (posted.as_ref().err().and_then(code_of), built_in(&job.expected.module)) {
+        let job = &post.job.expected;
+        let mut needs_all = false;
+        let mut interruptions = 0;
+        loop {
+            let order =
+                retried(|| payer.open(&self.seller.api, post.job, needs_all, earlier)).await?;
+            let was_all = order.cap.is_all();
+            let (sent, cost) = self.repeat(payer, post, || payer.headers(&order, job)).await;
+            let purchase = payer.close(order, cost).with_context(|| self.rejection())?;
+            let error = match sent {
+                Ok(body) => return Ok((body, Some(purchase))),
+                Err(error) => error,
+            };
+            match code_of(&error) {
+                Some("no_funds") => _ = payer.budget.no_funds.set(error.to_string()),
+                Some("cost_max") if was_all => bail!(payer.cap_is_spent()),
+                Some("cost_max" | "order_stopped") if !was_all => {
+                    needs_all = true;
+                    continue;
+                }
+                // Each attempt is an order of its own there, and may be charged.
+                _ if !payer.has_keys() && is_interruption(&error) && interruptions == 0 => {
+                    interruptions += 1;
+                    continue;
+                }
+                _ => {}
+            }
+            return Err(error);
+        }
+    }
+
+    /// Repeats the request of one order. Returns its end, and the order's cost if that is known.
+    async fn repeat(
+        &self,
+        payer: &Payer,
+        post: JobPost<'_>,
+        headers: impl Fn() -> anyhow::Result<HeaderMap>,
+    ) -> (anyhow::Result<Bytes>, Option<Money>) {
+        let mut retries = Retries::default();
+        let mut cost = Some(Money::ZERO);
+        loop {
+            let began = Instant::now();
+            let (sent, stated) = match headers() {
+                Ok(headers) => self.send(post, headers).await,
+                Err(error) => (Err(error), None),
+            };
+            let is_interrupted = sent.as_ref().is_err_and(is_interruption);
+            cost = stated.or(cost.filter(|_| sent.is_err() && !is_interrupted));
+            let mut error = match sent {
+                Err(error) if payer.has_keys() || !is_interrupted => error,
+                sent => return (sent, cost),
+            };
+            if is_interrupted && began.elapsed() >= LONG_ATTEMPT && self.is_working().await {
+                retries = Retries::default();
+            }
+            if code_of(&error) == Some("price_list_changed") {
+                error = payer.renew_prices(&self.seller).await.err().unwrap_or(error);
+            }
+            if let Err(error) = retries.after(error).await {
+                return (Err(error), cost);
+            }
+        }
+    }
+
+    /// Returns whether a run of the account goes on.
+    async fn is_working(&self) -> bool {
+        let account = self.seller.api.call(&ShowAccount { account: None }).await;
+        account.is_ok_and(|account| account.held > Money::ZERO)
+    }
+
+    /// Sends a job once, after its module and its assets. Returns the body and the stated cost.
+    async fn send(
+        &self,
+        JobPost { job, stored, accept, bytes_max }: JobPost<'_>,
+        headers: HeaderMap,
+    ) -> (anyhow::Result<Bytes>, Option<Money>) {
+        let Seller { api, node, .. } = &self.seller;
+        let mut cost = None;
+        let send = async {
+            self.contents.complete(api, &job.spec, stored).await?;
+            let mut request = job.request(accept).await?;
+            request.headers_mut().extend(headers);
+            let response = node.send(request).await.map_err(ApiError::from)?;
+            cost = cost_of(&response);
+            anyhow::Ok(api.bytes(api.accepted(response).await?, bytes_max).await?)
+        };
+        let mut sent = send.await;
+        match (sent.as_ref().err().and_then(code_of), built_in(&job.expected.module)) {
             (Some("no_such_asset"), _) => self.contents.forget().await,
-            (Some("no_such_module"), Some(workload)) => bail!(
-                "the remote `{}` has another version of the workload `{}`; use the same release",
-                node.name,
-                workload.name
-            ),
+            (Some("no_such_module"), Some(workload)) => {
+                sent = Err(anyhow::anyhow!(
+                    "the remote `{}` has another version of the workload `{}`; use the same release",
+                    node.name,
+                    workload.name
+                ));
+            }
             _ => {}
         }
-        posted
+        (sent, cost)
     }
 
-    async fn post_within(
-        &self,
-        budget: &CostBudget,
-        job: &RemoteJob,
-        accept: &'static str,
-    ) -> anyhow::Result<(Response<Body>, Option<Money>)> {
-        let Seller { api, node, .. } = &self.seller;
-        let mut cap = budget.reserve(api, &job.expected).await?;
-        loop {
-            if let Some(refusal) = budget.no_funds.get() {
-                budget.settle(cap, Money::ZERO)?;
-                bail!("{refusal}");
-            }
-            let mut request = job.request(accept).await?;
-            let headers = request.headers_mut();
-            headers.insert(COST_MAX, cap.amount.to_string().try_into()?);
-            headers.insert(PRICE_LIST, budget.prices().digest().to_string().try_into()?);
-            let response = node.send(request).await.map_err(ApiError::from)?;
-            let (cost, was_all) = (cost_of(&response), cap.is_all());
-            let response = api.accepted(response).await;
-            if let Err(ApiError::Refused(problem)) = &response
-                && problem.code == "no_funds"
-            {
-                budget.no_funds.get_or_init(|| problem.detail.clone());
-            }
-            match cost {
-                Some(cost) => budget.settle(cap, cost).with_context(|| self.rejection())?,
-                None => drop(cap),
-            }
-            match response {
-                Err(ApiError::Refused(problem)) if problem.code == "cost_max" && was_all => {
-                    let (cap, unit) = (budget.cost_max, &budget.prices().unit);
-                    bail!(
-                        "--cost-max {cap} {unit} is not enough; repeat the command with a higher \
-                        cap, and finished jobs are not computed again"
-                    );
-                }
-                Err(ApiError::Refused(problem)) if problem.code == "cost_max" => {}
-                response => return Ok((response?, cost)),
-            }
-            cap = budget.reserve_all(api).await?;
-        }
-    }
-
-    /// Repeats a request while it fails for a reason that passes.
-    async fn retried<T, F>(&self, attempt: impl Fn() -> F) -> anyhow::Result<T>
-    where
-        F: Future<Output = anyhow::Result<T>>,
-    {
-        for retry in 0..RETRIES_MAX {
-            match attempt().await {
-                Err(error) if is_transient(&error) => {
-                    if retry == FIRST_NOTED_RETRY {
-                        print_error("note", &format_args!("{error}; retrying for a minute"));
-                    }
-                }
-                end => return end,
-            }
-            tokio::time::sleep(DELAY_MAX.min(FIRST_DELAY * (1 << retry))).await;
-        }
-        attempt().await
-    }
-
-    fn check_cost(&self, proof: &SliceProof, cost: Option<Money>) -> anyhow::Result<()> {
-        self.budget.as_ref().map_or(Ok(()), |budget| budget.check(proof.claim(), cost))
+    fn record(&self, purchase: Option<&Purchase>, proof: &SliceProof) -> anyhow::Result<()> {
+        self.payer.as_ref().zip(purchase).map_or(Ok(()), |(payer, it)| payer.record(it, proof))
     }
 
     fn rejection(&self) -> String {
@@ -217,34 +235,8 @@ impl SellerSession {
     }
 }
 
-/// Returns the code of the remote's refusal, if that is the error.
-pub fn code_of(error: &anyhow::Error) -> Option<&str> {
-    match error.downcast_ref() {
-        Some(ApiError::Refused(problem)) => Some(&problem.code),
-        _ => None,
-    }
-}
-
-fn is_transient(error: &anyhow::Error) -> bool {
-    match error.downcast_ref() {
-        Some(ApiError::Unreachable(_)) => true,
-        // A proxy responds for a node that is down.
-        Some(ApiError::NotANode(_, status)) => {
-            [StatusCode::BAD_GATEWAY, StatusCode::SERVICE_UNAVAILABLE].contains(status)
-        }
-        _ => code_of(error).is_some_and(|code| TRANSIENT.contains(&code)),
-    }
-}
-
-/// Returns the cost of a request, if its response shows it. A request that is refused before its
-/// run is free.
 fn cost_of(response: &Response<Body>) -> Option<Money> {
-    let status = response.status();
-    let is_free = status.is_client_error() && status != StatusCode::PAYMENT_REQUIRED;
-    match response.headers().get(SLICE_COST) {
-        Some(cost) => cost.to_str().ok()?.parse().ok(),
-        None => is_free.then_some(Money::ZERO),
-    }
+    response.headers().get(SLICE_COST)?.to_str().ok()?.parse().ok()
 }
 
 fn encoded_id(proof: &SliceProof) -> String {

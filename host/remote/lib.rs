@@ -11,14 +11,18 @@ mod options;
 pub mod modules;
 /// Modules and assets, each sent once.
 mod uploads;
+mod stream;
 /// The request that runs a job.
 mod request;
+mod retries;
+mod estimate;
 /// A remote with its prices.
 mod seller;
 /// Paid prices on the price board.
 mod board;
 /// The cap on the cost of a command.
 mod budget;
+mod payer;
 /// Comparison of a proof with what was ordered.
 mod check;
 /// The work of the buyer's own machine.
@@ -31,9 +35,9 @@ mod order;
 pub use compute_prices::PriceBoard;
 
 pub use self::board::paid_prices;
+pub use self::estimate::{EstimatedWork, WorkSample};
 pub use self::local::LocalParts;
 pub use self::options::{OnRemote, RemoteOptions};
 pub use self::order::RemoteOrder;
 pub use self::runner::SellerRunner;
 pub use self::sample::SampleSize;
-pub use self::seller::WorkSample;

@@ -1,4 +1,5 @@
 use std::collections::HashMap;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use compute_base::digest::Digest;
@@ -8,7 +9,7 @@ use compute_proof::SliceProof;
 use compute_sandbox::limits::Limits;
 use compute_sandbox::{EngineKind, MeterFor};
 use compute_slices::batch::{BatchError, BatchRequest, GuestSource, ReadySlice, StoredAssets};
-use compute_slices::job::{AMPLE, RunOptions, RunSettings, Workload, limits_of};
+use compute_slices::job::{AMPLE, Asset, RunOptions, RunSettings, Workload, limits_of};
 use compute_slices::modules::{ModulesError, ProofParts, StoredError};
 use compute_slices::verify::{
     self, GuestError, GuestReader, JobInputs, NamedGuest, SliceSource, Verdict, Verifier,
@@ -18,6 +19,7 @@ use tokio::task::block_in_place;
 
 use crate::modules;
 use crate::request::RemoteJob;
+use crate::uploads::placeholder;
 
 /// The parts of the buyer's data directory that a remote run needs. None of them takes its lock.
 pub struct LocalParts {
@@ -25,11 +27,25 @@ pub struct LocalParts {
     pub verifier: Verifier,
     pub stored_assets: Box<dyn StoredAssets>,
     pub proof_parts: ProofParts,
-    pub remotes: Remotes,
+    pub state: PathBuf,
     pub slice_bytes_max: u64,
 }
 
+impl StoredAssets for LocalParts {
+    fn asset_at(&self, path: &Path) -> Option<Asset> {
+        self.stored_assets.asset_at(path)
+    }
+
+    fn asset_of(&self, digest: &Digest) -> Option<Asset> {
+        self.stored_assets.asset_of(digest).or_else(|| Some(placeholder(*digest)))
+    }
+}
+
 impl LocalParts {
+    pub(crate) fn remotes(&self) -> Remotes {
+        Remotes::in_state(&self.state)
+    }
+
     /// Reads the module and the assets of a batch, and finds its slices, as a local run does.
     pub(crate) fn slices(&self, request: BatchRequest) -> anyhow::Result<Vec<ReadySlice>> {
         let workload = match &request.guest {
@@ -46,8 +62,7 @@ impl LocalParts {
         };
         request.policy.check()?;
         // The remote chooses the limits that the request leaves open.
-        let (assets, options) = (&*self.stored_assets, RunOptions::default());
-        Ok(request.slices(workload, AMPLE, options, assets, self.slice_bytes_max)?)
+        Ok(request.slices(workload, AMPLE, RunOptions::default(), self, self.slice_bytes_max)?)
     }
 }
 

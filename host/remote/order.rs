@@ -15,12 +15,14 @@ use serde_json::json;
 
 use crate::board::above_the_band;
 use crate::budget::{CostBudget, CostTotals};
+use crate::estimate::WorkSample;
 use crate::exchange::SellerSession;
 use crate::local::LocalParts;
 use crate::options::RemoteOptions;
+use crate::payer::Payer;
 use crate::runner::SellerRunner;
 use crate::sample::SampleSize;
-use crate::seller::{Seller, WorkSample};
+use crate::seller::Seller;
 
 /// Requests in parallel without `--jobs`: enough for the transfers to overlap the runs of a small
 /// server.
@@ -44,7 +46,7 @@ impl RemoteOrder {
     ) -> anyhow::Result<Self> {
         ensure!(!options.on.is_empty(), "--on needs the name of a remote");
         let open = |name: &_| {
-            let record = local.remotes.record(name)?;
+            let record = local.remotes().record(name)?;
             anyhow::Ok(Arc::new(RemoteNode::new(name.clone(), &record)?))
         };
         let nodes = options.on.iter().map(open).collect::<Result<_, _>>()?;
@@ -73,7 +75,7 @@ impl RemoteOrder {
     pub async fn quote(&self, sample: &WorkSample, json: bool) -> anyhow::Result<()> {
         for seller in self.sellers(Some(sample)).await? {
             let (name, cost, files) = (&seller.node.name, seller.estimate(sample), sample.files);
-            let unit = seller.terms.as_ref().map(|terms| &terms.prices.unit);
+            let unit = seller.terms.as_ref().map(|terms| terms.unit());
             let object = json!({ "remote": name, "cost": cost, "unit": unit, "files": files });
             print_one(json, &object, &format!("{name}: {}", seller.quote(sample)))?;
             self.compare_with_board(&seller, sample);
@@ -81,17 +83,17 @@ impl RemoteOrder {
         Ok(())
     }
 
-    /// Opens the runner for the steps of videos, whose number and cost are not known beforehand.
-    pub async fn open_for_steps(&self, jobs: Option<usize>) -> anyhow::Result<Arc<SellerRunner>> {
-        ensure!(
-            !self.needs_sample(),
-            "the cost of a video cannot be estimated; name one remote, and omit --quote"
-        );
+    /// Opens the runner for the steps of videos, whose number is not known beforehand.
+    pub async fn open_for_steps(
+        &self,
+        sample: Option<&WorkSample>,
+        jobs: Option<usize>,
+    ) -> anyhow::Result<Arc<SellerRunner>> {
         ensure!(
             !matches!(self.options.audit, Some(SampleSize::Count(_))),
             "the audit of a video needs a share of its jobs, such as --audit 5%"
         );
-        self.open(None, jobs).await
+        self.open(sample, jobs).await
     }
 
     /// Opens the runner on the seller that is cheapest for `sample`.
@@ -117,35 +119,42 @@ impl RemoteOrder {
             print_error("note", &choice);
             self.compare_with_board(&seller, sample);
         }
-        let budget = match (seller.terms.clone(), self.options.cost_max) {
-            (Some(terms), Some(cost_max)) => Some(CostBudget::new(terms, cost_max, parallel)),
+        let payer = match (seller.terms.clone(), self.options.cost_max) {
+            (Some(terms), Some(cost_max)) => {
+                let budget = CostBudget::new(terms.account.used, cost_max, parallel);
+                Some(Payer::new(&seller, terms, budget, &self.local.state)?)
+            }
             (Some(terms), None) => bail!(
                 "the remote `{name}` charges in {}; limit the cost of this command with \
                 --cost-max, which --quote helps to choose",
-                terms.prices.unit
+                terms.unit()
             ),
             (None, _) => None,
         };
-        let session = SellerSession { seller, budget, contents: Default::default() };
+        let session = SellerSession { seller, payer, contents: Default::default() };
         let runner = SellerRunner::new(session, self.local.clone(), self.options.audit, parallel);
+        sample.iter().for_each(|sample| runner.expect(sample));
         Ok(self.runner.get_or_init(|| Arc::new(runner)).clone())
     }
 
-    /// Prints the audits and the cost, however the command has ended.
-    pub fn report(&self) {
-        let Some(runner) = self.runner.get() else { return };
+    /// Cancels what still runs, and prints the audits and the cost, however the command has ended.
+    pub fn end(&self) -> anyhow::Result<()> {
+        let Some(runner) = self.runner.get() else { return Ok(()) };
         if self.options.audit.is_some() {
             let count = runner.audited.load(Ordering::Relaxed);
             print_error("audit", &format_args!("{count} of the jobs ran again here, and agree"));
         }
-        let Some(budget) = &runner.session.budget else { return };
-        let (name, CostTotals { spent, open }) =
-            (&runner.session.seller.node.name, budget.totals());
-        let mut line = format!("{spent} {} on `{name}`", budget.prices().unit);
+        let SellerSession { seller, payer: Some(payer), .. } = &runner.session else {
+            return Ok(());
+        };
+        let ended = runtime()?.block_on(payer.end(&seller.api));
+        let CostTotals { spent, open } = payer.budget.totals();
+        let mut line = format!("{spent} {} on `{}`", payer.terms.unit(), seller.node.name);
         if open > Money::ZERO {
             line += &format!(", and at most {open} for interrupted runs");
         }
         print_error("cost", &line);
+        ended
     }
 
     /// Returns at least one seller, the cheapest first. Of several, skips those that fail.
@@ -164,7 +173,7 @@ impl RemoteOrder {
         let sellers = join_all(self.nodes.iter().map(connect)).await.into_iter();
         let mut sellers: Vec<Seller> = sellers.filter_map(|it| it.map_err(skip).ok()).collect();
         sellers.first().context("none of the remotes can be used")?;
-        let mut units = sellers.iter().filter_map(|it| Some(&it.terms.as_ref()?.prices.unit));
+        let mut units = sellers.iter().filter_map(|it| Some(it.terms.as_ref()?.unit()));
         if let Some(one) = units.next()
             && let Some(other) = units.find(|other| *other != one)
         {
@@ -182,7 +191,7 @@ impl RemoteOrder {
     }
 
     fn check_record(&self, node: &RemoteNode) -> anyhow::Result<()> {
-        let evidence = self.local.remotes.evidence_against(&node.key);
+        let evidence = self.local.remotes().evidence_against(&node.key);
         let (name, path) = (&node.name, evidence.display());
         ensure!(!evidence.exists(), "an audit has refuted the remote `{name}`; see `{path}`");
         Ok(())

@@ -9,6 +9,7 @@ use compute_proof::Job;
 use compute_slices::job::{JobSpec, LimitsChoice, PolicyChoice, SliceId};
 use serde_json::json;
 
+use crate::stream::StreamedOutput;
 use crate::uploads::is_inline;
 
 /// A job for a remote.
@@ -23,6 +24,7 @@ pub struct RemoteJob {
     pub limits: LimitsChoice,
     pub policy: PolicyChoice,
     pub no_cache: bool,
+    pub stream: Option<StreamedOutput>,
 }
 
 impl RemoteJob {
@@ -37,7 +39,11 @@ impl RemoteJob {
             }
         }
         let request = Request::post(format!("/v1/slices?{}", self.query()?)).header(ACCEPT, accept);
-        Ok(form.finish("slice", &self.path, request).await?)
+        let mut request = form.finish("slice", &self.path, request).await?;
+        if let Some(stream) = &self.stream {
+            request.extensions_mut().insert(stream.listener());
+        }
+        Ok(request)
     }
 
     fn query(&self) -> serde_json::Result<String> {

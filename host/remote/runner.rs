@@ -15,17 +15,25 @@ use compute_slices::batch::{BatchPart, BatchRequest, Failure, ReadySlice, SliceR
 use compute_slices::job::{RunRequest, SliceError, Tenant};
 use compute_slices::runner::{RunAnswer, RunError, RunResult};
 use compute_slices::verify::Verdict;
+use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use tokio::sync::Semaphore;
 use tokio::task::block_in_place;
 
-use crate::exchange::{RunRemarks, SellerSession, code_of};
+use crate::estimate::WorkSample;
+use crate::exchange::{RunRemarks, SellerSession};
 use crate::local::{LocalAuditor, LocalParts};
 use crate::request::RemoteJob;
+use crate::retries::code_of;
 use crate::sample::SampleSize;
+use crate::stream::StreamedOutput;
+use crate::uploads::is_placeholder;
 
 /// Finished results that may wait for an earlier one, for each request in parallel.
 const AHEAD_PER_REQUEST: usize = 4;
+
+/// Gas for each file from which the funds are taken to be enough: some tens of seconds.
+const AMPLE_GAS: f64 = 1e11;
 
 /// Codes of refusals that concern one file. Any other error ends the command.
 const OF_ONE_FILE: [&str; 4] = ["too_large", "deadline", "slice_id_conflict", "too_few_owners"];
@@ -49,6 +57,7 @@ struct WantedSlice {
     /// The batch, without its files and assets.
     batch: Arc<BatchRequest>,
     is_audited: bool,
+    stream: Option<StreamedOutput>,
 }
 
 impl SellerRunner {
@@ -62,6 +71,20 @@ impl SellerRunner {
         // No owner: the requests belong to one command.
         let requests = Semaphore::new(parallel);
         Self { session, local, audit, auditor, audited, parallel, requests, stopped }
+    }
+
+    /// Returns the gas limit of a sample, if the funds may run out within one of so many files.
+    pub fn gas_for_sample(&self, files: usize) -> Option<u64> {
+        let affordable = self.session.payer.as_ref()?.affordable_gas()?;
+        let is_scarce = affordable > 0.0 && affordable < AMPLE_GAS * files as f64;
+        is_scarce.then(|| (2.0 * affordable).clamp(1.0, AMPLE_GAS) as u64)
+    }
+
+    /// Expects the jobs to use about the gas of the sample.
+    pub fn expect(&self, sample: &WorkSample) {
+        if let Some(payer) = &self.session.payer {
+            sample.claims.iter().for_each(|claim| payer.expect(claim));
+        }
     }
 
     /// Runs all slices of a command, and returns the results in the order of the files.
@@ -87,35 +110,49 @@ impl SellerRunner {
         request: BatchRequest,
         audited: BTreeSet<usize>,
     ) -> impl Stream<Item = anyhow::Result<BatchPart>> {
+        let (stream, mut written) = StreamedOutput::new();
+        let stream = Some(stream).filter(|_| request.is_streamed && request.files.len() == 1);
+        let written = stream::poll_fn(move |context| written.poll_recv(context));
         let results = async move {
             let (files, assets) = (Vec::new(), Vec::new());
             let batch = Arc::new(BatchRequest { files, assets, ..request.clone() });
             let local = self.local.clone();
             let slices = blocking(move || local.slices(request)).await??;
             let ahead = self.parallel * AHEAD_PER_REQUEST;
+            // After a refuted proof, no further result is written.
+            let keeps_later = self.audit.is_none();
             let start = move |(index, slice)| {
                 let is_audited = audited.contains(&index);
-                let wanted = WantedSlice { slice, batch: batch.clone(), is_audited };
+                let stream = stream.clone();
+                let wanted = WantedSlice { slice, batch: batch.clone(), is_audited, stream };
                 tokio::spawn(self.clone().report(wanted))
             };
             let reports = stream::iter(slices.into_iter().enumerate()).map(start).buffered(ahead);
-            anyhow::Ok(reports.map(|report| anyhow::Ok(BatchPart::Ended(report??))))
+            let reports = reports.map(|report| report?).boxed();
+            let reports = if keeps_later { with_later_results(reports) } else { reports };
+            anyhow::Ok(reports.map_ok(BatchPart::Ended))
         };
-        stream::once(results).try_flatten()
+        let written = written.map(|output| Ok(BatchPart::Written(output)));
+        // The output of a slice precedes its end.
+        let first = |(): &mut ()| stream::PollNext::Left;
+        stream::select_with_strategy(written, stream::once(results).try_flatten(), first)
     }
 
     /// Returns the result of a slice, or its own failure. An `Err` ends the command.
     async fn report(self: Arc<Self>, wanted: WantedSlice) -> anyhow::Result<SliceReport> {
-        let WantedSlice { slice, batch, is_audited } = wanted;
+        let WantedSlice { slice, batch, is_audited, stream } = wanted;
         let ReadySlice { file, request, known_output } = slice;
         let _permit = self.requests.acquire().await?;
         if let Some(why) = self.stopped.get() {
             bail!("{why}");
         }
         let job = match request.and_then(|request| block_in_place(|| job_of(request, &batch))) {
-            Ok(job) => job,
+            Ok(job) => RemoteJob { stream, ..job },
             Err(failure) => return Ok(failure.into()),
         };
+        if self.audit.is_some() && job.spec.settings.assets.iter().any(is_placeholder) {
+            bail!("--audit needs the model on this machine; store it with `node model add`");
+        }
         let is_wanted = |output: &Digest| batch.with_output && known_output != Some(*output);
         let error = match self.exchange(&job, is_wanted, is_audited).await {
             Ok(report) => return Ok(report),
@@ -137,14 +174,19 @@ impl SellerRunner {
         is_audited: bool,
     ) -> anyhow::Result<SliceReport> {
         let stored = self.local.reader.stored();
-        let (proof, RunRemarks { source, log }) = self.session.run(job, stored).await?;
+        let (proof, RunRemarks { source, log, purchase }) = self.session.run(job, stored).await?;
         let output = match proof.output() {
             Blob { bytes: 0, .. } => Some(Vec::new()),
             Blob { blake3, .. } if is_wanted(&blake3) => {
-                Some(self.session.output(job, &proof, stored).await?)
+                Some(self.session.output(job, &proof, purchase.as_ref(), stored).await?)
             }
             _ => None,
         };
+        if let Some((stream, output)) = job.stream.as_ref().zip(output.as_ref())
+            && proof.outcome().is_done()
+        {
+            stream.check(output)?;
+        }
         let certificate = match job.policy.quorum {
             Some(quorum) => Some(self.session.certificate(&proof, quorum.get()).await?),
             None => None,
@@ -164,7 +206,7 @@ impl SellerRunner {
             Verdict::Agree => drop(self.audited.fetch_add(1, Ordering::Relaxed)),
             Verdict::Disagree(why) => {
                 let refuted = format!("the audit refutes the remote `{}`: {why}", node.name);
-                let evidence = self.local.remotes.evidence_against(&node.key);
+                let evidence = self.local.remotes().evidence_against(&node.key);
                 private_file::replace(&evidence, &proof.to_bytes()).context(refuted.clone())?;
                 bail!("{refuted}; its signed proof is `{}`", evidence.display());
             }
@@ -176,6 +218,30 @@ impl SellerRunner {
     }
 }
 
+type SliceReports = BoxStream<'static, anyhow::Result<SliceReport>>;
+
+/// Delays the error that ends a command until the jobs that have begun are reported, because they
+/// are paid.
+fn with_later_results(reports: SliceReports) -> SliceReports {
+    let parts = stream::unfold(reports.fuse(), async |mut reports| {
+        let error = match reports.next().await? {
+            Ok(report) => return Some((vec![Ok(report)], reports)),
+            Err(error) => error,
+        };
+        let mut later = vec![None];
+        while let Some(report) = reports.next().await {
+            later.push(report.ok());
+        }
+        // Files that could not be opened are no reason to go on.
+        let has_result = |it: &Option<SliceReport>| it.as_ref().is_some_and(|it| it.result.is_ok());
+        later.truncate(later.iter().rposition(has_result).map_or(0, |last| last + 1));
+        let skipped = || Failure::new("not_run", &"a job has not run, as the command ends").into();
+        let later = later.into_iter().map(|report| Ok(report.unwrap_or_else(skipped)));
+        Some((later.chain([Err(error)]).collect(), reports))
+    });
+    parts.flat_map(stream::iter).boxed()
+}
+
 /// Hashes the slice, and adds the choices of its batch.
 fn job_of(request: RunRequest, batch: &BatchRequest) -> Result<RemoteJob, Failure> {
     let RunRequest { job: spec, slice, options } = request;
@@ -184,7 +250,7 @@ fn job_of(request: RunRequest, batch: &BatchRequest) -> Result<RemoteJob, Failur
     let unreadable = |cause| failure_of(SliceError::Open { path: path.clone(), cause });
     let expected = spec.on(blob_at(&path).map_err(unreadable)?);
     let (limits, policy, no_cache) = (batch.limits, batch.policy.clone(), batch.no_cache);
-    Ok(RemoteJob { spec, expected, path, id: options.id, limits, policy, no_cache })
+    Ok(RemoteJob { spec, expected, path, id: options.id, limits, policy, no_cache, stream: None })
 }
 
 fn blob_at(path: &Path) -> std::io::Result<Blob> {

@@ -5,8 +5,10 @@ use axum::http::StatusCode;
 use compute_base::text::printable;
 use compute_interface::client::{ApiError, NodeClient};
 use compute_interface::remote::RemoteNode;
-use compute_market::{AccountSummary, Money, PriceList, ShowAccount, ShowPriceList};
-use compute_proof::Claim;
+use compute_market::{AccountSummary, Money, ShowAccount, ShowPriceList, SignedPriceList};
+
+use crate::estimate::WorkSample;
+use crate::retries::{Retries, is_down};
 
 pub struct Seller {
     pub node: Arc<RemoteNode>,
@@ -17,76 +19,68 @@ pub struct Seller {
 
 #[derive(Clone)]
 pub struct SellerTerms {
-    pub prices: PriceList,
-    /// The sum of the account's charges before the command.
-    pub used: Money,
-    pub balance: Money,
+    pub prices: SignedPriceList,
+    /// The account before the command.
+    pub account: AccountSummary,
 }
 
-/// Some results of a batch, computed on the buyer's machine.
-pub struct WorkSample {
-    pub claims: Vec<Claim>,
-    /// The number and the bytes of all files of the batch.
-    pub files: u64,
-    pub bytes: u64,
+impl SellerTerms {
+    pub fn unit(&self) -> &str {
+        &self.prices.price_list.unit
+    }
 }
 
 impl Seller {
-    /// Asks a remote for its prices, which its pinned key must have signed.
+    /// Asks a remote for its terms. Does not wait for one that is down.
     pub async fn connect(node: Arc<RemoteNode>) -> anyhow::Result<Self> {
-        let api = NodeClient::Remote(node.clone());
-        let Some(signed) = if_found(api.call(&ShowPriceList {}).await)? else {
-            return Ok(Self { node, api, terms: None });
+        let seller = Self { api: NodeClient::Remote(node.clone()), node, terms: None };
+        let mut retries = Retries::default();
+        loop {
+            match seller.fetch_terms().await {
+                Err(error) if !is_down(&error) => retries.after(error).await?,
+                terms => return Ok(Self { terms: terms?, ..seller }),
+            }
+        }
+    }
+
+    async fn fetch_terms(&self) -> anyhow::Result<Option<SellerTerms>> {
+        let Some(prices) = self.fetch_prices().await? else { return Ok(None) };
+        let account = if_found(self.api.call(&ShowAccount { account: None }).await)?;
+        Ok(account.map(|account| SellerTerms { prices, account }))
+    }
+
+    /// Returns the current prices, which the pinned key must have signed.
+    pub async fn fetch_prices(&self) -> anyhow::Result<Option<SignedPriceList>> {
+        let Some(signed) = if_found(self.api.call(&ShowPriceList {}).await)? else {
+            return Ok(None);
         };
+        let RemoteNode { name, key, .. } = &*self.node;
         ensure!(
-            signed.is_valid() && signed.seal.key == node.key,
-            "the price list of the remote `{}` is not signed by the pinned key {}",
-            node.name,
-            node.key
+            signed.is_valid() && signed.seal.key == *key,
+            "the price list of the remote `{name}` is not signed by the pinned key {key}; if it \
+            has rotated its key, `node account check --on {name}` follows that"
         );
         ensure!(
             !signed.has_expired(),
-            "the price list of the remote `{}` has expired; check the clocks of both machines",
-            node.name
+            "the price list of the remote `{name}` has expired; check the clocks of both machines"
         );
-        let account = if_found(api.call(&ShowAccount { account: None }).await)?;
-        let prices = signed.price_list;
-        let terms = account.map(|AccountSummary { used, balance, .. }| SellerTerms {
-            prices,
-            used,
-            balance,
-        });
-        Ok(Self { node, api, terms })
+        Ok(Some(signed))
     }
 
     /// Returns the estimate for people.
     pub fn quote(&self, sample: &WorkSample) -> String {
         self.terms.as_ref().map_or("free".to_owned(), |terms| {
-            format!("about {} {}", self.estimate(sample), printable(&terms.prices.unit))
+            format!("about {} {}", self.estimate(sample), printable(terms.unit()))
         })
     }
 
     /// Returns whether the balance is below the estimate.
     pub fn lacks_funds(&self, sample: &WorkSample) -> bool {
-        self.terms.as_ref().is_some_and(|terms| terms.balance < self.estimate(sample))
+        self.terms.as_ref().is_some_and(|terms| terms.account.balance < self.estimate(sample))
     }
 
-    /// Estimates the cost of a batch. Gas and output are taken to grow with the input.
     pub fn estimate(&self, sample: &WorkSample) -> Money {
-        let (Some(terms), Some(first)) = (&self.terms, sample.claims.first()) else {
-            return Money::ZERO;
-        };
-        let rates = terms.prices.lane_of(first.job()).1;
-        let sum = |of: fn(&Claim) -> u64| sample.claims.iter().map(|it| u128::from(of(it))).sum();
-        let (all, sampled): (u64, u128) = match sum(|claim| claim.job().input.bytes) {
-            0 => (sample.files, sample.claims.len() as u128),
-            bytes => (sample.bytes, bytes),
-        };
-        let scaled =
-            |sum: u128| u64::try_from(sum.saturating_mul(all.into()) / sampled).unwrap_or(u64::MAX);
-        let bytes = sample.bytes.saturating_add(scaled(sum(|claim| claim.output().bytes)));
-        let other_runs = rates.run.money().nanos() * i128::from(sample.files.saturating_sub(1));
-        rates.charge(scaled(sum(Claim::gas)), bytes) + Money::from_nanos(other_runs)
+        self.terms.as_ref().map_or(Money::ZERO, |terms| sample.cost(&terms.prices.price_list))
     }
 }
 

@@ -50,6 +50,7 @@ impl RemoteContents {
             if !known.contains(&asset.digest()) {
                 let path = format!("/v1/assets/{}", asset.digest());
                 if is_missing(api.send(Request::get(&path).body(Body::empty())?).await)? {
+                    anyhow::ensure!(!is_placeholder(asset), "the remote has removed its model");
                     let request = Request::put(&path).header(CONTENT_LENGTH, asset.bytes().len());
                     let sent = api.send(request.body(body_of(asset.clone()))?).await;
                     check_unchanged(asset)?;
@@ -68,7 +69,16 @@ impl RemoteContents {
 }
 
 pub fn is_inline(asset: &Asset) -> bool {
-    asset.bytes().len() <= INLINE_BYTES_MAX
+    asset.bytes().len() <= INLINE_BYTES_MAX && !is_placeholder(asset)
+}
+
+/// Returns an asset without bytes, for a file that only the remote has.
+pub fn placeholder(digest: Digest) -> Asset {
+    Asset::known(Asset::new([]).bytes().clone(), digest)
+}
+
+pub fn is_placeholder(asset: &Asset) -> bool {
+    asset.bytes().is_empty() && asset.digest() != Digest::of(&[])
 }
 
 fn is_missing<T>(found: Result<T, ApiError>) -> Result<bool, ApiError> {

@@ -126,6 +126,8 @@ pub enum AssetSource {
     File(Binary),
     /// The bytes themselves, for example from a pipe.
     Inline(Binary),
+    /// A file of a model that a remote has stored.
+    OnRemote(Digest),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -18,6 +18,7 @@ mod resubmit;
 
 use std::sync::{Arc, OnceLock};
 
+use compute_market::Money;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
@@ -64,6 +65,8 @@ pub struct Queue<K: TaskKind> {
     permits: FairSemaphore<Tenant>,
     /// Wakes the worker loop when a new task can run.
     new_work: Notify,
+    /// Locks of the ids that are being accepted, by their first byte.
+    accepting: [Mutex<()>; 16],
 }
 
 pub type PhaseOf<K> = TaskPhase<<K as TaskKind>::Progress, <K as TaskKind>::Outcome>;
@@ -75,6 +78,8 @@ pub struct TaskStatus<K: TaskKind> {
     pub phase: PhaseOf<K>,
     /// The reason why the task cannot go on, if it waits for a deposit.
     pub shortfall: Option<String>,
+    /// Its charges so far; `None` if it is free.
+    pub cost: Option<Money>,
 }
 
 /// Figures of a queue.
@@ -119,6 +124,7 @@ impl<K: TaskKind> Queue<K> {
             // No wait list (0 places): waiting tasks have their own fair queue.
             permits: FairSemaphore::new(capacity.active_max, capacity.spare, 0),
             new_work: Notify::new(),
+            accepting: Default::default(),
         })
     }
 
@@ -145,7 +151,8 @@ impl<K: TaskKind> Queue<K> {
         let phase = self.state.lock().phase(id);
         Ok(self.kind.read(tenant, id)?.and_then(|known| {
             let phase = phase.or_else(|| known.ending.clone().map(TaskPhase::Ended))?;
-            Some(TaskStatus { id: *id, known, shortfall: self.shortfall(id, &phase), phase })
+            let shortfall = self.shortfall(id, &phase);
+            Some(TaskStatus { id: *id, known, shortfall, cost: self.cost(id), phase })
         }))
     }
 
@@ -153,6 +160,10 @@ impl<K: TaskKind> Queue<K> {
     pub(crate) fn shortfall(&self, id: &TaskId, phase: &PhaseOf<K>) -> Option<String> {
         let waits = matches!(phase, TaskPhase::Waiting { .. });
         self.runner.market().filter(|_| waits)?.shortfall(&id.to_string())
+    }
+
+    pub(crate) fn cost(&self, id: &TaskId) -> Option<Money> {
+        self.runner.market()?.cost_of(&id.to_string())
     }
 
     /// Returns the tasks that have not ended and whose tenant `is_wanted`, newest first.

@@ -30,7 +30,7 @@ use compute_market::Market;
 use self::active_runs::ActiveRuns;
 pub use self::active_runs::{ActiveRun, RunProgress};
 pub use self::answer::{CacheSource, RunAnswer, RunError, RunResult, reason_of};
-use self::billing::OpenBill;
+use self::billing::{Billing, DefaultTimeout, OpenBill};
 pub use self::capacity::Capacity;
 use self::cluster::ClusterStep;
 pub use self::cluster::{ClusterAnswer, ClusterAnswerFuture, ClusterRun, ClusterRunner};
@@ -88,7 +88,7 @@ struct RunnerCore {
     /// Other machines that run guests for this node.
     cluster: OnceLock<Arc<dyn ClusterRunner>>,
     /// The ledger and the prices, in a node that serves.
-    market: OnceLock<Arc<Market>>,
+    billing: OnceLock<Billing>,
     /// Whether results wait for others, to share a signature with them.
     gathers: AtomicBool,
 }
@@ -131,7 +131,7 @@ impl WorkloadRunner {
             threads: SliceThreads::start(capacity.guests())?,
             counts: AnswerCounts::default(),
             cluster: OnceLock::new(),
-            market: OnceLock::new(),
+            billing: OnceLock::new(),
             gathers: AtomicBool::new(false),
         })))
     }
@@ -158,13 +158,13 @@ impl WorkloadRunner {
     /// Bills the requests of paying tokens, and records the earnings of other machines. Only the
     /// first market counts.
     #[doc(hidden)]
-    pub fn set_market(&self, market: Arc<Market>) {
-        let _ = self.0.market.set(market);
+    pub fn set_market(&self, market: Arc<Market>, timeout_of: DefaultTimeout) {
+        let _ = self.0.billing.set(Billing { market, timeout_of });
     }
 
     #[doc(hidden)]
     pub fn market(&self) -> Option<&Arc<Market>> {
-        self.0.market.get()
+        Some(&self.0.billing.get()?.market)
     }
 
     /// Returns whether there can ever be other machines.
@@ -323,27 +323,30 @@ impl WorkloadRunner {
         request: RunRequest,
         progress: &RunProgress,
     ) -> Result<RunAnswer, RunError> {
-        self.run_observed(request, progress, self.market()).await
+        self.run_observed(request, progress, self.0.billing.get()).await
     }
 
     async fn run_observed(
         &self,
-        request: RunRequest,
+        mut request: RunRequest,
         progress: &RunProgress,
-        market: Option<&Arc<Market>>,
+        billing: Option<&Billing>,
     ) -> Result<RunAnswer, RunError> {
         let (workload, began) = (request.job.workload.name(), Instant::now());
         let tenant = request.options.tenant.clone();
         let usage = UsageGuard { counts: &self.0.counts, tenant, progress };
-        let result =
-            match market.map_or(Ok(None), |market| OpenBill::of(market, &request, progress)) {
-                Ok(None) => self.answer(request, progress, None).await,
-                Ok(Some(open)) => {
-                    let run = self.answer(request, progress, Some(open.bill.clone()));
-                    open.charge(run).await
-                }
-                Err(error) => Err(error.into()),
-            };
+        let bill = match billing {
+            Some(billing) => OpenBill::of(billing, &mut request, progress).await,
+            None => Ok(None),
+        };
+        let result = match bill {
+            Ok(None) => self.answer(request, progress, None).await,
+            Ok(Some(open)) => {
+                let run = self.answer(request, progress, Some(open.bill.clone()));
+                open.charge(run).await
+            }
+            Err(error) => Err(error.into()),
+        };
         self.0.counts.report(&Observation {
             workload,
             tenant: &usage.tenant,

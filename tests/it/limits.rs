@@ -86,8 +86,9 @@ const EXTRACTORS: [&str; 8] =
     ["Json<", ": Bytes", "Multipart", "Form<", "RawForm", ": String", ": Body", "Either<"];
 
 /// Files that read a body, and why.
-const READERS: [(&str, &str); 5] = [
+const READERS: [(&str, &str); 6] = [
     ("interface/body.rs", "the one place"),
+    ("interface/interim.rs", "it is passed on unread"),
     ("interface/body/drain.rs", "it is thrown away"),
     ("interface/event_stream.rs", "the same user's command line, over a socket"),
     ("interface/client.rs", "the body of a response, not of a request"),

@@ -2,6 +2,9 @@
 
 mod disputes;
 mod invariants;
+mod orders;
+mod names;
+mod front_door;
 
 use std::io::Write as _;
 use std::net::TcpStream;

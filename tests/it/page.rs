@@ -220,7 +220,7 @@ fn the_page_sends_no_request_to_other_servers() {
     }
     assets.sort();
     assets.dedup();
-    assert_eq!(assets.len(), 7);
+    assert_eq!(assets.len(), 9);
     for address in assets {
         let text = String::from_utf8(node.get(&address).body).unwrap();
         for reach in ["http:", "https:", "//\"", "@import", "url("] {
@@ -287,7 +287,7 @@ fn untrusted_text_on_the_page_is_escaped() {
         .map(|element| &*element.name)
         .filter(|name| allowed.contains(name))
         .collect();
-    assert_eq!(found, ["script"; 6], "only the scripts of the page itself");
+    assert_eq!(found, ["script"; 8], "only the scripts of the page itself");
     for name in names {
         let shown = page.titles_and_texts().any(|text| unescape(text) == name);
         assert!(shown, "{name}");
@@ -300,7 +300,7 @@ fn untrusted_text_on_the_page_is_escaped() {
         assert!(proof.titles_and_texts().any(|text| unescape(text) == name), "{name}");
         assert_eq!(
             proof.elements.iter().filter(|element| element.name == "script").count(),
-            6,
+            8,
             "{name}"
         );
     }

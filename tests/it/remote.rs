@@ -1,6 +1,9 @@
 //! Commands with `--on`: against an honest node, a broken connection, and a node that cheats.
 
 mod relay;
+mod faults;
+mod books;
+mod estimates;
 mod board;
 mod courier;
 

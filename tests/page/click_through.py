@@ -52,7 +52,11 @@ WRITES = """(module (import "compute" "output_write" (func $write (param i32 i32
     (memory (export "memory") 1) (data (i32.const 0) "<b>made</b>")
     (func (export "run") (result i32) (call $write (i32.const 0) (i32.const 11)) (i32.const 0)))"""
 
-MARKET = '[market]\nunit = "EUR"\nprices.default.run = "0.25"\n'
+MARKET = """[market]
+unit = "EUR"
+prices.default.run = "0.25"
+shop = { name = "Studio", contact = "Write to studio@node.example.", payment = "By bank transfer." }
+"""
 MODELS = {"chat": "HuggingFaceTB/SmolLM2-135M-Instruct", "speech": "openai/whisper-tiny"}
 
 
@@ -332,7 +336,7 @@ def add_modules(browser, node):
     browser.sees("#chosen", "writes.wat")
     browser.press(Keys.TAB, "writes", Keys.ENTER)
     browser.sees("#results", "is added as writes")
-    assert browser.drop(node.file("fails.wat", FAILS)) == ["upload", "run"]
+    assert browser.drop(node.file("fails.wat", FAILS)) == ["upload"]
     browser.accept("upload", "1 of 1 done.", name="fails")
     browser.sees("#results", "is added as fails")
     browser.drop(node.file("refused.wat", REFUSED))
@@ -478,9 +482,11 @@ def as_owner(browser, node):
 
 
 def convert_images_and_audio(browser, node):
-    assert browser.drop(PICTURE, node.file("notes<b>.png", "no picture")) == ["image", "onnx", "run"]
-    browser.accept("image", "1 of 2 done, 1 failed.")
-    browser.until("the picture", lambda: browser.js("return document.querySelector('#results img').naturalWidth") == 800)
+    assert browser.drop(PICTURE, node.file("notes<b>.png", "no picture"))[0] == "image"
+    assert not browser.count("[data-offer=onnx]:not([hidden])")
+    browser.accept("image", "1 of 2 done, 1 failed.", width="400", quality="50")
+    widths = "return [...document.querySelectorAll('#results img')].map((image) => image.naturalWidth)"
+    browser.until("both images", lambda: browser.js(widths)[0] > browser.js(widths)[1] == 400)
     assert browser.find("#results a[download]").get_attribute("download") == "lake.webp"
     assert "this is not a supported image" in browser.text("#results .bad")
     assert "is verified" in browser.verify("#results .actions button")
@@ -490,6 +496,8 @@ def convert_images_and_audio(browser, node):
     browser.accept("audio", "1 of 1 done.", to="opus mono")
     length = "return document.querySelector('#results audio')?.duration"
     browser.until("the sound to be playable", lambda: 0.9 < (browser.js(length) or 0) < 1.1)
+    browser.download(node, "#save-all", "tone.opus")
+    browser.until("all files", (node.directory / "downloads" / "lake.webp").exists)
     said("images and audio are converted, and a file that is neither is named")
 
 
@@ -523,7 +531,7 @@ def with_media(browser, node):
     browser.open(node.url + "/")
     convert_images_and_audio(browser, node)
     convert_videos(browser, node)
-    browser.check_console(["workload=image&arg=webp+800 - Failed to load resource"])
+    browser.check_console(["workload=image&arg=webp+400+quality%3D50 - Failed to load resource"])
 
 
 def with_models(browser, node):
@@ -533,14 +541,19 @@ def with_models(browser, node):
     for turn, prompt in enumerate(["My name is Ada. Say hello.", "What is my name?"], 1):
         browser.find("textarea").send_keys(prompt, Keys.ENTER)
         browser.until("the response", lambda: browser.count("#messages :is(.badge, .bad)") == turn, COMPILING_S)
-    assert browser.text("#messages li:last-child .badge") == "signed", browser.text("#messages")
+    assert browser.text("#messages > li:last-child .badge") == "signed", browser.text("#messages")
     browser.look_everywhere("chat")
-    browser.click("#messages li:last-child a")
+    link = browser.find("#messages > li:last-child .actions a").get_attribute("href")
+    browser.find("textarea").send_keys("Write a very long story.", Keys.ENTER)
+    browser.sees("#messages > li:last-child", "not signed yet", COMPILING_S)
+    browser.click("#stop")
+    browser.sees("#messages > li:last-child", "stopped")
+    browser.open(link)
     browser.sees("dl.chat", "My name is Ada.")
     browser.go("Start")
     assert browser.drop(node.file("planets.csv", "planet,moons\nMars,2\n")) == ["ask", "run"]
     browser.accept("ask", "1 of 1 done.", question="Which planet is this? Answer in one word.")
-    assert browser.text("#results .text") and browser.text("#results .badge") == "signed"
+    assert browser.text("#results .markdown") and browser.text("#results .badge") == "signed"
     assert "transcribe" in browser.drop(tone(node))
     browser.accept("transcribe", "1 of 1 done.")
     browser.drop(DIGITS / "digits.onnx", DIGITS / "drawn-2.png")
@@ -555,38 +568,71 @@ def as_seller_and_buyer(browser, node):
         return json.loads(node.command("token", "new", name, *options, "--save", "--json"))["secret"]
 
     def log_in(secret):
-        browser.open(node.url.replace("http://", f"http://me:{secret}@") + "/")
+        if browser.count("[data-sign-out]"):
+            browser.click("[data-sign-out]")
+            browser.sees("h1", "Sign in")
+        browser.open(node.url + "/")
+        browser.fill("#sign-in", token=secret)
+        browser.until("the start page", lambda: browser.count(".runs-scripts #drop"))
+
+    def record(outcome, answer="Record", **fields):
+        browser.fill("#transfer", account="buyer:shop", reference="=<b>bank", **fields)
+        browser.until("the question", lambda: "shop" in browser.text("dialog"))
+        browser.click(f"dialog [value={answer}]")
+        browser.sees("#outcome", outcome)
 
     seller = token("me", "--permission", "admin")
-    buyer, _ = [token(name, "--permission", "run", "--account", name) for name in ["shop", "studio"]]
+    token("studio", "--permission", "run", "--account", "studio")
+    browser.open(node.url + "/customers")
+    browser.look_everywhere("sign-in")
+    browser.fill("#sign-in", token="wrong")
+    browser.sees("#outcome", "does not know the token")
+    browser.click("main a")
+    browser.sees("main", "about 250.00 EUR")
+    browser.look_everywhere("shop")
+    log_in(seller)
+    browser.go("Customers")
+    browser.fill("#invite", name="shop")
+    buyer = browser.until("the invitation", lambda: browser.text("#invitation"))
+    browser.look_everywhere("invitation")
+    browser.open(buyer)
+    assert "token" not in browser.driver.current_url
+    browser.click("#sign-in button")
+    browser.sees(".brand", "token shop")
     table = node.file("table.csv", "a,b\n")
-    log_in(buyer)
-    assert not browser.count("nav a[href$=customers], [data-offer=upload]")
+    assert not browser.count("nav a[href$=customers]")
     browser.drop(table)
     browser.accept("run", "0 of 1 done, 1 failed.", guest="workload=transcode")
     assert "deposit" in browser.text("#results .bad"), browser.text("#results")
     log_in(seller)
     browser.go("Customers")
-    for amount, outcome in [("ten", "an amount has digits"), ("20", "is recorded"), ("20", "was recorded before")]:
-        browser.fill("#transfer", account="buyer:shop", amount=amount, reference="=<b>bank")
-        browser.sees("#outcome", outcome)
+    assert browser.find("#transfer [name=account]").get_attribute("value") == ""
+    record("Nothing is recorded", "Cancel", amount="200")
+    for amount, outcome in [("ten", "an amount has digits"), ("200", "is recorded"), ("200", "was recorded before")]:
+        record(outcome, amount=amount)
+    browser.find("#transfer [name=kind]").send_keys("reverse d")
+    record("The reversal is recorded")
+    record("The deposit is recorded", amount="20")
     assert browser.text("tbody [data-label=Balance]") == "20.00"
     log_in(buyer)
     browser.drop(table, node.file("more.csv", "c,d\n"))
+    browser.sees("[data-offer=run] .estimate", "0.50 EUR and the gas · balance 20.00 EUR")
     browser.accept("run", "2 of 2 done.", guest="workload=transcode")
     assert browser.text("#results .cost") == "0.25 EUR"
     browser.go("Account")
     assert browser.text(".tiles dd") == "19.50 EUR" and "studio" not in browser.text("body")
     browser.look_everywhere("account")
+    month = browser.find("[data-bill]").get_attribute("data-bill")
+    assert "charge,default,shop,2,-0.50" in browser.download(node, "[data-bill]", f"shop-{month}.csv").read_text()
     # More entries than one response has.
     for number in range(2000):
         entry = {"kind": "deposit", "account": "shop", "amount": "0.01", "reference": f"bank-{number}"}
         headers = {"Authorization": f"Bearer {seller}", "Content-Type": "application/json"}
         node.ask("POST", "/v1/accounts/entries", json.dumps(entry).encode(), **headers)
     rows = list(csv.DictReader(browser.download(node, "[data-statement=csv]", "shop.csv").open()))
-    assert (len(rows), rows[0]["reference"], rows[-1]["balance"]) == (2003, "'=<b>bank", "39.50")
+    assert (len(rows), rows[0]["reference"], rows[-1]["balance"]) == (2005, "'=<b>bank", "39.50")
     signed = browser.download(node, "[data-statement=statement]", "shop.statement")
-    assert signed.read_text() == node.command("account", "statement", "shop")
+    assert "balance  39.50" in node.command("account", "statement", "check", signed)
     log_in(seller)
     browser.go("Earnings")
     assert browser.text(".tiles dd") == "0.50 EUR"
@@ -596,7 +642,7 @@ def as_seller_and_buyer(browser, node):
     bar = "return getComputedStyle(document.querySelector('.chart rect')).fill"
     assert browser.js(bar) != "rgb(0, 0, 1)", "the style sheet colours the bars"
     browser.look_everywhere("customers")
-    browser.check_console(["status of 402", "status of 422"])
+    browser.check_console(["status of 401", "status of 402", "status of 422"])
     browser.go("Runs")
     browser.check_requests(node.url)
     node.stop()

@@ -33,6 +33,11 @@ pub fn money(text: &str) -> Money {
     text.parse().unwrap()
 }
 
+pub fn add_to_config(here: &Workplace, lines: &str) {
+    let config = std::fs::read_to_string(here.path("node-data/config.toml")).unwrap();
+    here.config(format!("{config}\n{lines}\n"));
+}
+
 /// Saves a token, and returns its `Authorization`.
 pub fn new_bearer(here: &Workplace, arguments: &str) -> String {
     let token = here.run(&format!("token new {arguments} --save --json")).json();
@@ -145,7 +150,7 @@ impl Seller {
         let (directory, tenant) =
             (DataDir::new(here.path("node-data")), "till".parse::<Tenant>().unwrap());
         let market = Market::open(&directory.state().join("ledger")).unwrap();
-        market.offer(directory.market_terms(&directory.config().unwrap()).unwrap()).unwrap();
+        market.offer(directory.market_terms(&directory.config().unwrap())).unwrap();
         let store = ProofStore::open(&directory.state().join("proofs"), 1_000).unwrap().store;
         for proof in proofs {
             let (owner, gas, amount) = ("mallory".to_owned(), proof.claim().gas(), money("0.01"));

@@ -19,6 +19,7 @@ pub fn check(checker: &ProofChecker, proof: &Path, source: &Path) -> anyhow::Res
         limits: config.limits,
         segments: args.parts,
         ordered: Some(&ordered[..]).filter(|ordered| !ordered.is_empty()),
+        on_refuted: None,
     };
     let found = checker.check(proof, source)?;
     let VideoVerdict { verdict, segments, run_again, signer, .. } = &found;

@@ -3,7 +3,8 @@
 
 use axum::Extension;
 use compute_market::{
-    Account, AccountStatement, AccountSummary, ListAccounts, ShowAccount, ShowStatement,
+    Account, AccountStatement, AccountSummary, ListAccounts, Month, MonthlyBill, ShowAccount,
+    ShowBill, ShowStatement,
 };
 
 use crate::http::AppState;
@@ -34,8 +35,16 @@ impl AccountReader {
         after: u64,
     ) -> Result<AccountStatement, HttpProblem> {
         let after = Some(u32::try_from(after).unwrap_or(u32::MAX));
-        let signed = self.0.call(&ShowStatement { account: Some(account.clone()), after }).await;
-        Ok(signed.map_err(of_refusal)?.statement)
+        let request = ShowStatement { account: Some(account.clone()), after, dated: None };
+        Ok(self.0.call(&request).await.map_err(of_refusal)?.statement)
+    }
+
+    pub async fn bill(
+        &self,
+        account: &Account,
+        month: Option<Month>,
+    ) -> Result<MonthlyBill, HttpProblem> {
+        self.0.call(&ShowBill { account: Some(account.clone()), month }).await.map_err(of_refusal)
     }
 }
 

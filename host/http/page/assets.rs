@@ -23,11 +23,13 @@ pub struct PageAsset {
     pub address: String,
 }
 
-/// The style, and the scripts in the order in which they run.
-pub static ASSETS: LazyLock<[PageAsset; 7]> = LazyLock::new(|| {
+/// The style, and the scripts in the order in which they run. The first three are public.
+pub static ASSETS: LazyLock<[PageAsset; 9]> = LazyLock::new(|| {
     let files = [
         ("/page/style.css", include_str!("style.css")),
         ("/page/script.js", include_str!("script.js")),
+        ("/page/sign-in.js", include_str!("sign-in.js")),
+        ("/page/costs.js", include_str!("costs.js")),
         ("/page/drop.js", include_str!("drop.js")),
         ("/page/accounts.js", include_str!("accounts.js")),
         slices::page::form::SCRIPT,

@@ -1,18 +1,21 @@
 //! Pages for a buyer: an account with its statement, and the prices of this node.
 
-use compute_market::{Account, AccountSummary, LedgerEntry, Money};
+use compute_market::{Account, AccountSummary, LedgerEntry, Money, Month, PriceList};
 use maud::{Markup, html};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::accounts::AccountReader;
+use super::bill::{monthly_bill, purpose};
+use super::money::{exact_control, money, tile};
 use super::navigation::UiPage;
 use crate::base::program;
 use crate::base::text::printable;
+use crate::base::time::timestamp;
 use crate::http::AppState;
 use crate::interface::access::Permission;
 use crate::interface::auth::Caller;
-use crate::interface::figures::{ago, count, short};
+use crate::interface::figures::count;
 use crate::interface::page::TableColumn::{Number, Text};
 use crate::interface::page::{empty, heading, table};
 use crate::interface::problem::HttpProblem;
@@ -30,11 +33,9 @@ struct AccountQuery {
     account: Option<Account>,
     /// Number of the newest entry to show.
     until: Option<u64>,
-}
-
-/// Renders an amount as one of the large figures at the top of a page.
-pub fn tile(name: &str, amount: Money, unit: &str) -> Markup {
-    html! { div { dt { (name) } dd { (amount) " " span .note { (unit) } } } }
+    /// Shows only the bill of this month.
+    #[param(inline)]
+    month: Option<Month>,
 }
 
 /// Renders the page of an account.
@@ -43,15 +44,24 @@ pub async fn account(
     caller: &Caller,
     query: &str,
 ) -> Result<Markup, HttpProblem> {
-    let AccountQuery { account, until } = query::parse(query, &AccountQuery::into_params(|| None))?;
+    let AccountQuery { account, until, month } =
+        query::parse(query, &AccountQuery::into_params(|| None))?;
     let (reader, now_ms) = (AccountReader::new(state, caller), state.slices.now_ms());
     let figures = reader.account(account).await?;
+    let is_buyer = matches!(figures.account, Account::Buyer(_));
+    let title = format!("Account {}", name(&figures.account));
+    if month.is_some() {
+        let bill = reader.bill(&figures.account, month).await?;
+        return Ok(html! { (heading(&title, "")) (exact_control()) (monthly_bill(&bill)) });
+    }
+    let bill = if is_buyer { Some(reader.bill(&figures.account, None).await?) } else { None };
+    let shop = state.market.market.shop();
     let usage = state.usage.usage(&reader, &figures, now_ms).await?;
-    let statement = statement(&reader, &figures, until, caller, now_ms).await?;
-    let AccountSummary { account, unit, balance, held, used, .. } = &figures;
-    let is_buyer = matches!(account, Account::Buyer(_));
+    let statement = statement(&reader, &figures, until, caller).await?;
+    let AccountSummary { unit, balance, held, used, .. } = &figures;
     Ok(html! {
-        (heading(&format!("Account {}", name(account)), UiPage::Account.purpose()))
+        (heading(&title, UiPage::Account.purpose()))
+        (exact_control())
         dl .tiles {
             (tile("Balance", *balance, unit))
             @if is_buyer {
@@ -59,10 +69,12 @@ pub async fn account(
                 (tile("Used in total", *used, unit))
             }
         }
-        @if is_buyer {
+        @if let Some(bill) = &bill {
             @if *balance <= Money::ZERO {
                 p .bad { "Runs need funds. Pay the node's owner, who then records a deposit." }
             }
+            @if let Some(shop) = shop { p .text { "To add funds: " (shop.payment) } }
+            (monthly_bill(bill))
             h2 { "Usage" }
             (usage.warning())
             (usage.chart(unit, now_ms))
@@ -86,7 +98,6 @@ async fn statement(
     figures: &AccountSummary,
     until: Option<u64>,
     caller: &Caller,
-    now_ms: u64,
 ) -> Result<Markup, HttpProblem> {
     let AccountSummary { account, unit, entries, .. } = figures;
     if *entries == 0 {
@@ -99,17 +110,19 @@ async fn statement(
     let rows = lines.entries.iter().take((until - after) as usize).map(|entry| {
         let change = entry.change_of(account);
         balance += change;
+        let time = timestamp(entry.time_unix_ms);
         [
-            html! { (entry.kind.name()) },
+            html! { time datetime=(time) { (time.replace('T', " ").get(..16).unwrap_or(&time)) } },
             subject(entry, caller),
-            ago(entry.time_unix_ms, now_ms),
-            html! { @if change > Money::ZERO { span .good { "+" (change) } } @else { (change) } },
-            html! { (balance) },
+            html! { @if let Some(run) = &entry.run { (printable(&run.token)) } },
+            html! { span .good[change > Money::ZERO] { (money(change)) } },
+            money(balance),
         ]
     });
     let mut rows: Vec<_> = rows.collect();
     rows.reverse();
-    let columns = [Text("Entry"), Text("For"), Text("Time"), Number("Amount"), Number("Balance")];
+    let columns =
+        [Text("Time, UTC"), Text("For"), Text("Token"), Number("Amount"), Number("Balance")];
     let [first, last, all] = [after + 1, until, *entries].map(count);
     Ok(html! {
         p .actions.scripted data-account=(account) {
@@ -119,40 +132,37 @@ async fn statement(
         (table(&format!("Entries {first} to {last} of {all}, in {unit}"), columns, rows))
         @if after > 0 { p { a href={ "account?account=" (account) "&until=" (after) } { "Older" } } }
         p .note {
-            code { (program::name()) " account statement check FILE --proofs DIR" }
-            " recomputes each charge of a signed statement from your proofs."
+            code { (program::name()) " account check --on NAME" }
+            " compares the statement with what your commands have ordered and got."
         }
     })
 }
 
-/// Renders the reference and the run of an entry. Only its own token can open a run.
+/// Renders what an entry is for. Only its own token can open a run.
 fn subject(entry: &LedgerEntry, caller: &Caller) -> Markup {
+    let text = purpose(entry.kind, entry.run.as_ref().map_or("", |run| &run.lane));
+    let own = entry.run.as_ref().filter(|run| caller.tenant.token() == Some(&run.token));
     html! {
-        @if let Some(run) = &entry.run {
-            @if caller.tenant.token() == Some(&run.token) {
-                (runs::link(&run.slice_id))
-            } @else {
-                (short(&run.slice_id))
-            }
-            span .note { " " (printable(&run.lane)) " " }
+        @match own.filter(|run| run.claim.is_some()) {
+            Some(run) => a href=(runs::address("runs/", &run.slice_id)) { (text) },
+            None => (text),
         }
-        @if let Some(reference) = &entry.reference { (printable(reference)) }
+        @if let Some(reference) = &entry.reference { " " span .note { (printable(reference)) } }
     }
 }
 
 /// Renders the prices of this node, if it charges.
 pub fn price_list(state: &AppState, caller: &Caller) -> Markup {
     let list = state.market.market.price_list().filter(|_| caller.may(Permission::Run));
-    let Some(list) = list else { return html! {} };
-    let lanes = list.lanes.iter().map(|lane| (lane.name.as_str(), lane.rates));
-    let rows = [("default", list.default)].into_iter().chain(lanes).map(|(name, rates)| {
+    html! { @if let Some(list) = list { h2 { "This node" } (price_table(&list)) } }
+}
+
+pub fn price_table(list: &PriceList) -> Markup {
+    let rows = list.rates().map(|(name, rates)| {
         let prices = [rates.run, rates.gas, rates.bytes];
         let [run, gas, bytes] = prices.map(|price| html! { (price.money()) });
         [html! { (printable(name)) }, run, gas, bytes]
     });
     let columns = [Text("Lane"), Number("Per run"), Number("Per 10⁹ gas"), Number("Per GiB")];
-    html! {
-        h2 { "This node" }
-        (table(&format!("Price list {}, in {}", list.number, list.unit), columns, rows))
-    }
+    table(&format!("Price list {}, in {}", list.number, list.unit), columns, rows)
 }

@@ -18,13 +18,16 @@
         ["image", /\.(avif|heic)$/iu],
     ];
 
-    const { announce, at, byId, bytes, element, perform, printable, request, wait } = globalThis.page;
+    const {
+        announce, at, byId, bytes, costOf, element, estimate, perform, printable, request, showEstimates, wait,
+    } = globalThis.page;
 
     // The work of each offer, by its name. `each` gets a file, the form's fields, the file's card,
-    // and all chosen files. `all` gets only these, and `takes` can reject a file.
+    // and all chosen files. `all` gets only these, `takes` can reject a file, and `fits` all.
     const offers = {};
 
-    const kindOf = ({ name, type }) => KINDS.find(([, names]) => names.test(name))?.[0] ?? type.split("/")[0];
+    const kindOf = ({ name, type }) =>
+        KINDS.find(([, names]) => names.test(name))?.[0] ?? /^(image|audio|video|text)/u.exec(type)?.[0] ?? "other";
 
     // Lets the verifier page run a proof again, in a new tab. Returns whether that run agrees.
     async function verify(readFiles) {
@@ -70,11 +73,8 @@
     // Returns the line below a result: its badge, its cost, a link to its proof, and a button that
     // verifies it with the files of `readFiles`.
     function signed(link, readFiles, cost) {
-        const [badge, { unit }] = [element("span", { className: "badge" }, "signed"), document.body.dataset];
-        const line = element("p", { className: "actions" }, badge, link);
-        if (cost && unit) {
-            line.append(element("span", { className: "cost" }, `${cost} ${unit}`));
-        }
+        const badge = element("span", { className: "badge" }, "signed");
+        const line = element("p", { className: "actions" }, badge, link, ...costOf(cost));
         if (readFiles) {
             const button = element("button", { type: "button" }, "Verify");
             button.addEventListener("click", () => perform(button, () => verifyBadge(badge, readFiles)));
@@ -84,10 +84,10 @@
     }
 
     // Returns that line for the response to a run. `files` are those that the node does not keep.
-    function signedRun({ headers }, files, id = headers.get("slice-id")) {
+    function signedRun({ headers }, files, id = headers.get("slice-id"), cost = headers.get("slice-cost")) {
         const path = `/runs/${encodeURIComponent(id)}`;
         const readFiles = files && (async () => [await download(`${path}/page`, "run.html"), ...files]);
-        return signed(element("a", { href: at(path) }, "Details"), readFiles, headers.get("slice-cost"));
+        return signed(element("a", { href: at(path) }, "Details"), readFiles, cost);
     }
 
     // Adds a card, and returns the functions that replace what it shows below its title.
@@ -96,7 +96,9 @@
         const item = element("li", { className: "panel" }, element("strong", {}, printable(title)), body);
         results.prepend(item);
         while (results.children.length > CARDS_MAX) {
-            URL.revokeObjectURL(results.lastElementChild.querySelector("[src]")?.src);
+            for (const { src } of results.lastElementChild.querySelectorAll("[src]")) {
+                URL.revokeObjectURL(src);
+            }
             results.lastElementChild.remove();
         }
         const show = (...content) => body.replaceChildren(...content);
@@ -123,13 +125,32 @@
         const workers = Array.from({ length: FILES_AT_ONCE }, next);
         byId("progress").scrollIntoView({ block: "center" });
         await Promise.all(workers);
+        byId("save-all").hidden = savable().length < 2;
+        showCosts();
     }
+
+    const savable = () => [...byId("results").querySelectorAll("a.result")];
+
+    globalThis.page.actions.saveAll = async () => {
+        const links = savable();
+        for (const link of links) {
+            link.click();
+            // Browsers drop downloads that follow each other at once.
+            await wait(0.2);
+        }
+        return `${links.length} files are saved.`;
+    };
+
+    const showCosts = () =>
+        showEstimates((form) => estimate(form.querySelector("select[name=model]")?.value ?? form.dataset.offer, fitting(form)));
 
     let chosen = [];
 
     function fitting({ dataset }) {
         const kinds = dataset.kinds.split(" ");
-        return chosen.filter((file) => kinds.includes("any") || kinds.includes(kindOf(file)));
+        const { fits = () => true } = offers[dataset.offer];
+        const isOfKind = (file) => kinds.includes("any") || kinds.includes(kindOf(file));
+        return fits(chosen.map(kindOf)) ? chosen.filter(isOfKind) : [];
     }
 
     function choose(files) {
@@ -141,6 +162,7 @@
             form.hidden = length === 0;
             form.querySelector(".share").textContent = isPart ? ` (${length} of ${files.length} files)` : "";
         }
+        showCosts();
         const best = forms.find((form) => !form.hidden);
         forms.forEach((form) => form.querySelector("button").classList.toggle("primary", form === best));
         const size = bytes(files.reduce((sum, file) => sum + file.size, 0));
@@ -195,6 +217,7 @@
             });
         }
         byId("offers").addEventListener("submit", accept);
+        byId("offers").addEventListener("change", showCosts);
     }
 
     Object.assign(globalThis.page, { addCard, download, offers, signed, signedRun, verifyBadge });

@@ -3,6 +3,8 @@
 // Base script of the web UI: requests, messages, and the refresh of live parts. The page sends
 // requests to its own node only, and refreshes nothing while it is hidden.
 (() => {
+    const RETRIES_MAX = 5;
+
     // The node's own address, which is below a path of some proxies. This script is in `page/`
     // there.
     const root = new URL("../", document.currentScript.src);
@@ -42,24 +44,40 @@
 
     // Returns the response, or throws an error with the reason. `problem` is the node's own.
     async function request(path, options) {
-        const response = await fetch(at(path), options).catch(() => {
-            throw new Error("the node does not respond");
+        // With this header, the browser does not ask for a password.
+        const headers = { "x-requested-with": "fetch", ...options?.headers };
+        const response = await fetch(at(path), { ...options, headers }).catch(() => {
+            throw Object.assign(new Error("the node does not respond"), { isLost: true });
         });
         if (response.ok) {
             return response;
         }
         const problem = await response.json().catch(() => ({}));
         const reason = problem.detail ?? `the response has the status ${response.status}`;
-        throw Object.assign(new Error(reason), { problem });
+        // Without a code, a proxy has responded.
+        throw Object.assign(new Error(reason), { problem, isLost: !problem.code && response.status >= 500 });
     }
 
-    // Sends a file, a form, or else JSON.
-    function post(path, content, accept = "application/json") {
+    const newKey = () => crypto.getRandomValues(new Uint32Array(4)).join("-");
+
+    // Sends a file, a form, or else JSON. A customer's request is repeated if its response is lost,
+    // because the node charges one key once.
+    async function post(path, content, accept = "application/json", { key = newKey(), signal } = {}) {
         const isFile = content instanceof Blob;
         const isJson = !isFile && !(content instanceof FormData);
         const type = isFile ? "application/octet-stream" : isJson && "application/json";
-        const headers = { accept, ...(type && { "content-type": type }) };
-        return request(path, { method: "POST", headers, body: isJson ? JSON.stringify(content) : content });
+        const headers = { accept, "idempotency-key": key, ...(type && { "content-type": type }) };
+        const body = isJson ? JSON.stringify(content) : content;
+        for (let left = document.body.dataset.unit ? RETRIES_MAX : 0; ; left -= 1) {
+            try {
+                return await request(path, { method: "POST", headers, body, signal });
+            } catch (error) {
+                if (!error.isLost || left === 0 || signal?.aborted) {
+                    throw error;
+                }
+            }
+            await wait(1);
+        }
     }
 
     function save(blob, file) {
@@ -219,7 +237,7 @@
 
     // For the other scripts.
     globalThis.page = {
-        actions, announce, at, byId, bytes, element, perform, post, printable, refreshPage,
-        request, save, wait,
+        actions, announce, at, byId, bytes, element, newKey, parse, perform, post, printable,
+        refreshPage, request, save, wait,
     };
 })();

@@ -1,19 +1,50 @@
 //! Pages for a seller: the customers with their usage, and the earnings.
 
+use axum::Json;
+use axum::extract::State;
 use compute_market::{Account, AccountSummary, Money};
 use maud::{Markup, html};
+use serde::Deserialize;
+use utoipa::IntoParams;
 
 use super::accounts::AccountReader;
-use super::buyer::{name, tile};
+use super::buyer::name;
+use super::money::{exact_control, money, tile};
 use super::navigation::UiPage;
 use super::usage::{AccountUsage, DAYS};
-use crate::base::program;
 use crate::http::AppState;
+use crate::interface::access::Permission;
 use crate::interface::auth::Caller;
 use crate::interface::figures::count;
 use crate::interface::page::TableColumn::{Number, Text};
 use crate::interface::page::{empty, field, heading, table};
 use crate::interface::problem::HttpProblem;
+use crate::interface::query::Parameters;
+use crate::interface::remote::{Invitation, RemoteRecord};
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct NewCustomer {
+    name: String,
+    /// The node's address, as the browser knows it.
+    url: String,
+}
+
+/// `POST /page/invitation`: adds a customer, and returns its invitation.
+pub async fn invite(
+    State(state): State<AppState>,
+    caller: Caller,
+    Parameters(NewCustomer { name, url }): Parameters<NewCustomer>,
+) -> Result<Json<String>, HttpProblem> {
+    caller.require(Permission::Admin)?;
+    let invite = state.invite.ok_or_else(|| HttpProblem::internal("this node does not serve"))?;
+    let key = state.market.signer.public();
+    let invited = state.pools.on_disk(&caller.tenant, move || {
+        let url = RemoteRecord::new(&url, key)?.url;
+        anyhow::Ok(Invitation { url, key, token: invite(name.trim())? }.to_string())
+    });
+    invited.await?.map(Json).map_err(|error| HttpProblem::malformed(format!("{error:#}")))
+}
 
 /// Returns all accounts, and the sums of the house.
 async fn read(
@@ -41,27 +72,36 @@ pub async fn customers(state: &AppState, caller: &Caller) -> Result<Markup, Http
     let (accounts, usage) = read(state, caller).await?;
     let (buyers, unit) = (accounts.iter().filter(is_buyer), state.market.market.unit());
     let rows = buyers.clone().map(|AccountSummary { account, balance, held, used, .. }| {
-        let balance = html! { span .bad[*balance <= Money::ZERO] { (balance) } };
-        [link(account), balance, html! { (held) }, html! { (used) }]
+        let balance = html! { span .bad[*balance <= Money::ZERO] { (money(*balance)) } };
+        [link(account), balance, money(*held), money(*used)]
     });
     let columns = [Text("Customer"), Number("Balance"), Number("Held"), Number("Used in total")];
     let first_steps = html! {
         @if state.market.market.price_list().is_none() {
             "Set prices under " code { "[market]" } " in the config. "
         }
-        "Give a customer a token with an account: "
-        code { (program::name()) " token new shop --permission run --account shop --save" }
+        "Invite one below."
     };
     Ok(html! {
         (heading(UiPage::Customers.title(), UiPage::Customers.purpose()))
         @if buyers.clone().next().is_none() {
             (empty("No customers yet", &first_steps))
         } @else {
+            (exact_control())
             (table(&format!("Amounts in {unit}"), columns, rows))
             h2 { "Usage" }
             (usage.warning())
             (usage.chart(&unit, state.slices.now_ms()))
             (transfer_form(buyers, &["deposit", "refund", "payout"], &unit))
+        }
+        form #invite .scripted {
+            h2 { "New customer" }
+            div .fields.panel {
+                (field("Name", &html! {
+                    input name="name" required maxlength="64" autocomplete="off" autocapitalize="none";
+                }))
+                button type="submit" { "Create the invitation" }
+            }
         }
     })
 }
@@ -74,10 +114,11 @@ pub async fn earnings(state: &AppState, caller: &Caller) -> Result<Markup, HttpP
         !is_buyer(figures) && !matches!(figures.account, Account::House | Account::Outside)
     });
     let balance = |figures: &AccountSummary| figures.balance;
-    let kinds = usage.kinds.iter().map(|(kind, sum)| {
-        [html! { (kind) }, html! { (count(sum.entries)) }, html! { (sum.amount) }]
-    });
-    let rows = owed.clone().map(|figures| [link(&figures.account), html! { (figures.balance) }]);
+    let kinds = usage
+        .kinds
+        .iter()
+        .map(|(kind, sum)| [html! { (kind) }, html! { (count(sum.entries)) }, money(sum.amount)]);
+    let rows = owed.clone().map(|figures| [link(&figures.account), money(figures.balance)]);
     Ok(html! {
         (heading(UiPage::Earnings.title(), UiPage::Earnings.purpose()))
         @if usage.kinds.is_empty() {
@@ -86,6 +127,7 @@ pub async fn earnings(state: &AppState, caller: &Caller) -> Result<Markup, HttpP
             }))
         } @else {
             (usage.warning())
+            (exact_control())
             dl .tiles {
                 (tile("Earned, less payouts", house.clone().map(balance).sum(), &unit))
                 (tile(&format!("Charged in {DAYS} days"), usage.recent(), &unit))
@@ -110,14 +152,18 @@ fn transfer_form<'a>(
     unit: &str,
 ) -> Markup {
     html! {
-        form #transfer .scripted {
+        form #transfer .scripted data-unit=(unit) {
             h2 { "Record a payment" }
             div .fields.panel {
                 (field("Kind", &html! {
-                    select name="kind" { @for kind in kinds { option { (kind) } } }
+                    select name="kind" {
+                        @for kind in kinds { option { (kind) } }
+                        @for kind in kinds { option { "reverse " (kind) } }
+                    }
                 }))
                 (field("Account", &html! {
-                    select name="account" {
+                    select name="account" required {
+                        option value="" { "Choose…" }
                         @for it in accounts { option value=(it.account) { (name(&it.account)) } }
                     }
                 }))

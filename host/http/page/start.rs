@@ -36,6 +36,7 @@ pub fn drop_area(state: &AppState, caller: &Caller) -> Markup {
             }
         }
         p #progress role="status" {}
+        button #save-all type="button" data-save-all hidden { "Save all" }
         ul #results aria-label="Results" {}
     }
 }

@@ -8,6 +8,7 @@ use maud::{Markup, html};
 use parking_lot::Mutex;
 
 use super::accounts::AccountReader;
+use super::money::money;
 use crate::base::time::timestamp;
 use crate::interface::chart::{ChartBar, bar_chart};
 use crate::interface::figures::{count, counted};
@@ -117,12 +118,14 @@ impl AccountUsage {
         };
         let bars: Vec<ChartBar> = (today.saturating_sub(DAYS - 1)..=today).map(bar).collect();
         let rows = self.days.iter().rev().map(|(day, sum)| {
-            [date(*day), count(sum.entries), sum.amount.to_string()].map(|text| html! { (text) })
+            [html! { (date(*day)) }, html! { (count(sum.entries)) }, money(sum.amount)]
         });
         let columns = [Text("Day"), Number("Runs"), Number(unit)];
         let runs = counted(self.days.values().map(|day| day.entries).sum(), "run");
-        let caption =
-            format!("Charges per day, in {unit}: {} for {runs} in {DAYS} days", self.recent());
+        let caption = format!(
+            "Charges per day, in {unit}: {} for {runs} in {DAYS} days",
+            self.recent().in_cents()
+        );
         bar_chart(&caption, &bars, &table("Days with charges, in UTC", columns, rows))
     }
 }

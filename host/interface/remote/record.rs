@@ -80,7 +80,7 @@ impl Remotes {
         Self(state.join("remotes"))
     }
 
-    /// Stores a new remote. A pinned key is never replaced.
+    /// Stores a new remote, and replaces none.
     pub fn add(&self, name: &RemoteName, record: &RemoteRecord) -> anyhow::Result<()> {
         let (path, text) = (self.path(name), serde_json::to_vec_pretty(record)?);
         ensure!(
@@ -89,6 +89,14 @@ impl Remotes {
         );
         private_file::make_directory(&self.0)
             .and_then(|()| private_file::create(&path, &text))
+            .with_context(|| format!("cannot write `{}`", path.display()))
+    }
+
+    /// Replaces the key of a remote by one that a signed rotation has made its successor.
+    pub fn pin(&self, name: &RemoteName, key: PublicKey) -> anyhow::Result<()> {
+        let path = self.path(name);
+        let text = serde_json::to_vec_pretty(&RemoteRecord { key, ..self.record(name)? })?;
+        private_file::replace(&path, &text)
             .with_context(|| format!("cannot write `{}`", path.display()))
     }
 

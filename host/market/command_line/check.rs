@@ -6,12 +6,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, ensure};
 use compute_base::digest::Digest;
-use compute_base::key::PublicKey;
+use compute_base::key::{Keyring, PublicKey};
 use compute_base::node_files::read_up_to;
 use compute_base::text::{decoded, printable};
 use compute_interface::terminal::{ExitStatus, print, print_error, print_one};
 use compute_proof::Claim;
 
+use crate::purchases::{BuyerBooks, PurchaseHistory, Strictness};
 use crate::statement::{SignedStatement, StatementAudit};
 
 /// Longest file of statements: some two million entries.
@@ -51,17 +52,20 @@ pub struct StatementCheckArgs<S: ProofSampling> {
     /// A directory with your proofs (`*.proof`), also in subdirectories; may be repeated
     #[arg(long, value_name = "DIR")]
     proofs: Vec<PathBuf>,
-    /// The public key of the seller, which must have signed
-    #[arg(long = "signer", alias = "key", value_name = "KEY")]
-    pub(super) key: Option<PublicKey>,
+    /// The seller, which must have signed: its public key, or its name in `node key trust`; may be
+    /// repeated
+    #[arg(long = "signer", alias = "key", value_name = "KEY", value_delimiter = ',')]
+    pub(super) signers: Vec<String>,
     #[command(flatten)]
     sampling: S,
 }
 
-/// Checks statements, and prints the result. Returns the statements too.
+/// Checks statements, also against the buyer's books in `state`, and prints the result. Returns the
+/// statements too.
 pub fn check<S: ProofSampling>(
     args: &StatementCheckArgs<S>,
     json: bool,
+    state: &Path,
     verifier: &S::Verifier,
 ) -> anyhow::Result<(ExitStatus, Vec<SignedStatement>)> {
     let (mut statements, mut proofs) = (Vec::new(), SavedProofs::default());
@@ -73,20 +77,47 @@ pub fn check<S: ProofSampling>(
         let context = || format!("cannot read the proofs in `{}`", directory.display());
         read_proofs::<S>(directory, &mut proofs).with_context(context)?;
     }
-    let audit = StatementAudit::of(statements.clone(), args.key, &proofs.claims);
-    if json {
-        print_one(json, &serde_json::to_value(&audit)?, "")?;
-    } else {
-        for line in report(&audit) {
-            print(format!("{}\n", printable(&line)).as_bytes())?;
-        }
+    let keys = keys_of(&args.signers, state)?;
+    let first = statements.first().context("no statement is given")?;
+    let signers: Vec<_> = statements.iter().map(|it| it.seal.key).chain(keys.clone()).collect();
+    let books = BuyerBooks::of(state, &first.seal.key, &signers, &first.statement.account);
+    let mut purchases = PurchaseHistory::read(&books)?;
+    proofs.claims.extend(purchases.claims.drain());
+    let mut audit = StatementAudit::of(&statements, &keys, &proofs.claims);
+    if purchases.has_begun() {
+        purchases.compare(&statements, Strictness::Lenient, &mut audit);
     }
+    print_audit(&audit, json)?;
     // Other proofs in the directories would dilute the sample.
     let billed: BTreeSet<&PathBuf> =
         audit.billed.iter().filter_map(|claim| proofs.files.get(claim)).collect();
     let billed: Vec<PathBuf> = billed.into_iter().cloned().collect();
     let sampled = args.sampling.verify(&billed, json, verifier)?;
     Ok((if audit.problems.is_empty() { sampled } else { ExitStatus::No }, statements))
+}
+
+/// Returns the keys that `signers` stand for. A trusted key stands for those before it too.
+fn keys_of(signers: &[String], state: &Path) -> anyhow::Result<Vec<PublicKey>> {
+    let mut keys = Vec::new();
+    for signer in signers {
+        let trusted = Keyring::new(state.to_owned()).trusted()?;
+        let key: Option<PublicKey> = signer.parse().ok();
+        let mut known = trusted.list().iter();
+        match known.find(|it| it.name.as_str() == signer || Some(it.public_key) == key) {
+            Some(known) => keys.extend(known.keys()),
+            None => keys.push(key.with_context(|| {
+                format!("--signer `{signer}` is neither a public key nor in `node key trust list`")
+            })?),
+        }
+    }
+    Ok(keys)
+}
+
+pub fn print_audit(audit: &StatementAudit, json: bool) -> anyhow::Result<()> {
+    if json {
+        return print_one(json, &serde_json::to_value(audit)?, "").map(drop);
+    }
+    report(audit).iter().try_for_each(|line| print(format!("{}\n", printable(line)).as_bytes()))
 }
 
 fn read_statements(file: &Path) -> anyhow::Result<Vec<SignedStatement>> {
@@ -138,6 +169,9 @@ fn report(audit: &StatementAudit) -> Vec<String> {
         let rest = if unproven.len() > NAMED_MAX { ", ... (--json names all)" } else { "" };
         let (count, named) = (unproven.len(), named.join(", "));
         lines.push(format!("no proof was given for {count} of the entries: {named}{rest}"));
+    }
+    for (reason, (count, sum)) in &audit.unchecked {
+        lines.push(format!("not checked: {sum} in {count} of the entries: {reason}"));
     }
     lines.extend(audit.problems.iter().map(|problem| format!("wrong: {problem}")));
     if audit.problems.is_empty() {

@@ -1,46 +1,83 @@
-//! `Books`: the state that follows from the records of the ledger.
+//! `Books`: the state that follows from the records of the ledger. All that grows with each entry
+//! is in the index.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::ops::Range;
-use std::sync::Arc;
 
 use compute_base::digest::Digest;
+use compute_base::time::system_clock;
+use serde::{Deserialize, Serialize};
 
-use super::record::{AcceptedOrder, Authorship, Earned, LedgerRecord, RewardCursor};
+use super::index::{IndexRow, LedgerIndex};
+use super::record::{Earned, LedgerRecord, RewardCursor};
 use crate::account::Account;
-use crate::entry::{CarriedBundles, ChainLink, EntryKind, LedgerEntry, MemberWork};
+use crate::entry::{CarriedBundles, ChainLink, EntryKind, KEY_LIFETIME_MS, LedgerEntry};
+use crate::entry::{MemberWork, key_of_order};
 use crate::money::Money;
+use crate::month::MonthlySums;
 use crate::price_list::PriceList;
 
 /// Entries between two remembered links of a chain. A statement rereads at most so many.
-const LINK_EVERY: usize = 1_024;
+const LINK_EVERY: u64 = 1_024;
 
+/// The verdicts of a paid result, by the mark of its row.
+const RULINGS: [Option<EntryKind>; 3] = [None, Some(EntryKind::Dispute), Some(EntryKind::Refund)];
+
+#[derive(Serialize, Deserialize)]
 pub struct AccountBook {
     pub last: ChainLink,
     /// The part of the balance that active runs have used. Only in memory, so a crash frees it.
+    #[serde(skip)]
     pub held: Money,
     /// The sum of all charges.
     pub used: Money,
+    /// The sum of all refunds.
+    pub refunded: Money,
     pub earned: Earned,
-    /// The place of each entry in the file.
-    places: Vec<Range<u64>>,
+    pub months: MonthlySums,
     links: Vec<ChainLink>,
 }
 
-#[derive(Default)]
+#[derive(Default, Serialize, Deserialize)]
 pub struct Books {
     pub accounts: BTreeMap<Account, AccountBook>,
-    pub price_lists: Vec<Arc<PriceList>>,
-    pub orders: HashMap<String, AcceptedOrder>,
-    references: HashMap<(Account, EntryKind, String), Money>,
-    /// The results that accounts and orders have paid for, by [`Payer::key`].
-    paid: HashMap<Digest, PaidResult>,
-    /// The earnings that a dispute of each claim would reverse.
-    pub authors: HashMap<Digest, Vec<Authorship>>,
+    pub price_lists: Vec<PriceList>,
+    /// Whether the operator has recorded an amount.
+    pub has_transfers: bool,
     pub refuted: HashSet<Digest>,
     /// The sum of all rewards.
     pub carried: CarriedBundles,
     pub reward_cursor: Option<RewardCursor>,
+    /// The amount at which a task or a video ran out of funds. Its next attempt needs so much.
+    #[serde(skip)]
+    pub needed: HashMap<String, Money>,
+    /// The disputes that have ended without a verdict since the start.
+    #[serde(skip)]
+    pub undecided: HashMap<(Account, Digest), u8>,
+    #[serde(skip)]
+    pub(super) index: LedgerIndex,
+}
+
+/// The key of a row. An offset is that of a record in the ledger.
+#[derive(Serialize)]
+enum IndexKey<'a> {
+    /// The offset of an account's entry, by the number of its earlier entries.
+    Entry(&'a Account, u64),
+    /// A [`PaidResult`].
+    Paid(&'a Account, &'a Digest),
+    /// The time at which an order has paid for a claim.
+    PaidByOrder(&'a str, &'a Digest),
+    /// The same by slice id, which is known before the run; only for an order with a key.
+    PaidSlice(&'a str, &'a str),
+    /// The offset of the terms of a task or a video.
+    Accepted(&'a str),
+    /// An [`OrderCharges`], and the time of the first.
+    Charges(&'a str),
+    /// A [`ManualEntry`].
+    Reference(&'a Account, EntryKind, &'a str),
+    /// The number of earnings that a dispute of a claim would reverse.
+    Authors(&'a Digest),
+    /// The offset of one of these.
+    Author(&'a Digest, u64),
 }
 
 #[derive(Clone, Copy, Default)]
@@ -49,106 +86,137 @@ pub struct PaidResult {
     pub amount: Money,
     /// The kind of the entry that has ended a dispute.
     pub ruling: Option<EntryKind>,
-    /// Disputes that have ended without a verdict since the start.
-    pub undecided: u8,
 }
 
-impl PaidResult {
-    fn apply(&mut self, kind: EntryKind, amount: Money) {
-        match kind {
-            EntryKind::Dispute => self.ruling = Some(kind),
-            EntryKind::Refund => (self.amount, self.ruling) = (self.amount - amount, Some(kind)),
-            _ => {
-                self.amount += amount;
-                // A false result that is charged again can be refunded again.
-                self.ruling.take_if(|ruling| *ruling == EntryKind::Refund && amount > Money::ZERO);
-            }
-        }
-    }
+/// All that an order has paid.
+#[derive(Clone, Copy, Default)]
+pub struct OrderCharges {
+    pub amount: Money,
+    /// Whether one of its runs was stopped.
+    pub is_stopped: bool,
 }
 
-/// The holder of a paid result.
+/// A deposit, a payout or a refund of the operator.
 #[derive(Clone, Copy)]
-pub enum Payer<'a> {
-    Account(&'a Account),
-    Order(&'a str),
-}
-
-impl Payer<'_> {
-    fn key(self, claim: &Digest) -> Digest {
-        let key = match self {
-            Self::Account(account) => format!("{account} {claim}"),
-            Self::Order(id) => format!("order {id} {claim}"),
-        };
-        Digest::of(key.as_bytes())
-    }
+pub struct ManualEntry {
+    pub amount: Money,
+    pub is_reversed: bool,
 }
 
 impl Books {
-    /// Applies the record at `place` in the file.
-    pub fn apply(&mut self, record: LedgerRecord, place: Range<u64>) {
+    /// Applies the record at `offset` in the file.
+    pub fn apply(&mut self, record: LedgerRecord, offset: u64) {
+        let place = IndexRow::of_number(offset);
         match record {
-            LedgerRecord::PriceList(list) => self.price_lists.push(Arc::new(list)),
-            LedgerRecord::Order(order) => drop(self.orders.insert(order.id.clone(), order)),
-            LedgerRecord::Entry(entry) => self.apply_entry(entry, &place),
+            LedgerRecord::PriceList(list) => self.price_lists.push(list),
+            LedgerRecord::Order(order) => self.index.put(&IndexKey::Accepted(&order.id), place),
+            LedgerRecord::Entry(entry) => self.apply_entry(&entry, place),
             LedgerRecord::Authorship(author) => {
-                self.authors.entry(author.claim).or_default().push(author);
+                let count = self.author_count(&author.claim);
+                self.index.put(&IndexKey::Author(&author.claim, count), place);
+                self.index.put(&IndexKey::Authors(&author.claim), IndexRow::of_number(count + 1));
             }
             LedgerRecord::Reward { entry, cursor } => {
-                entry.into_iter().for_each(|entry| self.apply_entry(entry, &place));
+                entry.iter().for_each(|entry| self.apply_entry(entry, place));
                 self.reward_cursor = Some(cursor);
             }
         }
     }
 
-    fn apply_entry(&mut self, entry: LedgerEntry, place: &Range<u64>) {
-        for account in [&entry.from, &entry.to] {
+    fn apply_entry(&mut self, entry: &LedgerEntry, place: IndexRow) {
+        let LedgerEntry { kind, from, to, amount, run, refuted, carried, .. } = entry;
+        for account in [from, to] {
             let book = self.account_mut(account);
-            if book.places.len().is_multiple_of(LINK_EVERY) {
+            let earlier = book.last.entries;
+            if earlier.is_multiple_of(LINK_EVERY) {
                 book.links.push(book.last);
             }
-            book.places.push(place.clone());
-            book.last = book.last.next(account, &entry);
+            book.last = book.last.next(account, entry);
+            if matches!(account, Account::Buyer(_)) {
+                book.months.add(account, entry);
+            }
+            self.index.put(&IndexKey::Entry(account, earlier), place);
         }
-        if let Some(work) = entry.work {
-            self.apply_work(&entry, work);
-        }
-        let LedgerEntry { kind, from, to, amount, reference, run, refuted, carried, .. } = entry;
         if run.is_some() || carried.is_some() {
-            self.account_mut(&from).used += amount;
+            self.account_mut(from).used += *amount;
         }
-        if let Some(CarriedBundles { bundles, bytes, credit, .. }) = carried {
+        if let Some(CarriedBundles { bundles, bytes, credit, .. }) = *carried {
             self.carried.add(bundles, bytes, credit);
         }
-        if let Some(run) = run {
-            if let Some(order) = run.order.as_ref().and_then(|id| self.orders.get_mut(id)) {
-                order.spent += amount;
+        if let Some(claim) = run.as_ref().and_then(|run| run.claim) {
+            self.apply_payment(from, &claim, entry);
+        }
+        if *kind == EntryKind::Refund {
+            self.account_mut(to).refunded += *amount;
+            refuted.iter().for_each(|claim| self.apply_payment(to, claim, entry));
+            self.refuted.extend(*refuted);
+        }
+        self.apply_work(entry);
+        self.apply_order(entry);
+        self.apply_reference(entry);
+    }
+
+    fn apply_payment(&mut self, account: &Account, claim: &Digest, entry: &LedgerEntry) {
+        let earlier =
+            if entry.kind == EntryKind::Charge { None } else { self.paid(account, claim) };
+        let PaidResult { mut amount, mut ruling } = earlier.unwrap_or_default();
+        match entry.kind {
+            EntryKind::Dispute => ruling = Some(entry.kind),
+            EntryKind::Refund => {
+                amount -= entry.amount;
+                ruling = Some(entry.kind);
             }
-            let payers = run.order.as_deref().map(Payer::Order).into_iter();
-            let payers = payers.chain([Payer::Account(&from)]);
-            for key in payers.filter_map(|payer| Some(payer.key(run.claim.as_ref()?))) {
-                self.paid.entry(key).or_default().apply(kind, amount);
+            _ => {
+                amount += entry.amount;
+                // A false result that is charged again can be refunded again.
+                ruling.take_if(|it| *it == EntryKind::Refund && entry.amount > Money::ZERO);
             }
         }
-        if let (EntryKind::Refund, Some(claim)) = (kind, refuted) {
-            self.paid.entry(Payer::Account(&to).key(&claim)).or_default().apply(kind, amount);
-            self.refuted.insert(claim);
-        }
-        if let Some(reference) = reference {
-            let account = if kind == EntryKind::Payout { from } else { to };
-            self.references.insert((account, kind, reference), amount);
+        let mark = RULINGS.iter().position(|it| *it == ruling).unwrap_or(0) as u8;
+        self.index.put(&IndexKey::Paid(account, claim), IndexRow { amount, number: 0, mark });
+    }
+
+    fn apply_order(&mut self, entry: &LedgerEntry) {
+        let Some(run) = &entry.run else { return };
+        let Some(id) = &run.order else { return };
+        let key = IndexKey::Charges(id);
+        let now = IndexRow::of_number(entry.time_unix_ms);
+        let mut charges = self.order_row(id, &key, entry.time_unix_ms).unwrap_or(now);
+        charges.amount += entry.amount;
+        charges.mark |= u8::from(entry.kind == EntryKind::Stopped);
+        self.index.put(&key, charges);
+        let Some(claim) = &run.claim else { return };
+        self.index.put(&IndexKey::PaidByOrder(id, claim), now);
+        if key_of_order(id).is_some() {
+            self.index.put(&IndexKey::PaidSlice(id, &run.slice_id), now);
         }
     }
 
+    fn apply_reference(&mut self, entry: &LedgerEntry) {
+        let Some(reference) = &entry.reference else { return };
+        let Some((kind, account)) = entry.manual() else { return };
+        let is_reversed = entry.kind == EntryKind::Reversal;
+        if is_reversed && kind == EntryKind::Refund {
+            self.account_mut(account).refunded -= entry.amount;
+        }
+        let row = IndexRow { amount: entry.amount, number: 0, mark: is_reversed.into() };
+        self.index.put(&IndexKey::Reference(account, kind, reference), row);
+        self.has_transfers = true;
+    }
+
     /// Applies an earning, or its reversal, which is for the last author of its claim.
-    fn apply_work(&mut self, entry: &LedgerEntry, MemberWork { slices, gas }: MemberWork) {
+    fn apply_work(&mut self, entry: &LedgerEntry) {
+        let Some(MemberWork { slices, gas }) = entry.work else { return };
         let owner = if entry.refuted.is_some() { &entry.from } else { &entry.to };
         let Earned { work, amount } = &mut self.account_mut(owner).earned;
         let change =
             if entry.refuted.is_some() { u64::saturating_sub } else { u64::saturating_add };
         *work = MemberWork { slices: change(work.slices, slices), gas: change(work.gas, gas) };
         *amount += entry.change_of(owner);
-        entry.refuted.and_then(|claim| self.authors.get_mut(&claim)?.pop());
+        if let Some(claim) = &entry.refuted {
+            let count = self.author_count(claim).saturating_sub(1);
+            self.index.put(&IndexKey::Authors(claim), IndexRow::of_number(count));
+        }
     }
 
     pub fn account_mut(&mut self, account: &Account) -> &mut AccountBook {
@@ -156,8 +224,9 @@ impl Books {
             last: ChainLink::first(account),
             held: Money::ZERO,
             used: Money::ZERO,
+            refunded: Money::ZERO,
             earned: Earned::default(),
-            places: Vec::new(),
+            months: MonthlySums::default(),
             links: Vec::new(),
         })
     }
@@ -171,45 +240,67 @@ impl Books {
         self.accounts.get(account).map_or(Money::ZERO, |book| book.last.balance - book.held)
     }
 
-    pub fn has_paid(&self, payer: Payer<'_>, claim: &Digest) -> bool {
-        self.paid.contains_key(&payer.key(claim))
-    }
-
     pub fn paid(&self, account: &Account, claim: &Digest) -> Option<PaidResult> {
-        self.paid.get(&Payer::Account(account).key(claim)).copied()
+        let row = self.index.get(&IndexKey::Paid(account, claim))?;
+        let ruling = RULINGS.get(usize::from(row.mark)).copied().flatten();
+        Some(PaidResult { amount: row.amount, ruling })
     }
 
-    pub fn paid_mut(&mut self, account: &Account, claim: &Digest) -> Option<&mut PaidResult> {
-        self.paid.get_mut(&Payer::Account(account).key(claim))
+    pub fn has_order_paid(&self, id: &str, claim: &Digest) -> bool {
+        self.order_row(id, &IndexKey::PaidByOrder(id, claim), system_clock()).is_some()
     }
 
-    /// Returns whether the operator has recorded an amount.
-    pub fn has_transfers(&self) -> bool {
-        !self.references.is_empty()
+    pub fn has_order_paid_slice(&self, id: &str, slice_id: &str) -> bool {
+        self.order_row(id, &IndexKey::PaidSlice(id, slice_id), system_clock()).is_some()
     }
 
-    /// Returns the amount of the deposit, payout or refund with this reference.
-    pub fn referenced(&self, account: &Account, kind: EntryKind, reference: &str) -> Option<Money> {
-        self.references.get(&(account.clone(), kind, reference.to_owned())).copied()
+    pub fn charges_of(&self, id: &str) -> OrderCharges {
+        let row = self.order_row(id, &IndexKey::Charges(id), system_clock()).unwrap_or_default();
+        OrderCharges { amount: row.amount, is_stopped: row.mark != 0 }
     }
 
-    pub fn price_list(&self, number: u64) -> Option<Arc<PriceList>> {
-        self.price_lists.iter().rfind(|list| list.number == number).cloned()
+    /// Returns a row of an order whose number is a time, unless the order's key has expired.
+    fn order_row(&self, id: &str, key: &IndexKey<'_>, now_ms: u64) -> Option<IndexRow> {
+        let row = self.index.get(key)?;
+        let has_expired = now_ms.saturating_sub(row.number) > KEY_LIFETIME_MS;
+        (!has_expired || key_of_order(id).is_none()).then_some(row)
     }
 
-    /// Returns a link at or before `after` entries of an account, the places of the entries from
-    /// there to `after + count`, and whether more follow.
-    pub fn places(
+    pub fn referenced(
         &self,
         account: &Account,
-        after: usize,
-        count: usize,
-    ) -> (ChainLink, Vec<Range<u64>>, bool) {
-        let Some(book) = self.accounts.get(account) else {
-            return (ChainLink::first(account), Vec::new(), false);
-        };
-        let link = *book.links.get(after / LINK_EVERY).unwrap_or(&book.last);
-        let end = after.saturating_add(count).min(book.places.len());
-        (link, book.places[link.entries as usize..end].to_vec(), end < book.places.len())
+        kind: EntryKind,
+        reference: &str,
+    ) -> Option<ManualEntry> {
+        let row = self.index.get(&IndexKey::Reference(account, kind, reference))?;
+        Some(ManualEntry { amount: row.amount, is_reversed: row.mark != 0 })
+    }
+
+    pub fn price_list(&self, number: u64) -> Option<&PriceList> {
+        self.price_lists.iter().rfind(|list| list.number == number)
+    }
+
+    /// Returns a link at or before `after` entries of an account, and its last link.
+    pub fn links(&self, account: &Account, after: u64) -> [ChainLink; 2] {
+        self.accounts.get(account).map_or([ChainLink::first(account); 2], |book| {
+            [*book.links.get((after / LINK_EVERY) as usize).unwrap_or(&book.last), book.last]
+        })
+    }
+
+    pub(super) fn entry_offset(&self, account: &Account, earlier: u64) -> Option<u64> {
+        Some(self.index.get(&IndexKey::Entry(account, earlier))?.number)
+    }
+
+    pub(super) fn accepted_offset(&self, id: &str) -> Option<u64> {
+        Some(self.index.get(&IndexKey::Accepted(id))?.number)
+    }
+
+    pub(super) fn author_offsets(&self, claim: &Digest) -> Vec<u64> {
+        let offset = |at| Some(self.index.get(&IndexKey::Author(claim, at))?.number);
+        (0..self.author_count(claim)).filter_map(offset).collect()
+    }
+
+    fn author_count(&self, claim: &Digest) -> u64 {
+        self.index.get(&IndexKey::Authors(claim)).map_or(0, |row| row.number)
     }
 }

@@ -30,15 +30,10 @@ pub struct AcceptedOrder {
     pub account: Account,
     pub cost_max: Option<Money>,
     pub price_list: u64,
-    #[serde(skip)]
-    pub spent: Money,
-    /// The amount at which its last attempt ran out of funds. Another begins only with so much.
-    #[serde(skip)]
-    pub needed: Money,
 }
 
 /// All that an owner has earned, including what was paid out.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Earned {
     pub work: MemberWork,
     pub amount: Money,

@@ -24,6 +24,8 @@ pub struct StatementAudit {
     pub without_proof: Vec<u64>,
     /// The first and the last number of each range of entries that no statement has.
     pub gaps: Vec<(u64, u64)>,
+    /// The kinds of entries that the buyer's books cannot confirm, with their number and sum.
+    pub unchecked: BTreeMap<&'static str, (u64, Money)>,
     /// The balance after the last entry.
     pub balance: Money,
     #[serde(skip)]
@@ -43,14 +45,15 @@ pub struct StatementAudit {
 }
 
 impl StatementAudit {
-    /// Checks statements of one account, which may overlap. `claims` are those of the buyer's
-    /// proofs, by digest.
+    /// Checks statements of one account, which may overlap. One of `keys` must have signed each, if
+    /// there are any. `claims` are those of the buyer's proofs, by digest.
     pub fn of(
-        mut statements: Vec<SignedStatement>,
-        key: Option<PublicKey>,
+        statements: &[SignedStatement],
+        keys: &[PublicKey],
         claims: &HashMap<Digest, Claim>,
     ) -> Self {
         let mut audit = Self::default();
+        let mut statements: Vec<&SignedStatement> = statements.iter().collect();
         statements.sort_by_key(|signed| signed.statement.opening.entries);
         let account = statements.first().map(|signed| signed.statement.account.clone());
         let mut checked = 0;
@@ -59,7 +62,7 @@ impl StatementAudit {
             let after = statement.opening.entries;
             let problem = if !signed.is_valid() {
                 "has no valid signature".to_owned()
-            } else if key.is_some_and(|key| key != signer) {
+            } else if !keys.is_empty() && !keys.contains(&signer) {
                 format!("is signed by another key, {signer}")
             } else if account.as_ref() != Some(&statement.account) {
                 format!("is for another account, `{}`", statement.account)
@@ -73,8 +76,25 @@ impl StatementAudit {
             };
             audit.problems.push(format!("the statement after entry {after} {problem}"));
         }
+        if audit.problems.is_empty() {
+            audit.check_dates(statements);
+        }
         audit.balance = audit.links.values().last().map_or(Money::ZERO, |link| link.balance);
         audit
+    }
+
+    /// Checks that no statement ends before one with an earlier date.
+    fn check_dates(&mut self, mut statements: Vec<&SignedStatement>) {
+        let date = |signed: &SignedStatement| signed.statement.issued_unix_ms;
+        statements.retain(|signed| date(signed).is_some());
+        statements.sort_by_key(|signed| date(signed));
+        let mut longest: Option<ChainLink> = None;
+        for of_one_time in statements.chunk_by(|one, next| date(one) == date(next)) {
+            let statements = of_one_time.iter().map(|signed| &signed.statement);
+            let found = statements.clone().find_map(|it| it.contradiction(longest.as_ref()?));
+            self.problems.extend(found);
+            longest = statements.map(|it| it.closing).chain(longest).max_by_key(|it| it.entries);
+        }
     }
 
     /// Checks the entries after the first `checked`, and returns the number of the last.
@@ -145,6 +165,7 @@ impl StatementAudit {
             | (Earning, House, Owner(_), None)
             | (Reversal, Owner(_), House, None)
             | (Reward, Outside, House, None) => return Ok(()),
+            (Reversal, _, _, None) if entry.manual().is_some() => return Ok(()),
             (Refund, House, Buyer(_), None) => return self.check_refund(entry),
             (Reward, Buyer(_), House, None) => return self.check_reward(entry, list?),
             (Charge | Rerun | Repeat | Stopped | Dispute, Buyer(_), House, Some(run))

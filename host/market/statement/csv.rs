@@ -1,10 +1,14 @@
-//! Statements as CSV, for spreadsheets.
+//! Statements and monthly bills as CSV, for spreadsheets.
 
 use std::ops::RangeBounds;
 
 use compute_base::time::timestamp;
 
 use super::AccountStatement;
+use crate::month::MonthlyBill;
+
+/// Without it, Excel does not read UTF-8.
+pub const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 const HEADER: [&str; 16] = [
     "entry",
@@ -40,9 +44,8 @@ pub fn csv_between(
     if has_header {
         rows.write_record(HEADER)?;
     }
-    let (account, mut link) = (&statement.account, statement.opening);
-    for entry in &statement.entries {
-        link = link.next(account, entry);
+    let account = &statement.account;
+    for (link, entry) in statement.linked() {
         if !period.contains(&entry.time_unix_ms) {
             continue;
         }
@@ -67,12 +70,39 @@ pub fn csv_between(
             account.to_string(),
         ])?;
     }
+    finish(rows)
+}
+
+/// Returns the lines of a bill, between rows with its opening and its closing balance.
+pub fn bill_as_csv(bill: &MonthlyBill) -> csv::Result<Vec<u8>> {
+    let mut rows = csv::WriterBuilder::new().has_headers(false).from_writer(Vec::new());
+    rows.write_record(["month", "account", "unit", "kind", "work", "token", "entries", "amount"])?;
+    let shared = (&bill.month, &bill.account, as_text(&bill.unit));
+    rows.serialize((&shared, "opening_balance", "", "", "", bill.opening))?;
+    for line in &bill.lines {
+        let [work, token] = [&line.work, &line.token].map(|text| as_text(text));
+        rows.serialize((&shared, line.kind, work, token, line.entries, line.amount))?;
+    }
+    rows.serialize((&shared, "closing_balance", "", "", "", bill.closing))?;
+    finish(rows).map(marked)
+}
+
+/// Adds the byte order mark, if the text needs one.
+pub fn marked(text: Vec<u8>) -> Vec<u8> {
+    if text.is_ascii() { text } else { [BYTE_ORDER_MARK, &text].concat() }
+}
+
+fn finish(rows: csv::Writer<Vec<u8>>) -> csv::Result<Vec<u8>> {
     rows.into_inner().map_err(|error| error.into_error().into())
 }
 
-/// Puts an apostrophe before text that a spreadsheet would evaluate as a formula.
+/// Puts an apostrophe before text that a spreadsheet would evaluate as a formula. Depending on its
+/// locale, a spreadsheet also begins a cell after a semicolon, a tab or a line break.
 fn as_text(text: &str) -> String {
-    let is_formula =
-        text.starts_with(['\t', '\r']) || text.trim_start().starts_with(['=', '+', '-', '@']);
-    if is_formula { format!("'{text}") } else { text.to_owned() }
+    let cell = |cell: &str| {
+        let start = cell.trim_start_matches(|it: char| it.is_whitespace() || it == '"');
+        let is_formula = start.starts_with(['=', '+', '-', '@']);
+        if is_formula { format!("'{cell}") } else { cell.to_owned() }
+    };
+    text.split_inclusive([';', '\t', '\r', '\n']).map(cell).collect()
 }

@@ -166,11 +166,11 @@ proptest! {
 
     #[test]
     fn the_ledger_agrees_with_a_simple_model(events in events()) {
-        let (mut shop, mut model) = (Shop::new(), LedgerModel::default());
+        let (mut shop, mut model) = (Shop::new().restart(3), LedgerModel::default());
         for (event, choice) in events {
             if matches!(event, Event::Restart) {
                 (model.bills, model.disputes) = Default::default();
-                shop = Shop::open(shop.directory);
+                shop = shop.restart(3);
             }
             model.apply(&shop, &event, choice);
             prop_assert!(model.available() >= 0);

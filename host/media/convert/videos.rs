@@ -19,11 +19,12 @@ use super::ConvertArgs;
 use crate::video::converter::{
     GuestFailure, SEGMENTS_AHEAD, VIDEOS_AT_ONCE, VideoConverter, VideoOrder,
 };
+use crate::video::estimate::estimate;
 use crate::video::proof::VideoProof;
 use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
 use compute_base::storage::digest_of;
-use compute_batch::{BatchClient, NewFiles, Session, with_client};
+use compute_batch::{BatchClient, NewFiles, Session, WorkSample, with_client};
 use compute_interface::client::NodeClient;
 use compute_interface::terminal::{ExitStatus, print, print_error};
 
@@ -82,7 +83,16 @@ pub fn convert(
         }
         Ok(end)
     };
-    let end = with_client(session, args.batch.jobs, work);
+    let sample = async |client: BatchClient| {
+        let converter = VideoConverter::new(client, args.limits, false, 1);
+        let mut sample = WorkSample { files: videos.len() as u64, ..WorkSample::default() };
+        for NewVideo { source, to, .. } in videos {
+            let parts = estimate(&converter, source, to).await;
+            sample.parts.extend(parts.with_context(|| format!("`{}`", source.display()))?);
+        }
+        Ok(sample)
+    };
+    let end = with_client(session, &args.batch, sample, work);
     bar.clear();
     Ok(end?.unwrap_or_else(|| {
         print_error("interrupted", &"finished segments are kept; repeat the command to resume");

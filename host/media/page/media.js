@@ -20,22 +20,41 @@
         const file = `${source.replace(/\.[^.]*$/u, "")}.${formatOf(to)}`;
         const label = printable(file);
         const more = tag === "img" ? { alt: label } : { controls: true, preload: "metadata", ariaLabel: label };
-        const link = element("a", { href: src, download: file }, `Save ${label}`);
+        const link = element("a", { href: src, download: file, className: "result" }, `Save ${label}`);
         const sizes = element("span", { className: "note" }, ` ${bytes(before)} → ${bytes(after)}`);
         return [element(tag, { src, ...more }), element("p", {}, link, sizes)];
     }
 
-    for (const [workload, tag] of [["image", "img"], ["audio", "audio"]]) {
-        offers[workload] = {
-            async each(file, { to }, card) {
-                const query = new URLSearchParams({ workload, arg: to });
-                const response = await post(`/v1/slices?${query}`, file, `${workload}/*`);
-                const output = await response.blob();
-                const shown = preview(tag, URL.createObjectURL(output), file.name, to, [file.size, output.size]);
-                card.show(...shown, signedRun(response, [file, new File([output], `${file.name}.output`)]));
-            },
-        };
+    // Returns the media, the link that saves it, and the line with its proof.
+    async function convert(workload, tag, file, to) {
+        const query = new URLSearchParams({ workload, arg: to });
+        const response = await post(`/v1/slices?${query}`, file, `${workload}/*`);
+        const output = await response.blob();
+        const shown = preview(tag, URL.createObjectURL(output), file.name, to, [file.size, output.size]);
+        return [...shown, signedRun(response, [file, new File([output], `${file.name}.output`)])];
     }
+
+    offers.audio = { each: async (file, { to }, card) => card.show(...(await convert("audio", "audio", file, to))) };
+
+    offers.image = {
+        async each(file, { format, width, quality, more }, card) {
+            const to = [format, width, quality && `quality=${quality}`, more].filter(Boolean).join(" ");
+            const [after, ...rest] = await convert("image", "img", file, to);
+            // The user's own file never becomes a document of this origin.
+            const src = URL.createObjectURL(new Blob([file], { type: "application/octet-stream" }));
+            const before = element("img", { src, alt: printable(file.name) });
+            // Not every browser shows HEIC or TIFF.
+            before.addEventListener("error", () => before.parentElement.remove());
+            const figure = (image, caption) => element("figure", {}, element("figcaption", {}, caption), image);
+            card.show(element("div", { className: "pair" }, figure(before, "Before"), figure(after, "After")), ...rest);
+        },
+    };
+
+    byId("offers")?.querySelector("[data-offer=image]")?.addEventListener("input", ({ currentTarget: form }) => {
+        const { format, quality } = form.elements;
+        quality.disabled = format.value === "png";
+        form.querySelector("label b").textContent = quality.disabled ? "lossless" : quality.value;
+    });
 
     // Shows a video until its end, and returns whether it was converted. `file` may be absent.
     async function follow(card, first, file) {
@@ -70,7 +89,7 @@
         const readFiles = async () =>
             [await download(video.proof, "video.proof"), await download(video.output, `${name}.output`), file];
         const link = element("a", { href: at(video.proof), download: `${name}.proof` }, "Proof");
-        const line = signed(link, file && readFiles);
+        const line = signed(link, file && readFiles, video.cost);
         line.append(removal);
         const notes = (video.notes ?? []).map((note) => element("p", { className: "note" }, printable(note)));
         card.show(...preview(tag, at(video.output), name, video.to, sizes), ...notes, line);

@@ -39,7 +39,11 @@ pub struct VideoChecker<'a> {
     pub segments: Option<u64>,
     /// The conversion that the buyer ordered, such as `webm 720`; `None` accepts the proof's own.
     pub ordered: Option<&'a [u8]>,
+    /// Gets each job whose proof is false. The check then goes on as if it agreed.
+    pub on_refuted: Option<&'a RefutedJobHandler<'a>>,
 }
+
+pub type RefutedJobHandler<'a> = dyn Fn(&SliceProof, &JobInputs) -> anyhow::Result<()> + Sync + 'a;
 
 /// Result of a check.
 pub struct VideoVerdict {
@@ -155,8 +159,11 @@ impl Check<'_> {
             Ok(guest) => guest,
             Err(error) => return Ok(Verdict::Unverifiable(format!("{error:#}"))),
         };
-        let VideoChecker { verifier, engines, .. } = self.checker;
-        Ok(verify::recheck(verifier, proof, &guest, &inputs, engines))
+        let VideoChecker { verifier, engines, on_refuted, .. } = self.checker;
+        match (verify::recheck(verifier, proof, &guest, &inputs, engines), on_refuted) {
+            (Verdict::Disagree(_), Some(handle)) => handle(proof, &inputs).map(|()| Verdict::Agree),
+            (verdict, _) => Ok(verdict),
+        }
     }
 
     /// Returns whether `proof` names a module that some version of this program had for `step`.

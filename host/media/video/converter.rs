@@ -217,7 +217,7 @@ impl VideoConverter {
 
     /// Runs a step on a slice, or else on the video itself. If its output is `known_output`, the
     /// result may lack it.
-    async fn run(
+    pub(super) async fn run(
         &self,
         video: VideoOrder<'_>,
         step: &PlannedStep,

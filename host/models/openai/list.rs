@@ -6,7 +6,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::service::ModelService;
-use crate::store::{ModelRecord, ModelTask, bytes_of};
+use crate::store::{ModelRecord, ModelTask, StoredFile, bytes_of};
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::problem::HttpProblem;
@@ -28,6 +28,11 @@ pub struct ModelBody {
     #[schema(value_type = String)]
     task: ModelTask,
     bytes: u64,
+    /// The workload that runs it.
+    workload: String,
+    /// The assets of its jobs, each with `name`, `digest` and `bytes`.
+    #[schema(value_type = Vec<Object>)]
+    files: Vec<StoredFile>,
 }
 
 /// All stored models.
@@ -47,6 +52,8 @@ fn describe(record: &ModelRecord) -> ModelBody {
         owned_by: "owner",
         task: record.task,
         bytes: bytes_of(record),
+        workload: record.workload.clone(),
+        files: record.files.clone(),
     }
 }
 

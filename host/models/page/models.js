@@ -5,38 +5,82 @@
 (() => {
     const ELEMENTS_SHOWN = 8;
 
-    const { byId, element, offers, perform, post, printable, signedRun } = globalThis.page;
+    const {
+        byId, element, estimate, money, newKey, offers, parse, perform, post, printable, request, showEstimates,
+        signedRun,
+    } = globalThis.page;
 
-    // Streams the text of a response into the place that `show` fills, and returns the text.
-    // `textOf` returns the text in an event.
-    async function stream(response, textOf, show, files) {
-        const output = element("p", { className: "text" });
-        show(output, element("p", { className: "note" }, "not signed yet"));
+    // Yields the JSON of each event of a response.
+    async function* events(response) {
         const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
-        let [text, rest, hasEnded] = ["", "", false];
+        let rest = "";
         for (let part = await reader.read(); !part.done; part = await reader.read()) {
-            const events = (rest + part.value).split("\n\n");
-            rest = events.pop();
-            for (const [, data] of events.map((event) => /^data: (.*)/mu.exec(event)).filter(Boolean)) {
-                const chunk = data === "[DONE]" ? {} : JSON.parse(data);
+            const whole = (rest + part.value).split("\n\n");
+            rest = whole.pop();
+            for (const [, data] of whole.map((event) => /^data: (.*)/mu.exec(event)).filter(Boolean)) {
+                if (data === "[DONE]") {
+                    return;
+                }
+                yield JSON.parse(data);
+            }
+        }
+        throw new Error("the response broke off");
+    }
+
+    // Returns the nodes of a text in Markdown, which the node renders, or else the plain text.
+    async function rendered(text) {
+        try {
+            const response = await request("/page/markdown", { method: "POST", body: text });
+            return [...parse(await response.text()).body.childNodes];
+        } catch {
+            return [element("p", { className: "text" }, printable(text))];
+        }
+    }
+
+    // Streams the text of a response into the place that `show` fills, and returns it with its
+    // cost. `textOf` returns the text in an event. A text that `signal` stops stays unsigned.
+    async function stream(response, textOf, show, { isMarkdown, signal } = {}) {
+        const line = element("p", { className: "text" });
+        const output = element("div", { className: isMarkdown ? "markdown" : "" }, line);
+        show(output, element("p", { className: "note" }, "not signed yet"));
+        let text = "";
+        let cost;
+        // The length of the whole lines that are rendered.
+        let done = 0;
+        try {
+            for await (const chunk of events(response)) {
                 if (chunk.error) {
                     throw new Error(chunk.error.message);
                 }
-                hasEnded ||= data === "[DONE]";
+                cost = chunk.usage?.cost ?? cost;
                 text += textOf(chunk) ?? "";
-                output.textContent = printable(text);
+                const end = text.lastIndexOf("\n") + 1;
+                if (isMarkdown && end > done) {
+                    done = end;
+                    output.replaceChildren(...(await rendered(text.slice(0, end))), line);
+                }
+                line.textContent = printable(text.slice(done));
+            }
+        } catch (error) {
+            if (!signal?.aborted) {
+                throw error;
             }
         }
-        if (!hasEnded) {
-            throw new Error("the response broke off");
+        if (isMarkdown) {
+            output.replaceChildren(...(await rendered(text)));
         }
-        show(output, signedRun(response, files));
-        return text;
+        const stopped = element("p", { className: "note" }, "stopped, and not signed");
+        show(output, signal?.aborted ? stopped : signedRun(response, undefined, undefined, cost));
+        return { text, cost };
     }
 
-    async function complete(model, messages, show) {
-        const response = await post("/v1/chat/completions", { model, messages, stream: true }, "*/*");
-        return stream(response, (chunk) => chunk.choices?.[0]?.delta.content, show);
+    async function complete(model, messages, show, signal) {
+        const key = newKey();
+        // A paid run outlives its connection.
+        signal?.addEventListener("abort", () => request(`/v1/orders/${key}/cancel`, { method: "POST" }).catch(() => {}));
+        const body = { model, messages, stream: true, stream_options: { include_usage: true } };
+        const response = await post("/v1/chat/completions", body, "*/*", { key, signal });
+        return stream(response, (chunk) => chunk.choices?.[0]?.delta.content, show, { isMarkdown: true, signal });
     }
 
     const formOf = (fields) => {
@@ -72,6 +116,7 @@
     const isModel = ({ name }) => /\.onnx$/iu.test(name);
 
     offers.onnx = {
+        fits: (kinds) => kinds.includes("tensor"),
         takes: (file) => !isModel(file),
         async each(slice, { model, args }, card, files) {
             const asset = files.find(isModel) ?? model;
@@ -94,6 +139,19 @@
         return;
     }
     let conversation = [];
+    let running;
+    let lastCost;
+
+    const showCosts = () =>
+        showEstimates(() =>
+            lastCost ? `The last answer cost ${money(lastCost)}` : estimate(chat.elements.model.value, [{ size: 0 }]),
+        );
+    showCosts();
+    chat.elements.model.addEventListener("change", () => {
+        lastCost = undefined;
+        showCosts();
+    });
+    byId("stop").addEventListener("click", () => running.abort());
 
     function addMessage(className, ...content) {
         const item = element("li", { className }, ...content);
@@ -111,13 +169,21 @@
         const item = addMessage("panel", element("progress", { ariaLabel: "Waiting for the model" }));
         const show = (...parts) => item.replaceChildren(...parts);
         item.ariaBusy = "true";
+        running = new AbortController();
+        byId("stop").hidden = false;
         try {
-            const content = await complete(model.value, [...messages, message], show);
-            messages.push(message, { role: "assistant", content });
+            const { text, cost } = await complete(model.value, [...messages, message], show, running.signal);
+            messages.push(message, { role: "assistant", content: text });
+            lastCost = cost;
         } catch (error) {
-            show(element("p", { className: "bad" }, printable(error.message)));
+            show(element("p", { className: "bad" }, running.signal.aborted ? "stopped" : printable(error.message)));
             prompt.value ||= message.content;
         }
+        if (document.activeElement === byId("stop")) {
+            prompt.focus();
+        }
+        byId("stop").hidden = true;
+        showCosts();
         item.ariaBusy = null;
         chat.scrollIntoView({ block: "nearest" });
     }

@@ -76,6 +76,12 @@ fn read_assets(
     let read = |(name, source)| {
         let path = match source {
             AssetSource::Inline(bytes) => return Ok(Asset::new(bytes.0)),
+            AssetSource::OnRemote(digest) => {
+                let cause =
+                    std::io::Error::other("only the remote has this model; add it here too");
+                let path = digest.to_string().into();
+                return stored.asset_of(&digest).ok_or(BatchError::Asset { name, path, cause });
+            }
             AssetSource::File(path) => path.into_path(),
         };
         if let Some(asset) = stored.asset_at(&path) {

@@ -32,5 +32,7 @@ pub fn run_offer(service: &SliceService, caller: &Caller) -> Markup {
                 spellcheck="false" placeholder="separated by spaces";
         }))
     };
-    offer("run", "any", "Run a module", &fields)
+    // Only a module that somebody has stored can be meant for media.
+    let kinds = if names.is_empty() { "other text tensor" } else { "any" };
+    offer("run", kinds, "Run a module", &fields)
 }

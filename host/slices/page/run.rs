@@ -68,7 +68,7 @@ fn content(
                 button type="button" data-retry={ "/v1/runs/" (task.id) "/retry" } { "Run again" }
             }
         }
-        (facts(run, service.now_ms()))
+        (facts(run, service))
         @if let Some(proof) = &proof {
             (result(service, tenant, run, proof))
         } @else if run.output_bytes.is_some() {
@@ -81,7 +81,9 @@ fn content(
     })
 }
 
-fn facts(run: &RunSummary, now_ms: u64) -> Markup {
+fn facts(run: &RunSummary, service: &SliceService) -> Markup {
+    let now_ms = service.now_ms();
+    let cost = run.cost.zip(service.runner.market());
     let fact = |name: &str, value: Option<String>| {
         html! { @if let Some(value) = value { div { dt { (name) } dd { (value) } } } }
     };
@@ -91,6 +93,7 @@ fn facts(run: &RunSummary, now_ms: u64) -> Markup {
             (fact("Output", run.output_bytes.map(bytes)))
             (fact("Duration", run.duration_us.map(duration_us)))
             (fact("Gas", run.gas.map(count)))
+            (fact("Cost", cost.map(|(cost, market)| format!("{cost} {}", market.unit()))))
             div { dt { "Started" } dd { (ago(run.started_unix_ms, now_ms)) } }
             @if let Some(id) = &run.slice_id { div .wide { dt { "Slice id" } dd { (long(id)) } } }
             @if let Some(id) = &run.task { div .wide { dt { "Task" } dd { (long(id)) } } }

@@ -11,6 +11,7 @@ use super::id::TaskId;
 use super::kind::{NewTask, TaskKind, WaitingTask};
 use super::state::TaskReservation;
 use crate::base::random::random_bytes;
+use crate::digest::Hasher;
 use crate::job::Tenant;
 
 /// An upload in progress. If it is dropped, nothing of it is stored.
@@ -21,6 +22,8 @@ pub struct TaskUpload<K: TaskKind> {
     staged: K::Staged,
     written: u64,
     order: Option<Arc<Order>>,
+    /// For a request with a key, the hash of its identity and its input, which gives the id.
+    identity: Option<Hasher>,
 }
 
 impl<K: TaskKind> Queue<K> {
@@ -31,13 +34,20 @@ impl<K: TaskKind> Queue<K> {
             _entry: self.entries.reserve(tenant, 1).map_err(|_| self.full())?,
             bytes: self.bytes.restore(tenant, 0),
         };
+        let order = self.runner.market().and_then(|market| market.order_of(tenant));
+        let identity = order.as_ref().and_then(|order| order.identity()).map(|identity| {
+            let mut hasher = Hasher::default();
+            hasher.update(identity.as_bytes());
+            hasher
+        });
         Ok(TaskUpload {
             queue: self.clone(),
             tenant: tenant.clone(),
             reservation,
             staged: self.kind.stage()?,
             written: 0,
-            order: self.runner.market().and_then(|market| market.order_of(tenant)),
+            order,
+            identity,
         })
     }
 
@@ -71,6 +81,7 @@ impl<K: TaskKind> TaskUpload<K> {
         self.reserve(written)?;
         self.queue.check_disk(bytes.len() as u64)?;
         self.queue.kind.write(&mut self.staged, bytes)?;
+        self.identity.iter_mut().for_each(|identity| identity.update(bytes));
         self.written = written;
         Ok(())
     }
@@ -80,15 +91,25 @@ impl<K: TaskKind> TaskUpload<K> {
     }
 
     /// Makes the whole task durable and returns its id. From then on the task will have an outcome,
-    /// whatever happens to the process.
+    /// whatever happens to the process. A repeated request gets the task of the first.
     pub fn finish(mut self, job: K::Job) -> Result<TaskId, QueueError> {
         let job_bytes = K::admit(&job)?;
         let bytes = self.written.saturating_add(job_bytes);
         self.queue.check_disk(job_bytes)?;
         self.hold(bytes)?;
-        let Self { queue, tenant, mut reservation, staged, order, .. } = self;
+        let Self { queue, tenant, mut reservation, staged, order, identity, .. } = self;
         reservation.bytes.shrink_to(bytes);
-        let id = random_bytes().map(TaskId::from_bytes).map_err(QueueError::Random)?;
+        let derived = identity.and_then(|mut identity| {
+            identity.update(&job_bytes.to_le_bytes());
+            identity.finish().as_bytes().first_chunk().copied()
+        });
+        let id =
+            TaskId::from_bytes(derived.map_or_else(random_bytes, Ok).map_err(QueueError::Random)?);
+        let lock_of = |id: [u8; 16]| &queue.accepting[usize::from(id[0]) % queue.accepting.len()];
+        let _accepting = derived.map(|id| lock_of(id).lock());
+        if derived.is_some() && queue.kind.read(&tenant, &id)?.is_some() {
+            return Ok(id);
+        }
         order.map_or(Ok(()), |order| order.accept(id.to_string()))?;
         let new = NewTask { id, tenant, accepted_ms: (queue.clock)() };
         let number = queue.kind.accept(&new, job, staged)?;

@@ -9,6 +9,7 @@ mod proof;
 
 use std::borrow::Cow;
 
+use compute_market::Money;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::openapi::{Object, Ref, RefOr, Schema, Type};
@@ -127,6 +128,10 @@ pub struct TaskBody {
     pub status: String,
     /// Path of the events, which show each change of the status.
     pub events: String,
+    /// Its charges so far; absent if it is free.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, inline)]
+    pub cost: Option<Money>,
     /// `waiting`: number of tasks that run before this one.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

@@ -28,13 +28,14 @@ use super::schema::{ProofSchema, RunBody, SliceFormSchema, TaskBody};
 use crate::job::{NotASliceId, RunOptions, RunRequest, RunSettings, SliceError, SliceId, Tenant};
 use crate::problems::{of_job, of_module};
 use crate::proof::SliceProof;
-use crate::runner::{RunAnswer, RunError, RunResult};
+use crate::runner::{RunAnswer, RunError, RunPart, RunResult, StreamingRun};
 use crate::service::SliceService;
 use crate::tasks::SliceJob;
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::body::{content_length, is_form};
 use compute_interface::disk::of_storage;
+use compute_interface::interim::InterimSender;
 use compute_interface::negotiate::{self, ResponseFormat};
 use compute_interface::problem::HttpProblem;
 use compute_interface::query::Parameters;
@@ -135,6 +136,7 @@ async fn run_now(
     let memory = service.pools.memory_of(&tenant)?;
     check_id(service, &head, request.headers()).await?;
     let may_be_stripped = is_default_type_of_curl(request.headers());
+    let interim = request.extensions().get::<InterimSender>().cloned();
     let sink = RunSink { service, tenant: &tenant };
     let Upload { slice, args, assets, memory } =
         upload::receive(service, &tenant, memory, request, sink).await?;
@@ -145,13 +147,13 @@ async fn run_now(
     check_tree(&job.settings)?;
     let request = RunRequest { job, slice, options };
     let runner = &service.runner;
-    let ran =
-        if matches!(format, ResponseFormat::Output | ResponseFormat::Image | ResponseFormat::Audio)
-        {
+    let ran = match (interim, format) {
+        (Some(client), _) => streamed(runner.run_streaming(request), client).await?,
+        (_, ResponseFormat::Output | ResponseFormat::Image | ResponseFormat::Audio) => {
             runner.run_for_output(request).await
-        } else {
-            runner.run(request).await
-        };
+        }
+        _ => runner.run(request).await,
+    };
     // Frees the memory of the request before the response reserves its own.
     drop((memory, file));
     let answer = ran.map_err(|error| of_run_with(&error, remedies))?;
@@ -169,6 +171,19 @@ async fn run_now(
         }));
     }
     respond(answer, format, remedies)
+}
+
+/// Sends the output of a run while the guest writes it, and returns the end of the run.
+async fn streamed(
+    mut run: StreamingRun,
+    mut client: InterimSender,
+) -> Result<Result<RunAnswer, RunError>, HttpProblem> {
+    loop {
+        match run.next().await.ok_or_else(|| HttpProblem::internal("the run has no end"))? {
+            RunPart::Written(output) => client.send(output),
+            RunPart::Ended(ran) => return Ok(ran),
+        }
+    }
 }
 
 /// The usual cause of a damaged upload.

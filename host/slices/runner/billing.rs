@@ -8,7 +8,7 @@ use compute_market::{Bill, Market, PaymentError};
 use super::active_runs::RunProgress;
 use super::answer::{RunAnswer, RunError};
 use crate::digest::Digest;
-use crate::job::{Reuse, RunRequest, SliceId};
+use crate::job::{Reuse, RunRequest, SliceId, Workload};
 use crate::proof::Blob;
 use crate::sandbox::SandboxError;
 use crate::sandbox::meter::QUANTUM;
@@ -16,24 +16,41 @@ use crate::sandbox::meter::QUANTUM;
 /// Interval at which a hold follows the gas. The house bears what a run uses beyond its funds.
 const EXTEND_EVERY: Duration = Duration::from_millis(20);
 
+pub type DefaultTimeout = Box<dyn Fn(&Workload) -> Duration + Send + Sync>;
+
+/// The market of a node, and the timeouts that its owner has set.
+pub struct Billing {
+    pub market: Arc<Market>,
+    pub timeout_of: DefaultTimeout,
+}
+
 /// The bill of an active request. If the caller leaves, it pays for the gas so far.
 pub struct OpenBill<'a> {
     pub bill: Arc<Bill>,
     progress: &'a RunProgress,
+    /// Whether the buyer has chosen the timeout. The seller's own one is free.
+    has_own_timeout: bool,
 }
 
 impl<'a> OpenBill<'a> {
-    /// Returns `None` if the request is free.
-    pub fn of(
-        market: &Arc<Market>,
-        request: &RunRequest,
+    /// Returns `None` if the request is free. A repeat first waits for the earlier request.
+    pub async fn of(
+        Billing { market, timeout_of }: &Billing,
+        request: &mut RunRequest,
         progress: &'a RunProgress,
     ) -> Result<Option<Self>, PaymentError> {
-        let Some(order) = market.order_of(&request.options.tenant) else { return Ok(None) };
+        let RunRequest { job, slice, options } = request;
+        let Some(order) = market.order_of(&options.tenant) else { return Ok(None) };
+        if order.take_turn().await? {
+            // The order has had its own run.
+            options.reuse = Reuse::Allowed;
+        }
+        let allowed = timeout_of(&job.workload);
+        let has_own_timeout = options.timeout.is_some_and(|timeout| timeout < allowed);
         // The lane does not depend on the input, which is hashed later.
-        let job = request.job.on(Blob { blake3: Digest::of(&[]), bytes: request.slice.bytes() });
-        let bill = Bill::open(order, &job, request.options.reuse == Reuse::Never)?;
-        Ok(Some(Self { bill: Arc::new(bill), progress }))
+        let job = job.on(Blob { blake3: Digest::of(&[]), bytes: slice.bytes() });
+        let bill = Bill::open(order, &job, options.reuse == Reuse::Never)?;
+        Ok(Some(Self { bill: Arc::new(bill), progress, has_own_timeout }))
     }
 
     /// Waits for `run`, and charges for it. Cancels it when the funds or the cap are used up.
@@ -53,7 +70,8 @@ impl<'a> OpenBill<'a> {
         match &result {
             Ok(_) => self.bill.settle()?,
             Err(RunError::Payment(error)) if self.bill.waits_after(error) => self.bill.waive(),
-            Err(RunError::Payment(_) | RunError::Sandbox(SandboxError::Deadline)) => self.stop(),
+            Err(RunError::Payment(_)) => self.stop(),
+            Err(RunError::Sandbox(SandboxError::Deadline)) if self.has_own_timeout => self.stop(),
             Err(_) => self.bill.waive(),
         }
         self.bill.flush().await?;
@@ -63,6 +81,7 @@ impl<'a> OpenBill<'a> {
     async fn follow_gas(&self) -> PaymentError {
         loop {
             tokio::time::sleep(EXTEND_EVERY).await;
+            self.progress.slice_id().iter().for_each(|id| self.bill.identify(id.as_str()));
             if let Err(error) = self.bill.extend(self.gas_used()) {
                 return error;
             }

@@ -66,7 +66,7 @@ impl RunnerCore {
             (None, None) => None,
         };
         // A new run replaces a result that a dispute has refuted.
-        let is_refuted = |claim| self.market.get().is_some_and(|market| market.is_refuted(claim));
+        let is_refuted = |claim| self.billing.get().is_some_and(|it| it.market.is_refuted(claim));
         if known.as_ref().is_some_and(|answer| is_refuted(answer.result.claim())) {
             return Ok(None);
         }

@@ -9,6 +9,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 use super::answer::{CacheSource, RunAnswer, RunError, RunResult, UnsignedResult};
+use super::billing::Billing;
 use super::earnings;
 use super::single_flight::Leader;
 use super::{NewProof, ResultKey, RunStep, RunnerCore};
@@ -232,7 +233,7 @@ fn finish(finished: Vec<FinishedRun>) {
         })
         .collect();
     // The earnings come first: after a crash between both writes, a slice runs and earns again.
-    let earned = core.market.get().map_or(Ok(()), |market| {
+    let earned = core.billing.get().map_or(Ok(()), |Billing { market, .. }| {
         let pay = replies.iter().zip(&signed).flat_map(|((reply, _), result)| {
             let is_sold = || market.account_of(&reply.leader.key().0).is_some();
             result.pay.iter().map(move |pay| (pay, is_sold().then(|| result.proof.claim_digest())))

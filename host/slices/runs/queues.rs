@@ -141,6 +141,7 @@ impl<K: ListedKind> AnyQueue for Queue<K> {
             task: Some(id.to_string()),
             module: self.runner().modules().name_of(&module, workload.name()),
             reason: status.shortfall,
+            cost: status.cost,
             input_bytes: status.known.input_bytes,
             started_unix_ms: status.known.accepted_ms,
             ..RunSummary::default()

@@ -2,6 +2,7 @@
 
 use clap::ValueEnum;
 use compute_interface::schema::{SliceIdSchema, TaskIdSchema};
+use compute_market::Money;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -46,6 +47,10 @@ pub struct RunSummary {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub duration_us: Option<u64>,
+    /// The charges of a task so far; absent if it is free.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, inline)]
+    pub cost: Option<Money>,
     /// Start of the run, or acceptance of the task.
     pub started_unix_ms: u64,
 }
@@ -106,6 +111,7 @@ impl RunSummary {
             output_bytes: Some(proof.output().bytes),
             gas: Some(proof.claim().gas()),
             duration_us: Some(proof.observed().duration_us),
+            cost: None,
             started_unix_ms: proof.observed().started_unix_ms,
         }
     }

@@ -63,7 +63,7 @@ fn a_buyer_sees_no_other_account() {
     let node = selling_node();
     buy(&node, "rival", "theirs");
     // The sums of these accounts are now in memory.
-    assert_shows(&node, "boss", "/account?account=rival", &["theirs"]);
+    assert_shows(&node, "boss", "/account?account=rival", &["secret-transfer"]);
     assert_shows(&node, "boss", "/customers", &["rival"]);
     for (token, path, status) in [
         ("shop", "/account?account=shop", 200),

@@ -16,9 +16,16 @@ impl Relay {
     /// `change` gets the first line of a request, and the whole response. An empty response breaks
     /// the connection.
     pub fn to(node: &TestNode, change: impl Fn(&str, String) -> String + Send + 'static) -> Self {
+        Self::to_address(&node.address.to_string(), change)
+    }
+
+    pub fn to_address(
+        address: &str,
+        change: impl Fn(&str, String) -> String + Send + 'static,
+    ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let address = node.url().replace("http://", "");
+        let address = address.to_owned();
         let requests = Arc::new(Mutex::new(Vec::new()));
         let seen = requests.clone();
         std::thread::spawn(move || {
@@ -27,6 +34,8 @@ impl Relay {
                 seen.lock().unwrap().push((line.clone(), body.len()));
                 let (mut node, mut response) =
                     (TcpStream::connect(&address).unwrap(), String::new());
+                // A slow response must have the same form as a quick one.
+                let head = head.replace("accept-interim: heartbeat\r\n", "");
                 write!(node, "{line}connection: close\r\n{head}").unwrap();
                 node.write_all(&body).unwrap();
                 node.read_to_string(&mut response).unwrap();
@@ -48,7 +57,7 @@ pub fn response(body: &str) -> String {
     format!("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}", body.len())
 }
 
-fn read_request(client: &TcpStream) -> Option<(String, String, Vec<u8>)> {
+pub fn read_request(client: &TcpStream) -> Option<(String, String, Vec<u8>)> {
     let (mut reader, mut line, mut head) = (BufReader::new(client), String::new(), String::new());
     reader.read_line(&mut line).ok()?;
     while !head.ends_with("\r\n\r\n") {

@@ -51,6 +51,7 @@ fn each_described_request_is_documented() {
             .replace("{model}", "MODEL")
             .replace("{video}", "VIDEO")
             .replace("{task}", "TASK")
+            .replace("{key}", "KEY")
             .replace("{slice_id}", "SLICE_ID");
         // docs/aliases.md has the deprecated ones.
         let methods = item.as_object().unwrap().keys();

@@ -94,7 +94,7 @@ fn a_reload_reads_tokens_and_ignores_an_invalid_config() {
         "[serve]\ntls_certificate = \"none.pem\"\ntls_key = \"none.pem\"\n",
     ] {
         let before = refusals();
-        node.here.config(format!("{wrong}\n{first}"));
+        node.here.config(format!("{wrong}\n{first}\n{second}"));
         node.signal(Signal::HUP);
         wait_until("the refusal", || refusals() > before);
         assert_eq!((status(&alice), status(&bob)), (401, 200), "{wrong}");

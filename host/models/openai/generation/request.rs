@@ -10,6 +10,7 @@ use super::super::fields::KnownFields;
 use super::present;
 use compute_base::random::random_bytes;
 use compute_interface::problem::HttpProblem;
+use compute_market::Order;
 
 /// Default of `max_tokens`: a small model that repeats itself would otherwise fill its context.
 pub const TOKENS: i64 = 1_024;
@@ -119,7 +120,10 @@ impl SharedFields {
             .temperature
             .map_or(has_filter || slice.contains_key("n"), |temperature| temperature > 0.0);
         let random_seed = || {
-            let seed = random_bytes().map(u32::from_le_bytes);
+            // A repeat of a paid request must be the same job.
+            let identity = Order::current().and_then(|order| order.identity());
+            let derived = identity.and_then(|identity| identity.as_bytes().first_chunk().copied());
+            let seed = derived.map_or_else(random_bytes, Ok).map(u32::from_le_bytes);
             seed.map(u64::from).map_err(|error| HttpProblem::of_host("no_randomness", &error))
         };
         let seed = match self.seed {

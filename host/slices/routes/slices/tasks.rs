@@ -200,6 +200,7 @@ pub fn describe(status: &SliceStatus, log: Option<String>) -> TaskBody {
         events: path_of(id) + "/events",
         log,
         reason: status.shortfall.clone(),
+        cost: status.cost,
         ..TaskBody::default()
     };
     match &status.phase {

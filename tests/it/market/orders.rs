@@ -1,0 +1,168 @@
+//! One order, one charge: requests with a key, and stops that the seller causes.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpStream;
+
+use compute_market::Money;
+use serde_json::json;
+
+use super::{RUN, at_once};
+use crate::models::alphabet;
+use crate::support::seller::{Seller, add_to_config, money, new_bearer};
+use crate::support::{TestNode, root, wait_until};
+
+const KEY: (&str, &str) = ("idempotency-key", "order 1/a");
+
+/// Sends a request with a header, and returns its connection.
+fn begin(seller: &Seller, line: &str, header: (&str, &str), body: &str) -> TcpStream {
+    let mut client = TcpStream::connect(seller.node.address).unwrap();
+    let head = format!("Authorization: {}\r\n{}: {}", seller.bearer, header.0, header.1);
+    let length = body.len();
+    let head = format!("Host: localhost\r\n{head}\r\nContent-Length: {length}");
+    write!(client, "{line} HTTP/1.1\r\n{head}\r\n\r\n{body}").unwrap();
+    client
+}
+
+fn seller_of_a_model() -> Seller {
+    let seller = Seller::started_by(TestNode::start_in);
+    alphabet(&seller.node.here);
+    seller.node.here.run("model add alphabet").output();
+    seller.deposit("1000", "large");
+    seller
+}
+
+#[test]
+fn all_repeats_of_a_key_are_one_charge_and_need_no_funds() {
+    let seller = Seller::new();
+    seller.deposit("1", "first");
+    let second = (KEY.0, "second");
+    assert_eq!(seller.send(RUN, &[second], "paid").status(), 200);
+    let before = seller.figure("used");
+    let again = "POST /v1/slices?module=copy&no_cache=true";
+    let answers = at_once(8, |_| seller.send(again, &[KEY], "data"));
+    let cost = seller.figure("used") - before;
+    assert!(answers.iter().all(|answer| money(&answer.headers["slice-cost"]) == cost));
+    assert_eq!(answers.iter().filter(|answer| answer.json()["source"] == "run").count(), 1);
+
+    seller.transfer("payout", seller.figure("balance"), "all");
+    let seller = Seller { node: seller.node.kill_and_restart(), ..seller };
+    let cap = cost.to_string();
+    assert_eq!(seller.send(again, &[KEY, ("cost-max", &cap)], "data").status(), 200);
+    assert_eq!(seller.kinds(), ["deposit", "charge", "charge", "payout"]);
+
+    // A key pays for no other result or run, and for no other token.
+    seller.send(RUN, &[second], "other data").is_error(402, "no_funds");
+    seller.send("POST /v1/slices?module=endless", &[KEY], "").is_error(402, "no_funds");
+    let bearer = new_bearer(&seller.node.here, "next --permission run --account shop");
+    let other = Seller { bearer, ..seller };
+    other.send(RUN, &[KEY], "data").is_error(402, "no_funds");
+    other.send(RUN, &[(KEY.0, &"x".repeat(256))], "data").is_error(422, "malformed");
+}
+
+#[test]
+fn a_run_outlives_its_connection_until_it_is_cancelled() {
+    let seller = Seller::new();
+    seller.deposit("1000", "large");
+    let line = "POST /v1/slices?module=endless";
+    let client = begin(&seller, line, KEY, "");
+    wait_until("the hold to grow", || seller.figure("held") > money("0.002"));
+    drop(client);
+    let held = seller.figure("held");
+    wait_until("the run to go on", || seller.figure("held") > held + money("0.5"));
+    let cancel = "POST /v1/orders/order%201%2Fa/cancel";
+    assert_eq!(seller.send_as_staff(cancel, "").json()["cancelled"], false);
+    assert_eq!(seller.send(cancel, &[], "").json()["cancelled"], true);
+    wait_until("the hold to end", || seller.figure("held") == Money::ZERO);
+    wait_until("the key to end", || seller.send(cancel, &[], "").json()["cancelled"] == false);
+    let repeated = seller.send(line, &[KEY], "");
+    repeated.is_error(409, "order_stopped");
+    assert_eq!(money(&repeated.headers["slice-cost"]), seller.figure("used"));
+    assert_eq!(seller.kinds(), ["deposit", "stopped"]);
+}
+
+#[test]
+fn a_repeat_joins_the_run_of_a_lost_connection() {
+    let seller = Seller::new();
+    seller.deposit("1000", "large");
+    let line = "POST /v1/slices?module=endless&gas=4G";
+    let client = begin(&seller, line, KEY, "");
+    wait_until("the run", || seller.figure("held") + seller.figure("used") > money("0.002"));
+    drop(client);
+    assert_ne!(seller.send(line, &[KEY], "").json()["source"], "run");
+    assert_eq!(seller.kinds(), ["deposit", "charge"]);
+}
+
+#[test]
+fn a_sampled_completion_is_repeated_and_charged_once() {
+    let seller = seller_of_a_model();
+    let body = json!({ "model": "alphabet", "prompt": "Hi", "temperature": 1.5, "max_tokens": 9 });
+    let ask = |header| {
+        let answer = seller.send("POST /v1/completions", &[header], &body.to_string());
+        answer.headers["slice-id"].clone()
+    };
+    let attempt = |count| ask(("x-stainless-retry-count", count));
+    assert_eq!(ask(KEY), ask(KEY));
+    let first = attempt("0");
+    assert_eq!([attempt("1"), attempt("2")], [first.clone(), first.clone()]);
+    assert_eq!(seller.kinds().len(), 3);
+    assert_ne!(attempt("0"), first, "a new call is sampled anew");
+}
+
+#[test]
+fn a_broken_stream_is_repeated_and_charged_once() {
+    let seller = seller_of_a_model();
+    let body = json!({ "model": "alphabet", "prompt": "Hi", "temperature": 0.1, "stream": true });
+    let line = "POST /v1/completions";
+    let count = "x-stainless-retry-count";
+    for (first, second) in [(KEY, KEY), ((count, "0"), (count, "1"))] {
+        let client = begin(&seller, line, first, &body.to_string());
+        assert!(BufReader::new(client).lines().any(|line| line.unwrap().starts_with("HTTP")));
+        assert!(seller.send(line, &[second], &body.to_string()).text().contains("[DONE]"));
+        assert_eq!(seller.kinds()[1], "charge");
+    }
+    // On a busy machine, a stream without a key may end too late for a repeat.
+    assert_eq!(seller.kinds().iter().filter(|kind| *kind != "stopped").count(), 3);
+}
+
+#[test]
+fn a_repeated_task_or_video_is_the_same_and_shows_its_cost() {
+    let seller = Seller::new();
+    seller.deposit("1000", "large");
+    let headers = [("authorization", &*seller.bearer), KEY];
+    let submit = |slice: &str| seller.node.submit(&headers, "module=copy", slice.as_bytes());
+    let tasks = at_once(4, |_| submit("data"));
+    assert!(tasks.iter().all(|task| *task == tasks[0]));
+    let cost =
+        |path: &str| money(seller.node.finished_task(&headers, path)["cost"].as_str().unwrap());
+    let of_task = cost(&tasks[0]);
+    assert_eq!(of_task, seller.figure("used"));
+
+    let video = std::fs::read(root().join("examples/videos/lake.mp4")).unwrap();
+    let send = || seller.node.request("POST /v1/videos?to=jpg+64", &headers, &video).json();
+    let path = send()["status"].as_str().unwrap().to_owned();
+    assert_eq!(send()["status"], path);
+    assert_eq!(of_task + cost(&path), seller.figure("used"));
+    let listed = seller.send("GET /v1/runs?kind=video", &[], "").json();
+    assert_eq!(money(listed["runs"][0]["cost"].as_str().unwrap()), cost(&path));
+    assert_ne!(submit("date"), tasks[0]);
+}
+
+#[test]
+fn only_the_buyers_own_timeout_is_charged() {
+    let seller = Seller::started_by(|here| {
+        here.file("endless.wat", crate::support::fixtures::ENDLESS);
+        here.run("module add endless.wat --name endless").output();
+        add_to_config(here, "[compute]\ntimeout_ms = 6000\n[limits]\ngas = '9e18'");
+        TestNode::start_in(here)
+    });
+    seller.deposit("1000", "large");
+    let line = "POST /v1/slices?module=endless";
+    let slow = seller.send(line, &[("accept-interim", "heartbeat")], "");
+    let text = slow.text();
+    assert!(text.starts_with("{\"heartbeat\":{}}\n") && text.contains("\"status\":504"), "{text}");
+    assert_eq!(seller.kinds(), ["deposit"]);
+    let own = seller.send(&format!("{line}&timeout_ms=1500"), &[], "");
+    own.is_error(504, "deadline");
+    assert_eq!(own.headers["x-should-retry"], "false");
+    assert_eq!(seller.kinds(), ["deposit", "stopped"]);
+}
