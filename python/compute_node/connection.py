@@ -6,6 +6,7 @@ import socket
 import ssl
 import threading
 import time
+import uuid
 import weakref
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -21,6 +22,9 @@ Params = list[tuple[str, Union[str, int, float, bool, None]]]
 
 # Statuses after which the same request may succeed.
 BUSY = (429, 503)
+OF_PROXIES = (502, 504)
+# Time for a request that follows a failure.
+SHORT_SECONDS = 2.0
 RETRY_SECONDS, RESTART_SECONDS, CONNECT_SECONDS = 1.0, 0.2, 10.0
 KEEP_ALIVE_SECONDS = 60
 
@@ -95,9 +99,10 @@ class Connection:
     ) -> Iterator[httpx.Response]:
         """Sends one request. Raises `NodeError` unless the node accepts it.
 
-        `can_repeat` is false for a request that must not arrive twice.
+        `can_repeat` is false for a request that must not arrive twice, unless its key covers that.
         """
         headers = dict(headers or {})
+        is_order = "Idempotency-Key" in headers
         opened = body() if body else None
         if opened and opened.length is not None:
             headers["Content-Length"] = str(opened.length)
@@ -113,16 +118,28 @@ class Connection:
                 self.was_reached = True
                 if not response.is_success:
                     response.read()
-                    raise error_of(response)
+                    is_cut = is_order and response.status_code in OF_PROXIES
+                    raise error_of(response, is_cut and (can_repeat or self._has_keys()))
                 yield response
         except httpx.TransportError as cause:
-            is_safe = can_repeat or isinstance(cause, (httpx.ConnectError, httpx.ConnectTimeout))
+            is_unsent = isinstance(cause, (httpx.ConnectError, httpx.ConnectTimeout))
+            is_keyed = is_order and not is_unsent and self._has_keys()
+            is_safe = can_repeat or is_unsent or is_keyed
             is_unknown = "certificate verify failed" in str(cause)
             remedy = "name its `certificate`" if is_unknown else "check the address; start the node"
             detail = f"{self.url} does not respond: {cause}; {remedy}"
             problem = {"code": "unreachable", "detail": detail}
             retry_after = RESTART_SECONDS if self.was_reached and is_safe else None
             raise NodeError(problem, retry_after=retry_after) from cause
+
+    def _has_keys(self) -> bool:
+        """Returns whether the node takes the requests of one key as one order."""
+        with suppress(httpx.HTTPError, ValueError, LookupError, TypeError):
+            account = self.client.get("/v1/account", timeout=SHORT_SECONDS).json()
+            has_keys = bool(account["key_lifetime_seconds"])
+            self.was_reached = True
+            return has_keys
+        return False
 
     def repeat(self, attempt: Callable[[], T]) -> T:
         """Calls a function again while the node is busy or restarts, until patience ends."""
@@ -138,8 +155,29 @@ class Connection:
                 if self.stopped.wait(error.retry_after):
                     raise
 
+    @contextmanager
+    def order(self) -> Iterator[dict[str, str]]:
+        """Yields the header that makes all attempts of a run one order, which is charged once.
+
+        A paid run outlives its connection, so it is cancelled if the caller gives up.
+        """
+        key = str(uuid.uuid4())
+        try:
+            yield {"Idempotency-Key": key}
+        except BaseException as error:
+            is_lost = isinstance(error, NodeError) and error.code in ("unreachable", "no_problem")
+            is_interrupted = self.stopped.is_set() or not isinstance(error, Exception)
+            if is_interrupted or (is_lost and self.was_reached):
+                with suppress(httpx.HTTPError, RuntimeError):
+                    self.client.post(f"/v1/orders/{key}/cancel", timeout=SHORT_SECONDS)
+            raise
+
     def read(self, method: str, path: str, **request: Any) -> bytes:  # noqa: ANN401
         """Returns the body of a response."""
+        if method == "POST":
+            # A proxy may repeat a request too.
+            key = str(uuid.uuid4())
+            request["headers"] = {**request.get("headers", {}), "Idempotency-Key": key}
 
         def attempt() -> bytes:
             with self.open(method, path, **request) as response:
@@ -148,8 +186,8 @@ class Connection:
         return self.repeat(attempt)
 
 
-def error_of(response: httpx.Response) -> Exception:
-    """Returns the error that a response describes."""
+def error_of(response: httpx.Response, is_cut: bool = False) -> Exception:
+    """Returns the error that a response describes. `is_cut` repeats after a proxy's error."""
     try:
         problem = response.json()
         detail, code = problem["detail"], problem["code"]
@@ -161,7 +199,7 @@ def error_of(response: httpx.Response) -> Exception:
     if code == "guest_failed":
         return GuestFailed(detail, problem["outcome"], problem.get("log", ""))
     retry_after = None
-    if response.status_code in BUSY:
+    if response.status_code in BUSY or (is_cut and code == "no_problem"):
         given = response.headers.get("Retry-After", "")
         retry_after = float(given) if given.isdigit() else RETRY_SECONDS
     return NodeError(problem, response.status_code, retry_after)

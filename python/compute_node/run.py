@@ -68,13 +68,14 @@ def run_slice(
             "POST",
             "/v1/slices",
             params=[*params, ("fail", str(fail).lower())],
-            headers={**headers, "Accept": "application/octet-stream"},
+            headers={**headers, **order, "Accept": "application/octet-stream"},
             body=open_body,
         ) as response:
             is_done = response.headers["Slice-Outcome"] == "done"
             return response.headers, *receive(response, out if is_done else None)
 
-    received, path, content = connection.repeat(attempt)
+    with connection.order() as order:
+        received, path, content = connection.repeat(attempt)
     slice_id, header = received["Slice-Id"], received.get("Slice-Proof")
     # The node leaves out the header if it would be long.
     proof = b64decode(header) if header else read_proof(connection, slice_id)

@@ -37,6 +37,8 @@ class Run:
     gas: int | None = None
     duration_us: int | None = None
     kind: str = "slice"
+    cost: str | None = None
+    """The charges of a task so far, as a decimal; None if it is free."""
 
     @classmethod
     def from_json(cls, record: dict[str, Any]) -> Run:

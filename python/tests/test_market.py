@@ -7,7 +7,9 @@ import tempfile
 import unittest
 from decimal import Decimal
 from pathlib import Path
+from unittest import mock
 
+import httpx
 from support import Server, run_program
 
 from compute_node import Node, NodeError
@@ -16,7 +18,7 @@ PRICES = '[market]\nunit = "EUR"\nprices.default = { run = "0.25", gas = "1" }\n
 
 
 class MarketTest(unittest.TestCase):
-    def test_a_buyer_sees_the_cost_and_sets_a_cap(self) -> None:
+    def setUp(self) -> None:
         data = Path(self.enterContext(tempfile.TemporaryDirectory()))
         (data / "config.toml").write_text(PRICES)
         options = ["--permission", "run", "--account", "shop", "--save", "--json"]
@@ -24,7 +26,31 @@ class MarketTest(unittest.TestCase):
         run_program(data, "account", "deposit", "shop", "1", "--reference", "first")
         server = Server(data)
         self.addCleanup(server.kill)
+        self.seller = server, token
 
+    def test_a_lost_response_is_fetched_again_and_charged_once(self) -> None:
+        server, token = self.seller
+        send, keys = httpx.HTTPTransport.handle_request, []
+
+        def lose_first(transport: httpx.HTTPTransport, request: httpx.Request) -> httpx.Response:
+            response = send(transport, request)
+            key = request.headers.get("Idempotency-Key")
+            if key and key not in keys:
+                keys.append(key)
+                response.close()
+                raise httpx.ReadError("the response is lost")
+            return response
+
+        self.enterContext(mock.patch.object(httpx.HTTPTransport, "handle_request", lose_first))
+        with Node(server.url, token=token) as node:
+            node.run("transcode", b"one", no_cache=True)
+            node.submit("transcode", b"two", no_cache=True).wait()
+            (statement,) = node.statements()
+        kinds = [entry["kind"] for entry in statement["statement"]["entries"]]
+        self.assertEqual((len(keys), kinds), (2, ["deposit", "charge", "charge"]))
+
+    def test_a_buyer_sees_the_cost_and_sets_a_cap(self) -> None:
+        server, token = self.seller
         with Node(server.url, token=token, cost_max="0.20") as node:
             with self.assertRaisesRegex(NodeError, "its cap is 0.20"):
                 node.run("transcode", b"data")
