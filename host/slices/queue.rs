@@ -2,7 +2,7 @@
 //! returned, and runs to an end. If the process dies first, the task begins again at the next
 //! start.
 //!
-//! The queue has the quota, uploads, turns, retries and cancellation. A [`TaskKind`] has the files
+//! The queue has the quota, uploads, turns, retries and cancellation. A `TaskKind` has the files
 //! and the work. Each kind has its own quota and its own permits, so that a long video delays no
 //! slice.
 
