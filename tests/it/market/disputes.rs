@@ -2,12 +2,14 @@
 
 use compute_host::digest::Digest;
 use compute_host::proof::SliceProof;
+use compute_host::sandbox::Outcome;
 use compute_market::Money;
+use compute_media::VideoProof;
 
 use super::{at_once, charge};
-use crate::support::fixtures::ECHO;
+use crate::support::fixtures::{self, ECHO};
 use crate::support::seller::{Seller, money, new_bearer};
-use crate::support::{TestNode, Workplace, noise};
+use crate::support::{TestNode, Workplace, noise, root};
 
 const TRANSCODE: &str = "workload=transcode";
 
@@ -110,6 +112,30 @@ fn a_buyer_finds_a_false_proof_in_a_sample_and_disputes_it() {
     assert!(lost.code == 1 && lost.stdout.starts_with("confirmed"), "{lost:?}");
     let after = check("--inputs photos --sample 5");
     assert!(after.code == 0 && after.stderr.contains("checked 1 of 1 proofs"), "{after:?}");
+}
+
+#[test]
+fn the_false_job_of_a_video_is_refunded() {
+    let maker = Workplace::new();
+    let source = root().join("examples/videos/lake.mp4");
+    let source = source.to_str().unwrap();
+    let made = maker.node(["convert", source, "--to", "jpg 64", "--proof", "--out", "."]);
+    assert_eq!(made.code, 0, "{made:?}");
+    let path = maker.path("lake.jpg.proof");
+    let mut video = VideoProof::read(&path).unwrap();
+    let mut run = fixtures::execution(Outcome::Done, video.split.proof().unwrap());
+    run.output = video.plan.clone();
+    run.usage.gas = video.split.claim().gas() + 1;
+    video.split = fixtures::proof(video.split.slice_id().clone(), video.split.job().clone(), &run);
+    std::fs::write(&path, video.to_bytes().unwrap()).unwrap();
+
+    let seller = Seller::started_by(TestNode::start_in);
+    seller.deposit("20", "first");
+    let seller = seller.sell(&[video.split], TestNode::start_in);
+    let dispute = ["account", "dispute", path.to_str().unwrap(), source, "--on", "studio"];
+    let disputed = buyer_of(&seller).node(dispute);
+    assert!(disputed.code == 0 && disputed.stdout.starts_with("refuted"), "{disputed:?}");
+    assert_eq!(seller.kinds(), ["deposit", "charge", "refund"]);
 }
 
 #[test]
