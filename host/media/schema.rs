@@ -37,7 +37,7 @@ pub struct VideoBody {
     pub status: String,
     /// Its charges so far; absent if it is free.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, inline)]
+    #[schema(nullable = false)]
     pub cost: Option<Money>,
     /// `waiting`: present if the video waits for a deposit, and says how much it needs.
     #[serde(skip_serializing_if = "Option::is_none")]

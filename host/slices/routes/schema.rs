@@ -130,7 +130,7 @@ pub struct TaskBody {
     pub events: String,
     /// Its charges so far; absent if it is free.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, inline)]
+    #[schema(nullable = false)]
     pub cost: Option<Money>,
     /// `waiting`: number of tasks that run before this one.
     #[serde(skip_serializing_if = "Option::is_none")]

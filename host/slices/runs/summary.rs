@@ -49,7 +49,7 @@ pub struct RunSummary {
     pub duration_us: Option<u64>,
     /// The charges of a task so far; absent if it is free.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, inline)]
+    #[schema(nullable = false)]
     pub cost: Option<Money>,
     /// Start of the run, or acceptance of the task.
     pub started_unix_ms: u64,
