@@ -5,7 +5,8 @@ use std::path::Path;
 const SOURCES: [&str; 2] = ["base/storage/group_commit.rs", "slices/runner/single_flight.rs"];
 
 fn main() {
-    let host = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../host");
+    // Relative to this package, because a cached script may run in another checkout.
+    let host = Path::new("../../host");
     let out = std::env::var("OUT_DIR").expect("cargo sets it");
     for source in SOURCES {
         let path = host.join(source);
