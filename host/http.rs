@@ -53,6 +53,7 @@ use crate::prices::PriceService;
 use crate::slices::disputes::{DisputeJudge, DisputeService};
 use crate::slices::incidents::log_failed_guest;
 use crate::slices::service::SliceService;
+use crate::split::SplitService;
 use crate::storage::Reserve;
 
 /// Time for the last responses of a node that stops.
@@ -191,7 +192,7 @@ fn routes(state: AppState) -> Router {
     let (models, courier, market) =
         (state.models.clone(), state.courier_service(), state.market.clone());
     let disputes = DisputeService { slices: slices.clone(), judge: state.judge.clone() };
-    let bytes_max = slices.upload_bytes_max;
+    let (splits, bytes_max) = (SplitService(slices.clone()), slices.upload_bytes_max);
     let routes = page::routes(&state)
         .at("/v1/openapi.json", get(openapi::describe))
         .at("/metrics", get(probes::scrape))
@@ -200,6 +201,7 @@ fn routes(state: AppState) -> Router {
         .with_state(state)
         .merge(slices.routes())
         .merge(models.routes())
+        .merge(splits.routes())
         .merge(videos.routes())
         .merge(courier.routes())
         .merge(prices.routes())

@@ -45,6 +45,9 @@ pub use compute_prices as prices;
 pub use compute_slices::{self as slices, batch, queue, runs, tasks};
 /// Jobs, modules, the runner, and verification: everything that runs a guest on a slice.
 pub use compute_slices::{job, modules, runner, verify};
+/// Jobs of many parts with one proof.
+#[doc(hidden)]
+pub use compute_split as split;
 
 #[cfg(feature = "jemalloc")]
 mod allocator;

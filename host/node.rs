@@ -38,6 +38,7 @@ use crate::runs::NodeRuns;
 use crate::sandbox::isolation::{Isolation, WorkerPool};
 use crate::sandbox::{Compiler, Sandbox, SandboxError};
 use crate::slices::disputes::DisputeJudge;
+use crate::slices::handlers::HandlerStore;
 use crate::slices::service::SliceService;
 use crate::storage::{Reserve, StorageError, if_exists};
 use crate::tasks::{Settings, SliceQueue};
@@ -53,6 +54,7 @@ pub struct Node {
     pub runner: WorkloadRunner,
     pub reserve: Reserve,
     pub models: Arc<Models>,
+    handlers: Arc<HandlerStore>,
     _lock: Option<File>,
 }
 
@@ -141,6 +143,7 @@ impl Node {
             runner,
             stored_assets,
             uploaded_assets: Arc::default(),
+            handlers: self.handlers.clone(),
             queue: queues.slices.clone(),
             runs: NodeRuns::new(queues.slices.clone(), [queues.videos.clone() as _]),
             defaults,
@@ -160,6 +163,7 @@ impl DataDir {
         let Some(code) = self.code(&config) else { return Ok(()) };
         let sandbox = Arc::new(Sandbox::new(1)?);
         let compiler = Compiler::child(PROGRAM, sandbox.settings_digest());
+        let compiler = compiler.with_threads(config.capacity(None).jobs);
         let modules = Modules::new(sandbox, compiler, config.gate).with_code(code);
         Ok(modules.compile_for_later(wasm)?)
     }
@@ -215,7 +219,9 @@ impl LockedDataDir {
         let keyring = directory.keyring();
         let signer = signer(&keyring)?;
         let sandbox = Arc::new(Sandbox::new(capacity.guests().saturating_add(auditors))?);
-        let compiler = Compiler::child(PROGRAM, sandbox.settings_digest());
+        // The user of a command waits for its code, and nobody else does.
+        let threads = if capacity.spare_jobs > 0 { 1 } else { capacity.jobs };
+        let compiler = Compiler::child(PROGRAM, sandbox.settings_digest()).with_threads(threads);
         let reserve = Reserve::new(directory.disks(), config.store.reserve_bytes);
         let stored = directory.modules(&config).with_reserve(reserve.clone());
         let models = Arc::new(directory.models(&config).with_reserve(reserve.clone()));
@@ -235,8 +241,6 @@ impl LockedDataDir {
             if let Some(reason) = recompile
                 && let Ok(baseline) = Compiler::baseline_child(PROGRAM)
             {
-                // The user of a command waits for this code, and nobody else does.
-                let threads = if reason == Recompile::WhenIdle { 1 } else { capacity.jobs };
                 modules = modules.with_baseline(baseline.with_threads(threads), reason);
             }
         }
@@ -246,7 +250,8 @@ impl LockedDataDir {
             None => (None, Some(lock)),
         };
         let runner = WorkloadRunner::new(sandbox, modules, signer.clone(), proofs, capacity)?;
-        Ok(Node { config, keyring, signer, runner, reserve, models, _lock: lock })
+        let handlers = Arc::new(HandlerStore::in_state(&directory.state()));
+        Ok(Node { config, keyring, signer, runner, reserve, models, handlers, _lock: lock })
     }
 
     /// Opens all components of a serving node. In a cluster, other machines run up to

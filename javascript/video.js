@@ -1,6 +1,7 @@
 // @ts-check
 // Checks the proof of a video, which has the proofs of many jobs: the split, the segments, the audio and
-// the concatenation. host/media/video/proof.rs defines the format, and recipe.rs those of plans and recipes.
+// the concatenation. host/media/video/proof.rs defines the format, plan.rs that of plans, and
+// host/split/recipe.rs that of recipes.
 
 const VIDEO_MAGIC = 'FLMPROF1';
 

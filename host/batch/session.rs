@@ -10,7 +10,8 @@ use compute_remote::{PriceBoard, RemoteOrder, SellerRunner};
 use compute_sandbox::GateLimits;
 use compute_sandbox::limits::Limits;
 use compute_slices::batch::BatchRunner;
-use compute_slices::modules::{CompiledCode, ProofParts, StoredModules};
+use compute_slices::modules::{ProofParts, StoredModules};
+use compute_slices::verify::CodeOpener;
 use tokio::runtime::Runtime;
 
 use crate::made_files::MadeFiles;
@@ -37,8 +38,8 @@ pub trait LocalNode {
     /// Returns the stored modules, which may only be read.
     fn modules(&self) -> anyhow::Result<StoredModules>;
 
-    /// Opens the cache of code for the engines that verify, if there is one.
-    fn verifier_code(&self) -> Option<CompiledCode>;
+    /// Returns what opens the cache for the engines that verify. It creates the data directory.
+    fn verifier_code(&self) -> CodeOpener;
 
     /// Returns a copy of the price board, if there is one.
     fn price_board(&self) -> Option<PriceBoard>;
@@ -53,6 +54,7 @@ pub trait LocalNode {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SliceConfig {
     pub limits: Limits,
+    pub timeout_ms: u64,
     pub slice_bytes_max: u64,
     pub gate: GateLimits,
     pub models_bytes_max: u64,

@@ -9,10 +9,11 @@ use tokio::runtime::Runtime;
 use super::{print_error, print_notice};
 use crate::base::time::system_clock;
 use crate::interface::client::{BlockingClient, NodeClient, as_owner, runtime};
-use crate::modules::{CompiledCode, StoredModules};
+use crate::modules::StoredModules;
 use crate::node::{DataDir, LockedDataDir, NodeError, OpenNotice};
 use crate::prices::{PriceBoard, saved_board};
 use crate::storage::Reserve;
+use crate::verify::CodeOpener;
 
 /// Poll interval while another process holds the directory: it may be released, or a node may start
 /// to serve.
@@ -62,6 +63,7 @@ impl LocalNode for DataDir {
         let config = self.config()?;
         Ok(SliceConfig {
             limits: config.limits,
+            timeout_ms: config.run_defaults().of_strangers.timeout_ms,
             slice_bytes_max: config.compute.slice_bytes_max,
             gate: config.gate,
             models_bytes_max: config.models.bytes_max,
@@ -78,8 +80,14 @@ impl LocalNode for DataDir {
         Ok(self.modules(&self.config()?))
     }
 
-    fn verifier_code(&self) -> Option<CompiledCode> {
-        self.verifier_code(&self.config().ok()?)
+    fn verifier_code(&self) -> CodeOpener {
+        let directory = self.clone();
+        Box::new(move || {
+            let config = directory.config().ok()?;
+            let created =
+                || directory.create().ok().and_then(|()| directory.verifier_code(&config));
+            directory.verifier_code(&config).or_else(created)
+        })
     }
 
     fn price_board(&self) -> Option<PriceBoard> {

@@ -7,6 +7,7 @@ use anyhow::{bail, ensure};
 use clap::{Args, Subcommand};
 
 use super::job_inputs::JobInputArgs;
+use super::verify::SplitCheck;
 use super::verify::{SampleArgs, inputs_of, read_proof};
 use super::{ExitStatus, guest, print_error, print_one};
 use compute_batch::{Session, Spool};
@@ -19,6 +20,7 @@ use compute_proof::SliceProof;
 use compute_sandbox::EngineKind;
 use compute_slices::disputes::send_dispute;
 use compute_slices::verify::JobInputs;
+use compute_split::SplitProof;
 
 pub use compute_market::command_line::{ACCOUNT_EXAMPLES, check_statements};
 
@@ -89,8 +91,8 @@ fn dispute(
             api.runtime.block_on(send_dispute(&api.client, proof, inputs, args.cost_max))?;
         print_ruling(&ruling, json)
     };
-    if VideoProof::is_at(&args.proof) {
-        return dispute_video(args, session, &send);
+    if VideoProof::is_at(&args.proof) || SplitProof::CONTAINER.is_at(&args.proof) {
+        return dispute_steps(args, session, &send);
     }
     let proof = read_proof(&args.proof, &args.file)?;
     let model = args.model.as_deref();
@@ -98,8 +100,8 @@ fn dispute(
     send(&proof, &inputs_of(&proof, &args.file, &args.job, model, session, &mut spool)?)
 }
 
-/// Verifies a video, and disputes the jobs that it refutes.
-fn dispute_video(
+/// Verifies a video or a job of many parts, and disputes the jobs that it refutes.
+fn dispute_steps(
     args: &DisputeArgs,
     session: &Session,
     send: &(impl Fn(&SliceProof, &JobInputs) -> anyhow::Result<ExitStatus> + Sync),
@@ -109,20 +111,29 @@ fn dispute_video(
         is_won.fetch_or(send(proof, inputs)? == ExitStatus::Done, Ordering::Relaxed);
         Ok(())
     };
-    let checker = VideoChecker {
-        reader: &guest::reader(session)?,
-        verifier: &guest::verifier(session),
-        engines: &[EngineKind::Cranelift],
-        limits: session.node.config()?.limits,
-        segments: None,
-        ordered: None,
-        on_refuted: Some(&dispute),
+    let (engines, on_refuted) = (&[EngineKind::Cranelift], Some(&dispute as _));
+    let (what, verdict) = if VideoProof::is_at(&args.proof) {
+        let checker = VideoChecker {
+            reader: &guest::reader(session)?,
+            verifier: &guest::verifier(session),
+            engines,
+            limits: session.node.config()?.limits,
+            segments: None,
+            ordered: None,
+            on_refuted,
+        };
+        ("video", checker.check(&args.proof, &args.file)?.verdict)
+    } else {
+        let (given, modules) = (&args.job, Vec::new());
+        let check = SplitCheck { session, given, modules, engines, v8: false, on_refuted };
+        let proof = SplitProof::read(&args.proof)?;
+        let (inputs, all) = ([args.file.clone()], (0..proof.parts.len()).collect());
+        ("proof", check.run(&proof, &args.proof, &inputs, &all)?)
     };
-    let verdict = checker.check(&args.proof, &args.file)?.verdict;
     match verdict.why() {
         _ if is_won.into_inner() => return Ok(ExitStatus::Done),
-        Some(why) => bail!("no job of the video can be disputed: {why}"),
-        None => print_error("note", &"no job of the video is refuted"),
+        Some(why) => bail!("no job of the {what} can be disputed: {why}"),
+        None => print_error("note", &format_args!("no job of the {what} is refuted")),
     }
     Ok(ExitStatus::No)
 }

@@ -3,15 +3,20 @@
 use std::ffi::OsStr;
 use std::path::Path;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 
 use super::job_inputs::PROGRAM;
 use super::known::KnownProgram;
 use super::print_error;
+use compute_base::binary::Binary;
 use compute_base::digest::Digest;
 use compute_batch::{Session, files};
 use compute_remote::modules::ShowModule;
-use compute_sandbox::{GateReport, LimitName, MeterFor, MeteredModule, PrepareError};
+use compute_sandbox::{
+    ComponentSummary, GateReport, LimitName, MeterFor, MeteredModule, ModuleFormat, PrepareError,
+    format_of,
+};
+use compute_slices::batch::{BatchRequest, GuestSource};
 use compute_slices::job::{BuiltInModule, built_in_named};
 use compute_slices::modules::{ModuleKey, StoredError, StoredModules};
 use compute_slices::verify::{GuestError, GuestReader, Verifier};
@@ -60,6 +65,40 @@ pub fn find_anywhere(module: &OsStr, session: &Session) -> anyhow::Result<NamedM
     }
 }
 
+/// Turns a text or a component in a request into its module, so that many runs need that only once.
+pub fn link(request: &mut BatchRequest, session: &Session) -> anyhow::Result<()> {
+    if let GuestSource::Module(Binary(bytes)) = &mut request.guest
+        && format_of(bytes) != Ok(ModuleFormat::Binary)
+    {
+        let linked = reader(session)?.compiler().to_binary(&session.node.config()?.gate, bytes);
+        *bytes = linked.map_err(|error| unusable(request.guest_name.as_ref(), error.into()))?;
+    }
+    Ok(())
+}
+
+/// Refuses a [linked](link) guest that would take the name of a function for an argument. A module
+/// that only a remote has is not checked.
+pub fn check_invocable(
+    request: &BatchRequest,
+    function: &str,
+    session: &Session,
+) -> anyhow::Result<()> {
+    let summary = match &request.guest {
+        GuestSource::Module(wasm) => ComponentSummary::of(&wasm.0),
+        GuestSource::Stored(digest) if let Ok(wasm) = session.node.modules()?.read(digest) => {
+            ComponentSummary::of(&wasm)
+        }
+        _ => return Ok(()),
+    };
+    ensure!(
+        !summary.functions.is_empty(),
+        "cannot invoke `{function}`: `{}` is a core module, a command or a handler; omit --invoke, \
+        or build a component whose world exports only functions",
+        request.guest_name
+    );
+    Ok(())
+}
+
 /// Finds a stored or built-in module. A name that a token has set never hides a file, a built-in
 /// module or a known program: the owner would run the token's module on the owner's files.
 fn find_stored(key: &ModuleKey, stored: &StoredModules) -> Result<Digest, StoredError> {
@@ -102,9 +141,9 @@ pub fn reader(session: &Session) -> anyhow::Result<GuestReader> {
     Ok(reader.with_parts(session.proof_parts()))
 }
 
-/// Creates the verifier, which keeps compiled code in the data directory, if that exists.
+/// Creates the verifier, which keeps compiled code in the data directory.
 pub fn verifier(session: &Session) -> Verifier {
-    Verifier::new(PROGRAM, session.node.verifier_code())
+    Verifier::opening(PROGRAM, session.node.verifier_code())
 }
 
 /// Meters the guest that `--module` names.
@@ -117,13 +156,17 @@ pub fn meter(
         NamedModule::Stored(digest) => reader.stored_module(purpose, &digest),
         NamedModule::File(bytes) => reader.meter(purpose, bytes).map_err(GuestError::from),
     };
+    metered.map_err(|error| unusable(module, error))
+}
+
+fn unusable(module: &OsStr, error: GuestError) -> anyhow::Error {
     let name = Path::new(module).display();
-    metered.map_err(|error| match error {
+    match error {
         GuestError::Prepare(PrepareError::Refused(report)) => {
             anyhow::anyhow!("`{name}` is refused {}", first(&report))
         }
         error => anyhow::Error::from(error).context(format!("cannot use `{name}`")),
-    })
+    }
 }
 
 /// Returns the first rule that a module breaks, and a remedy.

@@ -66,6 +66,16 @@ impl JobInputArgs {
         self.assets.push((name, script.to_owned()));
     }
 
+    /// Returns the same inputs with other arguments.
+    pub fn with_args(&self, args: Vec<OsString>) -> Self {
+        Self { args, ..self.clone() }
+    }
+
+    /// Puts an argument before the others.
+    pub fn prepend_arg(&mut self, arg: &str) {
+        self.args.insert(0, arg.into());
+    }
+
     /// Returns the arguments as the guest reads them.
     pub fn joined(&self) -> Vec<u8> {
         let args: Vec<&[u8]> = self.args.iter().map(|arg| arg.as_encoded_bytes()).collect();

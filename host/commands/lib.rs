@@ -5,12 +5,14 @@
 /// Node.js on the PATH.
 pub mod nodejs;
 mod engines;
+mod waiting;
 mod report;
 mod job_inputs;
 mod known;
 /// Guests of the command line, and what reads and verifies them.
 pub mod guest;
 mod place;
+mod handler;
 mod module;
 mod proof;
 mod runs;

@@ -2,17 +2,16 @@
 
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
-use std::sync::mpsc::{self, RecvTimeoutError};
-use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use clap::Subcommand;
 use clap::builder::PossibleValuesParser;
-use indicatif::ProgressBar;
 use serde_json::{Value, json};
 
+use super::handler::{self, HandlerArgs};
 use super::job_inputs::{JobDefaults, JobInputArgs};
 use super::known::{KnownProgram, PROGRAMS};
+use super::waiting::{while_compiling, while_showing};
 use super::{ExitStatus, guest, print, print_error, print_one, report};
 use compute_base::binary::Binary;
 use compute_base::digest::Digest;
@@ -21,7 +20,7 @@ use compute_base::time::timestamp;
 use compute_batch::{ApiPart, NewFiles, Session, Spool, warn_of_weak_confinement};
 use compute_interface::client::{ApiError, BlockingClient, NodeClient, ReceivedProblem};
 use compute_remote::modules as remote;
-use compute_sandbox::{GateReport, MeterFor, ModuleFormat, format_of};
+use compute_sandbox::{ComponentSummary, GateReport, MeterFor, ModuleFormat, format_of};
 use compute_slices::modules::commands::{self, ListedModule, ModuleAnswer, ModuleRequest};
 use compute_slices::modules::{ModuleKey, ModuleName, ModuleRecord};
 use compute_slices::verify;
@@ -50,6 +49,8 @@ pub enum ModuleCommand {
         #[arg(value_name = "NAME|DIGEST")]
         module: ModuleKey,
     },
+    /// Set the files, the variables and the clock of a handler; without options, remove them
+    Configure(HandlerArgs),
     /// Run a module on a slice, and print how much gas each of its functions used
     #[command(after_help = PROFILE_EXAMPLES)]
     Profile {
@@ -106,15 +107,12 @@ Examples:
   node module add guest.wasm --name word-count
   wat2wasm guest.wat --output=- | node module add -
   node module get python
+  node module configure site --root public/ --env MODE=live --request-time
   node module export word-count copy.wasm
   node module export --metered guest.wasm metered.wasm
   node module remove word-count
 
 Exit codes: 0 done, 1 the module is refused, 2 an error.";
-
-/// Delay before a command shows its progress.
-const PROGRESS_AFTER: Duration = Duration::from_millis(500);
-const PROGRESS_EVERY: Duration = Duration::from_millis(100);
 
 pub fn main(command: ModuleCommand, json: bool, session: &Session) -> anyhow::Result<ExitStatus> {
     let is_local = matches!(
@@ -133,6 +131,7 @@ pub fn main(command: ModuleCommand, json: bool, session: &Session) -> anyhow::Re
             profile(&module, &file, &inputs, top, json, session)
         }
         ModuleCommand::Check { file } => check(&file, json, session),
+        ModuleCommand::Configure(args) => handler::configure(&args, json, session),
         ModuleCommand::List => list(json, session),
         ModuleCommand::Show { module } => show(&module, json, session),
         ModuleCommand::Remove { module } => remove(&module, json, session),
@@ -210,7 +209,10 @@ fn add_read(
 /// Changes the store: through the running node, or else in this process.
 fn execute(request: ModuleRequest, session: &Session) -> anyhow::Result<ModuleAnswer> {
     let api = session.api(ApiPart::Modules)?;
-    while_showing("compiling", || call(&api, request))
+    match &request {
+        ModuleRequest::Add { wasm, .. } => while_compiling(wasm.0.len(), || call(&api, request)),
+        _ => call(&api, request),
+    }
 }
 
 fn call(api: &BlockingClient, request: ModuleRequest) -> anyhow::Result<ModuleAnswer> {
@@ -329,7 +331,9 @@ fn show(module: &ModuleKey, json: bool, session: &Session) -> anyhow::Result<Exi
         }
     };
     if json {
-        return print_one(true, &object(&digest, &record, &names), "");
+        let mut object = object(&digest, &record, &names);
+        report::add_summary(&mut object, &ComponentSummary::of(&wasm));
+        return print_one(true, &object, "");
     }
     let added = timestamp(record.added_unix_ms);
     let report = reader.report(&wasm);
@@ -354,6 +358,7 @@ fn remove(module: &ModuleKey, json: bool, session: &Session) -> anyhow::Result<E
         Err(error) => return Err(error),
     };
     let line = if gone {
+        handler::forget(&digest, session)?;
         format!("removed {digest}")
     } else {
         format!("removed the name {module} of {digest}")
@@ -414,24 +419,4 @@ fn object(digest: &Digest, record: &ModuleRecord, names: &[ModuleName]) -> Value
         object.extend(record.into_iter().filter(|(key, _)| key != "version"));
     }
     object
-}
-
-/// Does `work`, and shows a spinner if the work takes long.
-fn while_showing<T>(what: &'static str, work: impl FnOnce() -> T) -> T {
-    // No owner: one command has all of it.
-    let (over, waited) = mpsc::channel::<()>();
-    std::thread::scope(|scope| {
-        scope.spawn(move || {
-            if waited.recv_timeout(PROGRESS_AFTER) != Err(RecvTimeoutError::Timeout) {
-                return;
-            }
-            let spinner = ProgressBar::new_spinner().with_message(what);
-            spinner.enable_steady_tick(PROGRESS_EVERY);
-            let _ = waited.recv();
-            spinner.finish_and_clear();
-        });
-        let done = work();
-        drop(over);
-        done
-    })
 }

@@ -32,7 +32,7 @@ pub enum ProofCommand {
     #[command(after_help = "Examples:\n  node proof show lake.webp.proof\n  \
         node proof show --json lake.webp.proof > PROOF.json")]
     Show {
-        /// A proof in binary or JSON format, a certificate, or the proof of a video
+        /// A proof in binary or JSON format, a certificate, or the proof of a video or a split job
         #[arg(value_name = "FILE")]
         file: PathBuf,
         /// Print the proof as JSON
@@ -46,7 +46,7 @@ pub enum ProofCommand {
     /// is run
     #[command(after_help = VALIDATE_EXAMPLES)]
     Validate {
-        /// A proof in binary or JSON format, a certificate, or the proof of a video
+        /// A proof in binary or JSON format, a certificate, or the proof of a video or a split job
         #[arg(required = true, value_name = "FILE")]
         files: Vec<PathBuf>,
         /// The required signer: a public key, the name of a trusted key, or `self` for this node
@@ -120,6 +120,19 @@ fn show(file: &Path, json: bool) -> anyhow::Result<ExitStatus> {
                 json!({ "to": video.to, "signer": video.last.signer(), "jobs": jobs })
             )
         }
+        (AnyProof::Split(split), false) => {
+            let jobs = split.proofs().map(|proof| format!("\n{}", describe(proof)));
+            format!("{}\n{}", check::steps(split), jobs.collect::<String>())
+        }
+        (AnyProof::Split(split), true) => {
+            let parts: Vec<_> = split.parts.iter().map(SliceProof::to_json).collect();
+            let reduce = split.reduce.as_ref().map(SliceProof::to_json);
+            let shown = json!({
+                "split_bytes": split.part_bytes, "records": split.rules, "parts": parts,
+                "reduce": reduce,
+            });
+            format!("{shown:#}\n")
+        }
     };
     print(shown.as_bytes())?;
     Ok(ExitStatus::Done)
@@ -130,12 +143,10 @@ pub fn read(file: &Path) -> std::io::Result<Result<SliceProof, DecodeError>> {
     Ok(ProofFile::read(file)?.map(|content| content.proof().clone()))
 }
 
-/// Returns the claim of a proof file, or the claims of all jobs of a video.
+/// Returns the claims of all jobs in a proof file.
 pub fn claims_in(file: &Path) -> anyhow::Result<Vec<Claim>> {
-    match AnyProof::read(file)?.map_err(|error| anyhow!(error.why))? {
-        AnyProof::Video(video) => Ok(video.proofs().map(|proof| proof.claim().clone()).collect()),
-        job => Ok(vec![job.proof().claim().clone()]),
-    }
+    let content = AnyProof::read(file)?.map_err(|error| anyhow!(error.why))?;
+    Ok(content.proofs().into_iter().map(|proof| proof.claim().clone()).collect())
 }
 
 /// Returns the file in the directory of a proof that its program has read. Returns `None` if `file`

@@ -6,7 +6,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use super::{print_error, printable};
-use compute_sandbox::{GateLimits, GateReport, LIMITS, Limit};
+use compute_sandbox::{ComponentSummary, GateLimits, GateReport, LIMITS, Limit};
 use compute_slices::verify::{Profile, ProfileEntry};
 
 /// Number of limits shown: those that the module comes nearest to.
@@ -24,7 +24,12 @@ pub fn text(file: &Path, report: &GateReport, limits: &GateLimits) -> String {
         let (code, hint) = (refusal.code(), refusal.hint());
         text.push_str(&format!("  [{code}] {refusal}\n    {hint}\n"));
     }
-    for (name, value) in facts(report, limits) {
+    for import in &report.missing_imports {
+        let warning = format!("the node does not provide `{import}`; a call of it traps");
+        text.push_str(&format!("  warning: {}\n", printable(&warning)));
+    }
+    let functions = report.functions.iter().map(|function| ("function", function.clone()));
+    for (name, value) in facts(report, limits).into_iter().chain(functions) {
         text.push_str(&format!("{name:<11}{}\n", printable(&value)));
     }
     text
@@ -99,6 +104,14 @@ pub fn json(file: &Path, report: &GateReport) -> Value {
         object.extend(report);
     }
     object
+}
+
+/// Adds the functions and the missing imports of a component to a module's record.
+pub fn add_summary(object: &mut Value, summary: &ComponentSummary) {
+    if *summary != ComponentSummary::default() {
+        object["functions"] = json!(summary.functions);
+        object["missing_imports"] = json!(summary.missing_imports);
+    }
 }
 
 /// Prints one message for each refusal of the module.

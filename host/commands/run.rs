@@ -1,5 +1,7 @@
 //! `node run`.
 
+mod split;
+
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
@@ -8,6 +10,7 @@ use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser};
 use serde_json::{Value, json};
 
+use self::split::SplitArgs;
 use super::guest::{self, NamedModule};
 use super::job_inputs::JobInputArgs;
 use super::known::{PYTHON, QUICKJS};
@@ -19,7 +22,7 @@ use compute_batch::{
 };
 use compute_media::format_of;
 use compute_sandbox::{OutputSource, WorldSettings};
-use compute_slices::batch::{BatchFile, BatchRequest, Failure, GuestSource, SliceReport};
+use compute_slices::batch::{BatchRequest, Failure, GuestSource, SliceReport};
 use compute_slices::job::{PolicyChoice, SliceId, USER_NAMES, built_in_named};
 use compute_slices::runner::RunAnswer;
 
@@ -47,8 +50,13 @@ pub struct RunArgs {
     /// input. `node module get quickjs` gets QuickJS first
     #[arg(long, value_name = "SCRIPT", conflicts_with_all = ["module", "workload", "python"])]
     javascript: Option<PathBuf>,
+    /// Call this function of a component; the slice has its arguments as JSON
+    #[arg(long, value_name = "FUNCTION", requires = "module")]
+    invoke: Option<String>,
     #[command(flatten)]
     inputs: JobInputArgs,
+    #[command(flatten)]
+    split: SplitArgs,
     #[command(flatten)]
     batch: BatchArgs,
     /// The id of the (single) slice [default: derived from its content]
@@ -69,6 +77,8 @@ Examples:
   node run --module word-count --arg --lines --out counted notes.txt
   node run --python count.py --out counted data/
   node run --javascript count.js --out counted data/
+  node run --python count.py --split 64MiB --reduce sum.py trips.csv --out result
+  node run --module tool.wasm --invoke shout --out called arguments.json
   node run --module word-count --json notes/ | jq -r .proof
   camera | node run --module detect -
   find logs -name '*.log' -print0 | node run --module word-count --files0-from -
@@ -82,26 +92,41 @@ the code of the failure. A slice that was run before is served from the cache.
 
 Exit codes: 0 all done, 1 a guest failed, 2 an error, 130 interrupted (finished proofs are kept).";
 
-impl RunArgs {
+/// The program of a job, with its inputs.
+struct JobStep {
+    module: Option<OsString>,
+    inputs: JobInputArgs,
+    script: Option<PathBuf>,
+}
+
+impl JobStep {
     /// Turns a script into an asset of its interpreter.
-    fn with_interpreter(mut self) -> Self {
-        if let Some(script) = self.python.take() {
-            self.module = Some(PYTHON.into());
-            self.inputs.add_script(&script, &[]);
+    fn of_script(interpreter: &str, script: &Path, mut inputs: JobInputArgs) -> Self {
+        inputs.add_script(script, if interpreter == QUICKJS { &["--std"] } else { &[] });
+        Self { module: Some(interpreter.into()), inputs, script: Some(script.to_owned()) }
+    }
+}
+
+impl RunArgs {
+    fn step(&self) -> JobStep {
+        let mut inputs = self.inputs.clone();
+        self.invoke.iter().for_each(|function| inputs.prepend_arg(function));
+        match (&self.python, &self.javascript) {
+            (Some(script), _) => JobStep::of_script(PYTHON, script, inputs),
+            (_, Some(script)) => JobStep::of_script(QUICKJS, script, inputs),
+            (None, None) => JobStep { module: self.module.clone(), inputs, script: None },
         }
-        if let Some(script) = self.javascript.take() {
-            self.module = Some(QUICKJS.into());
-            self.inputs.add_script(&script, &["--std"]);
-        }
-        self
     }
 }
 
 pub fn run(args: RunArgs, session: &Session) -> anyhow::Result<ExitStatus> {
-    let args = &args.with_interpreter();
+    let (args, step) = (&args, args.step());
     let named = args.lists.named(&args.paths)?;
+    if args.split.is_given() {
+        return split::run(args, &step, &named, session);
+    }
     // A file's name need only say something if it selects the guest.
-    let has_guest = args.module.is_some() || args.workload.is_some();
+    let has_guest = step.module.is_some() || args.workload.is_some();
     let files = if has_guest {
         files::expand_or_all(&named, files::SLICES)?
     } else {
@@ -116,14 +141,18 @@ pub fn run(args: RunArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let mut spool = Spool::default();
     let bytes_max = session.node.config()?.slice_bytes_max;
     let slices = spool.batch(&files, bytes_max)?;
-    let request = request(args, slices, guest(args, session)?)?;
-    let mut reporter = RunReporter::new(args, &files, session);
+    let mut request = BatchRequest { files: slices, ..request(args, &step, session)? };
+    if let Some(function) = &args.invoke {
+        guest::link(&mut request, session)?;
+        guest::check_invocable(&request, function, session)?;
+    }
+    let mut reporter = RunReporter::new(args, &step, &files, session);
     batch::execute(session, &args.batch, request, &mut spool, &mut reporter)
 }
 
 /// Returns the guest to run on the slices.
-fn guest(args: &RunArgs, session: &Session) -> anyhow::Result<GuestSource> {
-    let Some(module) = &args.module else {
+fn guest(args: &RunArgs, step: &JobStep, session: &Session) -> anyhow::Result<GuestSource> {
+    let Some(module) = &step.module else {
         return Ok(args.workload.clone().map_or(GuestSource::FromFileName, GuestSource::Named));
     };
     Ok(match guest::find_anywhere(module, session)? {
@@ -137,16 +166,13 @@ fn with_alias(name: &'static str) -> PossibleValue {
     PossibleValue::new(name).aliases(built_in_named(name).map(|module| module.released_name))
 }
 
-fn request(
-    args: &RunArgs,
-    files: Vec<BatchFile>,
-    guest: GuestSource,
-) -> anyhow::Result<BatchRequest> {
-    let inputs: &JobInputArgs = &args.inputs;
+/// Returns the request for a step, without files.
+fn request(args: &RunArgs, step: &JobStep, session: &Session) -> anyhow::Result<BatchRequest> {
+    let inputs = &step.inputs;
     Ok(BatchRequest {
-        files,
-        guest,
-        guest_name: match (&args.module, &args.workload) {
+        files: Vec::new(),
+        guest: guest(args, step, session)?,
+        guest_name: match (&step.module, &args.workload) {
             (Some(module), _) => module.to_string_lossy().into_owned(),
             (None, workload) => workload.clone().unwrap_or_default(),
         },
@@ -175,12 +201,12 @@ struct RunReporter<'a> {
 }
 
 impl<'a> RunReporter<'a> {
-    fn new(args: &'a RunArgs, files: &[PathBuf], session: &Session) -> Self {
+    fn new(args: &'a RunArgs, step: &JobStep, files: &[PathBuf], session: &Session) -> Self {
         let total = files.len();
         let out = args.out.as_deref();
         Self {
             args,
-            result_files: out.map(|out| ResultFiles::new(args, out, files, session)),
+            result_files: out.map(|out| ResultFiles::new(args, step, out, files, session)),
             end: ExitStatus::Done,
             proven: 0,
             total,
@@ -232,15 +258,19 @@ impl BatchReporter for RunReporter<'_> {
             if self.args.batch.json { json_line(file, &result) } else { text_line(file, &result) };
         self.bar.suspend(|| {
             if let (Ok(answer), false) = (&result, self.args.batch.json) {
-                for line in String::from_utf8_lossy(&answer.result.log).lines() {
-                    print_error("log", &format_args!("`{}`: {line}", file.display()));
-                }
+                print_log(&file.to_string_lossy(), answer);
             }
             if let Some((kind, message)) = message {
                 print_error(kind, &message);
             }
             print(&line)
         })
+    }
+}
+
+fn print_log(name: &str, answer: &RunAnswer) {
+    for line in String::from_utf8_lossy(&answer.result.log).lines() {
+        print_error("log", &format_args!("`{name}`: {line}"));
     }
 }
 
@@ -252,6 +282,10 @@ fn text_line(file: &Path, result: &Result<RunAnswer, Failure>) -> Vec<u8> {
         Some(hash) => hash.to_string(),
         None => answer.result.outcome.code().0.to_owned(),
     };
+    hash_line(&first, file)
+}
+
+fn hash_line(first: &str, file: &Path) -> Vec<u8> {
     let name = file.as_os_str().as_bytes();
     let escaped = name.iter().any(|byte| matches!(byte, b'\\' | b'\n' | b'\r'));
     let mut line = if escaped { b"\\".to_vec() } else { Vec::new() };
@@ -291,6 +325,19 @@ fn json_line(file: &Path, result: &Result<RunAnswer, Failure>) -> Vec<u8> {
     format!("{object}\n").into_bytes()
 }
 
+/// Returns the writer of results, which replaces nothing that the steps read.
+fn new_files<'a>(
+    slices: &'a [PathBuf],
+    steps: impl IntoIterator<Item = &'a JobStep>,
+    session: &Session,
+) -> NewFiles {
+    let of_steps = steps.into_iter().flat_map(|step| {
+        step.inputs.assets().map(|(_, path)| path).chain(step.module.as_ref().map(Path::new))
+    });
+    let read = slices.iter().map(PathBuf::as_path).chain(of_steps);
+    NewFiles::new(session.made_files(), read, "choose another directory with --out")
+}
+
 /// Writes the results of slices to a directory.
 struct ResultFiles<'a> {
     out: &'a Path,
@@ -300,12 +347,14 @@ struct ResultFiles<'a> {
 }
 
 impl<'a> ResultFiles<'a> {
-    fn new(args: &RunArgs, out: &'a Path, slices: &[PathBuf], session: &Session) -> Self {
-        let read = slices.iter().map(PathBuf::as_path);
-        let read = read.chain(args.inputs.assets().map(|(_, path)| path));
-        let read = read.chain(args.module.as_ref().map(Path::new));
-        let new_files =
-            NewFiles::new(session.made_files(), read, "choose another directory with --out");
+    fn new(
+        args: &RunArgs,
+        step: &JobStep,
+        out: &'a Path,
+        slices: &[PathBuf],
+        session: &Session,
+    ) -> Self {
+        let new_files = new_files(slices, [step], session);
         let world = args.inputs.world.or(WorldSettings::default());
         let new_files = new_files.with_time(world.time_unix_ms / 1_000);
         let is_converter = args

@@ -2,6 +2,8 @@
 
 mod recheck;
 mod video;
+mod split;
+mod response;
 mod folder;
 mod sample;
 
@@ -15,6 +17,7 @@ use serde_json::{Value, json};
 
 pub use self::recheck::{inputs_of, read_proof};
 pub use self::sample::SampleArgs;
+pub use self::split::SplitCheck;
 use super::engines::{Engines, ProofEngines, parse_engines, parse_proof_engines};
 use super::job_inputs::{JobDefaults, JobInputArgs, PROGRAM};
 use super::{ExitStatus, guest, matrix, print, print_error, print_one, proof};
@@ -28,6 +31,7 @@ use compute_slices::job::Workload;
 use compute_slices::verify::{
     self, DiffSide, GuestReader, Matrix, NamedGuest, RunCount, TraceFile, Verdict, Verifier,
 };
+use compute_split::SplitProof;
 
 /// Largest trace file.
 const TRACE_BYTES_MAX: u64 = 1 << 30;
@@ -38,8 +42,9 @@ const BAR: &str = "{bar:30} {pos}/{len} {elapsed}";
 #[derive(Args)]
 pub struct VerifyArgs {
     /// A slice (`-` is standard input); or a proof, followed by its slice, unless that is beside
-    /// it; or a directory of proofs, followed by that of their slices
-    #[arg(required = true, num_args = 1..=2, value_name = "[PROOF] FILE")]
+    /// it; or the proof of a job of many parts, followed by its inputs; or a directory of proofs,
+    /// followed by that of their slices; or a handler's response, followed by the request's body
+    #[arg(required = true, value_name = "[PROOF] FILE")]
     paths: Vec<PathBuf>,
     #[command(flatten)]
     job: JobArgs,
@@ -60,7 +65,8 @@ pub struct VerifyArgs {
     #[arg(long = "segments", alias = "parts", value_name = "N")]
     #[arg(value_parser = counts::<u64>(1..=1_000_000))]
     parts: Option<u64>,
-    /// For a directory of proofs: check a random sample, such as 5% or 10 [default: all]
+    /// For a directory of proofs, or the parts of a job: check a random sample, such as 5% or 10
+    /// [default: all]
     #[arg(long, value_name = "SHARE")]
     sample: Option<SampleSize>,
     /// Number of runs of each guest on each engine, one after another
@@ -122,6 +128,8 @@ pub const VERIFY_EXAMPLES: &str = "\
 Examples:
   node verify lake.webp.proof lake.jpg
   node verify web/ photos/ --sample 5%
+  node verify result/trips.csv.proof trips.csv --sample 5%
+  node verify response.txt --module handler.wasm
   node verify clip.webm.proof clip.mp4 --segments 5
   node verify PROOF.json data --module word-count --engines all
   node verify data --module old.wasm --module new.wasm
@@ -154,15 +162,25 @@ Exit codes: 0 all engines agree, 1 some do not.";
 pub fn verify(args: &VerifyArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let checker = ProofChecker::open(args, session)?;
     let found = match args.paths.as_slice() {
+        [proof, inputs @ ..] if SplitProof::CONTAINER.is_at(proof) => {
+            split::check(&checker, proof, inputs, args.sample)?
+        }
+        [_, _, _, ..] => bail!("only the proof of a job of many parts can have several inputs"),
         [proofs, inputs @ ..] if proofs.is_dir() => {
             let (files, _) = files::expand_with_others(std::slice::from_ref(proofs), &["proof"])?;
             return folder::verify(&checker, &files, inputs.first().unwrap_or(proofs));
         }
         _ if args.sample.is_some() => {
-            bail!("--sample needs a directory of proofs; for a video, use --segments")
+            bail!(
+                "--sample needs a directory of proofs, or a job of many parts; for a video, use \
+                --segments"
+            )
         }
         [file] if VideoProof::is_at(file) => {
             bail!("`{}` is the proof of a video; name the source video after it", file.display())
+        }
+        [response, body @ ..] if let Some(saved) = response::read(response) => {
+            response::check(&checker, &saved, body.first())?
         }
         [proof, file] => checker.check(proof, file)?,
         [file, ..] => match proof::input_beside(file) {

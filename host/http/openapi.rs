@@ -22,6 +22,7 @@ use crate::models::OpenAiApi;
 use crate::prices::PriceService;
 use crate::slices::disputes::DisputeService;
 use crate::slices::routes::SliceApi;
+use crate::split::SplitService;
 
 #[derive(OpenApi)]
 #[openapi(
@@ -43,7 +44,8 @@ struct NodeApi;
 
 static TEXT: LazyLock<String> = LazyLock::new(|| {
     let mut api = ApiDescription::openapi();
-    let slices = [SliceApi::openapi(), OpenAiApi::openapi(), NodeApi::openapi()];
+    let slices =
+        [SliceApi::openapi(), SplitService::openapi(), OpenAiApi::openapi(), NodeApi::openapi()];
     let others = [VideoService::openapi(), PriceService::openapi(), CourierService::openapi()];
     let market = [MarketService::openapi(), DisputeService::openapi()];
     for subject in slices.into_iter().chain(others).chain(market) {

@@ -39,7 +39,7 @@ pub const SOCKET: &str = "node.sock";
 const RUNTIME_THREADS: usize = 2;
 
 /// Longest request that only the owner can send: a module as text, or the names of very many files.
-pub const OWNERS_BODY_BYTES_MAX: usize = 256 << 20;
+pub const OWNERS_BODY_BYTES_MAX: usize = 384 << 20;
 
 /// Longest JSON response: the damage report of a store, with a thousand paths of up to 4 KiB twice.
 const ANSWER_BYTES_MAX: usize = 16 << 20;

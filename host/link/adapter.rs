@@ -1,18 +1,29 @@
 //! The adapter, and the functions between it and the guest.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use wasm_encoder::{BlockType, FuncType, GlobalType, ValType};
+use compute_lower::{AdapterFunctions, lower_linked};
+use wasm_encoder::{BlockType, ConstExpr, FuncType, GlobalType, ValType};
 use wasmparser::TypeRef;
+use wasmparser::component_types::ResourceId;
+use wasmparser::types::Types;
 
 use super::core_module::CoreModule;
-use super::error::{LinkError, LinkResult};
+use super::error::{LinkError, LinkResult, LinkStop, Linkage};
+use super::flat::FlatValues;
 use super::instance::instantiate;
 use super::memory::MemoryLayout;
 use super::output::{FoldedConstant, LinkedModule};
+use super::scope::{CallOptions, LiftedFunction, LoweredFunction};
+use super::signature::signature;
+use super::summary::ComponentSummary;
+use super::table::AdapterTable;
 
-const ADAPTER: &[u8] = include_bytes!("../../guest-workloads/dist/wasi-adapter-v1.wasm");
+const ADAPTER_1: &[u8] = include_bytes!("../../guest-workloads/dist/wasi-adapter-v1.wasm");
+const ADAPTER_2: &[u8] = include_bytes!("../../guest-workloads/dist/wasi-adapter-v2.wasm");
+
+/// Packages that the adapter implements in each version, because none of them is stable.
+const DRAFTS: [&str; 2] = ["wasi:config", "wasi:logging"];
 
 /// The module name of the adapter's imports that the linker generates.
 const HOOKS: &str = "linker";
@@ -49,102 +60,237 @@ const COMMAND: WorldEntry =
 /// The handler comes first: one that is built as a program also exports an unused `run`.
 pub const ENTRIES: [WorldEntry; 2] = [HANDLER, COMMAND];
 
-/// A function of WASI that a component has lowered to a core function.
-#[derive(Clone)]
-pub enum LoweredFunction<'a> {
-    /// `realloc` is the guest's function that allocates the results.
-    Call { interface: &'a str, name: &'a str, realloc: Option<u32> },
-    /// `resource.drop` of the resource with this name.
-    Drop(Rc<str>),
-}
-
 /// Returns the name of an interface of version 0.2.x without its version.
 pub fn without_version(interface: &str) -> Option<&str> {
     let (name, patch) = interface.split_once("@0.2.")?;
     patch.bytes().all(|byte| byte.is_ascii_digit()).then_some(name)
 }
 
-/// The adapter's instance.
-pub struct WasiAdapter {
+/// The linked module with the adapter's instance, to which the guest's instances are added.
+pub struct WasiAdapter<'a> {
+    pub output: LinkedModule<'a>,
+    pub memory: MemoryLayout,
+    /// The name of each imported resource, in the interface that defines it.
+    pub resources: HashMap<ResourceId, &'a str>,
+    linkage: Linkage,
+    types: &'a Types,
     exports: BTreeMap<&'static str, u32>,
     hooks: BTreeMap<&'static str, u32>,
+    /// The index behind the adapter's last function.
+    functions_end: u32,
     /// The global that selects one of `reallocs` for the current call.
     current_realloc: u32,
     reallocs: BTreeSet<u32>,
+    /// The global that selects the memory for the current call, if there are several.
+    current_memory: Option<u32>,
+    /// The functions that the hook `call` can reach.
+    callable: BTreeSet<u32>,
+    table: AdapterTable<'a>,
+    summary: ComponentSummary,
 }
 
-impl WasiAdapter {
-    /// Instantiates the adapter in an empty module.
-    pub fn new(output: &mut LinkedModule<'_>, memory: &mut MemoryLayout) -> LinkResult<Self> {
-        let module = CoreModule::parse(ADAPTER)?;
+impl<'a> WasiAdapter<'a> {
+    /// Instantiates the adapter in an empty module. `types` are those of the component.
+    pub fn new(linkage: Linkage, types: &'a Types) -> LinkResult<Self> {
+        let (mut output, mut memory) = (LinkedModule::default(), MemoryLayout::new(linkage));
+        let module =
+            CoreModule::parse(if linkage == Linkage::Wasi { ADAPTER_1 } else { ADAPTER_2 })?;
         let (mut imports, mut hooks) = (vec![0; module.imports.len()], BTreeMap::new());
         let mut ordered: Vec<_> = module.imports.iter().zip(&mut imports).collect();
         ordered.sort_by_key(|(import, _)| import.module == HOOKS);
         for (import, index) in ordered {
             let TypeRef::Func(ty) = import.ty else { unreachable!("it imports only functions") };
-            let ty = &module.types[ty as usize];
+            let ty = &module.import_type(ty)?;
             *index = match import.module {
                 HOOKS => *hooks.entry(import.name).or_insert_with(|| output.declare(ty)),
                 _ => output.import(import.module, import.name, ty),
             };
         }
-        let exports = instantiate(output, memory, &module, &imports)?;
+        let exports = instantiate(&mut output, &mut memory, &module, &imports)?;
         memory.begin_guest();
         let ty = GlobalType { val_type: ValType::I32, mutable: true, shared: false };
-        let current_realloc = output.global(ty, FoldedConstant::I32(0));
-        Ok(Self { exports, hooks, current_realloc, reallocs: BTreeSet::new() })
+        let table = exports.get("table").map_or(0, |global| address_in(&output, *global));
+        Ok(Self {
+            functions_end: output.next_function(),
+            current_realloc: output.global(ty, FoldedConstant::I32(0)),
+            current_memory: (linkage == Linkage::Memories)
+                .then(|| output.global(ty, FoldedConstant::I32(0))),
+            table: AdapterTable::new(types, table),
+            resources: HashMap::new(),
+            reallocs: BTreeSet::new(),
+            callable: BTreeSet::new(),
+            summary: ComponentSummary::default(),
+            output,
+            memory,
+            linkage,
+            types,
+            exports,
+            hooks,
+        })
+    }
+
+    /// Returns an export that version 1 may lack.
+    fn export(&self, name: &str) -> LinkResult<u32> {
+        assert!(self.linkage == Linkage::Wasi || self.exports.contains_key(name), "no `{name}`");
+        self.exports.get(name).copied().ok_or(LinkStop::Needs(Linkage::OneMemory))
     }
 
     /// Returns the function for an import of type `ty`.
-    pub fn function(
+    pub fn function(&mut self, lowered: &LoweredFunction<'_>, ty: &FuncType) -> LinkResult<u32> {
+        match lowered {
+            LoweredFunction::Host { interface, name, options } => {
+                self.host_function(*interface, name, *options, ty)
+            }
+            LoweredFunction::Guest(function, caller) => self.guest_function(function, *caller, ty),
+            LoweredFunction::Drop(resource) => {
+                let name = self.resources.get(resource).copied().unwrap_or_default();
+                match self.exports.get(&*format!("[resource-drop]{name}")) {
+                    Some(drop) => Ok(*drop),
+                    None if ABSENT_RESOURCES.contains(&name) => Ok(self.unreachable(ty)),
+                    None => self.export("drop_resource"),
+                }
+            }
+            LoweredFunction::New(resource) | LoweredFunction::Representation(resource) => {
+                let is_new = matches!(lowered, LoweredFunction::New(_));
+                let target = if is_new { "new_resource" } else { "resource_representation" };
+                let (target, address) = (self.export(target)?, self.table.resource(resource)?);
+                self.callable.extend(resource.destructor.clone()?);
+                Ok(self.output.generate(ty, |code| {
+                    code.local_get(0).i32_const(address.cast_signed()).call(target);
+                }))
+            }
+        }
+    }
+
+    fn host_function(
         &mut self,
-        output: &mut LinkedModule<'_>,
-        lowered: &LoweredFunction<'_>,
+        interface: Option<&str>,
+        name: &str,
+        options: CallOptions,
         ty: &FuncType,
     ) -> LinkResult<u32> {
-        let (export, shown, resource, realloc) = match lowered {
-            LoweredFunction::Drop(name) => {
-                (format!("[resource-drop]{name}"), name.to_string(), Some(&**name), None)
+        let shown = interface.map_or_else(|| name.to_owned(), |it| format!("{it}#{name}"));
+        let known = interface.and_then(|interface| {
+            let package = interface.split('/').next().filter(|it| DRAFTS.contains(it));
+            self.exports.get(&*format!("{}#{name}", package.or(without_version(interface))?))
+        });
+        let Some(&target) = known else {
+            let method = name.strip_prefix("[method]").and_then(|name| name.split_once('.'));
+            if method.is_some_and(|(resource, _)| ABSENT_RESOURCES.contains(&resource)) {
+                return Ok(self.unreachable(ty));
             }
-            LoweredFunction::Call { interface, name, realloc } => {
-                let export = format!("{}#{name}", without_version(interface).unwrap_or_default());
-                let method = name.strip_prefix("[method]").and_then(|name| name.split_once('.'));
-                (export, format!("{interface}#{name}"), method.map(|(of, _)| of), *realloc)
-            }
+            let (target, name) = (self.export("missing_import")?, self.table.name(&shown)?);
+            let name = self.table.add(&name)?.cast_signed();
+            self.summary.missing_imports.push(shown);
+            return Ok(self.output.generate(ty, |code| {
+                code.i32_const(name).call(target).unreachable();
+            }));
         };
-        let Some(&target) = self.exports.get(&*export) else {
-            if resource.is_some_and(|resource| ABSENT_RESOURCES.contains(&resource)) {
-                return Ok(output.generate(ty, |code| _ = code.unreachable()));
-            }
-            return Err(LinkError::UnknownImport(shown));
-        };
-        if output.type_of(target) != ty {
-            return Err(LinkError::Signature(shown));
+        if self.output.type_of(target) != ty {
+            return Err(LinkError::Signature(shown).into());
         }
-        let Some(realloc) = realloc else { return Ok(target) };
-        self.reallocs.insert(realloc);
-        Ok(output.generate(ty, |code| {
-            code.i32_const(realloc.cast_signed()).global_set(self.current_realloc);
+        self.reallocs.extend(options.realloc);
+        let selected = [
+            options.realloc.map(|realloc| (realloc, self.current_realloc)),
+            options.memory.zip(self.current_memory),
+        ];
+        if selected == [None, None] {
+            return Ok(target);
+        }
+        Ok(self.output.generate(ty, |code| {
+            for (value, global) in selected.into_iter().flatten() {
+                code.i32_const(value.cast_signed()).global_set(global);
+            }
             (0..ty.params().len() as u32).for_each(|parameter| _ = code.local_get(parameter));
             code.call(target);
         }))
     }
 
-    /// Writes the hooks for a component whose `entry` is the function `target`. Returns `_start`.
-    pub fn connect(
-        &self,
-        output: &mut LinkedModule<'_>,
-        entry: &WorldEntry,
-        target: u32,
+    fn unreachable(&mut self, ty: &FuncType) -> u32 {
+        self.output.generate(ty, |code| _ = code.unreachable())
+    }
+
+    /// Returns a function that lets the adapter call `function` of another component.
+    fn guest_function(
+        &mut self,
+        function: &LiftedFunction,
+        caller: CallOptions,
+        ty: &FuncType,
     ) -> LinkResult<u32> {
-        let ty = output.type_of(self.hooks[entry.function]).clone();
-        if *output.type_of(target) != ty {
-            return Err(LinkError::Signature(format!("{}#{}", entry.interface, entry.function)));
+        let (target, flat) = (self.export("call_import")?, self.flat_values()?);
+        let import = self.table.import(function, caller)?;
+        self.make_callable(function)?;
+        self.callable.extend(caller.realloc);
+        Ok(self.output.generate(ty, |code| {
+            for (index, parameter) in (0..).zip(ty.params()) {
+                flat.store(code, index, *parameter, |code| _ = code.local_get(index));
+            }
+            code.i32_const(import.cast_signed()).call(target);
+            ty.results().iter().for_each(|result| flat.load(code, 0, *result));
+        }))
+    }
+
+    fn make_callable(&mut self, function: &LiftedFunction) -> LinkResult<()> {
+        let CallOptions { realloc, post_return, .. } = function.options.clone()?;
+        self.callable.extend([Some(function.core), realloc, post_return].into_iter().flatten());
+        Ok(())
+    }
+
+    fn flat_values(&self) -> LinkResult<FlatValues> {
+        Ok(FlatValues(address_in(&self.output, self.export("flat_values")?)))
+    }
+
+    /// Returns the linked module of a component whose `entry` is the function `target`.
+    pub fn finish_world(mut self, entry: &WorldEntry, target: u32) -> LinkResult<Vec<u8>> {
+        let hook = self.hooks[entry.function];
+        let ty = self.output.type_of(hook).clone();
+        if *self.output.type_of(target) != ty {
+            let name = format!("{}#{}", entry.interface, entry.function);
+            return Err(LinkError::Signature(name).into());
         }
+        self.write_hooks(Some(entry));
+        self.output.write(hook, |code| {
+            (0..ty.params().len() as u32).for_each(|index| _ = code.local_get(index));
+            code.call(target);
+        });
+        let start = self.exports[entry.start];
+        self.finish(start)
+    }
+
+    /// Returns the linked module of a component that exports these functions.
+    pub fn finish_library(
+        mut self,
+        functions: &[(String, &LiftedFunction)],
+    ) -> LinkResult<Vec<u8>> {
+        let (invoke, mut exports) = (self.export("invoke")?, Vec::new());
+        for (name, function) in functions {
+            if let (address, false) = self.table.function(function)? {
+                let [text, len] = self.table.name(name)?;
+                exports.push([text, len, address]);
+                self.make_callable(function)?;
+                self.summary.functions.push(signature(name, &self.types[function.ty], self.types));
+            }
+        }
+        if exports.is_empty() {
+            return Err(LinkError::NoEntry.into());
+        }
+        let list = [self.table.add(exports.as_flattened())?, exports.len() as u32];
+        let list = self.table.add(&list)?.cast_signed();
+        self.write_hooks(None);
+        let ty = FuncType::new([], []);
+        let start = self.output.generate(&ty, |code| _ = code.i32_const(list).call(invoke));
+        self.finish(start)
+    }
+
+    fn write_hooks(&mut self, entry: Option<&WorldEntry>) {
+        let flat = self.flat_values().ok();
+        let typed = |function: &u32| (*function, self.output.type_of(*function).clone());
+        let callable: Vec<_> = self.callable.iter().map(typed).collect();
         for (name, hook) in &self.hooks {
-            output.write(*hook, |code| match *name {
-                "is_handler" => _ = code.i32_const((*entry == HANDLER).into()),
-                "allocate" => {
+            self.output.write(*hook, |code| match (*name, self.current_memory, flat) {
+                ("is_handler", ..) => _ = code.i32_const((entry == Some(&HANDLER)).into()),
+                ("is_command", ..) => _ = code.i32_const((entry == Some(&COMMAND)).into()),
+                ("allocate", ..) => {
                     for realloc in &self.reallocs {
                         code.global_get(self.current_realloc).i32_const(realloc.cast_signed());
                         code.i32_eq().if_(BlockType::Empty).i32_const(0).i32_const(0);
@@ -152,13 +298,36 @@ impl WasiAdapter {
                     }
                     code.unreachable();
                 }
-                name if name == entry.function => {
-                    (0..ty.params().len() as u32).for_each(|index| _ = code.local_get(index));
-                    code.call(target);
-                }
+                ("current_memory", Some(global), _) => _ = code.global_get(global),
+                ("current_memory", None, _) => _ = code.i32_const(0),
+                ("memory_base", ..) => _ = code.i32_const(self.memory.shift(0).cast_signed()),
+                ("memory_pages", ..) => self.memory.pages(code),
+                ("call", _, Some(flat)) => flat.dispatch(code, &callable),
                 _ => _ = code.unreachable(),
             });
         }
-        Ok(self.exports[entry.start])
     }
+
+    fn finish(mut self, start: u32) -> LinkResult<Vec<u8>> {
+        if !self.table.bytes.is_empty() {
+            let address = ConstExpr::i32_const(self.table.start.cast_signed());
+            self.output.data.active(0, &address, self.table.bytes);
+        }
+        let mut module = self.output.finish(&self.memory.section(), start);
+        if self.linkage == Linkage::Memories {
+            let memory_base = self.hooks["memory_base"];
+            module =
+                lower_linked(&module, AdapterFunctions { end: self.functions_end, memory_base })?;
+        }
+        self.summary.insert_into(&mut module);
+        Ok(module)
+    }
+}
+
+/// Returns the address of a static that the adapter exports as a global.
+fn address_in(output: &LinkedModule<'_>, global: u32) -> u32 {
+    let FoldedConstant::I32(address) = output.initial_value(global) else {
+        unreachable!("an address has 32 bits")
+    };
+    address.cast_unsigned()
 }

@@ -3,8 +3,9 @@
 use wasm_encoder::FuncType;
 use wasm_encoder::reencode::{Reencode as _, RoundtripReencoder};
 use wasmparser::{
-    Data, Element, Export, FromReader, FunctionBody, Global, Import, KnownCustom, MemoryType, Name,
-    NameSectionReader, Naming, Parser, Payload, SectionLimited, Table, TagType,
+    CompositeInnerType, Data, Element, Export, FromReader, FunctionBody, Global, Import,
+    KnownCustom, MemoryType, Name, NameSectionReader, Naming, Parser, Payload, RecGroup,
+    SectionLimited, Table, TagType,
 };
 
 use super::error::LinkResult;
@@ -12,7 +13,9 @@ use super::error::LinkResult;
 /// The sections of a valid module.
 #[derive(Default)]
 pub struct CoreModule<'a> {
-    pub types: Vec<FuncType>,
+    pub type_groups: Vec<RecGroup>,
+    /// The types of all groups.
+    types: Vec<CompositeInnerType>,
     pub imports: Vec<Import<'a>>,
     /// The type of each function that has a body.
     pub functions: Vec<u32>,
@@ -34,9 +37,9 @@ impl<'a> CoreModule<'a> {
         for payload in Parser::new(0).parse_all(wasm) {
             match payload? {
                 Payload::TypeSection(types) => {
-                    for ty in types.into_iter_err_on_gc_types() {
-                        module.types.push(RoundtripReencoder.func_type(ty?)?);
-                    }
+                    module.type_groups = items(types)?;
+                    let types = module.type_groups.iter().flat_map(RecGroup::types);
+                    module.types = types.map(|ty| ty.composite_type.inner.clone()).collect();
                 }
                 Payload::ImportSection(imports) => {
                     module.imports = imports.into_imports().collect::<Result<_, _>>()?;
@@ -60,6 +63,14 @@ impl<'a> CoreModule<'a> {
             }
         }
         Ok(module)
+    }
+
+    /// Returns the type of an imported function, which has only numbers.
+    pub fn import_type(&self, index: u32) -> LinkResult<FuncType> {
+        let CompositeInnerType::Func(ty) = &self.types[index as usize] else {
+            unreachable!("the validator has checked the kind")
+        };
+        Ok(RoundtripReencoder.func_type(ty.clone())?)
     }
 }
 

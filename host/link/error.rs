@@ -10,6 +10,8 @@ pub const NESTING_MAX: usize = 8;
 /// Most bytes by which all instances together exceed their component. Each instance is a copy of
 /// its module, and toolchains instantiate a module once.
 pub const REPEATED_BYTES_MAX: usize = 16 << 20;
+/// Most bytes that describe the types of exported functions and of those between components.
+pub const TABLE_BYTES_MAX: usize = 256 << 10;
 
 /// The reason why a component cannot be linked. A message continues "the component".
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -20,18 +22,16 @@ pub enum LinkError {
     /// The name of an import or export of WASI 0.3.
     #[error("needs WASI 0.3 ({}), which is not supported; build it for WASI 0.2", quoted(.0))]
     Wasi03(String),
-    #[error(
-        "is composed of several components, which is not supported; build all parts into one \
-        component, or run each as a job of its own"
-    )]
-    Composed,
-    /// The name of a function or of another import.
+    /// The name of an import that is neither a function, nor a type, nor an interface of these.
     #[error("imports {}, which the node does not provide; remove it from its world", quoted(.0))]
     UnknownImport(String),
     /// The name of an imported or exported function.
     #[error("gives {} another type than WASI 0.2 does; use the standard WIT files", quoted(.0))]
     Signature(String),
-    #[error("exports neither `wasi:cli/run` nor `wasi:http/incoming-handler` of WASI 0.2")]
+    #[error(
+        "exports neither `wasi:cli/run` nor `wasi:http/incoming-handler` of WASI 0.2, nor a \
+        function without resources in its signature"
+    )]
     NoEntry,
     /// A feature of the component model.
     #[error("uses {0}, which is not supported")]
@@ -45,9 +45,35 @@ pub enum LinkError {
         once"
     )]
     Repeated,
+    #[error("has more than {TABLE_BYTES_MAX} bytes of types and names; remove some from its world")]
+    Table,
 }
 
-pub type LinkResult<T> = Result<T, LinkError>;
+/// The ways to link a component. Each gets the first one that is enough for it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Linkage {
+    /// Version 1: a command or a handler that needs only WASI.
+    Wasi,
+    /// Version 2, with one memory behind the adapter's.
+    OneMemory,
+    /// Version 2, with memories that the lowering merges.
+    Memories,
+}
+
+/// The reason why an attempt to link has ended.
+#[derive(Clone)]
+pub enum LinkStop {
+    Refused(LinkError),
+    Needs(Linkage),
+}
+
+impl<E: Into<LinkError>> From<E> for LinkStop {
+    fn from(error: E) -> Self {
+        Self::Refused(error.into())
+    }
+}
+
+pub type LinkResult<T> = Result<T, LinkStop>;
 
 /// Quotes text of the component: bounded, on one line, and without control characters.
 fn quoted(text: &str) -> String {
@@ -68,5 +94,11 @@ impl From<reencode::Error> for LinkError {
             reencode::Error::ParseError(error) => error.into(),
             error => Self::Invalid(error.to_string()),
         }
+    }
+}
+
+impl From<compute_lower::LowerError> for LinkError {
+    fn from(error: compute_lower::LowerError) -> Self {
+        Self::Invalid(error.to_string())
     }
 }

@@ -6,7 +6,8 @@ use std::convert::Infallible;
 use wasm_encoder::reencode::{Error, Reencode, utils};
 use wasm_encoder::{ConstExpr, Elements, Function, MemArg};
 use wasmparser::{
-    Data, DataKind, Element, ElementKind, ExternalKind, FunctionBody, Operator, TypeRef,
+    CompositeInnerType, Data, DataKind, Element, ElementKind, ExternalKind, FunctionBody, Operator,
+    RecGroup, TableInit, TypeRef,
 };
 
 use super::core_module::CoreModule;
@@ -52,9 +53,11 @@ pub fn instantiate<'a: 'b, 'b>(
     module: &CoreModule<'a>,
     imports: &[u32],
 ) -> LinkResult<BTreeMap<&'a str, u32>> {
-    let types = module.types.iter().map(|ty| output.type_index(ty)).collect();
-    let (spaces, elements, data) = Default::default();
+    let (types, spaces, elements, data) = Default::default();
     let mut instance = CoreInstance { output, memory, types, spaces, elements, data };
+    for group in &module.type_groups {
+        instance.add_types(group)?;
+    }
     for (import, index) in module.imports.iter().zip(imports) {
         instance.spaces.push(kind_of(import.ty), *index);
     }
@@ -105,19 +108,37 @@ struct CoreInstance<'a, 'b> {
 }
 
 impl CoreInstance<'_, '_> {
+    /// Adds a recursion group. A plain function type is shared with the other instances.
+    fn add_types(&mut self, group: &RecGroup) -> LinkResult<()> {
+        if let Some(signature) = plain_signature(group) {
+            let signature = self.func_type(signature.clone())?;
+            self.types.push(self.output.type_index(&signature));
+            return Ok(());
+        }
+        self.types.extend((self.output.next_type()..).take(group.types().len()));
+        let types = group.types().map(|ty| self.sub_type(ty.clone())).collect::<Result<_, _>>()?;
+        self.output.add_types(types);
+        Ok(())
+    }
+
     /// Adds all that the module defines, except segments and bodies. Returns its functions.
     fn declare(&mut self, module: &CoreModule<'_>) -> LinkResult<Vec<u32>> {
-        let declare = |ty: &u32| self.output.declare(&module.types[*ty as usize]);
+        let declare = |ty: &u32| self.output.declare_by_index(self.types[*ty as usize]);
         let functions: Vec<u32> = module.functions.iter().map(declare).collect();
         functions.iter().for_each(|function| self.spaces.push(ExternalKind::Func, *function));
         for table in &module.tables {
             let ty = self.table_type(table.ty)?;
             self.spaces.push(ExternalKind::Table, self.output.tables.len());
-            self.output.tables.table(ty);
+            match &table.init {
+                TableInit::RefNull => self.output.tables.table(ty),
+                TableInit::Expr(value) => {
+                    let value = self.const_expr(value.clone())?;
+                    self.output.tables.table_with_init(ty, &value)
+                }
+            };
         }
         for memory in &module.memories {
-            self.memory.define(*memory)?;
-            self.spaces.push(ExternalKind::Memory, 0);
+            self.spaces.push(ExternalKind::Memory, self.memory.define(*memory)?);
         }
         for tag in &module.tags {
             let ty = self.tag_type(*tag)?;
@@ -163,21 +184,21 @@ impl CoreInstance<'_, '_> {
     /// Adds a data segment, in the same way.
     fn add_data(&mut self, segment: &Data<'_>) -> LinkResult<()> {
         let (index, bytes) = (self.output.data.len(), segment.data.iter().copied());
-        let DataKind::Active { offset_expr, .. } = &segment.kind else {
+        let DataKind::Active { memory_index, offset_expr } = &segment.kind else {
             self.output.data.passive(bytes);
             self.data.push(index);
             return Ok(());
         };
-        let offset = self.offset(offset_expr)?;
+        let (memory, offset) = (self.memory_index(*memory_index)?, self.offset(offset_expr)?);
         let address = self.memory.shift(offset).cast_signed();
         if self.output.has_start() {
             let mut code = self.output.start();
             code.i32_const(address).i32_const(0).i32_const(bytes.len() as i32);
-            code.memory_init(0, index);
+            code.memory_init(memory, index);
             // The guest gets an empty segment, because `data.drop` would rule out a snapshot.
             self.output.data.passive(bytes).passive([]);
         } else {
-            self.output.data.active(0, &ConstExpr::i32_const(address), bytes);
+            self.output.data.active(memory, &ConstExpr::i32_const(address), bytes);
         }
         self.data.push(self.output.data.len() - 1);
         Ok(())
@@ -232,12 +253,32 @@ impl CoreInstance<'_, '_> {
                 Operator::GlobalGet { global_index } => {
                     self.output.initial_value(self.spaces.at(ExternalKind::Global, global_index))
                 }
+                Operator::StructNew { .. }
+                | Operator::StructNewDefault { .. }
+                | Operator::ArrayNew { .. }
+                | Operator::ArrayNewDefault { .. }
+                | Operator::ArrayNewFixed { .. }
+                | Operator::RefI31
+                | Operator::AnyConvertExtern
+                | Operator::ExternConvertAny => {
+                    return utils::const_expr(self, expression.clone()).map(FoldedConstant::Object);
+                }
                 other => FoldedConstant::Other(ConstExpr::extended([self.instruction(other)?])),
             };
             stack.push(value);
         }
         stack.pop().ok_or(Error::InvalidConstExpr)
     }
+}
+
+/// Returns the only type of a group, if it is a final function type that refers to no other type.
+fn plain_signature(group: &RecGroup) -> Option<&wasmparser::FuncType> {
+    let ty = group.types().next().filter(|_| group.types().len() == 1)?;
+    let CompositeInnerType::Func(signature) = &ty.composite_type.inner else { return None };
+    let mut values = signature.params().iter().chain(signature.results());
+    let refers =
+        values.any(|it| it.as_reference_type().is_some_and(|it| it.is_concrete_type_ref()));
+    (ty.is_final && ty.supertype_idx.is_none() && !refers).then_some(signature)
 }
 
 /// Applies `operation` to the two integers on top of the stack.
@@ -266,6 +307,10 @@ impl Reencode for CoreInstance<'_, '_> {
 
     fn table_index(&mut self, index: u32) -> Result<u32, Error> {
         Ok(self.spaces.at(ExternalKind::Table, index))
+    }
+
+    fn memory_index(&mut self, index: u32) -> Result<u32, Error> {
+        Ok(self.spaces.at(ExternalKind::Memory, index))
     }
 
     fn global_index(&mut self, index: u32) -> Result<u32, Error> {

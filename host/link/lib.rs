@@ -6,10 +6,12 @@
 //! (`guest-workloads/rust/wasi-adapter`) implements WASI 0.2 as one more instance.
 //!
 //! Proofs name the linked module. So the output for a component that links must never change, and
-//! `tests/vectors/link-v1.txt` pins it.
+//! `tests/vectors/link-v*.txt` pin it.
 
 // Refusals and limits.
 mod error;
+// Facts about the component, in the linked module.
+mod summary;
 // A core module, parsed.
 mod core_module;
 // The linked module, as it grows.
@@ -18,6 +20,14 @@ mod output;
 mod memory;
 // One core instance, copied into the linked module.
 mod instance;
+// The index spaces of a component.
+mod scope;
+// WIT types as text.
+mod signature;
+// Types and functions, described for the adapter.
+mod table;
+// Parameters and results in the adapter's memory.
+mod flat;
 // The adapter, and the functions between it and the guest.
 mod adapter;
 // The component's instantiation.
@@ -28,3 +38,4 @@ mod import_names;
 pub use self::component::link;
 pub use self::error::{INSTANCES_MAX, LinkError, NESTING_MAX, REPEATED_BYTES_MAX};
 pub use self::import_names::restore_import_names;
+pub use self::summary::ComponentSummary;

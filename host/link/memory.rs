@@ -1,13 +1,15 @@
 //! The guest's memory, behind the adapter's. Each load and store of the guest gets the adapter's
 //! size added to its static offset, which costs no gas. So the guest can grow its memory, and
 //! cannot reach the adapter's.
+//!
+//! If there are several, each stays a memory of its own, and the lowering merges them.
 
 use std::collections::BTreeMap;
 
 use wasm_encoder::ValType::I32;
-use wasm_encoder::{FuncType, InstructionSink, MemoryType};
+use wasm_encoder::{BlockType, FuncType, InstructionSink, MemorySection, MemoryType};
 
-use super::error::{LinkError, LinkResult};
+use super::error::{LinkError, LinkResult, LinkStop, Linkage};
 use super::output::LinkedModule;
 
 const PAGE_BYTES: u32 = 65_536;
@@ -26,33 +28,56 @@ pub enum ShiftedOperator {
     Init(u32),
 }
 
-/// The only memory of the linked module.
+/// The memories of the linked module.
 #[derive(Default)]
 pub struct MemoryLayout {
+    /// Whether each defined memory is one of the linked module.
+    is_separate: bool,
     /// Pages before the memory of the instance that is linked next: 0 for the adapter.
     base_pages: u32,
-    /// The memory that an instance behind `base_pages` has defined.
-    defined: Option<wasmparser::MemoryType>,
+    /// The memories that instances behind `base_pages` have defined.
+    defined: Vec<wasmparser::MemoryType>,
     functions: BTreeMap<ShiftedOperator, u32>,
 }
 
 impl MemoryLayout {
-    pub fn define(&mut self, memory: wasmparser::MemoryType) -> LinkResult<()> {
-        if self.defined.replace(memory).is_some() {
-            return Err(LinkError::Unsupported("more than one memory"));
+    pub fn new(linkage: Linkage) -> Self {
+        Self { is_separate: linkage == Linkage::Memories, ..Self::default() }
+    }
+
+    /// Returns the index of the memory in the linked module.
+    pub fn define(&mut self, memory: wasmparser::MemoryType) -> LinkResult<u32> {
+        if !self.is_separate && !self.defined.is_empty() {
+            return Err(LinkStop::Needs(Linkage::Memories));
         }
-        if memory.shared {
-            return Err(LinkError::Unsupported("shared memory"));
-        }
-        if memory.initial + u64::from(self.base_pages) > PAGES_MAX {
-            return Err(LinkError::Unsupported("an initial memory of 4 GiB"));
-        }
-        Ok(())
+        let unsupported = match memory {
+            _ if memory.shared => "shared memory",
+            _ if memory.memory64 => "memory64",
+            _ if memory.initial + u64::from(self.base_pages) > PAGES_MAX => {
+                "an initial memory of 4 GiB"
+            }
+            _ => {
+                self.defined.push(memory);
+                return Ok(self.defined.len() as u32 - 1);
+            }
+        };
+        Err(LinkError::Unsupported(unsupported).into())
     }
 
     /// Puts the memory of all later instances behind the one that is defined.
     pub fn begin_guest(&mut self) {
-        self.base_pages = self.defined.take().map_or(0, |memory| memory.initial as u32);
+        if !self.is_separate {
+            self.base_pages = self.defined.pop().map_or(0, |memory| memory.initial as u32);
+        }
+    }
+
+    /// Pushes the pages of the guest's memory whose index is the first local.
+    pub fn pages(&self, code: &mut InstructionSink<'_>) {
+        for memory in 1..self.defined.len() as u32 {
+            code.local_get(0).i32_const(memory.cast_signed()).i32_eq().if_(BlockType::Empty);
+            code.memory_size(memory).return_().end();
+        }
+        code.memory_size(0).i32_const(self.base_pages.cast_signed()).i32_sub();
     }
 
     pub const fn is_shifted(&self) -> bool {
@@ -96,17 +121,20 @@ impl MemoryLayout {
         })
     }
 
-    /// Returns the type of the memory that holds both.
-    pub fn linked_type(&self) -> MemoryType {
-        let (initial, maximum) =
-            self.defined.map_or((0, Some(0)), |memory| (memory.initial, memory.maximum));
+    pub fn section(&self) -> MemorySection {
         let base = u64::from(self.base_pages);
-        MemoryType {
+        let linked = |(initial, maximum): (u64, Option<u64>)| MemoryType {
             minimum: base + initial,
             maximum: Some(maximum.map_or(PAGES_MAX, |pages| PAGES_MAX.min(base + pages))),
             memory64: false,
             shared: false,
             page_size_log2: None,
+        };
+        let defined = self.defined.iter().map(|memory| (memory.initial, memory.maximum));
+        let mut section = MemorySection::new();
+        for pages in defined.chain(self.defined.is_empty().then_some((0, Some(0)))) {
+            section.memory(linked(pages));
         }
+        section
     }
 }

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use wasm_encoder::{
-    CodeSection, ConstExpr, DataCountSection, DataSection, ElementSection, Elements, EntityType,
-    ExportKind, ExportSection, FuncType, Function, FunctionSection, GlobalSection, GlobalType,
-    ImportSection, InstructionSink, MemorySection, MemoryType, Module, NameMap, NameSection,
-    StartSection, TableSection, TagSection, TypeSection,
+    CodeSection, CompositeInnerType, ConstExpr, DataCountSection, DataSection, ElementSection,
+    Elements, EntityType, ExportKind, ExportSection, FuncType, Function, FunctionSection,
+    GlobalSection, GlobalType, ImportSection, InstructionSink, MemorySection, Module, NameMap,
+    NameSection, StartSection, SubType, TableSection, TagSection, TypeSection,
 };
 
 /// The value of a constant expression. Expressions are folded, because one may read only imported
@@ -17,6 +17,8 @@ pub enum FoldedConstant {
     I64(i64),
     /// A float, a vector or a reference.
     Other(ConstExpr),
+    /// An expression that allocates, and so must be evaluated only once.
+    Object(ConstExpr),
 }
 
 impl FoldedConstant {
@@ -24,14 +26,16 @@ impl FoldedConstant {
         match self {
             Self::I32(value) => ConstExpr::i32_const(*value),
             Self::I64(value) => ConstExpr::i64_const(*value),
-            Self::Other(expression) => expression.clone(),
+            Self::Other(expression) | Self::Object(expression) => expression.clone(),
         }
     }
 }
 
 #[derive(Default)]
 pub struct LinkedModule<'a> {
-    types: Vec<FuncType>,
+    type_section: TypeSection,
+    /// The signature of each type that is one of a function.
+    types: Vec<Option<FuncType>>,
     type_indices: HashMap<FuncType, u32>,
     imports: ImportSection,
     /// The type and the body of each function. Imports come first, and have no body.
@@ -51,13 +55,34 @@ pub struct LinkedModule<'a> {
 impl LinkedModule<'_> {
     pub fn type_index(&mut self, ty: &FuncType) -> u32 {
         *self.type_indices.entry(ty.clone()).or_insert_with(|| {
-            self.types.push(ty.clone());
+            self.type_section.ty().func_type(ty);
+            self.types.push(Some(ty.clone()));
             self.types.len() as u32 - 1
         })
     }
 
+    /// Returns the index that the next new type gets.
+    pub const fn next_type(&self) -> u32 {
+        self.types.len() as u32
+    }
+
+    /// Adds a recursion group.
+    pub fn add_types(&mut self, group: Vec<SubType>) {
+        self.types.extend(group.iter().map(|ty| match &ty.composite_type.inner {
+            CompositeInnerType::Func(signature) => Some(signature.clone()),
+            _ => None,
+        }));
+        self.type_section.ty().rec(group);
+    }
+
     pub fn type_of(&self, function: u32) -> &FuncType {
-        &self.types[self.functions[function as usize].0 as usize]
+        let ty = &self.types[self.functions[function as usize].0 as usize];
+        ty.as_ref().expect("the validator has checked the kind")
+    }
+
+    /// Returns the index that the next new function gets.
+    pub const fn next_function(&self) -> u32 {
+        self.functions.len() as u32
     }
 
     /// Adds an import. All imports must precede all other functions.
@@ -70,6 +95,10 @@ impl LinkedModule<'_> {
     /// Adds a function whose body follows later.
     pub fn declare(&mut self, ty: &FuncType) -> u32 {
         let ty = self.type_index(ty);
+        self.declare_by_index(ty)
+    }
+
+    pub fn declare_by_index(&mut self, ty: u32) -> u32 {
         self.functions.push((ty, None));
         self.functions.len() as u32 - 1
     }
@@ -99,7 +128,10 @@ impl LinkedModule<'_> {
     }
 
     pub fn initial_value(&self, global: u32) -> FoldedConstant {
-        self.globals[global as usize].1.clone()
+        match &self.globals[global as usize].1 {
+            FoldedConstant::Object(_) => FoldedConstant::Other(ConstExpr::global_get(global)),
+            value => value.clone(),
+        }
     }
 
     /// Returns whether an instance so far has a start function.
@@ -113,7 +145,7 @@ impl LinkedModule<'_> {
     }
 
     /// Encodes a command that begins at the function `entry`.
-    pub fn finish(mut self, memory: MemoryType, entry: u32) -> Vec<u8> {
+    pub fn finish(mut self, memories: &MemorySection, entry: u32) -> Vec<u8> {
         let start = self.start.take().map(|mut body| {
             body.instructions().end();
             let function_index = self.declare(&FuncType::new([], []));
@@ -123,8 +155,7 @@ impl LinkedModule<'_> {
         if !self.referenced.is_empty() {
             self.elements.declared(Elements::Functions(self.referenced.iter().copied().collect()));
         }
-        let (mut types, mut globals) = (TypeSection::new(), GlobalSection::new());
-        self.types.iter().for_each(|ty| types.ty().func_type(ty));
+        let mut globals = GlobalSection::new();
         for (ty, value) in &self.globals {
             globals.global(*ty, &value.expression());
         }
@@ -142,8 +173,8 @@ impl LinkedModule<'_> {
         names.functions(&function_names);
 
         let mut module = Module::new();
-        module.section(&types).section(&self.imports).section(&functions).section(&self.tables);
-        module.section(MemorySection::new().memory(memory));
+        module.section(&self.type_section).section(&self.imports).section(&functions);
+        module.section(&self.tables).section(memories);
         // Even an empty tag section needs an engine with exceptions.
         if !self.tags.is_empty() {
             module.section(&self.tags);

@@ -4,7 +4,7 @@ use wasm_encoder::reencode;
 use wasmparser::BinaryReaderError;
 
 /// Maximum bytes of code that a pass writes: the most that a gate can be set to admit.
-pub const CODE_BYTES_MAX: u64 = 64 << 20;
+pub const CODE_BYTES_MAX: u64 = 128 << 20;
 
 /// Maximum pages of a memory that was 64-bit or is merged. The last page of the address space stays
 /// unused, so that an access to [`NOWHERE`] always traps.
@@ -28,7 +28,7 @@ pub enum LowerError {
         name: String,
     },
     /// The lowered code is too long.
-    #[error("the lowered module has {found} bytes of code or more; the maximum is 64 MiB")]
+    #[error("the lowered module has {found} bytes of code or more; the maximum is 128 MiB")]
     CodeBytes {
         /// Bytes that were written when the pass stopped.
         found: u64,

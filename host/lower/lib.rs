@@ -34,6 +34,7 @@ mod memories;
 use wasmparser::{Parser, Validator, WasmFeatures};
 
 pub use self::error::LowerError;
+pub use self::memories::AdapterFunctions;
 use self::module::EditedModule;
 
 /// Returns the features that [`lower`] accepts: WebAssembly 3.0, threads, and the legacy encoding
@@ -50,27 +51,40 @@ pub const fn features() -> WasmFeatures {
 /// [`LowerError`] if the module is not valid under [`features`], imports what no host provides, or
 /// is too large.
 pub fn lower(wasm: &[u8]) -> Result<Option<Vec<u8>>, LowerError> {
-    if is_plain(wasm) {
-        return Ok(None);
-    }
+    if is_plain(wasm) { Ok(None) } else { run_passes(wasm, None).map(Some) }
+}
+
+/// Does the same for a linked component with several memories, whose adapter accesses all of them.
+///
+/// # Errors
+///
+/// The same as [`lower`].
+pub fn lower_linked(wasm: &[u8], adapter: AdapterFunctions) -> Result<Vec<u8>, LowerError> {
+    run_passes(wasm, Some(adapter))
+}
+
+fn run_passes(wasm: &[u8], adapter: Option<AdapterFunctions>) -> Result<Vec<u8>, LowerError> {
     validate(wasm, features())?;
     let mut module = EditedModule::read(wasm)?;
     relaxed_simd::lower(&mut module)?;
     memory64::lower(&mut module)?;
     threads::lower(&mut module)?;
     // Only a module that needs a heap pays for one.
-    let without_heap = finish(module.clone())?;
+    let without_heap = finish(module.clone(), adapter)?;
     if is_plain(&without_heap) {
-        return Ok(Some(without_heap));
+        return Ok(without_heap);
     }
     references::lower(&mut module)?;
-    finish(module).map(Some)
+    finish(module, adapter)
 }
 
 /// Runs the passes that also apply to the code of the heap.
-fn finish(mut module: EditedModule<'_>) -> Result<Vec<u8>, LowerError> {
+fn finish(
+    mut module: EditedModule<'_>,
+    adapter: Option<AdapterFunctions>,
+) -> Result<Vec<u8>, LowerError> {
     tail_calls::lower(&mut module)?;
-    memories::lower(&mut module)?;
+    memories::lower(&mut module, adapter)?;
     module.write()
 }
 

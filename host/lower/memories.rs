@@ -33,7 +33,19 @@ struct MemoryRegion {
     grow: u32,
 }
 
-pub fn lower(module: &mut EditedModule<'_>) -> Result<(), LowerError> {
+/// The first functions of a module, which access the merged memory through the first memory.
+#[derive(Clone, Copy)]
+pub struct AdapterFunctions {
+    /// The index behind the last of them.
+    pub end: u32,
+    /// The one whose body the pass writes: it returns the base of the memory with a given index.
+    pub memory_base: u32,
+}
+
+pub fn lower(
+    module: &mut EditedModule<'_>,
+    adapter: Option<AdapterFunctions>,
+) -> Result<(), LowerError> {
     let memories = module.memories.clone();
     if memories.len() < 2 {
         return Ok(());
@@ -73,14 +85,34 @@ pub fn lower(module: &mut EditedModule<'_>) -> Result<(), LowerError> {
         }
     }
 
-    let functions = module.defined();
+    let mut functions = module.defined();
     for (position, &index) in order.iter().enumerate() {
         let later = order[position + 1..].iter().filter_map(|later| regions[*later].base);
         let pages_max = memories[index].maximum.unwrap_or(PAGES_MAX).min(PAGES_MAX);
         let code = regions[index].growth(pages_max, &later.collect::<Vec<_>>());
         regions[index].grow = module.add_function("<memory.grow>", &[I32], &[I32], code);
     }
+    if let Some(AdapterFunctions { end, memory_base }) = adapter {
+        let mut unchecked = regions.clone();
+        unchecked[0].is_checked = false;
+        module
+            .rewrite(functions.start..end, |code, operator| replace(&unchecked, code, operator))?;
+        module.bodies[(memory_base - functions.start) as usize] = base_of(&regions).finish();
+        functions.start = end;
+    }
     module.rewrite(functions, |code, operator| replace(&regions, code, operator))
+}
+
+/// Returns the body of [`AdapterFunctions::memory_base`].
+fn base_of(regions: &[MemoryRegion]) -> Code {
+    let mut code = Code::new(1);
+    let sink = &mut code.sink();
+    for (index, base) in (0..).zip(regions).filter_map(|(index, it)| Some((index, it.base?))) {
+        sink.local_get(0).i32_const(index).i32_eq().if_(BlockType::Empty);
+        sink.global_get(base).return_().end();
+    }
+    sink.unreachable().end();
+    code
 }
 
 fn replace(

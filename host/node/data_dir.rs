@@ -11,6 +11,7 @@
 //! | `state/courier/`                | bundles, credit and peers (`courier::store`)    |
 //! | `state/ledger`                  | prices, charges, earnings, rewards (`market`)   |
 //! | `state/modules/`                | stored modules (`modules::stored`)              |
+//! | `state/handlers/`               | files and variables of handlers (`handlers`)    |
 //! | `state/models/`                 | stored models (`models`)                        |
 //! | `state/parts/`                  | what proofs name by digest (`modules`)          |
 //! | `state/node.key`, `state/keys/` | the node's keys, and trusted ones (`key::ring`) |

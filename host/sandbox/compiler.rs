@@ -32,9 +32,9 @@ const CODE_FACTOR: u64 = 16;
 /// Maximum size of native code for an empty module. It includes the image of a memory with distant
 /// segments.
 const CODE_BYTES_BASE: u64 = (1 << 20) + IMAGE_BYTES_ALWAYS;
-/// Maximum size of the native code of any module, in bytes. Two programs of this size fit into the
-/// memory for programs.
-pub const CODE_BYTES_MAX: u64 = 256 << 20;
+/// Maximum size of the native code of any module, in bytes. Baseline code is eight times as
+/// long as its module.
+pub const CODE_BYTES_MAX: u64 = 1 << 30;
 
 /// Checks, meters and compiles modules, in this process or in child processes.
 pub struct Compiler(CompilerPlace);
@@ -55,6 +55,7 @@ pub struct PreparedModule {
 }
 
 /// An admitted module, and its metered form.
+#[derive(Clone)]
 pub struct MeteredModule {
     /// The module, in binary format.
     pub admitted: Admitted,

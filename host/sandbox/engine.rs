@@ -67,7 +67,7 @@ pub const NATIVE_STACK_BYTES: usize = 4 * STACK_BYTES as usize;
 
 /// Maximum bytes of an instance's own state: 32 for each function that a table or an export names,
 /// and 16 for each global. The limits of the gate allow no more.
-const INSTANCE_BYTES_MAX: usize = 8 << 20;
+const INSTANCE_BYTES_MAX: usize = 32 << 20;
 
 pub struct Engine(wasmtime::Engine);
 

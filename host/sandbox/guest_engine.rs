@@ -50,7 +50,7 @@ pub struct LoadedProgram {
     /// The global that names a trap, in a module with atomic operators.
     atomic_trap: Option<ModuleExport>,
     /// Gas for the host's own work before any of these functions, such as instantiation.
-    start_gas: u64,
+    pub(crate) start_gas: u64,
     memory: ModuleExport,
     memory_bytes_min: u64,
     /// Must be the last field. Fields are dropped in order, and the module inside `instance` must

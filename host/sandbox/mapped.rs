@@ -9,6 +9,7 @@ mod file;
 mod map;
 mod transfer;
 
+pub use self::changes::FileStamp;
 pub use self::file::digest_of_file;
 pub use self::map::{
     MAPPED_BYTES_MIN, check_unchanged, is_mapped, map_private, map_users, read_at, read_whole,

@@ -65,8 +65,12 @@ impl Program {
     ) -> Result<Self, SandboxError> {
         // Reading the code of a large module takes longer than starting a process.
         pool.warm_up();
-        let code = Arc::new(CodeFile::new(code, tier)?);
-        Ok(Self(ProgramPlace::Isolated { pool, code, module }))
+        Ok(Self::in_file(pool, module, CodeFile::new(code, tier)?))
+    }
+
+    /// Creates a program whose workers map `code`.
+    pub fn in_file(pool: Arc<WorkerPool>, module: Digest, code: CodeFile) -> Self {
+        Self(ProgramPlace::Isolated { pool, code: Arc::new(code), module })
     }
 
     /// Returns the compiler of the native code.
@@ -167,7 +171,8 @@ impl Sandbox {
                 Ok(with_guest_stack(run).map_err(SandboxError::Thread)??.into_execution())
             }
             ProgramPlace::Isolated { pool, code, module } => {
-                pool.run(code, *module, invocation, listener.as_ref())
+                let ran = pool.run(code, *module, invocation, listener.as_ref());
+                code.check().and(ran)
             }
         }
     }

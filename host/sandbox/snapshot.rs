@@ -24,7 +24,7 @@ use compute_world::abi::HostState;
 use compute_world::asset::Asset;
 use compute_world::invocation::Invocation;
 use compute_world::limits::Limits;
-use compute_world::remarks::MetLimits;
+use compute_world::remarks::{MetLimits, SnapshotObstacle};
 use compute_world::run::{GuestEnd, MemoryLimiter, StoreData};
 use compute_world::world::{World, WorldSettings};
 
@@ -38,6 +38,9 @@ const START_GAS_MIN: u64 = QUANTUM;
 /// Bytes of memory for each unit of that gas, at most. To keep them takes a fraction of the time
 /// that the start functions took, even if no other run follows.
 const BYTES_PER_GAS_MAX: u64 = 8;
+
+/// Gas of the start functions from which the author of a module is told to rebuild it: some 10 ms.
+const NOTED_GAS_MIN: u64 = 100 * QUANTUM;
 
 /// Everything that decides the state after the start functions of a module.
 #[derive(Clone, PartialEq, Eq)]
@@ -178,6 +181,19 @@ impl<'a> SnapshotProgram<'a> {
     }
 }
 
+/// Runs a program whose state no snapshot can hold, and says so if its start is expensive.
+pub fn run_with_hidden_state(
+    engine: &GuestEngine,
+    program: &LoadedProgram,
+    invocation: Invocation,
+) -> Result<GuestEnd, SandboxError> {
+    engine.run_watched(program, invocation, |guest| {
+        let (state, run) = (MeterState::from_i64(guest.state), &mut guest.store.data_mut().run);
+        let gas = run.gas_meter.charged(state).saturating_sub(program.start_gas);
+        run.met.no_snapshot = (gas >= NOTED_GAS_MIN).then_some(SnapshotObstacle::HiddenState);
+    })
+}
+
 impl Snapshot {
     /// Takes a snapshot, if it is worth its memory and fits other inputs.
     fn of(
@@ -207,14 +223,20 @@ impl Snapshot {
             convolution: _,
             decoder,
         } = run;
-        let knows_job = world.as_ref().is_some_and(|world| world.knows_job());
-        if input.is_known() || knows_job || tracer.is_some() || decoder.is_some() {
-            return None;
-        }
         let memory = guest.memory.data(&*guest.store);
         let gas = gas_meter.charged(MeterState::from_i64(guest.state));
-        let bytes_max = bytes_max.min(gas.saturating_mul(BYTES_PER_GAS_MAX));
-        if gas < START_GAS_MIN || memory.len() as u64 > bytes_max {
+        let is_worth =
+            gas >= START_GAS_MIN && memory.len() as u64 <= gas.saturating_mul(BYTES_PER_GAS_MAX);
+        if !is_worth || tracer.is_some() || decoder.is_some() {
+            return None;
+        }
+        let obstacle = match () {
+            () if input.is_known() => Some(SnapshotObstacle::Slice),
+            () if world.as_ref().is_some_and(|it| it.knows_job()) => Some(SnapshotObstacle::Random),
+            () => (memory.len() as u64 > bytes_max).then_some(SnapshotObstacle::Memory),
+        };
+        if obstacle.is_some() {
+            guest.store.data_mut().run.met.no_snapshot = obstacle;
             return None;
         }
         let file_bytes = world.as_ref().map_or(0, |world| world.files.bytes());

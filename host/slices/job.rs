@@ -20,7 +20,7 @@ pub use self::slice::{OpenSlice, Slice, SliceError};
 pub use self::workload::{
     ModuleError, USER_NAMES, Workload, WorkloadGuest, is_reference, transcode_streaming,
 };
-pub use self::world::{WORLD_HEADING, WorldChoice};
+pub use self::world::{WORLD_HEADING, WorldChoice, parse_variable};
 pub use crate::base::tenant::{NotATokenName, Tenant};
 use crate::digest::Digest;
 use crate::limits::Limits;

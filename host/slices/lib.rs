@@ -26,6 +26,8 @@ pub mod batch;
 /// Runs: lists of tasks and of runs that have ended, with the reason of each failure.
 pub mod runs;
 pub mod assets;
+/// Settings of handlers.
+pub mod handlers;
 /// `SliceService`: what the routes and the web UI need.
 pub mod service;
 /// Verification: runs a job again on each engine, in its own process.

@@ -37,13 +37,14 @@ use crate::base::process;
 use crate::base::semaphore::{FairSemaphore, Permit};
 use crate::digest::Digest;
 use crate::job::{Tenant, WorkloadGuest, built_in, is_reference};
-use crate::sandbox::isolation::WorkerPool;
+use crate::sandbox::isolation::{CodeFile, WorkerPool};
 use crate::sandbox::{
     Admitted, CodeTier, Compiler, Confinement, GateLimits, ModuleFormat, NativeCode, Program,
     Sandbox, SandboxError, format_of,
 };
 
-/// Maximum size of the native code in memory, in bytes.
+/// Maximum size of the native code in memory, in bytes. No program counts for more than half of
+/// it, so the largest ones fit, and none evicts all others.
 const PROGRAMS_BYTES_MAX: u64 = 512 << 20;
 /// Maximum number of programs in memory. Each may hold a file with its memory image.
 const PROGRAMS_MAX: u64 = 4_096;
@@ -109,8 +110,8 @@ impl Modules {
         let share =
             PROGRAMS_BYTES_MAX / process::programs_max(process::files_max()).clamp(1, PROGRAMS_MAX);
         let weight = move |_: &Digest, program: &Program| {
-            u32::try_from((program.code_bytes() + PROGRAM_BYTES).max(share) >> 10)
-                .unwrap_or(u32::MAX)
+            let bytes = (program.code_bytes() + PROGRAM_BYTES).min(PROGRAMS_BYTES_MAX / 2);
+            (bytes.max(share) >> 10) as u32
         };
         Self {
             sandbox,
@@ -309,8 +310,16 @@ impl Modules {
         // name covers the engine's settings. Only `store` creates such a MAC, and it gets the
         // output of the node's compiler.
         let name = self.file_name(&module, tier)?;
-        let code = self.code.as_ref()?.read_by(&name, tenant, self.place(module, tier))?;
-        self.load(code).ok()
+        let files = self.code.as_ref()?;
+        // A node copies the code once, so that nothing in the cache can disturb it later.
+        if let Some(workers) = &self.workers
+            && self.recompiler.as_ref().is_some_and(Recompiler::keeps_code)
+            && let Some((file, stamp)) = files.map(&name, tenant)
+        {
+            let code = CodeFile::in_place(file, stamp, tier);
+            return Some(Program::in_file(workers.clone(), module, code));
+        }
+        self.load(files.read_by(&name, tenant, self.place(module, tier))?).ok()
     }
 
     /// Runs a compilation, and notifies the observer.

@@ -13,6 +13,7 @@ use crate::assets::UploadedAssets;
 use crate::base::time::system_clock;
 use crate::batch::StoredAssets;
 use crate::defaults::RunDefaults;
+use crate::handlers::HandlerStore;
 use crate::job::Tenant;
 use crate::modules::{ModuleView, StoredError};
 use crate::proof::SliceProof;
@@ -26,6 +27,7 @@ pub struct SliceService {
     pub runner: WorkloadRunner,
     pub stored_assets: Arc<dyn StoredAssets>,
     pub uploaded_assets: Arc<UploadedAssets>,
+    pub handlers: Arc<HandlerStore>,
     pub queue: Arc<SliceQueue>,
     pub runs: NodeRuns,
     pub defaults: Arc<RunDefaults>,

@@ -30,4 +30,4 @@ pub use self::page::{CHECKER, PACKED_BYTES_MAX, Packed, PackedFile, extension_of
 pub use self::profile::{FunctionGas, Profile, ProfileEntry, profile};
 pub(crate) use self::recheck::other_job;
 pub use self::recheck::{Verdict, recheck};
-pub use self::verifier::Verifier;
+pub use self::verifier::{CodeOpener, Verifier};

@@ -23,6 +23,31 @@ pub struct MetLimits {
     pub calls: Vec<String>,
     /// Paths of files that the guest wrote, if those that are its output are missing.
     pub written: Option<Vec<String>>,
+    pub no_snapshot: Option<SnapshotObstacle>,
+}
+
+/// The reason why expensive start functions must run again for each slice.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub enum SnapshotObstacle {
+    Slice,
+    Random,
+    Memory,
+    HiddenState,
+}
+
+impl SnapshotObstacle {
+    const fn reason(self) -> &'static str {
+        match self {
+            Self::Slice => {
+                "`_initialize` has read the slice or its length, as `fstat(0)` does; do that later"
+            }
+            Self::Random => "`_initialize` has read random bytes; do that later, or give a seed",
+            Self::Memory => "the memory after `_initialize` is too large to keep",
+            Self::HiddenState => {
+                "the module changes a table, drops a segment, or has a mutable reference global"
+            }
+        }
+    }
 }
 
 /// Returns the remark on an outcome at a limit, as a line.
@@ -50,6 +75,10 @@ pub fn remark_on(outcome: Outcome, limits: &Limits) -> Option<String> {
 /// Appends the remarks on a run to its log, and truncates the log to its limit. Its end is kept.
 pub(crate) fn append(log: &mut Vec<u8>, outcome: Outcome, limits: &Limits, met: &MetLimits) {
     let mut remarks = remark_on(outcome, limits).unwrap_or_default();
+    // The last line of a failure is its reason.
+    if let Some(obstacle) = met.no_snapshot.filter(|_| outcome.is_done()) {
+        remarks.push_str(&line(format!("no snapshot was taken: {}", obstacle.reason())));
+    }
     // A program that succeeded has coped with the limits, but its output can be elsewhere.
     if !outcome.is_done() {
         remarks.extend(met.remarks(limits).map(line));
@@ -125,15 +154,15 @@ const CALLS_MAX: usize = 5;
 /// again, if there are any.
 fn last_calls(calls: &[String]) -> String {
     let repeats = |name: &&String| calls.iter().filter(|other| other == name).count() > 1;
-    let is_endless = calls.iter().any(|name| repeats(&name));
+    let is_recursive = calls.iter().any(|name| repeats(&name));
     let mut named: Vec<&str> = Vec::new();
-    for name in calls.iter().filter(|name| !is_endless || repeats(name)) {
+    for name in calls.iter().filter(|name| !is_recursive || repeats(name)) {
         if !named.contains(&name.as_str()) {
             named.push(name);
         }
     }
     named.truncate(CALLS_MAX);
-    let kind = if is_endless { "this is an endless recursion" } else { "the calls are deep" };
+    let kind = if is_recursive { "the recursion is too deep" } else { "the calls are deep" };
     format!("{kind}; the last functions were {}", named.join(", "))
 }
 

@@ -19,6 +19,7 @@ from .proof import InvalidProof
 if TYPE_CHECKING:
     from .node import Node
     from .run import Result
+    from .splits import SplitResult
     from .tasks import Run, Task
     from .videos import Film, NewFilm, NewVideo, Video
 else:
@@ -30,6 +31,7 @@ else:
         "Node": "node",
         "Result": "run",
         "Run": "tasks",
+        "SplitResult": "splits",
         "Task": "tasks",
         "Video": "videos",
     }
@@ -54,6 +56,7 @@ __all__ = [
     "NodeError",
     "Result",
     "Run",
+    "SplitResult",
     "Task",
     "Video",
     "check",

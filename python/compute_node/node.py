@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from decimal import Decimal
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -15,6 +15,7 @@ from .job import Job, body, given, query
 from .mapping import OUTPUT, run_files
 from .run import Result, run_slice
 from .sources import FileName, Source, decode, opener
+from .splits import SplitResult, run_split
 from .tasks import Run, Task
 from .videos import Video
 
@@ -122,6 +123,26 @@ class Node:
         If some files have no result, the others are finished, and `MapFailed` then has the errors.
         """
         return run_files(self._connection, guest, files, out, suffix, jobs, given(job))
+
+    def split(
+        self,
+        guest: str,
+        data: Source,
+        part_bytes: int,
+        *,
+        records: str | None = None,
+        header_lines: int | None = None,
+        reduce: str | None = None,
+        reduce_args: str | Sequence[str] = (),
+        **job: Unpack[Job],
+    ) -> SplitResult:
+        """Cuts data into parts, runs a guest on each, and joins or reduces their outputs.
+
+        `records` is `lines`, `csv` or `tsv`, by default as the name of a file says; docs/split.md
+        has the rules. `reduce` is a stored module. A guest that fails raises `GuestFailed`.
+        """
+        steps = (part_bytes, records, header_lines, reduce, reduce_args)
+        return run_split(self._connection, guest, data, *steps, given(job))
 
     def submit(self, guest: str, slice: Source, **job: Unpack[Job]) -> Task:
         """Lets the node run a guest later, and returns as soon as the slice is on its disk."""

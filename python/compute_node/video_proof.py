@@ -1,6 +1,7 @@
 """Reads the proof of a video, which has the proofs of many jobs, and compares files with it.
 
-host/media/video/proof.rs defines the format, and recipe.rs those of plans and recipes.
+host/media/video/proof.rs defines the format, plan.rs that of plans, and
+host/split/recipe.rs that of recipes.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Builds WASI 0.2 components with their standard tools, and runs them in the node and in wasmtime.
 
-    tests/components/check.py NODE PROGRAMS NPM        the tutorial, and a Rust program
+    tests/components/check.py NODE PROGRAMS NPM        the tutorial, a Rust program, and Python functions
     tests/components/check.py NODE PROGRAMS NPM more   a Python handler, and wrapped Go
 
 PROGRAMS is the folder of tests/programs/fetch.sh. jco is installed in NPM, and componentize-py is on the PATH.
@@ -70,6 +70,45 @@ def rust_command(node: Node) -> None:
     node.expect(output == expected.stdout, f"the node:\n{output.decode()}wasmtime:\n{expected.stdout.decode()}")
 
 
+ITEM = {
+    "tag": 255,
+    "id": -(2**63),
+    "color": "green",
+    "access": ["read", "run"],
+    "shapes": ["point", {"circle": 1.5}, {"label": "größer"}],
+    "pair": ["é", 7],
+    "note": None,
+    "checked": {"ok": 0.1},
+}
+ITEM_IN_WAVE = (
+    f"{{tag: 255, id: {-(2**63)}, color: green, access: {{read, run}},"
+    """ shapes: [point, circle(1.5), label("größer")], pair: ('é', 7), note: none, checked: ok(0.1)}"""
+)
+
+
+def python_functions(node: Node) -> None:
+    """The same values arrive as with `wasmtime run --invoke`, whose notation is WAVE."""
+    shutil.copy(HERE / "tool.py", node.work)
+    build(node, "componentize-py", "-d", HERE / "tool.wit", "-w", "tool", "componentize", "tool", "-o", "tool.wasm")
+    node.output("module", "add", "tool.wasm", "--name", "tool")
+
+    def invoke(function: str, *arguments: object) -> object:
+        (node.work / "slice").write_text(json.dumps(arguments))
+        node.output("run", "--module", "tool", "--invoke", function, "--out", ".", "slice")
+        return json.loads((node.work / "slice.output").read_text())
+
+    for ours, call in [
+        (invoke("describe", ITEM, -3), f"describe({ITEM_IN_WAVE}, -3)"),
+        (invoke("flat", {"circle": -2.5}, -9, ["write"]), "flat(circle(-2.5), some(-9), {write})"),
+    ]:
+        command = [WASMTIME, "run", "-Ccache=n,compiler=winch", "--invoke", call, "tool.wasm"]
+        theirs = subprocess.run(command, cwd=node.work, capture_output=True, text=True, check=True).stdout
+        node.expect(ours == theirs.strip()[1:-1].replace("\\'", "'"), f"the node: {ours}\nwasmtime: {theirs}")
+    items = [ITEM, ITEM | {"note": "a\n", "checked": {"err": True}, "shapes": []}]
+    node.expect(invoke("echo", items) == items, "the items have changed")
+    node.output("verify", "slice.proof", "slice", "--engines", "wasmi")
+
+
 def exchange(port: int, path: str) -> tuple[int, str, bytes]:
     connection = http.client.HTTPConnection("127.0.0.1", port)
     connection.request("REPORT", path, b"0123456789" * 999, {"host": "localhost", "x-test": "a, b"})
@@ -122,5 +161,7 @@ if __name__ == "__main__":
         node.output("--version")
         PROGRAMS, NPM = Path(sys.argv[2]).resolve(), Path(sys.argv[3]).resolve()
         WASMTIME = PROGRAMS / "wasmtime/wasmtime_cli/wasmtime"
-        for check in [python_handler, wrapped_go] if sys.argv[4:] == ["more"] else [tutorial, rust_command]:
+        for check in (
+            [python_handler, wrapped_go] if sys.argv[4:] == ["more"] else [tutorial, rust_command, python_functions]
+        ):
             check(node)

@@ -205,8 +205,9 @@ fn data_has_a_limit_of_its_own() {
     };
     let max = GateLimits::DEFAULT.data_bytes as usize;
     let long = module(max - (1 << 20));
-    assert!(long.len() as u64 > GateLimits::DEFAULT.module_bytes);
-    assert!(Admitted::new(long).is_ok());
+    assert!(
+        Admitted::within(&GateLimits::DEFAULT.with(LimitName::ModuleBytes, 1 << 20), long).is_ok()
+    );
     let refused = Admitted::new(module(max)).err().map(|refusal| refusal.code());
     assert_eq!(refused, Some("data_bytes"));
 }

@@ -55,6 +55,7 @@ mod scripts;
 mod active_runs;
 mod security;
 mod service;
+mod split;
 mod startup;
 mod store;
 mod tidy;

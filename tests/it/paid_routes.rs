@@ -53,6 +53,7 @@ fn work_for(path: &str, failed_task: &str) -> (String, Vec<u8>) {
     };
     let (query, body) = match path {
         "/v1/slices" => ("?module=copy", b"data".into()),
+        "/v1/splits" => ("?module=copy&split_bytes=16&records=lines", b"data".into()),
         "/handlers/copy" | "/v1/slices/{task}/retry" | "/v1/runs/{id}/retry" => ("", Vec::new()),
         "/v1/videos" => {
             ("?to=webm", std::fs::read(root().join("examples/videos/lake.mp4")).unwrap())

@@ -4,6 +4,7 @@ mod archives;
 mod calls;
 mod components;
 mod files;
+mod functions;
 mod observed;
 mod paths;
 mod programs;

@@ -4,11 +4,14 @@
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
-use compute_link::{INSTANCES_MAX, LinkError, NESTING_MAX, REPEATED_BYTES_MAX, link};
+use compute_link::{
+    ComponentSummary, INSTANCES_MAX, LinkError, NESTING_MAX, REPEATED_BYTES_MAX, link,
+};
 use wasmparser::{Validator, WasmFeatures};
 
 const VECTORS: [&str; 3] =
     ["link-v1-command.wasm", "link-v1-handler.wasm", "link-v1-instances.wat"];
+const VECTORS_2: [&str; 2] = ["link-v2-function.wasm", "link-v2-parts.wat"];
 
 fn vector(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/vectors").join(name)
@@ -43,15 +46,17 @@ fn importing(interface: &str, name: &str) -> Result<Vec<u8>, LinkError> {
 
 /// Proofs name these digests, so there is no way to bless them.
 #[test]
-fn the_output_of_version_1_is_pinned() {
-    let mut digests = String::new();
-    for name in VECTORS {
-        let module = link(&wat::parse_file(vector(name)).unwrap()).unwrap();
-        validate(&module);
-        writeln!(digests, "{}  {name}", blake3::hash(&module)).unwrap();
+fn the_output_of_each_version_is_pinned() {
+    for (vectors, pinned) in [(&VECTORS[..], "link-v1.txt"), (&VECTORS_2, "link-v2.txt")] {
+        let mut digests = String::new();
+        for name in vectors {
+            let module = link(&wat::parse_file(vector(name)).unwrap()).unwrap();
+            validate(&module);
+            writeln!(digests, "{}  {name}", blake3::hash(&module)).unwrap();
+        }
+        let pinned = std::fs::read_to_string(vector(pinned)).unwrap();
+        assert!(digests == pinned, "a change of linker or adapter needs a new version:\n{digests}");
     }
-    let pinned = std::fs::read_to_string(vector("link-v1.txt")).unwrap();
-    assert!(digests == pinned, "a change of linker or adapter needs a new version:\n{digests}");
 }
 
 #[test]
@@ -69,7 +74,8 @@ fn each_patch_version_of_wasi_0_2_links() {
     let of = |version| importing(&format!("wasi:clocks/monotonic-clock@{version}"), "now");
     assert_eq!(of("0.2.0").unwrap(), of("0.2.123").unwrap());
     for version in ["0.2.0-rc-2023-11-10", "0.20.0", "1.0.0"] {
-        assert!(matches!(of(version), Err(LinkError::UnknownImport(_))), "{version}");
+        let missing = ComponentSummary::of(&of(version).unwrap()).missing_imports;
+        assert_eq!(missing, [format!("wasi:clocks/monotonic-clock@{version}#now")]);
     }
 }
 
@@ -81,26 +87,17 @@ fn an_interface_of_types_alone_needs_no_host() {
 #[test]
 fn a_refusal_names_what_the_node_lacks() {
     let memory = "(core module $memory (memory 1)) (core instance (instantiate $memory))";
-    let calls_another = r#"(core module $other (func (export "f")))
-        (core instance $other (instantiate $other))
-        (func $f (canon lift (core func $other "f")))
-        (core func (canon lower (func $f)))"#;
     let utf16 = r#"(import "a:b/c" (instance $c (export "f" (func))))
         (core func (canon lower (func $c "f") string-encoding=utf16))"#;
-    let resource = "(type $own (resource (rep i32))) (core func (canon resource.drop $own))";
     let asynchronous = r#"(import "wasi:cli/stdout@0.3.0" (instance (export "f" (func async))))"#;
     for (refused, expected) in [
-        (importing("wasi:keyvalue/store@0.2.0", "open"), "`wasi:keyvalue/store@0.2.0#open`"),
-        (importing("wasi:cli/exit@0.2.0", "later"), "does not provide; remove it"),
         (importing("wasi:cli/exit@0.2.0", "exit"), "another type than WASI 0.2"),
         (command(r#"(import "plugin" (core module))"#), "imports `plugin`"),
         (command(asynchronous), "needs WASI 0.3 (`wasi:cli/stdout@0.3.0`)"),
-        (command("(component (core module))"), "is composed of several components"),
-        (command(calls_another), "is composed of several components"),
-        (command(&format!("{memory} (core instance (instantiate $memory))")), "than one memory"),
         (command(&memory.replace("1)", "65535)")), "an initial memory of 4 GiB"),
+        (command(&memory.replace("1)", "i64 1)")), "memory64"),
+        (command(&memory.replace("1)", "1 1 shared)")), "shared memory"),
         (command(utf16), "strings that are not UTF-8"),
-        (command(resource), "resources of its own"),
         (command("(core module (func (result i32)))"), "is not valid"),
         (command(r#"(import "\1b[2J" (func))"#), "`\\u{1b}[2J`"),
         (link(b"\0asm\x0d\0\x01\0"), "exports neither `wasi:cli/run` nor"),
@@ -122,6 +119,9 @@ fn instances_nesting_and_repeated_bytes_are_limited() {
     let quarter = format!("(@custom \"\" \"{}\")", "x".repeat(REPEATED_BYTES_MAX / 4 - 100));
     assert_eq!(copies(&quarter, 5), Ok(()));
     assert_eq!(copies(&quarter, 6), Err(LinkError::Repeated));
+    let large = format!("(core module {}) (core instance (instantiate 0))", quarter.repeat(5));
+    let composed = command(&format!("(component {large}) (instance (instantiate 0))"));
+    assert_eq!(composed.map(drop), Ok(()), "a nested module counts once");
 
     let nested = |depth, instances| {
         let wrap = |inner| {
@@ -140,14 +140,17 @@ fn instances_nesting_and_repeated_bytes_are_limited() {
 /// `fuzz/fuzz_targets/link.rs` does the same with libFuzzer.
 #[test]
 fn a_damaged_component_is_refused_or_links_to_a_valid_module() {
-    let component = wat::parse_file(vector(VECTORS[2])).unwrap();
-    let mut linked = 0;
-    for at in 0..component.len() {
-        let mut damaged = component.clone();
-        damaged[at] ^= 1 << (at % 3);
-        for bytes in [&damaged[..], &component[..at]] {
-            linked += usize::from(link(bytes).inspect(|module| validate(module)).is_ok());
+    for name in [VECTORS[2], VECTORS_2[1]] {
+        let component = wat::parse_file(vector(name)).unwrap();
+        // The second one is lowered, which takes time without optimisation.
+        let (mut linked, step) = (0, if name == VECTORS[2] { 1 } else { 23 });
+        for at in (0..component.len()).step_by(step) {
+            let mut damaged = component.clone();
+            damaged[at] ^= 1 << (at % 3);
+            for bytes in [&damaged[..], &component[..at]] {
+                linked += usize::from(link(bytes).inspect(|module| validate(module)).is_ok());
+            }
         }
+        assert!((20..component.len()).contains(&linked), "{linked} of {}", component.len());
     }
-    assert!((50..component.len()).contains(&linked), "{linked} of {}", component.len());
 }

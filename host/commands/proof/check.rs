@@ -16,11 +16,13 @@ use crate::{ExitStatus, print, printable};
 use compute_base::key::KeyOwner;
 use compute_base::program;
 use compute_base::time::timestamp;
-use compute_batch::Session;
+use compute_batch::{Session, files};
 use compute_media::VideoProof;
 use compute_proof::SliceProof;
 use compute_slices::job::built_in;
 use compute_slices::routes::slices::media::media_type;
+use compute_slices::verify::Verdict;
+use compute_split::SplitProof;
 
 /// Digits of a digest that distinguish it for people.
 const SHORT: usize = 16;
@@ -30,7 +32,7 @@ const HEAD_BYTES: u64 = 16;
 
 #[derive(Args)]
 pub struct CheckArgs {
-    /// A proof in binary or JSON format, a certificate, or the proof of a video
+    /// A proof in binary or JSON format, a certificate, or the proof of a video or a split job
     #[arg(value_name = "PROOF")]
     proof: PathBuf,
     /// The input file to compare with the proof
@@ -104,6 +106,9 @@ pub fn check(args: &CheckArgs, session: &Session) -> anyhow::Result<ExitStatus> 
         let needs = if let AnyProof::Video(video) = &content {
             lines.push(conversion(video));
             ", with the new video beside its proof"
+        } else if let AnyProof::Split(split) = &content {
+            lines.push(steps(split));
+            ", with the files beside its proof"
         } else {
             let known_args = known_args(proof, session);
             lines.push(run(proof, known_args.as_deref()));
@@ -142,6 +147,10 @@ fn own_files<'a>(args: &'a CheckArgs, content: &AnyProof) -> anyhow::Result<Vec<
             let fits = args.outputs.iter().map(|path| fit(path, video.has_output(path)));
             fits.collect::<anyhow::Result<_>>()?
         }
+        AnyProof::Split(split) => {
+            let agrees = |path| Ok(split.check_result(path)? == Verdict::Agree);
+            args.outputs.iter().map(|path| fit(path, agrees(path))).collect::<Result<_, _>>()?
+        }
     };
     let outputs = args.outputs.iter().zip(fits);
     let mut files: Vec<OwnFile<'_>> =
@@ -150,10 +159,19 @@ fn own_files<'a>(args: &'a CheckArgs, content: &AnyProof) -> anyhow::Result<Vec<
         let matches = match content {
             AnyProof::Job(file) => Ok(digest_at(path)? == file.proof().job().input.blake3),
             AnyProof::Video(video) => video.has_source(path),
+            AnyProof::Split(split) => has_read(split, &args.proof, path),
         };
         files.push(OwnFile { path, did: "read", fit: fit(path, matches)? });
     }
     Ok(files)
+}
+
+/// Returns whether the parts cover `input`, and their outputs are what was reduced.
+fn has_read(split: &SplitProof, proof_file: &Path, input: &Path) -> anyhow::Result<bool> {
+    let files = files::expand_or_all(&[input.to_owned()], files::SLICES)?;
+    let is_linked = || split.check_joined(&split.joined_beside(proof_file));
+    Ok(split.check_inputs(files)?.is_ok()
+        && (split.reduce.is_none() || is_linked()? == Verdict::Agree))
 }
 
 /// Returns whether all files that the program `did` fit; null if there are none, or nobody knows.
@@ -208,6 +226,14 @@ fn conversion(video: &VideoProof) -> String {
     let gas = HumanCount(video.proofs().map(|job| job.claim().gas()).fold(0, u64::saturating_add));
     let started = timestamp(video.split.observed().started_unix_ms);
     format!("{jobs} jobs converted a video of {read} to `{to}`, with {gas} gas, on {started}.")
+}
+
+/// Describes a job of many parts.
+pub fn steps(split: &SplitProof) -> String {
+    let read = split.parts.iter().map(|part| part.job().input.bytes).fold(0, u64::saturating_add);
+    let (parts, read, gas) = (split.parts.len(), HumanBytes(read), HumanCount(split.gas()));
+    let how = if split.reduce.is_some() { "reduced" } else { "joined" };
+    format!("{parts} parts with {read} were mapped and {how}, with {gas} gas.")
 }
 
 fn told(own: &OwnFile<'_>) -> String {

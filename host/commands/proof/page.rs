@@ -73,6 +73,7 @@ pub fn write(args: &PageArgs, session: &Session) -> anyhow::Result<ExitStatus> {
         match proof.with_context(|| format!("cannot read proof `{}`", args.file.display()))? {
             AnyProof::Job(proof) => pack(args, &proof, session)?,
             AnyProof::Video(video) => pack_video(args, &video, session)?,
+            AnyProof::Split(_) => bail!("no page checks a job of many parts; use `node verify`"),
         };
     let bytes: u64 = packed.files.iter().map(|file| file.bytes.len() as u64).sum();
     if bytes > PACKED_BYTES_MAX {

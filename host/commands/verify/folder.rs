@@ -6,12 +6,13 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use serde_json::json;
 
-use super::{ProofChecker, ShownVerdict};
+use super::{ProofChecker, ShownVerdict, split};
 use crate::{ExitStatus, print_error, print_one, proof};
 use compute_base::digest::Digest;
 use compute_batch::files;
 use compute_media::VideoProof;
 use compute_proof::Blob;
+use compute_split::SplitProof;
 
 /// Checks each chosen proof with its input, which is somewhere below `inputs`.
 pub fn verify(
@@ -26,13 +27,18 @@ pub fn verify(
     let mut end = ExitStatus::Done;
     let mut agreeing = 0;
     for path in chosen.iter().map(|number| &proofs[*number]) {
-        let checked = input_of(path).and_then(|blob| {
-            let remedy = || {
-                let inputs = inputs.display();
-                format!("its input is not found in `{inputs}`; name the directory of the inputs")
-            };
-            checker.check(path, &index.find(blob).with_context(remedy)?)
-        });
+        let checked = match SplitProof::CONTAINER.is_at(path) {
+            true => split::check(checker, path, &[split::input_in(inputs, path)], None),
+            false => input_of(path).and_then(|blob| {
+                let remedy = || {
+                    let inputs = inputs.display();
+                    format!(
+                        "its input is not found in `{inputs}`; name the directory of the inputs"
+                    )
+                };
+                checker.check(path, &index.find(blob).with_context(remedy)?)
+            }),
+        };
         let ShownVerdict { status, mut object, line } = checked.unwrap_or_else(|error| {
             let why = format!("{error:#}");
             let object = json!({ "verdict": "unverifiable", "why": why });

@@ -162,14 +162,19 @@ fn claimed_guest(
     reader: &GuestReader,
 ) -> anyhow::Result<MeteredModule> {
     match job.modules.as_slice() {
-        [] => reader.of_job(proof.job()).map_err(|error| match error {
-            GuestError::Stored(StoredError::NotFound(key)) => anyhow::anyhow!(
-                "the program of this proof, {key}, is not here. The node that ran it writes it to \
-                a file: `node module export {key} program.wasm`. Then add --module program.wasm"
-            ),
-            error => error.into(),
-        }),
+        [] => stored_guest(proof, reader),
         [module] => guest::meter(reader, MeterFor::Runs, module),
         _ => bail!("a proof is of one guest; give one --module"),
     }
+}
+
+/// Returns the guest that a proof names, if this node has it.
+pub fn stored_guest(proof: &SliceProof, reader: &GuestReader) -> anyhow::Result<MeteredModule> {
+    reader.of_job(proof.job()).map_err(|error| match error {
+        GuestError::Stored(StoredError::NotFound(key)) => anyhow::anyhow!(
+            "the program of this proof, {key}, is not here. The node that ran it writes it to \
+                a file: `node module export {key} program.wasm`. Then add --module program.wasm"
+        ),
+        error => error.into(),
+    })
 }

@@ -16,9 +16,7 @@ use serde_json::json;
 use self::known::KnownVideos;
 use self::progress::FrameBar;
 use super::ConvertArgs;
-use crate::video::converter::{
-    GuestFailure, SEGMENTS_AHEAD, VIDEOS_AT_ONCE, VideoConverter, VideoOrder,
-};
+use crate::video::converter::{SEGMENTS_AHEAD, VIDEOS_AT_ONCE, VideoConverter, VideoOrder};
 use crate::video::estimate::estimate;
 use crate::video::proof::VideoProof;
 use compute_base::blocking::blocking;
@@ -27,6 +25,7 @@ use compute_base::storage::digest_of;
 use compute_batch::{BatchClient, NewFiles, Session, WorkSample, with_client};
 use compute_interface::client::NodeClient;
 use compute_interface::terminal::{ExitStatus, print, print_error};
+use compute_split::GuestFailure;
 
 /// A video to make.
 pub struct NewVideo {

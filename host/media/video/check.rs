@@ -6,15 +6,14 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use anyhow::{Context as _, ensure};
 use parking_lot::Mutex;
 use tempfile::NamedTempFile;
 
+use super::plan::{Plan, PlannedStep};
 use super::proof::{self, VideoProof};
-use super::recipe::{Plan, PlannedStep, Recipe};
-use compute_base::digest::{Digest, Hasher};
+use compute_base::digest::Digest;
 use compute_base::key::PublicKey;
 use compute_base::random::random_below;
 use compute_proof::SliceProof;
@@ -24,9 +23,8 @@ use compute_slices::job::{RunSettings, limits_of};
 use compute_slices::verify::{
     self, GuestReader, JobInputs, NamedGuest, SliceSource, Verdict, Verifier,
 };
-
-/// Bytes that are hashed at once.
-const BUFFER_BYTES: u64 = 1 << 20;
+use compute_split::checks::{check_each, check_outputs, digest_of_file};
+use compute_split::recipe::Recipe;
 
 /// Tools and options of a check.
 pub struct VideoChecker<'a> {
@@ -133,7 +131,7 @@ impl Check<'_> {
             concatenated => concatenated?,
         };
         for verdict in [
-            proof.outputs(concatenated.as_file())?,
+            check_outputs(&proof.jobs, concatenated.as_file(), "the video")?,
             self.job(&proof.last, &plan.last, concatenated.path())?,
         ] {
             if verdict != Verdict::Agree {
@@ -143,7 +141,7 @@ impl Check<'_> {
         if !proof.is_made_of(video, concatenated.as_file())? {
             return Ok(disagrees("the video is not the output of the concatenation"));
         }
-        self.segments(sampled)
+        check_each(plan.jobs.len(), |index| self.segment(index, sampled.contains(&index)))
     }
 
     /// Runs the job of a proof again.
@@ -196,27 +194,8 @@ impl Check<'_> {
         Ok(guests.entry(digest).or_insert(NamedGuest::new("module", module)).clone())
     }
 
-    /// Runs the sampled segments and the audio again, on all cores. Of the other segments, the
-    /// digests of slice, program and arguments are compared.
-    fn segments(&self, sampled: &BTreeSet<usize>) -> anyhow::Result<Verdict> {
-        let next = AtomicUsize::new(0);
-        let found = Mutex::new(Ok(Verdict::Agree));
-        let work = || loop {
-            let index = next.fetch_add(1, Ordering::Relaxed);
-            let is_over = index >= self.plan.jobs.len();
-            if is_over || !matches!(*found.lock(), Ok(Verdict::Agree)) {
-                return;
-            }
-            match self.segment(index, sampled.contains(&index)) {
-                Ok(Verdict::Agree) => {}
-                other => *found.lock() = other,
-            }
-        };
-        let threads = compute_base::process::cores();
-        std::thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(work))));
-        found.into_inner()
-    }
-
+    /// Runs a sampled segment or the audio again. Of another segment, the digests of slice, program
+    /// and arguments are compared.
     fn segment(&self, index: usize, is_sampled: bool) -> anyhow::Result<Verdict> {
         let (job, proof) = (&self.plan.jobs[index], &self.proof.jobs[index]);
         let source = File::open(self.source)?;
@@ -266,7 +245,7 @@ impl VideoProof {
         let concatenated = self.concatenated(video)?;
         let concatenated = concatenated.as_file();
         Ok(digest_of_file(concatenated)? == input.blake3
-            && self.outputs(concatenated)? == Verdict::Agree
+            && check_outputs(&self.jobs, concatenated, "the video")? == Verdict::Agree
             && self.is_made_of(video, concatenated)?)
     }
 
@@ -285,28 +264,6 @@ impl VideoProof {
         Ok(concatenated)
     }
 
-    /// Compares the outputs of all segments with their proofs.
-    fn outputs(&self, concatenated: &File) -> anyhow::Result<Verdict> {
-        let (mut at, length) = (0_u64, concatenated.metadata()?.len());
-        for (index, proof) in self.jobs.iter().enumerate() {
-            let output = proof.output();
-            let end = at.checked_add(output.bytes).filter(|end| *end <= length);
-            let is_there = match end {
-                Some(end) => digest_of_range(concatenated, at, end)? == output.blake3,
-                None => false,
-            };
-            if !is_there {
-                let number = index + 1;
-                return Ok(disagrees(&format!("part {number} of the video is not the proven one")));
-            }
-            at += output.bytes;
-        }
-        Ok(match at == length {
-            true => Verdict::Agree,
-            false => disagrees("the video has more than the proven segments"),
-        })
-    }
-
     /// Returns whether `video` is what the last job has made of its slice.
     fn is_made_of(&self, video: &Path, concatenated: &File) -> anyhow::Result<bool> {
         let (found, output) = (digest_of_file(&File::open(video)?)?, self.last.output().blake3);
@@ -323,20 +280,4 @@ fn is_too_short(error: &io::Error) -> bool {
 
 fn disagrees(why: &str) -> Verdict {
     Verdict::Disagree(why.to_owned())
-}
-
-fn digest_of_file(file: &File) -> io::Result<Digest> {
-    digest_of_range(file, 0, file.metadata()?.len())
-}
-
-fn digest_of_range(file: &File, start: u64, end: u64) -> io::Result<Digest> {
-    let (mut hasher, mut buffer, mut at) =
-        (Hasher::default(), vec![0; BUFFER_BYTES as usize], start);
-    while at < end {
-        let chunk = &mut buffer[..(end - at).min(BUFFER_BYTES) as usize];
-        file.read_exact_at(chunk, at)?;
-        hasher.update(chunk);
-        at += chunk.len() as u64;
-    }
-    Ok(hasher.finish())
 }

@@ -11,18 +11,18 @@ use anyhow::Context as _;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::sync::Semaphore;
 
+use super::plan::{Plan, PlannedStep};
 use super::proof::{self, VideoProof};
-use super::recipe::{Plan, PlannedStep, Recipe};
-use super::segments::SegmentFiles;
 use compute_base::binary::Binary;
 use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
-use compute_base::storage::digest_of;
 use compute_batch::{BatchClient, of_workload, run_one};
 use compute_proof::SliceProof;
 use compute_slices::batch::{BatchFile, BatchRequest};
 use compute_slices::job::{LimitsChoice, MUX};
 use compute_slices::runner::{CacheSource, RunAnswer};
+use compute_split::recipe::Recipe;
+use compute_split::{GuestFailure, PartFiles};
 
 /// Videos that are converted in parallel: while one is concatenated, the segments of the next keep
 /// all cores busy.
@@ -60,11 +60,6 @@ pub enum VideoEvent {
     Stored { bytes: u64 },
 }
 
-/// The reason why a video cannot be converted, as a guest says it.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct GuestFailure(String);
-
 /// The segments of the new video have more bytes than its order allows.
 #[derive(Debug, thiserror::Error)]
 #[error("the new video has more than the {0} bytes that are allowed")]
@@ -92,7 +87,7 @@ pub struct ConcatenatedVideo {
     recipe: Option<Recipe>,
     /// The outputs of all segments, one after another.
     slice: File,
-    files: SegmentFiles,
+    files: PartFiles,
 }
 
 /// A converted segment, whose output is on disk.
@@ -132,7 +127,7 @@ impl VideoConverter {
         // 2. Transcode the segments in parallel.
         let directory = video.directory.to_owned();
         let conversion = Digest::of(&[&plan_bytes, video.name.as_bytes()].concat());
-        let files = blocking(move || SegmentFiles::open(&directory, &conversion)).await??;
+        let files = blocking(move || PartFiles::open(&directory, &conversion)).await??;
         let jobs = stream::iter(0..plan.jobs.len())
             .map(|index| self.convert_segment(video, &files, &plan, index, report));
         let mut bytes_left = video.bytes_max;
@@ -174,7 +169,7 @@ impl VideoConverter {
     async fn convert_segment(
         &self,
         video: VideoOrder<'_>,
-        files: &SegmentFiles,
+        files: &PartFiles,
         plan: &Plan,
         index: usize,
         report: &(dyn Fn(VideoEvent) + Sync),
@@ -187,8 +182,7 @@ impl VideoConverter {
         let to = files.clone();
         let written = blocking(move || -> std::io::Result<Option<Digest>> {
             to.write_slice(index, &slice, &source)?;
-            let there = || File::open(to.output(index)).and_then(|mut file| digest_of(&mut file));
-            Ok(is_used.then(|| there().ok()).flatten())
+            Ok(is_used.then(|| to.known_output(index)).flatten())
         });
         let known = written.await?.context("cannot write a segment of the video")?;
         report(VideoEvent::Stored { bytes: files.bytes() });
@@ -201,14 +195,7 @@ impl VideoConverter {
             }
             answer => answer?,
         };
-        let result = answer.result.clone();
-        let to = files.clone();
-        blocking(move || match &result.output {
-            Some(output) => to.write_output(index, &output[..]),
-            None => Ok(()),
-        })
-        .await?
-        .context("cannot write a converted segment")?;
+        files.keep(index, &answer).await?;
         report(VideoEvent::Stored { bytes: files.bytes() });
         let was_there = answer.source != CacheSource::Run;
         report(VideoEvent::Finished { frames: job.frames.into(), was_there });

@@ -9,7 +9,7 @@ use compute_proof::Claim;
 use tempfile::NamedTempFile;
 
 use super::converter::{VideoConverter, VideoOrder};
-use super::recipe::{Plan, PlannedJob, PlannedStep};
+use super::plan::{Plan, PlannedJob, PlannedStep};
 
 pub async fn estimate(
     converter: &VideoConverter,

@@ -1,28 +1,19 @@
 //! Proof of a video: the proofs of all its jobs, and what is needed to check that they fit
 //! together.
-//!
-//! The file is [`MAGIC`], and then the [`StoredVideoProof`] serialized by postcard, compressed by
-//! gzip. The last byte of the magic is the version.
 
 use std::fs::File;
-use std::io::{self, Read as _, Write as _};
+use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
-use flate2::Compression;
-use flate2::read::GzDecoder;
-use flate2::write::GzEncoder;
 use serde::{Deserialize, Serialize};
 
-use super::recipe::{Piece, Plan, PlannedStep, Recipe};
+use super::plan::{Plan, PlannedStep};
 use compute_base::digest::Digest;
 use compute_proof::SliceProof;
-
-const MAGIC: [u8; 8] = *b"FLMPROF1";
-
-/// Longest contents: a day of video has some ten million frames and packets.
-const BYTES_MAX: u64 = 512 << 20;
+use compute_split::container::ProofContainer;
+use compute_split::recipe::{Piece, Recipe};
 
 /// Bytes that are copied at once.
 const BUFFER_BYTES: u64 = 1 << 20;
@@ -57,8 +48,10 @@ pub struct VideoProof {
 }
 
 impl VideoProof {
+    pub const CONTAINER: ProofContainer = ProofContainer { magic: *b"FLMPROF1" };
+
     pub fn to_bytes(&self) -> io::Result<Vec<u8>> {
-        let contents = StoredVideoProof {
+        Self::CONTAINER.to_bytes(&StoredVideoProof {
             to: self.to.clone(),
             split: self.split.to_bytes(),
             plan: self.plan.clone(),
@@ -66,32 +59,17 @@ impl VideoProof {
             last: self.last.to_bytes(),
             recipe: self.recipe.clone(),
             rest: self.rest.clone(),
-        };
-        let contents = postcard::to_allocvec(&contents).map_err(io::Error::other)?;
-        let mut bytes = GzEncoder::new(MAGIC.to_vec(), Compression::default());
-        bytes.write_all(&contents)?;
-        bytes.finish()
+        })
     }
 
-    /// Returns whether a regular file begins like the proof of a video. A pipe is left unread.
+    /// Returns whether a regular file begins like the proof of a video.
     pub fn is_at(path: &Path) -> bool {
-        let mut start = [0; MAGIC.len()];
-        let mut read = || File::open(path).and_then(|mut file| file.read_exact(&mut start));
-        path.is_file() && read().is_ok() && Self::is_begun_by(&start)
-    }
-
-    pub fn is_begun_by(bytes: &[u8]) -> bool {
-        bytes.starts_with(&MAGIC)
+        Self::CONTAINER.is_at(path)
     }
 
     pub fn read(path: &Path) -> anyhow::Result<Self> {
-        let mut file = File::open(path)?;
-        file.read_exact(&mut [0; MAGIC.len()])?;
-        let mut contents = Vec::new();
-        GzDecoder::new(file).take(BYTES_MAX + 1).read_to_end(&mut contents)?;
-        ensure!(contents.len() as u64 <= BYTES_MAX, "it has more than {BYTES_MAX} bytes");
         let StoredVideoProof { to, split, plan, jobs, last, recipe, rest } =
-            postcard::from_bytes(&contents).context("it is damaged")?;
+            Self::CONTAINER.read(path)?;
         Ok(Self {
             to,
             split: SliceProof::read(&split)?,
@@ -159,7 +137,7 @@ pub fn restore(
     to: &File,
 ) -> anyhow::Result<()> {
     let (mut at, mut buffer) = (0, vec![0; BUFFER_BYTES as usize]);
-    for piece in recipe.pieces() {
+    for piece in &recipe.0 {
         match piece {
             Piece::Literal(literal) => at += literal.len() as u64,
             Piece::Range { offset, bytes } => {
@@ -190,7 +168,7 @@ fn gaps(recipe: &Recipe, bytes: u64) -> Vec<(u64, u64)> {
         Piece::Literal(_) => None,
         Piece::Range { offset, bytes } => Some((*offset, offset + bytes)),
     };
-    let mut ranges: Vec<(u64, u64)> = recipe.pieces().iter().filter_map(range).collect();
+    let mut ranges: Vec<(u64, u64)> = recipe.0.iter().filter_map(range).collect();
     ranges.sort_unstable();
     let (mut gaps, mut at) = (Vec::new(), 0);
     for (start, end) in ranges.into_iter().chain([(bytes, bytes)]) {

@@ -1,4 +1,4 @@
-//! Native code in a file in memory, which workers map.
+//! Native code in a file, which workers map.
 
 use std::fs::File;
 use std::io::{self, Read, Write as _};
@@ -7,12 +7,16 @@ use std::os::fd::{AsFd, BorrowedFd};
 use rustix::fs::{MemfdFlags, SealFlags, fcntl_add_seals, memfd_create};
 
 use crate::engine::CodeTier;
+use crate::error::SandboxError;
+use crate::mapped::FileStamp;
 
-/// Native code that no process can change any more. All workers share its pages.
+/// Native code that is sealed, or whose changes show. All workers share its pages.
 pub struct CodeFile {
     file: File,
     bytes: u64,
     tier: CodeTier,
+    /// The stamp of a file on disk when its content was checked.
+    stamp: Option<FileStamp>,
 }
 
 /// Bytes that are copied at once. They stay in the CPU's cache, so whoever hashes them on the
@@ -42,7 +46,25 @@ impl CodeFile {
         }
         let seals = SealFlags::WRITE | SealFlags::GROW | SealFlags::SHRINK | SealFlags::SEAL;
         fcntl_add_seals(&file, seals)?;
-        Ok(Self { file, bytes, tier })
+        Ok(Self { file, bytes, tier, stamp: None })
+    }
+
+    /// Takes a file on disk, whose content was right when it had `stamp`.
+    pub const fn in_place(file: File, stamp: FileStamp, tier: CodeTier) -> Self {
+        Self { file, bytes: stamp.bytes, tier, stamp: Some(stamp) }
+    }
+
+    /// Checks that the code has not changed. Nothing that it has computed counts before that.
+    ///
+    /// # Errors
+    ///
+    /// [`SandboxError::AssetChanged`].
+    pub fn check(&self) -> Result<(), SandboxError> {
+        match self.stamp.is_none_or(|stamp| FileStamp::of(&self.file).is_ok_and(|now| now == stamp))
+        {
+            true => Ok(()),
+            false => Err(SandboxError::AssetChanged("the cached code of the module".to_owned())),
+        }
     }
 
     /// Returns the length of the code.

@@ -27,7 +27,7 @@ use crate::error::SandboxError;
 use crate::guest_engine::{GuestEngine, LoadedProgram};
 use crate::mapped::receive_assets;
 use crate::native::NativeCode;
-use crate::snapshot::{SnapshotMemory, SnapshotProgram, SnapshotWanted};
+use crate::snapshot::{SnapshotMemory, SnapshotProgram, SnapshotWanted, run_with_hidden_state};
 use crate::streaming::{OutputListener, with_listener};
 use crate::threads::with_guest_stack;
 use crate::worker::{self, Bounds, Hello, ProcessPurpose};
@@ -199,8 +199,8 @@ fn receive_program<'a>(
         return Ok(None);
     };
     let load = |engine: &GuestEngine, file| {
-        // SAFETY: the host sends the output of its compiler, in a sealed file. The digest shows
-        // that both have the same engine settings.
+        // SAFETY: the host sends the output of its compiler, and discards the results if the file
+        // changes. The digest shows that both have the same engine settings.
         unsafe { engine.load_file(file) }.map_err(io::Error::other)
     };
     let TierEngine { running: engine, restoring } = engine;
@@ -242,6 +242,9 @@ impl Worker<'_> {
         let run = || match (snapshots.as_mut(), wanted) {
             (Some(snapshots), Some(wanted)) => {
                 snapshots.run(engine, program, invocation, wanted, started)
+            }
+            (None, _) if !program.exports_whole_state() => {
+                (run_with_hidden_state(engine, program, invocation), false)
             }
             _ => (engine.run(program, invocation), false),
         };

@@ -20,19 +20,34 @@ const F_SETSIG: libc::c_int = 10;
 /// The metadata that a write changes. Times are in seconds and nanoseconds.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct FileStamp {
+    /// Length of the file.
     pub bytes: u64,
+    inode: (u64, u64),
     mtime: (i64, i64),
     ctime: (i64, i64),
 }
 
 impl FileStamp {
+    /// Reads the stamp of a file.
+    ///
+    /// # Errors
+    ///
+    /// The system cannot tell the metadata.
     pub fn of(file: &File) -> io::Result<Self> {
         let metadata = file.metadata()?;
         Ok(Self {
             bytes: metadata.len(),
+            inode: (metadata.dev(), metadata.ino()),
             mtime: (metadata.mtime(), metadata.mtime_nsec()),
             ctime: (metadata.ctime(), metadata.ctime_nsec()),
         })
+    }
+
+    /// Returns the stamp as bytes, to recognise the file in another process.
+    pub fn to_bytes(self) -> Vec<u8> {
+        let Self { bytes, inode: (device, inode), mtime, ctime } = self;
+        let times = [mtime.0, mtime.1, ctime.0, ctime.1].map(i64::cast_unsigned);
+        [bytes, device, inode].into_iter().chain(times).flat_map(u64::to_le_bytes).collect()
     }
 
     /// Ignores the ctime, which no program can set back, but which also changes when the file is

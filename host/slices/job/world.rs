@@ -60,7 +60,8 @@ impl WorldChoice {
     }
 }
 
-fn parse_variable(text: &str) -> Result<String, String> {
+/// Checks that a variable has the form `NAME=VALUE`.
+pub fn parse_variable(text: &str) -> Result<String, String> {
     match text.split_once('=') {
         Some((name, _)) if !name.is_empty() => Ok(text.to_owned()),
         _ => Err("NAME=VALUE is expected, such as LANG=C".to_owned()),

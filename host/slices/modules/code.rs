@@ -6,6 +6,9 @@
 //! not on a file that could change in between. Every other file there is replaced by newly compiled
 //! code.
 //!
+//! A command lets its workers map long code in place, as they map assets. Beside such a file is its
+//! *seal*: the MAC of its metadata when its content was checked. So later commands read none of it.
+//!
 //! A file counts for each tenant that compiled or loaded it, and is deleted with the last of them.
 //! The tenant with the most bytes loses files first. So one token's modules do not evict the code
 //! that another token's modules run on.
@@ -14,6 +17,7 @@ mod users;
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write as _};
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::{Duration, SystemTime};
@@ -25,6 +29,7 @@ use crate::base::digest::MacVerifier;
 use crate::base::private_file;
 use crate::digest::{Digest, MacKey};
 use crate::job::Tenant;
+use crate::sandbox::mapped::{FileStamp, MAPPED_BYTES_MIN};
 use crate::sandbox::{CODE_BYTES_MAX, NativeCode};
 
 const MAC_BYTES: usize = 32;
@@ -63,28 +68,59 @@ impl CompiledCode {
         tenant: &Tenant,
         load: impl FnOnce(&mut dyn Read, usize) -> Result<T, E>,
     ) -> Option<T> {
-        let mut file = private_file::open(&self.path(name), OpenOptions::new().read(true)).ok()?;
-        let len = file
-            .metadata()
-            .ok()?
-            .len()
-            .checked_sub(MAC_BYTES as u64)
-            .filter(|len| *len <= CODE_BYTES_MAX)?;
-        let mut mac = [0; MAC_BYTES];
-        file.read_exact(&mut mac).ok()?;
-        let mut code =
-            VerifiedReader { code: (&file).take(len), verifier: self.key.verifier(name) };
-        let loaded = load(&mut code, len as usize).ok()?;
-        if !code.verifier.verifies(mac) {
-            return None;
-        }
-        // These times are the order of use. If the time cannot be set, a later compilation is the
-        // only cost.
-        let _ = file.set_modified(SystemTime::now());
-        if let Some(users) = self.users.get() {
-            self.record_use(&mut users.lock(), tenant, name, len + MAC_BYTES as u64);
-        }
+        let file = self.open(name)?;
+        let loaded = self.read_verified(&file, name, load)?;
+        self.touch(&file, name, tenant);
         Some(loaded)
+    }
+
+    /// Opens long code under `name` for workers to map, if this node wrote it and changes will
+    /// show.
+    pub fn map(&self, name: &Digest, tenant: &Tenant) -> Option<(File, FileStamp)> {
+        let file = self.open(name)?;
+        let stamp = FileStamp::of(&file).ok().filter(|stamp| stamp.bytes >= MAPPED_BYTES_MIN)?;
+        let (sealed, path) =
+            (Digest::in_domain(SEAL_DOMAIN, name.as_bytes()), self.seal_path(name));
+        let seal =
+            private_file::read(&path, MAC_BYTES as u64).ok().and_then(|it| it.try_into().ok());
+        if !seal.is_some_and(|seal| self.key.verifies(&sealed, &stamp.to_bytes(), seal)) {
+            stamp.will_show_writes(&file).then_some(())?;
+            self.read_verified(&file, name, |code, _| io::copy(code, &mut io::sink()))?;
+            FileStamp::of(&file).ok().filter(|now| *now == stamp)?;
+            // Without the seal, the next command reads the file again.
+            let _ = private_file::replace(&path, &self.key.mac(&sealed, &stamp.to_bytes()));
+        }
+        self.touch(&file, name, tenant);
+        Some((file, stamp))
+    }
+
+    fn open(&self, name: &Digest) -> Option<File> {
+        private_file::open(&self.path(name), OpenOptions::new().read(true)).ok()
+    }
+
+    /// Reads a file, which is the code and then its MAC.
+    fn read_verified<T, E>(
+        &self,
+        file: &File,
+        name: &Digest,
+        load: impl FnOnce(&mut dyn Read, usize) -> Result<T, E>,
+    ) -> Option<T> {
+        let len = file.metadata().ok()?.len().checked_sub(MAC_BYTES as u64);
+        let (len, mut mac) = (len.filter(|len| *len <= CODE_BYTES_MAX)?, [0; MAC_BYTES]);
+        file.read_exact_at(&mut mac, len).ok()?;
+        let mut code = VerifiedReader { code: file.take(len), verifier: self.key.verifier(name) };
+        let loaded = load(&mut code, len as usize).ok()?;
+        code.verifier.verifies(mac).then_some(loaded)
+    }
+
+    /// Records a use of a file. The times of files, or of their seals, are the order of use. If the
+    /// time cannot be set, a later compilation is the only cost.
+    fn touch(&self, file: &File, name: &Digest, tenant: &Tenant) {
+        let seal = private_file::open(&self.seal_path(name), OpenOptions::new().read(true));
+        let _ = seal.as_ref().unwrap_or(file).set_modified(SystemTime::now());
+        if let (Some(users), Ok(metadata)) = (self.users.get(), file.metadata()) {
+            self.record_use(&mut users.lock(), tenant, name, metadata.len());
+        }
     }
 
     /// Returns whether its directory exists.
@@ -142,13 +178,14 @@ impl CompiledCode {
         while let Some(unused) = users.evict(self.bytes_max) {
             let _ = fs::remove_file(self.path(&unused));
             let _ = fs::remove_file(self.cost_path(&unused));
+            let _ = fs::remove_file(self.seal_path(&unused));
         }
     }
 
     fn write(&self, name: &Digest, code: &[u8]) -> io::Result<()> {
         let mut file = private_file::temporary_in(&self.directory, TEMPORARY)?;
-        file.write_all(&self.key.mac(name, code))?;
         file.write_all(code)?;
+        file.write_all(&self.key.mac(name, code))?;
         // The timestamp that the system sets comes from a coarser clock than the one of `load`.
         file.as_file().set_modified(SystemTime::now())?;
         file.persist(self.path(name))?;
@@ -165,11 +202,9 @@ impl CompiledCode {
             let digest = name.to_str().and_then(|name| name.strip_suffix(SUFFIX)?.parse().ok());
             match (digest, entry.metadata()) {
                 (Some(digest), Ok(metadata)) => {
-                    found.push((
-                        metadata.modified().unwrap_or(SystemTime::UNIX_EPOCH),
-                        digest,
-                        metadata.len(),
-                    ));
+                    let seal = fs::metadata(self.seal_path(&digest)).and_then(|it| it.modified());
+                    let used = metadata.modified().ok().max(seal.ok());
+                    found.push((used.unwrap_or(SystemTime::UNIX_EPOCH), digest, metadata.len()));
                 }
                 _ if name.to_str().is_some_and(|name| name.starts_with(TEMPORARY)) => {
                     drop(fs::remove_file(entry.path()))
@@ -187,6 +222,10 @@ impl CompiledCode {
 
     fn path(&self, name: &Digest) -> PathBuf {
         path_in(&self.directory, name)
+    }
+
+    fn seal_path(&self, name: &Digest) -> PathBuf {
+        self.directory.join(format!("{name}{SEAL_SUFFIX}"))
     }
 
     fn cost_path(&self, name: &Digest) -> PathBuf {
@@ -215,184 +254,9 @@ fn path_in(directory: &Path, name: &Digest) -> PathBuf {
 const SUFFIX: &str = ".code";
 /// Suffix of the gas that baseline code has used.
 const COST_SUFFIX: &str = ".gas";
+const SEAL_SUFFIX: &str = ".seal";
+const SEAL_DOMAIN: &str = "compute-host code seal v1";
 const TEMPORARY: &str = ".new-";
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::job::{Workload, WorkloadGuest};
-    use crate::sandbox::Compiler;
-
-    struct CodeFixture {
-        directory: tempfile::TempDir,
-        code: Vec<u8>,
-    }
-
-    impl CodeFixture {
-        fn new() -> Self {
-            let WorkloadGuest::Admitted(module) = Workload::Transcode.module() else {
-                unreachable!()
-            };
-            let code = Compiler::in_process().unwrap().compile(module).unwrap();
-            Self { directory: tempfile::tempdir().unwrap(), code }
-        }
-
-        fn files(&self, secret: u8, files_max: u64) -> CompiledCode {
-            let bytes = self.code.len() as u64 + MAC_BYTES as u64;
-            CompiledCode::new(
-                self.directory.path().to_owned(),
-                MacKey::new([secret; 32]),
-                files_max * bytes,
-            )
-        }
-
-        /// Returns those of the named files that exist.
-        fn existing(&self, names: &[Digest]) -> Vec<Digest> {
-            let exists = |name: &&Digest| path_in(self.directory.path(), name).exists();
-            names.iter().filter(exists).copied().collect()
-        }
-    }
-
-    #[test]
-    fn one_process_at_a_time_compiles_a_module() {
-        let fixture = CodeFixture::new();
-        let files = fixture.files(1, 10);
-        let claim = files.claim(&name("a"));
-        assert!(claim.is_some() && files.claim(&name("a")).is_none());
-        assert!(files.claim(&name("b")).is_some(), "another module");
-        drop(claim);
-        assert!(files.claim(&name("a")).is_some());
-    }
-
-    #[test]
-    fn a_compilation_is_attempted_again_only_after_a_pause() {
-        let fixture = CodeFixture::new();
-        let attempt = |text, pause| fixture.files(1, 10).begin_attempt(&name(text), pause);
-        assert!(attempt("a", Duration::MAX));
-        assert!(!attempt("a", Duration::MAX));
-        assert!(attempt("b", Duration::MAX), "another module");
-        assert!(attempt("a", Duration::ZERO));
-    }
-
-    fn name(text: &str) -> Digest {
-        Digest::of(text.as_bytes())
-    }
-
-    /// Returns whether a stored program is still loaded after `damage`.
-    fn loads_after(damage: impl FnOnce(&Path)) -> bool {
-        let fixture = CodeFixture::new();
-        let files = fixture.files(1, 10);
-        files.store(&name("a"), &fixture.code, &Tenant::OWNER);
-        damage(&files.path(&name("a")));
-        let loaded = files.read(&name("a"), &Tenant::OWNER).is_some();
-        files.store(&name("a"), &fixture.code, &Tenant::OWNER);
-        assert!(files.read(&name("a"), &Tenant::OWNER).is_some(), "the damaged file is replaced");
-        loaded
-    }
-
-    #[test]
-    fn only_code_that_this_node_stored_is_loaded() {
-        assert!(loads_after(|_| {}));
-        assert!(!loads_after(|path| fs::remove_file(path).unwrap()));
-        assert!(!loads_after(|path| fs::write(path, b"").unwrap()));
-        for at in [0, MAC_BYTES, MAC_BYTES + 5000] {
-            assert!(!loads_after(|path| {
-                let mut bytes = fs::read(path).unwrap();
-                bytes[at] ^= 1;
-                fs::write(path, bytes).unwrap();
-            }));
-        }
-        assert!(!loads_after(|path| {
-            let bytes = fs::read(path).unwrap();
-            fs::write(path, &bytes[..bytes.len() - 1]).unwrap();
-        }));
-    }
-
-    #[test]
-    fn code_with_another_name_or_mac_is_not_loaded() {
-        let fixture = CodeFixture::new();
-        let files = fixture.files(1, 10);
-        files.store(&name("a"), &fixture.code, &Tenant::OWNER);
-        fs::copy(files.path(&name("a")), files.path(&name("b"))).unwrap();
-        assert!(files.read(&name("b"), &Tenant::OWNER).is_none(), "the file has another name");
-        assert!(
-            fixture.files(2, 10).read(&name("a"), &Tenant::OWNER).is_none(),
-            "the file has the MAC of another node"
-        );
-    }
-
-    #[test]
-    fn the_least_recently_used_code_is_evicted_first() {
-        let fixture = CodeFixture::new();
-        let names: Vec<Digest> = ["a", "b", "c", "d", "e"].into_iter().map(name).collect();
-        let files = fixture.files(1, 3);
-        for name in &names[..3] {
-            files.store(name, &fixture.code, &Tenant::OWNER);
-        }
-        assert_eq!(fixture.existing(&names), names[..3]);
-        files.read(&names[0], &Tenant::OWNER).unwrap();
-        files.store(&names[3], &fixture.code, &Tenant::OWNER);
-        assert_eq!(fixture.existing(&names), [names[0], names[2], names[3]]);
-
-        let files = fixture.files(1, 3);
-        files.read(&names[0], &Tenant::OWNER).unwrap();
-        files.store(&names[4], &fixture.code, &Tenant::OWNER);
-        assert_eq!(fixture.existing(&names), [names[0], names[3], names[4]]);
-
-        // The limit is below what exists.
-        let files = fixture.files(1, 1);
-        files.store(&names[1], &fixture.code, &Tenant::OWNER);
-        assert_eq!(fixture.existing(&names), [names[1]]);
-    }
-
-    #[test]
-    fn the_code_of_one_token_does_not_evict_anothers() {
-        let fixture = CodeFixture::new();
-        let [mallory, bob]: [Tenant; 2] = ["mallory", "bob"].map(|name| name.parse().unwrap());
-        let of = |owner: &str| -> Vec<Digest> {
-            (0..20).map(|number| name(&format!("{owner} {number}"))).collect()
-        };
-        let (own, flood) = (of("bob"), of("mallory"));
-        let files = fixture.files(1, 10);
-        let store = |names: &[Digest], tenant: &Tenant| {
-            names.iter().for_each(|name| files.store(name, &fixture.code, tenant))
-        };
-        store(&own[..3], &bob);
-        store(&flood, &mallory);
-        assert_eq!(fixture.existing(&own), own[..3]);
-        assert_eq!(fixture.existing(&flood), flood[13..], "mallory loses its oldest files");
-        // A use by another tenant, before or after, changes nothing.
-        files.read(&own[0], &mallory).unwrap();
-        files.read(&flood[19], &bob).unwrap();
-        store(&flood[..13], &mallory);
-        assert_eq!(fixture.existing(&own), own[..3]);
-        assert!(fixture.existing(&flood).contains(&flood[19]));
-        // No tenant has more than its share permanently.
-        store(&own, &bob);
-        assert_eq!((fixture.existing(&own).len(), fixture.existing(&flood).len()), (5, 5));
-    }
-
-    #[test]
-    fn after_a_restart_code_counts_for_its_next_user() {
-        let fixture = CodeFixture::new();
-        let [mallory, bob]: [Tenant; 2] = ["mallory", "bob"].map(|name| name.parse().unwrap());
-        let all: Vec<Digest> = (0..20).map(|number| name(&format!("{number}"))).collect();
-        let files = fixture.files(1, 6);
-        all[..6].iter().for_each(|name| files.store(name, &fixture.code, &mallory));
-        let files = fixture.files(1, 6);
-        files.store(&all[6], &fixture.code, &mallory);
-        files.read(&all[1], &bob).unwrap();
-        all[7..].iter().for_each(|name| files.store(name, &fixture.code, &mallory));
-        // Files that no tenant has used since have one owner's share.
-        assert_eq!(fixture.existing(&all), [&all[1..2], &all[4..6], &all[17..]].concat());
-    }
-
-    #[test]
-    fn files_of_an_interrupted_write_are_removed() {
-        let fixture = CodeFixture::new();
-        let left = fixture.directory.path().join(format!("{TEMPORARY}abc"));
-        fs::write(&left, b"half").unwrap();
-        fixture.files(1, 3).store(&name("a"), &fixture.code, &Tenant::OWNER);
-        assert!(!left.exists());
-    }
-}
+mod tests;

@@ -1,12 +1,12 @@
 //! `/v1/slices`: runs a guest on a slice, and returns the output and its proof.
 
 pub mod upload;
-mod query;
+pub mod query;
 pub mod media;
 pub(crate) mod output;
 pub mod tasks;
 pub mod events;
-pub(super) mod handler;
+pub mod handler;
 
 use std::sync::Arc;
 
@@ -195,7 +195,7 @@ fn is_default_type_of_curl(headers: &HeaderMap) -> bool {
 
 /// Refuses a tree that a program would misread. Only a job that has one keeps this thread for so
 /// long that another must do its other work.
-fn check_tree(settings: &RunSettings) -> Result<(), HttpProblem> {
+pub fn check_tree(settings: &RunSettings) -> Result<(), HttpProblem> {
     if !settings.has_tree() {
         return Ok(());
     }
@@ -403,7 +403,7 @@ pub async fn proof(
     Ok(proof_response(&proof, format))
 }
 
-fn of_run_with(error: &RunError, remedies: &Remedies) -> HttpProblem {
+pub fn of_run_with(error: &RunError, remedies: &Remedies) -> HttpProblem {
     of_run(error).with(|body| body.detail = remedies.in_message(&body.detail).into())
 }
 

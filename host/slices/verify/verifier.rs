@@ -1,6 +1,7 @@
 //! `Verifier`: runs jobs in child processes, and keeps the code that they compiled.
 
 use std::path::PathBuf;
+use std::sync::LazyLock;
 
 use super::child::{self, JobAnswer};
 use super::job::EngineJob;
@@ -13,23 +14,31 @@ use crate::sandbox::EngineKind;
 /// tenth of a second.
 const KEPT_BYTES_MIN: usize = 64 << 10;
 
+/// Opens the cache of code, if there can be one.
+pub type CodeOpener = Box<dyn FnOnce() -> Option<CompiledCode> + Send>;
+
 /// Runs jobs on each engine, in a confined process for each job.
 pub struct Verifier {
     program: PathBuf,
-    code: Option<CompiledCode>,
+    code: LazyLock<Option<CompiledCode>, CodeOpener>,
 }
 
 impl Verifier {
     /// `program` must be the same binary as this `node`. Without `code`, each job compiles its
     /// module.
     pub fn new(program: impl Into<PathBuf>, code: Option<CompiledCode>) -> Self {
-        Self { program: program.into(), code }
+        Self::opening(program, Box::new(|| code))
+    }
+
+    /// Does the same, but opens the cache only when a module is worth it.
+    pub fn opening(program: impl Into<PathBuf>, open: CodeOpener) -> Self {
+        Self { program: program.into(), code: LazyLock::new(open) }
     }
 
     /// Returns the result of each run, with the memory if it was requested.
     pub(super) fn run(&self, job: &EngineJob) -> Vec<JobAnswer> {
         let is_kept = job.engine != EngineKind::Wasmi && job.module.len() >= KEPT_BYTES_MIN;
-        let Some(files) = self.code.as_ref().filter(|_| is_kept) else {
+        let Some(files) = is_kept.then(|| self.code.as_ref()).flatten() else {
             return child::run(&self.program, job).0;
         };
         let name = code_name(job);

@@ -16,7 +16,7 @@ pub struct Limit {
     pub what: &'static str,
     /// The value in [`GateLimits::DEFAULT`].
     pub default: u64,
-    /// The largest value that the config can set: the default, unless the limit has an `up to`.
+    /// The largest value that the config can set.
     pub highest: u64,
     /// Why the limit exists.
     pub reason: &'static str,
@@ -26,7 +26,7 @@ pub struct Limit {
 
 macro_rules! limits {
     ($(
-        $name:ident $key:ident = $default:expr $(, up to $highest:expr)?;
+        $name:ident $key:ident = $default:expr;
         $what:literal; $reason:literal; $hint:literal
     )*) => {
         /// The name of a limit.
@@ -68,18 +68,14 @@ macro_rules! limits {
         }
 
         /// All limits, in the order of [`LimitName`].
-        pub static LIMITS: &[Limit] = &[$({
-            let highest = $default;
-            $(let highest = { let _ = highest; $highest };)?
-            Limit {
-                name: LimitName::$name,
-                key: stringify!($key),
-                what: $what,
-                default: $default,
-                highest,
-                reason: $reason,
-                hint: $hint,
-            }
+        pub static LIMITS: &[Limit] = &[$(Limit {
+            name: LimitName::$name,
+            key: stringify!($key),
+            what: $what,
+            default: $default,
+            highest: $default,
+            reason: $reason,
+            hint: $hint,
         }),*];
     };
 }
@@ -117,14 +113,14 @@ impl LimitName {
 }
 
 limits! {
-    ModuleBytes module_bytes = 32 << 20, up to 64 << 20; "bytes without data and custom sections";
-        "bounds all other work on the module; an ONNX runtime has 20 MB";
+    ModuleBytes module_bytes = 128 << 20; "bytes without data and custom sections";
+        "bounds all other work on the module; Python with its data packages has 74 MB";
         "build with optimisation for size; link only what the guest uses"
     DataBytes data_bytes = 64 << 20; "bytes in the data section";
         "the compiler has several copies of them; a Ruby with its library has 40 MB";
         "pass large data as an asset"
 
-    MeteredBytes metered_bytes = 256 << 20; "bytes in metered form, without data";
+    MeteredBytes metered_bytes = 768 << 20; "bytes in metered form, without data";
         "the compiler gets the metered module, which is usually two to three times as long";
         "use fewer floating-point operations whose results are stored or read as integers; split \
         the module"
@@ -149,7 +145,7 @@ limits! {
         "names are displayed and compared; those of C++ are long";
         "shorten the name"
 
-    Functions functions = 100_000; "functions";
+    Functions functions = 400_000; "functions";
         "the compiler needs 5 KB for each, even for an empty one";
         "link only what the guest uses (`lto`, `--gc-sections`)"
     Globals globals = 20_000; "globals";
@@ -158,7 +154,7 @@ limits! {
     Tables tables = 32; "tables";
         "the engine reserves that many for each guest";
         "use one table for all indirect calls"
-    TableElements table_elements = 100_000; "initial elements in tables, summed";
+    TableElements table_elements = 400_000; "initial elements in tables, summed";
         "tables take host memory that the job's memory limit does not cover";
         "link only the functions that the guest calls indirectly"
     MemoryPages memory_pages = 65_536; "initial memory pages of 64 KiB";
@@ -168,7 +164,7 @@ limits! {
     DataSegments data_segments = 100_000; "data segments";
         "the standard's own limit for browsers; the meter joins them for the compiler";
         "let the linker merge them"
-    ElementItems element_items = 100_000; "items in element segments, summed";
+    ElementItems element_items = 400_000; "items in element segments, summed";
         "each is a reference that the host creates when the guest starts";
         "link only the functions that the guest calls indirectly"
 

@@ -139,10 +139,7 @@ impl Refusal {
         match &self.rule {
             Rule::Limit { name, .. } => name.limit().hint,
             Rule::Invalid { message } => feature_hint(message),
-            Rule::Component { .. } => {
-                "the node runs components for `wasi:cli/command` and `wasi:http/proxy` of WASI 0.2, \
-                and modules for WASI preview 1 (`--target wasm32-wasip1`)"
-            }
+            Rule::Component { .. } => "docs/components.md lists what a component may use",
             Rule::Exceptions { .. } => {
                 "define each tag in the module, with no parameter or one i32, and keep each exnref in \
                 locals of one function, as LLVM does for C++ and `setjmp`"
@@ -155,7 +152,8 @@ impl Refusal {
             Rule::NoMemoryExport => "export the memory under the name `memory`",
             Rule::NoRunExport => {
                 "build a WASI command, or export a function `run` without parameters that returns \
-                an i32"
+                an i32; if `main` runs in `_initialize`, as with older Kotlin compilers, also \
+                export an empty function `_start`"
             }
             Rule::RunSignature { .. } => {
                 "`run` has no parameters and returns an i32: 0 for success, or a failure code"

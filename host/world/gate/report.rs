@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use compute_link::ComponentSummary;
 use compute_meter::{declares_tags, has_atomics};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -25,6 +26,12 @@ pub struct GateReport {
     pub imports: Vec<(String, String)>,
     /// Name of each export.
     pub exports: Vec<String>,
+    /// Signatures of the functions of a linked component that a job can invoke.
+    #[serde(default)]
+    pub functions: Vec<String>,
+    /// Imports of a linked component that trap when they are called.
+    #[serde(default)]
+    pub missing_imports: Vec<String>,
     /// Bytes of all function bodies.
     pub code_bytes: u64,
     /// Bytes in data segments.
@@ -101,6 +108,8 @@ impl GateReport {
             "memory_pages_max": self.memory_pages.and_then(|(_, max)| max),
             "imports": self.imports.iter().map(|(module, name)| import(module, name)).collect::<Vec<_>>(),
             "exports": self.exports,
+            "functions": self.functions,
+            "missing_imports": self.missing_imports,
             "features": self.features,
             "float_free": self.float_free,
             "used": self.used,
@@ -115,6 +124,8 @@ impl GateReport {
             kind: ProgramKind::Other,
             imports: Vec::new(),
             exports: Vec::new(),
+            functions: Vec::new(),
+            missing_imports: Vec::new(),
             code_bytes: 0,
             data_bytes: 0,
             memory_pages: None,
@@ -157,10 +168,13 @@ impl GateReport {
                 .map(|(name, _)| Cow::Borrowed(*name))
                 .collect()
         };
+        let ComponentSummary { functions, missing_imports } = ComponentSummary::of(wasm);
         Self {
             digest: Digest::of(wasm),
             bytes: wasm.len() as u64,
             kind,
+            functions,
+            missing_imports,
             features: is_valid.then(used_of),
             float_free: is_valid.then(|| !needs(WasmFeatures::FLOATS)),
             imports: listed(shape.imports),

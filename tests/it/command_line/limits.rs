@@ -112,7 +112,7 @@ fn an_endless_recursion_is_named_with_its_functions() {
         );
         here.file("program.wat", program(&body));
         let ran = here.run("compute run --module program.wat data");
-        assert!(ran.code == 1 && ran.stderr.contains("endless recursion"), "{ran:?}");
+        assert!(ran.code == 1 && ran.stderr.contains("the recursion is too deep"), "{ran:?}");
         assert!(expected.iter().all(|name| ran.stderr.contains(name)), "{ran:?}");
     }
 }

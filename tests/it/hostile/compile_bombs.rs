@@ -237,3 +237,18 @@ fn operators_with_long_code_are_refused_or_compile() {
         refused_or_compiles(attack, &format!("(func (param i32) {parts})"));
     }
 }
+
+/// The budget grows with the bytes of a module, and these have few for what they ask.
+#[test]
+fn modules_at_the_limits_of_the_gate_stay_within_the_budget() {
+    let GateLimits { functions, element_items, .. } = GateLimits::DEFAULT;
+    let table =
+        format!("(func $f) (table funcref (elem {}))", repeat(element_items as usize - 100, "$f "));
+    refused_or_compiles("a full table", &table);
+    let text = format!("(module {MEMORY} {RUN} {})", repeat(functions as usize - 1, "(func)"));
+    let compiler = Compiler::baseline_child(NODE).unwrap();
+    match compiler.prepare(&GateLimits::DEFAULT, wat::parse_str(text).unwrap()).err() {
+        None | Some(PrepareError::Sandbox(SandboxError::CompileLimit { .. })) => {}
+        Some(error) => panic!("empty functions: {error}"),
+    }
+}

@@ -157,3 +157,27 @@ fn a_dispute_sends_all_parts_of_its_job() {
     let lost = dispute(assets);
     assert!(lost.code == 1 && lost.stdout.starts_with("confirmed"), "{lost:?}");
 }
+
+#[test]
+fn the_false_part_of_a_split_job_is_refunded() {
+    let seller = Seller::started_by(TestNode::start_in);
+    seller.deposit("20", "first");
+    let maker = Workplace::new();
+    maker.file("data", "the first line\nthe second line\n");
+    maker.run("run --json --workload transcode --split 16 data --out .").output();
+    let path = maker.path("data.proof");
+    let mut split = compute_host::split::SplitProof::read(&path).unwrap();
+    let mut run = fixtures::execution(Outcome::Done, split.parts[1].proof().unwrap());
+    run.usage.gas = split.parts[1].claim().gas() + 1;
+    let job = split.parts[1].job().clone();
+    split.parts[1] = fixtures::proof(split.parts[1].slice_id().clone(), job, &run);
+    std::fs::write(&path, split.to_bytes().unwrap()).unwrap();
+    std::fs::remove_file(maker.path("data.output")).unwrap();
+
+    let seller = seller.sell(&split.parts[1..], TestNode::start_in);
+    let paths = [path, maker.path("data")].map(|path| path.display().to_string());
+    let disputed =
+        buyer_of(&seller).node(["account", "dispute", &paths[0], &paths[1], "--on", "studio"]);
+    assert!(disputed.code == 0 && disputed.stdout.starts_with("refuted"), "{disputed:?}");
+    assert_eq!(seller.kinds(), ["deposit", "charge", "refund"]);
+}

@@ -4,7 +4,8 @@ use data_encoding::BASE64;
 
 use super::access::{bearer, token};
 use crate::support::fixtures::{COPY, FAILING};
-use crate::support::{TestNode, Workplace, root};
+use crate::support::wasi::cat;
+use crate::support::{Message, TestNode, Workplace, blake3, root};
 
 /// Returns a guest whose output is `head` and then its slice.
 fn answering(head: &str) -> String {
@@ -56,12 +57,13 @@ fn a_handler_needs_the_permission_and_sees_no_credentials() {
         ("proxy-authorization", "secret"),
         ("cookie", "secret"),
         ("x-forwarded-for", "192.0.2.1"),
+        ("x-forwarded-prefix", "/forged"),
         ("accept", "text/html"),
     ];
     assert_eq!(
         node.request("PATCH /handlers/echo/a", &headers, b"body").text(),
-        "PATCH /a HTTP/1.1\r\naccept: text/html\r\nhost: localhost\r\nx-own: 1\r\n\
-        content-length: 4\r\n\r\nbody"
+        "PATCH /a HTTP/1.1\r\naccept: text/html\r\nhost: localhost\r\n\
+        x-forwarded-prefix: /handlers/echo\r\nx-own: 1\r\ncontent-length: 4\r\n\r\nbody"
     );
     node.request("GET /handlers/none", &headers, b"").is_error(404, "no_such_module");
 }
@@ -97,9 +99,15 @@ fn a_redirect_repeats_an_unsafe_method_only_in_the_handler() {
         ("DELETE", 307, "/v1/modules/a", Some("/handlers/moved/v1/modules/a")),
         ("GET", 302, "https://example.org/", Some("https://example.org/")),
         ("POST", 303, "next", Some("next")),
-        ("DELETE", 302, "http://localhost/v1/modules/a", None),
+        ("DELETE", 302, "HTTP://localhost/v1/a", Some("/handlers/moved/v1/a")),
+        ("GET", 308, "https://localhost?a", Some("/handlers/moved/?a")),
+        ("POST", 307, "//localhost//example.org", Some("/handlers/moved/example.org")),
+        ("POST", 307, "/handlers/moved/b", Some("/handlers/moved/b")),
+        ("POST", 307, "/handlers/moved2", Some("/handlers/moved/handlers/moved2")),
+        ("DELETE", 302, "http://localhost:80/v1/modules/a", None),
+        ("PUT", 307, "http://localhost/handlers/moved/../../v1/modules", None),
         ("POST", 308, "/%2E./.%2e/v1/modules", None),
-        ("POST", 307, "//localhost/v1/modules", None),
+        ("POST", 307, "//localhost.example.org/v1/modules", None),
         ("PUT", 307, "../../v1/modules", None),
     ] {
         node.add_module(
@@ -125,4 +133,102 @@ fn a_module_without_a_response_is_a_bad_gateway() {
         response.is_error(502, code);
         assert!(response.headers.contains_key("slice-id"));
     }
+}
+
+/// Returns a response as `curl -i` saves it.
+fn saved(response: &Message) -> String {
+    let headers = response.headers.iter().map(|(name, value)| format!("{name}: {value}\r\n"));
+    format!(
+        "HTTP/2 {} \r\n{}\r\n{}",
+        response.status(),
+        headers.collect::<String>(),
+        response.text()
+    )
+}
+
+#[test]
+fn a_third_party_verifies_a_saved_response() {
+    let (node, other) = (TestNode::start(), Workplace::new());
+    let module = answering("HTTP/1.1 201 \r\nset-cookie: a\r\nlocation: /new\r\n\r\nprice: 5\n");
+    node.add_module("shop", &module);
+    other.file("shop.wat", module);
+    other.file("body", "order");
+    let response = saved(&node.post("/handlers/shop", b"order"));
+    let verify = |response: String, body: &str| {
+        other.file("response", response);
+        other.run(&format!("verify response {body} --module shop.wat"))
+    };
+    verify(format!("HTTP/1.1 100 Continue\r\n\r\n{response}"), "body").is(0, "agree\n", "");
+    for (old, new, what) in [
+        ("price: 5", "price: 9", "the body"),
+        ("HTTP/2 201", "HTTP/2 200", "the status"),
+        ("shop/new", "shop/old", "the header `location`"),
+        ("slice-id:", "content-type: text/html\r\nslice-id:", "the header `content-type`"),
+    ] {
+        let expected = format!("disagree: {what} is not the proven one\n");
+        verify(response.replace(old, new), "body").is(1, &expected, "");
+    }
+    assert!(verify(response, "").stdout.starts_with("not comparable: the proof is of another"));
+}
+
+/// Returns a guest that writes `response` and then traps.
+fn trapping(response: &str) -> String {
+    let module = answering(response).replace("9999", "0");
+    module.strip_suffix("(i32.const 0)))").unwrap().to_owned() + "unreachable))"
+}
+
+#[test]
+fn head_has_the_length_of_get_or_none() {
+    let node = TestNode::start();
+    for (written, length) in
+        [("content-length: 26\r\n\r\n", Some("26")), ("\r\nabc", Some("3")), ("\r\n", None)]
+    {
+        node.add_module(
+            "file",
+            answering(&format!("HTTP/1.1 200 \r\n{written}")).replace("9999", "0"),
+        );
+        let response = node.request("HEAD /handlers/file", &[], b"");
+        assert_eq!(response.headers.get("content-length").map(|it| &**it), length, "{written}");
+    }
+}
+
+#[test]
+fn a_complete_response_is_delivered_after_a_trap() {
+    let node = TestNode::start();
+    for (written, status) in [
+        ("200 \r\ncontent-length: 3\r\n\r\nabc", 200),
+        ("204 \r\n\r\n", 204),
+        ("200 \r\ncontent-length: 4\r\n\r\nabc", 502),
+        ("200 \r\n\r\nabc", 502),
+    ] {
+        node.add_module("late", trapping(&format!("HTTP/1.1 {written}")));
+        let response = node.get("/handlers/late");
+        assert_eq!(
+            (response.status(), &*response.headers["slice-outcome"]),
+            (status, "trap_unreachable")
+        );
+    }
+}
+
+#[test]
+fn the_owner_gives_a_handler_files_variables_and_the_time() {
+    let node = TestNode::start();
+    node.add_module("site", cat("page"));
+    let proof_of = |response: &Message| {
+        node.get(&format!("/v1/proofs/{}", response.headers["slice-id"])).json()["job"]["world"]
+            .clone()
+    };
+    for text in ["first", "second"] {
+        node.here.file("public/page", format!("HTTP/1.1 200 \r\n\r\n{text}"));
+        node.here.run("module configure site --root public --env A=b --request-time").output();
+        let response = node.get("/handlers/site");
+        let world = proof_of(&response);
+        assert_eq!((&*response.text(), &world["environment"]), (text, &blake3("A=b").into()));
+        assert!(world["time_unix_ms"].as_u64().unwrap() > 1_700_000_000_000, "{world}");
+        node.here.file("response", saved(&response));
+        node.here.run("verify response --root public --env A=b").is(0, "agree\n", "");
+    }
+    node.here.run("module configure site").output();
+    node.get("/handlers/site").is_error(502, "guest_failed");
+    assert_eq!(node.here.path("node-data/state/handlers").read_dir().unwrap().count(), 0);
 }

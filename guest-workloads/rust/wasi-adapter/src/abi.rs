@@ -5,21 +5,25 @@ use alloc::vec::Vec;
 use core::marker::PhantomData;
 use core::{ptr, slice};
 
+use crate::linker;
 use crate::log::trap;
-use crate::{heap, linker};
 
 const PAGE_BYTES: u64 = 65_536;
 
-/// Translates an address of the guest. Traps unless it is aligned, and `bytes` fit behind it.
-fn pointer(address: u32, bytes: u64, align: u32) -> *mut u8 {
-    let start = heap::end() as u64 + u64::from(address);
+/// Translates an address in a guest's memory. Traps unless it is aligned, and `bytes` fit behind it.
+pub fn pointer_in(memory: u32, address: u32, bytes: u64, align: u32) -> *mut u8 {
     if address & (align - 1) != 0 {
         trap("the guest passed a pointer that is not aligned");
     }
-    if start + bytes > core::arch::wasm32::memory_size(0) as u64 * PAGE_BYTES {
+    if u64::from(address) + bytes > u64::from(linker::memory_pages(memory)) * PAGE_BYTES {
         trap("the guest passed a pointer outside its memory");
     }
-    ptr::with_exposed_provenance_mut(start as usize)
+    ptr::with_exposed_provenance_mut((linker::memory_base(memory) + address) as usize)
+}
+
+/// Translates an address of the guest that has called the adapter.
+fn pointer(address: u32, bytes: u64, align: u32) -> *mut u8 {
+    pointer_in(linker::current_memory(), address, bytes, align)
 }
 
 /// Returns a list in the guest's memory. `T` must consist of integers. The guest's `realloc` can

@@ -1,5 +1,5 @@
-//! `wasi:cli`. The slice and the output of an HTTP handler are its request and its response. So its
-//! standard input is empty, and its standard output goes to the log.
+//! `wasi:cli`. Only a command has the slice and the output as its standard streams. For any other
+//! component, standard input is empty, and standard output goes to the log.
 
 use alloc::rc::Rc;
 use alloc::string::String;
@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use crate::abi::{self, Out};
 use crate::handles::Handle;
-use crate::linker::{self, is_handler};
+use crate::linker::{self, is_command};
 use crate::log::fail;
 use crate::preview1::{self as p1, Errno, STDERR, STDIN, STDOUT, proc_exit};
 use crate::streams::{InputStream, OutputStream, Source};
@@ -47,17 +47,24 @@ fn texts(
         .unwrap_or_else(|_| fail(BAD_INPUT, "the arguments and the environment of a component must be UTF-8"))
 }
 
+pub fn arguments() -> Vec<String> {
+    texts(p1::args_sizes_get, p1::args_get).split_terminator('\0').map(String::from).collect()
+}
+
+pub fn environment() -> Vec<(String, String)> {
+    let texts = texts(p1::environ_sizes_get, p1::environ_get);
+    let pairs = texts.split_terminator('\0').map(|text| text.split_once('=').unwrap_or((text, "")));
+    pairs.map(|(name, value)| (name.into(), value.into())).collect()
+}
+
 #[unsafe(export_name = "wasi:cli/environment#get-arguments")]
-extern "C" fn arguments(out: Out<Vec<String>>) {
-    let texts = texts(p1::args_sizes_get, p1::args_get);
-    out.set(texts.split_terminator('\0').map(String::from).collect());
+extern "C" fn get_arguments(out: Out<Vec<String>>) {
+    out.set(arguments());
 }
 
 #[unsafe(export_name = "wasi:cli/environment#get-environment")]
-extern "C" fn environment(out: Out<Vec<(String, String)>>) {
-    let texts = texts(p1::environ_sizes_get, p1::environ_get);
-    let pairs = texts.split_terminator('\0').map(|text| text.split_once('=').unwrap_or((text, "")));
-    out.set(pairs.map(|(name, value)| (name.into(), value.into())).collect());
+extern "C" fn get_environment(out: Out<Vec<(String, String)>>) {
+    out.set(environment());
 }
 
 #[unsafe(export_name = "wasi:cli/environment#initial-cwd")]
@@ -77,12 +84,12 @@ extern "C" fn exit_with_code(code: u32) {
 
 #[unsafe(export_name = "wasi:cli/stdin#get-stdin")]
 extern "C" fn stdin() -> Handle<InputStream> {
-    Handle::new(InputStream(if is_handler() { Rc::new(Empty) } else { Rc::new(STDIN) }))
+    Handle::new(InputStream(if is_command() { Rc::new(STDIN) } else { Rc::new(Empty) }))
 }
 
 #[unsafe(export_name = "wasi:cli/stdout#get-stdout")]
 extern "C" fn stdout() -> Handle<OutputStream> {
-    Handle::new(OutputStream(Rc::new(if is_handler() { STDERR } else { STDOUT })))
+    Handle::new(OutputStream(Rc::new(if is_command() { STDOUT } else { STDERR })))
 }
 
 #[unsafe(export_name = "wasi:cli/stderr#get-stderr")]

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use crate::abi::{self, Out};
-use crate::handles::{Handle, resources};
+use crate::handles::Handle;
 use crate::log::trap;
 use crate::preview1::{clock_res_get, clock_time_get, poll_oneoff};
 
@@ -21,8 +21,6 @@ pub const fn datetime(ns: u64) -> Datetime {
 
 /// The time of the monotonic clock from which an event has happened.
 pub struct Pollable(u64);
-
-resources!("pollable" = Pollable);
 
 /// Returns the pollable of a resource, which is always ready.
 pub fn subscribe<T: 'static>(resource: Handle<T>) -> Handle<Pollable> {

@@ -13,7 +13,7 @@ use core::cell::Cell;
 
 use self::convert::{DIRECTORY, FileType, FsOut, Times, hash, utf8};
 use crate::abi::{self, Bytes, Out};
-use crate::handles::{Handle, resources};
+use crate::handles::Handle;
 use crate::preview1::{self as p1, Errno, Fd, ROOT, Status};
 use crate::streams::{InputStream, IoError, OutputStream, Sink, Source};
 
@@ -34,8 +34,6 @@ struct Cursor {
 }
 
 struct Appender(Rc<Descriptor>);
-
-resources!("descriptor" = Descriptor, "directory-entry-stream" = Cursor);
 
 impl Descriptor {
     /// Returns a descriptor that was opened with `flag`.

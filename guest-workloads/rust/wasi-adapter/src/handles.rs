@@ -1,8 +1,8 @@
 //! The table of resources. Handles are numbered as in the canonical ABI: from 1, and the last one
 //! that was freed is used first.
 //!
-//! Resources are reference-counted, so a stream can outlive its descriptor. No call is in progress
-//! while the guest runs, so a borrow needs no record.
+//! Resources are reference-counted, so a stream can outlive its descriptor. All components share
+//! the table, and one that borrows a resource from another gets a second handle for it.
 
 use alloc::rc::Rc;
 use alloc::vec::Vec;
@@ -64,7 +64,7 @@ impl<T: Any> Handle<T> {
     }
 }
 
-fn insert(resource: Rc<dyn Any>) -> u32 {
+pub fn insert(resource: Rc<dyn Any>) -> u32 {
     let Table { slots, first_free } = &mut *TABLE.0.borrow_mut();
     let handle = *first_free;
     if handle == 0 {
@@ -80,7 +80,7 @@ fn insert(resource: Rc<dyn Any>) -> u32 {
     handle
 }
 
-fn find(handle: u32) -> Rc<dyn Any> {
+pub fn find(handle: u32) -> Rc<dyn Any> {
     match TABLE.0.borrow().slots.get((handle as usize).wrapping_sub(1)) {
         Some(Slot::Used(resource)) => resource.clone(),
         _ => trap("the guest passed a handle that it does not hold"),
@@ -92,15 +92,10 @@ fn remove(handle: u32) {
     slots[handle as usize - 1] = Slot::Free(mem::replace(first_free, handle));
 }
 
-/// Exports `resource.drop` for each resource, by its name in WIT.
-macro_rules! resources {
-    ($($name:literal = $type:ty),+ $(,)?) => {$(
-        const _: () = {
-            #[unsafe(export_name = concat!("[resource-drop]", $name))]
-            extern "C" fn drop(handle: $crate::handles::Handle<$type>) {
-                handle.take();
-            }
-        };
-    )+};
+/// `resource.drop` for any type.
+#[unsafe(export_name = "drop_resource")]
+extern "C" fn drop_resource(handle: u32) {
+    // A destructor may use the table, so it must run after the removal.
+    let _resource = find(handle);
+    remove(handle);
 }
-pub(crate) use resources;

@@ -21,7 +21,7 @@ pub struct Global<T>(pub T);
 unsafe impl<T> Sync for Global<T> {}
 
 /// Returns the address at which the adapter's memory ends.
-pub fn end() -> usize {
+fn end() -> usize {
     (&raw const __heap_end).addr()
 }
 

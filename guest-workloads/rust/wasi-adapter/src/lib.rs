@@ -4,8 +4,10 @@
 //! Each export is named `INTERFACE#FUNCTION`, without a version, and has the flat signature that
 //! the canonical ABI gives the function. `[resource-drop]NAME` drops a resource.
 //!
-//! Proofs name the linked module, so the built adapter must never change. A correction is a new
-//! version: see `docs/design/formats.md`.
+//! The adapter also moves values between components, and calls an exported function with JSON.
+//!
+//! Proofs name the linked module, so a built adapter must never change. These are the sources of
+//! version 2: see `docs/design/formats.md`.
 
 #![cfg(target_arch = "wasm32")]
 #![no_std]
@@ -16,10 +18,10 @@ extern crate alloc;
 mod preview1;
 // Traps and messages.
 mod log;
-// Functions that the linker generates.
-mod linker;
 // The adapter's own memory.
 mod heap;
+// Functions that the linker generates.
+mod linker;
 // The guest's memory, and the layout of values in it.
 mod abi;
 // The table of resources.
@@ -38,3 +40,17 @@ mod sockets;
 mod cli;
 // `wasi:http`.
 mod http;
+// `wasi:logging` and `wasi:config`.
+mod extras;
+// Types and functions, as the linker describes them.
+mod table;
+// Resources that a component defines.
+mod resources;
+// Values of any type, in the memory of any component.
+mod value;
+// Calls of a component's functions.
+mod call;
+// Values as JSON.
+mod json;
+// The call of an exported function, with the arguments in the slice.
+mod invoke;

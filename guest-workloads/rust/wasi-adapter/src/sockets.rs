@@ -2,15 +2,13 @@
 //! lets the methods of sockets trap.
 
 use crate::abi::{self, Out};
-use crate::handles::{Handle, resources};
+use crate::handles::Handle;
 use crate::preview1::sock_shutdown;
 
 /// The case `access-denied` of `error-code`.
 const ACCESS_DENIED: u8 = 1;
 
 struct Network;
-
-resources!("network" = Network);
 
 /// Lets the world write its remark about the network to the log, which it does once.
 pub fn note_denial() {

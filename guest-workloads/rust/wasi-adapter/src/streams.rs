@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use crate::abi::{self, Bytes, Out, lower_as};
 use crate::clocks::{Pollable, subscribe};
-use crate::handles::{Handle, resources};
+use crate::handles::Handle;
 use crate::preview1::{Errno, Fd};
 
 /// Bytes that `check-write` permits. Longer writes succeed too.
@@ -36,9 +36,6 @@ impl Sink for Fd {
 pub struct InputStream(pub Rc<dyn Source>);
 pub struct OutputStream(pub Rc<dyn Sink>);
 pub struct IoError(pub Errno);
-
-resources!("input-stream" = InputStream, "output-stream" = OutputStream);
-resources!("error" = IoError);
 
 enum StreamError {
     Failed(Errno),

@@ -5,14 +5,19 @@
 mod request;
 // The response, as the client may see it.
 mod response;
+// A response that a client has saved.
+mod saved;
 
+use axum::body::Bytes;
 use axum::extract::{Request, State};
 use axum::http::header::{HeaderName, HeaderValue};
 use axum::response::{IntoResponse as _, Response};
 use data_encoding::BASE64;
 use percent_encoding::percent_decode_str;
+use tokio::task::block_in_place;
 
 use self::request::HandlerRequest;
+pub use self::saved::SavedResponse;
 use super::query::RequestHead;
 use super::{bytes_of, headers_of, of_guest, of_run_with};
 use crate::job::{RunRequest, Slice};
@@ -25,8 +30,10 @@ use compute_interface::spool::BodySpool;
 /// The slice up to the body, in base64. A verifier needs it, and a client cannot know which headers
 /// the node and its proxies have passed on.
 const SLICE_HEAD: HeaderName = HeaderName::from_static("slice-head");
-/// Longest `Slice-Head`. With it and the proof, the headers fit in the 4 KiB that nginx allows.
-const HEAD_HEADER_BYTES_MAX: usize = 2 << 10;
+/// The output up to the body, in base64: the head as it is signed, before the node filters it.
+const OUTPUT_HEAD: HeaderName = HeaderName::from_static("slice-output-head");
+/// Most bytes of both. With them and the proof, the headers fit in the 4 KiB that nginx allows.
+const HEAD_HEADERS_BYTES_MAX: usize = 2 << 10;
 
 pub async fn call(
     State(service): State<SliceService>,
@@ -46,21 +53,31 @@ pub async fn call(
     memory.hold(slice_head.len())?;
     slice.splice(..0, slice_head.iter().copied());
 
-    let (job, options) = head.with_body(Vec::new(), Vec::new());
+    let (mut job, options) = head.with_body(Vec::new(), Vec::new());
+    let (module, now_ms) = (job.workload.digest(), service.now_ms());
+    block_in_place(|| service.handlers.apply(&module, &mut job.settings, now_ms))
+        .map_err(|error| HttpProblem::of_host("storage_failed", &error))?;
     let request = RunRequest { job, slice: Slice::from_bytes(slice), options };
     let ran = service.runner.run_for_output(request).await;
     // Frees the memory of the request before the response reserves its own.
     drop(memory);
     let result = ran.map_err(|error| of_run_with(&error, &remedies))?.result;
 
-    let mut response = match result.outcome.is_done() {
-        true => response::parse(bytes_of(result.clone()), &handled).into_response(),
-        false => of_guest(502, &result, &remedies).into_response(),
+    let (mut response, output_head) = match response::parse(bytes_of(result.clone()), &handled) {
+        Ok(sent) if result.outcome.is_done() || sent.is_complete => {
+            (sent.response, sent.signed_head)
+        }
+        Err(problem) if result.outcome.is_done() => (problem.into_response(), Bytes::new()),
+        _ => (of_guest(502, &result, &remedies).into_response(), Bytes::new()),
     };
     response.headers_mut().extend(headers_of(&result));
-    let slice_head = BASE64.encode(&slice_head);
-    if slice_head.len() <= HEAD_HEADER_BYTES_MAX {
-        response.headers_mut().insert(SLICE_HEAD, HeaderValue::try_from(slice_head)?);
+    let mut bytes_left = HEAD_HEADERS_BYTES_MAX;
+    for (name, head) in [(SLICE_HEAD, &slice_head[..]), (OUTPUT_HEAD, &output_head)] {
+        let value = BASE64.encode(head);
+        if (1..=bytes_left).contains(&value.len()) {
+            bytes_left -= value.len();
+            response.headers_mut().insert(name, HeaderValue::try_from(value)?);
+        }
     }
     Ok(response)
 }

@@ -101,7 +101,11 @@ pub struct RequestHead {
 
 impl SliceQuery {
     /// Resolves the query to the job that `caller` requests.
-    fn resolve(self, service: &SliceService, caller: &Caller) -> Result<RequestHead, HttpProblem> {
+    pub fn resolve(
+        self,
+        service: &SliceService,
+        caller: &Caller,
+    ) -> Result<RequestHead, HttpProblem> {
         let Self { guest, world, limits, policy } = self;
         let workload = guest.workload(service, caller)?;
         let allowance = service.defaults.allowance(&workload);

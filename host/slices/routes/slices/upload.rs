@@ -200,6 +200,25 @@ impl SliceSink for RunSink<'_> {
     }
 }
 
+/// Sink for a slice that is needed as a file.
+pub struct FileSink<'a>(pub RunSink<'a>);
+
+impl SliceSink for FileSink<'_> {
+    type Stored = SpooledFile;
+
+    fn check_space(&self, bytes: u64) -> Result<(), HttpProblem> {
+        self.0.check_space(bytes)
+    }
+
+    async fn store(
+        self,
+        source: &mut UploadSource<'_>,
+        memory: &mut RequestMemory,
+    ) -> Result<SpooledFile, HttpProblem> {
+        self.0.spool().write(source, Vec::new(), memory).await
+    }
+}
+
 /// Receives an asset. A long one is written to a file, and takes no memory of the request.
 async fn receive_asset(
     service: &SliceService,

@@ -7,7 +7,7 @@ use core::cell::{Cell, OnceCell};
 use super::fields::{FieldList, Fields};
 use super::variants::HttpError;
 use crate::abi::{self, Out};
-use crate::handles::{Handle, resources};
+use crate::handles::Handle;
 use crate::log::note;
 use crate::preview1::{Errno, Fd, READ_BYTES_MAX, READ_RIGHT, ROOT, STDOUT, WRITE_RIGHT};
 use crate::streams::{IoError, OutputStream, Sink};
@@ -36,8 +36,6 @@ pub struct OutgoingBody {
     has_stream: Cell<bool>,
     is_finished: Cell<bool>,
 }
-
-resources!("outgoing-body" = OutgoingBody);
 
 impl Drop for OutgoingBody {
     fn drop(&mut self) {

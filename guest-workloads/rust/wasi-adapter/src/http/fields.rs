@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use core::cell::RefCell;
 
 use crate::abi::{self, Bytes, Out, lower_as};
-use crate::handles::{Handle, resources};
+use crate::handles::Handle;
 
 /// Fields that describe a connection. A guest neither sees nor sets them, as in wasmtime.
 const FORBIDDEN: [&str; 9] = [
@@ -27,8 +27,6 @@ pub enum Fields {
     Mutable(RefCell<FieldList>),
     Immutable(FieldList),
 }
-
-resources!("fields" = Fields);
 
 #[derive(Clone, Copy)]
 enum HeaderError {

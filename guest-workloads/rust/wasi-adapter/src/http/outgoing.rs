@@ -9,7 +9,7 @@ use super::body::{Body, Destination, OutgoingBody};
 use super::fields::{FieldList, Fields, is_token};
 use super::variants::{HttpError, METHODS, Named, SCHEMES, name_of};
 use crate::abi::{self, Out};
-use crate::handles::{Handle, resources};
+use crate::handles::Handle;
 use crate::sockets::note_denial;
 
 struct OutgoingRequest {
@@ -27,8 +27,6 @@ struct RequestOptions([Cell<Option<u64>>; 3]);
 
 type Request = Handle<OutgoingRequest>;
 type Options = Handle<RequestOptions>;
-
-resources!("outgoing-request" = OutgoingRequest, "request-options" = RequestOptions,);
 
 /// Sets a part of the URI, unless it has a space or a control character.
 fn set_part(part: &RefCell<Option<String>>, value: Option<String>) -> bool {

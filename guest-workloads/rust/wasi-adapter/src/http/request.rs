@@ -9,7 +9,7 @@ use super::parse::{self, Head, RequestBody};
 use super::variants::{HttpError, METHODS, Named, SCHEMES};
 use crate::abi::Out;
 use crate::clocks::{Pollable, subscribe};
-use crate::handles::{Handle, resources};
+use crate::handles::Handle;
 use crate::streams::InputStream;
 
 pub struct IncomingRequest {
@@ -23,8 +23,6 @@ struct IncomingBody(Cell<Option<RequestBody>>);
 struct FutureTrailers {
     is_taken: Cell<bool>,
 }
-
-resources!("incoming-request" = IncomingRequest, "incoming-body" = IncomingBody, "future-trailers" = FutureTrailers,);
 
 impl IncomingRequest {
     pub fn from_slice() -> Self {

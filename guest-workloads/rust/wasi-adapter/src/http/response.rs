@@ -6,7 +6,7 @@ use core::cell::Cell;
 use super::body::{Body, Destination, OutgoingBody};
 use super::fields::{FieldList, Fields};
 use crate::abi::{self, Out};
-use crate::handles::{Handle, resources};
+use crate::handles::Handle;
 use crate::log::fail;
 use crate::preview1::{Errno, STDOUT};
 
@@ -23,8 +23,6 @@ pub struct OutgoingResponse {
 
 /// Receives the response that the guest sends.
 pub struct ResponseOutparam(pub Rc<Cell<Option<Rc<OutgoingResponse>>>>);
-
-resources!("outgoing-response" = OutgoingResponse, "response-outparam" = ResponseOutparam,);
 
 impl OutgoingResponse {
     fn send(&self) -> Result<(), Errno> {

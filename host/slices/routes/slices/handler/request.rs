@@ -7,6 +7,9 @@ use compute_interface::forwarded::is_forwarding;
 
 const ROUTE: &str = "/handlers/";
 
+/// Tells the handler its path, as frameworks expect it from a proxy.
+const PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
+
 /// Headers that a handler never sees: credentials for the node, the address of the node's page, and
 /// those that describe the connection. Nor does it see those of proxies.
 const WITHHELD: [&str; 12] = [
@@ -44,13 +47,36 @@ impl HandlerRequest {
         let passed = request.headers().iter().filter(|(name, _)| is_passed(name));
         let mut headers: Vec<_> =
             passed.map(|(name, value)| (name.clone(), value.clone())).collect();
+        let prefix = format!("{ROUTE}{module}");
+        headers.extend(HeaderValue::try_from(&prefix).map(|value| (PREFIX, value)));
         headers.sort_by(|(one, _), (other, _)| one.as_str().cmp(other.as_str()));
         Self {
             method: request.method().clone(),
-            prefix: format!("{ROUTE}{module}"),
+            prefix,
             target: format!("/{}", target.strip_prefix('/').unwrap_or(target)),
             headers,
         }
+    }
+
+    /// Reads what [`Self::head`] has written.
+    pub fn parse(head: &[u8]) -> Option<Self> {
+        let mut fields = vec![httparse::EMPTY_HEADER; head.len() / 4];
+        let mut parsed = httparse::Request::new(&mut fields);
+        parsed.parse(head).ok().filter(httparse::Status::is_complete)?;
+        let header =
+            |it: &httparse::Header<'_>| Some((it.name.parse().ok()?, it.value.try_into().ok()?));
+        let mut request = Self {
+            method: parsed.method?.parse().ok()?,
+            prefix: String::new(),
+            target: parsed.path?.to_owned(),
+            headers: parsed.headers.iter().map(header).collect::<Option<_>>()?,
+        };
+        request.prefix = request.header(&PREFIX)?.to_owned();
+        Some(request)
+    }
+
+    pub fn header(&self, name: &HeaderName) -> Option<&str> {
+        self.headers.iter().find(|(found, _)| found == name)?.1.to_str().ok()
     }
 
     /// Returns the module's name or digest, percent-encoded.

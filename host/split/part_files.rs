@@ -1,34 +1,36 @@
-//! Files of a conversion until its video is finished: the slices of the segments that run, and the
+//! Files of a job of many parts until it is finished: the slices of the parts that run, and the
 //! outputs of those that are done.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, BufWriter, Read, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 
 use super::recipe::Recipe;
+use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
-use compute_base::storage::if_exists;
+use compute_base::storage::{digest_of, if_exists};
+use compute_slices::runner::RunAnswer;
 
-/// Digits of the conversion's digest in the name of the directory.
+/// Digits of the job's digest in the name of the directory.
 const DIGITS: usize = 16;
 
-/// A directory that the same conversion finds again after an interruption.
+/// A directory that the same job finds again after an interruption.
 #[derive(Clone)]
-pub struct SegmentFiles {
+pub struct PartFiles {
     directory: PathBuf,
     /// Bytes of all files.
     bytes: Arc<AtomicU64>,
 }
 
-impl SegmentFiles {
-    /// Opens the directory for a conversion, and creates it if it is missing. Each output of an
+impl PartFiles {
+    /// Opens the directory for a job, and creates it if it is missing. Each output of an
     /// interrupted one has its own file again.
-    pub fn open(parent: &Path, conversion: &Digest) -> anyhow::Result<Self> {
-        let directory = parent.join(format!(".node-parts-{:.DIGITS$}", conversion.to_string()));
+    pub fn open(parent: &Path, job: &Digest) -> anyhow::Result<Self> {
+        let directory = Self::directory(parent, job);
         let files = Self { directory, bytes: Arc::default() };
         let open = || {
             fs::create_dir_all(&files.directory)?;
@@ -41,6 +43,21 @@ impl SegmentFiles {
         Ok(files)
     }
 
+    /// Locks the directory of a job, so that no other process writes its files.
+    pub fn lock(parent: &Path, job: &Digest) -> anyhow::Result<File> {
+        let directory = Self::directory(parent, job);
+        let lock =
+            fs::create_dir_all(&directory).and_then(|()| File::create(directory.join("lock")));
+        let lock = lock.with_context(|| format!("cannot use `{}`", directory.display()))?;
+        let is_taken = matches!(lock.try_lock(), Err(TryLockError::WouldBlock));
+        ensure!(!is_taken, "another command is writing this result; wait for it");
+        Ok(lock)
+    }
+
+    fn directory(parent: &Path, job: &Digest) -> PathBuf {
+        parent.join(format!(".node-parts-{:.DIGITS$}", job.to_string()))
+    }
+
     /// Returns the bytes of all files.
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
@@ -50,8 +67,13 @@ impl SegmentFiles {
         self.directory.join(format!("{index}.slice"))
     }
 
-    pub fn output(&self, index: usize) -> PathBuf {
+    fn output(&self, index: usize) -> PathBuf {
         self.directory.join(format!("{index}.done"))
+    }
+
+    /// Returns the digest of the output that an interrupted job has left for a part.
+    pub fn known_output(&self, index: usize) -> Option<Digest> {
+        File::open(self.output(index)).and_then(|mut file| digest_of(&mut file)).ok()
     }
 
     /// The outputs, one after another.
@@ -64,13 +86,15 @@ impl SegmentFiles {
         self.directory.join("lengths")
     }
 
-    pub fn write_slice(&self, index: usize, recipe: &Recipe, source: &Path) -> io::Result<()> {
+    /// Writes the slice of a part, and returns its digest.
+    pub fn write_slice(&self, index: usize, recipe: &Recipe, source: &Path) -> io::Result<Digest> {
         let path = self.slice(index);
         let before = length_of(&path);
         let mut to = BufWriter::new(File::create(&path)?);
-        let written = recipe.write(&File::open(source)?, &mut to).and_then(|_| to.flush());
+        let written = recipe.write(&File::open(source)?, &mut to);
+        let digest = written.and_then(|(digest, _)| to.flush().map(|()| digest));
         self.count(before, length_of(&path));
-        written
+        digest
     }
 
     /// Deletes a slice. If that fails, it goes with the directory.
@@ -89,6 +113,14 @@ impl SegmentFiles {
         fs::rename(unfinished, &path)?;
         self.count(before, length_of(&path));
         Ok(())
+    }
+
+    /// Stores the output of a run. A run without one has found it known.
+    pub async fn keep(&self, index: usize, answer: &RunAnswer) -> anyhow::Result<()> {
+        let (files, result) = (self.clone(), answer.result.clone());
+        let write =
+            move || result.output.as_deref().map(|output| files.write_output(index, output));
+        blocking(write).await?.transpose().map(drop).context("cannot write the output of a part")
     }
 
     /// Counts a file whose length has changed.
@@ -111,8 +143,8 @@ impl SegmentFiles {
         let mut concatenated = File::create(&path)?;
         for index in 0..count {
             let output = self.output(index);
-            let copied = File::open(&output)
-                .and_then(|mut segment| io::copy(&mut segment, &mut concatenated));
+            let copied =
+                File::open(&output).and_then(|mut part| io::copy(&mut part, &mut concatenated));
             copied.with_context(|| format!("cannot copy `{}`", output.display()))?;
             fs::remove_file(output)?;
         }
@@ -120,8 +152,8 @@ impl SegmentFiles {
         Ok(path)
     }
 
-    /// Undoes [`SegmentFiles::concatenate`], however far that came. It begins at the end, so that
-    /// the disk has each output once. What is damaged has another digest, and is converted again.
+    /// Undoes [`PartFiles::concatenate`], however far that came. It begins at the end, so that
+    /// the disk has each output once. What is damaged has another digest, and is computed again.
     fn separate(&self) -> io::Result<()> {
         let options = &mut OpenOptions::new();
         let Some(mut concatenated) =
@@ -162,8 +194,8 @@ fn length_of(path: &Path) -> u64 {
 mod tests {
     use super::*;
 
-    fn open(top: &Path) -> SegmentFiles {
-        SegmentFiles::open(top, &Digest::of(b"plan")).unwrap()
+    fn open(top: &Path) -> PartFiles {
+        PartFiles::open(top, &Digest::of(b"plan")).unwrap()
     }
 
     #[test]

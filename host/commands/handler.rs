@@ -1,0 +1,58 @@
+//! `node module configure`: the files, the variables and the clock of a handler.
+
+use std::path::PathBuf;
+
+use anyhow::{Context as _, ensure};
+use clap::Args;
+use serde_json::json;
+
+use super::{ExitStatus, guest, print_one};
+use compute_base::digest::Digest;
+use compute_batch::{Session, tree};
+use compute_slices::handlers::{HandlerSettings, HandlerStore};
+use compute_slices::job::parse_variable;
+use compute_slices::modules::ModuleKey;
+
+#[derive(Args)]
+pub struct HandlerArgs {
+    #[arg(value_name = "NAME|DIGEST")]
+    module: ModuleKey,
+    /// The files below the handler's directory `/`: a directory or a tar archive, which is copied
+    #[arg(long, value_name = "DIR|TAR")]
+    root: Option<PathBuf>,
+    /// A variable of the handler's environment; may be repeated
+    #[arg(long = "env", value_name = "NAME=VALUE", value_parser = parse_variable)]
+    environment: Vec<String>,
+    /// Start the handler's clock at the time of each request, so that no response is cached
+    #[arg(long)]
+    request_time: bool,
+}
+
+pub fn configure(args: &HandlerArgs, json: bool, session: &Session) -> anyhow::Result<ExitStatus> {
+    ensure!(session.remote.is_none(), "only its owner configures a node's handlers; omit --on");
+    let stored = session.node.modules()?;
+    let module = stored.find(&args.module).map_err(|error| guest::not_found(error, &stored))?;
+    let root = args.root.as_ref().map(|root| tree::read(root, None)).transpose()?;
+    let root = root.map(tree::PackedTree::into_bytes);
+    let settings = HandlerSettings {
+        environment: args.environment.clone(),
+        request_time: args.request_time,
+        root: root.as_deref().map(Digest::of),
+    };
+    session.node.create()?.check(root.as_ref().map_or(0, Vec::len) as u64)?;
+    let stored = HandlerStore::in_state(&session.state).set(&module, &settings, root.as_deref());
+    stored.with_context(|| format!("cannot store the settings of `{}`", args.module))?;
+    let HandlerSettings { environment, request_time, root } = settings;
+    let names: Vec<&str> = environment.iter().filter_map(|it| it.split('=').next()).collect();
+    let object =
+        json!({ "digest": module, "root": root, "env": names, "request_time": request_time });
+    print_one(json, &object, &format!("{module}  {}", args.module))
+}
+
+/// Deletes the settings of a module that was removed.
+pub fn forget(module: &Digest, session: &Session) -> anyhow::Result<()> {
+    if session.remote.is_none() {
+        HandlerStore::in_state(&session.state).set(module, &HandlerSettings::default(), None)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,58 @@
+//! Checks that all proofs of many jobs need.
+
+use std::fs::File;
+use std::io;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use parking_lot::Mutex;
+
+use crate::recipe::{Piece, Recipe};
+use compute_base::digest::Digest;
+use compute_base::process::cores;
+use compute_proof::SliceProof;
+use compute_slices::verify::Verdict;
+
+/// Checks the parts below `count` on all cores, until one does not agree.
+pub fn check_each(
+    count: usize,
+    check: impl Fn(usize) -> anyhow::Result<Verdict> + Sync,
+) -> anyhow::Result<Verdict> {
+    let (next, found) = (AtomicUsize::new(0), Mutex::new(Ok(Verdict::Agree)));
+    let work = || loop {
+        let index = next.fetch_add(1, Ordering::Relaxed);
+        if index >= count || !matches!(*found.lock(), Ok(Verdict::Agree)) {
+            return;
+        }
+        match check(index) {
+            Ok(Verdict::Agree) => {}
+            other => *found.lock() = other,
+        }
+    };
+    std::thread::scope(|scope| (0..cores()).for_each(|_| drop(scope.spawn(work))));
+    found.into_inner()
+}
+
+/// Compares a file with the outputs of `proofs`, one after another. `name` is its name in messages.
+pub fn check_outputs(proofs: &[SliceProof], joined: &File, name: &str) -> io::Result<Verdict> {
+    let (mut at, length) = (0, joined.metadata()?.len());
+    for (number, proof) in (1..).zip(proofs) {
+        let output = proof.output();
+        if output.bytes > length - at || digest_of_range(joined, at, output.bytes)? != output.blake3
+        {
+            return Ok(Verdict::Disagree(format!("part {number} of {name} is not the proven one")));
+        }
+        at += output.bytes;
+    }
+    Ok(match at == length {
+        true => Verdict::Agree,
+        false => Verdict::Disagree(format!("{name} has more than the proven parts")),
+    })
+}
+
+pub fn digest_of_file(file: &File) -> io::Result<Digest> {
+    digest_of_range(file, 0, file.metadata()?.len())
+}
+
+fn digest_of_range(file: &File, offset: u64, bytes: u64) -> io::Result<Digest> {
+    Ok(Recipe(vec![Piece::Range { offset, bytes }]).write(file, &mut io::sink())?.0)
+}

@@ -1,0 +1,126 @@
+//! `CutInputs`: the parts of a job's input files.
+
+use std::fs::File;
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::time::SystemTime;
+
+use anyhow::{Context as _, ensure};
+
+use crate::recipe::{Piece, Recipe};
+use crate::records::{RecordFile, RecordRule};
+use compute_base::digest::Digest;
+use compute_base::private_file::open_regular;
+
+/// Most parts of a job. Each has a proof of about 1 KB in memory.
+pub const PARTS_MAX: usize = 200_000;
+
+/// Least size of parts. Less is a mistake, such as a forgotten unit.
+pub const PART_BYTES_MIN: u64 = 16;
+
+pub struct SplitInput {
+    /// Name in messages.
+    pub name: String,
+    pub path: PathBuf,
+    /// `None` if the file is one part.
+    pub rule: Option<RecordRule>,
+}
+
+/// One slice of a job.
+pub struct InputPart {
+    /// Index of its file.
+    pub input: usize,
+    pub recipe: Recipe,
+    pub bytes: u64,
+    /// Whether the part is all of its file.
+    pub is_whole: bool,
+}
+
+pub struct CutInputs {
+    pub inputs: Vec<SplitInput>,
+    /// Most bytes of a part with several records.
+    pub part_bytes: u64,
+    pub parts: Vec<InputPart>,
+    /// The length and the time of each file before it was cut.
+    stamps: Vec<(u64, SystemTime)>,
+}
+
+impl CutInputs {
+    /// Reads each file that has a rule once.
+    pub fn of(inputs: Vec<SplitInput>, part_bytes: u64) -> anyhow::Result<Self> {
+        let (mut parts, mut stamps) = (Vec::new(), Vec::new());
+        for (index, input) in inputs.iter().enumerate() {
+            let mut cut = || {
+                let file = open_regular(&input.path)?;
+                stamps.push(stamp_of(&file)?);
+                add_parts(&mut parts, index, &file, input.rule, part_bytes)
+            };
+            cut().with_context(|| format!("cannot split `{}`", input.name))?;
+        }
+        Ok(Self { inputs, part_bytes, parts, stamps })
+    }
+
+    /// Returns the name of a part in messages.
+    pub fn name_of(&self, index: usize) -> String {
+        let InputPart { input, is_whole, .. } = self.parts[index];
+        let first = self.parts.partition_point(|part| part.input < input);
+        match is_whole {
+            true => self.inputs[input].name.clone(),
+            false => format!("{}, part {}", self.inputs[input].name, index - first + 1),
+        }
+    }
+
+    /// Writes the slice of a part, and returns its digest.
+    pub fn write(&self, index: usize, to: &mut impl Write) -> io::Result<Digest> {
+        let part = &self.parts[index];
+        Ok(part.recipe.write(&File::open(&self.inputs[part.input].path)?, to)?.0)
+    }
+
+    /// Fails if a file has changed since it was cut, because parts may then end within a record.
+    pub fn check_unchanged(&self) -> anyhow::Result<()> {
+        for (SplitInput { name, path, .. }, stamp) in self.inputs.iter().zip(&self.stamps) {
+            ensure!(
+                File::open(path).and_then(|file| stamp_of(&file)).is_ok_and(|now| now == *stamp),
+                "`{name}` changed while it was read; repeat the command when nothing writes to it"
+            );
+        }
+        Ok(())
+    }
+}
+
+fn stamp_of(file: &File) -> io::Result<(u64, SystemTime)> {
+    file.metadata().and_then(|metadata| Ok((metadata.len(), metadata.modified()?)))
+}
+
+fn add_parts(
+    parts: &mut Vec<InputPart>,
+    input: usize,
+    file: &File,
+    rule: Option<RecordRule>,
+    part_bytes: u64,
+) -> anyhow::Result<()> {
+    let length = file.metadata()?.len();
+    let records = rule.map(|rule| RecordFile::open(file, rule)).transpose()?;
+    let header = records.as_ref().map_or(0, RecordFile::header_bytes);
+    let mut start = header;
+    loop {
+        ensure!(
+            parts.len() < PARTS_MAX,
+            "the job has more than {PARTS_MAX} parts; use larger ones"
+        );
+        let end = records.as_ref().map(|records| records.end_of_part(start, part_bytes));
+        let end = end.transpose()?.flatten();
+        let bytes = end.unwrap_or(length).saturating_sub(start);
+        let pieces =
+            [Piece::Range { offset: 0, bytes: header }, Piece::Range { offset: start, bytes }];
+        let (recipe, bytes) = (Recipe(pieces.into()), header + bytes);
+        parts.push(InputPart { input, recipe, bytes, is_whole: bytes == length });
+        match end {
+            Some(end) => start = end,
+            None => return Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

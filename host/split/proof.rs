@@ -1,0 +1,169 @@
+//! `SplitProof`: the proofs of all steps of a job, and what is needed to check that they fit
+//! together. Nothing else in it needs a signature, because the signed digests depend on it.
+
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, ensure};
+use serde::{Deserialize, Serialize};
+
+use crate::checks::{check_each, check_outputs, digest_of_file};
+use crate::container::ProofContainer;
+use crate::cut::{CutInputs, PARTS_MAX, SplitInput};
+use crate::records::RecordRule;
+use compute_base::digest::Digest;
+use compute_proof::{Job, SliceProof};
+use compute_slices::verify::Verdict;
+
+/// Name of the last asset of a reduce step: the length of each output in its slice, one per line.
+pub const LENGTHS_ASSET: &str = "part-lengths";
+
+#[derive(Serialize, Deserialize)]
+struct StoredSplitProof {
+    part_bytes: u64,
+    rules: Vec<Option<RecordRule>>,
+    parts: Vec<Vec<u8>>,
+    reduce: Option<Vec<u8>>,
+    texts: Vec<Vec<u8>>,
+}
+
+pub struct SplitProof {
+    /// Most bytes of a part with several records.
+    pub part_bytes: u64,
+    /// How each input file is cut; `None` if it is one part.
+    pub rules: Vec<Option<RecordRule>>,
+    /// Proofs of the map step, at least one.
+    pub parts: Vec<SliceProof>,
+    pub reduce: Option<SliceProof>,
+    /// Arguments and scripts that the proofs name by digest.
+    pub texts: Vec<Vec<u8>>,
+}
+
+impl SplitProof {
+    pub const CONTAINER: ProofContainer = ProofContainer { magic: *b"SPLPROF1" };
+
+    pub fn to_bytes(&self) -> io::Result<Vec<u8>> {
+        Self::CONTAINER.to_bytes(&StoredSplitProof {
+            part_bytes: self.part_bytes,
+            rules: self.rules.clone(),
+            parts: self.parts.iter().map(SliceProof::to_bytes).collect(),
+            reduce: self.reduce.as_ref().map(SliceProof::to_bytes),
+            texts: self.texts.clone(),
+        })
+    }
+
+    /// Reads a proof, and checks its signatures.
+    pub fn read(path: &Path) -> anyhow::Result<Self> {
+        let StoredSplitProof { part_bytes, rules, parts, reduce, texts } =
+            Self::CONTAINER.read(path)?;
+        ensure!((1..=PARTS_MAX).contains(&parts.len()), "it has no parts, or too many");
+        let parts = parts.iter().map(|part| SliceProof::read(part)).collect::<Result<_, _>>()?;
+        let reduce = reduce.map(|reduce| SliceProof::read(&reduce)).transpose()?;
+        Ok(Self { part_bytes, rules, parts, reduce, texts })
+    }
+
+    /// Returns the proofs of all steps, in their order.
+    pub fn proofs(&self) -> impl Iterator<Item = &SliceProof> {
+        self.parts.iter().chain(&self.reduce)
+    }
+
+    /// Returns the gas of all steps.
+    pub fn gas(&self) -> u64 {
+        self.proofs().map(|proof| proof.claim().gas()).fold(0, u64::saturating_add)
+    }
+
+    /// Returns the asset [`LENGTHS_ASSET`].
+    pub fn lengths(&self) -> Vec<u8> {
+        self.parts
+            .iter()
+            .flat_map(|part| format!("{}\n", part.output().bytes).into_bytes())
+            .collect()
+    }
+
+    /// Returns the arguments or the asset with this digest, if the proof has them.
+    pub fn text(&self, digest: &Digest) -> Option<Vec<u8>> {
+        let mut texts = self.texts.iter().cloned().chain([self.lengths()]);
+        texts.find(|text| Digest::of(text) == *digest)
+    }
+
+    /// Checks that the steps belong together, as far as that needs no file.
+    pub fn check_steps(&self) -> anyhow::Result<()> {
+        ensure!(self.proofs().all(|it| it.outcome().is_done()), "one of its steps has failed");
+        let first = self.parts[0].job();
+        let is_same =
+            |part: &SliceProof| Job { input: first.input, ..part.job().clone() } == *first;
+        ensure!(self.parts.iter().all(is_same), "its parts are not all of the same job");
+        let lengths = Digest::of(&self.lengths());
+        ensure!(
+            self.reduce.as_ref().is_none_or(|it| it.job().assets.last() == Some(&lengths)),
+            "its reduce step has not read the outputs of its parts"
+        );
+        Ok(())
+    }
+
+    /// Cuts `files` as the proof says, and compares each part with the slice that its proof names.
+    pub fn check_inputs(&self, files: Vec<PathBuf>) -> anyhow::Result<Result<CutInputs, String>> {
+        if files.len() != self.rules.len() {
+            let (claimed, given) = (self.rules.len(), files.len());
+            return Ok(Err(format!(
+                "the number of input files is {given}, and {claimed} in the proof"
+            )));
+        }
+        let input = |(path, rule): (PathBuf, &Option<RecordRule>)| SplitInput {
+            name: path.display().to_string(),
+            path,
+            rule: *rule,
+        };
+        let inputs = files.into_iter().zip(&self.rules).map(input).collect();
+        let cut = CutInputs::of(inputs, self.part_bytes)?;
+        let (claimed, found) = (self.parts.len(), cut.parts.len());
+        if found != claimed {
+            return Ok(Err(format!("the number of parts is {found}, and {claimed} in the proof")));
+        }
+        let verdict = check_each(found, |index| {
+            Ok(match cut.write(index, &mut io::sink())? == self.parts[index].job().input.blake3 {
+                true => Verdict::Agree,
+                false => Verdict::NotComparable(cut.name_of(index)),
+            })
+        })?;
+        Ok(verdict
+            .why()
+            .map_or(Ok(cut), |name| Err(format!("`{name}` is not what the proof has read"))))
+    }
+
+    /// Checks that a file has the outputs of the parts, and that the reduce step has read it.
+    pub fn check_joined(&self, path: &Path) -> anyhow::Result<Verdict> {
+        let name = format!("`{}`", path.display());
+        let file = File::open(path).with_context(|| format!("cannot read {name}"))?;
+        Ok(match (check_outputs(&self.parts, &file, &name)?, &self.reduce) {
+            (Verdict::Agree, Some(reduce))
+                if digest_of_file(&file)? != reduce.job().input.blake3 =>
+            {
+                Verdict::Disagree("the reduce step has not read the outputs of the parts".into())
+            }
+            (verdict, _) => verdict,
+        })
+    }
+
+    /// Checks that a file is the result of the whole job.
+    pub fn check_result(&self, path: &Path) -> anyhow::Result<Verdict> {
+        let Some(reduce) = &self.reduce else { return self.check_joined(path) };
+        let name = path.display();
+        let found = File::open(path).and_then(|file| digest_of_file(&file));
+        Ok(
+            match found.with_context(|| format!("cannot read `{name}`"))? == reduce.output().blake3
+            {
+                true => Verdict::Agree,
+                false => {
+                    Verdict::Disagree(format!("`{name}` is not the output of the reduce step"))
+                }
+            },
+        )
+    }
+
+    /// Returns the file beside a proof that has the outputs of the parts.
+    pub fn joined_beside(&self, proof: &Path) -> PathBuf {
+        proof.with_extension(if self.reduce.is_some() { "parts" } else { "output" })
+    }
+}

@@ -1,0 +1,248 @@
+//! The ends of the records in a text file. Proofs name the parts between them, so these rules must
+//! never change: `docs/split.md` states them.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+
+use anyhow::ensure;
+use clap::ValueEnum;
+use memchr::{memchr, memrchr};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// Code units that are read at once. The first of them decide how a file is read.
+const WINDOW_UNITS: u64 = 64 << 10;
+
+/// Delimiters of CSV. Among equally frequent ones, the last is taken.
+const DELIMITERS: [u8; 4] = *b"|\t;,";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum RecordFormat {
+    /// Each line is a record, as in JSON Lines
+    Lines,
+    /// Fields may be quoted, and have one of the usual delimiters
+    Csv,
+    /// The same, with tabs
+    Tsv,
+}
+
+impl RecordFormat {
+    /// Returns the format that the name of a file suggests.
+    pub fn of(file: &Path) -> Self {
+        let extension = file.extension().and_then(|it| it.to_str()).unwrap_or_default();
+        Self::from_str(extension, true).unwrap_or(Self::Lines)
+    }
+}
+
+/// The way to cut a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordRule {
+    pub format: RecordFormat,
+    /// Lines that each part repeats. By default that is the header of a table, and else nothing.
+    pub header_lines: Option<u16>,
+}
+
+/// A text file. Positions count code units, of which UTF-16 has one in two bytes.
+pub struct RecordFile<'a> {
+    file: &'a File,
+    /// Decodes a code unit of UTF-16; `None` for encodings in which ASCII has single bytes.
+    utf16: Option<fn([u8; 2]) -> u16>,
+    units: u64,
+    /// The position behind the byte order mark.
+    text_start: u64,
+    /// LF, or CR in a file of classic Mac OS.
+    line_end: u8,
+    /// `None` if quotes have no meaning.
+    delimiter: Option<u8>,
+    /// The end of what each part repeats.
+    header_end: u64,
+}
+
+/// The meaning of a quote at a position.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Quoting {
+    /// A quote begins a quoted field, or continues the one that a quote has just ended.
+    MayOpen,
+    /// A quote is a character of an unquoted field.
+    Unquoted,
+    Quoted,
+}
+
+impl<'a> RecordFile<'a> {
+    pub fn open(file: &'a File, rule: RecordRule) -> anyhow::Result<Self> {
+        let (units, line_end) = (file.metadata()?.len(), b'\n');
+        let mut text = Self {
+            file,
+            utf16: None,
+            units,
+            text_start: 0,
+            line_end,
+            delimiter: None,
+            header_end: 0,
+        };
+        match text.window(0)?[..] {
+            [0xef, 0xbb, 0xbf, ..] => text.text_start = 3,
+            [0xff, 0xfe, ..] => text.utf16 = Some(u16::from_le_bytes),
+            [0xfe, 0xff, ..] => text.utf16 = Some(u16::from_be_bytes),
+            _ => {}
+        }
+        if text.utf16.is_some() {
+            (text.units, text.text_start, text.header_end) = (units / 2, 1, 1);
+        }
+        let head = text.window(text.text_start)?;
+        ensure!(
+            !head.contains(&0),
+            "it is not text in UTF-8, in an 8-bit encoding, or in UTF-16 with a byte order mark; \
+            decompress or convert it first"
+        );
+        let is_table = rule.format != RecordFormat::Lines;
+        if head.contains(&b'\r') && !head.contains(&b'\n') {
+            text.line_end = b'\r';
+        }
+        // The last line of a table's header is a record, which may have quotes.
+        let plain_lines =
+            rule.header_lines.map_or(0, |lines| lines.saturating_sub(is_table.into()));
+        let mut start = text.text_start;
+        for _ in 0..plain_lines {
+            start = text.end_of_records(start, 0)?;
+            text.header_end = start;
+        }
+        if is_table {
+            start += text.read_dialect(&text.window(start)?, rule)?;
+            if rule.header_lines != Some(0) {
+                text.header_end = text.end_of_records(start, 0)?;
+            }
+        }
+        Ok(text)
+    }
+
+    /// Takes the delimiter and the line end from the first record. Returns the length of what
+    /// precedes it: empty lines, and Excel's line `sep=;`.
+    fn read_dialect(&mut self, head: &[u8], rule: RecordRule) -> anyhow::Result<u64> {
+        let (stated, rest) = match head {
+            [b's', b'e', b'p', b'=', stated, b'\r' | b'\n', rest @ ..]
+            | [b'"', b's', b'e', b'p', b'=', stated, b'"', b'\r' | b'\n', rest @ ..] => {
+                (Some(*stated), rest)
+            }
+            _ => ((rule.format == RecordFormat::Tsv).then_some(b'\t'), head),
+        };
+        let rest = without_empty_lines(rest);
+        let (first, later) = delimiters_of_record(rest);
+        if let [b'\r', next, ..] = later {
+            self.line_end = if *next == b'\n' { b'\n' } else { b'\r' };
+        }
+        let is_of_table = |found: &[u8]| found.iter().any(|it| stated.is_none_or(|one| one == *it));
+        ensure!(
+            rule.header_lines.is_some()
+                || is_of_table(&first)
+                || !is_of_table(&delimiters_of_record(without_empty_lines(later)).0),
+            "its first line has one column, and the next has more; give the number of lines up to \
+            and with the header by --header-lines (`header_lines` in a request)"
+        );
+        let count = |delimiter: &u8| first.iter().filter(|unit| *unit == delimiter).count();
+        self.delimiter = stated.or_else(|| DELIMITERS.into_iter().max_by_key(count));
+        Ok((head.len() - rest.len()) as u64)
+    }
+
+    const fn unit_bytes(&self) -> u64 {
+        if self.utf16.is_some() { 2 } else { 1 }
+    }
+
+    /// Returns the number of bytes at the start of the file with which each part begins.
+    pub const fn header_bytes(&self) -> u64 {
+        self.header_end * self.unit_bytes()
+    }
+
+    /// Returns the end of the part whose records begin at byte `start`, and which has at most
+    /// `bytes_max` bytes with the header. A part has at least one record.
+    pub fn end_of_part(&self, start: u64, bytes_max: u64) -> io::Result<Option<u64>> {
+        let start = (start / self.unit_bytes()).max(self.text_start);
+        let units_max =
+            (bytes_max / self.unit_bytes()).saturating_sub(self.header_end.max(self.text_start));
+        let end = self.end_of_records(start, units_max)?;
+        Ok((end < self.units).then(|| end * self.unit_bytes()))
+    }
+
+    /// Returns the end of the last record within `units_max` of `start`, or else of the first one.
+    fn end_of_records(&self, start: u64, units_max: u64) -> io::Result<u64> {
+        let limit = start.saturating_add(units_max);
+        if limit >= self.units {
+            return Ok(self.units);
+        }
+        let (mut at, mut quoting, mut last_end) = (start, Quoting::MayOpen, None);
+        while at < self.units && (at < limit || last_end.is_none()) {
+            let (mut window, is_beyond) = (self.window(at)?, at >= limit);
+            if !is_beyond {
+                window.truncate(usize::try_from(limit - at).unwrap_or(usize::MAX));
+            }
+            self.each_unquoted(&window, &mut quoting, |offset, text| {
+                let end = match is_beyond {
+                    true => memchr(self.line_end, text).filter(|_| last_end.is_none()),
+                    false => memrchr(self.line_end, text),
+                };
+                last_end = end.map(|end| at + (offset + end + 1) as u64).or(last_end);
+            });
+            at += window.len() as u64;
+        }
+        Ok(last_end.unwrap_or(self.units))
+    }
+
+    /// Passes each run of units outside quotes to `visit`, with its offset.
+    fn each_unquoted(
+        &self,
+        window: &[u8],
+        quoting: &mut Quoting,
+        mut visit: impl FnMut(usize, &[u8]),
+    ) {
+        let Some(delimiter) = self.delimiter else { return visit(0, window) };
+        let mut offset = 0;
+        while offset < window.len() {
+            let quote = memchr(b'"', &window[offset..]);
+            let text = &window[offset..quote.map_or(window.len(), |quote| offset + quote)];
+            if let (Some(last), false) = (text.last(), *quoting == Quoting::Quoted) {
+                visit(offset, text);
+                let begins_field = *last == delimiter || *last == self.line_end;
+                *quoting = if begins_field { Quoting::MayOpen } else { Quoting::Unquoted };
+            }
+            *quoting = match (quote, *quoting) {
+                (Some(_), Quoting::MayOpen) => Quoting::Quoted,
+                (Some(_), Quoting::Quoted) => Quoting::MayOpen,
+                (_, same) => same,
+            };
+            offset += text.len() + 1;
+        }
+    }
+
+    /// Reads some units as bytes. In UTF-16, each unit beyond a byte becomes 255.
+    fn window(&self, at: u64) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; ((self.units - at).min(WINDOW_UNITS) * self.unit_bytes()) as usize];
+        self.file.read_exact_at(&mut bytes, at * self.unit_bytes())?;
+        let Some(decode) = self.utf16 else { return Ok(bytes) };
+        let units = bytes.as_chunks().0.iter();
+        Ok(units.map(|unit| u8::try_from(decode(*unit)).unwrap_or(u8::MAX)).collect())
+    }
+}
+
+fn without_empty_lines(text: &[u8]) -> &[u8] {
+    &text[text.iter().take_while(|unit| matches!(unit, b'\r' | b'\n')).count()..]
+}
+
+/// Returns the possible delimiters in the first record, and the text from its line end on.
+fn delimiters_of_record(text: &[u8]) -> (Vec<u8>, &[u8]) {
+    let (mut is_quoted, mut found) = (false, Vec::new());
+    for (index, unit) in text.iter().enumerate() {
+        let may_open = |before: &u8| *before == b'"' || DELIMITERS.contains(before);
+        match unit {
+            b'"' if is_quoted || text[..index].last().is_none_or(may_open) => {
+                is_quoted = !is_quoted
+            }
+            _ if is_quoted => {}
+            b'\r' | b'\n' => return (found, &text[index..]),
+            _ => found.extend(DELIMITERS.contains(unit).then_some(unit)),
+        }
+    }
+    (found, &[])
+}
