@@ -155,8 +155,8 @@ def run(check: Check) -> None:
     asset = f"weights={small}"
     for data in [small, long, work / "empty"]:
         for module in [*GUESTS.glob("*.wasm"), *GUESTS.glob("dist/*.wasm")]:
-            # One needs arguments, and the others are no guests.
-            if module.stem not in ("sdk-tour-rust", "wasi-adapter-v1", "wasi-adapter-v2"):
+            # One needs arguments, and the other is no guest.
+            if module.stem not in ("sdk-tour-rust", "wasi-adapter-v2"):
                 check.guest(module, data, "done")
     tour = GUESTS / "dist/sdk-tour-rust.wasm"
     for data in [small, long]:

@@ -83,10 +83,10 @@ impl LocalNode for DataDir {
     fn verifier_code(&self) -> CodeOpener {
         let directory = self.clone();
         Box::new(move || {
-            let config = directory.config().ok()?;
-            let created =
-                || directory.create().ok().and_then(|()| directory.verifier_code(&config));
-            directory.verifier_code(&config).or_else(created)
+            if !directory.state().exists() {
+                directory.create().ok()?;
+            }
+            directory.verifier_code(&directory.config().ok()?)
         })
     }
 

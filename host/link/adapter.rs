@@ -19,7 +19,7 @@ use super::signature::signature;
 use super::summary::ComponentSummary;
 use super::table::AdapterTable;
 
-const ADAPTER_1: &[u8] = include_bytes!("../../guest-workloads/dist/wasi-adapter-v1.wasm");
+const ADAPTER_1: &[u8] = include_bytes!("wasi-adapter-v1.wasm");
 const ADAPTER_2: &[u8] = include_bytes!("../../guest-workloads/dist/wasi-adapter-v2.wasm");
 
 /// Packages that the adapter implements in each version, because none of them is stable.

@@ -15,9 +15,6 @@ use compute_base::private_file::open_regular;
 /// Most parts of a job. Each has a proof of about 1 KB in memory.
 pub const PARTS_MAX: usize = 200_000;
 
-/// Least size of parts. Less is a mistake, such as a forgotten unit.
-pub const PART_BYTES_MIN: u64 = 16;
-
 pub struct SplitInput {
     /// Name in messages.
     pub name: String,

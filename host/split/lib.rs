@@ -16,7 +16,7 @@ mod proof;
 mod job;
 mod routes;
 
-pub use self::cut::{CutInputs, PART_BYTES_MIN, SplitInput};
+pub use self::cut::{CutInputs, SplitInput};
 pub use self::job::{GuestFailure, PartSteps, SplitJob, SplitResult};
 pub use self::part_files::PartFiles;
 pub use self::proof::{LENGTHS_ASSET, SplitProof};

@@ -15,6 +15,9 @@ use utoipa::ToSchema;
 /// Code units that are read at once. The first of them decide how a file is read.
 const WINDOW_UNITS: u64 = 64 << 10;
 
+/// Records of a table that are compared with its header.
+const COMPARED_RECORDS: usize = 10;
+
 /// Delimiters of CSV. Among equally frequent ones, the last is taken.
 const DELIMITERS: [u8; 4] = *b"|\t;,";
 
@@ -130,20 +133,24 @@ impl<'a> RecordFile<'a> {
             _ => ((rule.format == RecordFormat::Tsv).then_some(b'\t'), head),
         };
         let rest = without_empty_lines(rest);
-        let (first, later) = delimiters_of_record(rest);
+        let (first, mut later) = delimiters_of_record(rest);
         if let [b'\r', next, ..] = later {
             self.line_end = if *next == b'\n' { b'\n' } else { b'\r' };
         }
-        let is_of_table = |found: &[u8]| found.iter().any(|it| stated.is_none_or(|one| one == *it));
-        ensure!(
-            rule.header_lines.is_some()
-                || is_of_table(&first)
-                || !is_of_table(&delimiters_of_record(without_empty_lines(later)).0),
-            "its first line has one column, and the next has more; give the number of lines up to \
-            and with the header by --header-lines (`header_lines` in a request)"
-        );
-        let count = |delimiter: &u8| first.iter().filter(|unit| *unit == delimiter).count();
-        self.delimiter = stated.or_else(|| DELIMITERS.into_iter().max_by_key(count));
+        let count = |found: &[u8], delimiter| found.iter().filter(|it| **it == delimiter).count();
+        let commonest = |found: &[u8]| DELIMITERS.into_iter().max_by_key(|it| count(found, *it));
+        self.delimiter = stated.or_else(|| commonest(&first));
+        // A title has fewer values than the table below it.
+        for _ in 0..if rule.header_lines.is_none() { COMPARED_RECORDS } else { 0 } {
+            let found;
+            (found, later) = delimiters_of_record(without_empty_lines(later));
+            let delimiter = if first.is_empty() { commonest(&found) } else { self.delimiter };
+            ensure!(
+                stated.or(delimiter).is_none_or(|it| count(&found, it) <= count(&first, it)),
+                "its first line has fewer values than a later one; give the number of lines up to \
+                and with the header by --header-lines (`header_lines` in a request)"
+            );
+        }
         Ok((head.len() - rest.len()) as u64)
     }
 
@@ -230,18 +237,22 @@ fn without_empty_lines(text: &[u8]) -> &[u8] {
     &text[text.iter().take_while(|unit| matches!(unit, b'\r' | b'\n')).count()..]
 }
 
-/// Returns the possible delimiters in the first record, and the text from its line end on.
+/// Returns the possible delimiters of the first record that a value follows, and the text from its
+/// line end on.
 fn delimiters_of_record(text: &[u8]) -> (Vec<u8>, &[u8]) {
     let (mut is_quoted, mut found) = (false, Vec::new());
     for (index, unit) in text.iter().enumerate() {
-        let may_open = |before: &u8| *before == b'"' || DELIMITERS.contains(before);
         match unit {
-            b'"' if is_quoted || text[..index].last().is_none_or(may_open) => {
-                is_quoted = !is_quoted
-            }
-            _ if is_quoted => {}
+            _ if is_quoted => is_quoted = *unit != b'"',
             b'\r' | b'\n' => return (found, &text[index..]),
-            _ => found.extend(DELIMITERS.contains(unit).then_some(unit)),
+            _ if DELIMITERS.contains(unit) => {}
+            _ => {
+                let before = text[..index].last();
+                let delimiter = before.filter(|before| DELIMITERS.contains(before));
+                is_quoted =
+                    *unit == b'"' && (delimiter.is_some() || before.is_none_or(|it| *it == b'"'));
+                found.extend(delimiter);
+            }
         }
     }
     (found, &[])

@@ -53,7 +53,7 @@ impl SplitService {
 #[into_params(parameter_in = Query)]
 struct StepsQuery {
     /// Most bytes of a part; only a single longer record exceeds it.
-    #[param(minimum = 16, maximum = 9_223_372_036_854_775_807_u64)]
+    #[param(minimum = 1, maximum = 9_223_372_036_854_775_807_u64)]
     split_bytes: u64,
     /// How the input is cut; by default into lines.
     records: Option<RecordFormat>,

@@ -2,8 +2,8 @@
 
 use compute_host::digest::Digest;
 use compute_host::sandbox::{
-    Admitted, Compiler, GateLimits, GateReport, LIMITS, LimitName, Position, PrepareError, Refusal,
-    Rule,
+    Admitted, Compiler, FILE_BYTES_MAX, GateLimits, GateReport, LIMITS, LimitName, Position,
+    PrepareError, Refusal, Rule,
 };
 
 const MEMORY: &str = "(memory (export \"memory\") 1)";
@@ -216,7 +216,7 @@ fn data_has_a_limit_of_its_own() {
 /// reads more.
 #[test]
 fn a_module_that_is_too_long_is_not_parsed() {
-    const PADDING_BYTES: usize = 140_000_000;
+    const PADDING_BYTES: usize = FILE_BYTES_MAX as usize;
     let wasm = wat::parse_str(r#"(module (import "env" "exit" (func)))"#).unwrap();
     let (head, rest) = wasm.split_at(8);
     // A section's length as LEB128, and a name of no bytes.

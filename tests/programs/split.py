@@ -40,12 +40,11 @@ if __name__ == "__main__":
         prepare(node)
         (node.work / "seller").mkdir()
         seller = Node(node.program, node.work / "seller")
-        seller.output("key", "show")
         seller.configure("[market]\nunit = 'EUR'\nprices.default = { run = '0.1' }")
         token = seller.output("token", "new", "b", "--permission=run", "--permission=upload", "--account=b", "--save")
         (node.work / "token").write_text(token)
         seller.output("account", "deposit", "b", "5", "--reference", "first")
-        key = json.loads(seller.output("key", "show", "--json"))["key"]
+        key = re.findall(r"[0-9a-f]{64}", seller.output("key", "show"))[0]
         with seller.serving() as url:
             node.output("remote", "add", "studio", url, "--key", key, "--token-file", "token")
             commands = re.findall(r"^node (.*)$", (ROOT / "docs/split.md").read_text(), re.MULTILINE)[:3]
@@ -53,7 +52,10 @@ if __name__ == "__main__":
         expected = {"a": [500, 249_500], "b": [500, 250_000]}
         node.expect(json.loads((node.work / "result/trips.csv.output").read_text()) == expected, "a wrong sum")
         node.expect(said[2].startswith("agree"), said[2])
-        node.expect((node.work / "result/letters.output").read_text() == "2 words\n1 words\n", "wrong counts")
+        node.output("run", "--module", "words", "letters", "--out", "single")
+        counts = [(node.work / f"single/{name}.txt.output").read_text() for name in "ab"]
+        merged = (node.work / "result/letters.output").read_text()
+        node.expect(merged == "".join(counts) and counts[0] != counts[1], f"{merged} is not {counts}")
         node.output("verify", "result/letters.proof", "letters")
 
         node.output(*shlex.split(commands[0].replace("64MiB", "4KiB")))

@@ -28,8 +28,7 @@ use compute_slices::batch::{BatchRequest, Failure, GuestSource};
 use compute_slices::job::built_in;
 use compute_split::checks::digest_of_file;
 use compute_split::{
-    CutInputs, GuestFailure, PART_BYTES_MIN, PartFiles, RecordFormat, RecordRule, SplitInput,
-    SplitJob, SplitResult,
+    CutInputs, GuestFailure, PartFiles, RecordFormat, RecordRule, SplitInput, SplitJob, SplitResult,
 };
 
 const HEADING: &str = "Options of a job of many parts";
@@ -46,7 +45,7 @@ pub struct SplitArgs {
     /// Cut each file at record ends into parts of at most this size, such as 64MiB, and run the
     /// guest on each part
     #[arg(help_heading = HEADING, long, value_name = "BYTES", requires = "out")]
-    #[arg(conflicts_with = "id", value_parser = sizes(PART_BYTES_MIN..=i64::MAX as u64))]
+    #[arg(conflicts_with = "id", value_parser = sizes(1..=i64::MAX as u64))]
     split: Option<u64>,
     /// How --split finds record ends [default: by the extension, or else lines]
     #[arg(help_heading = HEADING, long, value_name = "FORMAT", requires = "split")]

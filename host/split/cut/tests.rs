@@ -71,8 +71,13 @@ fn each_part_of_utf16_has_the_byte_order_mark() {
 
 #[test]
 fn a_file_that_would_be_misread_is_refused() {
-    let error = cut(b"Report\n\nid;t\n1;2\n", CSV, 1).unwrap_err();
-    assert!(format!("{error:#}").contains("--header-lines"), "{error:#}");
+    for title in ["Report\n\n", "Report;;\n;;\n", "# Exported\n# Source\n", "Details;;Values\n"] {
+        let error = cut(format!("{title}id;a;b\n1;2;3\n").as_bytes(), CSV, 1).unwrap_err();
+        assert!(format!("{error:#}").contains("--header-lines"), "{error:#}");
+    }
+    for clean in [",a\n0,1\n", "a,b,\n1,2,\n", "a;b\n1,5,6;2\n"] {
+        assert_eq!(cut(clean.as_bytes(), CSV, 1).unwrap().len(), 1);
+    }
     let error = cut(b"\x1f\x8b\x08\0\n\n", CSV, 1).unwrap_err();
     assert!(format!("{error:#}").contains("decompress or convert it"), "{error:#}");
 }

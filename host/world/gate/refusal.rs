@@ -139,7 +139,10 @@ impl Refusal {
         match &self.rule {
             Rule::Limit { name, .. } => name.limit().hint,
             Rule::Invalid { message } => feature_hint(message),
-            Rule::Component { .. } => "docs/components.md lists what a component may use",
+            Rule::Component { .. } => {
+                "docs/components.md lists what a component may use; a module for WASI preview 1 \
+                (`--target wasm32-wasip1`) runs too"
+            }
             Rule::Exceptions { .. } => {
                 "define each tag in the module, with no parameter or one i32, and keep each exnref in \
                 locals of one function, as LLVM does for C++ and `setjmp`"

@@ -77,6 +77,9 @@ fn reactor(initialize: &str, run: &str) -> String {
     )
 }
 
+/// The last line of a log, which only a worker writes.
+const NO_SNAPSHOT: &str = "the node: no snapshot was taken: ";
+
 /// Everything about a run that must not depend on a snapshot.
 #[derive(Debug, PartialEq)]
 struct Observed {
@@ -96,7 +99,7 @@ fn observe(lab: &Lab, program: &Program, run: Invocation) -> Observed {
         proof: execution.proof,
         usage: execution.usage,
         output: execution.output,
-        log: String::from_utf8_lossy(&execution.log).into_owned(),
+        log: String::from_utf8_lossy(&execution.log).split(NO_SNAPSHOT).next().unwrap().to_owned(),
         gas_granted: gas.load(Ordering::Relaxed),
     }
 }
@@ -208,6 +211,31 @@ fn initialize_runs_again_if_it_reads_the_slice() {
     ] {
         let (_, restored) = compare(initialize, "", |_| {});
         assert_eq!(restored, 0, "{initialize}");
+    }
+}
+
+#[test]
+fn the_log_says_why_no_snapshot_was_taken() {
+    let lab = Lab::new(NODE, Isolation::Tenant);
+    let set = "(table.set (i32.const 0) (table.get (i32.const 1)))";
+    let long =
+        "(loop $more (i32.store (i32.const 200) (i32.add (i32.load (i32.const 200)) (i32.const 1)))
+        (br_if $more (i32.lt_u (i32.load (i32.const 200)) (i32.const 20000000))))";
+    for (initialize, reason) in [
+        (
+            "(drop (call $fd_filestat_get (i32.const 0) (i32.const 200)))",
+            Some("as `fstat(0)` does"),
+        ),
+        ("(drop (call $random_get (i32.const 200) (i32.const 8)))", Some("or give a seed")),
+        (&format!("{set} {long}"), Some("changes a table")),
+        (set, None),
+        ("", None),
+    ] {
+        let [_, worker] = lab.programs(&reactor(initialize, ""));
+        let log = lab.sandbox.run(&worker, numbered_run(0, &WorldSettings::default())).unwrap().log;
+        let log = String::from_utf8(log).unwrap();
+        assert_eq!(log.contains(NO_SNAPSHOT), reason.is_some(), "{initialize}: {log}");
+        assert!(log.contains(reason.unwrap_or_default()), "{log}");
     }
 }
 

@@ -63,7 +63,9 @@ fn no_code_is_kept_under_a_secret_that_others_can_read() {
     };
     verify();
     let kept_in = here.path("node-data/cache/verifier");
-    assert!(!kept_in.exists(), "there is no node");
+    assert_eq!(kept_in.read_dir().unwrap().count(), 1, "a new data directory has the code");
+    assert!(!here.path("node-data/state/node.key").exists(), "a verifier needs no key");
+    fs::remove_dir_all(&kept_in).unwrap();
     assert_eq!(here.run("compute run transcode.slice").code, 0);
     let secret = here.path("node-data/state/cache.key");
     let allow = |mode| fs::set_permissions(&secret, Permissions::from_mode(mode)).unwrap();

@@ -197,11 +197,11 @@ fn a_handler_fails_on_a_slice_that_is_no_request() {
 fn each_command_refuses_a_component_with_its_reason() {
     let here = Workplace::new();
     here.file("slice", "");
-    here.file("composed.wasm", wat::parse_str("(component (component (core module)))").unwrap());
+    here.file("empty.wasm", wat::parse_str("(component (component (core module)))").unwrap());
     for command in ["module check", "module add", "run slice --module"] {
-        let ran = here.run(&format!("compute {command} composed.wasm"));
+        let ran = here.run(&format!("compute {command} empty.wasm"));
         let said = format!("{}{}", ran.stdout, ran.stderr);
         assert!(ran.code != 0 && !said.contains("note:"), "{ran:?}");
-        assert!(said.contains("[component]") && said.contains("is composed of"), "{ran:?}");
+        assert!(said.contains("[component]") && said.contains("exports neither"), "{ran:?}");
     }
 }
