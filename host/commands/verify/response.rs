@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
+use anyhow::ensure;
 use serde_json::json;
 
 use super::{ProofChecker, ShownVerdict, recheck, status_of};
@@ -31,6 +32,11 @@ pub(super) fn check(
             return Ok(ShownVerdict { status: status_of(&verdict), object, line });
         }
     };
+    ensure!(
+        proof.job().assets.is_empty() || checker.args.job.inputs.assets().next().is_some(),
+        "the handler had files; get them from the node's owner, and name them by --root, and its \
+        variables by --env"
+    );
     let mut spool = Spool::default();
     recheck::recheck(checker, &spool.keep(&proof.to_bytes())?, &spool.keep(&slice)?)
 }

@@ -226,6 +226,7 @@ fn the_owner_gives_a_handler_files_variables_and_the_time() {
         assert_eq!((&*response.text(), &world["environment"]), (text, &blake3("A=b").into()));
         assert!(world["time_unix_ms"].as_u64().unwrap() > 1_700_000_000_000, "{world}");
         node.here.file("response", saved(&response));
+        node.here.run("verify response").is_error("name them by --root");
         node.here.run("verify response --root public --env A=b").is(0, "agree\n", "");
     }
     node.here.run("module configure site").output();
