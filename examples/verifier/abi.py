@@ -12,6 +12,7 @@ from wasmtime import ValType
 
 import convolution
 import decoder
+import decoder_arithmetic
 
 QUANTUM, STACK_BYTES = 262_144, 67_108_864
 HELD_BYTES, GROUP_BYTES = 1_048_576, 262_144
@@ -192,14 +193,20 @@ class Run:
             outputs = conv.channel(weights[at :: conv.channels], offsets, inputs)
             self.memory.write(self.store, outputs, start)
 
-    def decoder_forward(self, graph: int, graph_len: int, *rest: int) -> int:
+    def decoder_forward(self, *arguments: int) -> int:
+        return self.forward_graph(1, *arguments)
+
+    def decoder_forward_v2(self, *arguments: int) -> int:
+        return self.forward_graph(2, *arguments)
+
+    def forward_graph(self, version: int, graph: int, graph_len: int, *rest: int) -> int:
         ptr, count, outputs, dst = rest
         self.charge_call(graph_len + 4 * count + 8 * len(self.job.assets))
         data, tokens = self.load(graph, graph_len), list(array("I", self.load(ptr, 4 * count)))
         try:
-            if self.graph is None or self.graph.data != data:
+            if self.graph is None or (self.graph.version, self.graph.data) != (version, data):
                 self.charge(graph_len)
-                self.graph, self.tokens = decoder.Graph(data, self.job.assets), []
+                self.graph, self.tokens = decoder.Graph(data, self.job.assets, version), []
             self.graph.check_call(tokens, outputs)
         except decoder.Invalid:
             raise Ended("trap_unreachable") from None
@@ -208,11 +215,13 @@ class Run:
             return 2
         pairs = zip(self.tokens, tokens[:-outputs])
         known = len(list(takewhile(lambda pair: pair[0] == pair[1], pairs)))
+        if self.graph.state_size and known < len(self.tokens):
+            known = 0
         self.charge(self.graph.gas(known, count, outputs))
         self.tokens = []
         try:
             values = self.graph.forward(tokens, outputs)
-        except decoder.OutOfRange:
+        except decoder_arithmetic.OutOfRange:
             return 1
         self.tokens = tokens
         self.memory.write(self.store, array("f", values).tobytes(), dst)
@@ -271,6 +280,7 @@ ABI: dict[str, tuple[list[Callable], list[Callable]]] = {
     "matmul_i8": ([I, I, I, I, I, I, I, I], []),
     "conv_f32": ([I], []),
     "decoder_forward": ([I, I, I, I, I, I], [I]),
+    "decoder_forward_v2": ([I, I, I, I, I, I], [I]),
     "args_len": ([], [L]),
     "args_read": ([I, L, I], [I]),
     "asset_len": ([I], [L]),

@@ -183,13 +183,14 @@ def run(check: Check) -> None:
     check.guest(reads, long, "done")
     for name, calls in [("products", guests.PRODUCTS), ("integers", guests.INTEGER_PRODUCTS)]:
         check.guest(check.small_guest(name, "".join(calls) + guests.END), long, "done")
-    text, weights = decoder_guest.guest()
-    (work / "decoder.wasm").write_bytes(wasmtime.wat2wasm(text))
-    (work / "weights").write_bytes(weights)
-    for file, outcome in [(small, "trap_unreachable"), (work / "weights", "done")]:
-        job = ["--module", work / "decoder.wasm", "--asset", f"weights={file}"]
-        if check.guest(job[1], small, outcome, *job[2:], limits=["--memory", "8MiB"]):
-            check.on_all_engines(work / "small.proof", small, *job)
+    for version in (1, 2):
+        text, weights = decoder_guest.guest(version)
+        (work / "decoder.wasm").write_bytes(wasmtime.wat2wasm(text))
+        (work / "weights").write_bytes(weights)
+        for file, outcome in [(small, "trap_unreachable"), (work / "weights", "done")]:
+            job = ["--module", work / "decoder.wasm", "--asset", f"weights={file}"]
+            if check.guest(job[1], small, outcome, *job[2:], limits=["--memory", "8MiB"]):
+                check.on_all_engines(work / "small.proof", small, *job)
     (work / "conv.wasm").write_bytes(wasmtime.wat2wasm(convolution_guest.guest()))
     if check.guest(work / "conv.wasm", small, "done"):
         check.on_all_engines(work / "small.proof", small, "--module", work / "conv.wasm")

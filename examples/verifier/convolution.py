@@ -5,7 +5,7 @@ from math import inf, isnan
 from struct import pack
 from typing import NamedTuple
 
-from decoder import ascending, exp, f32
+from decoder_arithmetic import ascending, exp, f32
 
 LAYOUT = "<12I2f"
 CLAMP, HARD_SWISH, SILU = range(3)

@@ -1,24 +1,24 @@
 """The graphs of `decoder_forward` as plain loops: docs/design/decoder.md."""
 
-from collections.abc import Iterable, Sequence
-from ctypes import c_float
+from collections.abc import Sequence
 from dataclasses import dataclass
 from io import BytesIO
 from math import sqrt
-from struct import calcsize, pack, unpack, unpack_from
+from struct import calcsize, pack, unpack
 from typing import Any
 
-Vector = list[float]
-# The integers, scale and offset of 16 or 32 quantized weights.
-Group = tuple[list[int], float, float | None]
+from decoder_arithmetic import OutOfRange, Vector, dot, exp, f32, flushed, lane_sum, parts, round_up, settled, softplus
+from decoder_matrix import BLOCKS, BLOCKS_OF_VERSION_2, F32, Matrix
 
 CONSTANT, EMBEDDING, MATMUL, ADD, MUL, SIGMOID, RMS_NORM, ROTATIONS, ROPE, ATTENTION = range(10)
-F32, F16, Q4_0, Q4_1, Q5_0, Q5_1, Q8_0, Q4_K, Q5_K, Q6_K, BF16 = 0, 1, 2, 3, 6, 7, 8, 12, 13, 14, 30
-# The weights and bytes of a block.
-BLOCKS = {
-    **{F32: (1, 4), F16: (1, 2), BF16: (1, 2), Q4_0: (32, 18), Q4_1: (32, 20), Q5_0: (32, 22), Q5_1: (32, 24)},
-    **{Q8_0: (32, 34), Q4_K: (256, 144), Q5_K: (256, 176), Q6_K: (256, 210)},
-}
+SLICE, CLAMP, SOFTPLUS, SOFTMAX, BY_POSITION, ROUTE, GATHER, EXPERT_EMBEDDING, EXPERT_MATMUL = range(10, 19)
+WEIGHTED_SUM, SINK_ATTENTION, SHARED_ATTENTION, CONVOLUTION, DELTA_RULE = range(19, 24)
+# The number of operands that are nodes, for each operator.
+INPUTS = [0, 0, 1, 2, 2, 1, 1, 0, 2, 3, 1, 1, 1, 1, 0, 1, 2, 1, 2, 2, 4, 1, 1, 5]
+WITH_KV_CACHE = (ATTENTION, SINK_ATTENTION)
+WITH_STATE = (CONVOLUTION, DELTA_RULE)
+# The gas for each element and token, if it is not 1.
+ELEMENT_GAS = {EMBEDDING: 9, ROTATIONS: 65, SOFTPLUS: 5, SOFTMAX: 5, GATHER: 5, EXPERT_EMBEDDING: 9}
 SIZE_MAX = 1 << 20
 
 
@@ -26,130 +26,9 @@ class Invalid(Exception):
     """A graph or a call breaks a rule."""
 
 
-class OutOfRange(Exception):
-    """A value is NaN or too large."""
-
-
 def require(condition: bool) -> None:
     if not condition:
         raise Invalid
-
-
-def f32(value: float) -> float:
-    """Rounds the result of one operation on two f32; rounding it to f64 first changes nothing."""
-    return c_float(value).value
-
-
-def flushed(value: float) -> float:
-    return 0.0 if abs(value) < 2**-50 else value
-
-
-def settled(values: Iterable[float]) -> Vector:
-    result = [flushed(value) for value in values]
-    if not all(abs(value) < 2**50 for value in result):
-        raise OutOfRange
-    return result
-
-
-def ascending(terms: Iterable[float]) -> float:
-    total = 0.0
-    for term in terms:
-        total = f32(total + term)
-    return total
-
-
-def dot(left: Iterable[float], right: Iterable[float]) -> float:
-    return ascending(f32(one * other) for one, other in zip(left, right, strict=True))
-
-
-def lane_sum(values: Vector) -> float:
-    return ascending(ascending(values[lane::16]) for lane in range(16))
-
-
-def exp(x: float) -> float:
-    x = max(-32.0, min(x, 32.0))
-    n = round(f32(x * f32(1.442695)))
-    r = f32(f32(x - f32(n * 0.693359375)) + f32(n * f32(2.1219444e-4)))
-    series = f32(1 / 720)
-    for coefficient in (1 / 120, 1 / 24, 1 / 6, 1 / 2, 1, 1):
-        series = f32(f32(series * r) + f32(coefficient))
-    return series * 2.0**n
-
-
-def parts(values: Vector, size: int) -> list[Vector]:
-    return [values[start : start + size] for start in range(0, len(values), size)]
-
-
-def round_up(number: int, step: int) -> int:
-    return -(-number // step) * step
-
-
-def groups_of(kind: int, block: bytes) -> list[Group]:
-    d, second = unpack_from("<ee", block)
-    if kind == Q8_0:
-        return [(list(unpack_from("32b", block, 2)), d, None)]
-    if kind in (Q4_0, Q4_1, Q5_0, Q5_1):
-        fifth = int.from_bytes(block[-20:-16], "little") if kind in (Q5_0, Q5_1) else 0
-        zero = {Q4_0: 8, Q5_0: 16}.get(kind, 0)
-        integers = [(block[i % 16 - 16] >> i // 16 * 4 & 15 | (fifth >> i & 1) << 4) - zero for i in range(32)]
-        return [(integers, d, None if zero else second)]
-    if kind == Q6_K:
-        *scales, d = unpack_from("<16be", block, 192)
-        low = [block[i // 128 * 64 + i % 64] >> i // 64 % 2 * 4 & 15 for i in range(256)]
-        high = [block[128 + i // 128 * 32 + i % 32] >> i // 32 % 4 * 2 & 3 for i in range(256)]
-        integers = [(nibble | bits << 4) - 32 for nibble, bits in zip(low, high, strict=True)]
-        return [(integers[16 * i : 16 * i + 16], f32(d * scales[i]), None) for i in range(16)]
-    groups: list[Group] = []
-    for g in range(8):
-        if g < 4:
-            scale, minimum = block[4 + g] & 63, block[8 + g] & 63
-        else:
-            scale, minimum = block[8 + g] & 15 | block[g] >> 6 << 4, block[8 + g] >> 4 | block[4 + g] >> 6 << 4
-        low = [block[g // 2 * 32 + i - 128] >> g % 2 * 4 & 15 for i in range(32)]
-        integers = [low[i] | (block[16 + i] >> g & 1 if kind == Q5_K else 0) << 4 for i in range(32)]
-        groups.append((integers, f32(d * scale), f32(-second * minimum)))
-    return groups
-
-
-@dataclass
-class Matrix:
-    kind: int
-    data: bytes
-    rows: int
-    columns: int
-
-    def blocks(self, row: int) -> list[bytes]:
-        weights, size = BLOCKS[self.kind]
-        count = self.columns // weights
-        return [self.data[index * size : (index + 1) * size] for index in range(row * count, (row + 1) * count)]
-
-    def groups(self, row: int) -> list[Group]:
-        return [group for block in self.blocks(row) for group in groups_of(self.kind, block)]
-
-    def row(self, row: int) -> Vector:
-        if self.kind == F16:
-            return [unpack("<e", block)[0] for block in self.blocks(row)]
-        if self.kind in (F32, BF16):
-            return [flushed(unpack("<f", block.rjust(4, b"\0"))[0]) for block in self.blocks(row)]
-        groups = self.groups(row)
-        return [f32(f32(scale * integer) + (offset or 0)) for integers, scale, offset in groups for integer in integers]
-
-    def times(self, x: Vector) -> Vector:
-        if self.kind in (F32, F16, BF16):
-            return [ascending(map(dot, parts(self.row(row), 8), parts(x, 8))) for row in range(self.rows)]
-        largest = [max(map(abs, part)) for part in parts(x, 32)]
-        inputs = [round(f32(value * f32(127 / (largest[i // 32] or 1)))) for i, value in enumerate(x)]
-        products = []
-        for row in range(self.rows):
-            terms, start = [], 0
-            for integers, scale, offset in self.groups(row):
-                own, step = inputs[start : start + len(integers)], f32(largest[start // 32] / 127)
-                terms.append(f32(sum(a * b for a, b in zip(integers, own, strict=True)) * f32(scale * step)))
-                if offset is not None:
-                    terms.append(f32(offset * f32(sum(own) * step)))
-                start += len(integers)
-            products.append(ascending(terms))
-        return products
 
 
 @dataclass
@@ -162,14 +41,17 @@ class Node:
 
 
 class Graph:
-    def __init__(self, data: bytes, assets: list[bytes]) -> None:
+    def __init__(self, data: bytes, assets: list[bytes], version: int) -> None:
         require(1 <= len(data) <= 16 << 20)
         self.data, self.assets, self.stream = data, assets, BytesIO(data)
+        self.version = version
         self.nodes: list[Node] = []
         while self.stream.tell() < len(data):
             self.nodes.append(self.read_node())
             require(len(self.nodes) <= 16_384 and 1 <= self.nodes[-1].width <= SIZE_MAX)
-        self.head = max((at + 1 for at, node in enumerate(self.nodes) if node.operator == ATTENTION), default=0)
+        ends = (at + 1 for at, node in enumerate(self.nodes) if node.operator in WITH_KV_CACHE + WITH_STATE)
+        self.head = max(ends, default=0)
+        self.state_size = sum(map(self.state_size_of, self.nodes))
         last_use = {used: at for at, node in enumerate(self.nodes) for used in (*node.inputs, at)}
         live: set[int] = set()
         for at in (at for at, node in enumerate(self.nodes) if node.operator != CONSTANT):
@@ -187,18 +69,20 @@ class Graph:
         except OutOfRange:
             raise Invalid from None
 
-    def read_matrix(self) -> Matrix:
+    def read_matrices(self, count: int = 1) -> list[Matrix]:
         kind, asset, offset, rows, columns = self.read("IIQII")
         require(kind in BLOCKS and asset < len(self.assets) and 1 <= rows <= SIZE_MAX and 1 <= columns <= SIZE_MAX)
         weights, size = BLOCKS[kind]
-        end = offset + rows * columns // weights * size
-        require(columns % weights == 0 and end <= len(self.assets[asset]))
-        return Matrix(kind, self.assets[asset][offset:end], rows, columns)
+        size *= rows * columns // weights
+        require(columns % weights == 0 and offset + count * size <= len(self.assets[asset]))
+        require(self.version > 1 or kind not in BLOCKS_OF_VERSION_2)
+        data = memoryview(self.assets[asset])
+        return [Matrix(kind, data[offset + index * size :], rows, columns) for index in range(count)]
 
     def read_node(self) -> Node:
         (operator,) = self.read("I")
-        require(operator <= ATTENTION)
-        inputs = self.read("I" * [0, 0, 1, 2, 2, 1, 1, 0, 2, 3][operator])
+        require(operator <= (ATTENTION if self.version == 1 else DELTA_RULE))
+        inputs = self.read("I" * INPUTS[operator])
         require(all(index < len(self.nodes) for index in inputs))
         x, y, z, *_ = [self.nodes[index].width for index in inputs] + [0, 0, 0]
         rest: Sequence[Any] = ()
@@ -206,7 +90,7 @@ class Graph:
             rest = self.read_floats(*self.read("I"))
             x = len(rest)
         elif operator in (EMBEDDING, MATMUL):
-            rest = [self.read_matrix()]
+            rest = self.read_matrices()
             require(operator == EMBEDDING or x == rest[0].columns)
             x = rest[0].columns if operator == EMBEDDING else rest[0].rows
         elif operator in (ADD, MUL):
@@ -220,9 +104,63 @@ class Graph:
         elif operator == ROPE:
             rest = self.read("II")
             require(y % 2 == 0 and y <= rest[0] and x % rest[0] == 0 and rest[1] <= 1)
-        elif operator == ATTENTION:
+        elif operator in WITH_KV_CACHE:
             rest = self.read("II")
             require(y == z and x % y == 0 and rest[0] > 0 and y % rest[0] == 0)
+            require(operator == ATTENTION or self.nodes[inputs[3]].width == x // rest[0])
+        elif operator > ATTENTION:
+            return self.read_node_of_version_2(operator, inputs)
+        return Node(operator, x, inputs, rest)
+
+    def read_node_of_version_2(self, operator: int, inputs: Sequence[int]) -> Node:
+        x, y, v, heads, beta, *_ = [self.nodes[index].width for index in inputs] + [0] * 5
+        rest: Sequence[Any] = ()
+        if operator in (GATHER, EXPERT_EMBEDDING, EXPERT_MATMUL):
+            route = self.nodes[inputs[-1]]
+            require(route.operator == ROUTE)
+            experts = self.nodes[route.inputs[0]].width
+            if operator == GATHER:
+                require(x == experts)
+                x = y
+            elif operator == EXPERT_EMBEDDING:
+                rest = self.read_matrices()
+                require(rest[0].rows == experts)
+                x *= rest[0].columns
+            else:
+                rest = self.read_matrices(experts)
+                require(x in (rest[0].columns, y * rest[0].columns) and y * rest[0].columns <= SIZE_MAX)
+                x = y * rest[0].rows
+        elif operator == SLICE:
+            stride, start, size = rest = self.read("III")
+            require(size > 0 and start + size <= stride and x % stride == 0)
+            x = x // stride * size
+        elif operator == CLAMP:
+            rest = self.read_floats(2)
+            require(rest[0] <= rest[1])
+        elif operator == BY_POSITION:
+            period, count = self.read("II")
+            require(1 <= period <= SIZE_MAX and 1 <= count <= SIZE_MAX)
+            x, rest = 1, [period, self.read_floats(count)]
+        elif operator == ROUTE:
+            (selected,) = self.read("I")
+            require(x <= 4096 and selected <= min(64, x))
+            x = selected
+        elif operator == WEIGHTED_SUM:
+            require(x % y == 0)
+            x //= y
+        elif operator == SHARED_ATTENTION:
+            (index,) = self.read("I")
+            require(index < len(self.nodes) and self.nodes[index].operator in WITH_KV_CACHE)
+            rest = [self.nodes[index]]
+            require(x % self.nodes[rest[0].inputs[1]].width == 0)
+        elif operator == CONVOLUTION:
+            rest = self.read_matrices()
+            require(rest[0].kind == F32 and rest[0].rows == x and rest[0].columns <= 16)
+        elif operator == DELTA_RULE:
+            key_dim, consecutive = rest = self.read("II")
+            require(x == y and heads == beta and key_dim > 0 and x % key_dim == 0 and consecutive <= 1)
+            require(heads % (x // key_dim) == 0 and v % heads == 0)
+            x = v
         return Node(operator, x, inputs, rest)
 
     def check_call(self, tokens: Sequence[int], outputs: int) -> None:
@@ -234,36 +172,68 @@ class Graph:
         head_dim: int = node.rest[0]
         return self.nodes[node.inputs[1]].width // head_dim * round_up(head_dim, 32)
 
+    def state_size_of(self, node: Node) -> int:
+        """Returns the elements of a node's state."""
+        if node.operator == CONVOLUTION:
+            return int(round_up(node.width, 32) * node.rest[0].columns)
+        if node.operator == DELTA_RULE:
+            heads = self.nodes[node.inputs[3]].width
+            return int(heads * round_up(node.width // heads, 32) * node.rest[0])
+        return 0
+
     def kv_bytes(self, count: int) -> int:
-        return 4 * round_up(count, 32) * sum(self.kv_size(node) for node in self.nodes if node.operator == ATTENTION)
+        kv_size = sum(self.kv_size(node) for node in self.nodes if node.operator in WITH_KV_CACHE)
+        return 4 * round_up(count, 32) * kv_size + 16 * self.state_size
+
+    def token_gas(self, node: Node) -> int:
+        """Returns the part of a node's price that is the same for each token."""
+        x, y, *_ = [self.nodes[index].width for index in node.inputs] + [0, 0]
+        gas = 64 + node.width * ELEMENT_GAS.get(node.operator, 1)
+        if node.operator in (RMS_NORM, SLICE):
+            gas += (32 if node.operator == RMS_NORM else 8) * x // node.rest[0]
+        elif node.operator == ROUTE:
+            gas += 2 * x * (node.width + 1)
+        elif node.operator in (EXPERT_EMBEDDING, EXPERT_MATMUL):
+            gas += 256 * self.nodes[node.inputs[-1]].width
+        elif node.operator == WEIGHTED_SUM:
+            gas += x + 8 * y
+        elif node.operator == CONVOLUTION:
+            gas += 2 * self.state_size_of(node)
+        elif node.operator == DELTA_RULE:
+            gas += self.state_size_of(node) // 2 + 8 * self.state_size_of(node) // node.rest[0]
+        return gas
 
     def gas(self, known: int, count: int, outputs: int) -> int:
-        gas = 0
+        gas = self.state_size // 2
         for at, node in enumerate(self.nodes):
             positions = range(known if at < self.head else count - outputs, count)
-            gas += len(positions) * (64 + node.width * {EMBEDDING: 9, ROTATIONS: 65}.get(node.operator, 1))
-            if node.operator == RMS_NORM:
-                gas += len(positions) * 32 * node.width // node.rest[0]
+            gas += len(positions) * self.token_gas(node)
             if node.operator == MATMUL:
-                block, size = BLOCKS[node.rest[0].kind]
-                columns = round_up(node.rest[0].columns, 32)
-                weights = round_up(node.width, 16) * columns
-                gas += len(positions) * (columns + weights // (16 if block == 1 else 32))
-                gas += -(-len(positions) // 64) * (weights // block * size // 8)
-            if node.operator == ATTENTION:
-                head_dim, window = node.rest
+                gas += node.rest[0].gas(len(positions))
+            if node.operator == EXPERT_MATMUL:
+                gas += node.rest[0].gas(len(positions), self.nodes[node.inputs[1]].width, len(node.rest))
+            if node.operator in (*WITH_KV_CACHE, SHARED_ATTENTION):
+                owner = owner_of(node)
+                head_dim, window = owner.rest
                 seen = sum(64 + min(position + 1, window or SIZE_MAX) for position in positions)
-                gas += 16 * self.kv_size(node) * len(positions)
+                gas += 16 * self.kv_size(owner) * len(positions)
                 gas += node.width // head_dim * round_up(head_dim, 32) // 4 * seen
         return gas
 
     def forward(self, tokens: Sequence[int], outputs: int) -> Vector:
         """Evaluates each token, without a cache."""
         values: list[list[Vector]] = []
+        states: list[dict[int, Vector]] = [{} for _ in self.nodes]
         for position, token in enumerate(tokens):
             values.append([])
-            for node in self.nodes if position >= len(tokens) - outputs else self.nodes[: self.head]:
-                value = attend(node, values) if node.operator == ATTENTION else evaluate(node, values, token)
+            nodes = self.nodes if position >= len(tokens) - outputs else self.nodes[: self.head]
+            for node, state in zip(nodes, states, strict=False):
+                if node.operator in (*WITH_KV_CACHE, SHARED_ATTENTION):
+                    value = attend(node, values)
+                elif node.operator == DELTA_RULE:
+                    value = delta_rule(node, values[-1], state)
+                else:
+                    value = evaluate(node, values, token) if node.operator < SLICE else evaluate_version_2(node, values)
                 values[-1].append(settled(value))
         return [number for own in values[-outputs:] for number in own[-1]]
 
@@ -301,6 +271,52 @@ def evaluate(node: Node, values: list[list[Vector]], token: int) -> Vector:
     return result
 
 
+def evaluate_version_2(node: Node, values: list[list[Vector]]) -> Vector:
+    x, y, *_ = [values[-1][index] for index in node.inputs] + [[], []]
+    if node.operator == SLICE:
+        stride, start, size = node.rest
+        return [a for part in parts(x, stride) for a in part[start : start + size]]
+    if node.operator == CLAMP:
+        return [min(max(a, node.rest[0]), node.rest[1]) for a in x]
+    if node.operator == SOFTPLUS:
+        return list(map(softplus, x))
+    if node.operator == SOFTMAX:
+        highest = max(x)
+        weights = [exp(f32(a - highest)) for a in x]
+        total = lane_sum(weights)
+        return [f32(weight / total) for weight in weights]
+    if node.operator == BY_POSITION:
+        period, numbers = node.rest
+        return [numbers[min((len(values) - 1) // period, len(numbers) - 1)]]
+    if node.operator == ROUTE:
+        return [float(index) for index in sorted(range(len(x)), key=lambda index: (-x[index], index))[: node.width]]
+    if node.operator == GATHER:
+        return [x[int(expert)] for expert in y]
+    if node.operator == EXPERT_EMBEDDING:
+        return [a for expert in x for a in node.rest[0].row(int(expert))]
+    if node.operator == EXPERT_MATMUL:
+        inputs = parts(x, node.rest[0].columns)
+        return [a for at, expert in enumerate(y) for a in node.rest[int(expert)].times(inputs[at % len(inputs)])]
+    if node.operator == WEIGHTED_SUM:
+        return [dot(y, x[at :: node.width]) for at in range(node.width)]
+    taps = node.rest[0].columns
+    window = ([[0.0] * len(x)] * taps + [own[node.inputs[0]] for own in values[-taps:]])[-taps:]
+    return [dot(node.rest[0].row(at), (own[at] for own in window)) for at in range(len(x))]
+
+
+def delta_rule(node: Node, values: list[Vector], states: dict[int, Vector]) -> Vector:
+    (q, k, v, g, beta), (key_dim, consecutive) = (values[index] for index in node.inputs), node.rest
+    queries, keys, result = parts(q, key_dim), parts(k, key_dim), []
+    for at, value in enumerate(v):
+        head = at // (len(v) // len(g))
+        key_head = head // (len(g) // len(keys)) if consecutive else head % len(keys)
+        state, key, decay = states.get(at, [0.0] * key_dim), keys[key_head], exp(g[head])
+        delta = flushed(f32(f32(value - f32(dot(state, key) * decay)) * beta[head]))
+        states[at] = [flushed(f32(f32(s * decay) + f32(a * delta))) for s, a in zip(state, key, strict=True)]
+        result.append(dot(states[at], queries[key_head]))
+    return result
+
+
 def power(cos: float, sin: float, position: int) -> tuple[float, float]:
     a, b = 1.0, 0.0
     while position:
@@ -317,15 +333,24 @@ def f16(values: Vector) -> Vector:
         raise OutOfRange from None
 
 
+def owner_of(node: Node) -> Node:
+    """Returns the attention whose keys and values an attention uses."""
+    owner: Node = node.rest[0] if node.operator == SHARED_ATTENTION else node
+    return owner
+
+
 def attend(node: Node, values: list[list[Vector]]) -> Vector:
-    (q, k, v), (head_dim, window) = node.inputs, node.rest
+    q, (k, v), (head_dim, window) = node.inputs[0], owner_of(node).inputs[1:3], owner_of(node).rest
     seen = values[-window:]
     keys, contents = ([parts(f16(own[index]), head_dim) for own in seen] for index in (k, v))
     queries, result = parts(values[-1][q], head_dim), []
     for index, query in enumerate(queries):
         head = index // (len(queries) // len(keys[0]))
         scores = [dot(query, key[head]) for key in keys]
-        weights = [exp(f32(score - max(scores))) for score in scores]
+        sinks = [values[-1][sink][index] for sink in node.inputs[3:]]
+        highest = max(scores + sinks)
+        weights = [exp(f32(score - highest)) for score in scores]
         total = lane_sum([0.0] * (len(values) - len(seen)) + weights)
+        total = f32(total + sum(exp(f32(sink - highest)) for sink in sinks))
         result += [f32(dot(weights, (value[head][i] for value in contents)) / total) for i in range(head_dim)]
     return result

@@ -68,6 +68,12 @@ export declare function decoderForward(
   graph: usize, graphLen: u32, tokens: usize, count: u32, outputs: u32, dst: usize,
 ): u32;
 
+/** Does the same for a graph of version 2. */
+@external("compute", "decoder_forward_v2")
+export declare function decoderForwardV2(
+  graph: usize, graphLen: u32, tokens: usize, count: u32, outputs: u32, dst: usize,
+): u32;
+
 /** Returns the length of the job's arguments. */
 @external("compute", "args_len")
 export declare function argsLen(): u64;

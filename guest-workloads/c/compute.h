@@ -65,6 +65,10 @@ COMPUTE_IMPORT(conv_f32) void conv_f32(const struct compute_conv *conv);
 COMPUTE_IMPORT(decoder_forward) int decoder_forward(const void *graph, size_t graph_len, const uint32_t *tokens,
                                                     size_t count, size_t outputs, float *dst);
 
+/* The same for a graph of version 2. */
+COMPUTE_IMPORT(decoder_forward_v2) int decoder_forward_v2(const void *graph, size_t graph_len, const uint32_t *tokens,
+                                                          size_t count, size_t outputs, float *dst);
+
 /* The job's arguments. */
 COMPUTE_IMPORT(args_len) uint64_t args_len(void);
 COMPUTE_IMPORT(args_read) size_t args_read(void *dst, uint64_t offset, size_t len);

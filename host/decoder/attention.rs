@@ -40,6 +40,8 @@ pub struct AttentionLayer {
 pub struct HeadQuery<'a> {
     pub values: &'a [f32],
     pub position: usize,
+    /// A score without a value.
+    pub sink: Option<f32>,
 }
 
 impl AttentionLayer {
@@ -112,9 +114,9 @@ impl AttentionLayer {
         }
         let mut totals = [0.0; N];
         for (index, weights) in weights.chunks_exact_mut(length).enumerate() {
-            let position = queries[index].position;
-            totals[index] =
-                exponentiate(weights, first_seen(position) - start..position + 1 - start);
+            let HeadQuery { position, sink, .. } = queries[index];
+            let seen = first_seen(position) - start..position + 1 - start;
+            totals[index] = exponentiate(weights, seen, sink);
         }
         let mut outputs = vec![0.0; N * dim];
         for element in (0..dim).step_by(2 * S::LANES) {
@@ -146,16 +148,17 @@ fn to_line(values: &[f32]) -> PageLine {
     line
 }
 
-/// Turns the scores of the `seen` tokens into weights, and all others into 0. Returns their sum.
+/// Turns the scores of the `seen` tokens into weights, and all others into 0. Returns their sum,
+/// with the weight of the sink.
 #[inline(always)]
-fn exponentiate(scores: &mut [f32], seen: Range<usize>) -> f32 {
-    let highest = highest(&scores[seen.clone()]);
+fn exponentiate(scores: &mut [f32], seen: Range<usize>, sink: Option<f32>) -> f32 {
+    let highest = highest(&scores[seen.clone()]).max(sink.unwrap_or(f32::NEG_INFINITY));
     for score in &mut *scores {
         *score = exp(*score - highest);
     }
     scores[..seen.start].fill(0.0);
     scores[seen.end..].fill(0.0);
-    sum(scores, |weight| weight)
+    sum(scores, |weight| weight) + sink.map_or(0.0, |sink| exp(sink - highest))
 }
 
 /// Dot products of `N` rows with as many columns of some lines as two registers hold.

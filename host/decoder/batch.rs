@@ -3,12 +3,12 @@
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::attention::{AttentionLayer, HeadQuery, KvPage, TILE_QUERIES};
-use crate::format::GROUP;
-use crate::graph::{AssetMatrix, AssetSlices, Graph, GraphOperator};
+use self::products::PreparedInputs;
+use crate::attention::KvPage;
+use crate::graph::{AssetSlices, Graph, GraphOperator};
 use crate::instruction_set::InstructionSet;
 use crate::math::{self, TokenRows};
-use crate::matmul::{BATCH_TOKENS, MatrixInputs, QuantizedGroup, TASK_ROWS};
+use crate::recurrence::StateLine;
 use crate::simd::{Simd, Vectorized};
 use crate::threads::{DisjointParts, Threads};
 
@@ -43,8 +43,8 @@ pub struct TokenBatch<'a> {
     tokens: &'a [u32],
     position: usize,
     values: Vec<Vec<f32>>,
-    /// The inputs of the last product, with their node and the zero of the format.
-    inputs: Option<((usize, Option<i32>), MatrixInputs)>,
+    /// The inputs of the last product.
+    inputs: Option<PreparedInputs>,
     is_out_of_range: AtomicBool,
 }
 
@@ -63,10 +63,14 @@ macro_rules! parallel {
                 $body
             }
         }
-        let Evaluator { threads, instructions, .. } = $evaluator;
+        let $crate::batch::Evaluator { threads, instructions, .. } = $evaluator;
         threads.for_each($tasks, &|task| instructions.run(Task(task, $($name),*)));
     }};
 }
+
+// These follow the macro, which they use.
+mod products;
+mod context;
 
 impl<'a> TokenBatch<'a> {
     /// Begins a batch whose first token is at `position`.
@@ -80,6 +84,7 @@ impl<'a> TokenBatch<'a> {
         &mut self,
         nodes: Range<usize>,
         pages: &mut [KvPage],
+        state: &mut [StateLine],
         check: &impl Fn() -> Result<(), E>,
     ) -> Result<(), Stop<E>> {
         for index in nodes {
@@ -87,11 +92,15 @@ impl<'a> TokenBatch<'a> {
             let node = &self.evaluator.graph.nodes[index];
             self.values[index] = match &node.operator {
                 GraphOperator::Constant(_) => vec![],
-                GraphOperator::Matmul { x, matrix } => self.multiply(*x, matrix),
-                GraphOperator::Attention { q, k, v, layer } => {
-                    self.store(pages, layer, [*k, *v]);
-                    self.attend(pages, layer, *q)
+                GraphOperator::Matmul { x, route, matrix } => self.multiply(*x, *route, matrix),
+                GraphOperator::Attention(attention) => {
+                    self.store(pages, attention);
+                    self.attend(pages, attention)
                 }
+                GraphOperator::Convolution { x, matrix, state: layout } => {
+                    self.convolve(state, *layout, *x, matrix)
+                }
+                GraphOperator::DeltaRule(delta) => self.apply_delta_rule(state, delta),
                 operator => self.map_tokens(operator, node.width),
             };
             if *self.is_out_of_range.get_mut() {
@@ -161,7 +170,8 @@ impl<'a> TokenBatch<'a> {
         let row = |node: &usize| self.rows(*node).row(token);
         match operator {
             Embedding(matrix) => {
-                matrix.weights(self.evaluator.assets).dequantize(self.tokens[token] as usize, to);
+                let weights = matrix.weights(self.evaluator.assets, 0);
+                weights.dequantize(self.tokens[token] as usize, to);
             }
             Add { x, y } => math::combine(row(x), row(y), to, |x, y| x + y),
             Mul { x, y } => math::combine(row(x), row(y), to, |x, y| x * y),
@@ -174,100 +184,34 @@ impl<'a> TokenBatch<'a> {
                     math::rotate(head, row(y), *is_interleaved);
                 }
             }
-            Constant(_) | Matmul { .. } | Attention { .. } => unreachable!("see `evaluate`"),
-        }
-    }
-
-    fn quantize(&self, x: usize, zero: i32) -> MatrixInputs {
-        let (inputs, tokens) = (self.rows(x), self.tokens.len());
-        let (groups, step) = (inputs.width / GROUP, TASK_ELEMENTS / GROUP / tokens);
-        let mut quantized = vec![QuantizedGroup::default(); groups * tokens];
-        let to = &DisjointParts::new(&mut quantized);
-        parallel!(self.evaluator, for task in 0..groups.div_ceil(step), <S> [
-            inputs: TokenRows<'t>, to: &'t DisjointParts<'t, QuantizedGroup>,
-            zero: i32, tokens: usize, groups: usize, step: usize
-        ] {
-            for group in task * step..groups.min((task + 1) * step) {
-                // SAFETY: each group belongs to one task.
-                let to = unsafe { to.part(group * tokens..(group + 1) * tokens) };
-                for (token, to) in to.iter_mut().enumerate() {
-                    *to = QuantizedGroup::of(&inputs.row(token).as_chunks().0[group], zero);
+            Slice { x, stride, part } => {
+                for (to, x) in to.chunks_exact_mut(part.len()).zip(row(x).chunks_exact(*stride)) {
+                    to.copy_from_slice(&x[part.clone()]);
                 }
             }
-        });
-        MatrixInputs::Quantized(quantized)
-    }
-
-    fn multiply(&mut self, x: usize, matrix: &AssetMatrix) -> Vec<f32> {
-        let (tokens, key) = (self.tokens.len(), (x, matrix.format.zero()));
-        let prepared = match (self.inputs.take(), key.1) {
-            (Some((same, inputs)), _) if same == key => inputs,
-            (_, Some(zero)) => self.quantize(x, zero),
-            (_, None) => MatrixInputs::floats(self.rows(x), tokens),
-        };
-        let mut values = vec![0.0; tokens * matrix.rows];
-        let (batch, inputs, to) = (&*self, &prepared, &DisjointParts::new(&mut values));
-        parallel!(self.evaluator, for task in 0..matrix.rows.div_ceil(TASK_ROWS), <S> [
-            batch: &'t TokenBatch<'t>, matrix: &'t AssetMatrix, inputs: &'t MatrixInputs,
-            to: &'t DisjointParts<'t, f32>
-        ] {
-            let (first, weights) = (task * TASK_ROWS, matrix.weights(batch.evaluator.assets));
-            let products = &mut [[0.0; TASK_ROWS]; BATCH_TOKENS][..batch.tokens.len()];
-            weights.multiply::<S>(first, inputs, products);
-            batch.settle(products.as_flattened_mut());
-            let count = TASK_ROWS.min(matrix.rows - first);
-            for (token, products) in products.iter().enumerate() {
-                let start = token * matrix.rows + first;
-                // SAFETY: each row belongs to one task.
-                unsafe { to.part(start..start + count) }.copy_from_slice(&products[..count]);
+            Clamp { x, low, high } => {
+                math::combine(row(x), &[*low], to, |x, low| x.max(low).min(*high))
             }
-        });
-        self.inputs = Some((key, prepared));
-        values
-    }
-
-    fn store(&self, pages: &mut [KvPage], layer: &AttentionLayer, nodes: [usize; 2]) {
-        for token in 0..self.tokens.len() {
-            let rows = nodes.map(|node| self.rows(node).row(token));
-            if !layer.store(pages, self.position + token, rows) {
-                self.is_out_of_range.store(true, Ordering::Relaxed);
+            Softplus { x } => math::softplus(row(x), to),
+            Softmax { x } => math::softmax(row(x), to),
+            ByPosition { period, values } => {
+                to[0] = values[((self.position + token) / period).min(values.len() - 1)];
+            }
+            Route { x, .. } => math::route(row(x), to),
+            Gather { x, route } => {
+                let x = row(x);
+                to.iter_mut().zip(row(route)).for_each(|(to, expert)| *to = x[*expert as usize]);
+            }
+            ExpertEmbedding { route, matrix } => {
+                let weights = matrix.weights(self.evaluator.assets, 0);
+                for (to, expert) in to.chunks_exact_mut(matrix.columns).zip(row(route)) {
+                    weights.dequantize(*expert as usize, to);
+                }
+            }
+            WeightedSum { x, y, .. } => math::weighted_sum(row(x), row(y), to),
+            Constant(_) | Matmul { .. } | Attention(_) | Convolution { .. } | DeltaRule(_) => {
+                unreachable!("see `evaluate`")
             }
         }
-    }
-
-    fn attend(&self, pages: &[KvPage], layer: &AttentionLayer, q: usize) -> Vec<f32> {
-        let mut values = vec![0.0; self.tokens.len() * self.rows(q).width];
-        let (batch, to) = (self, &DisjointParts::new(&mut values));
-        let tiles = (self.tokens.len() * layer.q_heads / layer.kv_heads).div_ceil(TILE_QUERIES);
-        parallel!(self.evaluator, for task in 0..layer.kv_heads * tiles, <S> [
-            batch: &'t TokenBatch<'t>, pages: &'t [KvPage], layer: &'t AttentionLayer,
-            to: &'t DisjointParts<'t, f32>, q: usize, tiles: usize
-        ] {
-            // The queries of a key-value head are numbered token by token.
-            let (head, first) = (task / tiles, task % tiles * TILE_QUERIES);
-            let (group, dim) = (layer.q_heads / layer.kv_heads, layer.head_dim);
-            let queries = batch.rows(q);
-            let count = TILE_QUERIES.min(batch.tokens.len() * group - first);
-            let place = |index: usize| {
-                let query = first + index.min(count - 1);
-                (query / group, (head * group + query % group) * dim)
-            };
-            let query = |index: usize| {
-                let (token, start) = place(index);
-                let values = &queries.row(token)[start..][..dim];
-                HeadQuery { values, position: batch.position + token }
-            };
-            let mut outputs = match count {
-                1 => layer.attend::<S, 1>(pages, head, [query(0)]),
-                _ => layer.attend::<S, TILE_QUERIES>(pages, head, std::array::from_fn(query)),
-            };
-            for (index, output) in outputs.chunks_mut(layer.padded_dim()).take(count).enumerate() {
-                batch.settle(&mut output[..dim]);
-                let start = place(index).0 * queries.width + place(index).1;
-                // SAFETY: each query belongs to one task.
-                unsafe { to.part(start..start + dim) }.copy_from_slice(&output[..dim]);
-            }
-        });
-        values
     }
 }

@@ -1,17 +1,32 @@
 //! The description of a model, parsed from a guest's bytes. A graph that parses can be evaluated.
 
+mod version_2;
+
 use std::ops::Range;
 
 use crate::attention::{AttentionLayer, PAGE_TOKENS};
 use crate::format::WeightFormat;
 use crate::math::settle;
 use crate::matmul::{BATCH_TOKENS, WeightMatrix};
+use crate::recurrence::{DeltaLayer, StateLayout, StateLine};
 
 const BYTES_MAX: usize = 16 << 20;
 const NODES_MAX: usize = 1 << 14;
 
 /// Limit of a width, and of the widths that are in use together.
 const SIZE_MAX: usize = 1 << 20;
+
+/// Most recurrent states of a sequence: the current one, and earlier ones for the prefix cache.
+pub const STATES_MAX: usize = 4;
+
+/// The operators and formats that a graph may use. Each version includes the earlier ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum GraphVersion {
+    /// Dense transformers.
+    V1,
+    /// Mixtures of experts, recurrent layers, and more formats.
+    V2,
+}
 
 /// The bytes of each asset.
 pub type AssetSlices<'a> = &'a [&'a [u8]];
@@ -20,10 +35,12 @@ pub type AssetSlices<'a> = &'a [&'a [u8]];
 #[derive(Debug)]
 pub struct Graph {
     pub(crate) nodes: Vec<GraphNode>,
-    /// The first node after the last attention.
+    /// The first node after the last one that writes to the KV cache or the state.
     pub(crate) head: usize,
     /// Lines of a page of the KV cache.
     pub(crate) page_lines: u64,
+    /// Lines of the recurrent state.
+    pub(crate) state_lines: u64,
     /// The least token that an embedding lacks.
     vocabulary: usize,
 }
@@ -40,29 +57,65 @@ pub struct GraphNode {
 pub enum GraphOperator {
     Constant(Vec<f32>),
     Embedding(AssetMatrix),
-    Matmul { x: usize, matrix: AssetMatrix },
+    Matmul { x: usize, route: Option<usize>, matrix: AssetMatrix },
     Add { x: usize, y: usize },
     Mul { x: usize, y: usize },
     Sigmoid { x: usize },
     RmsNorm { x: usize, size: usize, epsilon: f32 },
     Rotations(Vec<[f64; 2]>),
     Rope { x: usize, y: usize, head_dim: usize, is_interleaved: bool },
-    Attention { q: usize, k: usize, v: usize, layer: AttentionLayer },
+    Attention(AttentionNode),
+    Slice { x: usize, stride: usize, part: Range<usize> },
+    Clamp { x: usize, low: f32, high: f32 },
+    Softplus { x: usize },
+    Softmax { x: usize },
+    ByPosition { period: usize, values: Vec<f32> },
+    Route { x: usize, experts: usize },
+    Gather { x: usize, route: usize },
+    ExpertEmbedding { route: usize, matrix: AssetMatrix },
+    WeightedSum { x: usize, y: usize, parts: usize },
+    Convolution { x: usize, matrix: AssetMatrix, state: StateLayout },
+    DeltaRule(DeltaNode),
 }
 
+#[derive(Clone, Copy, Debug)]
+pub struct AttentionNode {
+    pub q: usize,
+    /// The keys and values, unless they are those of an earlier layer.
+    pub stored: Option<[usize; 2]>,
+    pub sinks: Option<usize>,
+    pub layer: AttentionLayer,
+}
+
+#[derive(Debug)]
+pub struct DeltaNode {
+    pub q: usize,
+    pub k: usize,
+    pub v: usize,
+    pub g: usize,
+    pub beta: usize,
+    pub layer: DeltaLayer,
+    pub state: StateLayout,
+}
+
+/// A matrix for each expert, or a single one.
 #[derive(Debug)]
 pub struct AssetMatrix {
     pub format: WeightFormat,
     asset: usize,
-    pub bytes: Range<usize>,
+    start: usize,
+    row_bytes: usize,
+    pub experts: usize,
     pub rows: usize,
     pub columns: usize,
 }
 
 impl AssetMatrix {
-    pub fn weights<'a>(&self, assets: AssetSlices<'a>) -> WeightMatrix<'a> {
-        let bytes = &assets[self.asset][self.bytes.clone()];
-        WeightMatrix { format: self.format, bytes, row_bytes: bytes.len() / self.rows }
+    #[inline(always)]
+    pub fn weights<'a>(&self, assets: AssetSlices<'a>, expert: usize) -> WeightMatrix<'a> {
+        let size = self.rows * self.row_bytes;
+        let bytes = &assets[self.asset][self.start + expert * size..][..size];
+        WeightMatrix { format: self.format, bytes, row_bytes: self.row_bytes }
     }
 }
 
@@ -70,11 +123,17 @@ impl Graph {
     /// Most tokens of a sequence.
     pub const TOKENS_MAX: usize = 1 << 20;
 
-    /// Returns `None` for bytes that break a rule.
+    /// Parses a graph of the newest version.
     pub fn parse(bytes: &[u8], assets: AssetSlices<'_>) -> Option<Self> {
+        Self::parse_as(GraphVersion::V2, bytes, assets)
+    }
+
+    /// Returns `None` for bytes that break a rule.
+    pub fn parse_as(version: GraphVersion, bytes: &[u8], assets: AssetSlices<'_>) -> Option<Self> {
         require((1..=BYTES_MAX).contains(&bytes.len()))?;
-        let graph = Self { nodes: vec![], head: 0, page_lines: 0, vocabulary: usize::MAX };
-        let mut parser = GraphParser { bytes, assets, graph, last_uses: vec![] };
+        let graph =
+            Self { nodes: vec![], head: 0, page_lines: 0, state_lines: 0, vocabulary: usize::MAX };
+        let mut parser = GraphParser { version, bytes, assets, graph, last_uses: vec![] };
         while !parser.bytes.is_empty() {
             let (operator, width) = parser.node()?;
             parser.last_uses.push(parser.graph.nodes.len());
@@ -112,9 +171,15 @@ impl Graph {
         self.nodes.last().map_or(0, |node| node.width)
     }
 
-    /// Returns the bytes of the KV cache for a sequence that the graph accepts.
+    /// Returns the bytes of the KV cache and the states for a sequence that the graph accepts.
     pub fn kv_bytes(&self, tokens: usize) -> u64 {
-        (2 * tokens.next_multiple_of(PAGE_TOKENS) as u64).saturating_mul(self.page_lines)
+        let pages =
+            (2 * tokens.next_multiple_of(PAGE_TOKENS) as u64).saturating_mul(self.page_lines);
+        pages.saturating_add(self.state_bytes().saturating_mul(STATES_MAX as u64))
+    }
+
+    pub(crate) const fn state_bytes(&self) -> u64 {
+        self.state_lines.saturating_mul(size_of::<StateLine>() as u64)
     }
 }
 
@@ -123,6 +188,7 @@ fn require(condition: bool) -> Option<()> {
 }
 
 struct GraphParser<'a> {
+    version: GraphVersion,
     bytes: &'a [u8],
     assets: AssetSlices<'a>,
     graph: Graph,
@@ -140,16 +206,16 @@ impl GraphParser<'_> {
                 (Constant(self.floats(width)?), width)
             }
             1 => {
-                let matrix = self.matrix()?;
+                let matrix = self.matrices(1)?;
                 self.graph.vocabulary = self.graph.vocabulary.min(matrix.rows);
                 let width = matrix.columns;
                 (Embedding(matrix), width)
             }
             2 => {
-                let ((x, width), matrix) = (self.operand()?, self.matrix()?);
+                let ((x, width), matrix) = (self.operand()?, self.matrices(1)?);
                 require(width == matrix.columns)?;
                 let width = matrix.rows;
-                (Matmul { x, matrix }, width)
+                (Matmul { x, route: None, matrix }, width)
             }
             code @ (3 | 4) => {
                 let ((x, width), (y, part)) = (self.operand()?, self.operand()?);
@@ -176,14 +242,20 @@ impl GraphParser<'_> {
                 require(interleaved <= 1)?;
                 (Rope { x, y, head_dim, is_interleaved: interleaved == 1 }, width)
             }
-            9 => self.attention()?,
+            9 => {
+                let qkv = [self.operand()?, self.operand()?, self.operand()?];
+                self.attention(qkv).map(|(node, width)| (Attention(node), width))?
+            }
+            code if self.version >= GraphVersion::V2 => self.node_of_version_2(code)?,
             _ => return None,
         })
     }
 
-    fn attention(&mut self) -> Option<(GraphOperator, usize)> {
-        let ((q, width), (k, kv_width)) = (self.operand()?, self.operand()?);
-        let ((v, v_width), head_dim, window) = (self.operand()?, self.size()?, self.number()?);
+    /// Reads the rest of an attention, and gives it its part of the KV cache.
+    fn attention(&mut self, qkv: [(usize, usize); 3]) -> Option<(AttentionNode, usize)> {
+        let [(q, width), (k, kv_width), (v, v_width)] = qkv;
+        let head_dim = self.size()?;
+        let window = self.number()?;
         require(v_width == kv_width && width % kv_width == 0 && kv_width % head_dim == 0)?;
         let layer = AttentionLayer {
             q_heads: width / head_dim,
@@ -195,16 +267,26 @@ impl GraphParser<'_> {
         };
         self.graph.page_lines += layer.lines() as u64;
         self.graph.head = self.graph.nodes.len() + 1;
-        Some((GraphOperator::Attention { q, k, v, layer }, width))
+        Some((AttentionNode { q, stored: Some([k, v]), sinks: None, layer }, width))
     }
 
-    fn matrix(&mut self) -> Option<AssetMatrix> {
+    fn matrices(&mut self, experts: usize) -> Option<AssetMatrix> {
         let (format, asset) = (WeightFormat::of(self.number()? as u32)?, self.number()?);
         let (start, rows, columns) = (u64::from_le_bytes(self.take()?), self.size()?, self.size()?);
         let (block, block_bytes) = format.block();
-        let end = start.checked_add(rows as u64 * (columns / block * block_bytes) as u64)?;
+        let row_bytes = columns / block * block_bytes;
+        let end = start.checked_add(experts as u64 * rows as u64 * row_bytes as u64)?;
+        require(self.version >= GraphVersion::V2 || !format.is_of_version_2())?;
         require(columns % block == 0 && end <= self.assets.get(asset)?.len() as u64)?;
-        Some(AssetMatrix { format, asset, bytes: start as usize..end as usize, rows, columns })
+        Some(AssetMatrix {
+            format,
+            asset,
+            start: start as usize,
+            row_bytes,
+            experts,
+            rows,
+            columns,
+        })
     }
 
     /// Reads the index of an earlier node, and returns its width too.

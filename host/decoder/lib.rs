@@ -17,19 +17,23 @@ mod instruction_set;
 mod threads;
 // Operations on the vector of one token.
 mod math;
-// Block layouts of weights.
+// Formats of weights.
 mod format;
+// Their block layouts.
+mod blocks;
 // Matrix multiplication.
 mod matmul;
 // The KV cache, and attention.
 mod attention;
+// Operators with a recurrent state.
+mod recurrence;
 // The description of a model.
 mod graph;
 // The price of an evaluation.
 mod gas;
 // The evaluation of a graph for one batch of tokens.
 mod batch;
-// Tokens and their KV cache.
+// Tokens, their KV cache and their recurrent state.
 mod sequence;
 // Sequences of earlier runs.
 mod prefix_cache;
@@ -37,7 +41,7 @@ mod prefix_cache;
 mod tests;
 
 pub use self::batch::{Evaluator, Stop};
-pub use self::graph::Graph;
+pub use self::graph::{Graph, GraphVersion};
 pub use self::instruction_set::InstructionSet;
 pub use self::prefix_cache::PrefixCache;
 pub use self::sequence::Sequence;

@@ -29,14 +29,19 @@ pub fn largest_bits(values: &[f32]) -> u32 {
     values.iter().fold(0, |largest, value| largest.max(value.to_bits() & MAGNITUDE_MASK))
 }
 
+/// Returns 0 for a tiny value.
+#[inline(always)]
+pub fn flush(value: f32) -> f32 {
+    if value.to_bits() & MAGNITUDE_MASK < TINY_BITS { 0.0 } else { value }
+}
+
 /// Replaces tiny values by 0, and returns whether all are in range.
 #[inline(always)]
 pub fn settle(values: &mut [f32]) -> bool {
     let mut largest = 0;
     for value in values {
-        let magnitude = value.to_bits() & MAGNITUDE_MASK;
-        largest = largest.max(magnitude);
-        *value = if magnitude < TINY_BITS { 0.0 } else { *value };
+        largest = largest.max(value.to_bits() & MAGNITUDE_MASK);
+        *value = flush(*value);
     }
     largest < HUGE_BITS
 }
@@ -86,6 +91,57 @@ pub fn combine(x: &[f32], y: &[f32], to: &mut [f32], operation: impl Fn(f32, f32
 pub fn sigmoid(x: &[f32], to: &mut [f32]) {
     for (to, x) in to.iter_mut().zip(x) {
         *to = 1.0 / (1.0 + exp(-x));
+    }
+}
+
+/// Computes `log(1 + e)` as `2 * atanh(e / (2 + e))`, whose series converges fast for `e <= 1`.
+#[inline(always)]
+pub fn softplus(x: &[f32], to: &mut [f32]) {
+    for (to, x) in to.iter_mut().zip(x) {
+        let e = exp(-x.abs());
+        let s = e / (2.0 + e);
+        // The square is at least 2^-95, so no product is denormal.
+        let square = s * s;
+        let mut series = 2.0 / 13.0;
+        for coefficient in [2.0 / 11.0, 2.0 / 9.0, 2.0 / 7.0, 2.0 / 5.0, 2.0 / 3.0, 2.0] {
+            series = series * square + coefficient;
+        }
+        *to = x.max(0.0) + series * s;
+    }
+}
+
+#[inline(always)]
+pub fn softmax(x: &[f32], to: &mut [f32]) {
+    let highest = highest(x);
+    for (to, x) in to.iter_mut().zip(x) {
+        *to = exp(x - highest);
+    }
+    let total = sum(to, |weight| weight);
+    for to in to {
+        *to /= total;
+    }
+}
+
+/// Writes the indices of the highest values, the highest first. In a tie, the lower index wins.
+pub fn route(x: &[f32], to: &mut [f32]) {
+    for (index, value) in x.iter().enumerate() {
+        let ranked = index.min(to.len());
+        let beaten = to[..ranked].iter().rev().take_while(|other| x[**other as usize] < *value);
+        let rank = ranked - beaten.count();
+        if rank < to.len() {
+            to.copy_within(rank..to.len() - 1, rank + 1);
+            to[rank] = index as f32;
+        }
+    }
+}
+
+/// Adds each part of `x`, times its weight, to the zeros in `to`.
+#[inline(always)]
+pub fn weighted_sum(x: &[f32], weights: &[f32], to: &mut [f32]) {
+    for (part, weight) in x.chunks_exact(to.len()).zip(weights) {
+        for (to, x) in to.iter_mut().zip(part) {
+            *to += x * weight;
+        }
     }
 }
 

@@ -6,8 +6,9 @@ use std::borrow::Cow;
 
 use compute_matmul::ROUNDING_SHIFT;
 
-use crate::format::{FLOAT_GROUP, GROUP, RowPanel, WeightFormat, WeightGroup, WeightSink};
-use crate::math::{TokenRows, largest_bits};
+use crate::blocks::{RowPanel, WeightGroup, WeightSink};
+use crate::format::{FLOAT_GROUP, GROUP, WeightFormat};
+use crate::math::largest_bits;
 use crate::simd::scalar::Scalar;
 use crate::simd::{LANES_MAX, Simd};
 
@@ -32,16 +33,18 @@ pub struct WeightMatrix<'a> {
 pub struct QuantizedGroup {
     integers: [u32; 8],
     step: f32,
-    /// The sum of the rounded inputs.
-    total: f32,
-    /// The sums that cancel the format's zero: of the whole group, and of each half.
+    /// The sums of the rounded inputs: of the whole group, and of each half.
+    totals: [f32; 3],
+    /// The sums that cancel the format's zero, likewise.
     corrections: [i32; 3],
 }
 
-/// The inputs of a batch, group by group, and in each group token by token.
-pub enum MatrixInputs {
-    Floats(Vec<[f32; FLOAT_GROUP]>),
-    Quantized(Vec<QuantizedGroup>),
+/// The inputs of a batch, group by group, and in each group token by token. A format uses one
+/// of the two forms.
+#[derive(Clone, Copy)]
+pub struct MatrixInputs<'a> {
+    pub floats: &'a [[f32; FLOAT_GROUP]],
+    pub quantized: &'a [QuantizedGroup],
 }
 
 impl QuantizedGroup {
@@ -62,20 +65,8 @@ impl QuantizedGroup {
             *integers = u32::from_le_bytes(*bytes);
         }
         let corrections = [-zero * total, -zero * half, -zero * (total - half)];
-        Self { integers, step, total: total as f32 * step, corrections }
-    }
-}
-
-impl MatrixInputs {
-    pub fn floats(inputs: TokenRows<'_>, tokens: usize) -> Self {
-        let mut groups = vec![[0.0; FLOAT_GROUP]; inputs.width.div_ceil(FLOAT_GROUP) * tokens];
-        for token in 0..tokens {
-            let (whole, rest) = inputs.row(token).as_chunks();
-            let mut groups = groups[token..].iter_mut().step_by(tokens);
-            whole.iter().zip(&mut groups).for_each(|(inputs, group)| *group = *inputs);
-            groups.for_each(|group| group[..rest.len()].copy_from_slice(rest));
-        }
-        Self::Floats(groups)
+        let totals = [total as f32 * step, half as f32 * step, (total - half) as f32 * step];
+        Self { integers, step, totals, corrections }
     }
 }
 
@@ -108,14 +99,11 @@ impl<'a> WeightMatrix<'a> {
     pub fn multiply<S: Simd>(
         self,
         first: usize,
-        inputs: &MatrixInputs,
+        inputs: MatrixInputs<'_>,
         products: &mut [[f32; TASK_ROWS]],
     ) {
         let (bytes, row_bytes) = self.padded(first, TASK_ROWS);
-        let (floats, quantized) = match inputs {
-            MatrixInputs::Floats(groups) => (&groups[..], &[][..]),
-            MatrixInputs::Quantized(groups) => (&[][..], &groups[..]),
-        };
+        let MatrixInputs { floats, quantized } = inputs;
         for row in (0..TASK_ROWS).step_by(S::LANES) {
             let panel = RowPanel::<S>::new(&bytes[row * row_bytes..], row_bytes);
             if let [products] = products {
@@ -178,11 +166,12 @@ fn add_group<S: Simd, const N: usize>(
     inputs: &[QuantizedGroup; N],
 ) {
     let mut totals = *sums;
-    let words = if group.second_scale.is_some() { 4 } else { 8 };
+    let words = if group.second_half.is_some() { 4 } else { 8 };
     for part in 0..8 / words {
+        let sum = 8 / words - 1 + part;
         let mut dots = [S::words(0); N];
         for (dot, inputs) in dots.iter_mut().zip(inputs) {
-            *dot = S::words(inputs.corrections[8 / words - 1 + part].cast_unsigned());
+            *dot = S::words(inputs.corrections[sum].cast_unsigned());
         }
         let step = words.min(S::DOT_WORDS);
         for index in 0..words / step {
@@ -192,15 +181,15 @@ fn add_group<S: Simd, const N: usize>(
                 *dot = S::dot(*dot, weights, group.bits, &inputs.integers[start..start + step]);
             }
         }
-        let scale = group.second_scale.filter(|_| part == 1).unwrap_or(group.scale);
+        let (scale, offset) = group.scale_and_offset(part);
         for token in 0..N {
             let scale = S::mul(scale, S::floats(inputs[token].step));
             totals[token] = S::add(totals[token], S::mul(S::from_signed(dots[token]), scale));
         }
-    }
-    if let Some(offset) = group.offset {
-        for (total, inputs) in totals.iter_mut().zip(inputs) {
-            *total = S::add(*total, S::mul(offset, S::floats(inputs.total)));
+        if let Some(offset) = offset {
+            for (total, inputs) in totals.iter_mut().zip(inputs) {
+                *total = S::add(*total, S::mul(offset, S::floats(inputs.totals[sum])));
+            }
         }
     }
     *sums = totals;
@@ -219,8 +208,8 @@ impl WeightSink<Scalar> for RowWriter<'_> {
     fn group(&mut self, group: WeightGroup<Scalar>) {
         let bytes = group.integers.into_iter().flat_map(u32::to_le_bytes);
         for (index, (byte, to)) in bytes.zip(&mut self.to).enumerate() {
-            let scale = group.second_scale.filter(|_| index >= GROUP / 2).unwrap_or(group.scale);
-            *to = scale * (i32::from(byte) - self.zero) as f32 + group.offset.unwrap_or(0.0);
+            let (scale, offset) = group.scale_and_offset(index / (GROUP / 2));
+            *to = scale * (i32::from(byte) - self.zero) as f32 + offset.unwrap_or(0.0);
         }
     }
 }

@@ -28,12 +28,15 @@ impl<K> PrefixCache<K> {
         Self { sequences: vec![], bytes_max }
     }
 
-    /// Returns the memory of all sequences, in which a shared page counts once.
+    /// Returns the memory of all sequences, in which a shared page or state counts once.
     pub fn bytes(&self) -> u64 {
         let (mut seen, mut bytes) = (HashSet::new(), 0);
-        for (_, Sequence { tokens, pages }) in &self.sequences {
+        for (_, Sequence { tokens, pages, checkpoints, .. }) in &self.sequences {
             let unseen = pages.iter().filter(|page| seen.insert(Arc::as_ptr(page).addr()));
             bytes += unseen.map(|page| size_of_val(&**page) as u64).sum::<u64>();
+            let states = checkpoints.iter().map(|checkpoint| &checkpoint.state);
+            let unseen = states.filter(|state| seen.insert(Arc::as_ptr(state).addr()));
+            bytes += unseen.map(|state| size_of_val(&**state) as u64).sum::<u64>();
             bytes += (size_of_val(&tokens[..]) + size_of_val(&pages[..])) as u64;
         }
         bytes

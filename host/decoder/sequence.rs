@@ -1,16 +1,29 @@
-//! Tokens and their KV cache.
+//! Tokens, their KV cache and their recurrent state.
 
 use std::iter::repeat_n;
+use std::sync::Arc;
 
 use crate::attention::{KvPage, PAGE_TOKENS};
 use crate::batch::{Evaluator, Stop, TokenBatch};
+use crate::graph::STATES_MAX;
 use crate::matmul::BATCH_TOKENS;
+use crate::recurrence::{PANEL, StateLine};
 
 /// The tokens that one model has processed, and their keys and values. A clone shares the pages.
 #[derive(Clone, Debug, Default)]
 pub struct Sequence {
     pub(crate) tokens: Vec<u32>,
     pub(crate) pages: Vec<KvPage>,
+    /// The points from which a recurrent model can continue, in ascending order.
+    pub(crate) checkpoints: Vec<Checkpoint>,
+    is_recurrent: bool,
+}
+
+/// The recurrent state after some of the first tokens.
+#[derive(Clone, Debug)]
+pub struct Checkpoint {
+    tokens: usize,
+    pub state: Arc<[StateLine]>,
 }
 
 impl Sequence {
@@ -19,8 +32,24 @@ impl Sequence {
         self.tokens.is_empty()
     }
 
-    /// Returns how many of the first `tokens` this sequence has.
+    /// Returns how many of the first `tokens` need no evaluation.
     pub fn common_prefix(&self, tokens: &[u32]) -> usize {
+        let equal = self.equal_tokens(tokens);
+        if !self.is_recurrent {
+            return equal;
+        }
+        let mut lengths = self.checkpoints.iter().map(|checkpoint| checkpoint.tokens);
+        lengths.rfind(|length| *length <= equal).unwrap_or(0)
+    }
+
+    /// Returns how many of the first `tokens` cost no gas. Earlier checkpoints do not count,
+    /// because they depend on the prefix cache.
+    pub fn paid_prefix(&self, tokens: &[u32]) -> usize {
+        let equal = self.equal_tokens(tokens);
+        if self.is_recurrent && equal < self.tokens.len() { 0 } else { equal }
+    }
+
+    fn equal_tokens(&self, tokens: &[u32]) -> usize {
         self.tokens.iter().zip(tokens).take_while(|(own, other)| own == other).count()
     }
 
@@ -40,6 +69,8 @@ impl Sequence {
         let graph = evaluator.graph;
         self.tokens.truncate(self.common_prefix(&tokens[..tokens.len() - outputs]));
         self.pages.truncate(self.tokens.len().div_ceil(PAGE_TOKENS));
+        self.checkpoints.retain(|checkpoint| checkpoint.tokens <= self.tokens.len());
+        self.is_recurrent = graph.state_lines > 0;
         let mut values = vec![];
         // The last batch is a full one, so that it has all outputs.
         for new in tokens[self.tokens.len()..].rchunks(BATCH_TOKENS).rev() {
@@ -47,14 +78,38 @@ impl Sequence {
             let empty_page = || repeat_n([0; PAGE_TOKENS], graph.page_lines as usize).collect();
             self.pages.resize_with(end.div_ceil(PAGE_TOKENS), empty_page);
             let mut batch = TokenBatch::new(evaluator, new, start);
-            batch.evaluate(0..graph.head, &mut self.pages, &check)?;
+            let mut state = self.take_state(graph.state_lines as usize, new.len());
+            batch.evaluate(0..graph.head, &mut self.pages, Arc::make_mut(&mut state), &check)?;
+            if self.is_recurrent {
+                self.checkpoints.push(Checkpoint { tokens: end, state });
+            }
             self.tokens.extend(new);
             if end == tokens.len() {
                 batch.keep_last(outputs);
-                batch.evaluate(graph.head..graph.nodes.len(), &mut [], &check)?;
+                batch.evaluate(graph.head..graph.nodes.len(), &mut self.pages, &mut [], &check)?;
                 values = batch.finish();
             }
         }
         Ok(values)
+    }
+
+    /// Returns the state for a batch of `count` tokens to change, so that a batch that fails leaves
+    /// no false checkpoint. The state before a full batch stays too: the next turn of a chat often
+    /// differs from this prompt in its last tokens.
+    fn take_state(&mut self, lines: usize, count: usize) -> Arc<[StateLine]> {
+        let Some(last) = self.checkpoints.pop() else {
+            return repeat_n([0.0; PANEL], lines).collect();
+        };
+        if count == BATCH_TOKENS {
+            if self.checkpoints.len() + 2 > STATES_MAX {
+                // The loss of the one that is nearest to its predecessor costs least.
+                let length = |index: usize| self.checkpoints[index].tokens;
+                let gap = |index: &usize| length(*index) - index.checked_sub(1).map_or(0, length);
+                let nearest = (0..self.checkpoints.len()).min_by_key(gap).unwrap_or(0);
+                self.checkpoints.remove(nearest);
+            }
+            self.checkpoints.push(last.clone());
+        }
+        last.state
     }
 }

@@ -57,6 +57,9 @@ pub trait Simd {
     fn shr(a: Self::Words, bits: u32) -> Self::Words;
     fn shr_signed(a: Self::Words, bits: u32) -> Self::Words;
 
+    /// Replaces each byte, which is below 16, by that entry of the table.
+    fn lookup(table: &[u8; 16], indices: Self::Words) -> Self::Words;
+
     /// Adds to `sums` the products of the weights' bytes, which are unsigned and have `bits` bits,
     /// with the inputs' bytes, which are -127 to 127.
     fn dot(sums: Self::Words, weights: &[Self::Words], bits: u32, inputs: &[u32]) -> Self::Words;

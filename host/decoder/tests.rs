@@ -1,6 +1,8 @@
 //! `examples/verifier/check.py` compares the results with an independent implementation. These
 //! tests show that nothing but the model and the tokens decides them.
 
+mod version_2;
+
 use std::convert::Infallible;
 use std::sync::Mutex;
 
@@ -50,6 +52,14 @@ impl TestModel {
                 WeightFormat::Q4_1 | WeightFormat::Q5_1 => (&[1, 3], 0x18),
                 WeightFormat::Q4K | WeightFormat::Q5K => (&[1, 3], 0x02),
                 WeightFormat::Q6K => (&[209], 0x01),
+                WeightFormat::Q2K => (&[81, 83], 0x14),
+                WeightFormat::Q3K => (&[109], 0x10),
+                WeightFormat::Iq4Nl => (&[1], 0x10),
+                WeightFormat::Iq4Xs => (&[1], 0x01),
+                WeightFormat::Mxfp4 => {
+                    block[0] = 119 + block[0] % 4;
+                    (&[], 0)
+                }
             };
             highest.iter().for_each(|at| block[*at] = block[*at] & 0x80 | exponent);
             self.asset.extend(block);
@@ -188,10 +198,13 @@ fn a_value_out_of_range_gives_no_result() {
     }
 }
 
-/// A changed word either breaks a rule or leaves a graph that can be evaluated.
 #[test]
 fn no_graph_causes_a_panic() {
-    let mut model = TestModel::transformer(14);
+    change_each_word(TestModel::transformer(14));
+}
+
+/// A changed word either breaks a rule or leaves a graph that can be evaluated.
+fn change_each_word(mut model: TestModel) {
     let mut accepted = 0;
     for index in 0..model.words.len() {
         let original = model.words[index];

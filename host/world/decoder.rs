@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use compute_decoder::{Evaluator, Graph, InstructionSet, Sequence, Stop, Threads};
+use compute_decoder::{Evaluator, Graph, GraphVersion, InstructionSet, Sequence, Stop, Threads};
 use compute_meter::host_call_gas;
 
 use super::abi::{HostCall, HostResult};
@@ -30,6 +30,32 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         outputs: u32,
         dst: u32,
     ) -> HostResult<u32> {
+        self.forward_graph(GraphVersion::V1, graph, graph_len, tokens, count, outputs, dst)
+    }
+
+    /// Does the same for a graph of version 2.
+    pub fn decoder_forward_v2(
+        &mut self,
+        graph: u32,
+        graph_len: u32,
+        tokens: u32,
+        count: u32,
+        outputs: u32,
+        dst: u32,
+    ) -> HostResult<u32> {
+        self.forward_graph(GraphVersion::V2, graph, graph_len, tokens, count, outputs, dst)
+    }
+
+    fn forward_graph(
+        &mut self,
+        version: GraphVersion,
+        graph: u32,
+        graph_len: u32,
+        tokens: u32,
+        count: u32,
+        outputs: u32,
+        dst: u32,
+    ) -> HostResult<u32> {
         let (assets, token_bytes) = (self.run.assets.clone(), 4 * u64::from(count));
         self.charge_gas(host_call_gas(
             u64::from(graph_len) + token_bytes + 8 * assets.len() as u64,
@@ -37,7 +63,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         let graph = self.memory.part(graph, graph_len.into())?;
         let tokens = self.memory.part(tokens, token_bytes)?;
         let assets: Vec<&[u8]> = assets.iter().map(|asset| &**asset.bytes()).collect();
-        let mut decoder = self.decoder_of(graph, &assets)?;
+        let mut decoder = self.decoder_of(version, graph, &assets)?;
 
         if count as usize > Graph::TOKENS_MAX {
             return Err(INVALID.into());
@@ -53,7 +79,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
             self.run.decoder = Some(decoder);
             return Ok(KV_CACHE_TOO_LARGE);
         }
-        let known = decoder.sequence.common_prefix(&tokens[..tokens.len() - outputs]);
+        let known = decoder.sequence.paid_prefix(&tokens[..tokens.len() - outputs]);
         self.charge_gas(graph.gas(known..tokens.len(), outputs))?;
 
         // The price is paid, so a longer prefix from another run only saves time.
@@ -84,14 +110,23 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
     }
 
     /// Takes the graph that the run remembers, or parses another one.
-    fn decoder_of(&mut self, graph: Range<u64>, assets: &[&[u8]]) -> HostResult<Box<DecoderRun>> {
+    fn decoder_of(
+        &mut self,
+        version: GraphVersion,
+        graph: Range<u64>,
+        assets: &[&[u8]],
+    ) -> HostResult<Box<DecoderRun>> {
         let is_first = match self.run.decoder.take() {
-            Some(known) if known.bytes == self.memory.read(graph.clone()) => return Ok(known),
+            Some(known)
+                if known.version == version && known.bytes == self.memory.read(graph.clone()) =>
+            {
+                return Ok(known);
+            }
             other => other.is_none(),
         };
         self.charge_gas(graph.end - graph.start)?;
         let bytes = self.memory.read(graph);
-        let graph = Graph::parse(bytes, assets).ok_or(INVALID)?;
+        let graph = Graph::parse_as(version, bytes, assets).ok_or(INVALID)?;
         let resources = self.run.gas_meter.decoder_resources().filter(|_| is_first);
         let cache = resources.map(|resources| {
             let mut model = Hasher::default();
@@ -100,6 +135,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
             (resources.clone(), model.finish())
         });
         Ok(Box::new(DecoderRun {
+            version,
             bytes: bytes.to_vec(),
             graph,
             sequence: Sequence::default(),
@@ -135,6 +171,17 @@ mod tests {
         assert_eq!(call.decoder_forward(0, 64, 64, 3, 1, 0).unwrap(), WRITTEN);
         let gas = call.run.gas_meter.charged(call.state);
         (f32::from_le_bytes(memory.as_chunks().0[0]), gas)
+    }
+
+    /// A graph that has trapped in a released proof must still trap.
+    #[test]
+    fn version_1_traps_on_a_remembered_graph_of_version_2() {
+        // A constant and its softplus. The token is the first word.
+        let mut memory = [0_u32, 1, 0, 12, 0, 0].map(u32::to_le_bytes).concat();
+        let run = &mut HostState::new(Invocation::new(Box::new(NoInput), Limits::DEFAULT));
+        let mut call = HostCall { memory: &mut memory[..], run, state: MeterState::BEGIN };
+        assert_eq!(call.decoder_forward_v2(0, 20, 0, 1, 1, 20).unwrap(), WRITTEN);
+        assert!(call.decoder_forward(0, 20, 0, 1, 1, 20).is_err());
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use compute_decoder::{Graph, PrefixCache, Sequence, Threads};
+use compute_decoder::{Graph, GraphVersion, PrefixCache, Sequence, Threads};
 
 use super::digest::Digest;
 
@@ -30,6 +30,7 @@ impl DecoderResources {
 
 /// The graph and the sequence that a run remembers.
 pub struct DecoderRun {
+    pub(crate) version: GraphVersion,
     pub(crate) bytes: Vec<u8>,
     pub(crate) graph: Graph,
     pub(crate) sequence: Sequence,

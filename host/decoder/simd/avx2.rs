@@ -84,6 +84,10 @@ impl Simd for Avx2 {
         fn shl(a: __m256i, bits: u32) -> __m256i = _mm256_sllv_epi32(a, Self::words(bits));
         fn shr(a: __m256i, bits: u32) -> __m256i = _mm256_srlv_epi32(a, Self::words(bits));
         fn shr_signed(a: __m256i, bits: u32) -> __m256i = _mm256_srav_epi32(a, Self::words(bits));
+        fn lookup(table: &[u8; 16], indices: __m256i) -> __m256i = {
+            let table = _mm_loadu_si128(table.as_ptr().cast());
+            _mm256_shuffle_epi8(_mm256_broadcastsi128_si256(table), indices)
+        };
         fn floats(value: f32) -> __m256 = _mm256_set1_ps(value);
         fn add(a: __m256, b: __m256) -> __m256 = _mm256_add_ps(a, b);
         fn mul(a: __m256, b: __m256) -> __m256 = _mm256_mul_ps(a, b);

@@ -65,6 +65,10 @@ impl Simd for Avx512 {
         fn shl(a: __m512i, bits: u32) -> __m512i = _mm512_sllv_epi32(a, Self::words(bits));
         fn shr(a: __m512i, bits: u32) -> __m512i = _mm512_srlv_epi32(a, Self::words(bits));
         fn shr_signed(a: __m512i, bits: u32) -> __m512i = _mm512_srav_epi32(a, Self::words(bits));
+        fn lookup(table: &[u8; 16], indices: __m512i) -> __m512i = {
+            let table = _mm_loadu_si128(table.as_ptr().cast());
+            _mm512_shuffle_epi8(_mm512_broadcast_i32x4(table), indices)
+        };
         fn floats(value: f32) -> __m512 = _mm512_set1_ps(value);
         fn add(a: __m512, b: __m512) -> __m512 = _mm512_add_ps(a, b);
         fn mul(a: __m512, b: __m512) -> __m512 = _mm512_mul_ps(a, b);

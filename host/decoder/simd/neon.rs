@@ -56,6 +56,10 @@ impl Simd for Neon {
             vreinterpretq_s32_u32(shifted)
         };
         fn shr_signed(a: int32x4_t, bits: u32) -> int32x4_t = Self::shl(a, bits.wrapping_neg());
+        fn lookup(table: &[u8; 16], indices: int32x4_t) -> int32x4_t = {
+            let bytes = vqtbl1q_u8(vld1q_u8(table.as_ptr()), vreinterpretq_u8_s32(indices));
+            vreinterpretq_s32_u8(bytes)
+        };
         fn floats(value: f32) -> float32x4_t = vdupq_n_f32(value);
         fn add(a: float32x4_t, b: float32x4_t) -> float32x4_t = vaddq_f32(a, b);
         fn mul(a: float32x4_t, b: float32x4_t) -> float32x4_t = vmulq_f32(a, b);

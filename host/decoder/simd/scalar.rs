@@ -31,6 +31,8 @@ impl Simd for Scalar {
         fn shl(a: u32, bits: u32) -> u32 = a << bits;
         fn shr(a: u32, bits: u32) -> u32 = a >> bits;
         fn shr_signed(a: u32, bits: u32) -> u32 = (a.cast_signed() >> bits).cast_unsigned();
+        fn lookup(table: &[u8; 16], indices: u32) -> u32 =
+            u32::from_le_bytes(indices.to_le_bytes().map(|at| table[usize::from(at & 15)]));
         fn floats(value: f32) -> f32 = value;
         fn add(a: f32, b: f32) -> f32 = a + b;
         fn mul(a: f32, b: f32) -> f32 = a * b;

@@ -52,6 +52,8 @@ impl Simd for Simd128 {
         fn shl(a: v128, bits: u32) -> v128 = i32x4_shl(a, bits);
         fn shr(a: v128, bits: u32) -> v128 = u32x4_shr(a, bits);
         fn shr_signed(a: v128, bits: u32) -> v128 = i32x4_shr(a, bits);
+        fn lookup(table: &[u8; 16], indices: v128) -> v128 =
+            u8x16_swizzle(v128_load(table.as_ptr().cast()), indices);
         fn floats(value: f32) -> v128 = f32x4_splat(value);
         fn add(a: v128, b: v128) -> v128 = f32x4_add(a, b);
         fn mul(a: v128, b: v128) -> v128 = f32x4_mul(a, b);
