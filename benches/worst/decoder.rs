@@ -18,7 +18,8 @@ const ONE: u32 = 1_f32.to_bits();
 const TOKENS_AT: usize = 1 << 20;
 const RESULT_AT: usize = 2 << 20;
 
-/// Nodes that follow an embedding, which is node 0, and a constant of two elements, which is 1.
+/// Nodes that follow an embedding, which is node 0, a constant of two elements, which is 1, and a
+/// route to both, which is 2.
 struct Case {
     name: &'static str,
     width: u32,
@@ -27,7 +28,7 @@ struct Case {
     tokens: u32,
 }
 
-const CASES: [Case; 12] = [
+const CASES: [Case; 20] = [
     Case { name: "narrow add", width: 2, node: &[3, 0, 1], tokens: 1 },
     Case { name: "wide add of a short operand", width: 1 << 16, node: &[3, 0, 1], tokens: 16 },
     Case { name: "narrow sigmoid", width: 2, node: &[5, 0], tokens: 1 },
@@ -40,6 +41,14 @@ const CASES: [Case; 12] = [
     Case { name: "Q5_1, short rows", width: 32, node: &[2, 0, 7, 0, 0, 0, 4_096, 32], tokens: 1 },
     Case { name: "Q4_0, one block", width: 32, node: &[2, 0, 2, 0, 0, 0, 1, 32], tokens: 1 },
     Case { name: "F16, one row", width: 1 << 16, node: &[2, 0, 1, 0, 0, 0, 1, 1 << 16], tokens: 1 },
+    Case { name: "Q2_K", width: 256, node: &[2, 0, 10, 0, 0, 0, 4_096, 256], tokens: 64 },
+    Case { name: "IQ4_NL", width: 32, node: &[2, 0, 20, 0, 0, 0, 4_096, 32], tokens: 1 },
+    Case { name: "tiny experts", width: 32, node: &[18, 0, 2, 39, 0, 0, 0, 1, 32], tokens: 1 },
+    Case { name: "wide route", width: 4_096, node: &[15, 0, 1], tokens: 1 },
+    Case { name: "slices of one element", width: 1 << 16, node: &[10, 0, 1, 0, 1], tokens: 1 },
+    Case { name: "sum of tiny parts", width: 1 << 16, node: &[19, 0, 0], tokens: 1 },
+    Case { name: "convolution", width: 4_096, node: &[22, 0, 0, 0, 0, 0, 4_096, 1], tokens: 1 },
+    Case { name: "tiny delta heads", width: 256, node: &[23, 0, 0, 0, 0, 0, 1, 0], tokens: 1 },
 ];
 
 impl Case {
@@ -47,16 +56,16 @@ impl Case {
 
     /// Returns a guest that evaluates the graph `calls` times, each time for other tokens.
     fn guest(&self, calls: u64) -> String {
-        let mut words = vec![1, 0, 0, 0, 0, 2, self.width, 0, 2, ONE, ONE];
+        let mut words = vec![1, 0, 0, 0, 0, 2, self.width, 0, 2, ONE, ONE, 15, 1, 2];
         words.extend(self.node.repeat(Self::REPEATS as usize));
         // Only the nodes before the last attention are evaluated for all tokens.
-        let zero = 2 + Self::REPEATS;
+        let zero = 3 + Self::REPEATS;
         words.extend([0, 1, 0, 9, zero, zero, zero, 1, 1]);
         let bytes = words.iter().flat_map(|word| word.to_le_bytes());
         let graph: String = bytes.map(|byte| format!("\\{byte:02x}")).collect();
         let (graph_len, count) = (4 * words.len(), self.tokens);
         format!(
-            r#"(module (import "compute" "decoder_forward"
+            r#"(module (import "compute" "decoder_forward_v2"
                 (func $forward (param i32 i32 i32 i32 i32 i32) (result i32)))
             (memory (export "memory") 33) (data (i32.const 0) "{graph}")
             (func (export "run") (result i32) (local $call i64)

@@ -46,6 +46,7 @@ class Run:
         self.group: int | None = None
         self.graph: decoder.Graph | None = None
         self.tokens: list[int] = []
+        self.committed = 0
         self.store: Any = None
         self.memory: Any = None
 
@@ -216,14 +217,14 @@ class Run:
         pairs = zip(self.tokens, tokens[:-outputs])
         known = len(list(takewhile(lambda pair: pair[0] == pair[1], pairs)))
         if self.graph.state_size and known < len(self.tokens):
-            known = 0
+            known = self.committed if self.committed <= known else 0
         self.charge(self.graph.gas(known, count, outputs))
         self.tokens = []
         try:
             values = self.graph.forward(tokens, outputs)
         except decoder_arithmetic.OutOfRange:
             return 1
-        self.tokens = tokens
+        self.tokens, self.committed = tokens, count - self.graph.revocable(outputs)
         self.memory.write(self.store, array("f", values).tobytes(), dst)
         return 0
 

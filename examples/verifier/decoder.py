@@ -203,10 +203,17 @@ class Graph:
             gas += self.state_size_of(node) // 2 + 8 * self.state_size_of(node) // node.rest[0]
         return gas
 
+    def revocable(self, outputs: int) -> int:
+        return outputs if self.state_size and outputs > 1 else 0
+
     def gas(self, known: int, count: int, outputs: int) -> int:
-        gas = self.state_size // 2
-        for at, node in enumerate(self.nodes):
-            positions = range(known if at < self.head else count - outputs, count)
+        body, head, split = self.nodes[: self.head], self.nodes[self.head :], count - self.revocable(outputs)
+        gas = self.gas_of(body, range(known, split)) + self.gas_of(body, range(split, count))
+        return gas + self.gas_of(head, range(count - outputs, count)) + self.state_size // 2
+
+    def gas_of(self, nodes: list[Node], positions: range) -> int:
+        gas = 0
+        for node in nodes:
             gas += len(positions) * self.token_gas(node)
             if node.operator == MATMUL:
                 gas += node.rest[0].gas(len(positions))

@@ -91,6 +91,9 @@ def guest(version: int) -> tuple[str, bytes]:
     first, second = (8192, len(model.graph)), (4096, len(too_large))
     # A prompt, one more token, a shorter sequence, a KV cache above 8 MiB, a value out of range, and the prompt again.
     calls = [(*first, 0, 69, 2), (*first, 0, 70, 1), (*first, 0, 3, 1), (*first, 16384, 40960, 1), (*second, 0, 1, 1)]
+    if version > 1:
+        # Guesses, and a call that takes them back.
+        calls[2:2] = [(*first, 0, 12, 2), (*first, 0, 11, 1)]
     body = "".join(
         f"(i32.store (i32.const 1020) (call $forward {''.join(f'(i32.const {value})' for value in (*call, 1024))}))"
         "(call $output (i32.const 1020) (i32.const 140))"

@@ -13,7 +13,8 @@ impl Graph {
     /// Returns the gas for the tokens at the `new` positions, of which the last are `outputs`.
     pub fn gas(&self, new: Range<usize>, outputs: usize) -> u64 {
         let (body, head) = self.nodes.split_at(self.head);
-        let body = body.iter().map(|node| node.gas(new.clone()));
+        let split = new.end - self.revocable(outputs);
+        let body = body.iter().map(|node| node.gas(new.start..split) + node.gas(split..new.end));
         let head = head.iter().map(|node| node.gas(new.end - outputs..new.end));
         let state = u128::from(self.state_bytes() / 8);
         u64::try_from(state + body.chain(head).sum::<u128>()).unwrap_or(u64::MAX)

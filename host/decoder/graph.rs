@@ -178,6 +178,12 @@ impl Graph {
         pages.saturating_add(self.state_bytes().saturating_mul(STATES_MAX as u64))
     }
 
+    /// Returns how many of the last tokens are a batch of their own, so that a recurrent model can
+    /// take them back. They may be guesses, as in speculative decoding.
+    pub(crate) const fn revocable(&self, outputs: usize) -> usize {
+        if self.state_lines > 0 && outputs > 1 { outputs } else { 0 }
+    }
+
     pub(crate) const fn state_bytes(&self) -> u64 {
         self.state_lines.saturating_mul(size_of::<StateLine>() as u64)
     }

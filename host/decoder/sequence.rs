@@ -17,6 +17,8 @@ pub struct Sequence {
     /// The points from which a recurrent model can continue, in ascending order.
     pub(crate) checkpoints: Vec<Checkpoint>,
     is_recurrent: bool,
+    /// The tokens before the revocable ones of the last call.
+    committed: usize,
 }
 
 /// The recurrent state after some of the first tokens.
@@ -42,11 +44,14 @@ impl Sequence {
         lengths.rfind(|length| *length <= equal).unwrap_or(0)
     }
 
-    /// Returns how many of the first `tokens` cost no gas. Earlier checkpoints do not count,
-    /// because they depend on the prefix cache.
+    /// Returns how many of the first `tokens` cost no gas. Only the last call's checkpoints
+    /// count, because the others depend on the prefix cache.
     pub fn paid_prefix(&self, tokens: &[u32]) -> usize {
         let equal = self.equal_tokens(tokens);
-        if self.is_recurrent && equal < self.tokens.len() { 0 } else { equal }
+        match [self.tokens.len(), self.committed].into_iter().find(|length| *length <= equal) {
+            _ if !self.is_recurrent => equal,
+            length => length.unwrap_or(0),
+        }
     }
 
     fn equal_tokens(&self, tokens: &[u32]) -> usize {
@@ -72,8 +77,10 @@ impl Sequence {
         self.checkpoints.retain(|checkpoint| checkpoint.tokens <= self.tokens.len());
         self.is_recurrent = graph.state_lines > 0;
         let mut values = vec![];
-        // The last batch is a full one, so that it has all outputs.
-        for new in tokens[self.tokens.len()..].rchunks(BATCH_TOKENS).rev() {
+        self.committed = tokens.len() - graph.revocable(outputs);
+        // The last batch is a full one or the revocable tokens, so that it has all outputs.
+        let batches = tokens[self.tokens.len()..self.committed].rchunks(BATCH_TOKENS).rev();
+        for new in batches.chain(tokens[self.committed..].chunks(BATCH_TOKENS)) {
             let (start, end) = (self.tokens.len(), self.tokens.len() + new.len());
             let empty_page = || repeat_n([0; PAGE_TOKENS], graph.page_lines as usize).collect();
             self.pages.resize_with(end.div_ceil(PAGE_TOKENS), empty_page);
@@ -94,13 +101,13 @@ impl Sequence {
     }
 
     /// Returns the state for a batch of `count` tokens to change, so that a batch that fails leaves
-    /// no false checkpoint. The state before a full batch stays too: the next turn of a chat often
-    /// differs from this prompt in its last tokens.
+    /// no false checkpoint. The state before revocable tokens stays too, and so does that before a
+    /// full batch: the next turn of a chat often differs from this prompt in its last tokens.
     fn take_state(&mut self, lines: usize, count: usize) -> Arc<[StateLine]> {
         let Some(last) = self.checkpoints.pop() else {
             return repeat_n([0.0; PANEL], lines).collect();
         };
-        if count == BATCH_TOKENS {
+        if count == BATCH_TOKENS || last.tokens == self.committed {
             if self.checkpoints.len() + 2 > STATES_MAX {
                 // The loss of the one that is nearest to its predecessor costs least.
                 let length = |index: usize| self.checkpoints[index].tokens;

@@ -291,6 +291,27 @@ fn a_recurrent_model_continues_from_a_checkpoint() {
 }
 
 #[test]
+fn a_recurrent_model_takes_wrong_guesses_back() {
+    let model = TestModel::hybrid(8);
+    let sequence = &mut Sequence::default();
+    let mut tokens = tokens(300);
+    for _ in 0..6 {
+        let guessed = [&tokens[..], &[1, 2, 3]].concat();
+        model
+            .forward(InstructionSet::fastest(), &Threads::default(), sequence, &guessed, 4)
+            .unwrap();
+        let committed = tokens.len() - 1;
+        tokens.extend([1, 9]);
+        assert_eq!(
+            [sequence.common_prefix(&tokens), sequence.paid_prefix(&tokens)],
+            [committed; 2]
+        );
+        assert_eq!(sequence.paid_prefix(&tokens[..committed - 1]), 0);
+    }
+    assert_eq!(model.last(sequence, &tokens), model.last(&mut Sequence::default(), &tokens));
+}
+
+#[test]
 fn an_interrupted_batch_leaves_no_false_state() {
     let model = TestModel::hybrid(8);
     let graph = &model.parse().unwrap();
