@@ -2,6 +2,7 @@
 //! Transformers does.
 
 mod python;
+mod history;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -19,6 +20,8 @@ use crate::prompt::{Ending, TemplateOptions};
 const DEFAULT: &str = "default";
 const TOOL_USE: &str = "tool_use";
 
+const FILE: &str = "chat_template.jinja";
+
 /// Marks a place in a message, to find it in the rendered text.
 const MARKER: &str = "CHAT_TEMPLATE_MARKER";
 
@@ -30,33 +33,33 @@ pub struct ChatTemplate {
     environment: Environment<'static>,
     /// Template variables such as `bos_token`.
     special_tokens: Map<String, Value>,
-    /// Whether the template has a variable for the model's reasoning.
-    has_reasoning: bool,
+    /// The source of the default template.
+    source: String,
 }
 
 impl ChatTemplate {
     /// Returns `None` for a base model, which has no template.
     pub fn load(assets: &Path) -> Result<Option<Self>, Failure> {
         let config = json(assets, "tokenizer_config");
-        let file = std::fs::read_to_string(assets.join("chat_template.jinja")).ok();
-        Self::new(file, &[&json(assets, "chat_template"), &config], &config)
+        Self::new(assets, &[&json(assets, "chat_template"), &config], &config)
     }
 
-    /// Returns the template in the fields of a `tokenizer_config.json`.
-    pub fn of_config(config: &Value) -> Result<Option<Self>, Failure> {
-        Self::new(None, &[config], config)
+    /// Returns the template of a GGUF file, whose `config` has the fields of a
+    /// `tokenizer_config.json`.
+    pub fn of_config(assets: &Path, config: &Value) -> Result<Option<Self>, Failure> {
+        let is_replaced = assets.join(FILE).exists();
+        Self::new(assets, if is_replaced { &[] } else { std::slice::from_ref(&config) }, config)
     }
 
-    /// Takes the template `file`, or else the first one in `sources`.
-    fn new(
-        file: Option<String>,
-        sources: &[&Value],
-        config: &Value,
-    ) -> Result<Option<Self>, Failure> {
+    /// Takes the template in [`FILE`], or else the first one in `sources`.
+    fn new(assets: &Path, sources: &[&Value], config: &Value) -> Result<Option<Self>, Failure> {
+        let file = std::fs::read(assets.join(FILE)).ok().map(String::from_utf8).transpose();
+        let file = file.map_err(|_| {
+            Failure::Input(format!("the model's `{FILE}` is not UTF-8; save it in that encoding"))
+        })?;
         let named = |name| sources.iter().find_map(|source| template_in(source, name));
         let Some(default) = file.or_else(|| named(DEFAULT)) else { return Ok(None) };
-        let has_reasoning =
-            default.contains("enable_thinking") || default.contains("reasoning_effort");
+        let source = default.clone();
         let mut environment = Environment::new();
         let syntax = SyntaxConfig::builder().trim_blocks(true).lstrip_blocks(true).build();
         environment.set_syntax(syntax.map_err(|error| Failure::Input(error.to_string()))?);
@@ -74,7 +77,11 @@ impl ChatTemplate {
         }
         let token = |name: &str| Some((name.to_string(), json!(special_token(config, name)?)));
         let special_tokens = SPECIAL_TOKENS.into_iter().filter_map(token).collect();
-        Ok(Some(Self { environment, special_tokens, has_reasoning }))
+        Ok(Some(Self { environment, special_tokens, source }))
+    }
+
+    pub fn mentions(&self, text: &str) -> bool {
+        self.source.contains(text)
     }
 
     /// Returns the prompt for a conversation. Fails if the template would omit a part of it.
@@ -84,19 +91,36 @@ impl ChatTemplate {
         tools: &[Value],
         options: &TemplateOptions,
     ) -> Result<String, Failure> {
-        if !self.has_reasoning && options.reasoning_effort.as_ref().is_some_and(|it| it != "none") {
-            return Err(Failure::input(
-                "`reasoning_effort` needs a reasoning model, and this is none; remove it",
-            ));
+        let mut messages = messages.to_vec();
+        let mut tools = tools.to_vec();
+        history::pair_results(&mut messages);
+        if self.mentions("message.thinking") {
+            messages.iter_mut().for_each(history::reasoning_to_thinking);
+        } else if self.mentions("[THINK]") && !self.mentions("reasoning_content") {
+            messages.iter_mut().for_each(history::reasoning_to_content);
         }
-        let prompt = self.render(messages, tools, options)?;
-        self.check_messages(messages, tools, options)?;
+        let mut prompt = self.render(&messages, &tools, options).or_else(|_| {
+            history::shorten_ids(&mut messages);
+            tools.iter_mut().for_each(history::complete_tool);
+            self.render(&messages, &tools, options)
+        })?;
+        let mut omitted = self.omitted(&messages, &tools, options)?;
+        if omitted.is_some_and(|place| place.message == 0)
+            && let Some(moved) = history::system_to_last_question(&messages)
+            && self.has_system_role()
+        {
+            prompt = self.render(&moved, &tools, options)?;
+            omitted = self.omitted(&moved, &tools, options)?;
+            omitted.iter_mut().for_each(|place| place.message += 1);
+            omitted.map_or(Ok(()), |place| Err(place.refusal(&messages)))?;
+            messages = moved;
+        }
+        omitted.map_or(Ok(()), |place| Err(place.refusal(&messages)))?;
         if options.ending != Ending::Continued {
             return Ok(prompt);
         }
-        let mut messages = messages.to_vec();
         messages.last_mut().into_iter().for_each(|last| append(&mut last["content"], MARKER));
-        let prompt = self.render(&messages, tools, options)?;
+        let prompt = self.render(&messages, &tools, options)?;
         Ok(prompt.rsplit_once(MARKER).map_or(&*prompt, |(before, _)| before).to_string())
     }
 
@@ -126,34 +150,60 @@ impl ChatTemplate {
         })
     }
 
-    /// Checks that each message reaches the prompt: many templates skip unknown roles and calls.
-    fn check_messages(
+    /// Returns the first part that does not reach the prompt: many templates skip unknown roles,
+    /// calls, or all calls of a message but one.
+    fn omitted(
         &self,
         messages: &[Value],
         tools: &[Value],
         options: &TemplateOptions,
-    ) -> Result<(), Failure> {
-        const CALL: &str = "/tool_calls/0/function/name";
+    ) -> Result<Option<Place>, Failure> {
         let mut marked = messages.to_vec();
+        let mut places = vec![];
         for (index, message) in marked.iter_mut().enumerate() {
-            let place = if message.pointer(CALL).is_some() { CALL } else { "/content" };
-            let mark = |text| append(text, &format!("{MARKER}{index}{MARKER}"));
-            message.pointer_mut(place).map(mark);
+            let mut mark = |text: &mut Value, call| {
+                append(text, &format!("{MARKER}{}{MARKER}", places.len()));
+                places.push(Place { message: index, call });
+            };
+            match message.get_mut("tool_calls").and_then(Value::as_array_mut) {
+                Some(calls) => (0..)
+                    .zip(calls)
+                    .for_each(|(at, call)| mark(&mut call["function"]["name"], Some(at))),
+                None => mark(&mut message["content"], None),
+            }
         }
         let text = self.render(&marked, tools, options)?;
-        let found: BTreeSet<usize> = text.split(MARKER).flat_map(str::parse).collect();
-        let Some(index) = (0..messages.len()).find(|index| !found.contains(index)) else {
-            return Ok(());
+        let found: BTreeSet<usize> =
+            text.split(MARKER).skip(1).step_by(2).flat_map(str::parse).collect();
+        Ok((0..places.len()).find(|index| !found.contains(index)).map(|index| places[index]))
+    }
+
+    /// Returns whether the template renders a system message before one question.
+    fn has_system_role(&self) -> bool {
+        let messages = ["system", "user"].map(|role| json!({ "role": role, "content": "Hello" }));
+        matches!(self.omitted(&messages, &[], &TemplateOptions::default()), Ok(None))
+    }
+}
+
+/// The content of a message, or one of its calls.
+#[derive(Clone, Copy)]
+struct Place {
+    message: usize,
+    call: Option<usize>,
+}
+
+impl Place {
+    fn refusal(self, messages: &[Value]) -> Failure {
+        let kind = match self.call {
+            Some(0) => "tool call".into(),
+            Some(_) => "parallel tool calls".into(),
+            None => format!("role {:.32}", messages[self.message]["role"].to_string()),
         };
-        let kind = match messages[index].pointer(CALL) {
-            Some(_) => "tool call".into(),
-            None => format!("role {:.32}", messages[index]["role"].to_string()),
-        };
-        Err(Failure::Input(format!(
+        Failure::Input(format!(
             "`messages`: the model's chat template does not support the {kind} of message {}; \
              change that message, or use another model",
-            index + 1
-        )))
+            self.message + 1
+        ))
     }
 }
 

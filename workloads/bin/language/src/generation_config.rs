@@ -116,10 +116,16 @@ impl GenerationConfig {
         })
     }
 
+    /// Limits the repetition penalty to the last `tokens`.
+    pub const fn limit_repetition_window(&mut self, tokens: usize) {
+        self.sampling.repetition_window = Some(tokens);
+    }
+
     /// Completes the user's options. Only the user can turn sampling on.
     pub fn sampling(&self, options: &SamplingOptions) -> SamplingOptions {
         let (own, mut options) = (&self.sampling, options.clone());
         options.repetition_penalty = options.repetition_penalty.or(own.repetition_penalty);
+        options.repetition_window = own.repetition_window;
         if options.is_sampled() {
             options.temperature = options.temperature.or(own.temperature);
             options.top_p = options.top_p.or(own.top_p);

@@ -3,6 +3,7 @@
 mod network;
 mod sequence;
 mod model;
+mod completion;
 mod choice;
 mod verify;
 
@@ -18,12 +19,13 @@ use crate::math::log_softmax;
 use crate::options::{Format, Options};
 use crate::prompt::GenerationInput;
 
-use choice::{Choice, Decoding, Emit};
+use choice::Decoding;
+use completion::{Choice, Chunk, TextStream};
 pub use model::LanguageModel;
 #[cfg(test)]
 pub use network::Network;
 use sequence::LOGITS_BATCH;
-use verify::{Comparison, report};
+use verify::{Comparison, Emit, report};
 
 /// The asset with the output of another run, for `check`.
 const OUTPUT_ASSET: &str = "answer";
@@ -73,15 +75,13 @@ impl Generator {
         emit(&report(difference, report_format))
     }
 
-    /// Returns the completion of a prompt as plain text.
+    /// Returns the content of a prompt's completion.
     pub fn complete(&self, text: &str, options: &Options) -> Result<String, Failure> {
         let input = GenerationInput::of_text(text.to_string(), &options.sampling);
-        let mut completion = String::new();
-        self.write(&input, options.system.as_deref(), Format::Text, &[], &mut |chunk, _| {
-            completion.push_str(chunk);
-            Ok(())
-        })?;
-        Ok(completion)
+        let (decoding, mut prompts) =
+            Decoding::new(&self.model, &input, options.system.as_deref())?;
+        let mut sequence = self.model.start(prompts.remove(0))?;
+        Ok(decoding.generate(&mut sequence, 0, &Choice::default(), &mut |_, _| Ok(()))?.text)
     }
 
     /// Generates all completions, and streams the output to `emit`. In JSON, the output has the
@@ -97,32 +97,40 @@ impl Generator {
         if let Some(field) = input.field_that_needs_json().filter(|_| format == Format::Text) {
             return Err(Failure::Usage(format!("`{field}` needs `output=json`; add that option")));
         }
-        let decoding = Decoding::new(&self.model, input)?;
-        let tools = decoding.offered_tools();
-        let encode = |prompt| self.model.encode(prompt, system, tools, &input.template);
-        let prompts: Vec<_> = input.prompts.iter().map(encode).collect::<Result<_, _>>()?;
+        let (decoding, prompts) = Decoding::new(&self.model, input, system)?;
         let prompt_tokens: usize = prompts.iter().map(Vec::len).sum();
         let (mut json, mut choices, mut tokens) = (JsonStream::default(), vec![], 0);
+        let mut text = TextStream::default();
+        let mut reasoning_tokens = 0;
         for prompt in prompts {
             let mut sequence = self.model.start(prompt)?;
             for index in 0..input.choices {
                 let (no_draft, is_first) = (Choice::default(), choices.is_empty());
                 let draft = drafts.get(choices.len()).unwrap_or(&no_draft);
-                let mut emit = |chunk: &str, token| match format {
-                    Format::Text => emit(chunk, token),
-                    _ if is_first => emit(&json.push(chunk), token),
-                    _ => Ok(()),
+                let mut emit = |chunk: Chunk<'_>, token| match (format, chunk) {
+                    // An output with a schema is only JSON.
+                    (Format::Text, Chunk::Reasoning(_)) if input.schema.is_some() => Ok(()),
+                    (Format::Text, chunk) => emit(&text.push(chunk), token),
+                    _ if !is_first => Ok(()),
+                    (_, Chunk::Reasoning(chunk)) => emit(&json.push_reasoning(chunk), token),
+                    (_, Chunk::Content(chunk)) => emit(&json.push(chunk), token),
                 };
-                choices.push(json!(decoding.generate(&mut sequence, index, draft, &mut emit)?));
+                let choice = decoding.generate(&mut sequence, index, draft, &mut emit)?;
+                reasoning_tokens += choice.reasoning_tokens;
+                choices.push(json!(choice));
                 tokens += sequence.completion().len();
             }
         }
         if format == Format::Text {
-            return Ok(());
+            return emit("", tokens);
         }
         let mut fields = json!({ "prompt_tokens": prompt_tokens, "completion_tokens": tokens });
+        if reasoning_tokens > 0 {
+            fields["reasoning_tokens"] = reasoning_tokens.into();
+        }
         let first = choices.remove(0);
-        for (name, value) in first.as_object().into_iter().flatten().filter(|it| it.0 != "text") {
+        let rest = first.as_object().into_iter().flatten();
+        for (name, value) in rest.filter(|it| !JsonStream::FIELDS.contains(&it.0.as_str())) {
             fields[name] = value.clone();
         }
         if !choices.is_empty() {

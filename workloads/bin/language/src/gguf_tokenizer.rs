@@ -5,6 +5,7 @@
 
 mod pre_tokenizer;
 mod merge;
+mod end_tokens;
 mod load;
 
 use std::borrow::Cow;

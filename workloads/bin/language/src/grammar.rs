@@ -61,6 +61,19 @@ impl Vocabulary {
         self.0.tok_trie().decode(&[token])
     }
 
+    /// Returns `None` unless the token is a control token.
+    pub fn control_name(&self, token: u32) -> Option<&str> {
+        let trie = self.0.tok_trie();
+        let bytes = ((token as usize) < trie.vocab_size()).then(|| trie.token(token))?;
+        let name = bytes.strip_prefix(&[TokTrie::SPECIAL_TOKEN_MARKER])?;
+        std::str::from_utf8(name).ok().filter(|name| !name.is_empty())
+    }
+
+    /// Returns any tokens whose bytes are exactly the text.
+    pub fn spell(&self, text: &str) -> Vec<u32> {
+        self.0.tok_trie().greedy_tokenize(text.as_bytes())
+    }
+
     /// Compiles a grammar in Lark syntax, for which the input's `field` asks.
     pub fn constraint(&self, grammar: String, field: &'static str) -> Result<Constraint, Failure> {
         let parser =

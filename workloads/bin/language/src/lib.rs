@@ -19,6 +19,7 @@ mod tensors;
 mod weights;
 mod gguf;
 mod gguf_tokenizer;
+mod marks;
 mod tokenizer;
 
 // Building blocks of a transformer.
@@ -36,6 +37,7 @@ mod prompt;
 mod chat;
 mod grammar;
 mod tools;
+mod turn;
 mod generation_config;
 mod sampler;
 mod json_stream;

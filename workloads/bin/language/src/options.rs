@@ -112,6 +112,8 @@ pub struct SamplingOptions {
     pub min_p: Option<f32>,
     pub seed: Option<u64>,
     pub repetition_penalty: Option<f32>,
+    /// Number of last tokens that the repetition penalty sees. Only a model sets it.
+    pub repetition_window: Option<usize>,
     pub frequency_penalty: Option<f32>,
     pub presence_penalty: Option<f32>,
 }

@@ -46,6 +46,8 @@ pub struct TemplateOptions {
     pub ending: Ending,
     pub variables: Map<String, Value>,
     pub reasoning_effort: Option<String>,
+    /// Whether a model that cannot reason ignores the effort, instead of refusing it.
+    pub is_effort_a_hint: bool,
 }
 
 /// A response format or the function of a tool, with the JSON Schema that the output must match.
@@ -124,9 +126,9 @@ impl GenerationInput {
         let top_logprobs = fields.take_if("top_logprobs", |top| *top <= TOP_LOGPROBS_MAX)?;
         let has_logprobs = fields.take("logprobs")? == Some(true);
         let input = Self {
+            template: fields.template_options(prompts[0].last_answer())?,
             prompts,
             choices,
-            template: fields.template_options()?,
             sampling: fields.sampling(sampling)?,
             stop_sequences: fields.texts("stop")?.into_iter().filter(|it| !it.is_empty()).collect(),
             logit_bias: fields.take_if("logit_bias", is_bias)?.unwrap_or_default(),
@@ -153,6 +155,17 @@ impl GenerationInput {
             ("tools", !self.tools.is_empty()),
         ];
         fields.into_iter().find(|(_, is_set)| *is_set).map(|(name, _)| name)
+    }
+}
+
+impl Prompt {
+    /// Returns the last message, if it is the assistant's.
+    fn last_answer(&self) -> Option<&Value> {
+        self.last_message().filter(|last| last["role"] == "assistant")
+    }
+
+    pub fn last_message(&self) -> Option<&Value> {
+        if let Self::Messages(messages) = self { messages.last() } else { None }
     }
 }
 
@@ -238,20 +251,34 @@ impl Fields {
         Ok(sampling)
     }
 
-    fn template_options(&mut self) -> Result<TemplateOptions, Failure> {
-        let continues = self.take("continue_final_message")? == Some(true);
+    /// The model continues `last_answer` unless a field says otherwise, as in llama.cpp.
+    fn template_options(
+        &mut self,
+        last_answer: Option<&Value>,
+    ) -> Result<TemplateOptions, Failure> {
+        let has_calls = last_answer.is_some_and(|it| it["tool_calls"].is_array());
+        let continues = self.take("continue_final_message")?;
         let ending = match (continues, self.take("add_generation_prompt")?) {
-            (true, Some(true)) => {
+            (Some(true), Some(true)) => {
                 return Err(Failure::input(
                     "`continue_final_message` excludes `add_generation_prompt`; remove one",
                 ));
             }
-            (true, _) => Ending::Continued,
-            (false, Some(false)) => Ending::Closed,
-            (false, _) => Ending::GenerationPrompt,
+            (Some(true), _) if has_calls => {
+                return Err(Failure::input(
+                    "`continue_final_message` cannot continue tool calls; add their results",
+                ));
+            }
+            (Some(true), _) => Ending::Continued,
+            (_, Some(false)) => Ending::Closed,
+            (None, None) if last_answer.is_some() && !has_calls => Ending::Continued,
+            _ => Ending::GenerationPrompt,
         };
         let variables = self.take("chat_template_kwargs")?.unwrap_or_default();
-        Ok(TemplateOptions { ending, variables, reasoning_effort: self.take("reasoning_effort")? })
+        let effort: Option<String> = self.take("reasoning_effort")?;
+        let is_effort_a_hint = effort.is_none();
+        let reasoning_effort = effort.or(self.take("reasoning_effort_hint")?);
+        Ok(TemplateOptions { ending, variables, reasoning_effort, is_effort_a_hint })
     }
 }
 
@@ -267,8 +294,11 @@ fn normalize_message(mut message: Value) -> Result<Value, Failure> {
     let part = |part: &Value| part["text"].as_str().map(ToString::to_string);
     let text = match &message["content"] {
         Value::String(text) => Some(text.clone()),
-        Value::Array(parts) => parts.iter().map(part).collect(),
+        Value::Array(parts) => {
+            parts.iter().map(part).collect::<Option<Vec<_>>>().map(|parts| parts.join("\n"))
+        }
         Value::Null if message["tool_calls"].is_array() => Some(String::new()),
+        Value::Null if message["reasoning_content"].is_string() => Some(String::new()),
         _ => None,
     };
     let text = text.filter(|_| message["role"].is_string()).ok_or_else(|| {
@@ -281,12 +311,31 @@ fn normalize_message(mut message: Value) -> Result<Value, Failure> {
     if message["role"] == "developer" {
         message["role"] = json!("system");
     }
-    for call in message.get_mut("tool_calls").and_then(Value::as_array_mut).into_iter().flatten() {
-        if let Some(arguments) = call.pointer_mut("/function/arguments")
-            && let Some(Ok(object)) = arguments.as_str().map(serde_json::from_str)
-        {
-            *arguments = Value::Object(object);
-        }
+    // Templates test whether a message has a field.
+    if let Some(fields) = message.as_object_mut() {
+        fields.retain(|_, value| !value.is_null() && *value != json!([]));
     }
+    let calls = message.get_mut("tool_calls").and_then(Value::as_array_mut);
+    calls.into_iter().flatten().try_for_each(normalize_call)?;
     Ok(message)
+}
+
+fn normalize_call(call: &mut Value) -> Result<(), Failure> {
+    let Some(name) = call["function"]["name"].as_str() else {
+        return Err(Failure::input("`messages`: a tool call needs a `function` with a `name`"));
+    };
+    let arguments = match &call["function"]["arguments"] {
+        Value::Null => Some(Map::new()),
+        Value::String(text) if text.trim().is_empty() => Some(Map::new()),
+        Value::String(text) => serde_json::from_str(text).ok(),
+        arguments => arguments.as_object().cloned(),
+    };
+    let arguments = arguments.ok_or_else(|| {
+        Failure::Input(format!(
+            "`messages`: the arguments of a call of {name:.64} are not a JSON object; if the token \
+             limit has cut the call, remove it and repeat its request with a higher limit"
+        ))
+    })?;
+    call["function"]["arguments"] = arguments.into();
+    Ok(())
 }

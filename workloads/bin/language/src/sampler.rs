@@ -20,6 +20,7 @@ pub struct Sampler {
     min_p: f32,
     seed: u64,
     repetition_penalty: f32,
+    repetition_window: usize,
 }
 
 impl Sampler {
@@ -31,6 +32,7 @@ impl Sampler {
             min_p: options.min_p.unwrap_or_default(),
             seed: options.seed.unwrap_or_default(),
             repetition_penalty: options.repetition_penalty.unwrap_or(1.0),
+            repetition_window: options.repetition_window.unwrap_or(usize::MAX),
         }
     }
 
@@ -71,12 +73,12 @@ impl Sampler {
         pick(nucleus.into_iter(), draw * total)
     }
 
-    /// Penalizes tokens that occur in `history`, as Transformers does.
+    /// Penalizes tokens that occur in the window at the end of `history`, as Transformers does.
     fn apply_repetition_penalty(&self, logits: &mut [f32], history: &[u32]) {
         if self.repetition_penalty == 1.0 {
             return;
         }
-        let mut tokens = history.to_vec();
+        let mut tokens = history[history.len().saturating_sub(self.repetition_window)..].to_vec();
         tokens.sort_unstable();
         tokens.dedup();
         for token in tokens {

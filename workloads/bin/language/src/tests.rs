@@ -2,6 +2,7 @@
 
 mod tiny_model;
 mod tiny_gguf;
+mod scripted;
 mod reference;
 
 mod kernels;
@@ -10,6 +11,9 @@ mod tokenizers;
 mod generation;
 mod gguf;
 mod requests;
+mod turns;
+mod arguments;
+mod gguf_chat;
 mod t5;
 mod whisper;
 mod encoders;

@@ -4,6 +4,7 @@ use hf_model::tokenizer::{AddSpecialTokens, Tokenizer};
 use runtime::Failure;
 
 use crate::gguf_tokenizer::GgufTokenizer;
+use crate::marks::is_mark;
 
 #[derive(Debug)]
 pub enum TextTokenizer {
@@ -65,6 +66,13 @@ impl<'a> Detokenizer<'a> {
         })
     }
 
+    /// Appends the mark of a control token, and drops an incomplete character before it.
+    pub fn push_mark(&mut self, mark: char) {
+        self.tokens.truncate(self.context);
+        self.text.push(mark);
+        self.settled = self.text.len();
+    }
+
     pub fn push(&mut self, token: u32) -> Result<(), Failure> {
         self.tokens.push(token);
         let decoded = self.tokenizer.decode(&self.tokens)?;
@@ -75,7 +83,8 @@ impl<'a> Detokenizer<'a> {
         };
         let complete = new.trim_end_matches(char::REPLACEMENT_CHARACTER);
         self.text.truncate(self.settled);
-        self.text.push_str(complete);
+        // Only a control token becomes a mark.
+        self.text.push_str(&complete.replace(is_mark, "\u{FFFD}"));
         if !new.is_empty() && complete == new {
             self.tokens.drain(..self.context);
             self.context_text = self.tokenizer.decode(&self.tokens)?;

@@ -39,6 +39,10 @@ pub fn add_functions(environment: &mut Environment<'_>) {
         DATE.iter().fold(format, |text, (directive, value)| text.replace(directive, value))
     });
     environment.add_filter("tojson", to_json);
+    // MiniJinja iterates over `none`, and Python does not.
+    environment.add_test("iterable", |value: minijinja::Value| {
+        !value.is_none() && value.try_iter().is_ok()
+    });
 }
 
 fn to_json(value: minijinja::Value, options: Kwargs) -> Result<String, Error> {

@@ -2,17 +2,19 @@
 
 use hf_model::tokenizer::AddSpecialTokens;
 use runtime::Failure;
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::grammar::{Constraint, json_rule};
+use crate::grammar::Constraint;
+use crate::marks::mark_of;
 use crate::math::log_softmax;
 use crate::options::SamplingOptions;
 use crate::prompt::{Ending, GenerationInput, Prompt};
 use crate::sampler::{self, Sampler};
 use crate::tokenizer::Detokenizer;
-use crate::tools::{ToolCall, Tools};
+use crate::tools::Tools;
+use crate::turn::{Progress, Turn, TurnFormat, TurnState, TurnSyntax, length_before};
 
+use super::completion::{Choice, Chunk, FinishReason};
 use super::model::LanguageModel;
 use super::sequence::Sequence;
 
@@ -22,30 +24,8 @@ const DEFAULT_MAX_TOKENS: usize = 256;
 /// Bytes of a draft that are tokenized at once: more than one batch of tokens.
 const DRAFT_BYTES: usize = 512;
 
-/// Receives the next chunk of an output, and the number of tokens before it.
-pub type Emit<'a> = dyn FnMut(&str, usize) -> Result<(), Failure> + 'a;
-
-/// A completion, with the fields that it has in the JSON output.
-#[derive(Debug, Default, Deserialize, Serialize)]
-#[serde(default)]
-pub struct Choice {
-    pub text: String,
-    finish_reason: FinishReason,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    tool_calls: Vec<ToolCall>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    logprobs: Option<Vec<Value>>,
-}
-
-/// OpenAI's `finish_reason`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Deserialize, Serialize)]
-#[serde(rename_all = "snake_case")]
-enum FinishReason {
-    #[default]
-    Stop,
-    Length,
-    ToolCalls,
-}
+/// Receives the next chunk of a completion, and the number of tokens before it.
+type EmitChunk<'a> = dyn FnMut(Chunk<'_>, usize) -> Result<(), Failure> + 'a;
 
 /// The parts of an input that all its completions share.
 pub struct Decoding<'a> {
@@ -53,56 +33,58 @@ pub struct Decoding<'a> {
     input: &'a GenerationInput,
     sampling: SamplingOptions,
     stop_sequences: Vec<&'a str>,
-    tools: Option<Tools>,
+    format: TurnFormat<'a>,
     constraint: Option<Constraint>,
     /// Tokens that precede the completion when it is decoded. SentencePiece drops the space
     /// before the first word, which the continuation of a text needs.
     anchor: Vec<u32>,
 }
 
-impl Choice {
-    pub fn of_text(text: &str) -> Self {
-        Self { text: text.into(), ..Self::default() }
-    }
+/// The bytes of a completion that are already emitted.
+#[derive(Default)]
+struct Emitted {
+    reasoning: usize,
+    content: usize,
 }
 
 impl<'a> Decoding<'a> {
-    pub fn new(model: &'a LanguageModel, input: &'a GenerationInput) -> Result<Self, Failure> {
-        let tools = Tools::of(input, model.chat.as_ref(), &model.tokenizer)?;
-        let grammar = match (&tools, input.schema.as_ref()) {
-            (Some(tools), schema) => Some((tools.grammar(schema), "tools")),
-            (None, Some(schema)) => {
-                Some((format!("start: {}\n", json_rule(schema)), "response_format"))
-            }
-            (None, None) => None,
-        };
-        let compile = |(grammar, field)| match &model.vocabulary {
-            Some(vocabulary) => vocabulary.constraint(grammar, field),
-            None => Err(Failure::Input(format!(
-                "`{field}` needs a tokenizer that can write each byte; use another model"
-            ))),
-        };
-        let constraint = grammar.map(compile).transpose()?;
+    /// Also returns the tokens of each prompt.
+    pub fn new(
+        model: &'a LanguageModel,
+        input: &'a GenerationInput,
+        system: Option<&str>,
+    ) -> Result<(Self, Vec<Vec<u32>>), Failure> {
+        let tools = Tools::of(input)?;
+        if tools.is_some() && !model.syntax.has_calls() {
+            return Err(Failure::input(
+                "`tools` needs a model whose chat template has tool calls in a supported syntax, \
+                 such as Qwen3",
+            ));
+        }
+        let offered = if tools.is_some() { &input.tools[..] } else { &[] };
+        let encode = |prompt| model.encode(prompt, system, offered, &input.template);
+        let prompts: Vec<_> = input.prompts.iter().map(encode).collect::<Result<_, _>>()?;
+        // Only raw prompts come in numbers, and they all have the same state.
+        let start = prompts[0].state;
+        let is_raw = matches!(input.prompts[..], [Prompt::Raw(_), ..]);
+        let syntax = if is_raw && tools.is_none() { &TurnSyntax::PLAIN } else { &model.syntax };
+        let format = TurnFormat { syntax, start, tools, schema: input.schema.as_ref() };
+        let constraint = constraint(model, input, &format)?;
         let vocab_size = model.network.vocab_size();
         if let Some(token) = input.logit_bias.keys().find(|token| **token as usize >= vocab_size) {
             return Err(Failure::Input(format!(
                 "invalid token {token} in `logit_bias`; this model has {vocab_size} tokens"
             )));
         }
-        let is_continued = model.chat.is_none()
-            || input.template.ending == Ending::Continued
-            || matches!(input.prompts[..], [Prompt::Raw(_), ..]);
+        let is_continued =
+            model.chat.is_none() || input.template.ending == Ending::Continued || is_raw;
         let anchor = if is_continued && !model.network.has_encoder() { "a" } else { "" };
         let anchor = model.tokenizer.encode(anchor, AddSpecialTokens::No)?;
         let stops = input.stop_sequences.iter().chain(&model.config.stop_strings);
         let (stop_sequences, sampling) =
             (stops.map(String::as_str).collect(), model.config.sampling(&input.sampling));
-        Ok(Self { model, input, sampling, stop_sequences, tools, constraint, anchor })
-    }
-
-    /// Returns the tools that the prompt lists.
-    pub fn offered_tools(&self) -> &[Value] {
-        if self.tools.is_some() { &self.input.tools } else { &[] }
+        let decoding = Self { model, input, sampling, stop_sequences, format, constraint, anchor };
+        Ok((decoding, prompts.into_iter().map(|prompt| prompt.tokens).collect()))
     }
 
     /// Generates completion number `index` of a sequence, and streams its text to `emit`. `draft`
@@ -112,28 +94,29 @@ impl<'a> Decoding<'a> {
         sequence: &mut Sequence<'_>,
         index: usize,
         draft: &Choice,
-        emit: &mut Emit<'_>,
+        emit: &mut EmitChunk<'_>,
     ) -> Result<Choice, Failure> {
         sequence.restart();
         let (config, max_tokens) = (&self.model.config, self.max_tokens(sequence.tokens.len()));
         let sampler = Sampler::new(&self.sampling).for_choice(index);
-        let calls = self.tools.as_ref().map(|tools| tools.format(&draft.tool_calls));
-        let draft = draft.text.clone() + &calls.unwrap_or_default();
-        let mut withheld = self.stop_sequences.clone();
-        withheld.extend(self.tools.as_ref().map(Tools::marker));
         let mut constraint = self.constraint.clone();
         let mut decoded = Detokenizer::new(&self.model.tokenizer, &self.anchor)?;
-        let (mut emitted, mut logprobs) = (0, vec![]);
+        let mut emitted = Emitted::default();
+        let mut logprobs = vec![];
+        let mut state = self.format.start;
+        let mut reasoning_tokens = 0;
+        let mut stop = None;
         let reason = loop {
             let generated = sequence.completion().len();
             if constraint.as_ref().is_some_and(Constraint::is_complete) {
                 break FinishReason::Stop;
             }
             if generated == max_tokens {
-                eprintln!("note: the completion is cut at its limit of {max_tokens} tokens");
+                let part = if state == TurnState::Reasoning { ", before the answer" } else { "" };
+                eprintln!("note: the completion is cut at its limit of {max_tokens} tokens{part}");
                 break FinishReason::Length;
             }
-            let mut logits = sequence.logits(|| self.guess(&draft, &decoded.text))?;
+            let mut logits = sequence.logits(|| self.guess(draft, &decoded.text))?;
             let raw_logits = self.input.top_logprobs.map(|top| (logits.clone(), top));
             self.apply_penalties(&mut logits, sequence.completion());
             config.process(&mut logits, &sequence.tokens, generated, max_tokens);
@@ -141,33 +124,51 @@ impl<'a> Decoding<'a> {
                 constraint.mask(&mut logits, &config.eos_tokens)?;
             }
             let next = sampler.sample(&mut logits, &sequence.tokens);
-            if config.eos_tokens.contains(&next) {
+            let control = self.model.vocabulary.as_ref().and_then(|it| it.control_name(next));
+            stop = control.filter(|name| self.stop_sequences.contains(name));
+            if stop.is_some() || config.eos_tokens.contains(&next) {
                 break FinishReason::Stop;
             }
             constraint.as_mut().map(|constraint| constraint.push(next)).transpose()?;
             logprobs.extend(raw_logits.map(|(logits, top)| self.logprobs(&logits, next, top)));
             sequence.tokens.push(next);
-            decoded.push(next)?;
-            let text = &mut decoded.text;
-            if let Some(at) = find_first(&self.stop_sequences, text) {
-                text.truncate(at);
+            match control.and(mark_of(next)) {
+                Some(mark) => decoded.push_mark(mark),
+                None => decoded.push(next)?,
+            }
+            let mut turn = self.format.parse(&decoded.text, Progress::Open);
+            if [state, turn.state].contains(&TurnState::Reasoning) {
+                reasoning_tokens = generated + 1;
+            }
+            state = turn.state;
+            if state == TurnState::Done || self.first_stop(&turn.content).is_some() {
                 break FinishReason::Stop;
             }
-            if let Some(chunk) = text.get(emitted..length_before(&withheld, text)) {
-                emit(chunk, generated)?;
-                emitted += chunk.len();
-            }
+            turn.content.truncate(length_before(&self.stop_sequences, &turn.content));
+            emitted.advance(&turn, generated, emit)?;
         };
-        let text = decoded.text;
-        let (text, tool_calls) = self.tools.as_ref().map_or((&*text, vec![]), |it| it.parse(&text));
-        emit(text.get(emitted..).unwrap_or_default(), sequence.completion().len())?;
-        let has_calls = reason == FinishReason::Stop && !tool_calls.is_empty();
+        let mut turn = self.format.parse(&decoded.text, Progress::Ended);
+        if let Some((at, sequence)) = self.first_stop(&turn.content) {
+            turn.content.truncate(at);
+            turn.calls.clear();
+            stop = Some(sequence);
+        }
+        emitted.advance(&turn, sequence.completion().len(), emit)?;
+        let has_calls = reason == FinishReason::Stop && !turn.calls.is_empty();
         Ok(Choice {
-            text: text.into(),
+            reasoning_content: turn.reasoning,
+            text: turn.content,
             finish_reason: if has_calls { FinishReason::ToolCalls } else { reason },
-            tool_calls,
+            stop_sequence: self.input.stop_sequences.iter().find(|it| stop == Some(it)).cloned(),
+            tool_calls: turn.calls,
             logprobs: self.input.top_logprobs.map(|_| logprobs),
+            reasoning_tokens,
         })
+    }
+
+    /// Returns the first stop sequence in the content, and its position.
+    fn first_stop(&self, content: &str) -> Option<(usize, &'a str)> {
+        self.stop_sequences.iter().filter_map(|stop| Some((content.find(stop)?, *stop))).min()
     }
 
     fn max_tokens(&self, prompt_length: usize) -> usize {
@@ -177,8 +178,16 @@ impl<'a> Decoding<'a> {
     }
 
     /// Returns the first tokens of `draft` after `text`.
-    fn guess(&self, draft: &str, text: &str) -> Result<Vec<u32>, Failure> {
-        let Some(rest) = draft.strip_prefix(text).filter(|rest| !rest.is_empty()) else {
+    fn guess(&self, draft: &Choice, text: &str) -> Result<Vec<u32>, Failure> {
+        if draft.text.is_empty()
+            && draft.reasoning_content.is_empty()
+            && draft.tool_calls.is_empty()
+        {
+            return Ok(vec![]);
+        }
+        let turn = self.format.parse(text, Progress::Ended);
+        let blank = &text[text.trim_ascii_end().len()..];
+        let Some(rest) = draft.after(&turn, blank).filter(|rest| !rest.is_empty()) else {
             return Ok(vec![]);
         };
         let rest = &rest[..rest.floor_char_boundary(DRAFT_BYTES)];
@@ -222,15 +231,52 @@ impl<'a> Decoding<'a> {
     }
 }
 
-fn find_first(sequences: &[&str], text: &str) -> Option<usize> {
-    sequences.iter().filter_map(|sequence| text.find(sequence)).min()
+impl Emitted {
+    /// Emits the new parts of a turn.
+    fn advance(
+        &mut self,
+        turn: &Turn,
+        token: usize,
+        emit: &mut EmitChunk<'_>,
+    ) -> Result<(), Failure> {
+        if let Some(chunk) = turn.reasoning.get(self.reasoning..).filter(|it| !it.is_empty()) {
+            self.reasoning += chunk.len();
+            emit(Chunk::Reasoning(chunk), token)?;
+        }
+        if let Some(chunk) = turn.content.get(self.content..).filter(|it| !it.is_empty()) {
+            self.content += chunk.len();
+            emit(Chunk::Content(chunk), token)?;
+        }
+        Ok(())
+    }
 }
 
-/// Returns the length of the text before the first of `sequences`, or before a suffix that may
-/// become one.
-fn length_before(sequences: &[&str], text: &str) -> usize {
-    let prefixes = sequences.iter().flat_map(|it| it.char_indices().map(|(end, _)| &it[..end]));
-    let suffix = prefixes.filter(|prefix| text.ends_with(prefix)).map(str::len).max();
-    let end = text.len() - suffix.unwrap_or_default();
-    find_first(sequences, text).map_or(end, |at| at.min(end))
+/// Compiles the grammar of a turn, if it has one.
+fn constraint(
+    model: &LanguageModel,
+    input: &GenerationInput,
+    format: &TurnFormat<'_>,
+) -> Result<Option<Constraint>, Failure> {
+    let Some(grammar) = format.grammar()? else { return Ok(None) };
+    let field = if format.tools.is_some() { "tools" } else { "response_format" };
+    let Some(vocabulary) = &model.vocabulary else {
+        return Err(Failure::Input(format!(
+            "`{field}` needs a tokenizer that can write each byte; use another model"
+        )));
+    };
+    let mut constraint = vocabulary.constraint(grammar, field)?;
+    // The schema applies to the whole message, of which the prompt has the start.
+    if input.template.ending == Ending::Continued
+        && format.start == TurnState::Content
+        && format.schema.is_some()
+        && !format.requires_call()
+        && let Some(start) = input.prompts[0].last_message().and_then(|it| it["content"].as_str())
+        && vocabulary.spell(start).into_iter().any(|token| constraint.push(token).is_err())
+    {
+        return Err(Failure::input(
+            "`messages`: the last message, which the model continues, is not the start of JSON in \
+             `response_format`; change it, or set `add_generation_prompt` for a new message",
+        ));
+    }
+    Ok(Some(constraint))
 }

@@ -15,11 +15,21 @@ use crate::gguf::Gguf;
 use crate::gguf_tokenizer::TokenizerFiles;
 use crate::grammar::Vocabulary;
 use crate::llama;
-use crate::prompt::{Prompt, TemplateOptions};
+use crate::prompt::{Ending, Prompt, TemplateOptions};
 use crate::tokenizer::TextTokenizer;
+use crate::turn::{Probe, TurnState, TurnSyntax};
 
 use super::network::Network;
 use super::sequence::Sequence;
+
+/// The last tokens that the repetition penalty of llama.cpp sees by default.
+const GGUF_REPETITION_WINDOW: i64 = 64;
+
+/// The tokens of a prompt, and the state in which they leave the assistant's turn.
+pub struct EncodedPrompt {
+    pub tokens: Vec<u32>,
+    pub state: TurnState,
+}
 
 #[derive(Debug)]
 pub struct LanguageModel {
@@ -27,6 +37,7 @@ pub struct LanguageModel {
     pub tokenizer: TextTokenizer,
     pub vocabulary: Option<Vocabulary>,
     pub chat: Option<ChatTemplate>,
+    pub syntax: TurnSyntax,
     pub config: GenerationConfig,
 }
 
@@ -42,14 +53,15 @@ impl LanguageModel {
         let generation = GenerationConfig::load(assets, eos_token)?;
         let (network, chat) = (Network::load(assets, config)?, ChatTemplate::load(assets)?);
         let tokenizer = TextTokenizer::Json(tokenizer.into());
-        Ok(Self { network, tokenizer, vocabulary, chat, config: generation })
+        Ok(Self::new(network, tokenizer, vocabulary, chat, generation))
     }
 
-    /// An asset `tokenizer.json` replaces the tokenizer in the file.
+    /// The assets `tokenizer.json` and `chat_template.jinja` replace those parts of the file.
     pub fn of_gguf(assets: &Path, mut file: Gguf) -> Result<Self, Failure> {
         let network = Network::Host(llama::load_gguf(assets, &mut file)?);
         let TokenizerFiles { tokenizer, tokenizer_config, generation_config } =
             TokenizerFiles::load(&mut file)?;
+        let window = file.metadata.take("general.sampling.penalty_last_n")?;
         file.check_all_used()?;
         let (vocabulary, tokenizer) = match assets::find(assets, "tokenizer", &["json"]) {
             Some(_) => (
@@ -58,9 +70,28 @@ impl LanguageModel {
             ),
             None => (Some(Vocabulary::of_gguf(&tokenizer)), TextTokenizer::Gguf(tokenizer.into())),
         };
-        let chat = ChatTemplate::of_config(&tokenizer_config)?;
-        let config = GenerationConfig::new(generation_config, vec![])?;
-        Ok(Self { network, tokenizer, vocabulary, chat, config })
+        let chat = ChatTemplate::of_config(assets, &tokenizer_config)?;
+        let mut config = GenerationConfig::new(generation_config, vec![])?;
+        // A negative window is the whole context.
+        if let Ok(tokens) = usize::try_from(window.unwrap_or(GGUF_REPETITION_WINDOW)) {
+            config.limit_repetition_window(tokens);
+        }
+        Ok(Self::new(network, tokenizer, vocabulary, chat, config))
+    }
+
+    fn new(
+        network: Network,
+        tokenizer: TextTokenizer,
+        vocabulary: Option<Vocabulary>,
+        chat: Option<ChatTemplate>,
+        config: GenerationConfig,
+    ) -> Self {
+        let syntax = chat.as_ref().map_or(TurnSyntax::PLAIN, |chat| {
+            let vocabulary = vocabulary.as_ref();
+            let eos_tokens = &config.eos_tokens;
+            TurnSyntax::of(&Probe { chat, tokenizer: &tokenizer, vocabulary, eos_tokens })
+        });
+        Self { network, tokenizer, vocabulary, chat, syntax, config }
     }
 
     /// Returns the tokens of a prompt, which fit the context.
@@ -70,13 +101,14 @@ impl LanguageModel {
         system: Option<&str>,
         tools: &[Value],
         options: &TemplateOptions,
-    ) -> Result<Vec<u32>, Failure> {
-        let encode_chat = |chat: &ChatTemplate, messages: &[Value]| {
-            self.tokenizer.encode_chat(&chat.prompt(
-                &with_system(messages, system),
-                tools,
-                options,
-            )?)
+    ) -> Result<EncodedPrompt, Failure> {
+        let mut state = TurnState::Content;
+        let mut encode_chat = |chat: &ChatTemplate, messages: &[Value]| {
+            self.check_effort(chat, options)?;
+            let text = chat.prompt(&with_system(messages, system), tools, options)?;
+            let continued = messages.last().filter(|_| options.ending == Ending::Continued);
+            state = self.syntax.state_after(&text, continued.and_then(|it| it["content"].as_str()));
+            self.tokenizer.encode_chat(&text)
         };
         let tokens = match (&self.chat, prompt, system) {
             (_, Prompt::Raw(text), None) | (None, Prompt::Text(text), None) => {
@@ -111,7 +143,19 @@ impl LanguageModel {
             )));
         }
         tokenizer::check_ids(&tokens, self.network.vocab_size())?;
-        Ok(tokens)
+        Ok(EncodedPrompt { tokens, state })
+    }
+
+    fn check_effort(&self, chat: &ChatTemplate, options: &TemplateOptions) -> Result<(), Failure> {
+        let has_variable = chat.mentions("enable_thinking") || chat.mentions("reasoning_effort");
+        let is_demanded = !options.is_effort_a_hint
+            && options.reasoning_effort.as_ref().is_some_and(|effort| effort != "none");
+        if is_demanded && !has_variable && !self.syntax.has_reasoning() {
+            return Err(Failure::input(
+                "`reasoning_effort` needs a reasoning model, and this is none; remove it",
+            ));
+        }
+        Ok(())
     }
 
     /// Starts the sequence of a prompt's completions.

@@ -9,7 +9,10 @@ use serde_json::{Value, json};
 use crate::options::Format;
 use crate::tokenizer::TextTokenizer;
 
-use super::choice::{Choice, Emit};
+use super::completion::Choice;
+
+/// Receives the next chunk of an output, and the number of tokens before it.
+pub type Emit<'a> = dyn FnMut(&str, usize) -> Result<(), Failure> + 'a;
 
 /// Maximum number of characters that a report quotes.
 const SHOWN_CHARS: usize = 40;

@@ -8,20 +8,9 @@ use serde_json::{Map, Value, json};
 
 use crate::gguf::{Gguf, Metadata, Strings};
 
+use super::end_tokens;
 use super::pre_tokenizer::PreTokenizer;
 use super::{Algorithm, GgufTokenizer, SPACE, SpacePrefix, TokenKind};
-
-/// The tokens that end a completion in llama.cpp, although many files do not say so.
-const END_TOKENS: [&str; 8] = [
-    "<|eot_id|>",
-    "<|eom_id|>",
-    "<|im_end|>",
-    "<|end|>",
-    "<end_of_turn>",
-    "<|endoftext|>",
-    "<|end_of_text|>",
-    "<｜end▁of▁sentence｜>",
-];
 
 /// Phi-3's added tokens absorb the whitespace after them, except for these.
 const PHI_3_PLAIN_TOKENS: [&str; 3] = ["<unk>", "<s>", "<|endoftext|>"];
@@ -71,13 +60,15 @@ impl TokenizerFiles {
             special("eos", "eos", Some(2))?,
             special("eot", "eot", None)?,
             special("eom", "eom", None)?,
+            special("fim_pad", "fim_pad", None)?,
+            special("fim_rep", "fim_rep", None)?,
+            special("fim_sep", "fim_sep", None)?,
         ];
         // A template can use these, but some files have an ID outside of the vocabulary for them.
         let _ = [special("unknown", "unk", Some(0)), special("padding", "pad", None)];
-        let named_ends = (0..).zip(names.iter()).filter(|(_, name)| END_TOKENS.contains(name));
-        let ends = ends.into_iter().flatten().chain(named_ends.map(|(id, _)| id));
-        let generation_config = generation_config(metadata, ends.collect())?;
         let tokenizer = GgufTokenizer::load(file, model, &names, bos_token)?;
+        let ends = ends.into_iter().flatten().chain(end_tokens::named(&names, &tokenizer.pieces));
+        let generation_config = generation_config(&mut file.metadata, ends.collect())?;
         Ok(Self { tokenizer, tokenizer_config, generation_config })
     }
 }
@@ -179,7 +170,7 @@ impl TokenizerModel {
     fn piece(self, name: &str, kind: f64) -> (Box<[u8]>, TokenKind) {
         let byte = || u8::from_str_radix(name.strip_prefix("<0x")?.strip_suffix('>')?, 16).ok();
         let (bytes, kind) = match (kind as i64, self) {
-            _ if END_TOKENS.contains(&name) => (name.into(), TokenKind::Control),
+            _ if end_tokens::ALWAYS_CONTROL.contains(&name) => (name.into(), TokenKind::Control),
             (1, Self::Bpe) => {
                 let mut bytes = Vec::with_capacity(name.len());
                 name.chars().for_each(|character| unescape(character, &mut bytes));
