@@ -107,6 +107,7 @@ pub use compute_world::limits;
 pub use self::streaming::{OutputListener, STREAMED_BYTES_MAX};
 pub use compute_world::asset::{Asset, SharedBytes};
 pub use compute_world::component::ComponentSummary;
+pub use compute_world::decoder_run::DecoderResources;
 pub use compute_world::format::{ModuleFormat, NotAModule, format_of};
 pub use compute_world::gas_meter::{Claimed, RunControl, SharedCell};
 pub use compute_world::gate::{

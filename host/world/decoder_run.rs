@@ -14,8 +14,17 @@ pub struct DecoderResources {
 }
 
 impl DecoderResources {
+    /// Most threads of a run. With more, generation only waits for memory and for other threads.
+    pub const THREADS_MAX: usize = 32;
+
     pub fn new(threads: Threads) -> Self {
         Self { threads, prefixes: Mutex::default() }
+    }
+
+    /// Starts helpers, so that there are `count` threads. If the system has none to give, runs take
+    /// longer.
+    pub fn with_threads(count: usize) -> Self {
+        Self::new(Threads::start(count, move || count).unwrap_or_default())
     }
 
     /// Returns the memory of the prefix cache.

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Most threads of a run. With more, generation only waits for memory and for other threads.
-const THREADS_MAX: u64 = 32;
+use compute_world::decoder_run::DecoderResources;
 
 /// The cores of a pool, and the runs that share them.
 #[derive(Clone)]
@@ -17,7 +16,10 @@ impl CoreShare {
     /// Shares the machine's cores, but no more than `limit`.
     pub fn new(limit: usize) -> Self {
         let cores = compute_primitives::cores::cores().min(limit);
-        Self { cores: (cores as u64).clamp(1, THREADS_MAX), running: Arc::default() }
+        Self {
+            cores: cores.clamp(1, DecoderResources::THREADS_MAX) as u64,
+            running: Arc::default(),
+        }
     }
 
     /// Returns the share of a worker that has no helper threads.

@@ -7,10 +7,11 @@ use super::guest::NamedGuest;
 use super::job::{EngineJob, EngineResult, JobInputs};
 use super::recheck::{Verdict, in_its_world, other_job};
 use super::verifier::Verifier;
+use crate::base::process::cores;
 use crate::digest::Digest;
 use crate::job::{Asset, Conventions};
 use crate::proof::{Blob, SliceProof};
-use crate::sandbox::{Claimed, EngineKind, Outcome};
+use crate::sandbox::{Claimed, DecoderResources, EngineKind, Outcome};
 
 /// Argument and asset by which the workload `language` checks a completion.
 const CHECK: &[u8] = b"check";
@@ -54,6 +55,7 @@ pub fn check_answer(
     let job = EngineJob {
         random_key: Some(proof.job().digest()),
         window: None,
+        threads: cores().min(DecoderResources::THREADS_MAX),
         claimed: Some((proof.job().input, claimed)),
         ..EngineJob::new(EngineKind::Cranelift, &guest.module, &inputs, 1)
     };

@@ -8,6 +8,7 @@ use std::os::unix::fs::FileTypeExt as _;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::{ChildStdin, ChildStdout};
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::thread::Builder;
 use std::time::{Duration, Instant};
@@ -22,8 +23,8 @@ use crate::sandbox::worker::{
     self, Bounds, Hello, HelloError, IDLE_MAX, ProcessExit, ProcessPurpose,
 };
 use crate::sandbox::{
-    Input as _, Invocation, Reference, ReferenceEngine, RunControl, SandboxError, WorldStart,
-    with_guest_stack,
+    DecoderResources, Input as _, Invocation, Reference, ReferenceEngine, RunControl, SandboxError,
+    WorldStart, with_guest_stack,
 };
 
 /// Hidden subcommand that runs the child.
@@ -32,6 +33,9 @@ pub const COMMAND: &str = "run-on-one-engine";
 /// Address space in addition to the guest's memory. An engine reserves about 8 GiB for that memory;
 /// an interpreter moves the memory to grow it.
 const MEMORY_BYTES: u64 = 12 << 30;
+
+/// Address space of a helper thread: its stack, and the arena that the allocator maps for it.
+const HELPER_BYTES: u64 = 130 << 20;
 
 /// Minimum gas per second of the slowest engine. The base time covers compilation. One microsecond
 /// per unit is far slower than anything measured, so that this bound cannot make a true proof
@@ -124,7 +128,8 @@ fn bounds(job: &EngineJob) -> Bounds {
             .saturating_add(
                 2 * job.inputs.settings.limits.memory_bytes.min(Limits::MEMORY_BYTES_MAX),
             )
-            .saturating_add(job.output_bytes_max().saturating_mul(2)),
+            .saturating_add(job.output_bytes_max().saturating_mul(2))
+            .saturating_add(HELPER_BYTES * job.threads.saturating_sub(1) as u64),
     }
 }
 
@@ -144,11 +149,16 @@ pub fn serve_one_job() -> io::Result<()> {
     let slices = slices.map_err(io::Error::other)?;
     // There is still only one thread. Threads that it starts for guests inherit the same denial.
     let denied = worker::deny_access(bounds(&job), ProcessPurpose::Verify)?;
+    let control = RunControl {
+        decoder_resources: (job.threads > 1)
+            .then(|| Arc::new(DecoderResources::with_threads(job.threads))),
+        ..RunControl::default()
+    };
     with_guest_stack(|| {
         let confinement = denied.confine()?;
         let mut output = BufWriter::new(io::stdout().lock());
         Hello { rules: profile().digest(), confinement }.write(&mut output)?;
-        run_all(&job, slices, output)
+        run_all(&job, &control, slices, output)
     })?
 }
 
@@ -161,7 +171,12 @@ fn mapped_assets() -> io::Result<Vec<Asset>> {
     receive_assets(&OwnedFd::from(input).into())
 }
 
-fn run_all(job: &EngineJob, slices: Vec<OpenSlice>, mut to: impl Write) -> io::Result<()> {
+fn run_all(
+    job: &EngineJob,
+    control: &RunControl,
+    slices: Vec<OpenSlice>,
+    mut to: impl Write,
+) -> io::Result<()> {
     let (reference, code) = compiled(job);
     if job.returns_code {
         write_code(code.as_deref(), &mut to)?;
@@ -173,7 +188,7 @@ fn run_all(job: &EngineJob, slices: Vec<OpenSlice>, mut to: impl Write) -> io::R
             continue;
         }
         let ran = match &reference {
-            Ok(reference) => run_once(job, reference, input, slice),
+            Ok(reference) => run_once(job, control, reference, input, slice),
             Err(error) => Err(failed(error)),
         };
         match ran {
@@ -213,6 +228,7 @@ fn failed(error: &SandboxError) -> EngineResult {
 
 fn run_once(
     job: &EngineJob,
+    control: &RunControl,
     reference: &Reference,
     input: Blob,
     slice: OpenSlice,
@@ -224,7 +240,7 @@ fn run_once(
         control: RunControl {
             deadline: job.inputs.timeout_ms.map(|timeout| clock + Duration::from_millis(timeout)),
             claimed: job.claimed.map(|(_, claimed)| claimed),
-            ..RunControl::default()
+            ..control.clone()
         },
         trace: job.window,
         world: WorldStart {

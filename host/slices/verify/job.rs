@@ -49,6 +49,8 @@ pub struct EngineJob {
     pub random_key: Option<Digest>,
     /// Number of runs, one after the other.
     pub runs: u32,
+    /// Threads that evaluate a language model.
+    pub threads: usize,
     /// The window in which checkpoints are taken; `None` takes none.
     pub window: Option<TraceWindow>,
     /// The claim that each run is checked against. No run starts on another slice, and no run
@@ -81,6 +83,7 @@ struct Header {
     random_key: Option<Digest>,
     timeout_ms: Option<u64>,
     runs: u32,
+    threads: usize,
     window: Option<TraceWindow>,
     claimed: Option<(Blob, Claimed)>,
     tells_trace: bool,
@@ -189,6 +192,7 @@ impl EngineJob {
             module: module.clone(),
             code: None,
             returns_code: false,
+            threads: 1,
             inputs: inputs.clone(),
             random_key: None,
             runs,
@@ -234,6 +238,7 @@ impl EngineJob {
             tells_trace: self.tells_trace,
             slice_is_file: matches!(slice, SliceSource::File(_)),
             returns_code: self.returns_code,
+            threads: self.threads,
             blobs: blobs.len(),
             mapped: settings.assets.iter().map(is_mapped).collect(),
         };
@@ -276,6 +281,7 @@ impl EngineJob {
             module: module.into(),
             code: (!code.is_empty()).then(|| code.into()),
             returns_code: header.returns_code,
+            threads: header.threads,
             inputs,
             random_key: header.random_key,
             runs: header.runs,

@@ -75,6 +75,9 @@ fn a_gguf_file_runs_with_a_proof_that_names_it() {
     here.file("sha256-0a1b", &file);
     let same = verify("sha256-0a1b");
     assert!(same.stdout.starts_with("agree"), "{same:?}");
+    // This check starts threads in its confined process.
+    let checked = verify("alphabet.gguf --answer out/prompt.txt --json");
+    assert!(checked.code == 0 && checked.stdout.contains(r#""answer""#), "{checked:?}");
     here.file("other.gguf", [&file[..], &[0]].concat());
     assert_ne!(verify("other.gguf").code, 0);
 
