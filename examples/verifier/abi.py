@@ -46,7 +46,7 @@ class Run:
         self.group: int | None = None
         self.graph: decoder.Graph | None = None
         self.tokens: list[int] = []
-        self.committed = 0
+        self.irrevocable = 0
         self.store: Any = None
         self.memory: Any = None
 
@@ -217,14 +217,14 @@ class Run:
         pairs = zip(self.tokens, tokens[:-outputs])
         known = len(list(takewhile(lambda pair: pair[0] == pair[1], pairs)))
         if self.graph.state_size and known < len(self.tokens):
-            known = self.committed if self.committed <= known else 0
+            known = self.irrevocable if self.irrevocable <= known else 0
         self.charge(self.graph.gas(known, count, outputs))
         self.tokens = []
         try:
             values = self.graph.forward(tokens, outputs)
         except decoder_arithmetic.OutOfRange:
             return 1
-        self.tokens, self.committed = tokens, count - self.graph.revocable(outputs)
+        self.tokens, self.irrevocable = tokens, count - self.graph.revocable(outputs)
         self.memory.write(self.store, array("f", values).tobytes(), dst)
         return 0
 
