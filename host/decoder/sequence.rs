@@ -15,7 +15,7 @@ pub struct Sequence {
     pub(crate) tokens: Vec<u32>,
     pub(crate) pages: Vec<KvPage>,
     /// The points from which a recurrent model can continue, in ascending order.
-    pub(crate) checkpoints: Vec<Checkpoint>,
+    pub(crate) checkpoints: Vec<StateCheckpoint>,
     is_recurrent: bool,
     /// The tokens before the revocable ones of the last call.
     committed: usize,
@@ -23,7 +23,7 @@ pub struct Sequence {
 
 /// The recurrent state after some of the first tokens.
 #[derive(Clone, Debug)]
-pub struct Checkpoint {
+pub struct StateCheckpoint {
     tokens: usize,
     pub state: Arc<[StateLine]>,
 }
@@ -88,7 +88,7 @@ impl Sequence {
             let mut state = self.take_state(graph.state_lines as usize, new.len());
             batch.evaluate(0..graph.head, &mut self.pages, Arc::make_mut(&mut state), &check)?;
             if self.is_recurrent {
-                self.checkpoints.push(Checkpoint { tokens: end, state });
+                self.checkpoints.push(StateCheckpoint { tokens: end, state });
             }
             self.tokens.extend(new);
             if end == tokens.len() {
