@@ -173,8 +173,7 @@ impl ChatTemplate {
             }
         }
         let text = self.render(&marked, tools, options)?;
-        let found: BTreeSet<usize> =
-            text.split(MARKER).skip(1).step_by(2).flat_map(str::parse).collect();
+        let found: BTreeSet<usize> = text.split(MARKER).flat_map(str::parse).collect();
         Ok((0..places.len()).find(|index| !found.contains(index)).map(|index| places[index]))
     }
 

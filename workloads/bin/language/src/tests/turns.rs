@@ -240,3 +240,45 @@ fn a_final_message_of_the_assistant_is_continued() {
     }
     assert_eq!(model(&hermes(), "<reason>Hm", "on</reason>Yes").turn(), json!(["on", "Yes", []]));
 }
+
+#[test]
+fn a_call_may_deviate_as_those_of_real_models_do() {
+    for (template, script) in [
+        (hermes(), "<call>\n{\"name\": \"f_now\", \"arguments\": {}}\n</call>\n"),
+        (xml(), "</reason><call>\n<function=f_now>\n</function>\n</call>\n"),
+        (xml(), "</reason>\n\n<function=f_now>\n</function>\n</call>"),
+    ] {
+        let turn = Scripted::new(&template, script).with_tools(&city()).turn();
+        assert_eq!(turn, json!([null, "", [["f_now", {}]]]));
+    }
+}
+
+/// The parser must read all that the grammar allows, and not only a script.
+#[test]
+fn a_random_call_matches_its_schema() {
+    let list = json!({ "type": "array", "items": { "type": "boolean" } });
+    let properties = json!({ "a": { "enum": ["x", 1, null] }, "b": list });
+    let schema =
+        json!({ "properties": properties, "required": ["a"], "additionalProperties": false });
+    let templates = [hermes(), xml(), bare(), nemo(), controls(""), gemma("~"), gemma("<|\"|>")];
+    for template in templates {
+        // With tags for reasoning, the model would reason up to the token limit.
+        let template = template.replace("<|model|>{{ '<reason>\\n' }}", "<|model|>");
+        let template = template.replace("<reason>", "").replace("[/THINK]", "");
+        let mut model = Scripted::new(&template.replace("<channel|>", ""), "")
+            .with_tools(&schema)
+            .with("tool_choice", json!("required"))
+            .with("tokens", json!(900))
+            .with("temperature", json!(100));
+        model.model.files.remove("generation_config.json");
+        for seed in 0..4 {
+            model.request["seed"] = json!(seed);
+            let turn = model.turn();
+            assert!(turn[1] == "" && turn[2][0].is_array(), "{turn}");
+            for call in turn[2].as_array().unwrap().iter().filter(|call| call[0] == "f") {
+                assert!([json!("x"), json!(1), Value::Null].contains(call[1].get("a").unwrap()));
+                assert!(call[1]["b"].as_array().into_iter().flatten().all(Value::is_boolean));
+            }
+        }
+    }
+}

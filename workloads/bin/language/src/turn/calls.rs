@@ -109,9 +109,10 @@ impl CallSyntax {
     pub fn rule_after_text(&self, tools: &Tools, rules: &mut Rules) -> Result<String, Failure> {
         let (calls, end) = self.call_rules(tools, rules)?;
         if self.head != BARE_HEAD {
-            let (marker, rest) = self.head.split_at(self.marker().len());
+            let head = |(marker, rest)| format!("{} {}", rules.text_until(marker), literal(rest));
+            let heads: Vec<_> = self.openings().map(head).collect();
             let call = self.any_call(tools, &calls, rules);
-            return Ok(format!("{} {} {call} {end}", rules.text_until(marker), literal(rest)));
+            return Ok(format!("{} {call} {end}", rules.any(&heads)));
         }
         // Only the name of a function tells a bare call from other JSON.
         let spaced = |lexemes: &[&str]| {
@@ -131,9 +132,11 @@ impl CallSyntax {
     /// second text starts with the name in the first call.
     pub fn find<'a>(&self, text: &'a str, tools: &Tools) -> (&'a str, Option<&'a str>) {
         if self.head != BARE_HEAD {
-            let (before, after) = Progress::Open.split(text, self.marker());
-            let rest = &self.head[self.marker().len()..];
-            return (before, after.map(|after| skip(after, rest).unwrap_or_default()));
+            let found = self.openings().map(|(marker, rest)| {
+                let (before, after) = Progress::Open.split(text, marker);
+                (before, after.map(|after| skip(after, rest).unwrap_or_default()))
+            });
+            return found.min_by_key(|(before, _)| before.len()).unwrap_or((text, None));
         }
         for (start, _) in text.match_indices('{') {
             for opening in BARE_OPENINGS {
@@ -184,6 +187,15 @@ impl CallSyntax {
         Some((ToolCall { name: function.name.clone(), arguments }, rest))
     }
 
+    /// Yields each marker that starts calls, and the text between it and the name. Qwen3-Coder
+    /// sometimes leaves out the outer tag, and starts with `<function=`.
+    fn openings(&self) -> impl Iterator<Item = (&str, &str)> {
+        let (marker, rest) = self.head.split_at(self.marker().len());
+        let inner = rest.trim_ascii_start();
+        let is_tag = matches!(self.arguments, ArgumentSyntax::Tagged(_)) && inner.starts_with('<');
+        [(marker, rest)].into_iter().chain(is_tag.then_some((inner, "")))
+    }
+
     /// Returns the start of `head` by which a model commits to a call: a control token, a tag such
     /// as `<tool_call>`, or else the first line.
     fn marker(&self) -> &str {
@@ -210,7 +222,13 @@ impl CallSyntax {
         let between = self.between.as_ref().filter(|_| tools.is_parallel);
         let more = between
             .map(|it| format!("({} {})*", literal(it), self.any_call(tools, &arguments, rules)));
-        Ok((arguments, format!("{} {}", more.unwrap_or_default(), literal(&self.tail))))
+        // A line break after a call must not commit the model to a further one.
+        let mut tails = vec![literal(&self.tail)];
+        if let Some(next) = between.and_then(|between| between.strip_prefix(&self.tail)) {
+            let blank = &next[..next.len() - next.trim_ascii_start().len()];
+            tails.extend((!blank.is_empty()).then(|| literal(&(self.tail.clone() + blank))));
+        }
+        Ok((arguments, format!("{} {}", more.unwrap_or_default(), rules.any(&tails))))
     }
 
     fn any_call(&self, tools: &Tools, arguments: &[String], rules: &mut Rules) -> String {

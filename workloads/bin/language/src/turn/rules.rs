@@ -51,7 +51,8 @@ impl Rules {
     }
 
     pub fn any(&mut self, options: &[String]) -> String {
-        self.add(&options.join(" | "))
+        let options = options.iter().map(|it| if it.is_empty() { "\"\"" } else { it.as_str() });
+        self.add(&Vec::from_iter(options).join(" | "))
     }
 
     pub fn lazy(&mut self, terminals: &str) -> String {
@@ -85,7 +86,7 @@ impl Rules {
         let more = self.reserve();
         let separator = literal(separator);
         let (mut first, mut further) = match required {
-            0 => (vec!["\"\"".to_string()], vec!["\"\"".to_string()]),
+            0 => (vec![String::new()], vec!["\"\"".to_string()]),
             _ => (vec![], vec![format!("\"\" %if is_ones([0:{required}])")]),
         };
         for (bit, MemberRule { rule, .. }) in members.iter().enumerate() {

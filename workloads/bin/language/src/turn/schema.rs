@@ -16,9 +16,12 @@ const TYPES: [&str; 7] = ["string", "object", "array", "number", "integer", "boo
 
 /// The keywords that only the grammar for JSON enforces, and the type to which they apply.
 const CONSTRAINTS: [(&str, &[&str]); 3] = [
-    ("string", &["pattern", "format", "minLength", "maxLength"]),
-    ("array", &["minItems", "maxItems", "uniqueItems", "prefixItems", "contains"]),
-    ("object", &["minProperties", "maxProperties", "propertyNames", "dependentRequired", "if"]),
+    ("string", &["pattern", "format", "minLength", "maxLength", "not"]),
+    ("array", &["minItems", "maxItems", "uniqueItems", "prefixItems", "contains", "not"]),
+    (
+        "object",
+        &["minProperties", "maxProperties", "propertyNames", "dependentRequired", "if", "not"],
+    ),
 ];
 
 type Keywords = Map<String, Value>;
