@@ -3,6 +3,7 @@
 
 mod metadata;
 mod header;
+mod ollama;
 
 use std::path::Path;
 
@@ -41,7 +42,7 @@ impl Gguf {
         }
         parts.sort_by_key(|(number, ..)| *number);
         let mut parts = parts.into_iter();
-        let Some((_, metadata, mut all)) = parts.next() else { return Ok(None) };
+        let Some((_, mut metadata, mut all)) = parts.next() else { return Ok(None) };
         parts.for_each(|(.., more)| all.extend(more));
         let mut tensors = Tensors::default();
         for (name, tensor) in all {
@@ -51,6 +52,7 @@ impl Gguf {
                 )));
             }
         }
+        ollama::translate(&mut metadata, &mut tensors);
         Ok(Some(Self { architecture: metadata.architecture(), metadata, tensors }))
     }
 

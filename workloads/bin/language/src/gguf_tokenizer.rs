@@ -31,6 +31,8 @@ pub struct GgufTokenizer {
     /// Finds the added tokens, whose IDs are in `added_ids`.
     added: AhoCorasick,
     added_ids: Vec<u32>,
+    /// The fallback for a character without a token.
+    byte_tokens: HashMap<u8, u32>,
     algorithm: Algorithm,
     is_nfc: bool,
     /// The token that starts each text.
@@ -49,17 +51,22 @@ enum TokenKind {
     Byte,
 }
 
+/// The rank of each merge, by its result and the length of its left part.
+type MergeRanks = HashMap<(u32, u32), u32>;
+
 #[derive(Debug)]
 enum Algorithm {
     Bpe {
         pre_tokenizer: PreTokenizer,
-        /// The rank of each merge, by its result and the length of its left part.
-        ranks: HashMap<(u32, u32), u32>,
+        ranks: MergeRanks,
+    },
+    /// Gemma 4's BPE, whose words are lines, and whose symbols are characters.
+    CharacterBpe {
+        ranks: MergeRanks,
     },
     SentencePiece {
         /// The rank of each token; the highest score has the lowest one.
         ranks: Vec<u32>,
-        byte_tokens: HashMap<u8, u32>,
         space_prefix: SpacePrefix,
         /// The added tokens that absorb the whitespace after them.
         stripping_tokens: Vec<u32>,
@@ -96,6 +103,7 @@ impl GgufTokenizer {
         let bytes: Vec<u8> = pieces.flat_map(|(bytes, _)| bytes).copied().collect();
         let bytes = match self.algorithm {
             Algorithm::Bpe { .. }
+            | Algorithm::CharacterBpe { .. }
             | Algorithm::SentencePiece { space_prefix: SpacePrefix::Never, .. } => &bytes,
             Algorithm::SentencePiece { .. } => bytes.strip_prefix(b" ").unwrap_or(&bytes),
         };
@@ -115,12 +123,23 @@ impl GgufTokenizer {
         };
         match &self.algorithm {
             Algorithm::Bpe { pre_tokenizer, ranks } => {
-                let rank =
-                    |both: &[u8], left| ranks.get(&(*self.ids.get(both)?, left as u32)).copied();
+                let rank = |both: &[u8], left| self.merge_rank(ranks, both, left);
                 for word in pre_tokenizer.split(&text).into_iter().map(str::as_bytes) {
                     match self.ids.get(word).filter(|_| pre_tokenizer.ignores_merges) {
                         Some(token) => tokens.push(*token),
                         None => self.push_symbols(merge(word, 0..word.len(), rank), tokens),
+                    }
+                }
+            }
+            Algorithm::CharacterBpe { ranks } => {
+                let rank = |both: &[u8], left| self.merge_rank(ranks, both, left);
+                let text = text.replace(SPACE, " ");
+                let words = text.as_bytes().chunk_by(|a, b| (*a == b'\n') == (*b == b'\n'));
+                for word in words {
+                    let characters = (0..word.len()).filter(|at| word[*at] & 0xc0 != 0x80);
+                    match self.ids.get(word).filter(|_| word[0] == b'\n') {
+                        Some(token) => tokens.push(*token),
+                        None => self.push_symbols(merge(word, characters, rank), tokens),
                     }
                 }
             }
@@ -141,12 +160,13 @@ impl GgufTokenizer {
         }
     }
 
+    fn merge_rank(&self, ranks: &MergeRanks, both: &[u8], left: usize) -> Option<u32> {
+        ranks.get(&(*self.ids.get(both)?, left as u32)).copied()
+    }
+
     fn push_symbols(&self, symbols: Vec<&[u8]>, tokens: &mut Vec<u32>) {
         let byte_token = |byte: &u8| {
-            let token = match &self.algorithm {
-                Algorithm::SentencePiece { byte_tokens, .. } => byte_tokens.get(byte).copied(),
-                Algorithm::Bpe { .. } => None,
-            };
+            let token = self.byte_tokens.get(byte).copied();
             if token.is_none() {
                 eprintln!("note: the model has no token for the byte {byte:#04x}, and skips it");
             }

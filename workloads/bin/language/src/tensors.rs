@@ -13,7 +13,7 @@ use serde_json::{Map, Value};
 use crate::graph::{Matrix, VALUE_MAX};
 
 /// The supported formats.
-const FORMATS: [TensorFormat; 11] = [
+const FORMATS: [TensorFormat; 16] = [
     TensorFormat::new("F32", 0, 1, 4),
     TensorFormat::new("F16", 1, 1, 2),
     TensorFormat::new("BF16", 30, 1, 2),
@@ -22,9 +22,14 @@ const FORMATS: [TensorFormat; 11] = [
     TensorFormat::new("Q4_1", 3, 32, 20),
     TensorFormat::new("Q5_0", 6, 32, 22),
     TensorFormat::new("Q5_1", 7, 32, 24),
+    TensorFormat::new("Q2_K", 10, 256, 84),
+    TensorFormat::new("Q3_K", 11, 256, 110),
     TensorFormat::new("Q4_K", 12, 256, 144),
     TensorFormat::new("Q5_K", 13, 256, 176),
     TensorFormat::new("Q6_K", 14, 256, 210),
+    TensorFormat::new("IQ4_NL", 20, 32, 18),
+    TensorFormat::new("IQ4_XS", 23, 256, 136),
+    TensorFormat::new("MXFP4", 39, 32, 17),
 ];
 
 #[derive(Clone, Copy, Debug)]
@@ -44,7 +49,7 @@ pub struct AssetFile {
 }
 
 /// A tensor that lies within its file.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Tensor {
     pub file: AssetFile,
     pub offset: u64,
@@ -55,7 +60,7 @@ pub struct Tensor {
 }
 
 /// The tensors that are not yet used, by name.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Tensors(pub BTreeMap<String, Tensor>);
 
 #[derive(Deserialize)]
@@ -151,8 +156,30 @@ impl Tensors {
         }))
     }
 
+    /// Takes a matrix, or a stack of matrices and returns the first one.
+    pub fn take_matrix(&mut self, name: &str, shape: &[usize]) -> Result<Matrix, Failure> {
+        let (Tensor { file, offset, .. }, format) = self.take(name, shape)?;
+        let [rows, columns] = shape.last_chunk().copied().unwrap_or_default();
+        Ok(Matrix { format: format.number, asset: file.index, offset, rows, columns })
+    }
+
+    pub fn take_f32_matrix(&mut self, name: &str, shape: &[usize]) -> Result<Matrix, Failure> {
+        let matrix = self.take_matrix(name, shape)?;
+        let is_f32 = matrix.format == FORMATS[0].number;
+        is_f32.then_some(matrix).ok_or_else(|| damaged(name, "is not in F32"))
+    }
+
     /// Takes a vector, and reads its elements.
     pub fn take_vector(&mut self, name: &str, length: usize) -> Result<Vec<f32>, Failure> {
+        let elements = self.take_floats(name, length)?;
+        match elements.iter().all(|element| element.abs() < VALUE_MAX) {
+            true => Ok(elements),
+            false => Err(damaged(name, "has a number that is infinite or too large")),
+        }
+    }
+
+    /// Takes a vector, and reads its elements, which may have any value.
+    pub fn take_floats(&mut self, name: &str, length: usize) -> Result<Vec<f32>, Failure> {
         let (tensor, format) = self.take(name, &[length])?;
         let convert: fn(&[u8]) -> f32 = match format.name {
             "F32" => |it| f32::from_le_bytes([it[0], it[1], it[2], it[3]]),
@@ -163,11 +190,7 @@ impl Tensors {
         let size = format.block_bytes as usize;
         let bytes = tensor.file.read(tensor.offset, length * size);
         let bytes = bytes.map_err(|error| damaged(name, &format!("cannot be read: {error}")))?;
-        let elements: Vec<f32> = bytes.chunks_exact(size).map(convert).collect();
-        match elements.iter().all(|element| element.abs() < VALUE_MAX) {
-            true => Ok(elements),
-            false => Err(damaged(name, "has a number that is infinite or too large")),
-        }
+        Ok(bytes.chunks_exact(size).map(convert).collect())
     }
 
     fn take(&mut self, name: &str, shape: &[usize]) -> Result<(Tensor, TensorFormat), Failure> {
@@ -179,7 +202,9 @@ impl Tensors {
                 FORMATS.map(|format| format.name).join(", ")
             ))
         })?;
-        if !tensor.shape.iter().copied().eq(shape.iter().map(|size| *size as u64)) {
+        // As in llama.cpp, outer dimensions of size 1 are optional.
+        let implied = shape.iter().map(|size| *size as u64).skip_while(|size| *size == 1);
+        if !tensor.shape.iter().copied().skip_while(|size| *size == 1).eq(implied) {
             let found = &tensor.shape;
             let reason = format!("has the shape {found:?}, but the settings imply {shape:?}");
             return Err(damaged(name, &reason));

@@ -10,6 +10,7 @@ mod sampling;
 mod tokenizers;
 mod generation;
 mod gguf;
+mod families;
 mod requests;
 mod turns;
 mod arguments;

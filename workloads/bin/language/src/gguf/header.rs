@@ -26,22 +26,18 @@ const STRING: u32 = 8;
 const ARRAY: u32 = 9;
 
 /// The names of unsupported tensor formats, by their numbers.
-const OTHER_FORMATS: [(u32, &str); 15] = [
-    (10, "Q2_K"),
-    (11, "Q3_K"),
+const OTHER_FORMATS: [(u32, &str); 11] = [
     (15, "Q8_K"),
     (16, "IQ2_XXS"),
     (17, "IQ2_XS"),
     (18, "IQ3_XXS"),
     (19, "IQ1_S"),
-    (20, "IQ4_NL"),
     (21, "IQ3_S"),
     (22, "IQ2_S"),
-    (23, "IQ4_XS"),
     (29, "IQ1_M"),
     (34, "TQ1_0"),
     (35, "TQ2_0"),
-    (39, "MXFP4"),
+    (40, "NVFP4"),
 ];
 
 pub struct Header {

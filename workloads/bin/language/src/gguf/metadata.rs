@@ -111,6 +111,21 @@ impl Metadata {
         }
     }
 
+    /// Takes an array of numbers that `is_supported` must accept. A key of another type stays.
+    pub fn take_if_list(
+        &mut self,
+        key: &str,
+        is_supported: impl FnOnce(&[f64]) -> bool,
+    ) -> Result<Option<Vec<f64>>, Failure> {
+        match self.0.get(key) {
+            Some(entry @ Entry::Numbers(list)) => match is_supported(list) {
+                true => self.take_numbers(key).map(Some),
+                false => Err(entry.refusal(key)),
+            },
+            _ => Ok(None),
+        }
+    }
+
     /// Takes an array of texts. A missing one is empty.
     pub fn take_strings(&mut self, key: &str) -> Result<Strings, Failure> {
         match self.0.remove(key) {
@@ -147,7 +162,7 @@ impl Metadata {
     /// Checks the remaining keys of the namespaces that llama.cpp reads to run a model. Converters
     /// and publishers have their own, for metadata.
     pub(super) fn check_all_used(&self, architecture: &str) -> Result<(), Failure> {
-        let namespaces = [&format!("{architecture}."), "tokenizer.", "general.sampling."];
+        let namespaces = [&format!("{architecture}."), "tokenizer.", "general.sampling.", "prism."];
         let is_refused = |(key, entry): &(&String, &Entry)| {
             let is_in = |ends: &[&str]| ends.iter().any(|end| key.ends_with(end));
             let is_off =

@@ -10,7 +10,7 @@ use crate::gguf::{Gguf, Metadata, Strings};
 
 use super::end_tokens;
 use super::pre_tokenizer::PreTokenizer;
-use super::{Algorithm, GgufTokenizer, SPACE, SpacePrefix, TokenKind};
+use super::{Algorithm, GgufTokenizer, MergeRanks, SPACE, SpacePrefix, TokenKind};
 
 /// Phi-3's added tokens absorb the whitespace after them, except for these.
 const PHI_3_PLAIN_TOKENS: [&str; 3] = ["<unk>", "<s>", "<|endoftext|>"];
@@ -34,13 +34,18 @@ pub struct TokenizerFiles {
 #[derive(Clone, Copy, PartialEq)]
 enum TokenizerModel {
     Bpe,
+    CharacterBpe,
     SentencePiece,
 }
 
 impl TokenizerFiles {
     pub fn load(file: &mut Gguf) -> Result<Self, Failure> {
         const MODEL: &str = "tokenizer.ggml.model";
-        let models = [("gpt2", TokenizerModel::Bpe), ("llama", TokenizerModel::SentencePiece)];
+        let models = [
+            ("gpt2", TokenizerModel::Bpe),
+            ("llama", TokenizerModel::SentencePiece),
+            ("gemma4", TokenizerModel::CharacterBpe),
+        ];
         let metadata = &mut file.metadata;
         let model =
             metadata.take_choice(MODEL, &models)?.ok_or_else(|| Metadata::missing(MODEL))?;
@@ -135,7 +140,14 @@ impl GgufTokenizer {
             TokenizerModel::Bpe => {
                 let pre_tokenizer = PreTokenizer::load(metadata)?;
                 let adds_bos = pre_tokenizer.adds_bos_by_default;
-                (Algorithm::Bpe { pre_tokenizer, ranks: merge_ranks(&merges, &ids)? }, adds_bos)
+                let ranks = merge_ranks(model, &merges, &ids)?;
+                (Algorithm::Bpe { pre_tokenizer, ranks }, adds_bos)
+            }
+            TokenizerModel::CharacterBpe => {
+                // Gemma 4 needs its BOS token, although early files say otherwise.
+                metadata.take::<bool>("tokenizer.ggml.add_bos_token")?;
+                metadata.take::<String>("tokenizer.ggml.pre")?;
+                (Algorithm::CharacterBpe { ranks: merge_ranks(model, &merges, &ids)? }, true)
             }
             TokenizerModel::SentencePiece => {
                 let strips = |id: &u32| {
@@ -143,7 +155,6 @@ impl GgufTokenizer {
                 };
                 let algorithm = Algorithm::SentencePiece {
                     ranks: scores.into_iter().map(score_rank).collect(),
-                    byte_tokens: of_kinds(&[TokenKind::Byte]).map(|(id, it)| (it[0], id)).collect(),
                     space_prefix: space_prefix(metadata)?,
                     stripping_tokens: added_ids.iter().copied().filter(strips).collect(),
                 };
@@ -157,6 +168,7 @@ impl GgufTokenizer {
             added: added
                 .map_err(|error| damaged(&format!("has too many added tokens: {error}")))?,
             added_ids,
+            byte_tokens: of_kinds(&[TokenKind::Byte]).map(|(id, it)| (it[0], id)).collect(),
             algorithm,
             is_nfc: metadata.take("tokenizer.ggml.normalizer.nfc")?.unwrap_or_default(),
             bos_token: adds_bos.then(|| bos_token.ok_or_else(missing_bos)).transpose()?,
@@ -171,18 +183,31 @@ impl TokenizerModel {
         let byte = || u8::from_str_radix(name.strip_prefix("<0x")?.strip_suffix('>')?, 16).ok();
         let (bytes, kind) = match (kind as i64, self) {
             _ if end_tokens::ALWAYS_CONTROL.contains(&name) => (name.into(), TokenKind::Control),
-            (1, Self::Bpe) => {
+            (1, Self::CharacterBpe) if byte().is_some() => {
+                (byte().into_iter().collect(), TokenKind::Byte)
+            }
+            (1, _) => {
                 let mut bytes = Vec::with_capacity(name.len());
-                name.chars().for_each(|character| unescape(character, &mut bytes));
+                self.push_bytes(name, &mut bytes);
                 (bytes, TokenKind::Normal)
             }
-            (1, Self::SentencePiece) => (name.replace(SPACE, " ").into(), TokenKind::Normal),
             (2 | 3, _) => (name.into(), TokenKind::Control),
             (4, _) => (name.into(), TokenKind::UserDefined),
             (6, _) => (byte().into_iter().collect(), TokenKind::Byte),
             _ => (vec![], TokenKind::Unused),
         };
         (bytes.into(), kind)
+    }
+
+    /// Appends the bytes for which the name of a normal token stands.
+    fn push_bytes(self, name: &str, bytes: &mut Vec<u8>) {
+        for character in name.chars() {
+            match self {
+                Self::Bpe => unescape(character, bytes),
+                _ if character == SPACE => bytes.push(b' '),
+                _ => bytes.extend(character.encode_utf8(&mut [0; 4]).bytes()),
+            }
+        }
     }
 }
 
@@ -213,17 +238,18 @@ fn per_token(
 }
 
 fn merge_ranks(
+    model: TokenizerModel,
     merges: &Strings,
     ids: &HashMap<Box<[u8]>, u32>,
-) -> Result<HashMap<(u32, u32), u32>, Failure> {
+) -> Result<MergeRanks, Failure> {
     let (mut ranks, mut both) = (HashMap::with_capacity(merges.iter().len()), vec![]);
     for (rank, merge) in (0..).zip(merges.iter()) {
         let invalid = || damaged(&format!("has the invalid merge `{merge:.64}`"));
         let (left, right) = merge.split_once(' ').ok_or_else(invalid)?;
         both.clear();
-        left.chars().for_each(|character| unescape(character, &mut both));
+        model.push_bytes(left, &mut both);
         let left_bytes = both.len() as u32;
-        right.chars().for_each(|character| unescape(character, &mut both));
+        model.push_bytes(right, &mut both);
         // The result can be an added token, which no word contains.
         if let Some(id) = ids.get(&both[..]) {
             ranks.entry((*id, left_bytes)).or_insert(rank);

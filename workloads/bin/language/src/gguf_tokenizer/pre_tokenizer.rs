@@ -10,11 +10,16 @@ const GPT_2: Split =
     Split::Words(&[r"'s|'t|'re|'ve|'m|'ll|'d| ?\p{L}+| ?\p{N}+| ?[^\s\p{L}\p{N}]+"]);
 const LLAMA_3: Split = Split::Words(&[LETTERS, r"|\p{N}{1,3}", SYMBOLS, LINE_BREAKS]);
 const QWEN_2: Split = Split::Words(&[LETTERS, r"|\p{N}", SYMBOLS, LINE_BREAKS]);
+const QWEN_35: Split = Split::Words(&[WITH_MARKS, LINE_BREAKS]);
 const TEKKEN: Split = Split::Words(&[CASED, r"|\p{N}", SYMBOLS_AND_SLASHES, LINE_BREAKS]);
 const GPT_4O: Split =
     Split::Words(&[CASED, CONTRACTION, r"|\p{N}{1,3}", SYMBOLS_AND_SLASHES, LINE_BREAKS]);
 
 const LETTERS: &str = r"(?i-u:'s|'t|'re|'ve|'m|'ll|'d)|[^\r\n\p{L}\p{N}]?\p{L}+";
+const WITH_MARKS: &str = concat!(
+    r"(?i-u:'s|'t|'re|'ve|'m|'ll|'d)|[^\r\n\p{L}\p{N}]?[\p{L}\p{M}]+",
+    r"|\p{N}| ?[^\s\p{L}\p{M}\p{N}]+[\r\n]*",
+);
 const CASED: &str = concat!(
     r"(?:[^\r\n\p{L}\p{N}]?[\p{Lu}\p{Lt}\p{Lm}\p{Lo}\p{M}]*[\p{Ll}\p{Lm}\p{Lo}\p{M}]+",
     r"|[^\r\n\p{L}\p{N}]?[\p{Lu}\p{Lt}\p{Lm}\p{Lo}\p{M}]+[\p{Ll}\p{Lm}\p{Lo}\p{M}]*)",
@@ -33,13 +38,14 @@ const DEFAULT: Rules = Rules::plain(&[
 ]);
 
 /// The values of `tokenizer.ggml.pre`.
-const RULES: [(&str, Rules); 9] = [
+const RULES: [(&str, Rules); 10] = [
     ("default", DEFAULT),
     ("gpt-2 phi-2 mpt olmo", Rules::plain(&[GPT_2])),
     ("smollm starcoder refact command-r", Rules::plain(&[Split::Matches(r"\p{N}"), GPT_2])),
     ("llama-bpe llama3 llama-v3 falcon3", Rules { splits: &[LLAMA_3], is_like_llama_3: true }),
     ("dbrx smaug-bpe", Rules::plain(&[LLAMA_3])),
     ("qwen2 deepseek-r1-qwen stablelm2", Rules::plain(&[QWEN_2])),
+    ("qwen35", Rules::plain(&[QWEN_35])),
     ("tekken pixtral", Rules { splits: &[TEKKEN], is_like_llama_3: true }),
     ("gpt-4o", Rules::plain(&[GPT_4O])),
     (

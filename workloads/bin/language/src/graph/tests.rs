@@ -1,9 +1,9 @@
-//! The host of native tests: the node's implementation of `decoder_forward`.
+//! The host of native tests: the node's implementation of `decoder_forward_v2`.
 
 use std::cell::RefCell;
 use std::path::Path;
 
-use compute_decoder::{Evaluator, Graph, InstructionSet, Sequence, Threads};
+use compute_decoder::{Evaluator, Graph, GraphVersion, InstructionSet, Sequence, Threads};
 use runtime::Failure;
 
 /// The files of a folder, in the order in which it lists them, and the remembered sequence.
@@ -19,7 +19,8 @@ impl Assets {
     /// Panics where the host would trap.
     pub fn forward(&self, graph: &[u8], tokens: &[u32], outputs: usize, to: &mut [f32]) -> i32 {
         let assets: &[&[u8]] = &self.0.iter().map(Vec::as_slice).collect::<Vec<_>>();
-        let (graph, threads) = (&Graph::parse(graph, assets).unwrap(), &Threads::default());
+        let graph = &Graph::parse_as(GraphVersion::V2, graph, assets).unwrap();
+        let threads = &Threads::default();
         assert!(graph.accepts(tokens, outputs));
         let evaluator =
             Evaluator { graph, assets, instructions: InstructionSet::fastest(), threads };

@@ -11,7 +11,9 @@ use crate::graph::{HostDecoder, RopePairs};
 use crate::math::Activation;
 use crate::tensors::Tensors;
 
-use super::architecture::{Architecture, LAYERS_MAX, Rope};
+use super::architecture::{Architecture, Attention, Extras, LAYERS_MAX, Layer, Mixer, Scales};
+use super::model::build;
+use super::rope::Rope;
 
 /// The parts of tensor names in GGUF and in Transformers. `@` is the name of the base model.
 const NAMES: [(&str, &str); 15] = [
@@ -40,29 +42,37 @@ pub fn load(assets: &Path, config: &Config) -> Result<HostDecoder, Failure> {
     let (dim, q_heads) = (config.count("hidden_size")?, config.count("num_attention_heads")?);
     let head_dim = config.optional_count("head_dim")?.unwrap_or(dim / q_heads);
     let is_tied = config.value("tie_word_embeddings").as_bool();
+    let kv_heads = config.optional_count("num_key_value_heads")?.unwrap_or(q_heads);
+    let ffn_dim = Some(config.count("intermediate_size")?);
+    let attention = |window| Attention {
+        q_heads,
+        kv_heads,
+        head_dim,
+        window,
+        has_rope: true,
+        shares_kv: false,
+    };
+    let layer = |window| Layer { mixer: Mixer::Attention(attention(window)), ffn_dim };
     let architecture = Architecture {
         vocab_size: config.count("vocab_size")?,
         context_length: config.count("max_position_embeddings")?,
         dim,
-        ffn_dim: config.count("intermediate_size")?,
-        q_heads,
-        kv_heads: config.optional_count("num_key_value_heads")?.unwrap_or(q_heads),
-        head_dim,
         epsilon: config.float("rms_norm_eps", 1e-6),
         activation: Activation::from_name(config.text("hidden_act"))?,
-        embedding_scale: 1.0,
-        attention_scale: 1.0 / (head_dim as f32).sqrt(),
+        scales: Scales::of_llama(head_dim),
         rope: rope(config, head_dim)?,
         window_rope: None,
         rope_pairs: RopePairs::Halves,
-        windows: windows(config)?,
+        layers: windows(config)?.into_iter().map(layer).collect(),
+        extras: Extras::default(),
         is_tied: is_tied.unwrap_or(!tensors.contains("lm_head.weight")),
     };
     let base = if tensors.contains("embed_tokens.weight") { "" } else { "model." };
-    architecture.build(assets, &mut tensors, &|name| {
+    let graph = build(&architecture, &mut tensors, &|name| {
         let translate = |part| NAMES.iter().find(|(own, _)| *own == part).map_or(part, |it| it.1);
         name.split('.').map(translate).collect::<Vec<_>>().join(".").replace('@', base)
-    })
+    })?;
+    HostDecoder::new(graph, assets, architecture.vocab_size, architecture.context_length)
 }
 
 /// Returns the sliding window of each layer.

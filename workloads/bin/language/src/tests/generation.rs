@@ -187,7 +187,7 @@ pub fn some_tokens() -> Vec<u32> {
 }
 
 /// Returns the logits after each of [`some_tokens`], which are evaluated `batch` at a time.
-fn logits_in_batches(model: &TinyModel, batch: usize) -> Vec<f32> {
+pub fn logits_in_batches(model: &TinyModel, batch: usize) -> Vec<f32> {
     let (network, tokens, mut state) = (network(model), some_tokens(), DecoderState::default());
     let ends = (0..tokens.len()).step_by(batch).map(|at| (at, tokens.len().min(at + batch)));
     ends.flat_map(|(at, end)| network.logits(&tokens[..end], end - at, &mut state).unwrap())

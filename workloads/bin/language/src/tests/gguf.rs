@@ -58,16 +58,9 @@ fn fused_projections_are_ranges_of_rows() {
     let separate = TinyGguf::of(&llama("qwen2"), Q8_0);
     let mut fused = separate.clone();
     for (layer, kind) in [(0, "weight"), (0, "bias"), (1, "weight"), (1, "bias")] {
-        for (whole, parts) in [("attn_qkv", "attn_q attn_k attn_v"), ("ffn_up", "ffn_gate ffn_up")]
-        {
-            let name = |part| format!("blk.{layer}.{part}.{kind}");
-            let parts = parts.split(' ').filter_map(|part| fused.tensors.remove(&name(part)));
-            let all = parts.reduce(|(format, mut shape, elements), (_, more, rest)| {
-                shape[0] += more[0];
-                (format, shape, [elements, rest].concat())
-            });
-            fused.tensors.extend(all.map(|all| (name(whole), all)));
-        }
+        let name = |part: &str| format!("blk.{layer}.{part}.{kind}");
+        fused.fuse("attn_qkv", "attn_q attn_k attn_v", name);
+        fused.fuse("ffn_up", "ffn_gate ffn_up", name);
     }
     assert_eq!(logits(&fused.model()), logits(&separate.model()));
 }
@@ -148,8 +141,12 @@ fn a_setting_is_harmless_or_refused_by_name() {
             "new".into(),
             "is `new`, which is not supported; supported: default",
         ),
-        ("llama.rope.scaling.type", "yarn".into(), "is `yarn`"),
-        ("llama.expert_count", Field::Count(8), "`llama.expert_count` (8) is not supported"),
+        ("llama.rope.scaling.type", "dynamic".into(), "is `dynamic`"),
+        ("llama.rope.scaling.yarn_beta_fast", Field::Float(8.0), "yarn_beta_fast` (8.0)"),
+        ("prism.hadamard.version", Field::Count(1), "`prism.hadamard.version` (1)"),
+        ("prism.hadamard.weight_names", Field::from_iter(["output"]), "weight_names` (a list)"),
+        ("llama.expert_gating_func", Field::Count(2), "`llama.expert_gating_func` (2)"),
+        ("llama.expert_count", Field::Count(8), "has no `llama.expert_used_count`"),
         ("llama.logit_scale", Field::Count(0), "`llama.logit_scale` (0)"),
         ("llama.attention.causal", Field::Flag(false), "causal` (false)"),
         ("tokenizer.ggml.add_eos_token", Field::Flag(true), "add_eos_token` (true)"),
@@ -174,7 +171,7 @@ fn a_setting_is_harmless_or_refused_by_name() {
 #[test]
 fn unusable_weights_are_refused_with_a_remedy() {
     for (name, format, element, reason) in [
-        ("output.weight", 11, 0.0, "has the format Q3_K, which is not supported; supported are"),
+        ("output.weight", 21, 0.0, "has the format IQ3_S, which is not supported; supported are"),
         ("output.weight", 12, 0.0, "has an invalid shape for `output.weight`"),
         ("output.weight", F32, f32::NAN, "its weights are probably damaged; download it again"),
         ("output_norm.weight", F32, f32::INFINITY, "has a number that is infinite or too large"),

@@ -123,7 +123,7 @@ impl TinyGguf {
     }
 
     /// Adds the tokenizer of the other tiny models. Its only merge has bytes that no text has.
-    fn add_byte_tokenizer(&mut self) {
+    pub fn add_byte_tokenizer(&mut self) {
         let mut names: Vec<String> = byte_names().map(String::from).collect();
         names[0xfe] = "ÿÿ".into();
         let names = names.iter().map(String::as_str).chain(SPECIAL_TOKENS);
@@ -137,6 +137,16 @@ impl TinyGguf {
 
     pub fn set(&mut self, key: &str, field: impl Into<Field>) {
         self.fields.insert(key.into(), field.into());
+    }
+
+    /// Replaces tensors by one that has the rows of all. `name` completes the name of a layer.
+    pub fn fuse(&mut self, whole: &str, parts: &str, name: impl Fn(&str) -> String) {
+        let parts = parts.split(' ').filter_map(|part| self.tensors.remove(&name(part)));
+        let all = parts.reduce(|(format, mut shape, elements), (_, more, rest)| {
+            shape[0] += more[0];
+            (format, shape, [elements, rest].concat())
+        });
+        self.tensors.extend(all.map(|all| (name(whole), all)));
     }
 
     /// Returns the header, with its padding, and the data.
