@@ -3,13 +3,16 @@
 
 use std::path::{Path, PathBuf};
 
+use hf_model::tokenizer::AddSpecialTokens;
 use serde_json::{Map, Value, json};
 
+use crate::gguf::Gguf;
+use crate::gguf_tokenizer::TokenizerFiles;
 use crate::math::log_softmax;
 
 use super::generation::{logits, logits_in_batches};
 use super::tiny_gguf::{F32, Field, TinyGguf};
-use super::{failure, text};
+use super::{assert_close, failure, text};
 
 const VOCAB_SIZE: usize = 256;
 
@@ -46,6 +49,7 @@ fn record(name: &str) -> Record {
         file.tensors.insert(name, (F32, shape, elements));
     }
     file.add_byte_tokenizer();
+    file.set("tokenizer.ggml.bos_token_id", Field::Count(33));
     Record { file, logprobs }
 }
 
@@ -112,6 +116,46 @@ fn long_rope_changes_its_factors_after_the_original_context() {
     assert_eq!(first_difference, Some(32 * VOCAB_SIZE));
 }
 
+/// The converter writes this setting for gpt-oss, but llama.cpp does not read it.
+#[test]
+fn yarn_can_blend_between_fractions_of_pairs() {
+    let mut file = record("qwen3-yarn").file;
+    let truncated = logits(&file.model());
+    file.set("qwen3.rope.scaling.yarn_truncate", Field::Flag(false));
+    let exact = logits(&file.model());
+    // The blend goes from pair 0 to the pair that turns once in the original context.
+    let end = 16.0 * (32.0 / std::f64::consts::TAU).ln() / 100f64.ln();
+    let slowed = (0..16).map(|pair| (f64::from(pair) / end).min(1.0));
+    let divisors = slowed.map(|slowed| (1.0 / (1.0 - slowed + slowed / 32.0)) as f32);
+    file.fields.retain(|key, _| !key.contains("rope.scaling"));
+    file.set("qwen3.rope.scaling.attn_factor", Field::Float(1.0 + 0.1 * 32f64.ln()));
+    file.tensors.insert("rope_freqs.weight".into(), (F32, vec![16], divisors.collect()));
+    let expected: Vec<f64> = logits(&file.model()).into_iter().map(f64::from).collect();
+    assert_close(&exact, &expected, 1e-3);
+    assert!(exact != truncated);
+}
+
+/// The first merge joins characters of two bytes, and the second a letter and a space.
+#[test]
+fn gemma_4_merges_characters_within_lines() {
+    let names = ["<bos>", "<0x21>", "é", "a", "▁", "\n", "éé", "a▁", "\n\n\n", "a\n", "éa"];
+    let mut file = TinyGguf::default();
+    file.set("general.architecture", "gemma4");
+    file.set("tokenizer.ggml.tokens", Field::from_iter(names));
+    file.set("tokenizer.ggml.merges", Field::from_iter(["é é", "a ▁", "a \n", "é a"]));
+    file.set("tokenizer.ggml.bos_token_id", Field::Count(0));
+    file.set("tokenizer.ggml.add_bos_token", Field::Flag(false));
+    // The second name is Ollama's.
+    for model in ["gemma4", "llama"] {
+        file.set("tokenizer.ggml.model", model);
+        let folder = file.model().save();
+        let mut file = Gguf::open(folder.path()).unwrap().unwrap();
+        let tokenizer = TokenizerFiles::load(&mut file).unwrap().tokenizer;
+        let tokens = tokenizer.encode("éééa a\n\n\n!", AddSpecialTokens::Yes);
+        assert_eq!(tokens, [0, 6, 2, 7, 3, 8, 1]);
+    }
+}
+
 #[test]
 fn ollamas_gemma_3_is_that_of_llama_cpp() {
     let mut original = record("gemma3").file;
@@ -132,7 +176,6 @@ fn ollamas_gemma_3_is_that_of_llama_cpp() {
 
     // These files have no chat template.
     with_vision.fields.remove("tokenizer.chat_template");
-    with_vision.set("tokenizer.ggml.bos_token_id", Field::Count(33));
     let generate = |fields: Value| {
         let arguments = ["json", "tokens=4"];
         text(&with_vision.model(), &arguments, &fields.to_string())
