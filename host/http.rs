@@ -25,6 +25,7 @@ use axum::http::header::{HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
+use compute_agents::AgentService;
 use compute_market::{MarketService, order_layer};
 use tokio::sync::watch;
 
@@ -64,6 +65,7 @@ const LAST_ANSWER_TIME: Duration = Duration::from_secs(1);
 pub struct AppState {
     pub slices: SliceService,
     pub models: ModelService,
+    agents: AgentService,
     pub videos: VideoService,
     pub courier: Arc<Courier>,
     pub prices: PriceService,
@@ -114,6 +116,7 @@ impl AppState {
         let slices = node.slices(&queues, pools.clone(), stopping);
         Self {
             models: ModelService { models: node.models, slices: slices.clone() },
+            agents: AgentService::new(slices.clone(), node.runtimes),
             slices,
             videos: VideoService { queue: queues.videos, pools: pools.clone() },
             courier: Arc::new(courier),
@@ -193,6 +196,7 @@ fn routes(state: AppState) -> Router {
         (state.models.clone(), state.courier_service(), state.market.clone());
     let disputes = DisputeService { slices: slices.clone(), judge: state.judge.clone() };
     let (splits, bytes_max) = (SplitService(slices.clone()), slices.upload_bytes_max);
+    let agents = state.agents.clone();
     let routes = page::routes(&state)
         .at("/v1/openapi.json", get(openapi::describe))
         .at("/metrics", get(probes::scrape))
@@ -202,6 +206,7 @@ fn routes(state: AppState) -> Router {
         .merge(slices.routes())
         .merge(models.routes())
         .merge(splits.routes())
+        .merge(agents.routes())
         .merge(videos.routes())
         .merge(courier.routes())
         .merge(prices.routes())

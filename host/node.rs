@@ -37,12 +37,14 @@ use crate::runner::{Capacity, Earnings, ProofStore, ThreadsError, WorkloadRunner
 use crate::runs::NodeRuns;
 use crate::sandbox::isolation::{Isolation, WorkerPool};
 use crate::sandbox::{Compiler, Sandbox, SandboxError};
+use crate::slices::batch::AssetStores;
 use crate::slices::disputes::DisputeJudge;
 use crate::slices::handlers::HandlerStore;
 use crate::slices::service::SliceService;
 use crate::storage::{Reserve, StorageError, if_exists};
 use crate::tasks::{Settings, SliceQueue};
 use crate::verify::{GuestReader, Verifier};
+use compute_agents::Runtimes;
 
 /// Path of this very program, which also works if its file was replaced after the start.
 const PROGRAM: &str = "/proc/self/exe";
@@ -54,6 +56,7 @@ pub struct Node {
     pub runner: WorkloadRunner,
     pub reserve: Reserve,
     pub models: Arc<Models>,
+    pub runtimes: Arc<Runtimes>,
     handlers: Arc<HandlerStore>,
     _lock: Option<File>,
 }
@@ -127,7 +130,8 @@ impl Node {
     /// Returns what runs the batches of the node's owner.
     pub fn batch_runner(&self) -> BatchRunner {
         let defaults = Arc::new(self.config.run_defaults());
-        BatchRunner::of_owner(self.runner.clone(), self.models.clone(), defaults)
+        let stores = AssetStores(vec![self.models.clone(), self.runtimes.clone()]);
+        BatchRunner::of_owner(self.runner.clone(), Arc::new(stores), defaults)
     }
 
     /// Returns what the routes of slices need.
@@ -251,7 +255,18 @@ impl LockedDataDir {
         };
         let runner = WorkloadRunner::new(sandbox, modules, signer.clone(), proofs, capacity)?;
         let handlers = Arc::new(HandlerStore::in_state(&directory.state()));
-        Ok(Node { config, keyring, signer, runner, reserve, models, handlers, _lock: lock })
+        let runtimes = Arc::new(Runtimes::in_state(&directory.state()));
+        Ok(Node {
+            config,
+            keyring,
+            signer,
+            runner,
+            reserve,
+            models,
+            runtimes,
+            handlers,
+            _lock: lock,
+        })
     }
 
     /// Opens all components of a serving node. In a cluster, other machines run up to

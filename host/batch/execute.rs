@@ -18,6 +18,7 @@ use super::session::{BatchClient, Session};
 use super::spool::Spool;
 use super::tree::{self, PackedTree};
 use compute_base::binary::Binary;
+use compute_base::digest::Digest;
 use compute_base::process;
 use compute_base::quantity::counts;
 use compute_interface::client::NodeClient;
@@ -80,12 +81,19 @@ pub fn of_workload(
     files: Vec<BatchFile>,
     args: &[String],
 ) -> BatchRequest {
+    // The running node may be of an earlier release.
+    let guest = GuestSource::Named(workload.released_name.to_owned());
+    let args = Binary(args.join("\0").into_bytes());
+    BatchRequest { files, guest, args, ..of_module(workload.digest(), workload.name) }
+}
+
+/// Returns the request to run a stored module, without files and with all defaults.
+pub fn of_module(module: Digest, name: &str) -> BatchRequest {
     BatchRequest {
-        files,
-        // The running node may be of an earlier release.
-        guest: GuestSource::Named(workload.released_name.to_owned()),
-        guest_name: workload.name.to_owned(),
-        args: Binary(args.join("\0").into_bytes()),
+        files: Vec::new(),
+        guest: GuestSource::Stored(module),
+        guest_name: name.to_owned(),
+        args: Binary(Vec::new()),
         assets: Vec::new(),
         limits: LimitsChoice::default(),
         world: WorldSettings::default(),
@@ -218,6 +226,23 @@ pub fn with_client(
     }
     let open = |runtime: &Runtime| runtime.block_on(order.open_for_steps(sample.as_ref(), jobs));
     until_signal(|runtime| open(runtime).map(NodeClient::Remote), work)
+}
+
+/// Executes `work`, whose jobs are not known beforehand, on the remote or on a running node.
+pub fn with_step_client<T>(
+    session: &Session,
+    work: impl AsyncFnOnce(BatchClient) -> anyhow::Result<T>,
+) -> anyhow::Result<Option<T>> {
+    let connect = |runtime: &Runtime| match &session.remote {
+        None => Ok(NodeClient::Socket(session.state.clone())),
+        Some(order) if order.needs_sample() => {
+            anyhow::bail!(
+                "the cost of these jobs cannot be estimated; name one remote, without --quote"
+            )
+        }
+        Some(order) => runtime.block_on(order.open_for_steps(None, None)).map(NodeClient::Remote),
+    };
+    until_signal(connect, work)
 }
 
 fn until_signal<T>(

@@ -29,7 +29,8 @@ mod execute;
 pub use compute_remote::{EstimatedWork, WorkSample};
 
 pub use self::execute::{
-    BatchArgs, BatchReporter, assets, execute, of_workload, with_client, with_local_client,
+    BatchArgs, BatchReporter, assets, execute, of_module, of_workload, with_client,
+    with_local_client, with_step_client,
 };
 pub use self::lists::FileLists;
 pub use self::made_files::MadeFiles;

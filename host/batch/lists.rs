@@ -31,6 +31,10 @@ pub struct FileLists {
 }
 
 impl FileLists {
+    pub const fn is_given(&self) -> bool {
+        self.files_from.is_some() || self.files0_from.is_some()
+    }
+
     /// Returns the paths of the command line, or those in the list.
     pub fn named(&self, paths: &[PathBuf]) -> anyhow::Result<Vec<PathBuf>> {
         let (list, parse): (_, ParseNames) = match (&self.files_from, &self.files0_from) {

@@ -159,8 +159,10 @@ fn results_of_node(
                 drop(results.send(part.map_err(|message| anyhow::anyhow!(message))));
             }
         });
-        if let Err(error) = sent.await {
-            let _ = results.send(Err(error.into()));
+        tokio::select! {
+            sent = sent => drop(sent.map_err(|error| results.send(Err(error.into())))),
+            // The end of the connection cancels the batch.
+            () = results.closed() => {}
         }
     });
     stream::unfold(received, |mut received| async { Some((received.recv().await?, received)) })

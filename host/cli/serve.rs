@@ -57,6 +57,9 @@ pub struct ServeArgs {
     /// Format of the log [default: `human` on a terminal, or else `json`]
     #[arg(long, value_name = "FORMAT", value_enum)]
     log_format: Option<LogFormat>,
+    /// Serve only the owner's socket, until standard input ends; only for `node mcp`
+    #[arg(long, hide = true)]
+    for_command: bool,
 }
 
 pub const SERVE_EXAMPLES: &str = "\
@@ -80,11 +83,24 @@ pub fn serve(args: &ServeArgs, data_dir: &DataDir) -> anyhow::Result<ExitStatus>
     let config = data_dir.config()?;
     process::check_threads(workers() + config.capacity(None).jobs + process::THREADS_RESERVED)?;
     let log = log::start(args.log_format).context("cannot start the thread that writes the log")?;
+    if args.for_command {
+        stop_with_input().context("cannot start the thread that waits for the command")?;
+    }
     let connections_max = connections_max(config.serve.connections_max, files_max);
     let end = connections_max
         .and_then(|connections_max| serve_and_log(args, data_dir, connections_max, &log));
     log.finish();
     end
+}
+
+/// Stops the node when standard input ends, as it does however the parent process ends.
+fn stop_with_input() -> std::io::Result<()> {
+    let wait = || {
+        let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
+        // SAFETY: the call has no preconditions.
+        unsafe { libc::kill(libc::getpid(), libc::SIGTERM) }
+    };
+    std::thread::Builder::new().spawn(wait).map(drop)
 }
 
 /// Returns the number of threads of the runtime.
@@ -133,8 +149,8 @@ fn serve_and_log(
     let services = data_dir.lock(&log::notice)?.open_services(cluster_jobs, log::notice)?;
     let settings = services.node.config.serve.clone();
     let listen = args.listen.as_ref().unwrap_or(&settings.listen);
-    let addresses =
-        listen.resolve().with_context(|| format!("cannot resolve the address `{listen}`"))?;
+    let addresses = if args.for_command { Ok(Vec::new()) } else { listen.resolve() };
+    let addresses = addresses.with_context(|| format!("cannot resolve the address `{listen}`"))?;
     let access = AccessSettings::read(&services.node.config, data_dir)?;
     let exposure =
         Exposure::of(&addresses, &access.tokens, access.certificate.is_some(), args.behind_proxy)?;

@@ -125,7 +125,7 @@ fn dispute_steps(
         ("video", checker.check(&args.proof, &args.file)?.verdict)
     } else {
         let (given, modules) = (&args.job, Vec::new());
-        let check = SplitCheck { session, given, modules, engines, v8: false, on_refuted };
+        let check = SplitCheck { session, given, modules, engines: None, v8: false, on_refuted };
         let proof = SplitProof::read(&args.proof)?;
         let (inputs, all) = ([args.file.clone()], (0..proof.parts.len()).collect());
         ("proof", check.run(&proof, &args.proof, &inputs, &all)?)

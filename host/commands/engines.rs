@@ -13,11 +13,14 @@ use flate2::write::GzDecoder;
 use super::nodejs;
 use compute_proof::SliceProof;
 use compute_sandbox::mapped::read_whole;
-use compute_sandbox::{EngineKind, deny_changes};
+use compute_sandbox::{EngineKind, MeteredModule, deny_changes};
 use compute_slices::job::COPIED_BYTES_MAX;
 use compute_slices::verify::{CHECKER, JobInputs, SliceSource, Verdict};
 
 pub const V8: &str = "v8";
+
+/// Bytes of a module from which its proofs are checked with baseline code.
+const BASELINE_BYTES_MIN: usize = 64 << 20;
 
 /// The package's files, beside the compressed `verify.wasm`.
 const PACKAGE: [(&str, &str); 6] = [
@@ -64,6 +67,16 @@ pub fn parse_proof_engines(text: &str) -> Result<ProofEngines, String> {
         }
     };
     Ok(ProofEngines { own, v8: !v8.is_empty() })
+}
+
+/// Returns the engines for a proof, unless others are given. A check costs about as much as the run.
+/// The interpreters would take many times as long, and so would optimising a very large module.
+pub fn for_proof<'a>(
+    given: Option<&'a [EngineKind]>,
+    module: Option<&MeteredModule>,
+) -> &'a [EngineKind] {
+    let is_large = module.is_some_and(|it| it.admitted.wasm().len() >= BASELINE_BYTES_MIN);
+    given.unwrap_or(if is_large { &[EngineKind::Winch] } else { &[EngineKind::Cranelift] })
 }
 
 /// Runs the job of `proof` in Node.js. `wasm` is its module in the binary format.

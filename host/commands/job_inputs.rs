@@ -11,7 +11,7 @@ use compute_base::node_files::NodeFiles;
 use compute_batch::tree;
 use compute_batch::{SliceConfig, Spool, files};
 use compute_sandbox::limits::Limits;
-use compute_sandbox::{ROOT_TREE, WorldSettings, is_asset_name};
+use compute_sandbox::{ROOT_TREE, SCRIPT_ASSET, WorldSettings, is_asset_name};
 use compute_slices::job::{Asset, LimitsChoice, RunSettings, WORLD_HEADING, WorldChoice};
 use compute_slices::verify::{JobInputs, SliceSource};
 
@@ -66,6 +66,11 @@ impl JobInputArgs {
         self.assets.push((name, script.to_owned()));
     }
 
+    /// Adds the script of a runtime.
+    pub fn add_main(&mut self, script: &Path) {
+        self.assets.push((SCRIPT_ASSET.to_owned(), script.to_owned()));
+    }
+
     /// Returns the same inputs with other arguments.
     pub fn with_args(&self, args: Vec<OsString>) -> Self {
         Self { args, ..self.clone() }
@@ -74,6 +79,10 @@ impl JobInputArgs {
     /// Puts an argument before the others.
     pub fn prepend_arg(&mut self, arg: &str) {
         self.args.insert(0, arg.into());
+    }
+
+    pub const fn has_root(&self) -> bool {
+        self.root.is_some()
     }
 
     /// Returns the arguments as the guest reads them.

@@ -14,6 +14,8 @@ pub mod guest;
 mod place;
 mod handler;
 mod module;
+mod runtime;
+mod mcp;
 mod proof;
 mod runs;
 mod run;
@@ -32,11 +34,13 @@ use compute_models::{INFER_EXAMPLES, InferArgs, MODEL_EXAMPLES, ModelCommand};
 use compute_remote::OnRemote;
 use compute_slices::runs::RetryRun;
 
+use self::mcp::{MCP_EXAMPLES, McpArgs};
 use self::module::{MODULE_EXAMPLES, ModuleCommand};
 use self::place::Placed;
 use self::proof::{PROOF_EXAMPLES, ProofCommand};
 use self::run::RunArgs;
 use self::runs::{CancelArgs, LIST_EXAMPLES, ListArgs, LogsArgs};
+use self::runtime::{RUNTIME_EXAMPLES, RuntimeCommand};
 use self::verify::{
     DIFF_EXAMPLES, DOCTOR_EXAMPLES, DiffArgs, DoctorArgs, VERIFY_EXAMPLES, VerifyArgs,
 };
@@ -77,6 +81,12 @@ pub enum SliceCommand {
     /// Check, store and remove modules
     #[command(after_help = MODULE_EXAMPLES)]
     Module(Deferred<Placed<WithJson<ModuleCommand>, OnRemote>>),
+    /// Store interpreters with their files, for `run --python` and `mcp`
+    #[command(after_help = RUNTIME_EXAMPLES)]
+    Runtime(Deferred<WithJson<RuntimeCommand>>),
+    /// Offer Python and components as tools to an agent, over standard input and output
+    #[command(after_help = MCP_EXAMPLES)]
+    Mcp(Deferred<Placed<McpArgs>>),
     /// Read and validate written proofs
     #[command(subcommand, after_help = PROOF_EXAMPLES)]
     Proof(Deferred<ProofCommand>),
@@ -115,6 +125,10 @@ pub fn main(command: SliceCommand, session: Session) -> anyhow::Result<ExitStatu
         SliceCommand::Module(Deferred(args)) => {
             args.execute(session, |args, session| module::main(args.command, args.json, session))
         }
+        SliceCommand::Runtime(Deferred(WithJson { command, json })) => {
+            runtime::main(command, json, &session)
+        }
+        SliceCommand::Mcp(Deferred(args)) => args.execute(session, mcp::serve),
         SliceCommand::Proof(Deferred(command)) => proof::main(command, &session),
     }
 }

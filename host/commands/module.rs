@@ -10,9 +10,10 @@ use serde_json::{Value, json};
 
 use super::handler::{self, HandlerArgs};
 use super::job_inputs::{JobDefaults, JobInputArgs};
-use super::known::{KnownProgram, PROGRAMS};
+use super::known::{FetchedProgram, KnownProgram, PROGRAMS};
 use super::waiting::{while_compiling, while_showing};
 use super::{ExitStatus, guest, print, print_error, print_one, report};
+use compute_agents::Runtimes;
 use compute_base::binary::Binary;
 use compute_base::digest::Digest;
 use compute_base::quantity::counts;
@@ -106,7 +107,7 @@ Examples:
   node module check guest.wasm
   node module add guest.wasm --name word-count
   wat2wasm guest.wat --output=- | node module add -
-  node module get python
+  node module get python-data
   node module configure site --root public/ --env MODE=live --request-time
   node module export word-count copy.wasm
   node module export --metered guest.wasm metered.wasm
@@ -158,9 +159,22 @@ fn add(
 
 fn get(program: &str, json: bool, session: &Session) -> anyhow::Result<ExitStatus> {
     let known = KnownProgram::named(program).context("clap admits only known programs")?;
-    let wasm = while_showing("fetching", || known.fetch())?;
     let name: ModuleName = program.parse()?;
-    add_read(Path::new(program), wasm, Some(&name), json, session)
+    let built = match while_showing("fetching", || known.fetch())? {
+        FetchedProgram::Module(wasm) => {
+            return add_read(Path::new(program), wasm, Some(&name), json, session);
+        }
+        FetchedProgram::Runtime(_) if session.remote.is_some() => {
+            bail!("only a node's owner stores runtimes; omit --on, and runs upload what they need")
+        }
+        FetchedProgram::Runtime(built) => built,
+    };
+    session.node.create()?.check(built.tree.len() as u64)?;
+    let end = add_read(Path::new(program), built.module, Some(&name), json, session)?;
+    if end == ExitStatus::Done {
+        Runtimes::in_state(&session.state).add(&name, &built.record, &built.tree)?;
+    }
+    Ok(end)
 }
 
 /// Stores the module that was read from `file`.

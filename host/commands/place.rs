@@ -1,12 +1,16 @@
 //! `--on`: the jobs and requests of a command go to a remote.
 
+use std::sync::Arc;
+
 use clap::Args;
 
 use super::{ExitStatus, guest, print_error};
+use compute_agents::Runtimes;
 use compute_batch::Session;
 use compute_interface::terminal::is_broken_pipe;
 use compute_models::Models;
 use compute_remote::{LocalParts, RemoteOptions, RemoteOrder};
+use compute_slices::batch::AssetStores;
 
 /// The variable by which the Python client finds its node.
 const URL_VARIABLE: &str = "COMPUTE_NODE_URL";
@@ -39,7 +43,10 @@ impl<A: Args, P: Args + Into<RemoteOptions>> Placed<A, P> {
         let local = LocalParts {
             reader: guest::reader(&session)?,
             verifier: guest::verifier(&session),
-            stored_assets: Box::new(Models::of(&session)?),
+            stored_assets: Box::new(AssetStores(vec![
+                Arc::new(Models::of(&session)?),
+                Arc::new(Runtimes::in_state(&session.state)),
+            ])),
             proof_parts: session.proof_parts(),
             state: session.state.clone(),
             slice_bytes_max: session.node.config()?.slice_bytes_max,

@@ -1,5 +1,6 @@
 //! `node run`.
 
+mod step;
 mod split;
 
 use std::ffi::OsString;
@@ -11,19 +12,22 @@ use clap::builder::{PossibleValue, PossibleValuesParser};
 use serde_json::{Value, json};
 
 use self::split::SplitArgs;
+use self::step::JobStep;
 use super::guest::{self, NamedModule};
 use super::job_inputs::JobInputArgs;
 use super::known::{PYTHON, QUICKJS};
 use super::{ExitStatus, print, print_error};
+use compute_agents::{Runtimes, StoredRuntime};
 use compute_base::binary::Binary;
 use compute_batch::{
     self as batch, BatchArgs, BatchProgress, BatchReporter, FileLists, NewContent, NewFiles,
     Session, Spool, WorkBar, files,
 };
 use compute_media::format_of;
-use compute_sandbox::{OutputSource, WorldSettings};
-use compute_slices::batch::{BatchRequest, Failure, GuestSource, SliceReport};
+use compute_sandbox::{OutputSource, WorldSettings, is_file_name};
+use compute_slices::batch::{BatchFile, BatchRequest, Failure, GuestSource, SliceReport};
 use compute_slices::job::{PolicyChoice, SliceId, USER_NAMES, built_in_named};
+use compute_slices::modules::ModuleName;
 use compute_slices::runner::RunAnswer;
 
 #[derive(Args)]
@@ -31,7 +35,8 @@ use compute_slices::runner::RunAnswer;
 pub struct RunArgs {
     /// Slices (`-` is standard input), or directories: all files below them whose names end in
     /// `.slice`; if there are none and the guest is named, all visible files
-    #[arg(required_unless_present_any = ["files_from", "files0_from"], value_name = "FILE|DIR")]
+    #[arg(required_unless_present_any = ["files_from", "files0_from", "python", "javascript"])]
+    #[arg(value_name = "FILE|DIR")]
     paths: Vec<PathBuf>,
     #[command(flatten)]
     lists: FileLists,
@@ -42,10 +47,14 @@ pub struct RunArgs {
     /// .wat)
     #[arg(long, value_name = "NAME|DIGEST|FILE", conflicts_with = "workload")]
     module: Option<OsString>,
-    /// Run this script in CPython; each slice is its standard input. `node module get
-    /// python` gets CPython first
+    /// Run this script in CPython; each slice is its standard input. `node module get` gets
+    /// `python` first, or `python-data` with numpy, pandas and matplotlib
     #[arg(long, value_name = "SCRIPT", conflicts_with_all = ["module", "workload"])]
     python: Option<PathBuf>,
+    /// The runtime of Python scripts [default: `python-data` if the script needs it, or if `python`
+    /// is not stored]
+    #[arg(long, value_name = "NAME", conflicts_with = "root")]
+    runtime: Option<ModuleName>,
     /// Run this script in QuickJS, with its modules `std` and `os`; each slice is its standard
     /// input. `node module get quickjs` gets QuickJS first
     #[arg(long, value_name = "SCRIPT", conflicts_with_all = ["module", "workload", "python"])]
@@ -76,6 +85,7 @@ Examples:
   node run --module ./guest.wasm --out results data/
   node run --module word-count --arg --lines --out counted notes.txt
   node run --python count.py --out counted data/
+  node run --python report.py --out report sales.csv
   node run --javascript count.js --out counted data/
   node run --python count.py --split 64MiB --reduce sum.py trips.csv --out result
   node run --module tool.wasm --invoke shout --out called arguments.json
@@ -92,35 +102,44 @@ the code of the failure. A slice that was run before is served from the cache.
 
 Exit codes: 0 all done, 1 a guest failed, 2 an error, 130 interrupted (finished proofs are kept).";
 
-/// The program of a job, with its inputs.
-struct JobStep {
-    module: Option<OsString>,
-    inputs: JobInputArgs,
-    script: Option<PathBuf>,
-}
-
-impl JobStep {
-    /// Turns a script into an asset of its interpreter.
-    fn of_script(interpreter: &str, script: &Path, mut inputs: JobInputArgs) -> Self {
-        inputs.add_script(script, if interpreter == QUICKJS { &["--std"] } else { &[] });
-        Self { module: Some(interpreter.into()), inputs, script: Some(script.to_owned()) }
-    }
-}
-
 impl RunArgs {
-    fn step(&self) -> JobStep {
+    fn python_step(
+        &self,
+        script: &Path,
+        inputs: JobInputArgs,
+        session: &Session,
+    ) -> anyhow::Result<JobStep> {
+        let runtime = step::runtime_for(script, &inputs, self.runtime.as_ref(), session)?;
+        let output = if self.split.is_given() { OutputSource::Stdout } else { OutputSource::Tree };
+        Ok(match runtime {
+            Some(runtime) => JobStep::of_runtime(runtime, script, inputs, output),
+            None => JobStep::of_script(PYTHON, script, inputs),
+        })
+    }
+
+    fn step(&self, session: &Session) -> anyhow::Result<JobStep> {
         let mut inputs = self.inputs.clone();
         self.invoke.iter().for_each(|function| inputs.prepend_arg(function));
-        match (&self.python, &self.javascript) {
-            (Some(script), _) => JobStep::of_script(PYTHON, script, inputs),
+        Ok(match (&self.python, &self.javascript) {
+            (Some(script), _) => self.python_step(script, inputs, session)?,
             (_, Some(script)) => JobStep::of_script(QUICKJS, script, inputs),
-            (None, None) => JobStep { module: self.module.clone(), inputs, script: None },
-        }
+            (None, None) => JobStep::of_module(self.module.clone(), inputs),
+        })
     }
 }
 
 pub fn run(args: RunArgs, session: &Session) -> anyhow::Result<ExitStatus> {
-    let (args, step) = (&args, args.step());
+    let args = &args;
+    let mut step = args.step(session)?;
+    if let (Some(script), true) =
+        (step.script.clone(), args.paths.is_empty() && !args.lists.is_given())
+    {
+        anyhow::ensure!(!args.split.is_given(), "--split and --reduce need an input file");
+        let mut spool = Spool::default();
+        let copy = Some(Binary::of_path(spool.empty()?));
+        let slice = BatchFile { path: Binary::of_path(script.clone()), copy, known_output: None };
+        return run_slices(args, step, &[script], vec![slice], spool, session);
+    }
     let named = args.lists.named(&args.paths)?;
     if args.split.is_given() {
         return split::run(args, &step, &named, session);
@@ -135,18 +154,34 @@ pub fn run(args: RunArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     if args.id.is_some() && files.len() != 1 {
         anyhow::bail!("--id names one slice, but {} are given", files.len());
     }
-    if let Some(out) = &args.out {
-        files::check_distinct(&files, files::make_output_directory(out)?)?;
+    if let ([only], Some(_)) = (files.as_slice(), &step.runtime) {
+        let name = only.file_name().and_then(|name| name.to_str());
+        let name = name.filter(|name| only.is_file() && is_file_name(name)).map(str::to_owned);
+        step.inputs.world.input_name = step.inputs.world.input_name.take().or(name);
     }
     let mut spool = Spool::default();
-    let bytes_max = session.node.config()?.slice_bytes_max;
-    let slices = spool.batch(&files, bytes_max)?;
+    let slices = spool.batch(&files, session.node.config()?.slice_bytes_max)?;
+    run_slices(args, step, &files, slices, spool, session)
+}
+
+fn run_slices(
+    args: &RunArgs,
+    step: JobStep,
+    files: &[PathBuf],
+    slices: Vec<BatchFile>,
+    mut spool: Spool,
+    session: &Session,
+) -> anyhow::Result<ExitStatus> {
+    anyhow::ensure!(args.runtime.is_none() || args.python.is_some(), "--runtime needs --python");
+    if let Some(out) = &args.out {
+        files::check_distinct(files, files::make_output_directory(out)?)?;
+    }
     let mut request = BatchRequest { files: slices, ..request(args, &step, session)? };
     if let Some(function) = &args.invoke {
         guest::link(&mut request, session)?;
         guest::check_invocable(&request, function, session)?;
     }
-    let mut reporter = RunReporter::new(args, &step, &files, session);
+    let mut reporter = RunReporter::new(args, &step, files, session);
     batch::execute(session, &args.batch, request, &mut spool, &mut reporter)
 }
 
@@ -169,6 +204,14 @@ fn with_alias(name: &'static str) -> PossibleValue {
 /// Returns the request for a step, without files.
 fn request(args: &RunArgs, step: &JobStep, session: &Session) -> anyhow::Result<BatchRequest> {
     let inputs = &step.inputs;
+    let mut assets = batch::assets(inputs.assets())?;
+    let mut limits = inputs.limits;
+    if let Some(runtime) = &step.runtime {
+        assets.push(Runtimes::in_state(&session.state).root_source(runtime));
+        // A remote allows no more than its own limit.
+        let memory = session.node.config()?.limits.memory_bytes.max(StoredRuntime::MEMORY_BYTES);
+        limits.memory_bytes = limits.memory_bytes.or(session.remote.is_none().then_some(memory));
+    }
     Ok(BatchRequest {
         files: Vec::new(),
         guest: guest(args, step, session)?,
@@ -177,8 +220,8 @@ fn request(args: &RunArgs, step: &JobStep, session: &Session) -> anyhow::Result<
             (None, workload) => workload.clone().unwrap_or_default(),
         },
         args: Binary(inputs.joined()),
-        assets: batch::assets(inputs.assets())?,
-        limits: inputs.limits,
+        assets,
+        limits,
         world: inputs.world.or(WorldSettings::default()),
         id: args.id.as_ref().map(ToString::to_string),
         no_cache: args.batch.no_cache,
@@ -272,6 +315,7 @@ fn print_log(name: &str, answer: &RunAnswer) {
     for line in String::from_utf8_lossy(&answer.result.log).lines() {
         print_error("log", &format_args!("`{name}`: {line}"));
     }
+    step::remedy_for(&answer.result).iter().for_each(|remedy| print_error("note", remedy));
 }
 
 /// Formats `HASH  FILE` as `b3sum` does, with the outcome's code instead of the hash if there is

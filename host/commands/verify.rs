@@ -4,6 +4,7 @@ mod recheck;
 mod video;
 mod split;
 mod response;
+mod session;
 mod folder;
 mod sample;
 
@@ -21,6 +22,7 @@ pub use self::split::SplitCheck;
 use super::engines::{Engines, ProofEngines, parse_engines, parse_proof_engines};
 use super::job_inputs::{JobDefaults, JobInputArgs, PROGRAM};
 use super::{ExitStatus, guest, matrix, print, print_error, print_one, proof};
+use compute_agents::Journal;
 use compute_base::quantity::counts;
 use compute_batch::{NewFiles, Session, SliceConfig, Spool, files, warn_of_weak_confinement};
 use compute_media::VideoProof;
@@ -43,11 +45,15 @@ const BAR: &str = "{bar:30} {pos}/{len} {elapsed}";
 pub struct VerifyArgs {
     /// A slice (`-` is standard input); or a proof, followed by its slice, unless that is beside
     /// it; or the proof of a job of many parts, followed by its inputs; or a directory of proofs,
-    /// followed by that of their slices; or a handler's response, followed by the request's body
+    /// followed by that of their slices; or a handler's response, followed by the request's body;
+    /// or the directory of a session
     #[arg(required = true, value_name = "[PROOF] FILE")]
     paths: Vec<PathBuf>,
     #[command(flatten)]
     job: JobArgs,
+    /// The script that `node run --python` ran for the proof, unless this node has kept it
+    #[arg(long, value_name = "SCRIPT")]
+    python: Option<PathBuf>,
     /// The model that `node infer` ran for the proof, instead of an --asset for each of its
     /// files
     #[arg(long, value_name = "MODEL")]
@@ -57,7 +63,8 @@ pub struct VerifyArgs {
     #[arg(long, value_name = "FILE", conflicts_with = "engines")]
     answer: Option<PathBuf>,
     /// The engines: all, or some of cranelift, winch, pulley and wasmi, separated by commas; and
-    /// for a proof also v8, that of Node.js [default: all for a slice, cranelift for a proof]
+    /// for a proof also v8, that of Node.js [default: all for a slice; for a proof
+    /// cranelift, or winch from 64 MiB of code on]
     #[arg(long, value_name = "ENGINES", value_parser = parse_proof_engines)]
     engines: Option<ProofEngines>,
     /// For the proof of a video: the number of randomly sampled segments to transcode again
@@ -78,6 +85,12 @@ pub struct VerifyArgs {
     /// Print JSON instead
     #[arg(long)]
     json: bool,
+}
+
+impl VerifyArgs {
+    fn own_engines(&self) -> Option<&[EngineKind]> {
+        self.engines.as_ref().map(|given| given.own.as_slice())
+    }
 }
 
 /// The guest to run on a slice, and its arguments.
@@ -129,6 +142,7 @@ Examples:
   node verify lake.webp.proof lake.jpg
   node verify web/ photos/ --sample 5%
   node verify result/trips.csv.proof trips.csv --sample 5%
+  node verify report/sales.csv.proof sales.csv --python report.py
   node verify response.txt --module handler.wasm
   node verify clip.webm.proof clip.mp4 --segments 5
   node verify PROOF.json data --module word-count --engines all
@@ -166,6 +180,9 @@ pub fn verify(args: &VerifyArgs, session: &Session) -> anyhow::Result<ExitStatus
             split::check(&checker, proof, inputs, args.sample)?
         }
         [_, _, _, ..] => bail!("only the proof of a job of many parts can have several inputs"),
+        [directory] if let Some(journal) = Journal::of(directory) => {
+            session::check(&checker, &journal, directory)?
+        }
         [proofs, inputs @ ..] if proofs.is_dir() => {
             let (files, _) = files::expand_with_others(std::slice::from_ref(proofs), &["proof"])?;
             return folder::verify(&checker, &files, inputs.first().unwrap_or(proofs));
@@ -185,6 +202,9 @@ pub fn verify(args: &VerifyArgs, session: &Session) -> anyhow::Result<ExitStatus
         [proof, file] => checker.check(proof, file)?,
         [file, ..] => match proof::input_beside(file) {
             Some(slice) => checker.check(file, &slice)?,
+            None if matches!(proof::read(file), Ok(Ok(it)) if it.job().input.bytes == 0) => {
+                checker.check(file, &Spool::default().empty()?)?
+            }
             None => return all_agree(&checker, file),
         },
         [] => bail!("a slice is expected"),
@@ -237,13 +257,16 @@ fn all_agree(checker: &ProofChecker, file: &Path) -> anyhow::Result<ExitStatus> 
     if args.model.is_some() || args.answer.is_some() {
         bail!("--model and --answer need two files: name the proof, and then its slice");
     }
+    if args.python.is_some() {
+        bail!("--python needs a proof; name it before the slice");
+    }
     if args.engines.as_ref().is_some_and(|given| given.v8) {
         bail!("the engine `v8` only checks proofs; name a proof before the slice");
     }
     let guests = guests(&args.job, file, reader)?;
     let mut spool = Spool::default();
     let inputs = args.job.inputs.resolve(file, config, JobDefaults::of(config), &mut spool)?;
-    let engines = args.engines.as_ref().map_or(EngineKind::ALL.as_slice(), |given| &given.own);
+    let engines = args.own_engines().unwrap_or(&EngineKind::ALL);
     let jobs = args.jobs as usize;
     let waves = if jobs > 1 { 2 } else { 1 };
     let runs = guests.len() * engines.len() * waves;

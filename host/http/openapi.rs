@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 
 use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
+use compute_agents::AgentService;
 use compute_market::MarketService;
 use utoipa::openapi::path::{Operation, PathItem};
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityScheme};
@@ -48,7 +49,7 @@ static TEXT: LazyLock<String> = LazyLock::new(|| {
         [SliceApi::openapi(), SplitService::openapi(), OpenAiApi::openapi(), NodeApi::openapi()];
     let others = [VideoService::openapi(), PriceService::openapi(), CourierService::openapi()];
     let market = [MarketService::openapi(), DisputeService::openapi()];
-    for subject in slices.into_iter().chain(others).chain(market) {
+    for subject in slices.into_iter().chain(others).chain(market).chain([AgentService::openapi()]) {
         api.merge(subject);
     }
     aliases::describe(&mut api);

@@ -12,6 +12,7 @@
 //! | `state/ledger`                  | prices, charges, earnings, rewards (`market`)   |
 //! | `state/modules/`                | stored modules (`modules::stored`)              |
 //! | `state/handlers/`               | files and variables of handlers (`handlers`)    |
+//! | `state/runtimes/`               | records and root trees of runtimes (`agents`)   |
 //! | `state/models/`                 | stored models (`models`)                        |
 //! | `state/parts/`                  | what proofs name by digest (`modules`)          |
 //! | `state/node.key`, `state/keys/` | the node's keys, and trusted ones (`key::ring`) |

@@ -16,6 +16,9 @@ const PATH_BYTES_MAX: usize = 1_024;
 /// Name of the asset whose archive has the files of the whole tree.
 pub const ROOT_TREE: &str = "/";
 
+/// Name of the asset with the script of a runtime. Like the slice, it is not part of a snapshot.
+pub const SCRIPT_ASSET: &str = "__main__";
+
 /// Settings of the world, in addition to the arguments, the input and the assets. They are part of
 /// the job.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -83,7 +83,7 @@ impl RemoteOrder {
         Ok(())
     }
 
-    /// Opens the runner for the steps of videos, whose number is not known beforehand.
+    /// Opens the runner for steps, whose number is not known beforehand.
     pub async fn open_for_steps(
         &self,
         sample: Option<&WorkSample>,
@@ -91,7 +91,7 @@ impl RemoteOrder {
     ) -> anyhow::Result<Arc<SellerRunner>> {
         ensure!(
             !matches!(self.options.audit, Some(SampleSize::Count(_))),
-            "the audit of a video needs a share of its jobs, such as --audit 5%"
+            "the number of jobs is not known, so the audit needs a share of them, such as --audit 5%"
         );
         self.open(sample, jobs).await
     }

@@ -3,7 +3,7 @@
 //! does not call these functions again. Result, gas and log are the same.
 //!
 //! A guest that has learned anything about its input gives no snapshot, nor does one that has read
-//! random bytes of its job.
+//! random bytes of its job. The script of a runtime counts as input.
 
 mod memory;
 mod shared;
@@ -26,7 +26,7 @@ use compute_world::invocation::Invocation;
 use compute_world::limits::Limits;
 use compute_world::remarks::{MetLimits, SnapshotObstacle};
 use compute_world::run::{GuestEnd, MemoryLimiter, StoreData};
-use compute_world::world::{World, WorldSettings};
+use compute_world::world::{SCRIPT_ASSET, World, WorldSettings};
 
 /// Largest memory of a guest whose state is kept, in bytes.
 pub const SNAPSHOT_BYTES_MAX: u64 = Limits::MEMORY_BYTES_MAX;
@@ -46,16 +46,20 @@ const NOTED_GAS_MIN: u64 = 100 * QUANTUM;
 #[derive(Clone, PartialEq, Eq)]
 pub struct SnapshotKey {
     args: Arc<[u8]>,
-    assets: Vec<Digest>,
+    /// `None` for the script.
+    assets: Vec<Option<Digest>>,
     settings: Arc<WorldSettings>,
     limits: Limits,
 }
 
 impl SnapshotKey {
     pub fn of(invocation: &Invocation) -> Self {
+        let script = invocation.world.settings.asset_names.iter().position(|it| it == SCRIPT_ASSET);
+        let digest =
+            |(index, asset): (usize, &Asset)| (Some(index) != script).then(|| asset.digest());
         Self {
             args: invocation.args.clone(),
-            assets: invocation.assets.iter().map(Asset::digest).collect(),
+            assets: invocation.assets.iter().enumerate().map(digest).collect(),
             settings: invocation.world.settings.clone(),
             limits: invocation.limits,
         }
@@ -222,6 +226,7 @@ impl Snapshot {
             hasher,
             convolution: _,
             decoder,
+            knows_script,
         } = run;
         let memory = guest.memory.data(&*guest.store);
         let gas = gas_meter.charged(MeterState::from_i64(guest.state));
@@ -232,6 +237,7 @@ impl Snapshot {
         }
         let obstacle = match () {
             () if input.is_known() => Some(SnapshotObstacle::Slice),
+            () if *knows_script => Some(SnapshotObstacle::Script),
             () if world.as_ref().is_some_and(|it| it.knows_job()) => Some(SnapshotObstacle::Random),
             () => (memory.len() as u64 > bytes_max).then_some(SnapshotObstacle::Memory),
         };

@@ -186,6 +186,19 @@ pub trait StoredAssets: Send + Sync {
     fn asset_of(&self, digest: &Digest) -> Option<Asset>;
 }
 
+/// The files of several stores.
+pub struct AssetStores(pub Vec<Arc<dyn StoredAssets>>);
+
+impl StoredAssets for AssetStores {
+    fn asset_at(&self, path: &Path) -> Option<Asset> {
+        self.0.iter().find_map(|store| store.asset_at(path))
+    }
+
+    fn asset_of(&self, digest: &Digest) -> Option<Asset> {
+        self.0.iter().find_map(|store| store.asset_of(digest))
+    }
+}
+
 /// Runner of the batches of one tenant, with the stored assets and the defaults of the node.
 #[derive(Clone)]
 pub struct BatchRunner {

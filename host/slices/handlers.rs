@@ -4,27 +4,21 @@
 //! digests. So a token that sets a name gets no secrets. Commands replace the files atomically, and
 //! the node reads the settings for each request.
 
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use crate::base::private_file;
 use crate::base::storage::if_exists;
-use crate::digest::{Digest, HashThreads};
-use crate::job::{Asset, RunSettings};
+use crate::digest::Digest;
+use crate::job::{MappedTrees, RunSettings};
 use crate::sandbox::ROOT_TREE;
-use crate::sandbox::mapped::map_private;
 
 /// Longest settings: more than a command line can have.
 const SETTINGS_BYTES_MAX: u64 = 16 << 20;
-
-/// Most trees that stay mapped, and the time for which an unused one does.
-const ROOTS_MAX: u64 = 256;
-const ROOTS_IDLE_MAX: Duration = Duration::from_secs(600);
 
 #[derive(Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -39,17 +33,12 @@ pub struct HandlerSettings {
 
 pub struct HandlerStore {
     directory: PathBuf,
-    roots: moka::sync::Cache<Digest, Asset>,
+    roots: MappedTrees,
 }
 
 impl HandlerStore {
     pub fn in_state(state: &Path) -> Self {
-        // No owner: only the node's owner stores trees.
-        let roots = moka::sync::Cache::builder().max_capacity(ROOTS_MAX);
-        Self {
-            directory: state.join("handlers"),
-            roots: roots.time_to_idle(ROOTS_IDLE_MAX).build(),
-        }
+        Self { directory: state.join("handlers"), roots: MappedTrees::default() }
     }
 
     /// Replaces the settings of a module durably. `archive` has the digest of their root.
@@ -84,8 +73,7 @@ impl HandlerStore {
             world.time_unix_ms = now_ms;
         }
         if let Some(root) = root {
-            let asset = self.roots.try_get_with(root, || self.map(module, &root));
-            job.assets.push(asset.map_err(io::Error::other)?);
+            job.assets.push(self.roots.open(&self.root_path(module, &root), &root)?);
             world.asset_names.push(ROOT_TREE.to_owned());
         }
         Ok(())
@@ -94,20 +82,6 @@ impl HandlerStore {
     fn settings(&self, module: &Digest) -> io::Result<HandlerSettings> {
         let text = if_exists(private_file::read(&self.settings_path(module), SETTINGS_BYTES_MAX))?;
         Ok(text.map(|text| serde_json::from_slice(&text)).transpose()?.unwrap_or_default())
-    }
-
-    fn map(&self, module: &Digest, root: &Digest) -> io::Result<Asset> {
-        let file =
-            private_file::open(&self.root_path(module, root), OpenOptions::new().read(true))?;
-        let bytes = file.metadata()?.len();
-        // SAFETY: the file is private, and is only ever replaced or removed.
-        let asset = unsafe { map_private(file, 0..bytes, &HashThreads::new(1), ()) }?;
-        match asset.digest() == *root {
-            true => Ok(asset),
-            false => {
-                Err(io::Error::other("the files of a handler are damaged; configure it again"))
-            }
-        }
     }
 
     fn settings_path(&self, module: &Digest) -> PathBuf {

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 pub use self::allowance::{AMPLE, Allowance, LimitsChoice, limits_of};
 use self::asset_file::bytes_of;
-pub use self::asset_file::{ASSETS_BYTES_MAX, COPIED_BYTES_MAX, open_asset};
+pub use self::asset_file::{ASSETS_BYTES_MAX, COPIED_BYTES_MAX, MappedTrees, open_asset};
 pub use self::policy::{Placement, Policy, PolicyChoice, PolicyError};
 pub use self::slice::{OpenSlice, Slice, SliceError};
 pub use self::workload::{

@@ -18,7 +18,7 @@ use super::memory::{GuestMemory, pieces};
 use super::outcome::Outcome;
 use super::remarks::MetLimits;
 use super::trace::Tracer;
-use super::world::{OutputSource, World, WorldStart};
+use super::world::{OutputSource, SCRIPT_ASSET, World, WorldStart};
 use crate::digest::{Digest, Hasher};
 use crate::limits::Limits;
 use compute_matmul::convolution::ConvolutionOutputs;
@@ -45,6 +45,8 @@ pub struct HostState {
     pub hasher: Option<Box<Hasher>>,
     pub convolution: ConvolutionOutputs,
     pub decoder: Option<Box<DecoderRun>>,
+    /// Whether the guest has read the asset [`SCRIPT_ASSET`], or its length.
+    pub knows_script: bool,
 }
 
 /// Bytes that a hash over a part of the input reads at a time. They fit in a level-1 cache together
@@ -70,7 +72,15 @@ impl HostState {
             hasher: None,
             convolution: ConvolutionOutputs::default(),
             decoder: None,
+            knows_script: false,
         }
+    }
+
+    /// Returns the length of an asset, which the guest then knows.
+    pub(crate) fn asset_len(&mut self, index: usize) -> Option<u64> {
+        let name = self.world_start.settings.asset_names.get(index);
+        self.knows_script |= name.is_some_and(|name| name == SCRIPT_ASSET);
+        self.assets.get(index).map(|asset| asset.bytes().len() as u64)
     }
 
     /// Charges the gas of the run's start, and returns the state that the guest begins with.
@@ -308,13 +318,14 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
     /// can find out how many assets there are.
     pub fn asset_len(&mut self, index: u32) -> HostResult<i64> {
         self.charge(0)?;
-        Ok(self.run.assets.get(index as usize).map_or(-1, |asset| asset.bytes().len() as i64))
+        Ok(self.run.asset_len(index as usize).map_or(-1, u64::cast_signed))
     }
 
     pub fn asset_read(&mut self, index: u32, dst: u32, offset: u64, len: u32) -> HostResult<u32> {
         self.charge(len.into())?;
         let target = self.memory.part(dst, len.into())?;
-        let asset = self.run.assets.get(index as usize).ok_or(Outcome::NoSuchAsset)?;
+        self.run.asset_len(index as usize).ok_or(Outcome::NoSuchAsset)?;
+        let asset = &self.run.assets[index as usize];
         copy(asset.bytes(), offset, &mut *self.memory, target, &self.run.gas_meter)
     }
 

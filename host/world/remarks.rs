@@ -33,6 +33,7 @@ pub enum SnapshotObstacle {
     Random,
     Memory,
     HiddenState,
+    Script,
 }
 
 impl SnapshotObstacle {
@@ -40,6 +41,9 @@ impl SnapshotObstacle {
         match self {
             Self::Slice => {
                 "`_initialize` has read the slice or its length, as `fstat(0)` does; do that later"
+            }
+            Self::Script => {
+                "`_initialize` has read the asset `__main__` or its length; do that later"
             }
             Self::Random => "`_initialize` has read random bytes; do that later, or give a seed",
             Self::Memory => "the memory after `_initialize` is too large to keep",

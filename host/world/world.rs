@@ -18,7 +18,7 @@ pub(crate) use self::tree::NODES_MAX;
 pub use self::tree::{Content, FILE_BYTES_MAX, Files, ROOT};
 pub(crate) use compute_primitives::settings::NAME_BYTES_MAX;
 pub use compute_primitives::settings::{
-    NotAnOutput, OutputSource, ROOT_TREE, WorldSettings, is_asset_name, is_file_name,
+    NotAnOutput, OutputSource, ROOT_TREE, SCRIPT_ASSET, WorldSettings, is_asset_name, is_file_name,
 };
 pub use compute_primitives::version::WorldVersion;
 

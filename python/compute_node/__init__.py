@@ -19,6 +19,7 @@ from .proof import InvalidProof
 if TYPE_CHECKING:
     from .node import Node
     from .run import Result
+    from .sessions import PythonResult, Session
     from .splits import SplitResult
     from .tasks import Run, Task
     from .videos import Film, NewFilm, NewVideo, Video
@@ -29,8 +30,10 @@ else:
         "NewFilm": "videos",
         "NewVideo": "videos",
         "Node": "node",
+        "PythonResult": "sessions",
         "Result": "run",
         "Run": "tasks",
+        "Session": "sessions",
         "SplitResult": "splits",
         "Task": "tasks",
         "Video": "videos",
@@ -54,8 +57,10 @@ __all__ = [
     "NewVideo",
     "Node",
     "NodeError",
+    "PythonResult",
     "Result",
     "Run",
+    "Session",
     "SplitResult",
     "Task",
     "Video",

@@ -101,14 +101,20 @@ def query(guest: str, job: Job) -> Params:
     return found
 
 
-def body(slice: Source, job: Job) -> tuple[dict[str, str], Callable[[], Body]]:
-    """Returns the headers of a body, and a function that opens it for each attempt to send it."""
+def body(
+    slice: Source, job: Job, stored: Sequence[str] = ()
+) -> tuple[dict[str, str], Callable[[], Body]]:
+    """Returns the headers of a body, and a function that opens it for each attempt to send it.
+
+    `stored` has the digests of assets that the node has. They follow those of the job.
+    """
     open_slice = opener(slice)
     args, assets = arguments(job), asset_list(job)
-    if not args and not assets:
+    if not args and not assets and not stored:
         return {"Content-Type": "application/octet-stream"}, open_slice
     parts = [("arg", opener(arg)) for arg in args]
     parts += [("asset", opener(asset)) for asset in assets]
+    parts += [("asset_digest", opener(digest.encode())) for digest in stored]
     parts.append(("slice", open_slice))
     boundary = secrets.token_hex(16)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from decimal import Decimal
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -14,6 +14,7 @@ from .connection import Connection, Params
 from .job import Job, body, given, query
 from .mapping import OUTPUT, run_files
 from .run import Result, run_slice
+from .sessions import PythonResult, Session
 from .sources import FileName, Source, decode, opener
 from .splits import SplitResult, run_split
 from .tasks import Run, Task
@@ -143,6 +144,27 @@ class Node:
         """
         steps = (part_bytes, records, header_lines, reduce, reduce_args)
         return run_split(self._connection, guest, data, *steps, given(job))
+
+    def session(
+        self,
+        files: Mapping[str, Source] | None = None,
+        *,
+        runtime: str = "python-data",
+        **job: Unpack[Job],
+    ) -> Session:
+        """Begins a session, whose calls of `run_python` share files; see docs/agents.md."""
+        return Session(self._connection, runtime, files or {}, given(job))
+
+    def run_python(
+        self,
+        code: str,
+        files: Mapping[str, Source] | None = None,
+        *,
+        runtime: str = "python-data",
+        **job: Unpack[Job],
+    ) -> PythonResult:
+        """Runs Python code in a directory with these files, as a session of one step."""
+        return self.session(files, runtime=runtime, **job).run_python(code)
 
     def submit(self, guest: str, slice: Source, **job: Unpack[Job]) -> Task:
         """Lets the node run a guest later, and returns as soon as the slice is on its disk."""

@@ -58,10 +58,17 @@ class Result:
 
 
 def run_slice(
-    connection: Connection, guest: str, slice: Source, out: FileName | None, fail: bool, job: Job
+    connection: Connection,
+    guest: str,
+    slice: Source,
+    out: FileName | None,
+    fail: bool,
+    job: Job,
+    root: str | None = None,
 ) -> Result:
-    """Runs a guest, and receives its output and its proof."""
-    params, (headers, open_body) = query(guest, job), body(slice, job)
+    """Runs a guest, and receives its output and its proof. `root` names a stored root tree."""
+    params = [*query(guest, job), *([("asset_name", "/")] if root else [])]
+    headers, open_body = body(slice, job, [root] if root else [])
 
     def attempt() -> tuple[httpx.Headers, Path | None, bytes]:
         with connection.open(

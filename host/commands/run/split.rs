@@ -13,8 +13,9 @@ use clap::Args;
 use serde_json::json;
 
 use self::steps::{CommandSteps, StepRequests};
-use super::{JobStep, RunArgs, hash_line, new_files, request};
-use crate::known::{PYTHON, QUICKJS};
+use super::step::JobStep;
+use super::{RunArgs, hash_line, new_files, request};
+use crate::known::QUICKJS;
 use crate::waiting::while_showing;
 use crate::{ExitStatus, guest, print, print_error};
 use compute_base::digest::Digest;
@@ -86,7 +87,9 @@ pub(super) fn run(
         map.module.is_some() || args.workload.is_some(),
         "--split and --reduce need a guest: give --module, --python, --javascript or --workload"
     );
-    let reduce = reduce_step(args);
+    let reduce = reduce_step(args, session)?;
+    let has_runtime = [map].into_iter().chain(&reduce).any(|step| step.runtime.is_some());
+    ensure!(args.runtime.is_none() || has_runtime, "--runtime needs a Python script");
     let requests = StepRequests {
         map: map_request(args, map, session)?,
         reduce: reduce.as_ref().map(|step| linked_request(args, step, session)).transpose()?,
@@ -127,14 +130,14 @@ pub(super) fn run(
 }
 
 /// Returns the reduce step. It has the assets, the world and the limits of the map step.
-fn reduce_step(args: &RunArgs) -> Option<JobStep> {
-    let program = Path::new(args.split.reduce.as_ref()?);
+fn reduce_step(args: &RunArgs, session: &Session) -> anyhow::Result<Option<JobStep>> {
+    let Some(program) = args.split.reduce.as_ref().map(Path::new) else { return Ok(None) };
     let inputs = args.inputs.with_args(args.split.reduce_args.clone());
-    Some(match program.extension().and_then(|extension| extension.to_str()) {
-        Some("py") => JobStep::of_script(PYTHON, program, inputs),
+    Ok(Some(match program.extension().and_then(|extension| extension.to_str()) {
+        Some("py") => args.python_step(program, inputs, session)?,
         Some("js" | "mjs") => JobStep::of_script(QUICKJS, program, inputs),
-        _ => JobStep { module: Some(program.into()), inputs, script: None },
-    })
+        _ => JobStep::of_module(Some(program.into()), inputs),
+    }))
 }
 
 fn linked_request(

@@ -9,14 +9,17 @@ use serde_json::json;
 use super::{JobArgs, ProofChecker, ShownVerdict, status_of};
 use crate::engines::{self, V8};
 use crate::job_inputs::{JobDefaults, JobInputArgs};
+use crate::known::KnownProgram;
 use crate::{guest, proof};
+use compute_agents::Runtimes;
+use compute_base::digest::Digest;
 use compute_batch::files::{open_asset, read_asset};
 use compute_batch::{Session, Spool};
 use compute_models::{Model, Models};
 use compute_proof::SliceProof;
-use compute_sandbox::{EngineKind, MeterFor, MeteredModule, WorldSettings};
+use compute_sandbox::{MeterFor, MeteredModule, ROOT_TREE, SCRIPT_ASSET, WorldSettings};
 use compute_slices::batch::StoredAssets as _;
-use compute_slices::job::{RunSettings, limits_of};
+use compute_slices::job::{Asset, RunSettings, limits_of};
 use compute_slices::modules::StoredError;
 use compute_slices::verify::{self, GuestError, GuestReader, JobInputs, NamedGuest, Verdict};
 
@@ -29,32 +32,14 @@ pub fn recheck(
     proof_file: &Path,
     file: &Path,
 ) -> anyhow::Result<ShownVerdict> {
-    let ProofChecker { args, session, reader, verifier, .. } = checker;
+    let args = checker.args;
     let proof = read_proof(proof_file, file)?;
-    // A check costs about as much as the run. The interpreters would take many times as long.
-    let engines =
-        args.engines.as_ref().map_or([EngineKind::Cranelift].as_slice(), |given| &given.own);
+    let guest = claimed_guest(&args.job, &proof, &checker.reader);
+    let engines = engines::for_proof(args.own_engines(), guest.as_ref().ok());
     let v8 = args.engines.as_ref().is_some_and(|given| given.v8);
-    let verdict = match claimed_guest(&args.job, &proof, reader) {
+    let verdict = match &guest {
         Err(error) => Verdict::Unverifiable(format!("{error:#}")),
-        Ok(module) => {
-            let wasm = v8.then(|| module.admitted.wasm().to_vec());
-            let guest = NamedGuest::new(&*proof.job().workload, module);
-            let mut spool = Spool::default();
-            let model = args.model.as_deref();
-            let inputs = inputs_of(&proof, file, &args.job.inputs, model, session, &mut spool)?;
-            let verdict = match &args.answer {
-                Some(answer) => {
-                    let answer = read_asset("answer", answer)?;
-                    verify::check_answer(verifier, &proof, &guest, &inputs, answer)
-                }
-                None => verify::recheck(verifier, &proof, &guest, &inputs, engines),
-            };
-            match (verdict, wasm) {
-                (Verdict::Agree, Some(wasm)) => engines::recheck_in_v8(&proof, &wasm, &inputs)?,
-                (verdict, _) => verdict,
-            }
-        }
+        Ok(module) => rerun(checker, &proof, module, file)?,
     };
     let verdict = match verdict {
         Verdict::NotComparable(_) if is_output(file, &proof) => Verdict::NotComparable(format!(
@@ -85,6 +70,52 @@ pub fn recheck(
     let why = why.or_else(|| one_pass.map(|_| ONE_PASS));
     let line = why.map_or_else(|| word.to_owned(), |why| format!("{word}: {why}"));
     Ok(ShownVerdict { status: status_of(&verdict), object, line })
+}
+
+/// Runs the job of a proof on the slice in `file`, on the chosen engines.
+pub fn rerun(
+    checker: &ProofChecker,
+    proof: &SliceProof,
+    module: &MeteredModule,
+    file: &Path,
+) -> anyhow::Result<Verdict> {
+    let ProofChecker { args, session, verifier, .. } = checker;
+    let mut given = args.job.inputs.clone();
+    match &args.python {
+        Some(script) if proof.job().world.asset_names.iter().any(|it| it == SCRIPT_ASSET) => {
+            given.add_main(script);
+        }
+        Some(script) => given.add_script(script, &[]),
+        None => {}
+    }
+    let guest = NamedGuest::new(&*proof.job().workload, module.clone());
+    let mut spool = Spool::default();
+    let inputs = inputs_of(proof, file, &given, args.model.as_deref(), session, &mut spool)?;
+    let has_script = |names: &[String]| names.iter().any(|name| name == SCRIPT_ASSET);
+    if has_script(&proof.job().world.asset_names) && !has_script(&inputs.settings.world.asset_names)
+    {
+        return Ok(Verdict::Unverifiable(
+            "the script of this proof is not here; name it with --python".into(),
+        ));
+    }
+    let verdict = match &args.answer {
+        Some(answer) => {
+            verify::check_answer(verifier, proof, &guest, &inputs, read_asset("answer", answer)?)
+        }
+        None => verify::recheck(
+            verifier,
+            proof,
+            &guest,
+            &inputs,
+            engines::for_proof(args.own_engines(), Some(module)),
+        ),
+    };
+    match verdict {
+        Verdict::Agree if args.engines.as_ref().is_some_and(|given| given.v8) => {
+            engines::recheck_in_v8(proof, module.admitted.wasm(), &inputs)
+        }
+        verdict => Ok(verdict),
+    }
 }
 
 /// Reads the proof that is named before its slice.
@@ -120,7 +151,41 @@ pub fn inputs_of(
     if let Some(model) = model {
         add_model(&mut inputs.settings, model, &Models::of(session)?, proof)?;
     }
+    if !given.has_root() {
+        add_runtime(&mut inputs.settings, given, proof, session)?;
+    }
     Ok(inputs)
+}
+
+/// Adds what a stored runtime gives each job, and the script if this node has kept it.
+fn add_runtime(
+    settings: &mut RunSettings,
+    given: &JobInputArgs,
+    proof: &SliceProof,
+    session: &Session,
+) -> anyhow::Result<()> {
+    let job = proof.job();
+    let runtimes = Runtimes::in_state(&session.state);
+    let Some(runtime) = runtimes.of_job(job)? else { return Ok(()) };
+    if Digest::of(&runtime.step_args()) == job.args {
+        settings.args = runtime.step_args().into();
+    } else if Digest::of(&settings.args) != job.args {
+        let mut given = given.clone();
+        runtime.script_args(&job.world.output).rev().for_each(|arg| given.prepend_arg(arg));
+        settings.args = given.joined().into();
+    }
+    let names = &mut Arc::make_mut(&mut settings.world).asset_names;
+    for (name, digest) in job.world.asset_names.iter().zip(&job.assets) {
+        let asset = match name.as_str() {
+            _ if names.contains(name) => None,
+            ROOT_TREE => Some(runtimes.root_of(&runtime)?),
+            SCRIPT_ASSET => session.proof_parts().text_of_anyone(digest).map(Asset::new),
+            _ => None,
+        };
+        names.extend(asset.is_some().then(|| name.clone()));
+        settings.assets.extend(asset);
+    }
+    Ok(())
 }
 
 /// Adds the files of a model as `node infer` names them. Earlier releases passed fewer files, so
@@ -156,7 +221,7 @@ fn is_output(file: &Path, proof: &SliceProof) -> bool {
 }
 
 /// Returns the given guest, or else the guest that the proof names, if it is available.
-fn claimed_guest(
+pub fn claimed_guest(
     job: &JobArgs,
     proof: &SliceProof,
     reader: &GuestReader,
@@ -171,6 +236,14 @@ fn claimed_guest(
 /// Returns the guest that a proof names, if this node has it.
 pub fn stored_guest(proof: &SliceProof, reader: &GuestReader) -> anyhow::Result<MeteredModule> {
     reader.of_job(proof.job()).map_err(|error| match error {
+        GuestError::Stored(StoredError::NotFound(_))
+            if let Some(KnownProgram { name, .. }) =
+                KnownProgram::of_digest(&proof.job().module) =>
+        {
+            anyhow::anyhow!(
+                "the program of this proof is not here; `node module get {name}` fetches it"
+            )
+        }
         GuestError::Stored(StoredError::NotFound(key)) => anyhow::anyhow!(
             "the program of this proof, {key}, is not here. The node that ran it writes it to \
                 a file: `node module export {key} program.wasm`. Then add --module program.wasm"

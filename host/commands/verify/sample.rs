@@ -67,6 +67,7 @@ impl ProofSampling for SampleArgs {
             model: self.model.clone(),
             // The check of a completion in one pass does not count the gas.
             answer: None,
+            python: None,
             engines: None,
             parts: None,
             sample: self.sample,

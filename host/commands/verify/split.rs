@@ -35,8 +35,12 @@ pub(super) fn check(
     let ProofChecker { args, session, reader, .. } = checker;
     ensure!(!inputs.is_empty(), "name the input of `{}` after it", proof_file.display());
     ensure!(
-        args.parts.is_none() && args.answer.is_none() && args.model.is_none(),
-        "--segments, --answer and --model do not apply to a job of many parts; see --sample"
+        args.parts.is_none()
+            && args.answer.is_none()
+            && args.model.is_none()
+            && args.python.is_none(),
+        "--segments, --answer, --model and --python do not apply to a job of many parts; see \
+        --sample"
     );
     let proof = SplitProof::read(proof_file)
         .with_context(|| format!("cannot read proof `{}`", proof_file.display()))?;
@@ -47,7 +51,7 @@ pub(super) fn check(
         session,
         given: &args.job.inputs,
         modules: modules.collect::<Result<_, _>>()?,
-        engines: args.engines.as_ref().map_or(&[EngineKind::Cranelift], |given| &given.own),
+        engines: args.own_engines(),
         v8: args.engines.as_ref().is_some_and(|given| given.v8),
         on_refuted: None,
     };
@@ -80,7 +84,7 @@ pub struct SplitCheck<'a> {
     pub given: &'a JobInputArgs,
     /// The modules of the command line, each of which must be that of a step.
     pub modules: Vec<MeteredModule>,
-    pub engines: &'a [EngineKind],
+    pub engines: Option<&'a [EngineKind]>,
     pub v8: bool,
     /// Gets each step whose proof is false. The check then goes on as if it agreed.
     pub on_refuted: Option<&'a RefutedJobHandler<'a>>,
@@ -89,6 +93,7 @@ pub struct SplitCheck<'a> {
 /// The guest and the inputs of one step, for any slice.
 struct CheckedStep {
     guest: NamedGuest,
+    engines: Vec<EngineKind>,
     /// The module for V8, if that runs it too.
     wasm: Option<Vec<u8>>,
     inputs: JobInputs,
@@ -139,12 +144,12 @@ impl SplitCheck<'_> {
         let reduce_args = self.given.with_args(Vec::new());
         let reduce = proof.reduce.as_ref().map(|it| self.step(proof, it, &reduce_args, proof_file));
         let reduce = proof.reduce.as_ref().zip(reduce.transpose()?);
-        let Self { engines, on_refuted, .. } = *self;
+        let on_refuted = self.on_refuted;
         let verifier = guest::verifier(self.session);
         let rerun = |name: &str, step: &CheckedStep, proof: &SliceProof, slice: &Path| {
             let slice = SliceSource::File(slice.to_owned());
             let inputs = JobInputs { slice, ..step.inputs.clone() };
-            let verdict = verify::recheck(&verifier, proof, &step.guest, &inputs, engines);
+            let verdict = verify::recheck(&verifier, proof, &step.guest, &inputs, &step.engines);
             let verdict = match (verdict, &step.wasm) {
                 (Verdict::Agree, Some(wasm)) => engines::recheck_in_v8(proof, wasm, &inputs)?,
                 (verdict, _) => verdict,
@@ -214,6 +219,7 @@ impl SplitCheck<'_> {
         settings.assets = job.assets.iter().enumerate().map(asset).collect::<Result<_, _>>()?;
         Arc::make_mut(&mut settings.world).asset_names.clone_from(&job.world.asset_names);
         let wasm = self.v8.then(|| module.admitted.wasm().to_vec());
-        Ok(CheckedStep { guest: NamedGuest::new(&*job.workload, module), wasm, inputs })
+        let engines = engines::for_proof(self.engines, Some(&module)).to_vec();
+        Ok(CheckedStep { guest: NamedGuest::new(&*job.workload, module), engines, wasm, inputs })
     }
 }

@@ -32,14 +32,14 @@ pub struct WorldChoice {
     seed: Option<u64>,
     /// Name of the slice in a WASI program's directory /in [default: `slice`]
     #[arg(help_heading = WORLD_HEADING, long, value_name = "NAME", value_parser = parse_name)]
-    input_name: Option<String>,
+    pub input_name: Option<String>,
     /// Which bytes of a WASI program are the output: `stdout`, `file:NAME` for a file in /out,
     /// `file:/PATH` for another, or `tree` for all of /out, over HTTP as a tar archive [default:
     /// `stdout`]
     #[arg(help_heading = WORLD_HEADING, long = "output-from", alias = "output")]
     #[arg(value_name = "SOURCE")]
     #[param(value_type = Option<String>)]
-    output: Option<OutputSource>,
+    pub output: Option<OutputSource>,
 }
 
 impl WorldChoice {

@@ -1,6 +1,6 @@
 //! Parts of jobs that proofs name by their digests alone. The node keeps them for verifiers:
-//! arguments, environments, prompts with their completions, and the built-in modules, which change
-//! between releases.
+//! arguments, environments, scripts, prompts with their completions, and the built-in modules,
+//! which change between releases.
 //!
 //! The owner's texts are in `owner/`, and those of a token in `tokens/NAME/`. Each of these folders
 //! has its own limit, so a tenant evicts only its own texts. Earlier releases kept the texts of all
@@ -19,7 +19,7 @@ use crate::base::private_file;
 use crate::digest::Digest;
 use crate::job::{JobSpec, Tenant, built_in};
 use crate::proof::Job;
-use crate::sandbox::LimitName;
+use crate::sandbox::{LimitName, SCRIPT_ASSET};
 use crate::storage::Reserve;
 
 /// Most texts that are kept for a tenant, and their longest.
@@ -70,6 +70,10 @@ impl ProofParts {
     pub fn keep(&self, tenant: &Tenant, spec: &JobSpec, job: &Job) {
         self.keep_text(tenant, &job.args, &spec.settings.args);
         self.keep_text(tenant, &job.world.environment, &spec.settings.world.environment);
+        let mut assets = spec.settings.world.asset_names.iter().zip(&spec.settings.assets);
+        if let Some((_, script)) = assets.find(|(name, _)| *name == SCRIPT_ASSET) {
+            self.keep_text(tenant, &script.digest(), script.bytes());
+        }
         if let Some(module) = built_in(&job.module) {
             let _ = self.modules.keep(&job.module, module.gzip(), self.reserve.as_ref());
         }

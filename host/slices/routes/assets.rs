@@ -55,7 +55,8 @@ pub async fn add(
     get, path = "/v1/assets/{digest}", operation_id = "findAsset",
     params(("digest" = DigestSchema, Path, description = "BLAKE3 digest of the asset.")),
     responses(
-        (status = 204, description = "The token has sent the asset, or a stored model has it."),
+        (status = 204, description = "The token has sent the asset, or a stored model or \
+            runtime has it."),
         (status = 404, description = "The asset must be sent first."),
         (status = 422, description = "The path is not a digest."),
     ),

@@ -57,7 +57,7 @@ impl HostState {
             Content::Output => self.output.len() as u64,
             Content::Asset(index) => {
                 let index = *index;
-                self.assets.get(index).map_or(0, |asset| asset.bytes().len() as u64)
+                self.asset_len(index).unwrap_or(0)
             }
         }
     }

@@ -215,6 +215,27 @@ fn initialize_runs_again_if_it_reads_the_slice() {
 }
 
 #[test]
+fn scripts_share_a_snapshot_that_has_not_seen_one() {
+    let read =
+        "(drop (call $asset_read (i32.const 0) (i32.const 200) (i64.const 0) (i32.const 8)))";
+    let status = "(i64.store (i32.const 400) (i64.const 0x5f2f737465737361))
+        (i64.store (i32.const 408) (i64.const 0x5f5f6e69616d5f))
+        (drop (call $path_filestat_get
+          (i32.const 3) (i32.const 0) (i32.const 400) (i32.const 15) (i32.const 200)))";
+    for (name, initialize, expected) in
+        [("__main__", "", 2), ("__main__", read, 0), ("__main__", status, 0), ("other", "", 0)]
+    {
+        let (_, restored) = compare(initialize, read, |run| {
+            let bytes = run.input.len();
+            run.assets = [Asset::new(noise(bytes, bytes as usize))].into();
+            let asset_names = vec![name.to_owned()];
+            run.world.settings = WorldSettings { asset_names, ..WorldSettings::default() }.into();
+        });
+        assert_eq!(restored, expected, "{name}: {initialize}");
+    }
+}
+
+#[test]
 fn the_log_says_why_no_snapshot_was_taken() {
     let lab = Lab::new(NODE, Isolation::Tenant);
     let set = "(table.set (i32.const 0) (table.get (i32.const 1)))";

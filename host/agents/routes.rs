@@ -1,0 +1,279 @@
+//! `/mcp`, the files of its sessions, and the records of runtimes.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{Path, Request, State};
+use axum::http::StatusCode;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::{get, post, put};
+use axum::{Json, Router};
+use rmcp::transport::streamable_http_server::session::never::NeverSessionManager;
+use rmcp::transport::{StreamableHttpServerConfig, StreamableHttpService};
+use serde::Deserialize;
+use utoipa::{IntoParams, OpenApi};
+
+use crate::hosted::{HostedSession, HostedSessions, of_disk};
+use crate::mcp::{ComponentTool, MESSAGE_BYTES_MAX, ToolServer};
+use crate::python_data;
+use crate::runtimes::{Runtimes, StoredRuntime};
+use crate::step::FILES_BYTES_MAX;
+use compute_interface::access::Permission;
+use compute_interface::auth::Caller;
+use compute_interface::client::NodeClient;
+use compute_interface::log::Routes as _;
+use compute_interface::problem::HttpProblem;
+use compute_interface::query::Parameters;
+use compute_interface::schema::{BinarySchema, NameSchema};
+use compute_interface::spool::BodySpool;
+use compute_sandbox::{ArchiveWriter, Priority};
+use compute_slices::batch::BatchRunner;
+use compute_slices::job::LimitsChoice;
+use compute_slices::modules::{ModuleKey, ModuleName};
+use compute_slices::service::SliceService;
+
+/// Most components that one request names as tools. Each is read from the disk.
+const COMPONENTS_MAX: usize = 16;
+
+/// The routes for agents. Their description is its `OpenApi`.
+#[derive(Clone, OpenApi)]
+#[openapi(paths(runtime, download, remove, upload))]
+pub struct AgentService {
+    slices: SliceService,
+    runtimes: Arc<Runtimes>,
+    sessions: Arc<HostedSessions>,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct McpQuery {
+    /// The token's session whose files `run_python` has; by default `default`.
+    #[param(value_type = Option<NameSchema>)]
+    session: Option<String>,
+    /// The runtime of `run_python`; by default `python-data`.
+    #[param(value_type = Option<NameSchema>)]
+    runtime: Option<String>,
+    /// A stored component whose functions are tools too; may be repeated.
+    #[serde(default)]
+    #[param(style = Form, explode, required = false)]
+    tool: Vec<String>,
+}
+
+impl AgentService {
+    pub fn new(slices: SliceService, runtimes: Arc<Runtimes>) -> Self {
+        Self { slices, runtimes, sessions: Arc::default() }
+    }
+
+    pub fn routes(self) -> Router {
+        Router::new()
+            .at("/mcp", post(mcp))
+            .at("/v1/runtimes/{runtime}", get(runtime))
+            .at("/v1/sessions/{session}", get(download).delete(remove))
+            .at("/v1/sessions/{session}/files/{file}", put(upload))
+            .with_state(self)
+    }
+
+    /// Calls `work`, which may wait for the disk, for a caller with the permission `run`.
+    async fn on_disk<T: Send + 'static>(
+        &self,
+        caller: &Caller,
+        work: impl FnOnce(&Self, &Caller) -> Result<T, HttpProblem> + Send + 'static,
+    ) -> Result<T, HttpProblem> {
+        caller.require(Permission::Run)?;
+        let service = self.clone();
+        let sender = caller.clone();
+        self.slices.pools.on_disk(&caller.tenant, move || work(&service, &sender)).await?
+    }
+
+    fn runtime(&self, name: &str) -> Result<StoredRuntime, HttpProblem> {
+        let name = parse_name(name)?;
+        let found = self.runtimes.get(&name).map_err(of_disk)?;
+        found.ok_or_else(|| HttpProblem::new(404, "no_such_runtime", Runtimes::missing(&name)))
+    }
+
+    fn open(&self, caller: &Caller, name: &str) -> Result<Arc<HostedSession>, HttpProblem> {
+        let key = (caller.tenant.clone(), parse_name(name)?.to_string());
+        self.sessions.open(key, &self.slices.pools)
+    }
+
+    fn server(&self, caller: &Caller, query: &McpQuery) -> Result<ToolServer, HttpProblem> {
+        if query.tool.len() > COMPONENTS_MAX {
+            return Err(HttpProblem::malformed(format!("`tool` may occur {COMPONENTS_MAX} times")));
+        }
+        let mut components = Vec::new();
+        for name in &query.tool {
+            let key =
+                name.parse::<ModuleKey>().map_err(|it| HttpProblem::malformed(it.to_string()))?;
+            let modules = self.slices.modules_of(caller)?;
+            let digest = modules.find(&key)?;
+            let tools = ComponentTool::all_of(name, digest, &modules.stored.read(&digest)?);
+            components.extend(tools.map_err(|error| HttpProblem::malformed(format!("{error:#}")))?);
+        }
+        let SliceService { runner, stored_assets, defaults, .. } = self.slices.clone();
+        let tenant = caller.tenant.clone();
+        let node =
+            BatchRunner { runner, stored_assets, defaults, tenant, priority: Priority::Background };
+        let server =
+            ToolServer::new(NodeClient::InProcess(node), LimitsChoice::default(), components);
+        let runtime = match self.runtime(query.runtime.as_deref().unwrap_or(python_data::NAME)) {
+            Err(_) if query.runtime.is_none() && !query.tool.is_empty() => return Ok(server),
+            runtime => runtime?,
+        };
+        let hosted = self.open(caller, query.session.as_deref().unwrap_or("default"))?;
+        let server = server.with_python(hosted.session.clone(), &self.runtimes, &runtime);
+        Ok(server.preparing(move || hosted.reserve(0)))
+    }
+}
+
+fn parse_name(text: &str) -> Result<ModuleName, HttpProblem> {
+    text.parse().map_err(|error| HttpProblem::malformed(format!("{error}")))
+}
+
+fn no_session() -> HttpProblem {
+    HttpProblem::new(404, "no_such_session", "this token has no session with this name")
+}
+
+/// Serves the Model Context Protocol as Streamable HTTP, with the tool `run_python`. The
+/// protocol has its own specification, so OpenAPI does not describe it.
+async fn mcp(
+    State(service): State<AgentService>,
+    caller: Caller,
+    Parameters(query): Parameters<McpQuery>,
+    request: Request,
+) -> Result<Response, HttpProblem> {
+    let server = service.on_disk(&caller, move |it, caller| it.server(caller, &query)).await?;
+    let pools = &service.slices.pools;
+    let _run = pools.runs.reserve(&caller.tenant, 1)?;
+    let mut memory = pools.memory_of(&caller.tenant)?;
+    let (head, body) = request.into_parts();
+    let spool = BodySpool { pools, owner: &caller.tenant, bytes_max: MESSAGE_BYTES_MAX as u64 };
+    let body = spool.collect(Request::from_parts(head.clone(), body), &mut memory).await?;
+    // Each request stands alone, and is paid before its response. The node checks host names itself.
+    let config = StreamableHttpServerConfig::default()
+        .with_legacy_session_mode(false)
+        .with_json_response(true)
+        .with_max_request_body_bytes(MESSAGE_BYTES_MAX)
+        .disable_allowed_hosts();
+    let _cancel = config.cancellation_token.clone().drop_guard();
+    let server = server.for_current_order();
+    let manager = Arc::new(NeverSessionManager::default());
+    let transport = StreamableHttpService::new(move || Ok(server.clone()), manager, config);
+    Ok(transport.handle(Request::from_parts(head, Body::from(body))).await.into_response())
+}
+
+/// Shows a runtime. A job can name its root tree in a part `asset_digest`.
+#[utoipa::path(
+    get, path = "/v1/runtimes/{runtime}", operation_id = "showRuntime", tag = "agents",
+    params(("runtime" = NameSchema, Path, description = "Name of the runtime.")),
+    responses(
+        (status = 200, body = StoredRuntime, description = "The record of the runtime."),
+        (status = 404, description = "No runtime has this name."),
+        (status = 422, description = "The path is not a name."),
+    ),
+)]
+async fn runtime(
+    State(service): State<AgentService>,
+    caller: Caller,
+    Path(name): Path<String>,
+) -> Result<Json<StoredRuntime>, HttpProblem> {
+    service.on_disk(&caller, move |it, _| it.runtime(&name).map(Json)).await
+}
+
+/// Returns the files and the proofs of a session as a tar archive, for `node verify`.
+#[utoipa::path(
+    get, path = "/v1/sessions/{session}", operation_id = "downloadSession", tag = "agents",
+    params(("session" = NameSchema, Path, description = "Name of the session.")),
+    responses(
+        (status = 200, description = "The archive.", content((BinarySchema = "application/x-tar"))),
+        (status = 404, description = "The token has no such session."),
+        (status = 413, description = "The session is larger than one token may hold in memory."),
+    ),
+)]
+async fn download(
+    State(service): State<AgentService>,
+    caller: Caller,
+    Path(name): Path<String>,
+) -> Result<Response, HttpProblem> {
+    caller.require(Permission::Run)?;
+    let hosted = service.sessions.find(&(caller.tenant.clone(), name)).ok_or_else(no_session)?;
+    let _idle = hosted.session.lock().await;
+    let pack = move |service: &AgentService, caller: &Caller| {
+        let entries = hosted.entries().map_err(of_disk)?;
+        let mut memory = service.slices.pools.memory_of(&caller.tenant)?;
+        memory.hold(entries.iter().map(|(_, metadata)| metadata.len() as usize).sum())?;
+        let mut archive = ArchiveWriter::new(Vec::new(), service.slices.now_ms() / 1_000);
+        for (path, metadata) in entries {
+            let name = path.as_os_str().as_encoded_bytes();
+            let added = match metadata.is_dir() {
+                true => archive.directory(name),
+                false => {
+                    std::fs::read(hosted.path().join(&path)).and_then(|it| archive.file(name, &it))
+                }
+            };
+            added.map_err(of_disk)?;
+        }
+        archive.end().map_err(of_disk)?;
+        Ok(std::mem::take(archive.destination()))
+    };
+    Ok(([(CONTENT_TYPE, "application/x-tar")], service.on_disk(&caller, pack).await?)
+        .into_response())
+}
+
+/// Removes a session with its files.
+#[utoipa::path(
+    delete, path = "/v1/sessions/{session}", operation_id = "removeSession", tag = "agents",
+    params(("session" = NameSchema, Path, description = "Name of the session.")),
+    responses(
+        (status = 204, description = "The session is removed."),
+        (status = 404, description = "The token has no such session."),
+    ),
+)]
+async fn remove(
+    State(service): State<AgentService>,
+    caller: Caller,
+    Path(name): Path<String>,
+) -> Result<StatusCode, HttpProblem> {
+    let remove = move |it: &AgentService, caller: &Caller| {
+        let removed = it.sessions.remove(&(caller.tenant.clone(), name));
+        removed.map(|_| StatusCode::NO_CONTENT).ok_or_else(no_session)
+    };
+    service.on_disk(&caller, remove).await
+}
+
+/// Puts a file into a session, which is created if needed.
+#[utoipa::path(
+    put, path = "/v1/sessions/{session}/files/{file}", operation_id = "putSessionFile",
+    tag = "agents",
+    params(
+        ("session" = NameSchema, Path, description = "Name of the session."),
+        ("file" = String, Path, description = "Name of the file, without a dot at its start."),
+    ),
+    request_body(content((BinarySchema = "application/octet-stream"))),
+    responses(
+        (status = 204, description = "The session has the file."),
+        (status = 413, description = "The file exceeds a limit of the session or the token."),
+        (status = 422, description = "A name is invalid."),
+    ),
+)]
+async fn upload(
+    State(service): State<AgentService>,
+    caller: Caller,
+    Path((name, file)): Path<(String, String)>,
+    request: Request,
+) -> Result<StatusCode, HttpProblem> {
+    let hosted = service.on_disk(&caller, move |it, caller| it.open(caller, &name)).await?;
+    let pools = &service.slices.pools;
+    let mut memory = pools.memory_of(&caller.tenant)?;
+    let spool = BodySpool { pools, owner: &caller.tenant, bytes_max: FILES_BYTES_MAX };
+    let content = spool.collect(request, &mut memory).await?;
+    let state = hosted.session.lock().await;
+    let write = move |_: &AgentService, _: &Caller| {
+        hosted
+            .reserve(content.len() as u64)
+            .map_err(|it| HttpProblem::new(413, "too_large", it.to_string()))?;
+        let written = state.workspace.write(&file, &content);
+        written.map_err(|error| HttpProblem::malformed(format!("cannot write the file: {error}")))
+    };
+    service.on_disk(&caller, write).await.map(|_| StatusCode::NO_CONTENT)
+}

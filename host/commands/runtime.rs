@@ -1,0 +1,120 @@
+//! `node runtime`.
+
+use std::path::PathBuf;
+
+use anyhow::Context as _;
+use clap::{Args, Subcommand};
+use serde_json::json;
+
+use super::{ExitStatus, guest, print_one};
+use compute_agents::packages::PackageTree;
+use compute_agents::{Runtimes, StoredRuntime};
+use compute_base::digest::Digest;
+use compute_batch::{Session, files, tree};
+use compute_slices::job::COPIED_BYTES_MAX;
+use compute_slices::modules::{ModuleKey, ModuleName};
+
+#[derive(Subcommand)]
+pub enum RuntimeCommand {
+    /// Store a runtime: another one with more packages, or a module with a root tree
+    Add(RuntimeArgs),
+    /// Print a line for each runtime: the digests of its module and its tree, and its name
+    List,
+    /// Remove a runtime and its tree; its module stays
+    Remove { name: ModuleName },
+}
+
+#[derive(Args)]
+pub struct RuntimeArgs {
+    /// Name of the runtime; one with this name is replaced
+    name: ModuleName,
+    /// The stored runtime to begin with
+    #[arg(long, value_name = "RUNTIME", required_unless_present = "module")]
+    #[arg(conflicts_with_all = ["module", "root", "args"])]
+    from: Option<ModuleName>,
+    /// The stored module of the interpreter
+    #[arg(long, value_name = "NAME|DIGEST", requires = "root")]
+    module: Option<ModuleKey>,
+    /// The files of the interpreter: a directory or a tar archive
+    #[arg(long, value_name = "DIR|TAR")]
+    root: Option<PathBuf>,
+    /// An argument with which each job begins; may be repeated
+    #[arg(long = "arg", value_name = "TEXT", allow_hyphen_values = true)]
+    args: Vec<String>,
+    /// Wheels of pure Python to install in /site
+    #[arg(long = "wheel", value_name = "FILE", num_args = 1..)]
+    wheels: Vec<PathBuf>,
+}
+
+pub const RUNTIME_EXAMPLES: &str = "\
+Examples:
+  node module get python-data
+  node runtime add mine --from python-data --wheel wheels/*.whl
+  node runtime add plain --module python --root driver/ --arg /runtime/main.py
+  node run --python report.py --runtime mine sales.csv --out report";
+
+pub fn main(command: RuntimeCommand, json: bool, session: &Session) -> anyhow::Result<ExitStatus> {
+    let runtimes = Runtimes::in_state(&session.state);
+    let print = |name: &ModuleName, runtime: &StoredRuntime| {
+        let StoredRuntime { module, root, args, packages } = runtime;
+        let object = json!({ "name": name, "module": module, "root": root, "args": args, "packages": packages });
+        print_one(json, &object, &format!("{module}  {root}  {name}"))
+    };
+    match command {
+        RuntimeCommand::Add(args) => print(&args.name, &add(&args, &runtimes, session)?),
+        RuntimeCommand::Remove { name } => print(&name, &runtimes.remove(&name)?),
+        RuntimeCommand::List => {
+            runtimes
+                .list()?
+                .iter()
+                .try_for_each(|(name, runtime)| print(name, runtime).map(drop))?;
+            Ok(ExitStatus::Done)
+        }
+    }
+}
+
+fn add(
+    args: &RuntimeArgs,
+    runtimes: &Runtimes,
+    session: &Session,
+) -> anyhow::Result<StoredRuntime> {
+    let (mut runtime, mut root) = base(args, runtimes, session)?;
+    let mut tree = PackageTree::of(&root).context("cannot read the root tree")?;
+    for path in &args.wheels {
+        let wheel = files::read_up_to(path, COPIED_BYTES_MAX).map_err(anyhow::Error::from);
+        let package = wheel.and_then(|wheel| tree.add(&wheel));
+        runtime.packages.push(package.with_context(|| format!("cannot add `{}`", path.display()))?);
+    }
+    if !args.wheels.is_empty() {
+        root = tree.finish()?;
+    }
+    runtime.root = Digest::of(&root);
+    session.node.create()?.check(root.len() as u64)?;
+    runtimes.add(&args.name, &runtime, &root).context("cannot store the runtime")?;
+    Ok(runtime)
+}
+
+/// Returns the runtime without the wheels, and its root tree.
+fn base(
+    args: &RuntimeArgs,
+    runtimes: &Runtimes,
+    session: &Session,
+) -> anyhow::Result<(StoredRuntime, Vec<u8>)> {
+    if let Some(from) = &args.from {
+        let runtime = runtimes.find(from)?;
+        let root = runtimes.root_of(&runtime)?.bytes().to_vec();
+        return Ok((runtime, root));
+    }
+    let (module, root) =
+        args.module.as_ref().zip(args.root.as_ref()).context("clap requires both")?;
+    let stored = session.node.modules()?;
+    let module = stored.find(module).map_err(|error| guest::not_found(error, &stored))?;
+    let root = tree::read(root, None)?.into_bytes();
+    let runtime = StoredRuntime {
+        module,
+        root: Digest::of(&root),
+        args: args.args.clone(),
+        packages: Vec::new(),
+    };
+    Ok((runtime, root))
+}

@@ -1,0 +1,154 @@
+"""Python for agents: a session is a chain of proofs, and its state is a set of files."""
+
+from __future__ import annotations
+
+import io
+import json
+import tarfile
+import time
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from decimal import Decimal
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote
+
+from .checking import check
+from .connection import Connection
+from .errors import ComputeError
+from .job import Job
+from .proof import InvalidProof, claim_digest, digest, read_proof
+from .run import Result, run_slice
+from .sources import FileName, Source, opener
+
+IMAGES = (".png", ".jpg", ".jpeg")
+
+
+@dataclass(frozen=True)
+class PythonResult:
+    """The result of one call."""
+
+    stdout: str
+    """All that the code printed, its last value, and a traceback."""
+    failed: bool
+    """Whether the code raised an exception, or ended at a limit."""
+    proof_id: str
+    """The digest of the proof's claim, which the next step names."""
+    images: list[bytes] = field(repr=False)
+    """The figures, and the images among the new files."""
+    files: dict[str, bytes] = field(repr=False)
+    """The new and the changed files."""
+    proof: bytes = field(repr=False)
+    cost: Decimal | None = field(repr=False)
+
+
+class Session:
+    """Calls that share files. The node keeps nothing of them but proofs."""
+
+    files: dict[str, bytes]
+    """The files of the next call, which you may change. The path of a directory ends in `/`."""
+
+    def __init__(
+        self, connection: Connection, runtime: str, files: Mapping[str, Source], job: Job
+    ) -> None:
+        if taken := {"args", "assets", "output", "id"} & set(job):
+            raise TypeError(f"`{min(taken)}` is not an option of a session")
+        self.files = {path: b"".join(opener(file)().pieces) for path, file in files.items()}
+        self._connection = connection
+        record = connection.read("GET", f"/v1/runtimes/{quote(runtime, safe='')}")
+        self._runtime = json.loads(record)
+        self._job: Job = {**job, "args": self._runtime["args"], "output": "tree"}
+        self._journal: dict[str, bytes] = {}
+        self._steps = 0
+        self._previous: str | None = None
+
+    def run_python(self, code: str) -> PythonResult:
+        """Runs code on the files. Raises `InvalidProof` if the proof is not that of this call."""
+        if hidden := [path for path in self.files if not is_visible(path)]:
+            raise ValueError(f"`{hidden[0]}` must be a relative path without hidden names")
+        files = sorted({**directories_of(self.files), **self.files}.items())
+        listed: list[dict[str, Any]] = [
+            {"path": path, "bytes": len(data), "blake3": digest(data).hex()} for path, data in files
+        ]
+        now = time.time_ns() // 1_000_000
+        head = {"version": 1, "previous": self._previous, "time_unix_ms": now, "code": code}
+        line = json.dumps({**head, "files": listed}).encode() + b"\n"
+        result = self._run(b"".join([line, *(data for _, data in files)]))
+
+        self._steps += 1
+        self._previous = claim_digest(read_proof(result.proof))
+        for extension, data in ("json", line), ("output", result.output), ("proof", result.proof):
+            self._journal[f"{self._steps:06}.{extension}"] = data
+        for entry, (_, data) in zip(listed, files):
+            self._journal[f"files/{entry['blake3']}"] = data
+        return self._apply(result, self._previous)
+
+    def _run(self, slice: bytes) -> Result:
+        module, root = self._runtime["module"], self._runtime["root"]
+        result = run_slice(self._connection, module, slice, None, False, self._job, root)
+        checked = check(result.proof, input=slice)
+        job = checked.fields["job"]
+        args = digest("\0".join(self._runtime["args"]).encode()).hex()
+        is_job = (job["module"], job["assets"], job["args"]) == (module, [root], args)
+        is_output = digest(result.output).hex() == checked.fields["output"]["blake3"]
+        if not (checked and is_job and is_output and checked.outcome == result.outcome):
+            raise InvalidProof("the node's response is not the result of this call")
+        return result
+
+    def _apply(self, result: Result, proof_id: str) -> PythonResult:
+        parts = read_tree(result.output) if result.outcome == "done" else {}
+        if "result.json" not in parts:
+            stdout = f"{result.log}[no file was changed: the run ended with `{result.outcome}`]\n"
+            return PythonResult(stdout, True, proof_id, [], {}, result.proof, result.cost)
+        end = json.loads(parts["result.json"])
+        stdout = parts.get("stdout", b"").decode(errors="replace")
+        changed = below(parts, "files/")
+        for path in [path for path in changed if not is_visible(path)]:
+            stdout += f"[`{path}` is not kept, because a name begins with a dot]\n"
+            del changed[path]
+        for path in end["removed"]:
+            self.files.pop(path, None)
+        self.files.update(changed)
+        images = list(below(parts, "figures/").values())
+        images += [data for path, data in changed.items() if path.lower().endswith(IMAGES)]
+        files = {path: data for path, data in changed.items() if not path.endswith("/")}
+        failed = bool(end["failed"])
+        return PythonResult(stdout, failed, proof_id, images, files, result.proof, result.cost)
+
+    def save(self, directory: FileName) -> None:
+        """Writes the files and the proofs to a new directory, for `node verify DIRECTORY`."""
+        Path(directory).mkdir(parents=True)
+        journal = {**self._journal, "last": b"%d\n" % self._steps}
+        files = {path: data for path, data in self.files.items() if is_visible(path)}
+        files.update({f".session/{name}": data for name, data in journal.items()})
+        for path, data in files.items():
+            target = Path(directory, path)
+            (target if path.endswith("/") else target.parent).mkdir(parents=True, exist_ok=True)
+            if not path.endswith("/"):
+                target.write_bytes(data)
+
+
+def is_visible(path: str) -> bool:
+    return all(name and not name.startswith(".") for name in path.removesuffix("/").split("/"))
+
+
+def directories_of(files: Mapping[str, bytes]) -> dict[str, bytes]:
+    return {f"{parent}/": b"" for path in files for parent in Path(path).parents if parent.name}
+
+
+def below(parts: Mapping[str, bytes], top: str) -> dict[str, bytes]:
+    inside = {path: data for path, data in parts.items() if path.startswith(top) and path != top}
+    return {path.removeprefix(top): data for path, data in inside.items()}
+
+
+def read_tree(archive: bytes) -> dict[str, bytes]:
+    """Returns the files and directories of an output."""
+    parts = {}
+    try:
+        with tarfile.open(fileobj=io.BytesIO(archive), mode="r:") as tree:
+            for entry in tree:
+                content = archive[entry.offset_data : entry.offset_data + entry.size]
+                parts[f"{entry.name}/" if entry.isdir() else entry.name] = content
+    except tarfile.TarError as error:
+        raise ComputeError(f"the node's output is damaged: {error}") from error
+    return parts

@@ -1,0 +1,76 @@
+"""`run --python` with a runtime, and `node runtime`."""
+
+import json
+import shutil
+import zipfile
+
+from harness import ROOT, Node
+
+
+def check(node: Node) -> None:
+    for each in without_input, other_machine, split_and_reduce, wheels, plain_python:
+        each(node)
+        print(f"passed: {each.__name__}", flush=True)
+
+
+def without_input(node: Node) -> None:
+    script = "import sys, matplotlib.pyplot as plt\nplt.plot([1])\nplt.show()\nprint(sys.argv[1:])"
+    (node.work / "alone.py").write_text(script)
+    node.output("run", "--python", "alone.py", "--arg", "x", "--out", "out")
+    assert (node.work / "out/alone.py.output/stdout.txt").read_text() == "['x']\n"
+    assert (node.work / "out/alone.py.output/figure-1.png").is_file()
+    # This script runs from the snapshot of the first, and `verify` uses none.
+    (node.work / "other.py").write_text("import sys\nprint(sys.argv[1:] * 2)")
+    node.output("run", "--python", "other.py", "--arg", "x", "--out", "out")
+    assert (node.work / "out/other.py.output/stdout.txt").read_text() == "['x', 'x']\n"
+    assert node.output("verify", "out/other.py.proof") == "agree\n"
+    (node.work / "wrong.py").write_text("def f():\n    1 / 0\nf()")
+    failed = node.run("run", "--python", "wrong.py", "--arg", "x")
+    assert failed.returncode == 1 and "1 / 0" in failed.stderr and "node_driver" not in failed.stderr, failed
+
+
+def other_machine(node: Node) -> None:
+    """A node that has not run the job has neither its script nor its arguments."""
+    shutil.rmtree(node.data / "state/parts")
+    proof = ["verify", "report/sales.csv.proof", "sales.csv"]
+    assert "--python" in node.run(*proof).stdout
+    assert node.run(*proof, "--python", "alone.py").stdout.startswith("not comparable")
+    assert node.output(*proof, "--python", "report.py") == "agree\n"
+
+
+def split_and_reduce(node: Node) -> None:
+    (node.work / "map.py").write_text("import sys, pandas\nprint(pandas.read_csv(sys.stdin).revenue.sum())")
+    (node.work / "sum.py").write_text("import sys, numpy\nprint(int(numpy.loadtxt(sys.stdin).sum()))")
+    line = node.output("run", "--python=map.py", "--split=150", "--reduce=sum.py", "sales.csv", "--out=parts", "--json")
+    assert json.loads(line)["parts"] == 2 and (node.work / "parts/sales.csv.output").read_text() == "1268\n"
+    assert node.output("verify", "parts/sales.csv.proof", "sales.csv", "--sample", "1").startswith("agree")
+
+
+def wheels(node: Node) -> None:
+    for name, file in ("pure", "pure/__init__.py"), ("native", "native/_fast.cpython-311-x86_64-linux-gnu.so"):
+        with zipfile.ZipFile(node.work / f"{name}.whl", "w", zipfile.ZIP_DEFLATED) as wheel:
+            wheel.writestr(file, "ANSWER = 42")
+            wheel.writestr(f"{name}-1.0.dist-info/WHEEL", "")
+    for file, reason in ("native.whl", "native code"), ("sales.csv", "no zip archive"):
+        refused = node.run("runtime", "add", "mine", "--from", "python-data", "--wheel", file)
+        assert refused.returncode == 2 and reason in refused.stderr, refused
+    node.output("runtime", "add", "mine", "--from", "python-data", "--wheel", "pure.whl")
+    (node.work / "uses.py").write_text("import pure\nprint(pure.ANSWER, open('sales.csv').readline(), end='')")
+    node.output("run", "--python", "uses.py", "--runtime", "mine", "--output-from", "stdout", "--out", ".", "sales.csv")
+    assert (node.work / "sales.csv.output").read_text() == "42 month,region,revenue\n"
+    node.output("runtime", "remove", "mine")
+    assert len(list((node.data / "state/runtimes").iterdir())) == 2
+
+
+def plain_python(node: Node) -> None:
+    """`python` keeps the scripts that it can run, and is a runtime with the driver."""
+    plain = node.output("module", "get", "python").split()[0]
+    (node.work / "hidden.py").write_text("__import__('numpy')")
+    failed = node.run("run", "--python", "hidden.py", "--json")
+    assert json.loads(failed.stdout)["job"]["module"] == plain
+    assert "--runtime python-data" in node.run("run", "--python", "hidden.py").stderr
+    assert json.loads(node.output("run", "--python=alone.py", "--arg=x", "--json"))["job"]["module"] != plain
+    shutil.copytree(ROOT / "host/agents/python", node.work / "driver/runtime")
+    node.output("runtime", "add", "plain", "--module", "python", "--root", "driver", "--arg", "/runtime/main.py")
+    node.output("run", "--python", "other.py", "--runtime", "plain", "--arg", "y", "--out", "plain")
+    assert (node.work / "plain/other.py.output/stdout.txt").read_text() == "['y', 'y']\n"

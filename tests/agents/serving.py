@@ -1,0 +1,90 @@
+"""A node that sells runs: `/mcp`, the Python client, and `node mcp --on`."""
+
+import asyncio
+import io
+import os
+import re
+import sys
+import tarfile
+from contextlib import chdir
+from dataclasses import replace
+from decimal import Decimal
+from unittest import mock
+
+import httpx
+from harness import ROOT, Node
+from mcp import Client
+from mcp.client.streamable_http import create_mcp_http_client, streamable_http_client
+from sessions import connect, run
+
+sys.path.append(str(ROOT / "python"))
+import compute_node
+from compute_node import sessions
+
+
+def over_http(url: str, token: str, **headers: str) -> Client:
+    http = create_mcp_http_client({"Authorization": f"Bearer {token}", **headers})
+    return Client(streamable_http_client(f"{url}/mcp?tool=adder", http_client=http))
+
+
+async def hosted(node: Node, url: str, buyer: str, other: str) -> None:
+    assert httpx.post(f"{url}/mcp", json={}).status_code == 401
+    http = httpx.Client(base_url=f"{url}/v1", headers={"Authorization": f"Bearer {buyer}"}, timeout=300)
+    http.put("/sessions/default/files/a.txt", content=b"one").raise_for_status()
+    for name in "..%2Fa", ".session%2Flast":
+        assert http.put(f"/sessions/default/files/{name}", content=b"x").status_code == 422
+    async with over_http(url, buyer) as client:
+        await run(client, "open('b.txt', 'w').write(open('a.txt').read() * 2)")
+        assert (await client.call_tool("add", {"a": 1, "b": 2})).content[0].text.strip() == "3"
+    async with over_http(url, buyer, **{"Cost-Max": "0.5"}) as client:
+        await run(client, "1", fails=True)
+    assert http.get("/account").json()["used"] == "2.00"
+    async with over_http(url, other) as client:
+        assert "deposit" in (await run(client, "1", fails=True))[0]
+    tarfile.open(fileobj=io.BytesIO(http.get("/sessions/default").content)).extractall(node.work / "hosted")
+    theirs = http.get("/sessions/default", headers={"Authorization": f"Bearer {other}"})
+    assert b"a.txt" not in theirs.content and (node.work / "hosted/b.txt").read_text() == "oneone"
+    assert node.output("verify", "hosted").startswith("agree")
+    assert [http.delete("/sessions/default").status_code for _ in range(2)] == [204, 404]
+
+
+def python_client(node: Node, url: str, buyer: str) -> None:
+    example = re.findall(r"```python\n(.*?)```", (ROOT / "docs/agents.md").read_text(), re.DOTALL)[0]
+    with chdir(node.work), mock.patch.dict(os.environ, COMPUTE_NODE_TOKEN=buyer):
+        exec(example.replace("http://127.0.0.1:7700", url), {})
+    assert "up to step 2" in node.output("verify", "saved", "--sample", "1")
+
+    client, run_slice, responses = compute_node.Node(url, token=buyer), sessions.run_slice, []
+    with mock.patch.object(sessions, "run_slice", lambda *it: responses.append(run_slice(*it)) or responses[-1]):
+        result = client.run_python("import matplotlib.pyplot as p; p.plot([1]); open('d/b', 'w')", {"d/a": b""})
+    assert len(result.images) == 1 and list(result.files) == ["d/b"] and result.cost == Decimal(1), result
+    # A node replays another call's response, or changes the output.
+    for lie in lambda *_: responses[0], lambda *it: replace(run_slice(*it), _content=responses[0].output):
+        with mock.patch.object(sessions, "run_slice", lie):
+            try:
+                client.run_python("1")
+            except compute_node.InvalidProof:
+                continue
+        raise AssertionError("a false response was accepted")
+
+
+async def on_a_remote(node: Node) -> None:
+    async with connect(node, "--dir", "bought", "--on", "seller", "--cost-max", "1.5") as client:
+        assert (await run(client, "6 * 7"))[0].startswith("42")
+        assert "--cost-max" in (await run(client, "1", fails=True))[0]
+
+
+def check(node: Node) -> None:
+    (node.data / "config.toml").write_text("[market]\nunit = 'EUR'\nprices.default = { run = '1' }\n")
+    new = ["--permission", "run", "--save"]
+    buyer, other = [node.output("token", "new", it, "--account", it, *new).strip() for it in ("buyer", "other")]
+    with node.serving() as url:
+        node.output("account", "deposit", "buyer", "100", "--reference", "first")
+        asyncio.run(hosted(node, url, buyer, other))
+        python_client(node, url, buyer)
+        (node.work / "token").write_text(buyer)
+        (node.work / "token").chmod(0o600)
+        key = node.output("key", "show").split()[1]
+        node.output("remote", "add", "seller", url, "--key", key, "--token-file", "token")
+        asyncio.run(on_a_remote(node))
+    print("passed: serving", flush=True)

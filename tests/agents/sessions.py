@@ -1,0 +1,139 @@
+"""`node mcp` with the official clients, and `node verify` on its sessions."""
+
+import asyncio
+import json
+import shutil
+import subprocess
+import time
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+
+from harness import Node
+from mcp import Client, StdioServerParameters
+
+HERE = Path(__file__).resolve().parent
+
+
+@asynccontextmanager
+async def connect(node: Node, *options: str) -> AsyncIterator[Client]:
+    command = StdioServerParameters(command=str(node.program), args=["mcp", *options], env=node.env, cwd=node.work)
+    async with Client(command) as client:
+        yield client
+
+
+async def run(client: Client, code: str, fails: bool = False) -> tuple[str, int]:
+    """Returns the text of a result, and the number of its images."""
+    result = await client.call_tool("run_python", {"code": code})
+    text = "\n".join(block.text for block in result.content if block.type == "text")
+    assert bool(result.is_error) == fails, f"{code}\n{text}"
+    return text, sum(block.type == "image" for block in result.content)
+
+
+async def calls(node: Node, client: Client) -> None:
+    tools = {tool.name: tool for tool in (await client.list_tools()).tools}
+    assert all(word in tools["run_python"].description for word in ["pandas", "variables", "no network"])
+    assert tools["add"].input_schema["required"] == ["a", "b"]
+    assert (await client.call_tool("add", {"a": 2, "b": 40})).content[0].text.strip() == "42"
+    assert (await client.call_tool("add", {"a": "two"})).is_error
+
+    plot = "import matplotlib.pyplot as plt; plt.plot([1, 2]); "
+    assert (await run(client, plot + "plt.show(); plt.figure()"))[1] == 2
+    text, images = await run(client, plot + "plt.savefig('line.png'); plt.show()")
+    assert images == 1 and "new file `line.png`" in text, text
+    text, _ = await run(client, "x = 1\nlog = open('log', 'w'); log.write('a')\nx / 0", fails=True)
+    assert "line 3" in text and "x / 0" in text and "node_driver" not in text, text
+    assert (await run(client, "open('log').read(), 'x' in globals()"))[0].startswith("('a', False)")
+    code = "import random, time, numpy; print(time.time(), random.random(), numpy.random.rand())"
+    first, second = [(await run(client, code))[0].split()[:3] for _ in range(2)]
+    assert all(one != other for one, other in zip(first, second, strict=True)), first
+    assert abs(float(second[0]) - time.time()) < 60
+    text, _ = await run(client, "print('x' * 100_000, 'end')")
+    assert len(text) < 20_000 and "bytes are cut" in text and "end" in text
+
+
+async def limits(node: Node, client: Client) -> None:
+    text, _ = await run(client, "open('lost', 'w').close(); print('began')\nwhile True: pass", fails=True)
+    assert "began" in text and "endless loop" in text and not (node.work / "limits/lost").exists(), text
+    text, _ = await run(client, "a = []\nwhile True: a.append(bytearray(10**7))", fails=True)
+    assert "MemoryError" in text and "chunks" in text, text
+    assert "No file was changed" in (await run(client, "import os; os._exit(0)", fails=True))[0]
+
+
+async def files(node: Node, client: Client) -> None:
+    work = node.work / "limits"
+    (work / "mine.txt").write_text("former")
+    (work / "gone.txt").write_text("gone")
+    (work / ".env").write_text("secret")
+    (work / "link").symlink_to(node.work / "report")
+    code = """import os
+print(sorted(os.listdir()))
+open('mine.txt', 'r+').write('F'); os.remove('gone.txt'); os.makedirs('empty/below'); os.mkdir('link')
+for name in 'link/planted', '.env', '../planted': open(name, 'w').write('x')"""
+    text, _ = await run(client, code)
+    assert text.startswith("['gone.txt', 'mine.txt']"), text
+    kept = {(work / part).read_text() for part in text.split("`") if part.startswith(".session/")}
+    assert kept == {"former", "gone"} and (work / "mine.txt").read_text() == "Former", text
+    assert not list(node.work.rglob("planted")) and (work / ".env").read_text() == "secret"
+    assert not (work / "gone.txt").exists() and (work / "empty/below").is_dir()
+
+
+async def cancelled_call(node: Node) -> None:
+    """The session goes on at once, although the cancelled call could run for hours."""
+    async with connect(node, "--dir", "short", "--gas", "1e15", "--timeout", "1h") as client:
+        await run(client, "open('a', 'w').write('1')")
+        with suppress(TimeoutError):
+            await asyncio.wait_for(run(client, "while True: pass"), 1)
+        (node.work / "short/b").write_text("2")
+        text, _ = await asyncio.wait_for(run(client, "open('c', 'w').write(open('a').read() + open('b').read())"), 120)
+        assert "step 2," in text and '"running"' not in node.output("list", "--json")
+
+
+def changed_sessions(node: Node) -> None:
+    verdict = json.loads(node.output("verify", "short", "--json"))
+    assert verdict["steps"] == 3 and verdict["from_outside"] == [{"step": 2, "path": "b"}], verdict
+
+    def replace(path: Path, old: bytes, new: bytes) -> None:
+        path.write_bytes(path.read_bytes().replace(old, new))
+
+    def remove(journal: Path, step: int) -> None:
+        for file in journal.glob(f"00000{step}.*"):
+            file.unlink()
+
+    def close_the_gap(journal: Path) -> None:
+        for file in journal.glob("000003.*"):
+            file.replace(file.with_stem("000002"))
+        (journal / "last").write_text("2")
+
+    for change, reason in [
+        (lambda journal: replace(journal / "000001.json", b"'1'", b"'7'"), "step 1: its code"),
+        (lambda journal: replace(journal / "000002.output", b"12\0", b"13\0"), "step 2: its output"),
+        (lambda journal: [file.write_text("9") for file in journal.glob("files/*")], "step 2: its `a`"),
+        (lambda journal: remove(journal, 2), "step 2: cannot read"),
+        (lambda journal: remove(journal, 3), "step 3: cannot read"),
+        (close_the_gap, "step 2: it does not follow"),
+        (lambda journal: (journal.parent / "c").write_text("13"), "c` is not what the session has computed"),
+    ]:
+        shutil.rmtree(node.work / "forged", ignore_errors=True)
+        change(shutil.copytree(node.work / "short", node.work / "forged") / ".session")
+        ran = node.run("verify", "forged")
+        assert ran.returncode == 1 and reason in ran.stdout, (reason, ran)
+
+
+async def check_all(node: Node, npm: Path) -> None:
+    node.output("module", "add", HERE / "add.wat", "--name", "adder")
+    # The first server starts the node, which the others use too.
+    async with connect(node, "--dir", "work", "--tool", "adder") as client:
+        await calls(node, client)
+        async with connect(node, "--dir", "limits", "--gas", "12G", "--memory", "512MiB") as limited:
+            await limits(node, limited)
+            await files(node, limited)
+        await cancelled_call(node)
+        script = shutil.copy(HERE / "client.mjs", npm / "mcp-client.mjs")
+        subprocess.run(["node", script, node.program, "mcp", "--dir", node.work / "short"], env=node.env, check=True)
+
+
+def check(node: Node, npm: Path) -> None:
+    asyncio.run(check_all(node, npm))
+    changed_sessions(node)
+    print("passed: sessions", flush=True)
