@@ -4,12 +4,20 @@ use std::fs::{self, File};
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 
 const EXTENSION: &str = ".gguf";
 
 /// The quantizations for a model without a tag, in llama.cpp's order.
 const DEFAULT_TAGS: [&str; 2] = ["Q4_K_M", "Q8_0"];
+
+/// Quantizations that the workload refuses. A name only spares a download: the workload decides by
+/// the tensors.
+const UNSUPPORTED_TAGS: &str = "IQ1_S IQ1_M IQ2_XXS IQ2_XS IQ2_S IQ2_M IQ3_XXS IQ3_XS IQ3_S IQ3_M \
+                                TQ1_0 TQ2_0 Q1_0 NVFP4 Q4_0_4_4 Q4_0_4_8 Q4_0_8_8";
+
+/// A file beside the model, and its asset, that replaces the model's chat template.
+pub const TEMPLATE: &str = "chat_template.jinja";
 
 /// Parts of the names of files that accompany a model: vision encoders, importance matrices and
 /// draft models.
@@ -60,6 +68,13 @@ pub fn parts(name: &str) -> Vec<String> {
 
 /// Returns the name and the path of each asset. The names of the files are not part of the job.
 pub fn assets(file: &Path) -> anyhow::Result<Vec<(String, PathBuf)>> {
+    let mut assets = weights(file)?;
+    let template = Some(file.with_file_name(TEMPLATE)).filter(|path| path.is_file());
+    assets.extend(template.map(|path| (TEMPLATE.to_owned(), path)));
+    Ok(assets)
+}
+
+fn weights(file: &Path) -> anyhow::Result<Vec<(String, PathBuf)>> {
     let name = file.file_name().unwrap_or_default().to_string_lossy();
     let Some(split) = SplitName::parse(&name) else {
         return Ok(vec![(format!("model{EXTENSION}"), file.to_owned())]);
@@ -72,8 +87,8 @@ pub fn assets(file: &Path) -> anyhow::Result<Vec<(String, PathBuf)>> {
     SplitName { stem: "model", ..split }.all().zip(split.all()).map(asset).collect()
 }
 
-/// Chooses the first file of a model as llama.cpp does. `tag` is a quantization, or a file's name.
-/// Returns `None` if there is neither a tag nor a GGUF file.
+/// Chooses the first file of a model as llama.cpp does, but prefers one that can run. `tag` is a
+/// quantization, or a file's name. Returns `None` if there is neither a tag nor a GGUF file.
 pub fn choose<'a>(files: &[&'a str], tag: Option<&str>) -> anyhow::Result<Option<&'a str>> {
     let is_model = |path: &&str| {
         let name = path.rsplit('/').next().unwrap_or_default();
@@ -85,7 +100,8 @@ pub fn choose<'a>(files: &[&'a str], tag: Option<&str>) -> anyhow::Result<Option
     let find = |tag: &str| models.iter().copied().find(|path| has_tag(path, tag));
     // `latest` is Ollama's name for the default.
     let is_default = tag.is_none_or(|tag| tag.eq_ignore_ascii_case("latest"));
-    let default = || DEFAULT_TAGS.into_iter().find_map(find).or_else(|| models.first().copied());
+    let first = || models.iter().copied().min_by_key(|path| check_quantization(path).is_err());
+    let default = || DEFAULT_TAGS.into_iter().find_map(find).or_else(first);
     let chosen = if is_default { default() } else { tag.and_then(find) };
     let Some(tag) = tag else { return Ok(chosen) };
     chosen.map(Some).with_context(|| match models.len() {
@@ -95,6 +111,15 @@ pub fn choose<'a>(files: &[&'a str], tag: Option<&str>) -> anyhow::Result<Option
             format!("it has no GGUF file for `{tag}`; its files are {listed}")
         }
     })
+}
+
+/// Refuses a file whose name has a quantization that cannot run.
+pub fn check_quantization(path: &str) -> anyhow::Result<()> {
+    let name = path.rsplit('/').next().unwrap_or_default();
+    let Some(tag) = UNSUPPORTED_TAGS.split(' ').find(|tag| has_tag(name, tag)) else {
+        return Ok(());
+    };
+    bail!("`{path}` has the quantization {tag}, which is not supported; use another, such as Q4_K_M")
 }
 
 /// Chooses among the files in a folder and in its subfolders.
@@ -150,5 +175,14 @@ mod tests {
         assert_eq!(choose(&files[..2], None).unwrap(), None);
         let missing = choose(&files, Some("Q4_K")).unwrap_err().to_string();
         assert!(missing.contains("its files are a-BF16.gguf, a.f16.gguf"), "{missing}");
+    }
+
+    #[test]
+    fn the_default_is_a_file_that_can_run() {
+        let files = ["a-IQ2_XXS.gguf", "a.tq1_0.gguf", "a-Q5_K_M.gguf", "a-Q6_K.gguf"];
+        assert_eq!(choose(&files, None).unwrap(), Some(files[2]));
+        assert_eq!(choose(&["a-UD-IQ3_S.gguf", "b.gguf"], Some("latest")).unwrap(), Some("b.gguf"));
+        assert_eq!(choose(&files[..2], None).unwrap(), Some(files[0]));
+        assert!(check_quantization(files[1]).unwrap_err().to_string().contains("TQ1_0"));
     }
 }

@@ -6,6 +6,7 @@
 
 mod cache;
 mod checksum;
+mod retry;
 mod download;
 
 use std::path::{Path, PathBuf};
@@ -13,13 +14,13 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
 use indicatif::HumanBytes;
-use reqwest::header::RETRY_AFTER;
 use reqwest::{Client, Response, StatusCode};
 use serde::Deserialize;
 
 use self::cache::HubCache;
 use self::checksum::Checksum;
 use self::download::Download;
+use self::retry::Retries;
 use super::format::{self, ModelFormat, ModelUse, WeightsBytes};
 use super::transformers::{self, INDEX, WEIGHTS, shards};
 use super::{gguf, onnx, sentence_transformers};
@@ -31,14 +32,6 @@ const ENDPOINT: &str = "https://huggingface.co";
 
 /// Read timeout. Some mirrors are slow at the first request for a file.
 const PAUSE_MAX: Duration = Duration::from_secs(120);
-
-/// Waits for one request after the status 429, as in `huggingface_hub`.
-const WAITS_MAX: usize = 5;
-
-/// Wait if `Retry-After` has no number of seconds, and the longest wait: the Hub's rate limits
-/// count five minutes.
-const WAIT_SECONDS: u64 = 2;
-const WAIT_SECONDS_MAX: u64 = 300;
 
 /// Maximum size of the list of a model's files, or of an error response.
 const LIST_BYTES_MAX: usize = 16 << 20;
@@ -53,7 +46,7 @@ pub struct HubName {
     name: String,
     /// The quantization or the name of a GGUF file.
     tag: Option<String>,
-    /// A branch, a Git tag or a commit.
+    /// A branch, a Git tag, a commit, or a reference such as `refs/pr/1`.
     revision: Option<String>,
 }
 
@@ -89,9 +82,11 @@ impl HubName {
             let is_allowed = |next: char| next.is_ascii_alphanumeric() || "-_.".contains(next);
             !word.is_empty() && !word.starts_with('.') && word.chars().all(is_allowed)
         };
-        let is_file = Path::new(name).extension().is_some_and(|extension| extension == "onnx")
-            || tag.is_none() && gguf::has_extension(name);
-        let is_name = [owner, name].into_iter().chain(tag).chain(revision).all(is_component);
+        let is_file = |name: &str| name.ends_with(".onnx") || gguf::has_extension(name);
+        let is_file = tag.is_none() && is_file(name)
+            || revision.is_some_and(|revision| revision.contains('/') && is_file(revision));
+        let revision_parts = revision.into_iter().flat_map(|revision| revision.split('/'));
+        let is_name = [owner, name].into_iter().chain(tag).chain(revision_parts).all(is_component);
         (is_name && !is_file && !model.exists()).then(|| Self {
             owner: owner.to_owned(),
             name: name.to_owned(),
@@ -157,15 +152,21 @@ impl HubName {
         wanted: ModelUse,
     ) -> anyhow::Result<PathBuf> {
         let folder = cache.new_folder(&list.sha)?;
-        let files: Vec<&str> = list.siblings.iter().map(|file| &*file.rfilename).collect();
+        let files = list.files();
         let (mut fetched, mut checked) = (0, Vec::new());
         let mut fetch = async |file: String| {
             fetched += hub.fetch(self, list, &file, &folder).await?;
             checked.push(file);
             anyhow::Ok(())
         };
-        let weights = match list.gguf(&files, self.tag.as_deref())? {
-            Some(parts) => parts,
+        let weights = match list.gguf(self.tag.as_deref())? {
+            Some(parts) => {
+                let template = Path::new(&parts[0]).with_file_name(gguf::TEMPLATE);
+                if let Some(template) = files.iter().find(|file| template == Path::new(file)) {
+                    fetch((*template).to_owned()).await?;
+                }
+                parts
+            }
             None => {
                 for file in files.iter().filter(|file| is_setting(file)) {
                     fetch((*file).to_owned()).await?;
@@ -191,13 +192,20 @@ impl HubName {
 }
 
 impl Listing {
+    fn files(&self) -> Vec<&str> {
+        self.siblings.iter().map(|file| &*file.rfilename).collect()
+    }
+
     /// Returns the GGUF files for a tag. Without one, weights in another format take precedence.
-    fn gguf(&self, files: &[&str], tag: Option<&str>) -> anyhow::Result<Option<Vec<String>>> {
+    fn gguf(&self, tag: Option<&str>) -> anyhow::Result<Option<Vec<String>>> {
+        let files = self.files();
         let is_other = |file: &&str| [WEIGHTS, INDEX].contains(file) || onnx::MODELS.contains(file);
         if tag.is_none() && files.iter().any(is_other) {
             return Ok(None);
         }
-        let parts = gguf::choose(files, tag)?.map(gguf::parts);
+        let first = gguf::choose(&files, tag)?;
+        first.map(gguf::check_quantization).transpose()?;
+        let parts = first.map(gguf::parts);
         format::check_size(parts.as_deref().map_or(0, |parts| self.bytes(parts)))?;
         Ok(parts)
     }
@@ -269,7 +277,8 @@ impl Hub {
     }
 
     /// Lists the files of the named revision, or else of the `cached` commit, so that a cached
-    /// model stays the same. Lists those of the newest commit if the Hub has no such commit.
+    /// model stays the same. Lists those of the newest commit if the Hub has no such commit, or if
+    /// that lacks the file for the tag.
     async fn list(&self, model: &HubName, cached: Option<String>) -> anyhow::Result<Listing> {
         let list = async |revision: String| {
             let path = format!("api/models/{}/{}{revision}?blobs=true", model.owner, model.name);
@@ -278,13 +287,12 @@ impl Hub {
                 .context("the Hub's list of its files cannot be read")
         };
         if let Some(revision) = &model.revision {
-            return list(format!("/revision/{revision}")).await;
+            return list(format!("/revision/{}", revision.replace('/', "%2F"))).await;
         }
         let newest = list(String::new()).await?;
-        Ok(match cached.filter(|commit| *commit != newest.sha) {
-            Some(commit) => list(format!("/revision/{commit}")).await.unwrap_or(newest),
-            None => newest,
-        })
+        let Some(commit) = cached.filter(|commit| *commit != newest.sha) else { return Ok(newest) };
+        let has_tag = |list: &Listing| gguf::choose(&list.files(), model.tag.as_deref()).is_ok();
+        Ok(list(format!("/revision/{commit}")).await.ok().filter(has_tag).unwrap_or(newest))
     }
 
     /// Fetches a file of a model, unless the folder has it. Returns the bytes that came.
@@ -304,30 +312,45 @@ impl Hub {
         fetched.with_context(|| format!("cannot download the file `{file}`"))
     }
 
-    /// Requests a path from a byte offset. Any status but success is an error with a remedy.
+    /// Requests a file from a byte offset, or a list. Repeats the request after a temporary
+    /// failure. Any status but success is an error with a remedy.
     async fn get(&self, path: &str, from: Option<u64>) -> anyhow::Result<Response> {
-        let mut response = self.send(path, from).await?;
-        for _ in 0..WAITS_MAX {
-            let Some(seconds) = seconds_to_wait(&response) else { break };
-            print_error("note", &format_args!("waiting {seconds} s for the Hub's rate limit"));
-            tokio::time::sleep(Duration::from_secs(seconds)).await;
-            response = self.send(path, from).await?;
-        }
+        let endpoint = &self.endpoint;
+        let mut retries = Retries::default();
+        let response = loop {
+            match self.send(path, from).await {
+                Ok(response) if retry::is_temporary(response.status()) => {
+                    let failure = anyhow!("`{endpoint}` responded with {}", response.status());
+                    retries.pause(failure, retry::stated_seconds(response.headers())).await?;
+                }
+                Ok(response) => break response,
+                Err(error) => {
+                    // Without a network, a cached model is used at once.
+                    let is_final = error.is_builder() || error.is_connect() && from.is_none();
+                    let failure = anyhow!(error).context(format!(
+                        "`{endpoint}` cannot be reached; set HF_ENDPOINT to use a mirror"
+                    ));
+                    if is_final {
+                        return Err(failure);
+                    }
+                    retries.pause(failure, None).await?;
+                }
+            }
+        };
         match response.status() {
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND => bail!(
-                "`{}` responded with {}: the model does not exist or is gated; accept its terms \
-                 on its page, then set HF_TOKEN",
-                self.endpoint,
+                "`{endpoint}` responded with {}: the model does not exist or is gated; accept its \
+                 terms on its page, then set HF_TOKEN",
                 response.status()
             ),
             // The download begins again.
             StatusCode::RANGE_NOT_SATISFIABLE if from.is_some() => Ok(response),
             status if status.is_success() => Ok(response),
-            status => bail!("`{}` responded with {status}; try again later", self.endpoint),
+            status => bail!("`{endpoint}` responded with {status}; try again later"),
         }
     }
 
-    async fn send(&self, path: &str, from: Option<u64>) -> anyhow::Result<Response> {
+    async fn send(&self, path: &str, from: Option<u64>) -> reqwest::Result<Response> {
         let mut request = self.client.get(format!("{}/{path}", self.endpoint));
         if let Some(token) = cache::token() {
             request = request.bearer_auth(token);
@@ -335,18 +358,8 @@ impl Hub {
         if let Some(from) = from.filter(|from| *from > 0) {
             request = request.header("range", format!("bytes={from}-"));
         }
-        request.send().await.with_context(|| {
-            format!("`{}` cannot be reached; set HF_ENDPOINT to use a mirror", self.endpoint)
-        })
+        request.send().await
     }
-}
-
-/// Returns the wait that a response with the status 429 asks for, unless it is too long.
-fn seconds_to_wait(response: &Response) -> Option<u64> {
-    let stated = || response.headers().get(RETRY_AFTER)?.to_str().ok()?.parse().ok();
-    let seconds = stated().unwrap_or(WAIT_SECONDS);
-    let is_limited = response.status() == StatusCode::TOO_MANY_REQUESTS;
-    (is_limited && seconds <= WAIT_SECONDS_MAX).then_some(seconds)
 }
 
 /// Reads a response body of limited length.
@@ -371,7 +384,11 @@ mod tests {
         assert_eq!(name("openai/whisper-tiny").as_deref(), Some("openai/whisper-tiny"));
         assert_eq!(name("a/b@v1.0").as_deref(), Some("a/b@v1.0"));
         assert_eq!(name("a/b:Q8_0@v1").as_deref(), Some("a/b:Q8_0@v1"));
+        assert_eq!(name("a/b@refs/pr/1").as_deref(), Some("a/b@refs/pr/1"));
         for other in [
+            "a/b@refs/../c",
+            "a/b@refs/",
+            "models/v@2/chat.gguf",
             "a/b:",
             "models/chat.gguf",
             "a/b@",

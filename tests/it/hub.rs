@@ -57,7 +57,9 @@ fn respond(mut stream: TcpStream, seen: &Mutex<Vec<(String, usize)>>) {
     let from: usize = range.map_or(0, |range| range.trim_end_matches('-').parse().unwrap());
     seen.lock().unwrap().push((path.clone(), from));
     let body = match path.as_str() {
-        "/api/models/some/digits?blobs=true" | "/api/models/some/digits/revision/v1?blobs=true" => {
+        "/api/models/some/digits?blobs=true"
+        | "/api/models/some/digits/revision/v1?blobs=true"
+        | "/api/models/some/digits/revision/refs%2Fpr%2F1?blobs=true" => {
             let files = r#"[{"rfilename": "README.md"}, {"rfilename": "onnx/model.onnx"}]"#;
             format!(r#"{{"sha": "{COMMIT}", "siblings": {files}}}"#).into_bytes()
         }
@@ -68,6 +70,16 @@ fn respond(mut stream: TcpStream, seen: &Mutex<Vec<(String, usize)>>) {
             let files = LETTERS.map(|name| json!({ "rfilename": name }));
             json!({ "sha": COMMIT, "siblings": files }).to_string().into()
         }
+        "/api/models/some/letters/revision/older?blobs=true" => {
+            json!({ "sha": "older", "siblings": [{ "rfilename": LETTERS[1] }] }).to_string().into()
+        }
+        "/api/models/some/mixed?blobs=true" => {
+            let files = ["letters-IQ2_M.gguf", "letters-Q5_K_M.gguf", "chat_template.jinja"];
+            let files = files.map(|name| json!({ "rfilename": name }));
+            json!({ "sha": COMMIT, "siblings": files }).to_string().into()
+        }
+        path if path.ends_with("Q5_K_M.gguf") => alphabet_files(1).remove(0),
+        path if path.ends_with(".jinja") => b"{{ messages[0].content }}".into(),
         path if path.ends_with(LETTERS[1]) => alphabet_files(1).remove(0),
         path if path.ends_with(LETTERS[2]) => alphabet_files(2).remove(0),
         path if path.ends_with(LETTERS[3]) => alphabet_files(2).remove(1),
@@ -98,6 +110,12 @@ fn respond(mut stream: TcpStream, seen: &Mutex<Vec<(String, usize)>>) {
     let is_broken = path.ends_with(".onnx") && from == 0;
     let sent = if is_broken { rest.len() / 2 } else { rest.len() };
     stream.write_all(&[head.as_bytes(), &rest[..sent]].concat()).unwrap();
+}
+
+fn add(here: &Workplace, hub: &Hub, model: &str) -> Ran {
+    let mut add = here.command(["compute", "model", "add", model, "--name=model", "--json"]);
+    add.env("HF_ENDPOINT", &hub.address).env("HF_HOME", here.path("hub"));
+    Ran::of(add)
 }
 
 #[test]
@@ -151,6 +169,40 @@ fn a_tag_fetches_only_the_files_of_its_quantization() {
 }
 
 #[test]
+fn a_later_quantization_leaves_the_cached_one_as_it_is() {
+    let (here, hub) = (Workplace::new(), Hub::start());
+    let main = here.file("hub/hub/models--some--letters/refs/main", "older");
+    for _ in 0..2 {
+        for tag in ["Q8_0", "Q4_K_M"] {
+            let added = add(&here, &hub, &format!("some/letters:{tag}"));
+            assert_eq!(added.code, 0, "{added:?}");
+        }
+        assert_eq!(hub.requests_for(&format!("older/{}", LETTERS[1])).len(), 1);
+        assert_eq!(hub.requests_for(&format!("{COMMIT}/{}", LETTERS[2])).len(), 1);
+        assert_eq!(hub.requests_for("").len(), 7, "a fetched model is not requested again");
+    }
+    assert_eq!(std::fs::read_to_string(main).unwrap(), "older");
+}
+
+#[test]
+fn only_a_file_that_can_run_is_fetched_with_its_template() {
+    let (here, hub) = (Workplace::new(), Hub::start());
+    let added = add(&here, &hub, "some/mixed");
+    assert!(added.stdout.contains("chat_template.jinja"), "{added:?}");
+    let refused = add(&here, &hub, "some/mixed:iq2_m");
+    assert!(refused.code == 2 && refused.stderr.contains("quantization IQ2_M"), "{refused:?}");
+    assert!(hub.requests_for("IQ2_M.gguf").is_empty());
+}
+
+#[test]
+fn a_revision_may_have_slashes() {
+    let (here, hub) = (Workplace::new(), Hub::start());
+    let added = add(&here, &hub, "some/digits@refs/pr/1");
+    assert_eq!(added.code, 0, "{added:?}");
+    assert!(here.path("hub/hub/models--some--digits/refs/refs/pr/1").is_file());
+}
+
+#[test]
 fn a_model_that_the_hub_lacks_is_an_error_with_a_remedy() {
     let (here, hub) = (Workplace::new(), Hub::start());
     here.file("prompt.txt", "Hello");
@@ -171,9 +223,7 @@ fn a_model_that_cannot_run_is_refused_before_its_weights() {
         ("large", "140.00 GiB, and the files of a job may have 64.00 GiB"),
         ("large-gpt2", "may have 1.00 GiB"),
     ] {
-        let mut add = here.command(["compute", "model", "add", &format!("refused/{name}")]);
-        add.env("HF_ENDPOINT", &hub.address).env("HF_HOME", here.path("hub"));
-        let ran = Ran::of(add);
+        let ran = add(&here, &hub, &format!("refused/{name}"));
         assert!(ran.code == 2 && ran.stderr.contains(reason), "{ran:?}");
     }
     assert_eq!(hub.requests_for("config.json").len(), 4);

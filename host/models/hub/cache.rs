@@ -21,6 +21,8 @@ pub struct HubCache {
     revision: String,
     /// The end of the name of its marker.
     tag: String,
+    /// Whether the user has named the revision.
+    is_named: bool,
 }
 
 impl HubCache {
@@ -32,7 +34,7 @@ impl HubCache {
         let root = cache.join(format!("models--{}--{}", model.owner, model.name));
         let tag = model.tag.as_ref().map(|tag| format!("-{}", tag.to_ascii_uppercase()));
         let revision = model.revision.clone().unwrap_or_else(|| "main".to_owned());
-        Ok(Self { root, revision, tag: tag.unwrap_or_default() })
+        Ok(Self { root, revision, tag: tag.unwrap_or_default(), is_named: model.revision.is_some() })
     }
 
     pub fn root(&self) -> &Path {
@@ -46,9 +48,18 @@ impl HubCache {
         {
             return Some(self.revision.clone());
         }
-        Some(
-            fs::read_to_string(self.root.join("refs").join(&self.revision)).ok()?.trim().to_owned(),
-        )
+        let commit = fs::read_to_string(self.pin()).or_else(|_| fs::read_to_string(self.reference()));
+        Some(commit.ok()?.trim().to_owned())
+    }
+
+    fn reference(&self) -> PathBuf {
+        self.root.join("refs").join(&self.revision)
+    }
+
+    /// Returns the file with the commit of a tag that is newer than the cached revision. The
+    /// revision's other tags keep their commit.
+    fn pin(&self) -> PathBuf {
+        self.root.join(MARKERS).join("refs").join(format!("{}{}", self.revision, self.tag))
     }
 
     /// Returns the folder of that commit. It may have only some of the files.
@@ -78,17 +89,23 @@ impl HubCache {
 
     /// Records the commit whose files are all here and checked.
     pub fn set_complete(&self, commit: &str, files: &[String]) -> anyhow::Result<()> {
-        let write = |folder: &str, name: &str, text: &str| {
-            let folder = self.root.join(folder);
-            let written =
-                fs::create_dir_all(&folder).and_then(|()| fs::write(folder.join(name), text));
+        let write = |path: PathBuf, text: &str| {
+            let folder = path.parent().unwrap_or(&self.root);
+            let written = fs::create_dir_all(folder).and_then(|()| fs::write(&path, text));
             written.with_context(|| format!("cannot write to `{}`", folder.display()))
         };
-        if self.commit().as_deref() != Some(commit) {
-            write("refs", &self.revision, commit)?;
+        match self.commit() {
+            Some(cached) if cached == commit => {}
+            Some(_) if !self.is_named && !self.tag.is_empty() => write(self.pin(), commit)?,
+            _ => {
+                write(self.reference(), commit)?;
+                // Most tags have no such file.
+                let _ = fs::remove_file(self.pin());
+            }
         }
         // A read-only cache gets no marker, and is checked again at each use.
-        let _ = write(MARKERS, &format!("{commit}{}", self.tag), &serde_json::to_string(files)?);
+        let marker = self.root.join(MARKERS).join(format!("{commit}{}", self.tag));
+        let _ = write(marker, &serde_json::to_string(files)?);
         Ok(())
     }
 }
@@ -96,8 +113,8 @@ impl HubCache {
 /// Returns the path of the model that has these files: its first GGUF file, or else the folder.
 pub fn model_path(folder: PathBuf, files: &[String]) -> PathBuf {
     files
-        .first()
-        .filter(|file| gguf::has_extension(file))
+        .iter()
+        .find(|file| gguf::has_extension(file))
         .map(|file| folder.join(file))
         .unwrap_or(folder)
 }

@@ -11,9 +11,7 @@ use indicatif::ProgressBar;
 use reqwest::{Response, StatusCode};
 
 use super::checksum::Checksum;
-
-/// Attempts without any progress, after which a download fails.
-const ATTEMPTS: usize = 3;
+use super::retry::Retries;
 
 const UNFINISHED: &str = ".incomplete";
 
@@ -90,22 +88,13 @@ impl Download {
         let began = self.file.seek(SeekFrom::End(0))?;
         let bar = bar(&self.name);
         let mut at = began;
-        let mut failures = 0;
+        let mut retries = Retries::default();
         loop {
             let before = at;
-            let ended = match get(at).await {
-                Ok(response) => self.append(response, &mut at, &bar).await,
-                Err(error) => Err(error),
-            };
-            match ended {
+            match self.append(get(at).await?, &mut at, &bar).await {
                 Ok(()) => break,
-                Err(_) if at > before => failures = 0,
-                Err(error) => {
-                    failures += 1;
-                    if failures == ATTEMPTS {
-                        return Err(error);
-                    }
-                }
+                Err(_) if at > before => retries = Retries::default(),
+                Err(error) => retries.pause(error, None).await?,
             }
         }
         bar.finish_and_clear();

@@ -1,4 +1,4 @@
-//! A Hub that sends wrong bytes or limits the rate, and a cache that another program has filled.
+//! A Hub that sends wrong bytes, limits the rate or fails, and a cache of another program.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
@@ -22,11 +22,15 @@ struct Behavior {
     weights: &'static str,
     /// Whether the listing states the checksum; otherwise a header does.
     lists_checksum: bool,
-    /// The number of further requests that get the status 429.
-    limited: usize,
+    /// The status and the headers of a failure, and the number of further requests that get it.
+    failure: &'static str,
+    failures: usize,
+    /// A part of the requests that fail.
+    failing: &'static str,
 }
 
-const HEALTHY: Behavior = Behavior { weights: WEIGHTS, lists_checksum: true, limited: 0 };
+const HEALTHY: Behavior =
+    Behavior { weights: WEIGHTS, lists_checksum: true, failure: "", failures: 0, failing: "" };
 
 /// A user of a mock Hub.
 struct User {
@@ -69,9 +73,9 @@ impl User {
 
 /// Returns the status with further headers, and the body.
 fn respond(request: &str, hub: &mut Behavior) -> (String, String) {
-    if hub.limited > 0 {
-        hub.limited -= 1;
-        return ("429 Too Many Requests\r\nretry-after: 1".to_owned(), String::new());
+    if hub.failures > 0 && request.contains(hub.failing) {
+        hub.failures -= 1;
+        return (hub.failure.to_owned(), String::new());
     }
     let ok = "200 OK".to_owned();
     if request.contains("/api/models/some/model?blobs=true") {
@@ -142,8 +146,30 @@ fn cached_weights_work_without_the_hub_with_a_note() {
 }
 
 #[test]
-fn the_rate_limit_of_the_hub_is_waited_for() {
-    let (user, began) = (User::of(Behavior { limited: 2, ..HEALTHY }), Instant::now());
-    assert_whole(&user.add(""));
-    assert!(began.elapsed() >= Duration::from_secs(2));
+fn a_rate_limit_or_an_outage_of_the_hub_is_waited_for() {
+    for (failure, failures, failing, seconds) in [
+        ("429 Limited\r\nretry-after: 1", 2, "/api/", 2),
+        ("429 Limited\r\nratelimit: \"resolvers\";r=0;t=2", 1, "model.onnx", 3),
+        ("503 Unavailable\r\nretry-after: 2", 1, "model.onnx", 2),
+        ("502 Bad Gateway", 2, "/api/", 3),
+    ] {
+        let user = User::of(Behavior { failure, failures, failing, ..HEALTHY });
+        let began = Instant::now();
+        assert_whole(&user.add(""));
+        assert!(began.elapsed() >= Duration::from_secs(seconds), "{failure}");
+    }
+}
+
+#[test]
+fn a_lasting_failure_of_the_hub_ends_the_download() {
+    for (failure, requests, reason) in [
+        ("503 Unavailable\r\nretry-after: 0", 6, "6 attempts failed"),
+        ("429 Limited\r\nratelimit: \"resolvers\";r=0;t=3599", 1, "try again in 3600 s"),
+        ("403 Forbidden", 1, "HF_TOKEN"),
+    ] {
+        let user = User::of(Behavior { failure, failures: 100, failing: "model.onnx", ..HEALTHY });
+        let refused = user.add("");
+        assert!(refused.code == 2 && refused.stderr.contains(reason), "{refused:?}");
+        assert_eq!(100 - user.hub.lock().unwrap().failures, requests, "{failure}");
+    }
 }
