@@ -5,7 +5,9 @@ typical. The 8B file has the shape of Llama 3 and random weights, and generates 
 
 Both sides get one thread for each virtual core. A peer whose threads are not recorded had its
 default, the physical cores, and so perhaps half as many. `llama-server` and `llama-quantize` must
-be on the PATH. Build them with `GGML_NATIVE`: those of `.ci/install` are not tuned for the CPU.
+be on the PATH, and built with `GGML_NATIVE`. The bench prints their `system_info`, and refuses a
+build that lacks an instruction set of the CPU, as that of `.ci/install` does, unless `--quick`
+is set.
 """
 
 import itertools
@@ -33,8 +35,21 @@ from measuring import CACHE, Bench, Row, children, timed
 sys.path.append(str(ROOT / "tests/language"))
 to_gguf = import_module("to_gguf")
 
-# Instruction sets as llama.cpp names them, widest first.
-SIMD = ["AMX_INT8", "AVX512", "AVX2", "AVX", "SVE", "NEON"]
+# Instruction sets as llama.cpp names them, widest first, and their flags in /proc/cpuinfo.
+SIMD = {
+    "AMX_INT8": "amx_int8",
+    "AVX512": "avx512f",
+    "AVX512_VNNI": "avx512_vnni",
+    "AVX2": "avx2",
+    "AVX_VNNI": "avx_vnni",
+    "AVX": "avx",
+    "FMA": "fma",
+    "F16C": "f16c",
+    "SVE": "sve",
+    "NEON": "asimd",
+    "MATMUL_INT8": "i8mm",
+    "DOTPROD": "asimddp",
+}
 MODEL_FILES = ["model.safetensors", "config.json", "tokenizer*.json"]
 # Each prompt begins with a new number, so that no cache has it.
 NUMBERS = itertools.count(1000)
@@ -102,19 +117,28 @@ def model_file(size: str, quantization: str) -> Path:
     return file
 
 
-def llama_name(log: str) -> str:
-    """Returns the version, threads and widest SIMD that the peer reports."""
+def unused_simd(system_info: str) -> list[str]:
+    """Returns the instruction sets that this CPU has, and the peer's build does not use."""
+    flags = Path("/proc/cpuinfo").read_text().split()
+    return [name for name, flag in SIMD.items() if flag in flags and f" {name} = 1" not in system_info]
+
+
+def llama_name(bench: Bench, log: str) -> str:
+    """Returns the version, threads and widest SIMD that the peer reports. Exits if it is no native build."""
     printed = subprocess.run(["llama-server", "--version"], capture_output=True, text=True, check=True)
     version = re.search(r"version: (.+)", printed.stdout + printed.stderr)
-    threads = re.search(r"system_info: n_threads = (\d+)", log)
-    if not version or not threads:
+    info = re.search(r"system_info: n_threads = (\d+).*", log)
+    if not version or not info:
         sys.exit(f"llama-server reports no version or no threads:\n{printed.stderr}{log}")
-    simd = next((name for name in SIMD if f" {name} = 1" in log), "no wide SIMD")
-    return f"llama.cpp {version[1]}, {threads[1]} threads, {simd}"
+    print(f"llama.cpp {version[1]}, {info[0]}", flush=True)
+    if (unused := unused_simd(info[0])) and not bench.is_quick:
+        sys.exit(f"llama-server does not use this CPU's {', '.join(unused)}; build it with -DGGML_NATIVE=ON")
+    simd = next((name for name in SIMD if f" {name} = 1" in info[0]), "no wide SIMD")
+    return f"llama.cpp {version[1]}, {info[1]} threads, {simd}"
 
 
 @contextmanager
-def llama_server(model: Path, log: Path) -> Iterator[Server]:
+def llama_server(bench: Bench, model: Path, log: Path) -> Iterator[Server]:
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = str(free.getsockname()[1])
     server = Server(f"http://127.0.0.1:{port}")
@@ -123,7 +147,7 @@ def llama_server(model: Path, log: Path) -> Iterator[Server]:
     with log.open("w") as file, subprocess.Popen(command, stderr=file) as process:
         try:
             wait_until("llama-server to be ready", server.is_ready)
-            server.name = llama_name(log.read_text(errors="replace"))
+            server.name = llama_name(bench, log.read_text(errors="replace"))
             yield server
         finally:
             process.terminate()
@@ -151,13 +175,15 @@ def rows(bench: Bench) -> Iterator[Row]:
     (prompt := bench.directory() / "prompt.txt").write_text("Hello")
     optimised = bench.optimised_node("infer", model_file(*models[0]), prompt, "--arg", "tokens=1")
     for size, quantization in models[: bench.count(len(models))]:
-        file, name, node = model_file(size, quantization), f"{size} {quantization}", bench.node(like=optimised)
+        file, node = model_file(size, quantization), bench.node(like=optimised)
+        caveat = " (random weights)" if size == "8B" else " (mostly other formats)" if quantization == "Q4_K_M" else ""
+        name = f"{size} {quantization}{caveat}"
         node.output("compute", "model", "add", file, "--name", "chat")
         rounds, tokens, sentences = (3, 12, 2) if size == "8B" else (3, 128, 55)
         others = children()
         with node.serving() as url:
             (process,) = children() - others
-            with llama_server(file, node.work / "llama.log") as theirs:
+            with llama_server(bench, file, node.work / "llama.log") as theirs:
                 both = partial(compare, bench, ours := Server(url), theirs)
                 both(1, partial(Server.generation, tokens=1))
                 own, peer = both(rounds, partial(Server.generation, tokens=tokens))
