@@ -48,7 +48,7 @@ use crate::interface::response::reserve_response;
 use crate::interface::serve::DRAIN;
 use crate::media::VideoService;
 use crate::metrics::Metrics;
-use crate::models::{ModelService, add_errors};
+use crate::models::{ModelService, accept_api_key, add_errors};
 use crate::node::Services;
 use crate::prices::PriceService;
 use crate::slices::disputes::{DisputeJudge, DisputeService};
@@ -167,6 +167,7 @@ pub fn network_routes(state: AppState, authenticator: Arc<Authenticator>) -> Rou
         .layer(from_fn_with_state(authenticator.exposure(), relative_links))
         .layer(from_fn_with_state((authenticator, connections), auth_layer))
         .layer(from_fn_with_state(market.market, page::sign_in_layer))
+        .layer(from_fn(accept_api_key))
         .layer(from_fn(add_errors))
         .layer(from_fn_with_state(metrics, trace_request))
         .layer(from_fn(interim_layer))

@@ -119,7 +119,9 @@ pub fn check_quantization(path: &str) -> anyhow::Result<()> {
     let Some(tag) = UNSUPPORTED_TAGS.split(' ').find(|tag| has_tag(name, tag)) else {
         return Ok(());
     };
-    bail!("`{path}` has the quantization {tag}, which is not supported; use another, such as Q4_K_M")
+    bail!(
+        "`{path}` has the quantization {tag}, which is not supported; use another, such as Q4_K_M"
+    )
 }
 
 /// Chooses among the files in a folder and in its subfolders.

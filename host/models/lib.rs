@@ -24,6 +24,6 @@ mod infer;
 pub use self::command_line::{MODEL_EXAMPLES, ModelCommand, main as model};
 pub use self::infer::{INFER_EXAMPLES, InferArgs, infer};
 pub use self::model::Model;
-pub use self::openai::{OpenAiApi, add_errors};
+pub use self::openai::{OpenAiApi, accept_api_key, add_errors};
 pub use self::service::ModelService;
 pub use self::store::Models;

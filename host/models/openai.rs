@@ -1,5 +1,5 @@
-//! OpenAI-compatible routes for the stored models. Each response comes from an ordinary job, and
-//! names the slice id of its proof.
+//! OpenAI's routes for the stored models, and Anthropic's. Each response comes from an ordinary
+//! job, and names the slice id of its proof.
 //!
 //! `fields` checks a request, `job` finds the model and builds the job, and `errors` adds OpenAI's
 //! error format. `description` completes the `utoipa::path` of each route.
@@ -15,6 +15,7 @@ mod generation;
 mod chat;
 mod completions;
 mod responses;
+mod anthropic;
 mod text_runs;
 mod embeddings;
 mod rerank;
@@ -28,6 +29,7 @@ use axum::routing::{get, post};
 use compute_interface::log::Routes as _;
 use utoipa::OpenApi;
 
+pub use self::anthropic::accept_api_key;
 use self::description::ModelRouteParts;
 pub use self::errors::add_errors;
 use self::errors::error_of;
@@ -45,6 +47,7 @@ const REQUEST_BYTES_MAX: u64 = 8 << 20;
         chat::chat,
         completions::complete,
         responses::respond,
+        anthropic::create,
         embeddings::embed,
         rerank::rerank,
         transcriptions::transcribe,
@@ -62,6 +65,7 @@ impl ModelService {
             .at("/v1/chat/completions", post(chat::chat))
             .at("/v1/completions", post(completions::complete))
             .at("/v1/responses", post(responses::respond))
+            .at("/v1/messages", post(anthropic::create))
             .at("/v1/embeddings", post(embeddings::embed))
             .at("/v1/rerank", post(rerank::rerank))
             .at("/v1/audio/transcriptions", post(transcriptions::transcribe))

@@ -90,6 +90,9 @@ pub fn prompt_and_completion(
     let prompt = String::from_utf8(parts.text(tenant, &job.input.blake3)?).ok()?;
     let completion = String::from_utf8(parts.text(tenant, &proof.output().blake3)?).ok()?;
     let messages = messages(&prompt);
+    let output: Value = serde_json::from_str(&completion).unwrap_or_default();
+    // Any other output is shown whole.
+    let reasoning = whole_text(&output).and(output["reasoning_content"].as_str());
     Some(html! {
         section aria-labelledby="chat-title" {
             h2 #chat-title { "Prompt and completion" }
@@ -97,6 +100,10 @@ pub fn prompt_and_completion(
                 @for (role, text) in &messages {
                     dt { (printable(role)) }
                     dd { (lines(text)) }
+                }
+                @if let Some(reasoning) = reasoning {
+                    dt { "reasoning" }
+                    dd { (lines(reasoning)) }
                 }
                 dt { "completion" }
                 dd { (lines(&text_of(&completion))) }

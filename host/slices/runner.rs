@@ -288,7 +288,8 @@ impl WorkloadRunner {
         self.output_of(request, known, &RunProgress::default()).await
     }
 
-    async fn output_of(
+    /// Runs like [`WorkloadRunner::run_for_other_output`], and reports to `progress`.
+    pub async fn output_of(
         &self,
         request: RunRequest,
         known: Option<Digest>,

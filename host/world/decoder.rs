@@ -87,6 +87,8 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
             && decoder.sequence.is_empty()
         {
             decoder.sequence = resources.prefixes().longest_prefix(model, &tokens);
+            let cached = decoder.sequence.common_prefix(&tokens[..tokens.len() - outputs]);
+            self.run.gas_meter.report_cached_tokens(cached);
         }
         let (alone, resources) = (Threads::default(), self.run.gas_meter.decoder_resources());
         let threads = resources.map_or(&alone, |resources| &resources.threads);

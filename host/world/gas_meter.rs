@@ -31,6 +31,8 @@ pub struct RunControl {
     pub is_cancelled: SharedCell<AtomicBool>,
     /// Gas granted to the run so far. The sandbox adds to it, so that others can show the progress.
     pub gas_granted: SharedCell<AtomicU64>,
+    /// Tokens that `decoder_forward` has taken from the prefix cache. No guest can read this.
+    pub cached_tokens: SharedCell<AtomicU64>,
     /// The claim that the run is checked against, if any.
     pub claimed: Option<Claimed>,
     /// Called on the run's thread with each grant of gas once the run is long.
@@ -146,6 +148,10 @@ impl GasMeter {
 
     pub const fn decoder_resources(&self) -> Option<&Arc<DecoderResources>> {
         self.control.decoder_resources.as_ref()
+    }
+
+    pub fn report_cached_tokens(&self, count: usize) {
+        self.control.cached_tokens.store(count as u64, Ordering::Relaxed);
     }
 
     pub const fn granted(&self) -> u64 {

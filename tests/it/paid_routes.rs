@@ -61,6 +61,11 @@ fn work_for(path: &str, failed_task: &str) -> (String, Vec<u8>) {
         "/v1/chat/completions" => {
             ("", text("messages", json!([{ "role": "user", "content": "a" }])))
         }
+        "/v1/messages" => {
+            let messages = [json!({ "role": "user", "content": "a" })];
+            let body = json!({ "model": "write", "messages": messages, "max_tokens": 1 });
+            ("", body.to_string().into())
+        }
         "/v1/completions" => ("", text("prompt", "a".into())),
         "/v1/responses" => ("", text("input", "a".into())),
         "/v1/embeddings" => ("", br#"{"model": "read", "input": ["a", "b"]}"#.into()),

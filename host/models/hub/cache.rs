@@ -34,7 +34,12 @@ impl HubCache {
         let root = cache.join(format!("models--{}--{}", model.owner, model.name));
         let tag = model.tag.as_ref().map(|tag| format!("-{}", tag.to_ascii_uppercase()));
         let revision = model.revision.clone().unwrap_or_else(|| "main".to_owned());
-        Ok(Self { root, revision, tag: tag.unwrap_or_default(), is_named: model.revision.is_some() })
+        Ok(Self {
+            root,
+            revision,
+            tag: tag.unwrap_or_default(),
+            is_named: model.revision.is_some(),
+        })
     }
 
     pub fn root(&self) -> &Path {
@@ -48,7 +53,8 @@ impl HubCache {
         {
             return Some(self.revision.clone());
         }
-        let commit = fs::read_to_string(self.pin()).or_else(|_| fs::read_to_string(self.reference()));
+        let commit =
+            fs::read_to_string(self.pin()).or_else(|_| fs::read_to_string(self.reference()));
         Some(commit.ok()?.trim().to_owned())
     }
 

@@ -21,7 +21,7 @@ impl TerminalStream {
 
     /// Returns the text in the next chunk of the output, escaped for a terminal.
     pub fn add(&mut self, chunk: &[u8]) -> String {
-        let text = self.text.add(chunk);
+        let text = self.text.add(chunk).text;
         self.shown += &text;
         for_terminal(&text)
     }
@@ -58,7 +58,8 @@ mod tests {
     #[test]
     fn streamed_text_is_shown_once() {
         let mut stream = TerminalStream::default();
-        let parts = [&br#"{"text":"One\ntw"#[..], br"o\u001b[2J", b" three"];
+        let parts =
+            [&br#"{"reasoning_content":"Hm.","text":"One\ntw"#[..], br"o\u001b[2J", b" three"];
         let shown: String = parts.map(|part| stream.add(part)).concat();
         assert_eq!(shown, "One\ntwo\\u{1b}[2J three");
         assert_eq!(stream.rest("One\ntwo\u{1b}[2J three four"), " four\n");

@@ -14,6 +14,7 @@ use super::generation::request::{HARMLESS, SharedFields, TOKENS, token_limit};
 use super::generation::{TextFormat, TextRequest};
 use super::stream::EventFormat;
 use super::usage::RunUsage;
+use crate::streamed_text::TurnText;
 use compute_interface::problem::HttpProblem;
 
 const OTHER_FIELDS: KnownFields = KnownFields {
@@ -55,7 +56,7 @@ pub struct ChatBody {
     response_format: Option<Value>,
     /// Functions that the model may call.
     tools: Option<Vec<Value>>,
-    /// `auto`, `none`, `required`, or the function to call.
+    /// `auto`, `none`, `required`, the function to call, or `allowed_tools`.
     tool_choice: Option<Value>,
     /// Whether a choice may have several calls.
     parallel_tool_calls: Option<bool>,
@@ -101,6 +102,10 @@ struct ChatReply {
     role: &'static str,
     /// Null if the message has only tool calls.
     content: Option<String>,
+    /// The model's reasoning before the content, if it has any.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    #[schema(required = false)]
+    reasoning_content: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     tool_calls: Vec<ChatToolCall>,
@@ -163,9 +168,10 @@ impl ChatFormat {
             let tool_calls = choice.calls(&self.0.id, index);
             let content =
                 Some(choice.text).filter(|text| !text.is_empty() || tool_calls.is_empty());
+            let reasoning_content = choice.reasoning_content;
             ChatChoice {
                 index,
-                message: ChatReply { role: "assistant", content, tool_calls },
+                message: ChatReply { role: "assistant", content, reasoning_content, tool_calls },
                 logprobs: choice.logprobs.map(|content| ChatLogprobs { content }),
                 finish_reason: choice.finish_reason,
             }
@@ -197,20 +203,24 @@ impl EventFormat for ChatFormat {
         vec![self.chunk(0, &json!({ "role": "assistant", "content": "" }))]
     }
 
-    fn delta(&self, text: &str) -> Value {
-        self.chunk(0, &json!({ "content": text }))
+    fn reasoning_delta(&self, text: &str, _: &TurnText) -> Vec<Value> {
+        vec![self.chunk(0, &json!({ "reasoning_content": text }))]
     }
 
-    /// Sends all but the text of the first choice.
+    fn delta(&self, text: &str, _: &TurnText) -> Vec<Value> {
+        vec![self.chunk(0, &json!({ "content": text }))]
+    }
+
+    /// Sends all but the reasoning and the text of the first choice.
     fn end(&self, output: &Value, usage: RunUsage) -> Vec<Value> {
         let (output, mut events) = (GeneratedOutput::of(output, usage), Vec::new());
         let usage = output.usage();
-        for ChatChoice { index, message, logprobs, finish_reason } in self.choices(output) {
+        for ChatChoice { index, mut message, logprobs, finish_reason } in self.choices(output) {
+            let calls = std::mem::take(&mut message.tool_calls);
             if index > 0 {
-                let delta = json!({ "role": message.role, "content": message.content });
-                events.push(self.chunk(index, &delta));
+                events.push(self.chunk(index, &json!(message)));
             }
-            for (number, call) in message.tool_calls.iter().enumerate() {
+            for (number, call) in calls.iter().enumerate() {
                 let mut call = json!(call);
                 call["index"] = number.into();
                 events.push(self.chunk(index, &json!({ "tool_calls": [call] })));
@@ -243,7 +253,7 @@ mod tests {
         let expected = json!({
             "messages": [{ "role": "user", "content": "Hi" }], "max_tokens": 1_024,
         });
-        let parts = json!([{ "type": "text", "text": "H" }, { "type": "text", "text": "i" }]);
+        let parts = json!([{ "type": "text", "text": "Hi" }]);
         for same in [
             json!({}),
             json!({ "n": 1, "tools": [], "stop": null, "presence_penalty": 0, "logprobs": false }),
@@ -259,6 +269,15 @@ mod tests {
             slice(&json!({ "seed": 7, "stop": "\n", "max_completion_tokens": 3 })).unwrap();
         let values = [&chosen["seed"], &chosen["stop"], &chosen["max_tokens"]];
         assert_eq!(values, [&json!(7), &json!(["\n"]), &json!(3)]);
+    }
+
+    #[test]
+    fn the_parts_of_a_message_are_lines() {
+        let parts = json!([{ "type": "text", "text": "12" }, { "type": "text", "text": "34" }]);
+        for role in ["user", "system", "tool"] {
+            let slice = slice(&json!({ "messages": [{ "role": role, "content": parts }] }));
+            assert_eq!(slice.unwrap()["messages"][0]["content"], "12\n34");
+        }
     }
 
     #[test]

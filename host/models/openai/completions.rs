@@ -14,6 +14,7 @@ use super::generation::request::{HARMLESS, OneOrMoreTexts, SharedFields, token_l
 use super::generation::{TextFormat, TextRequest};
 use super::stream::EventFormat;
 use super::usage::RunUsage;
+use crate::streamed_text::TurnText;
 use compute_interface::problem::HttpProblem;
 
 /// Default of `max_tokens`, as at OpenAI: a base model rarely ends by itself.
@@ -151,8 +152,8 @@ impl TextFormat for TextCompletionFormat {
 }
 
 impl EventFormat for TextCompletionFormat {
-    fn delta(&self, text: &str) -> Value {
-        self.head().chunk(TextChoice { text: text.to_owned(), ..TextChoice::default() })
+    fn delta(&self, text: &str, _: &TurnText) -> Vec<Value> {
+        vec![self.head().chunk(TextChoice { text: text.to_owned(), ..TextChoice::default() })]
     }
 
     /// Sends all but the text of the first choice.

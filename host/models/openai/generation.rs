@@ -3,6 +3,7 @@
 
 pub mod request;
 pub mod messages;
+pub mod conversation;
 pub mod output;
 
 use axum::Json;
@@ -30,6 +31,7 @@ use compute_interface::problem::HttpProblem;
 use compute_interface::query::KnownParameters;
 use compute_proof::Blob;
 use compute_slices::job::{LimitsChoice, Slice, SliceId, Tenant};
+use compute_slices::runner::RunProgress;
 
 /// Start of the workload's message for a prompt that exceeds the context length.
 const PROMPT_TOO_LONG: &str = "the prompt has ";
@@ -41,6 +43,9 @@ pub trait TextFormat: EventFormat {
 
     /// Other fields of the slice that have another name in a request.
     const RENAMED: &[(&str, &str)] = &[];
+
+    /// Start of the error for a prompt that exceeds the context. LiteLLM recognizes these words.
+    const TOO_LONG: &str = "this model's maximum context length is exceeded";
 
     fn body(&self, output: GeneratedOutput) -> impl Serialize;
 }
@@ -112,12 +117,13 @@ impl TextJob {
             let response = StreamedResponse { model, run, format, _shares };
             return response.respond(&id).await.map_err(with_field);
         }
-        let ran = service.slices.runner.run_for_output(request).await;
+        let progress = RunProgress::default();
+        let ran = service.slices.runner.output_of(request, None, &progress).await;
         let answer = model.succeeded(ran).map_err(with_field)?;
         let output = answer.result.output.as_deref().unwrap_or_default();
         let output: GeneratedOutput = serde_json::from_slice(output)
             .map_err(|error| HttpProblem::internal(format!("the output is not JSON: {error}")))?;
-        let output = output.with_usage(RunUsage::of(answer.result.proof.claim().gas()));
+        let output = output.with_usage(RunUsage::of_answer(&answer, &progress));
         Ok((proof_headers(&id), Json(format.body(output))).into_response())
     }
 }
@@ -129,8 +135,7 @@ fn with_field<F: TextFormat>(problem: HttpProblem, names: &[String]) -> HttpProb
         return problem;
     }
     if reason.starts_with(PROMPT_TOO_LONG) {
-        // LiteLLM recognizes the error by these words.
-        let detail = format!("this model's maximum context length is exceeded: {reason}");
+        let detail = format!("{}: {reason}", F::TOO_LONG);
         return bad_request("context_length_exceeded", F::PROMPT, detail);
     }
     let Some(name) = reason.split('`').nth(1).filter(|name| names.iter().any(|it| it == name))
@@ -146,7 +151,7 @@ fn with_field<F: TextFormat>(problem: HttpProblem, names: &[String]) -> HttpProb
 }
 
 /// Returns the fields of a JSON object that are not null.
-fn present(object: Value) -> Map<String, Value> {
+pub fn present(object: Value) -> Map<String, Value> {
     let Value::Object(mut fields) = object else { return Map::new() };
     fields.retain(|_, value| !value.is_null());
     fields

@@ -1,5 +1,6 @@
 //! `/v1/responses`: the Responses API, which is translated to and from a chat completion.
 
+mod tools;
 mod format;
 mod input;
 
@@ -10,9 +11,9 @@ use utoipa::ToSchema;
 
 use self::format::{ModelResponse, ResponsesFormat};
 use self::input::{EarlierResponses, ResponseInput};
+use self::tools::{ResponseTools, nested, tool_choice};
 use super::fields::KnownFields;
 use super::generation::TextRequest;
-use super::generation::messages::check_tools;
 use super::generation::request::{HARMLESS, SharedFields, TOKENS, token_limit};
 use compute_interface::problem::HttpProblem;
 
@@ -24,7 +25,8 @@ const OTHER_FIELDS: KnownFields = KnownFields {
         ("prompt", "null", "the node stores no prompt templates; use `instructions`"),
         ("truncation", "disabled", "shorten `input` after `context_length_exceeded`"),
         ("verbosity", "medium", "ask for the length in `instructions`"),
-        ("summary", "auto", "a model's reasoning is a part of its text"),
+        ("summary", "auto", "a reasoning item has the whole reasoning as its `content`"),
+        ("context", "auto", "the chat template decides which reasoning the model sees"),
     ],
 };
 
@@ -45,9 +47,9 @@ pub struct ResponsesBody {
     /// Its `format` has the type `text`, `json_object`, or `json_schema` with its schema.
     #[schema(value_type = Option<Object>)]
     text: Option<Map<String, Value>>,
-    /// Functions that the model may call.
+    /// Functions that the model may call, also in a `namespace`.
     tools: Option<Vec<Value>>,
-    /// `auto`, `none`, `required`, or the function to call.
+    /// `auto`, `none`, `required`, the function to call, or `allowed_tools`.
     tool_choice: Option<Value>,
     /// Whether a response may have several calls.
     parallel_tool_calls: Option<bool>,
@@ -63,6 +65,10 @@ pub struct ResponsesBody {
     /// Variables for the chat template, such as `enable_thinking`.
     #[schema(value_type = Option<Object>)]
     chat_template_kwargs: Option<Map<String, Value>>,
+    /// Marks a request of Codex, if `store` is false: `max_output_tokens` has no default, system
+    /// messages are joined, and an `effort` has no effect on a model that cannot reason.
+    #[schema(value_type = Option<Object>)]
+    client_metadata: Option<Map<String, Value>>,
     #[serde(flatten)]
     #[schema(ignore)]
     others: Map<String, Value>,
@@ -82,34 +88,45 @@ pub struct ResponsesBody {
 pub async fn respond(
     TextRequest(job, body): TextRequest<ResponsesBody>,
 ) -> Result<Response, HttpProblem> {
-    let (mut fields, settings) = (body.fields()?, body.settings());
+    let tools = ResponseTools::of(body.tools.as_deref().unwrap_or_default())?;
+    let mut fields = body.fields(&tools)?;
+    let settings = body.settings();
+    let is_codex = body.is_codex();
     let ResponsesBody { shared, input, instructions, previous_response_id, .. } = body;
     let (slices, tenant) = (&job.service.slices, &job.caller.tenant);
     let earlier = EarlierResponses { runner: slices.runner.clone(), tenant: tenant.clone() };
     let messages = move || input.messages(instructions, previous_response_id, &earlier);
-    fields["messages"] = slices.pools.on_disk(tenant, messages).await??.into();
-    job.respond(shared, fields, |head| ResponsesFormat { head, settings }).await
+    let messages = slices.pools.on_disk(tenant, messages).await??;
+    fields["messages"] = if is_codex { messages.alternating() } else { messages }.0.into();
+    job.respond(shared, fields, |head| ResponsesFormat { head, settings, tools }).await
 }
 
 impl ResponsesBody {
+    /// Returns whether the client is Codex, which can neither set a token limit nor adapt its
+    /// requests to a model.
+    fn is_codex(&self) -> bool {
+        self.client_metadata.is_some() && self.shared.store == Some(false)
+    }
+
     /// Returns this route's fields of the slice, without the messages.
-    fn fields(&self) -> Result<Value, HttpProblem> {
+    fn fields(&self, tools: &ResponseTools) -> Result<Value, HttpProblem> {
         OTHER_FIELDS.check_all(&self.others)?;
         let format = only_field(self.text.as_ref(), "format")?;
-        let tools = self.tools.as_deref().filter(|tools| !tools.is_empty());
-        check_tools(tools.unwrap_or_default())?;
+        let max_tokens =
+            self.max_output_tokens.unwrap_or(if self.is_codex() { -1 } else { TOKENS });
+        let effort = if self.is_codex() { "reasoning_effort_hint" } else { "reasoning_effort" };
         let has_logprobs =
             self.include.iter().flatten().any(|name| name == "message.output_text.logprobs");
         Ok(json!({
             "messages": [],
-            "max_tokens": token_limit(self.max_output_tokens.unwrap_or(TOKENS)),
+            "max_tokens": token_limit(max_tokens),
             "logprobs": has_logprobs.then_some(true),
             "top_logprobs": self.top_logprobs,
             "response_format": format.filter(|format| format["type"] != "text").map(nested),
-            "tools": tools.map(|tools| tools.iter().map(nested).collect::<Vec<_>>()),
-            "tool_choice": self.tool_choice.as_ref().map(nested),
+            "tools": Some(&tools.functions).filter(|functions| !functions.is_empty()),
+            "tool_choice": self.tool_choice.as_ref().map(tool_choice),
             "parallel_tool_calls": self.parallel_tool_calls,
-            "reasoning_effort": only_field(self.reasoning.as_ref(), "effort")?,
+            effort: only_field(self.reasoning.as_ref(), "effort")?,
             "chat_template_kwargs": self.chat_template_kwargs,
         }))
     }
@@ -137,14 +154,4 @@ fn only_field<'a>(
     let mut others = object.into_iter().flatten().filter(|(other, _)| *other != name);
     others.try_for_each(|(name, value)| OTHER_FIELDS.check(name, value))?;
     Ok(object.and_then(|object| object.get(name)).filter(|value| !value.is_null()))
-}
-
-/// Converts `{"type": T, ...}` to the form of chat completions, `{"type": T, T: {...}}`.
-fn nested(value: &Value) -> Value {
-    let (Some(fields), Some(kind)) = (value.as_object(), value["type"].as_str()) else {
-        return value.clone();
-    };
-    let mut fields = fields.clone();
-    fields.retain(|name, value| name != "type" && !value.is_null());
-    json!({ "type": kind, kind: fields })
 }

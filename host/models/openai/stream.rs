@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::job::ModelJob;
 use super::usage::RunUsage;
 use super::{error_of, proof_headers};
-use crate::streamed_text::StreamedText;
+use crate::streamed_text::{StreamedText, TurnText};
 use compute_base::shares::Share;
 use compute_interface::problem::HttpProblem;
 use compute_market::{Order, within};
@@ -31,19 +31,20 @@ pub trait EventFormat: Send + 'static {
         Vec::new()
     }
 
-    /// Returns the events before the first token, if there is one.
-    fn before_text(&self) -> Vec<Value> {
+    /// Returns the events for the next piece of the reasoning, which precedes all text.
+    fn reasoning_delta(&self, _text: &str, _sent: &TurnText) -> Vec<Value> {
         Vec::new()
     }
 
-    fn delta(&self, text: &str) -> Value;
+    /// Returns the events for the next piece of the text.
+    fn delta(&self, text: &str, sent: &TurnText) -> Vec<Value>;
 
     /// Returns the events after the last token. `output` is the model's whole output.
     fn end(&self, output: &Value, usage: RunUsage) -> Vec<Value>;
 
     /// Returns the last event of a run that fails after it has begun to write.
-    fn failure(&self, error: Value) -> Value {
-        json!({ "error": error })
+    fn failure(&self, problem: &HttpProblem) -> Value {
+        json!({ "error": error_of(problem.status(), problem.code(), problem.detail(), None) })
     }
 }
 
@@ -59,7 +60,7 @@ pub struct StreamedResponse<F> {
 struct OpenStream<F> {
     response: StreamedResponse<F>,
     text: StreamedText,
-    sent: String,
+    sent: TurnText,
     event_count: u64,
 }
 
@@ -72,7 +73,8 @@ impl<F: EventFormat> StreamedResponse<F> {
             first => first,
         };
         let (begun, text) = (self.format.begin(), StreamedText::default());
-        let mut open = OpenStream { response: self, text, sent: String::new(), event_count: 0 };
+        let mut open =
+            OpenStream { response: self, text, sent: TurnText::default(), event_count: 0 };
         let begun = open.encode(begun);
         // The body of a response is polled outside of its request.
         let first = stream::once(async { begun }).chain(stream::unfold(
@@ -99,8 +101,8 @@ impl<F: EventFormat> OpenStream<F> {
     fn events(&mut self, part: RunPart) -> Vec<Event> {
         let ended = match part {
             RunPart::Written(output) => {
-                let text = self.text.add(&output);
-                let events = self.delta(&text);
+                let new = self.text.add(&output);
+                let events = self.deltas(&new);
                 return self.encode(events);
             }
             RunPart::Ended(ended) => self.response.model.succeeded(ended),
@@ -109,29 +111,36 @@ impl<F: EventFormat> OpenStream<F> {
             Ok(answer) => {
                 let output = answer.result.output.as_deref().unwrap_or_default();
                 let output: Value = serde_json::from_slice(output).unwrap_or_default();
-                let rest = output["text"].as_str().and_then(|text| text.strip_prefix(&*self.sent));
-                let usage = RunUsage::of(answer.result.proof.claim().gas());
+                let unsent = |name: &str, sent: &str| {
+                    let rest = output[name].as_str().and_then(|text| text.strip_prefix(sent));
+                    rest.unwrap_or_default().to_owned()
+                };
+                let rest = TurnText {
+                    reasoning: unsent("reasoning_content", &self.sent.reasoning),
+                    text: unsent("text", &self.sent.text),
+                };
+                let usage = RunUsage::of_answer(&answer, self.response.run.progress());
                 let end = self.response.format.end(&output, usage);
-                [self.delta(rest.unwrap_or_default()), end].concat()
+                [self.deltas(&rest), end].concat()
             }
-            Err(problem) => {
-                let error = error_of(problem.status(), problem.code(), problem.detail(), None);
-                vec![self.response.format.failure(error)]
-            }
+            Err(problem) => vec![self.response.format.failure(&problem)],
         };
         let mut events = self.encode(events);
         events.extend((!F::HAS_TYPED_EVENTS).then(|| Event::default().data(LAST)));
         events
     }
 
-    fn delta(&mut self, text: &str) -> Vec<Value> {
-        if text.is_empty() {
-            return Vec::new();
-        }
+    fn deltas(&mut self, new: &TurnText) -> Vec<Value> {
         let format = &self.response.format;
-        let mut events = if self.sent.is_empty() { format.before_text() } else { Vec::new() };
-        events.push(format.delta(text));
-        self.sent += text;
+        let mut events = Vec::new();
+        if !new.reasoning.is_empty() {
+            events.extend(format.reasoning_delta(&new.reasoning, &self.sent));
+            self.sent.reasoning += &new.reasoning;
+        }
+        if !new.text.is_empty() {
+            events.extend(format.delta(&new.text, &self.sent));
+            self.sent.text += &new.text;
+        }
         events
     }
 

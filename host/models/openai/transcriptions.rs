@@ -20,6 +20,7 @@ use super::usage::RunUsage;
 use crate::notes;
 use crate::service::ModelService;
 use crate::store::ModelTask;
+use crate::streamed_text::TurnText;
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::body::{FormReader, UploadSource, is_form};
@@ -202,8 +203,8 @@ struct SpeechEvents {
 }
 
 impl EventFormat for SpeechEvents {
-    fn delta(&self, text: &str) -> Value {
-        json!({ "type": "transcript.text.delta", "delta": text })
+    fn delta(&self, text: &str, _: &TurnText) -> Vec<Value> {
+        vec![json!({ "type": "transcript.text.delta", "delta": text })]
     }
 
     fn end(&self, output: &Value, usage: RunUsage) -> Vec<Value> {

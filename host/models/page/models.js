@@ -42,6 +42,9 @@
     async function stream(response, textOf, show, { isMarkdown, signal } = {}) {
         const line = element("p", { className: "text" });
         const output = element("div", { className: isMarkdown ? "markdown" : "" }, line);
+        const reasoning = element("p", { className: "text note" });
+        const folded = element("details", {}, element("summary", {}, "Reasoning"), reasoning);
+        const parts = [output];
         show(output, element("p", { className: "note" }, "not signed yet"));
         let text = "";
         let cost;
@@ -53,6 +56,14 @@
                     throw new Error(chunk.error.message);
                 }
                 cost = chunk.usage?.cost ?? cost;
+                const thought = chunk.choices?.[0]?.delta.reasoning_content;
+                if (thought) {
+                    if (parts.length === 1) {
+                        parts.unshift(folded);
+                        output.before(folded);
+                    }
+                    reasoning.append(printable(thought));
+                }
                 text += textOf(chunk) ?? "";
                 const end = text.lastIndexOf("\n") + 1;
                 if (isMarkdown && end > done) {
@@ -70,7 +81,7 @@
             output.replaceChildren(...(await rendered(text)));
         }
         const stopped = element("p", { className: "note" }, "stopped, and not signed");
-        show(output, signal?.aborted ? stopped : signedRun(response, undefined, undefined, cost));
+        show(...parts, signal?.aborted ? stopped : signedRun(response, undefined, undefined, cost));
         return { text, cost };
     }
 

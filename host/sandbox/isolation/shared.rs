@@ -42,6 +42,8 @@ pub struct SharedNumbers {
     pub is_shared: AtomicU8,
     /// Bytes of the worker's prefix cache.
     pub prefix_bytes: AtomicU64,
+    /// Tokens that the last run has taken from that cache. The host resets it.
+    pub cached_tokens: AtomicU64,
     /// Threads that the worker may use now. It starts as many as this first says.
     pub threads: AtomicU64,
     /// Bytes that each side has written to the connection.

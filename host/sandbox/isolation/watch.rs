@@ -118,6 +118,8 @@ impl WatchedStream {
 
     /// Ends the watch over a run.
     pub fn end_run(&mut self) {
+        let cached_tokens = self.shared.numbers().cached_tokens.swap(0, Ordering::Relaxed);
+        self.watch.control.cached_tokens.store(cached_tokens, Ordering::Relaxed);
         self.report_gas();
         self.report_preparation();
         // If the run has failed before, another one prepares the snapshot.

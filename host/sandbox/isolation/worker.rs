@@ -141,6 +141,7 @@ pub fn serve_runs() -> io::Result<()> {
         let control = RunControl {
             is_cancelled: is_cancelled.into(),
             gas_granted: (&numbers.gas_granted).into(),
+            cached_tokens: (&numbers.cached_tokens).into(),
             names_calls: true,
             decoder_resources: Some(Arc::new(DecoderResources::new(threads))),
             ..RunControl::default()

@@ -20,6 +20,7 @@ pub struct RunProgress(Arc<Counters>);
 #[derive(Default)]
 struct Counters {
     gas_granted: Arc<AtomicU64>,
+    cached_tokens: Arc<AtomicU64>,
     bytes_read: AtomicU64,
     slice_id: OnceLock<SliceId>,
     listener: Option<OutputListener>,
@@ -54,6 +55,15 @@ impl RunProgress {
     /// Returns the bytes of the slice that were hashed before the guest began.
     pub fn bytes_read(&self) -> u64 {
         self.0.bytes_read.load(Ordering::Relaxed)
+    }
+
+    /// Returns the tokens that the ended run has taken from the prefix cache.
+    pub fn cached_tokens(&self) -> u64 {
+        self.0.cached_tokens.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn cached_tokens_counter(&self) -> Arc<AtomicU64> {
+        self.0.cached_tokens.clone()
     }
 
     pub(super) fn gas_counter(&self) -> Arc<AtomicU64> {

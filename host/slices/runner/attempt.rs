@@ -41,6 +41,7 @@ impl WorkloadRunner {
             let control = RunControl {
                 is_cancelled: caller.is_gone.clone().into(),
                 gas_granted: progress.gas_counter().into(),
+                cached_tokens: progress.cached_tokens_counter().into(),
                 ..RunControl::default()
             };
             let plan = AttemptPlan { place, control, bill: bill.clone() };

@@ -27,6 +27,7 @@ pub enum RunPart {
 pub struct StreamingRun {
     run: Option<AnswerFuture>,
     output: LiveOutput,
+    progress: RunProgress,
 }
 
 type AnswerFuture = Pin<Box<dyn Future<Output = Result<RunAnswer, RunError>> + Send>>;
@@ -72,6 +73,10 @@ impl LiveOutput {
 }
 
 impl StreamingRun {
+    pub const fn progress(&self) -> &RunProgress {
+        &self.progress
+    }
+
     /// Returns the next part, and `None` after the last one.
     pub async fn next(&mut self) -> Option<RunPart> {
         let run = self.run.as_mut()?;
@@ -98,9 +103,10 @@ impl WorkloadRunner {
         let streamed = output.clone();
         let listener: OutputListener = Arc::new(move |part: &[u8]| streamed.add(part));
         let progress = RunProgress::with_listener(listener);
-        let run = async move { runner.output_of(request, None, &progress).await };
+        let watched = progress.clone();
+        let run = async move { runner.output_of(request, None, &watched).await };
         // The body of a response is polled outside of its request.
-        StreamingRun { run: Some(Box::pin(within(Order::current(), run))), output }
+        StreamingRun { run: Some(Box::pin(within(Order::current(), run))), output, progress }
     }
 }
 

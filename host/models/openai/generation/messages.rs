@@ -8,6 +8,9 @@ use super::super::fields::{KnownFields, malformed, unsupported};
 use super::present;
 use compute_interface::problem::HttpProblem;
 
+/// The text between two parts of a message, as in llama.cpp.
+pub const PART_SEPARATOR: &str = "\n";
+
 /// Clients send these back with an earlier reply.
 const OTHER_FIELDS: KnownFields = KnownFields {
     harmless: &["annotations", "parsed", "cache_control", "id", "status", "phase", "type"],
@@ -121,7 +124,9 @@ impl MessageContent {
         };
         match self {
             Self::Text(text) => Ok(text.clone()),
-            Self::Parts(parts) => parts.iter().map(text).collect(),
+            Self::Parts(parts) => {
+                Ok(parts.iter().map(text).collect::<Result<Vec<_>, _>>()?.join(PART_SEPARATOR))
+            }
         }
     }
 }

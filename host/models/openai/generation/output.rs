@@ -16,6 +16,8 @@ const ID_DIGITS: usize = 24;
 pub struct GeneratedOutput {
     prompt_tokens: u64,
     completion_tokens: u64,
+    #[serde(default)]
+    reasoning_tokens: u64,
     #[serde(flatten)]
     pub first: GeneratedChoice,
     #[serde(default)]
@@ -26,8 +28,12 @@ pub struct GeneratedOutput {
 
 #[derive(Default, Deserialize)]
 pub struct GeneratedChoice {
+    #[serde(default)]
+    pub reasoning_content: String,
     pub text: String,
     pub finish_reason: String,
+    /// The sequence of the request that has ended the choice.
+    pub stop_sequence: Option<String>,
     #[serde(default)]
     tool_calls: Vec<FunctionCall>,
     pub logprobs: Option<Vec<SampledToken>>,
@@ -56,9 +62,27 @@ pub struct TokenUsage {
     pub prompt_tokens: u64,
     pub completion_tokens: u64,
     pub total_tokens: u64,
+    #[schema(inline)]
+    pub prompt_tokens_details: PromptDetails,
+    #[schema(inline)]
+    pub completion_tokens_details: CompletionDetails,
     #[serde(flatten)]
     #[schema(inline)]
     pub run: RunUsage,
+}
+
+/// Parts of `prompt_tokens`.
+#[derive(Clone, Copy, Serialize, ToSchema)]
+pub struct PromptDetails {
+    /// Tokens that the node did not compute again. They save time, but no gas.
+    pub cached_tokens: u64,
+}
+
+/// Parts of `completion_tokens`.
+#[derive(Clone, Copy, Serialize, ToSchema)]
+pub struct CompletionDetails {
+    /// Tokens of the model's reasoning.
+    pub reasoning_tokens: u64,
 }
 
 /// The facts about a response that are known before the run.
@@ -94,10 +118,17 @@ impl GeneratedOutput {
         Self { run, ..self }
     }
 
-    pub const fn usage(&self) -> TokenUsage {
-        let Self { prompt_tokens, completion_tokens, run, .. } = *self;
-        let total_tokens = prompt_tokens.saturating_add(completion_tokens);
-        TokenUsage { prompt_tokens, completion_tokens, total_tokens, run }
+    pub fn usage(&self) -> TokenUsage {
+        let Self { prompt_tokens, completion_tokens, reasoning_tokens, run, .. } = *self;
+        let cached_tokens = run.cached_tokens.min(prompt_tokens);
+        TokenUsage {
+            prompt_tokens,
+            completion_tokens,
+            total_tokens: prompt_tokens.saturating_add(completion_tokens),
+            prompt_tokens_details: PromptDetails { cached_tokens },
+            completion_tokens_details: CompletionDetails { reasoning_tokens },
+            run,
+        }
     }
 
     /// Returns each choice with its index.

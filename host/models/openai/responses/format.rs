@@ -4,15 +4,20 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
+use super::super::errors::error_of;
 use super::super::generation::TextFormat;
 use super::super::generation::output::{GeneratedChoice, GeneratedOutput, ResponseHead};
 use super::super::stream::EventFormat;
 use super::super::usage::RunUsage;
+use super::tools::ResponseTools;
+use crate::streamed_text::TurnText;
+use compute_interface::problem::HttpProblem;
 use compute_slices::job::SliceId;
 
 /// Starts of the ids of a response and of its items. The slice id follows.
 pub const RESPONSE_ID: &str = "resp_";
 pub const MESSAGE_ID: &str = "msg_";
+pub const REASONING_ID: &str = "rs_";
 pub const CALL_ID: &str = "fc_";
 
 /// A response, which also repeats the settings of its request.
@@ -27,13 +32,17 @@ pub struct ModelResponse {
     /// `completed`, or `incomplete` at `max_output_tokens`.
     status: &'static str,
     incomplete_details: Option<Value>,
-    /// A `message`, and an item `function_call` for each call of a tool.
+    /// Items of the types `reasoning`, `message` and `function_call`, in this order.
     output: Vec<Value>,
     /// The numbers `input_tokens`, `output_tokens`, `total_tokens` and `gas`, and the `cost`.
     #[schema(value_type = Option<Value>)]
     usage: Option<ResponseUsage>,
     /// Slice id of the proof.
     slice_id: String,
+    /// The tools of the request that the model did not get.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false, value_type = Vec<String>)]
+    notes: Vec<&'static str>,
     #[serde(flatten)]
     #[schema(ignore)]
     settings: Value,
@@ -51,15 +60,28 @@ pub struct ResponsesFormat {
     pub head: ResponseHead,
     /// The fields of the request that a response repeats.
     pub settings: Value,
+    pub tools: ResponseTools,
+}
+
+/// The items whose text is streamed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum TextItem {
+    Reasoning,
+    Message,
 }
 
 /// Returns the output items of a run.
 pub fn items(id: &SliceId, choice: &GeneratedChoice) -> Vec<Value> {
     let (status, calls) = (status_of(choice), choice.calls(id, 0));
     let message = (!choice.text.is_empty() || calls.is_empty()).then(|| {
-        let mut part = text_part(&choice.text);
-        part["logprobs"] = json!(choice.logprobs.as_deref().unwrap_or_default());
-        message_item(id, status, &[part])
+        let mut item = TextItem::Message.item(id, status, &choice.text);
+        item["content"][0]["logprobs"] = json!(choice.logprobs.as_deref().unwrap_or_default());
+        item
+    });
+    let reasoning = (!choice.reasoning_content.is_empty()).then(|| {
+        let is_last = choice.text.is_empty() && calls.is_empty();
+        let status = if is_last { status } else { "completed" };
+        TextItem::Reasoning.item(id, status, &choice.reasoning_content)
     });
     let calls = calls.into_iter().enumerate().map(|(number, call)| {
         json!({
@@ -68,20 +90,40 @@ pub fn items(id: &SliceId, choice: &GeneratedChoice) -> Vec<Value> {
             "status": status,
         })
     });
-    message.into_iter().chain(calls).collect()
+    reasoning.into_iter().chain(message).chain(calls).collect()
 }
 
 fn status_of(choice: &GeneratedChoice) -> &'static str {
     if choice.finish_reason == "length" { "incomplete" } else { "completed" }
 }
 
-fn message_item(id: &SliceId, status: &str, parts: &[Value]) -> Value {
-    let id = format!("{MESSAGE_ID}{}", id.as_str());
-    json!({ "type": "message", "id": id, "role": "assistant", "status": status, "content": parts })
-}
+impl TextItem {
+    fn id(self, id: &SliceId) -> String {
+        let start = if self == Self::Reasoning { REASONING_ID } else { MESSAGE_ID };
+        format!("{start}{}", id.as_str())
+    }
 
-fn text_part(text: &str) -> Value {
-    json!({ "type": "output_text", "text": text, "annotations": [], "logprobs": [] })
+    /// Returns the type of the item's only part.
+    const fn part(self) -> &'static str {
+        match self {
+            Self::Reasoning => "reasoning_text",
+            Self::Message => "output_text",
+        }
+    }
+
+    fn item(self, id: &SliceId, status: &str, text: &str) -> Value {
+        let id = self.id(id);
+        match self {
+            Self::Reasoning => json!({
+                "type": "reasoning", "id": id, "status": status, "summary": [],
+                "content": [{ "type": self.part(), "text": text }],
+            }),
+            Self::Message => json!({
+                "type": "message", "id": id, "role": "assistant", "status": status,
+                "content": [{ "type": self.part(), "text": text, "annotations": [], "logprobs": [] }],
+            }),
+        }
+    }
 }
 
 fn event(kind: &str, mut fields: Value) -> Value {
@@ -102,61 +144,78 @@ impl ResponsesFormat {
             output: Vec::new(),
             usage: None,
             slice_id: id.as_str().to_owned(),
+            notes: self.tools.notes.clone(),
             settings: self.settings.clone(),
         }
     }
 
     fn finished(&self, output: &GeneratedOutput) -> ModelResponse {
         let (usage, status) = (output.usage(), status_of(&output.first));
+        let cached = usage.prompt_tokens_details.cached_tokens;
+        let mut items = items(&self.head.id, &output.first);
+        items.iter_mut().for_each(|item| self.tools.restore_name(item));
         let tokens = json!({
             "input_tokens": usage.prompt_tokens,
-            "input_tokens_details": { "cached_tokens": 0, "cache_write_tokens": 0 },
+            "input_tokens_details": { "cached_tokens": cached, "cache_write_tokens": 0 },
             "output_tokens": usage.completion_tokens,
-            "output_tokens_details": { "reasoning_tokens": 0 },
+            "output_tokens_details": usage.completion_tokens_details,
             "total_tokens": usage.total_tokens,
         });
         ModelResponse {
             status,
             incomplete_details: (status == "incomplete")
                 .then(|| json!({ "reason": "max_output_tokens" })),
-            output: items(&self.head.id, &output.first),
+            output: items,
             usage: Some(ResponseUsage { tokens, run: usage.run }),
             ..self.in_progress()
         }
     }
 
-    /// Returns an event about the text, which is the only part of the first item.
-    fn text_event(&self, kind: &str, mut fields: Value) -> Value {
-        fields["item_id"] = format!("{MESSAGE_ID}{}", self.head.id.as_str()).into();
-        (fields["output_index"], fields["content_index"]) = (0.into(), 0.into());
-        event(kind, fields)
+    /// Returns the events that add an item with a text, and its only part.
+    fn item_start(&self, kind: TextItem, index: usize) -> Vec<Value> {
+        let mut item = kind.item(&self.head.id, "in_progress", "");
+        let part = item["content"][0].take();
+        item["content"] = json!([]);
+        vec![
+            event("output_item.added", json!({ "output_index": index, "item": item })),
+            self.part_event(kind, index, "content_part.added", json!({ "part": part })),
+        ]
     }
 
-    /// Returns the events of an item that follow the streamed text.
-    fn item_events(&self, index: usize, item: &Value) -> Vec<Value> {
-        let mut events = Vec::new();
-        if item["type"] == "message" {
-            let part = &item["content"][0];
-            if part["text"] == "" {
-                events = self.before_text();
-            }
-            let text = json!({ "text": part["text"], "logprobs": part["logprobs"] });
-            events.push(self.text_event("output_text.done", text));
-            events.push(self.text_event("content_part.done", json!({ "part": part })));
-        } else {
-            let mut empty = item.clone();
-            (empty["arguments"], empty["status"]) = ("".into(), "in_progress".into());
-            events
-                .push(event("output_item.added", json!({ "output_index": index, "item": empty })));
-            for (step, name) in [("delta", "delta"), ("done", "arguments")] {
-                let mut fields = json!({ "item_id": item["id"], "output_index": index });
-                fields[name] = item["arguments"].clone();
-                events.push(event(&format!("function_call_arguments.{step}"), fields));
-            }
+    fn item_end(&self, kind: TextItem, index: usize, item: &Value) -> Vec<Value> {
+        let part = &item["content"][0];
+        let mut text = json!({ "text": part["text"] });
+        if let Some(logprobs) = part.get("logprobs") {
+            text["logprobs"] = logprobs.clone();
         }
-        events.push(event("output_item.done", json!({ "output_index": index, "item": item })));
-        events
+        vec![
+            self.part_event(kind, index, &format!("{}.done", kind.part()), text),
+            self.part_event(kind, index, "content_part.done", json!({ "part": part })),
+            event("output_item.done", json!({ "output_index": index, "item": item })),
+        ]
     }
+
+    fn part_event(&self, kind: TextItem, index: usize, name: &str, mut fields: Value) -> Value {
+        fields["item_id"] = kind.id(&self.head.id).into();
+        fields["output_index"] = index.into();
+        fields["content_index"] = 0.into();
+        event(name, fields)
+    }
+}
+
+fn call_events(index: usize, item: &Value) -> Vec<Value> {
+    let mut empty = item.clone();
+    empty["arguments"] = "".into();
+    empty["status"] = "in_progress".into();
+    let mut events =
+        vec![event("output_item.added", json!({ "output_index": index, "item": empty }))];
+    for (step, name) in [("delta", "delta"), ("done", "arguments")] {
+        let mut fields = json!({ "item_id": item["id"], "output_index": index });
+        fields[name] = item["arguments"].clone();
+        events.push(event(&format!("function_call_arguments.{step}"), fields));
+    }
+    events.push(event("output_item.done", json!({ "output_index": index, "item": item })));
+    events
 }
 
 impl TextFormat for ResponsesFormat {
@@ -180,28 +239,54 @@ impl EventFormat for ResponsesFormat {
         vec![event("created", fields.clone()), event("in_progress", fields)]
     }
 
-    fn before_text(&self) -> Vec<Value> {
-        let item = message_item(&self.head.id, "in_progress", &[]);
-        vec![
-            event("output_item.added", json!({ "output_index": 0, "item": item })),
-            self.text_event("content_part.added", json!({ "part": text_part("") })),
-        ]
+    fn reasoning_delta(&self, text: &str, sent: &TurnText) -> Vec<Value> {
+        let mut events = Vec::new();
+        if sent.reasoning.is_empty() {
+            events = self.item_start(TextItem::Reasoning, 0);
+        }
+        let delta = json!({ "delta": text });
+        events.push(self.part_event(TextItem::Reasoning, 0, "reasoning_text.delta", delta));
+        events
     }
 
-    fn delta(&self, text: &str) -> Value {
-        self.text_event("output_text.delta", json!({ "delta": text, "logprobs": [] }))
+    fn delta(&self, text: &str, sent: &TurnText) -> Vec<Value> {
+        let index = usize::from(!sent.reasoning.is_empty());
+        let mut events = Vec::new();
+        if sent.text.is_empty() {
+            if index > 0 {
+                let item = TextItem::Reasoning.item(&self.head.id, "completed", &sent.reasoning);
+                events = self.item_end(TextItem::Reasoning, 0, &item);
+            }
+            events.extend(self.item_start(TextItem::Message, index));
+        }
+        let delta = json!({ "delta": text, "logprobs": [] });
+        events.push(self.part_event(TextItem::Message, index, "output_text.delta", delta));
+        events
     }
 
     fn end(&self, output: &Value, usage: RunUsage) -> Vec<Value> {
-        let response = self.finished(&GeneratedOutput::of(output, usage));
-        let items = response.output.iter().enumerate();
+        let output = GeneratedOutput::of(output, usage);
+        let response = self.finished(&output);
+        // The first text has ended the reasoning, and begun the message.
+        let has_text = !output.first.text.is_empty();
+        let events = |(index, item): (usize, &Value)| match item["type"].as_str() {
+            Some("reasoning") if has_text => Vec::new(),
+            Some("reasoning") => self.item_end(TextItem::Reasoning, index, item),
+            Some("message") if has_text => self.item_end(TextItem::Message, index, item),
+            Some("message") => {
+                let start = self.item_start(TextItem::Message, index);
+                [start, self.item_end(TextItem::Message, index, item)].concat()
+            }
+            _ => call_events(index, item),
+        };
         let last = event(response.status, json!({ "response": response }));
-        items.flat_map(|(index, item)| self.item_events(index, item)).chain([last]).collect()
+        response.output.iter().enumerate().flat_map(events).chain([last]).collect()
     }
 
-    fn failure(&self, error: Value) -> Value {
+    fn failure(&self, problem: &HttpProblem) -> Value {
         // The API's reference has these fields in the event, and its clients look for `error`.
-        let (code, message) = (&error["code"], &error["message"]);
-        json!({ "type": "error", "code": code, "message": message, "error": error })
+        let error = error_of(problem.status(), problem.code(), problem.detail(), None);
+        let message = problem.detail();
+        json!({ "type": "error", "code": problem.code(), "message": message, "error": error })
     }
 }

@@ -6,11 +6,11 @@ use serde_json::{Value, json};
 use utoipa::ToSchema;
 
 use super::super::fields::{bad_request, malformed, unsupported};
-use super::super::generation::messages::{
-    ChatMessage, ChatToolCall, FunctionCall, MessageContent, ToolKind,
-};
+use super::super::generation::conversation::Conversation;
+use super::super::generation::messages::{ChatMessage, FunctionCall, MessageContent};
 use super::super::generation::output::GeneratedOutput;
-use super::format::{CALL_ID, MESSAGE_ID, RESPONSE_ID, items};
+use super::format::{CALL_ID, MESSAGE_ID, REASONING_ID, RESPONSE_ID, items};
+use super::tools::qualified;
 use compute_base::digest::Digest;
 use compute_base::text::explained;
 use compute_interface::problem::HttpProblem;
@@ -27,12 +27,24 @@ const INSTRUCTIONS: &str = "developer";
 /// Most items of the type `item_reference`. Each one reads up to 64 KiB from the disk.
 const REFERENCES_MAX: usize = 256;
 
-/// A message of the user; or messages, function calls and their outputs.
+/// A message of the user; or messages, reasoning, function calls and their outputs.
 #[derive(Deserialize, ToSchema)]
 #[serde(untagged, expecting = "expected a string or a list of items")]
 pub enum ResponseInput {
     Text(String),
     Items(Vec<Value>),
+}
+
+#[derive(Deserialize)]
+struct ReasoningItem {
+    content: Option<Vec<ReasoningPart>>,
+    summary: Option<Vec<ReasoningPart>>,
+    encrypted_content: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct ReasoningPart {
+    text: String,
 }
 
 /// The stored prompts and completions of one tenant.
@@ -48,15 +60,15 @@ impl ResponseInput {
         instructions: Option<String>,
         previous_id: Option<String>,
         earlier: &EarlierResponses,
-    ) -> Result<Vec<Value>, HttpProblem> {
+    ) -> Result<Conversation, HttpProblem> {
         let instructions =
             instructions.map(|text| json!({ "role": INSTRUCTIONS, "content": text }));
-        let mut messages = Vec::from_iter(instructions);
+        let mut messages = Conversation(Vec::from_iter(instructions));
         if let Some(id) = previous_id {
             let param = "previous_response_id";
             let (before, output) =
                 earlier.conversation(&id).ok_or_else(|| not_stored(param, &id))?;
-            messages.extend(before.into_iter().filter(|message| message["role"] != INSTRUCTIONS));
+            messages.0.extend(before.into_iter().filter(|message| message["role"] != INSTRUCTIONS));
             output.iter().try_for_each(|item| append(&mut messages, item))?;
         }
         let items = match self {
@@ -79,38 +91,55 @@ impl ResponseInput {
     }
 }
 
-/// Adds an item to a conversation. A call becomes a part of the assistant's message.
-fn append(messages: &mut Vec<Value>, item: &Value) -> Result<(), HttpProblem> {
+/// Adds an item to a conversation. Reasoning, text and calls form one message of the assistant.
+fn append(messages: &mut Conversation, item: &Value) -> Result<(), HttpProblem> {
     match item["type"].as_str().unwrap_or("message") {
-        "message" => messages.push(convert::<ChatMessage>(item)?.json(PARAM)?),
-        "function_call" => {
-            let (id, function) = (convert(&item["call_id"])?, convert::<FunctionCall>(item)?);
-            let call = json!(ChatToolCall { id, kind: ToolKind::Function, function });
-            match messages.last_mut().filter(|last| last["role"] == "assistant") {
-                Some(last) => match &mut last["tool_calls"] {
-                    Value::Array(calls) => calls.push(call),
-                    none => *none = json!([call]),
-                },
-                None => {
-                    messages
-                        .push(json!({ "role": "assistant", "content": "", "tool_calls": [call] }));
-                }
+        "message" => {
+            let mut message = convert::<ChatMessage>(item)?.json(PARAM)?;
+            let is_its_reasoning = |last: &mut Value| {
+                last["reasoning_content"].is_string()
+                    && last["content"] == ""
+                    && last["tool_calls"].is_null()
+                    && message["role"] == "assistant"
+            };
+            if let Some(mut last) = messages.0.pop_if(is_its_reasoning) {
+                message["reasoning_content"] = last["reasoning_content"].take();
             }
+            messages.0.push(message);
+        }
+        "reasoning" => convert::<ReasoningItem>(item)?.add_to(messages)?,
+        "function_call" => {
+            let mut function = convert::<FunctionCall>(item)?;
+            function.name = qualified(item["namespace"].as_str(), &function.name);
+            messages.add_call(convert(&item["call_id"])?, function);
         }
         "function_call_output" => {
             let content = convert::<MessageContent>(&item["output"])?.text(PARAM)?;
-            let id: String = convert(&item["call_id"])?;
-            messages.push(json!({ "role": "tool", "content": content, "tool_call_id": id }));
+            messages.add_result(&convert::<String>(&item["call_id"])?, &content);
         }
         other => {
             let detail = format!(
                 "`input` has an item of the type `{other:.32}`; the types are `message`, \
-                 `function_call`, `function_call_output` and `item_reference`"
+                 `reasoning`, `function_call`, `function_call_output` and `item_reference`"
             );
             return Err(unsupported(PARAM, detail));
         }
     }
     Ok(())
+}
+
+impl ReasoningItem {
+    /// Adds the content, or else the summary.
+    fn add_to(self, messages: &mut Conversation) -> Result<(), HttpProblem> {
+        let parts = self.content.filter(|parts| !parts.is_empty()).or(self.summary);
+        let parts = parts.unwrap_or_default();
+        if parts.is_empty() && self.encrypted_content.is_some_and(|text| !text.is_empty()) {
+            let detail = "`input` has reasoning that another provider has encrypted; remove it";
+            return Err(unsupported(PARAM, detail));
+        }
+        parts.iter().for_each(|part| messages.add_reasoning(&part.text));
+        Ok(())
+    }
 }
 
 fn convert<T: DeserializeOwned>(value: &Value) -> Result<T, HttpProblem> {
@@ -134,7 +163,7 @@ impl EarlierResponses {
     }
 
     fn item(&self, id: &str) -> Option<Value> {
-        let rest = id.strip_prefix(MESSAGE_ID).or_else(|| id.strip_prefix(CALL_ID))?;
+        let rest = [MESSAGE_ID, REASONING_ID, CALL_ID].iter().find_map(|it| id.strip_prefix(it))?;
         let proof = self.proof(rest.split('_').next()?)?;
         self.output(&proof)?.into_iter().find(|item| item["id"] == id)
     }
