@@ -120,7 +120,9 @@ impl TextItem {
             }),
             Self::Message => json!({
                 "type": "message", "id": id, "role": "assistant", "status": status,
-                "content": [{ "type": self.part(), "text": text, "annotations": [], "logprobs": [] }],
+                "content": [{
+                    "type": self.part(), "text": text, "annotations": [], "logprobs": [],
+                }],
             }),
         }
     }
