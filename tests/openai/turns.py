@@ -154,7 +154,7 @@ def check_responses(client: OpenAI) -> None:
 
 def streamed_message(client: Anthropic, **fields: object) -> Response:
     """Returns a message, after a check that its stream gives the same."""
-    fields = {"max_tokens": 50, "messages": [USER]} | fields
+    fields = {"max_tokens": 200, "messages": [USER]} | fields
     with client.messages.stream(**fields) as stream:
         steps = [(it.type, it.index) for it in stream if it.type in ("content_block_start", "content_block_stop")]
         streamed = stream.get_final_message()
