@@ -204,6 +204,30 @@ fn silence_and_steady_noise_have_no_words() {
 }
 
 #[test]
+fn faint_noise_before_speech_is_a_pause() {
+    let scaled = |samples: &[f32], gain: f32| samples.iter().map(|x| x * gain).collect::<Vec<_>>();
+    let start = |before: &[f32]| {
+        let samples = [before, &syllables(3)].concat();
+        Activity::detect(&samples).within(0..samples.len()).unwrap().start
+    };
+    let hiss = noise(5, 9 * SAMPLE_RATE);
+    let mut level = 0.0;
+    let low_pass = |x: &f32| {
+        level = 0.99 * level + x;
+        level
+    };
+    let rumble: Vec<f32> = hiss.iter().map(low_pass).collect();
+    let after_silence = [vec![0.0; SAMPLE_RATE], scaled(&hiss, 0.002)].concat();
+    for noise in [scaled(&rumble, 0.000_1), scaled(&rumble, 0.000_7), after_silence] {
+        assert_eq!(start(&noise), noise.len());
+    }
+    // A speaker who is as faint is heard.
+    let mut quiet_speech = scaled(&hiss, 0.000_1);
+    crate::math::add(&mut quiet_speech[4 * SAMPLE_RATE..], &scaled(&syllables(2), 0.005));
+    assert_eq!(start(&quiet_speech), 4 * SAMPLE_RATE);
+}
+
+#[test]
 fn a_pause_before_the_speech_only_shifts_the_times() {
     let after = |seconds: usize| {
         let samples = [vec![0.0; seconds * SAMPLE_RATE], syllables(2)].concat();

@@ -20,6 +20,15 @@ const SILENT_ENERGY: f32 = 1e-8;
 const ENERGY_RATIO_MIN: f32 = 2.0;
 const NEIGHBORS: usize = 10;
 
+/// Rumble and other colored noise vary by more than 3 dB. So a faint frame needs 9 dB, before and
+/// after it.
+const FAINT_ENERGY_RATIO_MIN: f32 = 8.0;
+
+/// A frame is faint if a second of the frames within 30 seconds of it has 20 dB more.
+const LOUDER_RATIO_MIN: f32 = 100.0;
+const LOUDER_FRAMES_MIN: usize = 10;
+const SURROUNDING_FRAMES: usize = 300;
+
 /// Whether each frame is active.
 pub struct Activity(Vec<bool>);
 
@@ -33,12 +42,6 @@ impl Activity {
         let frames = samples.chunks_exact(FRAME_SAMPLES);
         let bands: [Vec<f32>; 2] =
             [frames.clone().map(energy).collect(), frames.map(treble).collect()];
-        let stands_out = |energies: &[f32], at: usize| {
-            let near =
-                &energies[at.saturating_sub(NEIGHBORS)..energies.len().min(at + NEIGHBORS + 1)];
-            let floor = near.iter().copied().fold(f32::MAX, f32::min);
-            energies[at] > SILENT_ENERGY.max(ENERGY_RATIO_MIN * floor)
-        };
         let is_active = |at| bands.iter().any(|energies| stands_out(energies, at));
         Self((0..bands[0].len()).map(is_active).collect())
     }
@@ -52,4 +55,18 @@ impl Activity {
         let last = active.next_back().unwrap_or(first);
         Some(samples.start.max(first * FRAME_SAMPLES)..samples.end.min((last + 1) * FRAME_SAMPLES))
     }
+}
+
+fn stands_out(energies: &[f32], at: usize) -> bool {
+    let energy = energies[at];
+    let before = |frames| &energies[at.saturating_sub(frames)..=at];
+    let after = |frames: usize| &energies[at..energies.len().min(at + frames + 1)];
+    let [floor_before, floor_after] = [before(NEIGHBORS), after(NEIGHBORS)]
+        .map(|near| near.iter().copied().fold(f32::MAX, f32::min));
+    let is_faint = || {
+        let surrounding = before(SURROUNDING_FRAMES).iter().chain(after(SURROUNDING_FRAMES));
+        surrounding.filter(|other| **other > LOUDER_RATIO_MIN * energy).count() >= LOUDER_FRAMES_MIN
+    };
+    energy > SILENT_ENERGY.max(ENERGY_RATIO_MIN * floor_before.min(floor_after))
+        && (energy > FAINT_ENERGY_RATIO_MIN * floor_before.max(floor_after) || !is_faint())
 }
