@@ -264,8 +264,7 @@ fn proofs_of_37d1d10b_are_verified() {
     assert!(other.code == 2 && other.stdout.contains("another conversion"), "{other:?}");
 }
 
-/// The built-in modules are still those of the release. When one changes, add the former one to
-/// `tests/releases` and store it here, as for 37d1d10b.
+/// When a built-in module changes, add that of the release to `tests/releases/f98a293d`.
 #[test]
 fn proofs_of_f98a293d_are_verified() {
     let here = written_by("f98a293d-proofs");
@@ -278,6 +277,11 @@ fn proofs_of_f98a293d_are_verified() {
     ] {
         let path = root().join(file);
         here.file(path.file_name().unwrap(), std::fs::read(&path).unwrap());
+    }
+    for file in std::fs::read_dir(root().join("tests/releases/f98a293d")).unwrap() {
+        let name = file.unwrap().file_name().into_string().unwrap().replace(".wasm.gz", "");
+        let wasm = released_module(&here, &format!("f98a293d/{name}"));
+        here.node(["compute", "module", "add", &wasm, "--name", &format!("old-{name}")]).output();
     }
     let verify = |proof: &str, more: &[&str]| {
         let proof = format!("proofs/{proof}.proof");

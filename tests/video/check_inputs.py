@@ -194,8 +194,56 @@ def check_tracks(node: InputNode) -> None:
         node.expect(ran.returncode != 0 and message in ran.stderr, f"track {track}: {ran.stderr}")
 
 
+def check_damaged_tracks(node: InputNode) -> None:
+    """The preferred audio track has only corrupt packets, or none, and the other has the beep."""
+    for name, options in {
+        "channels.mkv": "-c:a aac -c:a:0 eac3 -ac:a:0 6 -disposition:a default -bsf:a:0 noise=amount=1",
+        "default.mp4": "-c:a aac -disposition:a:0 default -disposition:a:1 0 -bsf:a:0 noise=amount=1",
+        "empty.mkv": "-c:a aac -bsf:a:0 noise=drop=1",
+    }.items():
+        video = node.clip(name, f"-map 0 -map 1 -map 1 {H264} {options}")
+        node.expect_sync(node.convert(video, note="so track 2 is used"))
+        ran = node.run("compute", "convert", video, "--to", "wav", "--out", "audio")
+        node.expect(ran.returncode == 0 and "so track 2 is used" in ran.stdout + ran.stderr, f"{name}: {ran.stderr}")
+    ran = node.run("compute", "convert", node.work / "channels.mkv", "--to", "mp4 track=1", "--out", "refused")
+    node.expect(ran.returncode != 0, "a damaged track that is named gives way to another")
+
+
+def check_programs(node: InputNode) -> None:
+    """The first program has the larger picture and the beep, and the second silence in six channels."""
+    sources = (RAMP, BEEP, "color=s=32x24:r=25:d=2", "anullsrc=cl=5.1:d=2")
+    options = f"-map 0 -map 1 -map 2 -map 3 {H264} -c:a ac3"
+    video = node.clip("two.ts", f"{options} -program st=0:st=1 -program st=2:st=3", sources)
+    node.expect_sync(node.convert(video, note="audio tracks are left out: 2 (ac3)"))
+    new = node.convert(video, "track=2", note="video tracks are left out: 1 (h264)")
+    node.expect(size(new) == (32, 24), f"the second program has {size(new)} pixels")
+    video = node.clip("mute.ts", f"{options} -program st=0 -program st=1:st=2:st=3", sources)
+    new = node.convert(video, note="audio tracks are left out: 1 (ac3), 2 (ac3)")
+    node.expect(not probe(new, "stream=index", "a")["streams"], "a program has the audio of another")
+
+
+def check_interlaced(node: InputNode) -> None:
+    """A white bar moves between the fields of uncompressed video, which leaves combs at its edges."""
+    bar = "color=s=64x48:r=50:d=0.4,format=yuv420p,geq=lum=16+219*between(X-2*N\\,4\\,20):cb=128:cr=128"
+    for name, (first, options) in {
+        "planar.mkv": ("top", "-c:v rawvideo -field_order tt"),
+        "bottom.y4m": ("bottom", "-field_order bb"),
+        "packed.mov": ("top", "-c:v rawvideo -pix_fmt uyvy422 -field_order tb"),
+        "rgb.mov": ("bottom", "-c:v rawvideo -pix_fmt rgb24 -field_order bb"),
+    }.items():
+        source = f"{bar},tinterlace=interleave_{first},setfield={first[0]}ff"
+        new = node.convert(node.clip(name, options, (source,)))
+        luma = ffmpeg("-i", new, "-pix_fmt", "gray", "-f", "rawvideo", "-").stdout
+        node.expect(len(luma) == 10 * 64 * 48, f"{name} has {len(luma)} pixels")
+        # The fifth frame shows its first field, number 8, in both rows.
+        rows = [luma[(4 * 48 + row) * 64 :][:64] for row in (20, 21)]
+        bars = [[x for x, value in enumerate(row) if value > 128] for row in rows]
+        node.expect(bars == [list(range(20, 37))] * 2, f"{name} has the bar at {bars}")
+
+
 if __name__ == "__main__":
     require("ffmpeg", "ffprobe")
     checks = [check_formats, check_colors, check_joints, check_damage, check_edits, check_metadata, check_tracks]
+    checks += [check_damaged_tracks, check_programs, check_interlaced]
     run_checks(InputNode, checks)
     print("each input has its frames, its colors, and its audio in sync")

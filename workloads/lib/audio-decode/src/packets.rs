@@ -56,15 +56,13 @@ impl<'a> Packets<'a> {
             let (parameters, start) = (reader.parameters.clone(), Some(reader.start));
             return Ok(new(Source::TrackFile(reader), parameters, start));
         }
-        let mut demuxer = demuxer(input.bytes(stream), stream.container, Mode::Play)?;
+        let open = || demuxer(input.bytes(stream), stream.container, Mode::Play);
+        let mut demuxer = open()?;
         let tracks = demuxer.tracks().to_vec();
-        let track = select::track(&tracks, Kind::Audio, choice, unsupported::CONVERT)?
-            .ok_or_else(|| Failure::input("the file has no audio track"))?;
-        if let Some(note) =
-            select::omitted(&tracks, Kind::Audio, Some(track)).filter(|_| choice.is_none())
-        {
-            input.warn(note);
-        }
+        let wanted = select::Wanted { choice, partner: None, remedy: unsupported::CONVERT };
+        let audio = select::audio(&tracks, wanted, || open().ok())?;
+        let track = audio.track.ok_or_else(|| Failure::input("the file has no audio track"))?;
+        audio.notes.into_iter().for_each(|note| input.warn(note));
         demuxer.select(vec![track.index]);
         let tags = Tags::read(&demuxer);
         let packets =
@@ -138,6 +136,6 @@ fn demuxer(file: &[u8], container: Container, mode: Mode) -> Result<Demuxer<'_>,
 /// Returns the start of a video whose audio begins later, so that times in the output are those in
 /// a player.
 fn start(tracks: &[Track], audio: &Track) -> Option<i64> {
-    let videos = tracks.iter().filter(|track| track.kind == Kind::Video);
+    let videos = tracks.iter().filter(|it| it.kind == Kind::Video && it.belongs_with(audio));
     videos.filter_map(|track| track.start).min().filter(|video| Some(*video) < audio.start)
 }

@@ -7,7 +7,8 @@ mod video;
 use crate::movie::{ALPHA_WARNING, Movie, NS_PER_SECOND};
 use crate::slice::Slice;
 use audio::AudioIndex;
-use ffmpeg::{Damage, Demuxer, Kind, Mode, Track, select};
+use ffmpeg::select::{self, Wanted};
+use ffmpeg::{Damage, Demuxer, Kind, Mode, Track};
 use runtime::Failure;
 use std::cell::RefCell;
 use std::io::{Read, Seek};
@@ -30,14 +31,20 @@ pub fn demux<R: Read + Seek>(slice: &mut Slice<R>, wanted: Selection) -> Result<
     let slice = RefCell::new(slice);
     let mut demuxer = open(&slice)?;
     let tracks = demuxer.tracks().to_vec();
-    let video_track =
-        select::track(&tracks, Kind::Video, wanted.video, CONVERT)?.ok_or_else(|| {
+    let best_video = |partner| {
+        let wanted = Wanted { choice: wanted.video, partner, remedy: CONVERT };
+        select::video(&tracks, wanted)?.ok_or_else(|| {
             Failure::input("the file has no video track; convert its audio to opus, flac or wav")
-        })?;
-    let audio_track = match wanted.omits_audio {
-        true => None,
-        false => select::track(&tracks, Kind::Audio, wanted.audio, CONVERT_AUDIO)?,
+        })
     };
+    let partner = Some(best_video(None)?);
+    let wanted_audio = Wanted { choice: wanted.audio, partner, remedy: CONVERT_AUDIO };
+    let select::Audio { track: audio_track, notes } = match wanted.omits_audio {
+        true => select::Audio::default(),
+        false => select::audio(&tracks, wanted_audio, || open(&slice).ok())?,
+    };
+    // An audio track that the user has named can be in another program.
+    let video_track = best_video(audio_track)?;
     demuxer.select([video_track].into_iter().chain(audio_track).map(|it| it.index).collect());
 
     let (mut video, mut audio) = (VideoIndex::new(video_track), audio_track.map(AudioIndex::new));
@@ -60,9 +67,7 @@ pub fn demux<R: Read + Seek>(slice: &mut Slice<R>, wanted: Selection) -> Result<
     }
 
     let mut warnings = warnings(demuxer.damage(), video_track, video.start());
-    if audio_track.is_some() && wanted.audio.is_none() {
-        warnings.extend(select::omitted(&tracks, Kind::Audio, audio_track));
-    }
+    warnings.extend(notes);
     let other_videos = select::omitted(&tracks, Kind::Video, Some(video_track));
     let omitted = other_videos.filter(|_| wanted.video.is_none()).into_iter();
     let omitted = omitted.chain(select::omitted(&tracks, Kind::Subtitles, None)).collect();

@@ -132,7 +132,8 @@ impl SegmentHeader {
 
     /// Serializes a preamble and the header.
     pub(crate) fn to_bytes_after(&self, source: &Source) -> Vec<u8> {
-        [block(source::MAGIC, source), self.to_bytes()].concat()
+        let preamble = block(source::MAGIC, &(source, source.parameters.field_order));
+        [preamble, self.to_bytes()].concat()
     }
 
     /// Reads a segment up to its first frame. Returns `None` if the magic bytes are missing.
@@ -166,9 +167,9 @@ pub struct SegmentReader<R> {
 
 impl<R: Read> SegmentReader<R> {
     pub fn open(mut input: R) -> Result<Self, Failure> {
-        let (mut magic, mut source) = (read_magic(&mut input)?, None);
-        if magic == source::MAGIC {
-            source = Some(read_block(&mut input)?);
+        let mut magic = read_magic(&mut input)?;
+        let source = read_preamble(&magic, &mut input)?;
+        if source.is_some() {
             magic = read_magic(&mut input)?;
         }
         let header =
@@ -243,6 +244,16 @@ fn read_magic(segment: &mut impl Read) -> Result<Vec<u8>, Failure> {
     let mut magic = vec![];
     segment.take(MAGIC.len() as u64).read_to_end(&mut magic).map_err(unreadable)?;
     Ok(magic)
+}
+
+/// Reads a preamble, if the magic bytes are those of one.
+fn read_preamble(magic: &[u8], segment: &mut impl Read) -> Result<Option<Source>, Failure> {
+    if magic != source::MAGIC {
+        return (magic == source::MAGIC_1).then(|| read_block(segment)).transpose();
+    }
+    let (mut source, field_order): (Source, u32) = read_block(segment)?;
+    source.parameters.field_order = field_order;
+    Ok(Some(source))
 }
 
 /// Reads a block after its magic bytes.

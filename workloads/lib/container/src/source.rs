@@ -1,14 +1,15 @@
 //! The preamble of a segment that was split from a file. It has what only the decoder needs.
 //!
-//! A preamble is [`MAGIC`], the length of a [`Source`] (u32, little-endian), and the `Source` in
-//! the postcard format.
+//! A preamble is [`MAGIC`], the length of the rest (u32, little-endian), and a [`Source`] and the
+//! field order of its parameters in the postcard format. Version 1 lacks the field order.
 
 use ffmpeg::{Crop, Parameters};
 use serde::{Deserialize, Serialize};
 use std::io::{self, Read};
 
 /// Magic bytes of a preamble. The last byte is the version of the format.
-pub const MAGIC: [u8; 8] = *b"videosr1";
+pub const MAGIC: [u8; 8] = *b"videosr2";
+pub(crate) const MAGIC_1: [u8; 8] = *b"videosr1";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Source {

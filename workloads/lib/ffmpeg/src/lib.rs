@@ -9,12 +9,13 @@ mod track;
 mod timestamps;
 mod demuxer;
 mod parser;
-pub mod select;
 pub mod track_file;
 // Decoding.
 mod decoder;
 mod audio;
 mod video;
+// The choice of tracks.
+pub mod select;
 
 pub use audio::{AudioDecoder, AudioFrame};
 pub use demuxer::{Damage, Demuxer, Mode};

@@ -1,41 +1,139 @@
 //! The choice of one track among several, and the notes about the others.
 
+use crate::NS_PER_SECOND;
+use crate::audio::AudioDecoder;
+use crate::demuxer::Demuxer;
 use crate::track::{Kind, Track};
 use runtime::Failure;
+use std::cmp::Reverse;
 
-/// Returns the track of a kind that `choice` names by its number, from 1, or by its language.
-/// Without a choice, supported tracks take precedence, then default ones, then those with more
-/// pixels or channels. `remedy` is the advice for a codec without a decoder.
-pub fn track<'a>(
+/// The start of an audio track that is decoded to test it. The packets bound a track without
+/// timestamps; TrueHD has 1,200 in a second.
+const PROBE_NS: i64 = 10 * NS_PER_SECOND;
+const PROBE_PACKETS_MAX: u32 = 12_000;
+
+/// The most audio tracks that are tested. Each test opens the file again.
+const PROBES_MAX: usize = 8;
+
+/// The description of a wanted track.
+#[derive(Clone, Copy)]
+pub struct Wanted<'a> {
+    /// The track's number, from 1, or its language.
+    pub choice: Option<&'a str>,
+    /// A selected track of another kind, whose program takes precedence.
+    pub partner: Option<&'a Track>,
+    /// The advice for a codec without a decoder.
+    pub remedy: &'a str,
+}
+
+/// The selected audio track, and the notes about the others.
+#[derive(Default)]
+pub struct Audio<'a> {
+    pub track: Option<&'a Track>,
+    pub notes: Vec<String>,
+}
+
+/// Returns the best video track.
+pub fn video<'a>(tracks: &'a [Track], wanted: Wanted) -> Result<Option<&'a Track>, Failure> {
+    let best = ranked(tracks, Kind::Video, wanted)?.first().copied();
+    best.map(|(_, track)| usable(track, wanted.remedy)).transpose()
+}
+
+/// Returns the best audio track. Without a choice, that is a track of the partner's program, and
+/// one that cannot be decoded gives way to the next. `reopen` opens the file again.
+pub fn audio<'a, 'file>(
+    tracks: &'a [Track],
+    wanted: Wanted,
+    reopen: impl Fn() -> Option<Demuxer<'file>>,
+) -> Result<Audio<'a>, Failure> {
+    let mut candidates = ranked(tracks, Kind::Audio, wanted)?;
+    if let (None, Some(partner)) = (wanted.choice, wanted.partner) {
+        candidates.retain(|(_, track)| track.belongs_with(partner));
+    }
+    let best = candidates.first().map(|(_, track)| usable(track, wanted.remedy)).transpose()?;
+    let mut audio = Audio { track: best, notes: vec![] };
+    if wanted.choice.is_some() {
+        return Ok(audio);
+    }
+    candidates.retain(|(_, track)| usable(track, "").is_ok());
+    let is_intact = |(_, track): &(usize, &Track)| reopen().is_some_and(|it| decodes(it, track));
+    if candidates.len() > 1
+        && let Some(at @ 1..) = candidates.iter().take(PROBES_MAX).position(is_intact)
+    {
+        let (number, track) = candidates[at];
+        let skipped = listed(candidates[..at].iter().copied()).unwrap_or_default();
+        audio.track = Some(track);
+        audio.notes.push(format!("cannot decode audio track {skipped}, so track {number} is used"));
+    }
+    audio.notes.extend(omitted(tracks, Kind::Audio, audio.track));
+    Ok(audio)
+}
+
+/// Returns the numbered tracks that match the choice, the best one first. The partner's program
+/// takes precedence, then supported tracks, default ones, and those with more pixels or channels.
+fn ranked<'a>(
     tracks: &'a [Track],
     kind: Kind,
-    choice: Option<&str>,
-    remedy: &str,
-) -> Result<Option<&'a Track>, Failure> {
+    wanted: Wanted,
+) -> Result<Vec<(usize, &'a Track)>, Failure> {
     let is_chosen = |(number, track): &(usize, &Track)| {
-        choice.is_none_or(|choice| {
+        wanted.choice.is_none_or(|choice| {
             choice.parse() == Ok(*number) || choice.eq_ignore_ascii_case(&track.language)
         })
     };
-    let best = numbered(tracks, kind).filter(is_chosen).max_by_key(|(number, track)| {
+    let mut ranked: Vec<_> = numbered(tracks, kind).filter(is_chosen).collect();
+    ranked.sort_by_key(|(_, track)| {
         let [width, height] = track.parameters.size.map(u64::from);
         let size = width * height + u64::from(track.parameters.channels);
-        (track.is_supported, track.is_default, size, std::cmp::Reverse(*number))
+        let is_related = wanted.partner.is_none_or(|partner| track.belongs_with(partner));
+        Reverse((is_related, track.is_supported, track.is_default, size))
     });
-    let noun = noun(kind);
-    match (best, choice) {
-        (None, None) => Ok(None),
-        (None, Some(choice)) => Err(Failure::Usage(format!(
+    match wanted.choice {
+        Some(choice) if ranked.is_empty() => Err(Failure::Usage(format!(
             "the file has no {noun} track `{choice}`; its {noun} tracks are: {}",
-            listed(numbered(tracks, kind)).unwrap_or("none".into())
+            listed(numbered(tracks, kind)).unwrap_or("none".into()),
+            noun = noun(kind),
         ))),
-        (Some((_, track)), _) if track.is_encrypted => Err(encrypted()),
-        (Some((_, track)), _) if !track.is_supported => Err(Failure::Input(format!(
-            "the {noun} codec `{}` is not supported; {remedy}",
-            track.parameters.codec
-        ))),
-        (Some((_, track)), _) => Ok(Some(track)),
+        _ => Ok(ranked),
     }
+}
+
+fn usable<'a>(track: &'a Track, remedy: &str) -> Result<&'a Track, Failure> {
+    if track.is_encrypted {
+        return Err(encrypted());
+    }
+    if !track.is_supported {
+        return Err(Failure::Input(format!(
+            "the {} codec `{}` is not supported; {remedy}",
+            noun(track.kind),
+            track.parameters.codec
+        )));
+    }
+    Ok(track)
+}
+
+/// Returns whether the start of an audio track has samples, and at most half of it is corrupt.
+fn decodes(mut demuxer: Demuxer, track: &Track) -> bool {
+    let Ok(mut decoder) = AudioDecoder::open(&track.parameters) else { return false };
+    demuxer.select(vec![track.index]);
+    let mut start = None;
+    let mut packets = 0;
+    let mut corrupt = 0;
+    let mut has_samples = false;
+    while let Some((packet, _)) = demuxer.next_packet() {
+        let is_late = packet.pts.is_some_and(|time| time - *start.get_or_insert(time) > PROBE_NS);
+        if is_late || packets == PROBE_PACKETS_MAX {
+            break;
+        }
+        let mut result = decoder.send(Some(packet)).map(|()| true);
+        while result == Ok(true) {
+            result = decoder.receive().map(|frame| frame.is_some());
+            has_samples |= result == Ok(true);
+        }
+        packets += 1;
+        corrupt += u32::from(result.is_err());
+    }
+    has_samples && corrupt * 2 <= packets
 }
 
 /// Returns a note about the tracks of a kind other than `kept`, if there are any.

@@ -22,6 +22,8 @@ pub struct Track {
     /// An ISO 639 code, or empty.
     pub language: String,
     pub is_default: bool,
+    /// A bit for each program of a transport stream that has the track.
+    programs: u64,
     /// Whether the workloads have a decoder.
     pub is_supported: bool,
     pub is_encrypted: bool,
@@ -56,6 +58,9 @@ pub struct Parameters {
     pub coded_bits: u32,
     pub raw_bits: u32,
     pub size: [u32; 2],
+    /// Stored only in the preamble of a segment, after its other fields.
+    #[serde(skip)]
+    pub field_order: u32,
     pub rate: u32,
     pub channels: u32,
     pub block_align: u32,
@@ -98,6 +103,11 @@ impl ColorInfo {
 }
 
 impl Track {
+    /// Returns false if the tracks are in different programs, such as two channels of a broadcast.
+    pub fn belongs_with(&self, other: &Self) -> bool {
+        self.programs == 0 || other.programs == 0 || self.programs & other.programs != 0
+    }
+
     /// # Safety
     ///
     /// The pointers of `raw` must be valid.
@@ -120,6 +130,7 @@ impl Track {
                 coded_bits: codec.coded_bits,
                 raw_bits: codec.raw_bits,
                 size: codec.size,
+                field_order: codec.field_order,
                 rate: codec.rate,
                 channels: codec.channels,
                 block_align: codec.block_align,
@@ -128,6 +139,7 @@ impl Track {
             },
             language: if language == "und" { String::new() } else { language },
             is_default: raw.is_default != 0,
+            programs: raw.programs,
             is_supported: raw.is_supported != 0,
             is_encrypted: raw.is_encrypted != 0,
             timescale: raw.timescale.max(1),
@@ -159,6 +171,7 @@ impl Parameters {
             coded_bits: self.coded_bits,
             raw_bits: self.raw_bits,
             size: self.size,
+            field_order: self.field_order,
             rate: self.rate,
             channels: self.channels,
             block_align: self.block_align,

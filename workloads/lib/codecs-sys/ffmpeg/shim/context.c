@@ -59,6 +59,8 @@ AVCodecContext *new_context(const struct shim_parameters *parameters) {
   context->bits_per_raw_sample = parameters->raw_bits;
   context->width = parameters->width;
   context->height = parameters->height;
+  // Uncompressed frames have no header that says whether they are interlaced.
+  if (parameters->field_order <= AV_FIELD_BT) context->field_order = parameters->field_order;
   context->sample_rate = parameters->rate;
   context->ch_layout.nb_channels = parameters->channels;
   context->block_align = parameters->block_align;

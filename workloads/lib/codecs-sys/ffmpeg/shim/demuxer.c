@@ -33,6 +33,8 @@ struct shim_track {
   // INT64_MIN if unknown.
   int64_t start, duration;
   int64_t frame_duration;
+  // A bit for each program that has the track.
+  uint64_t programs;
   const char *language;
   // 0 is video, 1 audio, 2 subtitles, and 3 anything else.
   uint32_t kind;
@@ -152,6 +154,17 @@ static uint32_t kind_of(const AVStream *stream) {
   }
 }
 
+// The programs after the 63rd share the last bit.
+static uint64_t programs_of(const AVFormatContext *format, uint32_t index) {
+  uint64_t programs = 0;
+  for (unsigned number = 0; number < format->nb_programs; number++) {
+    const AVProgram *program = format->programs[number];
+    for (unsigned at = 0; at < program->nb_stream_indexes; at++)
+      if (program->stream_index[at] == index) programs |= UINT64_C(1) << FFMIN(number, 63);
+  }
+  return programs;
+}
+
 void shim_get_track(struct shim_demuxer *demuxer, uint32_t index, struct shim_track *track) {
   const AVStream *stream = demuxer->format->streams[index];
   const AVCodecParameters *codec = stream->codecpar;
@@ -163,11 +176,12 @@ void shim_get_track(struct shim_demuxer *demuxer, uint32_t index, struct shim_tr
   *track = (struct shim_track){
       .parameters = {codec->bit_rate, descriptor ? descriptor->name : "unknown", codec->extradata,
                      codec->extradata_size, codec->codec_tag, codec->bits_per_coded_sample,
-                     codec->bits_per_raw_sample, codec->width, codec->height, codec->sample_rate,
-                     codec->ch_layout.nb_channels, codec->block_align},
+                     codec->bits_per_raw_sample, codec->width, codec->height, codec->field_order,
+                     codec->sample_rate, codec->ch_layout.nb_channels, codec->block_align},
       .start = nanoseconds(stream->start_time, stream),
       .duration = nanoseconds(stream->duration, stream),
       .frame_duration = rate.num > 0 ? av_rescale_q(1, av_inv_q(rate), NANOSECONDS) : 0,
+      .programs = programs_of(demuxer->format, index),
       .language = tag(stream, "language"),
       .kind = kind_of(stream),
       .timescale = stream->time_base.den,

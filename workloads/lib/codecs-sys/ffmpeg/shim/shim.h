@@ -21,7 +21,7 @@ struct shim_parameters {
   const char *codec;
   const uint8_t *extradata;
   uint32_t extradata_bytes, tag, coded_bits, raw_bits;
-  uint32_t width, height;
+  uint32_t width, height, field_order;
   uint32_t rate, channels, block_align;
 };
 

@@ -32,6 +32,56 @@ static int is_interlaced(const AVFrame *frame) {
 #endif
 }
 
+// Returns the format that has the components of a packed one, each in a plane, if there is one.
+static const AVPixFmtDescriptor *planar_format(const AVPixFmtDescriptor *packed) {
+  const uint64_t flags = (packed->flags & ~AV_PIX_FMT_FLAG_BE) | AV_PIX_FMT_FLAG_PLANAR;
+  int last = packed->nb_components - 1;
+  for (const AVPixFmtDescriptor *format = NULL; (format = av_pix_fmt_desc_next(format));) {
+    int fits = format->flags == flags && format->nb_components == packed->nb_components &&
+               av_pix_fmt_count_planes(av_pix_fmt_desc_get_id(format)) == last + 1 &&
+               format->log2_chroma_w == packed->log2_chroma_w &&
+               format->log2_chroma_h == packed->log2_chroma_h;
+    for (int at = 0; at <= last; at++)
+      fits &= format->comp[at].depth == packed->comp[at].depth && !format->comp[at].shift;
+    if (fits) return format;
+  }
+  return NULL;
+}
+
+// Gives each component a plane, as yadif needs. Most uncompressed video is packed, such as UYVY.
+static int unpack(AVFrame *frame) {
+  const AVPixFmtDescriptor *from = av_pix_fmt_desc_get(frame->format);
+  if (!from || av_pix_fmt_count_planes(frame->format) >= from->nb_components) return 0;
+  const AVPixFmtDescriptor *to = planar_format(from);
+  if (!to) return 0;
+  AVFrame *planar = av_frame_alloc();
+  uint16_t *row = av_malloc_array(frame->width, sizeof *row);
+  int error = AVERROR(ENOMEM);
+  if (planar && row) {
+    planar->format = av_pix_fmt_desc_get_id(to);
+    planar->width = frame->width;
+    planar->height = frame->height;
+    if ((error = av_frame_get_buffer(planar, 0)) >= 0) error = av_frame_copy_props(planar, frame);
+  }
+  for (int index = 0; error >= 0 && index < to->nb_components; index++) {
+    int is_chroma = index == 1 || index == 2, plane = to->comp[index].plane;
+    int width = AV_CEIL_RSHIFT(frame->width, is_chroma ? to->log2_chroma_w : 0);
+    int height = AV_CEIL_RSHIFT(frame->height, is_chroma ? to->log2_chroma_h : 0);
+    // Writing a row only sets bits.
+    memset(planar->data[plane], 0, (size_t)planar->linesize[plane] * height);
+    for (int y = 0; y < height; y++) {
+      const uint8_t **planes = (const uint8_t **)frame->data;
+      av_read_image_line2(row, planes, frame->linesize, from, 0, y, index, width, 0, 2);
+      av_write_image_line2(row, planar->data, planar->linesize, to, 0, y, index, width, 2);
+    }
+  }
+  av_frame_unref(frame);
+  if (error >= 0) av_frame_move_ref(frame, planar);
+  av_frame_free(&planar);
+  av_free(row);
+  return error;
+}
+
 void shim_close_deinterlacer(struct shim_decoder *decoder) { avfilter_graph_free(&decoder->graph); }
 
 static int add_filter(struct shim_decoder *decoder, AVFilterContext **added, const char *name,
@@ -75,6 +125,8 @@ static int receive_progressive(struct shim_decoder *decoder) {
     }
     error = decoded->buf[0] ? 0 : avcodec_receive_frame(decoder->context, decoded);
     if (error < 0 && !(error == AVERROR_EOF && decoder->graph)) return error;
+    if (error >= 0 && (decoder->graph || is_interlaced(decoded)) && (error = unpack(decoded)) < 0)
+      return error;
     if (!decoder->graph && is_interlaced(decoded)) open_deinterlacer(decoder, decoded);
     if (!decoder->graph) {
       av_frame_move_ref(decoder->frame, decoded);
