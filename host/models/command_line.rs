@@ -77,10 +77,11 @@ fn add(
         Some(name) => name,
         None => name_of(model)?,
     };
-    let found = Model::find(model)?;
+    let mut found = Model::find(model)?;
     found.check_files()?;
     if found.is_gguf() {
-        trial::run(&found, session).with_context(|| format!("cannot run `{}`", model.display()))?;
+        let context = || format!("cannot run `{}`", model.display());
+        found.kind = Some(trial::run(&found, session).with_context(context)?);
     }
     let task = match found.kind {
         Some(ModelKind::Generator) => ModelTask::Generate,

@@ -28,7 +28,7 @@ const ONNX_ASSET: &str = "model";
 /// A model, and the workload that runs it.
 pub struct Model {
     pub module: &'static BuiltInModule,
-    /// `None` for a model in ONNX.
+    /// `None` for a model in ONNX. A GGUF file counts as a generator until a trial run.
     pub kind: Option<ModelKind>,
     /// Name and path of each asset.
     pub assets: Vec<(String, PathBuf)>,

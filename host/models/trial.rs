@@ -1,16 +1,18 @@
 //! A trial run of a model, which shows whether the workload accepts its files.
 
 use anyhow::{Context as _, ensure};
+use serde_json::Value;
 
 use crate::model::Model;
+use crate::transformers::ModelKind;
 use compute_batch::{self as batch, Session, Spool};
 use compute_slices::batch::BatchRequest;
 
-/// A request for one token.
+/// A request for one token. An embedding model takes it as a text.
 const REQUEST: &[u8] = br#"{"raw_prompt": "a", "max_tokens": 1}"#;
 
-/// Lets a model generate one token.
-pub fn run(model: &Model, session: &Session) -> anyhow::Result<()> {
+/// Lets a model generate one token or compute one embedding, and returns which it has done.
+pub fn run(model: &Model, session: &Session) -> anyhow::Result<ModelKind> {
     let mut spool = Spool::default();
     let slice = spool.keep(REQUEST)?;
     let files = spool.batch(&[slice], REQUEST.len() as u64)?;
@@ -23,5 +25,7 @@ pub fn run(model: &Model, session: &Session) -> anyhow::Result<()> {
     let run =
         batch::with_local_client(session, None, run)?.context("its trial run was interrupted")?;
     ensure!(run.result.outcome.is_done(), run.result.reason());
-    Ok(())
+    let output = run.result.output.as_ref().context("its trial run has returned no output")?;
+    let output: Value = serde_json::from_slice(output).unwrap_or_default();
+    Ok(if output["outputs"].is_array() { ModelKind::Encoder } else { ModelKind::Generator })
 }

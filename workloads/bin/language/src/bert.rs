@@ -1,6 +1,7 @@
 //! BERT and related encoder-only models.
 
 mod architectures;
+pub mod from_gguf;
 
 use hf_model::config::Config;
 use hf_model::tokenizer::Window;

@@ -6,6 +6,7 @@ mod entities;
 mod question_answering;
 mod embedding;
 mod batch;
+mod from_gguf;
 
 use std::path::Path;
 
@@ -86,12 +87,8 @@ impl Pipeline {
         let task_limit = if only_second { QA_TOKENS_MAX } else { usize::MAX };
         let max_length = tokenizer::configured_max_length(assets).unwrap_or(usize::MAX);
         let max_length = max_length.min(bert.context_length).min(task_limit);
-        let windows = WindowOptions { max_length, stride: stride.min(max_length / 4), only_second };
-        if max_length <= tokenizer.special_token_count(true) {
-            return Err(Failure::Input(format!(
-                "the model's maximum sequence length ({max_length}) is too short for any text"
-            )));
-        }
+        let windows =
+            WindowOptions { only_second, ..window_options(&tokenizer, max_length, stride)? };
         Ok(Self { bert, tokenizer, windows, preprocessor, head })
     }
 
@@ -145,6 +142,19 @@ impl Pipeline {
     fn hidden_states(&self, window: &Window) -> Vec<f32> {
         self.bert.hidden_states(std::slice::from_ref(window)).concat()
     }
+}
+
+fn window_options(
+    tokenizer: &Tokenizer,
+    max_length: usize,
+    stride: usize,
+) -> Result<WindowOptions, Failure> {
+    if max_length <= tokenizer.special_token_count(true) {
+        return Err(Failure::Input(format!(
+            "the model's maximum sequence length ({max_length}) is too short for any text"
+        )));
+    }
+    Ok(WindowOptions { max_length, stride: stride.min(max_length / 4), only_second: false })
 }
 
 /// Returns the labels of `id2label`, ordered by class index.

@@ -38,6 +38,11 @@ impl Session {
         let options = Options::parse(arguments)?;
         let generator = |model| Model::Generator(Generator::new(model, assets).into());
         if let Some(file) = Gguf::open(assets)? {
+            if Pipeline::is_in(&file) {
+                task_options::check(Task::Embedding, arguments, &options)?;
+                let model = Model::Pipeline(Pipeline::of_gguf(assets, file)?.into());
+                return Ok(Self { options, model });
+            }
             task_options::check(Task::Generation, arguments, &options)?;
             return Ok(Self { options, model: generator(LanguageModel::of_gguf(assets, file)?) });
         }

@@ -1,5 +1,7 @@
 //! The place, format and shape of each tensor in a model's files.
 
+mod dequantize;
+
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom};

@@ -19,6 +19,7 @@ mod t5;
 mod whisper;
 mod encoders;
 mod embeddings;
+mod gguf_embeddings;
 mod tables;
 
 use runtime::Failure;

@@ -1,6 +1,6 @@
 //! Loads the layers of a checkpoint, and quantizes their weights row by row.
 
-use std::ops::Deref;
+use std::cell::RefCell;
 use std::path::Path;
 
 use hf_model::checkpoint::Checkpoint;
@@ -14,28 +14,68 @@ use crate::tensors::{Tensor, Tensors};
 const PARAMETERS_MAX: u64 = 3_500_000_000;
 
 #[derive(Debug)]
-pub struct Weights(Checkpoint);
-
-impl Deref for Weights {
-    type Target = Checkpoint;
-
-    fn deref(&self) -> &Checkpoint {
-        &self.0
-    }
+pub enum Weights {
+    Safetensors(Checkpoint),
+    /// The tensors that are not yet read.
+    Gguf(RefCell<Tensors>),
 }
 
 impl Weights {
     pub fn open(assets: &Path) -> Result<Self, Failure> {
-        let tensors = Tensors::of_safetensors(assets)?;
-        let count = |tensor: &Tensor| tensor.shape.iter().product::<u64>();
-        let parameters: u64 = tensors.0.values().map(count).sum();
-        if parameters > PARAMETERS_MAX {
-            return Err(Failure::Input(format!(
-                "the model has {parameters} parameters, but one of its type must fit into 4 GiB of \
-                 memory, which holds {PARAMETERS_MAX}; use a smaller model"
-            )));
+        check_size(&Tensors::of_safetensors(assets)?)?;
+        Checkpoint::open(assets).map(Self::Safetensors)
+    }
+
+    pub fn of_gguf(tensors: Tensors) -> Result<Self, Failure> {
+        check_size(&tensors).map(|()| Self::Gguf(tensors.into()))
+    }
+
+    /// Returns the tensors of a GGUF file that have not been read.
+    pub fn unused(self) -> Tensors {
+        if let Self::Gguf(tensors) = self { tensors.into_inner() } else { Tensors::default() }
+    }
+
+    pub fn contains(&self, name: &str) -> bool {
+        match self {
+            Self::Safetensors(checkpoint) => checkpoint.contains(name),
+            Self::Gguf(tensors) => tensors.borrow().contains(name),
         }
-        Checkpoint::open(assets).map(Self)
+    }
+
+    /// Returns the first of `prefixes` under which the tensor `name` exists. GGUF has none.
+    pub fn prefix(&self, prefixes: &[&'static str], name: &str) -> &'static str {
+        if let Self::Safetensors(checkpoint) = self {
+            checkpoint.prefix(prefixes, name)
+        } else {
+            ""
+        }
+    }
+
+    /// Returns the first dimension of a tensor.
+    pub fn rows(&self, name: &str) -> Result<usize, Failure> {
+        match self {
+            Self::Safetensors(checkpoint) => checkpoint.rows(name),
+            Self::Gguf(tensors) => tensors.borrow().rows(name),
+        }
+    }
+
+    /// Reads a whole tensor. A vector is one row.
+    pub fn read(&self, name: &str, shape: [usize; 2]) -> Result<Vec<f32>, Failure> {
+        let mut elements = vec![];
+        self.for_each_row(name, shape, |row| elements.extend_from_slice(row))?;
+        Ok(elements)
+    }
+
+    pub fn for_each_row(
+        &self,
+        name: &str,
+        shape: [usize; 2],
+        consume: impl FnMut(&[f32]),
+    ) -> Result<(), Failure> {
+        match self {
+            Self::Safetensors(checkpoint) => checkpoint.for_each_row(name, shape, consume),
+            Self::Gguf(tensors) => tensors.borrow_mut().take_rows(name, shape, consume),
+        }
     }
 
     /// Loads a matrix with 16 bits of precision, for the language-model head.
@@ -81,4 +121,16 @@ impl Weights {
         let bias = self.contains(&bias).then(|| self.read(&bias, [1, width])).transpose()?;
         Ok(Norm { weight, bias, epsilon })
     }
+}
+
+fn check_size(tensors: &Tensors) -> Result<(), Failure> {
+    let count = |tensor: &Tensor| tensor.shape.iter().copied().fold(1, u64::saturating_mul);
+    let parameters = tensors.0.values().map(count).fold(0, u64::saturating_add);
+    if parameters > PARAMETERS_MAX {
+        return Err(Failure::Input(format!(
+            "the model has {parameters} parameters, but one of its type must fit into 4 GiB of \
+             memory, which holds {PARAMETERS_MAX}; use a smaller model"
+        )));
+    }
+    Ok(())
 }

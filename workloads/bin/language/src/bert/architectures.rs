@@ -12,17 +12,37 @@ use crate::weights::Weights;
 
 use super::Bert;
 
-struct TensorNames {
-    layers: &'static str,
-    qkv: [&'static str; 3],
-    o_proj: &'static str,
-    attention_norm: &'static str,
-    up_proj: &'static str,
-    down_proj: &'static str,
-    ffn_norm: &'static str,
+pub struct Hyperparameters {
+    pub dim: usize,
+    pub heads: usize,
+    pub layers: usize,
+    pub ffn_dim: usize,
+    pub positions: usize,
+    pub position_offset: usize,
+    pub vocab_size: usize,
+    pub epsilon: f32,
+    pub activation: Activation,
+}
+
+pub struct TensorNames {
+    pub word_embeddings: &'static str,
+    pub position_embeddings: &'static str,
+    pub type_embeddings: &'static str,
+    pub embedding_norm: &'static str,
+    pub layers: &'static str,
+    pub qkv: [&'static str; 3],
+    pub o_proj: &'static str,
+    pub attention_norm: &'static str,
+    pub up_proj: &'static str,
+    pub down_proj: &'static str,
+    pub ffn_norm: &'static str,
 }
 
 const BERT: TensorNames = TensorNames {
+    word_embeddings: "embeddings.word_embeddings",
+    position_embeddings: "embeddings.position_embeddings",
+    type_embeddings: "embeddings.token_type_embeddings",
+    embedding_norm: "embeddings.LayerNorm",
     layers: "encoder.layer",
     qkv: ["attention.self.query", "attention.self.key", "attention.self.value"],
     o_proj: "attention.output.dense",
@@ -47,6 +67,7 @@ const DISTILBERT: TensorNames = TensorNames {
     up_proj: "ffn.lin1",
     down_proj: "ffn.lin2",
     ffn_norm: "output_layer_norm",
+    ..BERT
 };
 
 pub fn load(weights: &Weights, config: &Config) -> Result<Bert, Failure> {
@@ -61,20 +82,37 @@ pub fn load(weights: &Weights, config: &Config) -> Result<Bert, Failure> {
         }
     };
     let [dim, heads, layers, ffn_dim, activation] = keys;
-    let (dim, heads) = (config.count(dim)?, config.count(heads)?);
-    let (layers, ffn_dim) = (config.count(layers)?, config.count(ffn_dim)?);
-    let epsilon = config.float("layer_norm_eps", 1e-12);
+    let hyperparameters = Hyperparameters {
+        dim: config.count(dim)?,
+        heads: config.count(heads)?,
+        layers: config.count(layers)?,
+        ffn_dim: config.count(ffn_dim)?,
+        positions: config.count("max_position_embeddings")?,
+        // RoBERTa's position IDs start after the padding index.
+        position_offset: match model_type {
+            "bert" | "distilbert" => 0,
+            _ => config.value("pad_token_id").as_u64().unwrap_or(1).min(16) as usize + 1,
+        },
+        vocab_size: config.count("vocab_size")?,
+        epsilon: config.float("layer_norm_eps", 1e-12),
+        activation: Activation::from_name(config.text(activation))?,
+    };
     let prefixes = ["bert.", "distilbert.", "roberta.", "mpnet.", ""];
     let prefix = weights.prefix(&prefixes, "embeddings.word_embeddings.weight");
-    // RoBERTa's position IDs start after the padding index.
-    let position_offset = match model_type {
-        "bert" | "distilbert" => 0,
-        _ => config.value("pad_token_id").as_u64().unwrap_or(1).min(16) as usize + 1,
-    };
-    let embedding = |name: &str| format!("{prefix}embeddings.{name}");
-    let positions = config.count("max_position_embeddings")?;
-    let vocab_size = config.count("vocab_size")?;
-    let type_embeddings = embedding("token_type_embeddings.weight");
+    build(weights, &hyperparameters, &names, prefix)
+}
+
+/// Loads the tensors, whose names follow `prefix`.
+pub fn build(
+    weights: &Weights,
+    hyperparameters: &Hyperparameters,
+    names: &TensorNames,
+    prefix: &str,
+) -> Result<Bert, Failure> {
+    let Hyperparameters { dim, heads, layers, ffn_dim, epsilon, activation, .. } = *hyperparameters;
+    let Hyperparameters { positions, position_offset, vocab_size, .. } = *hyperparameters;
+    let embedding = |name: &str| format!("{prefix}{name}");
+    let type_embeddings = embedding(names.type_embeddings) + ".weight";
     let type_embeddings = match weights.rows(&type_embeddings) {
         Ok(count) => weights.read(&type_embeddings, [count, dim])?,
         Err(_) => vec![],
@@ -94,18 +132,18 @@ pub fn load(weights: &Weights, config: &Config) -> Result<Bert, Failure> {
     };
     let encoder = Encoder {
         heads: Heads::multi_head(dim, heads)?,
-        feed_forward: FeedForward::ungated(Activation::from_name(config.text(activation))?),
+        feed_forward: FeedForward::ungated(activation),
         norm_placement: NormPlacement::Post,
         layers: (0..layers).map(layer).collect::<Result<_, Failure>>()?,
     };
     let bias_name = format!("{prefix}encoder.relative_attention_bias.weight");
     Ok(Bert {
         dim,
-        word_embeddings: weights.linear(&embedding("word_embeddings"), vocab_size, dim)?,
+        word_embeddings: weights.linear(&embedding(names.word_embeddings), vocab_size, dim)?,
         position_embeddings: weights
-            .read(&embedding("position_embeddings.weight"), [positions, dim])?,
+            .read(&(embedding(names.position_embeddings) + ".weight"), [positions, dim])?,
         type_embeddings,
-        norm: weights.norm(&embedding("LayerNorm"), dim, epsilon)?,
+        norm: weights.norm(&embedding(names.embedding_norm), dim, epsilon)?,
         encoder,
         relative_bias: match weights.contains(&bias_name) {
             true => Some(RelativePositionBias::load(weights, &bias_name, heads)?),

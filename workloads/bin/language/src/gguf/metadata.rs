@@ -83,6 +83,10 @@ impl Metadata {
         }
     }
 
+    pub fn contains(&self, key: &str) -> bool {
+        self.0.contains_key(key)
+    }
+
     /// Takes a number, a boolean or a text.
     pub fn take<T: DeserializeOwned>(&mut self, key: &str) -> Result<Option<T>, Failure> {
         self.take_if(key, |_| true)

@@ -21,13 +21,19 @@ impl SentenceEncoder {
     /// Loads the pipeline of `modules.json`. A model without that file has one pooling mode and
     /// unit length.
     pub fn load(assets: &Path, dim: usize) -> Result<Self, Failure> {
-        let mut options =
-            EmbedderOptions { fused_normalize: Some(normalize), ..EmbedderOptions::default() };
+        let mut pooling = None;
         if !assets::json(assets, "modules").is_array() {
             let modes = Pooling::modes(&assets::json(assets, "pooling"))?;
             let by_priority = [Pooling::Mean, Pooling::Cls, Pooling::Max, Pooling::LastToken];
-            options.pooling = by_priority.into_iter().find(|mode| modes.contains(mode));
+            pooling = by_priority.into_iter().find(|mode| modes.contains(mode));
         }
+        Self::new(assets, pooling, dim)
+    }
+
+    /// `pooling` overrides the modes that the assets name.
+    pub fn new(assets: &Path, pooling: Option<Pooling>, dim: usize) -> Result<Self, Failure> {
+        let options =
+            EmbedderOptions { pooling, fused_normalize: Some(normalize), skip_normalize: false };
         let embedder = Embedder::load(assets, options)?;
         Ok(Self { dimension: embedder.dimension(dim)?, embedder })
     }
