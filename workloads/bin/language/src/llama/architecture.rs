@@ -28,7 +28,7 @@ pub struct Architecture {
     /// The RoPE of the layers with a sliding window, if it differs.
     pub window_rope: Option<Rope>,
     pub rope_pairs: RopePairs,
-    pub layers: Vec<Layer>,
+    pub layers: Vec<LayerShape>,
     /// Whether the embeddings are also the language-model head.
     pub is_tied: bool,
     pub extras: Extras,
@@ -46,7 +46,7 @@ pub struct Scales {
 /// The parts that Llama does not have.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Extras {
-    pub dialect: Dialect,
+    pub style: BlockStyle,
     pub experts: Option<Experts>,
     pub temperature: Option<Temperature>,
     /// Logits are `cap * tanh(logit / cap)`.
@@ -57,7 +57,7 @@ pub struct Extras {
 
 /// The families whose blocks differ from Llama's in more than their tensors show.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub enum Dialect {
+pub enum BlockStyle {
     #[default]
     Llama,
     /// Attention has sinks, and the experts clamp their activations.
@@ -69,7 +69,7 @@ pub enum Dialect {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Layer {
+pub struct LayerShape {
     pub mixer: Mixer,
     /// The width of the dense feed-forward block, or of the shared expert.
     pub ffn_dim: Option<usize>,
@@ -157,7 +157,7 @@ impl Architecture {
         self.layers.iter().try_for_each(|layer| self.check_layer(layer))
     }
 
-    fn check_layer(&self, layer: &Layer) -> Result<(), Failure> {
+    fn check_layer(&self, layer: &LayerShape) -> Result<(), Failure> {
         let has_experts = self.extras.experts.is_some();
         require(layer.ffn_dim.map_or(has_experts, is_width), "width of the layers")?;
         match layer.mixer {

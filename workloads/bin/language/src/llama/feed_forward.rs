@@ -3,7 +3,7 @@
 use runtime::Failure;
 
 use super::activation::activate;
-use super::architecture::{Dialect, Experts};
+use super::architecture::{BlockStyle, Experts};
 use super::builder::Builder;
 use crate::graph::{Node, VALUE_MAX};
 
@@ -16,14 +16,14 @@ impl Builder<'_> {
     pub fn feed_forward(&mut self, hidden: Node, ffn_dim: Option<usize>) -> Result<Node, Failure> {
         let dim = self.architecture.dim;
         let extras = self.architecture.extras;
-        let norm = match extras.dialect {
-            Dialect::GptOss | Dialect::Qwen35 => "post_attention_norm",
-            Dialect::Llama | Dialect::Gemma4 => "ffn_norm",
+        let norm = match extras.style {
+            BlockStyle::GptOss | BlockStyle::Qwen35 => "post_attention_norm",
+            BlockStyle::Llama | BlockStyle::Gemma4 => "ffn_norm",
         };
         let x = self.norm(norm, hidden, dim)?;
         let output = match (extras.experts, ffn_dim) {
             (None, _) => self.dense("", x, ffn_dim.unwrap_or_default())?,
-            (Some(experts), Some(ffn_dim)) if extras.dialect == Dialect::Gemma4 => {
+            (Some(experts), Some(ffn_dim)) if extras.style == BlockStyle::Gemma4 => {
                 let dense = self.dense("", x, ffn_dim)?;
                 let dense = self.norm("post_ffw_norm_1", dense, dim)?;
                 let sparse = self.gemma_experts(&experts, hidden)?;
@@ -48,7 +48,7 @@ impl Builder<'_> {
 
     fn shared_expert(&mut self, x: Node, ffn_dim: usize) -> Result<Node, Failure> {
         let output = self.dense("_shexp", x, ffn_dim)?;
-        if self.architecture.extras.dialect != Dialect::Qwen35 {
+        if self.architecture.extras.style != BlockStyle::Qwen35 {
             return Ok(output);
         }
         let weights = self.matrix("ffn_gate_inp_shexp", "weight", &[1, self.architecture.dim])?;
@@ -73,11 +73,11 @@ impl Builder<'_> {
     fn mixture(&mut self, experts: &Experts, routed: Node, x: Node) -> Result<Node, Failure> {
         let Experts { count, active, ffn_dim } = *experts;
         let dim = self.architecture.dim;
-        let dialect = self.architecture.extras.dialect;
+        let style = self.architecture.extras.style;
         let [logits] = self.linear("ffn_gate_inp", routed, [count], dim)?;
         let route = self.graph.route(logits, active);
         // Early files of gpt-oss have this tensor too, but with alternating rows.
-        let [gate, up] = if self.has("ffn_gate_up_exps", "weight") && dialect != Dialect::GptOss {
+        let [gate, up] = if self.has("ffn_gate_up_exps", "weight") && style != BlockStyle::GptOss {
             let both =
                 self.expert_linear("ffn_gate_up_exps", x, route, [count, 2 * ffn_dim, dim])?;
             [0, ffn_dim].map(|start| self.graph.slice(both, 2 * ffn_dim, start, ffn_dim))
@@ -89,7 +89,7 @@ impl Builder<'_> {
         let outputs = self.expert_linear("ffn_down_exps", gated, route, [count, dim, ffn_dim])?;
         let selected = self.graph.gather(logits, route);
         let mut weights = self.graph.softmax(selected);
-        if dialect == Dialect::Gemma4 && self.has("ffn_down_exps", "scale") {
+        if style == BlockStyle::Gemma4 && self.has("ffn_down_exps", "scale") {
             let scales = self.vector("ffn_down_exps", "scale", count)?;
             let scales = self.graph.constant(&scales);
             let scales = self.graph.gather(scales, route);
@@ -117,7 +117,7 @@ impl Builder<'_> {
     }
 
     fn gated(&mut self, gate: Node, up: Node) -> Node {
-        if self.architecture.extras.dialect != Dialect::GptOss {
+        if self.architecture.extras.style != BlockStyle::GptOss {
             let gate = activate(&mut self.graph, self.architecture.activation, gate);
             return self.graph.mul(gate, up);
         }

@@ -9,8 +9,8 @@ use crate::graph::{HostDecoder, RopePairs};
 use crate::math::Activation;
 
 use super::architecture::{
-    Architecture, Attention, DeltaNet, Dialect, Experts, Extras, LAYERS_MAX, Layer, Mixer, Scales,
-    Temperature, invalid,
+    Architecture, Attention, BlockStyle, DeltaNet, Experts, Extras, LAYERS_MAX, LayerShape, Mixer,
+    Scales, Temperature, invalid,
 };
 use super::hyperparameters::{DEFAULT_ROPE_BASE, Hyperparameters, ORIGINAL_CONTEXT_LENGTH};
 use super::model::build;
@@ -175,14 +175,14 @@ impl<'a> Loader<'a> {
             Family::Gemma3 | Family::Gemma4 => self.gemma(&mut architecture, rope_dims)?,
             Family::GptOss => {
                 self.keys.take_if("rope.freq_base_swa", |own: &f64| *own == base)?;
-                architecture.extras.dialect = Dialect::GptOss;
+                architecture.extras.style = BlockStyle::GptOss;
             }
         }
         architecture.extras.experts = self.experts(&mut architecture.layers)?;
         Ok(architecture)
     }
 
-    fn layers(&mut self) -> Result<Vec<Layer>, Failure> {
+    fn layers(&mut self) -> Result<Vec<LayerShape>, Failure> {
         let kv_heads = self.keys.per_layer("attention.head_count_kv", self.blocks)?;
         let ffn_dims = self.keys.per_layer("feed_forward_length", self.blocks)?;
         let windows = self.windows()?;
@@ -197,7 +197,7 @@ impl<'a> Loader<'a> {
             Family::Gemma4 => self.keys.size("attention.shared_kv_layers")?.unwrap_or_default(),
             _ => 0,
         };
-        let layer = |index: usize| Layer {
+        let layer = |index: usize| LayerShape {
             mixer: Mixer::Attention(Attention {
                 q_heads: self.q_heads,
                 kv_heads: kv_heads.as_ref().map_or(self.q_heads, |heads| heads[index]),
@@ -235,7 +235,7 @@ impl<'a> Loader<'a> {
     }
 
     /// Also replaces the dense block of each layer by the shared expert, except in Gemma 4.
-    fn experts(&mut self, layers: &mut [Layer]) -> Result<Option<Experts>, Failure> {
+    fn experts(&mut self, layers: &mut [LayerShape]) -> Result<Option<Experts>, Failure> {
         let ffn_dim = self.keys.size("expert_feed_forward_length")?;
         let shared_dim = self.keys.size("expert_shared_feed_forward_length")?;
         let Some(count) = self.keys.size("expert_count")? else {
@@ -280,7 +280,7 @@ impl<'a> Loader<'a> {
         if self.family == Family::Gemma4 {
             cap = cap.or(Some(GEMMA_4_LOGIT_CAP));
             architecture.scales.attention = 1.0;
-            architecture.extras.dialect = Dialect::Gemma4;
+            architecture.extras.style = BlockStyle::Gemma4;
             architecture.extras.per_layer_dim =
                 self.keys.size("embedding_length_per_layer_input")?;
         } else if self.blocks == GEMMA_27B_LAYERS {
@@ -291,7 +291,7 @@ impl<'a> Loader<'a> {
     }
 
     fn qwen35(&mut self, architecture: &mut Architecture) -> Result<(), Failure> {
-        architecture.extras.dialect = Dialect::Qwen35;
+        architecture.extras.style = BlockStyle::Qwen35;
         // The sections of multimodal RoPE all have the same position in a text.
         let sections = self.keys.key("rope.dimension_sections");
         let uses_three = |sections: &[f64]| sections.iter().skip(3).all(|size| *size == 0.0);

@@ -11,7 +11,7 @@ use crate::graph::{HostDecoder, RopePairs};
 use crate::math::Activation;
 use crate::tensors::Tensors;
 
-use super::architecture::{Architecture, Attention, Extras, LAYERS_MAX, Layer, Mixer, Scales};
+use super::architecture::{Architecture, Attention, Extras, LAYERS_MAX, LayerShape, Mixer, Scales};
 use super::model::build;
 use super::rope::Rope;
 
@@ -52,7 +52,7 @@ pub fn load(assets: &Path, config: &Config) -> Result<HostDecoder, Failure> {
         has_rope: true,
         shares_kv: false,
     };
-    let layer = |window| Layer { mixer: Mixer::Attention(attention(window)), ffn_dim };
+    let layer = |window| LayerShape { mixer: Mixer::Attention(attention(window)), ffn_dim };
     let architecture = Architecture {
         vocab_size: config.count("vocab_size")?,
         context_length: config.count("max_position_embeddings")?,

@@ -5,7 +5,7 @@ use std::f32::consts::FRAC_1_SQRT_2;
 use runtime::Failure;
 
 use super::activation::activate;
-use super::architecture::{Architecture, Dialect, Layer, Mixer};
+use super::architecture::{Architecture, BlockStyle, LayerShape, Mixer};
 use super::builder::{Builder, TensorNames};
 use super::self_attention::SharedNodes;
 use crate::graph::{Graph, Node};
@@ -48,7 +48,7 @@ impl Builder<'_> {
             if let Some(inputs) = inputs {
                 hidden = self.add_per_layer_input(hidden, inputs, index)?;
             }
-            if extras.dialect == Dialect::Gemma4 && self.has("layer_output_scale", "weight") {
+            if extras.style == BlockStyle::Gemma4 && self.has("layer_output_scale", "weight") {
                 let scale = self.vector("layer_output_scale", "weight", 1)?;
                 hidden = self.scale(hidden, scale[0]);
             }
@@ -70,7 +70,7 @@ impl Builder<'_> {
 
     fn layer(
         &mut self,
-        layer: &Layer,
+        layer: &LayerShape,
         hidden: Node,
         shared: &mut SharedNodes,
     ) -> Result<Node, Failure> {
@@ -81,7 +81,7 @@ impl Builder<'_> {
             Mixer::DeltaNet(sizes) => self.delta_net(sizes, x)?,
         };
         // The others have this name for the norm before the feed-forward block.
-        if matches!(extras.dialect, Dialect::Llama | Dialect::Gemma4) {
+        if matches!(extras.style, BlockStyle::Llama | BlockStyle::Gemma4) {
             output = self.optional_norm("post_attention_norm", output, dim)?;
         }
         let output = self.scale(output, scales.residual);

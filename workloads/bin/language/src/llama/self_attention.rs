@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use runtime::Failure;
 
-use super::architecture::{Attention, Dialect, Temperature, invalid};
+use super::architecture::{Attention, BlockStyle, Temperature, invalid};
 use super::builder::Builder;
 use super::rope::Rope;
 use crate::graph::{Node, TOKENS_MAX};
@@ -67,20 +67,20 @@ impl Builder<'_> {
         shared: &mut SharedNodes,
     ) -> Result<Node, Failure> {
         let Attention { q_heads, head_dim, window, .. } = *attention;
-        let dialect = self.architecture.extras.dialect;
+        let style = self.architecture.extras.style;
         let [mut q, k, mut v] = self.project(attention, x)?;
         let mut gate = None;
-        if dialect == Dialect::Qwen35 {
+        if style == BlockStyle::Qwen35 {
             gate = Some(self.graph.slice(q, 2 * head_dim, head_dim, head_dim));
             q = self.graph.slice(q, 2 * head_dim, 0, head_dim);
         }
-        if dialect == Dialect::Gemma4 {
+        if style == BlockStyle::Gemma4 {
             v = self.graph.rms_norm(v, head_dim, self.architecture.epsilon);
         }
         let q = self.queries(attention, q, shared)?;
         let k = self.optional_norm("attn_k_norm", k, head_dim)?;
         let qkv = [q, self.rotate(attention, k, shared), v];
-        let output = if dialect == Dialect::GptOss {
+        let output = if style == BlockStyle::GptOss {
             let sinks = self.vector("attn_sinks", "weight", q_heads)?;
             self.graph.sink_attention(qkv, &sinks, head_dim, window)
         } else {
@@ -94,11 +94,11 @@ impl Builder<'_> {
     /// Returns the queries with their gates, the keys and the values.
     fn project(&mut self, attention: &Attention, x: Node) -> Result<[Node; 3], Failure> {
         let Attention { q_heads, kv_heads, head_dim, .. } = *attention;
-        let dialect = self.architecture.extras.dialect;
-        let q_heads = if dialect == Dialect::Qwen35 { 2 * q_heads } else { q_heads };
+        let style = self.architecture.extras.style;
+        let q_heads = if style == BlockStyle::Qwen35 { 2 * q_heads } else { q_heads };
         let rows = [q_heads, kv_heads, kv_heads].map(|heads| heads * head_dim);
         // A layer of Gemma 4 can use one projection for both keys and values.
-        if dialect == Dialect::Gemma4
+        if style == BlockStyle::Gemma4
             && self.has("attn_k", "weight")
             && !self.has("attn_v", "weight")
         {
