@@ -81,6 +81,8 @@ pub struct HostDecoder {
     long: Option<LongGraph>,
     assets: host::Assets,
     pub vocab_size: usize,
+    /// The width of the last node: the size of the vocabulary, unless the model has no head.
+    pub output_width: usize,
     /// Maximum number of tokens in a sequence.
     pub context_length: usize,
 }
@@ -272,6 +274,7 @@ impl HostDecoder {
             long: None,
             assets: host::Assets::open(assets)?,
             vocab_size,
+            output_width: vocab_size,
             context_length: context_length.min(TOKENS_MAX),
         })
     }
@@ -299,7 +302,7 @@ impl HostDecoder {
     }
 
     fn forward(&self, graph: &[u8], tokens: &[u32], outputs: usize) -> Result<Vec<f32>, Failure> {
-        let mut logits = vec![0.0; outputs * self.vocab_size];
+        let mut logits = vec![0.0; outputs * self.output_width];
         match self.assets.forward(graph, tokens, outputs, &mut logits) {
             0 => Ok(logits),
             1 => Err(Failure::input(

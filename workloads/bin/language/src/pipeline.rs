@@ -6,6 +6,7 @@ mod entities;
 mod question_answering;
 mod embedding;
 mod batch;
+mod last_token;
 mod from_gguf;
 
 use std::path::Path;
@@ -20,12 +21,13 @@ use runtime::Failure;
 use serde_json::Value;
 
 use crate::bert::Bert;
-use crate::options::{Format, Options};
+use crate::options::Options;
 use crate::weights::Weights;
 
 use classification::SequenceClassifier;
 use embedding::SentenceEncoder;
 use entities::TokenClassifier;
+pub use last_token::LastTokenEmbedder;
 use question_answering::SpanExtractor;
 
 /// Tokens by which consecutive windows of a long text overlap.
@@ -119,10 +121,7 @@ impl Pipeline {
             Head::FeatureExtraction(encoder) => {
                 let window = &self.tokenize(&single_text(slice)?, None)?[0];
                 let embedding = encoder.embed(self, &self.hidden_states(window))?;
-                match options.format {
-                    Format::Npy => embedding::to_npy(&embedding, 1),
-                    _ => embedding::to_json(&embedding, window.tokens.len()),
-                }
+                embedding::output(&embedding, window.tokens.len(), options.format)
             }
         })
     }

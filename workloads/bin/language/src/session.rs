@@ -11,7 +11,7 @@ use runtime::Failure;
 use crate::generator::{Generator, LanguageModel};
 use crate::gguf::Gguf;
 use crate::options::{Format, Options};
-use crate::pipeline::Pipeline;
+use crate::pipeline::{LastTokenEmbedder, Pipeline};
 use crate::table::Table;
 use crate::task_options;
 use crate::transcriber::Transcriber;
@@ -31,6 +31,7 @@ enum Model {
     Generator(Box<Generator>),
     Transcriber(Box<Transcriber>),
     Pipeline(Box<Pipeline>),
+    Embedder(Box<LastTokenEmbedder>),
 }
 
 impl Session {
@@ -40,7 +41,10 @@ impl Session {
         if let Some(file) = Gguf::open(assets)? {
             if Pipeline::is_in(&file) {
                 task_options::check(Task::Embedding, arguments, &options)?;
-                let model = Model::Pipeline(Pipeline::of_gguf(assets, file)?.into());
+                let model = match file.architecture == LastTokenEmbedder::ARCHITECTURE {
+                    true => Model::Embedder(LastTokenEmbedder::load(assets, file)?.into()),
+                    false => Model::Pipeline(Pipeline::of_gguf(assets, file)?.into()),
+                };
                 return Ok(Self { options, model });
             }
             task_options::check(Task::Generation, arguments, &options)?;
@@ -78,6 +82,7 @@ impl Session {
             Model::Generator(generator) => generator.run(&slice, options, emit_text),
             Model::Transcriber(transcriber) => transcriber.run(slice, options, emit_text),
             Model::Pipeline(pipeline) => emit(&pipeline.run(&slice, options)?),
+            Model::Embedder(embedder) => emit(&embedder.run(&slice, options)?),
         }
     }
 
@@ -90,8 +95,10 @@ impl Session {
         let options = &self.options;
         let columns = self.columns(options.columns.len().max(1))?;
         let texts: Vec<_> = table.texts().collect();
-        if let (Model::Pipeline(pipeline), Format::Npy) = (&self.model, options.format) {
-            return emit(&pipeline.embedding_matrix(&texts)?);
+        match (&self.model, options.format) {
+            (Model::Pipeline(model), Format::Npy) => return emit(&model.embedding_matrix(&texts)?),
+            (Model::Embedder(model), Format::Npy) => return emit(&model.embedding_matrix(&texts)?),
+            _ => {}
         }
         emit(&table.header(&columns)?)?;
         let batch_rows = if let Model::Pipeline(_) = self.model { BATCH_ROWS } else { 1 };
@@ -113,10 +120,9 @@ impl Session {
     fn columns(&self, texts: usize) -> Result<Vec<String>, Failure> {
         match &self.model {
             Model::Pipeline(pipeline) => pipeline.columns(texts),
+            Model::Embedder(_) if texts == 1 => Ok(vec!["vector".into()]),
             _ if texts == 1 => Ok(vec!["answer".into()]),
-            _ => Err(Failure::usage(
-                "a text-generation model takes one input column; give `column=` once",
-            )),
+            _ => Err(Failure::usage("this model takes one input column; give `column=` once")),
         }
     }
 
@@ -124,6 +130,7 @@ impl Session {
     fn cells(&self, rows: &[&[&str]]) -> Result<Vec<Vec<String>>, Failure> {
         let outputs = match &self.model {
             Model::Pipeline(pipeline) => pipeline.cells(rows),
+            Model::Embedder(embedder) => embedder.cells(rows),
             Model::Generator(generator) => {
                 let output = |texts: &&[&str]| generator.complete(texts[0], &self.options);
                 rows.iter().map(|texts| output(texts).map(|output| vec![output])).collect()

@@ -53,6 +53,8 @@ pub struct Extras {
     pub logit_cap: Option<f32>,
     /// The width of the embedding that each layer has for a token.
     pub per_layer_dim: Option<usize>,
+    /// Whether the output is the last hidden state instead of the logits.
+    pub is_embedder: bool,
 }
 
 /// The families whose blocks differ from Llama's in more than their tensors show.

@@ -30,6 +30,8 @@ const FAMILIES: [(&str, Family); 10] = [
     ("phi3", Family::Phi),
 ];
 
+const LAST_TOKEN_POOLING: u32 = 3;
+
 const LONG_FACTORS: &str = "rope_factors_long.weight";
 
 /// Gemma 3 27B has another scale of attention, and only the number of its layers shows that.
@@ -83,6 +85,8 @@ pub fn load(assets: &Path, file: &mut Gguf) -> Result<HostDecoder, Failure> {
     let context_length = keys.count("context_length")?;
     let mut loader = Loader::new(keys, family, context_length)?;
     let mut architecture = loader.architecture(context_length)?;
+    let pooling = loader.keys.take_if("pooling_type", |it: &u32| *it == LAST_TOKEN_POOLING)?;
+    architecture.extras.is_embedder = pooling.is_some();
     // LongRoPE changes all frequencies when a sequence exceeds the original context length.
     let mut long = None;
     if loader.keys.0.tensors.contains(LONG_FACTORS) {
@@ -95,8 +99,12 @@ pub fn load(assets: &Path, file: &mut Gguf) -> Result<HostDecoder, Failure> {
     let rope = architecture.rope;
     architecture.rope = loader.keys.divide_frequencies(rope, "rope_factors_short.weight")?;
     let short = build(&architecture, &mut file.tensors, &str::to_string)?;
-    let decoder =
+    let mut decoder =
         HostDecoder::new(short, assets, architecture.vocab_size, architecture.context_length)?;
+    if architecture.extras.is_embedder {
+        decoder.output_width = architecture.dim;
+        file.tensors.0.remove("output.weight");
+    }
     match long {
         Some(long) => decoder.extended(long, context_length),
         None => Ok(decoder),

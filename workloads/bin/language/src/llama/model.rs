@@ -55,6 +55,9 @@ impl Builder<'_> {
         }
         self.prefix.clear();
         let hidden = self.norm("output_norm", hidden, dim)?;
+        if extras.is_embedder {
+            return Ok(());
+        }
         let [logits] = match architecture.is_tied {
             true => [self.graph.matmul(hidden, embeddings)],
             false => self.linear("output", hidden, [vocab_size], dim)?,

@@ -1,11 +1,10 @@
 //! Batch inference on the rows of a table. Each row has one text or a pair.
 
 use runtime::Failure;
-use serde_json::Value;
 
 use super::classification::{Prediction, SequenceClassifier};
 use super::embedding::{self, SentenceEncoder};
-use super::{Head, Pipeline, json_number};
+use super::{Head, Pipeline};
 
 impl Pipeline {
     /// Returns the names of the output columns for this number of input columns.
@@ -42,10 +41,8 @@ impl Pipeline {
                 self.encode_batch(rows).into_iter().map(|rows| rows.map(cells)).collect()
             }
             Head::FeatureExtraction(encoder) => {
-                let cells = |embedding: Vec<f32>| {
-                    vec![Value::Array(embedding.into_iter().map(json_number).collect()).to_string()]
-                };
-                self.embed(encoder, rows).into_iter().map(|row| row.map(cells)).collect()
+                let embeddings = self.embed(encoder, rows).into_iter();
+                embeddings.map(|row| row.map(embedding::to_cells)).collect()
             }
             _ => rows.iter().map(|texts| self.cells_of_row(texts)).collect(),
         }
@@ -73,20 +70,11 @@ impl Pipeline {
         })
     }
 
-    /// Returns all embeddings as one .npy file. A row without a text is filled with NaN.
+    /// Returns all embeddings as one .npy file.
     pub fn embedding_matrix(&self, rows: &[Option<Vec<&str>>]) -> Result<Vec<u8>, Failure> {
         let Head::FeatureExtraction(encoder) = &self.head else { return Ok(vec![]) };
         let inputs: Vec<&[&str]> = rows.iter().flatten().map(Vec::as_slice).collect();
-        let mut embeddings = self.embed(encoder, &inputs).into_iter();
-        let dimension = encoder.dimension;
-        let mut elements = Vec::with_capacity(rows.len() * dimension);
-        for row in rows {
-            match row.as_ref().and_then(|_| embeddings.next()) {
-                Some(embedding) => elements.extend(embedding?),
-                None => elements.extend(std::iter::repeat_n(f32::NAN, dimension)),
-            }
-        }
-        Ok(embedding::to_npy(&elements, rows.len()))
+        embedding::to_matrix(rows, self.embed(encoder, &inputs).into_iter(), encoder.dimension)
     }
 
     /// Returns the embedding of each row's text.

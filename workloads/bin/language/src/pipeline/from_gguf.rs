@@ -9,6 +9,7 @@ use crate::bert::from_gguf;
 use crate::gguf::Gguf;
 
 use super::embedding::SentenceEncoder;
+use super::last_token::LastTokenEmbedder;
 use super::{Head, Pipeline, window_options};
 
 const ARCHITECTURE: &str = "bert";
@@ -26,8 +27,9 @@ impl Pipeline {
         if file.architecture != ARCHITECTURE {
             return Err(Failure::Input(format!(
                 "embedding models of the architecture `{:.64}` are not supported in GGUF; \
-                 supported: {ARCHITECTURE}; use the model's export to ONNX",
-                file.architecture
+                 supported: {ARCHITECTURE}, {}; use the model's export to ONNX",
+                file.architecture,
+                LastTokenEmbedder::ARCHITECTURE,
             )));
         }
         let key = pooling_key(&file);

@@ -3,9 +3,10 @@
 use serde_json::{Value, json};
 
 use super::encoders::{DIM, bert};
+use super::generation::{llama, reference_llama};
 use super::tiny_gguf::{F32, Field, TinyGguf};
 use super::tiny_model::TinyModel;
-use super::{failure, text};
+use super::{assert_close, failure, run, text};
 
 /// The parts of tensor names in Transformers and in GGUF.
 const NAMES: [(&str, &str); 13] = [
@@ -92,6 +93,42 @@ fn a_cased_model_keeps_capitals_and_accents() {
 }
 
 #[test]
+fn qwen3_embeds_a_text_by_its_end_token() {
+    const EOS: u32 = 256;
+    let mut model = llama("qwen3");
+    let mut file = TinyGguf::of(&model, F32);
+    file.set("qwen3.pooling_type", Field::Count(3));
+    file.set("qwen3.context_length", Field::Count(8));
+    file.set("tokenizer.ggml.add_eos_token", Field::Flag(true));
+    file.set("tokenizer.ggml.eos_token_id", Field::Count(EOS.into()));
+    // With this head, the logits of the reference are its hidden states.
+    let dim = model.tensors["model.norm.weight"].0[0];
+    let identity = (0..dim * dim).map(|at| f32::from(at.is_multiple_of(dim + 1))).collect();
+    model.tensors.insert("lm_head.weight".into(), (vec![dim, dim], identity));
+    let expected = |text: &str| -> Vec<f64> {
+        let tokens: Vec<u32> = text.bytes().map(u32::from).chain([EOS]).collect();
+        let hidden = reference_llama(&model, &tokens).pop().unwrap();
+        let norm = hidden.iter().map(|x| x * x).sum::<f64>().sqrt();
+        hidden.iter().map(|x| x / norm).collect()
+    };
+    let output: Value = serde_json::from_str(&text(&file.model(), &[], "Ferry")).unwrap();
+    let embedding: Vec<f32> = serde_json::from_value(output["outputs"][0]["data"].clone()).unwrap();
+    assert_close(&embedding, &expected("Ferry"), 1e-3);
+    assert_eq!(output["parameters"]["tokens"], 6);
+
+    // The second line is truncated, and the model has no head.
+    file.tensors.remove("output.weight");
+    let matrix = run(&file.model(), &["lines", "npy"], b"Ferry\nNorthern pier\n").unwrap();
+    let elements = matrix[matrix.len() - 2 * dim * 4..].as_chunks().0;
+    let elements: Vec<f32> = elements.iter().copied().map(f32::from_le_bytes).collect();
+    assert_close(&elements, &[expected("Ferry"), expected("Norther")].concat(), 1e-3);
+    assert!(text(&file.model(), &["lines"], "Ferry").contains("vector"));
+
+    file.set("qwen3.pooling_type", Field::Count(4));
+    assert!(failure(&file.model(), &[], "Ferry").contains("`qwen3.pooling_type` (4)"));
+}
+
+#[test]
 fn other_embedding_models_are_refused_by_name() {
     let plain = converted(&bert("MaskedLM", &[]));
     let refusal = |fields: &[(&str, Field)]| {
@@ -102,7 +139,7 @@ fn other_embedding_models_are_refused_by_name() {
     let architecture = |name: &str| ("general.architecture", Field::from(name));
     for (fields, expected) in [
         (&[architecture("nomic-bert")][..], "of the architecture `nomic-bert`"),
-        (&[architecture("qwen3"), ("qwen3.pooling_type", Field::Count(3))], "architecture `qwen3`"),
+        (&[architecture("qwen2"), ("qwen2.pooling_type", Field::Count(3))], "architecture `qwen2`"),
         (&[("bert.pooling_type", Field::Count(4))], "rerankers"),
         (&[("bert.pooling_type", Field::Count(5))], "`bert.pooling_type` (5)"),
         (&[("bert.attention.causal", Field::Flag(true))], "`bert.attention.causal`"),
