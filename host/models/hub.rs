@@ -20,7 +20,7 @@ use serde::Deserialize;
 use self::cache::HubCache;
 use self::checksum::Checksum;
 use self::download::Download;
-use self::retry::Retries;
+use self::retry::HubRetries;
 use super::format::{self, ModelFormat, ModelUse, WeightsBytes};
 use super::transformers::{self, INDEX, WEIGHTS, shards};
 use super::{gguf, onnx, sentence_transformers};
@@ -316,7 +316,7 @@ impl Hub {
     /// failure. Any status but success is an error with a remedy.
     async fn get(&self, path: &str, from: Option<u64>) -> anyhow::Result<Response> {
         let endpoint = &self.endpoint;
-        let mut retries = Retries::default();
+        let mut retries = HubRetries::default();
         let response = loop {
             match self.send(path, from).await {
                 Ok(response) if retry::is_temporary(response.status()) => {

@@ -11,7 +11,7 @@ use indicatif::ProgressBar;
 use reqwest::{Response, StatusCode};
 
 use super::checksum::Checksum;
-use super::retry::Retries;
+use super::retry::HubRetries;
 
 const UNFINISHED: &str = ".incomplete";
 
@@ -88,12 +88,12 @@ impl Download {
         let began = self.file.seek(SeekFrom::End(0))?;
         let bar = bar(&self.name);
         let mut at = began;
-        let mut retries = Retries::default();
+        let mut retries = HubRetries::default();
         loop {
             let before = at;
             match self.append(get(at).await?, &mut at, &bar).await {
                 Ok(()) => break,
-                Err(_) if at > before => retries = Retries::default(),
+                Err(_) if at > before => retries = HubRetries::default(),
                 Err(error) => retries.pause(error, None).await?,
             }
         }

@@ -19,9 +19,9 @@ const STATED_SECONDS_MAX: u64 = 301;
 
 /// The failed attempts of one request.
 #[derive(Default)]
-pub struct Retries(u32);
+pub struct HubRetries(u32);
 
-impl Retries {
+impl HubRetries {
     /// Waits for the `stated` seconds, or else twice as long as before. Returns `failure` if there
     /// is no further attempt.
     pub async fn pause(

@@ -18,7 +18,7 @@ pub struct ThinkingConfig {
     kind: ThinkingKind,
     #[schema(inline)]
     display: Option<ThinkingDisplay>,
-    /// Has no effect: only `max_tokens` limits the reasoning.
+    /// Not enforced: only `max_tokens` limits the reasoning.
     #[serde(rename = "budget_tokens")]
     _budget_tokens: Option<u64>,
 }
