@@ -58,7 +58,7 @@ impl LanguageModel {
 
     /// The assets `tokenizer.json` and `chat_template.jinja` replace those parts of the file.
     pub fn of_gguf(assets: &Path, mut file: Gguf) -> Result<Self, Failure> {
-        let network = Network::Host(llama::load_gguf(assets, &mut file)?);
+        let network = Network::Host(llama::load_gguf(assets, &mut file)?.into());
         let TokenizerFiles { tokenizer, tokenizer_config, generation_config } =
             TokenizerFiles::load(&mut file)?;
         let window = file.metadata.take("general.sampling.penalty_last_n")?;

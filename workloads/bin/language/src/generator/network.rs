@@ -13,7 +13,7 @@ use crate::weights::Weights;
 #[derive(Debug)]
 pub enum Network {
     /// The Llama family.
-    Host(HostDecoder),
+    Host(Box<HostDecoder>),
     /// GPT-2, or T5 with its encoder.
     Guest(Box<Decoder>, Option<Box<t5::T5Encoder>>),
 }
@@ -26,7 +26,7 @@ impl Network {
                 let (encoder, decoder) = t5::load(&Weights::open(assets)?, config)?;
                 Self::Guest(decoder.into(), Some(encoder.into()))
             }
-            _ => Self::Host(llama::load_transformers(assets, config)?),
+            _ => Self::Host(llama::load_transformers(assets, config)?.into()),
         })
     }
 
