@@ -1,8 +1,8 @@
 //! `ToolServer`: the tools of the Model Context Protocol, on any transport.
 
 mod schema;
-mod component;
 mod content;
+mod component;
 
 use std::sync::Arc;
 

@@ -149,7 +149,7 @@ async fn mcp(
     let (head, body) = request.into_parts();
     let spool = BodySpool { pools, owner: &caller.tenant, bytes_max: MESSAGE_BYTES_MAX as u64 };
     let body = spool.collect(Request::from_parts(head.clone(), body), &mut memory).await?;
-    // Each request stands alone, and is paid before its response. The node checks host names itself.
+    // Each request stands alone, and is paid before its response. The node checks host names.
     let config = StreamableHttpServerConfig::default()
         .with_legacy_session_mode(false)
         .with_json_response(true)

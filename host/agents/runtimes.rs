@@ -41,9 +41,6 @@ pub struct StoredRuntime {
 }
 
 impl StoredRuntime {
-    /// The runtime's memory limit on its owner's machine: pandas needs a multiple of a table's size.
-    pub const MEMORY_BYTES: u64 = 2 << 30;
-
     /// Returns the arguments before those of a script whose job has this source of its output.
     pub fn script_args<'a>(&'a self, output: &'a str) -> impl DoubleEndedIterator<Item = &'a str> {
         self.args.iter().map(String::as_str).chain([output])

@@ -8,11 +8,10 @@ const MAIN: [&str; 4] = ["convert", "infer", "run", "verify"];
 /// All other commands. A test checks that none is missing.
 const GROUPS: &str = "
   list, logs, cancel, retry            Follow runs and queued tasks
-  module, model, runtime               Store modules, models and runtimes
+  module, model, runtime, mcp          Store programs, and serve them to agents
   proof, key, diff, doctor             Inspect proofs, keys and engines
-  serve, mcp, health, token            Serve over HTTP, or as an agent's tool
-  work, cluster, courier               Work in a cluster, and deliver files
-  remote, account, price               Buy and sell runs
+  serve, health, token, work, cluster  Serve over HTTP, or work in a cluster
+  remote, account, price, courier      Buy and sell runs, and deliver files
   help, completions, man               Show the options of each command";
 
 const EXAMPLES: &str = "\

@@ -69,8 +69,8 @@ pub fn parse_proof_engines(text: &str) -> Result<ProofEngines, String> {
     Ok(ProofEngines { own, v8: !v8.is_empty() })
 }
 
-/// Returns the engines for a proof, unless others are given. A check costs about as much as the run.
-/// The interpreters would take many times as long, and so would optimising a very large module.
+/// Returns the engines for a proof, unless others are given. A check costs about as much as the
+/// run. Interpreters would take many times as long, and so would optimising a very large module.
 pub fn for_proof<'a>(
     given: Option<&'a [EngineKind]>,
     module: Option<&MeteredModule>,

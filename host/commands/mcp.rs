@@ -9,10 +9,8 @@ use clap::Args;
 use parking_lot::Mutex;
 
 use super::job_inputs::PROGRAM;
-use super::{ExitStatus, guest};
-use compute_agents::{
-    ComponentTool, PythonSession, Runtimes, StoredRuntime, ToolServer, python_data,
-};
+use super::{ExitStatus, guest, runtime};
+use compute_agents::{ComponentTool, PythonSession, Runtimes, ToolServer, python_data};
 use compute_batch::{BatchClient, Session, with_step_client};
 use compute_interface::client::{BlockingClient, NodeClient};
 use compute_slices::job::LimitsChoice;
@@ -46,7 +44,7 @@ An MCP client starts this command. Each call of `run_python` is a step of the se
 DIR/.session, which also has a copy of each file that a step has replaced. Limits apply to each
 call, and --cost-max to all.";
 
-pub fn serve(mut args: McpArgs, session: &Session) -> anyhow::Result<ExitStatus> {
+pub fn serve(args: McpArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let stored = session.node.modules()?;
     let mut components = Vec::new();
     for key in &args.tools {
@@ -57,14 +55,11 @@ pub fn serve(mut args: McpArgs, session: &Session) -> anyhow::Result<ExitStatus>
     let open =
         |directory| anyhow::Ok((runtimes.find(&args.runtime)?, PythonSession::open(directory)?));
     let python = args.dir.as_deref().map(open).transpose()?;
-    if session.remote.is_none() {
-        let memory = session.node.config()?.limits.memory_bytes.max(StoredRuntime::MEMORY_BYTES);
-        args.limits.memory_bytes.get_or_insert(memory);
-    }
+    let limits = runtime::limits(args.limits, session)?;
     let keeper = NodeKeeper { state: session.state.clone(), child: Mutex::default() };
     let work = async |client: BatchClient| {
         let is_local = matches!(client, NodeClient::Socket(_));
-        let mut server = ToolServer::new(client, args.limits, components);
+        let mut server = ToolServer::new(client, limits, components);
         if let Some((runtime, python)) = python {
             server = server.with_python(python, &runtimes, &runtime);
         }

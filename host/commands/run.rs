@@ -1,23 +1,23 @@
 //! `node run`.
 
+mod lines;
 mod step;
 mod split;
 
 use std::ffi::OsString;
-use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser};
-use serde_json::{Value, json};
 
+use self::lines::{json_line, text_line};
 use self::split::SplitArgs;
 use self::step::JobStep;
 use super::guest::{self, NamedModule};
 use super::job_inputs::JobInputArgs;
 use super::known::{PYTHON, QUICKJS};
-use super::{ExitStatus, print, print_error};
-use compute_agents::{Runtimes, StoredRuntime};
+use super::{ExitStatus, print, print_error, runtime};
+use compute_agents::Runtimes;
 use compute_base::binary::Binary;
 use compute_batch::{
     self as batch, BatchArgs, BatchProgress, BatchReporter, FileLists, NewContent, NewFiles,
@@ -208,9 +208,7 @@ fn request(args: &RunArgs, step: &JobStep, session: &Session) -> anyhow::Result<
     let mut limits = inputs.limits;
     if let Some(runtime) = &step.runtime {
         assets.push(Runtimes::in_state(&session.state).root_source(runtime));
-        // A remote allows no more than its own limit.
-        let memory = session.node.config()?.limits.memory_bytes.max(StoredRuntime::MEMORY_BYTES);
-        limits.memory_bytes = limits.memory_bytes.or(session.remote.is_none().then_some(memory));
+        limits = runtime::limits(limits, session)?;
     }
     Ok(BatchRequest {
         files: Vec::new(),
@@ -316,57 +314,6 @@ fn print_log(name: &str, answer: &RunAnswer) {
         print_error("log", &format_args!("`{name}`: {line}"));
     }
     step::remedy_for(&answer.result).iter().for_each(|remedy| print_error("note", remedy));
-}
-
-/// Formats `HASH  FILE` as `b3sum` does, with the outcome's code instead of the hash if there is
-/// none. Returns nothing for an error.
-fn text_line(file: &Path, result: &Result<RunAnswer, Failure>) -> Vec<u8> {
-    let Ok(answer) = result else { return Vec::new() };
-    let first = match answer.result.proof.proof() {
-        Some(hash) => hash.to_string(),
-        None => answer.result.outcome.code().0.to_owned(),
-    };
-    hash_line(&first, file)
-}
-
-fn hash_line(first: &str, file: &Path) -> Vec<u8> {
-    let name = file.as_os_str().as_bytes();
-    let escaped = name.iter().any(|byte| matches!(byte, b'\\' | b'\n' | b'\r'));
-    let mut line = if escaped { b"\\".to_vec() } else { Vec::new() };
-    line.extend(first.as_bytes());
-    line.extend(b"  ");
-    for byte in name {
-        match byte {
-            b'\\' => line.extend(b"\\\\"),
-            b'\n' => line.extend(b"\\n"),
-            b'\r' => line.extend(b"\\r"),
-            other => line.push(*other),
-        }
-    }
-    line.push(b'\n');
-    line
-}
-
-/// Formats one object: the file, and either the proof in JSON format with its source, or the error.
-fn json_line(file: &Path, result: &Result<RunAnswer, Failure>) -> Vec<u8> {
-    let mut object = json!({ "file": file.to_string_lossy() });
-    match result {
-        Err(failure) => {
-            object["error"] = json!({ "code": failure.code, "message": failure.message })
-        }
-        Ok(answer) => {
-            object["source"] = json!(answer.source);
-            if let (Value::Object(object), Value::Object(proof)) =
-                (&mut object, answer.result.proof.to_json())
-            {
-                object.extend(proof);
-            }
-            if !answer.result.log.is_empty() {
-                object["log"] = json!(String::from_utf8_lossy(&answer.result.log));
-            }
-        }
-    }
-    format!("{object}\n").into_bytes()
 }
 
 /// Returns the writer of results, which replaces nothing that the steps read.

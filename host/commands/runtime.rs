@@ -11,7 +11,7 @@ use compute_agents::packages::PackageTree;
 use compute_agents::{Runtimes, StoredRuntime};
 use compute_base::digest::Digest;
 use compute_batch::{Session, files, tree};
-use compute_slices::job::COPIED_BYTES_MAX;
+use compute_slices::job::{COPIED_BYTES_MAX, LimitsChoice};
 use compute_slices::modules::{ModuleKey, ModuleName};
 
 #[derive(Subcommand)]
@@ -52,6 +52,18 @@ Examples:
   node runtime add mine --from python-data --wheel wheels/*.whl
   node runtime add plain --module python --root driver/ --arg /runtime/main.py
   node run --python report.py --runtime mine sales.csv --out report";
+
+/// Least memory limit of a runtime on this machine: pandas needs a multiple of a table's size.
+const MEMORY_BYTES_MIN: u64 = 2 << 30;
+
+/// Completes the limits of a runtime's job. A remote allows no more than its own limit.
+pub fn limits(mut given: LimitsChoice, session: &Session) -> anyhow::Result<LimitsChoice> {
+    if session.remote.is_none() {
+        let memory = session.node.config()?.limits.memory_bytes.max(MEMORY_BYTES_MIN);
+        given.memory_bytes.get_or_insert(memory);
+    }
+    Ok(given)
+}
 
 pub fn main(command: RuntimeCommand, json: bool, session: &Session) -> anyhow::Result<ExitStatus> {
     let runtimes = Runtimes::in_state(&session.state);

@@ -7,6 +7,7 @@ mod response;
 mod session;
 mod folder;
 mod sample;
+mod diff;
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -16,6 +17,7 @@ use clap::Args;
 use compute_interface::terminal::progress_bar;
 use serde_json::{Value, json};
 
+pub use self::diff::diff;
 pub use self::recheck::{inputs_of, read_proof};
 pub use self::sample::SampleArgs;
 pub use self::split::SplitCheck;
@@ -24,19 +26,14 @@ use super::job_inputs::{JobDefaults, JobInputArgs, PROGRAM};
 use super::{ExitStatus, guest, matrix, print, print_error, print_one, proof};
 use compute_agents::Journal;
 use compute_base::quantity::counts;
-use compute_batch::{NewFiles, Session, SliceConfig, Spool, files, warn_of_weak_confinement};
+use compute_batch::{Session, SliceConfig, Spool, files, warn_of_weak_confinement};
 use compute_media::VideoProof;
 use compute_remote::SampleSize;
 use compute_sandbox::isolation::{Isolation, WorkerPool};
 use compute_sandbox::{CodeTier, CompileEngine, Confinement, EngineKind, MeterFor};
 use compute_slices::job::Workload;
-use compute_slices::verify::{
-    self, DiffSide, GuestReader, Matrix, NamedGuest, RunCount, TraceFile, Verdict, Verifier,
-};
+use compute_slices::verify::{self, GuestReader, Matrix, NamedGuest, RunCount, Verdict, Verifier};
 use compute_split::SplitProof;
-
-/// Largest trace file.
-const TRACE_BYTES_MAX: u64 = 1 << 30;
 
 /// Template of the progress bar.
 const BAR: &str = "{bar:30} {pos}/{len} {elapsed}";
@@ -326,95 +323,6 @@ fn guests(job: &JobArgs, file: &Path, reader: &GuestReader) -> anyhow::Result<Ve
 fn given(module: &OsString, reader: &GuestReader) -> anyhow::Result<NamedGuest> {
     let name = Path::new(module).file_name().unwrap_or(module).to_string_lossy();
     Ok(NamedGuest::new(name, guest::meter(reader, MeterFor::Runs, module)?))
-}
-
-pub fn diff(args: &DiffArgs, session: &Session) -> anyhow::Result<ExitStatus> {
-    let config = session.node.config()?;
-    let mut guests = guests(&args.job, &args.file, &guest::reader(session)?)?;
-    let (Some(guest), true) = (guests.pop(), guests.is_empty()) else { bail!("give one --module") };
-    let mut spool = Spool::default();
-    let inputs =
-        args.job.inputs.resolve(&args.file, &config, JobDefaults::of(&config), &mut spool)?;
-    let verifier = guest::verifier(session);
-    let sides: Vec<DiffSide> = args
-        .engines
-        .0
-        .iter()
-        .map(|engine| DiffSide { engine: *engine, module: guest.module.clone() })
-        .collect();
-    let kept = |file: &Path| -> anyhow::Result<TraceFile> {
-        let json = files::read_up_to(file, TRACE_BYTES_MAX);
-        json.map_err(anyhow::Error::from)
-            .and_then(|json| Ok(TraceFile::from_json(&json)?))
-            .with_context(|| format!("cannot use trace `{}`", file.display()))
-    };
-    let difference = match (sides.as_slice(), &args.keep, &args.with) {
-        ([side], Some(file), _) => {
-            let trace = verify::trace(&verifier, &guest, &inputs, side.engine)?;
-            let is_trace = |path: &Path, _: &_| {
-                let json = files::read_up_to(path, TRACE_BYTES_MAX);
-                json.is_ok_and(|json| TraceFile::from_json(&json).is_ok())
-            };
-            let new_files = NewFiles::new(session.made_files(), [&*args.file], "name another file");
-            new_files.or_replace(is_trace).write(file, trace.to_json().as_bytes())?;
-            print(
-                format!("{} checkpoints in {}\n", trace.checkpoints(), file.display()).as_bytes(),
-            )?;
-            return Ok(ExitStatus::Done);
-        }
-        ([side], None, Some(file)) => {
-            let kept = kept(file)?;
-            let new = verify::trace(&verifier, &guest, &inputs, side.engine)?;
-            kept.diff(&new).with_context(|| format!("cannot compare with `{}`", file.display()))?
-        }
-        ([one, other], None, None) => verify::diff(&verifier, &inputs, [one, other])?,
-        _ => bail!("give two --engines to compare, or one with --keep or --with"),
-    };
-    let shown = if args.json {
-        difference_json(difference.as_ref())
-    } else {
-        difference_text(difference.as_ref())
-    };
-    print(shown.as_bytes())?;
-    Ok(if difference.is_some() { ExitStatus::No } else { ExitStatus::Done })
-}
-
-fn difference_text(difference: Option<&verify::Difference>) -> String {
-    let Some(verify::Difference { gas, what, call, memory }) = difference else {
-        return "the same\n".to_owned();
-    };
-    let mut text = format!(
-        "the runs first differ between {} and {} gas, in {}\n",
-        gas.start,
-        gas.end,
-        what.join(", ")
-    );
-    if let Some((range, count)) = memory {
-        text +=
-            &format!("memory     {count} bytes from {:#x} to {:#x}\n", range.start, range.end - 1);
-    }
-    if let Some(calls) = call {
-        let shown = calls.each_ref().map(|call| match call {
-            Some(call) => format!("{}{:?} -> {:?}", call.name, call.arguments, call.answer),
-            None => "none".to_owned(),
-        });
-        text += &format!("host call  {}\n       or  {}\n", shown[0], shown[1]);
-    }
-    text
-}
-
-fn difference_json(difference: Option<&verify::Difference>) -> String {
-    let object = difference.map(|verify::Difference { gas, what, call, memory }| {
-        json!({
-            "gas": [gas.start, gas.end],
-            "what": what,
-            "calls": call,
-            "memory": memory.as_ref().map(|(range, count)| {
-                json!({ "from": range.start, "to": range.end, "bytes": count })
-            }),
-        })
-    });
-    format!("{:#}\n", json!({ "same": object.is_none(), "difference": object }))
 }
 
 pub fn doctor(args: &DoctorArgs, session: &Session) -> anyhow::Result<ExitStatus> {

@@ -13,8 +13,9 @@ use clap::Args;
 use serde_json::json;
 
 use self::steps::{CommandSteps, StepRequests};
+use super::lines::hash_line;
 use super::step::JobStep;
-use super::{RunArgs, hash_line, new_files, request};
+use super::{RunArgs, new_files, request};
 use crate::known::QUICKJS;
 use crate::waiting::while_showing;
 use crate::{ExitStatus, guest, print, print_error};

@@ -71,7 +71,7 @@ fn a_mistyped_command_suggests_the_right_one() {
         ("compute covert", "convert"),
         ("comptue run", "compute"),
         ("rnu", "run"),
-        ("--data-dir data ru", "run"),
+        ("--data-dir data infe", "infer"),
         ("module lsit", "list"),
         ("courier peer dad", "add"),
         ("verification", "verify"),
