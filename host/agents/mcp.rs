@@ -120,8 +120,9 @@ impl PythonTool {
             "Runs Python in a sandbox, and returns what it prints, the value of its last \
             expression, a traceback, figures as images, and the names of changed files. \
             {packages}. The working directory has the user's files. Files there persist between \
-            calls; variables and imports do not. There is no network, no pip, no subprocess and no \
-            thread. numpy's default integer has 32 bits, so use int64 for large sums. Each call has a proof by which it can be run again."
+            calls; variables and imports do not. There is no network, no pip, no subprocess, no \
+            thread and no asyncio. numpy's default integer has 32 bits and overflows silently, also \
+            in pandas, so pass dtype='int64'. Each call has a proof by which it can be run again."
         );
         let schema = json!({
             "type": "object",

@@ -20,7 +20,7 @@ const WHEEL_SHA256: &str = "3bfb0dcc48ce1ce9f4741e142a3a73e865b2028b7468179588d5
 
 /// The digests of the result. Proofs name them, so a change needs a runtime with a new name.
 pub const MODULE_BLAKE3: &str = "c9d9e9e45602101970d72d2a61d51f95235ffe92a64a86ed51fb33f51e42a768";
-const ROOT_BLAKE3: &str = "b46587484cb6a2f33f11a1b15a2235824c93fee8534b4d305f86d3a055784278";
+const ROOT_BLAKE3: &str = "e813a16a79b04c0757db9b133d1c3a2290ee403a77a767a5f46db2517cbfcef3";
 
 /// The packages that plain CPython lacks, by the names in an `import`.
 pub const PACKAGES: [&str; 22] = [

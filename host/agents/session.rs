@@ -134,7 +134,11 @@ impl PreparedStep {
             Ok(output) => StepReport {
                 stdout: output.stdout.to_vec(),
                 images: images_of(&output),
-                notes: workspace.apply(&output),
+                notes: [
+                    workspace.conflicts(&self.head.digests(), &output),
+                    workspace.apply(&output),
+                ]
+                .concat(),
                 failed: output.failed,
                 ..StepReport::default()
             },

@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, bail, ensure};
 
 use crate::journal::{Journal, write_file};
-use crate::step::{FILES_BYTES_MAX, FILES_MAX, StepFile, StepOutput, is_visible_path};
+use crate::step::{FILES_BYTES_MAX, FILES_MAX, FileDigests, StepFile, StepOutput, is_visible_path};
+use compute_base::digest::Digest;
 use compute_base::node_files::NodeFiles;
 use compute_base::private_file::read_shared;
 
@@ -109,6 +110,18 @@ impl Workspace {
         };
         let paths = listing.paths.iter();
         paths.map(|(path, _)| copy(path).with_context(|| format!("cannot copy `{path}`"))).collect()
+    }
+
+    /// Returns a note on each file that a step has changed, and somebody else since it began.
+    pub fn conflicts(&self, before: &FileDigests, output: &StepOutput<'_>) -> Vec<String> {
+        let is_changed = |path: &&String| {
+            let content = self.resolve(path).and_then(|it| Ok(read_shared(&it, FILES_BYTES_MAX)?));
+            content.is_ok_and(|content| before.get(*path) != Some(&Digest::of(&content)))
+        };
+        let paths = output.files.iter().map(|(path, _)| path).chain(&output.removed);
+        let note =
+            |path| format!("the user changed `{path}` during this call; tell them of the copy");
+        paths.filter(is_changed).map(note).collect()
     }
 
     /// Applies the changes of a step, and returns a note on each.
@@ -221,6 +234,12 @@ mod tests {
         assert_eq!(fs::read(outside.join("secret")).unwrap(), b"secret");
         assert_eq!(fs::read_dir(&outside).unwrap().count(), 1);
 
+        let files = vec![("mine".to_owned(), &b"new"[..])];
+        let output = StepOutput { files, ..StepOutput::default() };
+        for (before, conflicts) in [("former", 0), ("earlier", 1)] {
+            let before = FileDigests::from([("mine".to_owned(), Digest::of(before.as_bytes()))]);
+            assert_eq!(workspace.conflicts(&before, &output).len(), conflicts);
+        }
         let note = workspace.write("mine", b"new").unwrap().unwrap();
         let copy = note.split('`').nth(3).unwrap();
         assert_eq!(fs::read(work.join(copy)).unwrap(), b"former");

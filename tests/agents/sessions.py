@@ -57,6 +57,7 @@ async def limits(node: Node, client: Client) -> None:
     assert "began" in text and "endless loop" in text and not (node.work / "limits/lost").exists(), text
     text, _ = await run(client, "a = []\nwhile True: a.append(bytearray(10**7))", fails=True)
     assert "MemoryError" in text and "chunks" in text, text
+    assert "SystemExit: 3" in (await run(client, "raise SystemExit(3)", fails=True))[0]
     assert "No file was changed" in (await run(client, "import os; os._exit(0)", fails=True))[0]
 
 

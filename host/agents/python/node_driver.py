@@ -100,10 +100,9 @@ def execute(source: str | bytes, name: str, is_step: bool) -> int:
         if is_step:
             show_figures()
     except SystemExit as end:
-        if end.code is None or isinstance(end.code, int):
-            return end.code or 0
-        print(end.code, file=sys.stderr)
-        return 1
+        if end.code and (is_step or not isinstance(end.code, int)):
+            print(f"SystemExit: {end.code}", file=sys.stderr)
+        return end.code if isinstance(end.code, int) else int(end.code is not None)
     except BaseException as error:
         report(error, name)
         return 1
