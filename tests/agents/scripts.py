@@ -8,9 +8,17 @@ from harness import ROOT, Node
 
 
 def check(node: Node) -> None:
-    for each in without_input, other_machine, split_and_reduce, wheels, plain_python:
-        each(node)
-        print(f"passed: {each.__name__}", flush=True)
+    without_input(node)
+    other_machine(node)
+    split_and_reduce(node)
+    print("passed: scripts", flush=True)
+
+
+def check_runtimes(node: Node) -> None:
+    without_input(node)
+    wheels(node)
+    plain_python(node)
+    print("passed: runtimes", flush=True)
 
 
 def without_input(node: Node) -> None:
