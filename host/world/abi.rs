@@ -49,8 +49,7 @@ pub struct HostState {
     pub knows_script: bool,
 }
 
-/// Bytes that a hash over a part of the input reads at a time. They fit in a level-1 cache together
-/// with the state of the hash.
+/// Bytes that a hash over the input reads at a time. They and its state fit in a level-1 cache.
 const HASH_PIECE_BYTES: usize = 16 * 1024;
 
 impl HostState {

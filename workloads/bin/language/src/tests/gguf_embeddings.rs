@@ -25,7 +25,7 @@ const NAMES: [(&str, &str); 13] = [
     ("output.LayerNorm", "layer_output_norm"),
 ];
 
-/// Has words, their parts, capitals, an accent, an unknown word and a special token.
+/// Contains words, their parts, capitals, an accent, an unknown word and a special token.
 const TEXT: &str = "Anna bäd zoo [MASK] berlin.";
 
 fn converted(model: &TinyModel) -> TinyGguf {
