@@ -98,8 +98,15 @@ const OF_RUNS: [(&str, &str); 2] = [
 ];
 
 /// Paths whose `POST` runs no guest.
-const FREE: [&str; 6] =
-    ["/v1/modules", "/v1/assets", "/v1/prices", "/v1/courier", "/v1/accounts", "/cancel"];
+const FREE: [&str; 7] = [
+    "/v1/modules",
+    "/v1/assets",
+    "/v1/prices",
+    "/v1/courier",
+    "/v1/accounts",
+    "/v1/sessions",
+    "/cancel",
+];
 
 /// Errors of requests with a body.
 const OF_BODIES: [(&str, &str); 5] = [

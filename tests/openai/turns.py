@@ -80,7 +80,7 @@ def check_chat(client: OpenAI) -> None:
     *_, last = create(model="thinker", messages=[{"role": "system", "content": "Other."}, USER], stream=True)
     assert last.usage.prompt_tokens_details.cached_tokens == 1, "only the first token is the same"
 
-    with client.chat.completions.stream(model="thinker", messages=[USER], n=2, top_k=1) as stream:
+    with client.chat.completions.stream(model="thinker", messages=[USER], n=2, extra_body={"top_k": 1}) as stream:
         other = stream.get_final_completion().choices[1].message
     assert (other.reasoning_content, other.content) == (reply.reasoning_content, ANSWER), other
 
