@@ -185,7 +185,8 @@ async fn runtime(
     get, path = "/v1/sessions/{session}", operation_id = "downloadSession", tag = "agents",
     params(("session" = NameSchema, Path, description = "Name of the session.")),
     responses(
-        (status = 200, description = "The archive.", content((BinarySchema = "application/x-tar"))),
+        (status = 200, description = "The tar archive.",
+            content((BinarySchema = "application/x-tar"))),
         (status = 404, description = "The token has no such session."),
         (status = 413, description = "The session is larger than one token may hold in memory."),
     ),
