@@ -103,12 +103,15 @@ impl AttentionLayer {
         let (lines, dim) = (self.head_lines(head), self.padded_dim());
         let length = pages.len() * PAGE_TOKENS;
 
+        // The CPU does not foresee the next page.
+        let next = |index: usize, line: usize| &pages[(index + 1).min(pages.len() - 1)][line..];
+
         let mut weights = vec![0.0; N * length];
         for (index, page) in pages.iter().enumerate() {
             let keys = &page[lines.start..][..self.head_dim];
             for column in (0..PAGE_TOKENS).step_by(2 * S::LANES) {
                 let mut tile = ScoreTile::<S, N>::new(column);
-                tile.add_product(queries.map(|query| query.values), keys);
+                tile.add_product(queries.map(|query| query.values), keys, next(index, lines.start));
                 tile.store(&mut weights, length, index * PAGE_TOKENS);
             }
         }
@@ -124,9 +127,10 @@ impl AttentionLayer {
             let mut tile = ScoreTile::<S, N>::new(element - panel);
             for (index, page) in pages.iter().enumerate() {
                 let first = index * PAGE_TOKENS;
-                let values = &page[lines.start + dim + panel..];
+                let line = lines.start + dim + panel;
+                let values = &page[line..][..PAGE_TOKENS.min(end - start - first)];
                 let rows = std::array::from_fn(|query| &weights[query * length + first..]);
-                tile.add_product(rows, &values[..PAGE_TOKENS.min(end - start - first)]);
+                tile.add_product(rows, values, next(index, line));
             }
             tile.store(&mut outputs, dim, panel);
         }
@@ -173,12 +177,14 @@ impl<S: Simd, const N: usize> ScoreTile<S, N> {
         Self { sums: [[S::floats(0.0); 2]; N], column }
     }
 
+    /// Also prefetches as many of the `next` lines.
     #[inline(always)]
-    fn add_product(&mut self, mut rows: [&[f32]; N], lines: &[PageLine]) {
+    fn add_product(&mut self, mut rows: [&[f32]; N], lines: &[PageLine], next: &[PageLine]) {
         for row in &mut rows {
             *row = &row[..lines.len()];
         }
         for (index, line) in lines.iter().enumerate() {
+            S::prefetch(next.as_ptr().wrapping_add(index).cast());
             let line = &line[self.column..][..2 * S::LANES];
             let (left, right) = (S::load_f16(line), S::load_f16(&line[S::LANES..]));
             for (sums, row) in self.sums.iter_mut().zip(rows) {

@@ -13,6 +13,8 @@ enum Instructions {
     Avx2,
     #[cfg(target_arch = "x86_64")]
     Avx512,
+    #[cfg(target_arch = "x86_64")]
+    Avx512Vnni,
     #[cfg(all(target_arch = "aarch64", target_endian = "little"))]
     Neon,
     #[cfg(target_arch = "wasm32")]
@@ -28,6 +30,8 @@ impl InstructionSet {
             (Instructions::Avx2, simd::avx2::is_available()),
             #[cfg(target_arch = "x86_64")]
             (Instructions::Avx512, simd::avx512::is_available()),
+            #[cfg(target_arch = "x86_64")]
+            (Instructions::Avx512Vnni, simd::avx512::has_vnni()),
             #[cfg(all(target_arch = "aarch64", target_endian = "little"))]
             (Instructions::Neon, true),
             #[cfg(target_arch = "wasm32")]
@@ -50,6 +54,9 @@ impl InstructionSet {
             // SAFETY: as above.
             #[cfg(target_arch = "x86_64")]
             Instructions::Avx512 => unsafe { simd::avx512::run(work) },
+            // SAFETY: as above.
+            #[cfg(target_arch = "x86_64")]
+            Instructions::Avx512Vnni => unsafe { simd::avx512::run_with_vnni(work) },
             #[cfg(all(target_arch = "aarch64", target_endian = "little"))]
             Instructions::Neon => work.run::<simd::neon::Neon>(),
             #[cfg(target_arch = "wasm32")]

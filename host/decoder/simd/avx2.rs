@@ -2,6 +2,7 @@
 
 use std::arch::x86_64::*;
 
+use super::pairs::{self, PairSums};
 use super::{Simd, Vectorized};
 
 pub fn is_available() -> bool {
@@ -15,28 +16,12 @@ pub fn run(work: impl Vectorized) {
 
 struct Avx2;
 
-impl Avx2 {
-    /// Like [`Simd::dot`], for `bits` bits of each weight from the bit `shift` on. `vpmaddubsw` and
-    /// the 16-bit sums cannot overflow: `2^(7 - bits)` pairs of products stay below 2^15.
-    #[inline(always)]
-    fn dot_bits(weights: &[__m256i], shift: u32, bits: u32, inputs: &[u32]) -> __m256i {
-        let mask = Self::words(0x0101_0101 * ((1 << bits) - 1));
-        let steps = 1 << (7 - bits);
-        let mut sums = Self::words(0);
-        for (weights, inputs) in weights.chunks(steps).zip(inputs.chunks(steps)) {
-            let mut pairs = Self::words(0);
-            // SAFETY: the CPU has the instructions.
-            unsafe {
-                for (weights, inputs) in weights.iter().zip(inputs) {
-                    let weights = Self::and(Self::shr(*weights, shift), mask);
-                    let products = _mm256_maddubs_epi16(weights, Self::words(*inputs));
-                    pairs = _mm256_add_epi16(pairs, products);
-                }
-                let factors = _mm256_set1_epi16(1 << shift);
-                sums = Self::add_words(sums, _mm256_madd_epi16(pairs, factors));
-            }
-        }
-        sums
+impl PairSums for Avx2 {
+    intrinsics! {
+        fn add_products(pairs: __m256i, weights: __m256i, inputs: u32) -> __m256i =
+            _mm256_add_epi16(pairs, _mm256_maddubs_epi16(weights, Self::words(inputs)));
+        fn widen(pairs: __m256i, factor: i16) -> __m256i =
+            _mm256_madd_epi16(pairs, _mm256_set1_epi16(factor));
     }
 }
 
@@ -68,11 +53,7 @@ impl Simd for Avx2 {
 
     #[inline(always)]
     fn dot(sums: __m256i, weights: &[__m256i], bits: u32, inputs: &[u32]) -> __m256i {
-        if bits < 8 {
-            return Self::add_words(sums, Self::dot_bits(weights, 0, bits, inputs));
-        }
-        let sums = Self::add_words(sums, Self::dot_bits(weights, 0, 4, inputs));
-        Self::add_words(sums, Self::dot_bits(weights, 4, 4, inputs))
+        pairs::dot::<Self>(sums, weights, bits, inputs)
     }
 
     intrinsics! {

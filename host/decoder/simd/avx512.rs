@@ -1,25 +1,42 @@
-//! AVX-512 with VNNI: 16 lanes.
+//! AVX-512, with or without VNNI: 16 lanes.
 
 use std::arch::x86_64::*;
 
+use super::pairs::{self, PairSums};
 use super::{Simd, Vectorized};
 
 pub fn is_available() -> bool {
-    is_x86_feature_detected!("avx512bw")
-        && is_x86_feature_detected!("avx512vl")
-        && is_x86_feature_detected!("avx512vnni")
+    is_x86_feature_detected!("avx512bw") && is_x86_feature_detected!("avx512vl")
+}
+
+pub fn has_vnni() -> bool {
+    is_available() && is_x86_feature_detected!("avx512vnni")
+}
+
+#[target_feature(enable = "avx512bw,avx512vl")]
+pub fn run(work: impl Vectorized) {
+    work.run::<Avx512<false>>();
 }
 
 #[target_feature(enable = "avx512bw,avx512vl,avx512vnni")]
-pub fn run(work: impl Vectorized) {
-    work.run::<Avx512>();
+pub fn run_with_vnni(work: impl Vectorized) {
+    work.run::<Avx512<true>>();
 }
 
-struct Avx512;
+struct Avx512<const VNNI: bool>;
 
-impl Simd for Avx512 {
+impl<const VNNI: bool> PairSums for Avx512<VNNI> {
+    intrinsics! {
+        fn add_products(pairs: __m512i, weights: __m512i, inputs: u32) -> __m512i =
+            _mm512_add_epi16(pairs, _mm512_maddubs_epi16(weights, Self::words(inputs)));
+        fn widen(pairs: __m512i, factor: i16) -> __m512i =
+            _mm512_madd_epi16(pairs, _mm512_set1_epi16(factor));
+    }
+}
+
+impl<const VNNI: bool> Simd for Avx512<VNNI> {
     const LANES: usize = 16;
-    const DOT_WORDS: usize = 1;
+    const DOT_WORDS: usize = if VNNI { 1 } else { 8 };
     type Words = __m512i;
     type Floats = __m512;
 
@@ -48,7 +65,10 @@ impl Simd for Avx512 {
     }
 
     #[inline(always)]
-    fn dot(mut sums: __m512i, weights: &[__m512i], _bits: u32, inputs: &[u32]) -> __m512i {
+    fn dot(mut sums: __m512i, weights: &[__m512i], bits: u32, inputs: &[u32]) -> __m512i {
+        if !VNNI {
+            return pairs::dot::<Self>(sums, weights, bits, inputs);
+        }
         for (weights, inputs) in weights.iter().zip(inputs) {
             // SAFETY: the CPU has the instruction.
             sums = unsafe { _mm512_dpbusd_epi32(sums, *weights, Self::words(*inputs)) };
