@@ -58,15 +58,15 @@ def line(row: Row) -> str:
 def section(name: str, bench: Bench) -> str:
     subject = import_module(f"subjects.{name}")
     rows = "\n".join(line(row) for row in subject.rows(bench))
-    return f"### {name}\n\n{inspect.getdoc(subject)}\n\n{HEADER}\n{rows}"
+    return f"### {name}\n\n{inspect.getdoc(subject)}\n\n{machine()}\n\n{HEADER}\n{rows}"
 
 
 def with_section(readme: str, name: str, text: str) -> str:
-    """Replaces one section of the results. Those of other machines, and of deleted subjects, are dropped."""
+    """Replaces one section of the results. Those of deleted subjects are dropped."""
     before, results, after = re.split(r"(?ms)(?<=^## Results\n)(.*?)(?=^## )", readme, maxsplit=1)
-    former_machine, *former = (part.strip() for part in re.split(r"(?m)^(?=### )", results))
-    sections = {part.split()[1]: part for part in former if former_machine == machine()} | {name: text}
-    parts = [machine(), *(sections[subject] for subject in SUBJECTS if subject in sections)]
+    _, *former = (part.strip() for part in re.split(r"(?m)^(?=### )", results))
+    sections = {part.split()[1]: part for part in former} | {name: text}
+    parts = [sections[subject] for subject in SUBJECTS if subject in sections]
     return before + "\n" + "\n\n".join(parts) + "\n\n" + after
 
 
