@@ -18,7 +18,7 @@ pub struct BuiltInModule {
     /// Name of the workload in the first release that had it. It stays an alias, and JSON has it.
     pub released_name: &'static str,
     pub conventions: Conventions,
-    /// Digests of its modules in earlier releases, if proofs of videos can name them.
+    /// Digests of its modules in earlier releases, if a verifier must recognise them.
     released_digests: &'static [&'static str],
     gzip: &'static [u8],
     digest: &'static [u8; 32],
@@ -126,6 +126,10 @@ pub static ONNX: BuiltInModule = BuiltInModule {
 /// Runs Transformers models of text and speech.
 pub static LANGUAGE: BuiltInModule = BuiltInModule {
     conventions: Conventions { fixed_seed: true, completes_prompts: true, ..Conventions::NONE },
+    released_digests: &[
+        "f5900a44fa00b1bf7084f3a111010ae64b5d81e530daa1bb8e1048be52ebebf7",
+        "3f34dfe0f79a84c117bbb8a97637680d67633859f0e7b6f5c516ea18f7fa7611",
+    ],
     ..module!("language")
 };
 

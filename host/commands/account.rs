@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 
 use super::job_inputs::JobInputArgs;
 use super::verify::SplitCheck;
-use super::verify::{SampleArgs, inputs_of, read_proof};
+use super::verify::{GivenModel, SampleArgs, inputs_of, read_proof};
 use super::{ExitStatus, guest, print_error, print_one};
 use compute_batch::{Session, Spool};
 use compute_interface::client::BlockingClient;
@@ -95,9 +95,9 @@ fn dispute(
         return dispute_steps(args, session, &send);
     }
     let proof = read_proof(&args.proof, &args.file)?;
-    let model = args.model.as_deref();
+    let model = args.model.as_deref().map(GivenModel::new);
     let mut spool = Spool::default();
-    send(&proof, &inputs_of(&proof, &args.file, &args.job, model, session, &mut spool)?)
+    send(&proof, &inputs_of(&proof, &args.file, &args.job, model.as_ref(), session, &mut spool)?)
 }
 
 /// Verifies a video or a job of many parts, and disputes the jobs that it refutes.

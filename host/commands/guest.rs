@@ -141,6 +141,11 @@ pub fn reader(session: &Session) -> anyhow::Result<GuestReader> {
     Ok(reader.with_parts(session.proof_parts()))
 }
 
+/// Opens a [`reader`] that keeps metered modules beside the verifier's code.
+pub fn caching_reader(session: &Session) -> anyhow::Result<GuestReader> {
+    Ok(reader(session)?.with_cache(session.node.verifier_code()))
+}
+
 /// Creates the verifier, which keeps compiled code in the data directory.
 pub fn verifier(session: &Session) -> Verifier {
     Verifier::opening(PROGRAM, session.node.verifier_code())

@@ -1,5 +1,6 @@
 //! `node verify`, `diff` and `doctor`.
 
+mod inputs;
 mod recheck;
 mod video;
 mod split;
@@ -9,6 +10,7 @@ mod folder;
 mod sample;
 mod diff;
 
+use std::cell::Cell;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
@@ -18,7 +20,8 @@ use compute_interface::terminal::progress_bar;
 use serde_json::{Value, json};
 
 pub use self::diff::diff;
-pub use self::recheck::{inputs_of, read_proof};
+pub use self::inputs::{GivenModel, inputs_of};
+pub use self::recheck::read_proof;
 pub use self::sample::SampleArgs;
 pub use self::split::SplitCheck;
 use super::engines::{Engines, ProofEngines, parse_engines, parse_proof_engines};
@@ -30,7 +33,7 @@ use compute_batch::{Session, SliceConfig, Spool, files, warn_of_weak_confinement
 use compute_media::VideoProof;
 use compute_remote::SampleSize;
 use compute_sandbox::isolation::{Isolation, WorkerPool};
-use compute_sandbox::{CodeTier, CompileEngine, Confinement, EngineKind, MeterFor};
+use compute_sandbox::{CodeTier, CompileEngine, Confinement, EngineKind, MeterFor, MeteredModule};
 use compute_slices::job::Workload;
 use compute_slices::verify::{self, GuestReader, Matrix, NamedGuest, RunCount, Verdict, Verifier};
 use compute_split::SplitProof;
@@ -56,7 +59,8 @@ pub struct VerifyArgs {
     #[arg(long, value_name = "MODEL")]
     model: Option<PathBuf>,
     /// The completion of a language model. It is verified in one forward pass over prompt and
-    /// completion, which is faster than generating it again
+    /// completion, which is faster than generating it again. For a directory of proofs, such as the
+    /// turns of a conversation: the directory of their completions
     #[arg(long, value_name = "FILE", conflicts_with = "engines")]
     answer: Option<PathBuf>,
     /// The engines: all, or some of cranelift, winch, pulley and wasmi, separated by commas; and
@@ -217,13 +221,22 @@ struct ProofChecker<'a> {
     config: SliceConfig,
     reader: GuestReader,
     verifier: Verifier,
+    model: Option<GivenModel<'a>>,
+    /// The next proof often names the same guest.
+    last_guest: Cell<Option<MeteredModule>>,
 }
 
 impl<'a> ProofChecker<'a> {
     fn open(args: &'a VerifyArgs, session: &'a Session) -> anyhow::Result<Self> {
-        let config = session.node.config()?;
-        let reader = guest::reader(session)?;
-        Ok(Self { args, session, config, reader, verifier: guest::verifier(session) })
+        Ok(Self {
+            args,
+            session,
+            config: session.node.config()?,
+            reader: guest::caching_reader(session)?,
+            verifier: guest::verifier(session).on_all_cores(),
+            model: args.model.as_deref().map(GivenModel::new),
+            last_guest: Cell::default(),
+        })
     }
 
     fn check(&self, proof: &Path, file: &Path) -> anyhow::Result<ShownVerdict> {

@@ -2,6 +2,7 @@
 
 mod version_2;
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use crate::attention::{AttentionLayer, PAGE_TOKENS};
@@ -43,6 +44,7 @@ pub struct Graph {
     pub(crate) state_lines: u64,
     /// The least token that an embedding lacks.
     vocabulary: usize,
+    assets: BTreeSet<usize>,
 }
 
 #[derive(Debug)]
@@ -131,8 +133,14 @@ impl Graph {
     /// Returns `None` for bytes that break a rule.
     pub fn parse_as(version: GraphVersion, bytes: &[u8], assets: AssetSlices<'_>) -> Option<Self> {
         require((1..=BYTES_MAX).contains(&bytes.len()))?;
-        let graph =
-            Self { nodes: vec![], head: 0, page_lines: 0, state_lines: 0, vocabulary: usize::MAX };
+        let graph = Self {
+            nodes: vec![],
+            head: 0,
+            page_lines: 0,
+            state_lines: 0,
+            vocabulary: usize::MAX,
+            assets: BTreeSet::new(),
+        };
         let mut parser = GraphParser { version, bytes, assets, graph, last_uses: vec![] };
         while !parser.bytes.is_empty() {
             let (operator, width) = parser.node()?;
@@ -164,6 +172,11 @@ impl Graph {
         (1..=BATCH_TOKENS.min(tokens.len())).contains(&outputs)
             && tokens.len() <= Self::TOKENS_MAX
             && tokens.iter().max().is_some_and(|token| (*token as usize) < self.vocabulary)
+    }
+
+    /// Returns the indices of the assets that have its weights, in ascending order.
+    pub fn assets(&self) -> impl Iterator<Item = usize> {
+        self.assets.iter().copied()
     }
 
     /// Returns the number of outputs for each token.
@@ -284,6 +297,7 @@ impl GraphParser<'_> {
         let end = start.checked_add(experts as u64 * rows as u64 * row_bytes as u64)?;
         require(self.version >= GraphVersion::V2 || !format.is_of_version_2())?;
         require(columns % block == 0 && end <= self.assets.get(asset)?.len() as u64)?;
+        self.graph.assets.insert(asset);
         Some(AssetMatrix {
             format,
             asset,

@@ -186,6 +186,13 @@ impl InferArgs {
         output::is_subtitles(&self.args)
     }
 
+    fn is_plain_text(&self) -> bool {
+        self.args
+            .iter()
+            .rfind(|one| one.starts_with("output="))
+            .is_some_and(|it| it == "output=text")
+    }
+
     /// Returns the arguments for the guest.
     fn arguments(&self) -> Vec<String> {
         let mut arguments = self.args.clone();
@@ -225,13 +232,15 @@ impl InferArgs {
     fn model(&self, session: &Session) -> anyhow::Result<(Model, Option<RemoteModel>)> {
         let stored = Models::of(session)?;
         let is_on_hub = HubName::of(&self.model).is_some();
-        let missing =
-            stored.find(&self.model.to_string_lossy()).err().filter(|_| !self.model.exists());
+        let missing = stored
+            .find(&self.model.to_string_lossy())
+            .err()
+            .filter(|_| !model::is_local(&self.model));
         let asks_remote = missing.is_some() && session.remote.is_some();
         let on_remote =
             match (asks_remote.then(|| RemoteModel::find(&self.model, session)), missing) {
                 (Some(Ok(remote)), _) => Some(remote),
-                _ if is_on_hub => None,
+                _ if is_on_hub || self.model.exists() => None,
                 (Some(Err(error)), _) => bail!("{}; {error}", model::not_found(&self.model)),
                 (None, Some(error)) => bail!("{}; {error}", model::not_found(&self.model)),
                 (None, None) => None,

@@ -35,9 +35,9 @@ pub struct Model {
 }
 
 impl Model {
-    /// Returns the model that a node has stored under this name. A local path takes precedence.
+    /// Returns the model that a node has stored under this name. A local model takes precedence.
     pub fn stored(name: &Path, models: &Models) -> Option<Self> {
-        let record = models.find(name.to_str().filter(|_| !name.exists())?).ok()?;
+        let record = models.find(name.to_str().filter(|_| !is_local(name))?).ok()?;
         let assets = record.files.iter().map(|file| (file.name.clone(), models.path_of(file)));
         Self::of_task(&record.workload, record.task, assets.collect())
     }
@@ -129,6 +129,15 @@ impl Model {
         }
         format::check_size(bytes)
     }
+}
+
+/// Returns whether a name is a file, or a folder with a model or its settings.
+pub fn is_local(name: &Path) -> bool {
+    if !name.is_dir() {
+        return name.exists();
+    }
+    !ModelAssets::in_folder(name).0.is_empty()
+        || onnx::in_folder(name).or_else(|| gguf::in_folder(name, None)).is_some()
 }
 
 /// Returns the message for a model that is neither a path nor a name on the Hub.

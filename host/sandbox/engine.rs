@@ -118,8 +118,13 @@ impl Engine {
 
 impl Engine {
     /// Creates a verification engine: one run at a time, compiled and run in this process.
-    pub fn to_verify(compiler: Strategy, target: Option<&str>) -> Result<Self, SandboxError> {
+    pub fn to_verify(
+        compiler: Strategy,
+        target: Option<&str>,
+        is_parallel: bool,
+    ) -> Result<Self, SandboxError> {
         let mut config = settings(compiler);
+        config.parallel_compilation(is_parallel);
         // A copy-on-write memory image would need a file, and the process may open none.
         config.memory_init_cow(false);
         if let Some(target) = target {

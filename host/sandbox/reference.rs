@@ -85,13 +85,22 @@ impl ReferenceEngine {
     ///
     /// [`SandboxError::Engine`] if the engine does not support this machine.
     pub fn new(engine: EngineKind) -> Result<Self, SandboxError> {
-        let compiler = |engine: Engine| {
+        Self::with_threads(engine, 1)
+    }
+
+    /// Does the same, and starts the threads that compile. A process can start them only once.
+    pub fn with_threads(engine: EngineKind, threads: usize) -> Result<Self, SandboxError> {
+        let compiler = |strategy, target| {
+            let pool = rayon::ThreadPoolBuilder::new().num_threads(threads);
+            // If the system has no threads to give, the compilation takes longer.
+            let is_parallel = threads > 1 && pool.build_global().is_ok();
+            let engine = Engine::to_verify(strategy, target, is_parallel)?;
             Ok::<_, SandboxError>(BuiltEngine::Compiler(Arc::new(GuestEngine::new(engine)?)))
         };
         Ok(Self(match engine {
-            EngineKind::Cranelift => compiler(Engine::to_verify(Strategy::Cranelift, None)?)?,
-            EngineKind::Winch => compiler(Engine::to_verify(Strategy::Winch, None)?)?,
-            EngineKind::Pulley => compiler(Engine::to_verify(Strategy::Cranelift, Some(PULLEY))?)?,
+            EngineKind::Cranelift => compiler(Strategy::Cranelift, None)?,
+            EngineKind::Winch => compiler(Strategy::Winch, None)?,
+            EngineKind::Pulley => compiler(Strategy::Cranelift, Some(PULLEY))?,
             EngineKind::Wasmi => BuiltEngine::Interpreter,
         }))
     }

@@ -13,13 +13,13 @@ mod doctor;
 mod profile;
 mod page;
 
-pub use self::answer::check_answer;
+pub use self::answer::{AnswerCheck, check_answer};
 pub use self::child::{COMMAND as VERIFY_COMMAND, serve_one_job};
 pub use self::diff::{DiffSide, Difference, TraceError, TraceFile, diff, trace};
 pub use self::doctor::{Diagnosis, doctor};
 #[doc(hidden)]
 pub use self::finding::{Finding, Scrutiny, judge};
-pub use self::guest::{GuestError, GuestReader, NamedGuest};
+pub use self::guest::{CodeOpener, GuestError, GuestReader, NamedGuest};
 #[doc(hidden)]
 pub use self::job::JobInputs as Case;
 pub use self::job::{EngineResult, EngineRun, JobInputs, SliceSource};
@@ -30,4 +30,4 @@ pub use self::page::{CHECKER, PACKED_BYTES_MAX, Packed, PackedFile, extension_of
 pub use self::profile::{FunctionGas, Profile, ProfileEntry, profile};
 pub(crate) use self::recheck::other_job;
 pub use self::recheck::{Verdict, recheck};
-pub use self::verifier::{CodeOpener, Verifier};
+pub use self::verifier::Verifier;

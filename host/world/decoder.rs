@@ -133,7 +133,9 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         let cache = resources.map(|resources| {
             let mut model = Hasher::default();
             model.update(Digest::of(bytes).as_bytes());
-            self.run.assets.iter().for_each(|asset| model.update(asset.digest().as_bytes()));
+            for index in graph.assets() {
+                model.update(self.run.assets[index].digest().as_bytes());
+            }
             (resources.clone(), model.finish())
         });
         Ok(Box::new(DecoderRun {
@@ -166,7 +168,8 @@ mod tests {
         let words: [u32; 19] = [1, 0, 0, 0, 0, 3, 1, 0, 1, 0, 9, 1, 0, 0, 1, 0, 0, 1, 2];
         let mut memory = words.map(u32::to_le_bytes).concat();
         let mut invocation = Invocation::new(Box::new(NoInput), Limits::DEFAULT);
-        invocation.assets = [asset.clone()].into();
+        // The graph does not use the second asset, whose digest is always true.
+        invocation.assets = [asset.clone(), Asset::new(asset.bytes().to_vec())].into();
         invocation.control.decoder_resources = resources.cloned();
         let run = &mut HostState::new(invocation);
         let mut call = HostCall { memory: &mut memory[..], run, state: MeterState::BEGIN };

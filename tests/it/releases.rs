@@ -300,6 +300,10 @@ fn proofs_of_f98a293d_are_verified() {
         verify(&format!("{name}/words.txt"), &["words.txt", "--module", module, "--arg", "words"]);
     }
     verify("prompt.txt", &["prompt.txt", "--model", "tiny.gguf"]);
+    // The module is known to check completions, so the next rule applies.
+    let ran =
+        here.run("verify proofs/prompt.txt.proof prompt.txt --model tiny.gguf --answer words.txt");
+    assert!(ran.stdout.contains("the proof is of another completion"), "{ran:?}");
     verify("drawn-7.png.json", &["drawn-7.png", "--model", "digits.onnx"]);
     verify("drawn-7.webp", &["drawn-7.png", "--arg", "webp 20"]);
     verify("tone.opus", &["tone.mp3", "--arg", "opus mono 24k"]);

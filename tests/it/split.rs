@@ -1,11 +1,9 @@
 //! Jobs of many parts: `--split`, `--reduce`, their proof, and `/v1/splits`.
 
-use compute_host::proof::{Job, SliceProof};
-use compute_host::sandbox::Outcome;
 use compute_host::split::SplitProof;
 use data_encoding::BASE64;
 
-use crate::support::fixtures::{self, COPY, FAILING};
+use crate::support::fixtures::{COPY, FAILING, forged};
 use crate::support::wasi::cat;
 use crate::support::{Ran, TestNode, Workplace};
 
@@ -35,13 +33,6 @@ fn counts(ran: Ran) -> [u64; 2] {
 #[track_caller]
 fn ends(ran: Ran, code: i32, text: &str) {
     assert!(ran.code == code && (ran.stdout.clone() + &ran.stderr).contains(text), "{ran:?}");
-}
-
-/// Returns a well-signed proof of a run that never happened.
-fn forged(job: Job, output: &[u8]) -> SliceProof {
-    let mut run = fixtures::execution(Outcome::Done, compute_host::digest::Digest::of(output));
-    run.output = output.into();
-    fixtures::proof("forged".parse().unwrap(), job, &run)
 }
 
 #[test]

@@ -109,3 +109,10 @@ pub fn long(guest: &str) -> Vec<u8> {
     let guest = guest.strip_suffix(')').expect("the text of a module");
     wat::parse_str(format!("{guest}{})", function.repeat(120))).unwrap()
 }
+
+/// Returns a well-signed proof of a run that never happened.
+pub fn forged(job: Job, output: &[u8]) -> SliceProof {
+    let mut run = execution(Outcome::Done, Digest::of(output));
+    run.output = output.into();
+    proof("forged".parse().unwrap(), job, &run)
+}

@@ -1,27 +1,21 @@
 //! `node verify PROOF FILE`: runs the job of a proof again.
 
 use std::path::Path;
-use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
 use serde_json::json;
 
-use super::{JobArgs, ProofChecker, ShownVerdict, status_of};
+use super::inputs::inputs_of;
+use super::{ProofChecker, ShownVerdict, status_of};
 use crate::engines::{self, V8};
-use crate::job_inputs::{JobDefaults, JobInputArgs};
 use crate::known::KnownProgram;
 use crate::{guest, proof};
-use compute_agents::Runtimes;
-use compute_base::digest::Digest;
-use compute_batch::files::{open_asset, read_asset};
-use compute_batch::{Session, Spool};
-use compute_models::{Model, Models};
+use compute_batch::Spool;
+use compute_batch::files::read_asset;
 use compute_proof::SliceProof;
-use compute_sandbox::{MeterFor, MeteredModule, ROOT_TREE, SCRIPT_ASSET, WorldSettings};
-use compute_slices::batch::StoredAssets as _;
-use compute_slices::job::{Asset, RunSettings, limits_of};
+use compute_sandbox::{MeterFor, MeteredModule, SCRIPT_ASSET};
 use compute_slices::modules::StoredError;
-use compute_slices::verify::{self, GuestError, GuestReader, JobInputs, NamedGuest, Verdict};
+use compute_slices::verify::{self, GuestError, GuestReader, NamedGuest, Verdict};
 
 /// Result of a check without a run.
 const ONE_PASS: &str = "the model generates this completion; it was verified in one forward pass, \
@@ -32,11 +26,8 @@ pub fn recheck(
     proof_file: &Path,
     file: &Path,
 ) -> anyhow::Result<ShownVerdict> {
-    let args = checker.args;
     let proof = read_proof(proof_file, file)?;
-    let guest = claimed_guest(&args.job, &proof, &checker.reader);
-    let engines = engines::for_proof(args.own_engines(), guest.as_ref().ok());
-    let v8 = args.engines.as_ref().is_some_and(|given| given.v8);
+    let guest = claimed_guest(checker, &proof);
     let verdict = match &guest {
         Err(error) => Verdict::Unverifiable(format!("{error:#}")),
         Ok(module) => rerun(checker, &proof, module, file)?,
@@ -46,7 +37,37 @@ pub fn recheck(
             "`{}` is what the program wrote; name the file that it has read",
             file.display()
         )),
-        Verdict::Agree => match proof::false_output_beside(&proof, proof_file)? {
+        verdict @ Verdict::NotComparable(_) if checker.args.answer.is_some() => {
+            changed_completion(&proof, proof_file)?.unwrap_or(verdict)
+        }
+        verdict => verdict,
+    };
+    show(checker, &proof, proof_file, guest.as_ref().ok(), verdict)
+}
+
+/// Refutes a completion beside a proof that is not the signed one, without a run.
+pub fn changed_completion(
+    proof: &SliceProof,
+    proof_file: &Path,
+) -> anyhow::Result<Option<Verdict>> {
+    let output = proof::false_output_beside(proof, proof_file)?;
+    let why = output.map(|it| format!("`{}` beside the proof is not its output", it.display()));
+    Ok(why.map(Verdict::Disagree))
+}
+
+/// Describes the verdict on a proof, which also depends on the output beside it.
+pub fn show(
+    checker: &ProofChecker,
+    proof: &SliceProof,
+    proof_file: &Path,
+    module: Option<&MeteredModule>,
+    verdict: Verdict,
+) -> anyhow::Result<ShownVerdict> {
+    let args = checker.args;
+    let engines = engines::for_proof(args.own_engines(), module);
+    let v8 = args.engines.as_ref().is_some_and(|given| given.v8);
+    let verdict = match verdict {
+        Verdict::Agree => match proof::false_output_beside(proof, proof_file)? {
             Some(output) => Verdict::Disagree(format!(
                 "the proof is true, but `{}` beside it is not its output",
                 output.display()
@@ -90,7 +111,7 @@ pub fn rerun(
     }
     let guest = NamedGuest::new(&*proof.job().workload, module.clone());
     let mut spool = Spool::default();
-    let inputs = inputs_of(proof, file, &given, args.model.as_deref(), session, &mut spool)?;
+    let inputs = inputs_of(proof, file, &given, checker.model.as_ref(), session, &mut spool)?;
     let has_script = |names: &[String]| names.iter().any(|name| name == SCRIPT_ASSET);
     if has_script(&proof.job().world.asset_names) && !has_script(&inputs.settings.world.asset_names)
     {
@@ -99,6 +120,9 @@ pub fn rerun(
         ));
     }
     let verdict = match &args.answer {
+        Some(answer) if answer.is_dir() => {
+            bail!("`{}` is a directory; for one proof, name its completion", answer.display())
+        }
         Some(answer) => {
             verify::check_answer(verifier, proof, &guest, &inputs, read_asset("answer", answer)?)
         }
@@ -127,90 +151,6 @@ pub fn read_proof(proof_file: &Path, file: &Path) -> anyhow::Result<SliceProof> 
     proof.with_context(|| format!("cannot read proof `{}`", proof_file.display()))
 }
 
-/// Returns the inputs of a proof's job, from the options, a model, and what the proof implies.
-pub fn inputs_of(
-    proof: &SliceProof,
-    file: &Path,
-    given: &JobInputArgs,
-    model: Option<&Path>,
-    session: &Session,
-    spool: &mut Spool,
-) -> anyhow::Result<JobInputs> {
-    let config = &session.node.config()?;
-    let job = proof.job();
-    // Nobody types again what this node has run itself.
-    let environment =
-        session.proof_parts().text_of_anyone(&job.world.environment).unwrap_or_default();
-    let defaults = JobDefaults {
-        limits: limits_of(job.limits, config.limits),
-        world: WorldSettings { environment, ..job.world.settings() },
-        assets: job.assets.clone(),
-        args: proof::known_args(proof, session).unwrap_or_default(),
-    };
-    let mut inputs = given.resolve(file, config, defaults, spool)?;
-    if let Some(model) = model {
-        add_model(&mut inputs.settings, model, &Models::of(session)?, proof)?;
-    }
-    if !given.has_root() {
-        add_runtime(&mut inputs.settings, given, proof, session)?;
-    }
-    Ok(inputs)
-}
-
-/// Adds what a stored runtime gives each job, and the script if this node has kept it.
-fn add_runtime(
-    settings: &mut RunSettings,
-    given: &JobInputArgs,
-    proof: &SliceProof,
-    session: &Session,
-) -> anyhow::Result<()> {
-    let job = proof.job();
-    let runtimes = Runtimes::in_state(&session.state);
-    let Some(runtime) = runtimes.of_job(job)? else { return Ok(()) };
-    if Digest::of(&runtime.step_args()) == job.args {
-        settings.args = runtime.step_args().into();
-    } else if Digest::of(&settings.args) != job.args {
-        let mut given = given.clone();
-        runtime.script_args(&job.world.output).rev().for_each(|arg| given.prepend_arg(arg));
-        settings.args = given.joined().into();
-    }
-    let names = &mut Arc::make_mut(&mut settings.world).asset_names;
-    for (name, digest) in job.world.asset_names.iter().zip(&job.assets) {
-        let asset = match name.as_str() {
-            _ if names.contains(name) => None,
-            ROOT_TREE => Some(runtimes.root_of(&runtime)?),
-            SCRIPT_ASSET => session.proof_parts().text_of_anyone(digest).map(Asset::new),
-            _ => None,
-        };
-        names.extend(asset.is_some().then(|| name.clone()));
-        settings.assets.extend(asset);
-    }
-    Ok(())
-}
-
-/// Adds the files of a model as `node infer` names them. Earlier releases passed fewer files, so
-/// a proof with an earlier module needs only those that it names.
-fn add_model(
-    settings: &mut RunSettings,
-    model: &Path,
-    stored: &Models,
-    proof: &SliceProof,
-) -> anyhow::Result<()> {
-    let world = Arc::make_mut(&mut settings.world);
-    let job = proof.job();
-    let find = || Model::of_job(model, &job.world.asset_names);
-    let model = Model::stored(model, stored).map_or_else(find, Ok)?;
-    let is_earlier = job.module != model.module.digest();
-    for (name, path) in model.assets {
-        if is_earlier && !job.world.asset_names.contains(&name) {
-            continue;
-        }
-        settings.assets.push(stored.asset_at(&path).map_or_else(|| open_asset(&name, &path), Ok)?);
-        world.asset_names.push(name);
-    }
-    Ok(())
-}
-
 /// Returns whether somebody gave the result in place of the slice.
 fn is_output(file: &Path, proof: &SliceProof) -> bool {
     let (input, output) = (proof.job().input, proof.output());
@@ -221,16 +161,16 @@ fn is_output(file: &Path, proof: &SliceProof) -> bool {
 }
 
 /// Returns the given guest, or else the guest that the proof names, if it is available.
-pub fn claimed_guest(
-    job: &JobArgs,
-    proof: &SliceProof,
-    reader: &GuestReader,
-) -> anyhow::Result<MeteredModule> {
-    match job.modules.as_slice() {
-        [] => stored_guest(proof, reader),
-        [module] => guest::meter(reader, MeterFor::Runs, module),
+pub fn claimed_guest(checker: &ProofChecker, proof: &SliceProof) -> anyhow::Result<MeteredModule> {
+    let last = checker.last_guest.take().filter(|it| it.admitted.digest() == proof.job().module);
+    let module = match (last, checker.args.job.modules.as_slice()) {
+        (Some(last), _) => last,
+        (None, []) => stored_guest(proof, &checker.reader)?,
+        (None, [module]) => guest::meter(&checker.reader, MeterFor::Runs, module)?,
         _ => bail!("a proof is of one guest; give one --module"),
-    }
+    };
+    checker.last_guest.set(Some(module.clone()));
+    Ok(module)
 }
 
 /// Returns the guest that a proof names, if this node has it.

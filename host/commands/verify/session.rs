@@ -12,7 +12,6 @@ use super::{BAR, ProofChecker, ShownVerdict, status_of};
 use crate::proof;
 use compute_agents::{FileDigests, Journal, RecordedStep, StepOutput};
 use compute_base::digest::Digest;
-use compute_sandbox::MeteredModule;
 use compute_slices::verify::Verdict;
 
 /// Most files that the verdict's line names.
@@ -66,12 +65,9 @@ fn rerun_all(checker: &ProofChecker, journal: &Journal, steps: u64) -> anyhow::R
     let chosen =
         checker.args.sample.map_or_else(|| (0..count).collect(), |size| size.choose(count));
     let bar = progress_bar(chosen.len() as u64, BAR);
-    let mut known: Option<MeteredModule> = None;
     for number in chosen.into_iter().map(|index| index as u64 + 1) {
         let RecordedStep { proof, slice, .. } = journal.step(number)?;
-        let module = known.take().filter(|it| it.admitted.digest() == proof.job().module);
-        let module =
-            module.map_or_else(|| claimed_guest(&checker.args.job, &proof, &checker.reader), Ok)?;
+        let module = claimed_guest(checker, &proof)?;
         let of_step = |why| format!("step {number}: {why}");
         match rerun(checker, &proof, &module, slice.path())? {
             Verdict::Agree => bar.inc(1),
@@ -81,7 +77,6 @@ fn rerun_all(checker: &ProofChecker, journal: &Journal, steps: u64) -> anyhow::R
                 return Ok(Verdict::Unverifiable(format!("{}; {remedy}", of_step(why))));
             }
         }
-        known = Some(module);
     }
     bar.finish_and_clear();
     Ok(Verdict::Agree)

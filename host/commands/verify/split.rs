@@ -10,7 +10,8 @@ use compute_interface::terminal::progress_bar;
 use serde_json::json;
 use tempfile::NamedTempFile;
 
-use super::recheck::{inputs_of, stored_guest};
+use super::inputs::inputs_of;
+use super::recheck::stored_guest;
 use super::{BAR, ProofChecker, ShownVerdict, status_of};
 use crate::job_inputs::JobInputArgs;
 use crate::waiting::while_showing;
@@ -194,7 +195,7 @@ impl SplitCheck<'_> {
         let job = proof.job();
         let module = match self.modules.iter().find(|it| it.admitted.digest() == job.module) {
             Some(module) => module.clone(),
-            None => stored_guest(proof, &guest::reader(self.session)?)?,
+            None => stored_guest(proof, &guest::caching_reader(self.session)?)?,
         };
         let mut inputs =
             inputs_of(proof, any_file, given, None, self.session, &mut Spool::default())?;

@@ -152,6 +152,11 @@ pub fn path(out: &Path, file: &Path, extension: &str) -> PathBuf {
 }
 
 impl ModelOutput {
+    pub fn of_text(output: &[u8]) -> Self {
+        let text = String::from_utf8_lossy(output);
+        Self::Text(text.to_string(), json!({ "text": text }))
+    }
+
     pub fn parse(output: &[u8]) -> anyhow::Result<Self> {
         let wrong = "the output is not JSON; write it to a file with --out";
         if let Some((text, json)) = text_of(output) {

@@ -41,7 +41,7 @@ impl<'a> InferReporter<'a> {
         let extension = model.kind.map(|_| output::extension_of_format(&args.arguments()));
         let (noted, is_only) = (HashSet::new(), total == 1);
         let shows_text = is_only && args.out.is_none() && !args.batch.json && !args.describe;
-        let shows_text = shows_text && !args.is_subtitles();
+        let shows_text = shows_text && !args.is_subtitles() && !args.is_plain_text();
         let stream = if shows_text { TerminalStream::of(model.kind) } else { None };
         Self { args, new_files, has_tokenizer, extension, is_only, stream, noted, summary }
     }
@@ -142,7 +142,10 @@ impl<'a> InferReporter<'a> {
             }
             None => {
                 let output = run.result.output.as_ref().context("the node returned no output")?;
-                let parsed = ModelOutput::parse(output)?;
+                let parsed = match self.args.is_plain_text() {
+                    true => ModelOutput::of_text(output),
+                    false => ModelOutput::parse(output)?,
+                };
                 object["answer"] = parsed.json();
                 let text = match parsed.as_text().filter(|_| self.is_only) {
                     Some(text) => match &self.stream {

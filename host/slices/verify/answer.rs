@@ -3,15 +3,16 @@
 
 use std::sync::Arc;
 
+use compute_built_in::BUILT_IN;
+
 use super::guest::NamedGuest;
 use super::job::{EngineJob, EngineResult, JobInputs};
 use super::recheck::{Verdict, in_its_world, other_job};
 use super::verifier::Verifier;
-use crate::base::process::cores;
 use crate::digest::Digest;
-use crate::job::{Asset, Conventions};
+use crate::job::Asset;
 use crate::proof::{Blob, SliceProof};
-use crate::sandbox::{Claimed, DecoderResources, EngineKind, Outcome};
+use crate::sandbox::{Claimed, EngineKind, Outcome};
 
 /// Argument and asset by which the workload `language` checks a completion.
 const CHECK: &[u8] = b"check";
@@ -21,8 +22,73 @@ const ANSWER: &str = "answer";
 const IS_ANSWER: &[u8] = b"{\"is_answer\":true}\n";
 const OUTPUT_BYTES_MAX: u64 = 1 << 16;
 
-/// Checks that `answer` is the completion that `proof` claims, and that the model generates it. The
-/// run is not repeated, so its gas is not checked.
+/// The check that a model generates the completion that a proof claims. The run is not repeated, so
+/// its gas is not checked.
+pub struct AnswerCheck {
+    job: EngineJob,
+    module: Digest,
+    prompt_bytes: u64,
+}
+
+impl AnswerCheck {
+    /// Prepares the check, or returns why `answer` is not comparable with the proof.
+    pub fn new(
+        proof: &SliceProof,
+        guest: &NamedGuest,
+        inputs: &JobInputs,
+        answer: Vec<u8>,
+    ) -> Result<Self, String> {
+        if let Some(why) = other_job(proof, guest.digest, inputs) {
+            return Err(why);
+        }
+        let workload = BUILT_IN.into_iter().find(|module| module.has_version(&guest.digest));
+        if !workload.is_some_and(|module| module.conventions.completes_prompts) {
+            let why = "only outputs of the workload `language` can be checked without a run; \
+                       leave --answer out";
+            return Err(why.to_owned());
+        }
+        let found = Blob { blake3: Digest::of(&answer), bytes: answer.len() as u64 };
+        if proof.outcome() != Outcome::Done || proof.output() != found {
+            return Err("the proof is of another completion".to_owned());
+        }
+        let mut inputs = in_its_world(proof, inputs)?;
+        let settings = &mut inputs.settings;
+        let separator: &[u8] = if settings.args.is_empty() { b"" } else { b"\0" };
+        settings.args = [&*settings.args, separator, CHECK].concat().into();
+        settings.assets.push(Asset::new(answer));
+        Arc::make_mut(&mut settings.world).asset_names.push(ANSWER.to_owned());
+        let claimed = Claimed { gas: u64::MAX, output_bytes: OUTPUT_BYTES_MAX };
+        let job = EngineJob {
+            random_key: Some(proof.job().digest()),
+            window: None,
+            claimed: Some((proof.job().input, claimed)),
+            ..EngineJob::new(EngineKind::Cranelift, &guest.module, &inputs, 1)
+        };
+        Ok(Self { job, module: guest.digest, prompt_bytes: proof.job().input.bytes })
+    }
+
+    /// Returns the verdict of each check. Shorter prompts run first, so that each turn of a
+    /// conversation finds the earlier ones in the prefix cache.
+    pub fn run_all(verifier: &Verifier, checks: &[Self]) -> Vec<Verdict> {
+        let mut sorted: Vec<_> = checks.iter().enumerate().collect();
+        sorted.sort_by_key(|(_, check)| (check.module, check.prompt_bytes));
+        let mut verdicts = vec![verdict_of(None); checks.len()];
+        for series in sorted.chunk_by(|(_, one), (_, other)| one.module == other.module) {
+            let jobs: Vec<_> = series.iter().map(|(_, check)| check.job.clone()).collect();
+            let mut results = verifier.run_series(&jobs);
+            if results.len() < jobs.len() {
+                // A job that ends the process must not hide the verdicts of the others.
+                results = jobs.iter().flat_map(|job| verifier.run(job)).collect();
+            }
+            for ((index, _), (result, _)) in series.iter().zip(results) {
+                verdicts[*index] = verdict_of(Some(result));
+            }
+        }
+        verdicts
+    }
+}
+
+/// Runs one [`AnswerCheck`].
 pub fn check_answer(
     verifier: &Verifier,
     proof: &SliceProof,
@@ -30,37 +96,13 @@ pub fn check_answer(
     inputs: &JobInputs,
     answer: Vec<u8>,
 ) -> Verdict {
-    if let Some(why) = other_job(proof, guest.digest, inputs) {
-        return Verdict::NotComparable(why);
-    }
-    if !Conventions::of(&guest.digest).completes_prompts {
-        let why = "only outputs of the workload `language` can be checked without a run; leave \
-                   --answer out";
-        return Verdict::NotComparable(why.to_owned());
-    }
-    let found = Blob { blake3: Digest::of(&answer), bytes: answer.len() as u64 };
-    if proof.outcome() != Outcome::Done || proof.output() != found {
-        return Verdict::NotComparable("the proof is of another completion".to_owned());
-    }
-    let mut inputs = match in_its_world(proof, inputs) {
-        Ok(inputs) => inputs,
-        Err(why) => return Verdict::NotComparable(why),
-    };
-    let settings = &mut inputs.settings;
-    let separator: &[u8] = if settings.args.is_empty() { b"" } else { b"\0" };
-    settings.args = [&*settings.args, separator, CHECK].concat().into();
-    settings.assets.push(Asset::new(answer));
-    Arc::make_mut(&mut settings.world).asset_names.push(ANSWER.to_owned());
-    let claimed = Claimed { gas: u64::MAX, output_bytes: OUTPUT_BYTES_MAX };
-    let job = EngineJob {
-        random_key: Some(proof.job().digest()),
-        window: None,
-        threads: cores().min(DecoderResources::THREADS_MAX),
-        claimed: Some((proof.job().input, claimed)),
-        ..EngineJob::new(EngineKind::Cranelift, &guest.module, &inputs, 1)
-    };
-    match verifier.run(&job).pop() {
-        Some((EngineResult::Found(found), _)) => match found.outcome() {
+    let run = |check| AnswerCheck::run_all(verifier, &[check]).remove(0);
+    AnswerCheck::new(proof, guest, inputs, answer).map_or_else(Verdict::NotComparable, run)
+}
+
+fn verdict_of(result: Option<EngineResult>) -> Verdict {
+    match result {
+        Some(EngineResult::Found(found)) => match found.outcome() {
             Some(Outcome::Done) if found.output.blake3 == Digest::of(IS_ANSWER) => Verdict::Agree,
             Some(Outcome::Done) => Verdict::Disagree(
                 "the model generates another completion for this prompt".to_owned(),
@@ -70,11 +112,11 @@ pub fn check_answer(
                     .to_owned(),
             ),
         },
-        Some((EngineResult::OtherSlice(_), _)) => {
+        Some(EngineResult::OtherSlice(_)) => {
             Verdict::NotComparable("the proof is of another prompt".to_owned())
         }
-        Some((EngineResult::Failed { message, .. }, _)) => Verdict::Unverifiable(message),
-        Some((EngineResult::Beyond(_), _)) | None => {
+        Some(EngineResult::Failed { message, .. }) => Verdict::Unverifiable(message),
+        Some(EngineResult::Beyond(_)) | None => {
             Verdict::Unverifiable("the check did not respond".to_owned())
         }
     }

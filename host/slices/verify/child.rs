@@ -1,5 +1,5 @@
-//! Child process of the verifier, for one engine and one job. The child reads its job, opens its
-//! slice and confines itself. Only then does it compile and run the untrusted module.
+//! Child process of the verifier, for one engine and one module. The child reads its jobs, opens
+//! their slices and confines itself. Only then does it compile and run the untrusted module.
 
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Write};
@@ -13,12 +13,14 @@ use std::sync::atomic::AtomicU64;
 use std::thread::Builder;
 use std::time::{Duration, Instant};
 
-use super::job::{EngineJob, EngineResult, EngineRun, SliceSource, read_code, write_code};
+use super::job::{
+    EngineJob, EngineResult, EngineRun, JobSeries, SliceSource, read_code, write_code,
+};
 use crate::digest::HashThreads;
 use crate::job::{Asset, OpenSlice, Slice};
 use crate::limits::Limits;
 use crate::proof::{Blob, profile};
-use crate::sandbox::mapped::{MappedFiles, receive_assets};
+use crate::sandbox::mapped::receive_assets;
 use crate::sandbox::worker::{
     self, Bounds, Hello, HelloError, IDLE_MAX, ProcessExit, ProcessPurpose,
 };
@@ -42,36 +44,31 @@ const HELPER_BYTES: u64 = 130 << 20;
 /// unverifiable.
 const GAS_A_SECOND: u64 = 1_000_000;
 const CPU_SECONDS: u64 = 300;
+const CPU_SECONDS_A_MIB: u64 = 10;
 
 /// The result of a run, with the memory if it was requested.
 pub type JobAnswer = (EngineResult, Option<Vec<u8>>);
 
-/// Runs `job` in a child process of `program`, which must be the same binary as this `node`.
+/// Runs `series` in a child process of `program`, which must be the same binary as this `node`.
 /// Returns the result of each run, with the memory if it was requested; and the code of the module,
 /// if it was requested and the child compiled it.
-pub fn run(program: &Path, job: &EngineJob) -> (Vec<JobAnswer>, Option<Vec<u8>>) {
+pub fn run(program: &Path, series: &JobSeries) -> (Vec<JobAnswer>, Option<Vec<u8>>) {
     let failed = |message: String| {
         let failed = EngineResult::Failed { code: "engine_failed".to_owned(), message };
         (vec![(failed, None)], None)
     };
-    let mut job = job.clone();
-    if let SliceSource::File(path) = &mut job.inputs.slice
-        && let Ok(absolute) = std::path::absolute(&*path)
-    {
-        // The child starts in the root directory.
-        *path = absolute;
-    }
+    let engine = series.jobs[0].engine;
     let child = match worker::start_with_socket(program, &[COMMAND]) {
         Ok(child) => child,
         Err(error) => {
-            return failed(format!("cannot start a process for {}, {error}", job.engine));
+            return failed(format!("cannot start a process for {engine}, {error}"));
         }
     };
     let (mut answers, mut code) = (Vec::new(), None);
-    let mapped = MappedFiles::of(&job.inputs.settings.assets);
+    let mapped = series.mapped_files();
     let write_job = |input: ChildStdin| {
         let socket = UnixStream::from(OwnedFd::from(input));
-        mapped.send(&socket).and_then(|()| job.write(&mut BufWriter::new(socket)))
+        mapped.send(&socket).and_then(|()| series.write(&mut BufWriter::new(socket)))
     };
     let exchange = |input, output| {
         std::thread::scope(|scope| {
@@ -79,7 +76,7 @@ pub fn run(program: &Path, job: &EngineJob) -> (Vec<JobAnswer>, Option<Vec<u8>>)
             // The child's answer is more useful than the error of writing to it. If the answer is
             // invalid, its pipe is closed. So a child that keeps answering without reading its
             // job ends, and the writer thread ends too.
-            let read = read_answers(output, &job, &mut answers, &mut code);
+            let read = read_answers(output, series, &mut answers, &mut code);
             read.and(writer.join().unwrap_or(Ok(())))
         })
     };
@@ -90,18 +87,18 @@ pub fn run(program: &Path, job: &EngineJob) -> (Vec<JobAnswer>, Option<Vec<u8>>)
     match supervised {
         Ok((Ok(()), _)) => (answers, code),
         Ok((Err(_), ProcessExit { has_hung: true, .. })) => {
-            failed(format!("{} has done nothing for {} s", job.engine, IDLE_MAX.as_secs()))
+            failed(format!("{engine} has done nothing for {} s", IDLE_MAX.as_secs()))
         }
         Ok((Err(error), ProcessExit { status, stderr, .. })) => {
-            failed(format!("{} broke off: {error} ({status}){stderr}", job.engine))
+            failed(format!("{engine} broke off: {error} ({status}){stderr}"))
         }
-        Err(error) => failed(format!("cannot watch {}: {error}", job.engine)),
+        Err(error) => failed(format!("cannot watch {engine}: {error}")),
     }
 }
 
 fn read_answers(
     output: ChildStdout,
-    job: &EngineJob,
+    series: &JobSeries,
     answers: &mut Vec<JobAnswer>,
     code: &mut Option<Vec<u8>>,
 ) -> io::Result<()> {
@@ -110,56 +107,79 @@ fn read_answers(
         HelloError::Pipe(error) => error,
         error @ HelloError::OtherBuild => io::Error::other(error),
     })?;
-    if job.returns_code {
+    if series.returns_code {
         *code = read_code(&mut output)?;
     }
-    for _ in 0..job.runs {
+    for _ in series.jobs.iter().flat_map(|job| 0..job.runs) {
         answers.push(EngineResult::read(&mut output)?);
     }
     Ok(())
 }
 
-/// Computes the resource bounds of a child for `job`.
-fn bounds(job: &EngineJob) -> Bounds {
-    let gas_seconds = u64::from(job.runs).saturating_mul(job.gas_max() / GAS_A_SECOND);
+/// Computes the resource bounds of a child for `series`.
+fn bounds(series: &JobSeries) -> Bounds {
+    let gas_seconds =
+        |job: &EngineJob| u64::from(job.runs).saturating_mul(job.gas_max() / GAS_A_SECOND);
+    let guest_bytes = |job: &EngineJob| {
+        let memory = job.inputs.settings.limits.memory_bytes.min(Limits::MEMORY_BYTES_MAX);
+        memory.saturating_add(job.output_bytes_max()).saturating_mul(2)
+    };
+    // The compiler and the decoder each have their threads.
+    let helpers = 2 * series.threads as u64;
+    let compile_seconds = CPU_SECONDS_A_MIB * (series.jobs[0].module.len() as u64 >> 20);
+    let seconds = series.jobs.iter().map(gas_seconds);
     Bounds {
-        cpu_seconds: CPU_SECONDS.saturating_add(gas_seconds),
-        memory_bytes: MEMORY_BYTES
-            .saturating_add(
-                2 * job.inputs.settings.limits.memory_bytes.min(Limits::MEMORY_BYTES_MAX),
-            )
-            .saturating_add(job.output_bytes_max().saturating_mul(2))
-            .saturating_add(HELPER_BYTES * job.threads.saturating_sub(1) as u64),
+        cpu_seconds: seconds.fold(CPU_SECONDS + compile_seconds, u64::saturating_add),
+        memory_bytes: (MEMORY_BYTES + HELPER_BYTES * helpers)
+            .saturating_add(series.jobs.iter().map(guest_bytes).max().unwrap_or(0)),
     }
 }
 
-/// Executes the job from standard input. The process is unusable afterwards.
+/// Executes the jobs from standard input. The process is unusable afterwards.
 pub fn serve_one_job() -> io::Result<()> {
     worker::enter()?;
     let mapped = mapped_assets()?;
-    let job = EngineJob::read(&mut io::stdin().lock(), mapped)?;
-    let slice = match &job.inputs.slice {
-        SliceSource::File(path) => Slice::from_file(path, u64::MAX),
-        SliceSource::Bytes(bytes) => Ok(Slice::from_bytes(bytes.clone())),
-    };
-    let open = |slice: &Slice| slice.open(&HashThreads::new(1), &AtomicU64::new(0));
-    // Open one handle for each run, because nothing can be opened after confinement.
-    let slices =
-        slice.and_then(|slice| (0..job.runs).map(|_| open(&slice)).collect::<Result<Vec<_>, _>>());
-    let slices = slices.map_err(io::Error::other)?;
-    // There is still only one thread. Threads that it starts for guests inherit the same denial.
-    let denied = worker::deny_access(bounds(&job), ProcessPurpose::Verify)?;
+    let series = JobSeries::read(&mut io::stdin().lock(), &mapped)?;
+    let runs = open_runs(&series.jobs)?;
+    // There is still only one thread. Threads that it starts later inherit the same denial.
+    let denied = worker::deny_access(bounds(&series), ProcessPurpose::Verify)?;
+    let engine = ReferenceEngine::with_threads(series.jobs[0].engine, series.threads);
+    // Repeated runs are compared, so they share no cache.
+    let is_repeated = runs.len() > series.jobs.len();
     let control = RunControl {
-        decoder_resources: (job.threads > 1)
-            .then(|| Arc::new(DecoderResources::with_threads(job.threads))),
+        decoder_resources: (!is_repeated)
+            .then(|| Arc::new(DecoderResources::with_threads(series.threads))),
         ..RunControl::default()
     };
     with_guest_stack(|| {
         let confinement = denied.confine()?;
         let mut output = BufWriter::new(io::stdout().lock());
         Hello { rules: profile().digest(), confinement }.write(&mut output)?;
-        run_all(&job, &control, slices, output)
+        let (reference, code) = compiled(engine, &series);
+        if series.returns_code {
+            write_code(code.as_deref(), &mut output)?;
+        }
+        drop(code);
+        run_all(&reference, &control, runs, output)
     })?
+}
+
+/// Opens the slice once for each run, because nothing can be opened after confinement.
+fn open_runs(jobs: &[EngineJob]) -> io::Result<Vec<(&EngineJob, OpenSlice)>> {
+    let mut runs = Vec::new();
+    for job in jobs {
+        let slice = match &job.inputs.slice {
+            SliceSource::File(path) => {
+                Slice::from_file(path, u64::MAX).map_err(io::Error::other)?
+            }
+            SliceSource::Bytes(bytes) => Slice::from_bytes(bytes.clone()),
+        };
+        for _ in 0..job.runs {
+            let open = slice.open(&HashThreads::new(1), &AtomicU64::new(0));
+            runs.push((job, open.map_err(io::Error::other)?));
+        }
+    }
+    Ok(runs)
 }
 
 /// Receives the mapped assets that precede the job. Only a socket can pass files.
@@ -172,22 +192,18 @@ fn mapped_assets() -> io::Result<Vec<Asset>> {
 }
 
 fn run_all(
-    job: &EngineJob,
+    reference: &Result<Reference, SandboxError>,
     control: &RunControl,
-    slices: Vec<OpenSlice>,
+    runs: Vec<(&EngineJob, OpenSlice)>,
     mut to: impl Write,
 ) -> io::Result<()> {
-    let (reference, code) = compiled(job);
-    if job.returns_code {
-        write_code(code.as_deref(), &mut to)?;
-    }
-    for slice in slices {
+    for (job, slice) in runs {
         let input = Blob { blake3: slice.digest(), bytes: slice.len() };
         if job.claimed.is_some_and(|(claimed, _)| claimed != input) {
             EngineResult::OtherSlice(input).write(None, &mut to)?;
             continue;
         }
-        let ran = match &reference {
+        let ran = match reference {
             Ok(reference) => run_once(job, control, reference, input, slice),
             Err(error) => Err(failed(error)),
         };
@@ -203,19 +219,22 @@ fn run_all(
 
 /// Loads the code that came with the job, or compiles the module. Returns the code if it is new and
 /// requested.
-fn compiled(job: &EngineJob) -> (Result<Reference, SandboxError>, Option<Vec<u8>>) {
-    let engine = match ReferenceEngine::new(job.engine) {
+fn compiled(
+    engine: Result<ReferenceEngine, SandboxError>,
+    series: &JobSeries,
+) -> (Result<Reference, SandboxError>, Option<Vec<u8>>) {
+    let engine = match engine {
         Ok(engine) => engine,
         Err(error) => return (Err(error), None),
     };
     // SAFETY: the host sends only code that it has kept under its MAC since a child of this binary
     // compiled it.
-    let kept = job.code.as_ref().map(|code| unsafe { engine.load(code) });
+    let kept = series.code.as_ref().map(|code| unsafe { engine.load(code) });
     if let Some(Ok(reference)) = kept {
         return (Ok(reference), None);
     }
-    let compiled = engine.compile(&job.module);
-    let code = compiled.as_ref().ok().filter(|_| job.returns_code).and_then(Reference::code);
+    let compiled = engine.compile(&series.jobs[0].module);
+    let code = compiled.as_ref().ok().filter(|_| series.returns_code).and_then(Reference::code);
     (compiled, code)
 }
 

@@ -2,16 +2,23 @@
 //! modules, and this process handles only the result.
 
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use crate::digest::Digest;
-use crate::job::{Workload, WorkloadGuest};
-use crate::modules::{ProofParts, StoredError, StoredModules};
+use crate::job::{Tenant, Workload, WorkloadGuest};
+use crate::modules::{CompiledCode, ProofParts, StoredError, StoredModules};
 use crate::proof::Job;
 use crate::sandbox::{
-    CodeTier, CompileEngine, Compiler, GateLimits, GateReport, MeterFor, MeteredModule,
+    Admitted, CodeTier, CompileEngine, Compiler, GateLimits, GateReport, MeterFor, MeteredModule,
     PrepareError, SandboxError,
 };
+
+/// Bytes of a module from which its metered form is worth a file.
+const CACHED_BYTES_MIN: usize = 1 << 20;
+const METERED_DOMAIN: &str = "compute-host metered module v1";
+
+/// Opens the cache of code, if there can be one.
+pub type CodeOpener = Box<dyn FnOnce() -> Option<CompiledCode> + Send>;
 
 /// A guest, with the name that its user knows.
 #[derive(Clone)]
@@ -45,6 +52,7 @@ pub struct GuestReader {
     parts: Option<ProofParts>,
     gate: GateLimits,
     compiler: Compiler,
+    cache: LazyLock<Option<CompiledCode>, CodeOpener>,
 }
 
 impl GuestReader {
@@ -57,7 +65,12 @@ impl GuestReader {
     ) -> Result<Self, SandboxError> {
         let compiler =
             Compiler::child(program, CompileEngine::new(CodeTier::Optimised)?.settings_digest());
-        Ok(Self { stored, parts: None, gate, compiler })
+        Ok(Self { stored, parts: None, gate, compiler, cache: LazyLock::new(Box::new(|| None)) })
+    }
+
+    /// Keeps the metered form of long modules.
+    pub fn with_cache(self, open: CodeOpener) -> Self {
+        Self { cache: LazyLock::new(open), ..self }
     }
 
     /// Adds the modules of earlier programs, whose proofs are still checked.
@@ -80,7 +93,32 @@ impl GuestReader {
 
     /// Meters a module in binary or text format.
     pub fn meter(&self, purpose: MeterFor, wasm: Vec<u8>) -> Result<MeteredModule, PrepareError> {
-        self.compiler.meter(purpose, &self.gate, wasm)
+        self.meter_within(purpose, &self.gate, wasm.into())
+    }
+
+    fn meter_within(
+        &self,
+        purpose: MeterFor,
+        gate: &GateLimits,
+        wasm: Arc<[u8]>,
+    ) -> Result<MeteredModule, PrepareError> {
+        let is_cached = matches!(purpose, MeterFor::Runs) && wasm.len() >= CACHED_BYTES_MIN;
+        let Some(cache) = is_cached.then(|| self.cache.as_ref()).flatten() else {
+            return self.compiler.meter(purpose, gate, wasm);
+        };
+        let digest = Digest::of(&wasm);
+        let parts = [digest, self.compiler.settings_digest(), gate.digest()];
+        let name = Digest::in_domain(METERED_DOMAIN, parts.map(|it| *it.as_bytes()).as_flattened());
+        if let Some(metered) = cache.read(&name, &Tenant::OWNER) {
+            let admitted = Admitted::passed(gate, wasm);
+            return Ok(MeteredModule { admitted, metered: metered.bytes().into() });
+        }
+        let module = self.compiler.meter(purpose, gate, wasm)?;
+        // A text or a component is admitted as another module, which only the child can make.
+        if module.admitted.digest() == digest {
+            cache.store(&name, &module.metered, &Tenant::OWNER);
+        }
+        Ok(module)
     }
 
     pub fn workload(
@@ -90,7 +128,7 @@ impl GuestReader {
     ) -> Result<MeteredModule, GuestError> {
         Ok(match workload.module() {
             WorkloadGuest::Admitted(module) => {
-                self.compiler.meter(purpose, module.limits(), module.wasm().to_vec())?
+                self.meter_within(purpose, module.limits(), module.wasm()[..].into())?
             }
             WorkloadGuest::Stored(digest) => self.stored_module(purpose, &digest)?,
         })

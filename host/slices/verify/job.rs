@@ -1,6 +1,7 @@
-//! Messages between the verifier and its worker: the job to run, and the results. Each begins with
-//! a frame of JSON, and a frame for each blob follows. The files of mapped assets precede the job.
+//! Messages between the verifier and its worker: the jobs to run, and the results. Each begins with
+//! a frame of JSON, and a frame for each blob follows. The files of mapped assets precede the jobs.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::{self, Read, Write};
@@ -14,7 +15,7 @@ use crate::digest::Digest;
 use crate::job::{Asset, RunSettings};
 use crate::limits::Limits;
 use crate::proof::Blob;
-use crate::sandbox::mapped::is_mapped;
+use crate::sandbox::mapped::{MappedFiles, is_mapped};
 use crate::sandbox::meter::QUANTUM;
 use crate::sandbox::worker::frame;
 use crate::sandbox::{
@@ -31,8 +32,18 @@ const BLOB: u8 = 1;
 const JSON_BYTES_MAX: u64 = 64 << 20;
 /// Maximum bytes of a blob: a guest's whole memory.
 const BLOB_BYTES_MAX: u64 = Limits::MEMORY_BYTES_MAX;
-/// Maximum blobs in a job: the assets and the other blobs.
-const BLOBS_MAX: usize = 1_100;
+
+/// The work of one child process: jobs of one module on one engine, which share a prefix cache.
+pub struct JobSeries<'a> {
+    /// At least one.
+    pub jobs: Cow<'a, [EngineJob]>,
+    /// Code of the module, which this engine compiled before.
+    pub code: Option<Cow<'a, [u8]>>,
+    /// Whether the results begin with the code, if the child had to compile it.
+    pub returns_code: bool,
+    /// Threads that compile, and that evaluate a language model.
+    pub threads: usize,
+}
 
 /// A job on one engine.
 #[derive(Clone)]
@@ -40,17 +51,11 @@ pub struct EngineJob {
     pub engine: EngineKind,
     /// The metered module.
     pub module: Arc<[u8]>,
-    /// Code of the module, which this engine compiled before.
-    pub code: Option<Arc<[u8]>>,
-    /// Whether the result begins with the code, if the child had to compile it.
-    pub returns_code: bool,
     pub inputs: JobInputs,
     /// Key of the random bytes of a WASI program: the digest of the job that a proof names.
     pub random_key: Option<Digest>,
     /// Number of runs, one after the other.
     pub runs: u32,
-    /// Threads that evaluate a language model.
-    pub threads: usize,
     /// The window in which checkpoints are taken; `None` takes none.
     pub window: Option<TraceWindow>,
     /// The claim that each run is checked against. No run starts on another slice, and no run
@@ -75,25 +80,29 @@ pub enum SliceSource {
     Bytes(Arc<[u8]>),
 }
 
+/// The module follows, then its code or an empty blob, and then the jobs.
+#[derive(Serialize, Deserialize)]
+struct SeriesHeader {
+    engine: String,
+    returns_code: bool,
+    threads: usize,
+    jobs: usize,
+}
+
+/// The slice or its path follows, then the arguments, and then the assets that are not mapped.
 #[derive(Serialize, Deserialize)]
 struct Header {
-    engine: String,
     limits: Limits,
     world: WorldSettings,
     random_key: Option<Digest>,
     timeout_ms: Option<u64>,
     runs: u32,
-    threads: usize,
     window: Option<TraceWindow>,
     claimed: Option<(Blob, Claimed)>,
     tells_trace: bool,
     slice_is_file: bool,
-    returns_code: bool,
-    /// Number of blobs that follow: module, its code (or nothing), slice (or its path), arguments,
-    /// assets that are not mapped.
-    blobs: usize,
-    /// Whether each asset is mapped.
-    mapped: Vec<bool>,
+    /// For each asset, its digest if it is mapped.
+    mapped: Vec<Option<Digest>>,
 }
 
 /// The result of a run.
@@ -190,9 +199,6 @@ impl EngineJob {
         Self {
             engine,
             module: module.clone(),
-            code: None,
-            returns_code: false,
-            threads: 1,
             inputs: inputs.clone(),
             random_key: None,
             runs,
@@ -216,18 +222,21 @@ impl EngineJob {
         claimed.map_or(limit, |claimed| claimed.min(limit))
     }
 
-    pub fn write(&self, to: &mut impl Write) -> io::Result<()> {
+    fn write(&self, to: &mut impl Write) -> io::Result<()> {
         let JobInputs { slice, settings, timeout_ms } = &self.inputs;
+        let absolute;
         let slice_bytes = match slice {
-            SliceSource::File(path) => path.as_os_str().as_bytes(),
+            SliceSource::File(path) => {
+                // The child starts in the root directory.
+                absolute = std::path::absolute(path)?;
+                absolute.as_os_str().as_bytes()
+            }
             SliceSource::Bytes(bytes) => bytes,
         };
-        let code = self.code.as_deref().unwrap_or_default();
-        let mut blobs: Vec<&[u8]> = vec![&self.module, code, slice_bytes, &settings.args];
+        let mut blobs: Vec<&[u8]> = vec![slice_bytes, &settings.args];
         let copied = settings.assets.iter().filter(|asset| !is_mapped(asset));
         blobs.extend(copied.map(|asset| &asset.bytes()[..]));
         let header = Header {
-            engine: self.engine.name().to_owned(),
             limits: settings.limits,
             world: (*settings.world).clone(),
             random_key: self.random_key,
@@ -237,29 +246,25 @@ impl EngineJob {
             claimed: self.claimed,
             tells_trace: self.tells_trace,
             slice_is_file: matches!(slice, SliceSource::File(_)),
-            returns_code: self.returns_code,
-            threads: self.threads,
-            blobs: blobs.len(),
-            mapped: settings.assets.iter().map(is_mapped).collect(),
+            mapped: settings.assets.iter().map(|it| is_mapped(it).then(|| it.digest())).collect(),
         };
         frame::write_json(to, JSON, &header)?;
         blobs.iter().try_for_each(|blob| frame::write(to, BLOB, blob))
     }
 
-    /// Reads a job, whose mapped assets are `mapped`.
-    pub fn read(from: &mut impl Read, mapped: Vec<Asset>) -> io::Result<Self> {
+    fn read(
+        from: &mut impl Read,
+        engine: EngineKind,
+        module: &Arc<[u8]>,
+        mapped: &[Asset],
+    ) -> io::Result<Self> {
         let header: Header = frame::read_json(from, JSON, JSON_BYTES_MAX)?;
-        if header.blobs > BLOBS_MAX {
-            return Err(invalid("the job has too many blobs"));
-        }
-        let blobs: io::Result<Vec<_>> = (0..header.blobs).map(|_| read_blob(from)).collect();
-        let mut blobs = blobs?.into_iter();
-        let mut next = || blobs.next().ok_or_else(|| invalid("the job has too few blobs"));
-        let (module, code, slice, args) = (next()?, next()?, next()?, next()?);
-        let mut mapped = mapped.into_iter();
-        let assets = header.mapped.iter().map(|is_mapped| match is_mapped {
-            true => mapped.next().ok_or_else(|| invalid("the job has too few files")),
-            false => next().map(Asset::new),
+        let slice = read_blob(from)?;
+        let args = read_blob(from)?;
+        let find = |digest| mapped.iter().find(|asset| asset.digest() == digest).cloned();
+        let assets = header.mapped.into_iter().map(|digest| match digest {
+            Some(digest) => find(digest).ok_or_else(|| invalid("the job has too few files")),
+            None => read_blob(from).map(Asset::new),
         });
         let inputs = JobInputs {
             slice: if header.slice_is_file {
@@ -275,13 +280,9 @@ impl EngineJob {
             },
             timeout_ms: header.timeout_ms,
         };
-        let unknown = |_| invalid("the job names an unknown engine");
         Ok(Self {
-            engine: header.engine.parse().map_err(unknown)?,
-            module: module.into(),
-            code: (!code.is_empty()).then(|| code.into()),
-            returns_code: header.returns_code,
-            threads: header.threads,
+            engine,
+            module: module.clone(),
             inputs,
             random_key: header.random_key,
             runs: header.runs,
@@ -289,6 +290,42 @@ impl EngineJob {
             claimed: header.claimed,
             tells_trace: header.tells_trace,
         })
+    }
+}
+
+impl JobSeries<'_> {
+    /// Returns the files that the child maps, each once.
+    pub fn mapped_files(&self) -> MappedFiles {
+        let assets = self.jobs.iter().flat_map(|job| &job.inputs.settings.assets);
+        let mut mapped: Vec<Asset> = assets.filter(|asset| is_mapped(asset)).cloned().collect();
+        mapped.sort_by_key(Asset::digest);
+        mapped.dedup_by_key(|asset| asset.digest());
+        MappedFiles::of(&mapped)
+    }
+
+    pub fn write(&self, to: &mut impl Write) -> io::Result<()> {
+        let EngineJob { engine, module, .. } = &self.jobs[0];
+        let header = SeriesHeader {
+            engine: engine.name().to_owned(),
+            returns_code: self.returns_code,
+            threads: self.threads,
+            jobs: self.jobs.len(),
+        };
+        frame::write_json(to, JSON, &header)?;
+        frame::write(to, BLOB, module)?;
+        write_code(self.code.as_deref(), to)?;
+        self.jobs.iter().try_for_each(|job| job.write(to))
+    }
+
+    /// Reads a series, whose mapped assets are `mapped`.
+    pub fn read(from: &mut impl Read, mapped: &[Asset]) -> io::Result<Self> {
+        let SeriesHeader { engine, returns_code, threads, jobs } =
+            frame::read_json(from, JSON, JSON_BYTES_MAX)?;
+        let engine = engine.parse().map_err(|_| invalid("the job names an unknown engine"))?;
+        let module = read_blob(from)?.into();
+        let code = read_code(from)?.map(Cow::from);
+        let jobs = (0..jobs.max(1)).map(|_| EngineJob::read(from, engine, &module, mapped));
+        Ok(Self { jobs: jobs.collect::<io::Result<_>>()?, code, returns_code, threads })
     }
 }
 
@@ -310,7 +347,7 @@ impl EngineResult {
     }
 }
 
-/// Writes the code that a child has compiled; `None` if it compiled none.
+/// Writes the code of a module, if there is any.
 pub fn write_code(code: Option<&[u8]>, to: &mut impl Write) -> io::Result<()> {
     frame::write(to, BLOB, code.unwrap_or_default())
 }

@@ -4,23 +4,23 @@ use std::path::PathBuf;
 use std::sync::LazyLock;
 
 use super::child::{self, JobAnswer};
-use super::job::EngineJob;
+use super::guest::CodeOpener;
+use super::job::{EngineJob, JobSeries};
+use crate::base::process::cores;
 use crate::digest::{Digest, Hasher};
 use crate::job::Tenant;
 use crate::modules::CompiledCode;
-use crate::sandbox::EngineKind;
+use crate::sandbox::{DecoderResources, EngineKind};
 
-/// Metered modules from this length on, in bytes, are worth a file. A shorter one compiles in a
-/// tenth of a second.
+/// Metered modules from this length on, in bytes, are worth a file and threads. A shorter one
+/// compiles in a tenth of a second.
 const KEPT_BYTES_MIN: usize = 64 << 10;
-
-/// Opens the cache of code, if there can be one.
-pub type CodeOpener = Box<dyn FnOnce() -> Option<CompiledCode> + Send>;
 
 /// Runs jobs on each engine, in a confined process for each job.
 pub struct Verifier {
     program: PathBuf,
     code: LazyLock<Option<CompiledCode>, CodeOpener>,
+    threads: usize,
 }
 
 impl Verifier {
@@ -32,19 +32,34 @@ impl Verifier {
 
     /// Does the same, but opens the cache only when a module is worth it.
     pub fn opening(program: impl Into<PathBuf>, open: CodeOpener) -> Self {
-        Self { program: program.into(), code: LazyLock::new(open) }
+        Self { program: program.into(), code: LazyLock::new(open), threads: 1 }
+    }
+
+    /// Lets each job compile, and evaluate a language model, on all cores.
+    pub fn on_all_cores(self) -> Self {
+        Self { threads: cores().min(DecoderResources::THREADS_MAX), ..self }
     }
 
     /// Returns the result of each run, with the memory if it was requested.
     pub(super) fn run(&self, job: &EngineJob) -> Vec<JobAnswer> {
-        let is_kept = job.engine != EngineKind::Wasmi && job.module.len() >= KEPT_BYTES_MIN;
+        self.run_series(std::slice::from_ref(job))
+    }
+
+    /// Runs jobs of one module and engine in one process. If that fails, there is only one result.
+    pub(super) fn run_series(&self, jobs: &[EngineJob]) -> Vec<JobAnswer> {
+        let Some(job) = jobs.first() else { return Vec::new() };
+        let is_long = job.module.len() >= KEPT_BYTES_MIN;
+        let threads = if is_long { self.threads } else { 1 };
+        let series = JobSeries { jobs: jobs.into(), code: None, returns_code: false, threads };
+        let is_kept = is_long && job.engine != EngineKind::Wasmi;
         let Some(files) = is_kept.then(|| self.code.as_ref()).flatten() else {
-            return child::run(&self.program, job).0;
+            return child::run(&self.program, &series).0;
         };
         let name = code_name(job);
-        let code = files.read(&name, &Tenant::OWNER).map(|code| code.bytes().into());
+        let kept = files.read(&name, &Tenant::OWNER);
+        let code = kept.as_ref().map(|code| code.bytes().into());
         let (answers, compiled) =
-            child::run(&self.program, &EngineJob { code, returns_code: true, ..job.clone() });
+            child::run(&self.program, &JobSeries { code, returns_code: true, ..series });
         if let Some(compiled) = compiled {
             files.store(&name, &compiled, &Tenant::OWNER);
         }

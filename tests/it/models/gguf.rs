@@ -1,8 +1,10 @@
 //! Models in GGUF. The tests of the workload `language` cover the format itself.
 
+use compute_host::proof::SliceProof;
 use serde_json::json;
 
 use super::{ALPHABET, INNER, TEMPLATE, WIDTH, alphabet_tensors, byte_names, chat};
+use crate::support::fixtures::forged;
 use crate::support::{TestNode, Workplace};
 
 /// Returns the files of the model that completes each prompt with the alphabet.
@@ -81,10 +83,47 @@ fn a_gguf_file_runs_with_a_proof_that_names_it() {
     here.file("other.gguf", [&file[..], &[0]].concat());
     assert_ne!(verify("other.gguf").code, 0);
 
+    // A folder without a model does not hide the stored one.
+    here.file("alphabet/notes.txt", "");
+    verify("alphabet").is_error("has no model");
     assert_eq!(here.run("compute model add alphabet.gguf").code, 0);
+    assert_eq!(here.run("infer alphabet prompt.txt --arg output=text").stdout.trim(), ALPHABET);
     assert!(verify("alphabet").stdout.starts_with("agree"));
     let response = chat(&TestNode::start_in(&here), &json!({})).json();
     assert_eq!(response["choices"][0]["message"]["content"], ALPHABET, "{response}");
+}
+
+#[test]
+fn each_completion_in_a_directory_gets_its_own_verdict() {
+    let here = Workplace::new();
+    here.file("alphabet.gguf", alphabet_files(1).remove(0));
+    // The shortest prompt runs first, so the order of the runs is not that of the files.
+    for (name, tokens) in [("a", 9), ("b", 7), ("c", 5), ("d", 3), ("e", 2)] {
+        let request = json!({ "question": "Spell.".repeat(tokens), "max_tokens": tokens });
+        here.file(format!("in/{name}.txt"), request.to_string());
+    }
+    let ran = here.run("infer alphabet.gguf in --out out --proof");
+    assert_eq!(ran.code, 0, "{ran:?}");
+    let verify = || here.run("verify out in --answer out --model alphabet.gguf");
+    let ran = verify();
+    assert!(ran.code == 0 && ran.stdout.matches(": agree").count() == 5, "{ran:?}");
+
+    let proof = SliceProof::read(&std::fs::read(here.path("out/a.txt.proof")).unwrap()).unwrap();
+    here.file("out/a.txt.proof", forged(proof.job().clone(), b"false").to_bytes());
+    here.file("out/a.txt", "false");
+    here.file("out/b.txt", "changed");
+    std::fs::remove_file(here.path("out/c.txt")).unwrap();
+    let ran = verify();
+    let verdicts = [
+        "a.txt.proof: disagree: the model generates another completion",
+        "b.txt.proof: disagree: `out/b.txt` beside the proof",
+        "c.txt.proof: unverifiable: its completion is not found",
+        "d.txt.proof: agree",
+        "e.txt.proof: agree",
+    ];
+    assert!(ran.code == 1 && verdicts.iter().all(|it| ran.stdout.contains(it)), "{ran:?}");
+    let ran = here.run("verify out/b.txt.proof in/b.txt --answer out/b.txt --model alphabet.gguf");
+    assert_eq!(ran.code, 1, "{ran:?}");
 }
 
 #[test]

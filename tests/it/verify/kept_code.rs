@@ -1,7 +1,7 @@
 //! Code that a verifier keeps: the next run of a module starts without a compilation.
 
 use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::Path;
 
 use compute_host::digest::{Digest, MacKey};
@@ -75,6 +75,35 @@ fn no_code_is_kept_under_a_secret_that_others_can_read() {
     allow(0o600);
     verify();
     assert_eq!(kept(&kept_in).len(), 1);
+}
+
+#[test]
+fn a_long_module_is_metered_once_for_each_gate() {
+    let here = Workplace::new();
+    let directory = here.path("node-data/cache/verifier");
+    let data = "a".repeat(1 << 20);
+    let text = format!(
+        r#"(module (memory (export "memory") 16) (data (i32.const 0) "{data}")
+             (func (export "run") (result i32) (i32.const 0)))"#
+    );
+    here.file("long.wasm", wat::parse_str(text).unwrap());
+    // An interpreter keeps no code.
+    let verify = || here.run("verify long.wasm --module long.wasm --engines wasmi --runs 1");
+    let kept_file = || {
+        let ran = verify();
+        assert_eq!(ran.code, 0, "{ran:?}");
+        let [name] = kept(&directory)[..] else { panic!("one file is kept") };
+        let path = directory.join(format!("{name}.code"));
+        (path.metadata().unwrap().ino(), path)
+    };
+    let first = kept_file();
+    assert_eq!(kept_file(), first);
+    fs::write(&first.1, &guest(1).module).unwrap();
+    assert_ne!(kept_file(), first, "a changed file is replaced");
+
+    here.file("node-data/config.toml", "[gate]\ndata_bytes = 1000000");
+    let ran = verify();
+    assert!(ran.code == 2 && ran.stderr.contains("is refused"), "{ran:?}");
 }
 
 #[test]
