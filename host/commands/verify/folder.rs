@@ -112,7 +112,7 @@ fn check_answers(
 /// Files by their content. Only those with the length of a wanted one are hashed.
 struct FileIndex<'a> {
     directory: &'a Path,
-    /// What the files are to a proof.
+    /// The name of such a file in messages.
     role: &'static str,
     unread: HashMap<u64, Vec<PathBuf>>,
     hashed: HashMap<Digest, PathBuf>,
