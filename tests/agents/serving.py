@@ -24,6 +24,8 @@ from compute_node import sessions
 
 def over_http(url: str, token: str, **headers: str) -> Client:
     http = create_mcp_http_client({"Authorization": f"Bearer {token}", **headers})
+    # On a slow machine, the first call can exceed the default of five minutes.
+    http.timeout = 900
     return Client(streamable_http_client(f"{url}/mcp?tool=adder", http_client=http))
 
 
