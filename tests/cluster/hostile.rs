@@ -179,12 +179,18 @@ async fn an_owner_cannot_crowd_out_the_reports_of_others() {
             let answer = node.post(path, &noise(number, 100)).json();
             assert_eq!(answer["signer"], anna.public_key());
         }
+        // They must outlive the flood.
+        (node, anna)
     });
+    let bystander = FakeMember::join(&server, "anna").await;
     while !honest.is_finished() {
-        for _ in 0..1_000 {
+        // More reports than may wait for one owner.
+        for _ in 0..5_000 {
             mallory.tell(&batch, ask.clone()).await;
         }
         mallory.client.flush().await.unwrap();
+        // The reply paces the flood, which would else saturate the link that all owners share.
+        bystander.report(&batch, ask.clone()).await;
     }
     honest.await.unwrap();
 }
