@@ -313,7 +313,7 @@ impl Modules {
         let files = self.code.as_ref()?;
         // A node copies the code once, so that nothing in the cache can disturb it later.
         if let Some(workers) = &self.workers
-            && self.recompiler.as_ref().is_some_and(Recompiler::keeps_code)
+            && self.recompiler.as_ref().is_some_and(Recompiler::is_for_command)
             && let Some((file, stamp)) = files.map(&name, tenant)
         {
             let code = CodeFile::in_place(file, stamp, tier);
@@ -349,14 +349,11 @@ impl Modules {
         result
     }
 
-    /// Returns the file name of native code, if code of this tier is kept.
+    /// Returns the file name of native code, if this store has a compiler of this tier.
     fn file_name(&self, digest: &Digest, tier: CodeTier) -> Option<Digest> {
-        let settings = match (tier, &self.recompiler) {
-            (CodeTier::Optimised, _) => self.sandbox.settings_digest(),
-            (CodeTier::Baseline, Some(recompiler)) if recompiler.keeps_code() => {
-                recompiler.baseline.settings_digest()
-            }
-            (CodeTier::Baseline, _) => return None,
+        let settings = match tier {
+            CodeTier::Optimised => self.sandbox.settings_digest(),
+            CodeTier::Baseline => self.recompiler.as_ref()?.baseline.settings_digest(),
         };
         Some(code_name(digest, &settings, &self.gate))
     }

@@ -37,9 +37,9 @@ pub enum Recompile {
     /// idle. If no core is idle, it begins once more when baseline code has cost as much, and then
     /// takes its part of the busy ones.
     WhenIdle,
-    /// A command often ends after a few runs. It keeps baseline code in a file for the next
-    /// command. When that code has cost as much, in all commands together, another process compiles
-    /// the module again. For a built-in module, that process starts at the first run.
+    /// A command often ends after a few runs. When baseline code has cost as much, in all commands
+    /// together, another process compiles the module again. For a built-in module, that process
+    /// starts at the first run.
     ForLater(LaterCompiler),
 }
 
@@ -65,8 +65,8 @@ impl Recompiler {
         }
     }
 
-    /// Returns whether the code of the baseline compiler is kept in files.
-    pub const fn keeps_code(&self) -> bool {
+    /// Returns whether this process is a command, and no node that serves for long.
+    pub const fn is_for_command(&self) -> bool {
         matches!(self.reason, Recompile::ForLater(_))
     }
 }
@@ -86,7 +86,7 @@ impl BaselineRun {
     pub fn count(&self, gas: u64) {
         let more = gas.saturating_sub(self.counted.fetch_max(gas, Ordering::Relaxed));
         let Some(recompiler) = &self.modules.recompiler else { return };
-        let name = self.modules.file_name(&self.workload.digest(), CodeTier::Baseline);
+        let name = self.modules.cost_name(&self.workload);
         if !self.cost.add(more, self.modules.code.as_ref().zip(name.as_ref())) {
             return;
         }
@@ -206,6 +206,12 @@ impl Modules {
         Some(run)
     }
 
+    /// Returns the name under which commands add up the cost of baseline code.
+    fn cost_name(&self, workload: &Workload) -> Option<Digest> {
+        self.recompiler.as_ref().filter(|recompiler| recompiler.is_for_command())?;
+        self.file_name(&workload.digest(), CodeTier::Baseline)
+    }
+
     fn cost_of(&self, workload: &Workload) -> BaselineCost {
         let bytes = match workload.module() {
             WorkloadGuest::Admitted(module) => module.wasm().len() as u64,
@@ -214,7 +220,7 @@ impl Modules {
                 self.store().and_then(|stored| stored.bytes_of(&digest)).unwrap_or(u64::MAX)
             }
         };
-        let name = self.file_name(&workload.digest(), CodeTier::Baseline);
+        let name = self.cost_name(workload);
         let gas = self.code.as_ref().zip(name).map_or(0, |(files, name)| files.cost(&name));
         BaselineCost::new(bytes, gas)
     }

@@ -7,7 +7,7 @@ use std::process::Stdio;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::support::fixtures::{COPY, long};
+use crate::support::fixtures::{COPY, long, returning};
 use crate::support::{Ran, TestNode, Workplace, wait_for, wait_until};
 
 const BASELINE: &str = "wasmtime 48 winch";
@@ -40,6 +40,27 @@ fn a_new_module_runs_on_two_compilers_with_one_result() {
     // The next start finds the optimised code.
     let node = node.restart();
     assert_eq!(run(&node, 1_000_000)["observed"]["engine"], OPTIMISED);
+}
+
+#[test]
+fn a_node_finds_the_baseline_code_of_commands_and_of_its_last_start() {
+    const COMPILED: &str = r#"node_compilations_total{result="compiled"}"#;
+    let here = Workplace::new();
+    here.file("copy.wasm", long_copy());
+    here.run("module add copy.wasm").output();
+    // Only a run starts the optimising compiler.
+    let compilations = |node: &TestNode| {
+        for (name, module) in [("copy", long_copy()), ("other", long(&returning(1)))] {
+            let added = node.post(&format!("/v1/modules?name={name}"), &module);
+            assert!(added.status() < 300, "{}", added.text());
+        }
+        node.series(&[], COMPILED).unwrap_or_default()
+    };
+    let node = TestNode::start_in(&here);
+    assert_eq!(compilations(&node), 1.0);
+    let node = node.restart();
+    assert_eq!(compilations(&node), 0.0);
+    assert_eq!(run(&node, 0)["observed"]["engine"], BASELINE);
 }
 
 #[test]
