@@ -61,7 +61,7 @@ pub struct VerifyArgs {
     /// The completion of a language model. It is verified in one forward pass over prompt and
     /// completion, which is faster than generating it again. For a directory of proofs, such as the
     /// turns of a conversation: the directory of their completions
-    #[arg(long, value_name = "FILE", conflicts_with = "engines")]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["engines", "python"])]
     answer: Option<PathBuf>,
     /// The engines: all, or some of cranelift, winch, pulley and wasmi, separated by commas; and
     /// for a proof also v8, that of Node.js [default: all for a slice; for a proof

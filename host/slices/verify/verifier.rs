@@ -16,7 +16,7 @@ use crate::sandbox::{DecoderResources, EngineKind};
 /// compiles in a tenth of a second.
 const KEPT_BYTES_MIN: usize = 64 << 10;
 
-/// Runs jobs on each engine, in a confined process for each job.
+/// Runs jobs on each engine, in confined processes.
 pub struct Verifier {
     program: PathBuf,
     code: LazyLock<Option<CompiledCode>, CodeOpener>,

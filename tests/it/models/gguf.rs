@@ -107,6 +107,8 @@ fn each_completion_in_a_directory_gets_its_own_verdict() {
     let verify = || here.run("verify out in --answer out --model alphabet.gguf");
     let ran = verify();
     assert!(ran.code == 0 && ran.stdout.matches(": agree").count() == 5, "{ran:?}");
+    let ran = here.run("verify out in --answer out --model alphabet.gguf --python a.py");
+    assert!(ran.code == 2 && ran.stderr.contains("--python"), "{ran:?}");
 
     let proof = SliceProof::read(&std::fs::read(here.path("out/a.txt.proof")).unwrap()).unwrap();
     here.file("out/a.txt.proof", forged(proof.job().clone(), b"false").to_bytes());
