@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, ensure};
 use tempfile::NamedTempFile;
 
-use crate::step::{FILES_BYTES_MAX, FILES_MAX, FileDigests, STEP_VERSION, StepHead};
+use crate::step::{FileDigests, StepHead};
 use compute_base::digest::Digest;
 use compute_base::private_file;
 use compute_base::storage::if_exists;
@@ -47,9 +47,11 @@ impl Journal {
 
     pub(crate) fn create(session: &Path) -> anyhow::Result<Self> {
         let directory = session.join(DIRECTORY);
+        fs::create_dir_all(session)?;
         for directory in [&directory, &directory.join("files")] {
             ensure!(!directory.is_symlink(), "`{}` is a link; remove it", directory.display());
-            fs::create_dir_all(directory)?;
+            // It has copies of files that only the user may read.
+            private_file::make_directory(directory)?;
         }
         Ok(Self { directory })
     }
@@ -76,17 +78,14 @@ impl Journal {
         self.directory.join(format!("{number:06}.{extension}"))
     }
 
-    pub(crate) fn proof(&self, number: u64) -> anyhow::Result<SliceProof> {
+    pub fn proof(&self, number: u64) -> anyhow::Result<SliceProof> {
         Ok(SliceProof::read(&self.read_part(number, "proof")?)?)
     }
 
     pub fn step(&self, number: u64) -> anyhow::Result<RecordedStep> {
         let proof = self.proof(number)?;
         let line = self.read_part(number, "json")?;
-        let head: StepHead = serde_json::from_slice(&line).context("its head is damaged")?;
-        ensure!(head.version == STEP_VERSION, "it is of version {}; update the node", head.version);
-        let bytes = head.files.iter().fold(0_u64, |sum, file| sum.saturating_add(file.bytes));
-        ensure!(head.files.len() <= FILES_MAX && bytes <= FILES_BYTES_MAX, "it has too many files");
+        let head = StepHead::read(&line)?;
         let mut slice = NamedTempFile::new()?;
         slice.write_all(&line)?;
         for file in &head.files {

@@ -50,6 +50,13 @@ impl StoredRuntime {
     pub fn step_args(&self) -> Vec<u8> {
         self.args.join("\0").into_bytes()
     }
+
+    /// Returns whether a job has the module, the root tree and the arguments of a step.
+    pub fn is_of_step(&self, job: &Job) -> bool {
+        job.module == self.module
+            && job.assets == [self.root]
+            && job.args == Digest::of(&self.step_args())
+    }
 }
 
 pub struct Runtimes {

@@ -42,6 +42,22 @@ pub struct StepFile {
 }
 
 impl StepHead {
+    /// Parses a stranger's head. It must give a driver exactly the files that it lists.
+    pub fn read(line: &[u8]) -> anyhow::Result<Self> {
+        let text = line.strip_suffix(b"\n").filter(|text| !text.contains(&b'\n'));
+        let text = text.context("its head is not one line")?;
+        let head: Self = serde_json::from_slice(text).context("its head is damaged")?;
+        ensure!(head.version == STEP_VERSION, "it is of version {}; update the node", head.version);
+        let bytes = head.files.iter().fold(0_u64, |sum, file| sum.saturating_add(file.bytes));
+        ensure!(head.files.len() <= FILES_MAX && bytes <= FILES_BYTES_MAX, "it has too many files");
+        ensure!(head.digests().len() == head.files.len(), "its head lists a path twice");
+        for StepFile { path, bytes, .. } in &head.files {
+            ensure!(is_visible_path(path), "its path `{path}` is invalid");
+            ensure!(*bytes == 0 || !path.ends_with('/'), "its directory `{path}` has bytes");
+        }
+        Ok(head)
+    }
+
     pub fn line(&self) -> serde_json::Result<Vec<u8>> {
         let mut line = serde_json::to_vec(self)?;
         line.push(b'\n');
@@ -112,5 +128,41 @@ impl<'a> StepOutput<'a> {
         }
         let kept = self.files.iter().filter(|(path, _)| is_visible_path(path));
         files.extend(kept.map(|(path, content)| (path.clone(), Digest::of(content))));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn line(files: &[(&str, u64)]) -> Vec<u8> {
+        let blake3 = Digest::of(b"");
+        let files =
+            files.iter().map(|&(path, bytes)| StepFile { path: path.into(), bytes, blake3 });
+        let head = StepHead {
+            version: STEP_VERSION,
+            previous: None,
+            time_unix_ms: 0,
+            code: "1\n2".into(),
+            files: files.collect(),
+        };
+        head.line().unwrap()
+    }
+
+    #[test]
+    fn a_head_cannot_give_a_file_other_bytes() {
+        let honest = line(&[("a/", 0), ("a/b", 4)]);
+        assert_eq!(StepHead::read(&honest).unwrap().files.len(), 2);
+        for (forged, reason) in [
+            ([&honest[..], b"\n"].concat(), "not one line"),
+            (honest.trim_ascii_end().to_vec(), "not one line"),
+            (line(&[("a/", 4), ("b", 4)]), "has bytes"),
+            (line(&[("b", 4), ("b", 4)]), "twice"),
+            (line(&[("b", 4), ("./b", 4)]), "is invalid"),
+            (line(&[("b", u64::MAX), ("c", 1)]), "too many"),
+        ] {
+            let error = StepHead::read(&forged).err().expect(reason).to_string();
+            assert!(error.contains(reason), "{error}");
+        }
     }
 }

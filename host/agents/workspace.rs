@@ -190,7 +190,7 @@ impl Workspace {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::symlink;
+    use std::os::unix::fs::{MetadataExt as _, symlink};
 
     use super::*;
 
@@ -202,6 +202,7 @@ mod tests {
         fs::create_dir(&outside).unwrap();
         fs::write(outside.join("secret"), "secret").unwrap();
         let workspace = Workspace::open(&work).unwrap();
+        assert_eq!(work.join(".session").metadata().unwrap().mode() & 0o077, 0);
         symlink(&outside, work.join("directory")).unwrap();
         symlink(outside.join("secret"), work.join("file")).unwrap();
         fs::write(work.join("mine"), "former").unwrap();

@@ -22,6 +22,8 @@ from .run import Result, run_slice
 from .sources import FileName, Source, opener
 
 IMAGES = (".png", ".jpg", ".jpeg")
+FILES_MAX = 10_000
+FILES_BYTES_MAX = 200 << 20
 
 
 @dataclass(frozen=True)
@@ -67,6 +69,9 @@ class Session:
         if hidden := [path for path in self.files if not is_visible(path)]:
             raise ValueError(f"`{hidden[0]}` must be a relative path without hidden names")
         files = sorted({**directories_of(self.files), **self.files}.items())
+        if len(files) > FILES_MAX or sum(len(data) for _, data in files) > FILES_BYTES_MAX:
+            limit = f"{FILES_MAX} files with {FILES_BYTES_MAX >> 20} MiB"
+            raise ValueError(f"a session holds {limit}; remove some from `files`")
         listed: list[dict[str, Any]] = [
             {"path": path, "bytes": len(data), "blake3": digest(data).hex()} for path, data in files
         ]

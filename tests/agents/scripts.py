@@ -9,6 +9,7 @@ from harness import ROOT, Node
 
 def check(node: Node) -> None:
     without_input(node)
+    output_as_input(node)
     other_machine(node)
     split_and_reduce(node)
     print("passed: scripts", flush=True)
@@ -35,6 +36,12 @@ def without_input(node: Node) -> None:
     (node.work / "wrong.py").write_text("def f():\n    1 / 0\nf()")
     failed = node.run("run", "--python", "wrong.py", "--arg", "x")
     assert failed.returncode == 1 and "1 / 0" in failed.stderr and "node_driver" not in failed.stderr, failed
+
+
+def output_as_input(node: Node) -> None:
+    (node.work / "next.py").write_text("import pandas\nprint(open('stdout.txt').read().split()[1])")
+    node.output("run", "--python", "next.py", "report/sales.csv.output/stdout.txt", "--out", "out")
+    assert (node.work / "out/stdout.txt.output/stdout.txt").read_text() == "North\n"
 
 
 def other_machine(node: Node) -> None:

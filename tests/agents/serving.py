@@ -9,7 +9,7 @@ import tarfile
 from contextlib import chdir
 from dataclasses import replace
 from decimal import Decimal
-from unittest import mock
+from unittest import TestCase, mock
 
 import httpx
 from harness import ROOT, Node
@@ -24,8 +24,6 @@ from compute_node import sessions
 
 def over_http(url: str, token: str, **headers: str) -> Client:
     http = create_mcp_http_client({"Authorization": f"Bearer {token}", **headers})
-    # On a slow machine, the first call can exceed the default of five minutes.
-    http.timeout = 900
     return Client(streamable_http_client(f"{url}/mcp?tool=adder", http_client=http))
 
 
@@ -60,6 +58,8 @@ def python_client(node: Node, url: str, buyer: str) -> None:
     with mock.patch.object(sessions, "run_slice", lambda *it: responses.append(run_slice(*it)) or responses[-1]):
         result = client.run_python("import matplotlib.pyplot as p; p.plot([1]); open('d/b', 'w')", {"d/a": b""})
     assert len(result.images) == 1 and list(result.files) == ["d/b"] and result.cost == Decimal(1), result
+    with TestCase().assertRaisesRegex(ValueError, "a session holds"):
+        client.run_python("1", {str(number): b"" for number in range(10_001)})
     # A node replays another call's response, or changes the output.
     for lie in lambda *_: responses[0], lambda *it: replace(run_slice(*it), _content=responses[0].output):
         with mock.patch.object(sessions, "run_slice", lie):

@@ -37,10 +37,6 @@ async def calls(node: Node, client: Client) -> None:
     assert (await client.call_tool("add", {"a": 2, "b": 40})).content[0].text.strip() == "42"
     assert (await client.call_tool("add", {"a": "two"})).is_error
 
-    plot = "import matplotlib.pyplot as plt; plt.plot([1, 2]); "
-    assert (await run(client, plot + "plt.show(); plt.figure()"))[1] == 2
-    text, images = await run(client, plot + "plt.savefig('line.png'); plt.show()")
-    assert images == 1 and "new file `line.png`" in text, text
     text, _ = await run(client, "x = 1\nlog = open('log', 'w'); log.write('a')\nx / 0", fails=True)
     assert "line 3" in text and "x / 0" in text and "node_driver" not in text, text
     assert (await run(client, "open('log').read(), 'x' in globals()"))[0].startswith("('a', False)")
@@ -50,6 +46,32 @@ async def calls(node: Node, client: Client) -> None:
     assert abs(float(second[0]) - time.time()) < 60
     text, _ = await run(client, "print('x' * 100_000, 'end')")
     assert len(text) < 20_000 and "bytes are cut" in text and "end" in text
+
+
+async def figures(node: Node, client: Client) -> None:
+    plot = "import matplotlib.pyplot as plt; plt.plot([1, 2]); "
+    for code, images in [
+        ("plt.show(); plt.figure()", 2),
+        ("plt.savefig('before.png'); plt.savefig('line.svg'); plt.show()", 1),
+        ("plt.show(); plt.savefig('after.png')", 2),
+        ("plt.savefig('first.png'); plt.plot([2, 1])", 2),
+        ("plt.gcf().show(); plt.show(block=False); assert plt.gca().lines", 1),
+        ("raise SystemExit", 1),
+    ]:
+        assert (await run(client, plot + code))[1] == images, code
+    assert (node.work / "work/after.png").read_bytes() == (node.work / "work/before.png").read_bytes()
+
+
+async def idioms(client: Client) -> None:
+    for code in [
+        "sys.stdout = io.StringIO(); sys.stdout = sys.__stdout__; print(42)",
+        "sys.stdout = sys.stderr = io.TextIOWrapper(sys.stdout.buffer); print(42)",
+        "class Late:\n def __del__(self): sys.stdout.write('42')\nlate = Late()",
+    ]:
+        assert (await run(client, f"import io, sys\n{code}"))[0].startswith("42"), code
+    text, _ = await run(client, "open('large', 'w').truncate(201 << 20)", fails=True)
+    assert "a session holds" in text, text
+    assert "new file `small`" in (await run(client, "open('small', 'w')"))[0]
 
 
 async def limits(node: Node, client: Client) -> None:
@@ -91,8 +113,12 @@ async def cancelled_call(node: Node) -> None:
 
 
 def changed_sessions(node: Node) -> None:
+    (node.work / "short/b").write_text("later")
+    (node.work / "short/a").unlink()
     verdict = json.loads(node.output("verify", "short", "--json"))
-    assert verdict["steps"] == 3 and verdict["from_outside"] == [{"step": 2, "path": "b"}], verdict
+    changes = [(change["step"], change["path"]) for change in verdict["from_outside"]]
+    assert verdict["steps"] == 3 and changes == [(2, "b"), (None, "a"), (None, "b")], verdict
+    assert "outside: `a` (after the last step), `b` (step 2)" in node.output("verify", "short", "--sample", "1")
 
     def replace(path: Path, old: bytes, new: bytes) -> None:
         path.write_bytes(path.read_bytes().replace(old, new))
@@ -106,12 +132,22 @@ def changed_sessions(node: Node) -> None:
             file.replace(file.with_stem("000002"))
         (journal / "last").write_text("2")
 
+    def run_another_program(journal: Path) -> None:
+        node.output("run", "--workload", "transcode", journal / "000001.json", "--out", "other")
+        shutil.copy(node.work / "other/000001.json.proof", journal / "000001.proof")
+
+    def link_a_result(journal: Path) -> None:
+        (journal.parent / "c").unlink()
+        (journal.parent / "c").symlink_to("a")
+
     for change, reason in [
+        (run_another_program, "step 1: its proof is of another kind of job"),
         (lambda journal: replace(journal / "000001.json", b"'1'", b"'7'"), "step 1: its code"),
         (lambda journal: replace(journal / "000002.output", b"12\0", b"13\0"), "step 2: its output"),
         (lambda journal: [file.write_text("9") for file in journal.glob("files/*")], "step 2: its `a`"),
         (lambda journal: remove(journal, 2), "step 2: cannot read"),
         (lambda journal: remove(journal, 3), "step 3: cannot read"),
+        (link_a_result, "c` is not what the session has computed"),
         (close_the_gap, "step 2: it does not follow"),
         (lambda journal: (journal.parent / "c").write_text("13"), "c` is not what the session has computed"),
     ]:
@@ -121,11 +157,22 @@ def changed_sessions(node: Node) -> None:
         assert ran.returncode == 1 and reason in ran.stdout, (reason, ran)
 
 
+def other_driver(node: Node) -> None:
+    """The node has kept the arguments of the steps, but they are those of no stored runtime."""
+    record = node.data / "state/runtimes/python-data.json"
+    stored = record.read_text()
+    record.write_text(json.dumps(json.loads(stored) | {"args": ["/other.py"]}))
+    assert node.run("verify", "short").stdout.startswith("unverifiable: step 1: its runtime is not stored")
+    record.write_text(stored)
+
+
 async def check_all(node: Node, npm: Path) -> None:
     node.output("module", "add", HERE / "add.wat", "--name", "adder")
     # The first server starts the node, which the others use too.
     async with connect(node, "--dir", "work", "--tool", "adder") as client:
         await calls(node, client)
+        await figures(node, client)
+        await idioms(client)
         async with connect(node, "--dir", "limits", "--gas", "12G", "--memory", "512MiB") as limited:
             await limits(node, limited)
             await files(node, limited)
@@ -137,4 +184,5 @@ async def check_all(node: Node, npm: Path) -> None:
 def check(node: Node, npm: Path) -> None:
     asyncio.run(check_all(node, npm))
     changed_sessions(node)
+    other_driver(node)
     print("passed: sessions", flush=True)

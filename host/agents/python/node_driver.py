@@ -19,11 +19,16 @@ from collections.abc import Iterator
 from typing import Any
 
 SCRIPT = "/assets/__main__"
+LATE_STDOUT = "/.stdout"
 PIECE_BYTES = 1 << 20
+# The host runs no step on more.
+FILES_MAX = 10_000
+FILES_BYTES_MAX = 200 << 20
 
 # Where `plt.show()` saves figures, with a place for the number; nowhere if files are no output.
 figure_path = ""
 figure_count = 0
+last_closed: Any = None
 
 
 class Tee(io.RawIOBase):
@@ -43,9 +48,11 @@ class Tee(io.RawIOBase):
         return os.write(self.file, data)
 
 
-def tee(path: str) -> io.TextIOWrapper:
+def tee(path: str, *streams: str) -> None:
     buffer = io.BufferedWriter(Tee(path))
-    return io.TextIOWrapper(buffer, "utf-8", "backslashreplace", line_buffering=True)
+    text = io.TextIOWrapper(buffer, "utf-8", "backslashreplace", line_buffering=True)
+    for name in streams:
+        vars(sys)[name] = vars(sys)[f"__{name}__"] = text
 
 
 def track_figures() -> None:
@@ -55,32 +62,53 @@ def track_figures() -> None:
 
     @functools.wraps(savefig)
     def saving(figure: Any, fname: Any, **options: Any) -> None:  # noqa: ANN401
+        is_kept = is_saved(figure)
         savefig(figure, fname, **options)
         if isinstance(fname, (str, os.PathLike)):
             path = os.path.abspath(fname).lower()
-            figure.is_saved = path.startswith(("/out/", "/work/")) and path.endswith((".png", ".jpg", ".jpeg"))
+            is_kept |= path.startswith(("/out/", "/work/")) and path.endswith((".png", ".jpg", ".jpeg"))
+        figure.was_saved = is_kept
+        figure.stale = False
 
-    def show(*_: object, **__: object) -> None:
-        show_figures()
+    @functools.wraps(plt.savefig)
+    def save_current(*args: object, **options: object) -> None:
+        # After `show()`, the current figure would be a new, blank one.
+        figure = last_closed if last_closed and not plt.get_fignums() else plt.gcf()
+        figure.savefig(*args, **options)
 
     plt.Figure.savefig = saving
-    plt.Figure.show = plt.show = show
+    plt.savefig = save_current
+    plt.Figure.show = lambda figure, warn=True: show_figure(figure)
+    plt.show = lambda *_, block=None, **__: show_figures(close=block is not False)
 
 
-def show_figures() -> None:
+def is_saved(figure: Any) -> bool:  # noqa: ANN401
+    return getattr(figure, "was_saved", False) and not figure.stale
+
+
+def show_figure(figure: Any) -> None:  # noqa: ANN401
     global figure_count
-    plt = sys.modules.get("matplotlib.pyplot")
-    if plt is None:
+    if is_saved(figure):
         return
+    if figure_path:
+        figure_count += 1
+        figure.savefig(figure_path.format(figure_count), bbox_inches="tight")
+    else:
+        print("a figure is not kept, because the output is not a tree", file=sys.stderr)
+
+
+def show_figures(close: bool = True) -> None:
+    global last_closed
+    plt = sys.modules.get("matplotlib.pyplot")
+    if plt is None or not plt.get_fignums():
+        return
+    current = plt.gcf()
     for figure in map(plt.figure, plt.get_fignums()):
-        if getattr(figure, "is_saved", False):
-            pass
-        elif figure_path:
-            figure_count += 1
-            figure.savefig(figure_path.format(figure_count), bbox_inches="tight")
-        else:
-            print("a figure is not kept, because the output is not a tree", file=sys.stderr)
-        plt.close(figure)
+        show_figure(figure)
+    plt.figure(current)
+    if close:
+        last_closed = current
+        plt.close("all")
 
 
 def execute(source: str | bytes, name: str, is_step: bool) -> int:
@@ -92,23 +120,31 @@ def execute(source: str | bytes, name: str, is_step: bool) -> int:
     if "numpy.random" in sys.modules:
         sys.modules["numpy.random"].seed()
     try:
-        tree = ast.parse(source, name)
-        last = tree.body.pop() if is_step and tree.body and isinstance(tree.body[-1], ast.Expr) else None
-        exec(compile(tree, name, "exec"), vars(main))
-        if last:
-            exec(compile(ast.Interactive([last]), name, "single"), vars(main))
+        code = evaluate(ast.parse(source, name), name, is_step)
         if is_step:
             show_figures()
-    except SystemExit as end:
-        if end.code and (is_step or not isinstance(end.code, int)):
-            print(f"SystemExit: {end.code}", file=sys.stderr)
-        return end.code if isinstance(end.code, int) else int(end.code is not None)
+        return code
     except BaseException as error:
         report(error, name)
         return 1
     finally:
         atexit._run_exitfuncs()
-        vars(main).clear()
+        # The newest name goes first, so that a `__del__` still has the imports.
+        while vars(main):
+            vars(main).popitem()
+
+
+def evaluate(tree: ast.Module, name: str, is_step: bool) -> int:
+    names = vars(sys.modules["__main__"])
+    last = tree.body.pop() if is_step and tree.body and isinstance(tree.body[-1], ast.Expr) else None
+    try:
+        exec(compile(tree, name, "exec"), names)
+        if last:
+            exec(compile(ast.Interactive([last]), name, "single"), names)
+    except SystemExit as end:
+        if end.code and (is_step or not isinstance(end.code, int)):
+            print(f"SystemExit: {end.code}", file=sys.stderr)
+        return end.code if isinstance(end.code, int) else int(end.code is not None)
     return 0
 
 
@@ -142,13 +178,16 @@ def run_script() -> int:
     for name in os.listdir("/in"):
         os.symlink(f"../in/{name}", name)
     if sys.argv.pop(1) == "tree":
-        sys.stdout = tee("/out/stdout.txt")
+        # An input with this name keeps it until the end.
+        tee(LATE_STDOUT if os.path.islink("stdout.txt") else "stdout.txt", "stdout")
         figure_path = "/out/figure-{}.png"
     sys.path.insert(0, "/assets")
     sys.argv[0] = SCRIPT
     with open(SCRIPT, "rb") as script:
         code = execute(script.read(), SCRIPT, is_step=False)
     flush_files()
+    if os.path.exists(LATE_STDOUT):
+        os.replace(LATE_STDOUT, "/out/stdout.txt")
     return code
 
 
@@ -163,13 +202,18 @@ def run_step() -> int:
     os.mkdir("/out/figures")
     figure_path = "/out/figures/{:04}.png"
     sys.stdin = io.StringIO()
-    sys.stdout = sys.stderr = tee("/out/stdout")
+    tee("/out/stdout", "stdout", "stderr")
     sys.path.insert(0, "/work")
     linecache.cache["<code>"] = (0, None, head["code"].splitlines(keepends=True), "<code>")
     code = execute(head["code"], "<code>", is_step=True)
     flush_files()
     os.chdir("/work")
     after = dict(entries(""))
+    if len(after) > FILES_MAX or sum(map(os.path.getsize, after)) > FILES_BYTES_MAX:
+        limit = f"{FILES_MAX} files with {FILES_BYTES_MAX >> 20} MiB"
+        print(f"No file was changed, because a session holds {limit}; write less, or remove some.", file=sys.__stdout__)
+        after = before
+        code = 1
     for path, version in after.items():
         if before.get(path) != version:
             os.makedirs(os.path.dirname(f"/out/files/{path}"), exist_ok=True)

@@ -10,8 +10,9 @@ use serde_json::json;
 use super::recheck::{claimed_guest, rerun};
 use super::{BAR, ProofChecker, ShownVerdict, status_of};
 use crate::proof;
-use compute_agents::{FileDigests, Journal, RecordedStep, StepOutput};
+use compute_agents::{FileDigests, Journal, RecordedStep, Runtimes, StepOutput};
 use compute_base::digest::Digest;
+use compute_sandbox::{OutputSource, ROOT_TREE};
 use compute_slices::verify::Verdict;
 
 /// Most files that the verdict's line names.
@@ -24,8 +25,15 @@ struct CheckedChain {
     files: FileDigests,
     /// Files whose content is that of a step's output.
     computed: BTreeSet<String>,
-    /// Files that a step has found otherwise than the previous one left them.
-    from_outside: Vec<(u64, String)>,
+    from_outside: Vec<OutsideChange>,
+}
+
+/// A file that is not as the previous step left it.
+struct OutsideChange {
+    /// The step that has found it; none after the last one.
+    step: Option<u64>,
+    path: String,
+    was_computed: bool,
 }
 
 pub(super) fn check(
@@ -46,8 +54,7 @@ pub(super) fn check(
         Ok(()) => rerun_all(checker, journal, steps)?,
         Err(why) => Verdict::Disagree(why),
     };
-    let outside =
-        chain.from_outside.iter().map(|(step, path)| json!({ "step": step, "path": path }));
+    let outside = chain.from_outside.iter().map(|it| json!({ "step": it.step, "path": it.path }));
     let object = json!({
         "verdict": verdict.word(), "why": verdict.why(), "steps": steps, "claim": chain.last,
         "from_outside": outside.collect::<Vec<_>>(),
@@ -61,6 +68,17 @@ pub(super) fn check(
 }
 
 fn rerun_all(checker: &ProofChecker, journal: &Journal, steps: u64) -> anyhow::Result<Verdict> {
+    // Another program could ignore the code of a step, and still have a true proof.
+    let runtimes = Runtimes::in_state(&checker.session.state).list()?;
+    for number in 1..=steps {
+        let proof = journal.proof(number)?;
+        if !runtimes.iter().any(|(_, runtime)| runtime.is_of_step(proof.job())) {
+            return Ok(Verdict::Unverifiable(format!(
+                "step {number}: its runtime is not stored here; `node module get python-data` or \
+                `node runtime add` stores it"
+            )));
+        }
+    }
     let count = steps as usize;
     let chosen =
         checker.args.sample.map_or_else(|| (0..count).collect(), |size| size.choose(count));
@@ -73,8 +91,7 @@ fn rerun_all(checker: &ProofChecker, journal: &Journal, steps: u64) -> anyhow::R
             Verdict::Agree => bar.inc(1),
             Verdict::Disagree(why) => return Ok(Verdict::Disagree(of_step(why))),
             Verdict::NotComparable(why) | Verdict::Unverifiable(why) => {
-                let remedy = "the session's runtime must be stored here";
-                return Ok(Verdict::Unverifiable(format!("{}; {remedy}", of_step(why))));
+                return Ok(Verdict::Unverifiable(of_step(why)));
             }
         }
     }
@@ -87,12 +104,18 @@ impl CheckedChain {
         let RecordedStep { proof, previous, files, output, slice } = step;
         let is_input = proof::digest_at(slice.path())? == proof.job().input.blake3;
         ensure!(is_input, "its code or its list of files is not that of its proof");
+        let world = &proof.job().world;
+        ensure!(
+            world.asset_names == [ROOT_TREE] && world.output == OutputSource::Tree.to_string(),
+            "its proof is of another kind of job, which need not have run its code"
+        );
         ensure!(*previous == self.last, "it does not follow the step before it");
         ensure!(Digest::of(output) == proof.output().blake3, "its output is not that of its proof");
         let paths: BTreeSet<&String> = files.keys().chain(self.files.keys()).collect();
         for path in paths.into_iter().filter(|path| files.get(*path) != self.files.get(*path)) {
-            self.computed.remove(path);
-            self.from_outside.extend((!path.ends_with('/')).then(|| (number, path.clone())));
+            let was_computed = self.computed.remove(path);
+            let change = OutsideChange { step: Some(number), path: path.clone(), was_computed };
+            self.from_outside.extend((!path.ends_with('/')).then_some(change));
         }
         self.files.clone_from(files);
         // Without such an output, the step has changed nothing.
@@ -104,14 +127,20 @@ impl CheckedChain {
         Ok(())
     }
 
-    /// Finds a computed file that the directory has with other bytes.
-    fn compare(&self, directory: &Path) -> Result<(), String> {
-        for (path, digest) in self.files.iter().filter(|(path, _)| self.computed.contains(*path)) {
+    /// Notes the changes since the last step. Fails if something else replaces a computed file.
+    fn compare(&mut self, directory: &Path) -> Result<(), String> {
+        for (path, digest) in self.files.iter().filter(|(path, _)| !path.ends_with('/')) {
             let file = directory.join(path);
-            let is_file = file.symlink_metadata().is_ok_and(|it| it.is_file());
-            if is_file && proof::digest_at(&file).ok() != Some(*digest) {
+            let found = file.symlink_metadata();
+            let is_file = found.as_ref().is_ok_and(|it| it.is_file());
+            if is_file && proof::digest_at(&file).ok() == Some(*digest) {
+                continue;
+            }
+            let was_computed = self.computed.contains(path);
+            if was_computed && found.is_ok() {
                 return Err(format!("`{}` is not what the session has computed", file.display()));
             }
+            self.from_outside.push(OutsideChange { step: None, path: path.clone(), was_computed });
         }
         Ok(())
     }
@@ -119,7 +148,13 @@ impl CheckedChain {
     fn summary(&self, steps: u64) -> String {
         let last = self.last.map(|digest| digest.to_string()).unwrap_or_default();
         let mut text = format!("the chain is complete up to step {steps}, proof {last}");
-        let shown = self.from_outside.iter().map(|(step, path)| format!("`{path}` (step {step})"));
+        // Many inputs must not hide a changed result.
+        let mut changes: Vec<_> = self.from_outside.iter().collect();
+        changes.sort_by_key(|it| (!it.was_computed, it.step == Some(1)));
+        let shown = changes.into_iter().map(|OutsideChange { step, path, .. }| match step {
+            Some(step) => format!("`{path}` (step {step})"),
+            None => format!("`{path}` (after the last step)"),
+        });
         let shown: Vec<String> = shown.take(NAMED_MAX).collect();
         if !shown.is_empty() {
             text += &format!("; changed from outside: {}", shown.join(", "));
