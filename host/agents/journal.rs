@@ -50,7 +50,7 @@ impl Journal {
         fs::create_dir_all(session)?;
         for directory in [&directory, &directory.join("files")] {
             ensure!(!directory.is_symlink(), "`{}` is a link; remove it", directory.display());
-            // It has copies of files that only the user may read.
+            // The journal has copies of files that only the user may read.
             private_file::make_directory(directory)?;
         }
         Ok(Self { directory })

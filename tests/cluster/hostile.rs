@@ -179,7 +179,7 @@ async fn an_owner_cannot_crowd_out_the_reports_of_others() {
             let answer = node.post(path, &noise(number, 100)).json();
             assert_eq!(answer["signer"], anna.public_key());
         }
-        // They must outlive the flood.
+        // The node and its member must outlive the flood.
         (node, anna)
     });
     let bystander = FakeMember::join(&server, "anna").await;

@@ -43,7 +43,7 @@ fn a_new_module_runs_on_two_compilers_with_one_result() {
 }
 
 #[test]
-fn a_node_finds_the_baseline_code_of_commands_and_of_its_last_start() {
+fn a_node_finds_cached_baseline_code() {
     const COMPILED: &str = r#"node_compilations_total{result="compiled"}"#;
     let here = Workplace::new();
     here.file("copy.wasm", long_copy());
