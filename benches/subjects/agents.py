@@ -1,7 +1,7 @@
 """`run_python` over MCP with `python-data`, from the request to its result, with optimised code. The
-peer is a new process of native Python, with the versions of `.ci/packages.txt` and its bytecode cached.
-The `groupby` includes the copy of the file into the sandbox. Memory is the proportional set size of the
-node, its workers and each `node mcp`, after one call in each session.
+peer is a new process of native Python, with the versions of `.ci/packages.txt` and its bytecode
+cached. The `groupby` includes the copy of the file into the sandbox. Memory is the proportional set
+size of the node, its workers and each `node mcp`, after one call in each session.
 """
 
 import json
@@ -58,7 +58,10 @@ def session(node: Node, directory: Path) -> Iterator[McpClient]:
 
 def memory_mb(parent: int | str = "self") -> float:
     def of(pid: int) -> float:
-        return int(Path(f"/proc/{pid}/smaps_rollup").read_text().split("Pss:")[1].split()[0]) / 1e3
+        try:
+            return int(Path(f"/proc/{pid}/smaps_rollup").read_text().split("Pss:")[1].split()[0]) / 1e3
+        except ProcessLookupError:
+            return 0  # A process that has ended has no memory.
 
     return sum(of(pid) + memory_mb(pid) for pid in children(parent))
 
