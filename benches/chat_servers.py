@@ -137,7 +137,8 @@ def llama_name(bench: Bench, log: str) -> str:
     if (unused := unused_simd(info[0])) and not bench.is_quick:
         sys.exit(f"llama-server does not use this CPU's {', '.join(unused)}; build it with -DGGML_NATIVE=ON")
     simd = next((name for name in SIMD if f" {name} = 1" in info[0]), "no wide SIMD")
-    return f"llama.cpp {version[1]}, {info[1]} threads, {simd}"
+    short_version = re.sub(r"build \d+, commit ", "", version[1])
+    return f"llama.cpp {short_version}, {info[1]} threads, {simd}"
 
 
 @contextmanager

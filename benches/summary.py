@@ -9,6 +9,7 @@ HEADER = "| task | time | ratio | peer |\n|---|---|---|---|"
 TASKS = [
     ("resize an 11-megapixel photo", "images", "one photo"),
     ("generate a token, 135M and 360M parameters", "language", ".* Q8_0, generated token"),
+    ("the same, a mixture of experts and 8B, random weights", "language", "(8B|MoE) .*, generated token"),
     ("run an ONNX vision model", "onnx", ".*"),
     ("run 16 compute kernels, on average", "meter", "geometric mean of 16 kernels"),
     ("run a Python component as a command", "components", ".* later run, as a command"),
