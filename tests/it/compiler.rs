@@ -128,15 +128,15 @@ fn a_command_in_a_component_in_text_form_is_compiled() {
     assert_eq!(prepared.unwrap().admitted.wasm(), &*to_binary(text.as_bytes()).unwrap());
 }
 
-/// A command lets a child compile on several threads.
+/// A command lets a child compile on a thread for each core, and each takes address space.
 #[test]
 fn the_code_does_not_depend_on_the_number_of_threads() {
-    let wasm = std::fs::read(root().join("guest-workloads/dist/sort-lines-c.wasm")).unwrap();
-    let [one, four] = [1, 4].map(|threads| {
+    let wasm = std::fs::read(root().join("workloads/dist/audio.wasm")).unwrap();
+    let [one, many] = [1, 64].map(|threads| {
         let compiler = Compiler::baseline_child(NODE).unwrap().with_threads(threads);
         compiler.prepare(&GateLimits::DEFAULT, wasm.clone()).unwrap().code
     });
-    assert!(one == four);
+    assert!(one == many);
 }
 
 #[test]

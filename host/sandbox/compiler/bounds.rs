@@ -15,9 +15,9 @@ const CPU_SECONDS_A_MIB_OF_TEXT: u64 = 1;
 /// Memory for modules of up to [`SMALL_MIB`]. Real ones need at most 405 MiB.
 const MEMORY_BYTES: u64 = 768 << 20;
 const SMALL_MIB: u64 = 4;
-/// Memory for each further MiB of code. Functions of short loops need 59 MiB, the worst ordinary
-/// code.
-const MEMORY_BYTES_A_MIB: u64 = 64 << 20;
+/// Memory for each further MiB of code. The bound is one of address space, which jemalloc keeps
+/// when memory is freed. With it, the baseline compiler needs 76 MiB for `python-data`.
+const MEMORY_BYTES_A_MIB: u64 = 96 << 20;
 /// Memory for each byte of data and custom sections, of which the child has up to six copies.
 const MEMORY_A_BYTE_OF_DATA: u64 = 8;
 /// Memory for each byte of text: 1.5 times what ordinary text takes while it is read.
@@ -67,13 +67,13 @@ mod tests {
         let (custom, code, data) = (0, 10, 11);
         assert_eq!(of(ModuleFormat::Binary, b""), (5, 768));
         assert_eq!(of(ModuleFormat::Binary, &module(code, 3)), (35, 768));
-        assert_eq!(of(ModuleFormat::Binary, &module(code, 15)), (155, 768 + 12 * 64));
+        assert_eq!(of(ModuleFormat::Binary, &module(code, 15)), (155, 768 + 12 * 96));
         assert_eq!(of(ModuleFormat::Binary, &module(data, 16)), (5, 768 + 16 * 8));
         assert_eq!(of(ModuleFormat::Binary, &module(custom, 16)), (5, 768 + 16 * 8));
         let text = vec![b'('; 16 << 20];
         assert_eq!(
             of(ModuleFormat::Text, &text),
-            (5 + 160 + 16, 768 + 12 * 64 + 16 * 8 + 16 * 32),
+            (5 + 160 + 16, 768 + 12 * 96 + 16 * 8 + 16 * 32),
             "the module itself is at most as long as the limits"
         );
     }

@@ -28,10 +28,11 @@ pub fn serve_one_module(bounds: Bounds, threads: usize, tier: CodeTier) -> io::R
     let engine = engine.map_err(io::Error::other)?;
     let rules = engine.settings_digest();
     let (mut input, mut output) = (io::stdin().lock(), io::stdout().lock());
-    let process = worker::deny_access(bounds, ProcessPurpose::Compile)?;
+    let mut process = worker::deny_access(bounds, ProcessPurpose::Compile)?;
     if threads > 1 {
         let pool = rayon::ThreadPoolBuilder::new().num_threads(threads);
         pool.build_global().map_err(io::Error::other)?;
+        process.allow_threads(threads);
     }
     let confinement = process.confine()?;
     Hello { rules, confinement }.write(&mut output)?;

@@ -122,7 +122,9 @@ pub fn serve_runs() -> io::Result<()> {
     // These threads inherit the denial, and the filters apply to all. If the system has no helper
     // threads to give, runs take longer.
     let threads = || numbers.threads.load(Ordering::Relaxed) as usize;
-    let threads = Threads::start(threads(), threads).unwrap_or_default();
+    let count = threads();
+    denied.allow_threads(count.saturating_sub(1));
+    let threads = Threads::start(count, threads).unwrap_or_default();
     with_guest_stack(|| {
         denied.allow_loading()?;
         engines.warm_up().map_err(io::Error::other)?;

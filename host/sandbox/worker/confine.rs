@@ -75,6 +75,10 @@ pub fn confine(bounds: Bounds, purpose: ProcessPurpose) -> io::Result<Confinemen
     deny_access(bounds, purpose)?.confine()
 }
 
+/// Address space of a thread: its stack, and the arena that the C library maps for it, also in a
+/// program with another allocator.
+const THREAD_BYTES: u64 = 130 << 20;
+
 /// This process, after it lost access to files and the network.
 pub struct ConfinedProcess {
     cpu_seconds: u64,
@@ -111,6 +115,11 @@ impl ConfinedProcess {
     /// Adds `bytes` to the limit on address space, for files that the process has mapped since.
     pub const fn allow_mapped(&mut self, bytes: u64) {
         self.address_space_bytes = self.address_space_bytes.saturating_add(bytes);
+    }
+
+    /// Adds the address space of `count` threads that the process has started since.
+    pub const fn allow_threads(&mut self, count: usize) {
+        self.allow_mapped(THREAD_BYTES.saturating_mul(count as u64));
     }
 
     /// Executes the second half of [`confine`], for all threads of the process: it installs the

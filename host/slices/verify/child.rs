@@ -36,9 +36,6 @@ pub const COMMAND: &str = "run-on-one-engine";
 /// an interpreter moves the memory to grow it.
 const MEMORY_BYTES: u64 = 12 << 30;
 
-/// Address space of a helper thread: its stack, and the arena that the allocator maps for it.
-const HELPER_BYTES: u64 = 130 << 20;
-
 /// Minimum gas per second of the slowest engine. The base time covers compilation. One microsecond
 /// per unit is far slower than anything measured, so that this bound cannot make a true proof
 /// unverifiable.
@@ -124,13 +121,11 @@ fn bounds(series: &JobSeries) -> Bounds {
         let memory = job.inputs.settings.limits.memory_bytes.min(Limits::MEMORY_BYTES_MAX);
         memory.saturating_add(job.output_bytes_max()).saturating_mul(2)
     };
-    // The compiler and the decoder each have their threads.
-    let helpers = 2 * series.threads as u64;
     let compile_seconds = CPU_SECONDS_A_MIB * (series.jobs[0].module.len() as u64 >> 20);
     let seconds = series.jobs.iter().map(gas_seconds);
     Bounds {
         cpu_seconds: seconds.fold(CPU_SECONDS + compile_seconds, u64::saturating_add),
-        memory_bytes: (MEMORY_BYTES + HELPER_BYTES * helpers)
+        memory_bytes: MEMORY_BYTES
             .saturating_add(series.jobs.iter().map(guest_bytes).max().unwrap_or(0)),
     }
 }
@@ -142,7 +137,9 @@ pub fn serve_one_job() -> io::Result<()> {
     let series = JobSeries::read(&mut io::stdin().lock(), &mapped)?;
     let runs = open_runs(&series.jobs)?;
     // There is still only one thread. Threads that it starts later inherit the same denial.
-    let denied = worker::deny_access(bounds(&series), ProcessPurpose::Verify)?;
+    let mut denied = worker::deny_access(bounds(&series), ProcessPurpose::Verify)?;
+    // The compiler and the decoder each have their threads.
+    denied.allow_threads(2 * series.threads);
     let engine = ReferenceEngine::with_threads(series.jobs[0].engine, series.threads);
     // Repeated runs are compared, so they share no cache.
     let is_repeated = runs.len() > series.jobs.len();
