@@ -18,15 +18,13 @@ use serde_json::{Value, json};
 
 pub use self::component::ComponentTool;
 use crate::runtimes::{Runtimes, StoredRuntime};
-use crate::session::PythonSession;
+use crate::session::{PythonSession, RUN_PYTHON};
 use compute_base::binary::Binary;
 use compute_base::blocking::blocking;
 use compute_batch::{BatchClient, of_module};
 use compute_market::{Order, within};
 use compute_slices::batch::BatchRequest;
 use compute_slices::job::LimitsChoice;
-
-pub const RUN_PYTHON: &str = "run_python";
 
 /// Longest message of a client: the longest code, with each byte escaped.
 pub const MESSAGE_BYTES_MAX: usize = 8 << 20;
@@ -122,7 +120,8 @@ impl PythonTool {
             {packages}. The working directory has the user's files. Files there persist between \
             calls; variables and imports do not. There is no network, no pip, no subprocess, no \
             thread and no asyncio. numpy's default integer has 32 bits and overflows silently, also \
-            in pandas, so pass dtype='int64'. Each call has a proof by which it can be run again."
+            in pandas, so pass dtype='int64', and write astype('int64') for astype(int). Each call \
+            has a proof by which it can be run again."
         );
         let schema = json!({
             "type": "object",

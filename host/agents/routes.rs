@@ -127,7 +127,9 @@ impl AgentService {
 }
 
 fn parse_name(text: &str) -> Result<ModuleName, HttpProblem> {
-    text.parse().map_err(|error| HttpProblem::malformed(format!("{error}")))
+    text.parse().map_err(|error| {
+        HttpProblem::malformed(format!("sessions and runtimes are named like modules: {error}"))
+    })
 }
 
 fn no_session() -> HttpProblem {

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 use std::fs::File;
-use std::io::{self, Seek as _, Write as _};
+use std::io::Write as _;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -20,6 +20,8 @@ use compute_batch::{BatchClient, run_one};
 use compute_sandbox::{Outcome, OutputSource};
 use compute_slices::batch::{BatchFile, BatchRequest};
 use compute_slices::runner::{RunAnswer, RunResult};
+
+pub const RUN_PYTHON: &str = "run_python";
 
 const IMAGE_EXTENSIONS: [&str; 3] = [".png", ".jpg", ".jpeg"];
 
@@ -80,19 +82,23 @@ impl PythonSession {
         let state = self.lock().await;
         let step = blocking(move || PreparedStep::new(state, code)).await??;
         request.world.output = OutputSource::Tree;
-        let answer = run_on(client, request, step.slice.path()).await?;
+        let answer = run_on(client, RUN_PYTHON, request, step.slice.path()).await?;
         blocking(move || step.finish(&answer.result)).await?
     }
 }
 
-/// Runs the job of `request` on a temporary file.
+/// Runs the job of a call of `tool` on a temporary file.
 pub async fn run_on(
     client: &BatchClient,
+    tool: &str,
     request: BatchRequest,
     slice: &Path,
 ) -> anyhow::Result<RunAnswer> {
+    if let BatchClient::Remote(seller) = client {
+        seller.resume()?;
+    }
     let copy = Some(Binary::of_path(std::path::absolute(slice)?));
-    let file = BatchFile { path: Binary::of_path("the call".into()), copy, known_output: None };
+    let file = BatchFile { path: Binary::of_path(tool.into()), copy, known_output: None };
     run_one(client, BatchRequest { files: vec![file], ..request }).await
 }
 
@@ -105,18 +111,17 @@ impl PreparedStep {
             "the session is damaged; its user must move `.session` away to begin a new one",
         )?;
         let listing = workspace.list()?;
-        let mut contents = tempfile::tempfile()?;
+        let (files, contents) = workspace.copy(&listing)?;
         let head = StepHead {
             version: STEP_VERSION,
             previous: previous.map(|proof| proof.claim_digest()),
             time_unix_ms: system_clock(),
             code,
-            files: workspace.copy(&listing, &mut contents)?,
+            files,
         };
         let mut slice = NamedTempFile::new()?;
         slice.write_all(&head.line()?)?;
-        contents.rewind()?;
-        io::copy(&mut contents, slice.as_file_mut())?;
+        slice.write_all(&contents)?;
         Ok(Self { state, _lock: lock, number: last + 1, head, slice, left_out: listing.left_out })
     }
 

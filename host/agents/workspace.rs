@@ -1,7 +1,7 @@
 //! `Workspace`: the user's directory of a session. A guest gets a copy of its visible files.
 
 use std::fs;
-use std::io::{self, Write};
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
@@ -10,7 +10,7 @@ use crate::journal::{Journal, write_file};
 use crate::step::{FILES_BYTES_MAX, FILES_MAX, FileDigests, StepFile, StepOutput, is_visible_path};
 use compute_base::digest::Digest;
 use compute_base::node_files::NodeFiles;
-use compute_base::private_file::read_shared;
+use compute_base::private_file::{open_regular, read_shared};
 
 pub struct Workspace {
     directory: PathBuf,
@@ -24,6 +24,12 @@ pub struct Workspace {
 pub struct FileListing {
     paths: Vec<(String, u64)>,
     pub left_out: Vec<String>,
+}
+
+impl FileListing {
+    fn bytes(&self) -> u64 {
+        self.paths.iter().fold(0, |sum, (_, bytes)| sum.saturating_add(*bytes))
+    }
 }
 
 impl Workspace {
@@ -81,7 +87,7 @@ impl Workspace {
             }
         }
         listing.paths.sort();
-        if listing.paths.iter().map(|(_, bytes)| bytes).sum::<u64>() > FILES_BYTES_MAX
+        if listing.bytes() > FILES_BYTES_MAX
             && let Some((path, _)) = listing.paths.iter().max_by_key(|(_, bytes)| bytes)
         {
             bail!(
@@ -93,23 +99,25 @@ impl Workspace {
         Ok(listing)
     }
 
-    /// Appends the content of each listed file to `contents`, and keeps it in the journal.
-    pub fn copy(
-        &self,
-        listing: &FileListing,
-        contents: &mut impl Write,
-    ) -> anyhow::Result<Vec<StepFile>> {
-        let mut copy = |path: &str| -> io::Result<StepFile> {
-            let content = match path.ends_with('/') {
-                true => Vec::new(),
-                false => read_shared(&self.directory.join(path), FILES_BYTES_MAX)?,
-            };
-            contents.write_all(&content)?;
-            let blake3 = self.journal.keep(&content)?;
+    /// Returns the listed files and all their contents, and keeps each in the journal.
+    pub fn copy(&self, listing: &FileListing) -> anyhow::Result<(Vec<StepFile>, Vec<u8>)> {
+        let mut contents = Vec::with_capacity(listing.bytes() as usize);
+        let mut copy = |path: &str| {
+            let start = contents.len();
+            if !path.ends_with('/') {
+                let file = open_regular(&self.directory.join(path))?;
+                file.take(FILES_BYTES_MAX + 1 - start as u64).read_to_end(&mut contents)?;
+                ensure!(contents.len() as u64 <= FILES_BYTES_MAX, "it has grown too large");
+            }
+            let content = &contents[start..];
+            let blake3 = self.journal.keep(content)?;
             Ok(StepFile { path: path.to_owned(), bytes: content.len() as u64, blake3 })
         };
-        let paths = listing.paths.iter();
-        paths.map(|(path, _)| copy(path).with_context(|| format!("cannot copy `{path}`"))).collect()
+        let mut files = Vec::new();
+        for (path, _) in &listing.paths {
+            files.push(copy(path).with_context(|| format!("cannot copy `{path}`"))?);
+        }
+        Ok((files, contents))
     }
 
     /// Returns a note on each file that a step has changed, and somebody else since it began.
@@ -141,8 +149,10 @@ impl Workspace {
     pub fn write(&self, path: &str, content: &[u8]) -> anyhow::Result<Option<String>> {
         let target = self.resolve(path)?;
         if path.ends_with('/') {
+            ensure!(content.is_empty(), "a name that ends in `/` is that of a directory");
             return Ok(fs::create_dir_all(target).map(|()| None)?);
         }
+        target.parent().map_or(Ok(()), fs::create_dir_all)?;
         let former = self.keep_former(&target)?;
         write_file(&target, content)?;
         let bytes = content.len();
@@ -176,7 +186,10 @@ impl Workspace {
 
     /// Returns the place of a path that a guest has chosen.
     fn resolve(&self, path: &str) -> anyhow::Result<PathBuf> {
-        ensure!(is_visible_path(path), "names that begin with a dot are not kept");
+        ensure!(
+            is_visible_path(path),
+            "each name must have 1 to 255 bytes, and not begin with a dot"
+        );
         let nodes = NodeFiles::default();
         let mut target = self.directory.clone();
         for name in path.split_terminator('/') {

@@ -3,7 +3,6 @@
 //! their shares are far above the expected cost; otherwise one runs alone, with all that is left.
 
 use std::collections::HashMap;
-use std::sync::OnceLock;
 use std::time::Duration;
 
 use anyhow::ensure;
@@ -34,7 +33,7 @@ pub struct CostBudget {
     /// Held while a request chooses its cap, so that each sees the costs of those before it.
     choosing: tokio::sync::Mutex<()>,
     /// The remote's refusal, once the account has run out of funds. No request follows it.
-    pub no_funds: OnceLock<String>,
+    pub no_funds: Mutex<Option<String>>,
 }
 
 #[derive(Clone, Copy, Default)]

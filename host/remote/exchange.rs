@@ -1,3 +1,4 @@
+use std::fmt;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
@@ -16,7 +17,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::check;
-use crate::payer::{Payer, Purchase};
+use crate::payer::{OrderGuard, Payer, Purchase};
 use crate::request::RemoteJob;
 use crate::retries::{Retries, code_of, is_interruption, retried};
 use crate::seller::Seller;
@@ -44,6 +45,16 @@ pub struct RunRemarks {
     pub log: String,
     #[serde(skip)]
     pub purchase: Option<Purchase>,
+}
+
+/// The error of a response that has failed a check.
+#[derive(Debug)]
+pub struct FalseResponse(pub String);
+
+impl fmt::Display for FalseResponse {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.0)
+    }
 }
 
 /// A request that runs a job.
@@ -132,14 +143,16 @@ impl SellerSession {
             let order =
                 retried(|| payer.open(&self.seller.api, post.job, needs_all, earlier)).await?;
             let was_all = order.cap.is_all();
+            let cancel = OrderGuard::new(&self.seller.api, &order);
             let (sent, cost) = self.repeat(payer, post, || payer.headers(&order, job)).await;
+            cancel.disarm();
             let purchase = payer.close(order, cost).with_context(|| self.rejection())?;
             let error = match sent {
                 Ok(body) => return Ok((body, Some(purchase))),
                 Err(error) => error,
             };
             match code_of(&error) {
-                Some("no_funds") => _ = payer.budget.no_funds.set(error.to_string()),
+                Some("no_funds") => *payer.budget.no_funds.lock() = Some(error.to_string()),
                 Some("cost_max") if was_all => bail!(payer.cap_is_spent()),
                 Some("cost_max" | "order_stopped") if !was_all => {
                     needs_all = true;
@@ -230,8 +243,8 @@ impl SellerSession {
         self.payer.as_ref().zip(purchase).map_or(Ok(()), |(payer, it)| payer.record(it, proof))
     }
 
-    fn rejection(&self) -> String {
-        format!("the response of the remote `{}` is rejected", self.seller.node.name)
+    fn rejection(&self) -> FalseResponse {
+        FalseResponse(format!("the response of the remote `{}` is rejected", self.seller.node.name))
     }
 }
 

@@ -17,6 +17,7 @@ use compute_market::{
 use compute_proof::{Claim, Job, SliceProof};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 
 use crate::budget::{CostBudget, RequestCap};
 use crate::estimate::KnownGas;
@@ -47,6 +48,28 @@ pub struct OpenOrder<'a> {
     rates: Rates,
     /// The cost of the result, if the order only fetches its output again.
     paid: Money,
+}
+
+/// Cancels an order when nobody waits for it any more. A paid run outlives its connection.
+pub struct OrderGuard(Option<(NodeClient, String)>);
+
+impl OrderGuard {
+    pub fn new(api: &NodeClient, order: &OpenOrder<'_>) -> Self {
+        Self(Some((api.clone(), order.key.clone())))
+    }
+
+    pub fn disarm(mut self) {
+        self.0 = None;
+    }
+}
+
+impl Drop for OrderGuard {
+    fn drop(&mut self) {
+        if let Some(((api, key), runtime)) = self.0.take().zip(Handle::try_current().ok()) {
+            // After a failure, the end of the command tries again.
+            runtime.spawn(async move { drop(api.call(&CancelOrder { key }).await) });
+        }
+    }
 }
 
 /// An order that has got its result.
@@ -96,6 +119,12 @@ impl Payer {
         self.gas.lock().add(claim);
     }
 
+    /// Forgets the gas of earlier jobs, and that the account was empty.
+    pub fn reset(&self) {
+        *self.gas.lock() = KnownGas::default();
+        *self.budget.no_funds.lock() = None;
+    }
+
     /// Opens an order with a share of the cap, or with all that is left. Refuses a job whose
     /// estimate is more: it would be stopped, and cost that money for nothing.
     pub async fn open(
@@ -110,7 +139,7 @@ impl Payer {
             false => self.budget.reserve(api, job).await?,
         };
         let open = async {
-            if let Some(refusal) = self.budget.no_funds.get() {
+            if let Some(refusal) = self.budget.no_funds.lock().clone() {
                 anyhow::bail!("{refusal}");
             }
             let rates = self.current_prices(job)?.lane_of(job).1;

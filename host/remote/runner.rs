@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context as _, bail};
 use compute_base::blocking::blocking;
@@ -17,12 +17,14 @@ use compute_slices::runner::{RunAnswer, RunError, RunResult};
 use compute_slices::verify::Verdict;
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
-use tokio::task::block_in_place;
+use tokio::task::{JoinSet, block_in_place};
 
 use crate::estimate::WorkSample;
-use crate::exchange::{RunRemarks, SellerSession};
+use crate::exchange::{FalseResponse, RunRemarks, SellerSession};
 use crate::local::{LocalAuditor, LocalParts};
+use crate::payer::Payer;
 use crate::request::RemoteJob;
 use crate::retries::code_of;
 use crate::sample::SampleSize;
@@ -47,8 +49,8 @@ pub struct SellerRunner {
     pub(crate) audited: AtomicU64,
     parallel: usize,
     requests: Semaphore,
-    /// The first error that ends the command. No job is sent after it.
-    stopped: OnceLock<String>,
+    /// The error that ends the command. No job is sent after it.
+    stopped: Mutex<Option<anyhow::Error>>,
 }
 
 /// One slice, with the choices of its batch.
@@ -85,6 +87,18 @@ impl SellerRunner {
         if let Some(payer) = &self.session.payer {
             sample.claims.iter().for_each(|claim| payer.expect(claim));
         }
+    }
+
+    /// Prepares for a job that is unrelated to the earlier ones. Of their errors, only a false
+    /// response still counts.
+    pub fn resume(&self) -> anyhow::Result<()> {
+        let mut stopped = self.stopped.lock();
+        stopped.take_if(|error| !error.is::<FalseResponse>());
+        if let Some(error) = &*stopped {
+            bail!("the remote gets no job until this command is restarted, after {error:#}");
+        }
+        self.session.payer.iter().for_each(Payer::reset);
+        Ok(())
     }
 
     /// Runs all slices of a command, and returns the results in the order of the files.
@@ -125,10 +139,13 @@ impl SellerRunner {
                 let is_audited = audited.contains(&index);
                 let stream = stream.clone();
                 let wanted = WantedSlice { slice, batch: batch.clone(), is_audited, stream };
-                tokio::spawn(self.clone().report(wanted))
+                // The task ends with the stream.
+                let mut task = JoinSet::new();
+                task.spawn(self.clone().report(wanted));
+                async move { task.join_next().await.context("the set has one task")?? }
             };
             let reports = stream::iter(slices.into_iter().enumerate()).map(start).buffered(ahead);
-            let reports = reports.map(|report| report?).boxed();
+            let reports = reports.boxed();
             let reports = if keeps_later { with_later_results(reports) } else { reports };
             anyhow::Ok(reports.map_ok(BatchPart::Ended))
         };
@@ -143,8 +160,8 @@ impl SellerRunner {
         let WantedSlice { slice, batch, is_audited, stream } = wanted;
         let ReadySlice { file, request, known_output } = slice;
         let _permit = self.requests.acquire().await?;
-        if let Some(why) = self.stopped.get() {
-            bail!("{why}");
+        if let Some(why) = &*self.stopped.lock() {
+            bail!("{why:#}");
         }
         let job = match request.and_then(|request| block_in_place(|| job_of(request, &batch))) {
             Ok(job) => RemoteJob { stream, ..job },
@@ -163,7 +180,12 @@ impl SellerRunner {
         }
         match code_of(&error).filter(|code| OF_ONE_FILE.contains(code)) {
             Some(code) => Ok(Failure::new(code, &format_args!("{error:#}")).into()),
-            None => bail!("{}", self.stopped.get_or_init(|| format!("{error:#}"))),
+            None => {
+                let mut stopped = self.stopped.lock();
+                stopped
+                    .take_if(|first| error.is::<FalseResponse>() && !first.is::<FalseResponse>());
+                bail!("{:#}", stopped.get_or_insert(error))
+            }
         }
     }
 
@@ -207,8 +229,10 @@ impl SellerRunner {
             Verdict::Disagree(why) => {
                 let refuted = format!("the audit refutes the remote `{}`: {why}", node.name);
                 let evidence = self.local.remotes().evidence_against(&node.key);
-                private_file::replace(&evidence, &proof.to_bytes()).context(refuted.clone())?;
-                bail!("{refuted}; its signed proof is `{}`", evidence.display());
+                private_file::replace(&evidence, &proof.to_bytes())
+                    .context(FalseResponse(refuted.clone()))?;
+                let place = evidence.display();
+                bail!(FalseResponse(format!("{refuted}; its signed proof is `{place}`")));
             }
             Verdict::NotComparable(why) | Verdict::Unverifiable(why) => {
                 bail!("the audit is not possible: {why}");

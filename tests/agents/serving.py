@@ -31,7 +31,8 @@ async def hosted(node: Node, url: str, buyer: str, other: str) -> None:
     assert httpx.post(f"{url}/mcp", json={}).status_code == 401
     http = httpx.Client(base_url=f"{url}/v1", headers={"Authorization": f"Bearer {buyer}"}, timeout=300)
     http.put("/sessions/default/files/a.txt", content=b"one").raise_for_status()
-    for name in "..%2Fa", ".session%2Flast":
+    http.put("/sessions/default/files/new%2Fc.txt", content=b"two").raise_for_status()
+    for name in "..%2Fa", ".session%2Flast", "directory%2F":
         assert http.put(f"/sessions/default/files/{name}", content=b"x").status_code == 422
     async with over_http(url, buyer) as client:
         await run(client, "open('b.txt', 'w').write(open('a.txt').read() * 2)")
@@ -44,6 +45,7 @@ async def hosted(node: Node, url: str, buyer: str, other: str) -> None:
     tarfile.open(fileobj=io.BytesIO(http.get("/sessions/default").content)).extractall(node.work / "hosted")
     theirs = http.get("/sessions/default", headers={"Authorization": f"Bearer {other}"})
     assert b"a.txt" not in theirs.content and (node.work / "hosted/b.txt").read_text() == "oneone"
+    assert (node.work / "hosted/new/c.txt").read_text() == "two"
     assert node.output("verify", "hosted").startswith("agree")
     assert [http.delete("/sessions/default").status_code for _ in range(2)] == [204, 404]
 

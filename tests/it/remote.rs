@@ -6,10 +6,12 @@ mod books;
 mod estimates;
 mod board;
 mod courier;
+mod mcp;
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 use compute_host::digest::Digest;
 use compute_host::job::SliceId;
@@ -17,10 +19,11 @@ use compute_host::key::NodeKey;
 use compute_host::proof::{Claim, Job, SliceProof};
 use compute_host::sandbox::Outcome;
 use compute_market::Money;
+use serde_json::Value;
 
 use self::relay::{Relay, response};
 use crate::support::fixtures::{COPY, FAILING, execution};
-use crate::support::{Ran, TestNode, Workplace, noise, root};
+use crate::support::{Ran, TestNode, Workplace, noise, root, wait_until};
 
 const RUN: &str = "compute run --module copy.wat in --out out --on studio";
 
@@ -68,6 +71,17 @@ impl Trade {
 
     fn deposit(&self) {
         assert_eq!(self.node.here.run("account deposit shop 100 --reference first").code, 0);
+    }
+
+    fn held(&self) -> Value {
+        self.node.here.run("account show shop --json").json()[0]["held"].clone()
+    }
+
+    /// Without a cancellation, a paid run outlives its connection for 90 s.
+    fn wait_for_cancellation(&self) {
+        let began = Instant::now();
+        wait_until("the run to end", || self.held() == "0.00");
+        assert!(began.elapsed() < Duration::from_secs(60));
     }
 
     fn used(&self) -> Money {

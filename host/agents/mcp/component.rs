@@ -82,7 +82,7 @@ impl ComponentTool {
         std::fs::write(&slice, serde_json::to_vec(&arguments)?)?;
         let args = Binary(self.function.clone().into_bytes());
         let request = BatchRequest { args, limits, ..of_module(self.module, &self.name) };
-        let result = run_on(client, request, slice.path()).await?.result;
+        let result = run_on(client, self.name(), request, slice.path()).await?.result;
         let shown = match result.outcome.is_done() {
             true => content::text(result.output.as_deref().unwrap_or_default()),
             false => content::text(result.reason().as_bytes()),

@@ -47,8 +47,11 @@ pub fn start(format: Option<LogFormat>) -> io::Result<Log> {
     let parsed = level.as_deref().map(str::parse::<Targets>);
     let targets = match &parsed {
         Some(Ok(targets)) => targets.clone(),
-        // The client of the cluster's server logs each step; `cluster` logs what matters.
-        _ => Targets::new().with_default(DEFAULT).with_target("async_nats", LevelFilter::OFF),
+        // These libraries log each step; the node logs what matters.
+        _ => Targets::new()
+            .with_default(DEFAULT)
+            .with_target("async_nats", LevelFilter::OFF)
+            .with_target("rmcp", LevelFilter::OFF),
     };
     let backlog = Backlog::default();
     let (sink, writer) = (backlog.clone(), backlog.clone());

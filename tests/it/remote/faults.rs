@@ -108,12 +108,8 @@ fn an_interrupted_command_cancels_its_run() {
     trade.buyer.file("endless.wat", ENDLESS);
     let line = "run --module endless.wat in/0 --on studio --cost-max 9";
     let mut command = trade.buyer.command(line.split(' ')).spawn().unwrap();
-    let held = || trade.node.here.run("account show shop --json").json()[0]["held"].clone();
-    wait_until("the run", || held() == "1.00");
+    wait_until("the run", || trade.held() == "1.00");
     kill_process(Pid::from_child(&command), Signal::INT).unwrap();
     assert_eq!(command.wait().unwrap().code(), Some(130));
-    // Without the cancellation, the run would go on for 90 s.
-    let began = Instant::now();
-    wait_until("the run to end", || held() == "0.00");
-    assert!(began.elapsed() < Duration::from_secs(60));
+    trade.wait_for_cancellation();
 }
