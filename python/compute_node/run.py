@@ -17,7 +17,8 @@ from urllib.parse import quote
 import httpx
 
 from . import proof as proofs
-from .connection import Connection
+from .connection import Connection, error_of
+from .errors import NodeError
 from .job import Job, body, query
 from .sources import FileName, Source
 
@@ -78,6 +79,9 @@ def run_slice(
             headers={**headers, **order, "Accept": "application/octet-stream"},
             body=open_body,
         ) as response:
+            if "Slice-Outcome" not in response.headers:
+                response.read()
+                raise error_of(response)
             is_done = response.headers["Slice-Outcome"] == "done"
             return response.headers, *receive(response, out if is_done else None)
 
@@ -87,6 +91,10 @@ def run_slice(
     # The node leaves out the header if it would be long.
     proof = b64decode(header) if header else read_proof(connection, slice_id)
     cost = Decimal(received["Slice-Cost"]) if "Slice-Cost" in received else None
+    cap = connection.client.headers.get("Cost-Max")
+    if cost and cap and cost > Decimal(cap):
+        detail = f"the node charged {cost} for a request with a cap of {cap}; check its statement"
+        raise NodeError({"code": "overcharged", "detail": detail}, 200)
     return Result(received["Slice-Outcome"], proof, path, content, slice_id, connection, cost)
 
 

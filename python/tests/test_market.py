@@ -49,6 +49,14 @@ class MarketTest(unittest.TestCase):
         kinds = [entry["kind"] for entry in statement["statement"]["entries"]]
         self.assertEqual((len(keys), kinds), (2, ["deposit", "charge", "charge"]))
 
+    def test_a_false_response_is_an_error(self) -> None:
+        run = {"Slice-Outcome": "done", "Slice-Id": "a", "Slice-Proof": "AA==", "Slice-Cost": "9"}
+        for headers, reason in (run, "charged 9 for a request with a cap of 1"), ({}, "<html>"):
+            response = httpx.Response(200, headers=headers, text="<html>")
+            with mock.patch.object(httpx.HTTPTransport, "handle_request", return_value=response):
+                with self.assertRaisesRegex(NodeError, reason):
+                    Node("http://127.0.0.1:7700", cost_max="1").run("transcode", b"data")
+
     def test_a_buyer_sees_the_cost_and_sets_a_cap(self) -> None:
         server, token = self.seller
         with Node(server.url, token=token, cost_max="0.20") as node:
