@@ -42,6 +42,9 @@ def output_as_input(node: Node) -> None:
     (node.work / "next.py").write_text("import pandas\nprint(open('stdout.txt').read().split()[1])")
     node.output("run", "--python", "next.py", "report/sales.csv.output/stdout.txt", "--out", "out")
     assert (node.work / "out/stdout.txt.output/stdout.txt").read_text() == "North\n"
+    (node.work / "next.py").write_text("import os, pandas\nos.rename('stdout.txt', 'moved')")
+    ran = node.run("run", "--python", "next.py", "report/sales.csv.output/stdout.txt", "--out", "moved")
+    assert "`/out/moved` is a link" in ran.stderr, ran
 
 
 def other_machine(node: Node) -> None:

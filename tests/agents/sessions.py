@@ -3,10 +3,11 @@
 import asyncio
 import json
 import shutil
+import sqlite3
 import subprocess
 import time
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, closing, suppress
 from pathlib import Path
 
 from harness import Node
@@ -69,9 +70,23 @@ async def idioms(client: Client) -> None:
         "class Late:\n def __del__(self): sys.stdout.write('42')\nlate = Late()",
     ]:
         assert (await run(client, f"import io, sys\n{code}"))[0].startswith("42"), code
+    text, _ = await run(client, "import torch", fails=True)
+    assert "no pip" in text and "site-packages" not in text, text
     text, _ = await run(client, "open('large', 'w').truncate(201 << 20)", fails=True)
     assert "a session holds" in text, text
     assert "new file `small`" in (await run(client, "open('small', 'w')"))[0]
+
+
+async def databases(node: Node, client: Client) -> None:
+    with closing(sqlite3.connect(node.work / "work/wal.db")) as database:
+        database.executescript("pragma journal_mode=wal; create table t(a); insert into t values (7), (8)")
+    opened = "import sqlite3; c = sqlite3.connect('wal.db'); "
+    text, _ = await run(client, opened + "c.execute('select * from t')", fails=True)
+    opened += f"c.execute('{text.split('`')[1]}'); "
+    # Neither the last value nor a module keeps the lock.
+    await run(client, opened + "c.execute('delete from t')")
+    await run(client, opened + "sqlite3.kept = c.execute('select * from t')")
+    assert (await run(client, opened + "c.execute('select * from t').fetchall()"))[0].startswith("[(7,), (8,)]")
 
 
 async def limits(node: Node, client: Client) -> None:
@@ -173,6 +188,7 @@ async def check_all(node: Node, npm: Path) -> None:
         await calls(node, client)
         await figures(node, client)
         await idioms(client)
+        await databases(node, client)
         async with connect(node, "--dir", "limits", "--gas", "12G", "--memory", "512MiB") as limited:
             await limits(node, limited)
             await files(node, limited)

@@ -10,12 +10,14 @@ import json
 import linecache
 import os
 import random
+import re
 import stat
 import sys
 import time
 import traceback
 import types
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Any
 
 SCRIPT = "/assets/__main__"
@@ -129,6 +131,7 @@ def execute(source: str | bytes, name: str, is_step: bool) -> int:
         return 1
     finally:
         atexit._run_exitfuncs()
+        vars(builtins).pop("_", None)
         # The newest name goes first, so that a `__del__` still has the imports.
         while vars(main):
             vars(main).popitem()
@@ -157,19 +160,33 @@ def report(error: BaseException, name: str) -> None:
         # Printing needs memory.
         traceback.clear_frames(frames)
         vars(sys.modules["__main__"]).clear()
-        error.add_note("The sandbox's memory is used up. Process the data in chunks.")
-    traceback.print_exception(type(error), error, frames)
+        error.add_note("The sandbox's memory is used up. Process data in chunks, and keep figures small.")
+    elif isinstance(error, ImportError) and (isinstance(error, ModuleNotFoundError) or "pip" in str(error)):
+        error.add_note("The sandbox has no pip. Its user can add pure-Python wheels with `node runtime add`.")
+    elif getattr(error, "sqlite_errorname", "") == "SQLITE_CANTOPEN":
+        error.add_note("If the database is in WAL mode, first execute `PRAGMA locking_mode=EXCLUSIVE`.")
+    text = "".join(traceback.format_exception(type(error), error, frames))
+    print(re.sub(r"\. Site initialization is disabled, .*", "", text), end="", file=sys.stderr)
 
 
 def flush_files() -> None:
     """Flushes the files that the code has left open, because the interpreter is not finalized."""
     gc.collect()
+    close_databases()
     for file in [*gc.get_objects(), sys.stdout, sys.stderr]:
         if isinstance(file, (io.TextIOWrapper, io.BufferedWriter, io.BufferedRandom)):
-            try:
+            with suppress(ValueError):  # The file is closed.
                 file.flush()
-            except ValueError:
-                pass  # It is closed.
+
+
+def close_databases() -> None:
+    """SQLite's lock is a directory here, which would outlive the run."""
+    if sqlite := sys.modules.get("sqlite3"):
+        for kind in sqlite.Cursor, sqlite.Connection:
+            for handle in gc.get_objects():
+                if isinstance(handle, kind):
+                    with suppress(sqlite.Error):
+                        handle.close()
 
 
 def run_script() -> int:
@@ -188,7 +205,19 @@ def run_script() -> int:
     flush_files()
     if os.path.exists(LATE_STDOUT):
         os.replace(LATE_STDOUT, "/out/stdout.txt")
+    if figure_path:
+        report_links()
     return code
+
+
+def report_links() -> None:
+    """An output has no links, and an input that the script has renamed is one."""
+    inputs = {f"/out/{name}" for name in os.listdir("/in")}
+    for directory, directories, files in os.walk("/out"):
+        for name in directories + files:
+            path = f"{directory}/{name}"
+            if os.path.islink(path) and path not in inputs:
+                print(f"`{path}` is a link, and is not kept; copy the file instead", file=sys.stderr, flush=True)
 
 
 def run_step() -> int:
