@@ -1,6 +1,7 @@
 #!/usr/bin/env node
 // @ts-check
 // Checks a proof on the command line, without a node.
+import { spawnSync } from 'node:child_process';
 import { readFile } from 'node:fs/promises';
 import { parseArgs } from 'node:util';
 import { verify } from './index.js';
@@ -13,6 +14,20 @@ proof; 1 the result is another one; 2 a file is another one, or it cannot be dec
 
 /** @type {Record<string, number>} */
 const EXIT_CODES = { agree: 0, disagree: 1 };
+
+/** Options of Node.js that turn off V8's optimising compiler. */
+const BASELINE = ['--no-wasm-tier-up', '--no-wasm-dynamic-tiering'];
+
+/**
+ * Repeats this command on V8's baseline compiler, and returns its output if it agrees. In Node.js 20,
+ * optimised code sometimes traps where no other engine does.
+ */
+function agreementOfBaseline() {
+  if (BASELINE.every((option) => process.execArgv.includes(option))) return undefined;
+  const args = [...process.execArgv, ...BASELINE, ...process.argv.slice(1)];
+  const { status, stdout } = spawnSync(process.execPath, args, { encoding: 'utf8' });
+  return status === 0 ? stdout : undefined;
+}
 
 /** @returns {Promise<number>} */
 async function main() {
@@ -33,6 +48,11 @@ async function main() {
   const env = Object.fromEntries(values.env.map((variable) => variable.split(/=(.*)/s).slice(0, 2)));
   const signal = values.timeout ? AbortSignal.timeout(Number(values.timeout)) : undefined;
   const { verdict, why, proof: read, places } = await verify({ proof, files, args: values.arg, env }, { signal });
+  const agreement = verdict === 'disagree' && agreementOfBaseline();
+  if (agreement) {
+    process.stdout.write(agreement);
+    return 0;
+  }
   console.log(why ? `${verdict}: ${why}` : `${verdict}: claim ${read?.claim}, signed by ${read?.signer}`);
   for (const [index, place] of places?.entries() ?? []) {
     console.log(`${positionals[index + 1]}: ${place ? `the ${place} of this proof` : 'no part of this proof'}`);

@@ -34,6 +34,13 @@ from harness import require  # noqa: E402
 EXIT_CODES = {"disagree": 1}
 TIMEOUT_S = 60
 
+# Lets each guest trap. Only the host imports `guest`.
+FALSE_TRAP = """{
+  const { instantiate, RuntimeError } = WebAssembly;
+  WebAssembly.instantiate = (module, imports) =>
+    imports.guest ? instantiate(module, imports) : Promise.reject(new RuntimeError('memory access out of bounds'));
+}"""
+
 # Fails if it does not get 4 GiB.
 CAREFUL = """(module (memory (export "memory") 1)
     (func (export "run") (result i32) (i32.eq (memory.grow (i32.const 65535)) (i32.const -1))))"""
@@ -212,6 +219,16 @@ class JavaScriptCheck(verifier.Check):
                 said = subprocess.run([*space, *check], capture_output=True, text=True).stdout
                 assert not said.startswith("disagree"), f"{name} in {gibibytes} GiB: {said}"
 
+    def faulty_compiler(self, project: Path) -> None:
+        """A trap refutes a claim only if the baseline compiler has it too. Uses the files of `little_memory`."""
+        files = [self.work / name for name in ("small.proof", "small", "careful.wasm")]
+        fault = self.work / "fault.cjs"
+        for condition, expected in ("!process.execArgv.includes('--no-wasm-tier-up')", "agree"), ("true", "disagree"):
+            fault.write_text(f"if ({condition}) {FALSE_TRAP}")
+            command = ["node", "--require", fault, project / "node_modules/compute-verify/cli.js", *files]
+            said = subprocess.run(command, capture_output=True, text=True).stdout
+            assert said.startswith(f"{expected}: "), said
+
     def any_outcome(self, modules: list[Path]) -> None:
         """Runs modules, and checks the proofs of whatever they do. Modules that the node refuses are left out."""
         data, agreed = self.work / "small", 0
@@ -342,6 +359,7 @@ def main() -> None:
         check.script()
         check.cpython()
         check.little_memory(project)
+        check.faulty_compiler(project)
         if arguments.modules:
             check.any_outcome(sorted(arguments.modules.glob("*.wasm"))[: arguments.most])
         print(f"checked in {' and '.join(engine.name for engine in engines)}")
