@@ -139,7 +139,7 @@ impl SellerRunner {
                 let is_audited = audited.contains(&index);
                 let stream = stream.clone();
                 let wanted = WantedSlice { slice, batch: batch.clone(), is_audited, stream };
-                // The task ends with the stream.
+                // No owner: the set has one task, and ends it with the stream.
                 let mut task = JoinSet::new();
                 task.spawn(self.clone().report(wanted));
                 async move { task.join_next().await.context("the set has one task")?? }
