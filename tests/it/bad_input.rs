@@ -8,9 +8,9 @@ use std::ffi::OsStr;
 use std::fs::Permissions;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::PermissionsExt as _;
-use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 
+use crate::data_directory::as_user;
 use crate::full_disk::with_mounts;
 use crate::support::{NODE, Ran, Workplace, blake3, require};
 
@@ -426,20 +426,9 @@ fn unprivileged<const N: usize>(here: &Workplace, arguments: [&str; N]) -> Ran {
     if std::fs::File::create(here.path("probe")).is_ok() && !rustix::process::geteuid().is_root() {
         return here.node(arguments);
     }
-    // Other users cannot access the directory of root's files.
-    let node = here.path("node");
-    std::fs::copy(NODE, &node).unwrap();
-    std::fs::set_permissions(here.path(""), Permissions::from_mode(0o755)).unwrap();
-    let mut command = Command::new(node);
-    command
-        .args(arguments)
-        .current_dir(here.path(""))
-        .uid(NOBODY)
-        .gid(NOBODY)
-        .env_remove("RUST_BACKTRACE");
     if !here.path("data").exists() {
         std::fs::create_dir(here.path("data")).unwrap();
         std::os::unix::fs::chown(here.path("data"), Some(NOBODY), Some(NOBODY)).unwrap();
     }
-    Ran::of(command)
+    Ran::of(as_user(here, NOBODY, NOBODY, arguments))
 }

@@ -2,7 +2,7 @@
 //! the command lines of Node.js.
 
 use std::ffi::OsStr;
-use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::os::unix::fs::symlink;
 use std::process::Command;
 
 use crate::support::{NODE, Ran, Workplace};
@@ -73,12 +73,6 @@ fn an_installed_program_has_its_data_at_home() {
     run(None, "node-data");
 }
 
-/// Writes a program that prints its name and its arguments.
-fn other_node(here: &Workplace, directory: &str) {
-    let path = here.file(format!("{directory}/node"), "#!/bin/sh\necho \"$0\" \"$@\"\nexit 7\n");
-    std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).unwrap();
-}
-
 #[test]
 fn command_lines_of_nodejs_go_to_the_next_node() {
     let here = Workplace::new();
@@ -95,10 +89,9 @@ fn command_lines_of_nodejs_go_to_the_next_node() {
         "error: this `node` runs WebAssembly and is not Node.js, which is not on the PATH";
     assert!(refusal.stderr.starts_with(sentence), "{refusal:?}");
 
-    other_node(&here, "nodejs");
+    here.script("nodejs/node", "echo \"$0\" \"$@\"\nexit 7");
     // Another copy of this program hands over, too.
-    std::fs::create_dir(here.path("copy")).unwrap();
-    std::fs::copy(NODE, here.path("copy/node")).unwrap();
+    here.install("copy/node", NODE);
     here.file("tool.js", "");
     for line in
         ["app.js --data-dir x", "/usr/bin/npm --version", "tool", "-v", "-pe 1+1", "--eval=1", "-"]

@@ -7,7 +7,6 @@ mod queue;
 
 use std::fs;
 use std::io::{Read as _, Write as _};
-use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -186,7 +185,7 @@ fn the_compiler_is_confined_before_it_reads_a_module() {
 fn the_compiler_gets_no_environment_variables() {
     let here = Workplace::new();
     let compiler =
-        here.program("compiler", &format!("/usr/bin/env > {}", here.path("environment").display()));
+        here.script("compiler", &format!("/usr/bin/env > {}", here.path("environment").display()));
     let compiler = Compiler::child(compiler, settings());
     compiler.compile(&module()).unwrap_err();
     let environment = fs::read_to_string(here.path("environment")).unwrap();
@@ -241,13 +240,6 @@ fn the_compiler_refuses_a_malformed_request() {
 }
 
 impl Workplace {
-    /// Writes a shell script that can be started.
-    fn program(&self, name: &str, script: &str) -> PathBuf {
-        let path = self.file(name, format!("#!/bin/sh\n{script}\n"));
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o700)).unwrap();
-        path
-    }
-
     /// Writes a compiler that says hello, reads the module, and answers with `reply`.
     fn compiler_that_replies(&self, reply: &[u8]) -> PathBuf {
         let hello =
@@ -261,7 +253,7 @@ impl Workplace {
             cat(&hello),
             cat(&reply)
         );
-        self.program("compiler", &script)
+        self.script("compiler", &script)
     }
 
     fn tries(&self) -> usize {
@@ -286,7 +278,7 @@ fn each_compiler_failure_has_its_own_error() {
         failure(NODE.into(), Digest::of(b"of another build")),
         CompilerError::OtherBuild
     ));
-    let silent = here.program("silent", "echo out of order >&2; exit 3");
+    let silent = here.script("silent", "echo out of order >&2; exit 3");
     let message = failure(silent, settings()).to_string();
     assert!(
         message.starts_with("the compiler exited early: ")
@@ -294,10 +286,10 @@ fn each_compiler_failure_has_its_own_error() {
         "{message}"
     );
     assert!(matches!(
-        failure(here.program("slow", "kill -XCPU $$"), settings()),
+        failure(here.script("slow", "kill -XCPU $$"), settings()),
         CompilerError::CpuTime(_)
     ));
-    let killed = failure(here.program("killed", "kill -KILL $$"), settings()).to_string();
+    let killed = failure(here.script("killed", "kill -KILL $$"), settings()).to_string();
     assert!(killed.contains("signal: 9"), "{killed}");
     for reply in [
         vec![],
@@ -369,7 +361,7 @@ fn missing_kernel_confinement_is_reported() {
 fn concurrent_callers_share_one_compilation() {
     let here = Workplace::new();
     let script = format!("echo >> {}\nexec {NODE} \"$@\"", here.path("tried").display());
-    let modules = modules(here.program("compiler", &script));
+    let modules = modules(here.script("compiler", &script));
     std::thread::scope(|scope| {
         for _ in 0..8 {
             scope.spawn(|| modules.program(WorkloadGuest::Admitted(&module())).map(drop).unwrap());

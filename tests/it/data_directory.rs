@@ -21,7 +21,7 @@ pub fn as_user(
     // Other users cannot reach the directory of root's programs.
     let node = here.path("node");
     if !node.exists() && fs::hard_link(NODE, &node).is_err() {
-        fs::copy(NODE, &node).unwrap();
+        here.install("node", NODE);
     }
     fs::set_permissions(here.path(""), Permissions::from_mode(0o755)).unwrap();
     let mut command = Command::new(node);

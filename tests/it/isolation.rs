@@ -3,7 +3,6 @@
 use std::fs;
 use std::io;
 use std::os::unix::fs::FileExt as _;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -209,12 +208,6 @@ fn link_to_node(here: &Workplace) -> PathBuf {
     let program = here.path("node");
     std::os::unix::fs::symlink(NODE, &program).unwrap();
     program
-}
-
-fn script_file(here: &Workplace, name: &str, script: &str) -> PathBuf {
-    let path = here.file(name, format!("#!/bin/sh\n{script}\n"));
-    fs::set_permissions(&path, fs::Permissions::from_mode(0o700)).unwrap();
-    path
 }
 
 #[test]
@@ -425,7 +418,7 @@ fn a_module_whose_workers_die_is_held_back() {
 #[test]
 fn a_program_that_does_not_start_is_no_fault_of_the_module() {
     let here = Workplace::new();
-    let program = script_file(&here, "node", "echo no such library >&2; exit 127");
+    let program = here.script("node", "echo no such library >&2; exit 127");
     let lab = Lab::new(program, Isolation::Tenant);
     let [_, program] = lab.programs(COPY);
     let slice = Slice::from_bytes(&b""[..]);

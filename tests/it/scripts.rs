@@ -1,19 +1,14 @@
 //! Scripts that CPython runs as a guest, and how a node gets CPython. A script in place of `pip`
 //! stands for the package index; `tests/programs/script.py` uses the real one.
 
-use std::os::unix::fs::PermissionsExt;
-
 use crate::support::fixtures::returning_wasm;
 use crate::support::{Ran, Workplace};
 
 /// Gets CPython from a `pip` that runs `body`, whose argument `$target` is the folder for the
 /// package.
 fn get(here: &Workplace, body: &str) -> Ran {
-    let script = format!(
-        "#!/bin/sh\nfor target; do [ \"$last\" = --target ] && break; last=$target; done\n{body}\n"
-    );
-    let pip = here.file("bin/python3", script);
-    std::fs::set_permissions(&pip, PermissionsExt::from_mode(0o755)).unwrap();
+    let target = "for target; do [ \"$last\" = --target ] && break; last=$target; done";
+    here.script("bin/python3", &format!("{target}\n{body}"));
     let mut command = here.command(["compute", "module", "get", "python"]);
     command.env("PATH", format!("{}:/usr/bin:/bin", here.path("bin").display()));
     Ran::of(command)

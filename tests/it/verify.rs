@@ -5,7 +5,6 @@ mod claims;
 mod kept_code;
 
 use std::path::PathBuf;
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant, SystemTime};
@@ -343,16 +342,6 @@ fn the_fingerprint_of_doctor_is_the_golden_one() {
 #[test]
 fn a_verifier_process_with_an_invalid_answer_has_failed() {
     let here = Workplace::new();
-    let script = |name: &str, body: &str| {
-        let text = here.file(format!("{name}.sh"), format!("#!/bin/sh\n{body}\n"));
-        let path = here.path(name);
-        // Another process writes the file: otherwise, a child that another test starts meanwhile
-        // could hold it open, and it could not be executed.
-        let installed =
-            Command::new("install").args(["-m", "755"]).args([&text, &path]).status().unwrap();
-        assert!(installed.success());
-        path
-    };
     let found = r#"{"Found":{"input":{"blake3":"00","bytes":0}}}"#;
     for (name, body) in [
         ("silent", "exit 0".to_owned()),
@@ -366,7 +355,7 @@ fn a_verifier_process_with_an_invalid_answer_has_failed() {
         let guests = [NamedGuest { name: "m".to_owned(), digest: Digest::of(&module), module }];
         let (engines, repeats) = ([EngineKind::Wasmi], RunCount { runs: 1, jobs: 1 });
         let matrix = Matrix::of(
-            &Verifier::new(script(name, &body), None),
+            &Verifier::new(here.script(name, &body), None),
             &guests,
             &engines,
             &case(b""),

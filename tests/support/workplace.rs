@@ -45,6 +45,21 @@ impl Workplace {
         path
     }
 
+    /// Writes a shell script that can be started.
+    pub fn script(&self, name: &str, body: &str) -> PathBuf {
+        self.install(name, self.file(format!("{name}.sh"), format!("#!/bin/sh\n{body}\n")))
+    }
+
+    /// Copies a program in another process. If this one wrote it, a child that another test starts
+    /// meanwhile would inherit the open file, and the program would fail with "Text file busy".
+    pub fn install(&self, name: &str, program: impl AsRef<Path>) -> PathBuf {
+        let path = self.path(name);
+        let mut install = Command::new("install");
+        install.arg("-D").arg(program.as_ref()).arg(&path);
+        Ran::of(install).is(0, "", "");
+        path
+    }
+
     /// Writes the node's `config.toml`.
     pub fn config(&self, text: impl AsRef<[u8]>) -> PathBuf {
         self.file("node-data/config.toml", text)

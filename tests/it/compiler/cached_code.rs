@@ -19,7 +19,7 @@ fn one_tokens_modules_do_not_evict_anothers_code() {
     let here = Workplace::new();
     fs::create_dir(here.path("cache")).unwrap();
     let script = format!("echo >> {}\nexec {NODE} \"$@\"", here.path("tried").display());
-    let compiler = here.program("compiler", &script);
+    let compiler = here.script("compiler", &script);
     let (mallory, victim): (Tenant, Tenant) =
         ("mallory".parse().unwrap(), "victim".parse().unwrap());
     let start = |bytes_max: u64| {

@@ -23,7 +23,7 @@ fn dying(here: &Workplace, sent: &[Vec<u8>], how: &str) -> Compiler {
         hello.display(),
         frames.display()
     );
-    Compiler::child(here.program("compiler", &script), settings())
+    Compiler::child(here.script("compiler", &script), settings())
 }
 
 #[test]

@@ -17,7 +17,7 @@ use crate::support::{NODE, wait_for};
 fn compiler_that_waits(here: &Workplace) -> PathBuf {
     fs::create_dir(here.path("running")).unwrap();
     let (running, go) = (here.path("running"), here.path("go"));
-    here.program(
+    here.script(
         "compiler",
         &format!(
             "echo > {running}/$$; while [ ! -e {go} ]; do sleep 0.01; done; rm {running}/$$; exec \

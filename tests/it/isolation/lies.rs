@@ -9,7 +9,7 @@ use compute_host::job::Slice;
 use compute_host::sandbox::isolation::{Isolation, serve_copies};
 use compute_host::sandbox::{Invocation, RunControl, Sandbox, SandboxError, WorkerError};
 
-use super::{COPY, Lab, run_of, script_file};
+use super::{COPY, Lab, run_of};
 use crate::support::{Workplace, noise};
 
 /// Variable that says how a false worker lies.
@@ -67,7 +67,7 @@ fn a_lying_worker_harms_only_its_own_run() {
             --test-threads=1",
             itself.display()
         );
-        let lab = Lab::new(script_file(&here, "node", &script), Isolation::Tenant);
+        let lab = Lab::new(here.script("node", &script), Isolation::Tenant);
         let [_, program] = lab.programs(COPY);
         let deadline = Some(Instant::now() + Duration::from_secs(5));
         let control = RunControl { deadline, ..RunControl::default() };
