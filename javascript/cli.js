@@ -19,14 +19,17 @@ const EXIT_CODES = { agree: 0, disagree: 1 };
 const BASELINE = ['--no-wasm-tier-up', '--no-wasm-dynamic-tiering'];
 
 /**
- * Repeats this command on V8's baseline compiler, and returns its output if it agrees. In Node.js 20,
- * optimised code sometimes traps where no other engine does.
+ * Repeats this command on V8's baseline compiler, because in Node.js 20, optimised code sometimes traps
+ * where no other engine does. Returns the output and the exit code that replace a disagreement, if any.
  */
-function agreementOfBaseline() {
+function correctionByBaseline() {
   if (BASELINE.every((option) => process.execArgv.includes(option))) return undefined;
   const args = [...process.execArgv, ...BASELINE, ...process.argv.slice(1)];
-  const { status, stdout } = spawnSync(process.execPath, args, { encoding: 'utf8' });
-  return status === 0 ? stdout : undefined;
+  const { status, stdout, signal, error } = spawnSync(process.execPath, args, { encoding: 'utf8' });
+  if (status === null) {
+    return { stdout: `unverifiable: the check on V8's baseline compiler failed: ${error ?? signal}\n`, status: 2 };
+  }
+  return /^(agree|unverifiable): /.test(stdout) ? { stdout, status } : undefined;
 }
 
 /** @returns {Promise<number>} */
@@ -48,10 +51,10 @@ async function main() {
   const env = Object.fromEntries(values.env.map((variable) => variable.split(/=(.*)/s).slice(0, 2)));
   const signal = values.timeout ? AbortSignal.timeout(Number(values.timeout)) : undefined;
   const { verdict, why, proof: read, places } = await verify({ proof, files, args: values.arg, env }, { signal });
-  const agreement = verdict === 'disagree' && agreementOfBaseline();
-  if (agreement) {
-    process.stdout.write(agreement);
-    return 0;
+  const correction = verdict === 'disagree' && correctionByBaseline();
+  if (correction) {
+    process.stdout.write(correction.stdout);
+    return correction.status;
   }
   console.log(why ? `${verdict}: ${why}` : `${verdict}: claim ${read?.claim}, signed by ${read?.signer}`);
   for (const [index, place] of places?.entries() ?? []) {

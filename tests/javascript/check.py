@@ -223,8 +223,13 @@ class JavaScriptCheck(verifier.Check):
         """A trap refutes a claim only if the baseline compiler has it too. Uses the files of `little_memory`."""
         files = [self.work / name for name in ("small.proof", "small", "careful.wasm")]
         fault = self.work / "fault.cjs"
-        for condition, expected in ("!process.execArgv.includes('--no-wasm-tier-up')", "agree"), ("true", "disagree"):
-            fault.write_text(f"if ({condition}) {FALSE_TRAP}")
+        for on_baseline, expected in [
+            ("{}", "agree"),
+            (FALSE_TRAP, "disagree"),
+            ("process.kill(process.pid, 'SIGKILL')", "unverifiable"),
+            ("{ WebAssembly.instantiate = () => Promise.reject(new RangeError('Out of memory')); }", "unverifiable"),
+        ]:
+            fault.write_text(f"if (!process.execArgv.includes('--no-wasm-tier-up')) {FALSE_TRAP} else {on_baseline}")
             command = ["node", "--require", fault, project / "node_modules/compute-verify/cli.js", *files]
             said = subprocess.run(command, capture_output=True, text=True).stdout
             assert said.startswith(f"{expected}: "), said
