@@ -168,6 +168,7 @@ def streamed_message(client: Anthropic, **fields: object) -> Response:
         return [content, one.stop_reason, one.stop_sequence, prompt_tokens, one.usage.output_tokens]
 
     assert summary(streamed) == summary(message), (streamed, message)
+    assert getattr(streamed.usage, "gas", None) != 0, streamed
     return message
 
 

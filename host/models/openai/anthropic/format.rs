@@ -144,7 +144,10 @@ impl EventFormat for MessagesFormat {
     const HAS_TYPED_EVENTS: bool = true;
 
     fn begin(&self) -> Vec<Value> {
-        vec![json!({ "type": "message_start", "message": self.empty() })]
+        let mut message = json!(self.empty());
+        // Clients update only the token counts, so they would keep a gas of 0.
+        message["usage"].as_object_mut().and_then(|usage| usage.remove("gas"));
+        vec![json!({ "type": "message_start", "message": message })]
     }
 
     fn reasoning_delta(&self, text: &str, sent: &TurnText) -> Vec<Value> {
