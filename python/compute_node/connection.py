@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import socket
 import ssl
 import threading
@@ -10,6 +11,7 @@ import uuid
 import weakref
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from decimal import Decimal
 from typing import Any, Callable, TypeVar, Union
 
 import httpx
@@ -116,12 +118,13 @@ class Connection:
                 extensions={"trace": self._trace},
             ) as response:
                 self.was_reached = True
+                check_cost(response)
                 if not response.is_success:
                     response.read()
                     is_cut = is_order and response.status_code in OF_PROXIES
                     raise error_of(response, is_cut and (can_repeat or self._has_keys()))
                 yield response
-        except httpx.TransportError as cause:
+        except httpx.RequestError as cause:
             is_unsent = isinstance(cause, (httpx.ConnectError, httpx.ConnectTimeout))
             is_keyed = is_order and not is_unsent and self._has_keys()
             is_safe = can_repeat or is_unsent or is_keyed
@@ -184,6 +187,21 @@ class Connection:
                 return response.read()
 
         return self.repeat(attempt)
+
+
+def check_cost(response: httpx.Response) -> None:
+    """Raises `NodeError` unless a response's charge is an amount within the request's cap."""
+    cost, cap = response.headers.get("Slice-Cost"), response.request.headers.get("Cost-Max")
+    if cost is None:
+        return
+    if not re.fullmatch(r"[0-9]+(\.[0-9]+)?", cost):
+        detail = f"the node charged `{cost}`, which is not an amount"
+    elif cap and Decimal(cost) > Decimal(cap):
+        detail = f"the node charged {cost} for a request with a cap of {cap}"
+    else:
+        return
+    problem = {"code": "overcharged", "detail": f"{detail}; check its statement"}
+    raise NodeError(problem, response.status_code)
 
 
 def error_of(response: httpx.Response, is_cut: bool = False) -> Exception:

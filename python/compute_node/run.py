@@ -18,7 +18,6 @@ import httpx
 
 from . import proof as proofs
 from .connection import Connection, error_of
-from .errors import NodeError
 from .job import Job, body, query
 from .sources import FileName, Source
 
@@ -79,7 +78,7 @@ def run_slice(
             headers={**headers, **order, "Accept": "application/octet-stream"},
             body=open_body,
         ) as response:
-            if "Slice-Outcome" not in response.headers:
+            if "Slice-Outcome" not in response.headers or "Slice-Id" not in response.headers:
                 response.read()
                 raise error_of(response)
             is_done = response.headers["Slice-Outcome"] == "done"
@@ -91,21 +90,29 @@ def run_slice(
     # The node leaves out the header if it would be long.
     proof = b64decode(header) if header else read_proof(connection, slice_id)
     cost = Decimal(received["Slice-Cost"]) if "Slice-Cost" in received else None
-    cap = connection.client.headers.get("Cost-Max")
-    if cost and cap and cost > Decimal(cap):
-        detail = f"the node charged {cost} for a request with a cap of {cap}; check its statement"
-        raise NodeError({"code": "overcharged", "detail": detail}, 200)
     return Result(received["Slice-Outcome"], proof, path, content, slice_id, connection, cost)
 
 
 def receive(response: httpx.Response, out: FileName | None) -> tuple[Path | None, bytes]:
     """Returns the body of a response, or writes it to a file if one is given."""
     if out is None:
-        return None, response.read()
+        content = response.read()
+        check_length(response, len(content))
+        return None, content
     with replace_file(out) as file:
         for piece in response.iter_raw():
             file.write(piece)
+        check_length(response, file.tell())
     return Path(out), b""
+
+
+def check_length(response: httpx.Response, length: int) -> None:
+    """Detects a cut body that a proxy has sent without a length, so that the run is repeated."""
+    header = response.headers.get("Slice-Proof")
+    if header and "Content-Length" not in response.headers:
+        proof = proofs.read_proof(b64decode(header))
+        if proof["outcome"]["code"] == "done" and length < int(proof["output"]["bytes"]):
+            raise httpx.ReadError("the output is incomplete")
 
 
 def read_proof(connection: Connection, slice_id: str) -> bytes:

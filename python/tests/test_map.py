@@ -169,6 +169,7 @@ class MapTest(NodeTest):
 
     def test_a_map_goes_on_when_the_node_restarts(self) -> None:
         server, files, out = Server(self.here / "data"), self.write_files(300), self.here / "out"
+        self.addCleanup(server.kill)
 
         def restart() -> None:
             server.kill()
@@ -179,7 +180,6 @@ class MapTest(NodeTest):
             watcher = when(lambda: any(out.glob("*.proof")), restart)
             results = node.map("echo", files, out=out)
             watcher.join()
-        server.kill()
         self.assertEqual([result.output for result in results], [f.read_bytes() for f in files])
 
     def test_a_busy_node_is_asked_again(self) -> None:

@@ -50,12 +50,20 @@ class MarketTest(unittest.TestCase):
         self.assertEqual((len(keys), kinds), (2, ["deposit", "charge", "charge"]))
 
     def test_a_false_response_is_an_error(self) -> None:
-        run = {"Slice-Outcome": "done", "Slice-Id": "a", "Slice-Proof": "AA==", "Slice-Cost": "9"}
-        for headers, reason in (run, "charged 9 for a request with a cap of 1"), ({}, "<html>"):
-            response = httpx.Response(200, headers=headers, text="<html>")
+        run = {"Slice-Outcome": "done", "Slice-Id": "a", "Slice-Proof": "AA=="}
+        out = Path(self.enterContext(tempfile.TemporaryDirectory()), "out")
+        for status, headers, reason in [
+            (200, {**run, "Slice-Cost": "9"}, "charged 9 for a request with a cap of 1"),
+            (422, {"Slice-Cost": "9"}, "charged 9 for a request with a cap of 1"),
+            (200, {**run, "Slice-Cost": "NaN"}, "`NaN`, which is not an amount"),
+            (200, {}, "<html>"),
+            (200, {"Slice-Outcome": "done"}, "<html>"),
+        ]:
+            response = httpx.Response(status, headers=headers, stream=httpx.ByteStream(b"<html>"))
             with mock.patch.object(httpx.HTTPTransport, "handle_request", return_value=response):
                 with self.assertRaisesRegex(NodeError, reason):
-                    Node("http://127.0.0.1:7700", cost_max="1").run("transcode", b"data")
+                    Node("http://127.0.0.1:7700", cost_max="1").run("transcode", b"data", out=out)
+            self.assertFalse(out.exists())
 
     def test_a_buyer_sees_the_cost_and_sets_a_cap(self) -> None:
         server, token = self.seller

@@ -10,6 +10,7 @@ import threading
 from pathlib import Path
 from unittest.mock import patch
 
+import httpx
 from support import ROOT, VECTORS, NodeTest, Server, run_program
 
 from compute_node import ComputeError, GuestFailed, Node, NodeError, Run, check, job
@@ -231,8 +232,28 @@ class RunTest(NodeTest):
         fields = api["components"]["schemas"]["RunSummary"]["properties"]
         self.assertEqual(set(Run.__annotations__), set(fields))
 
+    def test_a_damaged_body_is_fetched_again(self) -> None:
+        send = httpx.HTTPTransport.handle_request
+        damages: list[dict[str, str]] = []
+
+        def damage(transport: httpx.HTTPTransport, request: httpx.Request) -> httpx.Response:
+            response = send(transport, request)
+            if request.method != "POST" or not damages:
+                return response
+            body = httpx.ByteStream(response.read()[:-1])
+            response.headers.pop("Content-Length", None)
+            response.headers.update(damages.pop())
+            return httpx.Response(200, headers=response.headers, stream=body)
+
+        self.enterContext(patch.object(httpx.HTTPTransport, "handle_request", damage))
+        for out in None, self.here / "out":
+            damages += [{}, {"Content-Encoding": "gzip"}]
+            self.assertEqual(self.node.run("echo", b"a slice", out=out).output, b"a slice")
+            self.assertEqual(damages, [])
+
     def test_a_task_survives_the_node(self) -> None:
         server = Server(self.here / "data")
+        self.addCleanup(server.kill)
         with Node(server.url) as node:
             node.add_module(ROOT / "guest-workloads/dist/word-count-rust.wasm", "word-count")
             tasks = [node.submit("word-count", b"word " * count) for count in range(20)]
@@ -242,7 +263,6 @@ class RunTest(NodeTest):
             server.start()
             counts = [json.loads(task.wait().output)["words"] for task in tasks]
             followed.join()
-        server.kill()
         self.assertEqual(counts, list(range(20)))
 
 
