@@ -51,7 +51,7 @@ pub fn start(format: Option<LogFormat>) -> io::Result<Log> {
         _ => Targets::new()
             .with_default(DEFAULT)
             .with_target("async_nats", LevelFilter::OFF)
-            .with_target("rmcp", LevelFilter::OFF),
+            .with_target("rmcp", LevelFilter::ERROR),
     };
     let backlog = Backlog::default();
     let (sink, writer) = (backlog.clone(), backlog.clone());
