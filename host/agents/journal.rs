@@ -5,20 +5,21 @@
 //! number of steps, so that a missing last one is found.
 
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io::{self, Read, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 use tempfile::NamedTempFile;
 
-use crate::step::{FileDigests, StepHead};
+use crate::step::{FILES_BYTES_MAX, FileDigests, StepFile, StepHead};
 use compute_base::digest::Digest;
-use compute_base::private_file;
-use compute_base::storage::if_exists;
+use compute_base::private_file::{self, open_regular};
+use compute_base::storage::{digest_of, if_exists};
 use compute_proof::SliceProof;
 
 const DIRECTORY: &str = ".session";
+const FILES: &str = "files";
 const LAST: &str = "last";
 
 /// Longest file of a journal: the highest output limit that a step can use.
@@ -46,25 +47,35 @@ impl Journal {
     }
 
     pub(crate) fn create(session: &Path) -> anyhow::Result<Self> {
-        let directory = session.join(DIRECTORY);
         fs::create_dir_all(session)?;
-        for directory in [&directory, &directory.join("files")] {
+        let journal = Self { directory: session.join(DIRECTORY) };
+        journal.make_directories().map(|()| journal)
+    }
+
+    fn make_directories(&self) -> anyhow::Result<()> {
+        for directory in [&self.directory, &self.directory.join(FILES)] {
             ensure!(!directory.is_symlink(), "`{}` is a link; remove it", directory.display());
             // The journal has copies of files that only the user may read.
             private_file::make_directory(directory)?;
         }
-        Ok(Self { directory })
+        Ok(())
     }
 
     /// Waits until no other process runs a step in this directory.
-    pub(crate) fn lock(&self) -> io::Result<File> {
+    pub(crate) fn lock(&self) -> anyhow::Result<File> {
+        // The user may have moved the journal away, to begin a new one.
+        if !self.directory.join(FILES).is_dir() {
+            self.make_directories().context("cannot create `.session` again")?;
+        }
         let directory = File::open(&self.directory)?;
-        directory.lock().map(|()| directory)
+        directory.lock()?;
+        Ok(directory)
     }
 
     /// Returns the number of steps that the session has had.
     pub fn steps(&self) -> anyhow::Result<u64> {
-        let last = if_exists(self.read(LAST))?.unwrap_or_else(|| b"0".to_vec());
+        let last = private_file::read_shared(&self.directory.join(LAST), FILE_BYTES_MAX);
+        let last = if_exists(last)?.unwrap_or_else(|| b"0".to_vec());
         let last = String::from_utf8_lossy(&last).trim().parse::<u32>();
         let mut count = u64::from(last.context("`.session/last` is damaged; it must be a number")?);
         // A crash can come between a proof and `last`.
@@ -86,21 +97,33 @@ impl Journal {
         let proof = self.proof(number)?;
         let line = self.read_part(number, "json")?;
         let head = StepHead::read(&line)?;
-        let mut slice = NamedTempFile::new()?;
-        slice.write_all(&line)?;
-        for file in &head.files {
-            let content =
-                if file.bytes == 0 { Ok(Vec::new()) } else { self.read(kept(&file.blake3)) };
-            let is_same =
-                |it: &Vec<u8>| it.len() as u64 == file.bytes && Digest::of(it) == file.blake3;
-            let content = content.ok().filter(is_same);
-            let path = &file.path;
-            slice.write_all(
-                &content.with_context(|| format!("its `{path}` is missing or changed"))?,
-            )?;
-        }
+        let slice = self.slice_of(&line, &head.files)?;
         let output = self.read_part(number, "output")?;
         Ok(RecordedStep { proof, previous: head.previous, files: head.digests(), output, slice })
+    }
+
+    /// Writes a slice: the line of its head, and the kept content of each file.
+    pub(crate) fn slice_of(
+        &self,
+        line: &[u8],
+        files: &[StepFile],
+    ) -> anyhow::Result<NamedTempFile> {
+        let mut named = NamedTempFile::new()?;
+        let slice = named.as_file_mut();
+        slice.write_all(line)?;
+        for StepFile { path, bytes, blake3 } in files {
+            let copied = match open_regular(&self.directory.join(kept(blake3))) {
+                Ok(content) => append(content.take(bytes + 1), slice)?,
+                // An empty content is not kept.
+                Err(_) => (0, Digest::of(b"")),
+            };
+            ensure!(
+                copied == (*bytes, *blake3),
+                "its `{path}` is missing or changed in `{}`",
+                Self::place_of(blake3)
+            );
+        }
+        Ok(named)
     }
 
     /// Appends a step durably.
@@ -119,16 +142,27 @@ impl Journal {
         write_file(&self.directory.join(LAST), format!("{number}\n").as_bytes())
     }
 
-    /// Keeps a content durably, and returns its digest.
-    pub(crate) fn keep(&self, content: &[u8]) -> io::Result<Digest> {
-        let digest = Digest::of(content);
-        let path = self.directory.join(kept(&digest));
-        let is_kept = path.symlink_metadata().is_ok_and(|it| it.len() == content.len() as u64);
-        if !content.is_empty() && !is_kept {
-            write_file(&path, content)?;
-            private_file::sync_directory_of(&path)?;
+    /// Keeps the content of a file durably, and returns its length and its digest.
+    pub(crate) fn keep(&self, path: &Path) -> anyhow::Result<(u64, Digest)> {
+        let mut file = open_regular(path)?;
+        let bytes = file.metadata()?.len();
+        ensure!(bytes <= FILES_BYTES_MAX, "it has more than {} MiB", FILES_BYTES_MAX >> 20);
+        if bytes == 0 {
+            return Ok((0, Digest::of(b"")));
         }
-        Ok(digest)
+        let digest = digest_of(&mut file)?;
+        let path = self.directory.join(kept(&digest));
+        if path.symlink_metadata().is_ok_and(|it| it.len() == bytes) {
+            return Ok((bytes, digest));
+        }
+        // The file may change meanwhile, so the copy is named by its own digest.
+        let mut copy = temporary_beside(&path)?;
+        file.rewind()?;
+        let (bytes, digest) = append(file, copy.as_file_mut())?;
+        copy.as_file().sync_all()?;
+        copy.persist(self.directory.join(kept(&digest)))?;
+        private_file::sync_directory_of(&path)?;
+        Ok((bytes, digest))
     }
 
     /// Returns the path of a kept content, from the session's directory.
@@ -141,21 +175,29 @@ impl Journal {
         let bytes = private_file::read_shared(&path, FILE_BYTES_MAX);
         bytes.with_context(|| format!("cannot read `{}`", path.display()))
     }
-
-    fn read(&self, name: impl AsRef<Path>) -> io::Result<Vec<u8>> {
-        private_file::read_shared(&self.directory.join(name), FILE_BYTES_MAX)
-    }
 }
 
 fn kept(digest: &Digest) -> String {
-    format!("files/{digest}")
+    format!("{FILES}/{digest}")
+}
+
+/// Appends a content to a file, and returns the length and the digest of what has arrived there.
+fn append(mut content: impl Read, file: &mut File) -> io::Result<(u64, Digest)> {
+    let start = file.stream_position()?;
+    let bytes = io::copy(&mut content, file)?;
+    file.seek(SeekFrom::Start(start))?;
+    Ok((bytes, digest_of(file)?))
+}
+
+fn temporary_beside(path: &Path) -> io::Result<NamedTempFile> {
+    let mut builder = tempfile::Builder::new();
+    builder.prefix(".node-").permissions(fs::Permissions::from_mode(0o666));
+    builder.tempfile_in(path.parent().unwrap_or(path))
 }
 
 /// Replaces a file completely or not at all, and follows no link. A former file keeps its mode.
 pub(crate) fn write_file(path: &Path, content: &[u8]) -> io::Result<()> {
-    let mut builder = tempfile::Builder::new();
-    builder.prefix(".node-").permissions(fs::Permissions::from_mode(0o666));
-    let mut file = builder.tempfile_in(path.parent().unwrap_or(path))?;
+    let mut file = temporary_beside(path)?;
     if let Some(former) = path.symlink_metadata().ok().filter(fs::Metadata::is_file) {
         file.as_file().set_permissions(former.permissions())?;
     }

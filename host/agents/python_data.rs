@@ -20,7 +20,7 @@ const WHEEL_SHA256: &str = "3bfb0dcc48ce1ce9f4741e142a3a73e865b2028b7468179588d5
 
 /// The digests of the result. Proofs name them, so after a release a change needs a new name.
 pub const MODULE_BLAKE3: &str = "c9d9e9e45602101970d72d2a61d51f95235ffe92a64a86ed51fb33f51e42a768";
-const ROOT_BLAKE3: &str = "106e9b9fa9d76cf6a97dc86c303442c7a0e575891191c90aa78cc51a97a584ea";
+const ROOT_BLAKE3: &str = "a75fb9c7ac5e5804629b5bc5feedf0d09b86a214062c0d6cc185ae4448ebdc8c";
 
 /// The packages that plain CPython lacks, by the names in an `import`.
 pub const PACKAGES: [&str; 22] = [

@@ -2,7 +2,6 @@
 
 use std::collections::HashSet;
 use std::fs::File;
-use std::io::Write as _;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -22,6 +21,9 @@ use compute_slices::batch::{BatchFile, BatchRequest};
 use compute_slices::runner::{RunAnswer, RunResult};
 
 pub const RUN_PYTHON: &str = "run_python";
+
+const DAMAGED: &str =
+    "the session is damaged; its user must move `.session` away to begin a new one";
 
 const IMAGE_EXTENSIONS: [&str; 3] = [".png", ".jpg", ".jpeg"];
 
@@ -106,22 +108,21 @@ impl PreparedStep {
     fn new(state: OwnedMutexGuard<SessionState>, code: String) -> anyhow::Result<Self> {
         let workspace = &state.workspace;
         let lock = workspace.journal.lock()?;
-        let last = workspace.journal.steps()?;
-        let previous = (last > 0).then(|| workspace.journal.proof(last)).transpose().context(
-            "the session is damaged; its user must move `.session` away to begin a new one",
-        )?;
+        let last = workspace.journal.steps().context(DAMAGED)?;
+        let previous = (last > 0).then(|| workspace.journal.proof(last)).transpose();
+        let previous = previous.context(DAMAGED)?;
         let listing = workspace.list()?;
-        let (files, contents) = workspace.copy(&listing)?;
         let head = StepHead {
             version: STEP_VERSION,
             previous: previous.map(|proof| proof.claim_digest()),
             time_unix_ms: system_clock(),
             code,
-            files,
+            files: workspace.keep(&listing)?,
         };
-        let mut slice = NamedTempFile::new()?;
-        slice.write_all(&head.line()?)?;
-        slice.write_all(&contents)?;
+        let slice = workspace.journal.slice_of(&head.line()?, &head.files);
+        let slice = slice.context(
+            "cannot prepare the step; if `.session` is damaged, its user must move it away",
+        )?;
         Ok(Self { state, _lock: lock, number: last + 1, head, slice, left_out: listing.left_out })
     }
 

@@ -1,7 +1,6 @@
 //! `Workspace`: the user's directory of a session. A guest gets a copy of its visible files.
 
 use std::fs;
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
@@ -10,7 +9,8 @@ use crate::journal::{Journal, write_file};
 use crate::step::{FILES_BYTES_MAX, FILES_MAX, FileDigests, StepFile, StepOutput, is_visible_path};
 use compute_base::digest::Digest;
 use compute_base::node_files::NodeFiles;
-use compute_base::private_file::{open_regular, read_shared};
+use compute_base::private_file::open_regular;
+use compute_base::storage::digest_of;
 
 pub struct Workspace {
     directory: PathBuf,
@@ -99,37 +99,32 @@ impl Workspace {
         Ok(listing)
     }
 
-    /// Returns the listed files and all their contents, and keeps each in the journal.
-    pub fn copy(&self, listing: &FileListing) -> anyhow::Result<(Vec<StepFile>, Vec<u8>)> {
-        let mut contents = Vec::with_capacity(listing.bytes() as usize);
-        let mut copy = |path: &str| {
-            let start = contents.len();
-            if !path.ends_with('/') {
-                let file = open_regular(&self.directory.join(path))?;
-                file.take(FILES_BYTES_MAX + 1 - start as u64).read_to_end(&mut contents)?;
-                ensure!(contents.len() as u64 <= FILES_BYTES_MAX, "it has grown too large");
-            }
-            let content = &contents[start..];
-            let blake3 = self.journal.keep(content)?;
-            Ok(StepFile { path: path.to_owned(), bytes: content.len() as u64, blake3 })
+    /// Keeps each listed file in the journal, and returns it as it was kept.
+    pub fn keep(&self, listing: &FileListing) -> anyhow::Result<Vec<StepFile>> {
+        let mut total = 0;
+        let mut keep = |path: &str| {
+            let (bytes, blake3) = match path.ends_with('/') {
+                true => (0, Digest::of(b"")),
+                false => self.journal.keep(&self.directory.join(path))?,
+            };
+            total += bytes;
+            ensure!(total <= FILES_BYTES_MAX, "it has grown too large");
+            Ok(StepFile { path: path.to_owned(), bytes, blake3 })
         };
-        let mut files = Vec::new();
-        for (path, _) in &listing.paths {
-            files.push(copy(path).with_context(|| format!("cannot copy `{path}`"))?);
-        }
-        Ok((files, contents))
+        let paths = listing.paths.iter().map(|(path, _)| path);
+        paths.map(|path| keep(path).with_context(|| format!("cannot copy `{path}`"))).collect()
     }
 
     /// Returns a note on each file that a step has changed, and somebody else since it began.
     pub fn conflicts(&self, before: &FileDigests, output: &StepOutput<'_>) -> Vec<String> {
         let is_changed = |path: &&String| {
-            let content = self.resolve(path).and_then(|it| Ok(read_shared(&it, FILES_BYTES_MAX)?));
-            content.is_ok_and(|content| before.get(*path) != Some(&Digest::of(&content)))
+            let digest = self.resolve(path).and_then(|it| Ok(digest_of(&mut open_regular(&it)?)?));
+            digest.is_ok_and(|digest| before.get(*path) != Some(&digest))
         };
         let paths = output.files.iter().map(|(path, _)| path).chain(&output.removed);
         let note =
             |path| format!("the user changed `{path}` during this call; tell them of the copy");
-        paths.filter(is_changed).map(note).collect()
+        paths.filter(|path| !path.ends_with('/')).filter(is_changed).map(note).collect()
     }
 
     /// Applies the changes of a step, and returns a note on each.
@@ -176,11 +171,9 @@ impl Workspace {
     fn keep_former(&self, target: &Path) -> anyhow::Result<Option<String>> {
         let Ok(metadata) = target.symlink_metadata() else { return Ok(None) };
         ensure!(metadata.is_file(), "a directory or a special file has this name");
-        let content = read_shared(target, FILES_BYTES_MAX)?;
-        let place = Journal::place_of(&self.journal.keep(&content)?);
-        Ok(Some(match content.is_empty() {
-            true => String::new(),
-            false => format!("; the user has a copy in `{place}`"),
+        Ok(Some(match self.journal.keep(target)? {
+            (0, _) => String::new(),
+            (_, digest) => format!("; the user has a copy in `{}`", Journal::place_of(&digest)),
         }))
     }
 
@@ -254,6 +247,9 @@ mod tests {
             let before = FileDigests::from([("mine".to_owned(), Digest::of(before.as_bytes()))]);
             assert_eq!(workspace.conflicts(&before, &output).len(), conflicts);
         }
+        let before = FileDigests::from([("mine".to_owned(), Digest::of(b"former"))]);
+        let as_directory = StepOutput { files: vec![("mine/".to_owned(), &[][..])], ..output };
+        assert_eq!(workspace.conflicts(&before, &as_directory), [""; 0]);
         let note = workspace.write("mine", b"new").unwrap().unwrap();
         let copy = note.split('`').nth(3).unwrap();
         assert_eq!(fs::read(work.join(copy)).unwrap(), b"former");

@@ -53,7 +53,7 @@ class Session:
     def __init__(
         self, connection: Connection, runtime: str, files: Mapping[str, Source], job: Job
     ) -> None:
-        if taken := {"args", "assets", "output", "id"} & set(job):
+        if taken := {"args", "assets", "env", "output", "id"} & set(job):
             raise TypeError(f"`{min(taken)}` is not an option of a session")
         self.files = {path: b"".join(opener(file)().pieces) for path, file in files.items()}
         self._connection = connection
@@ -69,6 +69,8 @@ class Session:
         if hidden := [path for path in self.files if not is_visible(path)]:
             raise ValueError(f"`{hidden[0]}` must be a relative path without hidden names")
         files = sorted({**directories_of(self.files), **self.files}.items())
+        if both := [path for path, _ in files if path.endswith("/") and path[:-1] in self.files]:
+            raise ValueError(f"`{both[0][:-1]}` cannot be both a file and a directory")
         if len(files) > FILES_MAX or sum(len(data) for _, data in files) > FILES_BYTES_MAX:
             limit = f"{FILES_MAX} files with {FILES_BYTES_MAX >> 20} MiB"
             raise ValueError(f"a session holds {limit}; remove some from `files`")
@@ -94,7 +96,8 @@ class Session:
         checked = check(result.proof, input=slice)
         job = checked.fields["job"]
         args = digest("\0".join(self._runtime["args"]).encode()).hex()
-        is_job = (job["module"], job["assets"], job["args"]) == (module, [root], args)
+        given = job["module"], job["assets"], job["args"], job["world"]["environment"]
+        is_job = given == (module, [root], args, digest(b"").hex())
         is_output = digest(result.output).hex() == checked.fields["output"]["blake3"]
         if not (checked and is_job and is_output and checked.outcome == result.outcome):
             raise InvalidProof("the node's response is not the result of this call")

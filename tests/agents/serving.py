@@ -62,6 +62,8 @@ def python_client(node: Node, url: str, buyer: str) -> None:
     assert len(result.images) == 1 and list(result.files) == ["d/b"] and result.cost == Decimal(1), result
     with TestCase().assertRaisesRegex(ValueError, "a session holds"):
         client.run_python("1", {str(number): b"" for number in range(10_001)})
+    with TestCase().assertRaisesRegex(ValueError, "`a` cannot be both"):
+        client.run_python("1", {"a": b"", "a/b": b""})
     # A node replays another call's response, or changes the output.
     for lie in lambda *_: responses[0], lambda *it: replace(run_slice(*it), _content=responses[0].output):
         with mock.patch.object(sessions, "run_slice", lie):

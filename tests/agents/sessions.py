@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import re
 import shutil
 import sqlite3
 import subprocess
@@ -72,6 +73,8 @@ async def idioms(client: Client) -> None:
         assert (await run(client, f"import io, sys\n{code}"))[0].startswith("42"), code
     text, _ = await run(client, "import torch", fails=True)
     assert "no pip" in text and "site-packages" not in text, text
+    assert "no pip" in (await run(client, "import pandas; pandas.DataFrame().to_parquet('a')", fails=True))[0]
+    assert "no pip" not in (await run(client, "from shlex import pipe", fails=True))[0]
     text, _ = await run(client, "open('large', 'w').truncate(201 << 20)", fails=True)
     assert "a session holds" in text, text
     assert "new file `small`" in (await run(client, "open('small', 'w')"))[0]
@@ -115,6 +118,35 @@ for name in 'link/planted', '.env', '../planted': open(name, 'w').write('x')"""
     assert not list(node.work.rglob("planted")) and (work / ".env").read_text() == "secret"
     assert not (work / "gone.txt").exists() and (work / "empty/below").is_dir()
 
+    (work / ".session/last").write_text("")
+    assert "move `.session` away" in (await run(client, "1", fails=True))[0]
+    (work / ".session").rename(work / ".damaged")
+    assert "step 1," in (await run(client, "1"))[0]
+
+
+def peak_memory(argument: str) -> int:
+    """Returns the most bytes that the one process with this argument has had in memory."""
+    peaks = []
+    for process in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):
+            if argument.encode() in (process / "cmdline").read_bytes().split(b"\0"):
+                peaks += re.findall(r"VmHWM:\s*(\d+) kB", (process / "status").read_text())
+    (peak,) = peaks
+    return int(peak) << 10
+
+
+async def large_file(node: Node) -> None:
+    """A file is copied and replaced in pieces, so that calls cannot exhaust a seller's memory."""
+    work = node.work / "large"
+    async with connect(node, "--dir", str(work)) as client:
+        await run(client, "1")
+        before = peak_memory(str(work))
+        (work / "table").write_bytes(b"12345678" * (8 << 20))
+        text, _ = await run(client, "print(open('table').read().count('8') >> 20); open('table', 'w').write('less')")
+        assert text.startswith("8\n") and peak_memory(str(work)) - before < 32 << 20, text
+        (copy,) = (work / ".session/files").iterdir()
+        assert copy.name in text and copy.stat().st_size == 64 << 20, text
+
 
 async def cancelled_call(node: Node) -> None:
     """The session goes on at once, although the cancelled call could run for hours."""
@@ -151,12 +183,19 @@ def changed_sessions(node: Node) -> None:
         node.output("run", "--workload", "transcode", journal / "000001.json", "--out", "other")
         shutil.copy(node.work / "other/000001.json.proof", journal / "000001.proof")
 
+    def set_a_variable(journal: Path) -> None:
+        (node.work / "idle.wat").write_text('(module (memory (export "memory") 1) (func (export "_start")))')
+        job = ["--module", "idle.wat", "--root", "report", "--output-from", "tree", "--env", "PYTHONOPTIMIZE=1"]
+        node.output("run", *job, journal / "000001.json", "--out", "set")
+        shutil.copy(node.work / "set/000001.json.proof", journal / "000001.proof")
+
     def link_a_result(journal: Path) -> None:
         (journal.parent / "c").unlink()
         (journal.parent / "c").symlink_to("a")
 
     for change, reason in [
         (run_another_program, "step 1: its proof is of another kind of job"),
+        (set_a_variable, "step 1: its job has environment variables"),
         (lambda journal: replace(journal / "000001.json", b"'1'", b"'7'"), "step 1: its code"),
         (lambda journal: replace(journal / "000002.output", b"12\0", b"13\0"), "step 2: its output"),
         (lambda journal: [file.write_text("9") for file in journal.glob("files/*")], "step 2: its `a`"),
@@ -192,6 +231,7 @@ async def check_all(node: Node, npm: Path) -> None:
         async with connect(node, "--dir", "limits", "--gas", "12G", "--memory", "512MiB") as limited:
             await limits(node, limited)
             await files(node, limited)
+        await large_file(node)
         await cancelled_call(node)
         script = shutil.copy(HERE / "client.mjs", npm / "mcp-client.mjs")
         subprocess.run(["node", script, node.program, "mcp", "--dir", node.work / "short"], env=node.env, check=True)

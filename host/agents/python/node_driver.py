@@ -161,7 +161,7 @@ def report(error: BaseException, name: str) -> None:
         traceback.clear_frames(frames)
         vars(sys.modules["__main__"]).clear()
         error.add_note("The sandbox's memory is used up. Process data in chunks, and keep figures small.")
-    elif isinstance(error, ImportError) and (isinstance(error, ModuleNotFoundError) or "pip" in str(error)):
+    elif isinstance(error, ModuleNotFoundError) or (isinstance(error, ImportError) and " pip " in str(error)):
         error.add_note("The sandbox has no pip. Its user can add pure-Python wheels with `node runtime add`.")
     elif getattr(error, "sqlite_errorname", "") == "SQLITE_CANTOPEN":
         error.add_note("If the database is in WAL mode, first execute `PRAGMA locking_mode=EXCLUSIVE`.")
@@ -169,8 +169,8 @@ def report(error: BaseException, name: str) -> None:
     print(re.sub(r"\. Site initialization is disabled, .*", "", text), end="", file=sys.stderr)
 
 
-def flush_files() -> None:
-    """Flushes the files that the code has left open, because the interpreter is not finalized."""
+def release_files() -> None:
+    """Flushes the files and closes the databases that are still open, because the interpreter is not finalized."""
     gc.collect()
     close_databases()
     for file in [*gc.get_objects(), sys.stdout, sys.stderr]:
@@ -202,7 +202,7 @@ def run_script() -> int:
     sys.argv[0] = SCRIPT
     with open(SCRIPT, "rb") as script:
         code = execute(script.read(), SCRIPT, is_step=False)
-    flush_files()
+    release_files()
     if os.path.exists(LATE_STDOUT):
         os.replace(LATE_STDOUT, "/out/stdout.txt")
     if figure_path:
@@ -235,7 +235,7 @@ def run_step() -> int:
     sys.path.insert(0, "/work")
     linecache.cache["<code>"] = (0, None, head["code"].splitlines(keepends=True), "<code>")
     code = execute(head["code"], "<code>", is_step=True)
-    flush_files()
+    release_files()
     os.chdir("/work")
     after = dict(entries(""))
     if len(after) > FILES_MAX or sum(map(os.path.getsize, after)) > FILES_BYTES_MAX:

@@ -109,6 +109,10 @@ impl CheckedChain {
             world.asset_names == [ROOT_TREE] && world.output == OutputSource::Tree.to_string(),
             "its proof is of another kind of job, which need not have run its code"
         );
+        ensure!(
+            world.environment == Digest::of(b""),
+            "its job has environment variables, which can change what its code does"
+        );
         ensure!(*previous == self.last, "it does not follow the step before it");
         ensure!(Digest::of(output) == proof.output().blake3, "its output is not that of its proof");
         let paths: BTreeSet<&String> = files.keys().chain(self.files.keys()).collect();
