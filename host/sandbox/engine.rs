@@ -129,6 +129,9 @@ impl Engine {
         config.memory_init_cow(false);
         if let Some(target) = target {
             config.target(target).map_err(SandboxError::engine)?;
+            // The target is Pulley, which checks each access itself. With signals, wasmtime would
+            // emit Spectre guards that Pulley cannot compile.
+            config.signals_based_traps(false);
         }
         wasmtime::Engine::new(&config).map(Self).map_err(SandboxError::engine)
     }
