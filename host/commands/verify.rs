@@ -33,7 +33,9 @@ use compute_batch::{Session, SliceConfig, Spool, files, warn_of_weak_confinement
 use compute_media::VideoProof;
 use compute_remote::SampleSize;
 use compute_sandbox::isolation::{Isolation, WorkerPool};
-use compute_sandbox::{CodeTier, CompileEngine, Confinement, EngineKind, MeterFor, MeteredModule};
+use compute_sandbox::{
+    CodeTier, CompileEngine, Confinement, EngineKind, KernelFeature, MeterFor, MeteredModule,
+};
 use compute_slices::job::Workload;
 use compute_slices::verify::{self, GuestReader, Matrix, NamedGuest, RunCount, Verdict, Verifier};
 use compute_split::SplitProof;
@@ -361,6 +363,7 @@ pub fn doctor(args: &DoctorArgs, session: &Session) -> anyhow::Result<ExitStatus
             "battery": matrices,
             "compiler_lacks": missing,
             "guests_lack": guests_lack,
+            "kernel_lacks": KernelFeature::missing(),
         });
         print(format!("{object:#}\n").as_bytes())?;
     } else {
@@ -376,6 +379,10 @@ pub fn doctor(args: &DoctorArgs, session: &Session) -> anyhow::Result<ExitStatus
                 lacks => format!("without {}", lacks.join(" and ")),
             };
             print(format!("{what:24} {confined}\n").as_bytes())?;
+        }
+        for KernelFeature { name, since, effect, .. } in KernelFeature::missing() {
+            let line = format!("{:24} without {name} (Linux {since}): {effect}\n", "kernel");
+            print(line.as_bytes())?;
         }
         print(format!("fingerprint {}\n", diagnosis.fingerprint).as_bytes())?;
     }

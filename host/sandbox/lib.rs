@@ -88,6 +88,8 @@ mod link;
 mod guest_engine;
 // States from which further runs begin.
 mod snapshot;
+// Optional features of Linux.
+mod kernel;
 // Runs in worker processes.
 pub mod isolation;
 // The serving engine.
@@ -135,6 +137,7 @@ pub use self::compiler::{
 };
 pub use self::engine::{CodeTier, CompileEngine};
 pub use self::error::{CompilerError, SandboxError, WorkerError};
+pub use self::kernel::KernelFeature;
 pub use self::native::NativeCode;
 pub use self::priority::{Priority, had_long_run, lower_background_thread, prioritise_server};
 pub use self::reference::{EngineKind, Reference, ReferenceEngine};

@@ -30,7 +30,7 @@ const NICE_CHILD: i32 = 10;
 const NICE_BACKGROUND: i32 = 9;
 
 /// Time slice of a node's threads: the shortest that the system allows. It costs a node 6 % of its
-/// responses a second (`cargo bench --bench service -- slices`).
+/// responses a second (`cargo bench -p compute-benches --bench service -- slices`).
 const SLICE: Duration = Duration::from_micros(100);
 
 /// Whether this process serves others, and lowers the priority of its work for them.
@@ -140,6 +140,17 @@ pub fn lower_long_worker(group: Pid) {
 fn lower_group(group: Pid, add_nice: i32) {
     let nice = getpriority_pgrp(Some(group)).unwrap_or_default();
     let _ = setpriority_pgrp(Some(group), nice + add_nice);
+}
+
+/// Returns whether a thread can choose its time slice. Other kernels ignore it, and report none.
+pub fn has_custom_time_slices() -> bool {
+    // SAFETY: all fields are numbers, and the kernel writes at most their size.
+    unsafe {
+        let mut attributes: libc::sched_attr = std::mem::zeroed();
+        let size = size_of_val(&attributes);
+        libc::syscall(libc::SYS_sched_getattr, 0, &raw mut attributes, size, 0);
+        attributes.sched_runtime != 0
+    }
 }
 
 /// Gives the calling thread, or the first thread of `process`, the nice value of the calling thread

@@ -15,7 +15,7 @@ use compute_meter::{MeterState, QUANTUM};
 use serde::{Deserialize, Serialize};
 use wasmtime::{Memory, Val, format_err};
 
-pub use self::memory::SnapshotMemory;
+pub use self::memory::{SnapshotMemory, has_pagemap_scan};
 pub use self::shared::snapshot_file;
 use super::error::SandboxError;
 use super::guest_engine::{GuestEngine, GuestInstance, LoadedProgram, watch_thread};

@@ -18,7 +18,7 @@ use crate::worker::PAGEMAP_SCAN;
 /// Bytes that are left out if they are all zero. A hole in the file takes no memory.
 const PAGE_BYTES: usize = 4_096;
 
-/// PageStretches of written pages that are found at once.
+/// Ranges of written pages that are found at once.
 const RANGES: usize = 512;
 
 /// Moves pages to another address, and leaves the first mapping in place without them.
@@ -29,7 +29,8 @@ pub struct SnapshotMemory {
     copy: MmapMut,
     /// Length of the snapshot.
     len: usize,
-    /// `/proc/self/pagemap`. Without it, all pages are returned to the system after a run.
+    /// `/proc/self/pagemap`. Without it, or without `PAGEMAP_SCAN`, all pages are returned to the
+    /// system after a run.
     pagemap: Option<File>,
 }
 
@@ -129,17 +130,12 @@ impl SnapshotMemory {
         let mut done = 0;
         while done < self.len {
             let rest = start.wrapping_add(done).addr()..start.wrapping_add(self.len).addr();
-            let (written, end) = match &self.pagemap {
-                Some(pagemap) => written_pages(pagemap, rest.start, rest.end)?,
-                None => (
-                    vec![PageRange {
-                        start: rest.start as u64,
-                        end: rest.end as u64,
-                        _categories: 0,
-                    }],
-                    rest.end,
-                ),
-            };
+            let scan = |pagemap| written_pages(pagemap, rest.start, rest.end).ok();
+            let (written, end) = self.pagemap.as_ref().and_then(scan).unwrap_or_else(|| {
+                let all =
+                    PageRange { start: rest.start as u64, end: rest.end as u64, _categories: 0 };
+                (vec![all], rest.end)
+            });
             for PageRange { start: from, end, .. } in written {
                 let from = from as usize - start.addr();
                 let len = end as usize - start.addr() - from;
@@ -182,6 +178,11 @@ struct PageScan {
 const FILE: u64 = 1 << 2;
 const PRESENT_OR_SWAPPED: u64 = 1 << 3 | 1 << 4;
 
+/// Returns whether the kernel can find written pages.
+pub fn has_pagemap_scan() -> bool {
+    File::open("/proc/self/pagemap").is_ok_and(|pagemap| written_pages(&pagemap, 0, 0).is_ok())
+}
+
 /// Returns pages of a private mapping that are no longer those of its file, and the address at
 /// which the search ended.
 fn written_pages(pagemap: &File, start: usize, end: usize) -> io::Result<(Vec<PageRange>, usize)> {
@@ -218,7 +219,9 @@ mod tests {
         for at in (0..content.len()).step_by(7 * page + 1) {
             content[at] = 1 + (at % 250) as u8;
         }
-        for pagemap in [None, Some(File::open("/proc/self/pagemap").unwrap())] {
+        // `/dev/null` refuses the scan as an old kernel does.
+        for path in [None, Some("/proc/self/pagemap"), Some("/dev/null")] {
+            let pagemap = path.map(|path| File::open(path).unwrap());
             let file = crate::snapshot::snapshot_file().unwrap().into();
             let mut memory = SnapshotMemory::new(file, pagemap).unwrap();
             for content in [&content[..], &content[page..]] {
@@ -236,7 +239,7 @@ mod tests {
                 }
             }
             memory.clear().unwrap();
-            assert!(memory.copy.iter().all(|byte| *byte == 0));
+            assert!(memory.copy[..content.len()].iter().all(|byte| *byte == 0));
         }
     }
 }

@@ -163,6 +163,17 @@ fn address_space_bytes() -> io::Result<u64> {
     Ok(pages.saturating_mul(rustix::param::page_size() as u64))
 }
 
+/// Returns the version of the kernel's Landlock ABI, or 0 if it has none.
+pub fn landlock_abi() -> i64 {
+    const CREATE_RULESET_VERSION: u32 = 1;
+    let no_rules = std::ptr::null::<u8>();
+    // SAFETY: with this flag, the call touches no memory.
+    unsafe {
+        libc::syscall(libc::SYS_landlock_create_ruleset, no_rules, 0_usize, CREATE_RULESET_VERSION)
+    }
+    .max(0)
+}
+
 /// Denies every access right that the kernel's Landlock supports. Returns `false` if the kernel has
 /// no Landlock.
 fn restrict_access() -> Result<bool, RulesetError> {
@@ -214,6 +225,7 @@ mod tests {
             let connected = std::net::TcpStream::connect("127.0.0.1:9").map(drop);
             [file, made, connected].map(|attempt| attempt.map_err(|error| error.kind()))
         });
-        assert_eq!(denied.join().unwrap(), [Err(io::ErrorKind::PermissionDenied); 3]);
+        let denied = denied.join().unwrap().map(|it| it == Err(io::ErrorKind::PermissionDenied));
+        assert_eq!(denied, [true, true, landlock_abi() >= ABI::V4 as i64]);
     }
 }
