@@ -90,6 +90,7 @@ pub static AUDIO: BuiltInModule = BuiltInModule {
     released_digests: &[
         "8c21c2a4669a760dcbec49810565b6e7a43317d634986a48028d0473b3da4d6d",
         "d2fa70d460bfd2813abbb5450696302d6eda1c6dc5bc4db7e32512203bd25f30",
+        "81dc69d6670d8c726055105faa4d147b610f08eb8d60b01816448203f698268d",
     ],
     ..module!("audio")
 };
@@ -99,6 +100,7 @@ pub static VIDEO: BuiltInModule = BuiltInModule {
     released_digests: &[
         "392345fc9c28aa662e1a9f138e466b34143032a2f28e81346de0bcbe905e55c0",
         "7b0e5fff0a1c4b0dcf24de9d3e978f8ffcaf6696ace8f2a2aa66b02768a67157",
+        "2940a7dfba155262427a49ab6ae76b78806982daccbc009fa8a2f6077503c109",
     ],
     ..module!("video")
 };
@@ -109,6 +111,7 @@ pub static MUX: BuiltInModule = BuiltInModule {
     released_digests: &[
         "b11b77690fc6fc8faa5c9a493336027d08044b288bc406bedd0494c6c4077df6",
         "b327b8066dfd45dc134dcfa828d4d2a7d2cc37e34f45b92cd84be10d6a055a39",
+        "dacc37ed8c5e476f269517fdc7fd25274ca95f307456bdd18bf754f4b20bf0ee",
     ],
     ..module!("mux")
 };
@@ -129,6 +132,7 @@ pub static LANGUAGE: BuiltInModule = BuiltInModule {
     released_digests: &[
         "f5900a44fa00b1bf7084f3a111010ae64b5d81e530daa1bb8e1048be52ebebf7",
         "3f34dfe0f79a84c117bbb8a97637680d67633859f0e7b6f5c516ea18f7fa7611",
+        "42f871f32b8565f9dc52e46fcee2fbfd4026d05e0cbe3f427ed1fb42ea3fadf7",
     ],
     ..module!("language")
 };
