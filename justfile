@@ -18,4 +18,4 @@ lint:
 
 # Benchmarks of the claims about speed
 bench:
-    cargo bench --features jemalloc
+    cargo bench -p compute-benches

@@ -18,9 +18,6 @@ mod line;
 #[path = "../tests/cluster/server.rs"]
 #[allow(dead_code, reason = "the tests use the rest")]
 mod server;
-#[allow(dead_code, unused_imports, reason = "the tests use the rest")]
-#[path = "../tests/support/mod.rs"]
-mod support;
 
 use std::num::NonZeroU8;
 use std::path::{Path, PathBuf};
@@ -34,11 +31,12 @@ use compute_host::modules::{Modules, Quota, StoredModules};
 use compute_host::runner::{Capacity, ProofStore, WorkloadRunner};
 use compute_host::sandbox::{GateLimits, Sandbox};
 use compute_host::verify::{GuestReader, Verifier};
+use compute_test_support as support;
 use futures_util::{Stream, StreamExt as _, stream};
 
 use self::line::Line;
 use self::server::{Member, NatsServer};
-use self::support::{NODE, Workplace, noise};
+use self::support::{Workplace, noise, plain_node};
 
 /// Slices in progress at once.
 const AT_ONCE: usize = 2_000;
@@ -99,8 +97,9 @@ impl Front {
         let proofs = ProofStore::open(&here.path("proofs"), 1_000_000).unwrap().store;
         let runner =
             WorkloadRunner::new(sandbox, modules, signer.clone(), Some(proofs), capacity).unwrap();
-        let reader = GuestReader::new(Path::new(NODE), stored(), GateLimits::DEFAULT).unwrap();
-        let verifier = Verifier::new(NODE, None);
+        let reader =
+            GuestReader::new(Path::new(plain_node()), stored(), GateLimits::DEFAULT).unwrap();
+        let verifier = Verifier::new(plain_node(), None);
         let parts = CoordinatorParts {
             modules: runner.modules().clone(),
             store: None,

@@ -2,14 +2,11 @@
 //! time and the outcome of both compilers, each in its confined process. Then the real modules in
 //! the folder `REAL_MODULES`, if it is set: how much of each limit they use, and what they cost.
 //!
-//! `cargo bench --features jemalloc --bench compile_cost -- NAME` measures the shapes whose name
+//! `cargo bench -p compute-benches --bench compile_cost -- NAME` measures the shapes whose name
 //! contains NAME.
 
 #[path = "common/bombs.rs"]
 mod bombs;
-#[allow(dead_code, unused_imports, reason = "the tests use the rest")]
-#[path = "../tests/support/mod.rs"]
-mod support;
 
 use std::path::Path;
 
@@ -17,9 +14,10 @@ use compute_host::sandbox::{
     CodeTier, CompileEngine, Compiler, GateLimits, GateReport, LIMITS, LimitName, PrepareError,
     SandboxError,
 };
+use compute_test_support as support;
 
 use self::bombs::BOMBS;
-use self::support::NODE;
+use self::support::plain_node;
 
 /// Sizes of the modules, in bytes: the longest that the optimising compiler gets first, and one of
 /// an ordinary program.
@@ -32,8 +30,10 @@ fn main() {
     let is_test = std::env::args().any(|argument| argument == "--test");
     let only = std::env::args().skip(1).find(|argument| !argument.starts_with('-'));
     let settings = CompileEngine::new(CodeTier::Optimised).unwrap().settings_digest();
-    let compilers =
-        Compilers([Compiler::baseline_child(NODE).unwrap(), Compiler::child(NODE, settings)]);
+    let compilers = Compilers([
+        Compiler::baseline_child(plain_node()).unwrap(),
+        Compiler::child(plain_node(), settings),
+    ]);
     println!("| module | bytes | baseline: s | optimising: s |\n|---|---|---|---|");
     let (shapes, sizes) = if is_test { (1, &SIZES[..1]) } else { (BOMBS.len(), &SIZES[..]) };
     for bomb in BOMBS

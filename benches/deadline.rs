@@ -117,7 +117,7 @@ fn quanta(gas: u64) {
     println!("\n| milliseconds a quantum of {} gas | {} |", meter::QUANTUM, names());
     println!("|---|{}", "---|".repeat(EngineKind::ALL.len()));
     let mut kernels: Vec<_> =
-        std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("benches/kernels/dist"))
+        std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("kernels/dist"))
             .unwrap()
             .map(|entry| entry.unwrap().path())
             .filter(|path| path.extension().is_some_and(|extension| extension == "wasm"))

@@ -5,7 +5,7 @@
 //! Aim: the 99th percentile is at most three times the latency alone, and no refusal occurs that
 //! the well-behaved token did not cause.
 //!
-//! `cargo bench --features jemalloc --bench fairness -- NAME` measures the attacks whose name
+//! `cargo bench -p compute-benches --bench fairness -- NAME` measures the attacks whose name
 //! contains NAME.
 //! `FAIRNESS_SOAK_SECONDS=600` runs all attacks at once for that long instead, and prints the
 //! node's resources during the attack and after a minute's rest.
@@ -20,9 +20,6 @@ mod soak;
 #[allow(dead_code, reason = "another bench uses the rest")]
 #[path = "service/client.rs"]
 mod client;
-#[allow(dead_code, unused_imports, reason = "the tests use the rest")]
-#[path = "../tests/support/mod.rs"]
-mod support;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -31,6 +28,7 @@ use std::time::{Duration, Instant};
 use self::attacks::{ATTACKS, Attack, Attacker};
 use self::client::Client;
 use self::support::{TestNode, Workplace};
+use compute_test_support as support;
 
 /// Size of the well-behaved token's slices.
 const SLICE_BYTES: usize = 16 << 10;

@@ -16,6 +16,7 @@ use compute_host::modules::Modules;
 use compute_host::runner::{Capacity, WorkloadRunner};
 use compute_host::sandbox::isolation::{Isolation, WorkerPool};
 use compute_host::sandbox::{Admitted, CodeTier, Compiler, Invocation, Outcome, Program, Sandbox};
+use compute_test_support::plain_node;
 use futures_util::{StreamExt as _, stream};
 use tokio::runtime::Runtime;
 
@@ -27,7 +28,7 @@ fn runner(isolation: Isolation) -> WorkloadRunner {
     let sandbox = Arc::new(Sandbox::new(capacity.guests()).unwrap());
     let mut modules = Modules::in_process(sandbox.clone()).unwrap();
     if isolation != Isolation::None {
-        let program = env!("CARGO_BIN_EXE_node");
+        let program = plain_node();
         let workers = WorkerPool::new(program, sandbox.settings_digest(), isolation);
         workers.fill_stock().unwrap();
         modules = modules.with_workers(Arc::new(workers));
@@ -106,7 +107,7 @@ const MODEL: &str = r#"(module
 /// work is one pass over the memory, which has been mapped before.
 fn from_a_snapshot(rounds: usize) {
     let sandbox = Sandbox::new(1).unwrap();
-    let program = env!("CARGO_BIN_EXE_node");
+    let program = plain_node();
     let workers = WorkerPool::new(program, sandbox.settings_digest(), Isolation::Tenant);
     let workers = Arc::new(workers);
     let module = Admitted::new(wat::parse_str(MODEL).unwrap()).unwrap();

@@ -5,15 +5,12 @@
 //! The programs come with the Debian packages `imagemagick`, `libvips-tools` and `libavif-bin`.
 //! Those that are not installed have no figure.
 
-#[allow(dead_code, unused_imports, reason = "the tests use the rest")]
-#[path = "../tests/support/mod.rs"]
-mod support;
-
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
-use self::support::{NODE, TestNode, Workplace, root};
+use self::support::{TestNode, Workplace, precompiled_node, root};
+use compute_test_support as support;
 
 /// Images of the folder.
 const PHOTOGRAPHS: usize = 200;
@@ -78,18 +75,9 @@ fn main() {
     }
     avif(&node, &original, runs);
     drop(node);
-    let here = Workplace::new();
-    let program = if is_test { NODE.into() } else { installed(&here) };
-    first_results(&program, runs);
-    folder(&program, &image, if is_test { 2 } else { PHOTOGRAPHS }, runs.min(3));
-}
-
-/// Writes the program as a package has it, with the native code of its modules.
-fn installed(here: &Workplace) -> PathBuf {
-    let program = here.path("node");
-    let mut adds_code = Command::new(root().join("packaging/add_code.sh"));
-    assert!(adds_code.arg(NODE).arg(&program).status().unwrap().success());
-    program
+    let program = Path::new(precompiled_node());
+    first_results(program, runs);
+    folder(program, &image, if is_test { 2 } else { PHOTOGRAPHS }, runs.min(3));
 }
 
 /// Runs the program in a directory, and returns the time in milliseconds.

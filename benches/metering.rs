@@ -51,7 +51,7 @@ fn main() {
 
 /// Returns names and code, sorted by name.
 fn kernels() -> Vec<(String, Vec<u8>)> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("benches/kernels/dist");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("kernels/dist");
     let files = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
     let mut kernels: Vec<(String, Vec<u8>)> = files
         .filter(|path| path.extension().is_some_and(|extension| extension == "wasm"))

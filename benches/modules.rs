@@ -18,13 +18,12 @@ use compute_host::sandbox::isolation::{Isolation, WorkerPool};
 use compute_host::sandbox::{
     Admitted, Compiler, GateLimits, Invocation, Sandbox, with_guest_stack,
 };
+use compute_test_support::plain_node;
 use criterion::{BatchSize, Criterion, Throughput, criterion_group};
-
-const NODE: &str = env!("CARGO_BIN_EXE_node");
 
 /// Returns a module store with all the parts that the node's has.
 fn modules(sandbox: &Arc<Sandbox>, directory: &Path) -> Modules {
-    let compiler = Compiler::child(NODE, sandbox.settings_digest());
+    let compiler = Compiler::child(plain_node(), sandbox.settings_digest());
     let quota = Quota { modules_max: 1000, bytes_max: 1 << 30 };
     let code = directory.join("code");
     std::fs::create_dir_all(&code).unwrap();
@@ -70,7 +69,7 @@ fn of_a_mebibyte(c: &mut Criterion) {
         );
     });
     let settings = sandbox.settings_digest();
-    let workers = Arc::new(WorkerPool::new(NODE, settings, Isolation::Tenant));
+    let workers = Arc::new(WorkerPool::new(plain_node(), settings, Isolation::Tenant));
     for (name, is_tiered) in [("first run, both compilers", true), ("first run, optimised", false)]
     {
         group.bench_function(name, |b| {
@@ -80,7 +79,7 @@ fn of_a_mebibyte(c: &mut Criterion) {
                     let mut modules = modules(&sandbox, here.path()).with_workers(workers.clone());
                     if is_tiered {
                         modules = modules.with_baseline(
-                            Compiler::baseline_child(NODE).unwrap(),
+                            Compiler::baseline_child(plain_node()).unwrap(),
                             Recompile::WhenIdle,
                         );
                     }

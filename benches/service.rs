@@ -8,9 +8,6 @@
 #[allow(dead_code, reason = "another bench uses the rest")]
 #[path = "service/client.rs"]
 mod client;
-#[allow(dead_code, unused_imports, reason = "the tests use the rest")]
-#[path = "../tests/support/mod.rs"]
-mod support;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,6 +17,7 @@ use self::client::Client;
 use self::support::TestNode;
 use self::support::fixtures::{COPY, returning_wasm};
 use self::support::node::resident_bytes_of;
+use compute_test_support as support;
 
 const SMALL: usize = 64;
 const LARGE: usize = 1 << 20;

@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 use compute_host::job::{Slice, Workload, transcode_streaming};
 use compute_host::sandbox::with_guest_stack;
+use compute_test_support::precompiled_node;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group};
 
 fn in_process(criterion: &mut Criterion) {
@@ -48,7 +49,7 @@ fn whole_process(criterion: &mut Criterion) {
     for threads in ["1", "2"] {
         let node = ["compute", "run", "--no-cache", "--jobs", threads, "transcode.slice"];
         group.bench_function(BenchmarkId::new("node", threads), |bencher| {
-            bencher.iter(|| run(directory.path(), env!("CARGO_BIN_EXE_node"), &node));
+            bencher.iter(|| run(directory.path(), precompiled_node(), &node));
         });
         if Command::new("b3sum").arg("--version").stdout(Stdio::null()).status().is_err() {
             eprintln!("b3sum is not here to compare with: cargo install b3sum");

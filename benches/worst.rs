@@ -17,9 +17,6 @@ mod kernels;
 #[allow(dead_code, reason = "code is run bare by the bench `calibration`")]
 #[path = "common/lab.rs"]
 mod lab;
-#[allow(dead_code, reason = "the tests use the rest")]
-#[path = "../tests/support/wasi.rs"]
-mod functions;
 #[path = "worst/lowered.rs"]
 mod lowered;
 #[path = "worst/verify.rs"]
@@ -28,6 +25,8 @@ mod verify;
 mod wasi;
 
 use std::cmp::Reverse;
+
+use compute_test_support::wasi as functions;
 
 use self::kernels::{Kernel, kernels};
 use self::lab::{Context, Guests, Start};

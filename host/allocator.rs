@@ -1,6 +1,6 @@
 //! Memory allocator: jemalloc, for each process of this program. With the C library's allocator, a
 //! node runs a third fewer small slices a second, because their memory is requested on one thread
-//! and freed on another (`cargo bench --bench cluster -- throughput`).
+//! and freed on another (`cargo bench -p compute-benches --bench cluster -- throughput`).
 
 use tikv_jemallocator::Jemalloc;
 

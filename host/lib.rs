@@ -5,7 +5,7 @@
 //! `modules` stores programs, and `proof`, `key` and `verify` are for buyers of results. The hidden
 //! modules are parts of the program `node`, and may change with each release.
 //!
-//! The modules below are in reading order, and each uses only those above it. `tests/it/tidy.rs`
+//! The modules below are in reading order, and each uses only those above it. `tests/tidy`
 //! checks that.
 
 /// The node's signing key, and the keys that it trusts.

@@ -5,7 +5,7 @@ use wasmparser::{Parser, Payload};
 
 /// Returns a module of about `bytes` bytes: the word counter in Rust, with its functions repeated.
 pub fn module(bytes: usize) -> Vec<u8> {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/guest-workloads/dist/word-count-rust.wasm");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../guest-workloads/dist/word-count-rust.wasm");
     let wasm = std::fs::read(path).unwrap();
     let (mut types, mut bodies) = (Vec::new(), Vec::new());
     for payload in Parser::new(0).parse_all(&wasm) {

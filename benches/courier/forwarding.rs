@@ -14,10 +14,9 @@ use compute_host::courier::{
     OutboundBundle,
 };
 use compute_host::key::{KeyName, Signer};
+use compute_test_support::plain_node;
 
 use super::{CONCURRENCY, bundle, carrier_key, peer, print_rate, sender, settings};
-
-const NODE: &str = env!("CARGO_BIN_EXE_node");
 
 /// Forwarder that records when each attempt began.
 struct Timed {
@@ -46,7 +45,7 @@ pub fn measure(bundles: u64) {
     send(&courier, bundles);
     let key = node(&there, "key show").split_whitespace().nth(1).unwrap().to_owned();
     node(&there, &format!("compute courier peer add carol {}", carrier_key().public()));
-    let mut serve = Command::new(NODE);
+    let mut serve = Command::new(plain_node());
     serve.args(["serve", "--listen", "127.0.0.1:0", "--data-dir"]).arg(&there);
     let mut serve = serve.stdin(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(serve.stderr.take().unwrap()).lines();
@@ -94,8 +93,12 @@ fn send(courier: &Arc<Courier>, bundles: u64) {
 }
 
 fn node(data: &Path, line: &str) -> String {
-    let ran =
-        Command::new(NODE).args(line.split(' ')).arg("--data-dir").arg(data).output().unwrap();
+    let ran = Command::new(plain_node())
+        .args(line.split(' '))
+        .arg("--data-dir")
+        .arg(data)
+        .output()
+        .unwrap();
     assert!(ran.status.success(), "{line}: {}", String::from_utf8_lossy(&ran.stderr));
     String::from_utf8(ran.stdout).unwrap()
 }

@@ -16,7 +16,7 @@ BUILT_IN = "wasmtime with fuel, epochs and canonical NaNs"
 
 def rows(bench: Bench) -> Iterator[Row]:
     quick = ["--test", "fib"] if bench.is_quick else []
-    command = ["cargo", "bench", "--features=jemalloc", "--bench=metering", "--", "--json", *quick]
+    command = ["cargo", "bench", "--package=compute-benches", "--bench=metering", "--", "--json", *quick]
     printed = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, check=True).stdout
     kernels = [json.loads(line) for line in printed.splitlines()]
     ours, plain, built_in = (geometric_mean(one[name] for one in kernels) for name in ("ours", "plain", "all + NaN"))

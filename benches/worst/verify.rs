@@ -7,6 +7,8 @@ use std::time::Instant;
 
 use tempfile::TempDir;
 
+use compute_test_support::plain_node;
+
 use super::kernels::Kernel;
 use super::lab::{Context, guest};
 use super::{Program, Random, changed};
@@ -16,7 +18,6 @@ const RATIO_AIM: f64 = 1.5;
 /// and this many seconds.
 const SECONDS_AIM: f64 = 1.0;
 
-const NODE: &str = env!("CARGO_BIN_EXE_node");
 /// Enough to be measured despite the start of two processes. Each loop runs until it is spent.
 const GAS: &str = "400000000";
 const ALONE_STEP: usize = 9;
@@ -39,7 +40,7 @@ impl Spent {
 
 /// The node's command line in a folder of its own; how long it took, if it ended well.
 fn seconds(folder: &Path, arguments: &[&str]) -> Option<f64> {
-    let mut command = Command::new(NODE);
+    let mut command = Command::new(plain_node());
     command
         .current_dir(folder)
         .args(["--data-dir", "data"])

@@ -34,6 +34,15 @@ def follow_the_manual(node: Node) -> None:
     assert (output / "chart.png").read_bytes().startswith(b"\x89PNG")
 
 
+def verify_released_proofs(node: Node) -> None:
+    release = node.work / "b7dcbe88"
+    shutil.unpack_archive(ROOT / "tests/releases/b7dcbe88-proofs.tar.gz", release)
+    script = [release / "proofs/report/sales.csv.proof", release / "sales.csv", "--python", release / "report.py"]
+    for arguments in (script, [release / "session"]):
+        verdict = node.output("verify", *arguments)
+        assert verdict.startswith("agree"), verdict
+
+
 if __name__ == "__main__":
     with node_under_test() as node:
         npm, wheels, *more = sys.argv[2:]
@@ -46,6 +55,7 @@ if __name__ == "__main__":
             engines = "cranelift,winch,pulley,wasmi,v8"
             node.output("verify", "report/sales.csv.proof", "sales.csv", "--engines", engines, "--timeout", "1h")
         else:
+            verify_released_proofs(node)
             sessions.check(node, Path(npm))
             with node.serving():
                 scripts.check(node)

@@ -3,8 +3,7 @@
 use std::os::unix::fs::symlink;
 use std::process::Command;
 
-use crate::server::free_port;
-use crate::support::{NODE, Ran, Workplace, blake3, require, root};
+use crate::support::{Ran, Workplace, blake3, plain_node, require, reserve_port, root};
 
 #[test]
 fn the_documented_trial_works() {
@@ -14,9 +13,9 @@ fn the_documented_trial_works() {
     let document = std::fs::read_to_string(root().join("docs/cluster.md")).unwrap();
     let script = document.split("```bash\n").nth(1).unwrap().split("```").next().unwrap();
     let script = script
-        .replace("cargo run --quiet --", NODE)
-        .replace("4222", &free_port().to_string())
-        .replace("7701", &free_port().to_string());
+        .replace("cargo run --quiet --", plain_node())
+        .replace("4222", &reserve_port().to_string())
+        .replace("7701", &reserve_port().to_string());
     let here = Workplace::new();
     for name in ["guest-workloads", "LICENSE"] {
         symlink(root().join(name), here.path(name)).unwrap();

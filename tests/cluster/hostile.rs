@@ -8,8 +8,8 @@ use compute_host::proof::{Observed, SliceProof};
 use serde_json::{Value, json};
 
 use crate::fake::{FakeMember, GivenBatch, message};
-use crate::server::{Member, NatsServer, free_port, serve, status, wait_for_members};
-use crate::support::{Workplace, blake3, noise, wait_until};
+use crate::server::{Member, NatsServer, serve, status, wait_for_members};
+use crate::support::{Workplace, blake3, noise, reserve_port, wait_until};
 
 /// A lie, or none, for the control.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -223,7 +223,7 @@ async fn connect(here: &Workplace, access: &str) -> (Client, Arc<Mutex<Vec<Strin
 /// The control: the access of the nodes can do all of it.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_owner_reaches_only_its_own_subjects() {
-    let (here, port) = (Workplace::new(), free_port());
+    let (here, port) = (Workplace::new(), reserve_port());
     let init = here.run(&format!("cluster init lab --server nats://127.0.0.1:{port}"));
     assert_eq!(init.code, 0, "{init:?}");
     let config = here.path("lab/server.conf");

@@ -8,12 +8,12 @@ use std::time::{Duration, SystemTime};
 
 use compute_host::cluster::{ClusterAccess, invite};
 
-use crate::server::{Member, NatsServer, free_port, serve, wait_for_members};
-use crate::support::{Workplace, wait_until};
+use crate::server::{Member, NatsServer, serve, wait_for_members};
+use crate::support::{Workplace, reserve_port, wait_until};
 
 /// Starts a server with credentials, and writes its files to `lab`.
 fn start(here: &Workplace) -> Option<NatsServer> {
-    let port = free_port();
+    let port = reserve_port();
     here.run(&format!("cluster init lab --server nats://127.0.0.1:{port}")).output();
     NatsServer::with_config(port, &here.path("lab/server.conf"))
 }
@@ -75,7 +75,7 @@ fn an_access_of_another_cluster_is_named() {
 #[test]
 fn a_server_that_wants_a_login_says_so() {
     let here = Workplace::new();
-    let port = free_port();
+    let port = reserve_port();
     let config = "host: 127.0.0.1\nauthorization { user: a, password: b }\n";
     let config = here.file("server.conf", format!("port: {port}\n{config}"));
     let Some(server) = NatsServer::with_config(port, &config) else { return };

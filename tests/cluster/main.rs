@@ -1,10 +1,6 @@
 //! Cluster tests: nodes, members and a real NATS server, each a process of its own. Without the
 //! program `nats-server`, they are skipped.
 
-#[allow(dead_code, unused_imports, reason = "other tests use the rest")]
-#[path = "../support/mod.rs"]
-mod support;
-
 #[allow(dead_code, reason = "a bench uses the rest")]
 mod server;
 mod docs;
@@ -20,3 +16,5 @@ mod runs;
 mod servers;
 mod store;
 mod windows;
+
+use compute_test_support as support;

@@ -1,8 +1,8 @@
 //! Broken networks, servers that fail, and clocks that are wrong.
 
 use crate::line::Line;
-use crate::server::{Member, NatsServer, free_port, serve, wait_for_members};
-use crate::support::{Workplace, noise, wait_until};
+use crate::server::{Member, NatsServer, serve, wait_for_members};
+use crate::support::{Workplace, noise, reserve_port, wait_until};
 
 #[test]
 fn the_slices_of_a_member_that_is_cut_off_go_to_others() {
@@ -31,8 +31,8 @@ fn the_slices_of_a_member_that_is_cut_off_go_to_others() {
 #[test]
 fn of_three_servers_any_one_can_fail() {
     let here = Workplace::new();
-    let ports = [free_port(), free_port(), free_port()];
-    let routes = [free_port(), free_port(), free_port()];
+    let ports = [reserve_port(), reserve_port(), reserve_port()];
+    let routes = [reserve_port(), reserve_port(), reserve_port()];
     let all = ports.map(|port| format!("nats://127.0.0.1:{port}")).join(",");
     here.run(&format!("cluster init lab --server {all}")).output();
     here.run("cluster invite lab anna").output();

@@ -2,13 +2,12 @@
 
 use std::fs::Permissions;
 use std::io::{BufRead as _, BufReader, Read as _};
-use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, Stdio};
 
 use crate::support::node::SERVE;
-use crate::support::{TestNode, Workplace, require, wait_until};
+use crate::support::{TestNode, Workplace, require, reserve_port, wait_until};
 
 /// A running NATS server. It is killed on drop.
 pub struct NatsServer {
@@ -20,14 +19,14 @@ pub struct NatsServer {
 impl NatsServer {
     /// Starts a server that lets everybody in. Returns `None` if the program is not installed.
     pub fn start() -> Option<Self> {
-        let port = free_port();
+        let port = reserve_port();
         let arguments = ["-a", "127.0.0.1", "-p", &port.to_string()].map(str::to_owned);
         Self::spawn(port, arguments.into())
     }
 
     /// Starts a server that listens at loopback only, and announces another address.
     pub fn announcing(host: &str) -> Option<Self> {
-        let port = free_port();
+        let port = reserve_port();
         let announced = format!("{host}:{port}");
         let arguments =
             ["-a", "127.0.0.1", "-p", &port.to_string(), "--client_advertise", &announced];
@@ -36,10 +35,10 @@ impl NatsServer {
 
     /// Starts three servers that pass messages on to each other.
     pub fn start_three() -> Option<Vec<Self>> {
-        let routes = [free_port(), free_port(), free_port()];
+        let routes = [reserve_port(), reserve_port(), reserve_port()];
         let all = routes.map(|port| format!("nats://127.0.0.1:{port}")).join(",");
         let start = |route: u16| {
-            let port = free_port();
+            let port = reserve_port();
             let route = format!("nats://127.0.0.1:{route}");
             let arguments =
                 ["-a", "127.0.0.1", "-p", &port.to_string(), "--cluster", &route, "--routes", &all];
@@ -94,10 +93,6 @@ impl Drop for NatsServer {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
-}
-
-pub fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
 /// A process that runs slices for others. It is killed on drop.

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 
 use rustix::process::Signal;
 
-use crate::server::{Member, NatsServer, cluster, free_port, serve, status, wait_for_members};
-use crate::support::{Workplace, wait_until};
+use crate::server::{Member, NatsServer, cluster, serve, status, wait_for_members};
+use crate::support::{Workplace, reserve_port, wait_until};
 
 /// A server on loopback that speaks as much of the protocol of NATS as a client needs to connect.
 struct MockServer {
@@ -105,7 +105,7 @@ fn addresses_that_a_server_announces_are_not_used() {
 
 #[test]
 fn a_member_ends_although_its_server_is_away() {
-    let mut member = Member::join(&format!("nats://127.0.0.1:{}", free_port()));
+    let mut member = Member::join(&format!("nats://127.0.0.1:{}", reserve_port()));
     wait_until("the log", || member.has_logged("trying again"));
     member.signal(Signal::TERM);
     assert_eq!(member.exit_code(), Some(0));

@@ -4,9 +4,9 @@ use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 
 use crate::line::Line;
-use crate::server::{Member, NatsServer, free_port, status};
+use crate::server::{Member, NatsServer, status};
 use crate::support::node::SERVE;
-use crate::support::{TestNode, Workplace, blake3, noise, require, wait_until};
+use crate::support::{TestNode, Workplace, blake3, noise, require, reserve_port, wait_until};
 
 const KEY: [(&str, &str); 2] =
     [("AWS_ACCESS_KEY_ID", "the-key"), ("AWS_SECRET_ACCESS_KEY", "the-secret")];
@@ -33,7 +33,7 @@ struct S3Server {
 
 impl S3Server {
     fn start() -> Self {
-        let (here, port) = (Workplace::new(), free_port());
+        let (here, port) = (Workplace::new(), reserve_port());
         std::fs::create_dir(here.path("cluster")).unwrap();
         let mut command = Command::new("nanio");
         command.args(["serve", "--host", "127.0.0.1", "--port", &port.to_string(), "--data-dir"]);

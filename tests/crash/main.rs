@@ -5,10 +5,6 @@
 //! The victim is this program, started again in another role, or the node itself. This program then
 //! opens the store that is left, and checks it against all promises.
 
-#[allow(dead_code, unused_imports, reason = "the integration tests use the rest")]
-#[path = "../support/mod.rs"]
-mod support;
-
 mod ledger;
 mod market;
 mod nodes;
@@ -21,3 +17,5 @@ mod syncs;
 mod receiver_killed;
 mod trace;
 mod windows;
+
+use compute_test_support as support;

@@ -12,7 +12,7 @@ use crate::nodes;
 use crate::queue_killed::QueueRole;
 use crate::role::{self, Role};
 use crate::support::node::SERVE;
-use crate::support::{NODE, TestNode, Workplace, require};
+use crate::support::{TestNode, Workplace, plain_node, require};
 use crate::trace::{self, Call};
 
 const BUNDLE: &[u8] = b"a bundle that must survive a power failure";
@@ -171,7 +171,7 @@ fn a_receipt_id_is_printed_after_its_bundle_is_on_disk() {
     let (_here, path) = directory();
     let (data, file, log) = (path.join("node-data"), path.join("bundle"), path.join("log"));
     std::fs::write(&file, BUNDLE).unwrap();
-    let mut send = trace::traced(&log, NODE);
+    let mut send = trace::traced(&log, plain_node());
     send.args(["compute", "courier", "send"]).arg(&file).arg("alice").arg("--data-dir").arg(&data);
     let sent = send.output().unwrap();
     assert!(sent.status.success(), "{}", String::from_utf8_lossy(&sent.stderr));
@@ -191,7 +191,7 @@ fn a_delivery_is_acknowledged_after_it_is_on_disk() {
     let (here, path) = directory();
     let (data, log) = (path.join("node-data"), path.join("log"));
     let public_key = here.public_key().parse().unwrap();
-    let mut serve = trace::traced(&log, NODE);
+    let mut serve = trace::traced(&log, plain_node());
     serve.args(SERVE).arg("--data-dir").arg(&data);
     let mut node = TestNode::spawn(&here, serve);
     // The running node adds the peer, because the courier's directory must not exist before the

@@ -22,14 +22,14 @@ use serde::{Deserialize, Serialize};
 use crate::nodes;
 use crate::random::Random;
 use crate::role::{self, Role, die_in, print};
-use crate::support::{NODE, fixtures};
+use crate::support::{fixtures, plain_node, size};
 
-/// Number of slices, and of concurrent submissions.
+/// Full number of slices, and the number of concurrent submissions.
 const SLICES: u64 = 1_000;
 const SUBMITTERS: u64 = 8;
 
-/// Number of kills while tasks run.
-const ROUNDS: u64 = 150;
+/// Fewest kills while slices are submitted, and while tasks run.
+const KILLS_MIN: u64 = 5;
 
 /// Role of a process with a queue.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -74,7 +74,7 @@ fn open(directory: &Path) -> (Arc<SliceQueue>, JobSpec) {
         directory.join("modules"),
         Quota { modules_max: 10, bytes_max: 1 << 20 },
     );
-    let workers = WorkerPool::new(NODE, sandbox.settings_digest(), Isolation::Tenant);
+    let workers = WorkerPool::new(plain_node(), sandbox.settings_digest(), Isolation::Tenant);
     let modules = Modules::in_process(sandbox.clone()).expect("a compiler");
     let modules = modules.with_store(stored).with_workers(Arc::new(workers));
     let copy = copy(&modules);
@@ -228,10 +228,11 @@ fn a_killed_node_finishes_each_accepted_task_once() {
     let (here, mut reports, mut random) = (directory.path(), Reports::default(), Random(7));
     let role = |submit, tasks, kill| QueueRole { directory: here.to_owned(), submit, tasks, kill };
 
-    // Slices are submitted by processes that are killed meanwhile, until a thousand were reported
+    // Slices are submitted by processes that are killed meanwhile, until enough were reported
     // as accepted.
     let (mut next, mut killed_while_submitting, mut span_us) = (0, 0, 200_000);
-    while (reports.accepted.len() as u64) < SLICES {
+    while (reports.accepted.len() as u64) < size(200, SLICES) || killed_while_submitting < KILLS_MIN
+    {
         let numbers = (next..next + 32).collect();
         next += 32;
         let is_killed = reports.run(role(numbers, Vec::new(), Some((0, random.below(span_us)))));
@@ -243,7 +244,7 @@ fn a_killed_node_finishes_each_accepted_task_once() {
 
     let (mut killed, mut proofs, mut span_us) = (0, BTreeMap::new(), 1_000);
     let all: Vec<TaskId> = reports.accepted.keys().copied().collect();
-    for round in 0..ROUNDS {
+    for round in 0..size(20, 150) {
         let open: Vec<TaskId> =
             all.iter().filter(|id| !reports.ended.contains_key(id)).copied().collect();
         if open.is_empty() {
@@ -271,10 +272,7 @@ fn a_killed_node_finishes_each_accepted_task_once() {
     assert!(proofs.iter().all(|(id, proof)| now[id] == *proof));
     let distinct: BTreeSet<&str> = reports.ended.values().map(SliceId::as_str).collect();
     assert_eq!(distinct.len(), all.len(), "each task has its own slice id");
-    assert!(
-        killed >= 5 && killed_while_submitting >= 5,
-        "only {killed} and {killed_while_submitting} kills came in time"
-    );
+    assert!(killed >= KILLS_MIN, "only {killed} kills came in time");
     let (queue, _) = open(here);
     for (id, number) in &reports.accepted {
         assert!(

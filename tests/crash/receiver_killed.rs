@@ -9,8 +9,7 @@ use crate::ledger::Ledger;
 use crate::nodes::{self, Destination};
 use crate::random::Random;
 use crate::role::{self, Role};
-
-const ROUNDS: u64 = 200;
+use crate::support::size;
 
 /// Bundles to deliver in a round, if the destination lives that long.
 const BUNDLES: u64 = 8;
@@ -24,7 +23,10 @@ fn a_killed_destination_has_each_acknowledged_bundle() {
         (nodes::open(&here, nodes::CARRIER), nodes::runtime(), nodes::http());
     let (mut ledger, mut random) = (Ledger::default(), Random(3));
     let (mut interrupted, mut span_us, mut failures) = (0, 20_000, 0);
-    for round in 0..ROUNDS {
+    let rounds = size(20, 200);
+    let mut round = 0;
+    while round < rounds || interrupted < rounds / 4 {
+        assert!(round < 10 * rounds, "only {interrupted} of {round} kills interrupted a delivery");
         for number in round * BUNDLES..(round + 1) * BUNDLES {
             ledger.add_bundle(number);
             let mut sending = carrier.begin_send(nodes::sender(), None, None).unwrap();
@@ -42,22 +44,19 @@ fn a_killed_destination_has_each_acknowledged_bundle() {
             nodes::flush(&runtime, &carrier, http.clone(), &nodes::destination(address), |_| {});
         killer.join().unwrap();
         failures += summary.failures;
-        interrupted += usize::from(summary.failures > 0);
+        interrupted += u64::from(summary.failures > 0);
         // A kill after all work is done shows nothing.
         span_us = if summary.failures > 0 { span_us * 21 / 20 } else { span_us * 10 / 11 };
         ledger.check(&carrier, &nodes::open(&there, nodes::DESTINATION));
+        round += 1;
     }
     let destination = Destination::start(&there);
     let summary = nodes::flush(&runtime, &carrier, http, &destination.peer, |_| {});
     assert_eq!((summary.pending, summary.failures), (0, 0), "{summary:?}");
     ledger.check(&carrier, &destination.courier);
     ledger.close(&carrier, &destination.courier);
-    assert!(
-        interrupted >= ROUNDS as usize / 4,
-        "only {interrupted} of {ROUNDS} kills interrupted a delivery"
-    );
     println!(
-        "destination: {ROUNDS} kills, {interrupted} during a delivery, {failures} failed attempts; {} \
+        "destination: {round} kills, {interrupted} during a delivery, {failures} failed attempts; {} \
         acknowledged, 0 lost",
         ledger.credited()
     );

@@ -10,12 +10,15 @@ use crate::ledger::{Ledger, RoundState};
 use crate::nodes::{self, Destination, Victim};
 use crate::random::Random;
 use crate::role::{self, Kill, Role};
+use crate::support::size;
 
-/// Number of kills in each window.
-const ROUNDS: usize = 200;
+/// Returns the number of kills in each window.
+fn kills_min() -> usize {
+    size(20, 200)
+}
 
 /// Limit on tries: a kill at a random time can miss its window.
-const TRIES_MAX: usize = 10 * ROUNDS;
+const TRIES_MAX: usize = 2_000;
 
 /// Bundles that a carrier stores in each round.
 const BUNDLES: u64 = 2;
@@ -119,7 +122,7 @@ fn a_carrier_killed_while_it_stores_loses_no_printed_receipt() {
     let mut aim = Aim { random: Random(1), span_us: 8_000 };
     let (mut before, mut after) = (0, 0);
     for _ in 0..TRIES_MAX {
-        if before >= ROUNDS && after >= ROUNDS {
+        if before >= kills_min() && after >= kills_min() {
             break;
         }
         let known = rounds.ledger.printed();
@@ -136,7 +139,7 @@ fn a_carrier_killed_while_it_stores_loses_no_printed_receipt() {
         let found = rounds.round(Kill::BeforeRequest { after: after_requests % BUNDLES }, None);
         after += usize::from(found.is_some_and(|found| found.pending > 0));
     }
-    assert!(before >= ROUNDS && after >= ROUNDS, "{before} before, {after} after");
+    assert!(before >= kills_min() && after >= kills_min(), "{before} before, {after} after");
     rounds.end(&format!("before insert {before}, after insert {after}"));
 }
 
@@ -145,13 +148,13 @@ fn a_carrier_killed_after_it_sent_delivers_the_bundle_once() {
     let mut rounds = Rounds::new();
     let mut after_send = 0;
     for _ in 0..TRIES_MAX {
-        if after_send >= ROUNDS {
+        if after_send >= kills_min() {
             break;
         }
         let found = rounds.round(Kill::Never, Some(rounds.next % 5));
         after_send += usize::from(found.is_some_and(|found| found.pending > 0));
     }
-    assert!(after_send >= ROUNDS, "{after_send}");
+    assert!(after_send >= kills_min(), "{after_send}");
     rounds.end(&format!("after send {after_send}"));
 }
 
@@ -161,7 +164,7 @@ fn a_carrier_killed_after_the_response_is_credited_once() {
     let mut aim = Aim { random: Random(2), span_us: 8_000 };
     let (mut replied, mut committed) = (0, 0);
     for round in 0..TRIES_MAX as u64 {
-        if replied >= ROUNDS && committed >= ROUNDS {
+        if replied >= kills_min() && committed >= kills_min() {
             break;
         }
         let after = round / 4 % BUNDLES;
@@ -182,7 +185,7 @@ fn a_carrier_killed_after_the_response_is_credited_once() {
         }
     }
     assert!(
-        replied >= ROUNDS && committed >= ROUNDS,
+        replied >= kills_min() && committed >= kills_min(),
         "{replied} after the reply, {committed} after the commit"
     );
     rounds.end(&format!("after the reply {replied}, after commit {committed}"));

@@ -17,13 +17,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use agree::{Engines, GAS, Verdict, differs_in_a_worker};
 use compute_host::sandbox::with_guest_stack;
+use compute_test_support::{plain_node, root, size};
 use tally::Tally;
 
-/// Number of seeds. Nearly each of them gives a module that the gate admits.
+/// Full number of seeds. Nearly each of them gives a module that the gate admits.
 const SEEDS: u64 = 2_000;
 
-/// Number of seeds whose modules can be kept.
-const KEPT_SEEDS: u64 = 1_000;
+/// Number of seeds whose modules are kept.
+const KEPT_SEEDS: u64 = 200;
 
 /// Number of failures after which the test stops. The rest are likely to fail in the same way.
 const FAILURES_MAX: usize = 10;
@@ -34,10 +35,6 @@ const WORKER_EVERY: u64 = 16;
 /// Scale of the number of random bytes for wasm-smith. The actual number is a quarter to five
 /// quarters of it, which gives modules of some hundred operators.
 const CHOICE_BYTES: u64 = 1_700;
-
-fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-}
 
 /// Returns a number from the environment.
 fn number(name: &str, default: u64) -> u64 {
@@ -66,12 +63,12 @@ fn save(seed: u64, wasm: &[u8]) -> PathBuf {
     file
 }
 
-/// Copies the modules of the first seeds to the folder that `FUZZ_KEEP` names, for engines that
-/// other tests drive.
+/// Keeps the modules of the first seeds, for the JavaScript engines of `tests/javascript`.
 fn keep(seed: u64, file: &Path) {
-    if let Some(folder) = std::env::var_os("FUZZ_KEEP").filter(|_| seed < KEPT_SEEDS) {
+    if seed < KEPT_SEEDS {
+        let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("random-modules");
         std::fs::create_dir_all(&folder).unwrap();
-        std::fs::copy(file, Path::new(&folder).join(format!("{seed:04}.wasm"))).unwrap();
+        std::fs::copy(file, folder.join(format!("{seed:04}.wasm"))).unwrap();
     }
 }
 
@@ -88,7 +85,7 @@ fn judge(engines: &Engines, seed: u64, tally: &mut Tally) -> Option<String> {
     tally.add_verdict(&judged, &subject.wasm);
     let in_a_worker = seed
         .is_multiple_of(WORKER_EVERY)
-        .then(|| differs_in_a_worker(env!("CARGO_BIN_EXE_node"), &subject.wasm, GAS));
+        .then(|| differs_in_a_worker(plain_node(), &subject.wasm, GAS));
     if let Some(difference) = in_a_worker.flatten() {
         return Some(format!("seed {seed}, {}\n{difference}", file.display()));
     }
@@ -104,7 +101,7 @@ fn judge(engines: &Engines, seed: u64, tally: &mut Tally) -> Option<String> {
 
 #[test]
 fn engines_agree_on_random_modules() {
-    let (first, seeds) = (number("FUZZ_FIRST", 0), number("FUZZ_SEEDS", SEEDS));
+    let (first, seeds) = (number("FUZZ_FIRST", 0), number("FUZZ_SEEDS", size(KEPT_SEEDS, SEEDS)));
     let (next, failures, total) =
         (AtomicU64::new(first), Mutex::new(Vec::new()), Mutex::new(Tally::default()));
     let began = std::time::Instant::now();

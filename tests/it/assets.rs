@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt as _;
 
 use compute_host::sandbox::mapped::MAPPED_BYTES_MIN;
 
-use crate::raw_http::{read_status, send_head};
+use crate::support::raw_http::{read_status, send_head};
 use crate::support::{TestNode, Workplace, blake3, wasi};
 
 /// Returns a program that outputs the last four bytes of `/assets/1` twice: by `fd_filestat_get`

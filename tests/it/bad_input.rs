@@ -12,7 +12,7 @@ use std::process::{Command, Stdio};
 
 use crate::data_directory::as_user;
 use crate::full_disk::with_mounts;
-use crate::support::{NODE, Ran, Workplace, blake3, require};
+use crate::support::{Ran, Workplace, blake3, plain_node, require};
 
 const EMPTY: &str = "af1349b9f5f9a1a6a0404dea36dcc9499bcb25c9adc112b7cc9a93cae41f3262";
 
@@ -134,7 +134,7 @@ fn too_little_address_space_is_an_error_with_a_remedy() {
     here.file("transcode.slice", "a slice");
     let mut command = Command::new("sh");
     command.args(["-c", "ulimit -v 4000000; exec $NODE compute run --jobs 2 transcode.slice"]);
-    command.current_dir(here.path("")).env("NODE", NODE);
+    command.current_dir(here.path("")).env("NODE", plain_node());
     let ran = Ran::of(command);
     assert_eq!((ran.code, &*ran.stdout), (2, ""));
     assert!(

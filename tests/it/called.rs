@@ -5,14 +5,14 @@ use std::ffi::OsStr;
 use std::os::unix::fs::symlink;
 use std::process::Command;
 
-use crate::support::{NODE, Ran, Workplace};
+use crate::support::{Ran, Workplace, plain_node};
 
 /// Builds a command of the program under another name, for a user whose home is `home`.
 fn called(here: &Workplace, name: &str, arguments: &str) -> Command {
     let path = here.path("bin").join(name);
     std::fs::create_dir_all(here.path("bin")).unwrap();
     if !path.exists() {
-        symlink(NODE, &path).unwrap();
+        symlink(plain_node(), &path).unwrap();
     }
     let mut command = Command::new(path);
     command.args(arguments.split_whitespace()).current_dir(here.path(""));
@@ -91,7 +91,7 @@ fn command_lines_of_nodejs_go_to_the_next_node() {
 
     here.script("nodejs/node", "echo \"$0\" \"$@\"\nexit 7");
     // Another copy of this program hands over, too.
-    here.install("copy/node", NODE);
+    here.install("copy/node", plain_node());
     here.file("tool.js", "");
     for line in
         ["app.js --data-dir x", "/usr/bin/npm --version", "tool", "-v", "-pe 1+1", "--eval=1", "-"]

@@ -20,7 +20,7 @@ use compute_host::sandbox::{
     SandboxError, to_binary,
 };
 
-use crate::support::{NODE, Workplace, root};
+use crate::support::{Workplace, plain_node, root};
 
 const CPU_SECONDS: &str = "20";
 const MEMORY_BYTES: &str = "1073741824";
@@ -86,7 +86,7 @@ fn compile(
     cpu_seconds: &str,
     memory_bytes: &str,
 ) -> (ExitStatus, Vec<u8>) {
-    let mut command = Command::new(NODE);
+    let mut command = Command::new(plain_node());
     command.args([COMPILE_COMMAND, cpu_seconds, memory_bytes]);
     let mut child = piped(command);
     let mut stdin = child.stdin.take().unwrap();
@@ -101,7 +101,7 @@ fn compile(
 /// form.
 #[test]
 fn text_is_refused_like_its_binary_form() {
-    let compiler = Compiler::child(NODE, settings());
+    let compiler = Compiler::child(plain_node(), settings());
     for text in [
         "(component)",
         "(component (core module (memory (export \"memory\") 1)))",
@@ -123,7 +123,8 @@ fn text_is_refused_like_its_binary_form() {
 fn a_command_in_a_component_in_text_form_is_compiled() {
     let text =
         "(component (core module (memory (export \"memory\") 1) (func (export \"_start\"))))";
-    let prepared = Compiler::child(NODE, settings()).prepare(&GateLimits::DEFAULT, text.as_bytes());
+    let prepared =
+        Compiler::child(plain_node(), settings()).prepare(&GateLimits::DEFAULT, text.as_bytes());
     assert_eq!(prepared.unwrap().admitted.wasm(), &*to_binary(text.as_bytes()).unwrap());
 }
 
@@ -132,7 +133,7 @@ fn a_command_in_a_component_in_text_form_is_compiled() {
 fn the_code_does_not_depend_on_the_number_of_threads() {
     let wasm = std::fs::read(root().join("workloads/dist/audio.wasm")).unwrap();
     let [one, many] = [1, 64].map(|threads| {
-        let compiler = Compiler::baseline_child(NODE).unwrap().with_threads(threads);
+        let compiler = Compiler::baseline_child(plain_node()).unwrap().with_threads(threads);
         compiler.prepare(&GateLimits::DEFAULT, wasm.clone()).unwrap().code
     });
     assert!(one == many);
@@ -143,8 +144,9 @@ fn the_compiler_is_confined_before_it_reads_a_module() {
     // The process that starts the node may leave a file open, and secrets in the environment.
     let mut command = Command::new("/bin/sh");
     let script = format!(
-        "SECRET=x; export SECRET; exec 7</etc/passwd; exec {NODE} {COMPILE_COMMAND} 20 \
-        {MEMORY_BYTES}"
+        "SECRET=x; export SECRET; exec 7</etc/passwd; exec {} {COMPILE_COMMAND} 20 \
+        {MEMORY_BYTES}",
+        plain_node()
     );
     command.args(["-c", &script]);
     let mut child = piped(command);
@@ -230,7 +232,7 @@ fn the_compiler_refuses_a_malformed_request() {
     let whole = request(&GateLimits::DEFAULT, b"0123456789");
     let long = [&whole[..whole.len() - 18], &[0xff; 8]].concat();
     for request in [&long[..], &[1; 3], &[9; 400], &whole[..whole.len() - 1]] {
-        let mut command = Command::new(NODE);
+        let mut command = Command::new(plain_node());
         command.args([COMPILE_COMMAND, CPU_SECONDS, MEMORY_BYTES]);
         let mut child = piped(command);
         child.stdin.take().unwrap().write_all(request).unwrap();
@@ -239,26 +241,23 @@ fn the_compiler_refuses_a_malformed_request() {
     }
 }
 
-impl Workplace {
-    /// Writes a compiler that says hello, reads the module, and answers with `reply`.
-    fn compiler_that_replies(&self, reply: &[u8]) -> PathBuf {
-        let hello =
-            self.file("hello", [settings().as_bytes().as_slice(), &[CONFINED_BY_ALL]].concat());
-        let reply = self.file("reply", reply);
-        let tried = self.path("tried");
-        let cat = |file: &Path| format!("/bin/cat {}", file.display());
-        let script = format!(
-            "echo >> {}\n{}\n/bin/cat > /dev/null\n{}",
-            tried.display(),
-            cat(&hello),
-            cat(&reply)
-        );
-        self.script("compiler", &script)
-    }
+/// Writes a compiler that says hello, reads the module, and answers with `reply`.
+fn compiler_that_replies(here: &Workplace, reply: &[u8]) -> PathBuf {
+    let hello = here.file("hello", [settings().as_bytes().as_slice(), &[CONFINED_BY_ALL]].concat());
+    let reply = here.file("reply", reply);
+    let tried = here.path("tried");
+    let cat = |file: &Path| format!("/bin/cat {}", file.display());
+    let script = format!(
+        "echo >> {}\n{}\n/bin/cat > /dev/null\n{}",
+        tried.display(),
+        cat(&hello),
+        cat(&reply)
+    );
+    here.script("compiler", &script)
+}
 
-    fn tries(&self) -> usize {
-        fs::read_to_string(self.path("tried")).unwrap_or_default().lines().count()
-    }
+fn tries(here: &Workplace) -> usize {
+    fs::read_to_string(here.path("tried")).unwrap_or_default().lines().count()
 }
 
 /// Returns the error that the node reports for a compiler.
@@ -275,7 +274,7 @@ fn each_compiler_failure_has_its_own_error() {
     let here = Workplace::new();
     assert!(matches!(failure(here.path("missing"), settings()), CompilerError::Start(_)));
     assert!(matches!(
-        failure(NODE.into(), Digest::of(b"of another build")),
+        failure(plain_node().into(), Digest::of(b"of another build")),
         CompilerError::OtherBuild
     ));
     let silent = here.script("silent", "echo out of order >&2; exit 3");
@@ -304,7 +303,7 @@ fn each_compiler_failure_has_its_own_error() {
         [frame(1, module().wasm()), frame(CODE, b"abc")].concat(),
         frame(1, b"abc"),
     ] {
-        let error = failure(here.compiler_that_replies(&reply), settings());
+        let error = failure(compiler_that_replies(&here, &reply), settings());
         assert!(matches!(error, CompilerError::Died { .. }), "{reply:?}: {error}");
     }
 }
@@ -318,28 +317,28 @@ fn modules(program: PathBuf) -> Modules {
 #[test]
 fn a_module_that_cannot_be_compiled_is_tried_once() {
     let here = Workplace::new();
-    let modules = modules(here.compiler_that_replies(&frame(NOT_COMPILABLE, b"never")));
+    let modules = modules(compiler_that_replies(&here, &frame(NOT_COMPILABLE, b"never")));
     for _ in 0..3 {
         let error = modules.program(WorkloadGuest::Admitted(&module())).err().unwrap();
         assert_eq!(error.to_string(), "the module cannot be compiled: never");
         assert_eq!(error.code(), "not_compilable");
     }
-    assert_eq!(here.tries(), 1);
+    assert_eq!(tries(&here,), 1);
 }
 
 #[test]
 fn a_compiler_failure_pauses_that_module_only() {
     let here = Workplace::new();
-    let modules = modules(here.compiler_that_replies(b""));
+    let modules = modules(compiler_that_replies(&here, b""));
     for _ in 0..3 {
         let error = modules.program(WorkloadGuest::Admitted(&module())).err().unwrap();
         assert!(matches!(&*error, ModulesError::Sandbox(SandboxError::Compiler(_))), "{error}");
         assert_eq!(error.code(), "compiler_failed");
     }
-    assert_eq!(here.tries(), 1, "the module is not compiled again at once");
+    assert_eq!(tries(&here,), 1, "the module is not compiled again at once");
     let other = Workload::Inference;
     modules.program(other.module()).err().unwrap();
-    assert_eq!(here.tries(), 2, "another module is compiled");
+    assert_eq!(tries(&here,), 2, "another module is compiled");
 }
 
 #[test]
@@ -348,7 +347,7 @@ fn missing_kernel_confinement_is_reported() {
     for (confinement, missing) in
         [(3, vec![]), (1, vec!["Landlock"]), (0, vec!["seccomp", "Landlock"])]
     {
-        let compiler = here.compiler_that_replies(b"");
+        let compiler = compiler_that_replies(&here, b"");
         here.file("hello", [settings().as_bytes().as_slice(), &[confinement]].concat());
         let modules = modules(compiler);
         assert_eq!(modules.confinement(), None, "unknown before the first compilation");
@@ -360,12 +359,12 @@ fn missing_kernel_confinement_is_reported() {
 #[test]
 fn concurrent_callers_share_one_compilation() {
     let here = Workplace::new();
-    let script = format!("echo >> {}\nexec {NODE} \"$@\"", here.path("tried").display());
+    let script = format!("echo >> {}\nexec {} \"$@\"", here.path("tried").display(), plain_node());
     let modules = modules(here.script("compiler", &script));
     std::thread::scope(|scope| {
         for _ in 0..8 {
             scope.spawn(|| modules.program(WorkloadGuest::Admitted(&module())).map(drop).unwrap());
         }
     });
-    assert_eq!(here.tries(), 1);
+    assert_eq!(tries(&here,), 1);
 }

@@ -14,7 +14,7 @@ use compute_host::sandbox::{
     Sandbox, SandboxError,
 };
 
-use crate::support::NODE;
+use crate::support::{plain_node, size};
 
 #[allow(dead_code, reason = "the bench uses more of it")]
 #[path = "../../benches/common/bombs.rs"]
@@ -24,10 +24,10 @@ mod bombs;
 /// or exceed the bounds of the compiler's process.
 #[test]
 fn the_baseline_compiler_compiles_most_expensive_shapes() {
-    let compiler = Compiler::baseline_child(NODE).unwrap();
+    let compiler = Compiler::baseline_child(plain_node()).unwrap();
     let mut compiled = 0;
     for bomb in bombs::BOMBS {
-        match compiler.prepare(&GateLimits::DEFAULT, bomb.module(4_096, 1)) {
+        match compiler.prepare(&GateLimits::DEFAULT, bomb.module(size(1_024, 4_096), 1)) {
             Ok(_) => compiled += 1,
             Err(PrepareError::Refused(report)) => {
                 println!("{}: {}", bomb.name, report.refusals[0]);
@@ -91,9 +91,9 @@ fn a_module_of_the_shape_of_an_onnx_runtime_runs() {
     let sandbox = Arc::new(Sandbox::new(1).unwrap());
     let settings = sandbox.settings_digest();
     let modules =
-        Modules::new(sandbox.clone(), Compiler::child(NODE, settings), GateLimits::DEFAULT)
-            .with_workers(Arc::new(WorkerPool::new(NODE, settings, Isolation::Tenant)))
-            .with_baseline(Compiler::baseline_child(NODE).unwrap(), Recompile::WhenIdle);
+        Modules::new(sandbox.clone(), Compiler::child(plain_node(), settings), GateLimits::DEFAULT)
+            .with_workers(Arc::new(WorkerPool::new(plain_node(), settings, Isolation::Tenant)))
+            .with_baseline(Compiler::baseline_child(plain_node()).unwrap(), Recompile::WhenIdle);
     let admitted = modules.prepare(wat::parse_str(&wat).unwrap()).unwrap();
     let program = modules.program(WorkloadGuest::Admitted(&admitted)).unwrap();
     let slice =

@@ -178,7 +178,7 @@ impl Side {
     fn counters(&self) -> Counters {
         let bob = self.json("peer remove bob").remove(0);
         let node = self.serve();
-        let counters = node.counters();
+        let counters = Counters::of(&node);
         assert_eq!(node.stop(), 0);
         self.add_peer(
             "bob",
@@ -204,13 +204,13 @@ struct Counters {
     invalid: u64,
 }
 
-impl TestNode {
+impl Counters {
     #[track_caller]
-    fn counters(&self) -> Counters {
-        Counters {
-            attempts: self.count("courier_flush_attempt_total"),
-            failures: self.count("courier_flush_failure_total"),
-            invalid: self.count("courier_invalid_acknowledgement_total"),
+    fn of(node: &TestNode) -> Self {
+        Self {
+            attempts: node.count("courier_flush_attempt_total"),
+            failures: node.count("courier_flush_failure_total"),
+            invalid: node.count("courier_invalid_acknowledgement_total"),
         }
     }
 }

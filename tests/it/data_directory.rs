@@ -9,7 +9,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 
-use crate::support::{NODE, Ran, Workplace};
+use crate::support::{Ran, Workplace, plain_node};
 
 /// Builds a command of the node as another user. Only root can start it.
 pub fn as_user(
@@ -20,8 +20,8 @@ pub fn as_user(
 ) -> Command {
     // Other users cannot reach the directory of root's programs.
     let node = here.path("node");
-    if !node.exists() && fs::hard_link(NODE, &node).is_err() {
-        here.install("node", NODE);
+    if !node.exists() && fs::hard_link(plain_node(), &node).is_err() {
+        here.install("node", plain_node());
     }
     fs::set_permissions(here.path(""), Permissions::from_mode(0o755)).unwrap();
     let mut command = Command::new(node);

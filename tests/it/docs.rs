@@ -7,13 +7,12 @@ use compute_host::metrics::{MetricFamily, TABLE};
 use compute_host::prices::LoadResult;
 use compute_host::sandbox::{LIMITS, Limit};
 
-use crate::support::{NODE, Ran, Workplace, blake3, require, root};
+use crate::support::{Ran, Workplace, blake3, precompiled_node, require, reserve_port, root};
 
-/// Pages whose `sh` blocks run here, unless CI runs them. `docs/tutorial.md` and
+/// Pages whose `sh` blocks run here, except for `cargo test`. `docs/tutorial.md` and
 /// `examples/programs/README.md` have their own tests.
-const DOCUMENTS: [&str; 9] = [
+const DOCUMENTS: [&str; 8] = [
     "README.md",
-    "CONTRIBUTING.md",
     "docs/audio.md",
     "docs/design/metering.md",
     "docs/images.md",
@@ -41,29 +40,33 @@ fn examples(text: &str) -> impl Iterator<Item = Example<'_>> {
     })
 }
 
-/// Creates a shell without the variables that Cargo sets for tests. The build script of `ring`
-/// reads them, so a nested `cargo run` would rebuild it and all its dependents.
+/// Creates a shell without the variables that only tests get. Build scripts read them, so
+/// `cargo run --example` would rebuild their crates and all dependents.
 fn shell(program: &str) -> Command {
     let mut shell = Command::new(program);
     for (name, _) in std::env::vars() {
-        if name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") {
+        if ["CARGO_PKG_", "CARGO_MANIFEST_", "RUSTC_BOOTSTRAP"]
+            .iter()
+            .any(|it| name.starts_with(it))
+        {
             shell.env_remove(name);
         }
     }
-    shell.current_dir(root()).env("NODE_NO_EAGER_COMPILE", "1");
+    shell.current_dir(root()).env("NODE", precompiled_node()).env("NODE_NO_EAGER_COMPILE", "1");
     shell
 }
 
-/// Returns true for commands that CI runs itself, at least in its full form, because they contain
-/// this test or take too long for a test.
-fn is_run_by_ci(command: &str) -> bool {
-    let ci = read(".ci/run");
-    let with_more = format!("{command} ");
-    command.contains(".ci/")
-        || ci
-            .lines()
-            .map(str::trim_start)
-            .any(|line| line == command || line.starts_with(&with_more))
+/// Substitutes the program for `cargo run`, which could replace it while other tests start it.
+fn without_cargo(commands: &str) -> String {
+    ["cargo run -- ", "cargo run -q -- ", "cargo run --quiet -- "]
+        .iter()
+        .fold(commands.to_owned(), |commands, cargo| commands.replace(cargo, "$NODE "))
+}
+
+#[test]
+fn ci_runs_the_test_command_of_the_readme() {
+    assert!(read("README.md").contains("```sh\ncargo test\n```"));
+    assert!(read(".ci/run").contains("step_tests() {\n    cargo test\n}"));
 }
 
 #[test]
@@ -88,26 +91,25 @@ fn each_file_has_the_version_of_the_program() {
 /// another node wrote.
 fn run_block(commands: &str, here: &Workplace) -> Ran {
     let target = here.path("").display().to_string();
-    let script =
-        format!("node() {{ \"$NODE\" \"$@\"; }}\n{}", commands.replace("target/", &target));
+    let script = format!(
+        "node() {{ \"$NODE\" \"$@\"; }}\n{}",
+        without_cargo(commands).replace("target/", &target)
+    );
     let mut shell = shell("sh");
-    shell
-        .args(["-e", "-c", &script])
-        .env("NODE", NODE)
-        .env("NODE_DATA_DIR", here.path("node-data"));
+    shell.args(["-e", "-c", &script]).env("NODE_DATA_DIR", here.path("node-data"));
     let ran = Ran::of(shell);
     Ran { stdout: ran.stdout.replace(&target, "target/"), ..ran }
 }
 
 #[test]
 fn each_sh_block_works_and_prints_what_is_shown() {
-    let here = Workplace::new();
+    let here = Workplace::sharing_code();
     let mut compared = 0;
     for document in DOCUMENTS {
         let text = read(document);
         assert!(examples(&text).next().is_some(), "{document} has no `sh` block");
         for Example { commands, output } in examples(&text) {
-            if commands.lines().all(is_run_by_ci) {
+            if commands == "cargo test\n" {
                 continue;
             }
             let ran = run_block(commands, &here);
@@ -126,11 +128,8 @@ fn each_sh_block_works_and_prints_what_is_shown() {
 fn follow(document: &str, port: &str, here: &Workplace) -> Ran {
     let text = read(document);
     let script = text.split("```bash\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let own = listener.local_addr().unwrap().port();
-    drop(listener);
-    let script = script
-        .replace(port, &own.to_string())
+    let script = without_cargo(script)
+        .replace(port, &reserve_port().to_string())
         .replace("target/", &format!("{}/", here.path("").display()));
     let mut bash = shell("bash");
     // If a command fails, the node must stop.
@@ -181,77 +180,6 @@ fn the_buyer_gets_the_bill_that_the_manual_shows() {
         format!("| charge | | | {} |", charge["amount"].as_str().unwrap()),
     ] {
         assert!(document.contains(&row), "docs/market.md lacks `{row}`");
-    }
-}
-
-#[test]
-fn each_outcome_and_error_code_is_documented() {
-    let documents = ["docs/outcomes.md", "docs/limits.md", "docs/proofs.md"].map(read).concat();
-    let mut found = 0;
-    for source in [
-        "primitives/outcome",
-        "sandbox/error",
-        "slices/modules/stored/error",
-        "slices/runner/answer",
-        "commands/run",
-        "commands/proof",
-        "proof/codec",
-        "world/gate/refusal",
-    ] {
-        let text = std::fs::read_to_string(root().join(format!("host/{source}.rs"))).unwrap();
-        let codes = text
-            .split("=> \"")
-            .chain(text.split("code: \""))
-            .skip(1)
-            .filter_map(|rest| rest.split_once('"'));
-        for (code, _) in codes.filter(|(code, _)| {
-            code.contains('_') && code.chars().all(|c| c.is_ascii_lowercase() || c == '_')
-        }) {
-            found += 1;
-            assert!(documents.contains(&format!("`{code}`")), "{source}.rs has the code {code}");
-        }
-    }
-    assert!(found >= 40, "only {found} codes were found");
-}
-
-#[test]
-fn each_refusal_of_a_delivery_is_documented() {
-    let document = read("docs/courier.md");
-    let is_name = |text: &&str| {
-        text.contains('_') && text.chars().all(|c| c.is_ascii_lowercase() || c == '_')
-    };
-    let names_in = |source: &str, after: &str| {
-        let text = std::fs::read_to_string(root().join("host").join(source)).unwrap();
-        let words: Vec<String> = text
-            .split(after)
-            .skip(1)
-            .filter_map(|rest| Some(rest.split_once('"')?.0.to_owned()))
-            .collect();
-        words.into_iter().filter(|word| is_name(&word.as_str())).collect::<Vec<_>>()
-    };
-    let refusals = names_in("courier/receive.rs", "=> (\"");
-    assert!(refusals.len() >= 8, "{refusals:?}");
-    for name in refusals {
-        assert!(document.contains(&format!("`{name}`")), "docs/courier.md lacks `{name}`");
-    }
-}
-
-#[test]
-fn each_http_error_code_is_documented() {
-    let document = read("docs/service.md");
-    let mut codes = Vec::new();
-    for source in crate::tidy::sources(&root().join("host")) {
-        let text = std::fs::read_to_string(source).unwrap();
-        codes.extend(text.split("Problem::new(").skip(1).filter_map(|rest| {
-            let (status, rest) = rest.split_once('"')?;
-            let is_literal =
-                status.chars().all(|c| c.is_ascii_digit() || c.is_whitespace() || c == ',');
-            is_literal.then_some(rest.split_once('"')?.0.to_owned())
-        }));
-    }
-    assert!(codes.len() >= 20, "{codes:?}");
-    for code in codes {
-        assert!(document.contains(&format!("`{code}`")), "docs/service.md lacks `{code}`");
     }
 }
 

@@ -72,7 +72,10 @@ fn photographs_on_the_card_of_a_camera_stay() {
         $NODE compute convert card/DCIM --to 'png 4' --out card/DCIM || echo ended with $?
         cmp photo card/DCIM/A.PNG && echo whole";
     let mut shell = Command::new("sh");
-    shell.args(["-c", script]).current_dir(here.path("")).env("NODE", crate::support::NODE);
+    shell
+        .args(["-c", script])
+        .current_dir(here.path(""))
+        .env("NODE", crate::support::precompiled_node());
     let ran = Ran::of(shell);
     assert_eq!(ran.stdout.matches("ended with 2\n").count(), 2, "{ran:?}");
     assert!(ran.stdout.ends_with("whole\n") && !ran.stdout.contains("remove"), "{ran:?}");

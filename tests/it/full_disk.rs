@@ -15,7 +15,7 @@ use crate::courier::wire;
 use crate::modules::{digest, text};
 use crate::support::fixtures::returning;
 use crate::support::{
-    Message, NODE, Ran, TestNode, Workplace, noise, require, wait_for, wait_until,
+    Message, Ran, TestNode, Workplace, noise, precompiled_node, require, wait_for, wait_until,
 };
 
 /// A guest that runs for a while, and outputs more bytes than may be free on the full disk.
@@ -87,7 +87,10 @@ impl SmallNode {
 pub fn with_mounts(here: &Workplace, script: &str) -> Command {
     let mut command = Command::new("unshare");
     command.args(["--map-root-user", "--mount", "sh", "-c", script]).current_dir(here.path(""));
-    command.env("NODE", NODE).env_remove("RUST_BACKTRACE").env_remove("NODE_DATA_DIR");
+    command
+        .env("NODE", precompiled_node())
+        .env_remove("RUST_BACKTRACE")
+        .env_remove("NODE_DATA_DIR");
     command
 }
 

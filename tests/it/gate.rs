@@ -5,6 +5,7 @@ use compute_host::sandbox::{
     Admitted, Compiler, FILE_BYTES_MAX, GateLimits, GateReport, LIMITS, LimitName, Position,
     PrepareError, Refusal, Rule,
 };
+use wasm_encoder::{DataSection, Encode as _, Section as _};
 
 const MEMORY: &str = "(memory (export \"memory\") 1)";
 const RUN: &str = "(func (export \"run\") (result i32) (i32.const 0))";
@@ -198,10 +199,17 @@ fn bytes_that_are_no_module_are_refused() {
 /// Programs with much data are admitted.
 #[test]
 fn data_has_a_limit_of_its_own() {
+    const PASSIVE_SEGMENT: u8 = 1;
     let module = |bytes: usize| {
-        let data = "-".repeat(1 << 20);
-        let segments = format!("(data \"{data}\") ").repeat(bytes >> 20);
-        wat::parse_str(format!("(module {MEMORY} {RUN} {segments})")).unwrap()
+        let mut segment = vec![PASSIVE_SEGMENT];
+        vec![b'-'; 1 << 20].as_slice().encode(&mut segment);
+        let mut data = DataSection::new();
+        for _ in 0..bytes >> 20 {
+            data.raw(&segment);
+        }
+        let mut wasm = wat::parse_str(format!("(module {MEMORY} {RUN})")).unwrap();
+        data.append_to(&mut wasm);
+        wasm
     };
     let max = GateLimits::DEFAULT.data_bytes as usize;
     let long = module(max - (1 << 20));

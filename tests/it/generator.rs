@@ -47,7 +47,7 @@ fn a_generated_slice_has_the_requested_size() {
             ("1000", 1000),
             ("4099", 4099),
             ("64KiB", 65536),
-            ("3M", 3 << 20),
+            crate::support::size(("1M", 1 << 20), ("3M", 3 << 20)),
             ("1_000 bytes", 1000),
             ("1e3", 1000),
         ] {

@@ -30,7 +30,7 @@ use compute_host::sandbox::{
     Program, Reference, Refusal, Sandbox, meter,
 };
 
-use crate::support::{NODE, fixtures, root, with};
+use crate::support::{fixtures, plain_node, root, with};
 
 /// Every function of the ABI, a memory of one page, and `0123456789` in it from byte 100 on.
 const PRELUDE: &str = r#"
@@ -73,7 +73,7 @@ fn sandbox() -> &'static Sandbox {
 fn workers() -> &'static Arc<WorkerPool> {
     static WORKERS: OnceLock<Arc<WorkerPool>> = OnceLock::new();
     WORKERS.get_or_init(|| {
-        Arc::new(WorkerPool::new(NODE, sandbox().settings_digest(), Isolation::Tenant))
+        Arc::new(WorkerPool::new(plain_node(), sandbox().settings_digest(), Isolation::Tenant))
     })
 }
 
@@ -142,23 +142,33 @@ impl<'a> Everywhere<'a> {
 /// it.
 #[track_caller]
 fn run(body: &str) -> Execution {
+    run_within(LIMITS, body)
+}
+
+#[track_caller]
+fn run_within(limits: Limits, body: &str) -> Execution {
     let run = format!("(func $run (export \"run\") (result i32) {body})");
-    run_module(&format!("(module {PRELUDE} {run})"), LIMITS)
+    run_module(&format!("(module {PRELUDE} {run})"), limits)
 }
 
 /// Asserts the outcome of `body` on every engine, and that only a run that is done has a proof.
 #[track_caller]
 fn ends(attack: &str, body: &str, outcome: Outcome) {
-    let execution = run(body);
+    ends_within(LIMITS, attack, body, outcome);
+}
+
+#[track_caller]
+fn ends_within(limits: Limits, attack: &str, body: &str, outcome: Outcome) {
+    let execution = run_within(limits, body);
     assert_eq!(execution.outcome, outcome, "{attack}: {body}");
-    has_valid_proof(attack, &execution);
+    has_valid_proof(attack, limits, &execution);
 }
 
 /// Asserts that only a run that is done has a proof, and that its claim can be signed and read.
 #[track_caller]
-fn has_valid_proof(attack: &str, execution: &Execution) {
+fn has_valid_proof(attack: &str, limits: Limits, execution: &Execution) {
     assert_eq!(execution.proof.is_some(), execution.outcome == Outcome::Done, "{attack}");
-    let job = with(fixtures::job(SLICE), |job| job.limits = LIMITS.into());
+    let job = with(fixtures::job(SLICE), |job| job.limits = limits.into());
     let proof = fixtures::proof(SliceId::derived(job.digest()), job, execution);
     assert_eq!(SliceProof::from_bytes(&proof.to_bytes()), Ok(proof), "{attack}");
 }

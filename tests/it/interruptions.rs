@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt as _;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use crate::support::{NODE, Ran, Workplace, blake3};
+use crate::support::{Ran, Workplace, blake3, plain_node};
 
 /// BLAKE3 of 4 GiB of zeros (`head -c 4G /dev/zero | b3sum`).
 const FOUR_GIB_OF_ZEROS: &str = "7dde7c9fed144013fedbe2b0bbf2d82f004b60b589485851cdec29b27be408d7";
@@ -159,7 +159,7 @@ fn a_long_run_shows_its_progress_on_a_terminal() {
         "--quiet",
         "--return",
         "--command",
-        &format!("{NODE} compute run transcode.slice"),
+        &format!("{} compute run transcode.slice", plain_node()),
         "log",
     ]);
     script

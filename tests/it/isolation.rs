@@ -19,7 +19,7 @@ use compute_host::sandbox::{
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::support::{NODE, Workplace, noise, require, wait_until};
+use crate::support::{Workplace, noise, plain_node, require, size, wait_until};
 
 mod decoder;
 mod lies;
@@ -75,7 +75,7 @@ fn run_of(slice: &Slice) -> Invocation {
 
 #[test]
 fn a_worker_gives_the_same_result_as_the_host() {
-    let lab = Lab::new(NODE, Isolation::Tenant);
+    let lab = Lab::new(plain_node(), Isolation::Tenant);
     let programs = lab.programs(COPY);
     let here = Workplace::new();
     for bytes in [0, 1, 16 << 10, (16 << 10) + 1, 1 << 20, (1 << 20) + 1, 5_000_000] {
@@ -99,7 +99,7 @@ fn a_worker_gives_the_same_result_as_the_host() {
 
 #[test]
 fn an_output_is_streamed_while_its_guest_runs() {
-    let lab = Lab::new(NODE, Isolation::Tenant);
+    let lab = Lab::new(plain_node(), Isolation::Tenant);
     let content = noise(7, 300_000);
     let slice = Slice::from_bytes(&*content);
     for program in &lab.programs(COPY) {
@@ -120,7 +120,7 @@ fn an_output_is_streamed_while_its_guest_runs() {
 /// While the guest ends, the host may still prepare the next part of its input.
 #[test]
 fn an_output_after_one_read_is_not_mixed_with_the_input() {
-    let lab = Lab::new(NODE, Isolation::Tenant);
+    let lab = Lab::new(plain_node(), Isolation::Tenant);
     let [_, program] = lab.programs(
         r#"(module
             (import "compute" "input_read" (func $read (param i32 i64 i32) (result i32)))
@@ -147,7 +147,7 @@ fn an_output_after_one_read_is_not_mixed_with_the_input() {
 fn two_tenants_never_share_a_worker() {
     let slice = Slice::from_bytes(&b"slice"[..]);
     for (isolation, kept) in [(Isolation::Tenant, 2), (Isolation::Run, 0)] {
-        let lab = Lab::new(NODE, isolation);
+        let lab = Lab::new(plain_node(), isolation);
         let [_, program] = lab.programs(COPY);
         for tenant in ["alice", "bob", "alice", "alice", "bob", "bob"] {
             let run = Invocation { tenant: tenant.into(), ..run_of(&slice) };
@@ -160,7 +160,7 @@ fn two_tenants_never_share_a_worker() {
 /// Each worker is a copy of one process, and so is its engine.
 #[test]
 fn a_worker_gives_each_run_a_clean_memory() {
-    let lab = Lab::new(NODE, Isolation::Tenant);
+    let lab = Lab::new(plain_node(), Isolation::Tenant);
     // Fails if the memory is not zero, and then fills it.
     let [_, program] = lab.programs(
         r#"(module (memory (export "memory") 17)
@@ -206,13 +206,13 @@ fn workers_have_namespaces_of_their_own() {
 /// Links to the program. The path of the link tells its processes from those of other tests.
 fn link_to_node(here: &Workplace) -> PathBuf {
     let program = here.path("node");
-    std::os::unix::fs::symlink(NODE, &program).unwrap();
+    std::os::unix::fs::symlink(plain_node(), &program).unwrap();
     program
 }
 
 #[test]
 fn a_deadline_and_a_cancellation_reach_a_worker() {
-    let lab = Lab::new(NODE, Isolation::Tenant);
+    let lab = Lab::new(plain_node(), Isolation::Tenant);
     let [_, program] = lab.programs(ENDLESS);
     let slice = Slice::from_bytes(&b""[..]);
     let run = |control: RunControl| {
@@ -312,7 +312,8 @@ fn no_worker_has_data_of_another_tenant() {
 /// Slices of two tenants while workers are killed at random. `ISOLATION_SLICES` sets their number.
 #[test]
 fn a_killed_worker_costs_one_slice_and_nothing_else() {
-    let slices = std::env::var("ISOLATION_SLICES").map_or(600, |count| count.parse().unwrap());
+    let slices =
+        std::env::var("ISOLATION_SLICES").map_or(size(150, 600), |count| count.parse().unwrap());
     let here = Workplace::new();
     let program = link_to_node(&here);
     let files = || fs::read_dir("/proc/self/fd").unwrap().count();

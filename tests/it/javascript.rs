@@ -18,7 +18,7 @@ use wast::core::WastArgCore;
 use wast::parser::{self, ParseBuffer};
 use wast::{Wast, WastArg, WastDirective, WastExecute, WastInvoke};
 
-use crate::support::{Ran, Workplace, fixtures, require, root};
+use crate::support::{Ran, Workplace, fixtures, require, root, size};
 
 const GAS: u64 = 100_000_000;
 
@@ -96,7 +96,7 @@ fn modules_of_the_official_suite_are_the_same_in_nodejs() {
     let here = Workplace::new();
     let engine = ReferenceEngine::new(EngineKind::Cranelift).unwrap();
     let (mut modules, mut results) = (0, 0);
-    for file in spec(SpecVersion::V2).chain(proposal(Proposal::Simd)) {
+    for file in spec(SpecVersion::V2).chain(proposal(Proposal::Simd)).step_by(size(5, 1)) {
         for tested in tested(&file.name, file.contents) {
             let ends = tested.traps.iter().map(|(_, call)| call);
             for (index, calls) in std::iter::once(&tested.calls).chain(ends).enumerate() {
@@ -122,7 +122,8 @@ fn modules_of_the_official_suite_are_the_same_in_nodejs() {
     let undecided = said.lines().count() - wrong.len();
     println!("{modules} modules with {results} results, {undecided} modules undecided");
     assert!(wrong.is_empty(), "{} of {modules} differ: {wrong:#?}", wrong.len());
-    assert!(results >= RESULTS, "only {results} results; {RESULTS} are expected");
+    let expected = size(RESULTS / 20, RESULTS);
+    assert!(results >= expected, "only {results} results; {expected} are expected");
 }
 
 /// Runs a module that makes `calls`, and writes the proof. Returns whether the gate admits it.
@@ -159,9 +160,10 @@ fn tested(script: &str, text: &str) -> Vec<Tested> {
     let Wast { directives } = parser::parse(&buffer).unwrap();
     let mut all: Vec<Tested> = Vec::new();
     for directive in directives {
-        let line = directive.span().linecol_in(text).0 + 1;
+        let span = directive.span();
         let (call, message) = match directive {
             WastDirective::Module(mut module) => {
+                let line = span.linecol_in(text).0 + 1;
                 all.extend(module.encode().ok().map(|wasm| Tested {
                     name: format!("{}-{line}", script.replace(['/', '.'], "-")),
                     wasm,

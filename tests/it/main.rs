@@ -1,10 +1,5 @@
-//! Integration tests: of the real binary as a user starts it, of the library as a program uses it,
-//! and of rules about the sources.
-
-#[allow(dead_code, unused_imports, reason = "the crash tests and the benches use the rest")]
-#[path = "../support/mod.rs"]
-mod support;
-mod raw_http;
+//! Integration tests: of the real binary as a user starts it, and of the library as a program uses
+//! it.
 
 mod aliases;
 mod assets;
@@ -19,6 +14,7 @@ mod cost;
 mod courier;
 mod dashboard;
 mod docs;
+mod faults;
 mod files;
 mod forms;
 mod full_disk;
@@ -32,8 +28,8 @@ mod image;
 mod javascript;
 mod job;
 mod key;
-mod limits;
 mod market;
+mod old_kernel;
 mod onnx;
 mod models;
 mod modules;
@@ -53,13 +49,13 @@ mod runner;
 mod runs;
 mod scripts;
 mod active_runs;
-mod security;
 mod service;
 mod split;
 mod startup;
 mod store;
-mod tidy;
 mod tutorial;
 mod interruptions;
 mod verify;
 mod wasi;
+
+use compute_test_support as support;

@@ -22,10 +22,9 @@ use compute_host::sandbox::{
 };
 
 use self::anatomy::Anatomy;
+use crate::support::size;
 
 const SEED: u64 = 0x6d75_7461_7465;
-/// Number of mutations, unless `MUTATIONS` in the environment has another.
-const MUTATIONS: u64 = 30_000;
 const THREADS: u64 = 2;
 /// One in this many of the compiled modules is run.
 const RUN_EVERY: u64 = 20;
@@ -53,7 +52,8 @@ struct Tally {
 
 #[test]
 fn no_mutated_module_harms_the_host() {
-    let wanted = std::env::var("MUTATIONS").map_or(MUTATIONS, |number| number.parse().unwrap());
+    let wanted =
+        std::env::var("MUTATIONS").map_or(size(2_000, 30_000), |number| number.parse().unwrap());
     let sandbox = Sandbox::new(THREADS as u32).unwrap();
     let mut tally = Tally::default();
     std::thread::scope(|scope| {
@@ -76,7 +76,10 @@ fn no_mutated_module_harms_the_host() {
     assert_eq!(tally.made, wanted / THREADS * THREADS);
     assert_eq!(tally.verdicts, BTreeMap::new(), "the compiler refuses an admitted module");
     assert!(tally.admitted * 5 >= tally.made, "fewer than a fifth are admitted");
-    assert!(tally.kinds.values().all(|(made, _)| *made >= 20), "too few changes of a kind");
+    assert!(
+        tally.kinds.values().all(|(made, _)| *made >= size(2, 20)),
+        "too few changes of a kind"
+    );
     assert!(tally.outcomes.len() >= 5, "too few outcomes: {:?}", tally.outcomes);
 }
 

@@ -21,9 +21,9 @@ const PARTS: [&str; 6] = ["overview", "slices", "runs", "modules", "prices", "co
 /// navigation, and two of runs.
 fn node_with_pages() -> (TestNode, Vec<String>) {
     let node = TestNode::start();
-    node.run(&[], "workload=transcode&id=one", b"slice");
-    node.add_unnamed(&[], &returning(0));
-    let mut paths = navigation(&node.page(&[], "/"));
+    run_slice(&node, &[], "workload=transcode&id=one", b"slice");
+    add_unnamed(&node, &[], &returning(0));
+    let mut paths = navigation(&page_of(&node, &[], "/"));
     assert!(paths.len() >= 9, "{paths:?}");
     paths.extend(["/runs/one", "/runs/none"].map(str::to_owned));
     (node, paths)
@@ -37,44 +37,42 @@ fn navigation(page: &Markup) -> Vec<String> {
 }
 
 /// Requests of the page. `headers` has a token, if the node has tokens.
-impl TestNode {
-    /// Runs a slice, and returns its proof.
-    #[track_caller]
-    fn run(&self, headers: &[(&str, &str)], query: &str, slice: &[u8]) -> Value {
-        let response = self.request(&format!("POST /v1/slices?{query}"), headers, slice);
-        assert_eq!(response.status(), 200, "{}", response.text());
-        response.json()
-    }
+/// Runs a slice, and returns its proof.
+#[track_caller]
+fn run_slice(node: &TestNode, headers: &[(&str, &str)], query: &str, slice: &[u8]) -> Value {
+    let response = node.request(&format!("POST /v1/slices?{query}"), headers, slice);
+    assert_eq!(response.status(), 200, "{}", response.text());
+    response.json()
+}
 
-    /// Adds a module without a name, and returns its digest.
-    #[track_caller]
-    fn add_unnamed(&self, headers: &[(&str, &str)], module: &str) -> String {
-        let response = self.request("POST /v1/modules", headers, module.as_bytes());
-        assert_eq!(response.status(), 201, "{}", response.text());
-        response.json()["digest"].as_str().unwrap().to_owned()
-    }
+/// Adds a module without a name, and returns its digest.
+#[track_caller]
+fn add_unnamed(node: &TestNode, headers: &[(&str, &str)], module: &str) -> String {
+    let response = node.request("POST /v1/modules", headers, module.as_bytes());
+    assert_eq!(response.status(), 201, "{}", response.text());
+    response.json()["digest"].as_str().unwrap().to_owned()
+}
 
-    /// Gets a page or a part of one, whose addresses are then paths of the node. All of them must
-    /// be relative, because a proxy can have the node below a path.
-    #[track_caller]
-    fn page(&self, headers: &[(&str, &str)], path: &str) -> Markup {
-        let mut page = parse(&self.request(&format!("GET {path}"), headers, b""));
-        let is_nested = ["/runs/", "/proofs/", "/page/run/"].iter().any(|it| path.starts_with(it));
-        let addresses = page.elements.iter_mut().flat_map(|element| &mut element.attributes);
-        for (name, address) in addresses {
-            let is_elsewhere = address.starts_with('#') || address.starts_with("data:");
-            if !["href", "src", "action"].contains(&&**name) || is_elsewhere {
-                continue;
-            }
-            let below = match is_nested {
-                true => address.strip_prefix("../"),
-                false => Some(address.strip_prefix("./").unwrap_or(address)),
-            };
-            let below = below.filter(|below| !below.starts_with(['/', '.']));
-            *address = format!("/{}", below.unwrap_or_else(|| panic!("{path} leads to {address}")));
+/// Gets a page or a part of one, whose addresses are then paths of the node. All of them must
+/// be relative, because a proxy can have the node below a path.
+#[track_caller]
+fn page_of(node: &TestNode, headers: &[(&str, &str)], path: &str) -> Markup {
+    let mut page = parse(&node.request(&format!("GET {path}"), headers, b""));
+    let is_nested = ["/runs/", "/proofs/", "/page/run/"].iter().any(|it| path.starts_with(it));
+    let addresses = page.elements.iter_mut().flat_map(|element| &mut element.attributes);
+    for (name, address) in addresses {
+        let is_elsewhere = address.starts_with('#') || address.starts_with("data:");
+        if !["href", "src", "action"].contains(&&**name) || is_elsewhere {
+            continue;
         }
-        page
+        let below = match is_nested {
+            true => address.strip_prefix("../"),
+            false => Some(address.strip_prefix("./").unwrap_or(address)),
+        };
+        let below = below.filter(|below| !below.starts_with(['/', '.']));
+        *address = format!("/{}", below.unwrap_or_else(|| panic!("{path} leads to {address}")));
     }
+    page
 }
 
 /// Parses a document or a part of one, and asserts that it is well formed.
@@ -112,7 +110,7 @@ fn each_page_has_a_strict_content_policy() {
 fn the_pages_are_complete_without_scripts() {
     let (node, _) = node_with_pages();
     for (path, part) in [("/runs", "slices"), ("/prices", "prices"), ("/courier", "courier")] {
-        let (page, text) = (node.page(&[], path), node.get(&format!("/page/{part}")).text());
+        let (page, text) = (page_of(&node, &[], path), node.get(&format!("/page/{part}")).text());
         assert!(page.text.contains(&text), "{part}\n{text}\n{}", page.text);
         assert!(page.elements.iter().any(|element| element.is("data-part", part)), "{part}");
     }
@@ -124,27 +122,27 @@ fn the_pages_are_complete_without_scripts() {
         ("/customers", "No customers yet"),
         ("/status", "Public key"),
     ] {
-        assert!(node.page(&[], path).text.contains(text), "{path}");
+        assert!(page_of(&node, &[], path).text.contains(text), "{path}");
     }
 }
 
 #[test]
 fn only_a_rerun_makes_a_result_verified() {
     let (node, paths) = node_with_pages();
-    assert!(node.page(&[], "/runs/one").text.contains(">signed<"));
+    assert!(page_of(&node, &[], "/runs/one").text.contains(">signed<"));
     for path in paths {
-        assert!(!node.page(&[], &path).text.to_lowercase().contains("verified"), "{path}");
+        assert!(!page_of(&node, &[], &path).text.to_lowercase().contains("verified"), "{path}");
     }
 }
 
 #[test]
 fn each_page_is_accessible() {
     let (node, paths) = node_with_pages();
-    let pages = paths.iter().map(|path| (&**path, node.page(&[], path)));
+    let pages = paths.iter().map(|path| (&**path, page_of(&node, &[], path)));
     let seller = market::selling_node();
     market::buy(&seller, "shop", "one");
     let of_market = ["/account?account=shop", "/customers", "/earnings", "/prices"]
-        .map(|path| (path, seller.page(&[("authorization", "Bearer boss")], path)));
+        .map(|path| (path, page_of(&seller, &[("authorization", "Bearer boss")], path)));
     for (path, page) in pages.chain(of_market) {
         let all = |name: &str| {
             page.elements.iter().filter(move |element| element.name == name).collect::<Vec<_>>()
@@ -193,7 +191,7 @@ fn the_page_sends_no_request_to_other_servers() {
     let (node, paths) = node_with_pages();
     let mut assets = Vec::new();
     for path in &paths {
-        let page = node.page(&[], path);
+        let page = page_of(&node, &[], path);
         for element in &page.elements {
             for name in
                 ["href", "src", "action", "poster", "srcset", "data-download", "data-remove"]
@@ -232,7 +230,7 @@ fn the_page_sends_no_request_to_other_servers() {
 #[test]
 fn style_and_script_are_cached_until_they_change() {
     let node = TestNode::start();
-    let page = node.page(&[], "/");
+    let page = page_of(&node, &[], "/");
     let addresses = page.elements.iter().filter_map(|element| match &*element.name {
         "script" => element.attribute("src"),
         "link" if element.is("rel", "stylesheet") => element.attribute("href"),
@@ -277,9 +275,9 @@ fn untrusted_text_on_the_page_is_escaped() {
         "..",
     ];
     for name in names {
-        node.run(&[], &format!("workload=transcode&id={}", encoded(name)), name.as_bytes());
+        run_slice(&node, &[], &format!("workload=transcode&id={}", encoded(name)), name.as_bytes());
     }
-    let page = node.page(&[], "/");
+    let page = page_of(&node, &[], "/");
     let allowed = ["script", "img"];
     let found: Vec<&str> = page
         .elements
@@ -296,7 +294,7 @@ fn untrusted_text_on_the_page_is_escaped() {
         }
         let address = format!("/runs/{}", encoded(name));
         assert!(page.elements.iter().any(|element| element.is("href", &address)), "{address}");
-        let proof = node.page(&[], &address);
+        let proof = page_of(&node, &[], &address);
         assert!(proof.titles_and_texts().any(|text| unescape(text) == name), "{name}");
         assert_eq!(
             proof.elements.iter().filter(|element| element.name == "script").count(),
@@ -316,14 +314,14 @@ fn untrusted_text_on_the_page_is_escaped() {
 #[test]
 fn bidirectional_controls_on_the_page_are_escaped() {
     let node = TestNode::start();
-    let digest = node.add_unnamed(&[], &returning(0));
+    let digest = add_unnamed(&node, &[], &returning(0));
     let record = node.here.path(format!("node-data/state/modules/{digest}.json"));
     let text = std::fs::read_to_string(&record).unwrap();
     std::fs::write(&record, text.replace("\"owner\"", "\"\u{202e}<b>\\u001b[2J\"")).unwrap();
-    let part = node.page(&[], "/page/modules");
+    let part = page_of(&node, &[], "/page/modules");
     assert!(part.text.contains("\\u{202e}&lt;b&gt;\\u{1b}[2J"), "{}", part.text);
     std::fs::write(&record, "{").unwrap();
-    let part = node.page(&[], "/page/modules");
+    let part = page_of(&node, &[], "/page/modules");
     assert!(
         part.text.contains("its record is damaged") && part.text.contains(&digest),
         "{}",
@@ -334,8 +332,8 @@ fn bidirectional_controls_on_the_page_are_escaped() {
 #[test]
 fn the_page_shows_a_proof_unchanged() {
     let node = TestNode::start();
-    let ran = node.run(&[], "workload=transcode&id=a%2Fb", b"slice");
-    let page = node.page(&[], "/proofs/a%2Fb");
+    let ran = run_slice(&node, &[], "workload=transcode&id=a%2Fb", b"slice");
+    let page = page_of(&node, &[], "/proofs/a%2Fb");
     let json = page
         .text
         .split("<pre")
@@ -361,23 +359,23 @@ fn a_run_has_a_page_with_its_reason_and_its_output() {
     let counting = std::fs::read(root().join("guest-workloads/dist/word-count-rust.wasm")).unwrap();
     node.add_module("word-count", counting);
     node.add_module("failing", FAILING);
-    node.run(&[], "module=failing&id=bad", b"x");
-    let bad = node.page(&[], "/runs/bad").text;
+    run_slice(&node, &[], "module=failing&id=bad", b"x");
+    let bad = page_of(&node, &[], "/runs/bad").text;
     let at = |text: &str| bad.find(text).unwrap_or_else(|| panic!("{text} is missing in {bad}"));
     assert!(at("no such column") < at("Slice id") && at("Slice id") < at("Signed claim"));
-    node.run(&[], "module=word-count&id=good", b"two words");
+    run_slice(&node, &[], "module=word-count&id=good", b"two words");
     let task = node.submit(&[], "module=word-count&id=kept", b"three more words");
     node.finished_task(&[], &task);
-    let good = node.page(&[], "/runs/good").text;
+    let good = page_of(&node, &[], "/runs/good").text;
     assert!(good.contains("<td>2</td>"), "the output is a table: {good}");
     let output = node.get("/runs/good/output");
     assert_eq!(output.headers["content-disposition"], "attachment; filename=\"output\"");
     assert_eq!(output.headers["content-type"], "application/octet-stream");
     let node = node.restart();
-    assert!(node.page(&[], "/runs/good").text.contains("the output is no longer in memory"));
-    let by_task = node.page(&[], &task.replace("/v1/slices", "/runs")).text;
+    assert!(page_of(&node, &[], "/runs/good").text.contains("the output is no longer in memory"));
+    let by_task = page_of(&node, &[], &task.replace("/v1/slices", "/runs")).text;
     assert!(by_task.contains("<td>3</td>"), "a task's output is kept: {by_task}");
-    let found = node.page(&[], "/runs?show=failed&module=failing&id=").text;
+    let found = page_of(&node, &[], "/runs?show=failed&module=failing&id=").text;
     assert!(found.contains("runs/bad") && !found.contains("runs/good"), "{found}");
 }
 
@@ -385,9 +383,9 @@ fn a_run_has_a_page_with_its_reason_and_its_output() {
 fn the_page_shows_the_ten_newest_runs() {
     let node = TestNode::start();
     for number in 0..13 {
-        node.run(&[], &format!("workload=transcode&id=slice-{number}"), b"slice");
+        run_slice(&node, &[], &format!("workload=transcode&id=slice-{number}"), b"slice");
     }
-    let part = node.page(&[], "/page/runs");
+    let part = page_of(&node, &[], "/page/runs");
     let shown: Vec<_> =
         part.elements.iter().filter_map(|element| element.attribute("href")).collect();
     let expected: Vec<String> =
@@ -399,9 +397,9 @@ fn the_page_shows_the_ten_newest_runs() {
 #[test]
 fn the_page_shows_price_bands_and_a_plot() {
     let node = TestNode::start();
-    assert!(node.page(&[], "/page/prices").text.contains("No offer has come"));
+    assert!(page_of(&node, &[], "/page/prices").text.contains("No offer has come"));
     for (at, price) in [100, 500, 200, 400, 300].iter().enumerate() {
-        let few = node.page(&[], "/page/prices");
+        let few = page_of(&node, &[], "/page/prices");
         assert!(!few.text.contains("class=\"band\""));
         let offer =
             format!("{{\"price\": {price}, \"lane\": \"transcode\", \"provider\": \"p{at}\"}}");
@@ -409,7 +407,7 @@ fn the_page_shows_price_bands_and_a_plot() {
         let response = node.request("POST /v1/prices", &json, offer.as_bytes());
         assert_eq!(response.status(), 201, "{}", response.text());
     }
-    let part = node.page(&[], "/page/prices");
+    let part = page_of(&node, &[], "/page/prices");
     let cells = "data-label=\"Lower quartile\">200</td><td class=\"number\" \
     data-label=\"Median\">300</td><td class=\"number\" data-label=\"Upper quartile\">400</td>";
     assert_eq!(part.text.matches(cells).count(), 2, "in its lane and in `all`: {}", part.text);
@@ -442,7 +440,7 @@ fn the_page_says_which_peer_gets_no_bundles_and_why() {
     node.here.file("bundle", "a bundle");
     node.here.run("compute courier send bundle alice --to bob").output();
     wait_until("the page to name the peer", || {
-        let part = node.page(&[], "/page/courier").text;
+        let part = page_of(&node, &[], "/page/courier").text;
         part.contains("<th scope=\"row\">bob</th>") && part.contains("data-label=\"Why\"")
     });
 }

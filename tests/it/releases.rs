@@ -8,20 +8,26 @@ use std::process::Command;
 use compute_host::prices::{Lane, Settings, SharedBoard};
 use flate2::read::GzDecoder;
 
-use crate::support::{TestNode, Workplace, root};
+use crate::support::{TestNode, Workplace, root, verify_engine};
 
 /// Time shortly after the last offer in the archive of a commit. Offers count for 60 hours.
-const OFFERED_MS: [(&str, u64); 5] = [
+const OFFERED_MS: [(&str, u64); 6] = [
     ("40de36c", 1_797_806_400_000),
     ("4e559fe", 1_797_806_400_000),
     ("994d714", 1_797_927_600_000),
     ("37d1d10b", 1_798_240_800_000),
     ("f98a293d", 1_798_319_000_000),
+    ("b7dcbe88", 1_798_514_900_000),
 ];
 
 /// The version that each release prints.
-const VERSIONS: [(&str, &str); 4] =
-    [("4e559fe", "0.1.0"), ("994d714", "0.2.0"), ("37d1d10b", "0.2.0"), ("f98a293d", "0.2.0")];
+const VERSIONS: [(&str, &str); 5] = [
+    ("4e559fe", "0.1.0"),
+    ("994d714", "0.2.0"),
+    ("37d1d10b", "0.2.0"),
+    ("f98a293d", "0.2.0"),
+    ("b7dcbe88", "0.3.0"),
+];
 
 /// Result of the module `words` on [`LINES`], from the program that wrote the archive.
 const WORDS: &str = "afbf3c147004a9990bf2e4fc1ee11ccefbb3198d043a4eb15461c5cea6f7dc6d";
@@ -29,7 +35,10 @@ const LINES: &str = "b\na\nc\n";
 
 /// Unpacks the files that a release wrote. The name of an archive begins with its commit.
 fn written_by(name: &str) -> Workplace {
-    let here = Workplace::new();
+    unpack(name, Workplace::new())
+}
+
+fn unpack(name: &str, here: Workplace) -> Workplace {
     let archive = root().join(format!("tests/releases/{name}.tar.gz"));
     let unpack = ["--extract", "--gzip", "--no-same-owner", "--preserve-permissions", "--file"];
     let unpacked =
@@ -101,6 +110,41 @@ fn the_version_is_that_of_no_release() {
 }
 
 #[test]
+fn data_of_b7dcbe88_opens_whole() {
+    let tasks = [
+        "847aba38ca9bd14b44f28008d8bf2930",
+        "554ad32c12306502a10fed0ec6ce1700",
+        "9c087b79f650fe6d20ed7c6a87b8c073",
+        "37daac8ad80bc5ee1082ccd9b97adb00",
+    ];
+    assert_has_proof(&opened_whole("b7dcbe88", tasks));
+}
+
+/// Starts the seller of an archive, from whom its buyer then buys a fourth slice.
+fn trade_again(here: &Workplace, former_url: &str) -> TestNode {
+    let seller = TestNode::start_in(here);
+    let remote = here.path("buyer/state/remotes/studio.json");
+    let text = std::fs::read_to_string(&remote).unwrap();
+    here.file(remote, text.replace(former_url, &seller.url()));
+    here.file("in/transcode-4.slice", "4");
+    printed(
+        here,
+        "--data-dir buyer run in/transcode-4.slice --on studio --cost-max 1 --out bought",
+    );
+    seller
+}
+
+/// The archive has a seller's data directory, and a buyer's with its books.
+#[test]
+fn a_trade_of_b7dcbe88_goes_on() {
+    let here = written_by("b7dcbe88-market");
+    let balances = printed(&here, "account list --json");
+    assert!(balances.contains("\"19.969999994\""), "{balances}");
+    let _seller = trade_again(&here, "http://127.0.0.1:7944");
+    printed(&here, "--data-dir buyer account check --on studio");
+}
+
+#[test]
 fn data_of_f98a293d_opens_whole() {
     let tasks = [
         "d70a7c056915045fc99c7becd17a22a9",
@@ -122,11 +166,7 @@ fn a_trade_of_f98a293d_goes_on() {
     assert!(balances.contains(read("balance").trim()), "{balances}");
     buyer(&format!("{check} first.statement --inputs in"));
 
-    let seller = TestNode::start_in(&here);
-    let remote = "buyer/state/remotes/studio.json";
-    here.file(remote, read(remote).replace("http://127.0.0.1:7943", &seller.url()));
-    here.file("in/transcode-4.slice", "4");
-    buyer("compute run in/transcode-4.slice --on studio --cost-max 1 --out bought");
+    let _seller = trade_again(&here, "http://127.0.0.1:7943");
     here.file("second.statement", buyer("account statement --on studio"));
     buyer(&format!("{check} first.statement second.statement"));
 }
@@ -212,7 +252,7 @@ fn proofs_of_4e559fe_are_validated_and_verified() {
 /// Later programs bring other modules, so those of the release are here.
 #[test]
 fn proofs_of_994d714_are_validated_and_verified() {
-    let here = Workplace::new();
+    let here = Workplace::sharing_code();
     let path = |name: &str| root().join(name).display().to_string();
     for (proof, module, slice, job) in [
         ("lake", "media", "examples/images/lake.jpg", &["--arg=png 100"][..]),
@@ -230,7 +270,7 @@ fn proofs_of_994d714_are_validated_and_verified() {
         let verify =
             ["compute", "verify", &proof, &path(slice), "--module", &wasm].map(str::to_owned);
         let job = job.iter().map(|word| (*word).to_owned());
-        let engines = ["--engines".to_owned(), "cranelift".to_owned()];
+        let engines = ["--engines".to_owned(), verify_engine().to_owned()];
         let verified = here.node(verify.into_iter().chain(job).chain(engines));
         assert_eq!(verified.code, 0, "{verified:?}");
     }
@@ -239,10 +279,13 @@ fn proofs_of_994d714_are_validated_and_verified() {
 /// `tests/language/check.py` has the proof of a language model, which needs the Hub.
 #[test]
 fn proofs_of_37d1d10b_are_verified() {
-    let here = Workplace::new();
+    let here = Workplace::sharing_code();
     let path = |name: &str| root().join("tests/releases/37d1d10b").join(name).display().to_string();
     let verify = |proof: &str, slice: &str, more: &[&str]| {
-        here.node([&["compute", "verify", &path(proof), slice], more].concat())
+        here.node(
+            [&["compute", "verify", &path(proof), slice, "--engines", verify_engine()], more]
+                .concat(),
+        )
     };
     let without = verify("clip.webm.proof", &path("clip.mp4"), &[]);
     assert!(without.code == 2 && without.stdout.contains("earlier release"), "{without:?}");
@@ -267,7 +310,7 @@ fn proofs_of_37d1d10b_are_verified() {
 /// When a built-in module changes, add that of the release to `tests/releases/f98a293d`.
 #[test]
 fn proofs_of_f98a293d_are_verified() {
-    let here = written_by("f98a293d-proofs");
+    let here = unpack("f98a293d-proofs", Workplace::sharing_code());
     for file in [
         "examples/digits/digits.onnx",
         "examples/digits/drawn-7.png",
@@ -285,7 +328,6 @@ fn proofs_of_f98a293d_are_verified() {
     }
     let verify = |proof: &str, more: &[&str]| {
         let proof = format!("proofs/{proof}.proof");
-        // Cranelift would take a minute for all built-in modules.
         let verify = ["compute", "verify", &proof, "--engines", "winch"];
         let verified = here.node([&verify, more].concat());
         assert!(verified.code == 0 && verified.stdout.starts_with("agree"), "{verified:?}");
@@ -308,4 +350,28 @@ fn proofs_of_f98a293d_are_verified() {
     verify("drawn-7.webp", &["drawn-7.png", "--arg", "webp 20"]);
     verify("tone.opus", &["tone.mp3", "--arg", "opus mono 24k"]);
     verify("clip.webm", &["clip.mp4", "--parts", "1"]);
+}
+
+/// When a built-in module changes, keep that of the release, as for `f98a293d`.
+/// `tests/agents/check.py` verifies the script and the session, which need `python-data`.
+#[test]
+fn proofs_of_b7dcbe88_are_verified() {
+    let here = unpack("b7dcbe88-proofs", Workplace::sharing_code());
+    for (line, argument) in [
+        (
+            "reduced/table.csv.proof table.csv --module word-count-rust.wasm --module sort-lines-c.wasm",
+            None,
+        ),
+        ("joined/table.csv.proof table.csv --module sort-lines-c.wasm", None),
+        ("called/arguments.json.proof arguments.json --module function.wasm", Some("--arg=shout")),
+        ("response.txt --module handler.wasm", None),
+        ("prompt.txt.proof prompt.txt --model experts.gguf", None),
+        ("drawn-7.webp.proof drawn-7.png", Some("--arg=webp 20")),
+        ("tone.opus.proof tone.mp3", Some("--arg=opus mono 24k")),
+        ("clip.webm.proof clip.mp4", None),
+    ] {
+        let line = format!("verify proofs/{line} --engines winch");
+        let verified = here.node(line.split(' ').chain(argument));
+        assert!(verified.code == 0 && verified.stdout.starts_with("agree"), "{line}: {verified:?}");
+    }
 }

@@ -35,7 +35,7 @@ struct Trade {
 
 impl Trade {
     fn new(config: &str) -> Self {
-        let buyer = Workplace::new();
+        let buyer = Workplace::sharing_code();
         buyer.file("copy.wat", COPY);
         std::fs::create_dir(buyer.path("in")).unwrap();
         (0..6).for_each(|index| drop(buyer.file(format!("in/{index}"), format!("text {index}"))));

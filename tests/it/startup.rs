@@ -8,10 +8,10 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::raw_http::{connect, head};
 use crate::support::fixtures::returning;
 use crate::support::node::SERVE;
-use crate::support::{Message, NODE, Ran, TestNode, Workplace, noise, require};
+use crate::support::raw_http::{connect, head};
+use crate::support::{Message, Ran, TestNode, Workplace, noise, plain_node, require};
 
 fn pipe(path: &Path) {
     assert!(Command::new("mkfifo").arg(path).status().unwrap().success());
@@ -140,7 +140,7 @@ fn too_few_files_or_threads_are_an_error_with_a_remedy() {
                 \"$@\""
             );
             shell
-                .args(["--fork", "bash", "-c", &script, "sh", NODE])
+                .args(["--fork", "bash", "-c", &script, "sh", plain_node()])
                 .args(arguments)
                 .current_dir(here.path(""));
             shell.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::Command;
 
-use crate::support::{NODE, Ran, Workplace, require, root};
+use crate::support::{Ran, Workplace, plain_node, require, root};
 
 /// Returns the blocks of the document, in their order: language and content.
 fn blocks(text: &str) -> Vec<(&str, &str)> {
@@ -22,7 +22,7 @@ fn the_tutorial_works_step_by_step() {
     for name in ["guest-workloads", "LICENSE"] {
         symlink(root().join(name), here.path("repository").join(name)).unwrap();
     }
-    symlink(NODE, here.path("bin/node")).unwrap();
+    symlink(plain_node(), here.path("bin/node")).unwrap();
     let path = format!("{}:{}", here.path("bin").display(), std::env::var("PATH").unwrap());
     let run = |command: &str| {
         let mut shell = Command::new("sh");

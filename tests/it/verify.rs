@@ -23,7 +23,7 @@ use compute_host::verify::{
 };
 use serde_json::json;
 
-use crate::support::{NODE, Workplace, root};
+use crate::support::{Workplace, plain_node, root};
 
 fn guest_workload(name: &str) -> PathBuf {
     root().join("guest-workloads").join(name)
@@ -229,7 +229,7 @@ fn diff_finds_the_byte_where_two_runs_diverge() {
     let (well, broken) = (summing(0), summing(1));
     let side = |engine, module: &Arc<[u8]>| DiffSide { engine, module: module.clone() };
     let compare = |left: &DiffSide, right: &DiffSide| {
-        diff(&Verifier::new(NODE, None), &case(b""), [left, right]).unwrap()
+        diff(&Verifier::new(plain_node(), None), &case(b""), [left, right]).unwrap()
     };
     assert!(
         compare(&side(EngineKind::Cranelift, &well), &side(EngineKind::Winch, &well)).is_none()
@@ -264,9 +264,10 @@ fn diff_names_the_host_call_that_differs() {
         ))
     };
     let sides = [4, 5].map(|len| DiffSide { engine: EngineKind::Wasmi, module: reading(len) });
-    let found = diff(&Verifier::new(NODE, None), &case(b"0123456789"), [&sides[0], &sides[1]])
-        .unwrap()
-        .expect("the runs diverge");
+    let found =
+        diff(&Verifier::new(plain_node(), None), &case(b"0123456789"), [&sides[0], &sides[1]])
+            .unwrap()
+            .expect("the runs diverge");
     let [one, other] = found.call.expect("a call differs").map(|call| call.expect("both call"));
     assert_eq!(
         (&*one.name, &*one.arguments, one.answer),

@@ -22,7 +22,7 @@ use compute_host::sandbox::{
     Reference, Sandbox, TraceWindow, WorldSettings, WorldStart, meter,
 };
 
-use crate::support::NODE;
+use crate::support::plain_node;
 use crate::support::wasi::{FUNCTIONS, imports};
 
 /// Error numbers of WASI.
@@ -213,7 +213,7 @@ fn run_with(wat: &str, settings: &WorldSettings, slice: &[u8], assets: &[Asset])
     static LAB: OnceLock<(Sandbox, Arc<WorkerPool>)> = OnceLock::new();
     let (sandbox, pool) = LAB.get_or_init(|| {
         let sandbox = Sandbox::new(8).unwrap();
-        let pool = WorkerPool::new(NODE, sandbox.settings_digest(), Isolation::Tenant);
+        let pool = WorkerPool::new(plain_node(), sandbox.settings_digest(), Isolation::Tenant);
         (sandbox, Arc::new(pool))
     });
     let module = Admitted::new(wat::parse_str(wat).unwrap()).unwrap();

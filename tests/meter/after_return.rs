@@ -8,6 +8,7 @@
 use compute_meter::{RETURN_MAX, SMALL_MAX, UNCHECKED_MAX, UNPOLLED_MAX};
 
 use crate::engines::{ALL, CallError, Kind, Observed, Value, on_engines};
+use crate::size::size;
 
 /// Number of frames that wait for a call.
 const DEPTH: u32 = 3_000;
@@ -284,7 +285,7 @@ fn random_bodies_poll_while_they_return() {
     // Frames of the function itself, and of the functions between.
     let bound = 2 * u64::from(DEPTH) * RETURN_MAX + 18 * (2 * UNCHECKED_MAX + 2 * SMALL_MAX);
     let mut worst = 0;
-    for seed in 0..60 {
+    for seed in 0..size(20, 60) {
         let wasm = module(&RandomBodies(seed).body());
         let observed = run(&[Kind::Winch], &wasm, DEPTH, 1 << 40);
         assert_eq!(observed.result.outcome, Ok(Vec::new()), "shape {seed}");

@@ -5,6 +5,7 @@ mod program;
 mod spread;
 
 use crate::engines::{ALL, CallError, CallResult, Form, Kind, Machine, Value, on_a_deep_stack};
+use crate::size::size;
 use program::Program;
 
 const PROGRAMS: u64 = 40;
@@ -41,9 +42,10 @@ fn generated_programs_agree_on_every_engine() {
         let program = Program::new(seed);
         on_a_deep_stack(|| {
             let metered = observe(Kind::Cranelift, Form::Metered, &program);
-            for (kind, form) in
-                ALL.into_iter().flat_map(|kind| [(kind, Form::Metered), (kind, Form::Scrambled)])
-            {
+            let cases =
+                ALL.into_iter().flat_map(|kind| [(kind, Form::Metered), (kind, Form::Scrambled)]);
+            let step = size(10, 1);
+            for (kind, form) in cases.skip(seed as usize % step).step_by(step) {
                 assert_eq!(
                     observe(kind, form, &program),
                     metered,

@@ -3,8 +3,9 @@
 use compute_meter::{QUANTUM, UNCHECKED_MAX};
 
 use crate::engines::{
-    ALL, CallError, Form, Kind, Machine, Value, on_a_deep_stack, on_all_engines, on_wasmtime,
+    ALL, CallError, Form, Kind, Machine, Value, on_a_deep_stack, on_all_engines, on_engines,
 };
+use crate::size::size;
 
 const GAS_MAX: u64 = 1 << 40;
 
@@ -257,13 +258,14 @@ fn bulk_operators_in_pieces_move_the_same_bytes() {
 #[test]
 fn bulk_operators_in_pieces_cost_the_same() {
     let wasm = wat(BULK);
+    let factor = size(5, 10);
     for name in ["memory.fill", "memory.copy"] {
         let gas =
             |length: u32| on_all_engines(&wasm, name, &operands(0, 1, length), GAS_MAX).result.gas;
         let nothing = gas(0);
-        let (whole, in_pieces) = (gas(8 << 20) - nothing, gas(80 << 20) - nothing);
+        let (whole, in_pieces) = (gas(8 << 20) - nothing, gas((8 * factor) << 20) - nothing);
         assert!(whole > 0);
-        assert_eq!(in_pieces, 10 * whole, "{name}");
+        assert_eq!(in_pieces, u64::from(factor) * whole, "{name}");
     }
 }
 
@@ -305,21 +307,23 @@ fn gas_overdrawn_between_polls_stays_in_its_half() {
           (func (export "and bulk") (param i32) (global.set $left (local.get 0)) (call $deep)
             (table.fill (i32.const 0) (ref.null func) (i32.const -1))))"#
     ));
-    let endless = on_wasmtime(&wasm, "run", &[Value::I32(i32::MAX as u32)], GAS_MAX);
+    let engines = size(&ALL[..1], &ALL[..4]);
+    let endless = on_engines(engines, &wasm, "run", &[Value::I32(i32::MAX as u32)], GAS_MAX);
     assert_eq!(endless.result.outcome, Err(CallError::OutOfStack));
     let Some(Value::I32(left)) = endless.count else { panic!("{:?}", endless.count) };
     // Some frames fewer: the frame below them is a little larger if it has a bulk operator.
     let deepest = i32::MAX as u32 - left - 10;
     assert!(deepest > 200_000, "{deepest} frames");
 
-    let of = |depth: u32| on_wasmtime(&wasm, "run", &[Value::I32(depth)], GAS_MAX).result.gas;
+    let of =
+        |depth: u32| on_engines(engines, &wasm, "run", &[Value::I32(depth)], GAS_MAX).result.gas;
     let one = of(2) - of(1);
     assert!(one > UNCHECKED_MAX, "a frame costs {one}");
     for depth in [10_000, deepest] {
         assert_eq!(of(depth), of(1) + u64::from(depth - 1) * one, "{depth} frames");
     }
     on_all_engines(&wasm, "and bulk", &[Value::I32(10_000)], GAS_MAX);
-    let observed = on_wasmtime(&wasm, "and bulk", &[Value::I32(deepest)], GAS_MAX);
+    let observed = on_engines(engines, &wasm, "and bulk", &[Value::I32(deepest)], GAS_MAX);
     assert_eq!(observed.result.outcome, Err(CallError::TableOutOfBounds));
     assert!(observed.result.gas >= of(deepest) + (1 << 28) - 1, "the bulk operator costs gas");
 }

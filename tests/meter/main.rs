@@ -1,6 +1,8 @@
 //! Tests of the meter. A rewritten module must be valid, behave as before, show the same NaNs, and
 //! cost the same, on every engine. These tests use the engines directly, without the sandbox.
 
+#[path = "../support/size.rs"]
+mod size;
 mod engines;
 mod script;
 mod start_export;

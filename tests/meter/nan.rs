@@ -5,6 +5,7 @@
 mod places;
 
 use crate::engines::{ALL, Form, Kind, Machine, Value, on_a_deep_stack};
+use crate::size::size;
 use crate::{many_nans, scramble};
 
 const FIXTURES: &str = r#"
@@ -245,9 +246,10 @@ fn assert_same_bits(shape: &places::Shape) {
     }
 
     let forms = [wasm.clone(), many_nans::with_many_nans(&wasm)];
-    for ((kind, form), wasm) in
-        plain_and_metered_engines().skip(1).flat_map(|on| forms.iter().map(move |wasm| (on, wasm)))
-    {
+    let cases =
+        plain_and_metered_engines().skip(1).flat_map(|on| forms.iter().map(move |wasm| (on, wasm)));
+    // Each engine has four cases. Every fifth case is thus another one on another engine.
+    for ((kind, form), wasm) in cases.step_by(size(5, 1)) {
         let metered = observe(kind, form, wasm, &exports, &arguments);
         for at in 0..plain.len() {
             assert_eq!(metered[at], plain[at], "{:x?} on {kind:?}, {form:?}", call(at));

@@ -59,7 +59,11 @@ pub fn run_with(script: &str, machine: Machine, lowering: Option<Preparation>) -
     let Wast { directives } = parser::parse(&buffer).expect("the script is well-formed");
     let mut runner =
         ScriptRunner { machine, lowering, current: Err(NO_MODULE), named: HashMap::new() };
-    let line = |directive: &WastDirective<'_>| directive.span().linecol_in(script).0 + 1;
+    // `Span::linecol_in` would read the script again for each directive.
+    let line_ends: Vec<usize> = script.match_indices('\n').map(|(at, _)| at).collect();
+    let line = |directive: &WastDirective<'_>| {
+        1 + line_ends.partition_point(|end| *end < directive.span().offset())
+    };
     let steps =
         directives.into_iter().map(|directive| (line(&directive), runner.directive(directive)));
     steps.filter_map(|(line, result)| Some(Step { line, result: result? })).collect()

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Runs schemathesis against a node: it sends all requests of the OpenAPI description, and many
 # invalid ones. A response that differs from the description is a failure. Usage:
-# tests/openapi/run.sh NODE [SCHEMATHESIS]
+# tests/openapi/run.sh NODE [EXAMPLES_PER_OPERATION]
 set -euo pipefail
-node=$(realpath "$1") schemathesis=${2:-schemathesis}
+node=$(realpath "$1") examples=${2:-100}
 here=$(cd "$(dirname "$0")" && pwd)
 directory=$(mktemp -d)
 cleanup() {
@@ -26,6 +26,6 @@ until curl -fs -o "$directory/ready" "$url/readyz"; do sleep 0.1; done
 # description cannot express that a module must be WebAssembly, or that a slice has one guest; such
 # requests are refused with 422, which is described.
 cd "$directory"
-"$schemathesis" --config-file "$here/schemathesis.toml" run "$url/v1/openapi.json" \
-    --url "$url" --seed 1 --max-examples 100 --exclude-checks positive_data_acceptance --no-color
+schemathesis --config-file "$here/schemathesis.toml" run "$url/v1/openapi.json" \
+    --url "$url" --seed 1 --max-examples "$examples" --exclude-checks positive_data_acceptance --no-color
 curl -fs "$url/readyz"

@@ -10,10 +10,18 @@ import urllib.request
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import TypeVar
 
 ROOT = Path(__file__).resolve().parents[2]
 # Longest wait for any one event.
 TIMEOUT_S = 120
+
+T = TypeVar("T")
+
+
+def size(small: T, full: T) -> T:
+    """Returns `full` if the variable `FULL_TESTS` is 1, as in `.ci/run full`, and otherwise `small`."""
+    return full if os.environ.get("FULL_TESTS") == "1" else small
 
 
 def require(*names: str) -> None:
@@ -137,6 +145,7 @@ def node_under_test(kind: type[Node] = Node) -> Iterator[Node]:
         sys.exit(sys.modules["__main__"].__doc__)
     with tempfile.TemporaryDirectory() as work:
         node = kind(Path(sys.argv[1]).resolve(), Path(work))
+        subprocess.run([ROOT / "tests/support/share_code.sh", node.program, node.data], check=True)
         yield node
     if node.failures:
         sys.exit(f"{node.failures} checks failed")

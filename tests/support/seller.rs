@@ -46,6 +46,7 @@ pub fn new_bearer(here: &Workplace, arguments: &str) -> String {
 
 impl Seller {
     /// Starts a seller with the modules `copy` and `endless`.
+    #[expect(clippy::new_without_default, reason = "it starts a server")]
     pub fn new() -> Self {
         Self::started_by(|here| {
             for (name, module) in [("copy", COPY), ("endless", ENDLESS)] {
@@ -58,7 +59,7 @@ impl Seller {
     }
 
     pub fn started_by(start: impl FnOnce(&Workplace) -> TestNode) -> Self {
-        let here = Workplace::new();
+        let here = Workplace::sharing_code();
         here.config(PRICES);
         let bearer = new_bearer(&here, "till --permission run --account shop");
         let staff = new_bearer(&here, "staff --permission admin");

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::NODE;
+use super::{plain_node, precompiled_node, root};
 
 /// Note of a command that the running node executed.
 pub const BY_THE_NODE: &str = "note: the running node executes this command\n";
@@ -23,6 +23,7 @@ const BUNDLE_OF: &str = "note: the bundle of ";
 pub struct Workplace(Arc<TempDir>);
 
 impl Workplace {
+    #[expect(clippy::new_without_default, reason = "it creates a directory")]
     pub fn new() -> Self {
         Self(Arc::new(tempfile::tempdir().expect("a temporary directory can be created")))
     }
@@ -31,6 +32,16 @@ impl Workplace {
     /// would write to a disk ten thousand times.
     pub fn in_memory() -> Self {
         tempfile::tempdir_in("/dev/shm").map_or_else(|_| Self::new(), |made| Self(Arc::new(made)))
+    }
+
+    /// Creates a directory whose node shares the native code of `verify` with other tests, so that
+    /// each large module is compiled once. At their full size, tests share nothing.
+    pub fn sharing_code() -> Self {
+        let here = Self::new();
+        let mut script = Command::new(root().join("tests/support/share_code.sh"));
+        script.arg(precompiled_node()).arg(here.path("node-data"));
+        Ran::of(script).is(0, "", "");
+        here
     }
 
     pub fn path(&self, name: impl AsRef<Path>) -> PathBuf {
@@ -74,17 +85,13 @@ impl Workplace {
     }
 
     /// Builds a command of the node in this directory, without the tester's environment settings.
-    ///
-    /// `PRECOMPILED_NODE` can name a copy of the program with the native code of the built-in
-    /// workloads (`packaging/add_code.sh`), so that no test compiles them again.
     pub fn command(&self, arguments: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Command {
-        let program = std::env::var_os("PRECOMPILED_NODE").unwrap_or_else(|| NODE.into());
-        self.prepared(Command::new(program), arguments)
+        self.prepared(Command::new(precompiled_node()), arguments)
     }
 
     /// Builds a command of the node as Cargo built it, which compiles a workload at its first use.
     pub fn plain_command(&self, arguments: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Command {
-        self.prepared(Command::new(NODE), arguments)
+        self.prepared(Command::new(plain_node()), arguments)
     }
 
     /// Builds a command of the node that a shell starts after `setup`, such as `ulimit -n 100`.
@@ -94,7 +101,7 @@ impl Workplace {
         arguments: impl IntoIterator<Item = impl AsRef<OsStr>>,
     ) -> Command {
         let mut shell = Command::new("sh");
-        shell.args(["-c", &format!("{setup}; exec \"$@\""), "sh", NODE]);
+        shell.args(["-c", &format!("{setup}; exec \"$@\""), "sh", precompiled_node()]);
         self.prepared(shell, arguments)
     }
 

@@ -14,7 +14,7 @@ const AHEAD_US: u64 = 50_000;
 /// Batches that a member has at once, one of which travels. It gets more only if its cores would be
 /// idle: the fewer batches there are, the more slices each of them has. One batch of 32 at a time
 /// would halve the wait during a flood of another tenant, and the slices a second too
-/// (`cargo bench --bench cluster -- flood`).
+/// (`cargo bench -p compute-benches --bench cluster -- flood`).
 const BATCHES_AT_ONCE: u64 = 2;
 
 /// Assumed time of a slice for a guest that has not run yet, in microseconds.

@@ -10,7 +10,8 @@ use super::CompiledCode;
 use crate::digest::Digest;
 
 /// Gas that baseline code may use for each byte of its module. The optimising compiler takes some
-/// 1.2 s for a MiB, and baseline code 0.4 ns for a unit of gas (`cargo bench --bench media`).
+/// 1.2 s for a MiB, and baseline code 0.4 ns for a unit of gas
+/// (`cargo bench -p compute-benches --bench media`).
 const GAS_PER_BYTE: u64 = 3_000;
 
 /// The sum is written to its file when it has grown by this part of the price, and after the first

@@ -24,7 +24,7 @@ const GATHER: Duration = Duration::from_millis(2);
 
 /// Most results of one write. In longer writes, each result takes less time, but other tenants wait
 /// for the end of the write: with 256, one slice in a hundred takes twice as long beside a flood
-/// (`cargo bench --bench cluster -- flood`).
+/// (`cargo bench -p compute-benches --bench cluster -- flood`).
 const WRITE_MAX: usize = 64;
 const _: () = assert!(WRITE_MAX <= BATCH_MAX);
 

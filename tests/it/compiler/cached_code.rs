@@ -9,8 +9,8 @@ use compute_host::modules::{CompiledCode, Modules};
 use compute_host::sandbox::{Admitted, Compiler, GateLimits, Sandbox};
 
 use super::queue::distinct;
-use super::{Workplace, settings};
-use crate::support::NODE;
+use super::{Workplace, settings, tries};
+use crate::support::plain_node;
 
 /// A flood of one token's modules causes no compilation of another's module, although the flood is
 /// newer and the memory is empty.
@@ -18,7 +18,7 @@ use crate::support::NODE;
 fn one_tokens_modules_do_not_evict_anothers_code() {
     let here = Workplace::new();
     fs::create_dir(here.path("cache")).unwrap();
-    let script = format!("echo >> {}\nexec {NODE} \"$@\"", here.path("tried").display());
+    let script = format!("echo >> {}\nexec {} \"$@\"", here.path("tried").display(), plain_node());
     let compiler = here.script("compiler", &script);
     let (mallory, victim): (Tenant, Tenant) =
         ("mallory".parse().unwrap(), "victim".parse().unwrap());
@@ -29,9 +29,9 @@ fn one_tokens_modules_do_not_evict_anothers_code() {
         Modules::new(sandbox, compiler, GateLimits::DEFAULT).with_code(files)
     };
     let run = |modules: &Modules, module: &Admitted, tenant: &Tenant| {
-        let before = here.tries();
+        let before = tries(&here);
         modules.program_for(WorkloadGuest::Admitted(module), tenant).map(drop).unwrap();
-        here.tries() - before
+        tries(&here) - before
     };
     let own = distinct(1_000);
     assert_eq!(run(&start(1 << 30), &own, &victim), 1);

@@ -9,7 +9,7 @@ use compute_host::sandbox::isolation::{Isolation, WorkerPool};
 use compute_host::sandbox::{Compiler, GateLimits, GateReport, LimitName, PrepareError, Sandbox};
 
 use super::{CONFINED_BY_ALL, Workplace, frame, settings};
-use crate::support::NODE;
+use crate::support::plain_node;
 
 /// Returns a compiler that sends these frames and then dies as if it had exceeded its bounds.
 fn dying(here: &Workplace, sent: &[Vec<u8>], how: &str) -> Compiler {
@@ -69,7 +69,7 @@ fn a_module_that_exhausts_the_optimising_compiler_still_runs() {
     let longest = br#"{"index":12,"name":"main.main\u001b[2J","bytes":90000}"#;
     let optimising = dying(&here, &[frame(8, longest), frame(0, &[2])], "kill -XCPU $$");
     let sandbox = Arc::new(Sandbox::new(1).unwrap());
-    let workers = WorkerPool::new(NODE, sandbox.settings_digest(), Isolation::Tenant);
+    let workers = WorkerPool::new(plain_node(), sandbox.settings_digest(), Isolation::Tenant);
     let modules = Modules::new(sandbox, optimising, GateLimits::DEFAULT);
     let text =
         "(module (memory (export \"memory\") 1) (func (export \"run\") (result i32) i32.const 0))";
@@ -80,7 +80,7 @@ fn a_module_that_exhausts_the_optimising_compiler_still_runs() {
     assert!(error.ends_with(longest), "{error}");
     let modules = modules
         .with_workers(Arc::new(workers))
-        .with_baseline(Compiler::baseline_child(NODE).unwrap(), Recompile::WhenIdle);
+        .with_baseline(Compiler::baseline_child(plain_node()).unwrap(), Recompile::WhenIdle);
     let admitted = modules.prepare(wat::parse_str(text).unwrap()).unwrap();
     modules.program(WorkloadGuest::Admitted(&admitted)).map(drop).unwrap();
 }
@@ -90,7 +90,7 @@ fn module_text_is_parsed_in_the_child_only() {
     let text =
         "(module (memory (export \"memory\") 1) (func (export \"run\") (result i32) i32.const 0))";
     let binary = wat::parse_str(text).unwrap();
-    let compiler = Compiler::child(NODE, settings());
+    let compiler = Compiler::child(plain_node(), settings());
     let of = |bytes: &[u8]| compiler.prepare(&GateLimits::DEFAULT, bytes);
     let prepared = of(text.as_bytes()).unwrap();
     assert_eq!(

@@ -11,7 +11,7 @@ use compute_host::sandbox::{Admitted, COMPILE_COMMAND};
 use compute_host::verify::VERIFY_COMMAND;
 
 use super::{MEMORY_BYTES, Workplace, modules, piped};
-use crate::support::{NODE, wait_for};
+use crate::support::{plain_node, wait_for};
 
 /// Writes a compiler that records that it runs, and continues when the file `go` exists.
 fn compiler_that_waits(here: &Workplace) -> PathBuf {
@@ -21,9 +21,10 @@ fn compiler_that_waits(here: &Workplace) -> PathBuf {
         "compiler",
         &format!(
             "echo > {running}/$$; while [ ! -e {go} ]; do sleep 0.01; done; rm {running}/$$; exec \
-            {NODE} \"$@\"",
+            {node} \"$@\"",
             running = running.display(),
-            go = go.display()
+            go = go.display(),
+            node = plain_node()
         ),
     )
 }
@@ -88,8 +89,9 @@ fn a_child_inherits_no_file_and_dies_with_its_parent() {
         // Standard input delivers nothing and never ends.
         let pipe = here.path("pipe");
         let script = format!(
-            "rm -f {0}; mkfifo {0}; {NODE} {command} 0<>{0} 3</etc/passwd & exec sleep 1000",
-            pipe.display()
+            "rm -f {0}; mkfifo {0}; {node} {command} 0<>{0} 3</etc/passwd & exec sleep 1000",
+            pipe.display(),
+            node = plain_node()
         );
         let mut shell = Command::new("/bin/sh");
         shell.args(["-c", &script]);

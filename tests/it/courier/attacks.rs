@@ -11,7 +11,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::Side;
 use super::wire::{blob, deliver, delivery, head, headers, request};
-use crate::raw_http::{connect, exchange};
+use crate::support::raw_http::{connect, exchange};
 use crate::support::{Message, TIMEOUT, TestNode, noise, wait_until};
 
 /// A node under attack, and a carrier that it knows.

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use super::Side;
-use crate::support::noise;
+use crate::support::{noise, size};
 
 /// Creates a carrier with pending and acknowledged receipts.
 fn carrier() -> (Side, Vec<String>) {
@@ -48,8 +48,9 @@ fn fsck_rebuilds_a_damaged_database_with_all_receipts() {
     copy(&store, &backup);
     let queue = store.join("queue");
     let length = std::fs::metadata(queue.join("db")).unwrap().len();
-    let flips =
-        (0..48).map(|number| (format!("a bit at {number}/48"), number * length / 48 + 3, true));
+    let flips = (0..48)
+        .step_by(size(6, 1))
+        .map(|number| (format!("a bit at {number}/48"), number * length / 48 + 3, true));
     let cuts =
         [0, 1, length / 3, length / 2, length - 1].map(|at| (format!("cut at {at}"), at, false));
     for (what, at, is_flip) in flips.chain(cuts) {

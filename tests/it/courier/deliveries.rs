@@ -77,7 +77,7 @@ fn the_running_node_executes_courier_commands() {
         1,
         "the running node has made the attempt"
     );
-    assert_eq!(carrying.counters(), Counters { attempts: 1, failures: 0, invalid: 0 });
+    assert_eq!(Counters::of(&carrying), Counters { attempts: 1, failures: 0, invalid: 0 });
     assert_eq!(carrier.ids("--acked"), [&*id]);
     assert_eq!(carrier.run(&format!("show {id}")).code, 0);
     assert!(std::fs::read(&destination.received()[0]).unwrap() == bundle);

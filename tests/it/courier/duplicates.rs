@@ -5,7 +5,7 @@ use std::sync::Barrier;
 use super::proxy::{Fault, Proxy};
 use super::wire::{delivery, request};
 use super::{Counters, Side};
-use crate::raw_http::exchange;
+use crate::support::raw_http::exchange;
 use crate::support::{Message, noise};
 
 #[test]

@@ -10,9 +10,9 @@ use compute_host::proof::Blob;
 use data_encoding::BASE64;
 
 use super::proxy::{Fault, Forger, Proxy, answer};
-use super::wire::blob;
+use super::wire::{blob, delivery_in};
 use super::{Counters, Side};
-use crate::support::{Message, TestNode, wait_until};
+use crate::support::{Message, TestNode, size, wait_until};
 
 /// Expected result of one attempt.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -131,17 +131,17 @@ fn an_unsigned_refusal_is_retried() {
     let page = |status: &&'static str| {
         (*status, Fault::Answer(answer(status, "", b"<html>please log in</html>")), Pending)
     };
-    survives(statuses.iter().map(page).collect());
+    survives(statuses.iter().step_by(size(4, 1)).map(page).collect());
     let reason = br#"{"code":"too_large","detail":"it is so","refusal":"Q09VUklSRUY="}"#;
     let node =
         |status: &&'static str| (*status, Fault::Answer(answer(status, "", reason)), Pending);
-    survives(statuses.iter().map(node).collect());
+    survives(statuses.iter().rev().step_by(size(5, 1)).map(node).collect());
 }
 
 #[test]
 fn only_a_signed_refusal_of_this_delivery_is_final() {
     fn refused(request: &Message, key: &NodeKey, code: &str, change: fn(&mut Delivery)) -> Vec<u8> {
-        let mut delivery = request.delivery();
+        let mut delivery = delivery_in(request);
         change(&mut delivery);
         let signed = SignedRefusal::sign(delivery, 1_700_000_000_000, code, key).to_bytes();
         let problem = serde_json::json!({ "code": code, "refusal": BASE64.encode(&signed) });
@@ -201,7 +201,7 @@ fn only_a_signed_refusal_of_this_delivery_is_final() {
             "an acknowledgement in its place",
             Fault::Forge(|request, forger| {
                 let signed =
-                    Acknowledgement::sign(request.delivery(), 1, &forger.destination).to_bytes();
+                    Acknowledgement::sign(delivery_in(request), 1, &forger.destination).to_bytes();
                 let problem =
                     serde_json::json!({ "code": "conflict", "refusal": BASE64.encode(&signed) });
                 answer("409 Conflict", "", problem.to_string().as_bytes())
@@ -277,7 +277,7 @@ fn a_malformed_acknowledgement_is_counted_as_invalid() {
 #[test]
 fn a_forged_acknowledgement_is_counted_as_invalid() {
     fn forged(request: &Message, forger: &Forger, change: fn(&mut Delivery)) -> Vec<u8> {
-        let mut delivery = request.delivery();
+        let mut delivery = delivery_in(request);
         change(&mut delivery);
         answer(
             "201 Created",
@@ -287,7 +287,7 @@ fn a_forged_acknowledgement_is_counted_as_invalid() {
     }
     fn by_a_stranger(request: &Message, names_itself: bool) -> Vec<u8> {
         let stranger = NodeKey::from_secret([9; NodeKey::BYTES]);
-        let mut delivery = request.delivery();
+        let mut delivery = delivery_in(request);
         if names_itself {
             delivery.destination = stranger.public();
         }

@@ -1,4 +1,4 @@
-//! Ten thousand receipts for a node that does not respond, and a hundred for a node that does.
+//! Thousands of receipts for a node that does not respond, and a hundred for a node that does.
 
 use std::cell::Cell;
 use std::io::{BufRead as _, BufReader};
@@ -6,7 +6,7 @@ use std::net::{TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use compute_host::base::time::system_clock;
 use compute_host::courier::wire::Acknowledgement;
@@ -19,13 +19,13 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::sync::Notify;
 
 use super::Side;
-use crate::support::{Workplace, wait_until};
+use crate::support::{Workplace, reserve_port, size, wait_until};
 
-const DEAD: usize = 10_000;
 const LIVE: usize = 100;
 
-/// Promised upper bound.
-const WITHIN: Duration = Duration::from_secs(5);
+fn dead() -> usize {
+    size(1_000, 10_000)
+}
 
 /// Stores the receipts, many at once.
 fn fill(carrier: &Side) {
@@ -47,12 +47,12 @@ fn fill(carrier: &Side) {
         for thread in 0..32 {
             let send = &send;
             scope.spawn(move || {
-                (thread..DEAD).step_by(32).for_each(|number| send("dead", number));
+                (thread..dead()).step_by(32).for_each(|number| send("dead", number));
                 (thread..LIVE).step_by(32).for_each(|number| send("live", number));
             });
         }
     });
-    assert_eq!(courier.tally().pending, (DEAD + LIVE) as u64);
+    assert_eq!(courier.tally().pending, (dead() + LIVE) as u64);
 }
 
 fn sides() -> (Side, Side) {
@@ -62,48 +62,45 @@ fn sides() -> (Side, Side) {
     (carrier, live)
 }
 
-/// Flushes, and returns the time until the last receipt of the live node was forwarded.
+/// Flushes until all receipts of the live node are forwarded and `failures_min` attempts have
+/// failed. The flush must still be at work for the dead node then. Returns the number of failures.
 #[track_caller]
-fn flushed(carrier: &Side, code: i32) -> Duration {
+fn flush_live(carrier: &Side, failures_min: usize) -> usize {
     let mut command =
-        carrier.here.command(["compute", "courier", "flush", "--retry-for", "5s", "--json"]);
-    let began = Instant::now();
+        carrier.here.command(["compute", "courier", "flush", "--retry-for", "3m", "--json"]);
     let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
-    let lines = BufReader::new(child.stdout.take().unwrap()).lines().map_while(Result::ok);
-    let (mut forwarded, mut took) = (0, None);
-    for line in lines {
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map_while(Result::ok);
+    let mut forwarded = 0;
+    let mut failures = 0;
+    while forwarded < LIVE || failures < failures_min {
+        let line = lines.next().unwrap_or_else(|| panic!("{forwarded} of {LIVE} were forwarded"));
         let line: serde_json::Value = serde_json::from_str(&line).unwrap();
         if line["event"] == "forwarded" {
             assert_eq!(line["to"], "live");
             forwarded += 1;
-            if forwarded == LIVE {
-                took = Some(began.elapsed());
-                if code == 130 {
-                    kill_process(Pid::from_child(&child), Signal::INT).unwrap();
-                }
-            }
         }
+        failures += usize::from(line["event"] == "failed");
     }
-    assert_eq!(child.wait().unwrap().code(), Some(code));
-    took.unwrap_or_else(|| panic!("{forwarded} of {LIVE} were forwarded"))
+    kill_process(Pid::from_child(&child), Signal::INT).unwrap();
+    lines.for_each(drop);
+    assert_eq!(child.wait().unwrap().code(), Some(130));
+    failures
 }
 
 #[test]
 fn a_refusing_node_delays_no_delivery_to_another() {
     let (carrier, live) = sides();
     let node = live.serve();
-    let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     carrier.add_peer("live", &live.key(), &node.url());
-    carrier.add_peer("dead", &Side::new().key(), &format!("http://{closed}"));
+    carrier.add_peer("dead", &Side::new().key(), &format!("http://127.0.0.1:{}", reserve_port()));
     fill(&carrier);
-    let took = flushed(&carrier, 1);
-    assert!(took < WITHIN, "{took:?}");
+    flush_live(&carrier, 1);
     assert_eq!(
         (node.count("courier_received"), carrier.credit()),
         (LIVE as u64, (LIVE as u64, LIVE as u64))
     );
     let tried = carrier.json("list").iter().filter(|receipt| receipt["attempts"] != 0).count();
-    assert_eq!(carrier.ids("--pending").len(), DEAD);
+    assert_eq!(carrier.ids("--pending").len(), dead());
     assert!((1..100).contains(&tried), "the dead node is probed, not flooded: {tried}");
 }
 
@@ -124,11 +121,10 @@ fn a_silent_node_delays_no_delivery_to_another() {
     carrier.add_peer("live", &live.key(), &node.url());
     carrier.add_peer("dead", &Side::new().key(), &silent());
     fill(&carrier);
-    let took = flushed(&carrier, 130);
-    assert!(took < WITHIN, "{took:?}");
+    assert_eq!(flush_live(&carrier, 0), 0, "no attempt at the silent node has ended");
     assert_eq!(
         (node.count("courier_received"), carrier.ids("--pending").len()),
-        (LIVE as u64, DEAD)
+        (LIVE as u64, dead())
     );
 }
 

@@ -6,7 +6,7 @@ use data_encoding::BASE64;
 
 use super::Side;
 use super::wire::{deliver, delivery, head, headers};
-use crate::raw_http::exchange;
+use crate::support::raw_http::exchange;
 use crate::support::{Message, TestNode, noise, wait_until};
 
 /// Returns the names that a list shows; an empty one for a bundle without a name.

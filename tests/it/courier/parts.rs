@@ -12,7 +12,7 @@ use compute_host::key::NodeKey;
 
 use super::Side;
 use super::wire::{deliver, delivery, part_request};
-use crate::raw_http::{connect, exchange};
+use crate::support::raw_http::{connect, exchange};
 use crate::support::{Message, TestNode, noise, wait_until};
 
 /// A node with two peers, whose keys have the secrets 5 and 6.

@@ -9,7 +9,7 @@ use compute_host::key::NodeKey;
 use super::Side;
 use super::proxy::{Fault, Proxy};
 use super::wire::{blob, deliver, delivery, head, headers, request};
-use crate::raw_http::{connect, exchange};
+use crate::support::raw_http::{connect, exchange};
 use crate::support::{Message, TestNode, noise, wait_until};
 
 /// Starts a node with these settings that knows one carrier, and returns the carrier's key.

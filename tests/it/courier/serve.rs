@@ -7,11 +7,11 @@ use std::time::Instant;
 use compute_host::key::NodeKey;
 use rustix::process::Signal;
 
-use super::Side;
 use super::proxy::{Fault, Proxy};
 use super::wire::{delivery, request};
-use crate::raw_http::connect;
+use super::{Counters, Side};
 use crate::support::node::SERVE;
+use crate::support::raw_http::connect;
 use crate::support::{Message, TIMEOUT, TestNode, noise, wait_until};
 
 #[test]
@@ -74,7 +74,7 @@ fn a_running_node_retries_a_failed_delivery() {
     wait_until("two attempts", || carrying.count("courier_flush_failure_total") >= 2);
     proxy.set(Fault::None);
     wait_until("the credit", || carrying.count("courier_credited_total") == 1);
-    let counters = carrying.counters();
+    let counters = Counters::of(&carrying);
     assert_eq!((counters.attempts, counters.invalid), (counters.failures + 1, 0));
     assert_eq!(carrying.stop(), 0);
     assert_eq!((carrier.counters(), carrier.credit()), (counters, (1, 1)));

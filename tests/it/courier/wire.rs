@@ -8,22 +8,20 @@ use compute_host::key::{NodeKey, PublicKey};
 use compute_host::proof::Blob;
 use data_encoding::BASE64;
 
-use crate::raw_http::exchange;
 use crate::support::Message;
+use crate::support::raw_http::exchange;
 
-impl Message {
-    /// Returns the delivery that a request describes.
-    pub fn delivery(&self) -> Delivery {
-        let header = |name: &str| self.headers[name].as_str();
-        Delivery {
-            receipt: header("idempotency-key").parse().unwrap(),
-            bundle: blob(&self.body),
-            sender: header("courier-sender").parse().unwrap(),
-            destination: header("courier-destination").parse().unwrap(),
-            carrier: header("courier-carrier").parse().unwrap(),
-            hops: header("courier-hops").parse().unwrap(),
-            expires_ms: header("courier-expires").parse().unwrap(),
-        }
+/// Returns the delivery that a request describes.
+pub fn delivery_in(message: &Message) -> Delivery {
+    let header = |name: &str| message.headers[name].as_str();
+    Delivery {
+        receipt: header("idempotency-key").parse().unwrap(),
+        bundle: blob(&message.body),
+        sender: header("courier-sender").parse().unwrap(),
+        destination: header("courier-destination").parse().unwrap(),
+        carrier: header("courier-carrier").parse().unwrap(),
+        hops: header("courier-hops").parse().unwrap(),
+        expires_ms: header("courier-expires").parse().unwrap(),
     }
 }
 

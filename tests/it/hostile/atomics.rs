@@ -5,6 +5,7 @@ use compute_host::sandbox::{Outcome, Trap};
 
 use super::compile_bombs::refused_or_compiles;
 use super::{LIMITS, MEMORY, RUN, ends, refusal, refused, run_module};
+use crate::support::size;
 
 const UNALIGNED: Outcome = Outcome::Trap(Trap::UnalignedAtomic);
 
@@ -104,7 +105,7 @@ fn names_of_the_lowering_are_reserved() {
 /// The lowered code is longer than the module.
 #[test]
 fn atomic_operators_in_masses_are_refused_or_compile() {
-    let many = |count: usize, text: &str| text.repeat(count);
+    let many = |count: usize, text: &str| text.repeat(size(count.min(2_000), count));
     let exchange = "(drop (i64.atomic.rmw32.cmpxchg_u (i32.const 8) (i64.const 1) (i64.const 2)))";
     for (attack, functions) in [
         ("one function", format!("(func {})", many(15_000, exchange))),

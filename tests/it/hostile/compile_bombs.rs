@@ -4,7 +4,7 @@
 use compute_host::sandbox::{Compiler, GateLimits, PrepareError, SandboxError};
 
 use super::{MEMORY, RUN};
-use crate::support::NODE;
+use crate::support::{plain_node, size};
 
 fn repeat(count: usize, text: &str) -> String {
     text.repeat(count)
@@ -20,7 +20,7 @@ pub fn refused_or_compiles(attack: &str, functions: &str) {
     let text = format!("(module {MEMORY} {RUN} (table 100 funcref) {functions})");
     let wasm = wat::parse_str(text).unwrap_or_else(|error| panic!("{attack}: {error}"));
     let bytes = wasm.len();
-    let compiler = Compiler::baseline_child(NODE).unwrap();
+    let compiler = Compiler::baseline_child(plain_node()).unwrap();
     match compiler.prepare(&GateLimits::DEFAULT, wasm) {
         Ok(prepared) => println!("{attack}: {bytes} bytes, compiles to {}", prepared.code.len()),
         Err(PrepareError::Refused(report)) => {
@@ -150,7 +150,7 @@ fn many_values_alive_at_once_are_refused_or_compile() {
 
 #[test]
 fn many_small_functions_are_refused_or_compile() {
-    for count in [9999, 100_000] {
+    for count in [9999, size(20_000, 100_000)] {
         refused_or_compiles("functions of nothing", &repeat(count, "(func)"));
     }
     let calls = numbered(9998, |i| format!("(func (call {}))", 9998 - i));
@@ -246,7 +246,7 @@ fn modules_at_the_limits_of_the_gate_stay_within_the_budget() {
         format!("(func $f) (table funcref (elem {}))", repeat(element_items as usize - 100, "$f "));
     refused_or_compiles("a full table", &table);
     let text = format!("(module {MEMORY} {RUN} {})", repeat(functions as usize - 1, "(func)"));
-    let compiler = Compiler::baseline_child(NODE).unwrap();
+    let compiler = Compiler::baseline_child(plain_node()).unwrap();
     match compiler.prepare(&GateLimits::DEFAULT, wat::parse_str(text).unwrap()).err() {
         None | Some(PrepareError::Sandbox(SandboxError::CompileLimit { .. })) => {}
         Some(error) => panic!("empty functions: {error}"),

@@ -4,7 +4,7 @@
 use compute_host::sandbox::{Admitted, Compiler, Outcome, SandboxError, Trap};
 
 use super::{LIMITS, MEMORY, RUN, ends, refused, run_module, sandbox};
-use crate::support::NODE;
+use crate::support::{plain_node, size};
 
 #[test]
 fn an_exception_that_leaves_the_guest_is_an_outcome() {
@@ -72,7 +72,7 @@ fn an_exported_tag_is_harmless() {
 /// limits.
 #[test]
 fn exceptions_in_masses_are_refused_or_compile() {
-    let many = |count: usize, text: &str| text.repeat(count);
+    let many = |count: usize, text: &str| text.repeat(size(count.min(2_000), count));
     for (attack, functions) in [
         ("throws", format!("(func {})", many(100_000, "(throw $t) "))),
         ("calls", format!("(func $f {} (throw $t))", many(60_000, "(call $f) "))),
@@ -104,7 +104,7 @@ fn exceptions_in_masses_are_refused_or_compile() {
                 continue;
             }
         };
-        let compiler = Compiler::child(NODE, sandbox().settings_digest());
+        let compiler = Compiler::child(plain_node(), sandbox().settings_digest());
         match compiler.compile(&admitted) {
             Ok(code) => println!("{attack}: compiles to {} bytes", code.len()),
             Err(SandboxError::Compile(verdict)) => println!("{attack}: {verdict}"),

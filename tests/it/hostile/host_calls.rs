@@ -169,7 +169,7 @@ fn a_pointer_outside_of_memory_ends_the_run() {
                 let args = [pointer.to_le_bytes(), length.to_le_bytes()].concat();
                 let execution = guest.run(&args, LIMITS);
                 assert_eq!(execution.outcome, outcome, "{call}: {length} bytes at {pointer}");
-                has_valid_proof("a wild pointer", &execution);
+                has_valid_proof("a wild pointer", LIMITS, &execution);
             }
         }
     }

@@ -45,7 +45,7 @@ fn a_module_with_too_much_initial_memory_does_not_start() {
     (i32.const 0)))";
     let execution = run_module(wat, LIMITS);
     assert_eq!(execution.outcome, Outcome::MemoryLimit);
-    has_valid_proof("a page more than the job allows", &execution);
+    has_valid_proof("a page more than the job allows", LIMITS, &execution);
     let roomier = Limits { memory_bytes: 5 << 16, ..LIMITS };
     assert_eq!(run_module(wat, roomier).outcome, Outcome::Done);
     assert_eq!(

@@ -3,7 +3,8 @@
 use compute_host::limits::Limits;
 use compute_host::sandbox::{Input, Invocation, Outcome, Sandbox, Trap};
 
-use super::{ARGS, admitted, ends, guest_file, open};
+use super::{ARGS, LIMITS, admitted, ends, ends_within, guest_file, open};
+use crate::support::size;
 
 #[test]
 fn an_exit_code_is_the_outcome() {
@@ -148,7 +149,8 @@ fn endless_guests_run_out_of_gas() {
                 .to_owned(),
         ),
     ] {
-        ends(attack, &body, Outcome::OutOfGas);
+        let limits = Limits { gas: size(LIMITS.gas / 10, LIMITS.gas), ..LIMITS };
+        ends_within(limits, attack, &body, Outcome::OutOfGas);
     }
 }
 

@@ -2,11 +2,11 @@
 
 use compute_host::limits::Limits;
 use compute_host::sandbox::{
-    Admitted, EngineKind, GateLimits, GateReport, Invocation, Outcome, Reference, Trap,
+    Admitted, EngineKind, GateLimits, GateReport, Invocation, LimitName, Outcome, Reference, Trap,
 };
 
 use super::{LIMITS, MEMORY, RUN, open, refused, run_module};
-use crate::support::root;
+use crate::support::{root, size};
 
 const CELL: &str = "(type $cell (struct (field (ref null $cell)) (field i64)))";
 
@@ -63,10 +63,15 @@ fn a_lowered_module_is_refused_for_its_own_fault() {
 /// Each of these clauses has 3 bytes, and loads 64 values.
 #[test]
 fn a_module_that_lowers_to_too_much_code_is_refused() {
-    let (values, clauses) = ("i64 ".repeat(64), "(catch $t 0) ".repeat(10_000));
+    let (values, clauses) = ("i64 ".repeat(64), "(catch $t 0) ".repeat(size(100, 10_000)));
     let function = format!("(func (result {values}) (try_table {clauses}) unreachable)");
     let fields = format!("{MEMORY} {RUN} (tag $t (param {values})) {}", function.repeat(20));
-    refused("many clauses", &fields, "module_bytes");
+    let wasm = wat::parse_str(format!("(module {fields})")).unwrap();
+    let limits =
+        size(GateLimits::DEFAULT.with(LimitName::ModuleBytes, 64 << 10), GateLimits::DEFAULT);
+    assert!((wasm.len() as u64) < limits.module_bytes, "only the lowered module is too long");
+    let refused = Admitted::within(&limits, wasm).err().map(|refusal| refusal.code());
+    assert_eq!(refused, Some("module_bytes"));
 }
 
 #[test]

@@ -74,7 +74,7 @@ fn a_start_function_ends_like_a_run() {
         ] {
             let execution = run(&format!("{RUN} {start}"));
             assert_eq!(execution.outcome, outcome, "{attack}");
-            has_valid_proof(attack, &execution);
+            has_valid_proof(attack, LIMITS, &execution);
         }
     }
     let of_run =

@@ -6,7 +6,7 @@ use compute_host::sandbox::isolation::Isolation;
 use compute_host::sandbox::{Asset, Invocation, Outcome};
 
 use super::{Lab, run_of};
-use crate::support::{NODE, noise};
+use crate::support::{noise, plain_node};
 
 /// Reads a graph from the first asset and tokens from the slice, and writes the last logits.
 const FORWARD: &str = r#"(module
@@ -44,7 +44,7 @@ fn threads_and_the_prefix_cache_change_neither_output_nor_gas() {
         |words: &[u32]| words.iter().flat_map(|word| word.to_le_bytes()).collect::<Vec<_>>();
     let assets = [Asset::new(bytes(&graph.concat())), Asset::new(weights)];
 
-    let lab = Lab::new(NODE, Isolation::Tenant);
+    let lab = Lab::new(plain_node(), Isolation::Tenant);
     let programs = lab.programs(FORWARD);
     let first: Vec<u32> = (0..100).collect();
     let mut outputs = vec![];

@@ -13,7 +13,7 @@ use compute_host::sandbox::{Asset, Input, InputError, Invocation, Program, Sandb
 use tempfile::TempDir;
 
 use super::{Lab, link_to_node, processes_of};
-use crate::support::{NODE, Workplace};
+use crate::support::{Workplace, plain_node};
 
 /// Reads its input, and then outputs the last four bytes of its asset.
 const TAIL: &str = r#"(module
@@ -106,7 +106,8 @@ fn two_workers_map_one_file_and_cannot_write_to_it() {
 #[test]
 fn a_mapped_file_counts_as_kept_only_once_it_is_an_orphan() {
     let sandbox = Sandbox::new(1).unwrap();
-    let pool = WorkerPool::new(NODE, sandbox.settings_digest(), Isolation::Tenant).keeping(1_000);
+    let pool =
+        WorkerPool::new(plain_node(), sandbox.settings_digest(), Isolation::Tenant).keeping(1_000);
     let lab = Lab { sandbox, pool: Arc::new(pool) };
     let [_, program] = lab.programs(TAIL);
     let ((_named, named), (_copied, copied)) = (weights(b"name"), weights(b"copy"));
@@ -122,7 +123,7 @@ fn a_mapped_file_counts_as_kept_only_once_it_is_an_orphan() {
 
 #[test]
 fn an_asset_that_changes_during_its_run_is_an_error() {
-    let lab = Lab::new(NODE, Isolation::Tenant);
+    let lab = Lab::new(plain_node(), Isolation::Tenant);
     let [_, program] = lab.programs(TAIL);
     let overwrite: fn(File) = |file| {
         let modified = file.metadata().unwrap().modified().unwrap();
@@ -143,7 +144,7 @@ fn an_asset_that_changes_during_its_run_is_an_error() {
 
 #[test]
 fn a_worker_whose_file_has_changed_gets_no_further_run() {
-    let lab = Lab::new(NODE, Isolation::Tenant);
+    let lab = Lab::new(plain_node(), Isolation::Tenant);
     let [_, program] = lab.programs(TAIL);
     let [first, second] = [b"tail"; 2].map(weights);
     for (_, path) in [&first, &second] {
@@ -154,7 +155,7 @@ fn a_worker_whose_file_has_changed_gets_no_further_run() {
 
 #[test]
 fn a_guest_reads_a_copy_where_a_change_could_do_harm() {
-    let lab = Lab::new(NODE, Isolation::Tenant);
+    let lab = Lab::new(plain_node(), Isolation::Tenant);
     let [in_host, in_worker] = lab.programs(TAIL);
     for (program, has_writer) in [(in_host, false), (in_worker, true)] {
         let (_directory, path) = weights(b"tail");
@@ -167,7 +168,7 @@ fn a_guest_reads_a_copy_where_a_change_could_do_harm() {
 
 #[test]
 fn a_snapshot_of_a_changed_file_serves_no_run() {
-    let lab = Arc::new(Lab::new(NODE, Isolation::Tenant));
+    let lab = Arc::new(Lab::new(plain_node(), Isolation::Tenant));
     let initialize = r#"(func (export "_initialize") (local $i i32)
         (loop $work (local.set $i (i32.add (local.get $i) (i32.const 1)))
           (br_if $work (i32.lt_u (local.get $i) (i32.const 1000000)))))"#;

@@ -8,7 +8,7 @@ use compute_host::sandbox::{Invocation, SandboxError};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::{COPY, Lab, run_of};
-use crate::support::{NODE, Ran, Workplace, require, wait_until};
+use crate::support::{Ran, Workplace, plain_node, require, wait_until};
 
 const SLICES: usize = 100;
 
@@ -17,7 +17,7 @@ const SLICES: usize = 100;
 #[test]
 #[ignore = "entry point of a child process"]
 fn slices_with_few_resources() {
-    let lab = Lab::new(NODE, Isolation::Run);
+    let lab = Lab::new(plain_node(), Isolation::Run);
     let [_, program] = lab.programs(COPY);
     if std::env::var_os("NO_FREE_FILES").is_some() {
         let standard_streams = Rlimit { current: Some(3), ..getrlimit(Resource::Nofile) };
@@ -107,7 +107,7 @@ fn a_host_without_memory_reports_it_and_recovers() {
         command
             .args(["-c", &script])
             .current_dir(here.path(""))
-            .env("NODE", NODE)
+            .env("NODE", plain_node())
             .env_remove("RUST_BACKTRACE");
         Ran::of(command)
     };

@@ -13,7 +13,8 @@ use compute_host::sandbox::{
 };
 
 use super::{Lab, run_of};
-use crate::support::{NODE, noise};
+use crate::support::kernel::on_linux_5_15;
+use crate::support::{noise, plain_node};
 
 /// Returns a reactor that works for more than a quantum of gas in `_initialize`, and ends it with
 /// the operators `initialize`. Its output has eight bytes of the slice, eight bytes that `run`
@@ -115,7 +116,7 @@ fn numbered_run(slice: u64, settings: &WorldSettings) -> Invocation {
 /// Runs three slices through a [`reactor`] in workers, and compares each result with that of the
 /// host's process. Returns the first result, and how many runs began from a snapshot.
 fn compare(initialize: &str, run: &str, edit: impl Fn(&mut Invocation)) -> (Observed, u64) {
-    let lab = Lab::new(NODE, Isolation::Tenant);
+    let lab = Lab::new(plain_node(), Isolation::Tenant);
     let [host, worker] = lab.programs(&reactor(initialize, run));
     let mut first = None;
     for slice in 0..3 {
@@ -133,6 +134,12 @@ fn compare(initialize: &str, run: &str, edit: impl Fn(&mut Invocation)) -> (Obse
 }
 
 #[test]
+fn runs_begin_from_a_snapshot_on_linux_5_15() {
+    let (_, restored) = on_linux_5_15(|| compare("", "", |_| ()));
+    assert_eq!(restored, 2);
+}
+
+#[test]
 fn a_second_run_of_a_component_begins_after_its_start() {
     let component = r#"(component
         (core module $main (memory 1)
@@ -146,7 +153,7 @@ fn a_second_run_of_a_component_begins_after_its_start() {
         (instance $run (export "run" (func $run)))
         (export "wasi:cli/run@0.2.0" (instance $run)))"#;
     let linked = wasmprinter::print_bytes(to_binary(component.as_bytes()).unwrap()).unwrap();
-    let lab = Lab::new(NODE, Isolation::Tenant);
+    let lab = Lab::new(plain_node(), Isolation::Tenant);
     let [_, worker] = lab.programs(&linked);
     let [first, second] =
         [0, 1].map(|slice| observe(&lab, &worker, numbered_run(slice, &WorldSettings::default())));
@@ -237,7 +244,7 @@ fn scripts_share_a_snapshot_that_has_not_seen_one() {
 
 #[test]
 fn the_log_says_why_no_snapshot_was_taken() {
-    let lab = Lab::new(NODE, Isolation::Tenant);
+    let lab = Lab::new(plain_node(), Isolation::Tenant);
     let set = "(table.set (i32.const 0) (table.get (i32.const 1)))";
     let long =
         "(loop $more (i32.store (i32.const 200) (i32.add (i32.load (i32.const 200)) (i32.const 1)))
@@ -290,7 +297,7 @@ fn a_failed_initialize_leaves_no_snapshot() {
 
 #[test]
 fn a_run_can_refuse_a_snapshot() {
-    let lab = Lab::new(NODE, Isolation::Tenant);
+    let lab = Lab::new(plain_node(), Isolation::Tenant);
     let [_, program] = lab.programs(&reactor("", ""));
     let run = |may_use_snapshot| {
         let run = numbered_run(1, &WorldSettings::default());
@@ -304,7 +311,7 @@ fn a_run_can_refuse_a_snapshot() {
 /// Runs of three modules with changing settings, in random order.
 #[test]
 fn a_snapshot_fits_only_its_own_job() {
-    let lab = Lab::new(NODE, Isolation::Tenant);
+    let lab = Lab::new(plain_node(), Isolation::Tenant);
     let random = "(drop (call $random_get (i32.const 200) (i32.const 8)))";
     let reads = "(drop (call $args_read (i32.const 400) (i64.const 0) (i32.const 8)))
         (drop (call $asset_read (i32.const 0) (i32.const 408) (i64.const 0) (i32.const 8)))";
@@ -360,7 +367,7 @@ fn with_memory(pages: u32) -> String {
 
 #[test]
 fn a_large_model_is_prepared_once() {
-    let lab = Lab::new(NODE, Isolation::Tenant);
+    let lab = Lab::new(plain_node(), Isolation::Tenant);
     // 600 MiB.
     let [_, program] = lab.programs(&with_memory(9_600));
     for slice in 0..2 {
@@ -394,7 +401,7 @@ impl Input for Later {
 
 #[test]
 fn workers_at_the_same_time_share_what_one_has_prepared() {
-    let lab = Lab::new(NODE, Isolation::Tenant);
+    let lab = Lab::new(plain_node(), Isolation::Tenant);
     let [_, program] = lab.programs(&with_memory(1_000));
     let model = Asset::new(vec![b'7'; 16 << 20]);
     let run = |input: Box<dyn Input>, control: RunControl| {

@@ -6,7 +6,7 @@ use data_encoding::BASE64;
 use serde_json::json;
 
 use super::{ALPHABET, alphabet, chat};
-use crate::support::{TestNode, Workplace, blake3};
+use crate::support::{Ran, TestNode, Workplace, blake3};
 
 fn node_with_model() -> TestNode {
     let here = Workplace::new();
@@ -45,7 +45,11 @@ fn store_false_keeps_a_conversation_off_the_disk() {
     let node = node_with_model();
     let is_on_disk = |text: &str| {
         let mut grep = Command::new("grep");
-        grep.args(["-rqaF", text]).arg(node.here.path("node-data")).status().unwrap().success()
+        grep.args(["-rlaF", text]).arg(node.here.path("node-data"));
+        // The cached native code of the workload has an alphabet of its own.
+        let is_code = |file| std::fs::read(file).is_ok_and(|bytes| bytes.starts_with(b"\x7fELF"));
+        let files = Ran::of(grep).stdout;
+        !files.lines().all(is_code)
     };
     for (store, stream) in [(false, false), (false, true), (true, false)] {
         let prompt = format!("a private prompt, {store} and {stream}");

@@ -7,7 +7,7 @@ use compute_host::access::Secret;
 use compute_host::job::{IMAGE, Workload};
 
 use super::markup::Markup;
-use super::{PARTS, navigation, parse};
+use super::{PARTS, add_unnamed, navigation, parse, run_slice};
 use crate::support::fixtures::ENDLESS;
 use crate::support::{Message, TestNode, wait_until};
 
@@ -105,8 +105,8 @@ fn a_token_sees_only_its_own_data() {
         ("dave", "\"admin\""),
     ]);
     let alice = [("authorization", "Bearer alice")];
-    node.run(&alice, "workload=transcode&id=hers", b"slice");
-    let digest = node.add_unnamed(&alice, ENDLESS);
+    run_slice(&node, &alice, "workload=transcode&id=hers", b"slice");
+    let digest = add_unnamed(&node, &alice, ENDLESS);
     assert!(page_as(&node, "alice", "/page/runs").text.contains("runs/hers"));
     for other in ["bob", "dave"] {
         assert!(!page_as(&node, other, "/").text.contains("hers"), "{other}");

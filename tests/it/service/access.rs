@@ -8,8 +8,8 @@ use data_encoding::BASE64;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 
-use crate::raw_http::{connect, head};
 use crate::support::fixtures::ECHO;
+use crate::support::raw_http::{connect, head};
 use crate::support::{Message, TestNode, Workplace, root, wait_until};
 
 /// Creates a token with the owner's command. Returns the secret, and the lines for the config.

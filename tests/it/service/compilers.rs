@@ -7,7 +7,7 @@ use compute_host::sandbox::COMPILE_COMMAND;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::access::{bearer, token};
-use crate::raw_http::send_head;
+use crate::support::raw_http::send_head;
 use crate::support::{TestNode, wait_for, wait_until};
 
 /// Of a queue of 256, one token gets nine times as many places as it leaves free.

@@ -1,70 +1,33 @@
 //! Confinement of untrusted modules, and the warnings to the owner where it is incomplete.
 
-use std::os::unix::process::CommandExt as _;
-
 use crate::support::fixtures::ECHO;
-use crate::support::{Ran, TestNode, Workplace, wait_for, wait_until};
-
-/// Makes `command` start without seccomp and Landlock, as in some containers.
-fn refuse_confinement(command: &mut std::process::Command) {
-    // SAFETY: nothing allocates between fork and exec; the filter is on the stack and the kernel
-    // copies it.
-    unsafe {
-        command.pre_exec(|| {
-            let load = libc::BPF_LD | libc::BPF_W | libc::BPF_ABS;
-            let equal = libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K;
-            let reply = libc::BPF_RET | libc::BPF_K;
-            let statement =
-                |code: u32, k: u32| libc::sock_filter { code: code as u16, jt: 0, jf: 0, k };
-            let refused = |call: i64, to_the_refusal: u8| libc::sock_filter {
-                code: equal as u16,
-                jt: to_the_refusal,
-                jf: 0,
-                k: call as u32,
-            };
-            let mut filter = [
-                statement(load, 0),
-                refused(libc::SYS_seccomp, 4),
-                refused(libc::SYS_landlock_create_ruleset, 3),
-                refused(libc::SYS_landlock_add_rule, 2),
-                refused(libc::SYS_landlock_restrict_self, 1),
-                statement(reply, libc::SECCOMP_RET_ALLOW),
-                statement(reply, libc::SECCOMP_RET_ERRNO | libc::EPERM as u32),
-            ];
-            let program =
-                libc::sock_fprog { len: filter.len() as u16, filter: filter.as_mut_ptr() };
-            let failed = libc::prctl(libc::PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) != 0
-                || libc::prctl(libc::PR_SET_SECCOMP, libc::SECCOMP_MODE_FILTER, &raw const program)
-                    != 0;
-            if failed { Err(std::io::Error::last_os_error()) } else { Ok(()) }
-        });
-    }
-}
+use crate::support::kernel::without_confinement;
+use crate::support::{TestNode, Workplace, wait_for, wait_until};
 
 #[test]
 fn log_metric_and_doctor_report_an_unconfined_compiler() {
-    let here = Workplace::new();
-    let mut command = here.command(["serve", "--listen", "127.0.0.1:0", "--log-format", "json"]);
-    refuse_confinement(&mut command);
-    let node = TestNode::spawn(&here, command);
-    wait_for("the warning", || {
-        let is_warning =
-            |line: &String| line.contains("WARN") && line.contains("without seccomp and Landlock");
-        node.log().into_iter().find(is_warning)
-    });
-    for by in ["seccomp", "landlock"] {
-        let series = format!("node_compiler_confined{{by=\"{by}\"}}");
-        assert_eq!(node.series(&[], &series), Some(0.0), "{series}");
-    }
+    without_confinement(|| {
+        let here = Workplace::new();
+        let command = here.command(["serve", "--listen", "127.0.0.1:0", "--log-format", "json"]);
+        let node = TestNode::spawn(&here, command);
+        wait_for("the warning", || {
+            let is_warning = |line: &String| {
+                line.contains("WARN") && line.contains("without seccomp and Landlock")
+            };
+            node.log().into_iter().find(is_warning)
+        });
+        for by in ["seccomp", "landlock"] {
+            let series = format!("node_compiler_confined{{by=\"{by}\"}}");
+            assert_eq!(node.series(&[], &series), Some(0.0), "{series}");
+        }
 
-    let mut doctor = node.here.command(["compute", "doctor", "--engines", "wasmi", "--json"]);
-    refuse_confinement(&mut doctor);
-    let doctor = Ran::of(doctor);
-    assert!(
-        doctor.stdout.contains("compiler_lacks") && doctor.stdout.contains("Landlock"),
-        "{doctor:?}"
-    );
-    assert!(doctor.stderr.contains("without seccomp and Landlock"), "{}", doctor.stderr);
+        let doctor = here.run("compute doctor --engines wasmi --json");
+        assert!(
+            doctor.stdout.contains("compiler_lacks") && doctor.stdout.contains("Landlock"),
+            "{doctor:?}"
+        );
+        assert!(doctor.stderr.contains("without seccomp and Landlock"), "{}", doctor.stderr);
+    });
 }
 
 #[test]

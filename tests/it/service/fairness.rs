@@ -4,8 +4,8 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
 use super::access::{bearer, token};
-use crate::raw_http::{read_status, send_head};
 use crate::support::fixtures::{ENDLESS, writing};
+use crate::support::raw_http::{read_status, send_head};
 use crate::support::{Message, TestNode, wait_until};
 
 /// A node with a greedy token and a modest one.

@@ -3,8 +3,8 @@
 use std::io::Write as _;
 
 use super::access::{bearer, token};
-use crate::raw_http::connect;
 use crate::support::fixtures::{COPY, ECHO};
+use crate::support::raw_http::connect;
 use crate::support::{Message, TestNode, blake3, noise};
 
 /// Sends these bytes unchanged, and reads the head of the first response.

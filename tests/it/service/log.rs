@@ -8,9 +8,9 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use super::access::token;
-use crate::raw_http::{exchange, head};
 use crate::support::fixtures::ECHO;
 use crate::support::node::{SERVE, listening};
+use crate::support::raw_http::{exchange, head};
 use crate::support::{Message, TestNode, Workplace, http, wait_for};
 
 /// Builds a command that starts a node with log level `debug` in this format.

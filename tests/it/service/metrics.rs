@@ -9,8 +9,8 @@ use compute_host::metrics::{MetricKind, TABLE};
 
 use super::access::{bearer, token};
 use crate::courier::wire;
-use crate::raw_http::exchange;
 use crate::support::fixtures::{ECHO, ENDLESS};
+use crate::support::raw_http::exchange;
 use crate::support::{TestNode, blake3, require, wait_for, wait_until};
 
 /// A module that the gate refuses, because it exports no memory.

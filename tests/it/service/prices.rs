@@ -3,8 +3,8 @@
 use std::io::Write as _;
 
 use super::access::{bearer, token};
-use crate::raw_http::send_head;
 use crate::support::TestNode;
+use crate::support::raw_http::send_head;
 
 #[test]
 fn an_offer_belongs_to_its_token_and_its_lane() {

@@ -3,8 +3,8 @@
 use std::io::Write as _;
 
 use super::access::{bearer, token};
-use crate::raw_http::{connect, exchange, send_head};
 use crate::support::fixtures::{ECHO, returning};
+use crate::support::raw_http::{connect, exchange, send_head};
 use crate::support::{Message, TestNode};
 
 /// Most bytes of a response's head that nginx accepts by default (`proxy_buffer_size`).

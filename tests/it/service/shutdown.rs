@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
-use crate::raw_http::send_head;
 use crate::support::fixtures::{ENDLESS, writing};
+use crate::support::raw_http::send_head;
 use crate::support::{Message, TestNode, wait_until};
 
 /// Bytes of a long output: more than the sockets of both sides buffer.

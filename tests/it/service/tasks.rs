@@ -5,8 +5,8 @@ use std::io::{BufRead as _, BufReader};
 use serde_json::Value;
 
 use super::access::{bearer, token};
-use crate::raw_http::{read_status, send_head};
 use crate::support::fixtures::{COPY, ENDLESS};
+use crate::support::raw_http::{read_status, send_head};
 use crate::support::{TestNode, blake3, noise, wait_until};
 
 /// Header of a request for a task.

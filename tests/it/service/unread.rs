@@ -3,8 +3,8 @@
 use std::io::Read as _;
 use std::net::TcpStream;
 
-use crate::raw_http::{read_status, send_head};
 use crate::support::fixtures::{ECHO, writing};
+use crate::support::raw_http::{read_status, send_head};
 use crate::support::{Message, TestNode, wait_until};
 
 /// Bytes of a long output: more than the socket buffers of both sides hold.

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use serde_json::{Value, json};
 
 use super::access::{bearer, token};
-use crate::raw_http::{read_status, send_head};
 use crate::support::fixtures::ENDLESS;
+use crate::support::raw_http::{read_status, send_head};
 use crate::support::{Message, TestNode, Workplace, root, wait_until};
 
 /// Twelve seconds with 180 frames, in three segments.

@@ -11,7 +11,7 @@ use compute_host::sandbox::{EngineKind, Outcome};
 use compute_host::verify::{Matrix, NamedGuest, RunCount, Verifier};
 
 use super::{case, metered};
-use crate::support::{NODE, Workplace};
+use crate::support::{Workplace, plain_node};
 
 /// Creates a guest with the exit code `answer`, which is long enough to be kept.
 fn guest(answer: u32) -> NamedGuest {
@@ -29,7 +29,7 @@ fn cache(directory: &Path) -> CompiledCode {
 
 /// Returns the outcome of the guest on one engine.
 fn outcome(directory: &Path, guest: &NamedGuest, engine: EngineKind) -> Option<Outcome> {
-    let verifier = Verifier::new(NODE, Some(cache(directory)));
+    let verifier = Verifier::new(plain_node(), Some(cache(directory)));
     let count = RunCount { runs: 1, jobs: 1 };
     let matrix =
         Matrix::of(&verifier, std::slice::from_ref(guest), &[engine], &case(b""), count, &|| ());

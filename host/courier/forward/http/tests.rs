@@ -269,7 +269,10 @@ fn a_slow_reply_exceeds_the_time_limit() {
 
 #[test]
 fn a_refused_connection_differs_from_a_closed_one() {
-    let unused = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    // The socket keeps the port from other tests, and does not listen.
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let unused = socket.local_addr().unwrap();
     let error = forward(in_memory(unused, b"bundle")).unwrap_err();
     assert!(matches!(error, ForwardError::Unreachable { .. }), "{error}");
     assert!(error.to_string().contains("cannot be reached: Connection refused"), "{error}");

@@ -2,8 +2,7 @@
 
 use std::collections::HashSet;
 
-use crate::support::root;
-use crate::tidy::tests;
+use super::{root, tests};
 
 #[test]
 fn each_row_of_the_security_table_names_existing_tests() {

@@ -2,8 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::{COLUMNS_MAX, read, sources};
-use crate::support::root;
+use super::{COLUMNS_MAX, read, root, sources};
 
 /// A longer map takes more than five minutes to read.
 const MAP_BYTES_MAX: usize = 10_000;

@@ -3,8 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::support::root;
-use crate::tidy::sources;
+use super::{root, sources};
 
 /// Constructors of limits that several callers share without a rule about owners.
 const OWNERLESS: [&str; 8] = [

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::io::{Read, Write as _};
 use std::net::{SocketAddr, TcpStream};
 
-use crate::support::{Message, TIMEOUT};
+use super::{Message, TIMEOUT};
 
 /// Builds the head of a request.
 pub fn head(line: &str, headers: &[(&str, &str)], body_bytes: usize) -> Vec<u8> {

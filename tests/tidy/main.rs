@@ -1,13 +1,13 @@
 //! Rules for the sources, as the documents state them.
 
 mod documents;
+mod error_codes;
+mod limits;
 mod parameters;
+mod security;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::process::Command;
-
-use crate::support::{require, root};
 
 /// Folders with sources that people write.
 const FOLDERS: [&str; 6] =
@@ -23,8 +23,12 @@ const COLUMNS_MAX: usize = 100;
 /// Longer names of tests are hard to find in a list of failures.
 const TEST_NAME_CHARS_MAX: usize = 60;
 
+fn root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap()
+}
+
 /// The `.rs` files below a directory of the repository.
-pub fn sources(directory: &Path) -> Vec<PathBuf> {
+fn sources(directory: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
@@ -215,7 +219,9 @@ fn each_dependency_has_a_reason_and_a_home() {
     let mut named: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     let packages = packages();
     assert!(packages.len() > 10, "{packages:?}");
-    for (package, folder) in &packages {
+    let tools = ["benches", "fuzz", "tests/support", "tests/tidy"];
+    let tools = tools.map(|folder| ("tests".to_owned(), root().join(folder)));
+    for (package, folder) in packages.iter().chain(&tools) {
         let manifest: toml::Table = read(folder.join("Cargo.toml")).parse().unwrap();
         for (table, user) in [("dependencies", &**package), ("dev-dependencies", "tests")] {
             let Some(table) = manifest.get(table) else { continue };
@@ -245,6 +251,7 @@ fn built_for(package: &str) -> BTreeSet<String> {
     let tables = ["dependencies", "dev-dependencies"].iter().filter_map(|name| manifest.get(*name));
     let names = tables.flat_map(|table| table.as_table().unwrap().keys());
     let own = names.filter_map(|name| name.strip_prefix("compute-"));
+    let own = own.filter(|name| *name != "workspace-hack");
     own.flat_map(|name| built_for(&name.replace('-', "_"))).chain([package.to_owned()]).collect()
 }
 
@@ -312,7 +319,7 @@ fn all_sources() -> Vec<PathBuf> {
 }
 
 /// Returns the file and the name of each function with a test attribute.
-pub fn tests() -> Vec<(PathBuf, String)> {
+fn tests() -> Vec<(PathBuf, String)> {
     let mut tests = Vec::new();
     for file in all_sources() {
         let mut is_test = false;
@@ -413,32 +420,5 @@ fn comments_begin_with_their_subject() {
             );
             is_comment = comment.is_some();
         }
-    }
-}
-
-/// CI breaks the meter with each of these (`tests/meter/faults/replay.py`).
-#[test]
-fn each_fault_patch_of_the_meter_applies() {
-    if !require("git") {
-        return;
-    }
-    let faults = root().join("tests/meter/faults");
-    let mut patches: Vec<PathBuf> =
-        std::fs::read_dir(&faults).unwrap().map(|entry| entry.unwrap().path()).collect();
-    patches.retain(|path| path.extension().is_some_and(|extension| extension == "patch"));
-    assert!(patches.len() >= 10, "{}", patches.len());
-    for patch in patches {
-        let checked = Command::new("git")
-            .args(["apply", "--check"])
-            .arg(&patch)
-            .current_dir(root())
-            .output()
-            .unwrap();
-        assert!(
-            checked.status.success(),
-            "{}: {}",
-            patch.display(),
-            String::from_utf8_lossy(&checked.stderr)
-        );
     }
 }

@@ -1,10 +1,14 @@
-//! Support for the integration tests, the crash tests and the benches. Each of them includes this
-//! folder by its path, and uses a part of it.
+//! Support for the integration tests and the benches.
 
 pub mod fixtures;
 pub mod http;
 pub mod node;
+pub mod kernel;
+mod port;
+mod program;
+pub mod raw_http;
 mod require;
+mod size;
 pub mod seller;
 pub mod wasi;
 pub mod workplace;
@@ -14,18 +18,24 @@ use std::time::{Duration, Instant};
 
 pub use self::http::Message;
 pub use self::node::TestNode;
+pub use self::port::reserve_port;
+pub use self::program::{plain_node, precompiled_node};
 pub use self::require::require;
+pub use self::size::size;
 pub use self::workplace::{Ran, Workplace};
 
-/// The program under test.
-pub const NODE: &str = env!("CARGO_BIN_EXE_node");
-
-/// Maximum time that a test waits for an event.
-pub const TIMEOUT: Duration = Duration::from_secs(600);
+/// Maximum time that a test waits for an event. A server's guests and compilers have a low
+/// priority, so they get a tenth of a core beside other tests.
+pub const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Returns the root of the repository.
 pub fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("this is `tests/support`")
+}
+
+/// Returns the engine on which to verify a built-in workload, if the engine is not the subject.
+pub fn verify_engine() -> &'static str {
+    size("winch", "cranelift")
 }
 
 /// Returns `value` after a change: `with(request, |request| request.options.id = id("x"))`.

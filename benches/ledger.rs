@@ -1,6 +1,6 @@
 //! Start time and memory of a market whose ledger has ten million charges.
 //!
-//! `cargo bench -p compute-market --bench ledger`; `-- --test` uses 100,000.
+//! `cargo bench -p compute-benches --bench ledger`; `-- --test` uses 100,000.
 
 use std::fs::File;
 use std::io::{BufWriter, Write as _};

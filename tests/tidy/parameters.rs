@@ -1,7 +1,6 @@
 //! Values that travel together have a struct, and other values a parameter each.
 
-use super::{read, sources};
-use crate::support::root;
+use super::{read, root, sources};
 
 /// `Tile::read` is a released item of the library, and `From` takes one value.
 const EXEMPT: [&str; 2] = ["matmul/tile.rs", "slices/runner/proof_store.rs"];

@@ -1,0 +1,117 @@
+#!/usr/bin/env python3
+"""Plants faults, one patch at a time, and checks that tests fail.
+
+    tests/faults/replay.py [NAME...]
+
+The first line of each patch names the tests that must fail: those of the meter for a patch of the meter, and crash
+tests otherwise. A patch is in the working tree while its tests build; `.ci/run faults` works on a copy. Each NAME is a
+part of a patch's name and selects it; without a NAME, all patches are tried. A test that hangs counts as failed,
+because some of these faults let a guest run for ever.
+"""
+
+import json
+import os
+import pathlib
+import re
+import signal
+import subprocess
+import sys
+import threading
+import time
+
+HERE = pathlib.Path(__file__).resolve().parent
+ROOT = HERE.parents[1]
+TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve()
+
+# Cargo's options for each test program. An unoptimized build of the meter takes seconds for each fault.
+OPTIONS = {
+    "meter": ["--package", "compute-meter", "--config", "profile.dev.package.compute-meter.opt-level=0"],
+    "crash": [],
+}
+
+# Characters of a test's message that are shown.
+MESSAGE_CHARS_MAX = 160
+
+# All of these tests together take less time without a fault.
+SECONDS_MAX = 300
+
+
+def tests_that_catch(patch: pathlib.Path) -> list[str]:
+    return patch.read_text().splitlines()[0].removeprefix("Caught by: ").split()
+
+
+def suite_of(patch: pathlib.Path) -> str:
+    return "meter" if "+++ b/host/meter/" in patch.read_text() else "crash"
+
+
+def build(suite: str) -> str:
+    """Returns the path of a test program."""
+    command = ["cargo", "test", "--test", suite, *OPTIONS[suite], "--no-run", "--message-format=json-render-diagnostics"]
+    built = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
+    if built.returncode != 0:
+        sys.exit(f"the tests do not compile:\n{built.stderr}")
+    messages = map(json.loads, built.stdout.splitlines())
+    return next(it["executable"] for it in messages if it.get("executable") and it["target"]["name"] == suite)
+
+
+def build_with(patch: pathlib.Path) -> str:
+    subprocess.run(["git", "apply", patch], cwd=ROOT, check=True)
+    try:
+        return build(suite_of(patch))
+    finally:
+        subprocess.run(["git", "apply", "--reverse", patch], cwd=ROOT, check=True)
+
+
+def run(program, filters):
+    """Returns the first test that fails, if any, and its message. Kills the other tests, and tests that hang."""
+    process = subprocess.Popen(
+        [program, "--nocapture", *filters], cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+        env={**os.environ, "RUST_BACKTRACE": "0", "RUST_TEST_THREADS": "4", "CARGO_BIN_EXE_node": str(TARGET / "debug/node")},
+    )
+    timer = threading.Timer(SECONDS_MAX, process.kill)
+    timer.start()
+    output, failed = "", None
+    with process:
+        for line in process.stdout:
+            output += line
+            if failed := re.search(r"^test (\S+) \.\.\. FAILED$", line):
+                process.kill()
+                break
+    timer.cancel()
+    message = re.search(r"^thread .* panicked at .*\n(.*)", output, re.MULTILINE)
+    if process.returncode == 0:
+        return [] if re.search(r"^running [1-9]", output, re.MULTILINE) else ["(no such test)"], ""
+    died = "(hangs)" if process.returncode == -signal.SIGKILL else "(the test program died)"
+    return [failed[1] if failed else died], message[1] if message else ""
+
+
+def main():
+    began = time.monotonic()
+    chosen = sys.argv[1:]
+    patches = sorted(HERE.glob("*.patch"))
+    if chosen:
+        patches = [patch for patch in patches if any(part in patch.name for part in chosen)]
+    if not patches:
+        sys.exit("no patch has such a name")
+    for suite in sorted(set(map(suite_of, patches))):
+        filters = {name for patch in patches if suite_of(patch) == suite for name in tests_that_catch(patch)}
+        failed, message = run(build(suite), sorted(filters))
+        if failed:
+            sys.exit(f"the tests fail without a fault: {', '.join(failed)}: {message}")
+
+    missed = 0
+    for patch in patches:
+        failed, message = run(build_with(patch), tests_that_catch(patch))
+        verdict = "".join(failed) or "MISSED"
+        is_caught = failed and failed != ["(no such test)"]
+        missed += not is_caught
+        print(f"{'ok    ' if is_caught else 'FAILED'}  {patch.stem:60}  {verdict}", flush=True)
+        if is_caught and message:
+            # A reader must decide whether the test failed for the right reason.
+            print(f"        {message[:MESSAGE_CHARS_MAX]}", flush=True)
+    print(f"{len(patches) - missed} of {len(patches)} faults are caught, in {time.monotonic() - began:.0f} s")
+    sys.exit(missed > 0)
+
+
+if __name__ == "__main__":
+    main()

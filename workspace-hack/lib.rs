@@ -1,0 +1,1 @@
+//! An empty crate: only the features in its manifest matter.
