@@ -26,7 +26,7 @@ from typing import Any
 from urllib.parse import urljoin, urlsplit
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "tests/support"))
-from harness import TIMEOUT_S, Node, require, wait_until
+from harness import TIMEOUT_S, Node, require, reserve_port, wait_until
 
 HERE = Path(__file__).resolve().parent
 TLS = HERE.parent / "tests/vectors/tls"
@@ -160,13 +160,6 @@ def try_long_run(proxied: Client) -> None:
     expect(ended["code"] == "deadline", f"the response to a run of {LONG_RUN_MS // 1000} s arrives", ended)
 
 
-def free_port() -> int:
-    with socket.socket() as listener:
-        listener.bind(("127.0.0.1", 0))
-        port: int = listener.getsockname()[1]
-        return port
-
-
 def site(port: int, node_port: int) -> str:
     """Returns nginx.conf with the ports and the certificate of this trial."""
     text = (HERE / "nginx.conf").read_text()
@@ -193,7 +186,7 @@ def is_listening(port: int) -> bool:
 @contextmanager
 def nginx(directory: Path, node_port: int) -> Iterator[int]:
     """Runs nginx with Debian's settings and the site of nginx.conf, and yields its port."""
-    port = free_port()
+    port = reserve_port()
     (directory / "site.conf").write_text(site(port, node_port))
     kinds = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
     paths = "\n".join(f"{kind}_temp_path {directory}/{kind};" for kind in kinds)

@@ -19,7 +19,7 @@ import urllib.request
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
-from harness import ROOT, Node, node_under_test, require, wait_until
+from harness import ROOT, Node, node_under_test, require, reserve_port, wait_until
 
 HERE = Path(__file__).resolve().parent
 
@@ -127,8 +127,7 @@ def python_handler(node: Node) -> None:
     shutil.copy(HERE / "handler.py", node.work)
     build(node, "componentize-py", "-d", "wit", "-w", "handler", "componentize", "handler", "-o", "handler.wasm")
     node.output("compute", "module", "add", "handler.wasm", "--name", "handler")
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
+    port = reserve_port()
     command = [WASMTIME, "serve", "-Scli", "-Ccache=n,compiler=winch", f"--addr=127.0.0.1:{port}", "handler.wasm"]
     with subprocess.Popen(command, cwd=node.work) as server:
         try:

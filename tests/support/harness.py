@@ -2,6 +2,7 @@
 
 import os
 import re
+import socket
 import subprocess
 import sys
 import tempfile
@@ -49,6 +50,16 @@ def wait_until(event: str, is_true: Callable[[], object]) -> None:
         if time.monotonic() > deadline:
             sys.exit(f"timeout while waiting for {event}")
         time.sleep(0.05)
+
+
+def reserve_port() -> int:
+    """Returns a loopback port for a server with `SO_REUSEADDR`. The kernel assigns it to no other socket."""
+    holder = socket.socket()
+    holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    holder.bind(("127.0.0.1", 0))
+    port: int = holder.getsockname()[1]
+    holder.detach()
+    return port
 
 
 def ffmpeg(*arguments: object) -> "subprocess.CompletedProcess[bytes]":
