@@ -5,7 +5,7 @@
 //! The programs come with the Debian packages `imagemagick`, `libvips-tools` and `libavif-bin`.
 //! Those that are not installed have no figure.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Instant;
 

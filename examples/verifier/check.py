@@ -7,6 +7,7 @@ PYTHON runs the verifier; without it, the Python that runs this script does. Wit
 only one in so many proofs and no forgeries, because an emulated processor is slow.
 """
 
+import os
 import subprocess
 import sys
 import tempfile
@@ -153,8 +154,9 @@ def run(check: Check) -> None:
     long.write_bytes(bytes(range(251)) * 8_000)
     (work / "empty").touch()
     asset = f"weights={small}"
-    for data in [small, long, work / "empty"]:
-        for module in [*GUESTS.glob("*.wasm"), *GUESTS.glob("dist/*.wasm")]:
+    modules = sorted([*GUESTS.glob("*.wasm"), *GUESTS.glob("dist/*.wasm")])
+    for turn, data in enumerate([small, long, work / "empty"]):
+        for module in modules if os.environ.get("FULL_TESTS") == "1" else modules[turn::3]:
             # One needs arguments, and the other is no guest.
             if module.stem not in ("sdk-tour-rust", "wasi-adapter-v2"):
                 check.guest(module, data, "done")

@@ -84,7 +84,7 @@ fn a_module_of_the_shape_of_an_onnx_runtime_runs() {
            (func (export \"run\") (result i32)
              (call_indirect (type $f) (i32.const 0) (i32.const {})) (i32.const 0)))",
         (0..ELEMENTS).map(|function| format!("{function} ")).collect::<String>(),
-        format!("(func (param i32) {})", code.repeat(8)).repeat(FUNCTIONS),
+        format!("(func (param i32) {})", code.repeat(size(1, 8))).repeat(FUNCTIONS),
         long.repeat(25_000),
         ELEMENTS - 1,
     );

@@ -18,7 +18,7 @@ use compute_host::sandbox::{Outcome, Sandbox, WorldSettings, WorldVersion};
 use proptest::prelude::*;
 use tokio::task::JoinSet;
 
-use crate::support::{Workplace, noise, with};
+use crate::support::{Workplace, noise, size, with};
 
 const CAPACITY: Capacity =
     Capacity { jobs: 2, spare_jobs: 0, results_max: 10_000, results_bytes_max: 64 << 20 };
@@ -294,10 +294,11 @@ async fn the_output_is_available_while_it_is_in_memory() {
 
 #[tokio::test]
 async fn results_in_memory_are_bounded_in_number_and_in_bytes() {
+    let slices: u64 = size(500, 2000);
     let pass = async |capacity: Capacity, workload: &Workload| {
         let runner = WorkloadRunner::in_memory(capacity).unwrap();
         for _ in 0..2 {
-            for i in 0..2000_u32 {
+            for i in 0..slices {
                 runner
                     .run(RunRequest::new(workload.clone(), Slice::from_bytes(i.to_le_bytes())))
                     .await
@@ -308,14 +309,15 @@ async fn results_in_memory_are_bounded_in_number_and_in_bytes() {
     };
     // A cache may hold fewer entries than it could, but never more.
     let few = pass(Capacity { results_max: 10, ..CAPACITY }, &Workload::Transcode).await;
-    assert!(few < 1000, "{few}");
+    assert!(few < slices / 2, "{few}");
     let small =
-        pass(Capacity { results_bytes_max: 100 << 10, ..CAPACITY }, &Workload::Transcode).await;
-    assert!(small < 1000, "{small}");
+        pass(Capacity { results_bytes_max: size(25, 100) << 10, ..CAPACITY }, &Workload::Transcode)
+            .await;
+    assert!(small < slices / 2, "{small}");
     let large = guest("(call $output_write (i32.const 0) (i32.const 60000)) (i32.const 0)");
     let large = pass(Capacity { results_bytes_max: 600 << 10, ..CAPACITY }, &large).await;
-    assert!(large < 1000, "{large}");
-    assert_eq!(pass(CAPACITY, &Workload::Transcode).await, 2000, "a cache that is large enough");
+    assert!(large < slices / 2, "{large}");
+    assert_eq!(pass(CAPACITY, &Workload::Transcode).await, slices, "a cache that is large enough");
 }
 
 /// A run without a caller is cancelled, and the next caller gets a result.

@@ -1,9 +1,6 @@
 //! The linker: its pinned output, its refusals and its limits. `tests/it/wasi/components.rs` runs
 //! linked modules.
 
-#[path = "../support/size.rs"]
-mod size;
-
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
@@ -147,7 +144,7 @@ fn a_damaged_component_is_refused_or_links_to_a_valid_module() {
         let component = wat::parse_file(vector(name)).unwrap();
         // The second one is lowered, which takes longer.
         let (mut linked, step) = (0, if name == VECTORS[2] { 1 } else { 23 });
-        for at in (0..component.len()).step_by(step * size::size(2, 1)) {
+        for at in (0..component.len()).step_by(step) {
             let mut damaged = component.clone();
             damaged[at] ^= 1 << (at % 3);
             for bytes in [&damaged[..], &component[..at]] {

@@ -275,7 +275,7 @@ fn a_bulk_operator_is_stopped_between_the_same_pieces() {
     let wasm = wat(BULK);
     let length = 90 << 20;
     let all = on_all_engines(&wasm, "memory.fill", &operands(0, 1, length), GAS_MAX);
-    for part in [1, 3, 5] {
+    for part in size(vec![3], vec![1, 3, 5]) {
         let observed = on_all_engines(
             &wasm,
             "memory.fill",

@@ -4,11 +4,12 @@ use std::fs;
 use std::path::Path;
 use std::process::Stdio;
 
+use compute_host::job::{BUILT_IN, MUX};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use crate::support::fixtures::{COPY, long, returning};
-use crate::support::{Ran, TestNode, Workplace, wait_for, wait_until};
+use crate::support::{Ran, TestNode, Workplace, size, wait_for, wait_until};
 
 const BASELINE: &str = "wasmtime 48 winch";
 const OPTIMISED: &str = "wasmtime 48 cranelift";
@@ -102,6 +103,21 @@ fn commands_get_better_code_when_the_first_has_cost_as_much() {
         (answer["observed"]["engine"] == OPTIMISED).then_some(answer)
     });
     assert_eq!(first["gas"], later["gas"]);
+}
+
+#[test]
+fn built_in_workloads_run_without_precompiled_code() {
+    for workload in size(vec![&MUX], BUILT_IN.to_vec()) {
+        let here = Workplace::new();
+        here.file("data", "of no known format");
+        let line = format!("run --no-cache --json --workload {} data", workload.name);
+        let plain = Ran::of(here.plain_command(line.split(' '))).json().remove(0);
+        let precompiled = here.run(&line).json().remove(0);
+        assert_eq!(plain["observed"]["engine"], BASELINE, "{line}");
+        assert_eq!(precompiled["observed"]["engine"], OPTIMISED, "{line}");
+        assert_eq!(plain["gas"].as_u64().unwrap(), precompiled["gas"], "{line}");
+        assert_eq!(plain["outcome"], precompiled["outcome"], "{line}");
+    }
 }
 
 /// Runs the smallest built-in module as a user does, and returns the engine.
