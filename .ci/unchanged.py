@@ -9,6 +9,7 @@ A step's inputs are its files, its commands in `.ci/run`, and the Rust compiler.
 
 import hashlib
 import json
+import os
 import re
 import subprocess
 import sys
@@ -27,13 +28,13 @@ FILES = {
         *["workloads", "guest-workloads/blake3_small.py", "fuzz/gguf", "host/decoder", "host/matmul"],
         *["tests/audio/files", "tests/image/forms"],
     ],
-    "modules": ["workloads", *GUESTS],
+    "modules": ["workloads", "NOTICES", *GUESTS],
     "guests": GUESTS,
     "locks": ["tests/model", "host/base/storage/group_commit.rs", "host/slices/runner/single_flight.rs"],
     "false-node": [".", ":!*.rs"],
 }
 # npm's manifest has the program's version, and no build reads it.
-FILES_OF_EACH = [".cargo", "clippy.toml", "rust-toolchain*", ":!javascript/package.json"]
+FILES_OF_EACH = [".cargo", ".ci/env", ".ci/tools.txt", "*clippy.toml", "rust-toolchain*", ":!javascript/package.json"]
 
 # These variables of `.cargo/config.toml` are for the node's own tests.
 TEST_VARIABLES = {"RUST_TEST_THREADS", "PROPTEST_RNG_SEED"}
@@ -65,17 +66,24 @@ class Tree:
     def commands(self, step: str) -> str:
         return self.read(".ci/run").split(f"\nstep_{step}() {{\n")[1].split("\n}\n")[0]
 
-    def blobs(self, pathspecs: list[str]) -> dict[str, str]:
-        """Returns Git's hash of each file."""
+    def commands_of_every_run(self) -> set[str]:
+        script = self.read(".ci/run")
+        full = script.split("\nfull=(")[1].split(")")[0].split()
+        steps = [step for step in re.findall(r"\nstep_(\S+)\(\)", script) if step not in full]
+        return {line for step in steps for line in self.commands(step).splitlines()}
+
+    def blobs(self, pathspecs: list[str]) -> dict[str, tuple[str, bool]]:
+        """Returns Git's hash of each file, and whether the file is executable."""
         if self.commit:
             # `ls-tree` takes no patterns.
             empty = output("git", "hash-object", "-t", "tree", "--stdin").strip()
             fields = output("git", "diff-tree", "-r", "-z", empty, self.commit, "--", *pathspecs).split("\0")[:-1]
-            return {path: change.split()[3] for change, path in zip(fields[::2], fields[1::2], strict=True)}
+            changes = zip(map(str.split, fields[::2]), fields[1::2], strict=True)
+            return {path: (blob, mode == "100755") for (_, mode, _, blob, _), path in changes}
         listed = output("git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", "--", *pathspecs)
         paths = [path for path in listed.split("\0") if Path(path).is_file()]
         hashes = output("git", "hash-object", "--stdin-paths", stdin="\n".join(paths)).split()
-        return dict(zip(paths, hashes, strict=True))
+        return {path: (blob, os.access(path, os.X_OK)) for path, blob in zip(paths, hashes, strict=True)}
 
     def dependency(self, path: str) -> dict[str, Any]:
         """Returns the manifest of a package in `host/`, as another workspace sees it."""
@@ -98,17 +106,17 @@ class Tree:
 
 
 def last_release() -> Tree | None:
-    """Returns the first commit that the changelog names, if the history has it."""
+    """Returns the first commit that the changelog names, if the history has it and its interface is recorded."""
     commit = re.findall(r"^## \S+ \(([0-9a-f]+)\)$", Tree().read("CHANGELOG.md"), re.MULTILINE)[0]
     found = subprocess.run(["git", "merge-base", "--is-ancestor", commit, "HEAD"], capture_output=True)
-    return Tree(commit) if found.returncode == 0 else None
+    return Tree(commit) if found.returncode == 0 and Path(f"tests/releases/{commit}.interface").exists() else None
 
 
 def has_passed(release: Tree, step: str) -> bool:
     rust = tomllib.loads(release.read("Cargo.toml"))["workspace"]["package"]["rust-version"]
     return (
         output("rustc", "--version").startswith(f"rustc {rust}.")
-        and set(Tree().commands(step).splitlines()) <= set(release.read(".ci/run").splitlines())
+        and set(Tree().commands(step).splitlines()) <= release.commands_of_every_run()
         and Tree().inputs(step) == release.inputs(step)
     )
 
@@ -128,4 +136,6 @@ def main(action: str, step: str, passes: str) -> None:
 
 
 if __name__ == "__main__":
+    if len(sys.argv) != 4 or sys.argv[1] not in ("check", "record"):
+        sys.exit(__doc__)
     main(*sys.argv[1:])

@@ -10,7 +10,7 @@ from pathlib import Path
 SCRIPT = Path(__file__).resolve().parents[1] / "unchanged.py"
 
 RELEASED = {
-    ".ci/run": "\nstep_guests() {\n    cargo test\n}\n",
+    ".ci/run": "\nfull=(benches)\nstep_guests() {\n    cargo test\n}\nstep_benches() {\n    cargo bench\n}\n",
     ".cargo/config.toml": "[env]\n",
     "Cargo.toml": """[workspace]
         package = { version = "1.0.0", rust-version = "1.95" }
@@ -31,6 +31,7 @@ class Unchanged(unittest.TestCase):
         self.shell("chmod +x bin/rustc; git init -q; git add .")
         self.shell("git -c user.name=test -c user.email= commit -qm release")
         self.shell('echo "## 1.0.0 ($(git rev-parse HEAD))" >CHANGELOG.md')
+        self.shell("mkdir -p tests/releases; touch tests/releases/$(git rev-parse HEAD).interface")
 
     def shell(self, command: str) -> str:
         env = os.environ | {"PATH": f"{self.folder}/bin:{os.environ['PATH']}"}
@@ -52,7 +53,9 @@ class Unchanged(unittest.TestCase):
             "touch host/meter/build.rs",
             """sed -i 's/blake3 = "1"/blake3 = "2"/' Cargo.toml""",
             "echo 'CC = \"clang\"' >>.cargo/config.toml",
-            "sed -i 's/cargo test/cargo clippy/' .ci/run",
+            "sed -i 's/cargo test/cargo bench/' .ci/run",
+            "echo 'export CC=clang' >.ci/env",
+            "chmod +x host/meter/lib.rs",
             "sed -i s/1.95/1.96/ bin/rustc",
         ]:
             with self.subTest(change):
@@ -64,7 +67,11 @@ class Unchanged(unittest.TestCase):
                 self.assertIn("since a pass", self.ask())
 
     def test_a_step_runs_without_history(self) -> None:
-        self.shell("echo '## 1.0.0 (abcdef12)' >CHANGELOG.md")
+        self.shell("echo '## 1.0.0 (abcdef12)' >CHANGELOG.md; touch tests/releases/abcdef12.interface")
+        self.assertEqual(self.ask(), "")
+
+    def test_the_changelog_alone_makes_no_release(self) -> None:
+        self.shell("rm -r tests/releases")
         self.assertEqual(self.ask(), "")
 
     def test_a_step_without_listed_inputs_always_runs(self) -> None:

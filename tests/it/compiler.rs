@@ -323,7 +323,7 @@ fn a_module_that_cannot_be_compiled_is_tried_once() {
         assert_eq!(error.to_string(), "the module cannot be compiled: never");
         assert_eq!(error.code(), "not_compilable");
     }
-    assert_eq!(tries(&here,), 1);
+    assert_eq!(tries(&here), 1);
 }
 
 #[test]
@@ -335,10 +335,10 @@ fn a_compiler_failure_pauses_that_module_only() {
         assert!(matches!(&*error, ModulesError::Sandbox(SandboxError::Compiler(_))), "{error}");
         assert_eq!(error.code(), "compiler_failed");
     }
-    assert_eq!(tries(&here,), 1, "the module is not compiled again at once");
+    assert_eq!(tries(&here), 1, "the module is not compiled again at once");
     let other = Workload::Inference;
     modules.program(other.module()).err().unwrap();
-    assert_eq!(tries(&here,), 2, "another module is compiled");
+    assert_eq!(tries(&here), 2, "another module is compiled");
 }
 
 #[test]
@@ -366,5 +366,5 @@ fn concurrent_callers_share_one_compilation() {
             scope.spawn(|| modules.program(WorkloadGuest::Admitted(&module())).map(drop).unwrap());
         }
     });
-    assert_eq!(tries(&here,), 1);
+    assert_eq!(tries(&here), 1);
 }
