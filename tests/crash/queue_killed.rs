@@ -100,6 +100,16 @@ fn open(directory: &Path) -> (Arc<SliceQueue>, JobSpec) {
     )
 }
 
+/// Prints a report, and starts the kill timer if `kill` names this report.
+fn report(line: &str, kill: Option<(u64, u64)>) {
+    static REPORTS: AtomicU64 = AtomicU64::new(0);
+    print(line);
+    let reports = REPORTS.fetch_add(1, Ordering::Relaxed) + 1;
+    if let Some((_, after_us)) = kill.filter(|(after, _)| *after == reports) {
+        die_in(after_us);
+    }
+}
+
 /// Runs the role of the process that is killed.
 pub fn run(role: &QueueRole) {
     if let Some((0, after_us)) = role.kill {
@@ -118,8 +128,9 @@ pub fn run(role: &QueueRole) {
                     let mut upload = queue.begin(&tenant(*number)).expect("the quota has space");
                     upload.write(&slice(*number)).expect("the quota has space");
                     let id = upload
-                        .finish(SliceJob { job: copy.clone(), options: RunOptions::default() });
-                    print(&format!("task {} {number}", id.expect("the quota has space")));
+                        .finish(SliceJob { job: copy.clone(), options: RunOptions::default() })
+                        .expect("the quota has space");
+                    report(&format!("task {id} {number}"), role.kill);
                 }
             });
         }
@@ -130,10 +141,9 @@ pub fn run(role: &QueueRole) {
 }
 
 async fn run_tasks(queue: &Arc<SliceQueue>, role: &QueueRole) {
-    let reports = Arc::new(AtomicU64::new(0));
     let mut waiting = tokio::task::JoinSet::new();
     for id in role.tasks.clone() {
-        let (queue, reports, kill) = (queue.clone(), reports.clone(), role.kill);
+        let (queue, kill) = (queue.clone(), role.kill);
         waiting.spawn(async move {
             for tenant in [0, 1, 2].map(tenant) {
                 if let Some(mut changes) = queue.watch(&tenant, &id) {
@@ -145,11 +155,7 @@ async fn run_tasks(queue: &Arc<SliceQueue>, role: &QueueRole) {
                 let TaskPhase::Ended(TaskOutcome::Done { slice_id, .. }) = status.phase else {
                     panic!("{:?}", status.phase)
                 };
-                print(&format!("ended {id} {slice_id}"));
-                let reports = reports.fetch_add(1, Ordering::Relaxed) + 1;
-                if let Some((_, after_us)) = kill.filter(|(after, _)| *after == reports) {
-                    die_in(after_us);
-                }
+                report(&format!("ended {id} {slice_id}"), kill);
             }
         });
     }
@@ -240,6 +246,13 @@ fn a_killed_node_finishes_each_accepted_task_once() {
         // A kill after all work is done shows nothing, and an immediate one shows little.
         span_us = if is_killed { span_us * 5 / 4 } else { span_us * 3 / 4 };
         assert!(next < 1_000 * SLICES, "no slice is accepted");
+    }
+    // A random time seldom falls right after an acknowledgement, where a missing flush shows.
+    for after in 1..=KILLS_MIN {
+        let numbers = (next..next + 32).collect();
+        next += 32;
+        let is_killed = reports.run(role(numbers, Vec::new(), Some((after, 0))));
+        killed_while_submitting += u64::from(is_killed);
     }
 
     let (mut killed, mut proofs, mut span_us) = (0, BTreeMap::new(), 1_000);
