@@ -17,6 +17,7 @@ RELEASED = {
         dependencies = { blake3 = "1", tokio = "1" }""",
     "host/meter/Cargo.toml": "[dependencies]\nblake3.workspace = true\n",
     "host/meter/lib.rs": "",
+    "guest-workloads/build.py": "",
     "bin/rustc": "#!/bin/sh\necho rustc 1.95.0",
 }
 
@@ -28,7 +29,7 @@ class Unchanged(unittest.TestCase):
             path = Path(self.folder, name)
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(text)
-        self.shell("chmod +x bin/rustc; git init -q; git add .")
+        self.shell("chmod +x bin/rustc guest-workloads/build.py; git init -q; git add .")
         self.shell("git -c user.name=test -c user.email= commit -qm release")
         self.shell('echo "## 1.0.0 ($(git rev-parse HEAD))" >CHANGELOG.md')
         self.shell("mkdir -p tests/releases; touch tests/releases/$(git rev-parse HEAD).interface")
