@@ -20,16 +20,14 @@ from typing import Any
 import tomllib
 
 BROWSER_PACKAGES = [f"host/{name}" for name in "primitives matmul decoder meter lower link world proof".split()]
-GUESTS = ["guest-workloads", "benches/kernels", "javascript", *BROWSER_PACKAGES]
 
 # All files that a step reads, as Git pathspecs. A step that is not here always runs.
 FILES = {
     "workloads": [
         *["workloads", "guest-workloads/blake3_small.py", "fuzz/gguf", "host/decoder", "host/matmul"],
-        *["tests/audio/files", "tests/image/forms"],
+        *["tests/audio/files", "tests/image/forms", "NOTICES"],
     ],
-    "modules": ["workloads", "NOTICES", *GUESTS],
-    "guests": GUESTS,
+    "guests": ["guest-workloads", "workloads/toolchains.py", "benches/kernels", "javascript", *BROWSER_PACKAGES],
     "locks": ["tests/model", "host/base/storage/group_commit.rs", "host/slices/runner/single_flight.rs"],
     "false-node": [".", ":!*.rs"],
 }
