@@ -12,6 +12,7 @@ mod diff;
 mod doctor;
 mod profile;
 mod page;
+mod pack;
 
 pub use self::answer::{AnswerCheck, check_answer};
 pub use self::child::{COMMAND as VERIFY_COMMAND, serve_one_job};
@@ -24,6 +25,7 @@ pub use self::guest::{CodeOpener, GuestError, GuestReader, NamedGuest};
 pub use self::job::JobInputs as Case;
 pub use self::job::{EngineResult, EngineRun, JobInputs, SliceSource};
 pub use self::matrix::{Cell, Matrix, RunCount};
+pub use self::pack::{OmittedKind, OmittedPart, PackManifest, PackWriter};
 #[doc(hidden)]
 pub use self::page::extension_of as ending_of;
 pub use self::page::{CHECKER, PACKED_BYTES_MAX, Packed, PackedFile, extension_of, page};
