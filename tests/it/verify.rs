@@ -353,7 +353,7 @@ fn a_verifier_process_with_an_invalid_answer_has_failed() {
     ] {
         // More than a pipe holds, so that a child that does not read blocks the writer.
         let module: Arc<[u8]> = vec![0; 1 << 20].into();
-        let guests = [NamedGuest { name: "m".to_owned(), digest: Digest::of(&module), module }];
+        let guests = [NamedGuest::metered("m", module)];
         let (engines, repeats) = ([EngineKind::Wasmi], RunCount { runs: 1, jobs: 1 });
         let matrix = Matrix::of(
             &Verifier::new(here.script(name, &body), None),

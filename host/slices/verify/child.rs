@@ -1,6 +1,7 @@
 //! Child process of the verifier, for one engine and one module. The child reads its jobs, opens
 //! their slices and confines itself. Only then does it compile and run the untrusted module.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Write};
 use std::os::fd::{AsFd as _, OwnedFd};
@@ -16,7 +17,7 @@ use std::time::{Duration, Instant};
 use super::job::{
     EngineJob, EngineResult, EngineRun, JobSeries, SliceSource, read_code, write_code,
 };
-use crate::digest::HashThreads;
+use crate::digest::{Digest, HashThreads};
 use crate::job::{Asset, OpenSlice, Slice};
 use crate::limits::Limits;
 use crate::proof::{Blob, profile};
@@ -25,8 +26,9 @@ use crate::sandbox::worker::{
     self, Bounds, Hello, HelloError, IDLE_MAX, ProcessExit, ProcessPurpose,
 };
 use crate::sandbox::{
-    DecoderResources, Input as _, Invocation, Reference, ReferenceEngine, RunControl, SandboxError,
-    WorldStart, with_guest_stack,
+    ArchiveContent, ArchiveError, DecoderResources, Input as _, Invocation, OutputSource,
+    Reference, ReferenceEngine, RunControl, SandboxError, WorldStart, read_archive,
+    with_guest_stack,
 };
 
 /// Hidden subcommand that runs the child.
@@ -267,5 +269,25 @@ fn run_once(
     };
     let execution = reference.run(work).map_err(|error| failed(&error))?;
     let duration_us = u64::try_from(clock.elapsed().as_micros()).unwrap_or(u64::MAX);
-    Ok(EngineRun::new(input, execution, duration_us, job.tells_trace))
+    let is_tree = job.inputs.settings.world.output == OutputSource::Tree;
+    // The output of a guest without WASI need not be an archive.
+    let files = is_tree.then(|| files_in(&execution.output).ok()).flatten();
+    let (mut run, memory) = EngineRun::new(input, execution, duration_us, job.tells_trace);
+    run.files = files.unwrap_or_default();
+    Ok((run, memory))
+}
+
+/// Returns the path and digest of each regular file in an archive, including hard links.
+fn files_in(archive: &[u8]) -> Result<Vec<(Vec<u8>, Digest)>, ArchiveError> {
+    let mut files = BTreeMap::new();
+    read_archive::<ArchiveError>(archive, |entry| {
+        let digest = match entry.content {
+            ArchiveContent::File(part) => Some(Digest::of(&archive[part])),
+            ArchiveContent::SameFile(first) => files.get(&first).copied(),
+            ArchiveContent::Directory | ArchiveContent::Link(_) => None,
+        };
+        files.extend(digest.map(|digest| (entry.path, digest)));
+        Ok(())
+    })?;
+    Ok(files.into_iter().collect())
 }

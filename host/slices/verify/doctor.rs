@@ -115,5 +115,5 @@ fn inputs() -> JobInputs {
 fn guest(name: &str, wat: &str) -> NamedGuest {
     let wasm = to_binary(wat.as_bytes()).expect("the battery is valid text");
     let module = meter::rewrite(&wasm).expect("the battery can be metered").into();
-    NamedGuest { name: name.to_owned(), digest: Digest::of(&wasm), module }
+    NamedGuest::metered(name, module)
 }

@@ -28,12 +28,24 @@ pub struct NamedGuest {
     pub digest: Digest,
     /// The metered module.
     pub module: Arc<[u8]>,
+    admitted: Option<Admitted>,
 }
 
 impl NamedGuest {
     pub fn new(name: impl Into<String>, module: MeteredModule) -> Self {
         let MeteredModule { admitted, metered } = module;
-        Self { name: name.into(), digest: admitted.digest(), module: metered }
+        let digest = admitted.digest();
+        Self { name: name.into(), digest, module: metered, admitted: Some(admitted) }
+    }
+
+    /// Creates a guest of which only the metered form is known.
+    pub fn metered(name: &str, module: Arc<[u8]>) -> Self {
+        Self { name: name.to_owned(), digest: Digest::of(&module), module, admitted: None }
+    }
+
+    /// Returns the admitted module, in binary format.
+    pub fn wasm(&self) -> &[u8] {
+        self.admitted.as_ref().map_or(&[], Admitted::wasm)
     }
 }
 
@@ -89,6 +101,11 @@ impl GuestReader {
     /// Checks a module in binary or text format against all rules of the gate.
     pub fn report(&self, wasm: &[u8]) -> Result<GateReport, PrepareError> {
         self.compiler.report(&self.gate, wasm)
+    }
+
+    /// Admits a module in any format.
+    pub fn guest(&self, name: &str, wasm: Vec<u8>) -> Result<NamedGuest, GuestError> {
+        Ok(NamedGuest::new(name, self.meter(MeterFor::Runs, wasm)?))
     }
 
     /// Meters a module in binary or text format.

@@ -127,6 +127,10 @@ pub struct EngineRun {
     failure: Option<i32>,
     pub proof: Option<Digest>,
     pub output: Blob,
+    /// Path and digest of each regular file of an output that is a tree, sorted by path. The list
+    /// is never truncated, so it has a frame of its own, with the limit of a blob.
+    #[serde(skip)]
+    pub files: Vec<(Vec<u8>, Digest)>,
     pub gas: u64,
     pub memory_bytes: u64,
     pub duration_us: u64,
@@ -173,6 +177,7 @@ impl EngineRun {
             failure,
             proof,
             output: Blob { blake3: Digest::of(&output), bytes: output.len() as u64 },
+            files: Vec::new(),
             gas: usage.gas,
             memory_bytes: usage.memory_bytes,
             duration_us,
@@ -335,12 +340,18 @@ impl EngineResult {
             found.has_memory = memory.is_some();
         }
         frame::write_json(to, JSON, &self)?;
+        if let Self::Found(found) = &self {
+            frame::write_json(to, BLOB, &found.files)?;
+        }
         memory.map_or(Ok(()), |memory| frame::write(to, BLOB, memory))
     }
 
     /// Reads a result, and the memory if it was requested.
     pub fn read(from: &mut impl Read) -> io::Result<(Self, Option<Vec<u8>>)> {
-        let answer: Self = frame::read_json(from, JSON, JSON_BYTES_MAX)?;
+        let mut answer: Self = frame::read_json(from, JSON, JSON_BYTES_MAX)?;
+        if let Self::Found(found) = &mut answer {
+            found.files = frame::read_json(from, BLOB, BLOB_BYTES_MAX)?;
+        }
         let has_memory = matches!(&answer, Self::Found(found) if found.has_memory);
         let memory = has_memory.then(|| read_blob(from)).transpose()?;
         Ok((answer, memory))

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::LazyLock;
 
 use super::child::{self, JobAnswer};
-use super::guest::CodeOpener;
+use super::guest::{CodeOpener, NamedGuest};
 use super::job::{EngineJob, JobSeries};
 use crate::base::process::cores;
 use crate::digest::{Digest, Hasher};
@@ -15,6 +15,9 @@ use crate::sandbox::{DecoderResources, EngineKind};
 /// Metered modules from this length on, in bytes, are worth a file and threads. A shorter one
 /// compiles in a tenth of a second.
 const KEPT_BYTES_MIN: usize = 64 << 10;
+
+/// Bytes of a module from which optimising it takes many times as long as a usual run.
+const BASELINE_BYTES_MIN: usize = 64 << 20;
 
 /// Runs jobs on each engine, in confined processes.
 pub struct Verifier {
@@ -38,6 +41,14 @@ impl Verifier {
     /// Lets each job compile, and evaluate a language model, on all cores.
     pub fn on_all_cores(self) -> Self {
         Self { threads: cores().min(DecoderResources::THREADS_MAX), ..self }
+    }
+
+    /// Returns the default engine for the proofs of `guest`.
+    pub fn engine_for(&self, guest: &NamedGuest) -> EngineKind {
+        match guest.wasm().len() {
+            BASELINE_BYTES_MIN.. => EngineKind::Winch,
+            _ => EngineKind::Cranelift,
+        }
     }
 
     /// Returns the result of each run, with the memory if it was requested.

@@ -20,7 +20,7 @@ fn guest(answer: u32) -> NamedGuest {
         r#"(module (memory (export "memory") 2) (data (i32.const 0) "{data}")
              (func (export "run") (result i32) (i32.const {answer})))"#
     ));
-    NamedGuest { name: answer.to_string(), digest: Digest::of(&module), module }
+    NamedGuest::metered(&answer.to_string(), module)
 }
 
 fn cache(directory: &Path) -> CompiledCode {
