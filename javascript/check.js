@@ -2,7 +2,13 @@
 // Checks one proof: the job runs again in this engine, by the node's own code for everything else.
 // `verify.wasm` has that code (see src/lib.rs). Nothing here touches a network or a page.
 
+import { FormatError } from './bytes.js';
+import { environmentOf } from './jobs.js';
+import { compareNamed } from './outputs.js';
+import { checkPack } from './pack.js';
+import { isSplitProof } from './split.js';
 import { checkVideo, isVideoProof } from './video.js';
+import { isZip } from './zip.js';
 
 /** Numbers of the kinds of files, as `FileKind` in src/files.rs has them. */
 const KINDS = { proof: 0, module: 1, slice: 2, args: 3, environment: 4, asset: 5, any: 6, traps: 7 };
@@ -32,6 +38,7 @@ class RunEnded extends Error {}
 /**
  * @typedef {import('./index.js').Files} Files
  * @typedef {import('./index.js').Verdict} Verdict
+ * @typedef {import('./jobs.js').JobChecker} JobChecker
  */
 
 /**
@@ -42,49 +49,40 @@ class RunEnded extends Error {}
  * @param {(read: Partial<Verdict>) => void} [onRead] gets the proof and the places of the files, before the run
  * @returns {Promise<Verdict>}
  */
-export async function check(code, files, onProgress, onRead) {
-  /** @type {import('./video.js').JobChecker} */
-  const jobs = { read: (job) => run(code, job, undefined, undefined, 'read'), run: (job, told) => run(code, job, told) };
-  const found = await (isVideoProof(files.proof) ? checkVideo(files, jobs, onProgress, onRead) : run(code, files, onProgress, onRead));
+export async function check(code, files, onProgress = () => {}, onRead = () => {}) {
+  const { settings: _, ...found } = await checkAnyKind(files, await jobChecker(code), onProgress, onRead).catch((error) => {
+    if (!(error instanceof FormatError)) throw error;
+    return { verdict: 'invalid', why: `the ${isZip(files.proof) ? 'pack is refused' : 'proof is damaged'}: ${error.message}` };
+  });
   // Only a run tells the files of a tree apart.
   const is_placed = !found.is_tree || found.outcome;
   const unmatched = is_placed ? (found.places ?? []).indexOf(null) : -1;
   if (unmatched < 0 || found.verdict === 'disagree') return found;
   // The claim may be true, but it is not about this file.
   const why = `files[${unmatched}] is neither the output of this proof nor another part of it`;
-  return { ...found, verdict: 'not comparable', why, run: { verdict: found.verdict, why: found.why } };
+  return { ...found, verdict: 'not comparable', why, run: found.run ?? { verdict: found.verdict, why: found.why } };
 }
 
 /**
- * Runs the job of a proof, and compares the result with the claim. With `read`, it ends before the run.
- * @returns {Promise<Verdict>}
+ * @param {Files} files
+ * @param {JobChecker} checker
+ * @param {(share: number) => void} onProgress
+ * @param {(read: Partial<Verdict>) => void} onRead
+ * @returns {Promise<any>}
  */
-async function run(
-  /** @type {WebAssembly.Module} */ code,
-  /** @type {Files} */ files,
-  /** @type {(share: number) => void} */ onProgress = () => {},
-  /** @type {(read: Partial<Verdict>) => void} */ onRead = () => {},
-  /** @type {'read' | 'run'} */ until = 'run',
-) {
-  /** @type {WebAssembly.Memory | undefined} */
-  let memory;
-  let claimedGas = 1;
-  const part = (/** @type {number} */ at, /** @type {number} */ length) =>
-    new Uint8Array(/** @type {WebAssembly.Memory} */ (memory).buffer, at >>> 0, length);
-  const own = (/** @type {number} */ at, /** @type {number} */ length) => new Uint8Array(host.memory.buffer, at >>> 0, length);
-  const guest = {
-    memory_bytes: () => memory?.buffer.byteLength ?? 0,
-    read: (/** @type {number} */ from, /** @type {number} */ to, /** @type {number} */ length) =>
-      own(to, length).set(part(from, length)),
-    write: (/** @type {number} */ to, /** @type {number} */ from, /** @type {number} */ length) =>
-      part(to, length).set(own(from, length)),
-    progress: (/** @type {number} */ granted) => onProgress(Math.min(granted / claimedGas, 1)),
-    end_run: () => {
-      throw new RunEnded();
-    },
-  };
-  const host = /** @type {any} */ ((await WebAssembly.instantiate(code, { guest })).exports);
+async function checkAnyKind(files, checker, onProgress, onRead) {
+  if (isZip(files.proof)) return checkPack(files, checker, onProgress, onRead);
+  if (isSplitProof(files.proof)) {
+    return { verdict: 'unverifiable', why: 'a split job is checked here only as a pack, which `node proof pack` writes' };
+  }
+  const found = isVideoProof(files.proof) ? checkVideo(files, checker, onProgress, onRead) : checker.run(files, onProgress, onRead);
+  return compareNamed(await found, files, checker);
+}
 
+/** Instantiates `verify.wasm`. `guest` has its imports. */
+async function instantiate(/** @type {WebAssembly.Module} */ code, /** @type {WebAssembly.ModuleImports} */ guest) {
+  const host = /** @type {any} */ ((await WebAssembly.instantiate(code, { guest })).exports);
+  const own = (/** @type {number} */ at, /** @type {number} */ length) => new Uint8Array(host.memory.buffer, at >>> 0, length);
   const send = (/** @type {keyof typeof KINDS} */ kind, /** @type {Uint8Array | string | undefined} */ file) => {
     if (file === undefined) return;
     const bytes = typeof file === 'string' ? new TextEncoder().encode(file) : file;
@@ -96,6 +94,65 @@ async function run(
     step();
     return JSON.parse(new TextDecoder().decode(response()));
   };
+  return { host, own, send, response, ask };
+}
+
+const quoteNumber = (/** @type {string} */ token, /** @type {string | undefined} */ number) => (number ? `"${number}"` : token);
+
+/** @returns {Promise<JobChecker>} */
+async function jobChecker(/** @type {WebAssembly.Module} */ code) {
+  // This instance runs no guest, so it calls no import.
+  const imports = WebAssembly.Module.imports(code).map(({ name }) => [name, () => 0]);
+  const { host, send, response, ask } = await instantiate(code, Object.fromEntries(imports));
+  const digests = new WeakMap();
+  return {
+    digest(bytes) {
+      if (!digests.has(bytes)) {
+        send('slice', bytes);
+        digests.set(bytes, ask(host.digest));
+      }
+      return digests.get(bytes);
+    },
+    read(proof) {
+      send('proof', proof);
+      const read = ask(host.read_proof);
+      if (read.verdict) throw new FormatError(read.why);
+      // JSON.parse rounds a 64-bit seed, so that two jobs could seem the same.
+      const exact = JSON.parse(new TextDecoder().decode(response()).replace(/"(?:[^"\\]|\\.)*"|(-?\d+)/g, quoteNumber));
+      return { ...read, settings: JSON.stringify({ ...exact.proof.job, input: null }) };
+    },
+    run: (files, onProgress, onRead) => run(code, files, onProgress, onRead),
+  };
+}
+
+/**
+ * Runs the job of a proof, and compares the result with the claim.
+ * @returns {Promise<Verdict>}
+ */
+async function run(
+  /** @type {WebAssembly.Module} */ code,
+  /** @type {import('./jobs.js').JobFiles} */ files,
+  /** @type {(share: number) => void} */ onProgress,
+  /** @type {(read: Partial<Verdict>) => void} */ onRead = () => {},
+) {
+  /** @type {WebAssembly.Memory | undefined} */
+  let memory;
+  let claimedGas = 1;
+  const part = (/** @type {number} */ at, /** @type {number} */ length) =>
+    new Uint8Array(/** @type {WebAssembly.Memory} */ (memory).buffer, at >>> 0, length);
+  /** @type {WebAssembly.ModuleImports} */
+  const guest = {
+    memory_bytes: () => memory?.buffer.byteLength ?? 0,
+    read: (/** @type {number} */ from, /** @type {number} */ to, /** @type {number} */ length) =>
+      own(to, length).set(part(from, length)),
+    write: (/** @type {number} */ to, /** @type {number} */ from, /** @type {number} */ length) =>
+      part(to, length).set(own(from, length)),
+    progress: (/** @type {number} */ granted) => onProgress(Math.min(granted / claimedGas, 1)),
+    end_run: () => {
+      throw new RunEnded();
+    },
+  };
+  const { host, own, send, response, ask } = await instantiate(code, guest);
 
   send('proof', files.proof);
   const read = ask(host.read_proof);
@@ -103,12 +160,11 @@ async function run(
   claimedGas = Math.max(read.proof.gas, 1);
   send('module', files.module);
   send('slice', files.slice);
-  send('args', (files.args ?? []).join('\0'));
-  send('environment', environment(files.env));
+  send('args', files.joinedArgs ?? (files.args ?? []).join('\0'));
+  send('environment', files.environment ?? environmentOf(files.env));
   for (const asset of files.assets ?? []) send('asset', asset);
   for (const file of files.files ?? []) send('any', file);
   const said = { ...read, ...ask(host.place) };
-  if (until === 'read') return said;
   onRead(said);
   const plan = ask(host.prepare);
   if (plan.verdict) return { ...said, ...plan };
@@ -190,13 +246,6 @@ async function run(
       return { verdict: 'unverifiable', why: 'this engine may have too little memory for the job' };
     }
   }
-}
-
-/** The environment as the job has it: `NAME=VALUE`, with a zero byte between two. */
-function environment(/** @type {Record<string, string> | undefined} */ variables = {}) {
-  return Object.entries(variables)
-    .map(([name, value]) => `${name}=${value}`)
-    .join('\0');
 }
 
 function message(/** @type {unknown} */ error) {

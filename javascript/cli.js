@@ -3,10 +3,12 @@
 // Checks a proof on the command line, without a node.
 import { spawnSync } from 'node:child_process';
 import { readFile } from 'node:fs/promises';
+import { basename } from 'node:path';
 import { parseArgs } from 'node:util';
 import { verify } from './index.js';
 
 const USAGE = `Usage: compute-verify PROOF FILE... [--arg TEXT]... [--env NAME=VALUE]... [--timeout MILLISECONDS]
+       compute-verify PACK.zip [OMITTED_FILE]... [--env NAME=VALUE]... [--timeout MILLISECONDS]
 
 Runs the job of a proof again, and compares the result. The files are the output, the slice, the module
 and the assets, in any order. Exit codes: 0 the result is as claimed, and the files are those of the
@@ -32,6 +34,25 @@ function correctionByBaseline() {
   return /^(agree|unverifiable): /.test(stdout) ? { stdout, status } : undefined;
 }
 
+/** Escapes control characters, with which a name in a pack could forge a line. */
+const printable = (/** @type {string} */ line) =>
+  line.replace(/[\p{Cc}\p{Bidi_Control}]/gu, (letter) => `\\u{${letter.codePointAt(0)?.toString(16)}}`);
+
+/** Yields the verdict, and then what was checked. */
+function* report(/** @type {import('./index.js').Verdict} */ found, /** @type {string[]} */ paths) {
+  const { verdict, why, proof, places = [], parts } = found;
+  yield why ? `${verdict}: ${why}` : `${verdict}: claim ${proof?.claim}, signed by ${proof?.signer}`;
+  for (const [index, place] of places.entries()) yield `${paths[index]}: ${place ? `the ${place} of this proof` : 'no part of this proof'}`;
+  for (const { part, status, detail } of parts ?? []) yield `${status}: ${part}: ${detail}`;
+  if (verdict !== 'agree') return;
+  for (const key of (found.video ?? found.split)?.signers ?? []) {
+    if (key !== proof?.signer) yield `some jobs are signed by ${key}`;
+  }
+  if (found.video) yield 'not checked: whether the modules are the built-in ones; `node verify` checks that';
+  if (proof?.outcome.code !== 'done') yield `the run has failed, as claimed: ${proof?.outcome.code}`;
+  else if (!parts && !places.some((place) => place?.startsWith('output'))) yield 'not checked: the output, which is not among the files';
+}
+
 /** @returns {Promise<number>} */
 async function main() {
   const { values, positionals } = parseArgs({
@@ -50,16 +71,15 @@ async function main() {
   const [proof, ...files] = await Promise.all(positionals.map((file) => readFile(file)));
   const env = Object.fromEntries(values.env.map((variable) => variable.split(/=(.*)/s).slice(0, 2)));
   const signal = values.timeout ? AbortSignal.timeout(Number(values.timeout)) : undefined;
-  const { verdict, why, proof: read, places } = await verify({ proof, files, args: values.arg, env }, { signal });
+  const names = { proof: basename(positionals[0]), files: positionals.slice(1).map((path) => basename(path)) };
+  const found = await verify({ proof, files, names, args: values.arg, env }, { signal });
+  const { verdict } = found;
   const correction = verdict === 'disagree' && correctionByBaseline();
   if (correction) {
     process.stdout.write(correction.stdout);
     return correction.status;
   }
-  console.log(why ? `${verdict}: ${why}` : `${verdict}: claim ${read?.claim}, signed by ${read?.signer}`);
-  for (const [index, place] of places?.entries() ?? []) {
-    console.log(`${positionals[index + 1]}: ${place ? `the ${place} of this proof` : 'no part of this proof'}`);
-  }
+  for (const line of report(found, positionals.slice(1))) console.log(printable(line));
   return EXIT_CODES[verdict] ?? 2;
 }
 

@@ -1,6 +1,9 @@
 /** The files of a job. What the proof does not need can be left out. */
 export interface Files {
-  /** A proof in one of its two formats, the certificate of a quorum, or the proof of a video. */
+  /**
+   * A pack, a proof in one of its two formats, the certificate of a quorum, or the proof of a video.
+   * A pack needs only the parts that it omits; other fields must match its job.
+   */
   proof: Uint8Array;
   /** The input of the run. */
   slice?: Uint8Array;
@@ -16,16 +19,30 @@ export interface Files {
   env?: Record<string, string>;
   /** Output, slice, module and assets in any order: each file is recognised by its digest. */
   files?: Uint8Array[];
+  /**
+   * The names of `proof` and of each of `files`. For `NAME.proof`, the file `NAME.output` must then be
+   * the output, and files named `NAME.output/PATH` must be its whole tree.
+   */
+  names?: { proof: string; files: string[] };
+}
+
+/** A part of a job that is not in its pack. */
+export interface OmittedPart {
+  blake3: string;
+  /** `runtime`, `model`, `environment`, `module` or `asset`. */
+  kind: string;
+  /** Its name, as the pack states it; or empty. */
+  source: string;
 }
 
 /** What a check has found. */
 export interface Verdict {
   /**
    * - `agree`: the run has the claimed result.
-   * - `disagree`: the run has another result, so the claim is false.
+   * - `disagree`: the run has another result, so the claim is false; or a pack or a tree has a false output.
    * - `not comparable`: these files are not those of the proof. One of `files` can be a forged output.
    * - `unverifiable`: this engine cannot decide it, or a file is missing.
-   * - `invalid`: this is no proof, or its signer has not signed it.
+   * - `invalid`: this is no proof, its signer has not signed it, or a pack breaks the format.
    */
   verdict: 'agree' | 'disagree' | 'not comparable' | 'unverifiable' | 'invalid';
   /** The reason, unless the verdict is `agree`. */
@@ -39,6 +56,16 @@ export interface Verdict {
    * `proof` is that of the last job, or of the job whose module is missing.
    */
   video?: { to: string; jobs: number; signers: string[] };
+  /** For a split job. `proof` is that of the last step, or of the step that lacks a part. */
+  split?: { parts: number; is_reduced: boolean; signers: string[] };
+  /** For a pack: each of its files. */
+  parts?: { part: string; status: 'confirmed' | 'refuted' | 'not checked'; detail: string }[];
+  /** For a pack whose jobs agree: its output files. */
+  outputs?: { name: string; bytes: Uint8Array }[];
+  /** For a pack: the parts to add, in `files` or `env`. */
+  omitted?: OmittedPart[];
+  /** The entries of an output that is several files. The path of a directory ends with a slash. */
+  tree?: { path: string; blake3: string | null }[] | null;
   /** The first 16 digits of the signer's key id. */
   short?: string;
   /**

@@ -15,22 +15,12 @@ use compute_proof::SliceProof;
 use compute_sandbox::mapped::read_whole;
 use compute_sandbox::{EngineKind, MeteredModule, deny_changes};
 use compute_slices::job::COPIED_BYTES_MAX;
-use compute_slices::verify::{CHECKER, JobInputs, SliceSource, Verdict};
+use compute_slices::verify::{CHECKER, JAVASCRIPT_PACKAGE, JobInputs, SliceSource, Verdict};
 
 pub const V8: &str = "v8";
 
 /// Bytes of a module from which its proofs are checked with baseline code.
 const BASELINE_BYTES_MIN: usize = 64 << 20;
-
-/// The package's files, beside the compressed `verify.wasm`.
-const PACKAGE: [(&str, &str); 6] = [
-    ("package.json", include_str!("../../javascript/package.json")),
-    ("cli.js", include_str!("../../javascript/cli.js")),
-    ("index.js", include_str!("../../javascript/index.js")),
-    ("worker.js", include_str!("../../javascript/worker.js")),
-    ("check.js", include_str!("../../javascript/check.js")),
-    ("video.js", include_str!("../../javascript/video.js")),
-];
 
 #[derive(Clone)]
 pub struct Engines(pub Vec<EngineKind>);
@@ -106,7 +96,7 @@ pub fn recheck_in_v8(
             .with_context(|| format!("cannot write `{}`", file.display()))?;
         Ok(file)
     };
-    for (name, text) in PACKAGE {
+    for (name, text) in JAVASCRIPT_PACKAGE {
         write(name, text.as_bytes())?;
     }
     let mut code = GzDecoder::new(Vec::new());

@@ -28,7 +28,9 @@ pub use self::matrix::{Cell, Matrix, RunCount};
 pub use self::pack::{OmittedKind, OmittedPart, PackManifest, PackWriter};
 #[doc(hidden)]
 pub use self::page::extension_of as ending_of;
-pub use self::page::{CHECKER, PACKED_BYTES_MAX, Packed, PackedFile, extension_of, page};
+pub use self::page::{
+    CHECKER, JAVASCRIPT_PACKAGE, PACKED_BYTES_MAX, Packed, PackedFile, extension_of, page,
+};
 pub use self::profile::{FunctionGas, Profile, ProfileEntry, profile};
 pub(crate) use self::recheck::other_job;
 pub use self::recheck::{Verdict, recheck};

@@ -10,6 +10,16 @@ const find = (/** @type {string} */ id) => /** @type {any} */ (document.getEleme
 /** Longest part of an output that is shown as text, in bytes. */
 const TEXT_BYTES_MAX = 256 * 1024;
 
+/** Longest pack that is read into memory. pack.js has this limit for the unpacked entries. */
+const PACK_BYTES_MAX = 1 << 30;
+
+/** Bytes at each end of a ZIP file in which the name of a pack's manifest is searched. */
+const SEARCHED_BYTES = 1 << 20;
+
+/** Most files of a pack that are listed, and most outputs that are shown. */
+const LISTED_MAX = 500;
+const SHOWN_MAX = 50;
+
 /** First bytes of media, with the offset at which they stand. Only types that cannot run scripts. */
 const MEDIA = [
   ['image/png', 0, '\x89PNG'],
@@ -37,6 +47,11 @@ const NOTHING = 'af1349b9f5f9a1a6a0404dea36dcc9499bcb25c9adc112b7cc9a93cae41f326
 
 /** @type {Map<string, Uint8Array>} */
 const files = new Map();
+/**
+ * Those of `files` that are checked as packs.
+ * @type {WeakSet<Uint8Array>}
+ */
+const packs = new WeakSet();
 /**
  * The modules that came from the node, by their digests. The jobs of a video need several.
  * @type {Map<string, Uint8Array>}
@@ -74,10 +89,18 @@ async function unpacked(/** @type {string} */ base64, /** @type {boolean} */ isC
 
 const workerAddress = URL.createObjectURL(new Blob([find('worker').textContent], { type: 'text/javascript' }));
 
-/** Whether a file is a proof or a certificate, in one of their formats. */
+/** Whether a file is a pack, or a proof or a certificate in one of their formats. */
 function isProof(/** @type {Uint8Array} */ bytes) {
   const begin = new TextDecoder('latin1').decode(bytes.subarray(0, 4096)).trimStart();
-  return /^(SLCPROOF|SLCCERT|FLMPROF)/.test(begin) || (begin.startsWith('{') && begin.includes('"slice_id"'));
+  const isJson = begin.startsWith('{') && begin.includes('"slice_id"');
+  return packs.has(bytes) || isJson || /^(SLCPROOF|SLCCERT|FLMPROF|SPLPROF)/.test(begin);
+}
+
+/** Tells a pack from a ZIP file that is an input or an output, without reading all of it. */
+async function isPack(/** @type {File} */ file) {
+  if (file.name.includes('/') || (await file.slice(0, 4).text()) !== 'PK\x03\x04') return false;
+  const ends = new Blob([file.slice(0, SEARCHED_BYTES), file.slice(-SEARCHED_BYTES)]);
+  return file.name.endsWith('.proof.zip') || /[^\w.-]pack\.json/.test(await ends.text());
 }
 
 /** Runs a check in a worker, which can be stopped. `onRead` gets what is known before the run. */
@@ -108,10 +131,11 @@ const lines = (/** @type {string} */ text) => (text.trim() ? text.replace(/\n+$/
 
 /** Checks what is there, and shows the result. */
 async function update() {
-  const proofs = [...files].filter(([, bytes]) => isProof(bytes));
-  const others = [...files].filter(([, bytes]) => !isProof(bytes));
+  // A file of an output tree has a slash in its name, and may look like a proof.
+  const proofs = [...files].filter(([name, bytes]) => !name.includes('/') && isProof(bytes));
+  const others = [...files].filter(([name]) => name !== proofs[0]?.[0]);
   if (!proofs.length) {
-    const text = 'A proof ends with .proof or .json, and was written by a node. Drop it here, too.';
+    const text = 'A proof ends with .proof, .proof.zip or .json, and was written by a node. Drop it here, too.';
     return say('bad', 'None of these files is a proof.', text);
   }
   if (proofs.length > 1) {
@@ -125,6 +149,7 @@ async function update() {
   const job = {
     proof: proofs[0][1],
     files: others.map(([, bytes]) => bytes),
+    names: { proof: proofs[0][0], files: others.map(([name]) => name) },
     args: typed === known.text ? known.args : lines(typed),
     env: Object.fromEntries(variables),
   };
@@ -199,17 +224,23 @@ function fileVerdict(/** @type {any} */ result, /** @type {[string, Uint8Array][
 /** Returns what the run has shown: the kind of the verdict, its title, and a sentence. */
 function runOf(/** @type {any} */ result) {
   const { verdict, why } = ranAs(result);
-  const reason = why ? `${why[0].toUpperCase()}${why.slice(1)}.` : '';
+  const reason = why ? printable(`${why[0].toUpperCase()}${why.slice(1)}.`) : '';
   if (result.is_running) return ['', 'Running the program', 'This browser runs the program again, to see whether it makes the same.'];
   if (verdict === 'agree') {
-    const what = result.proof.outcome.code === 'done' ? 'the same output' : 'the same outcome';
-    return ['good', 'Agrees', `This browser ran the program again, and found ${what} with the same gas, to the last unit.`];
+    const { code } = result.proof.outcome;
+    const what = code === 'done' ? 'the same output' : 'the same outcome';
+    const failure = code === 'done' ? '' : `The run has failed, as the proof says: ${code}. `;
+    return ['good', 'Agrees', `${failure}This browser ran the program again, and found ${what} with the same gas, to the last unit.`];
   }
-  if (verdict === 'disagree') return ['bad', 'Disagrees', `${reason} So the claim of this proof is false.`];
+  if (verdict === 'disagree') return ['bad', 'Disagrees', `${reason} So this result is false.`];
   if (verdict === 'invalid') return ['bad', 'Not a valid proof', reason];
+  if (result.omitted) {
+    const remedy = 'Drop the files here, too, or type the environment. The sender can include all with `node proof pack --complete --with-env`.';
+    return ['', 'Signed; not run yet', `${reason} ${remedy}`];
+  }
   if (result.is_missing) return ['', 'Signed; not run yet', `${reason} Drop it here, too.`];
   if (verdict === 'not comparable') return ['', 'These files are not those of the proof', reason];
-  return ['', 'Cannot be decided here', `${reason} The command \`node verify\` may decide it.`];
+  return ['', 'Cannot be decided here', reason.includes('`node verify`') ? reason : `${reason} The command \`node verify\` may decide it.`];
 }
 
 /** Says first whether the files are those of the proof, then what the run adds. */
@@ -243,6 +274,7 @@ function showProof(/** @type {any} */ result, /** @type {[string, Uint8Array][]}
   const { job, output, gas, outcome } = result.proof;
   if (result.args && !find('args').value) know(result.args);
   find('settings').hidden = Boolean(result.video) || (job.args === NOTHING && job.world.environment === NOTHING);
+  if (result.parts && !result.omitted && result.verdict !== 'not comparable') find('settings').hidden = true;
   find('environment').hidden = job.world.environment === NOTHING;
   const rows = element('dl');
   const row = (/** @type {string} */ name, /** @type {string} */ text) =>
@@ -250,7 +282,7 @@ function showProof(/** @type {any} */ result, /** @type {[string, Uint8Array][]}
   const signer = result.certificate ?? { signer: result.proof.signer, short: result.short };
   row('Signed by', `${signer.short} (key ${signer.signer}). Compare the key with the one that its owner gave you.`);
   for (const { owner, signer } of result.certificate?.owners ?? []) row(`Agreed: ${owner}`, `key ${signer}`);
-  for (const key of result.video?.signers ?? []) {
+  for (const key of (result.video ?? result.split)?.signers ?? []) {
     if (key !== signer.signer) row('Some jobs signed by', `key ${key}`);
   }
   const isUndecided = result.is_tree && !result.outcome;
@@ -261,7 +293,12 @@ function showProof(/** @type {any} */ result, /** @type {[string, Uint8Array][]}
   }
   if (result.video) {
     row('Claimed conversion', `${printable(result.video.to)}, in ${result.video.jobs} jobs`);
+    row('Not checked', 'whether the modules are the built-in ones; `node verify` checks that');
+  } else if (result.split) {
+    row('Claimed job', `${result.split.parts} parts${result.split.is_reduced ? ' and a reduce step' : ''}`);
   } else {
+    row('Module', `BLAKE3 ${job.module}`);
+    if (result.parts && result.args?.length) row('Arguments', printable(result.args.join(' ')));
     row('Claimed outcome', outcome.code);
     row('Claimed output', `${output.bytes} bytes, BLAKE3 ${output.blake3}`);
     row('Claimed gas', String(gas));
@@ -271,10 +308,25 @@ function showProof(/** @type {any} */ result, /** @type {[string, Uint8Array][]}
   details.replaceChildren();
   for (const address of outputAddresses.splice(0)) URL.revokeObjectURL(address);
   const outputs = files.filter((_, index) => result.places?.[index]?.startsWith('output'));
-  for (const [name, bytes] of outputs) details.append(element('h2', printable(name)), ...shown(bytes, name));
+  for (const { name, bytes } of result.outputs ?? []) outputs.push([name, bytes]);
+  for (const [name, bytes] of outputs.slice(0, SHOWN_MAX)) details.append(element('h2', printable(name)), ...shown(bytes, name));
+  if (outputs.length > SHOWN_MAX) details.append(element('p', `${outputs.length - SHOWN_MAX} more outputs are not shown.`));
   if (!outputs.length && result.output?.length) details.append(element('h2', 'Output of this run'), ...shown(result.output, 'output'));
   if (result.log) details.append(element('h2', 'Log of this run'), element('pre', result.log));
+  if (result.parts?.length) details.append(element('h2', 'Files in the pack'), listOfParts(result.parts));
   details.append(element('h2', 'The proof'), rows);
+}
+
+/** Lists the files of a pack, the confirmed ones last. */
+function listOfParts(/** @type {NonNullable<Verdict['parts']>} */ parts) {
+  const classes = { refuted: 'bad', 'not checked': '', confirmed: 'good' };
+  const sorted = Object.keys(classes).flatMap((status) => parts.filter((part) => part.status === status));
+  const list = element('dl', '', { id: 'parts' });
+  for (const { part, status, detail } of sorted.slice(0, LISTED_MAX)) {
+    list.append(element('dt', status, { className: classes[status] }), element('dd', printable(`${part}: ${detail}`)));
+  }
+  if (parts.length > LISTED_MAX) list.append(element('dt', 'not listed'), element('dd', `${parts.length - LISTED_MAX} more files`));
+  return list;
 }
 
 /** Shows arguments that nobody has typed. */
@@ -315,7 +367,7 @@ function* shown(/** @type {Uint8Array} */ bytes, /** @type {string} */ name) {
     yield element('pre', text);
   }
   const link = element('p');
-  link.append(element('a', 'Save the output', { href: address, download: name }), ` (${bytes.length} bytes)`);
+  link.append(element('a', 'Save the output', { href: address, download: name.split('/').pop() }), ` (${bytes.length} bytes)`);
   yield link;
 }
 
@@ -335,34 +387,66 @@ async function repacked(/** @type {File} */ file) {
   return packed.files.length ? packed : undefined;
 }
 
-async function addPacked(/** @type {{ files: File[], args: string[], env: string }} */ { files, args, env }) {
-  await keep(files);
+async function addPacked(/** @type {{ files: File[], args: string[], env: string }} */ { files: embedded, args, env }) {
+  // Files of an earlier page must not stand in for those that this one lacks.
+  for (const name of files.keys()) {
+    if (name.includes('/')) files.delete(name);
+  }
+  await keep(embedded);
   know(args);
   find('env').value = env;
 }
 
 /** Adds files to those that are there. Another proof begins anew. */
 async function keep(/** @type {File[]} */ list) {
+  const arePacks = await Promise.all(list.map(isPack));
+  const large = list.find((file, index) => arePacks[index] && file.size > PACK_BYTES_MAX);
+  if (large) {
+    const sizes = `it has ${Math.ceil(large.size / 2 ** 20)} MiB, and this page takes ${PACK_BYTES_MAX >> 20} MiB`;
+    throw new Error(`The pack “${printable(large.name)}” is too large for a browser: ${sizes}.`);
+  }
   const read = await Promise.all(list.map(async (file) => new Uint8Array(await file.arrayBuffer())));
+  // Beside a proof, a pack is a file of that proof's job.
+  for (const bytes of read.some(isProof) ? [] : read.filter((_, index) => arePacks[index])) packs.add(bytes);
   const former = [...files.values()].find(isProof);
-  const isOther = (/** @type {Uint8Array} */ bytes) => isProof(bytes) && String(bytes) !== String(former);
-  if (former && read.some(isOther)) {
+  const isFormer = (/** @type {Uint8Array} */ bytes) => bytes.length === former?.length && bytes.every((byte, at) => byte === former[at]);
+  if (former && read.some((bytes) => isProof(bytes) && (packs.has(bytes) || !isFormer(bytes)))) {
     files.clear();
     modules.clear();
     if (find('args').value === known.text) know([]);
   }
-  for (const [index, bytes] of read.entries()) files.set(list[index].name, bytes);
+  if (read.some((bytes) => packs.has(bytes))) {
+    know([]);
+    find('env').value = '';
+  }
+  const names = new Set();
+  for (const [index, bytes] of read.entries()) {
+    // A file must not hide another one of its name that came with it.
+    let { name } = list[index];
+    while (names.has(name) && !isProof(bytes)) name += ` (${index + 1})`;
+    names.add(name);
+    files.set(name, bytes);
+  }
 }
 
 async function add(/** @type {Iterable<File>} */ list) {
+  // The former verdict is not about these files.
+  worker?.terminate();
+  find('running').hidden = true;
+  find('verdict').replaceChildren();
+  find('details').replaceChildren();
   const loose = [];
-  for (const file of list) {
-    // Another page says what its author wants; this one checks the files in it.
-    const packed = await repacked(file);
-    if (packed) await addPacked(packed);
-    else loose.push(file);
+  try {
+    for (const file of [...list]) {
+      // Another page says what its author wants; this one checks the files in it.
+      const packed = await repacked(file);
+      if (packed) await addPacked(packed);
+      else loose.push(file);
+    }
+    await keep(loose);
+  } catch (error) {
+    return say('', 'Cannot be decided here', `${/** @type {Error} */ (error).message} Use the command \`node verify\`.`);
   }
-  await keep(loose);
   if (files.size) await update();
 }
 

@@ -87,23 +87,45 @@ pub struct Packed<'a> {
 const TITLE: &str = "<title>Check a proof</title>";
 const FILES: &str = "<!-- files -->";
 
-/// The line of `check.js` whose place `video.js` takes.
-const IMPORT: &str = "import { checkVideo, isVideoProof } from './video.js';";
+/// The names and texts of the JavaScript package's files, without `verify.wasm`. The modules of
+/// the worker follow `worker.js`, each after those that it imports.
+pub const JAVASCRIPT_PACKAGE: [(&str, &str); 13] = [
+    ("package.json", include_str!("../../../javascript/package.json")),
+    ("cli.js", include_str!("../../../javascript/cli.js")),
+    ("index.js", include_str!("../../../javascript/index.js")),
+    ("worker.js", include_str!("../../../javascript/worker.js")),
+    ("bytes.js", include_str!("../../../javascript/bytes.js")),
+    ("jobs.js", include_str!("../../../javascript/jobs.js")),
+    ("zip.js", include_str!("../../../javascript/zip.js")),
+    ("records.js", include_str!("../../../javascript/records.js")),
+    ("split.js", include_str!("../../../javascript/split.js")),
+    ("video.js", include_str!("../../../javascript/video.js")),
+    ("outputs.js", include_str!("../../../javascript/outputs.js")),
+    ("pack.js", include_str!("../../../javascript/pack.js")),
+    ("check.js", include_str!("../../../javascript/check.js")),
+];
+
+/// Returns the modules of the worker as one plain script, which neither imports nor exports. A page
+/// on a disk can have no module as a worker.
+fn worker() -> String {
+    let modules = JAVASCRIPT_PACKAGE.iter().skip_while(|(name, _)| *name != "worker.js").skip(1);
+    let lines = modules.flat_map(|(_, text)| text.split_inclusive('\n'));
+    lines
+        .filter(|line| !line.starts_with("import "))
+        .map(|line| line.trim_start_matches("export "))
+        .chain(["serve(self);\n"])
+        .collect()
+}
 
 /// Returns the page as HTML, without any files.
 pub fn page() -> &'static str {
     static PAGE: LazyLock<String> = LazyLock::new(|| {
         let script = include_str!("../../../javascript/page/page.js");
-        // A page on a disk can have no module as a worker, and a plain script neither imports nor
-        // exports.
-        let video = include_str!("../../../javascript/video.js");
-        let check = include_str!("../../../javascript/check.js").replace(IMPORT, video);
-        let check = check.replace("\nexport ", "\n");
         // From the last placeholder to the first, so that inserted content is never searched.
         let parts = [
             ("{script}", script.to_owned()),
             ("{code}", BASE64.encode(CHECKER)),
-            ("{worker}", check + "\nserve(self);\n"),
+            ("{worker}", worker()),
             ("{notices}", html! { (include_str!("../../../NOTICES")) }.into_string()),
             ("{version}", env!("CARGO_PKG_VERSION").to_owned()),
             ("{style}", include_str!("../../../javascript/page/page.css").to_owned()),

@@ -1,0 +1,304 @@
+// @ts-check
+// Checks a pack (docs/design/packs.md). An entry gets a place when a proof covers it, and the verdict is `agree`
+// only if all jobs agree and all entries have a place.
+
+import { assemble, FormatError, startsWith } from './bytes.js';
+import { environmentOf, missing, runAll, signersOf } from './jobs.js';
+import { compareTree, convertedName, refute, SYSTEM_FILE, stemOf } from './outputs.js';
+import { isSplitProof, SplitProof } from './split.js';
+import { checkVideo, isVideoProof, parseVideo } from './video.js';
+import { listZip } from './zip.js';
+
+/** Most bytes of all entries. A check has up to four copies of them in memory. */
+const PACK_BYTES_MAX = 1 << 30;
+
+/** Most entries: a split job can have 200,000 input files. */
+const PACK_ENTRIES_MAX = 250_000;
+
+/** Longest manifest, with the names of so many files. */
+const MANIFEST_BYTES_MAX = 64 << 20;
+
+/**
+ * @typedef {import('./outputs.js').NamedFile} NamedFile
+ * @typedef {import('./jobs.js').JobChecker} JobChecker
+ * @typedef {import('./jobs.js').SignedJob} SignedJob
+ * @typedef {import('./zip.js').ZipEntry} ZipEntry
+ * @typedef {(share: number) => void} Progress
+ * @typedef {object} Manifest its names begin with `top`
+ * @property {string} top the directory that has all entries, or nothing
+ * @property {string} proof
+ * @property {string[]} inputs
+ * @property {import('./index.js').OmittedPart[]} omitted
+ */
+
+const unverifiable = (/** @type {string} */ why) => ({ verdict: 'unverifiable', why });
+
+/** @returns {Promise<Manifest>} */
+async function readManifest(/** @type {ZipEntry[]} */ entries) {
+  const entry = entries.find(({ name }) => name === 'pack.json') ?? entries.find(({ name }) => /^[^/]+\/pack\.json$/.test(name));
+  if (!entry) throw new FormatError('the ZIP file has no `pack.json`; `node proof pack` writes a pack');
+  if (entry.size > MANIFEST_BYTES_MAX) throw new FormatError(`\`pack.json\` has more than ${MANIFEST_BYTES_MAX} bytes`);
+  const json = await new Response(/** @type {any} */ (await entry.read())).json().catch(() => null);
+  const { version, proof, inputs, omitted, ...unknown } = json ?? {};
+  if (json && version !== 1) throw new FormatError('`pack.json` has an unknown version; use a newer verifier');
+  const areLists = Array.isArray(inputs) && Array.isArray(omitted);
+  const texts = areLists ? [proof, ...inputs, ...omitted.flatMap((part) => [part?.blake3, part?.kind, part?.source])] : [];
+  if (!areLists || texts.some((text) => typeof text !== 'string') || Object.keys(unknown).length) {
+    throw new FormatError('`pack.json` is damaged');
+  }
+  const stray = [proof].find((name) => !/^result(\/|$)/.test(name)) ?? inputs.find((name) => !/^input(\/|$)/.test(name));
+  if (stray !== undefined) throw new FormatError(`\`${stray}\` is misplaced: a proof is in \`result/\`, and an input in \`input/\``);
+  const top = entry.name.slice(0, -'pack.json'.length);
+  return { top, proof: top + proof, inputs: inputs.map((name) => top + name), omitted };
+}
+
+/** Refuses inputs and outputs with more than twice the bytes that the proofs name. */
+function checkSizes(/** @type {ZipEntry[]} */ entries, /** @type {Manifest} */ manifest, /** @type {SignedJob[]} */ jobs) {
+  const named = jobs.reduce((sum, { proof }) => sum + proof.job.input.bytes + proof.output.bytes, 0);
+  const inputs = new Set(manifest.inputs);
+  const isOutput = (/** @type {string} */ name) =>
+    name.startsWith(`${manifest.top}result/`) && name !== manifest.proof && !SYSTEM_FILE.test(name);
+  const bytes = sizeOf(entries.filter(({ name }) => inputs.has(name) || isOutput(name)));
+  if (bytes > 2 * named) throw new FormatError(`its inputs and outputs have ${bytes} bytes, and its proofs name ${named}`);
+}
+
+const sizeOf = (/** @type {ZipEntry[]} */ entries) => entries.reduce((sum, entry) => sum + entry.size, 0);
+
+/**
+ * @param {import('./index.js').Files} given the pack, and the parts that it omits
+ * @param {JobChecker} checker
+ * @param {Progress} onProgress
+ * @param {(read: any) => void} onRead
+ */
+export async function checkPack(given, checker, onProgress, onRead) {
+  const entries = listZip(given.proof, PACK_ENTRIES_MAX);
+  if (!entries || sizeOf(entries) > PACK_BYTES_MAX) {
+    const limits = `${PACK_BYTES_MAX >> 20} MiB in ${PACK_ENTRIES_MAX} entries`;
+    return unverifiable(`the pack is too large for a browser or Node.js, which take ${limits}; use \`node verify\``);
+  }
+  const manifest = await readManifest(entries);
+  const proof = await entries.find(({ name }) => name === manifest.proof)?.read();
+  const isDirectory = entries.some(({ name }) => name.startsWith(manifest.proof.replace(/\/?$/, '/')));
+  if (isDirectory) return unverifiable('the pack has a session or a directory of proofs, which only `node verify` checks');
+  if (!proof) throw new FormatError(`it lacks its proof \`${manifest.proof}\``);
+  if (startsWith(proof, 'HTTP/')) return unverifiable("the pack has a handler's response, which only `node verify` checks");
+
+  const split = isSplitProof(proof) ? await SplitProof.read(proof, checker) : undefined;
+  const video = isVideoProof(proof) ? await parseVideo(proof) : undefined;
+  const jobs = split?.jobs ?? (video?.steps ?? [{ proof }]).map((step) => checker.read(step.proof));
+  checkSizes(entries, manifest, jobs);
+  const files = [];
+  for (const { name, read } of entries) {
+    if (name === manifest.proof) files.push({ name, bytes: proof, place: 'proof' });
+    else if (name !== `${manifest.top}pack.json`) files.push({ name, bytes: await read() });
+  }
+  const pack = new PackCheck(manifest, files, jobs, checker);
+  const said = {
+    ...jobs.at(-1),
+    split: split && { parts: split.parts.length, is_reduced: Boolean(split.reduce), signers: signersOf(jobs) },
+    places: pack.findJobParts(given, split?.texts ?? []),
+  };
+  onRead({ ...said, parts: [] });
+  const checkKind = () => {
+    if (split) return pack.checkSplit(split, onProgress);
+    return video ? pack.checkVideo(proof, onProgress) : pack.checkJob(proof, onProgress);
+  };
+  const found = pack.otherJob(given, video?.to) ?? (await checkKind());
+  return { ...said, ...pack.conclude(found), places: said.places };
+}
+
+class PackCheck {
+  /**
+   * Modules, assets, arguments and environments by their digests.
+   * @type {Map<string, Uint8Array>}
+   */
+  jobParts = new Map();
+
+  /**
+   * @param {Manifest} manifest
+   * @param {NamedFile[]} files
+   * @param {SignedJob[]} jobs
+   * @param {JobChecker} checker
+   */
+  constructor(manifest, files, jobs, checker) {
+    this.manifest = manifest;
+    this.files = files;
+    this.jobs = jobs;
+    this.checker = checker;
+    this.stem = stemOf(manifest.proof);
+    this.named = new Map(files.map((file) => [file.name, file]));
+    this.inputs = manifest.inputs.map((name) => {
+      const file = this.named.get(name);
+      if (!file) throw new FormatError(`it lacks its input \`${name}\``);
+      return file;
+    });
+    /** The files in the places of an output that is one file. */
+    this.outputs = files.filter(({ name }) => name !== manifest.proof && [this.stem, `${this.stem}.output`].includes(name));
+  }
+
+  /** Collects the parts of the jobs. Returns the places of the files that came beside the pack. */
+  findJobParts(/** @type {import('./index.js').Files} */ given, /** @type {Uint8Array[]} */ texts) {
+    const { digest } = this.checker;
+    const { files = [], modules = [], assets = [], args = [] } = given;
+    const places = new Map();
+    for (const { job } of this.jobs.map(({ proof }) => proof)) {
+      places.set(job.module, 'module').set(job.args, 'arguments').set(job.world.environment, 'environment');
+      for (const [index, asset] of job.assets.entries()) places.set(asset, `asset \`${job.world.asset_names[index] ?? index}\``);
+    }
+    const packed = this.files.filter(({ name }) => name.startsWith(`${this.manifest.top}job/`));
+    for (const file of packed) file.place ??= places.get(digest(file.bytes));
+    const typed = ['', args.join('\0'), environmentOf(given.env)].map((text) => new TextEncoder().encode(text));
+    for (const bytes of [...packed.map((file) => file.bytes), ...texts, ...typed, ...files, ...modules, ...assets, given.module]) {
+      if (bytes) this.jobParts.set(digest(bytes), bytes);
+    }
+    return files.map((bytes) => places.get(digest(bytes)) ?? null);
+  }
+
+  /** Returns a verdict if the caller expects another job than the pack has. `to` is the conversion of a video. */
+  otherJob(/** @type {import('./index.js').Files} */ given, /** @type {string | undefined} */ to) {
+    const { digest } = this.checker;
+    const { job } = this.jobs[0].proof;
+    const isText = (/** @type {string} */ text, /** @type {string} */ named) =>
+      !text || digest(new TextEncoder().encode(text)) === named;
+    const args = given.args?.join('\0') ?? '';
+    const jobs = this.jobs.map(({ proof }) => proof.job);
+    const { slice, module, assets = [] } = given;
+    const matches = {
+      'other arguments': args === to || isText(args, job.args),
+      'another environment': isText(environmentOf(given.env), job.world.environment),
+      'another input': !slice || digest(slice) === digest(assemble(this.inputs.map((file) => file.bytes))),
+      'another module': !module || jobs.some((it) => it.module === digest(module)),
+      'other assets': assets.every((asset) => jobs.some((it) => it.assets.includes(digest(asset)))),
+    };
+    const [other] = Object.entries(matches).find(([, isSame]) => !isSame) ?? [];
+    return other === undefined ? undefined : { verdict: 'not comparable', why: `the pack has ${other} than given` };
+  }
+
+  /** Returns a verdict if a job cannot run for lack of a part. Usual arguments are found without a file. */
+  lackingParts() {
+    for (const signed of this.jobs) {
+      const { module, assets, world } = signed.proof.job;
+      const needed = assets.map((blake3) => ({ blake3, kind: 'asset', source: '' }));
+      if (!signed.module_is_included) needed.push({ blake3: module, kind: 'module', source: '' });
+      needed.push({ blake3: world.environment, kind: 'environment', source: '' });
+      const omitted = needed
+        .filter(({ blake3 }) => !this.jobParts.has(blake3))
+        .map((part) => this.manifest.omitted.find(({ blake3 }) => blake3 === part.blake3) ?? part);
+      const names = omitted.map(({ blake3, kind, source }) => `the ${kind} ${source && `\`${source}\` `}(${blake3})`);
+      if (omitted.length) return { ...signed, ...missing(`the pack omits ${names.join(', ')}`), omitted };
+    }
+    return undefined;
+  }
+
+  /** Returns a verdict unless the input is that of the first job. */
+  compareInput() {
+    const { input } = this.jobs[0].proof.job;
+    const [file] = this.inputs;
+    if (!file) return input.bytes ? unverifiable('the pack lacks its input; ask its sender for a complete one') : undefined;
+    if (this.checker.digest(file.bytes) !== input.blake3) {
+      return { verdict: 'not comparable', why: `\`${file.name}\` is not what the proof has read` };
+    }
+    file.place = 'input';
+    return undefined;
+  }
+
+  /** Returns a verdict if a file in the place of the output is another one. */
+  compareOutputs(/** @type {(bytes: Uint8Array, index: number) => unknown} */ isOutput) {
+    for (const [index, file] of this.outputs.entries()) {
+      if (!isOutput(file.bytes, index)) return refute(file);
+      file.place = 'output';
+    }
+    return undefined;
+  }
+
+  lackingOutput() {
+    return this.outputs.length ? undefined : unverifiable('the pack lacks its output; ask its sender for a complete one');
+  }
+
+  /**
+   * @param {number} index
+   * @param {Uint8Array} proof
+   * @param {Uint8Array | undefined} slice
+   * @param {Progress} onProgress
+   */
+  run(index, proof, slice, onProgress) {
+    const { job } = this.jobs[index].proof;
+    const [module, joinedArgs, environment] = [job.module, job.args, job.world.environment].map((it) => this.jobParts.get(it));
+    const assets = job.assets.flatMap((asset) => this.jobParts.get(asset) ?? []);
+    return this.checker.run({ proof, slice, module, joinedArgs, environment, assets }, onProgress);
+  }
+
+  async checkJob(/** @type {Uint8Array} */ proof, /** @type {Progress} */ onProgress) {
+    const { stem, checker } = this;
+    const { output, outcome } = this.jobs[0].proof;
+    const ran =
+      this.compareOutputs((bytes) => checker.digest(bytes) === output.blake3) ??
+      this.compareInput() ??
+      this.lackingParts() ??
+      (await this.run(0, proof, this.inputs[0]?.bytes, onProgress));
+    if (ran.verdict !== 'agree') return ran;
+
+    /** @type {import('./outputs.js').OutputTree} */
+    const tree = ran.tree ?? [];
+    const below = this.files.filter(({ name }) => name.startsWith(`${stem}.output/`));
+    if (below.length && (ran.tree || !output.bytes)) {
+      return { ...ran, ...compareTree(tree, (path) => `${stem}.output/${path}`, below, checker) };
+    }
+    const converted = tree.flatMap(({ path }) => this.named.get(convertedName(stem, path)) ?? []);
+    if (converted.length) return { ...ran, ...compareTree(tree, (path) => convertedName(stem, path), converted, checker) };
+    const hasOutput = outcome.code === 'done' && (ran.tree ? tree.length : output.bytes) > 0;
+    return hasOutput ? { ...ran, ...this.lackingOutput() } : ran;
+  }
+
+  async checkVideo(/** @type {Uint8Array} */ proof, /** @type {Progress} */ onProgress) {
+    const files = this.outputs.map((file) => file.bytes);
+    // Without the source, nothing runs.
+    const { places, video } = await checkVideo({ proof, files }, this.checker);
+    const modules = [...this.jobParts.values()];
+    const found =
+      this.compareOutputs((_, index) => places?.[index]?.startsWith('output')) ??
+      this.compareInput() ??
+      this.lackingOutput() ??
+      this.lackingParts() ??
+      (await checkVideo({ proof, slice: this.inputs[0]?.bytes, modules }, this.checker, onProgress));
+    return { ...found, video };
+  }
+
+  async checkSplit(/** @type {SplitProof} */ split, /** @type {Progress} */ onProgress) {
+    const contradiction = split.contradiction();
+    if (contradiction) return { verdict: 'disagree', why: `the proof contradicts itself: ${contradiction}` };
+    const slices = split.cut(this.inputs);
+    if (typeof slices === 'string') return { verdict: 'not comparable', why: slices };
+    for (const file of this.inputs) file.place = 'input';
+    if (split.reduce) {
+      const joined = this.named.get(`${this.stem}.parts`);
+      if (!joined) return unverifiable(`the pack lacks \`${this.stem}.parts\`, which has the outputs that were reduced`);
+      if (!split.isJoined(joined.bytes)) return refute(joined, 'is not what the parts have written and the reduce step has read');
+      joined.place = 'input of the reduce step';
+      slices.push([joined.bytes]);
+    }
+    return (
+      this.compareOutputs((bytes) => split.isResult(bytes)) ??
+      this.lackingOutput() ??
+      this.lackingParts() ??
+      runAll(this.jobs, onProgress, (index, onShare) => this.run(index, split.proofs[index], assemble(slices[index]), onShare))
+    );
+  }
+
+  /** Adds the status of each entry to the verdict on the jobs. */
+  conclude(/** @type {any} */ found) {
+    const agrees = found.verdict === 'agree';
+    const files = this.files.filter(({ name, fault }) => fault || !name.endsWith('/'));
+    const parts = files.map(({ name: part, place, fault }) => {
+      if (fault) return { part, status: 'refuted', detail: `it ${fault}` };
+      if (!agrees) return { part, status: 'not checked', detail: place ? `signed as the ${place}` : 'the check has ended early' };
+      return place ? { part, status: 'confirmed', detail: `the ${place}` } : { part, status: 'not checked', detail: 'no proof covers it' };
+    });
+    if (!agrees) return { ...found, parts };
+    const uncovered = files.find(({ name, place }) => !place && !SYSTEM_FILE.test(name));
+    if (uncovered) return { ...found, parts, verdict: 'not comparable', why: `no proof covers \`${uncovered.name}\` in the pack` };
+    // A view of a stored entry would take the whole pack to the caller's thread.
+    const outputs = files.filter(({ place }) => place?.startsWith('output')).map(({ name, bytes }) => ({ name, bytes: bytes.slice() }));
+    return { ...found, parts, outputs };
+  }
+}
