@@ -25,7 +25,7 @@ export function refute(/** @type {NamedFile} */ file, fault = 'is not the output
 
 /** Returns the name under which `node convert` saves one of several files. */
 export function convertedName(/** @type {string} */ stem, /** @type {string} */ path) {
-  const rest = path.replace(/\.(jpe?g|png|webp|avif)$/i.test(path) ? /^picture/ : /^sound/, '');
+  const rest = path.replace(/\.(wav|flac|opus|ogg|mp3)$/i.test(path) ? /^sound/ : /^picture/, '');
   return rest === path ? `${stem}-${path}` : stem + rest;
 }
 

@@ -4,6 +4,7 @@ use compute_proof::Claim;
 use compute_world::component::{COMPONENT_PREAMBLE, module_of};
 use compute_world::digest::Digest;
 use compute_world::world::{ArchiveContent, ArchiveError, read_archive};
+use serde_json::{Value, json};
 
 /// What a file is for. JavaScript has the same numbers, in `check.js`.
 #[derive(Clone, Copy)]
@@ -115,17 +116,22 @@ impl Files {
     }
 }
 
-/// Gives files without a role the one that they have in `archive`, the output of a run.
-pub fn place_in_tree(placed: &mut [Placed], archive: &[u8]) {
+/// Gives files without a role the one that they have in `archive`, the output of a run. Returns the
+/// path of each entry, with the digest of a file. The path of a directory ends with a slash.
+pub fn place_in_tree(placed: &mut [Placed], archive: &[u8]) -> Vec<Value> {
+    let mut entries = Vec::new();
     // The host has written the archive itself.
     let _ = read_archive::<ArchiveError>(archive, |entry| {
-        if let ArchiveContent::File(part) = entry.content {
-            let digest = Digest::of(&archive[part]);
-            let unmatched = placed.iter_mut().filter(|it| it.place.is_none());
-            for file in unmatched.filter(|it| it.digest == digest) {
-                file.place = Some(format!("output `{}`", String::from_utf8_lossy(&entry.path)));
-            }
+        let path = String::from_utf8_lossy(&entry.path);
+        let digest = match entry.content {
+            ArchiveContent::File(part) => Some(Digest::of(&archive[part])),
+            _ => None,
+        };
+        for file in placed.iter_mut().filter(|it| it.place.is_none() && Some(it.digest) == digest) {
+            file.place = Some(format!("output `{path}`"));
         }
+        entries.push(json!({ "path": path, "blake3": digest }));
         Ok(())
     });
+    entries
 }

@@ -56,6 +56,12 @@ extern "C" fn response_len() -> usize {
     RESPONSE.with_borrow(Vec::len)
 }
 
+/// Hashes the file that was sent as the slice. JavaScript has no BLAKE3.
+#[unsafe(no_mangle)]
+extern "C" fn digest() {
+    respond_with(Session::digest);
+}
+
 #[unsafe(no_mangle)]
 extern "C" fn read_proof() {
     respond_with(Session::read_proof);

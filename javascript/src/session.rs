@@ -59,6 +59,11 @@ impl Session {
         self.files.receive(kind, len)
     }
 
+    /// Responds with the digest of the slice, and frees it.
+    pub fn digest(&mut self) -> Value {
+        json!(Digest::of(&self.files.slice.take().unwrap_or_default()))
+    }
+
     /// Reads a proof or a certificate, and responds with what it says.
     pub fn read_proof(&mut self) -> Value {
         let bytes = &self.files.proof;
@@ -272,10 +277,10 @@ impl Session {
         };
         let difference = claim.difference(&result).map(|what| format!("this run has {what}"));
         let (code, failure) = execution.outcome.code();
-        if difference.is_none() && is_tree(claim) {
-            place_in_tree(&mut self.placed, &execution.output);
-        }
+        let tree = (difference.is_none() && is_tree(claim))
+            .then(|| place_in_tree(&mut self.placed, &execution.output));
         let response = json!({
+            "tree": tree,
             "places": self.places(),
             "verdict": if difference.is_some() { "disagree" } else { "agree" },
             "why": difference,
