@@ -12,13 +12,12 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, ensure};
 use tempfile::NamedTempFile;
 
-use crate::step::{FILES_BYTES_MAX, FileDigests, StepFile, StepHead};
+use crate::step::{FILES_BYTES_MAX, StepFile, StepHead};
 use compute_base::digest::Digest;
 use compute_base::private_file::{self, open_regular};
 use compute_base::storage::{digest_of, if_exists};
 use compute_proof::SliceProof;
 
-const DIRECTORY: &str = ".session";
 const FILES: &str = "files";
 const LAST: &str = "last";
 
@@ -30,25 +29,18 @@ pub struct Journal {
     directory: PathBuf,
 }
 
-/// A step, as the journal has it. Nothing of it is checked but the signature of its proof.
-pub struct RecordedStep {
-    pub proof: SliceProof,
-    pub previous: Option<Digest>,
-    pub files: FileDigests,
-    pub output: Vec<u8>,
-    pub slice: NamedTempFile,
-}
-
 impl Journal {
+    pub const DIRECTORY: &str = ".session";
+
     /// Returns the journal of a directory, if it has one.
     pub fn of(session: &Path) -> Option<Self> {
-        let directory = session.join(DIRECTORY);
+        let directory = session.join(Self::DIRECTORY);
         directory.is_dir().then_some(Self { directory })
     }
 
     pub(crate) fn create(session: &Path) -> anyhow::Result<Self> {
         fs::create_dir_all(session)?;
-        let journal = Self { directory: session.join(DIRECTORY) };
+        let journal = Self { directory: session.join(Self::DIRECTORY) };
         journal.make_directories().map(|()| journal)
     }
 
@@ -74,7 +66,7 @@ impl Journal {
 
     /// Returns the number of steps that the session has had.
     pub fn steps(&self) -> anyhow::Result<u64> {
-        let last = private_file::read_shared(&self.directory.join(LAST), FILE_BYTES_MAX);
+        let last = private_file::read_shared(&self.count_path(), FILE_BYTES_MAX);
         let last = if_exists(last)?.unwrap_or_else(|| b"0".to_vec());
         let last = String::from_utf8_lossy(&last).trim().parse::<u32>();
         let mut count = u64::from(last.context("`.session/last` is damaged; it must be a number")?);
@@ -93,13 +85,14 @@ impl Journal {
         Ok(SliceProof::read(&self.read_part(number, "proof")?)?)
     }
 
-    pub fn step(&self, number: u64) -> anyhow::Result<RecordedStep> {
-        let proof = self.proof(number)?;
-        let line = self.read_part(number, "json")?;
-        let head = StepHead::read(&line)?;
-        let slice = self.slice_of(&line, &head.files)?;
-        let output = self.read_part(number, "output")?;
-        Ok(RecordedStep { proof, previous: head.previous, files: head.digests(), output, slice })
+    /// Returns the file with the number of steps.
+    pub fn count_path(&self) -> PathBuf {
+        self.directory.join(LAST)
+    }
+
+    /// Returns the file with a kept content.
+    pub fn copy_path(&self, digest: &Digest) -> PathBuf {
+        self.directory.join(kept(digest))
     }
 
     /// Writes a slice: the line of its head, and the kept content of each file.
@@ -112,7 +105,7 @@ impl Journal {
         let slice = named.as_file_mut();
         slice.write_all(line)?;
         for StepFile { path, bytes, blake3 } in files {
-            let copied = match open_regular(&self.directory.join(kept(blake3))) {
+            let copied = match open_regular(&self.copy_path(blake3)) {
                 Ok(content) => append(content.take(bytes + 1), slice)?,
                 // An empty content is not kept.
                 Err(_) => (0, Digest::of(b"")),
@@ -139,7 +132,7 @@ impl Journal {
         private_file::sync_directory(&self.directory)?;
         write_file(&self.path(number, "proof"), &proof.to_bytes())?;
         private_file::sync_directory(&self.directory)?;
-        write_file(&self.directory.join(LAST), format!("{number}\n").as_bytes())
+        write_file(&self.count_path(), format!("{number}\n").as_bytes())
     }
 
     /// Keeps the content of a file durably, and returns its length and its digest.
@@ -151,7 +144,7 @@ impl Journal {
             return Ok((0, Digest::of(b"")));
         }
         let digest = digest_of(&mut file)?;
-        let path = self.directory.join(kept(&digest));
+        let path = self.copy_path(&digest);
         if path.symlink_metadata().is_ok_and(|it| it.len() == bytes) {
             return Ok((bytes, digest));
         }
@@ -160,17 +153,17 @@ impl Journal {
         file.rewind()?;
         let (bytes, digest) = append(file, copy.as_file_mut())?;
         copy.as_file().sync_all()?;
-        copy.persist(self.directory.join(kept(&digest)))?;
+        copy.persist(self.copy_path(&digest))?;
         private_file::sync_directory_of(&path)?;
         Ok((bytes, digest))
     }
 
     /// Returns the path of a kept content, from the session's directory.
     pub(crate) fn place_of(digest: &Digest) -> String {
-        format!("{DIRECTORY}/{}", kept(digest))
+        format!("{}/{}", Self::DIRECTORY, kept(digest))
     }
 
-    fn read_part(&self, number: u64, extension: &str) -> anyhow::Result<Vec<u8>> {
+    pub fn read_part(&self, number: u64, extension: &str) -> anyhow::Result<Vec<u8>> {
         let path = self.path(number, extension);
         let bytes = private_file::read_shared(&path, FILE_BYTES_MAX);
         bytes.with_context(|| format!("cannot read `{}`", path.display()))

@@ -7,6 +7,8 @@ mod runtimes;
 pub mod packages;
 /// The runtime with numpy, pandas and matplotlib.
 pub mod python_data;
+/// Interpreters that commands know by name.
+pub mod known;
 mod step;
 mod journal;
 mod workspace;
@@ -15,9 +17,9 @@ mod mcp;
 mod hosted;
 mod routes;
 
-pub use self::journal::{Journal, RecordedStep};
+pub use self::journal::Journal;
 pub use self::mcp::{ComponentTool, ToolServer};
 pub use self::routes::AgentService;
 pub use self::runtimes::{Runtimes, StoredRuntime};
 pub use self::session::PythonSession;
-pub use self::step::{FileDigests, StepOutput};
+pub use self::step::{FileDigests, StepHead, StepOutput};

@@ -83,15 +83,15 @@ pub fn build(wheel: &[u8]) -> anyhow::Result<BuiltRuntime> {
         Ok(())
     })?;
     let (module, tree) = module.zip(tree).context("the wheel lacks the interpreter")?;
-    let record = StoredRuntime {
-        module: Digest::of(&module),
-        root: Digest::of(&tree),
-        args: vec!["/runtime/main.py".to_owned()],
-        packages: PACKAGES.map(str::to_owned).into(),
-    };
-    let made = [record.module, record.root].map(|digest| digest.to_string());
-    ensure!(made == [MODULE_BLAKE3, ROOT_BLAKE3], "the runtime has unexpected digests: {made:?}");
+    let (record, made) = (record(), [Digest::of(&module), Digest::of(&tree)]);
+    ensure!(made == [record.module, record.root], "the runtime has unexpected digests: {made:?}");
     Ok(BuiltRuntime { record, module, tree })
+}
+
+pub fn record() -> StoredRuntime {
+    let [module, root] = [MODULE_BLAKE3, ROOT_BLAKE3].map(|it| it.parse().expect("it is a digest"));
+    let args = vec!["/runtime/main.py".to_owned()];
+    StoredRuntime { module, root, args, packages: PACKAGES.map(str::to_owned).into() }
 }
 
 fn root_tree(library: &[u8]) -> anyhow::Result<Vec<u8>> {

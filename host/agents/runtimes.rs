@@ -126,12 +126,6 @@ impl Runtimes {
         Ok(all)
     }
 
-    /// Returns the runtime on which a job has run, if it is stored.
-    pub fn of_job(&self, job: &Job) -> io::Result<Option<StoredRuntime>> {
-        let mut all = self.list()?.into_iter().map(|(_, runtime)| runtime);
-        Ok(all.find(|it| it.module == job.module && job.assets.contains(&it.root)))
-    }
-
     /// Returns the root tree as an asset of a batch.
     pub fn root_source(&self, runtime: &StoredRuntime) -> (String, AssetSource) {
         (ROOT_TREE.to_owned(), AssetSource::File(Binary::of_path(self.tree_path(&runtime.root))))

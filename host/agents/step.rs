@@ -1,6 +1,7 @@
 //! The slice and the output of a session's step. docs/design/sessions.md has both formats.
 
 use std::collections::BTreeMap;
+use std::io;
 
 use anyhow::{Context as _, bail, ensure};
 use serde::{Deserialize, Serialize};
@@ -47,7 +48,10 @@ impl StepHead {
         let text = line.strip_suffix(b"\n").filter(|text| !text.contains(&b'\n'));
         let text = text.context("its head is not one line")?;
         let head: Self = serde_json::from_slice(text).context("its head is damaged")?;
-        ensure!(head.version == STEP_VERSION, "it is of version {}; update the node", head.version);
+        if head.version != STEP_VERSION {
+            let why = format!("it is of version {}; update the node", head.version);
+            bail!(io::Error::new(io::ErrorKind::Unsupported, why));
+        }
         let bytes = head.files.iter().fold(0_u64, |sum, file| sum.saturating_add(file.bytes));
         ensure!(head.files.len() <= FILES_MAX && bytes <= FILES_BYTES_MAX, "it has too many files");
         ensure!(head.digests().len() == head.files.len(), "its head lists a path twice");

@@ -19,6 +19,8 @@ mod lists;
 mod spool;
 /// Directories as archives.
 pub mod tree;
+/// Options of a job.
+pub mod job_inputs;
 /// Files that a command creates.
 mod new_files;
 mod progress;

@@ -216,7 +216,7 @@ impl NewFiles {
         }
         ensure!(!self.uses(path), "this command reads or has written that very file; {remedy}");
         let found = if is_directory {
-            tree::digest_of_output(vec![(Vec::new(), path.to_owned())], self.time_s)
+            tree::digest_of_output(vec![(Vec::new(), path.to_owned())], self.time_s, |_| false)
         } else {
             File::open(path).and_then(|mut file| digest_of(&mut file))
         };

@@ -61,6 +61,13 @@ impl Spool {
         files.iter().map(file).collect()
     }
 
+    /// Returns the paths, with a copy in the place of each pipe.
+    pub fn files(&mut self, paths: &[PathBuf]) -> anyhow::Result<Vec<PathBuf>> {
+        let file =
+            |path: &PathBuf| Ok(self.copy_of(path, u64::MAX)?.unwrap_or_else(|| path.clone()));
+        paths.iter().map(file).collect()
+    }
+
     /// Copies standard input (`-`) or a shell's pipe, of at most `bytes_max` bytes. Returns `None`
     /// for any other file.
     pub fn copy_of(&mut self, file: &Path, bytes_max: u64) -> anyhow::Result<Option<PathBuf>> {

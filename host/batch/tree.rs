@@ -174,7 +174,11 @@ pub const UNSET_S: u64 = 946_684_800;
 
 /// Returns the digest of the output that has these files and directories: each with its path there,
 /// and the one here. The sandbox packs an output in the order of the names.
-pub fn digest_of_output(mut files: Vec<(Vec<u8>, PathBuf)>, time_s: u64) -> io::Result<Digest> {
+pub fn digest_of_output(
+    mut files: Vec<(Vec<u8>, PathBuf)>,
+    time_s: u64,
+    skips: fn(&OsStr) -> bool,
+) -> io::Result<Digest> {
     let mut archive = ArchiveWriter::new(HashWriter::default(), time_s);
     let mut left = Limits::MEMORY_BYTES_MAX;
     // The next one is the last.
@@ -187,7 +191,8 @@ pub fn digest_of_output(mut files: Vec<(Vec<u8>, PathBuf)>, time_s: u64) -> io::
                 archive.directory(&above)?;
                 above.push(b'/');
             }
-            let entries = fs::read_dir(&path)?.collect::<io::Result<Vec<_>>>()?;
+            let mut entries = fs::read_dir(&path)?.collect::<io::Result<Vec<_>>>()?;
+            entries.retain(|entry| !skips(&entry.file_name()));
             let named = |entry: &fs::DirEntry| {
                 ([above.as_slice(), entry.file_name().as_bytes()].concat(), entry.path())
             };
@@ -206,7 +211,7 @@ pub fn digest_of_output(mut files: Vec<(Vec<u8>, PathBuf)>, time_s: u64) -> io::
 }
 
 #[derive(Default)]
-struct HashWriter(Hasher);
+pub struct HashWriter(pub Hasher);
 
 impl io::Write for HashWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {

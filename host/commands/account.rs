@@ -6,21 +6,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use anyhow::{bail, ensure};
 use clap::{Args, Subcommand};
 
-use super::job_inputs::JobInputArgs;
-use super::verify::SplitCheck;
-use super::verify::{GivenModel, SampleArgs, inputs_of, read_proof};
+use super::proof_args::{JobArgs, ProofArgs};
+use super::verify::SampleArgs;
 use super::{ExitStatus, guest, print_error, print_one};
+use compute_batch::job_inputs::JobInputArgs;
 use compute_batch::{Session, Spool};
 use compute_interface::client::BlockingClient;
 use compute_interface::remote::{RemoteName, Remotes};
 use compute_market::command_line::{self as ledger, AccountCommand};
 use compute_market::{DisputeRuling, DisputeVerdict, Money, PurchaseLog, ShowAccount};
-use compute_media::{VideoChecker, VideoProof};
 use compute_proof::SliceProof;
-use compute_sandbox::EngineKind;
 use compute_slices::disputes::send_dispute;
 use compute_slices::verify::JobInputs;
-use compute_split::SplitProof;
+use compute_verifier::{CheckDepth, Evidence, EvidenceKind, Rerunner, Signers, check};
 
 pub use compute_market::command_line::{ACCOUNT_EXAMPLES, check_statements};
 
@@ -91,49 +89,31 @@ fn dispute(
             api.runtime.block_on(send_dispute(&api.client, proof, inputs, args.cost_max))?;
         print_ruling(&ruling, json)
     };
-    if VideoProof::is_at(&args.proof) || SplitProof::CONTAINER.is_at(&args.proof) {
-        return dispute_steps(args, session, &send);
-    }
-    let proof = read_proof(&args.proof, &args.file)?;
-    let model = args.model.as_deref().map(GivenModel::new);
+    let job = JobArgs { modules: Vec::new(), inputs: args.job.clone() };
+    let given = ProofArgs { job, model: args.model.clone(), ..ProofArgs::default() };
+    let (parts, verifier) = (&given.job_parts(session)?, &guest::verifier(session));
     let mut spool = Spool::default();
-    send(&proof, &inputs_of(&proof, &args.file, &args.job, model.as_ref(), session, &mut spool)?)
-}
+    let files = given.held_files(&[args.proof.clone(), args.file.clone()], session, &mut spool)?;
+    let evidence = Evidence::read(files, parts)?;
+    let rerunner = Rerunner { parts, verifier, engines: None, sample: None, on_refuted: None };
+    if let EvidenceKind::Job { .. } = evidence.kind {
+        return match rerunner.only_job(&evidence) {
+            Ok((proof, inputs)) => send(proof, &inputs),
+            Err(verdict) => bail!("{}", verdict.why().unwrap_or_default()),
+        };
+    }
 
-/// Verifies a video or a job of many parts, and disputes the jobs that it refutes.
-fn dispute_steps(
-    args: &DisputeArgs,
-    session: &Session,
-    send: &(impl Fn(&SliceProof, &JobInputs) -> anyhow::Result<ExitStatus> + Sync),
-) -> anyhow::Result<ExitStatus> {
+    // Of many jobs, those are disputed that a rerun refutes.
     let is_won = AtomicBool::new(false);
     let dispute = |proof: &SliceProof, inputs: &JobInputs| {
         is_won.fetch_or(send(proof, inputs)? == ExitStatus::Done, Ordering::Relaxed);
         Ok(())
     };
-    let (engines, on_refuted) = (&[EngineKind::Cranelift], Some(&dispute as _));
-    let (what, verdict) = if VideoProof::is_at(&args.proof) {
-        let checker = VideoChecker {
-            reader: &guest::reader(session)?,
-            verifier: &guest::verifier(session),
-            engines,
-            limits: session.node.config()?.limits,
-            segments: None,
-            ordered: None,
-            on_refuted,
-        };
-        ("video", checker.check(&args.proof, &args.file)?.verdict)
-    } else {
-        let (given, modules) = (&args.job, Vec::new());
-        let check = SplitCheck { session, given, modules, engines: None, v8: false, on_refuted };
-        let proof = SplitProof::read(&args.proof)?;
-        let (inputs, all) = ([args.file.clone()], (0..proof.parts.len()).collect());
-        ("proof", check.run(&proof, &args.proof, &inputs, &all)?)
-    };
-    match verdict.why() {
+    let depth = CheckDepth::Rerun(Rerunner { on_refuted: Some(&dispute), ..rerunner });
+    match check(&evidence, &Signers::new(session, None)?, depth).verdict().why() {
         _ if is_won.into_inner() => return Ok(ExitStatus::Done),
-        Some(why) => bail!("no job of the {what} can be disputed: {why}"),
-        None => print_error("note", &format_args!("no job of the {what} is refuted")),
+        Some(why) => bail!("no job of the proof can be disputed: {why}"),
+        None => print_error("note", &"no job of the proof is refuted"),
     }
     Ok(ExitStatus::No)
 }

@@ -1,26 +1,7 @@
-//! Engines that the command line names. One of them is V8, that of Node.js and Chromium. It checks
-//! proofs by the package in `javascript/`, which is a part of this program.
+//! Engines that the command line names.
 
-use std::ffi::{OsStr, OsString};
-use std::io::Write as _;
-use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
-use std::path::PathBuf;
-use std::process::Command;
-
-use anyhow::Context as _;
-use flate2::write::GzDecoder;
-
-use super::nodejs;
-use compute_proof::SliceProof;
-use compute_sandbox::mapped::read_whole;
-use compute_sandbox::{EngineKind, MeteredModule, deny_changes};
-use compute_slices::job::COPIED_BYTES_MAX;
-use compute_slices::verify::{CHECKER, JAVASCRIPT_PACKAGE, JobInputs, SliceSource, Verdict};
-
-pub const V8: &str = "v8";
-
-/// Bytes of a module from which its proofs are checked with baseline code.
-const BASELINE_BYTES_MIN: usize = 64 << 20;
+use compute_sandbox::EngineKind;
+use compute_verifier::{ProofEngines, V8};
 
 #[derive(Clone)]
 pub struct Engines(pub Vec<EngineKind>);
@@ -39,13 +20,6 @@ pub fn parse_engines(text: &str) -> Result<Engines, String> {
     Ok(Engines(engines))
 }
 
-/// Engines that check a proof.
-#[derive(Clone)]
-pub struct ProofEngines {
-    pub own: Vec<EngineKind>,
-    pub v8: bool,
-}
-
 /// Parses names of engines. `all` leaves V8 out: it would mean other engines on other machines.
 pub fn parse_proof_engines(text: &str) -> Result<ProofEngines, String> {
     let (v8, own): (Vec<&str>, Vec<&str>) = text.split(',').partition(|name| *name == V8);
@@ -57,84 +31,4 @@ pub fn parse_proof_engines(text: &str) -> Result<ProofEngines, String> {
         }
     };
     Ok(ProofEngines { own, v8: !v8.is_empty() })
-}
-
-/// Returns the engines for a proof, unless others are given. A check costs about as much as the
-/// run. Interpreters would take many times as long, and so would optimising a very large module.
-pub fn for_proof<'a>(
-    given: Option<&'a [EngineKind]>,
-    module: Option<&MeteredModule>,
-) -> &'a [EngineKind] {
-    let is_large = module.is_some_and(|it| it.admitted.wasm().len() >= BASELINE_BYTES_MIN);
-    given.unwrap_or(if is_large { &[EngineKind::Winch] } else { &[EngineKind::Cranelift] })
-}
-
-/// Runs the job of `proof` in Node.js. `wasm` is its module in the binary format.
-///
-/// # Errors
-///
-/// Node.js is missing, or the files for it cannot be written.
-pub fn recheck_in_v8(
-    proof: &SliceProof,
-    wasm: &[u8],
-    inputs: &JobInputs,
-) -> anyhow::Result<Verdict> {
-    let bytes = inputs.settings.assets_bytes();
-    if bytes > COPIED_BYTES_MAX {
-        return Ok(Verdict::Unverifiable(format!(
-            "{V8}: the assets have {bytes} bytes, and this engine takes {COPIED_BYTES_MAX}; use \
-            another engine"
-        )));
-    }
-    let nodejs = nodejs::first_on_path().context(
-        "the engine `v8` needs Node.js, which is not on the PATH; install it, or leave `v8` out",
-    )?;
-    let folder = tempfile::tempdir().context("cannot create a folder for Node.js")?;
-    let write = |name: &str, bytes: &[u8]| -> anyhow::Result<PathBuf> {
-        let file = folder.path().join(name);
-        std::fs::write(&file, bytes)
-            .with_context(|| format!("cannot write `{}`", file.display()))?;
-        Ok(file)
-    };
-    for (name, text) in JAVASCRIPT_PACKAGE {
-        write(name, text.as_bytes())?;
-    }
-    let mut code = GzDecoder::new(Vec::new());
-    code.write_all(CHECKER)?;
-    write("verify.wasm", &code.finish()?)?;
-
-    let mut files = vec![write("job.proof", &proof.to_bytes())?, write("job.wasm", wasm)?];
-    files.push(match &inputs.slice {
-        SliceSource::File(path) => path.clone(),
-        SliceSource::Bytes(bytes) => write("job.slice", bytes)?,
-    });
-    for (index, asset) in inputs.settings.assets.iter().enumerate() {
-        files.push(write(&format!("{index}.asset"), &read_whole(asset)?)?);
-    }
-    let options =
-        [("--arg=", &*inputs.settings.args), ("--env=", &*inputs.settings.world.environment)];
-    let options = options.into_iter().flat_map(|(option, values)| {
-        let values = values.split(|byte| *byte == 0).filter(|_| !values.is_empty());
-        values.map(|value| OsString::from_vec([option.as_bytes(), value].concat()))
-    });
-    let timeout = inputs.timeout_ms.map(|timeout| format!("--timeout={timeout}"));
-    let mut command = Command::new(&nodejs);
-    command.arg(folder.path().join("cli.js")).args(files).args(options).args(timeout);
-    // A separate thread drops its privileges, and Node.js inherits the restrictions.
-    let run = || deny_changes().and_then(|()| command.output());
-    let ran = std::thread::scope(|scope| scope.spawn(run).join());
-    let ran = ran.map_err(|_| anyhow::anyhow!("the thread of Node.js panicked"))?;
-    let ran = ran.with_context(|| format!("cannot start `{}`", nodejs.display()))?;
-    Ok(verdict(&String::from_utf8_lossy(&ran.stdout), OsStr::from_bytes(&ran.stderr)))
-}
-
-/// Returns the verdict that `cli.js` printed.
-fn verdict(said: &str, errors: &OsStr) -> Verdict {
-    match said.lines().next().unwrap_or_default().split_once(": ") {
-        Some(("agree", _)) => Verdict::Agree,
-        Some(("disagree", why)) => Verdict::Disagree(format!("{V8}: {why}")),
-        Some(("not comparable", why)) => Verdict::NotComparable(why.to_owned()),
-        Some((_, why)) => Verdict::Unverifiable(format!("{V8}: {why}")),
-        None => Verdict::Unverifiable(format!("{V8}: {}", errors.to_string_lossy().trim_end())),
-    }
 }

@@ -5,11 +5,11 @@ use std::path::Path;
 
 use anyhow::{Context as _, bail, ensure};
 
-use super::job_inputs::PROGRAM;
-use super::known::KnownProgram;
 use super::print_error;
+use compute_agents::known::KnownProgram;
 use compute_base::binary::Binary;
 use compute_base::digest::Digest;
+use compute_batch::job_inputs::PROGRAM;
 use compute_batch::{Session, files};
 use compute_remote::modules::ShowModule;
 use compute_sandbox::{
@@ -19,7 +19,7 @@ use compute_sandbox::{
 use compute_slices::batch::{BatchRequest, GuestSource};
 use compute_slices::job::{BuiltInModule, built_in_named};
 use compute_slices::modules::{ModuleKey, StoredError, StoredModules};
-use compute_slices::verify::{GuestError, GuestReader, Verifier};
+use compute_slices::verify::{GuestError, GuestReader, NamedGuest, Verifier};
 
 /// Bytes that are read of a file: more than any limit admits, so that the report names the other
 /// broken rules too.
@@ -162,6 +162,15 @@ pub fn meter(
         NamedModule::File(bytes) => reader.meter(purpose, bytes).map_err(GuestError::from),
     };
     metered.map_err(|error| unusable(module, error))
+}
+
+/// Admits the guest that `--module` names, for the reruns of proofs.
+pub fn admit(reader: &GuestReader, module: &OsStr) -> anyhow::Result<NamedGuest> {
+    let wasm = match find(module, reader.stored())? {
+        NamedModule::Stored(digest) => reader.stored().read(&digest)?,
+        NamedModule::File(bytes) => bytes,
+    };
+    reader.guest("module", wasm).map_err(|error| unusable(module, error))
 }
 
 fn unusable(module: &OsStr, error: GuestError) -> anyhow::Error {

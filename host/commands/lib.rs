@@ -2,13 +2,9 @@
 //! and the others. `infer` and `model` come from `compute_models`, and `convert` from
 //! `compute_media`. The modules are in reading order, and each uses only those above it.
 
-/// Node.js on the PATH.
-pub mod nodejs;
 mod engines;
 mod waiting;
 mod report;
-mod job_inputs;
-mod known;
 /// Guests of the command line, and what reads and verifies them.
 pub mod guest;
 mod place;
@@ -16,6 +12,7 @@ mod handler;
 mod module;
 mod runtime;
 mod mcp;
+mod proof_args;
 mod proof;
 mod runs;
 mod run;
@@ -33,6 +30,7 @@ use compute_media::{CONVERT_EXAMPLES, ConvertArgs};
 use compute_models::{INFER_EXAMPLES, InferArgs, MODEL_EXAMPLES, ModelCommand};
 use compute_remote::OnRemote;
 use compute_slices::runs::RetryRun;
+pub use compute_verifier::nodejs;
 
 use self::mcp::{MCP_EXAMPLES, McpArgs};
 use self::module::{MODULE_EXAMPLES, ModuleCommand};
@@ -87,7 +85,7 @@ pub enum SliceCommand {
     /// Offer Python and components as tools to an agent, over standard input and output
     #[command(after_help = MCP_EXAMPLES)]
     Mcp(Deferred<Placed<McpArgs>>),
-    /// Read and validate written proofs
+    /// Read, validate and pack written proofs
     #[command(subcommand, after_help = PROOF_EXAMPLES)]
     Proof(Deferred<ProofCommand>),
 }

@@ -8,9 +8,9 @@ use anyhow::{Context as _, bail};
 use clap::Args;
 use parking_lot::Mutex;
 
-use super::job_inputs::PROGRAM;
 use super::{ExitStatus, guest, runtime};
 use compute_agents::{ComponentTool, PythonSession, Runtimes, ToolServer, python_data};
+use compute_batch::job_inputs::PROGRAM;
 use compute_batch::{BatchClient, Session, with_step_client};
 use compute_interface::client::{BlockingClient, NodeClient};
 use compute_slices::job::LimitsChoice;

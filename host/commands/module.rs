@@ -9,15 +9,15 @@ use clap::builder::PossibleValuesParser;
 use serde_json::{Value, json};
 
 use super::handler::{self, HandlerArgs};
-use super::job_inputs::{JobDefaults, JobInputArgs};
-use super::known::{FetchedProgram, KnownProgram, PROGRAMS};
 use super::waiting::{while_compiling, while_showing};
 use super::{ExitStatus, guest, print, print_error, print_one, report};
 use compute_agents::Runtimes;
+use compute_agents::known::{FetchedProgram, KnownProgram, PROGRAMS};
 use compute_base::binary::Binary;
 use compute_base::digest::Digest;
 use compute_base::quantity::counts;
 use compute_base::time::timestamp;
+use compute_batch::job_inputs::JobInputArgs;
 use compute_batch::{ApiPart, NewFiles, Session, Spool, warn_of_weak_confinement};
 use compute_interface::client::{ApiError, BlockingClient, NodeClient, ReceivedProblem};
 use compute_remote::modules as remote;
@@ -255,7 +255,7 @@ fn profile(
     let config = session.node.config()?;
     let guest = guest::meter(&guest::reader(session)?, MeterFor::Profiles, module)?;
     let mut spool = Spool::default();
-    let inputs = inputs.resolve(file, &config, JobDefaults::of(&config), &mut spool)?;
+    let inputs = inputs.resolve(file, &config, &mut spool)?;
     let profiled =
         while_showing("running", || verify::profile(&guest::verifier(session), &guest, &inputs));
     let profile = profiled.map_err(|why| anyhow::anyhow!("`{}`: {why}", file.display()))?;

@@ -1,27 +1,24 @@
 //! `node proof`.
 
-mod any;
-mod outputs;
 mod check;
+mod pack;
 mod page;
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, anyhow, bail};
+use anyhow::{Context as _, anyhow};
 use clap::Subcommand;
 use serde_json::{Value, json};
 
-use self::any::{AnyProof, NotValid, ProofFile};
 use self::check::{CHECK_EXAMPLES, CheckArgs};
-pub use self::outputs::{digest_at, false_output_beside};
+use self::pack::{PACK_EXAMPLES, PackArgs};
 use self::page::{PAGE_EXAMPLES, PageArgs};
-use super::{ExitStatus, print, print_error, printable};
-use compute_base::digest::Digest;
-use compute_base::key::{KeyName, KeyOwner, KnownKeys, PublicKey};
+use super::{ExitStatus, print, print_error, print_one, printable};
+use compute_base::key::KeyOwner;
 use compute_base::time::timestamp;
 use compute_batch::Session;
-use compute_proof::{Claim, DecodeError, SliceProof, likely_args};
-use compute_slices::job::OwnerName;
+use compute_proof::{Claim, SliceProof};
+use compute_verifier::{AnyProof, NotValid, PartStatus, ProofFile, Signers};
 
 #[derive(Subcommand)]
 pub enum ProofCommand {
@@ -39,6 +36,9 @@ pub enum ProofCommand {
         #[arg(long)]
         json: bool,
     },
+    /// Write one ZIP file with a proof and all that `node verify` needs for it
+    #[command(after_help = PACK_EXAMPLES)]
+    Pack(Box<PackArgs>),
     /// Write a page that checks a proof in a browser, for a buyer without a node
     #[command(after_help = PAGE_EXAMPLES)]
     Page(PageArgs),
@@ -61,6 +61,7 @@ pub enum ProofCommand {
 pub const PROOF_EXAMPLES: &str = "\
 Examples:
   node proof check lake.webp.proof --input lake.jpg --output lake.webp
+  node proof pack lake.webp.proof lake.jpg
   node proof page lake.webp.proof --input lake.jpg
   node proof show lake.webp.proof
   node proof validate proofs/*.proof";
@@ -80,6 +81,7 @@ pub fn main(command: ProofCommand, session: &Session) -> anyhow::Result<ExitStat
     match command {
         ProofCommand::Check(args) => check::check(&args, session),
         ProofCommand::Show { file, json } => show(&file, json),
+        ProofCommand::Pack(args) => pack::write(&args, session),
         ProofCommand::Page(args) => page::write(&args, session),
         ProofCommand::Validate { files, signer, json } => {
             validate(&files, signer.as_deref(), json, session)
@@ -138,29 +140,10 @@ fn show(file: &Path, json: bool) -> anyhow::Result<ExitStatus> {
     Ok(ExitStatus::Done)
 }
 
-/// Reads a proof, or the first one of a certificate.
-pub fn read(file: &Path) -> std::io::Result<Result<SliceProof, DecodeError>> {
-    Ok(ProofFile::read(file)?.map(|content| content.proof().clone()))
-}
-
 /// Returns the claims of all jobs in a proof file.
 pub fn claims_in(file: &Path) -> anyhow::Result<Vec<Claim>> {
     let content = AnyProof::read(file)?.map_err(|error| anyhow!(error.why))?;
     Ok(content.proofs().into_iter().map(|proof| proof.claim().clone()).collect())
-}
-
-/// Returns the file in the directory of a proof that its program has read. Returns `None` if `file`
-/// is no proof.
-pub fn input_beside(file: &Path) -> Option<PathBuf> {
-    let proof = read(file).ok()?.ok()?;
-    page::beside(file, proof.job().input)
-}
-
-/// Returns the arguments of the run that a proof is about, if this node has made it, or if they are
-/// usual ones.
-pub fn known_args(proof: &SliceProof, session: &Session) -> Option<Vec<u8>> {
-    let kept = session.proof_parts().text_of_anyone(&proof.job().args);
-    kept.or_else(|| likely_args(proof.job()))
 }
 
 fn validate(
@@ -169,174 +152,62 @@ fn validate(
     json: bool,
     session: &Session,
 ) -> anyhow::Result<ExitStatus> {
-    let owners = session.keyring().owners()?;
-    let wanted = signer.map(|signer| RequiredSigner::find(signer, &owners)).transpose()?;
+    let signers = Signers::new(session, signer)?;
     let mut end = ExitStatus::Done;
-    for file in files {
-        let checked = match AnyProof::read(file) {
-            Err(error) => {
-                print_error(
-                    "error",
-                    &format_args!("cannot read proof `{}`: {error}", file.display()),
-                );
-                FileVerdict::Unreadable(error.to_string())
+    for path in files {
+        let file = path.to_string_lossy();
+        let checked = AnyProof::read(path).map(|proof| valid(&file, &proof?, &signers));
+        let (object, line) = match checked {
+            Ok(Ok(valid)) => valid,
+            Ok(Err(NotValid { code, why })) => {
+                end = end.max(ExitStatus::No);
+                let object = json!({ "file": file, "valid": false, "code": code, "message": why });
+                (object, format!("not valid: {why}"))
             }
-            Ok(Err(NotValid { code, why })) => FileVerdict::NotValid { code, why },
-            Ok(Ok(content)) => FileVerdict::of(&content, &owners, wanted.as_ref()),
+            Err(error) => {
+                end = ExitStatus::Error;
+                print_error("error", &format_args!("cannot read proof `{file}`: {error}"));
+                let error = json!({ "code": "proof_unreadable", "message": error.to_string() });
+                (json!({ "file": file, "error": error }), String::new())
+            }
         };
-        let line = if json { checked.json(file).to_string() } else { checked.text(file) };
-        if !line.is_empty() {
-            print(format!("{line}\n").as_bytes())?;
+        if json || !line.is_empty() {
+            print_one(json, &object, &format!("{file}: {line}"))?;
         }
-        end = end.max(checked.end());
     }
     Ok(end)
 }
 
-struct RequiredSigner<'a> {
-    said: &'a str,
-    keys: Vec<PublicKey>,
-}
-
-impl<'a> RequiredSigner<'a> {
-    fn find(said: &'a str, owners: &KnownKeys) -> anyhow::Result<Self> {
-        let keys = if said == "self" {
-            owners.own.iter().chain(&owners.former).copied().collect()
-        } else if let Ok(key) = said.parse::<PublicKey>() {
-            vec![key]
-        } else if let Some(trusted) =
-            said.parse::<KeyName>().ok().and_then(|name| owners.trusted.named(&name))
-        {
-            trusted.keys().copied().collect()
-        } else {
-            bail!(
-                "`{said}` is neither a public key (64 lowercase hexadecimal digits) nor the name \
-                of a trusted one; `node key trust list` shows those that are"
-            )
-        };
-        Ok(Self { said, keys })
+/// Describes a valid proof for programs and for people, if it has the required signer.
+fn valid(file: &str, proof: &AnyProof, signers: &Signers) -> Result<(Value, String), NotValid> {
+    let keys = proof.signers();
+    let signature = signers.check(&keys);
+    if signature.status != PartStatus::Confirmed {
+        return Err(NotValid { code: "other_signer", why: signature.detail });
     }
-}
-
-/// Result of checking one file.
-enum FileVerdict {
-    Valid {
-        signer: PublicKey,
-        owner: KeyOwner,
-        claim: Digest,
-        /// The owners in a certificate, and the keys of their machines.
-        machines: Vec<(OwnerName, PublicKey)>,
-        /// Further signers of the jobs of a video.
-        others: Vec<(PublicKey, KeyOwner)>,
-    },
-    NotValid {
-        code: &'static str,
-        why: String,
-    },
-    Unreadable(String),
-}
-
-impl FileVerdict {
-    fn of(content: &AnyProof, owners: &KnownKeys, wanted: Option<&RequiredSigner<'_>>) -> Self {
-        let (signer, machines) = match content {
-            AnyProof::Job(ProofFile::Certificate(certificate)) => {
-                let proofs = certificate.proofs().iter();
-                let machines = proofs.map(|it| (it.owner.clone(), it.proof.signer()));
-                (certificate.signer(), machines.collect())
-            }
-            _ => (content.proof().signer(), Vec::new()),
-        };
-        let others = content.other_signers();
-        if let Some(wanted) = wanted
-            && let Some(key) =
-                [&signer].into_iter().chain(&others).find(|key| !wanted.keys.contains(key))
-        {
-            let what = if *key == signer { "it" } else { "one of its jobs" };
-            let owner = describe_owner(&owners.of(key));
-            let why = format!("{what} is signed by {key} ({owner}), not by `{}`", wanted.said);
-            return Self::NotValid { code: "other_signer", why };
-        }
-        let (owner, claim) = (owners.of(&signer), content.proof().claim_digest());
-        let others = others.into_iter().map(|key| (key, owners.of(&key))).collect();
-        Self::Valid { signer, owner, claim, machines, others }
+    let (owner, name) = match signers.owners.of(&keys[0]) {
+        KeyOwner::ThisNode => ("this_node", None),
+        KeyOwner::ThisNodeFormerly => ("this_node_formerly", None),
+        KeyOwner::Trusted(name) => ("trusted", Some(name)),
+        KeyOwner::TrustedFormerly(name) => ("trusted_formerly", Some(name)),
+        KeyOwner::Unknown => ("unknown", None),
+    };
+    let mut object = json!({
+        "file": file, "valid": true, "signer": keys[0], "owner": owner, "name": name,
+        "claim": proof.proof().claim_digest(),
+    });
+    let mut line = format!("valid, {}", signature.detail);
+    if let AnyProof::Job(ProofFile::Certificate(certificate)) = proof {
+        let machines = || certificate.proofs().iter().map(|it| (&it.owner, it.proof.signer()));
+        object["machines"] =
+            machines().map(|(owner, key)| json!({ "owner": owner, "signer": key })).collect();
+        let machines: Vec<_> = machines().map(|(owner, key)| format!("{owner} ({key})")).collect();
+        line += &format!("; it is the result of {}", machines.join(" and "));
     }
-
-    fn end(&self) -> ExitStatus {
-        match self {
-            Self::Valid { .. } => ExitStatus::Done,
-            Self::NotValid { .. } => ExitStatus::No,
-            Self::Unreadable(_) => ExitStatus::Error,
-        }
+    if keys.len() > 1 {
+        object["other_signers"] = json!(keys[1..]);
     }
-
-    /// Formats the result. An unreadable file has no result, so its text is empty.
-    fn text(&self, file: &Path) -> String {
-        let said = match self {
-            Self::Valid { signer, owner, machines, others, .. } => {
-                let machine = |(owner, key): &(OwnerName, PublicKey)| format!("{owner} ({key})");
-                let machines: Vec<String> = machines.iter().map(machine).collect();
-                let agreed = match machines.is_empty() {
-                    true => String::new(),
-                    false => format!("; it is the result of {}", machines.join(" and ")),
-                };
-                let other =
-                    |(key, owner): &(_, _)| format!(" and {key} ({})", describe_owner(owner));
-                let others: String = others.iter().map(other).collect();
-                format!("valid, signed by {signer} ({}){others}{agreed}", describe_owner(owner))
-            }
-            Self::NotValid { why, .. } => format!("not valid: {why}"),
-            Self::Unreadable(_) => return String::new(),
-        };
-        printable(&format!("{}: {said}", file.display()))
-    }
-
-    fn json(&self, file: &Path) -> Value {
-        let file = file.to_string_lossy();
-        match self {
-            Self::Valid { signer, owner, claim, machines, others } => {
-                let (owner, name) = match owner {
-                    KeyOwner::ThisNode => ("this_node", None),
-                    KeyOwner::ThisNodeFormerly => ("this_node_formerly", None),
-                    KeyOwner::Trusted(name) => ("trusted", Some(name)),
-                    KeyOwner::TrustedFormerly(name) => ("trusted_formerly", Some(name)),
-                    KeyOwner::Unknown => ("unknown", None),
-                };
-                let machine = |(owner, key): &(OwnerName, PublicKey)| json!({ "owner": owner, "signer": key });
-                let machines: Vec<Value> = machines.iter().map(machine).collect();
-                let mut verdict = json!({
-                    "file": file,
-                    "valid": true,
-                    "signer": signer,
-                    "owner": owner,
-                    "name": name,
-                    "claim": claim,
-                });
-                if !machines.is_empty() {
-                    verdict["machines"] = machines.into();
-                }
-                if !others.is_empty() {
-                    verdict["other_signers"] = others.iter().map(|(key, _)| json!(key)).collect();
-                }
-                verdict
-            }
-            Self::NotValid { code, why } => {
-                json!({ "file": file, "valid": false, "code": code, "message": why })
-            }
-            Self::Unreadable(why) => {
-                json!({ "file": file, "error": { "code": "proof_unreadable", "message": why } })
-            }
-        }
-    }
-}
-
-fn describe_owner(owner: &KeyOwner) -> String {
-    match owner {
-        KeyOwner::ThisNode => "this node".to_owned(),
-        KeyOwner::ThisNodeFormerly => "this node, with a former key".to_owned(),
-        KeyOwner::Trusted(name) => format!("trusted as {name}"),
-        KeyOwner::TrustedFormerly(name) => format!("trusted as {name}, with a former key"),
-        KeyOwner::Unknown => "an unknown key".to_owned(),
-    }
+    Ok((object, line))
 }
 
 fn describe(proof: &SliceProof) -> String {

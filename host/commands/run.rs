@@ -14,11 +14,11 @@ use self::lines::{json_line, text_line};
 use self::split::SplitArgs;
 use self::step::JobStep;
 use super::guest::{self, NamedModule};
-use super::job_inputs::JobInputArgs;
-use super::known::{PYTHON, QUICKJS};
 use super::{ExitStatus, print, print_error, runtime};
 use compute_agents::Runtimes;
+use compute_agents::known::{PYTHON, QUICKJS};
 use compute_base::binary::Binary;
+use compute_batch::job_inputs::JobInputArgs;
 use compute_batch::{
     self as batch, BatchArgs, BatchProgress, BatchReporter, FileLists, NewContent, NewFiles,
     Session, Spool, WorkBar, files,

@@ -7,7 +7,7 @@ use anyhow::{Context as _, ensure};
 use clap::Args;
 use indicatif::{HumanBytes, HumanDuration};
 
-use super::{ExitStatus, print, print_error, proof};
+use super::{ExitStatus, print, print_error};
 use compute_base::text::printable;
 use compute_base::time::system_clock;
 use compute_batch::{ApiPart, Session};
@@ -16,6 +16,7 @@ use compute_slices::job::built_in_named;
 use compute_slices::runs::{
     CancelRun, ListRuns, ListSlices, PAGE_RUNS_MAX, RetryRun, RunSummary, ShowRun, ShownRun,
 };
+use compute_verifier::ProofFile;
 
 /// Digits of a slice id and of a digest that identify them among others in a list.
 const SHORT: usize = 12;
@@ -101,10 +102,10 @@ pub fn logs(args: LogsArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let (run, path) = (&args.run, Path::new(&args.run));
     let id = match path.is_file() {
         true => {
-            let proof = proof::read(path);
+            let proof = ProofFile::read(path);
             let proof = proof.with_context(|| format!("cannot read the proof `{run}`"))?;
             let proof = proof.with_context(|| format!("`{run}` is no proof"))?;
-            proof.slice_id().as_str().to_owned()
+            proof.proof().slice_id().as_str().to_owned()
         }
         false => run.clone(),
     };

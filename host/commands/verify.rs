@@ -1,81 +1,60 @@
 //! `node verify`, `diff` and `doctor`.
 
-mod inputs;
-mod recheck;
-mod video;
-mod split;
-mod response;
-mod session;
-mod folder;
+mod show;
+mod proofs;
 mod sample;
 mod diff;
 
-use std::cell::Cell;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, ensure};
 use clap::Args;
 use compute_interface::terminal::progress_bar;
 use serde_json::{Value, json};
 
 pub use self::diff::diff;
-pub use self::inputs::{GivenModel, inputs_of};
-pub use self::recheck::read_proof;
 pub use self::sample::SampleArgs;
-pub use self::split::SplitCheck;
-use super::engines::{Engines, ProofEngines, parse_engines, parse_proof_engines};
-use super::job_inputs::{JobDefaults, JobInputArgs, PROGRAM};
-use super::{ExitStatus, guest, matrix, print, print_error, print_one, proof};
-use compute_agents::Journal;
+use super::engines::{Engines, parse_engines, parse_proof_engines};
+use super::proof_args::{JobArgs, ProofArgs};
+use super::{ExitStatus, guest, matrix, print, print_error};
 use compute_base::quantity::counts;
-use compute_batch::{Session, SliceConfig, Spool, files, warn_of_weak_confinement};
-use compute_media::VideoProof;
+use compute_batch::job_inputs::PROGRAM;
+use compute_batch::{Session, Spool, warn_of_weak_confinement};
 use compute_remote::SampleSize;
 use compute_sandbox::isolation::{Isolation, WorkerPool};
-use compute_sandbox::{
-    CodeTier, CompileEngine, Confinement, EngineKind, KernelFeature, MeterFor, MeteredModule,
-};
+use compute_sandbox::{CodeTier, CompileEngine, Confinement, EngineKind, KernelFeature, MeterFor};
 use compute_slices::job::Workload;
-use compute_slices::verify::{self, GuestReader, Matrix, NamedGuest, RunCount, Verdict, Verifier};
-use compute_split::SplitProof;
+use compute_slices::verify::{self, GuestReader, Matrix, NamedGuest, RunCount, Verifier};
+use compute_verifier::{HeldFiles, PathKind, ProofEngines};
 
 /// Template of the progress bar.
 const BAR: &str = "{bar:30} {pos}/{len} {elapsed}";
 
-#[derive(Args)]
+#[derive(Args, Default)]
 pub struct VerifyArgs {
-    /// A slice (`-` is standard input); or a proof, followed by its slice, unless that is beside
-    /// it; or the proof of a job of many parts, followed by its inputs; or a directory of proofs,
-    /// followed by that of their slices; or a handler's response, followed by the request's body;
-    /// or the directory of a session
+    /// A pack or a page; or a proof, followed by its inputs, unless they are beside it; or a
+    /// directory of proofs, followed by that of their inputs; or a handler's response, followed by
+    /// the request's body; or the directory of a session; or a slice (`-` is standard input), on
+    /// which the engines are compared
     #[arg(required = true, value_name = "[PROOF] FILE")]
     paths: Vec<PathBuf>,
     #[command(flatten)]
-    job: JobArgs,
-    /// The script that `node run --python` ran for the proof, unless this node has kept it
-    #[arg(long, value_name = "SCRIPT")]
-    python: Option<PathBuf>,
-    /// The model that `node infer` ran for the proof, instead of an --asset for each of its
-    /// files
-    #[arg(long, value_name = "MODEL")]
-    model: Option<PathBuf>,
+    proof: ProofArgs,
     /// The completion of a language model. It is verified in one forward pass over prompt and
     /// completion, which is faster than generating it again. For a directory of proofs, such as the
     /// turns of a conversation: the directory of their completions
     #[arg(long, value_name = "FILE", conflicts_with_all = ["engines", "python"])]
     answer: Option<PathBuf>,
     /// The engines: all, or some of cranelift, winch, pulley and wasmi, separated by commas; and
-    /// for a proof also v8, that of Node.js [default: all for a slice; for a proof
-    /// cranelift, or winch from 64 MiB of code on]
+    /// for a proof also v8, that of Node.js [default: all for a slice; for a proof the
+    /// compiler whose code this node has]
     #[arg(long, value_name = "ENGINES", value_parser = parse_proof_engines)]
     engines: Option<ProofEngines>,
-    /// For the proof of a video: the number of randomly sampled segments to transcode again
-    /// [default: all]
-    #[arg(long = "segments", alias = "parts", value_name = "N")]
-    #[arg(value_parser = counts::<u64>(1..=1_000_000))]
-    parts: Option<u64>,
-    /// For a directory of proofs, or the parts of a job: check a random sample, such as 5% or 10
+    /// The number of randomly sampled segments of each video that run again [default: all]
+    #[arg(long, alias = "parts", value_name = "N", value_parser = counts::<u64>(1..=1_000_000))]
+    segments: Option<u64>,
+    /// Run only a random sample of the proofs, parts, segments or steps again, such as 5% or 10
     /// [default: all]
     #[arg(long, value_name = "SHARE")]
     sample: Option<SampleSize>,
@@ -88,24 +67,6 @@ pub struct VerifyArgs {
     /// Print JSON instead
     #[arg(long)]
     json: bool,
-}
-
-impl VerifyArgs {
-    fn own_engines(&self) -> Option<&[EngineKind]> {
-        self.engines.as_ref().map(|given| given.own.as_slice())
-    }
-}
-
-/// The guest to run on a slice, and its arguments.
-#[derive(Args, Clone)]
-struct JobArgs {
-    /// A guest: the name or digest of a stored module, or a file (.wasm or .wat); several must all
-    /// be the same workload [default: the workload that the file's name begins with, or the guest
-    /// of the proof]
-    #[arg(long = "module", value_name = "NAME|DIGEST|FILE")]
-    modules: Vec<OsString>,
-    #[command(flatten)]
-    inputs: JobInputArgs,
 }
 
 #[derive(Args)]
@@ -142,12 +103,13 @@ pub struct DoctorArgs {
 
 pub const VERIFY_EXAMPLES: &str = "\
 Examples:
+  node verify sales.csv.proof.zip --key studio
   node verify lake.webp.proof lake.jpg
   node verify web/ photos/ --sample 5%
   node verify result/trips.csv.proof trips.csv --sample 5%
   node verify report/sales.csv.proof sales.csv --python report.py
   node verify response.txt --module handler.wasm
-  node verify clip.webm.proof clip.mp4 --segments 5
+  node verify clip.webm.proof clip.mp4 --sample 5
   node verify PROOF.json data --module word-count --engines all
   node verify data --module old.wasm --module new.wasm
   node verify out/prompt.txt.proof prompt.txt --answer out/prompt.txt \
@@ -155,7 +117,8 @@ Examples:
 
 With a proof, --gas, --memory and the options of WASI programs default to those of its job. The
 verdict is one of four: agree, disagree, not comparable (the proof is of another job than what is
-given here) or unverifiable (it could not be run).
+given here) or unverifiable (it could not be run). Standard error lists each part as confirmed,
+refuted or not checked.
 
 Exit codes: 0 all agree, 1 something disagrees, 2 not comparable, unverifiable, or an error.";
 
@@ -177,108 +140,37 @@ Two machines with the same fingerprint computed bit-identical results in all tes
 Exit codes: 0 all engines agree, 1 some do not.";
 
 pub fn verify(args: &VerifyArgs, session: &Session) -> anyhow::Result<ExitStatus> {
-    let checker = ProofChecker::open(args, session)?;
-    let found = match args.paths.as_slice() {
-        [proof, inputs @ ..] if SplitProof::CONTAINER.is_at(proof) => {
-            split::check(&checker, proof, inputs, args.sample)?
-        }
-        [_, _, _, ..] => bail!("only the proof of a job of many parts can have several inputs"),
-        [directory] if let Some(journal) = Journal::of(directory) => {
-            session::check(&checker, &journal, directory)?
-        }
-        [proofs, inputs @ ..] if proofs.is_dir() => {
-            let (files, _) = files::expand_with_others(std::slice::from_ref(proofs), &["proof"])?;
-            return folder::verify(&checker, &files, inputs.first().unwrap_or(proofs));
-        }
-        _ if args.sample.is_some() => {
-            bail!(
-                "--sample needs a directory of proofs, or a job of many parts; for a video, use \
-                --segments"
-            )
-        }
-        [file] if VideoProof::is_at(file) => {
-            bail!("`{}` is the proof of a video; name the source video after it", file.display())
-        }
-        [response, body @ ..] if let Some(saved) = response::read(response) => {
-            response::check(&checker, &saved, body.first())?
-        }
-        [proof, file] => checker.check(proof, file)?,
-        [file, ..] => match proof::input_beside(file) {
-            Some(slice) => checker.check(file, &slice)?,
-            None if matches!(proof::read(file), Ok(Ok(it)) if it.job().input.bytes == 0) => {
-                checker.check(file, &Spool::default().empty()?)?
-            }
-            None => return all_agree(&checker, file),
-        },
-        [] => bail!("a slice is expected"),
-    };
-    print_one(args.json, &found.object, &found.line)?;
-    Ok(found.status)
-}
-
-/// Runs the jobs of proofs of any kind again.
-struct ProofChecker<'a> {
-    args: &'a VerifyArgs,
-    session: &'a Session,
-    config: SliceConfig,
-    reader: GuestReader,
-    verifier: Verifier,
-    model: Option<GivenModel<'a>>,
-    /// The next proof often names the same guest.
-    last_guest: Cell<Option<MeteredModule>>,
-}
-
-impl<'a> ProofChecker<'a> {
-    fn open(args: &'a VerifyArgs, session: &'a Session) -> anyhow::Result<Self> {
-        Ok(Self {
-            args,
-            session,
-            config: session.node.config()?,
-            reader: guest::caching_reader(session)?,
-            verifier: guest::verifier(session).on_all_cores(),
-            model: args.model.as_deref().map(GivenModel::new),
-            last_guest: Cell::default(),
-        })
-    }
-
-    fn check(&self, proof: &Path, file: &Path) -> anyhow::Result<ShownVerdict> {
-        match VideoProof::is_at(proof) {
-            true => video::check(self, proof, file),
-            false => recheck::recheck(self, proof, file),
-        }
-    }
-}
-
-/// A verdict on a proof, for programs and for people.
-struct ShownVerdict {
-    status: ExitStatus,
-    object: Value,
-    line: String,
-}
-
-const fn status_of(verdict: &Verdict) -> ExitStatus {
-    match verdict {
-        Verdict::Agree => ExitStatus::Done,
-        Verdict::Disagree(_) => ExitStatus::No,
-        Verdict::NotComparable(_) | Verdict::Unverifiable(_) => ExitStatus::Error,
-    }
-}
-
-fn all_agree(checker: &ProofChecker, file: &Path) -> anyhow::Result<ExitStatus> {
-    let ProofChecker { args, config, reader, verifier, .. } = checker;
-    if args.model.is_some() || args.answer.is_some() {
-        bail!("--model and --answer need two files: name the proof, and then its slice");
-    }
-    if args.python.is_some() {
-        bail!("--python needs a proof; name it before the slice");
-    }
-    if args.engines.as_ref().is_some_and(|given| given.v8) {
-        bail!("the engine `v8` only checks proofs; name a proof before the slice");
-    }
-    let guests = guests(&args.job, file, reader)?;
     let mut spool = Spool::default();
-    let inputs = args.job.inputs.resolve(file, config, JobDefaults::of(config), &mut spool)?;
-    let engines = args.own_engines().unwrap_or(&EngineKind::ALL);
+    let files = args.proof.held_files(&args.paths, session, &mut spool)?;
+    match PathKind::of(&files.proof) {
+        PathKind::Other if files.inputs.is_empty() => compare_engines(args, &files, session),
+        _ => proofs::verify(args, files, None, session),
+    }
+}
+
+fn compare_engines(
+    args: &VerifyArgs,
+    HeldFiles { proof: slice, outputs, .. }: &HeldFiles,
+    session: &Session,
+) -> anyhow::Result<ExitStatus> {
+    let (name, ProofArgs { job, model, python, key, .. }) = (&args.paths[0], &args.proof);
+    for (option, is_given) in [
+        ("--model", model.is_some()),
+        ("--answer", args.answer.is_some()),
+        ("--python", python.is_some()),
+        ("--key", key.is_some()),
+        ("--output", !outputs.is_empty()),
+        ("--sample", args.sample.is_some()),
+        ("the engine `v8`", args.engines.as_ref().is_some_and(|given| given.v8)),
+    ] {
+        let name = name.display();
+        ensure!(!is_given, "{option} needs a proof, and `{name}` is none; name the proof first");
+    }
+    let guests = guests(job, name, &guest::caching_reader(session)?)?;
+    let verifier = &guest::verifier(session).on_all_cores();
+    let config = session.node.config()?;
+    let inputs = args.proof.job_inputs().resolve(slice, &config, &mut Spool::default())?;
+    let engines = args.engines.as_ref().map_or(&EngineKind::ALL[..], |given| &given.own);
     let jobs = args.jobs as usize;
     let waves = if jobs > 1 { 2 } else { 1 };
     let runs = guests.len() * engines.len() * waves;
@@ -298,6 +190,11 @@ fn all_agree(checker: &ProofChecker, file: &Path) -> anyhow::Result<ExitStatus> 
     } else {
         print(matrix::text(&found, engines).as_bytes())?;
         print_refusals(&found);
+        if found.agrees() {
+            let why =
+                format!("`{}` is no proof, so only the engines were compared", name.display());
+            print_error("not checked", &why);
+        }
         let engines = engines.iter().map(|engine| engine.name()).collect::<Vec<_>>().join(", ");
         let verdict = if found.agrees() { "agree" } else { "disagree" };
         print(
@@ -325,11 +222,7 @@ fn guests(job: &JobArgs, file: &Path, reader: &GuestReader) -> anyhow::Result<Ve
         return job.modules.iter().map(|module| given(module, reader)).collect();
     }
     let workload = Workload::of_file(file).with_context(|| {
-        let name = file.display();
-        match proof::read(file) {
-            Ok(Ok(_)) => format!("`{name}` is a proof; name its slice after it"),
-            _ => format!("cannot tell the workload of `{name}` from its name; give a --module"),
-        }
+        format!("cannot tell the workload of `{}` from its name; give a --module", file.display())
     })?;
     let module = reader.workload(MeterFor::Runs, &workload)?;
     Ok(vec![NamedGuest::new(workload.name(), module)])

@@ -19,5 +19,5 @@ pub use self::metrics::{TABLE as METRICS, read_metrics};
 pub use self::options::format_of;
 pub use self::queue::{Settings, VideoQueue, open_queue};
 pub use self::routes::{VideoService, no_such_video};
-pub use self::video::check::{RefutedJobHandler, VideoChecker, VideoVerdict};
+pub use self::video::plan::PlannedStep;
 pub use self::video::proof::VideoProof;

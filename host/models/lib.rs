@@ -22,6 +22,7 @@ mod command_line;
 mod infer;
 
 pub use self::command_line::{MODEL_EXAMPLES, ModelCommand, main as model};
+pub use self::hub::HubName;
 pub use self::infer::{INFER_EXAMPLES, InferArgs, infer};
 pub use self::model::Model;
 pub use self::openai::{OpenAiApi, accept_api_key, add_errors};

@@ -33,5 +33,5 @@ pub use self::page::{
 };
 pub use self::profile::{FunctionGas, Profile, ProfileEntry, profile};
 pub(crate) use self::recheck::other_job;
-pub use self::recheck::{Verdict, recheck};
+pub use self::recheck::{Verdict, recheck, rerun};
 pub use self::verifier::Verifier;

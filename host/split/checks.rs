@@ -1,41 +1,12 @@
 //! Checks that all proofs of many jobs need.
 
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
-use std::sync::atomic::{AtomicUsize, Ordering};
-
-use parking_lot::Mutex;
 
 use crate::recipe::{Piece, Recipe};
 use compute_base::digest::Digest;
-use compute_base::process::cores;
 use compute_proof::SliceProof;
 use compute_slices::verify::Verdict;
-
-/// Checks the parts below `count` on all cores. Returns the finding on the first one that does not
-/// agree, whichever thread ends first.
-pub fn check_each(
-    count: usize,
-    check: impl Fn(usize) -> anyhow::Result<Verdict> + Sync,
-) -> anyhow::Result<Verdict> {
-    let next = AtomicUsize::new(0);
-    let findings = Mutex::new(BTreeMap::new());
-    let work = || {
-        while findings.lock().is_empty() {
-            let index = next.fetch_add(1, Ordering::Relaxed);
-            if index >= count {
-                return;
-            }
-            match check(index) {
-                Ok(Verdict::Agree) => {}
-                other => drop(findings.lock().insert(index, other)),
-            }
-        }
-    };
-    std::thread::scope(|scope| (0..cores()).for_each(|_| drop(scope.spawn(work))));
-    findings.into_inner().into_values().next().unwrap_or(Ok(Verdict::Agree))
-}
 
 /// Compares a file with the outputs of `proofs`, one after another. `name` is its name in messages.
 pub fn check_outputs(proofs: &[SliceProof], joined: &File, name: &str) -> io::Result<Verdict> {

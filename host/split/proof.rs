@@ -1,18 +1,18 @@
 //! `SplitProof`: the proofs of all steps of a job, and what is needed to check that they fit
 //! together. Nothing else in it needs a signature, because the signed digests depend on it.
 
-use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 use serde::{Deserialize, Serialize};
 
-use crate::checks::{check_each, check_outputs, digest_of_file};
+use crate::checks::{check_outputs, digest_of_file};
 use crate::container::ProofContainer;
-use crate::cut::{CutInputs, PARTS_MAX, SplitInput};
+use crate::cut::PARTS_MAX;
 use crate::records::RecordRule;
 use compute_base::digest::Digest;
+use compute_base::private_file::open_regular;
 use compute_proof::{Job, SliceProof};
 use compute_slices::verify::Verdict;
 
@@ -81,12 +81,6 @@ impl SplitProof {
             .collect()
     }
 
-    /// Returns the arguments or the asset with this digest, if the proof has them.
-    pub fn text(&self, digest: &Digest) -> Option<Vec<u8>> {
-        let mut texts = self.texts.iter().cloned().chain([self.lengths()]);
-        texts.find(|text| Digest::of(text) == *digest)
-    }
-
     /// Checks that the steps belong together, as far as that needs no file.
     pub fn check_steps(&self) -> anyhow::Result<()> {
         ensure!(self.proofs().all(|it| it.outcome().is_done()), "one of its steps has failed");
@@ -102,40 +96,10 @@ impl SplitProof {
         Ok(())
     }
 
-    /// Cuts `files` as the proof says, and compares each part with the slice that its proof names.
-    pub fn check_inputs(&self, files: Vec<PathBuf>) -> anyhow::Result<Result<CutInputs, String>> {
-        if files.len() != self.rules.len() {
-            let (claimed, given) = (self.rules.len(), files.len());
-            return Ok(Err(format!(
-                "the number of input files is {given}, and {claimed} in the proof"
-            )));
-        }
-        let input = |(path, rule): (PathBuf, &Option<RecordRule>)| SplitInput {
-            name: path.display().to_string(),
-            path,
-            rule: *rule,
-        };
-        let inputs = files.into_iter().zip(&self.rules).map(input).collect();
-        let cut = CutInputs::of(inputs, self.part_bytes)?;
-        let (claimed, found) = (self.parts.len(), cut.parts.len());
-        if found != claimed {
-            return Ok(Err(format!("the number of parts is {found}, and {claimed} in the proof")));
-        }
-        let verdict = check_each(found, |index| {
-            Ok(match cut.write(index, &mut io::sink())? == self.parts[index].job().input.blake3 {
-                true => Verdict::Agree,
-                false => Verdict::NotComparable(cut.name_of(index)),
-            })
-        })?;
-        Ok(verdict
-            .why()
-            .map_or(Ok(cut), |name| Err(format!("`{name}` is not what the proof has read"))))
-    }
-
     /// Checks that a file has the outputs of the parts, and that the reduce step has read it.
     pub fn check_joined(&self, path: &Path) -> anyhow::Result<Verdict> {
         let name = format!("`{}`", path.display());
-        let file = File::open(path).with_context(|| format!("cannot read {name}"))?;
+        let file = open_regular(path).with_context(|| format!("cannot read {name}"))?;
         Ok(match (check_outputs(&self.parts, &file, &name)?, &self.reduce) {
             (Verdict::Agree, Some(reduce))
                 if digest_of_file(&file)? != reduce.job().input.blake3 =>
@@ -144,22 +108,6 @@ impl SplitProof {
             }
             (verdict, _) => verdict,
         })
-    }
-
-    /// Checks that a file is the result of the whole job.
-    pub fn check_result(&self, path: &Path) -> anyhow::Result<Verdict> {
-        let Some(reduce) = &self.reduce else { return self.check_joined(path) };
-        let name = path.display();
-        let found = File::open(path).and_then(|file| digest_of_file(&file));
-        Ok(
-            match found.with_context(|| format!("cannot read `{name}`"))? == reduce.output().blake3
-            {
-                true => Verdict::Agree,
-                false => {
-                    Verdict::Disagree(format!("`{name}` is not the output of the reduce step"))
-                }
-            },
-        )
     }
 
     /// Returns the file beside a proof that has the outputs of the parts.

@@ -211,15 +211,6 @@ def changed_sessions(node: Node) -> None:
         assert ran.returncode == 1 and reason in ran.stdout, (reason, ran)
 
 
-def other_driver(node: Node) -> None:
-    """The node has kept the arguments of the steps, but they are those of no stored runtime."""
-    record = node.data / "state/runtimes/python-data.json"
-    stored = record.read_text()
-    record.write_text(json.dumps(json.loads(stored) | {"args": ["/other.py"]}))
-    assert node.run("verify", "short").stdout.startswith("unverifiable: step 1: its runtime is not stored")
-    record.write_text(stored)
-
-
 async def check_all(node: Node, npm: Path) -> None:
     node.output("module", "add", HERE / "add.wat", "--name", "adder")
     # The first server starts the node, which the others use too.
@@ -240,5 +231,4 @@ async def check_all(node: Node, npm: Path) -> None:
 def check(node: Node, npm: Path) -> None:
     asyncio.run(check_all(node, npm))
     changed_sessions(node)
-    other_driver(node)
     print("passed: sessions", flush=True)

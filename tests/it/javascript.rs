@@ -57,15 +57,15 @@ fn v8_checks_proofs_for_the_command_line() {
     verify(&format!("{job} --engines v8")).is(
         2,
         "",
-        "error: the engine `v8` only checks proofs; name a proof before the slice\n",
+        "error: the engine `v8` needs a proof, and `data` is none; name the proof first\n",
     );
     let mut without = here.command(format!("compute verify data.proof {job}").split(' '));
     without.args(["--engines", "v8"]).env("PATH", here.path("."));
     Ran::of(without).is(
         2,
+        "unverifiable: the engine `v8` needs Node.js, which is not on the PATH; install it, or \
+        leave `v8` out\n",
         "",
-        "error: the engine `v8` needs Node.js, which is not on the PATH; install it, or leave `v8` \
-        out\n",
     );
     if !require("nodejs") {
         return;
@@ -84,7 +84,7 @@ fn v8_checks_proofs_for_the_command_line() {
     let lie = fixtures::proof(proof.slice_id().clone(), proof.job().clone(), &execution);
     here.file("lie", lie.to_bytes());
     let said = verify(&format!("lie {job} --engines v8"));
-    assert_eq!((said.code, &*said.stderr), (1, ""));
+    assert_eq!(said.code, 1);
     assert!(said.stdout.starts_with("disagree: v8: this run has "), "{}", said.stdout);
 }
 

@@ -88,7 +88,7 @@ fn a_node_that_signs_false_steps_is_caught() {
         std::fs::write(&path, proof.to_bytes().unwrap()).unwrap();
         ends(here.run(VERIFY), code, why);
     };
-    lie(&|proof| proof.parts.swap(1, 2), 2, "part 2` is not what the proof has read");
+    lie(&|proof| proof.parts.swap(1, 2), 1, "part 2` is not what the proof has read");
     lie(&|proof| drop(proof.parts.pop()), 1, "has not read the outputs of its parts");
     lie(&|proof| proof.parts[1] = proof.reduce.clone().unwrap(), 1, "not all of the same job");
 

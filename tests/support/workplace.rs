@@ -17,6 +17,9 @@ pub const BY_THE_NODE: &str = "note: the running node executes this command\n";
 /// Beginning of the note on the destination of a bundle.
 const BUNDLE_OF: &str = "note: the bundle of ";
 
+/// Beginnings of the lines in the report of `verify`.
+const REPORT: [&str; 4] = ["claim: ", "confirmed: ", "refuted: ", "not checked: "];
+
 /// An empty directory, which also holds the node's files, in `node-data`. A clone is the same
 /// directory.
 #[derive(Clone)]
@@ -145,11 +148,17 @@ impl Ran {
         command.output().expect("the program can be started").into()
     }
 
-    /// Asserts the exit status and both outputs.
+    /// Returns standard error without the report of `verify`.
+    fn messages(&self) -> String {
+        let is_message = |line: &&str| !REPORT.iter().any(|start| line.starts_with(start));
+        self.stderr.split_inclusive('\n').filter(is_message).collect()
+    }
+
+    /// Asserts the exit status, standard output and the messages.
     #[track_caller]
     pub fn is(self, code: i32, stdout: &str, stderr: &str) {
         let expected = Self { stdout: stdout.to_owned(), stderr: stderr.to_owned(), code };
-        assert_eq!(self, expected);
+        assert_eq!(Self { stderr: self.messages(), ..self }, expected);
     }
 
     /// Asserts the exit status 2, and a message that contains `text`.
@@ -163,7 +172,8 @@ impl Ran {
     /// executed the command, and on the destination of a bundle, are allowed.
     #[track_caller]
     pub fn output(self) -> String {
-        let stderr = self.stderr.strip_prefix(BY_THE_NODE).unwrap_or(&self.stderr);
+        let stderr = self.messages();
+        let stderr = stderr.strip_prefix(BY_THE_NODE).unwrap_or(&stderr);
         let mut messages = stderr.lines().filter(|line| !line.starts_with(BUNDLE_OF));
         assert_eq!((self.code, messages.next()), (0, None), "{}", self.stdout);
         self.stdout

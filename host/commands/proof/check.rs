@@ -7,25 +7,21 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use clap::Args;
 use indicatif::{HumanBytes, HumanCount};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::any::{AnyProof, NotValid};
-use super::outputs::{Fit, compare, digest_at};
-use super::{describe_owner, known_args};
 use crate::{ExitStatus, print, printable};
 use compute_base::key::KeyOwner;
 use compute_base::program;
 use compute_base::time::timestamp;
-use compute_batch::{Session, files};
+use compute_batch::{Session, Spool};
 use compute_media::VideoProof;
-use compute_proof::SliceProof;
-use compute_slices::job::built_in;
+use compute_proof::{SliceProof, likely_args};
 use compute_slices::routes::slices::media::media_type;
-use compute_slices::verify::Verdict;
 use compute_split::SplitProof;
-
-/// Digits of a digest that distinguish it for people.
-const SHORT: usize = 16;
+use compute_verifier::{
+    AnyProof, CheckDepth, Evidence, HeldFiles, NotValid, PartRole, PartStatus, Signers,
+    describe_owner, describe_run,
+};
 
 /// Bytes by which an image or an audio file is recognised.
 const HEAD_BYTES: u64 = 16;
@@ -59,7 +55,8 @@ struct OwnFile<'a> {
     path: &'a Path,
     /// The role of the file in the run: `read` or `wrote`.
     did: &'static str,
-    fit: Fit,
+    /// Whether it is that file, or the reason why this check cannot tell.
+    fit: Result<bool, String>,
 }
 
 pub fn check(args: &CheckArgs, session: &Session) -> anyhow::Result<ExitStatus> {
@@ -78,8 +75,9 @@ pub fn check(args: &CheckArgs, session: &Session) -> anyhow::Result<ExitStatus> 
             return Ok(ExitStatus::No);
         }
     };
-    let (proof, files) = (content.proof(), own_files(args, &content)?);
-    let (owners, others) = (session.keyring().owners()?, content.other_signers());
+    let signers = Signers::new(session, None)?;
+    let (proof, files) = (content.proof(), own_files(args, &content, &signers)?);
+    let (owners, others) = (&signers.owners, &content.signers()[1..]);
     let owner = owners.of(&proof.signer());
     let said = if args.json {
         let mut said = json!({
@@ -87,8 +85,8 @@ pub fn check(args: &CheckArgs, session: &Session) -> anyhow::Result<ExitStatus> 
             "signer": proof.signer(),
             "owner": describe_owner(&owner),
             "outcome": proof.outcome().code().0,
-            "input": fit_of(&files, "read"),
-            "output": fit_of(&files, "wrote"),
+            "input": all_fit(files.iter().filter(|own| own.did == "read")),
+            "output": all_fit(files.iter().filter(|own| own.did == "wrote")),
         });
         if !others.is_empty() {
             said["other_signers"] = json!(others);
@@ -110,8 +108,9 @@ pub fn check(args: &CheckArgs, session: &Session) -> anyhow::Result<ExitStatus> 
             lines.push(steps(split));
             ", with the files beside its proof"
         } else {
-            let known_args = known_args(proof, session);
-            lines.push(run(proof, known_args.as_deref()));
+            let kept = session.proof_parts().text_of_anyone(&proof.job().args);
+            let known_args = kept.or_else(|| likely_args(proof.job()));
+            lines.push(describe_run(proof, None, known_args.as_deref()));
             match (known_args, proof.job().assets.is_empty()) {
                 (Some(_), true) => "",
                 (Some(_), false) => ", with the assets of the run",
@@ -126,62 +125,45 @@ pub fn check(args: &CheckArgs, session: &Session) -> anyhow::Result<ExitStatus> 
         lines.iter().map(|line| printable(line) + "\n").collect()
     };
     print(said.as_bytes())?;
-    let end = |own: &OwnFile<'_>| match own.fit {
-        Fit::Yes => ExitStatus::Done,
-        Fit::No => ExitStatus::No,
-        Fit::Unknown => ExitStatus::Error,
-    };
-    let another = files.iter().find(|own| end(own) == ExitStatus::No);
-    Ok(another.map_or_else(|| files.iter().map(end).max().unwrap_or(ExitStatus::Done), end))
+    Ok(match all_fit(files.iter()) {
+        Some(false) => ExitStatus::No,
+        None if !files.is_empty() => ExitStatus::Error,
+        _ => ExitStatus::Done,
+    })
 }
 
 /// Compares the files that the user names with the proof: the outputs, then the input.
-fn own_files<'a>(args: &'a CheckArgs, content: &AnyProof) -> anyhow::Result<Vec<OwnFile<'a>>> {
-    let fit = |path: &Path, matches: anyhow::Result<bool>| {
-        let fit = matches.map(|matches| if matches { Fit::Yes } else { Fit::No });
-        fit.with_context(|| format!("cannot compare `{}` with the proof", path.display()))
-    };
-    let fits = match content {
-        AnyProof::Job(file) => compare(file.proof(), &args.proof, &args.outputs)?,
-        AnyProof::Video(video) => {
-            let fits = args.outputs.iter().map(|path| fit(path, video.has_output(path)));
-            fits.collect::<anyhow::Result<_>>()?
+fn own_files<'a>(
+    args: &'a CheckArgs,
+    content: &AnyProof,
+    signers: &Signers,
+) -> anyhow::Result<Vec<OwnFile<'a>>> {
+    let mut spool = Spool::default();
+    let (inputs, outputs) = (spool.files(args.input.as_slice())?, spool.files(&args.outputs)?);
+    let evidence = Evidence::of(content, HeldFiles { proof: args.proof.clone(), inputs, outputs })?;
+    let report = compute_verifier::check(&evidence, signers, CheckDepth::Files);
+    let fit = |role, file: Option<&PathBuf>| {
+        let parts = report.parts.iter().filter(|part| part.role == role);
+        let parts = parts.filter(|part| file.is_none() || part.file.as_ref() == file);
+        match parts.min_by_key(|part| part.status == PartStatus::Confirmed) {
+            Some(part) if part.status == PartStatus::Unverifiable => Err(part.detail.clone()),
+            part => Ok(part.is_some_and(|part| part.status == PartStatus::Confirmed)),
         }
-        AnyProof::Split(split) => {
-            let agrees = |path| Ok(split.check_result(path)? == Verdict::Agree);
-            args.outputs.iter().map(|path| fit(path, agrees(path))).collect::<Result<_, _>>()?
-        }
     };
-    let outputs = args.outputs.iter().zip(fits);
-    let mut files: Vec<OwnFile<'_>> =
-        outputs.map(|(path, fit)| OwnFile { path, did: "wrote", fit }).collect();
-    if let Some(path) = &args.input {
-        let matches = match content {
-            AnyProof::Job(file) => Ok(digest_at(path)? == file.proof().job().input.blake3),
-            AnyProof::Video(video) => video.has_source(path),
-            AnyProof::Split(split) => has_read(split, &args.proof, path),
-        };
-        files.push(OwnFile { path, did: "read", fit: fit(path, matches)? });
-    }
-    Ok(files)
+    let output = |(path, file): (&'a PathBuf, _)| OwnFile {
+        path,
+        did: "wrote",
+        fit: fit(PartRole::Output, Some(file)),
+    };
+    let input = |path| OwnFile { path, did: "read", fit: fit(PartRole::Input, None) };
+    let outputs = args.outputs.iter().zip(&evidence.files.outputs).map(output);
+    Ok(outputs.chain(args.input.as_deref().map(input)).collect())
 }
 
-/// Returns whether the parts cover `input`, and their outputs are what was reduced.
-fn has_read(split: &SplitProof, proof_file: &Path, input: &Path) -> anyhow::Result<bool> {
-    let files = files::expand_or_all(&[input.to_owned()], files::SLICES)?;
-    let is_linked = || split.check_joined(&split.joined_beside(proof_file));
-    Ok(split.check_inputs(files)?.is_ok()
-        && (split.reduce.is_none() || is_linked()? == Verdict::Agree))
-}
-
-/// Returns whether all files that the program `did` fit; null if there are none, or nobody knows.
-fn fit_of(files: &[OwnFile<'_>], did: &str) -> Value {
-    let fits: Vec<Fit> = files.iter().filter(|own| own.did == did).map(|own| own.fit).collect();
-    match () {
-        () if fits.contains(&Fit::No) => false.into(),
-        () if fits.is_empty() || fits.contains(&Fit::Unknown) => Value::Null,
-        () => true.into(),
-    }
+/// Returns whether all files fit; `None` if there are none, or nobody knows.
+fn all_fit<'a>(files: impl Iterator<Item = &'a OwnFile<'a>>) -> Option<bool> {
+    let fits: Vec<Option<bool>> = files.map(|own| own.fit.clone().ok()).collect();
+    if fits.contains(&Some(false)) { Some(false) } else { fits.into_iter().min()? }
 }
 
 fn signature(proof: &SliceProof, owner: &KeyOwner) -> String {
@@ -193,30 +175,6 @@ fn signature(proof: &SliceProof, owner: &KeyOwner) -> String {
         ),
         owner => format!("The proof is signed by {}: {signer}.", describe_owner(owner)),
     }
-}
-
-/// Describes what the module read and wrote.
-fn run(proof: &SliceProof, args: Option<&[u8]>) -> String {
-    let job = proof.job();
-    let module = match built_in(&job.module) {
-        Some(module) => format!("The program `{}`", module.name),
-        None if job.workload == "module" => {
-            format!("The module {:.SHORT$}…", job.module.to_string())
-        }
-        None => format!("The workload `{}`", job.workload),
-    };
-    let with = match args.map(String::from_utf8_lossy) {
-        Some(args) if !args.is_empty() => format!(", given `{}`,", args.replace('\0', "` and `")),
-        _ => String::new(),
-    };
-    let (read, wrote) = (HumanBytes(job.input.bytes), HumanBytes(proof.output().bytes));
-    let started = timestamp(proof.observed().started_unix_ms);
-    let gas = HumanCount(proof.claim().gas());
-    let end = match proof.outcome().is_done() {
-        true => format!("wrote {wrote}"),
-        false => format!("failed: {}", proof.outcome()),
-    };
-    format!("{module}{with} read {read} and {end}, with {gas} gas, on {started}.")
 }
 
 /// Describes the conversion of a video.
@@ -240,14 +198,9 @@ fn told(own: &OwnFile<'_>) -> String {
     let OwnFile { path, did, fit } = own;
     let (path, kind) = (path.display(), kind_of(path));
     match fit {
-        Fit::Yes => format!("`{path}` is the {kind} that the program {did}."),
-        Fit::No => format!("`{path}` is NOT the {kind} that the program {did}."),
-        Fit::Unknown => format!(
-            "`{path}` is NOT shown to be what the program wrote: it wrote several files together, \
-            and the others are missing, or one of them is another one. A run tells them apart: \
-            open the page that `{} proof page` writes.",
-            program::name()
-        ),
+        Ok(true) => format!("`{path}` is the {kind} that the program {did}."),
+        Ok(false) => format!("`{path}` is NOT the {kind} that the program {did}."),
+        Err(why) => format!("`{path}` is NOT shown to be what the program {did}: {why}."),
     }
 }
 

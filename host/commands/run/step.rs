@@ -3,9 +3,9 @@
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use crate::job_inputs::JobInputArgs;
-use crate::known::{KnownProgram, PYTHON, QUICKJS};
+use compute_agents::known::{KnownProgram, PYTHON, QUICKJS};
 use compute_agents::{Runtimes, StoredRuntime, python_data};
+use compute_batch::job_inputs::JobInputArgs;
 use compute_batch::{Session, files};
 use compute_sandbox::OutputSource;
 use compute_slices::modules::ModuleName;

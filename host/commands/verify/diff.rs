@@ -6,7 +6,6 @@ use anyhow::{Context as _, bail};
 use serde_json::json;
 
 use super::{DiffArgs, guests};
-use crate::job_inputs::JobDefaults;
 use crate::{ExitStatus, guest, print};
 use compute_batch::{NewFiles, Session, Spool, files};
 use compute_slices::verify::{self, DiffSide, TraceFile};
@@ -19,8 +18,7 @@ pub fn diff(args: &DiffArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let mut guests = guests(&args.job, &args.file, &guest::reader(session)?)?;
     let (Some(guest), true) = (guests.pop(), guests.is_empty()) else { bail!("give one --module") };
     let mut spool = Spool::default();
-    let inputs =
-        args.job.inputs.resolve(&args.file, &config, JobDefaults::of(&config), &mut spool)?;
+    let inputs = args.job.inputs.resolve(&args.file, &config, &mut spool)?;
     let verifier = guest::verifier(session);
     let sides: Vec<DiffSide> = args
         .engines

@@ -5,12 +5,14 @@ use std::path::{Path, PathBuf};
 use anyhow::ensure;
 use clap::Args;
 
-use super::{JobArgs, ProofChecker, VerifyArgs, folder};
+use super::{VerifyArgs, proofs};
+use crate::proof_args::{JobArgs, ProofArgs};
 use crate::{ExitStatus, print_error, proof};
 use compute_batch::Session;
 use compute_market::command_line::ProofSampling;
 use compute_proof::Claim;
 use compute_remote::SampleSize;
+use compute_verifier::{HeldFiles, ProofDirectory};
 
 /// Ids of the options that have no effect without --inputs.
 const OF_RUNS: [&str; 14] = [
@@ -61,22 +63,12 @@ impl ProofSampling for SampleArgs {
     ) -> anyhow::Result<ExitStatus> {
         let Some(inputs) = &self.input_directory else { return Ok(ExitStatus::Done) };
         ensure!(!proofs.is_empty(), "--proofs has no proof that the statements charge for");
-        let args = VerifyArgs {
-            paths: Vec::new(),
-            job: self.job.clone(),
-            model: self.model.clone(),
-            // The check of a completion in one pass does not count the gas.
-            answer: None,
-            python: None,
-            engines: None,
-            parts: None,
-            sample: self.sample,
-            runs: 1,
-            jobs: 1,
-            json,
-        };
-        let checker = ProofChecker::open(&args, session)?;
-        let end = folder::verify(&checker, proofs, inputs)?;
+        let (job, model) = (self.job.clone(), self.model.clone());
+        let proof = ProofArgs { job, model, ..ProofArgs::default() };
+        // Without `--answer`, which does not count the gas.
+        let args = VerifyArgs { proof, sample: self.sample, json, ..VerifyArgs::default() };
+        let directory = ProofDirectory::of_proofs(proofs.to_vec(), inputs)?;
+        let end = proofs::verify(&args, HeldFiles::default(), Some(directory), session)?;
         if end == ExitStatus::No {
             print_error("note", &"for a refund, run `node account dispute PROOF FILE --on NAME`");
         }

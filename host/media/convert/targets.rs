@@ -130,7 +130,7 @@ impl Sources {
             }),
             _ => {
                 let files = targets.map(|(name, path)| (name.as_bytes().to_vec(), path));
-                tree::digest_of_output(files.collect(), tree::UNSET_S)
+                tree::digest_of_output(files.collect(), tree::UNSET_S, |_| false)
             }
         }
     }

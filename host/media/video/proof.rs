@@ -8,10 +8,14 @@ use std::path::Path;
 
 use anyhow::{Context as _, ensure};
 use serde::{Deserialize, Serialize};
+use tempfile::NamedTempFile;
 
 use super::plan::{Plan, PlannedStep};
 use compute_base::digest::Digest;
+use compute_base::private_file::open_regular;
 use compute_proof::SliceProof;
+use compute_sandbox::WorldSettings;
+use compute_split::checks::{check_outputs, digest_of_file};
 use compute_split::container::ProofContainer;
 use compute_split::recipe::{Piece, Recipe};
 
@@ -81,19 +85,14 @@ impl VideoProof {
         })
     }
 
-    /// Returns the plan for a video of `source_bytes`.
-    pub fn plan(&self, source_bytes: u64) -> anyhow::Result<Plan> {
-        Plan::read(&self.plan, source_bytes)
-    }
-
     /// Returns the proofs of all jobs, in their order.
     pub fn proofs(&self) -> impl Iterator<Item = &SliceProof> {
         [&self.split].into_iter().chain(&self.jobs).chain([&self.last])
     }
 
-    /// Checks that the unsigned parts are those that the signed proofs name, as far as that needs
-    /// neither video.
-    pub fn check_parts(&self) -> anyhow::Result<()> {
+    /// Returns the plan if the unsigned parts are those that the signed proofs name, as far as that
+    /// needs neither video.
+    pub fn checked_plan(&self) -> anyhow::Result<Plan> {
         let is_output =
             |bytes: &[u8], proof: &SliceProof| Digest::of(bytes) == proof.output().blake3;
         ensure!(is_output(&self.plan, &self.split), "its plan is not the output of the split");
@@ -101,17 +100,47 @@ impl VideoProof {
             self.recipe.as_ref().is_none_or(|recipe| is_output(recipe, &self.last)),
             "its recipe is not the output of the concatenation"
         );
-        let plan = self.plan(self.split.job().input.bytes)?;
+        let plan = Plan::read(&self.plan, self.split.job().input.bytes)?;
         ensure!(plan.jobs.len() == self.jobs.len(), "it has another number of jobs than its plan");
         let split = PlannedStep::split(&self.to);
         let steps = [&split].into_iter().chain(plan.jobs.iter().map(|job| &job.step));
         for (step, proof) in steps.chain([&plan.last]).zip(self.proofs()) {
+            let job = proof.job();
+            let is_plain = job.assets.is_empty() && job.world == (&WorldSettings::default()).into();
             ensure!(
-                proof.job().args == Digest::of(&step.args()) && proof.outcome().is_done(),
+                is_plain && job.args == Digest::of(&step.args()) && proof.outcome().is_done(),
                 "one of its jobs has failed, or belongs to another conversion"
             );
         }
-        Ok(())
+        Ok(plan)
+    }
+
+    /// Reconstructs the slice of the last job from the new video, or says why that is not the
+    /// concatenation of the outputs of the planned jobs.
+    pub fn last_slice_from(&self, video: &Path) -> anyhow::Result<Result<NamedTempFile, String>> {
+        let name = format!("`{}`", video.display());
+        let video = open_regular(video).with_context(|| format!("cannot read {name}"))?;
+        let (input, slice) = (self.last.job().input, NamedTempFile::new()?);
+        let made = match &self.recipe {
+            Some(recipe) => {
+                let recipe = Recipe::read(recipe, input.bytes)?;
+                if recipe.check(input.bytes)? != video.metadata()?.len() {
+                    return Ok(Err(format!("{name} has another length than the proven video")));
+                }
+                restore(&recipe, &video, &self.rest, input.bytes, slice.as_file())?;
+                recipe.write(slice.as_file(), &mut io::sink())?.0
+            }
+            None => {
+                slice.as_file().write_all_at(&self.rest, 0).map(|()| self.last.output().blake3)?
+            }
+        };
+        let is_joined =
+            digest_of_file(slice.as_file())? == input.blake3 && digest_of_file(&video)? == made;
+        Ok(match check_outputs(&self.jobs, slice.as_file(), "the video")?.why() {
+            Some(why) => Err(why.to_owned()),
+            None if is_joined => Ok(slice),
+            None => Err("the video is not the output of the concatenation".to_owned()),
+        })
     }
 }
 
@@ -129,13 +158,7 @@ pub fn rest_of(recipe: &Recipe, slice: &File) -> io::Result<Vec<u8>> {
 
 /// Makes the slice of `bytes` again, from the file that `recipe` has made of it and from its
 /// `rest`.
-pub fn restore(
-    recipe: &Recipe,
-    made: &File,
-    rest: &[u8],
-    bytes: u64,
-    to: &File,
-) -> anyhow::Result<()> {
+fn restore(recipe: &Recipe, made: &File, rest: &[u8], bytes: u64, to: &File) -> anyhow::Result<()> {
     let (mut at, mut buffer) = (0, vec![0; BUFFER_BYTES as usize]);
     for piece in &recipe.0 {
         match piece {

@@ -52,20 +52,33 @@ pub fn recheck(
     inputs: &JobInputs,
     engines: &[EngineKind],
 ) -> Verdict {
-    if let Some(why) = other_job(proof, guest.digest, inputs) {
-        return Verdict::NotComparable(why);
+    match rerun(verifier, proof, guest, inputs, engines) {
+        Ok(Some(_)) => Verdict::Agree,
+        Ok(None) => Verdict::Unverifiable("no engine is named".to_owned()),
+        Err(verdict) => verdict,
     }
-    let inputs = match in_its_world(proof, inputs) {
-        Ok(inputs) => inputs,
-        Err(why) => return Verdict::NotComparable(why),
-    };
+}
+
+/// Does the same, and returns the last engine's run if all agree.
+pub fn rerun(
+    verifier: &Verifier,
+    proof: &SliceProof,
+    guest: &NamedGuest,
+    inputs: &JobInputs,
+    engines: &[EngineKind],
+) -> Result<Option<Box<EngineRun>>, Verdict> {
+    if let Some(why) = other_job(proof, guest.digest, inputs) {
+        return Err(Verdict::NotComparable(why));
+    }
+    let inputs = in_its_world(proof, inputs).map_err(Verdict::NotComparable)?;
+    let mut last = None;
     let (named, output) = (proof.job().input, proof.output());
     let claimed = Claimed { gas: proof.claim().gas(), output_bytes: output.bytes };
     for engine in engines {
         let random_key = Some(proof.job().digest());
         let job = EngineJob { random_key, ..EngineJob::new(*engine, &guest.module, &inputs, 1) };
         let what = match verifier.run(&checked(named, claimed, job)).pop() {
-            Some((EngineResult::Found(found), _)) => differs(proof, &found),
+            Some((EngineResult::Found(found), _)) => differs(proof, last.insert(found)),
             Some((EngineResult::Beyond(ClaimedAmount::Gas), _)) => Some(format!(
                 "more than {} gas (claimed: {})",
                 claimed.gas.saturating_add(QUANTUM - 1),
@@ -76,21 +89,21 @@ pub fn recheck(
                 output.bytes, output.bytes
             )),
             Some((EngineResult::OtherSlice(has), _)) => {
-                return Verdict::NotComparable(format!(
+                return Err(Verdict::NotComparable(format!(
                     "the proof is of the slice {} ({} bytes), and this is {} ({} bytes)",
                     named.blake3, named.bytes, has.blake3, has.bytes
-                ));
+                )));
             }
             Some((EngineResult::Failed { message, .. }, _)) => {
-                return Verdict::Unverifiable(format!("{engine}: {message}"));
+                return Err(Verdict::Unverifiable(format!("{engine}: {message}")));
             }
-            None => return Verdict::Unverifiable(format!("{engine} did not respond")),
+            None => return Err(Verdict::Unverifiable(format!("{engine} did not respond"))),
         };
         if let Some(what) = what {
-            return Verdict::Disagree(format!("{engine} gives {what}"));
+            return Err(Verdict::Disagree(format!("{engine} gives {what}")));
         }
     }
-    Verdict::Agree
+    Ok(last)
 }
 
 /// Returns the job for a run that is compared with a claim. It takes no checkpoints, because a

@@ -84,10 +84,7 @@ fn the_page_for_a_buyer_has_all_that_he_needs() {
     // A file that does not fit never gets into a page, and no other file is replaced by one.
     here.file("other.jpg", "other");
     for (line, why) in [
-        (
-            "lake.png.proof --input other.jpg",
-            "`other.jpg` is not the file that the program has read",
-        ),
+        ("lake.png.proof --input other.jpg", "the proof is of the slice"),
         ("lake.png.proof --output other.jpg", "`other.jpg` is not what the program has written"),
         ("lake.png.proof lake.jpg", "name another file for the page"),
         ("lake.jpg", "name another file for the page"),
@@ -99,7 +96,7 @@ fn the_page_for_a_buyer_has_all_that_he_needs() {
     // The page has the rest, and the command names what is missing.
     fs::remove_file(here.path("lake.jpg")).unwrap();
     let ran = here.run("compute proof page lake.png.proof -");
-    assert!(ran.code == 0 && ran.stderr.contains("lacks the file that the program has read"));
+    assert!(ran.code == 0 && ran.stderr.contains("the input of `lake.png.proof` is missing"));
     assert!(ran.stdout.contains(r#" data-name="lake.png""#));
 }
 

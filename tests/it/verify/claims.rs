@@ -166,8 +166,8 @@ fn the_limits_of_a_job_come_from_its_proof() {
 fn a_proof_alone_is_no_slice() {
     let here = Workplace::new();
     here.file("a.proof", include_bytes!("../../vectors/proof-v2-done.proof"));
-    let reason = "error: `a.proof` is a proof; name its slice after it\n";
-    here.run("compute verify a.proof").is(2, "", reason);
+    let reason = "unverifiable: the input of `a.proof` is missing; name that file too\n";
+    here.run("compute verify a.proof").is(2, reason, "");
 }
 
 /// A module that fails with the error number of opening `/dev/null`.

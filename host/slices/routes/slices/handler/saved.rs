@@ -54,12 +54,14 @@ impl SavedResponse {
         }
     }
 
+    pub fn proof(&self) -> Result<SliceProof, Verdict> {
+        SliceProof::read(&self.decoded(SLICE_PROOF)?).map_err(|_| damaged(SLICE_PROOF))
+    }
+
     /// Compares the response with its proof. Returns the proof and the slice, which remain to be
     /// run; or the verdict, if that is known.
     pub fn check(&self, request_body: &[u8]) -> Result<(SliceProof, Vec<u8>), Verdict> {
-        let damaged = |name| Verdict::Unverifiable(format!("the header `{name}` is damaged"));
-        let proof =
-            SliceProof::read(&self.decoded(SLICE_PROOF)?).map_err(|_| damaged(SLICE_PROOF))?;
+        let proof = self.proof()?;
         let head = self.decoded(SLICE_HEAD)?;
         let slice = [&head, request_body].concat();
         if Digest::of(&slice) != proof.job().input.blake3 {
@@ -98,6 +100,10 @@ impl SavedResponse {
             ))
         })
     }
+}
+
+fn damaged(name: HeaderName) -> Verdict {
+    Verdict::Unverifiable(format!("the header `{name}` is damaged"))
 }
 
 /// Returns the values of a header. Behind a proxy, the node makes a path in `Location` relative.

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context as _, bail};
 use tempfile::TempDir;
 
-use compute_agents::python_data::{self, BuiltRuntime};
+use crate::python_data::{self, BuiltRuntime};
 use compute_base::digest::Digest;
 use compute_batch::files;
 

@@ -3,6 +3,8 @@
 use std::io;
 use std::path::Path;
 
+use anyhow::Context as _;
+
 use compute_base::key::PublicKey;
 use compute_base::{private_file, text};
 use compute_media::VideoProof;
@@ -30,20 +32,36 @@ pub struct NotValid {
 }
 
 impl AnyProof {
+    /// Reads a proof, and checks its signatures and the links that need no other file.
     pub fn read(file: &Path) -> io::Result<Result<Self, NotValid>> {
-        let read = if VideoProof::is_at(file) {
-            VideoProof::read(file).and_then(|it| it.check_parts().map(|()| Self::Video(it.into())))
-        } else if SplitProof::CONTAINER.is_at(file) {
-            SplitProof::read(file).and_then(|it| it.check_steps().map(|()| Self::Split(it.into())))
-        } else {
-            let not_valid =
-                |error: DecodeError| NotValid { code: error.code(), why: error.to_string() };
-            return Ok(ProofFile::read(file)?.map(Self::Job).map_err(not_valid));
-        };
-        Ok(read.map_err(|error| NotValid {
+        let linked = Self::decode(file)?.and_then(|proof| {
+            match &proof {
+                Self::Job(_) => {}
+                Self::Video(video) => drop(video.checked_plan()?),
+                Self::Split(split) => split.check_steps()?,
+            }
+            Ok(proof)
+        });
+        Ok(linked.map_err(|error| NotValid {
             code: error.downcast_ref().map_or("damaged", DecodeError::code),
             why: format!("{error:#}"),
         }))
+    }
+
+    /// Reads a proof, and checks only its signatures.
+    pub fn read_signed(file: &Path) -> anyhow::Result<Self> {
+        let proof = Self::decode(file).unwrap_or_else(|error| Err(error.into()));
+        proof.with_context(|| format!("cannot read proof `{}`", file.display()))
+    }
+
+    fn decode(file: &Path) -> io::Result<anyhow::Result<Self>> {
+        Ok(if VideoProof::is_at(file) {
+            VideoProof::read(file).map(|video| Self::Video(video.into()))
+        } else if SplitProof::CONTAINER.is_at(file) {
+            SplitProof::read(file).map(|split| Self::Split(split.into()))
+        } else {
+            ProofFile::read(file)?.map(Self::Job).map_err(Into::into)
+        })
     }
 
     /// Returns the proof of the job that has made the result.
@@ -64,16 +82,19 @@ impl AnyProof {
         }
     }
 
-    /// Returns the keys besides that of [`AnyProof::proof`] that have signed some of its jobs, as
-    /// the members of a cluster do.
-    pub fn other_signers(&self) -> Vec<PublicKey> {
-        let mut others = Vec::new();
+    /// Returns the key that has signed the result, and then those that have signed other jobs of
+    /// it, as the members of a cluster do.
+    pub fn signers(&self) -> Vec<PublicKey> {
+        if let Self::Job(ProofFile::Certificate(certificate)) = self {
+            return vec![certificate.signer()];
+        }
+        let mut signers = vec![self.proof().signer()];
         for signer in self.proofs().into_iter().map(SliceProof::signer) {
-            if signer != self.proof().signer() && !others.contains(&signer) {
-                others.push(signer);
+            if !signers.contains(&signer) {
+                signers.push(signer);
             }
         }
-        others
+        signers
     }
 }
 
@@ -81,16 +102,6 @@ impl ProofFile {
     pub fn read(file: &Path) -> io::Result<Result<Self, DecodeError>> {
         let bytes_max = JSON_BYTES_MAX.max(CERTIFICATE_BYTES_MAX) as u64;
         let bytes = private_file::read_shared(file, bytes_max)?;
-        for (what, container) in
-            [("a video", VideoProof::CONTAINER), ("a job of many parts", SplitProof::CONTAINER)]
-        {
-            if bytes.starts_with(&container.magic) {
-                return Err(io::Error::other(format!(
-                    "it is the proof of {what}; give it as a regular file to `node verify`, or to \
-                    `node proof`"
-                )));
-            }
-        }
         let bytes = text::plain(bytes);
         Ok(if Agreement::is_begun_by(&bytes) {
             Certificate::from_bytes(&bytes).map(Self::Certificate)

@@ -6,11 +6,10 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use clap::Args;
 
-use compute_base::digest::Digest;
+use crate::session::SliceConfig;
+use crate::spool::Spool;
+use crate::{files, tree};
 use compute_base::node_files::NodeFiles;
-use compute_batch::tree;
-use compute_batch::{SliceConfig, Spool, files};
-use compute_sandbox::limits::Limits;
 use compute_sandbox::{ROOT_TREE, SCRIPT_ASSET, WorldSettings, is_asset_name};
 use compute_slices::job::{Asset, LimitsChoice, RunSettings, WORLD_HEADING, WorldChoice};
 use compute_slices::verify::{JobInputs, SliceSource};
@@ -19,7 +18,7 @@ use compute_slices::verify::{JobInputs, SliceSource};
 pub const PROGRAM: &str = "/proc/self/exe";
 
 /// Arguments of a guest.
-#[derive(Args, Clone)]
+#[derive(Args, Clone, Default)]
 pub struct JobInputArgs {
     /// A parameter for the guest; several are joined with a zero byte between them
     #[arg(long = "arg", value_name = "TEXT", allow_hyphen_values = true)]
@@ -36,23 +35,6 @@ pub struct JobInputArgs {
     root: Option<PathBuf>,
     #[command(flatten)]
     pub world: Box<WorldChoice>,
-}
-
-/// Values of a job for which no option is given.
-pub struct JobDefaults {
-    pub limits: Limits,
-    pub world: WorldSettings,
-    /// Digests of the assets that a proof names.
-    pub assets: Vec<Digest>,
-    pub args: Vec<u8>,
-}
-
-impl JobDefaults {
-    /// Returns the values of a job without a proof.
-    pub fn of(config: &SliceConfig) -> Self {
-        let world = WorldSettings::default();
-        Self { limits: config.limits, world, assets: Vec::new(), args: Vec::new() }
-    }
 }
 
 impl JobInputArgs {
@@ -103,13 +85,10 @@ impl JobInputArgs {
         &self,
         file: &Path,
         config: &SliceConfig,
-        defaults: JobDefaults,
         spool: &mut Spool,
     ) -> anyhow::Result<JobInputs> {
-        let JobDefaults { limits, world, assets: named, args } = defaults;
-        let named = named.into_iter().map(Some).chain(std::iter::repeat(None));
-        let assets = self.assets().zip(named).map(|((name, path), named)| match name {
-            ROOT_TREE => Ok(Asset::new(tree::read(path, named)?.into_bytes())),
+        let assets = self.assets().map(|(name, path)| match name {
+            ROOT_TREE => Ok(Asset::new(tree::read(path, None)?.into_bytes())),
             _ => files::open_asset(name, path),
         });
         let asset_names = self.assets().map(|(name, _)| name.to_owned()).collect();
@@ -123,10 +102,11 @@ impl JobInputArgs {
         Ok(JobInputs {
             slice: SliceSource::File(file),
             settings: RunSettings {
-                args: if self.args.is_empty() { args } else { self.joined() }.into(),
+                args: self.joined().into(),
                 assets: assets.collect::<Result<_, _>>()?,
-                limits: self.limits.limits_or(limits),
-                world: WorldSettings { asset_names, ..self.world.or(world) }.into(),
+                limits: self.limits.limits_or(config.limits),
+                world: WorldSettings { asset_names, ..self.world.or(WorldSettings::default()) }
+                    .into(),
             },
             timeout_ms: self.limits.timeout_ms,
         })

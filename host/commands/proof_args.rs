@@ -1,0 +1,90 @@
+//! The options by which `verify` and `proof pack` find the files and the job of a proof.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+
+use crate::{guest, print_error};
+use compute_batch::job_inputs::JobInputArgs;
+use compute_batch::{Session, Spool};
+use compute_sandbox::OutputSource;
+use compute_verifier::{GivenParts, HeldFiles, JobParts};
+
+/// The guest to run on a slice, and its arguments.
+#[derive(Args, Clone, Default)]
+pub struct JobArgs {
+    /// A guest: the name or digest of a stored module, or a file (.wasm or .wat); several must all
+    /// be the same workload [default: the workload that the file's name begins with, or the guest
+    /// of the proof]
+    #[arg(long = "module", value_name = "NAME|DIGEST|FILE")]
+    pub modules: Vec<OsString>,
+    #[command(flatten)]
+    pub inputs: JobInputArgs,
+}
+
+#[derive(Args, Default)]
+// Elsewhere, `--output` is an alias of `--output-from`. Here, its value decides.
+#[command(mut_arg("output", |source| source.alias(None)))]
+pub struct ProofArgs {
+    /// An output to compare with the proof: a file or a directory; may be repeated [default: those
+    /// beside the proof]
+    #[arg(long = "output", value_name = "PATH")]
+    pub outputs: Vec<PathBuf>,
+    /// The required signer: a public key, the name of a trusted key, or `self` for this node
+    #[arg(long, alias = "signer", value_name = "KEY|NAME")]
+    pub key: Option<String>,
+    #[command(flatten)]
+    pub job: JobArgs,
+    /// The script that `node run --python` ran for the proof, unless this node has kept it
+    #[arg(long, value_name = "SCRIPT")]
+    pub python: Option<PathBuf>,
+    /// The model that `node infer` ran for the proof, instead of an --asset for each of its
+    /// files
+    #[arg(long, value_name = "MODEL")]
+    pub model: Option<PathBuf>,
+}
+
+impl ProofArgs {
+    /// Returns the options of the job, with an `--output` that means `--output-from`.
+    pub fn job_inputs(&self) -> JobInputArgs {
+        let mut inputs = self.job.inputs.clone();
+        let source = self.outputs.iter().find_map(|output| source_in(output));
+        inputs.world.output = inputs.world.output.take().or(source);
+        inputs
+    }
+
+    pub fn job_parts(&self, session: &Session) -> anyhow::Result<JobParts> {
+        let reader = guest::caching_reader(session)?;
+        let modules = self.job.modules.iter().map(|module| guest::admit(&reader, module));
+        let given = GivenParts {
+            modules: modules.collect::<Result<_, _>>()?,
+            inputs: self.job_inputs(),
+            script: self.python.clone(),
+            model: self.model.clone(),
+        };
+        JobParts::new(session, reader, given)
+    }
+
+    /// `paths` has the proof and then its inputs.
+    pub fn held_files(
+        &self,
+        paths: &[PathBuf],
+        session: &Session,
+        spool: &mut Spool,
+    ) -> anyhow::Result<HeldFiles> {
+        let (sources, outputs): (Vec<_>, Vec<_>) =
+            self.outputs.iter().cloned().partition(|output| source_in(output).is_some());
+        for source in sources.iter().filter(|source| source.exists()).map(|it| it.display()) {
+            let note = format!("--output {source} means --output-from; the file is `./{source}`");
+            print_error("note", &note);
+        }
+        let bytes_max = session.node.config()?.slice_bytes_max;
+        let proof = spool.copy_of(&paths[0], bytes_max)?.unwrap_or_else(|| paths[0].clone());
+        Ok(HeldFiles { proof, inputs: spool.files(&paths[1..])?, outputs: spool.files(&outputs)? })
+    }
+}
+
+fn source_in(output: &Path) -> Option<OutputSource> {
+    output.to_str()?.parse().ok()
+}

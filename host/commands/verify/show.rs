@@ -1,0 +1,166 @@
+//! Prints the verdict on a proof to standard output, and its report to standard error.
+
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use crate::{ExitStatus, print_error, print_one};
+use compute_slices::verify::Verdict;
+use compute_verifier::pack::UnpackedFiles;
+use compute_verifier::{
+    CheckedPart, Evidence, EvidenceKind, JobParts, OutsideChange, PartRole, PartStatus,
+    StepSummary, VerifyReport,
+};
+
+/// Most files of a session in the verdict's line, and most parts of one kind on standard error.
+const NAMED_MAX: usize = 10;
+
+/// Result of a check without a run.
+const ONE_PASS: &str = "the model generates this completion; it was verified in one forward pass, \
+                        without repeating the run";
+
+pub struct VerdictPrinter<'a> {
+    pub parts: &'a JobParts,
+    pub json: bool,
+    /// Whether `--answer` has replaced the reruns.
+    pub is_scored: bool,
+    /// The pack or page that has the files.
+    pub unpacked: Option<UnpackedFiles>,
+}
+
+impl VerdictPrinter<'_> {
+    /// `file` names one of many proofs.
+    pub fn print(
+        &self,
+        file: Option<&Path>,
+        evidence: &Evidence,
+        report: &VerifyReport,
+    ) -> anyhow::Result<ExitStatus> {
+        let steps = StepSummary::all(evidence, self.parts);
+        if !self.json {
+            steps.iter().for_each(|step| print_error("claim", &self.named(&step.line)));
+            self.print_parts(&report.parts);
+        }
+        let (mut fields, summary) = self.of_kind(evidence, report);
+        let check = |CheckedPart { role, status, file, detail }: &CheckedPart| {
+            let file = file.as_ref().map(|file| self.named(&file.to_string_lossy()));
+            let (part, status, detail) = (role.name(), status.word(), self.named(detail));
+            json!({ "part": part, "status": status, "file": file, "detail": detail })
+        };
+        fields["signers"] = json!(evidence.signers);
+        fields["claims"] = steps.into_iter().map(|step| step.object).collect();
+        fields["checks"] = report.parts.iter().map(check).collect();
+        self.print_verdict(file, &report.verdict(), fields, summary)
+    }
+
+    /// `summary` follows the word `agree`.
+    pub fn print_verdict(
+        &self,
+        file: Option<&Path>,
+        verdict: &Verdict,
+        fields: Value,
+        summary: Option<String>,
+    ) -> anyhow::Result<ExitStatus> {
+        let (word, why) = (verdict.word(), verdict.why().map(|why| self.named(why)));
+        let file = file.map(|file| self.named(&file.to_string_lossy()));
+        let mut object = json!({ "verdict": word, "why": why });
+        let fields = fields.as_object().cloned().into_iter().flatten();
+        for (name, value) in fields.chain(file.iter().map(|file| ("file".into(), json!(file)))) {
+            object[name] = value;
+        }
+        let line: Vec<_> =
+            [file, Some(word.into()), why.or(summary)].into_iter().flatten().collect();
+        print_one(self.json, &object, &line.join(": "))?;
+        Ok(match verdict {
+            Verdict::Agree => ExitStatus::Done,
+            Verdict::Disagree(_) => ExitStatus::No,
+            Verdict::NotComparable(_) | Verdict::Unverifiable(_) => ExitStatus::Error,
+        })
+    }
+
+    pub fn print_parts(&self, parts: &[CheckedPart]) {
+        let key = |part: &CheckedPart| (part.role, part.status);
+        for alike in parts.chunk_by(|one, other| key(one) == key(other)) {
+            let (status, role) = (alike[0].status.word(), alike[0].role.name());
+            for part in alike.iter().take(NAMED_MAX) {
+                print_error(status, &format_args!("{role}: {}", self.named(&part.detail)));
+            }
+            if alike.len() > NAMED_MAX {
+                print_error(status, &format_args!("{role}: {} more", alike.len() - NAMED_MAX));
+            }
+        }
+    }
+
+    fn named(&self, text: &str) -> String {
+        self.unpacked.as_ref().map_or_else(|| text.to_owned(), |files| files.with_names(text))
+    }
+
+    /// Returns the fields and the summary that only this kind of proof has.
+    fn of_kind(&self, evidence: &Evidence, report: &VerifyReport) -> (Value, Option<String>) {
+        let last = evidence.jobs.last().map(|job| &job.proof);
+        let claim = last.map(|proof| proof.claim_digest().to_string());
+        let (parts, sample) = (evidence.parts(), &report.sample);
+        let mut fields = json!({ "engines": report.engines, "signer": evidence.signers.first() });
+        let summary = match &evidence.kind {
+            EvidenceKind::Job { .. } | EvidenceKind::Response => {
+                // Of a certificate, this is the first owner.
+                fields["signer"] = json!(last.map(|proof| proof.signer()));
+                fields["claim"] = json!(claim);
+                fields["checked"] = json!(if self.is_scored { "answer" } else { "run" });
+                return (fields, self.is_scored.then(|| ONE_PASS.to_owned()));
+            }
+            EvidenceKind::Video { has_audio, .. } => {
+                (fields["parts"], fields["run_again"]) = (json!(parts), json!(sample));
+                video_summary(*has_audio, parts, sample)
+            }
+            EvidenceKind::Split { rules, is_reduced } => {
+                (fields["parts"], fields["run_again"]) = (json!(parts), json!(sample));
+                (fields["reduced"], fields["records"]) = (json!(is_reduced), json!(rules));
+                let reduce = if *is_reduced { " and the reduce step" } else { "" };
+                let is_absent = report.has(PartRole::Output, PartStatus::Absent);
+                let absent = if is_absent { "; no output is beside the proof" } else { "" };
+                let ran = sample.len();
+                format!("the parts cover the input; ran {ran} of {parts}{reduce} again{absent}")
+            }
+            EvidenceKind::Session { steps, from_outside } => {
+                let change = |it: &OutsideChange| json!({ "step": it.step, "path": it.path });
+                (fields["steps"], fields["claim"]) = (json!(steps), json!(claim));
+                fields["from_outside"] = from_outside.iter().map(change).collect();
+                let (claim, changes) = (claim.unwrap_or_default(), outside_summary(from_outside));
+                format!("the chain is complete up to step {steps}, proof {claim}{changes}")
+            }
+        };
+        (fields, Some(summary))
+    }
+}
+
+fn video_summary(has_audio: bool, segments: usize, sample: &[usize]) -> String {
+    let steps = if has_audio { "split, audio" } else { "split" };
+    match segments {
+        0 => format!("ran {steps} and concatenation again"),
+        1 => format!("ran {steps}, concatenation and the only segment again"),
+        all if sample.len() == all => {
+            format!("ran {steps}, concatenation and all {all} segments again")
+        }
+        all => {
+            let sample = sample.iter().map(usize::to_string).collect::<Vec<_>>().join(", ");
+            format!("ran {steps} and concatenation again, and of {all} segments: {sample}")
+        }
+    }
+}
+
+fn outside_summary(changes: &[OutsideChange]) -> String {
+    // Many inputs must not hide a changed result.
+    let mut sorted: Vec<_> = changes.iter().collect();
+    sorted.sort_by_key(|it| (!it.was_computed, it.step == Some(1)));
+    let shown = sorted.into_iter().map(|OutsideChange { step, path, .. }| match step {
+        Some(step) => format!("`{path}` (step {step})"),
+        None => format!("`{path}` (after the last step)"),
+    });
+    let shown = shown.take(NAMED_MAX).collect::<Vec<_>>().join(", ");
+    match changes.len() {
+        0 => String::new(),
+        1..=NAMED_MAX => format!("; changed from outside: {shown}"),
+        all => format!("; changed from outside: {shown}, and {} more", all - NAMED_MAX),
+    }
+}

@@ -1,0 +1,139 @@
+//! The one check of all kinds of proofs.
+
+use std::collections::HashSet;
+use std::path::Path;
+
+use anyhow::Context as _;
+
+use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, HeldSlice};
+use crate::files::blob_at;
+use crate::outputs::OutputCheck;
+use crate::report::PartRole::{Input, Output, Program, Run};
+use crate::report::{CheckedPart, PartStatus, VerifyReport, fault};
+use crate::rerun::{Rerunner, try_in_parallel};
+use crate::signers::Signers;
+use compute_base::node_files::NodeFiles;
+use compute_batch::tree::HashWriter;
+use compute_slices::verify::Verdict;
+
+/// How far a check goes beyond signatures, links and files.
+pub enum CheckDepth<'a> {
+    Files,
+    Rerun(Rerunner<'a>),
+    /// The completion in this file has been [scored](Rerunner::score) instead of a rerun.
+    Scored(&'a Path, Verdict),
+}
+
+pub fn check(evidence: &Evidence, signers: &Signers, depth: CheckDepth) -> VerifyReport {
+    let mut report = VerifyReport::default();
+    if !evidence.signers.is_empty() {
+        report.parts.push(signers.check(&evidence.signers));
+    }
+    report.parts.extend(evidence.links.iter().cloned());
+    report.parts.extend(check_inputs(evidence));
+    if let CheckDepth::Rerun(rerunner) = &depth {
+        report.parts.extend(check_program(evidence, rerunner));
+    }
+
+    let mut tree = None;
+    match &depth {
+        CheckDepth::Rerun(rerunner) if report.objection().is_none() => {
+            tree = rerunner.run(evidence, &mut report);
+        }
+        CheckDepth::Scored(_, verdict) => report.parts.extend([
+            CheckedPart::of(Run, verdict.clone(), "the model generates this completion"),
+            CheckedPart::new(Run, PartStatus::Skipped, "the gas; only a rerun counts it"),
+        ]),
+        _ => report.parts.push(CheckedPart::new(Run, PartStatus::Skipped, "no job ran again")),
+    }
+
+    let is_true = report.has(Run, PartStatus::Confirmed);
+    if let EvidenceKind::Job { looks_beside } = evidence.kind {
+        let (proof, mut files) = (&evidence.jobs[0].proof, evidence.files.clone());
+        if let CheckDepth::Scored(answer, Verdict::Agree) = depth {
+            files.outputs.push(answer.to_owned());
+            files.outputs.dedup();
+        }
+        report.parts.extend(OutputCheck::run(proof, &files, looks_beside, is_true, tree));
+    }
+    if !is_true && !matches!(depth, CheckDepth::Files) {
+        let outputs = report.parts.iter_mut().filter(|part| part.role == Output);
+        for part in outputs.filter(|part| part.status == PartStatus::Confirmed) {
+            part.status = PartStatus::Skipped;
+            part.detail += ", as the unconfirmed claim says";
+        }
+    }
+
+    // A file that the reader of a kind has passed over prevents `agree`.
+    let covered: HashSet<&Path> = report.covered().collect();
+    let mut held = evidence.files.inputs.iter().chain(&evidence.files.outputs);
+    if let Some(file) = held.find(|file| !covered.contains(file.as_path()))
+        && report.objection().is_none()
+    {
+        let why = format!("`{}` was not compared", file.display());
+        report.parts.push(CheckedPart::new(Output, PartStatus::Unverifiable, why));
+    }
+    report
+}
+
+/// Compares the slice of each job with its proof, also of those that will not run again.
+fn check_inputs(evidence: &Evidence) -> Vec<CheckedPart> {
+    let inputs = &evidence.files.inputs;
+    match evidence.jobs.first().map(|job| &job.slice) {
+        Some(Some(_)) => {}
+        Some(None) if inputs.is_empty() => {
+            let proof = evidence.files.proof.display();
+            let why = format!("the input of `{proof}` is missing; name that file too");
+            return vec![CheckedPart::new(Input, PartStatus::Unverifiable, why)];
+        }
+        // The links have the reason.
+        _ => return Vec::new(),
+    }
+    let compare = |job: &ClaimedJob| compare_slice(job).map_err(|verdict| job.name_in(verdict));
+    let confirmed = |file: &_| CheckedPart::of_file(Input, file, Verdict::Agree);
+    match try_in_parallel(&evidence.jobs, compare) {
+        Err(verdict) => vec![CheckedPart::of(Input, verdict, "")],
+        Ok(()) if inputs.is_empty() => {
+            vec![CheckedPart::new(Input, PartStatus::Confirmed, "it needs no other file")]
+        }
+        Ok(()) => inputs.iter().map(|file| confirmed(file)).collect(),
+    }
+}
+
+fn compare_slice(job: &ClaimedJob) -> Result<(), Verdict> {
+    let named = job.proof.job().input;
+    match &job.slice {
+        None => Ok(()),
+        Some(HeldSlice::Made(write, other)) => {
+            let mut hasher = HashWriter::default();
+            write(&mut hasher).map_err(fault)?;
+            if hasher.0.finish() == named.blake3 { Ok(()) } else { Err(other.clone()) }
+        }
+        Some(HeldSlice::File(path)) => {
+            let name = path.display();
+            let allowed = NodeFiles::default().check_path(path);
+            allowed.with_context(|| format!("cannot open slice `{name}`")).map_err(fault)?;
+            Err(Verdict::NotComparable(match blob_at(path).map_err(fault)? {
+                found if found == named => return Ok(()),
+                found if found == job.proof.output() && found.bytes > 0 => {
+                    format!("`{name}` is what the program wrote; name the file that it has read")
+                }
+                found => format!(
+                    "the proof is of the slice {} ({} bytes), and this is {} ({} bytes)",
+                    named.blake3, named.bytes, found.blake3, found.bytes
+                ),
+            }))
+        }
+    }
+}
+
+fn check_program(evidence: &Evidence, rerunner: &Rerunner) -> Option<CheckedPart> {
+    if let Err(verdict) = rerunner.parts.compare(evidence) {
+        return Some(CheckedPart::of(Program, verdict, ""));
+    }
+    let why = "it came with the proof, and could compute anything; name the one that you expect by \
+        --module, and its files by --root";
+    let is_senders = |job: &ClaimedJob| rerunner.parts.is_senders_program(job.proof.job());
+    let is_any = !rerunner.parts.packed.is_empty() && evidence.jobs.iter().any(is_senders);
+    is_any.then(|| CheckedPart::new(Program, PartStatus::Skipped, why))
+}

@@ -1,0 +1,177 @@
+//! `ProofDirectory`: many proofs, whose inputs are somewhere below another directory.
+
+use std::collections::HashSet;
+use std::ffi::{OsStr, OsString};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, ensure};
+
+use crate::any_proof::AnyProof;
+use crate::check::{CheckDepth, check};
+use crate::evidence::{Evidence, HeldFiles};
+use crate::files::{FileIndex, has_extension, stem_of};
+use crate::job_parts::JobParts;
+use crate::kinds::is_response;
+use crate::report::{CheckedPart, PartStatus, VerifyReport};
+use crate::rerun::Rerunner;
+use crate::signers::Signers;
+use compute_agents::Journal;
+use compute_batch::files;
+use compute_remote::SampleSize;
+use compute_slices::verify::Verdict;
+
+/// Most completions that one process checks, with one prefix cache.
+const ANSWERS_MAX: usize = 64;
+
+type CheckedProof = anyhow::Result<(Evidence, VerifyReport)>;
+
+pub struct ProofDirectory {
+    /// Files of proofs, and directories of sessions.
+    pub proofs: Vec<PathBuf>,
+    /// The other files, until a proof covers them.
+    others: HashSet<PathBuf>,
+    /// The names of all proofs.
+    names: HashSet<OsString>,
+    pub(crate) inputs: PathBuf,
+    index: FileIndex,
+}
+
+impl ProofDirectory {
+    /// Finds the proofs below `held.proof`.
+    pub fn of(held: &HeldFiles) -> anyhow::Result<Self> {
+        let top = &held.proof;
+        ensure!(
+            held.inputs.len() <= 1 && held.outputs.is_empty(),
+            "after the directory `{}`, name only that of the inputs",
+            top.display()
+        );
+        let (found, others) = files::expand_with_others(std::slice::from_ref(top), &["proof"])?;
+        let mut others: HashSet<PathBuf> = others.into_iter().map(PathBuf::from).collect();
+        let mut proofs = Vec::new();
+        for file in found {
+            let above = || file.ancestors().skip(1).take_while(|it| it != top);
+            let is_output =
+                |it: &Path| has_extension(it, "output") && it.with_extension("proof").exists();
+            let session = above().nth(1).filter(|it| Journal::of(it).is_some());
+            match session.filter(|_| above().any(|it| it.ends_with(Journal::DIRECTORY))) {
+                _ if above().any(is_output) => drop(others.insert(file)),
+                Some(session) => proofs.push(session.to_owned()),
+                None => proofs.push(file),
+            }
+        }
+        proofs.dedup();
+        Ok(Self { others, ..Self::of_proofs(proofs, held.inputs.first().unwrap_or(top))? })
+    }
+
+    pub fn of_proofs(proofs: Vec<PathBuf>, inputs: &Path) -> anyhow::Result<Self> {
+        let stems: Vec<PathBuf> = proofs.iter().map(|proof| stem_of(proof)).collect();
+        let names = stems.iter().flat_map(|stem| names_of(stem)).map(OsStr::to_owned).collect();
+        let (others, index) = (HashSet::new(), index_of(inputs)?);
+        Ok(Self { proofs, others, names, inputs: inputs.to_owned(), index })
+    }
+
+    pub(crate) fn read(&mut self, path: &Path, parts: &JobParts) -> anyhow::Result<Evidence> {
+        let mut files = HeldFiles { proof: path.to_owned(), ..HeldFiles::default() };
+        if path.is_dir() || is_response(path) {
+            return Evidence::read(files, parts);
+        }
+        let (proof, stem) = (AnyProof::read_signed(path)?, stem_of(path));
+        let input = proof.proofs()[0].job().input;
+        if let AnyProof::Split(_) = proof {
+            let named = self.inputs.join(stem.file_name().unwrap_or_default());
+            files.inputs.push(if named.exists() { named } else { self.inputs.clone() });
+        } else if input.bytes > 0 {
+            let found = self.index.find(input);
+            let is_own =
+                |file: &&PathBuf| names_of(file).any(|name| names_of(&stem).any(|own| own == name));
+            let directory = self.inputs.display();
+            let file = found.iter().find(is_own).or(found.first()).with_context(|| {
+                format!("its input is not found in `{directory}`; name the directory of the inputs")
+            })?;
+            // Two true results that have swapped their names are both false.
+            ensure!(
+                is_own(&file) || !names_of(file).any(|name| self.names.contains(name)),
+                "it is the proof for `{}`, under another name",
+                file.display()
+            );
+            files.inputs.push(file.clone());
+        }
+        Evidence::with_files_beside(&proof, files, parts)
+    }
+
+    /// Checks the files of all proofs, and the jobs of a sample. `answers` is a directory of
+    /// completions. `each` gets each proof, and whether it is in the sample.
+    pub fn check(
+        &mut self,
+        signers: &Signers,
+        rerunner: Rerunner,
+        sample: Option<SampleSize>,
+        answers: Option<&Path>,
+        mut each: impl FnMut(&Path, bool, CheckedProof) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let sample = sample.map(|size| size.choose(self.proofs.len()));
+        let is_chosen = |index| sample.as_ref().is_none_or(|sample| sample.contains(&index));
+        let proofs: Vec<_> = self.proofs.clone().into_iter().zip((0..).map(is_chosen)).collect();
+        let mut answers = answers.map(index_of).transpose()?;
+        for batch in proofs.chunks(if answers.is_some() { ANSWERS_MAX } else { 1 }) {
+            let mut read = Vec::new();
+            for (path, is_chosen) in batch {
+                let evidence = self.read(path, rerunner.parts);
+                let job = evidence.iter().flat_map(|it| &it.jobs).next().filter(|_| *is_chosen);
+                let found =
+                    answers.as_mut().zip(job).map(|(all, job)| all.find(job.proof.output()));
+                let answer = found.and_then(|files| files.first().cloned());
+                read.push((evidence, answer));
+            }
+            let scored =
+                read.iter().filter_map(|(it, answer)| it.as_ref().ok().zip(answer.as_deref()));
+            let mut scores = rerunner.score(&scored.collect::<Vec<_>>()).into_iter();
+            for ((path, is_chosen), (evidence, answer)) in batch.iter().zip(read) {
+                let depth = match answer.as_deref().and_then(|it| Some((it, scores.next()?))) {
+                    Some((answer, verdict)) => CheckDepth::Scored(answer, verdict),
+                    None if !is_chosen => CheckDepth::Files,
+                    None if answers.is_none() => CheckDepth::Rerun(rerunner),
+                    None => {
+                        let why = "its completion is not found; name their directory by --answer";
+                        CheckDepth::Scored(path, Verdict::Unverifiable(why.into()))
+                    }
+                };
+                let checked = evidence.map(|evidence| {
+                    let report = check(&evidence, signers, depth);
+                    self.cover(&evidence, &report);
+                    (evidence, report)
+                });
+                each(path, *is_chosen, checked)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn cover(&mut self, evidence: &Evidence, report: &VerifyReport) {
+        for file in report.covered().chain(evidence.records.iter().map(PathBuf::as_path)) {
+            self.others.remove(file);
+        }
+    }
+
+    /// Lists the files that no proof has covered. An output without its proof prevents `agree`.
+    pub fn uncovered(&self) -> Vec<CheckedPart> {
+        let is_orphan =
+            |path: &Path| has_extension(path, "output") && !path.with_extension("proof").exists();
+        let mut others: Vec<&PathBuf> = self.others.iter().collect();
+        others.sort();
+        let part = |file: &PathBuf| match file.ancestors().any(is_orphan) {
+            true => CheckedPart::uncovered(file, PartStatus::Unverifiable),
+            false => CheckedPart::uncovered(file, PartStatus::Skipped),
+        };
+        others.into_iter().map(part).collect()
+    }
+}
+
+fn index_of(directory: &Path) -> anyhow::Result<FileIndex> {
+    Ok(FileIndex::of(files::expand(&[directory.to_owned()], files::ANY)?))
+}
+
+/// Returns the name of a file, with and without its extension.
+fn names_of(file: &Path) -> impl Iterator<Item = &OsStr> {
+    file.file_name().into_iter().chain(file.file_stem())
+}

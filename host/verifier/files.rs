@@ -1,0 +1,106 @@
+//! Finds and hashes the user's files.
+
+use std::collections::HashMap;
+use std::fs::{self, FileType};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, ensure};
+
+use compute_base::digest::Digest;
+use compute_base::private_file::open_regular;
+use compute_base::storage::digest_of;
+use compute_batch::files::is_of_system;
+use compute_proof::Blob;
+
+/// Most entries below a directory, or in a pack.
+pub const ENTRIES_MAX: usize = 1_000_000;
+
+pub fn blob_at(path: &Path) -> anyhow::Result<Blob> {
+    let blob = open_regular(path).and_then(|mut file| {
+        Ok(Blob { bytes: file.metadata()?.len(), blake3: digest_of(&mut file)? })
+    });
+    blob.with_context(|| format!("cannot read `{}`", path.display()))
+}
+
+/// Returns whether `path` is a regular file with this digest.
+pub fn has_digest(path: &Path, digest: Digest) -> anyhow::Result<bool> {
+    let metadata = path.metadata().with_context(|| format!("cannot read `{}`", path.display()))?;
+    Ok(metadata.is_file() && blob_at(path)?.blake3 == digest)
+}
+
+pub fn is_same_file(one: &Path, other: &Path) -> bool {
+    let id = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));
+    id(one).is_some() && id(one) == id(other)
+}
+
+/// Returns whether an operating system has added the file, or a directory above it.
+pub fn is_system_path(path: &Path) -> bool {
+    path.iter().any(is_of_system)
+}
+
+pub fn has_extension(path: &Path, extension: &str) -> bool {
+    path.extension().is_some_and(|own| own.eq_ignore_ascii_case(extension))
+}
+
+/// Returns `NAME` for the proof `NAME.proof`, `NAME.certificate` or `NAME.proof.json`.
+pub fn stem_of(proof: &Path) -> PathBuf {
+    let mut stem = proof.to_owned();
+    for extension in ["json", "certificate", "proof"] {
+        if has_extension(&stem, extension) {
+            stem.set_extension("");
+        }
+    }
+    stem
+}
+
+/// Returns the entries of the directory that has `file`.
+pub fn siblings(file: &Path) -> impl Iterator<Item = PathBuf> {
+    let entries = fs::read_dir(file.with_file_name(".")).into_iter().flatten().flatten();
+    entries.map(|entry| file.with_file_name(entry.file_name())).take(ENTRIES_MAX)
+}
+
+/// Returns the relative paths of all entries below `top`, sorted. Follows no link.
+pub fn walk(top: &Path) -> anyhow::Result<Vec<(PathBuf, FileType)>> {
+    let (mut found, mut waiting) = (Vec::new(), vec![PathBuf::new()]);
+    while let Some(directory) = waiting.pop() {
+        let context = || format!("cannot list `{}`", top.join(&directory).display());
+        for entry in fs::read_dir(top.join(&directory)).with_context(context)? {
+            let entry = entry.with_context(context)?;
+            let (path, kind) = (directory.join(entry.file_name()), entry.file_type()?);
+            ensure!(found.len() < ENTRIES_MAX, "`{}` has over {ENTRIES_MAX} files", top.display());
+            waiting.extend(kind.is_dir().then(|| path.clone()));
+            found.push((path, kind));
+        }
+    }
+    found.sort_by(|one, other| one.0.cmp(&other.0));
+    Ok(found)
+}
+
+/// Files by their content. Only those with the length of a wanted one are hashed.
+#[derive(Default)]
+pub struct FileIndex {
+    unread: HashMap<u64, Vec<PathBuf>>,
+    hashed: HashMap<Digest, Vec<PathBuf>>,
+}
+
+impl FileIndex {
+    pub fn of(files: impl IntoIterator<Item = PathBuf>) -> Self {
+        let mut index = Self::default();
+        for file in files {
+            if let Ok(metadata) = file.metadata() {
+                index.unread.entry(metadata.len()).or_default().push(file);
+            }
+        }
+        index
+    }
+
+    pub fn find(&mut self, blob: Blob) -> &[PathBuf] {
+        for file in self.unread.remove(&blob.bytes).unwrap_or_default() {
+            if let Ok(found) = blob_at(&file) {
+                self.hashed.entry(found.blake3).or_default().push(file);
+            }
+        }
+        self.hashed.get(&blob.blake3).map_or(&[], Vec::as_slice)
+    }
+}

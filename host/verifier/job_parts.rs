@@ -1,0 +1,349 @@
+//! `JobParts`: finds the module, arguments, environment and assets that a proof names by digest. A
+//! part can come from the command line, the proof, a pack, or this node.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::path::{Path, PathBuf};
+
+use anyhow::ensure;
+use parking_lot::Mutex;
+
+use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, StepKind};
+use crate::report::fault;
+use compute_agents::known::KnownProgram;
+use compute_agents::{Runtimes, StoredRuntime, python_data};
+use compute_base::digest::Digest;
+use compute_batch::job_inputs::JobInputArgs;
+use compute_batch::{Session, files, tree};
+use compute_models::{Model, Models};
+use compute_proof::{Job, likely_args};
+use compute_sandbox::limits::Limits;
+use compute_sandbox::{MeterFor, ROOT_TREE, SCRIPT_ASSET, WorldSettings};
+use compute_slices::batch::StoredAssets as _;
+use compute_slices::job::{Asset, BUILT_IN, BuiltInModule, RunSettings, Workload, limits_of};
+use compute_slices::modules::{ProofParts, StoredError};
+use compute_slices::verify::{GuestReader, NamedGuest, Verdict};
+
+/// What the user says about a job. A proof of anything else is not comparable.
+#[derive(Default)]
+pub struct GivenParts {
+    pub modules: Vec<NamedGuest>,
+    pub inputs: JobInputArgs,
+    pub script: Option<PathBuf>,
+    pub model: Option<PathBuf>,
+}
+
+pub struct JobParts {
+    pub(crate) given: GivenParts,
+    /// Files that came with the proof, by their digests.
+    pub packed: HashMap<Digest, PathBuf>,
+    /// The model that a pack names instead of including it.
+    pub(crate) omitted_model: Option<String>,
+    reader: GuestReader,
+    limits: Limits,
+    kept: ProofParts,
+    models: Models,
+    trees: Runtimes,
+    /// The stored runtimes, and the one that `node module get` builds.
+    runtimes: Vec<(String, StoredRuntime)>,
+    /// Each file is read once, for any number of jobs.
+    opened: Mutex<HashMap<PathBuf, Asset>>,
+    guests: Mutex<HashMap<Digest, NamedGuest>>,
+}
+
+impl JobParts {
+    pub fn new(session: &Session, reader: GuestReader, given: GivenParts) -> anyhow::Result<Self> {
+        let trees = Runtimes::in_state(&session.state);
+        let stored = trees.list()?.into_iter().map(|(name, runtime)| (name.to_string(), runtime));
+        let guests = given.modules.iter().map(|guest| (guest.digest, guest.clone()));
+        Ok(Self {
+            guests: Mutex::new(guests.collect()),
+            given,
+            packed: HashMap::new(),
+            omitted_model: None,
+            reader,
+            limits: session.node.config()?.limits,
+            kept: session.proof_parts(),
+            models: Models::of(session)?,
+            runtimes: stored.chain([(python_data::NAME.into(), python_data::record())]).collect(),
+            trees,
+            opened: Mutex::default(),
+        })
+    }
+
+    /// Opens the user's files, and checks that the proof is of the job that the options describe.
+    pub(crate) fn compare(&self, evidence: &Evidence) -> Result<(), Verdict> {
+        let jobs = || evidence.jobs.iter().map(|job| job.proof.job());
+        let Some(first) = jobs().next() else { return Ok(()) };
+        let other = |why| Err(Verdict::NotComparable(why));
+        let given: Vec<Digest> = self.given.modules.iter().map(|guest| guest.digest).collect();
+        if let Some(unused) = given.iter().find(|it| jobs().all(|job| job.module != **it))
+            && let Some(Job { module, .. }) = jobs().find(|job| !given.contains(&job.module))
+        {
+            return other(format!("the proof names the module {module}, and this is {unused}"));
+        }
+        let assets = self.given_assets(first).map_err(fault)?;
+        for (name, digest) in &assets {
+            let is_given = |(own, it): (&str, _)| it == *digest && (own == name || own.is_empty());
+            if !jobs().flat_map(assets_of).any(is_given) {
+                let has = Job { assets: assets.iter().map(|it| it.1).collect(), ..first.clone() };
+                let is_whole = jobs().count() == 1 && has.assets.len() >= first.assets.len();
+                let why = format!("the asset `{name}` is not one that the proof names");
+                return other(first.difference(&has).filter(|_| is_whole).unwrap_or(why));
+            }
+        }
+        let ordered = self.given.inputs.joined();
+        if let EvidenceKind::Video { to, .. } = &evidence.kind
+            && !ordered.is_empty()
+            && ordered != to.as_bytes()
+        {
+            return other(format!("the proof is of another conversion: `{to}`"));
+        }
+        let unknown = |job: &ClaimedJob| Some(job.name_in(self.unknown_program(job)?));
+        evidence.jobs.iter().find_map(unknown).map_or(Ok(()), Err)
+    }
+
+    /// Objects to a program that could ignore its script, model or video, and have a true proof.
+    fn unknown_program(&self, claimed: &ClaimedJob) -> Option<Verdict> {
+        let job = claimed.proof.job();
+        let module = &job.module;
+        let is_step = |(_, runtime): &(_, StoredRuntime)| runtime.is_of_step(job);
+        let needs_known = self.given.script.is_some() || self.given.model.is_some();
+        let why = match claimed.workload {
+            Some(workload)
+                if !workload.has_version(module) && !self.reader.was_built_in(module) =>
+            {
+                format!(
+                    "the module {module} is no known version of the workload `{}`; verify the \
+                    proof with the release that made it",
+                    workload.name
+                )
+            }
+            _ if claimed.step == StepKind::OfSession && !self.runtimes.iter().any(is_step) => {
+                "its runtime is not stored here; if you trust it, use `node runtime add`".into()
+            }
+            _ if needs_known && self.is_senders_program(job) => {
+                "an unknown program has run; if you trust it, name it by --module and --root".into()
+            }
+            _ => return None,
+        };
+        Some(Verdict::Unverifiable(why))
+    }
+
+    /// Returns whether only the sender vouches for the module, or for the files of an interpreter.
+    pub(crate) fn is_senders_program(&self, job: &Job) -> bool {
+        let is_known = self.program_name(job).is_some()
+            || self.given.modules.iter().any(|guest| guest.digest == job.module)
+            || self.reader.stored().contains(&job.module);
+        let is_packed_root =
+            |(name, digest)| name == ROOT_TREE && self.packed.contains_key(&digest);
+        let is_root_known = self.given.inputs.has_root() || self.runtime_of(job).is_some();
+        !is_known && self.packed.contains_key(&job.module)
+            || !is_root_known && assets_of(job).any(is_packed_root)
+    }
+
+    pub(crate) fn program_name(&self, job: &Job) -> Option<&str> {
+        let runtime = self.runtime_of(job).map(|(name, _)| name.as_str());
+        let known = KnownProgram::of_digest(&job.module).map(|known| known.name);
+        runtime.or(known).or_else(|| Some(workload_of(job)?.name))
+    }
+
+    fn runtime_of(&self, job: &Job) -> Option<&(String, StoredRuntime)> {
+        let has_root = |root| assets_of(job).any(|asset| asset == (ROOT_TREE, root));
+        self.runtimes.iter().find(|(_, it)| it.module == job.module && has_root(it.root))
+    }
+
+    /// Returns the user's options, with the script where `node run --python` puts it.
+    fn options(&self, job: &Job) -> JobInputArgs {
+        let mut options = self.given.inputs.clone();
+        match &self.given.script {
+            Some(script) if assets_of(job).any(|(name, _)| name == SCRIPT_ASSET) => {
+                options.add_main(script);
+            }
+            Some(script) => options.add_script(script, &[]),
+            None => {}
+        }
+        options
+    }
+
+    fn given_assets(&self, job: &Job) -> anyhow::Result<Vec<(String, Digest)>> {
+        let root = assets_of(job).find(|(name, _)| *name == ROOT_TREE).map(|(_, digest)| digest);
+        let mut assets = self.model_assets(job)?;
+        for (name, path) in self.options(job).assets() {
+            let asset = self.open(path, || match name {
+                ROOT_TREE => Ok(Asset::new(tree::read(path, root)?.into_bytes())),
+                _ => files::open_asset(name, path),
+            })?;
+            assets.push((name.to_owned(), asset.digest()));
+        }
+        Ok(assets)
+    }
+
+    /// Opens the files of `--model`. Earlier releases passed fewer files, so a proof with an
+    /// earlier module needs only those that it names.
+    pub(crate) fn model_assets(&self, job: &Job) -> anyhow::Result<Vec<(String, Digest)>> {
+        let Some(given) = &self.given.model else { return Ok(Vec::new()) };
+        let find = || Model::of_job(given, &job.world.asset_names);
+        let Model { module, mut assets, .. } =
+            Model::stored(given, &self.models).map_or_else(find, Ok)?;
+        ensure!(
+            !assets.is_empty(),
+            "`{}` has no model; name its file or folder, or a stored model",
+            given.display()
+        );
+        if job.module != module.digest() {
+            assets.retain(|(name, _)| job.world.asset_names.contains(name));
+            ensure!(!assets.is_empty(), "the proof names no file of `{}`", given.display());
+        }
+        let open = |(name, path): (String, PathBuf)| {
+            let read = || files::open_asset(&name, &path);
+            let asset = self.open(&path, || self.models.asset_at(&path).map_or_else(read, Ok))?;
+            Ok((name, asset.digest()))
+        };
+        assets.into_iter().map(open).collect()
+    }
+
+    fn open(
+        &self,
+        path: &Path,
+        read: impl FnOnce() -> anyhow::Result<Asset>,
+    ) -> anyhow::Result<Asset> {
+        Ok(match self.opened.lock().entry(path.to_owned()) {
+            Entry::Occupied(known) => known.get().clone(),
+            Entry::Vacant(new) => new.insert(read()?).clone(),
+        })
+    }
+
+    /// Returns the bytes with this digest, wherever they are.
+    pub(crate) fn find(&self, evidence: &Evidence, digest: &Digest) -> Option<Asset> {
+        let packed = |path: &PathBuf| self.open(path, || files::open_asset("", path)).ok();
+        let empty = Some(Asset::new([])).filter(|empty| empty.digest() == *digest);
+        empty
+            .or_else(|| evidence.texts.get(digest).cloned())
+            .or_else(|| self.opened.lock().values().find(|it| it.digest() == *digest).cloned())
+            .or_else(|| self.packed.get(digest).and_then(packed))
+            .or_else(|| self.trees.asset_of(digest))
+            .or_else(|| self.models.asset_of(digest))
+            .or_else(|| self.kept.text_of_anyone(digest).map(Asset::new))
+    }
+
+    /// Returns the arguments of a job. Those of the user must be the right ones.
+    pub(crate) fn args(&self, evidence: &Evidence, of: &ClaimedJob) -> Result<Vec<u8>, Verdict> {
+        let job = of.proof.job();
+        let mut options = self.options(job);
+        if of.step == StepKind::Reduce || of.workload.is_some() {
+            options = options.with_args(Vec::new());
+        }
+        let given = options.joined();
+        let mut candidates = vec![given.clone()];
+        if let Some((_, runtime)) = self.runtime_of(job) {
+            runtime.script_args(&job.world.output).rev().for_each(|arg| options.prepend_arg(arg));
+            candidates.push(options.joined());
+            candidates.extend(given.is_empty().then(|| runtime.step_args()));
+        }
+        let known = || {
+            let found = self.find(evidence, &job.args).map(|text| text.bytes().to_vec());
+            found.or_else(|| likely_args(job))
+        };
+        let found = candidates.into_iter().find(|args| Digest::of(args) == job.args);
+        found.or_else(|| given.is_empty().then(known).flatten()).ok_or_else(|| {
+            let has = match given.is_empty() {
+                true => "none are given; name them by --arg".to_owned(),
+                false => format!("this is {}", Digest::of(&given)),
+            };
+            Verdict::NotComparable(format!("the proof names the arguments {}, and {has}", job.args))
+        })
+    }
+
+    /// Returns the world of a job with the user's options. It may differ from the proof's.
+    pub(crate) fn world(&self, evidence: &Evidence, job: &Job) -> WorldSettings {
+        let environment = self.find(evidence, &job.world.environment);
+        let environment = environment.map(|text| text.bytes().to_vec()).unwrap_or_default();
+        self.given.inputs.world.or(WorldSettings { environment, ..job.world.settings() })
+    }
+
+    pub(crate) fn missing_asset(&self, job: &Job, name: &str) -> Verdict {
+        let remedy = match (name, self.runtime_of(job), &self.omitted_model) {
+            (SCRIPT_ASSET, ..) => {
+                let why = "the script of this proof is not here; name it with --python";
+                return Verdict::Unverifiable(why.into());
+            }
+            (ROOT_TREE, Some((runtime, _)), _) => format!("`node module get {runtime}` fetches it"),
+            (ROOT_TREE, None, _) => "these are the program's files; name them by --root".into(),
+            (.., Some(model)) => format!("add --model {model}, which fetches it if needed"),
+            _ => "name it by --asset, or its model by --model".into(),
+        };
+        let count = job.assets.len();
+        let why = format!("the proof names {count} assets, and `{name}` is not here; {remedy}");
+        Verdict::NotComparable(why)
+    }
+
+    pub(crate) fn settings(
+        &self,
+        evidence: &Evidence,
+        claimed: &ClaimedJob,
+    ) -> Result<RunSettings, Verdict> {
+        let job = claimed.proof.job();
+        let asset = |(name, digest)| {
+            self.find(evidence, &digest).ok_or_else(|| self.missing_asset(job, name))
+        };
+        Ok(RunSettings {
+            assets: assets_of(job).map(asset).collect::<Result<_, _>>()?,
+            args: self.args(evidence, claimed)?.into(),
+            limits: self.given.inputs.limits.limits_or(limits_of(job.limits, self.limits)),
+            world: self.world(evidence, job).into(),
+        })
+    }
+
+    /// Returns the module of a job, in binary format.
+    pub(crate) fn module(&self, digest: &Digest) -> Result<Vec<u8>, Verdict> {
+        if let Some(given) = self.given.modules.iter().find(|guest| guest.digest == *digest) {
+            return Ok(given.wasm().to_vec());
+        }
+        if let Some(path) = self.packed.get(digest) {
+            return files::read_asset("module", path).map_err(fault);
+        }
+        let former = match self.reader.stored().read(digest) {
+            Err(StoredError::NotFound(_)) => self.kept.module(digest),
+            stored => return stored.map_err(fault),
+        };
+        let why = match KnownProgram::of_digest(digest) {
+            Some(KnownProgram { name, .. }) => format!(
+                "the program of this proof is not here; `node module get {name}` fetches it"
+            ),
+            None => format!(
+                "the program of this proof, {digest}, is not here. The node that ran it writes it \
+                to a file: `node module export {digest} program.wasm`. Then add --module \
+                program.wasm"
+            ),
+        };
+        former.map(|(wasm, _)| wasm).ok_or(Verdict::Unverifiable(why))
+    }
+
+    pub(crate) fn guest(&self, job: &Job) -> Result<NamedGuest, Verdict> {
+        let mut guests = self.guests.lock();
+        if let Some(guest) = guests.get(&job.module) {
+            return Ok(guest.clone());
+        }
+        let name = &*job.workload;
+        let guest = match Workload::named(name) {
+            Some(reference) => {
+                self.reader.workload(MeterFor::Runs, &reference).map(|it| NamedGuest::new(name, it))
+            }
+            None => self.reader.guest(name, self.module(&job.module)?),
+        };
+        let guest = guest.map_err(fault)?;
+        Ok(guests.entry(guest.digest).or_insert(guest).clone())
+    }
+}
+
+/// Returns the name and the digest of each asset. The name may be empty.
+pub fn assets_of(job: &Job) -> impl Iterator<Item = (&str, Digest)> {
+    let names = job.world.asset_names.iter().map(String::as_str).chain(std::iter::repeat(""));
+    names.zip(job.assets.iter().copied())
+}
+
+/// Returns the built-in workload that a job has run, in any release.
+pub fn workload_of(job: &Job) -> Option<&'static BuiltInModule> {
+    BUILT_IN.into_iter().find(|workload| workload.has_version(&job.module))
+}

@@ -1,0 +1,97 @@
+//! Reads each kind of proof into `Evidence`.
+
+mod video;
+mod split;
+mod session;
+mod response;
+
+use std::path::Path;
+
+use anyhow::{Context as _, bail, ensure};
+
+pub use self::response::{is_response, proof_of_response};
+use crate::any_proof::AnyProof;
+use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, HeldFiles, HeldSlice, StepKind};
+use crate::files::{FileIndex, siblings, stem_of};
+use crate::job_parts::JobParts;
+use crate::outputs;
+use compute_agents::Journal;
+use compute_proof::SliceProof;
+
+impl Evidence {
+    /// Reads any kind of proof. Files that the user has not named are looked for beside it.
+    pub fn read(files: HeldFiles, parts: &JobParts) -> anyhow::Result<Self> {
+        if let Some(journal) = Journal::of(&files.proof) {
+            return session::read(&journal, files);
+        }
+        if is_response(&files.proof) {
+            return response::read(files);
+        }
+        let proof = AnyProof::read_signed(&files.proof);
+        if let (Err(_), [input]) = (&proof, &*files.inputs)
+            && AnyProof::read_signed(input).is_ok()
+        {
+            bail!("`{}` is the proof; name it first, then its slice", input.display());
+        }
+        Self::with_files_beside(&proof?, files, parts)
+    }
+
+    pub(crate) fn with_files_beside(
+        proof: &AnyProof,
+        mut files: HeldFiles,
+        parts: &JobParts,
+    ) -> anyhow::Result<Self> {
+        let name = stem_of(&files.proof);
+        let present = |path: &Path| (path.exists() && path != files.proof).then(|| path.to_owned());
+        if files.inputs.is_empty() {
+            let input = proof.proofs()[0].job().input;
+            files.inputs.extend(match proof {
+                AnyProof::Split(_) => present(&name),
+                _ if input.bytes == 0 => None,
+                _ => FileIndex::of(siblings(&files.proof)).find(input).iter().min().cloned(),
+            });
+        }
+        let looks_beside = files.outputs.is_empty();
+        files.outputs.extend(match proof {
+            AnyProof::Video(_) if looks_beside => present(&name),
+            AnyProof::Split(_) if looks_beside => present(&name.with_added_extension("output")),
+            _ => None,
+        });
+        let mut evidence = Self::of(proof, files)?;
+        if let (AnyProof::Job(file), true) = (proof, looks_beside) {
+            let args = parts.args(&evidence, &evidence.jobs[0]).unwrap_or_default();
+            evidence.files.outputs = outputs::beside(file.proof(), &evidence.files, &args);
+            evidence.kind = EvidenceKind::Job { looks_beside };
+        }
+        Ok(evidence)
+    }
+
+    /// Joins a proof with exactly these files.
+    pub fn of(proof: &AnyProof, files: HeldFiles) -> anyhow::Result<Self> {
+        ensure!(
+            files.inputs.len() <= 1 || matches!(proof, AnyProof::Split(_)),
+            "only the proof of a job of many parts can have several inputs"
+        );
+        for (role, paths) in [("open slice", &files.inputs), ("read", &files.outputs)] {
+            for path in paths {
+                path.metadata().with_context(|| format!("cannot {role} `{}`", path.display()))?;
+            }
+        }
+        let evidence = match proof {
+            AnyProof::Job(file) => of_job(file.proof(), files)?,
+            AnyProof::Video(video) => video::read(video, files)?,
+            AnyProof::Split(split) => split::read(split, files)?,
+        };
+        Ok(Self { signers: proof.signers(), ..evidence })
+    }
+}
+
+fn of_job(proof: &SliceProof, files: HeldFiles) -> anyhow::Result<Evidence> {
+    let mut evidence = Evidence::new(EvidenceKind::Job { looks_beside: false }, files);
+    let slice = match evidence.files.inputs.first() {
+        None if proof.job().input.bytes == 0 => Some(evidence.keep_bytes(&[])?),
+        input => input.cloned().map(HeldSlice::File),
+    };
+    evidence.jobs.push(ClaimedJob { slice, ..ClaimedJob::new(proof, StepKind::Only, "") });
+    Ok(evidence)
+}

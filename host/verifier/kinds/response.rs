@@ -1,0 +1,60 @@
+//! The response of a handler, as `curl -i` saves it. Its input is the body of the request.
+
+use std::io::Read as _;
+use std::path::Path;
+
+use anyhow::{Context as _, ensure};
+
+use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, HeldFiles, StepKind};
+use crate::report::{CheckedPart, PartRole, PartStatus};
+use compute_base::private_file::open_regular;
+use compute_batch::files;
+use compute_proof::SliceProof;
+use compute_slices::routes::slices::handler::SavedResponse;
+use compute_slices::verify::Verdict;
+
+pub fn is_response(path: &Path) -> bool {
+    let mut start = [0; 5];
+    open_regular(path).and_then(|mut file| file.read_exact(&mut start)).is_ok()
+        && &start == b"HTTP/"
+}
+
+fn parse(path: &Path) -> anyhow::Result<SavedResponse> {
+    SavedResponse::parse(files::read_asset("response", path)?).with_context(|| {
+        format!("the response `{}` is cut off, or has no `slice-proof`", path.display())
+    })
+}
+
+pub fn proof_of_response(path: &Path) -> Option<SliceProof> {
+    parse(path).ok()?.proof().ok()
+}
+
+pub fn read(held: HeldFiles) -> anyhow::Result<Evidence> {
+    ensure!(
+        held.inputs.len() <= 1 && held.outputs.is_empty(),
+        "a response is its own output; name only the request's body after it"
+    );
+    let saved = parse(&held.proof)?;
+    let body = held.inputs.first().map(|path| files::read_asset("body", path)).transpose()?;
+    let mut evidence = Evidence::new(EvidenceKind::Response, held);
+    let (proof, slice) = match saved.check(&body.unwrap_or_default()) {
+        Ok(job) => job,
+        Err(verdict) => {
+            let is_request = matches!(verdict, Verdict::NotComparable(_));
+            let role = if is_request { PartRole::Input } else { PartRole::Output };
+            evidence.links.push(CheckedPart::of(role, verdict, ""));
+            return Ok(evidence);
+        }
+    };
+    let line = slice.split(|byte| *byte == b'\n').next().unwrap_or_default().trim_ascii();
+    let request = format!("the request `{}`", String::from_utf8_lossy(line));
+    evidence.links.extend([
+        CheckedPart::new(PartRole::Input, PartStatus::Confirmed, request),
+        CheckedPart::of_file(PartRole::Output, &evidence.files.proof, Verdict::Agree),
+        CheckedPart::new(PartRole::Output, PartStatus::Skipped, "headers that a server has added"),
+    ]);
+    let slice = Some(evidence.keep_bytes(&slice)?);
+    evidence.signers.push(proof.signer());
+    evidence.jobs.push(ClaimedJob { slice, ..ClaimedJob::new(&proof, StepKind::Only, "") });
+    Ok(evidence)
+}

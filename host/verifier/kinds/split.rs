@@ -1,0 +1,87 @@
+//! A job of many parts: the parts cover the inputs, and the reduce step reads their outputs.
+
+use std::io::Write;
+use std::path::Path;
+use std::sync::Arc;
+
+use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, HeldFiles, HeldSlice, StepKind};
+use crate::files::{has_digest, stem_of};
+use crate::outputs::none_held;
+use crate::report::{CheckedPart, PartRole, PartStatus, fault};
+use compute_batch::files;
+use compute_slices::verify::Verdict;
+use compute_split::{CutInputs, SplitInput, SplitProof};
+
+pub fn read(split: &SplitProof, mut held: HeldFiles) -> anyhow::Result<Evidence> {
+    held.inputs = files::expand_or_all(&held.inputs, files::SLICES)?;
+    let is_reduced = split.reduce.is_some();
+    let kind = EvidenceKind::Split { rules: split.rules.clone(), is_reduced };
+    let mut evidence = Evidence::new(kind, held.clone());
+    evidence.add_link(split.check_steps());
+    split.texts.iter().cloned().chain([split.lengths()]).for_each(|it| evidence.add_text(it));
+    evidence.jobs.extend(split.parts.iter().map(|it| ClaimedJob::new(it, StepKind::Part, "")));
+    if !held.inputs.is_empty()
+        && let Err(why) = cut_inputs(split, &mut evidence)?
+    {
+        evidence.links.push(CheckedPart::new(PartRole::Input, PartStatus::NotComparable, why));
+    }
+
+    if let Some(reduce) = &split.reduce {
+        let joined = stem_of(&held.proof).with_added_extension("parts");
+        let verdict = match joined.is_file() {
+            true => split.check_joined(&joined).unwrap_or_else(fault),
+            false => Verdict::Unverifiable(format!(
+                "`{}` is missing; it has the outputs that were reduced",
+                joined.display()
+            )),
+        };
+        evidence.links.push(CheckedPart::of_file(PartRole::Input, &joined, verdict));
+        let job = ClaimedJob::new(reduce, StepKind::Reduce, "the reduce step");
+        evidence.jobs.push(ClaimedJob { slice: Some(HeldSlice::File(joined)), ..job });
+    }
+
+    for output in &held.outputs {
+        let verdict = compare_result(split, output).unwrap_or_else(fault);
+        evidence.links.push(CheckedPart::of_file(PartRole::Output, output, verdict));
+    }
+    if held.outputs.is_empty() {
+        let last = split.reduce.as_ref().map_or(&*split.parts, std::slice::from_ref);
+        evidence.links.push(none_held(last.iter().map(|it| it.output().bytes).max().unwrap_or(0)));
+    }
+    Ok(evidence)
+}
+
+/// Cuts the inputs as the proof says, and gives each part its slice.
+fn cut_inputs(split: &SplitProof, evidence: &mut Evidence) -> anyhow::Result<Result<(), String>> {
+    let other = |what, found, claimed| {
+        Ok(Err(format!("the number of {what} is {found}, and {claimed} in the proof")))
+    };
+    let files = &evidence.files.inputs;
+    if files.len() != split.rules.len() {
+        return other("input files", files.len(), split.rules.len());
+    }
+    let inputs = files.iter().zip(&split.rules).map(|(path, rule)| SplitInput {
+        name: path.display().to_string(),
+        path: path.clone(),
+        rule: *rule,
+    });
+    let cut = Arc::new(CutInputs::of(inputs.collect(), split.part_bytes)?);
+    if cut.parts.len() != split.parts.len() {
+        return other("parts", cut.parts.len(), split.parts.len());
+    }
+    for (index, job) in evidence.jobs.iter_mut().enumerate() {
+        job.name = format!("`{}`", cut.name_of(index));
+        let other = Verdict::NotComparable(format!("{} is not what the proof has read", job.name));
+        let cut = cut.clone();
+        let write = move |mut to: &mut dyn Write| cut.write(index, &mut to).map(drop);
+        job.slice = Some(HeldSlice::Made(Box::new(write), other));
+    }
+    Ok(Ok(()))
+}
+
+fn compare_result(split: &SplitProof, path: &Path) -> anyhow::Result<Verdict> {
+    let Some(reduce) = &split.reduce else { return split.check_joined(path) };
+    let why = format!("`{}` is not the output of the reduce step", path.display());
+    let matches = has_digest(path, reduce.output().blake3)?;
+    Ok(if matches { Verdict::Agree } else { Verdict::Disagree(why) })
+}

@@ -1,0 +1,37 @@
+//! The verifier of all kinds of proofs.
+//!
+//! Each kind is read into [`Evidence`]. [`check`] turns that into a [`VerifyReport`], which lists
+//! each part as confirmed, refuted or not checked. The verdict follows from that list. The modules
+//! are in reading order, and each uses only those above it.
+
+mod report;
+mod files;
+mod any_proof;
+mod signers;
+mod evidence;
+mod job_parts;
+mod outputs;
+mod kinds;
+mod describe;
+/// Node.js on the PATH.
+pub mod nodejs;
+mod v8;
+mod rerun;
+mod check;
+mod directory;
+/// A proof with all its files, as a ZIP file or a page.
+pub mod pack;
+mod sniff;
+
+pub use self::any_proof::{AnyProof, NotValid, ProofFile};
+pub use self::check::{CheckDepth, check};
+pub use self::describe::{StepSummary, describe_run};
+pub use self::directory::ProofDirectory;
+pub use self::evidence::{Evidence, EvidenceKind, HeldFiles, OutsideChange};
+pub use self::files::stem_of;
+pub use self::job_parts::{GivenParts, JobParts};
+pub use self::report::{CheckedPart, PartRole, PartStatus, VerifyReport};
+pub use self::rerun::{ProofEngines, Rerunner};
+pub use self::signers::{Signers, describe_owner};
+pub use self::sniff::PathKind;
+pub use self::v8::V8;

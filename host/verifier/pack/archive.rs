@@ -1,0 +1,200 @@
+//! Reads a stranger's ZIP file. The proofs come first, because they limit all other entries.
+
+use std::fs::{self, File};
+use std::io::{self, BufReader, Read as _};
+use std::path::Path;
+
+use anyhow::{Context as _, ensure};
+use zip::ZipArchive;
+
+use super::unpacked::{UnpackedFiles, named_parts};
+use crate::any_proof::AnyProof;
+use crate::files::{ENTRIES_MAX, has_extension};
+use crate::job_parts::JobParts;
+use crate::kinds::{is_response, proof_of_response};
+use compute_base::private_file::{open_regular, read_up_to};
+use compute_base::text;
+use compute_batch::tree::HashWriter;
+use compute_models::HubName;
+use compute_proof::SliceProof;
+use compute_slices::job::{ASSETS_BYTES_MAX, COPIED_BYTES_MAX};
+use compute_slices::verify::{OmittedKind, PackManifest};
+
+/// Longest manifest: it can name some hundred thousand inputs.
+const MANIFEST_BYTES_MAX: u64 = 64 << 20;
+
+/// Most bytes of all proofs.
+const PROOFS_BYTES_MAX: u64 = 512 << 20;
+
+/// Bytes beyond the proofs' that are still extracted, so that a small forgery is refuted by name.
+const SPARE_BYTES: u64 = 1 << 20;
+
+type PackArchive = ZipArchive<BufReader<File>>;
+
+struct ArchivedFile {
+    index: usize,
+    /// The path from the manifest's directory.
+    name: String,
+    bytes: u64,
+}
+
+pub fn has_manifest(path: &Path) -> bool {
+    open(path).is_ok_and(|archive| top_of(&archive).is_some())
+}
+
+fn open(path: &Path) -> anyhow::Result<PackArchive> {
+    let file = BufReader::new(open_regular(path)?);
+    ZipArchive::new(file).context("it is cut off or damaged; get it again")
+}
+
+/// Returns the directory of the manifest: none, or one that a file manager has added.
+fn top_of(archive: &PackArchive) -> Option<String> {
+    let top = |name: &str| {
+        let top = name.strip_suffix(PackManifest::NAME)?;
+        (top.find('/').map_or(0, |at| at + 1) == top.len()).then(|| top.to_owned())
+    };
+    archive.file_names().flatten().filter_map(|name| top(&name)).min()
+}
+
+impl UnpackedFiles {
+    /// Extracts a pack, and adds the parts of its jobs to `parts`.
+    pub fn of_pack(path: &Path, parts: &mut JobParts) -> anyhow::Result<Self> {
+        let mut unpacked = Self::new()?;
+        let read = unpacked.read_pack(path, parts);
+        let read =
+            read.map_err(|error| anyhow::anyhow!(unpacked.with_names(&format!("{error:#}"))));
+        read.map(|()| unpacked).with_context(|| format!("cannot read pack `{}`", path.display()))
+    }
+
+    pub(super) fn read_pack(&mut self, path: &Path, parts: &mut JobParts) -> anyhow::Result<()> {
+        let archive = &mut open(path)?;
+        let top = top_of(archive).context("it has no `pack.json`; `node proof pack` writes one")?;
+        let mut entries = self.list(archive, &top)?;
+        let manifest = manifest(archive, &top)?;
+        self.files.proof = self.path_of(&manifest.proof)?;
+        for input in &manifest.inputs {
+            self.files.inputs.push(self.path_of(input)?);
+        }
+        let models = manifest.omitted.into_iter().filter(|it| it.kind == OmittedKind::Model);
+        parts.omitted_model =
+            models.map(|it| it.source).find(|it| HubName::of(it.as_ref()).is_some());
+
+        let is_proof = |entry: &mut ArchivedFile| {
+            let path = Path::new(&entry.name);
+            entry.name == manifest.proof
+                || path.starts_with(&manifest.proof) && has_extension(path, "proof")
+        };
+        let of_proofs: Vec<_> = entries.extract_if(.., is_proof).collect();
+        self.extract_all(archive, &of_proofs, PROOFS_BYTES_MAX)?;
+        let mut proofs = Vec::new();
+        for entry in &of_proofs {
+            match proofs_in(&self.path_of(&entry.name)?) {
+                Err(error) if entry.name == manifest.proof => return Err(error),
+                // A damaged one of many gets its own verdict.
+                found => proofs.extend(found.unwrap_or_default()),
+            }
+        }
+
+        let of_jobs: Vec<_> = entries.extract_if(.., |it| it.name.starts_with("job/")).collect();
+        let blobs = proofs.iter().flat_map(|proof| [proof.job().input, proof.output()]);
+        let bytes = blobs.map(|blob| blob.bytes.saturating_mul(2));
+        self.extract_all(archive, &entries, bytes.fold(SPARE_BYTES, u64::saturating_add))?;
+        self.extract_parts(archive, &of_jobs, &proofs, parts)
+    }
+
+    /// Checks the archive's structure, makes its directories, and returns its files.
+    fn list(&mut self, archive: &mut PackArchive, top: &str) -> anyhow::Result<Vec<ArchivedFile>> {
+        ensure!(archive.len() <= ENTRIES_MAX, "it has more than {ENTRIES_MAX} entries");
+        ensure!(!archive.has_duplicate_names(), "two of its entries have the same name");
+        ensure!(!archive.has_overlapping_entries()?, "two of its entries overlap");
+        // Otherwise another program could show other files than those that are checked.
+        archive.validate_header_consistency()?;
+        let mut files = Vec::new();
+        for index in 0..archive.len() {
+            let entry = archive.by_index_raw(index)?;
+            // Info-ZIP writes UTF-8 without saying so.
+            let full = str::from_utf8(entry.name_raw())
+                .map_or_else(|_| entry.name(), |it| Ok(it.into()))?;
+            ensure!(!entry.is_symlink(), "`{full}` is a link");
+            let is_directory = full.ends_with('/');
+            self.path_of(full.strip_suffix('/').unwrap_or(&full))?;
+            match full.strip_prefix(top) {
+                Some(PackManifest::NAME) => {}
+                Some(name) if is_directory => fs::create_dir_all(self.top().join(name))?,
+                Some(name) => {
+                    let is_new = self.uncovered.insert(self.path_of(name)?);
+                    ensure!(is_new, "two of its entries have the name `{name}`");
+                    files.push(ArchivedFile { index, name: name.to_owned(), bytes: entry.size() });
+                }
+                None if is_directory => {}
+                // This relative path equals that of no extracted file.
+                None => drop(self.uncovered.insert((*full).into())),
+            }
+        }
+        Ok(files)
+    }
+
+    fn extract_all(
+        &self,
+        archive: &mut PackArchive,
+        entries: &[ArchivedFile],
+        bytes_max: u64,
+    ) -> anyhow::Result<()> {
+        check_total(entries, bytes_max)?;
+        for ArchivedFile { index, name, bytes } in entries {
+            self.extract(name, archive.by_index(*index)?, *bytes)?;
+        }
+        Ok(())
+    }
+
+    /// No proof states the length of a module or an asset, so each is hashed before it is written.
+    fn extract_parts(
+        &mut self,
+        archive: &mut PackArchive,
+        entries: &[ArchivedFile],
+        proofs: &[SliceProof],
+        parts: &mut JobParts,
+    ) -> anyhow::Result<()> {
+        let has_assets = proofs.iter().any(|proof| !proof.job().assets.is_empty());
+        check_total(entries, if has_assets { ASSETS_BYTES_MAX } else { COPIED_BYTES_MAX })?;
+        let mut named = named_parts(proofs);
+        for ArchivedFile { index, name, bytes } in entries {
+            let mut hasher = HashWriter::default();
+            io::copy(&mut archive.by_index(*index)?.take(*bytes), &mut hasher)
+                .with_context(|| format!("cannot read `{name}`"))?;
+            if let Some(digest) = named.take(&hasher.0.finish()) {
+                let path = self.extract(name, archive.by_index(*index)?, *bytes)?;
+                self.uncovered.remove(&path);
+                parts.packed.insert(digest, path);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn manifest(archive: &mut PackArchive, top: &str) -> anyhow::Result<PackManifest> {
+    let entry = archive.by_name(&format!("{top}{}", PackManifest::NAME))?;
+    let damaged = "its `pack.json` is damaged";
+    let json = text::plain(read_up_to(entry, MANIFEST_BYTES_MAX).context(damaged)?);
+    let json: serde_json::Value = serde_json::from_slice(&json).context(damaged)?;
+    let version = json.get("version").context(damaged)?;
+    ensure!(*version == PackManifest::VERSION, "it is of version {version}; update the node");
+    serde_json::from_value(json).context(damaged)
+}
+
+fn proofs_in(file: &Path) -> anyhow::Result<Vec<SliceProof>> {
+    Ok(match is_response(file) {
+        true => proof_of_response(file).into_iter().collect(),
+        false => AnyProof::read_signed(file)?.proofs().into_iter().cloned().collect(),
+    })
+}
+
+fn check_total(entries: &[ArchivedFile], bytes_max: u64) -> anyhow::Result<()> {
+    let total = entries.iter().map(|entry| entry.bytes).fold(0, u64::saturating_add);
+    let largest = entries.iter().max_by_key(|entry| entry.bytes).map_or("", |entry| &entry.name);
+    ensure!(
+        total <= bytes_max,
+        "its files have {total} bytes, and its proofs allow {bytes_max}; the largest is `{largest}`"
+    );
+    Ok(())
+}

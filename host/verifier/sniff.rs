@@ -1,0 +1,52 @@
+//! `PathKind`: what the first path of `verify` is. Whatever looks like a proof is one, however
+//! damaged, so that it is never taken for a slice.
+
+use std::io::Read as _;
+use std::path::Path;
+
+use crate::files::has_extension;
+use crate::pack::{has_manifest, is_page};
+use compute_agents::Journal;
+use compute_base::private_file::open_regular;
+use compute_base::text;
+use compute_slices::verify::PackManifest;
+
+/// Bytes by which a file is recognised.
+const HEAD_BYTES: u64 = 4096;
+
+/// First bytes of a proof, a certificate, a video's proof, a split job's proof and a response.
+const MAGICS: [&str; 5] = ["SLCPROOF", "SLCCERT", "FLMPROF", "SPLPROF", "HTTP/"];
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum PathKind {
+    /// A proof, a handler's response, or a session.
+    Proof,
+    Directory,
+    Pack,
+    Page,
+    Other,
+}
+
+impl PathKind {
+    pub fn of(path: &Path) -> Self {
+        if path.is_dir() {
+            return Journal::of(path).map_or(Self::Directory, |_| Self::Proof);
+        }
+        let mut bytes = Vec::new();
+        // Whoever reads the file reports an error.
+        let _ = open_regular(path).and_then(|file| file.take(HEAD_BYTES).read_to_end(&mut bytes));
+        let head = String::from_utf8_lossy(&text::plain(bytes)).into_owned();
+        let is_named = has_extension(path, "certificate")
+            || has_extension(path, "proof")
+            || has_extension(&path.with_extension(""), "proof");
+        let is_json = head.trim_start().starts_with('{') && head.contains("\"slice_id\"");
+        let is_pack = || is_named || head.contains(PackManifest::NAME) || has_manifest(path);
+        match () {
+            () if MAGICS.iter().any(|magic| head.starts_with(magic)) || is_json => Self::Proof,
+            () if head.starts_with("PK") && is_pack() => Self::Pack,
+            () if is_page(&head) => Self::Page,
+            () if is_named => Self::Proof,
+            () => Self::Other,
+        }
+    }
+}
