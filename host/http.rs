@@ -25,7 +25,7 @@ use axum::http::header::{HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
-use compute_agents::AgentService;
+use compute_agents::{AgentService, Runtimes};
 use compute_market::{MarketService, order_layer};
 use tokio::sync::watch;
 
@@ -66,6 +66,7 @@ pub struct AppState {
     pub slices: SliceService,
     pub models: ModelService,
     agents: AgentService,
+    runtimes: Arc<Runtimes>,
     pub videos: VideoService,
     pub courier: Arc<Courier>,
     pub prices: PriceService,
@@ -116,7 +117,8 @@ impl AppState {
         let slices = node.slices(&queues, pools.clone(), stopping);
         Self {
             models: ModelService { models: node.models, slices: slices.clone() },
-            agents: AgentService::new(slices.clone(), node.runtimes),
+            agents: AgentService::new(slices.clone(), node.runtimes.clone()),
+            runtimes: node.runtimes,
             slices,
             videos: VideoService { queue: queues.videos, pools: pools.clone() },
             courier: Arc::new(courier),

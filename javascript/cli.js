@@ -3,7 +3,7 @@
 // Checks a proof on the command line, without a node.
 import { spawnSync } from 'node:child_process';
 import { readFile } from 'node:fs/promises';
-import { basename } from 'node:path';
+import { resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { verify } from './index.js';
 
@@ -50,7 +50,10 @@ function* report(/** @type {import('./index.js').Verdict} */ found, /** @type {s
   }
   if (found.video) yield 'not checked: whether the modules are the built-in ones; `node verify` checks that';
   if (proof?.outcome.code !== 'done') yield `the run has failed, as claimed: ${proof?.outcome.code}`;
-  else if (!parts && !places.some((place) => place?.startsWith('output'))) yield 'not checked: the output, which is not among the files';
+  if (parts || !proof?.output.bytes || places.some((place) => /^output(,|$)/.test(place ?? ''))) return;
+  const outputs = found.tree?.filter(({ blake3 }) => blake3).map(({ path }) => `output \`${path}\``) ?? ['output'];
+  const given = new Set(places);
+  for (const output of outputs.filter((it) => !given.has(it))) yield `not checked: the ${output}, which is not among the files`;
 }
 
 /** @returns {Promise<number>} */
@@ -71,7 +74,7 @@ async function main() {
   const [proof, ...files] = await Promise.all(positionals.map((file) => readFile(file)));
   const env = Object.fromEntries(values.env.map((variable) => variable.split(/=(.*)/s).slice(0, 2)));
   const signal = values.timeout ? AbortSignal.timeout(Number(values.timeout)) : undefined;
-  const names = { proof: basename(positionals[0]), files: positionals.slice(1).map((path) => basename(path)) };
+  const names = { proof: resolve(positionals[0]), files: positionals.slice(1).map((path) => resolve(path)) };
   const found = await verify({ proof, files, names, args: values.arg, env }, { signal });
   const { verdict } = found;
   const correction = verdict === 'disagree' && correctionByBaseline();

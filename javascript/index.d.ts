@@ -21,9 +21,9 @@ export interface Files {
   files?: Uint8Array[];
   /**
    * The names of `proof` and of each of `files`. For `NAME.proof`, the file `NAME.output` must then be
-   * the output, and files named `NAME.output/PATH` must be its whole tree.
+   * the output, and `NAME.output/PATH` that file of its tree. With `is_whole_tree`, none may be missing.
    */
-  names?: { proof: string; files: string[] };
+  names?: { proof: string; files: string[]; is_whole_tree?: boolean };
 }
 
 /** A part of a job that is not in its pack. */

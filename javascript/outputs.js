@@ -61,16 +61,20 @@ export function compareTree(tree, nameOf, files, checker) {
  */
 export function compareNamed(found, { names, files = [] }, checker) {
   if (!names || found.verdict !== 'agree') return found;
-  const output = `${stemOf(names.proof)}.output`;
-  /** @type {NamedFile[]} */
-  const named = files.map((bytes, index) => ({ name: names.files[index], bytes }));
-  const below = named.filter(({ name }) => name.startsWith(`${output}/`));
+  const stem = stemOf(names.proof);
+  const nameOf = (/** @type {string} */ path) => `${stem}.output/${path}`;
   const tree = (found.tree ?? []).filter(({ path }) => !path.endsWith('/'));
-  const difference = below.length ? compareTree(tree, (path) => `${output}/${path}`, below, checker) : undefined;
-  const places = named.map(({ name, place }, index) => {
+  const expected = new Map(tree.flatMap((entry) => [nameOf(entry.path), convertedName(stem, entry.path)].map((name) => [name, entry])));
+  const named = files.map((bytes, index) => ({ name: names.files[index], bytes }));
+  const places = named.map(({ name, bytes }, index) => {
     const byDigest = found.places?.[index] ?? null;
-    if (name.startsWith(`${output}/`)) return place ?? null;
-    return name === output && !/^output(,|$)/.test(byDigest ?? '') ? null : byDigest;
+    const entry = expected.get(name);
+    if (entry && entry.blake3 === checker.digest(bytes)) return `output \`${entry.path}\``;
+    if (name === `${stem}.output`) return /^output(,|$)/.test(byDigest ?? '') ? byDigest : null;
+    // The input of a conversion can have the name of a new file.
+    return name.startsWith(nameOf('')) || (entry && byDigest !== 'slice') ? null : byDigest;
   });
+  const below = named.filter(({ name }) => name.startsWith(nameOf('')));
+  const difference = names.is_whole_tree && below.length ? compareTree(tree, nameOf, below, checker) : undefined;
   return { ...found, places, ...difference };
 }

@@ -17,6 +17,7 @@ mod bill;
 mod buyer;
 mod seller;
 mod front_door;
+mod pack;
 
 use std::sync::Arc;
 
@@ -51,6 +52,7 @@ pub fn routes(state: &AppState) -> Router<AppState> {
         .at("/page/{part}", get(part))
         .at("/page/markdown", post(markdown))
         .at("/page/invitation", post(seller::invite))
+        .at("/runs/{id}/pack", post(pack::pack))
         .at("/shop", get(front_door::shop))
         .at(SIGN_IN, get(front_door::sign_in_page).post(front_door::sign_in))
         .at(SIGN_OUT, post(front_door::sign_out));

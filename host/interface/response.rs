@@ -111,7 +111,7 @@ impl ImmutableContent {
         if headers.get_all(IF_NONE_MATCH).iter().any(|tags| contains_tag(tags, &tag)) {
             return Ok((StatusCode::NOT_MODIFIED, [(ETAG, tag)]).into_response());
         }
-        let bytes = self.bytes.len();
+        let bytes = self.bytes.size();
         let range = range_header(headers, &tag);
         let part = match range.map_or(RequestedRange::All, |range| parse(range, bytes)) {
             RequestedRange::All => None,
@@ -147,7 +147,7 @@ impl ImmutableContent {
 }
 
 impl ContentLocation {
-    const fn len(&self) -> u64 {
+    pub const fn size(&self) -> u64 {
         match self {
             Self::Memory(bytes) => bytes.len() as u64,
             Self::File { bytes, .. } => *bytes,

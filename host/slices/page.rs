@@ -14,6 +14,7 @@ pub mod form;
 pub mod modules;
 mod verify;
 mod buyer;
+pub mod pack;
 
 use axum::Router;
 use axum::extract::rejection::QueryRejection;

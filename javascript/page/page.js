@@ -149,7 +149,7 @@ async function update() {
   const job = {
     proof: proofs[0][1],
     files: others.map(([, bytes]) => bytes),
-    names: { proof: proofs[0][0], files: others.map(([name]) => name) },
+    names: { proof: proofs[0][0], files: others.map(([name]) => name), is_whole_tree: true },
     args: typed === known.text ? known.args : lines(typed),
     env: Object.fromEntries(variables),
   };

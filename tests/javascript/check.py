@@ -29,7 +29,8 @@ sys.path[:0] = [str(ROOT / "examples/verifier"), str(ROOT / "tests/page"), str(R
 import check as verifier  # noqa: E402
 from check_proofs import LARGE  # noqa: E402
 from firefox import Firefox  # noqa: E402
-from harness import require  # noqa: E402
+from harness import Node, require  # noqa: E402
+from packs import PackChecks  # noqa: E402
 
 EXIT_CODES = {"disagree": 1}
 TIMEOUT_S = 60
@@ -350,6 +351,8 @@ def main() -> None:
         assert check.run_node("--help"), "the node does not run"
         check_stops(project)
         check_video(project)
+        (work / "packs").mkdir()
+        PackChecks(Node(arguments.node.resolve(), work / "packs"), project / "node_modules/compute-verify/cli.js").all()
         (work / "package").symlink_to(project / "node_modules/compute-verify")
         (work / "package/index.html").write_text("<!DOCTYPE html><title>Test</title>")
         address = f"{stack.enter_context(served(work))}/package/index.html"

@@ -7,6 +7,7 @@ Requirements: the Debian packages chromium, chromium-driver and firefox-esr, and
 """
 
 import argparse
+import os
 import shutil
 import subprocess
 import sys
@@ -17,8 +18,10 @@ from pathlib import Path
 from click_through import Browser, Node
 from firefox import Firefox
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
+sys.path.extend(str(Path(__file__).resolve().parents[1] / name) for name in ("support", "javascript"))
+import harness
 from harness import ROOT, TIMEOUT_S, require
+from packs import TREE, run_and_pack, write_guests, zipped
 
 IMAGE = ROOT / "examples/images/lake.jpg"
 
@@ -233,6 +236,37 @@ def packed(node: Path, browser: Browser, work: Path) -> None:
     page.expect("This is the image of the proof")
 
 
+def packs(program: Path, browser: Browser, work: Path) -> None:
+    """Drops packs on one page in turn, and opens the pages of a tree and of a split job."""
+    node = harness.Node(program, Path(tempfile.mkdtemp(dir=work)))
+    write_guests(node)
+    page, file = Page(browser, (work / "verify.html").as_uri()), node.work / "sent.zip"
+    tree = run_and_pack(node, "text", "tree.wasm", "--output-from=tree")
+    for entries, title, text in [
+        (tree, "Agrees", "the output `files/digest`"),
+        (tree | {f"{TREE}/stdout": b"fake"}, "Disagrees", "refuted"),
+        (tree | {"result/bonus": b"1"}, "These files are not those of the proof", "no proof covers it"),
+        (run_and_pack(node, "text", "echo.wasm", "--split=6"), "Agrees", "3 parts"),
+        ({name: data for name, data in tree.items() if ".wasm" not in name}, "Signed; not run yet", "omits the module"),
+    ]:
+        file.write_bytes(zipped(entries))
+        page.drop(file)
+        page.expect(title, text)
+    assert page.drop(node.work / "tree.wasm") == "Agrees"
+    browser.look_over("pack")
+    os.truncate(file, 5 << 30)
+    page.drop(file)
+    page.expect("Cannot be decided here", "too large for a browser")
+
+    for name in ("echo", "tree"):
+        one = node.work / f"{name}.html"
+        node.output("proof", "page", f"out-{name}.wasm/text.proof", one, "--input=text", f"--module={name}.wasm")
+        page = Page(browser, one.as_uri())
+        browser.until("the run", lambda: "Agrees" in browser.text("#verdict"))
+    one.write_text(one.read_text().replace("text.output/stdout", "text.output/stderr"))
+    assert page.drop(one) == "Disagrees"
+
+
 def video(node: Path, browser: Browser, url: str, work: Path) -> None:
     """Opens the page of a video, and drops its files on the page of a node."""
     source, new, one = work / "lake.mp4", work / "videos/lake.webm", work / "video.html"
@@ -294,6 +328,7 @@ def try_page(node: Path, browser: Browser, url: str, work: Path) -> None:
     try_copies(node, browser, url, work)
 
     packed(node, browser, work)
+    packs(node, browser, work)
     video(node, browser, url, work)
 
     served = Page(browser, f"{url}/verify")

@@ -368,11 +368,14 @@ def run_and_verify(browser, node):
     browser.find("#original").send_keys(str(other))
     assert "is not verified" in browser.verify("[data-verify]")
     assert browser.text("#trust") == "signed"
+    browser.click("[data-pack]")
+    browser.sees("#outcome", "would lack the input")
     browser.find("#original").send_keys(str(table))
     assert "is verified" in browser.verify("[data-verify]")
     assert browser.text("#trust") == "verified"
     name = f"proof-{proof['claim'][:16]}"
     packed = browser.download(node, "[data-page]", f"{name}.html")
+    pack = browser.download(node, "[data-pack]", f"{name}.proof.zip")
     saved = browser.download(node, "[data-file$='.proof']", f"{name}.proof")
     assert saved.read_bytes() == node.ask("GET", path, Accept="application/vnd.compute-host.proof")
     browser.cdp("Browser.grantPermissions", permissions=["clipboardReadWrite", "clipboardSanitizedWrite"], origin=node.url)
@@ -382,13 +385,13 @@ def run_and_verify(browser, node):
     assert json.loads(browser.driver.execute_async_script("navigator.clipboard.readText().then(arguments[0])")) == proof
     browser.click("a[href='../?module=writes']")
     browser.until("the module to be chosen", lambda: browser.js("return document.querySelector('[name=guest]')?.value") == "module=writes")
-    for file, verdict in [(saved, "is not verified"), (packed, "is verified")]:
+    for file, verdict in [(saved, "is not verified"), (packed, "is verified"), (pack, "is verified")]:
         assert browser.drop(file)[0] == "proof"
         assert verdict in browser.verify("[data-offer=proof] button")
     browser.drop(table)
     browser.accept("run", "0 of 1 done, 1 failed.", guest="module=fails")
     # The verifier asks for the module of the bare proof, which only a token gets.
-    browser.check_console(["/verify?module="])
+    browser.check_console(["/verify?module=", "/pack?with_env=false"])
     said("a result is signed, and verified only by a run with the right input")
 
 
@@ -520,6 +523,7 @@ def convert_videos(browser, node):
     browser.until("the player to be there", lambda: browser.js(place) == 9)
     browser.look_over("videos")
     assert "is verified" in browser.verify("#results li:has(video) .actions button")
+    node.command("verify", browser.download(node, "#results li:has(video) .pack", f"{FILM.name}.proof.zip"))
     browser.driver.refresh()
     browser.until("the video after a reload", lambda: 11.9 < (browser.js(length) or 0) < 12.1)
     browser.click("#results li:has(video) button")

@@ -9,7 +9,7 @@
 
     // Kinds by a file's name, and else by its media type.
     const KINDS = [
-        ["proof", /\.proof$|^proof-.*\.(json|html)$/iu],
+        ["proof", /\.proof(( ?\(\d+\))?\.zip)?$|^proof-.*\.(json|html)$/iu],
         ["module", /\.(wasm|wat)$/iu],
         ["tensor", /\.(onnx|npy|npz)$/iu],
         ["text", /\.(csv|tsv|json|jsonl|md|txt)$/iu],
@@ -19,7 +19,8 @@
     ];
 
     const {
-        announce, at, byId, bytes, costOf, element, estimate, perform, printable, request, showEstimates, wait,
+        announce, at, byId, bytes, costOf, element, estimate, perform, printable, request, save, showEstimates,
+        wait,
     } = globalThis.page;
 
     // The work of each offer, by its name. `each` gets a file, the form's fields, the file's card,
@@ -70,6 +71,21 @@
 
     const download = async (path, name) => new File([await (await request(path)).blob()], name);
 
+    // Saves the pack of a run. `files` are those that the node does not keep.
+    async function savePack(path, files, name) {
+        const form = new FormData();
+        files.forEach((file) => form.append("file", file));
+        const response = await request(path, { method: "POST", body: files.length > 0 ? form : null });
+        return save(await response.blob(), `${name}.proof.zip`);
+    }
+
+    function packButton(id, files) {
+        const button = element("button", { type: "button", className: "pack" }, "Save a pack");
+        const work = () => savePack(`/runs/${encodeURIComponent(id)}/pack`, files, files[0]?.name ?? "run");
+        button.addEventListener("click", () => perform(button, work));
+        return button;
+    }
+
     // Returns the line below a result: its badge, its cost, a link to its proof, and a button that
     // verifies it with the files of `readFiles`.
     function signed(link, readFiles, cost) {
@@ -87,7 +103,9 @@
     function signedRun({ headers }, files, id = headers.get("slice-id"), cost = headers.get("slice-cost")) {
         const path = `/runs/${encodeURIComponent(id)}`;
         const readFiles = files && (async () => [await download(`${path}/page`, "run.html"), ...files]);
-        return signed(element("a", { href: at(path) }, "Details"), readFiles, cost);
+        const line = signed(element("a", { href: at(path) }, "Details"), readFiles, cost);
+        line.append(files ? packButton(id, files) : "");
+        return line;
     }
 
     // Adds a card, and returns the functions that replace what it shows below its title.
@@ -220,5 +238,5 @@
         byId("offers").addEventListener("change", showCosts);
     }
 
-    Object.assign(globalThis.page, { addCard, download, offers, signed, signedRun, verifyBadge });
+    Object.assign(globalThis.page, { addCard, download, offers, packButton, savePack, signed, signedRun, verifyBadge });
 })();

@@ -9,7 +9,7 @@
 
     const {
         addCard, announce, at, byId, bytes, download, element, offers, perform, post, printable, request,
-        signed, signedRun, wait,
+        packButton, signed, signedRun, wait,
     } = globalThis.page;
 
     // Options begin with a format, or with a name that ends in one.
@@ -90,7 +90,7 @@
             [await download(video.proof, "video.proof"), await download(video.output, `${name}.output`), file];
         const link = element("a", { href: at(video.proof), download: `${name}.proof` }, "Proof");
         const line = signed(link, file && readFiles, video.cost);
-        line.append(removal);
+        line.append(file ? packButton(video.status.split("/").pop(), [file]) : "", removal);
         const notes = (video.notes ?? []).map((note) => element("p", { className: "note" }, printable(note)));
         card.show(...preview(tag, at(video.output), name, video.to, sizes), ...notes, line);
         return true;

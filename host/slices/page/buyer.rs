@@ -6,7 +6,9 @@ use axum::http::header::{
 use axum::response::{IntoResponse as _, Response};
 
 use super::proof::file_name;
+use crate::digest::Digest;
 use crate::job::Tenant;
+use crate::proof::Job;
 use crate::routes::slices::media::media_type;
 use crate::routes::slices::output::EndedRun;
 use crate::service::SliceService;
@@ -21,7 +23,7 @@ const OUTPUT_BYTES_MAX: u64 = 32 << 20;
 pub fn page(service: &SliceService, tenant: &Tenant, id: &str) -> Result<Response, HttpProblem> {
     let run = EndedRun::find(service, tenant, id)?;
     let proof = run.proof(service, tenant)?;
-    let (job, modules) = (proof.job(), service.runner.modules());
+    let job = proof.job();
     let mut packed = Packed { title: file_name(&proof), ..Packed::default() };
     let mut add = |name: String, bytes: Vec<u8>| {
         packed.files.push(PackedFile { name, bytes: bytes.into(), is_gzip: false });
@@ -33,23 +35,14 @@ pub fn page(service: &SliceService, tenant: &Tenant, id: &str) -> Result<Respons
         let output = output
             .first(run.output.bytes as usize)
             .map_err(|error| HttpProblem::of_host("store", &error))?;
-        let name = match media_type(&output) {
-            Some(media) => format!("output.{}", extension_of(media)),
-            None => "output".to_owned(),
-        };
-        add(name, output);
+        add(media_name(&output).unwrap_or_else(|| "output".to_owned()), output);
     }
-    if let Some(parts) = modules.parts() {
-        if let Some(input) = parts.text(tenant, &job.input.blake3) {
-            add("input".to_owned(), input);
-        }
-        packed.args = parts.text(tenant, &job.args).unwrap_or_default();
-        packed.environment = parts.text(tenant, &job.world.environment).unwrap_or_default();
-        if job.workload == "module" {
-            let stored = modules.store()?;
-            packed.files.extend(PackedFile::find_module(&job.module, stored, parts));
-        }
+    if let Some(input) = kept_text(service, tenant, &job.input.blake3) {
+        add("input".to_owned(), input);
     }
+    packed.args = kept_text(service, tenant, &job.args).unwrap_or_default();
+    packed.environment = kept_text(service, tenant, &job.world.environment).unwrap_or_default();
+    packed.files.extend(kept_module(service, job)?);
     let saved = format!("attachment; filename=\"{}.html\"", file_name(&proof));
     let headers = [
         (CONTENT_TYPE, HeaderValue::from_static("text/html; charset=utf-8")),
@@ -58,4 +51,24 @@ pub fn page(service: &SliceService, tenant: &Tenant, id: &str) -> Result<Respons
         (CONTENT_DISPOSITION, HeaderValue::try_from(saved)?),
     ];
     Ok((headers, packed.page()).into_response())
+}
+
+/// Returns the file name for an output that is an image, audio or a video.
+pub fn media_name(output: &[u8]) -> Option<String> {
+    media_type(output).map(|media| format!("output.{}", extension_of(media)))
+}
+
+/// Returns the arguments, the environment, the script or the prompt of one of the tenant's jobs.
+pub fn kept_text(service: &SliceService, tenant: &Tenant, digest: &Digest) -> Option<Vec<u8>> {
+    service.runner.modules().parts()?.text(tenant, digest)
+}
+
+/// Returns the module of a job, compressed by gzip; `None` for a reference workload.
+pub fn kept_module(
+    service: &SliceService,
+    job: &Job,
+) -> Result<Option<PackedFile<'static>>, HttpProblem> {
+    let modules = service.runner.modules();
+    let Some(parts) = modules.parts().filter(|_| job.workload == "module") else { return Ok(None) };
+    Ok(PackedFile::find_module(&job.module, modules.store()?, parts))
 }

@@ -77,6 +77,12 @@ fn content(
                 a href={ (path) "/output" } download { "Save the output" }
                 a href={ (path) "/proof" } download { "Save the proof" }
             }
+            div .fields.scripted {
+                (field("The input", &html! {
+                    input #original type="file" data-bytes=(run.input_bytes);
+                }))
+                (pack_button(run.id(), "run"))
+            }
         }
     })
 }
@@ -136,7 +142,17 @@ fn result(service: &SliceService, tenant: &Tenant, run: &RunSummary, proof: &Sli
                 (field("The input, unless it is a prompt that the node keeps", &html! {
                     input #original type="file" data-bytes=(proof.job().input.bytes);
                 }))
+                (field("Assets, or an output that the node no longer has", &html! {
+                    input #other-files type="file" multiple;
+                }))
+                @if proof.job().world.environment != Digest::of(b"") {
+                    label .check {
+                        input #with-env type="checkbox";
+                        "Put the environment variables into the pack"
+                    }
+                }
                 button .primary type="button" data-verify=(source) { "Verify in this browser" }
+                (pack_button(id, &proof::file_name(proof)))
                 button type="button" data-page=(source)
                     data-file={ (proof::file_name(proof)) ".html" } { "Save a page for a buyer" }
             }
@@ -153,6 +169,14 @@ fn result(service: &SliceService, tenant: &Tenant, run: &RunSummary, proof: &Sli
         section aria-labelledby="proof-title" {
             h2 #proof-title { "Proof" }
             (proof::details(proof))
+        }
+    }
+}
+
+fn pack_button(id: &str, name: &str) -> Markup {
+    html! {
+        button type="button" data-pack={ (runs::address("/runs/", id)) "/pack" } data-name=(name) {
+            "Save a pack"
         }
     }
 }

@@ -7,7 +7,7 @@
 
     const {
         actions, at, byId, download, element, offers, post, printable, refreshPage, request, save,
-        signedRun, verifyBadge,
+        savePack, signedRun, verifyBadge,
     } = globalThis.page;
 
     // ---- Modules
@@ -123,13 +123,13 @@
     actions.download = async ({ download: path, accept, file }) =>
         save(await (await request(path, { headers: { accept } })).blob(), file);
 
-    // Returns the chosen input of the run, or no file.
+    // Returns the chosen files of the run, beginning with its input.
     function originals() {
         const { files, dataset } = byId("original");
         if (files[0] && files[0].size !== Number(dataset.bytes)) {
             throw new Error(`${files[0].name} is not the input, which has ${dataset.bytes} bytes`);
         }
-        return [...files];
+        return [...files, ...(byId("other-files")?.files ?? [])];
     }
 
     actions.verify = ({ verify: path }) => {
@@ -137,11 +137,14 @@
         return verifyBadge(byId("trust"), async () => [await download(path, "run.html"), ...files]);
     };
 
-    // Saves a page for a buyer, to which the node has added all that it has. The input is added here.
+    actions.pack = ({ pack: path, name }) =>
+        savePack(`${path}?with_env=${byId("with-env")?.checked ?? false}`, originals(), name);
+
+    // Saves a page for a buyer, to which the node has added all that it has. The chosen files are added here.
     actions.page = async ({ page: path, file }) => {
-        const [original] = originals();
+        const files = originals();
         const [before, ...after] = (await (await request(path)).text()).split("<!-- original -->");
-        if (original) {
+        for (const original of files) {
             const reader = new FileReader();
             await new Promise((onload, onerror) => Object.assign(reader, { onload, onerror }).readAsDataURL(original));
             const part = element("script", { type: "text/plain" }, reader.result.split(",")[1]);

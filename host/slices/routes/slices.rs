@@ -3,7 +3,7 @@
 pub mod upload;
 pub mod query;
 pub mod media;
-pub(crate) mod output;
+pub mod output;
 pub mod tasks;
 pub mod events;
 pub mod handler;

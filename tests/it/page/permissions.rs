@@ -98,6 +98,25 @@ fn each_token_sees_the_pages_of_its_permissions() {
 }
 
 #[test]
+fn a_token_gets_only_complete_packs_of_its_own_runs() {
+    let node = node_with_tokens(&[("alice", "\"run\""), ("bob", "\"run\""), ("eve", "\"price\"")]);
+    run_slice(&node, &[("authorization", "Bearer alice")], "workload=transcode&id=hers", b"slice");
+    let pack = |token: &str, input: &str| {
+        let token = format!("Bearer {token}");
+        let headers =
+            [("authorization", &*token), ("content-type", "multipart/form-data; boundary=b")];
+        let part = "content-disposition: form-data; name=\"file\"; filename=\"../outside\"";
+        let form = format!("--b\r\n{part}\r\n\r\n{input}\r\n--b--\r\n");
+        node.request("POST /runs/hers/pack", &headers, form.as_bytes())
+    };
+    assert_eq!(["alice", "bob", "eve"].map(|token| pack(token, "slice").status()), [200, 404, 403]);
+    assert!(!String::from_utf8_lossy(&pack("alice", "slice").body).contains("../outside"));
+    let refused = pack("alice", "other");
+    assert_eq!(refused.status(), 410);
+    assert!(refused.text().contains("lack the input (5 bytes)"), "{}", refused.text());
+}
+
+#[test]
 fn a_token_sees_only_its_own_data() {
     let node = node_with_tokens(&[
         ("alice", "\"run\", \"upload\""),

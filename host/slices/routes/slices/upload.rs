@@ -220,7 +220,7 @@ impl SliceSink for FileSink<'_> {
 }
 
 /// Receives an asset. A long one is written to a file, and takes no memory of the request.
-async fn receive_asset(
+pub async fn receive_asset(
     service: &SliceService,
     tenant: &Tenant,
     source: &mut UploadSource<'_>,

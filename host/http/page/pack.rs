@@ -1,0 +1,136 @@
+//! The route for the pack of a run. It adds what `slices` does not know: videos, runtimes and
+//! models.
+
+use axum::extract::{Path, Request, State};
+use axum::response::Response;
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+use crate::base::private_file;
+use crate::http::AppState;
+use crate::interface::access::Permission;
+use crate::interface::auth::Caller;
+use crate::interface::body::{FormReader, UploadSource, is_form};
+use crate::interface::pools::RequestMemory;
+use crate::interface::problem::HttpProblem;
+use crate::interface::query;
+use crate::interface::response::ContentLocation;
+use crate::job::{ASSETS_BYTES_MAX, ASSETS_MAX, Tenant};
+use crate::media::VideoProof;
+use crate::proof::Job;
+use crate::runs::TaskFile;
+use crate::slices::page::pack::{PackRequest, RunPack};
+use crate::slices::routes::slices::output::EndedRun;
+use crate::slices::routes::slices::upload::{FormAsset, receive_asset};
+use crate::verify::{OmittedKind, OmittedPart};
+
+/// Most files of a form: the assets, the input, the output and the module.
+const FILES_MAX: usize = ASSETS_MAX + 3;
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct PackQuery {
+    /// `true` includes the environment variables, which may be secrets.
+    with_env: Option<bool>,
+}
+
+/// `POST /runs/{id}/pack`. The body is empty, or a form with the files that the node does not keep.
+pub async fn pack(
+    State(state): State<AppState>,
+    caller: Caller,
+    Path(id): Path<String>,
+    request: Request,
+) -> Result<Response, HttpProblem> {
+    caller.require(Permission::Run)?;
+    let query = request.uri().query().unwrap_or_default();
+    let PackQuery { with_env } = query::parse(query, &PackQuery::into_params(|| None))?;
+    let mut memory = state.pools.memory_of(&caller.tenant)?;
+    let files = receive_files(&state, &caller.tenant, request, &mut memory).await?;
+    let has_environment = with_env == Some(true);
+    let request = PackRequest { files, has_environment, omissible: Vec::new(), memory };
+    let slices = state.slices.clone();
+    slices.read_for(&caller, move |_, tenant| respond(&state, tenant, &id, request)).await?
+}
+
+async fn receive_files(
+    state: &AppState,
+    tenant: &Tenant,
+    request: Request,
+    memory: &mut RequestMemory,
+) -> Result<Vec<FormAsset>, HttpProblem> {
+    let mut files = Vec::new();
+    let (head, body) = request.into_parts();
+    if !is_form(&head.headers) {
+        return Ok(files);
+    }
+    let mut form = FormReader::new(&head.headers, body)?;
+    while form.next_part().await?.is_some() {
+        if files.len() == FILES_MAX {
+            return Err(HttpProblem::malformed(format!(
+                "the form has more than {FILES_MAX} files"
+            )));
+        }
+        let file_name = form.file_name().map(str::to_owned);
+        let source = &mut UploadSource::Part(&mut form);
+        let content =
+            receive_asset(&state.slices, tenant, source, ASSETS_BYTES_MAX, memory).await?;
+        files.push(FormAsset { content, file_name });
+    }
+    Ok(files)
+}
+
+fn respond(
+    state: &AppState,
+    tenant: &Tenant,
+    id: &str,
+    mut request: PackRequest,
+) -> Result<Response, HttpProblem> {
+    let service = &state.slices;
+    let failed = |error: anyhow::Error| HttpProblem::of_host("store", &error);
+    if let Some(task) = service.runs.task(tenant, id)?
+        && let Some(proof) = task.queue.open(tenant, &task.id, TaskFile::Proof)?
+        && let Some(output) = task.queue.open(tenant, &task.id, TaskFile::Output)?
+    {
+        request.memory.hold(proof.bytes.size() as usize)?;
+        let video = read_video(state, &proof.bytes).map_err(failed)?;
+        let mut pack = RunPack::new(service, tenant, request);
+        pack.add_input(video.split.job())?;
+        video.proofs().try_for_each(|proof| pack.add_module(proof.job()))?;
+        pack.add_result(proof.bytes, Some(output.bytes))?;
+        return pack.respond();
+    }
+    let run = EndedRun::find(service, tenant, id)?;
+    request.omissible = stored_parts(state, run.proof(service, tenant)?.job()).map_err(failed)?;
+    let mut pack = RunPack::new(service, tenant, request);
+    pack.add_run(&run)?;
+    pack.respond()
+}
+
+fn read_video(state: &AppState, proof: &ContentLocation) -> anyhow::Result<VideoProof> {
+    let file = private_file::temporary_in(&state.pools.directory, "proof-")?;
+    std::fs::write(&file, proof.first(usize::MAX)?)?;
+    VideoProof::read(file.path())
+}
+
+/// Returns the files of the job's runtime and of the stored models. No token may download them.
+fn stored_parts(state: &AppState, job: &Job) -> anyhow::Result<Vec<OmittedPart>> {
+    let mut parts = Vec::new();
+    for (name, runtime) in state.runtimes.list()? {
+        let part =
+            |blake3| OmittedPart { blake3, kind: OmittedKind::Runtime, source: name.to_string() };
+        if job.assets.contains(&runtime.root) {
+            parts.extend([runtime.module, runtime.root].map(part));
+        }
+    }
+    let mut models = state.models.models.list()?;
+    // Models can share a tokenizer, so the job's own one comes first.
+    models.sort_by_key(|it| it.files.iter().any(|file| !job.assets.contains(&file.digest)));
+    for model in models {
+        parts.extend(model.files.iter().map(|file| OmittedPart {
+            blake3: file.digest,
+            kind: OmittedKind::Model,
+            source: model.name.to_string(),
+        }));
+    }
+    Ok(parts)
+}
