@@ -13,7 +13,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 from .checking import Checked, check
-from .errors import ComputeError, GuestFailed, MapFailed, NodeError
+from .errors import ComputeError, FalseResponse, GuestFailed, MapFailed, NodeError
 from .proof import InvalidProof
 
 if TYPE_CHECKING:
@@ -49,6 +49,7 @@ else:
 __all__ = [
     "Checked",
     "ComputeError",
+    "FalseResponse",
     "Film",
     "GuestFailed",
     "InvalidProof",

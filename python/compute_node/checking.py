@@ -7,13 +7,14 @@ import os
 from base64 import b64decode, b64encode
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Union
 
-from . import video_proof
+from . import container, split_proof, video_proof
 from .proof import JSON_BYTES_MAX, MAGIC, Fields, InvalidProof, read_json, read_proof, to_json
-from .rules import contradiction
-from .sources import Source, decode, digest_of, opener
-from .tree import archive, files_in
+from .rules import consistent
+from .sources import Source, decode, digest_of, digest_of_pieces, opener
+from .split_proof import SplitProof
+from .tree import BLOCK_BYTES, archive, files_in
 from .video_proof import VideoProof
 
 # Fields that a response of the node, or a line of `run --json`, has beside the proof.
@@ -21,12 +22,33 @@ BESIDE_PROOF = ("file", "source", "log")
 BASE64_BEGIN = b64encode(MAGIC[:6]).decode()
 
 
+class JobProof:
+    """The proof of one job, which does not contradict itself."""
+
+    def __init__(self, fields: Fields) -> None:
+        self.fields = consistent(fields)
+        self.jobs = [fields]
+        self.outcome: str = fields["outcome"]["code"]
+
+    def has_source(self, source: Source) -> bool:
+        return bool(digest_of(source) == self.fields["job.input"])
+
+    def has_output(self, output: Source) -> bool:
+        return bool(digest_of(output) == self.fields["output"])
+
+
+AnyProof = Union[JobProof, SplitProof, VideoProof]
+
+
 @dataclass(frozen=True)
 class Checked:
     """Content of a valid proof. It is true if the given files and signer are those of the proof."""
 
     signer: str
-    """Public key of the node that has signed the proof, as `key show` prints it."""
+    """Public key of the node that has signed the proof, as `key show` prints it.
+
+    If the jobs of a video or a split job have several signers, it has all, separated by commas.
+    """
     outcome: str
     """How the guest ended: `done`, or the code of its failure."""
     input: bool | None
@@ -36,7 +58,10 @@ class Checked:
     is_by_signer: bool | None
     """Whether the given key has signed the proof; None if none was given."""
     fields: dict[str, Any]
-    """All fields of the proof, in its JSON format. A video has `to`, `signer` and `jobs`."""
+    """All fields of the proof, in its JSON format.
+
+    A split job has `signer` and `jobs`, and a video also `to`.
+    """
 
     def __bool__(self) -> bool:
         return False not in (self.input, self.output, self.is_by_signer)
@@ -48,6 +73,7 @@ def check(
     input: Source | None = None,
     output: Source | Mapping[str, Source] | None = None,
     signer: str | None = None,
+    part_outputs: Source | None = None,
 ) -> Checked:
     """Checks the signature of a proof, and whether it belongs to the given files.
 
@@ -58,68 +84,55 @@ def check(
     the program gave to each.
 
     For the proof of a video, `input` is the source and `output` the new video. `signer` must have
-    signed all its jobs.
+    signed all its jobs. The same holds for a split job of one file; with a reduce step, its
+    `output` needs `part_outputs`.
 
     A signature does not make a claim true: run the slice again for that.
     """
-    content = read_any(proof)
+    read = read_any(proof, part_outputs)
+    content = JobProof(read) if isinstance(read, dict) else read
+    jobs = [to_json(job) for job in content.jobs]
+    signers = ",".join(sorted({job["signer"] for job in jobs}))
+    fields = jobs[0] if isinstance(content, JobProof) else {"signer": signers, "jobs": jobs}
     if isinstance(content, VideoProof):
-        return check_video(content, input, output, signer)
-    fields = consistent(content)
+        fields["to"] = content.to
     return Checked(
-        signer=fields["signer"],
-        outcome=fields["outcome"]["code"],
-        input=None if input is None else digest_of(input) == fields["job"]["input"],
-        output=None if output is None else is_output(output, fields),
-        is_by_signer=None if signer is None else signer == fields["signer"],
+        signer=signers,
+        outcome=jobs[-1]["outcome"]["code"],
+        input=None if input is None else content.has_source(input),
+        output=None if output is None else is_output(output, content),
+        is_by_signer=None if signer is None else signer.lower() == signers,
         fields=fields,
     )
 
 
-def check_video(
-    video: VideoProof,
-    input: Source | None,
-    output: Source | Mapping[str, Source] | None,
-    signer: str | None,
-) -> Checked:
-    if isinstance(output, Mapping):
-        raise ValueError("the proof of a video is about one file; give that file as `output`")
-    jobs = [consistent(job) for job in video.jobs]
-    return Checked(
-        signer=jobs[-1]["signer"],
-        outcome=jobs[-1]["outcome"]["code"],
-        input=None if input is None else video.has_source(input),
-        output=None if output is None else video.has_output(output),
-        is_by_signer=None if signer is None else all(job["signer"] == signer for job in jobs),
-        fields={"to": video.to, "signer": jobs[-1]["signer"], "jobs": jobs},
-    )
-
-
-def consistent(proof: Fields) -> Fields:
-    """Returns the JSON format of a proof that does not contradict itself."""
-    fields = to_json(proof)
-    if broken := contradiction(fields):
-        raise InvalidProof(f"the proof is damaged: {broken}")
-    return fields
-
-
-def is_output(output: Source | Mapping[str, Source], fields: dict[str, Any]) -> bool:
+def is_output(output: Source | Mapping[str, Source], proof: AnyProof) -> bool:
     """Returns whether a file, or all files of a tree, are what the program wrote."""
-    world = fields["job"]["world"]
+    job = proof.jobs[-1]
+    is_done = isinstance(proof, JobProof) and proof.outcome == "done"
+    is_tree = is_done and job["job.world.output"] == "tree"
     if isinstance(output, (str, os.PathLike)) and os.path.isdir(output):
-        output = files_in(output)
+        files = files_in(output) if is_tree else None
+        return files is not None and is_output(files, proof)
     if isinstance(output, Mapping):
-        output = archive(output, world["time_unix_ms"] // 1000)
-    elif world["output"] == "tree" and digest_of(output) != fields["output"]:
+        if not isinstance(proof, JobProof):
+            raise ValueError("the proof is about one file; give that file as `output`")
+        packed = archive(output, job["job.world.time_unix_ms"] // 1000)
+        return is_tree and digest_of_pieces(packed) == job["output"]
+    if not is_tree:
+        return proof.has_output(output)
+    found: Fields = digest_of(output)
+    if found["bytes"] % BLOCK_BYTES:
         raise ValueError(
             "the program wrote several files, and the proof is about all of them together; give "
             "their folder, or a dictionary such as {'small.webp': 'lake-small.webp', ...}"
         )
-    is_same: bool = digest_of(output) == fields["output"]
-    return is_same
+    return bool(found == job["output"])
 
 
-def read_any(proof: Source | dict[str, Any]) -> Fields | VideoProof:
+def read_any(
+    proof: Source | dict[str, Any], part_outputs: Source | None
+) -> Fields | SplitProof | VideoProof:
     """Reads a proof in any of its forms."""
     if isinstance(proof, dict):
         return read_response(proof)
@@ -128,12 +141,14 @@ def read_any(proof: Source | dict[str, Any]) -> Fields | VideoProof:
     read = bytearray()
     for piece in opener(proof)().pieces:
         read += piece
-        is_video = read.startswith(video_proof.MAGIC)
-        if len(read) > (video_proof.BYTES_MAX if is_video else JSON_BYTES_MAX):
+        has_many = read.startswith((video_proof.MAGIC, split_proof.MAGIC))
+        if len(read) > (container.BYTES_MAX if has_many else JSON_BYTES_MAX):
             raise InvalidProof("the data is longer than any proof")
     data = bytes(read)
     if data.startswith(video_proof.MAGIC):
         return VideoProof(data)
+    if data.startswith(split_proof.MAGIC):
+        return SplitProof(data, part_outputs)
     if data.startswith(MAGIC):
         return read_proof(data)
     try:

@@ -16,7 +16,7 @@ from typing import Any, Callable, TypeVar, Union
 
 import httpx
 
-from .errors import GuestFailed, NodeError
+from .errors import FalseResponse, GuestFailed, NodeError
 from .sources import Body, FileName
 
 T = TypeVar("T")
@@ -118,7 +118,8 @@ class Connection:
                 extensions={"trace": self._trace},
             ) as response:
                 self.was_reached = True
-                check_cost(response)
+                if (cost := response.headers.get("Slice-Cost")) is not None:
+                    check_cap(cost, self.client.headers.get("Cost-Max"), response.status_code)
                 if not response.is_success:
                     response.read()
                     is_cut = is_order and response.status_code in OF_PROXIES
@@ -177,31 +178,30 @@ class Connection:
 
     def read(self, method: str, path: str, **request: Any) -> bytes:  # noqa: ANN401
         """Returns the body of a response."""
+        return self.fetch(method, path, **request).content
+
+    def fetch(self, method: str, path: str, **request: Any) -> httpx.Response:  # noqa: ANN401
+        """Returns a whole response."""
         if method == "POST":
             # A proxy may repeat a request too.
             key = str(uuid.uuid4())
             request["headers"] = {**request.get("headers", {}), "Idempotency-Key": key}
 
-        def attempt() -> bytes:
+        def attempt() -> httpx.Response:
             with self.open(method, path, **request) as response:
-                return response.read()
+                response.read()
+                return response
 
         return self.repeat(attempt)
 
 
-def check_cost(response: httpx.Response) -> None:
-    """Raises `NodeError` unless a response's charge is an amount within the request's cap."""
-    cost, cap = response.headers.get("Slice-Cost"), response.request.headers.get("Cost-Max")
-    if cost is None:
-        return
+def check_cap(cost: str, cap: str | None, status: int = 200) -> None:
+    """Raises `FalseResponse` unless a charge is an amount within the cap."""
     if not re.fullmatch(r"[0-9]+(\.[0-9]+)?", cost):
-        detail = f"the node charged `{cost}`, which is not an amount"
-    elif cap and Decimal(cost) > Decimal(cap):
-        detail = f"the node charged {cost} for a request with a cap of {cap}"
-    else:
-        return
-    problem = {"code": "overcharged", "detail": f"{detail}; check its statement"}
-    raise NodeError(problem, response.status_code)
+        raise FalseResponse.of_charge(f"it charged `{cost}`, which is not an amount", status)
+    if cap and Decimal(cost) > Decimal(cap):
+        fault = f"it charged {cost} for a request with a cap of {cap}"
+        raise FalseResponse.of_charge(fault, status)
 
 
 def error_of(response: httpx.Response, is_cut: bool = False) -> Exception:

@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
+
+from .proof import InvalidProof
 
 
 class ComputeError(Exception):
@@ -36,6 +40,37 @@ class NodeError(ComputeError):
         super().__init__(problem["detail"])
         self.problem, self.status, self.retry_after = problem, status, retry_after
         self.code: str = problem["code"]
+
+
+class FalseResponse(NodeError, InvalidProof):
+    """A response contradicts the order, its own proof, or the node's key or prices."""
+
+    def __init__(
+        self,
+        fault: str,
+        remedy: str = "check the node, and any proxy in front of it",
+        code: str = "false_response",
+        status: int = 200,
+    ) -> None:
+        detail = f"the node's response is rejected: {fault}; {remedy}"
+        super().__init__({"code": code, "detail": detail}, status)
+
+    @classmethod
+    def of_charge(cls, fault: str, status: int = 200) -> FalseResponse:
+        return cls(fault, "check its statement", "overcharged", status)
+
+
+@contextmanager
+def reading_response() -> Iterator[None]:
+    """Raises `FalseResponse` for a response that is malformed, or not validly signed."""
+    try:
+        yield
+    except FalseResponse:
+        raise
+    except InvalidProof as error:
+        raise FalseResponse(str(error)) from error
+    except (ValueError, LookupError, TypeError, AttributeError, ArithmeticError) as error:
+        raise FalseResponse(f"it is malformed ({type(error).__name__}: {error})") from error
 
 
 class MapFailed(ComputeError):

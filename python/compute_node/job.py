@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import os
 import secrets
+import string
 from collections.abc import Mapping, Sequence
+from fractions import Fraction
 from itertools import chain
-from typing import Callable, TypedDict, Union, cast
+from typing import TypedDict, Union, cast
 
 from .connection import Params
-from .sources import Body, Source, opener
+from .proof import Fields
+from .sources import Body, Source, Upload, opener
 
 # Guests that come with the node. Any other name is that of a stored module.
 # Names that always select a built-in workload. `image`, `audio` and the others are sent as modules,
@@ -52,6 +55,14 @@ def given(job: Job) -> Job:
         names = ", ".join(Job.__annotations__)
         raise TypeError(f"`{min(unknown)}` is not an option of a run; the options are {names}")
     return cast(Job, {name: value for name, value in job.items() if value is not None})
+
+
+def number(option: str, value: object) -> int:
+    """Returns a number that the node has accepted, such as 5000, 2e9, `100M` or `64MiB`."""
+    text = str(value).strip().lower().replace("_", "")
+    digits = text.rstrip(string.ascii_lowercase)
+    power = {"k": 1, "m": 2, "g": 3, "t": 4}.get(text.removeprefix(digits)[:1], 0)
+    return int(Fraction(digits) * (1024 if "bytes" in option else 1000) ** power)
 
 
 def arguments(job: Job) -> list[bytes]:
@@ -101,33 +112,37 @@ def query(guest: str, job: Job) -> Params:
     return found
 
 
-def body(
-    slice: Source, job: Job, stored: Sequence[str] = ()
-) -> tuple[dict[str, str], Callable[[], Body]]:
-    """Returns the headers of a body, and a function that opens it for each attempt to send it.
+class RunBody:
+    """The body of a request to run: the slice, or a form with arguments and assets before it."""
 
-    `stored` has the digests of assets that the node has. They follow those of the job.
-    """
-    open_slice = opener(slice)
-    args, assets = arguments(job), asset_list(job)
-    if not args and not assets and not stored:
-        return {"Content-Type": "application/octet-stream"}, open_slice
-    parts = [("arg", opener(arg)) for arg in args]
-    parts += [("asset", opener(asset)) for asset in assets]
-    parts += [("asset_digest", opener(digest.encode())) for digest in stored]
-    parts.append(("slice", open_slice))
-    boundary = secrets.token_hex(16)
+    def __init__(self, slice: Source, job: Job, stored: Sequence[str] = ()) -> None:
+        """`stored` has the digests of assets that the node has. They follow those of the job."""
+        self._slice = Upload(slice)
+        self._assets = [Upload(asset) for asset in asset_list(job)]
+        self._stored = stored
+        self._parts = [("arg", opener(arg)) for arg in arguments(job)]
+        self._parts += [("asset", asset.open) for asset in self._assets]
+        self._parts += [("asset_digest", opener(digest.encode())) for digest in stored]
+        self._boundary = secrets.token_hex(16)
+        form = f"multipart/form-data; boundary={self._boundary}"
+        self.headers = {"Content-Type": form if self._parts else "application/octet-stream"}
 
-    def open_form() -> Body:
+    def open(self) -> Body:
+        """Opens the body for one attempt to send it."""
+        if not self._parts:
+            return self._slice.open()
         pieces, length = [], 0
         is_known = True
-        for name, open_part in parts:
-            head = f'--{boundary}\r\nContent-Disposition: form-data; name="{name}"\r\n\r\n'
+        for name, open_part in [*self._parts, ("slice", self._slice.open)]:
+            head = f'--{self._boundary}\r\nContent-Disposition: form-data; name="{name}"\r\n\r\n'
             part = open_part()
             pieces += [[head.encode()], part.pieces, [b"\r\n"]]
             length += len(head) + (part.length or 0) + 2
             is_known = is_known and part.length is not None
-        end = f"--{boundary}--\r\n".encode()
+        end = f"--{self._boundary}--\r\n".encode()
         return Body(length + len(end) if is_known else None, chain(*pieces, [end]))
 
-    return {"Content-Type": f"multipart/form-data; boundary={boundary}"}, open_form
+    def sent(self) -> Fields:
+        """Returns the fields by which a proof names the data that was sent."""
+        assets = [asset.digest()["blake3"] for asset in self._assets]
+        return {"job.input": self._slice.digest(), "job.assets": [*assets, *self._stored]}

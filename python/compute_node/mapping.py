@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import sys
 import time
@@ -10,28 +9,22 @@ from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, NamedTuple
-from urllib.parse import quote
+from typing import NamedTuple
 
-from .checking import check
-from .connection import Connection
-from .errors import ComputeError, MapFailed, NodeError
-from .job import WORKLOADS, Job, arguments, asset_list, asset_names, environment, hold_assets
-from .proof import InvalidProof, digest
-from .run import Result, replace_file, run_slice
+from .checking import JobProof
+from .errors import ComputeError, FalseResponse, MapFailed, NodeError
+from .job import Job, arguments, asset_list, hold_assets
+from .order import CONVERTERS, Order, accept
+from .peer import Guest, Peer
+from .proof import PROOF_BYTES_MAX, InvalidProof, read_proof
+from .run import Result, fetch_proof, replace_file, run_slice
 from .sources import FileName, digest_of
 
 # Errors of a file or its run. Any other one, such as a wrong token, concerns all files.
 STATUSES_OF_ONE = (408, 409, 413, 422, 504)
-# Settings of a WASI program's world, and their defaults.
-WORLD = {"time_unix_ms": 946_684_800_000, "seed": None, "input_name": "slice", "output": "stdout"}
 BAR_CHARS = 30
 # Extension of outputs, unless the caller chooses another.
 OUTPUT = ".output"
-# Built-in workloads whose names a stored module can override.
-BUILT_IN = ("image", "audio", "video", "mux", "language")
-# Workloads whose argument begins with the format of the output.
-CONVERTERS = ("image", "audio", "media", "sound")
 
 
 class Item(NamedTuple):
@@ -45,7 +38,7 @@ class Item(NamedTuple):
 
 
 def run_files(
-    connection: Connection,
+    peer: Peer,
     guest: str,
     files: FileName | Iterable[FileName],
     out: FileName | None,
@@ -60,13 +53,17 @@ def run_files(
         extension = format_of(guest, job) if suffix == OUTPUT else None
         items = place(listed, Path(out), suffix, extension)
     job = hold_assets(job)
-    wanted = {} if out is None else expected(connection, guest, job)
-    own = connection.another()
+    # A result on disk must be of the module that has the name now.
+    peer.current_module(Guest.named(guest))
+    order = Order.of(peer, Guest.named(guest), job)
+    if out is not None:
+        order = order.having({"job.assets": [digest_of(it)["blake3"] for it in asset_list(job)]})
+    own = peer.another()
 
     def run_item(item: Item) -> Result:
         if item.target is None or item.proof is None:
             return run_slice(own, guest, item.file, None, True, job)
-        result = find_result(connection, item.file, item.target, item.proof, wanted)
+        result = find_result(own, order, item.file, item.target, item.proof)
         if result is None:
             if item.named and is_same_file(item.target, item.named):
                 item.named.unlink()
@@ -84,7 +81,7 @@ def run_files(
 
     errors: dict[Path, Exception] = {}
     progress = Progress(len(items))
-    with own.client, ThreadPoolExecutor(jobs) as pool:
+    with own.connection.client, ThreadPoolExecutor(jobs) as pool:
         running = {pool.submit(run_item, item): item.file for item in items}
         try:
             for ended, run in enumerate(as_completed(running), 1):
@@ -98,17 +95,19 @@ def run_files(
             # An error of all files, or Ctrl-C.
             for run in running:
                 run.cancel()
-            own.abort()
+            own.connection.abort()
             raise
         finally:
             progress.end()
     if errors:
         raise MapFailed(errors, len(items))
-    return [replace(run.result(), _connection=connection) for run in running]
+    return [replace(run.result(), _connection=peer.connection) for run in running]
 
 
 def concerns_one(error: Exception) -> bool:
     """Returns whether other files may have results, unlike after the refusal of a token."""
+    if isinstance(error, FalseResponse):
+        return False
     return not isinstance(error, NodeError) or error.status in STATUSES_OF_ONE
 
 
@@ -169,45 +168,22 @@ def place(
     return items
 
 
-def expected(connection: Connection, guest: str, job: Job) -> dict[str, Any]:
-    """Returns those fields of a job that the proof of its result must have."""
-    given: dict[str, Any] = dict(job)
-    fields = {
-        "args": digest(b"\0".join(arguments(job))).hex(),
-        "assets": [digest_of(asset)["blake3"] for asset in asset_list(job)],
-        "world": {
-            **{name: given.get(name, default) for name, default in WORLD.items()},
-            "environment": digest("\0".join(environment(job)).encode()).hex(),
-            "asset_names": asset_names(job),
-        },
-        "limits": {name: given[name] for name in ("gas", "memory_bytes") if name in given},
-    }
-    if guest not in WORKLOADS:
-        try:
-            record = connection.read("GET", f"/v1/modules/{quote(guest, safe='')}")
-            fields["module"] = json.loads(record)["digest"]
-        except NodeError as error:
-            # A built-in workload has no record.
-            if error.code != "no_such_module" or guest not in BUILT_IN:
-                raise
-    return fields
-
-
-def find_result(
-    connection: Connection, file: Path, target: Path, proof: Path, wanted: dict[str, Any]
-) -> Result | None:
-    """Returns a result that is on disk, if its proof is one of this job."""
+def find_result(peer: Peer, order: Order, file: Path, target: Path, saved: Path) -> Result | None:
+    """Returns a result that is on disk, if it passes the checks of a new one."""
     try:
-        checked = check(proof, input=file, output=target)
-        data = proof.read_bytes()
-    except (OSError, ValueError, InvalidProof):
+        with saved.open("rb") as opened:
+            data = opened.read(PROOF_BYTES_MAX + 1)
+        proof = JobProof(read_proof(data))
+        slice_id = proof.fields["slice_id"]
+        if not peer.keys:
+            # Only the node can say which key is its own.
+            peer.accept_signer(read_proof(fetch_proof(peer.connection, slice_id))["signer"])
+        accept(peer, proof, [order], target, source=file)
+    except (OSError, InvalidProof, NodeError):
         return None
-    job = checked.fields["job"]
-    limits = {name: job["limits"][name] for name in wanted["limits"]}
-    found = {**{name: job[name] for name in wanted}, "limits": limits}
-    if not checked or checked.outcome != "done" or found != wanted:
+    if proof.outcome != "done":
         return None
-    return Result("done", data, target, b"", checked.fields["slice_id"], connection)
+    return Result("done", data, target, b"", slice_id, peer.connection)
 
 
 class Progress:

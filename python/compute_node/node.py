@@ -8,22 +8,28 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from decimal import Decimal
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
-from urllib.parse import quote
 
 from .connection import Connection, Params
-from .job import Job, body, given, query
+from .errors import FalseResponse
+from .job import Job, RunBody, given, query
 from .mapping import OUTPUT, run_files
+from .order import Order
+from .pages import list_runs, list_statements
+from .peer import Guest, Peer
+from .proof import digest
 from .run import Result, run_slice
 from .sessions import PythonResult, Session
 from .sources import FileName, Source, decode, opener
 from .splits import SplitResult, run_split
 from .tasks import Run, Task
-from .videos import Video
+from .videos import Video, convert
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
 URL = "http://127.0.0.1:7700"
+# Start of a module in binary format. The node converts text and components before it hashes them.
+CORE_MODULE = b"\0asm\1\0\0\0"
 
 
 class Node:
@@ -40,6 +46,9 @@ class Node:
 
     A request is repeated for up to `patience` seconds while the node is busy or restarts. On a
     node that charges, `cost_max` is the most that each request may cost.
+
+    Each result is compared with its order, and a false one raises `FalseResponse`. `key`, or
+    `COMPUTE_NODE_KEY`, pins the node's public key, or several; without it, the first signer counts.
     """
 
     def __init__(
@@ -51,6 +60,7 @@ class Node:
         certificate: FileName | None = None,
         patience: float = 60,
         cost_max: str | Decimal | None = None,
+        key: str | Sequence[str] | None = None,
     ) -> None:
         url = url or os.environ.get("COMPUTE_NODE_URL") or URL
         if token is None and token_file is None:
@@ -66,6 +76,10 @@ class Node:
         if cost_max is not None:
             headers["Cost-Max"] = f"{Decimal(str(cost_max)):f}"
         self._connection = Connection(url, headers, certificate, patience)
+        if key is None:
+            key = os.environ.get("COMPUTE_NODE_KEY") or None
+        keys = key.split(",") if isinstance(key, str) else key
+        self._peer = Peer(self._connection, keys)
 
     def __enter__(self) -> Node:
         return self
@@ -80,8 +94,14 @@ class Node:
     def add_module(self, module: Source, name: str | None = None) -> str:
         """Stores a module, in binary or text format, and returns its digest."""
         params = [("name", name)] if name else []
-        record = self._connection.read("POST", "/v1/modules", params=params, body=opener(module))
-        return str(json.loads(record)["digest"])
+        data = b"".join(opener(module)().pieces)
+        record = self._connection.read("POST", "/v1/modules", params=params, body=opener(data))
+        stored = str(json.loads(record)["digest"])
+        if data.startswith(CORE_MODULE) and stored != digest(data).hex():
+            raise FalseResponse(f"it names the module {stored!r}, which is not the uploaded one")
+        if name:
+            self._peer.added[Guest(name)] = stored
+        return stored
 
     def run(
         self,
@@ -99,7 +119,7 @@ class Node:
 
         `compute_node.job.Job` lists the other options, such as `args`, `assets`, `gas` and `seed`.
         """
-        return run_slice(self._connection, guest, slice, out, fail, given(job))
+        return run_slice(self._peer, guest, slice, out, fail, given(job))
 
     def map(
         self,
@@ -118,12 +138,12 @@ class Node:
         `.output`. A new image or audio also has a name that ends in its format, such as
         `a.jpg.webp`. Without `out`, all outputs are in memory.
 
-        A result that is there already is skipped, if its proof is of the same bytes, module and
-        options. So after an error or Ctrl-C, the same call runs only what is missing.
+        A result that is there already is skipped, if its proof is of the same bytes, module,
+        options and node. So after an error or Ctrl-C, the same call runs only what is missing.
 
         If some files have no result, the others are finished, and `MapFailed` then has the errors.
         """
-        return run_files(self._connection, guest, files, out, suffix, jobs, given(job))
+        return run_files(self._peer, guest, files, out, suffix, jobs, given(job))
 
     def split(
         self,
@@ -143,7 +163,7 @@ class Node:
         has the rules. `reduce` is a stored module. A guest that fails raises `GuestFailed`.
         """
         steps = (part_bytes, records, header_lines, reduce, reduce_args)
-        return run_split(self._connection, guest, data, *steps, given(job))
+        return run_split(self._peer, guest, data, *steps, given(job))
 
     def session(
         self,
@@ -153,7 +173,7 @@ class Node:
         **job: Unpack[Job],
     ) -> Session:
         """Begins a session, whose calls of `run_python` share files; see docs/agents.md."""
-        return Session(self._connection, runtime, files or {}, given(job))
+        return Session(self._peer, runtime, files or {}, given(job))
 
     def run_python(
         self,
@@ -169,20 +189,23 @@ class Node:
     def submit(self, guest: str, slice: Source, **job: Unpack[Job]) -> Task:
         """Lets the node run a guest later, and returns as soon as the slice is on its disk."""
         job = given(job)
-        headers, open_body = body(slice, job)
+        body = RunBody(slice, job)
+        # The name may have yet another module when the task ends.
+        self._peer.current_module(Guest.named(guest))
+        order = Order.of(self._peer, Guest.named(guest), job)
         status = self._connection.read(
             "POST",
             "/v1/slices",
             params=query(guest, job),
-            headers={**headers, "Prefer": "respond-async"},
-            body=open_body,
+            headers={**body.headers, "Prefer": "respond-async"},
+            body=body.open,
             can_repeat=False,
         )
-        return self.task(json.loads(status)["task"])
+        return Task(self._peer, json.loads(status)["task"], order.having(body.sent()))
 
     def task(self, id: str) -> Task:
-        """Returns the task with this id."""
-        return Task(self._connection, quote(id, safe=""))
+        """Returns the task with this id. Only the signer and the output can be checked."""
+        return Task(self._peer, id)
 
     def convert_video(self, video: Source, to: str) -> Video:
         """Lets the node convert a video, and returns as soon as the video is on its disk.
@@ -190,14 +213,11 @@ class Node:
         `to` has the format of the output and its options, as docs/video.md lists them: `webm 720`,
         `mp4 filesize=25MB fps=30`, `jpg 640 at=3s` or `opus`. Invalid options raise `NodeError`.
         """
-        status = self._connection.read(
-            "POST", "/v1/videos", params=[("to", to)], body=opener(video), can_repeat=False
-        )
-        return self.video(json.loads(status)["video"])
+        return convert(self._peer, video, to)
 
     def video(self, id: str) -> Video:
-        """Returns the video with this id."""
-        return Video(self._connection, quote(id, safe=""))
+        """Returns the video with this id. Only the signer and the output can be checked."""
+        return Video(self._peer, id)
 
     def convert_film(self, film: Source, to: str) -> Video:
         """Alias of `convert_video`."""
@@ -211,13 +231,7 @@ class Node:
 
     def statements(self, after: int = 0) -> Iterator[dict[str, Any]]:
         """Returns the signed statements with the entries of the account after the first `after`."""
-        while True:
-            text = self._connection.read("GET", "/v1/account/statement", params=[("after", after)])
-            signed = json.loads(text)
-            yield signed
-            if not signed["statement"]["has_more"]:
-                return
-            after = signed["statement"]["closing"]["entries"]
+        return list_statements(self._peer, after)
 
     def runs(
         self,
@@ -248,10 +262,4 @@ class Node:
             "token": token,
         }
         params: Params = [(name, value) for name, value in wanted.items() if value is not None]
-        after: Params = []
-        while True:
-            page = json.loads(self._connection.read("GET", "/v1/slices", params=[*params, *after]))
-            yield from map(Run.from_json, page["runs"])
-            if "next" not in page:
-                return
-            after = [("after", page["next"])]
+        return list_runs(self._connection, params)

@@ -5,7 +5,7 @@ These are the rules of `node proof validate` (docs/proofs.md, *Contradictions*).
 
 from __future__ import annotations
 
-from .proof import Fields, digest
+from .proof import Fields, InvalidProof, digest, read_proof, to_json
 
 PAGE_BYTES, QUANTUM, MEMORY_BYTES_MAX = 1 << 16, 1 << 18, 1 << 32
 ENGINE_BYTES_MAX, NAME_BYTES_MAX, PATH_BYTES_MAX, ID_BYTES_MAX = 64, 255, 1_024, 128
@@ -16,6 +16,17 @@ PROFILES = (
 )
 WORKLOADS = ("transcode", "inference", "module")
 EMPTY = digest(b"").hex()
+# The fields of a module's job for which no option is given.
+PLAIN_JOB: Fields = {
+    "job.workload": "module",
+    "job.assets": [],
+    "job.world.asset_names": [],
+    "job.world.environment": EMPTY,
+    "job.world.time_unix_ms": 946_684_800_000,
+    "job.world.seed": None,
+    "job.world.input_name": "slice",
+    "job.world.output": "stdout",
+}
 
 # Each outcome of a guest but `failed`, which has a code: docs/outcomes.md.
 OUTCOMES = """
@@ -25,6 +36,17 @@ OUTCOMES = """
     trap_unshared_wait uncaught_exception pointer_out_of_range input_range no_such_asset
     second_commit output_limit bad_root_tree no_output_file memory_limit out_of_gas out_of_stack
 """.split()
+
+
+def read_valid(data: bytes) -> Fields:
+    """Reads a signed proof that does not contradict itself."""
+    return consistent(read_proof(data))
+
+
+def consistent(proof: Fields) -> Fields:
+    if broken := contradiction(to_json(proof)):
+        raise InvalidProof(f"the proof is damaged: {broken}")
+    return proof
 
 
 def contradiction(proof: Fields) -> str | None:

@@ -11,14 +11,18 @@ from dataclasses import dataclass, field
 from decimal import Decimal
 from functools import cached_property
 from pathlib import Path
-from typing import IO
+from typing import IO, Callable
 from urllib.parse import quote
 
 import httpx
 
-from . import proof as proofs
+from .checking import JobProof
 from .connection import Connection, error_of
-from .job import Job, body, query
+from .errors import FalseResponse, GuestFailed, reading_response
+from .job import Job, RunBody, query
+from .order import Order, accept
+from .peer import Guest, Peer
+from .proof import read_proof
 from .sources import FileName, Source
 
 PROOF = "application/vnd.compute-host.proof"
@@ -43,7 +47,7 @@ class Result:
     @property
     def gas(self) -> int:
         """The gas that the proof states."""
-        return int(proofs.read_proof(self.proof)["gas"])
+        return int(read_proof(self.proof)["gas"])
 
     @property
     def output(self) -> bytes:
@@ -58,7 +62,7 @@ class Result:
 
 
 def run_slice(
-    connection: Connection,
+    peer: Peer,
     guest: str,
     slice: Source,
     out: FileName | None,
@@ -67,55 +71,96 @@ def run_slice(
     root: str | None = None,
 ) -> Result:
     """Runs a guest, and receives its output and its proof. `root` names a stored root tree."""
+    connection = peer.connection
     params = [*query(guest, job), *([("asset_name", "/")] if root else [])]
-    headers, open_body = body(slice, job, [root] if root else [])
+    body = RunBody(slice, job, [root] if root else [])
+    order = Order.of(peer, Guest.named(guest), job)
+    if root:
+        order = order.having({"job.world.asset_names": ["/"]})
 
-    def attempt() -> tuple[httpx.Headers, Path | None, bytes]:
+    def attempt() -> Result:
         with connection.open(
             "POST",
             "/v1/slices",
             params=[*params, ("fail", str(fail).lower())],
-            headers={**headers, **order, "Accept": "application/octet-stream"},
-            body=open_body,
+            headers={**body.headers, **key, "Accept": "application/octet-stream"},
+            body=body.open,
         ) as response:
-            if "Slice-Outcome" not in response.headers or "Slice-Id" not in response.headers:
+            headers = response.headers
+            if "Slice-Outcome" not in headers or "Slice-Id" not in headers:
                 response.read()
                 raise error_of(response)
-            is_done = response.headers["Slice-Outcome"] == "done"
-            return response.headers, *receive(response, out if is_done else None)
+            with reading_response():
+                proof = b64decode(headers.get("Slice-Proof", ""))
+            # The node leaves out the header if it would be long.
+            proof = proof or fetch_proof(connection, headers["Slice-Id"])
+            stated = Stated(proof, headers["Slice-Outcome"], headers.get("Slice-Cost"))
+            return receive_result(peer, order.having(body.sent()), stated, response, out)
 
-    with connection.order() as order:
-        received, path, content = connection.repeat(attempt)
-    slice_id, header = received["Slice-Id"], received.get("Slice-Proof")
-    # The node leaves out the header if it would be long.
-    proof = b64decode(header) if header else read_proof(connection, slice_id)
-    cost = Decimal(received["Slice-Cost"]) if "Slice-Cost" in received else None
-    return Result(received["Slice-Outcome"], proof, path, content, slice_id, connection, cost)
+    with connection.order() as key:
+        result = connection.repeat(attempt)
+    if fail and result.outcome != "done":
+        raise GuestFailed(f"the guest ended as `{result.outcome}`", result.outcome, result.log)
+    return result
 
 
-def receive(response: httpx.Response, out: FileName | None) -> tuple[Path | None, bytes]:
-    """Returns the body of a response, or writes it to a file if one is given."""
+@dataclass(frozen=True)
+class Stated:
+    """The node's statements about a run, before they are checked."""
+
+    proof: bytes
+    outcome: str
+    cost: str | None
+
+
+def receive_result(
+    peer: Peer, order: Order | None, stated: Stated, response: httpx.Response, out: FileName | None
+) -> Result:
+    """Receives and checks the output of a run or a task."""
+    with reading_response():
+        proof = JobProof(read_proof(stated.proof))
+    if proof.outcome != stated.outcome:
+        raise FalseResponse(f"it states {stated.outcome!r}, and its proof {proof.outcome!r}")
+    path, content = receive(
+        response,
+        out if proof.outcome == "done" else None,
+        proof.fields["output"]["bytes"],
+        lambda output: accept(peer, proof, [order] if order else None, output, cost=stated.cost),
+    )
+    cost = Decimal(stated.cost) if order and stated.cost else None
+    slice_id = proof.fields["slice_id"]
+    return Result(proof.outcome, stated.proof, path, content, slice_id, peer.connection, cost)
+
+
+def receive(
+    response: httpx.Response, out: FileName | None, length: int, check: Callable[[Source], None]
+) -> tuple[Path | None, bytes]:
+    """Returns an output that passes `check`, or writes it to a file if one is given."""
     if out is None:
-        content = response.read()
-        check_length(response, len(content))
+        content = b"".join(read_output(response, length))
+        check(content)
         return None, content
     with replace_file(out) as file:
-        for piece in response.iter_raw():
-            file.write(piece)
-        check_length(response, file.tell())
+        file.writelines(read_output(response, length))
+        file.flush()
+        check(file.name)
     return Path(out), b""
 
 
-def check_length(response: httpx.Response, length: int) -> None:
-    """Detects a cut body that a proxy has sent without a length, so that the run is repeated."""
-    header = response.headers.get("Slice-Proof")
-    if header and "Content-Length" not in response.headers:
-        proof = proofs.read_proof(b64decode(header))
-        if proof["outcome"]["code"] == "done" and length < int(proof["output"]["bytes"]):
-            raise httpx.ReadError("the output is incomplete")
+def read_output(response: httpx.Response, length: int) -> Iterator[bytes]:
+    """Yields a body, up to the length that its proof names."""
+    left = length
+    for piece in response.iter_bytes():
+        left -= len(piece)
+        if left < 0:
+            raise FalseResponse(f"its output has more than the {length} bytes of its proof")
+        yield piece
+    # A proxy has sent a cut body without a length. This error repeats the request.
+    if left and "Content-Length" not in response.headers:
+        raise httpx.ReadError("the output is incomplete")
 
 
-def read_proof(connection: Connection, slice_id: str) -> bytes:
+def fetch_proof(connection: Connection, slice_id: str) -> bytes:
     """Returns the stored proof of a slice, in binary format."""
     path = f"/v1/proofs/{quote(slice_id, safe='')}"
     return connection.read("GET", path, headers={"Accept": PROOF})

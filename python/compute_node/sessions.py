@@ -13,11 +13,10 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-from .checking import check
-from .connection import Connection
 from .errors import ComputeError
 from .job import Job
-from .proof import InvalidProof, claim_digest, digest, read_proof
+from .peer import Peer
+from .proof import claim_digest, digest, read_proof
 from .run import Result, run_slice
 from .sources import FileName, Source, opener
 
@@ -50,14 +49,12 @@ class Session:
     files: dict[str, bytes]
     """The files of the next call, which you may change. The path of a directory ends in `/`."""
 
-    def __init__(
-        self, connection: Connection, runtime: str, files: Mapping[str, Source], job: Job
-    ) -> None:
+    def __init__(self, peer: Peer, runtime: str, files: Mapping[str, Source], job: Job) -> None:
         if taken := {"args", "assets", "env", "output", "id"} & set(job):
             raise TypeError(f"`{min(taken)}` is not an option of a session")
         self.files = {path: b"".join(opener(file)().pieces) for path, file in files.items()}
-        self._connection = connection
-        record = connection.read("GET", f"/v1/runtimes/{quote(runtime, safe='')}")
+        self._peer = peer
+        record = peer.connection.read("GET", f"/v1/runtimes/{quote(runtime, safe='')}")
         self._runtime = json.loads(record)
         self._job: Job = {**job, "args": self._runtime["args"], "output": "tree"}
         self._journal: dict[str, bytes] = {}
@@ -65,7 +62,7 @@ class Session:
         self._previous: str | None = None
 
     def run_python(self, code: str) -> PythonResult:
-        """Runs code on the files. Raises `InvalidProof` if the proof is not that of this call."""
+        """Runs code on the files. Raises `FalseResponse` if the result is not of this call."""
         if hidden := [path for path in self.files if not is_visible(path)]:
             raise ValueError(f"`{hidden[0]}` must be a relative path without hidden names")
         files = sorted({**directories_of(self.files), **self.files}.items())
@@ -80,7 +77,9 @@ class Session:
         now = time.time_ns() // 1_000_000
         head = {"version": 1, "previous": self._previous, "time_unix_ms": now, "code": code}
         line = json.dumps({**head, "files": listed}).encode() + b"\n"
-        result = self._run(b"".join([line, *(data for _, data in files)]))
+        slice = b"".join([line, *(data for _, data in files)])
+        module, root = self._runtime["module"], self._runtime["root"]
+        result = run_slice(self._peer, module, slice, None, False, self._job, root)
 
         self._steps += 1
         self._previous = claim_digest(read_proof(result.proof))
@@ -89,19 +88,6 @@ class Session:
         for entry, (_, data) in zip(listed, files):
             self._journal[f"files/{entry['blake3']}"] = data
         return self._apply(result, self._previous)
-
-    def _run(self, slice: bytes) -> Result:
-        module, root = self._runtime["module"], self._runtime["root"]
-        result = run_slice(self._connection, module, slice, None, False, self._job, root)
-        checked = check(result.proof, input=slice)
-        job = checked.fields["job"]
-        args = digest("\0".join(self._runtime["args"]).encode()).hex()
-        given = job["module"], job["assets"], job["args"], job["world"]["environment"]
-        is_job = given == (module, [root], args, digest(b"").hex())
-        is_output = digest(result.output).hex() == checked.fields["output"]["blake3"]
-        if not (checked and is_job and is_output and checked.outcome == result.outcome):
-            raise InvalidProof("the node's response is not the result of this call")
-        return result
 
     def _apply(self, result: Result, proof_id: str) -> PythonResult:
         parts = read_tree(result.output) if result.outcome == "done" else {}

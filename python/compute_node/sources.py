@@ -5,7 +5,10 @@ from __future__ import annotations
 import io
 import json
 import os
+import tempfile
 from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
 from typing import IO, Callable, NamedTuple, Union
 
 from blake3 import blake3
@@ -50,6 +53,59 @@ def opener(source: Source) -> Callable[[], Body]:
         return Body(None, read_pieces(file))
 
     return open_again
+
+
+class Upload:
+    """Data that is hashed as it is sent, because a pipe is read once, and a file can change."""
+
+    def __init__(self, source: Source) -> None:
+        self._open = opener(source)
+        self._sent: dict[str, object] | None = None
+
+    def open(self) -> Body:
+        length, pieces = self._open()
+        return Body(length, self._hashed(pieces))
+
+    def _hashed(self, pieces: Iterable[bytes]) -> Iterator[bytes]:
+        hasher, length = blake3(), 0
+        for piece in pieces:
+            hasher.update(piece)
+            length += len(piece)
+            yield piece
+        self._sent = {"blake3": hasher.hexdigest(), "bytes": length}
+
+    def digest(self) -> dict[str, object]:
+        """Returns digest and length, also if the node has responded before the end of the data."""
+        return self._sent or digest_of_pieces(self._open().pieces)
+
+
+@contextmanager
+def rereadable(source: Source) -> Iterator[bytes | str]:
+    """Yields bytes or the path of a regular file. Other data is copied to a temporary file."""
+    if isinstance(source, (bytes, bytearray, memoryview)):
+        yield bytes(source)
+    elif isinstance(source, (str, os.PathLike)) and has_length(source):
+        yield str(Path(source).absolute())
+    else:
+        descriptor, path = tempfile.mkstemp(prefix="compute_node-")
+        try:
+            with open(descriptor, "wb") as file:
+                file.writelines(opener(source)().pieces)
+            yield path
+        finally:
+            os.unlink(path)
+
+
+def has_length(name: FileName) -> bool:
+    return os.path.isfile(name) and os.path.getsize(name) > 0
+
+
+@contextmanager
+def seekable(source: Source) -> Iterator[IO[bytes]]:
+    """Yields a file that has the data, which may come from a pipe."""
+    with rereadable(source) as kept:
+        with io.BytesIO(kept) if isinstance(kept, bytes) else open(kept, "rb") as file:
+            yield file
 
 
 def open_file(name: FileName) -> Body:

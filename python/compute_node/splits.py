@@ -2,16 +2,23 @@
 
 from __future__ import annotations
 
-import json
 import os
 from base64 import b64decode
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from .connection import Connection
-from .job import Job, body, query
-from .sources import FileName, Source
+from .cut import RecordRule
+from .errors import FalseResponse, reading_response
+from .job import Job, RunBody, number, query
+from .order import Order, accept
+from .peer import Guest, Peer
+from .proof import Fields, digest
+from .sources import FileName, Source, rereadable
+from .split_proof import SplitProof
+
+# Name of the last asset of a reduce step.
+LENGTHS = "part-lengths"
 
 
 @dataclass(frozen=True)
@@ -37,7 +44,7 @@ class SplitResult:
 
 
 def run_split(
-    connection: Connection,
+    peer: Peer,
     guest: str,
     data: Source,
     part_bytes: int,
@@ -54,14 +61,46 @@ def run_split(
     params += [("reduce", reduce)] if reduce else []
     several = [reduce_args] if isinstance(reduce_args, str) else reduce_args
     params += [("reduce_arg", arg) for arg in several]
-    headers, open_body = body(data, job)
-    text = connection.read("POST", "/v1/splits", params=params, headers=headers, body=open_body)
-    found = json.loads(text)
-    reduced = found["part_outputs"]
-    return SplitResult(
-        parts=found["parts"],
-        gas=found["gas"],
-        output=b64decode(found["output"]),
-        part_outputs=None if reduced is None else b64decode(reduced),
-        proof=b64decode(found["proof"]),
-    )
+    map_order = Order.of(peer, Guest.named(guest), job)
+    reduce_order = Order.of(peer, Guest(reduce), {"args": several}) if reduce else None
+
+    with rereadable(data) as source:
+        body = RunBody(source, job)
+        response = peer.connection.fetch(
+            "POST", "/v1/splits", params=params, headers=body.headers, body=body.open
+        )
+        with reading_response():
+            found = response.json()
+            signed = b64decode(found["proof"])
+            output = b64decode(found["output"])
+            part_outputs = b64decode(found["part_outputs"]) if reduce else None
+            proof = SplitProof(signed, part_outputs)
+        lines = None if header_lines is None else number("header_lines", header_lines)
+        check_unsigned(proof, number("bytes", part_bytes), RecordRule(records or by_name, lines))
+        orders = [map_order.having({"job.assets": body.sent()["job.assets"]})] * len(proof.parts)
+        if reduce_order:
+            orders.append(reduce_order.having(inherited(proof)))
+        accept(peer, proof, orders, output, source=source, cost=response.headers.get("Slice-Cost"))
+    gas = sum(step["gas"] for step in proof.jobs)
+    return SplitResult(len(proof.parts), gas, output, part_outputs, signed)
+
+
+def check_unsigned(proof: SplitProof, part_bytes: int, rule: RecordRule) -> None:
+    """Checks the values in a proof that no signature covers."""
+    if proof.part_bytes != part_bytes or proof.rules != [rule]:
+        raise FalseResponse("its proof has another cut than the order")
+    texts = {digest(text).hex() for text in [b"", *proof.texts]}
+    if any(step["job.args"] not in texts for step in proof.jobs):
+        raise FalseResponse("its proof lacks the arguments of a step")
+
+
+def inherited(proof: SplitProof) -> Fields:
+    """Returns the world and the assets that the reduce step has from the map step."""
+    part = proof.parts[0]
+    assets = part["job.assets"]
+    names = part["job.world.asset_names"]
+    return {
+        **{name: value for name, value in part.items() if name.startswith("job.world.")},
+        "job.assets": [*assets, proof.lengths_digest],
+        "job.world.asset_names": [*names, *map(str, range(len(names), len(assets))), LENGTHS],
+    }

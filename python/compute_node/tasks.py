@@ -5,12 +5,14 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Iterator
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, fields, replace
 from typing import Any
+from urllib.parse import quote
 
-from .connection import Connection
-from .errors import GuestFailed, NodeError
-from .run import Result, read_proof, receive
+from .errors import GuestFailed, NodeError, reading_response
+from .order import Order
+from .peer import Peer
+from .run import Result, Stated, fetch_proof, receive_result
 from .sources import FileName
 
 ENDED = ("done", "failed")
@@ -49,8 +51,11 @@ class Run:
 class Task:
     """A task of a node. `Node.task` returns it by its id."""
 
-    def __init__(self, connection: Connection, id: str) -> None:
-        self._connection, self.id = connection, id
+    def __init__(self, peer: Peer, id: str, order: Order | None = None) -> None:
+        self.id = quote(id, safe="")
+        self._peer = peer
+        self._connection = peer.connection
+        self._order = order
 
     def __repr__(self) -> str:
         return f"Task({self.id!r})"
@@ -68,8 +73,12 @@ class Task:
         limits = {"gas": gas, "timeout_ms": None if timeout is None else round(1000 * timeout)}
         given = [(name, limit) for name, limit in limits.items() if limit is not None]
         path = f"/v1/slices/{self.id}/retry"
+        order = self._order
+        if order is not None:
+            options = order.options if gas is None else {**order.options, "gas": gas}
+            order = replace(order, options=options, prices=self._peer.current_prices())
         response = self._connection.read("POST", path, params=given, can_repeat=False)
-        return Task(self._connection, json.loads(response)["task"])
+        return Task(self._peer, json.loads(response)["task"], order)
 
     again = retry
 
@@ -107,17 +116,17 @@ class Task:
         if status["state"] == "failed":
             error = status["error"]
             raise NodeError({"code": error["code"], "detail": error["message"]})
-        return self._result(status, out, fail)
-
-    def _result(self, status: dict[str, Any], out: FileName | None, fail: bool) -> Result:
-        outcome = status["outcome"]
-        if fail and outcome != "done":
+        if fail and (outcome := status["outcome"]) != "done":
             raise GuestFailed(f"the guest ended as `{outcome}`", outcome, status.get("log", ""))
-        proof = read_proof(self._connection, status["slice_id"])
+        return self._result(status, out)
+
+    def _result(self, status: dict[str, Any], out: FileName | None) -> Result:
+        with reading_response():
+            proof = fetch_proof(self._connection, status["slice_id"])
+            stated = Stated(proof, status["outcome"], status.get("cost"))
 
         def attempt() -> Result:
             with self._connection.open("GET", f"/v1/slices/{self.id}/output") as response:
-                path, content = receive(response, out if outcome == "done" else None)
-                return Result(outcome, proof, path, content, self.id, self._connection)
+                return receive_result(self._peer, self._order, stated, response, out)
 
-        return self._connection.repeat(attempt)
+        return replace(self._connection.repeat(attempt), _slice_id=self.id, cost=None)

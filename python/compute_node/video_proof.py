@@ -7,51 +7,35 @@ host/split/recipe.rs that of recipes.
 from __future__ import annotations
 
 import tempfile
-import zlib
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
-from typing import IO, Callable, TypeVar, Union
+from typing import IO, NamedTuple, Union
 
-from .proof import Fields, InvalidProof, Reader, digest, read_proof
-from .sources import Source, digest_of, digest_of_pieces, opener, read_pieces
+from .container import Postcard, decompress, has_outputs, made, read_range, require
+from .proof import Reader, digest
+from .rules import PLAIN_JOB, read_valid
+from .sources import Source, digest_of, seekable
 
 MAGIC, PLAN_MAGIC, RECIPE_MAGIC = b"FLMPROF1", b"filmpln1", b"recipe 1"
-# Longest contents, as in the node.
-BYTES_MAX = 512 << 20
-NUMBER_BYTES_MAX = 10
 
-T = TypeVar("T")
 # Literal bytes, and ranges of a source.
 Recipe = list[Union[bytes, range]]
 
 
-class Postcard(Reader):
-    """Values in the postcard format, behind magic bytes."""
+class Step(NamedTuple):
+    workload: str
+    args: bytes
 
-    def __init__(self, data: bytes, magic: bytes = b"") -> None:
-        super().__init__(data)
-        require(self.take(len(magic)) == magic, "a part has an unknown version")
 
-    def number(self) -> int:
-        value = 0
-        for index in range(NUMBER_BYTES_MAX):
-            (byte,) = self.take(1)
-            value |= (byte & 127) << 7 * index
-            if byte < 128:
-                break
-        require(byte < 128 and value < 1 << 62, "a number is too large")
-        return value
+class PlannedJob(NamedTuple):
+    step: Step
+    frames: int
+    slice: Recipe
 
-    def blob(self) -> bytes:
-        return self.take(self.number())
 
-    def each(self, read: Callable[[], T]) -> list[T]:
-        return [read() for _ in range(self.number())]
+class PlanReader(Postcard):
+    """The values of plans and recipes."""
 
-    def args(self) -> bytes:
-        """Returns the arguments of a step, and skips the name of its workload."""
-        self.blob()
-        return b"\0".join(self.each(self.blob))
+    def step(self) -> Step:
+        return Step(self.blob().decode(errors="replace"), b"\0".join(self.each(self.blob)))
 
     def piece(self) -> bytes | range:
         if self.number() == 0:
@@ -59,41 +43,48 @@ class Postcard(Reader):
         offset = self.number()
         return range(offset, offset + self.number())
 
-    def job(self) -> tuple[bytes, Recipe]:
-        """Returns the arguments and the slice of a planned job."""
-        args, _frames = self.args(), self.number()
-        return args, self.each(self.piece)
+    def job(self) -> PlannedJob:
+        return PlannedJob(self.step(), self.number(), self.each(self.piece))
 
 
 class VideoProof:
     """A proof whose signatures are valid, and whose unsigned parts are those that they name."""
 
     def __init__(self, data: bytes) -> None:
-        stored = Postcard(decompress(data[len(MAGIC) :]))
+        stored = Postcard(decompress(data, MAGIC))
         to, split, plan = stored.blob(), stored.blob(), stored.blob()
         proofs = [split, *stored.each(stored.blob), stored.blob()]
-        recipe = stored.blob() if stored.number() else None
+        recipe = stored.optional(stored.blob)
         self.rest = stored.blob()
+        stored.end()
         self.to = to.decode(errors="replace")
-        self.jobs = [read_proof(proof) for proof in proofs]
+        self.jobs = [read_valid(proof) for proof in proofs]
         """The split, the segments, the audio and the concatenation."""
 
         require(digest_of(plan) == self.jobs[0]["output"], "its plan is not that of the split")
         is_signed = recipe is None or digest_of(recipe) == self.jobs[-1]["output"]
         require(is_signed, "its recipe is not that of the concatenation")
-        planned = Postcard(plan, PLAN_MAGIC)
+        planned = PlanReader(plan, PLAN_MAGIC)
         jobs = planned.each(planned.job)
-        self.slices = [recipe for _, recipe in jobs]
-        all_args = [b"cut\0" + to, *(args for args, _ in jobs), planned.args()]
+        self.slices = [job.slice for job in jobs]
+        self.frames = sum(job.frames for job in jobs)
+        self.steps = [Step("mux", b"cut\0" + to), *(job.step for job in jobs), planned.step()]
         require(
             [(job["job.args"], job["outcome"]["code"]) for job in self.jobs]
-            == [(digest(args).hex(), "done") for args in all_args],
+            == [(digest(step.args).hex(), "done") for step in self.steps],
             "one of its jobs has failed, or belongs to another conversion",
         )
+        is_plain = all(job[name] == PLAIN_JOB[name] for job in self.jobs for name in PLAIN_JOB)
+        require(is_plain, "one of its jobs has assets or settings that no conversion has")
+        # Otherwise the recipe itself would pass for the video.
+        returns_recipe = self.steps[-1].workload in ("mux", "film")
+        require(returns_recipe == (recipe is not None), "its recipe does not fit its last step")
         self.recipe: Recipe | None = None
+        self.output_bytes: int = self.jobs[-1]["output"]["bytes"]
         if recipe is not None:
-            pieces = Postcard(recipe, RECIPE_MAGIC)
+            pieces = PlanReader(recipe, RECIPE_MAGIC)
             self.recipe = pieces.each(pieces.piece)
+            self.output_bytes = sum(map(len, self.recipe))
 
     def has_source(self, source: Source) -> bool:
         """Returns whether the split and all planned jobs have read `source`."""
@@ -110,55 +101,15 @@ class VideoProof:
             found = digest_of(video)
             if self.recipe is None:
                 joined.write(self.rest)
-            elif sum(map(len, self.recipe)) == found["bytes"]:
+            elif self.output_bytes == found["bytes"]:
                 restore(self.recipe, video, self.rest, last["job.input"]["bytes"], joined)
             else:
                 return False
-            end = 0
-            for job in self.jobs[1:-1]:
-                start, end = end, end + job["output"]["bytes"]
-                if made([range(start, end)], joined) != job["output"]:
-                    return False
             joined.seek(0)
-            is_joined = digest_of(joined) == last["job.input"] and joined.tell() == end
+            if digest_of(joined) != last["job.input"] or not has_outputs(joined, self.jobs[1:-1]):
+                return False
             expected = last["output"] if self.recipe is None else made(self.recipe, joined)
-            return is_joined and found == expected
-
-
-def require(condition: bool, fault: str) -> None:
-    if not condition:
-        raise InvalidProof(f"the proof is damaged: {fault}")
-
-
-def decompress(data: bytes) -> bytes:
-    gzip = zlib.decompressobj(16 + zlib.MAX_WBITS)
-    try:
-        contents = gzip.decompress(data, BYTES_MAX)
-    except zlib.error:
-        contents = b""
-    require(gzip.eof, "it is truncated or too long, or cannot be decompressed")
-    return contents
-
-
-@contextmanager
-def seekable(source: Source) -> Iterator[IO[bytes]]:
-    """Yields a file that has the data, which may come from a pipe."""
-    with tempfile.TemporaryFile() as file:
-        file.writelines(opener(source)().pieces)
-        file.seek(0)
-        yield file
-
-
-def read_range(file: IO[bytes], part: range) -> Iterable[bytes]:
-    """Reads a range, as far as the file has it."""
-    stop = min(part.stop, file.seek(0, 2))
-    return read_pieces(file, stop - file.seek(min(part.start, stop)))
-
-
-def made(recipe: Recipe, source: IO[bytes]) -> Fields:
-    """Returns digest and length of the file that a recipe makes."""
-    parts = ([piece] if isinstance(piece, bytes) else read_range(source, piece) for piece in recipe)
-    return digest_of_pieces(piece for part in parts for piece in part)
+            return bool(found == expected)
 
 
 def restore(recipe: Recipe, video: IO[bytes], rest: bytes, length: int, to: IO[bytes]) -> None:

@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import gzip
+import io
 
 from support import ROOT, NodeTest
+from test_proofs import changed, sign
 
 from compute_node import InvalidProof, NodeError, check
+from compute_node.container import Postcard
+from compute_node.video_proof import VideoProof, restore
 
 LAKE = ROOT / "examples/videos/lake.mp4"
 
@@ -15,6 +19,15 @@ def flipped(data: bytes, index: int) -> bytes:
     changed = bytearray(data)
     changed[index] ^= 1
     return bytes(changed)
+
+
+def blob(data: bytes) -> bytes:
+    """Encodes bytes for postcard."""
+    length, head = len(data), b""
+    while length > 127:
+        head += bytes([length & 127 | 128])
+        length >>= 7
+    return head + bytes([length]) + data
 
 
 class VideoTest(NodeTest):
@@ -60,3 +73,27 @@ class VideoTest(NodeTest):
         changed = [flipped(contents, contents.index(part) + len(part)) for part in parts]
         for other in (proof[:-9], *(proof[:8] + gzip.compress(it) for it in changed)):
             self.assertRaises(InvalidProof, check, other)
+
+    def test_no_part_of_a_video_proof_can_be_replaced(self) -> None:
+        released = ROOT / "tests/releases/37d1d10b"
+        proof = (released / "clip.webm.proof").read_bytes()
+        stored = Postcard(gzip.decompress(proof[8:]))
+        _to, split, _plan = stored.blob(), stored.blob(), stored.blob()
+        _jobs, _last = stored.each(stored.blob), stored.blob()
+        tail = stored.data[stored.position :]
+
+        def replaced(old: bytes, new: bytes) -> bytes:
+            return proof[:8] + gzip.compress(stored.data.replace(old, new))
+
+        mixed = replaced(blob(split), blob(sign(changed(split))))
+        self.assertNotEqual(check(mixed).signer, check(proof).signer)
+        self.assertFalse(check(mixed, signer=check(proof).signer))
+        with self.assertRaisesRegex(InvalidProof, "assets or settings"):
+            check(replaced(blob(split), blob(sign(changed(split, job_world_seed=1)))))
+        # The signed output of the last job is the recipe, which is no video.
+        read, joined = VideoProof(proof), io.BytesIO()
+        with open(released / "clip.webm", "rb") as video:
+            restore(read.recipe, video, read.rest, read.jobs[-1]["job.input"]["bytes"], joined)
+        without_recipe = replaced(tail, b"\0" + blob(joined.getvalue()))
+        with self.assertRaisesRegex(InvalidProof, "its recipe"):
+            check(without_recipe, output=stored.optional(stored.blob))

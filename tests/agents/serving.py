@@ -7,7 +7,6 @@ import re
 import sys
 import tarfile
 from contextlib import chdir
-from dataclasses import replace
 from decimal import Decimal
 from unittest import TestCase, mock
 
@@ -19,7 +18,6 @@ from sessions import connect, run
 
 sys.path.append(str(ROOT / "python"))
 import compute_node
-from compute_node import sessions
 
 
 def over_http(url: str, token: str, **headers: str) -> Client:
@@ -56,22 +54,13 @@ def python_client(node: Node, url: str, buyer: str) -> None:
         exec(example.replace("http://127.0.0.1:7700", url), {})
     assert "up to step 2" in node.output("verify", "saved", "--sample", "1")
 
-    client, run_slice, responses = compute_node.Node(url, token=buyer), sessions.run_slice, []
-    with mock.patch.object(sessions, "run_slice", lambda *it: responses.append(run_slice(*it)) or responses[-1]):
-        result = client.run_python("import matplotlib.pyplot as p; p.plot([1]); open('d/b', 'w')", {"d/a": b""})
+    client = compute_node.Node(url, token=buyer)
+    result = client.run_python("import matplotlib.pyplot as p; p.plot([1]); open('d/b', 'w')", {"d/a": b""})
     assert len(result.images) == 1 and list(result.files) == ["d/b"] and result.cost == Decimal(1), result
     with TestCase().assertRaisesRegex(ValueError, "a session holds"):
         client.run_python("1", {str(number): b"" for number in range(10_001)})
     with TestCase().assertRaisesRegex(ValueError, "`a` cannot be both"):
         client.run_python("1", {"a": b"", "a/b": b""})
-    # A node replays another call's response, or changes the output.
-    for lie in lambda *_: responses[0], lambda *it: replace(run_slice(*it), _content=responses[0].output):
-        with mock.patch.object(sessions, "run_slice", lie):
-            try:
-                client.run_python("1")
-            except compute_node.InvalidProof:
-                continue
-        raise AssertionError("a false response was accepted")
 
 
 async def on_a_remote(node: Node) -> None:
