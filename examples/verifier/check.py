@@ -133,6 +133,22 @@ def check_forgeries(check: Check, arguments: list[Any]) -> int:
     return len(false)
 
 
+def check_output_and_key(check: Check, arguments: list[Any]) -> None:
+    """Gives the verifier another key, and puts an invented output beside a true proof."""
+    signer = proofs.read_proof(arguments[0].read_bytes())["signer"]
+    if not check.reports(check.verify(*arguments, "--key", "00" * 32), 1, "signer"):
+        sys.exit("another signer is not reported")
+    output = arguments[0].with_suffix(".output")
+    output.write_bytes(b"invented")
+    if not check.reports(check.verify(*arguments), 1, "output"):
+        sys.exit("an invented output is not reported")
+    output.unlink()
+    if not check.reports(check.verify(*arguments, "--key", signer), 0, "not checked"):
+        sys.exit("an absent output is not listed as not checked")
+    if check.verify(*arguments, "--output", output)[0] != 2:
+        sys.exit("an absent --output is no error")
+
+
 def check_batches(check: Check) -> int:
     """Runs many short slices, which the node signs in batches. Returns the proofs with a path."""
     slices, proved = check.work / "slices", check.work / "proved"
@@ -205,6 +221,8 @@ def run(check: Check) -> None:
         return
     if (batched := check_batches(check)) == 0:
         sys.exit("the node signed no batch of proofs, so no path was checked")
+    check_output_and_key(check, check.guest(words, small, "done"))
+    check_output_and_key(check, check.guest(words, small, "out_of_gas", limits=["--gas", "100"]))
     false = check_forgeries(check, check.guest(words, small, "done"))
     print(f"{check.proofs} proofs agree, and {batched} of a batch are signed")
     print(f"each changed byte and {false} false claims are reported")

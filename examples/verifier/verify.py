@@ -2,6 +2,7 @@
 """Runs the job of a proof again, and prints whether the result is the one that the proof claims."""
 
 import argparse
+import os
 import sys
 from pathlib import Path
 from typing import Any
@@ -13,6 +14,7 @@ from engine import Unverifiable, execute
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "python"))
 from compute_node import proof as proofs
 from compute_node.rules import PROFILES
+from compute_node.sources import digest_of
 
 AGREE, DISAGREE, ERROR = 0, 1, 2
 
@@ -34,6 +36,8 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--arg", action="append", default=[], help="as in `node run`")
     parser.add_argument("--asset", action="append", default=[], metavar="NAME=FILE")
     parser.add_argument("--env", action="append", default=[], metavar="NAME=VALUE")
+    parser.add_argument("--output", type=Path, help="by default NAME.output beside NAME.proof")
+    parser.add_argument("--key", help="public key that must have signed the proof")
     return parser.parse_args()
 
 
@@ -57,6 +61,8 @@ def differences(claim: dict[str, Any], own: dict[str, Any]) -> list[str]:
 def verify(options: argparse.Namespace) -> tuple[int, list[str]]:
     """Returns the exit code and the lines to print."""
     claim = proofs.read_proof(options.proof.read_bytes())
+    if options.key is not None and (other := differences(claim, {"signer": options.key.lower()})):
+        return DISAGREE, ["disagree", *other]
     data = options.slice.read_bytes()
     args = b"\0".join(arg.encode(errors="surrogateescape") for arg in options.arg)
     environment = b"\0".join(text.encode(errors="surrogateescape") for text in options.env)
@@ -92,7 +98,13 @@ def verify(options: argparse.Namespace) -> tuple[int, list[str]]:
     if different := differences(claim, result):
         return DISAGREE, ["disagree", *different]
     digest = proofs.claim_digest({**claim, **given, **result})
-    return AGREE, [f"agree: claim {digest}, signed by {claim['signer']}"]
+    agree = f"agree: claim {digest}, signed by {claim['signer']}"
+    output = options.output or options.proof.with_suffix(".output")
+    if options.output is None and not os.path.lexists(output):
+        return AGREE, [agree, f"not checked: the output, because there is no `{output}`"]
+    if output.is_dir() or digest_of(output) != claim["output"]:
+        return DISAGREE, ["disagree", f"output: `{output}` is not the one that the proof names"]
+    return AGREE, [agree]
 
 
 def main() -> int:

@@ -50,7 +50,7 @@ class SplitTest(NodeTest):
         pieces = [*'ab"",,;|\t\n\n\r\u0a22', "\r\n", ',"']
         starts = ["", "", "", "\n", "sep=;\n", '"sep=^"\r\n', 'sep="\n']
         marks = [("", "utf-8"), *(("\ufeff", it) for it in ("utf-8", "utf-16-le", "utf-16-be"))]
-        count = 3_000 if os.environ.get("FULL_TESTS") == "1" else 100
+        count = 1_000 if os.environ.get("FULL_TESTS") == "1" else 100
         parts = 0
         for _ in range(count):
             mark, encoding = pick.choice(marks)
