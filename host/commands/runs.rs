@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::Context as _;
 use clap::Args;
 use indicatif::{HumanBytes, HumanDuration};
 
@@ -12,6 +12,7 @@ use compute_base::text::printable;
 use compute_base::time::system_clock;
 use compute_batch::{ApiPart, Session};
 use compute_interface::client::ApiError;
+use compute_remote::PageCursors;
 use compute_slices::job::built_in_named;
 use compute_slices::runs::{
     CancelRun, ListRuns, ListSlices, PAGE_RUNS_MAX, RetryRun, RunSummary, ShowRun, ShownRun,
@@ -66,36 +67,36 @@ The end of each log is kept beside the proof.";
 pub fn list(args: ListArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let ListArgs { mut list, max, json } = args;
     let api = session.api(ApiPart::Runs)?;
-    let mut runs = Vec::new();
+    let mut cursors = PageCursors::default();
+    let mut shown = 0;
     loop {
-        list.max = Some((max as usize - runs.len()).min(PAGE_RUNS_MAX));
+        let wanted = max as usize - shown;
+        list.max = Some(wanted.min(PAGE_RUNS_MAX));
         let page = match api.call(&list) {
             Err(ApiError::NotUnderstood | ApiError::NotANode(..)) => {
                 api.call(&ListSlices(&list))?
             }
             page => page?,
         };
-        runs.extend(page.runs);
-        ensure!(
-            page.next.is_none() || page.next != list.after,
-            "the node repeats a page of its list"
-        );
-        list.after = page.next;
-        if list.after.is_none() || runs.len() >= max as usize {
-            break;
+        let now_ms = system_clock();
+        let mut text = String::new();
+        for run in page.runs.iter().take(wanted) {
+            if !json && shown == 0 {
+                text += &columns(["id", "module", "outcome", "input", "time", "began"]);
+                text += "\n";
+            }
+            text += &if json { serde_json::to_string(run)? + "\n" } else { line(run, now_ms) };
+            shown += 1;
         }
+        print(text.as_bytes())?;
+        let Some(next) = page.next.filter(|_| page.runs.len() < wanted) else {
+            return Ok(ExitStatus::Done);
+        };
+        if session.remote.is_some() {
+            cursors.follow(&next)?;
+        }
+        list.after = Some(next);
     }
-    let now_ms = system_clock();
-    let mut text = String::new();
-    if !json && !runs.is_empty() {
-        text += &columns(["id", "module", "outcome", "input", "time", "began"]);
-        text += "\n";
-    }
-    for run in &runs {
-        text += &if json { serde_json::to_string(run)? + "\n" } else { line(run, now_ms) };
-    }
-    print(text.as_bytes())?;
-    Ok(ExitStatus::Done)
 }
 
 pub fn logs(args: LogsArgs, session: &Session) -> anyhow::Result<ExitStatus> {

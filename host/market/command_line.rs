@@ -1,6 +1,5 @@
 //! `node account`: commands of sellers and buyers.
 
-mod fetch;
 mod check;
 mod reconcile;
 
@@ -20,9 +19,9 @@ use compute_interface::terminal::{ExitStatus, print, print_error, print_one};
 use serde_json::to_value;
 
 pub use self::check::{ProofSampling, StatementCheckArgs, check as check_statements};
-use self::fetch::{check_signer, for_each_statement};
 use self::reconcile::{HistoryWatch, ReconcileArgs, reconcile};
 use super::account::Account;
+use super::fetch::{check_signer, for_each_statement};
 use super::money::Money;
 use super::month::Month;
 use super::operations::{
@@ -278,7 +277,7 @@ fn balances(accounts: &[AccountSummary], json: bool) -> anyhow::Result<ExitStatu
 
 fn prices(api: &BlockingClient, json: bool) -> anyhow::Result<ExitStatus> {
     let signed = api.call(&ShowPriceList {})?;
-    check_signer(api, &signed.seal, signed.is_valid())?;
+    check_signer(&api.client, &signed.seal, signed.is_valid())?;
     ensure!(!signed.has_expired(), "the price list has expired; check the clocks of both machines");
     if json {
         return print_one(json, &to_value(&signed)?, "");

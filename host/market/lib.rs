@@ -21,6 +21,7 @@ mod dispute;
 mod reward;
 mod statement;
 mod operations;
+mod fetch;
 mod purchases;
 mod identity;
 mod outlive;
@@ -44,7 +45,7 @@ pub use self::operations::{
 };
 pub use self::order::{Order, carry, within};
 pub use self::price_list::{LaneGuest, PriceList, Rates, SignedPriceList, billed_bytes};
-pub use self::purchases::PurchaseLog;
+pub use self::purchases::{BookedCharges, PurchaseLog};
 pub use self::reward::CreditedBundle;
 pub use self::routes::MarketService;
 pub use self::settings::{Settings, Storefront};

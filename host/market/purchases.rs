@@ -8,6 +8,7 @@
 
 mod log;
 mod compare;
+mod booked;
 
 use std::path::{Path, PathBuf};
 
@@ -18,6 +19,7 @@ use compute_base::storage::if_exists;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+pub use self::booked::BookedCharges;
 pub use self::compare::{PurchaseHistory, Strictness};
 pub use self::log::PurchaseLog;
 use super::account::Account;

@@ -1,17 +1,22 @@
 //! Each request carries a cap of its own, and these caps never add up to more than what is left.
 //! A run that reaches its cap is paid and has no result. So requests run in parallel only while
 //! their shares are far above the expected cost; otherwise one runs alone, with all that is left.
+//!
+//! The stated cost of a request is not signed, so it frees no money. A result counts at the price
+//! of its proof, and an error at its whole cap, until a signed statement shows a lower charge.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
 use anyhow::ensure;
 use compute_base::digest::Digest;
-use compute_interface::client::{ApiError, NodeClient};
-use compute_market::{AccountSummary, Money, Rates, ShowAccount, billed_bytes};
-use compute_proof::{Claim, Job};
+use compute_interface::client::NodeClient;
+use compute_market::{BookedCharges, Money, ShowAccount};
+use compute_proof::Job;
 use parking_lot::Mutex;
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+
+use crate::retries::is_transient;
 
 /// Least ratio of a share to the expected cost.
 const MARGIN: i128 = 4;
@@ -21,8 +26,7 @@ const POLLS_MAX: usize = 10;
 const POLL_EVERY: Duration = Duration::from_millis(200);
 
 pub struct CostBudget {
-    /// The sum of the account's charges before the command.
-    used: Money,
+    booked: tokio::sync::Mutex<BookedCharges>,
     pub cost_max: Money,
     parallel: usize,
     totals: Mutex<CostTotals>,
@@ -41,6 +45,16 @@ pub struct CostTotals {
     pub spent: Money,
     /// The caps of the requests whose cost is not known, because they run or got no response.
     pub open: Money,
+    /// The most that ended requests can have cost beyond their stated costs.
+    pub unconfirmed: Money,
+    /// The number of results, for each of which the seller's ledger has an entry.
+    results: u64,
+}
+
+impl CostTotals {
+    fn at_most(self) -> Money {
+        self.spent + self.open + self.unconfirmed
+    }
 }
 
 /// The cap of one request. Unless it is settled, all of it counts as spent.
@@ -62,9 +76,9 @@ impl RequestCap<'_> {
 }
 
 impl CostBudget {
-    pub fn new(used: Money, cost_max: Money, parallel: usize) -> Self {
+    pub fn new(booked: BookedCharges, cost_max: Money, parallel: usize) -> Self {
         let (totals, seen, turn, choosing, no_funds) = Default::default();
-        Self { used, cost_max, parallel, totals, seen, turn, choosing, no_funds }
+        Self { booked: booked.into(), cost_max, parallel, totals, seen, turn, choosing, no_funds }
     }
 
     pub fn totals(&self) -> CostTotals {
@@ -72,7 +86,7 @@ impl CostBudget {
     }
 
     /// Reserves a share for a job, or else all that is left.
-    pub async fn reserve(&self, api: &NodeClient, job: &Job) -> Result<RequestCap<'_>, ApiError> {
+    pub async fn reserve(&self, api: &NodeClient, job: &Job) -> anyhow::Result<RequestCap<'_>> {
         let _choosing = self.choosing.lock().await;
         let shared = self.turn.read().await;
         if let Some(amount) = self.take_share(job) {
@@ -86,28 +100,40 @@ impl CostBudget {
         })
     }
 
-    pub async fn reserve_all(&self, api: &NodeClient) -> Result<RequestCap<'_>, ApiError> {
+    pub async fn reserve_all(&self, api: &NodeClient) -> anyhow::Result<RequestCap<'_>> {
         Ok(self.take_all(self.wait_for_others(api).await?))
     }
 
-    /// Records what a request has cost.
-    pub fn settle(&self, cap: RequestCap<'_>, cost: Money) -> anyhow::Result<()> {
+    /// Records the stated cost of a request, and the most that the signed prices allow for it.
+    pub fn settle(&self, cap: RequestCap<'_>, stated: Money, most: Money) -> anyhow::Result<()> {
+        let cost = stated.max(Money::ZERO);
         let mut totals = self.totals.lock();
         totals.open -= cap.amount;
-        totals.spent += cost.max(Money::ZERO);
-        let is_within = (Money::ZERO..=cap.amount).contains(&cost);
-        ensure!(is_within, "it charged {cost} for a request with a cap of {}", cap.amount);
+        totals.spent += cost;
+        totals.unconfirmed += (most - cost).max(Money::ZERO);
+        let is_within = (Money::ZERO..=cap.amount).contains(&stated);
+        ensure!(is_within, "it charged {stated} for a request with a cap of {}", cap.amount);
         Ok(())
     }
 
-    /// Compares the cost of a result with the price list, and expects such costs from now on.
-    pub fn check(&self, claim: &Claim, rates: Rates, cost: Money) -> anyhow::Result<()> {
-        let job = claim.job();
-        let charge = rates.charge(claim.gas(), billed_bytes(claim));
-        ensure!(cost <= charge, "it charged {cost}, and its price list gives {charge}");
+    /// Counts a new result, and expects such charges from now on.
+    pub fn add_result(&self, job: &Job, charge: Money) {
+        self.totals.lock().results += 1;
         let mut seen = self.seen.lock();
         let (highest, longest) = seen.entry(job.module).or_default();
         (*highest, *longest) = (charge.max(*highest), job.input.bytes.max(*longest));
+    }
+
+    /// Replaces the unconfirmed costs with those of the seller's signed statement.
+    pub async fn confirm(&self, api: &NodeClient) -> anyhow::Result<()> {
+        let mut booked = self.booked.lock().await;
+        let CostTotals { unconfirmed, results, .. } = self.totals();
+        if unconfirmed > Money::ZERO {
+            let charged = booked.fetch(api, results).await?;
+            let mut totals = self.totals.lock();
+            totals.spent = charged.clamp(totals.spent, totals.spent + unconfirmed);
+            totals.unconfirmed -= unconfirmed;
+        }
         Ok(())
     }
 
@@ -115,7 +141,7 @@ impl CostBudget {
         let (highest, longest) = *self.seen.lock().get(&job.module)?;
         let scale = job.input.bytes.div_ceil(longest.max(1)).max(1);
         let mut totals = self.totals.lock();
-        let share = (self.cost_max - totals.spent - totals.open).nanos() / self.parallel as i128;
+        let share = (self.cost_max - totals.at_most()).nanos() / self.parallel as i128;
         (share / MARGIN / i128::from(scale) >= highest.nanos()).then(|| {
             totals.open += Money::from_nanos(share);
             Money::from_nanos(share)
@@ -124,29 +150,35 @@ impl CostBudget {
 
     fn take_all<'a>(&self, alone: RwLockWriteGuard<'a, ()>) -> RequestCap<'a> {
         let mut totals = self.totals.lock();
-        let amount = (self.cost_max - totals.spent - totals.open).max(Money::ZERO);
+        let amount = (self.cost_max - totals.at_most()).max(Money::ZERO);
         totals.open += amount;
         RequestCap { amount, turn: CapTurn::Alone(alone) }
     }
 
-    /// Waits until no request runs. Then bounds the cost of requests without a response by the
-    /// charges of the account, which include those of other commands.
-    async fn wait_for_others(
-        &self,
-        api: &NodeClient,
-    ) -> Result<RwLockWriteGuard<'_, ()>, ApiError> {
+    /// Waits until no request runs, and frees the money that the seller has not charged.
+    async fn wait_for_others(&self, api: &NodeClient) -> anyhow::Result<RwLockWriteGuard<'_, ()>> {
         let alone = self.turn.write().await;
-        let CostTotals { spent, open } = self.totals();
+        let CostTotals { open, .. } = self.totals();
         for _ in (0..POLLS_MAX).filter(|_| open > Money::ZERO) {
-            let AccountSummary { used, held, .. } =
-                api.call(&ShowAccount { account: None }).await?;
-            if held == Money::ZERO {
-                let spent = (used - self.used).clamp(spent, spent + open);
-                *self.totals.lock() = CostTotals { spent, open: Money::ZERO };
+            if api.call(&ShowAccount { account: None }).await?.held == Money::ZERO {
+                let mut totals = self.totals.lock();
+                totals.open -= open;
+                totals.unconfirmed += open;
                 break;
             }
             tokio::time::sleep(POLL_EVERY).await;
         }
+        if let Err(error) = self.confirm(api).await
+            && is_transient(&error)
+        {
+            return Err(error);
+        }
+        // After another error, the unconfirmed costs count in full. The command reports it last.
+        ensure!(
+            self.totals().spent <= self.cost_max,
+            "the remote has charged more than --cost-max {}; `node account check` shows where",
+            self.cost_max
+        );
         Ok(alone)
     }
 }

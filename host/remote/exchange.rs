@@ -17,7 +17,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::check;
-use crate::payer::{OrderGuard, Payer, Purchase};
+use crate::payer::{OpenOrder, OrderGuard, Payer, Purchase};
 use crate::request::RemoteJob;
 use crate::retries::{Retries, code_of, is_interruption, retried};
 use crate::seller::Seller;
@@ -28,6 +28,10 @@ const RUN_BYTES_MAX: usize = 16 << 20;
 
 /// Duration of an attempt from which its end is a proxy's timeout, and not a failure of the remote.
 const LONG_ATTEMPT: Duration = Duration::from_secs(1);
+
+/// Time for which an order is repeated while the remote claims to work on it. After a day, its key
+/// expires, and a repeat would be charged again.
+const REPEAT_WITHIN: Duration = Duration::from_hours(23);
 
 /// The requests of one command to its seller.
 pub struct SellerSession {
@@ -74,17 +78,19 @@ impl SellerSession {
         stored: &StoredModules,
     ) -> anyhow::Result<(SliceProof, RunRemarks)> {
         let post = JobPost { job, stored, accept: JSON, bytes_max: RUN_BYTES_MAX };
-        let (body, purchase) = self.order(post, None).await?;
+        let (body, order) = self.order(post, None).await?;
         let read = || {
             let mut body: Value = serde_json::from_slice(&body)?;
             let remarks = RunRemarks::deserialize(&body)?;
             body.as_object_mut().and_then(|body| body.remove("log"));
             let proof = SliceProof::from_json(body.to_string().as_bytes())?;
             check::proof(&proof, job, &self.seller.node.key)?;
-            self.record(purchase.as_ref(), &proof)?;
-            anyhow::Ok((proof, RunRemarks { purchase, ..remarks }))
+            anyhow::Ok((proof, remarks))
         };
-        read().with_context(|| self.rejection())
+        let read = read();
+        let purchase = self.close(order, read.as_ref().ok().map(|(proof, _)| proof))?;
+        let (proof, remarks) = read.with_context(|| self.rejection())?;
+        Ok((proof, RunRemarks { purchase, ..remarks }))
     }
 
     /// Returns the checked output of a run. Sends the job again if the remote has evicted it.
@@ -98,14 +104,14 @@ impl SellerSession {
         let path = format!("/v1/slices/{}/output", encoded_id(proof));
         let bytes_max = usize::try_from(proof.output().bytes)?;
         let job = &RemoteJob { no_cache: false, stream: None, ..job.clone() };
-        let (output, purchase) = match self.get(&path, BYTES, bytes_max).await {
+        let (output, order) = match self.get(&path, BYTES, bytes_max).await {
             Err(error) if matches!(code_of(&error), Some("output_gone" | "no_such_task")) => {
                 self.order(JobPost { job, stored, accept: BYTES, bytes_max }, purchase).await?
             }
             output => (output?, None),
         };
-        let checked = check::output(&output, proof).and(self.record(purchase.as_ref(), proof));
-        checked.with_context(|| self.rejection())?;
+        self.close(order, Some(proof))?;
+        check::output(&output, proof).with_context(|| self.rejection())?;
         Ok(output.into())
     }
 
@@ -126,11 +132,12 @@ impl SellerSession {
     }
 
     /// Sends a job until its response arrives. `earlier` is the order that has paid for its result.
+    /// The caller closes the returned order.
     async fn order(
         &self,
         post: JobPost<'_>,
         earlier: Option<&Purchase>,
-    ) -> anyhow::Result<(Bytes, Option<Purchase>)> {
+    ) -> anyhow::Result<(Bytes, Option<OpenOrder<'_>>)> {
         let Some(payer) = &self.payer else {
             // The remote may begin to charge during the command.
             let free = || HeaderMap::from_iter([(COST_MAX, 0.into())]);
@@ -140,17 +147,18 @@ impl SellerSession {
         let mut needs_all = false;
         let mut interruptions = 0;
         loop {
-            let order =
+            let mut order =
                 retried(|| payer.open(&self.seller.api, post.job, needs_all, earlier)).await?;
             let was_all = order.cap.is_all();
             let cancel = OrderGuard::new(&self.seller.api, &order);
             let (sent, cost) = self.repeat(payer, post, || payer.headers(&order, job)).await;
             cancel.disarm();
-            let purchase = payer.close(order, cost).with_context(|| self.rejection())?;
+            order.stated = cost;
             let error = match sent {
-                Ok(body) => return Ok((body, Some(purchase))),
+                Ok(body) => return Ok((body, Some(order))),
                 Err(error) => error,
             };
+            self.close(Some(order), None)?;
             match code_of(&error) {
                 Some("no_funds") => *payer.budget.no_funds.lock() = Some(error.to_string()),
                 Some("cost_max") if was_all => bail!(payer.cap_is_spent()),
@@ -169,7 +177,7 @@ impl SellerSession {
         }
     }
 
-    /// Repeats the request of one order. Returns its end, and the order's cost if that is known.
+    /// Repeats the request of one order. Returns its end, and the order's stated cost.
     async fn repeat(
         &self,
         payer: &Payer,
@@ -178,6 +186,7 @@ impl SellerSession {
     ) -> (anyhow::Result<Bytes>, Option<Money>) {
         let mut retries = Retries::default();
         let mut cost = Some(Money::ZERO);
+        let ordered = Instant::now();
         loop {
             let began = Instant::now();
             let (sent, stated) = match headers() {
@@ -190,7 +199,8 @@ impl SellerSession {
                 Err(error) if payer.has_keys() || !is_interrupted => error,
                 sent => return (sent, cost),
             };
-            if is_interrupted && began.elapsed() >= LONG_ATTEMPT && self.is_working().await {
+            let may_go_on = began.elapsed() >= LONG_ATTEMPT && ordered.elapsed() < REPEAT_WITHIN;
+            if is_interrupted && may_go_on && self.is_working().await {
                 retries = Retries::default();
             }
             if code_of(&error) == Some("price_list_changed") {
@@ -239,8 +249,18 @@ impl SellerSession {
         (sent, cost)
     }
 
-    fn record(&self, purchase: Option<&Purchase>, proof: &SliceProof) -> anyhow::Result<()> {
-        self.payer.as_ref().zip(purchase).map_or(Ok(()), |(payer, it)| payer.record(it, proof))
+    /// Ends a paid order, with its checked proof if it has got one.
+    fn close(
+        &self,
+        order: Option<OpenOrder<'_>>,
+        proof: Option<&SliceProof>,
+    ) -> anyhow::Result<Option<Purchase>> {
+        let Some((payer, order)) = self.payer.as_ref().zip(order) else { return Ok(None) };
+        let purchase = match proof {
+            Some(proof) => payer.record(order, proof).map(Some),
+            None => payer.close(order).map(|()| None),
+        };
+        purchase.with_context(|| self.rejection())
     }
 
     fn rejection(&self) -> FalseResponse {

@@ -7,6 +7,7 @@
 mod sample;
 /// `--on` and the options that go with it.
 mod options;
+mod pages;
 /// The modules of a remote.
 pub mod modules;
 /// Modules and assets, each sent once.
@@ -39,5 +40,6 @@ pub use self::estimate::{EstimatedWork, WorkSample};
 pub use self::local::LocalParts;
 pub use self::options::{OnRemote, RemoteOptions};
 pub use self::order::RemoteOrder;
+pub use self::pages::PageCursors;
 pub use self::runner::SellerRunner;
 pub use self::sample::SampleSize;

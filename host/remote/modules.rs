@@ -13,8 +13,13 @@ use compute_slices::modules::{ModuleKey, ModuleName, ModuleRecord};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use crate::pages::PageCursors;
+
+/// Limit on a list of modules, as JSON: 100,000 modules with a few names each.
+const LIST_BYTES_MAX: usize = 64 << 20;
+
 /// A module that a remote has stored.
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 pub struct RemoteModule {
     pub digest: Digest,
     pub names: Vec<ModuleName>,
@@ -101,15 +106,32 @@ pub async fn execute(api: &NodeClient, request: ModuleRequest) -> anyhow::Result
             ModuleAnswer::Removed { digest, module_removed }
         }
         ModuleRequest::List { after } => {
-            let RemoteModulePage { modules, next } = api.call(&ListModules { after }).await?;
-            let listed = |module: RemoteModule| ListedModule {
-                record: Ok(module.record()),
-                digest: module.digest,
-                names: module.names,
-            };
-            ModuleAnswer::Listed { modules: modules.into_iter().map(listed).collect(), next }
+            ModuleAnswer::Listed { modules: list(api, after).await?, next: None }
         }
     })
+}
+
+/// Returns the modules of all pages.
+async fn list(api: &NodeClient, mut after: Option<Digest>) -> anyhow::Result<Vec<ListedModule>> {
+    let mut listed = Vec::new();
+    let mut cursors = PageCursors::default();
+    let mut bytes = 0;
+    loop {
+        let RemoteModulePage { modules, next } = api.call(&ListModules { after }).await?;
+        bytes += serde_json::to_vec(&modules)?.len();
+        ensure!(
+            bytes <= LIST_BYTES_MAX,
+            "the remote's list does not end within {LIST_BYTES_MAX} bytes; tell its operator"
+        );
+        listed.extend(modules.into_iter().map(|module| ListedModule {
+            record: Ok(module.record()),
+            digest: module.digest,
+            names: module.names,
+        }));
+        let Some(next) = next else { return Ok(listed) };
+        cursors.follow(&next)?;
+        after = Some(next);
+    }
 }
 
 pub async fn add(

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 
 use crate::board::above_the_band;
-use crate::budget::{CostBudget, CostTotals};
+use crate::budget::CostTotals;
 use crate::estimate::WorkSample;
 use crate::exchange::SellerSession;
 use crate::local::LocalParts;
@@ -121,8 +121,7 @@ impl RemoteOrder {
         }
         let payer = match (seller.terms.clone(), self.options.cost_max) {
             (Some(terms), Some(cost_max)) => {
-                let budget = CostBudget::new(terms.account.used, cost_max, parallel);
-                Some(Payer::new(&seller, terms, budget, &self.local.state)?)
+                Some(Payer::new(&seller, terms, cost_max, parallel, &self.local.state)?)
             }
             (Some(terms), None) => bail!(
                 "the remote `{name}` charges in {}; limit the cost of this command with \
@@ -148,10 +147,13 @@ impl RemoteOrder {
             return Ok(());
         };
         let ended = runtime()?.block_on(payer.end(&seller.api));
-        let CostTotals { spent, open } = payer.budget.totals();
+        let CostTotals { spent, open, unconfirmed, .. } = payer.budget.totals();
         let mut line = format!("{spent} {} on `{}`", payer.terms.unit(), seller.node.name);
         if open > Money::ZERO {
             line += &format!(", and at most {open} for interrupted runs");
+        }
+        if unconfirmed > Money::ZERO {
+            line += &format!(", and at most {unconfirmed} that only a statement can rule out");
         }
         print_error("cost", &line);
         ended

@@ -10,14 +10,16 @@ use anyhow::{Context as _, ensure};
 use axum::http::HeaderMap;
 use compute_base::digest::Digest;
 use compute_interface::client::NodeClient;
+use compute_interface::terminal::print_error;
 use compute_market::{
-    AccountSummary, COST_MAX, CancelOrder, IDEMPOTENCY_KEY, Money, PRICE_LIST, PriceList,
-    PurchaseLog, Rates, ShowAccount, billed_bytes,
+    AccountSummary, BookedCharges, COST_MAX, CancelOrder, IDEMPOTENCY_KEY, Money, PRICE_LIST,
+    PriceList, PurchaseLog, Rates, ShowAccount, billed_bytes,
 };
 use compute_proof::{Claim, Job, SliceProof};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
+use tokio::time::{Instant, timeout_at};
 
 use crate::budget::{CostBudget, RequestCap};
 use crate::estimate::KnownGas;
@@ -26,6 +28,9 @@ use crate::seller::{Seller, SellerTerms};
 
 /// Time for the cancellations at the end: an interrupted command leaves after a second.
 const CANCEL_WITHIN: Duration = Duration::from_millis(800);
+
+/// Time for the statement at the end, which only makes the last line exact.
+const CONFIRM_WITHIN: Duration = Duration::from_secs(10);
 
 pub struct Payer {
     pub budget: CostBudget,
@@ -47,7 +52,9 @@ pub struct OpenOrder<'a> {
     /// The rates of its first request. A later list may be lower, but not for a run that has begun.
     rates: Rates,
     /// The cost of the result, if the order only fetches its output again.
-    paid: Money,
+    paid: Option<Money>,
+    /// The cost of the whole order, according to the seller. Without one, its run may go on.
+    pub stated: Option<Money>,
 }
 
 /// Cancels an order when nobody waits for it any more. A paid run outlives its connection.
@@ -76,9 +83,7 @@ impl Drop for OrderGuard {
 #[derive(Clone)]
 pub struct Purchase {
     key: String,
-    rates: Rates,
-    /// `None` if the response has not stated it.
-    cost: Option<Money>,
+    cost: Money,
 }
 
 impl Payer {
@@ -86,13 +91,14 @@ impl Payer {
     pub fn new(
         seller: &Seller,
         terms: SellerTerms,
-        budget: CostBudget,
+        cost_max: Money,
+        parallel: usize,
         state: &Path,
     ) -> anyhow::Result<Self> {
         let books = PurchaseLog::begin(state, &seller.node.key, &terms.account)?;
         books.add_prices(&terms.prices)?;
         Ok(Self {
-            budget,
+            budget: CostBudget::new(BookedCharges::new(&books, &terms.account), cost_max, parallel),
             prices: Mutex::new(Arc::new(terms.prices.price_list.clone())),
             terms,
             gas: Mutex::default(),
@@ -144,22 +150,22 @@ impl Payer {
             }
             let rates = self.current_prices(job)?.lane_of(job).1;
             let (key, paid) = match earlier.filter(|_| self.has_keys()) {
-                Some(Purchase { key, cost, .. }) => (key.clone(), cost.unwrap_or_default()),
+                Some(Purchase { key, cost }) => (key.clone(), Some(*cost)),
                 None => {
                     let checked = self.check_estimate(api, job, rates, &cap).await;
                     if checked.is_err() && earlier.is_none() && (*no_cache || !self.is_bought(job))
                     {
                         checked?;
                     }
-                    (self.books.add_order(cap.amount, rates)?, Money::ZERO)
+                    (self.books.add_order(cap.amount, rates)?, None)
                 }
             };
             self.running.lock().as_mut().context("the command has ended")?.insert(key.clone());
             Ok((key, rates, paid))
         };
         match open.await {
-            Ok((key, rates, paid)) => Ok(OpenOrder { key, cap, rates, paid }),
-            Err(error) => self.budget.settle(cap, Money::ZERO).and(Err(error)),
+            Ok((key, rates, paid)) => Ok(OpenOrder { key, cap, rates, paid, stated: None }),
+            Err(error) => self.budget.settle(cap, Money::ZERO, Money::ZERO).and(Err(error)),
         }
     }
 
@@ -234,39 +240,56 @@ impl Payer {
     pub fn headers(&self, order: &OpenOrder<'_>, job: &Job) -> anyhow::Result<HeaderMap> {
         let headers = [
             (IDEMPOTENCY_KEY, order.key.clone()),
-            (COST_MAX, (order.cap.amount + order.paid).to_string()),
+            (COST_MAX, (order.cap.amount + order.paid.unwrap_or_default()).to_string()),
             (PRICE_LIST, self.current_prices(job)?.digest().to_string()),
         ];
         headers.into_iter().map(|(name, value)| Ok((name, value.try_into()?))).collect()
     }
 
-    /// Ends an order that has cost `cost` in all. Without a cost, its run may go on.
-    pub fn close(&self, order: OpenOrder<'_>, cost: Option<Money>) -> anyhow::Result<Purchase> {
-        let OpenOrder { key, cap, rates, paid } = order;
-        if let Some(cost) = cost {
-            self.running.lock().as_mut().map(|running| running.remove(&key));
-            self.budget.settle(cap, cost - paid.min(cost).max(Money::ZERO))?;
-        }
-        Ok(Purchase { key, rates, cost })
+    /// Ends an order without a valid result. It may have been charged as stopped, up to its cap.
+    pub fn close(&self, order: OpenOrder<'_>) -> anyhow::Result<()> {
+        let most = order.cap.amount;
+        if order.stated.is_some() { self.settle(order, most) } else { Ok(()) }
     }
 
-    /// Writes a result into the books, and compares its cost with the price list.
-    pub fn record(&self, purchase: &Purchase, proof: &SliceProof) -> anyhow::Result<()> {
-        let Purchase { key, rates, cost } = purchase;
+    /// Ends an order with its result: writes that into the books, and compares the stated cost with
+    /// the price list.
+    pub fn record(&self, order: OpenOrder<'_>, proof: &SliceProof) -> anyhow::Result<Purchase> {
         let claim = proof.claim();
-        let cost = cost.unwrap_or_else(|| rates.charge(claim.gas(), billed_bytes(claim)));
-        self.books.add_result(key, cost, proof)?;
+        let charge = order.rates.charge(claim.gas(), billed_bytes(claim));
+        let cost = order.stated.unwrap_or(charge);
+        let key = order.key.clone();
         self.expect(claim);
-        self.budget.check(claim, *rates, cost)
+        if order.paid.is_none() {
+            self.budget.add_result(claim.job(), charge);
+        }
+        let most = charge - order.paid.unwrap_or_default();
+        self.settle(order, most)?;
+        self.books.add_result(&key, cost, proof)?;
+        ensure!(cost <= charge, "it charged {cost}, and its price list gives {charge}");
+        Ok(Purchase { key, cost })
     }
 
-    /// Cancels the runs that would outlive the command, and makes the books durable.
+    fn settle(&self, order: OpenOrder<'_>, most: Money) -> anyhow::Result<()> {
+        self.running.lock().as_mut().map(|running| running.remove(&order.key));
+        let stated = order.stated.unwrap_or_default();
+        let paid = order.paid.unwrap_or_default().min(stated).max(Money::ZERO);
+        self.budget.settle(order.cap, stated - paid, most)
+    }
+
+    /// Cancels the runs that would outlive the command, makes the books durable, and confirms the
+    /// cost.
     pub async fn end(&self, api: &NodeClient) -> anyhow::Result<()> {
-        let running = self.running.lock().take().filter(|_| self.has_keys());
+        let running = self.running.lock().take().filter(|_| self.has_keys()).unwrap_or_default();
+        let within = if running.is_empty() { CONFIRM_WITHIN } else { CANCEL_WITHIN };
+        let deadline = Instant::now() + within;
         let cancel = async |key| api.call(&CancelOrder { key }).await;
-        let cancelled = join_all(running.into_iter().flatten().map(cancel));
         // Without its cancellation, a run ends by itself when no repeat comes.
-        let _ = tokio::time::timeout(CANCEL_WITHIN, cancelled).await;
-        self.books.sync()
+        let _ = timeout_at(deadline, join_all(running.into_iter().map(cancel))).await;
+        self.books.sync()?;
+        if let Ok(Err(error)) = timeout_at(deadline, self.budget.confirm(api)).await {
+            print_error("warning", &format_args!("cannot confirm the stated costs: {error:#}"));
+        }
+        Ok(())
     }
 }

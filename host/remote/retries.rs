@@ -79,7 +79,7 @@ pub fn is_interruption(error: &anyhow::Error) -> bool {
     }
 }
 
-fn is_transient(error: &anyhow::Error) -> bool {
+pub fn is_transient(error: &anyhow::Error) -> bool {
     match error.downcast_ref() {
         Some(ApiError::Unreachable(_)) => true,
         Some(ApiError::NotANode(_, status)) => OF_PROXIES.contains(&status.as_u16()),

@@ -12,7 +12,7 @@ use compute_base::private_file;
 use compute_base::storage::digest_of;
 use compute_proof::{Blob, SliceProof};
 use compute_slices::batch::{BatchPart, BatchRequest, Failure, ReadySlice, SliceReport};
-use compute_slices::job::{RunRequest, SliceError, Tenant};
+use compute_slices::job::{RunRequest, SliceError};
 use compute_slices::runner::{RunAnswer, RunError, RunResult};
 use compute_slices::verify::Verdict;
 use futures_util::stream::BoxStream;
@@ -197,6 +197,7 @@ impl SellerRunner {
     ) -> anyhow::Result<SliceReport> {
         let stored = self.local.reader.stored();
         let (proof, RunRemarks { source, log, purchase }) = self.session.run(job, stored).await?;
+        block_in_place(|| self.local.proof_parts.keep_bought(&job.spec, proof.job()));
         let output = match proof.output() {
             Blob { bytes: 0, .. } => Some(Vec::new()),
             Blob { blake3, .. } if is_wanted(&blake3) => {
@@ -216,7 +217,6 @@ impl SellerRunner {
         if is_audited {
             self.audit(job, &proof).await?;
         }
-        block_in_place(|| self.local.proof_parts.keep(&Tenant::OWNER, &job.spec, proof.job()));
         let result = Arc::new(RunResult::of(proof, output, log.into_bytes()));
         Ok(SliceReport { result: Ok(RunAnswer { result, source }), certificate })
     }

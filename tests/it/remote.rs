@@ -3,6 +3,9 @@
 mod relay;
 mod faults;
 mod books;
+mod caps;
+mod pages;
+mod texts;
 mod estimates;
 mod board;
 mod courier;
@@ -23,7 +26,7 @@ use serde_json::Value;
 
 use self::relay::{Relay, response};
 use crate::support::fixtures::{COPY, FAILING, execution};
-use crate::support::{Ran, TestNode, Workplace, noise, root, wait_until};
+use crate::support::{Message, Ran, TestNode, Workplace, noise, root, wait_until};
 
 const RUN: &str = "compute run --module copy.wat in --out out --on studio";
 
@@ -84,11 +87,14 @@ impl Trade {
         assert!(began.elapsed() < Duration::from_secs(60));
     }
 
-    fn used(&self) -> Money {
+    fn get(&self, path: &str) -> Message {
         let secret = String::from_utf8(self.read("studio.token")).unwrap();
         let bearer = format!("Bearer {}", secret.trim());
-        let account = self.node.request("GET /v1/account", &[("authorization", &bearer)], b"");
-        account.json()["used"].as_str().unwrap().parse().unwrap()
+        self.node.request(&format!("GET {path}"), &[("authorization", &bearer)], b"")
+    }
+
+    fn used(&self) -> Money {
+        self.get("/v1/account").json()["used"].as_str().unwrap().parse().unwrap()
     }
 }
 

@@ -9,14 +9,15 @@ use compute_interface::remote::{RemoteName, Remotes};
 use compute_interface::terminal::{ExitStatus, print_error};
 
 use super::check::print_audit;
-use super::fetch::for_each_statement;
 use crate::entry::ChainLink;
+use crate::fetch::for_each_statement;
 use crate::operations::ListRotations;
 use crate::purchases::{BuyerBooks, PurchaseHistory, Strictness};
+use crate::seal;
 use crate::statement::{SignedStatement, StatementAudit};
 
-/// Limit on the statements of one check, which has all in memory: two million entries.
-const STATEMENTS_MAX: usize = 1_000;
+/// Limit on the statements of one check, which has all in memory: over two million entries.
+const STATEMENTS_BYTES_MAX: usize = 1 << 30;
 
 /// Limit on the rotations that are read, as a node limits its former keys.
 const ROTATIONS_MAX: usize = 1_000;
@@ -88,9 +89,15 @@ pub fn reconcile(
         print_error("note", &note);
     }
     let mut statements = Vec::new();
+    let mut bytes = 0;
     for_each_statement(&api, None, 0, |signed| {
+        bytes += seal::json(&signed).len();
+        ensure!(
+            bytes <= STATEMENTS_BYTES_MAX,
+            "the account has too many entries for a check; save them with `node account \
+            statement`, and check them in parts"
+        );
         statements.push(signed);
-        ensure!(statements.len() <= STATEMENTS_MAX, "the account has too many entries for a check");
         Ok(())
     })?;
     let last = &statements.last().context("the seller has sent no statement")?.statement;

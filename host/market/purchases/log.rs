@@ -56,7 +56,7 @@ pub struct PurchaseLog {
     pub(super) path: PathBuf,
     file: Mutex<File>,
     /// The random beginning of this command's keys.
-    id: String,
+    pub(super) id: String,
     orders: AtomicU64,
 }
 

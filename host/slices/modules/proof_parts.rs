@@ -2,9 +2,16 @@
 //! arguments, environments, scripts, prompts with their completions, and the built-in modules,
 //! which change between releases.
 //!
-//! The owner's texts are in `owner/`, and those of a token in `tokens/NAME/`. Each of these folders
-//! has its own limit, so a tenant evicts only its own texts. Earlier releases kept the texts of all
-//! tenants in `texts/`, which is only read.
+//! | folder | texts | evicted |
+//! |---|---|---|
+//! | `jobs/TENANT/` | arguments, environments and scripts | after the last proof that names them |
+//! | `bought/` | the same, of jobs that a remote has run | the least recently used first |
+//! | `completions/TENANT/` | prompts and completions | the oldest first |
+//! | `TENANT/`, `texts/` | all of these, from earlier releases | never |
+//!
+//! `TENANT` is `owner` or `tokens/NAME`. Each folder has its own limit.
+
+mod job_texts;
 
 use std::collections::{HashMap, HashSet};
 use std::fs;
@@ -15,6 +22,7 @@ use std::sync::Arc;
 use flate2::read::GzDecoder;
 use parking_lot::Mutex;
 
+use self::job_texts::{JobTexts, TEMPORARY, TextQuota};
 use crate::base::private_file;
 use crate::digest::Digest;
 use crate::job::{JobSpec, Tenant, built_in};
@@ -22,22 +30,35 @@ use crate::proof::Job;
 use crate::sandbox::{LimitName, SCRIPT_ASSET};
 use crate::storage::Reserve;
 
-/// Most texts that are kept for a tenant, and their longest.
+/// Most prompts and completions that are kept for a tenant, and their longest.
 const TEXTS_MAX: usize = 2_000;
 pub const TEXT_BYTES_MAX: u64 = 64 << 10;
 /// Most modules that are kept: some twenty versions of the program.
 const MODULES_MAX: usize = 60;
 
-/// Prefix of the names of unfinished files.
-const TEMPORARY: &str = ".new-";
+/// Longest script that is kept. A longer asset is mapped, and its file could change meanwhile.
+const JOB_TEXT_BYTES_MAX: u64 = (16 << 20) - 1;
+/// Space for two short texts of each of 100,000 proofs, the default of `store.proofs_max`.
+const TENANT_QUOTA: TextQuota = TextQuota { bytes_max: 1 << 30, spare_bytes: 32 << 20 };
+/// Bought proofs are files of the user, so nothing tells when the last one is removed.
+const BOUGHT_QUOTA: TextQuota = TextQuota { bytes_max: 2 << 30, spare_bytes: 1 << 30 };
+
+const JOBS: &str = "jobs";
+const BOUGHT: &str = "bought";
+const COMPLETIONS: &str = "completions";
+/// The directories that have a folder for each tenant.
+const BY_TENANT: [&str; 3] = [JOBS, COMPLETIONS, ""];
+
+struct TenantTexts {
+    jobs: JobTexts,
+    completions: Folder,
+}
 
 pub struct ProofParts {
-    owner_texts: Folder,
-    shared_texts: PathBuf,
-    /// Directory with a folder of texts for each token.
-    tokens: PathBuf,
-    /// The folders of those tokens that have run a job in this process.
-    token_texts: Mutex<HashMap<Tenant, Arc<Folder>>>,
+    directory: PathBuf,
+    /// The folders of those tenants that have run a job in this process.
+    tenants: Mutex<HashMap<Tenant, Arc<TenantTexts>>>,
+    bought: JobTexts,
     /// Modules as gzip compresses them, under the digest of the module.
     modules: Folder,
     reserve: Option<Reserve>,
@@ -51,10 +72,9 @@ impl ProofParts {
     /// Creates a handle for the parts in `directory`, which is created on first use.
     pub fn new(directory: &Path) -> Self {
         Self {
-            owner_texts: Folder::new(directory.join("owner"), TEXTS_MAX),
-            shared_texts: directory.join("texts"),
-            tokens: directory.join("tokens"),
-            token_texts: Mutex::default(),
+            directory: directory.to_owned(),
+            tenants: Mutex::default(),
+            bought: JobTexts::new(directory.join(BOUGHT), BOUGHT_QUOTA, None),
             modules: Folder::new(directory.join("modules"), MODULES_MAX),
             reserve: None,
         }
@@ -65,58 +85,83 @@ impl ProofParts {
         Self { reserve: Some(reserve), ..self }
     }
 
-    /// Keeps what the proof of a job will name. A failure costs only those who check it some work:
-    /// they have to ask for the part.
-    pub fn keep(&self, tenant: &Tenant, spec: &JobSpec, job: &Job) {
-        self.keep_text(tenant, &job.args, &spec.settings.args);
-        self.keep_text(tenant, &job.world.environment, &spec.settings.world.environment);
-        let mut assets = spec.settings.world.asset_names.iter().zip(&spec.settings.assets);
-        if let Some((_, script)) = assets.find(|(name, _)| *name == SCRIPT_ASSET) {
-            self.keep_text(tenant, &script.digest(), script.bytes());
-        }
-        if let Some(module) = built_in(&job.module) {
-            let _ = self.modules.keep(&job.module, module.gzip(), self.reserve.as_ref());
+    /// Keeps what the proof of a job will name, and returns pins, which the caller holds until that
+    /// proof is stored. `named` returns the digests that the tenant's stored proofs name.
+    pub(crate) fn keep(
+        &self,
+        tenant: &Tenant,
+        spec: &JobSpec,
+        job: &Job,
+        named: impl Fn() -> io::Result<HashSet<Digest>>,
+    ) -> Vec<Arc<Digest>> {
+        self.keep_module(job);
+        // A failure costs only those who check the proof some work: they have to ask for the text.
+        let keep = |(digest, text)| self.texts_of(tenant).jobs.keep(digest, text, &named).ok();
+        texts_in(spec, job).filter_map(keep).collect()
+    }
+
+    /// Keeps what the proof of a remote names.
+    pub fn keep_bought(&self, spec: &JobSpec, job: &Job) {
+        self.keep_module(job);
+        for (digest, text) in texts_in(spec, job) {
+            let _ = self.bought.keep(digest, text, || Ok(HashSet::new()));
         }
     }
 
     /// Keeps a prompt and its completion for the page of the proof.
     pub fn keep_completion(&self, tenant: &Tenant, prompt: &[u8], completion: &[u8]) {
+        let folder = &self.texts_of(tenant).completions;
         for text in [prompt, completion] {
-            self.keep_text(tenant, &Digest::of(text), text);
+            if (1..=TEXT_BYTES_MAX).contains(&(text.len() as u64)) {
+                let _ = folder.keep(&Digest::of(text), text, self.reserve_for(tenant));
+            }
         }
     }
 
-    fn keep_text(&self, tenant: &Tenant, digest: &Digest, text: &[u8]) {
-        if !(1..=TEXT_BYTES_MAX).contains(&(text.len() as u64)) {
-            return;
+    fn keep_module(&self, job: &Job) {
+        if let Some(module) = built_in(&job.module) {
+            let _ = self.modules.keep(&job.module, module.gzip(), self.reserve.as_ref());
         }
-        let _ = match tenant.token() {
-            None => self.owner_texts.keep(digest, text, None),
-            Some(token) => {
-                let new = || Arc::new(Folder::new(self.tokens.join(token), TEXTS_MAX));
-                let folder =
-                    self.token_texts.lock().entry(tenant.clone()).or_insert_with(new).clone();
-                folder.keep(digest, text, self.reserve.as_ref())
-            }
+    }
+
+    fn texts_of(&self, tenant: &Tenant) -> Arc<TenantTexts> {
+        let new = || {
+            let reserve = self.reserve_for(tenant).cloned();
+            Arc::new(TenantTexts {
+                jobs: JobTexts::new(self.folder(JOBS, tenant), TENANT_QUOTA, reserve),
+                completions: Folder::new(self.folder(COMPLETIONS, tenant), TEXTS_MAX),
+            })
         };
+        self.tenants.lock().entry(tenant.clone()).or_insert_with(new).clone()
+    }
+
+    fn reserve_for(&self, tenant: &Tenant) -> Option<&Reserve> {
+        tenant.token().and(self.reserve.as_ref())
+    }
+
+    fn folder(&self, kind: &str, tenant: &Tenant) -> PathBuf {
+        match tenant.token() {
+            None => self.directory.join(kind).join("owner"),
+            Some(token) => self.directory.join(kind).join("tokens").join(token),
+        }
     }
 
     /// Returns the arguments, environment, prompt or completion that a tenant has stored. Other
     /// tenants are not searched, or a token could test which texts they have sent.
     pub fn text(&self, tenant: &Tenant, digest: &Digest) -> Option<Vec<u8>> {
-        let own = match tenant.token() {
-            None => read_text(&self.owner_texts.path, digest),
-            Some(token) => read_text(&self.tokens.join(token), digest),
-        };
-        own.or_else(|| read_text(&self.shared_texts, digest))
+        let own = BY_TENANT.iter().map(|kind| self.folder(kind, tenant));
+        own.chain([self.directory.join("texts")]).find_map(|folder| read_text(&folder, digest))
     }
 
     /// Returns the text of any tenant, for commands that read the data directory themselves.
     pub fn text_of_anyone(&self, digest: &Digest) -> Option<Vec<u8>> {
-        self.text(&Tenant::OWNER, digest).or_else(|| {
-            let mut tokens = fs::read_dir(&self.tokens).ok()?;
+        let of_tokens = |kind| {
+            let mut tokens = fs::read_dir(self.directory.join(kind).join("tokens")).ok()?;
             tokens.find_map(|token| read_text(&token.ok()?.path(), digest))
-        })
+        };
+        self.text(&Tenant::OWNER, digest)
+            .or_else(|| read_text(&self.directory.join(BOUGHT), digest))
+            .or_else(|| BY_TENANT.into_iter().find_map(of_tokens))
     }
 
     pub fn has_module(&self, digest: &Digest) -> bool {
@@ -133,8 +178,19 @@ impl ProofParts {
     }
 }
 
+/// Returns the arguments, the environment and the script of a job, with their digests.
+fn texts_in<'a>(spec: &'a JobSpec, job: &Job) -> impl Iterator<Item = (Digest, &'a [u8])> {
+    let settings = &spec.settings;
+    let mut assets = settings.world.asset_names.iter().zip(&settings.assets);
+    let script = assets.find(|(name, _)| *name == SCRIPT_ASSET);
+    [(job.args, &settings.args[..]), (job.world.environment, &settings.world.environment[..])]
+        .into_iter()
+        .chain(script.map(|(_, script)| (script.digest(), &script.bytes()[..])))
+        .filter(|(_, text)| (1..=JOB_TEXT_BYTES_MAX).contains(&(text.len() as u64)))
+}
+
 fn read_text(folder: &Path, digest: &Digest) -> Option<Vec<u8>> {
-    let text = private_file::read(&folder.join(digest.to_string()), TEXT_BYTES_MAX).ok()?;
+    let text = private_file::read(&folder.join(digest.to_string()), JOB_TEXT_BYTES_MAX).ok()?;
     (Digest::of(&text) == *digest).then_some(text)
 }
 
@@ -206,16 +262,16 @@ mod tests {
         let spec = JobSpec { workload: Workload::named("image").unwrap(), settings };
         let job = spec.on(Blob { blake3: Digest::of(b""), bytes: 0 });
         assert_eq!(parts.text(&Tenant::OWNER, &job.args), None);
-        parts.keep(&Tenant::OWNER, &spec, &job);
+        parts.keep(&Tenant::OWNER, &spec, &job, || Ok(HashSet::new()));
         assert_eq!(parts.text(&Tenant::OWNER, &job.args).as_deref(), Some(&b"webp 400"[..]));
         let (wasm, gzip) = parts.module(&job.module).unwrap();
         assert_eq!((Digest::of(&wasm), &*gzip), (IMAGE.digest(), IMAGE.gzip()));
 
         // Bytes that are not those of the digest are no part, and are replaced.
-        fs::write(parts.owner_texts.path(&job.args), "jpg").unwrap();
+        fs::write(parts.folder(JOBS, &Tenant::OWNER).join(job.args.to_string()), "jpg").unwrap();
         assert_eq!(parts.text(&Tenant::OWNER, &job.args), None);
         let parts = ProofParts::new(directory.path());
-        parts.keep(&Tenant::OWNER, &spec, &job);
+        parts.keep(&Tenant::OWNER, &spec, &job, || Ok(HashSet::new()));
         assert!(parts.text(&Tenant::OWNER, &job.args).is_some());
     }
 
@@ -241,15 +297,21 @@ mod tests {
         let tenants = [Tenant::OWNER, "owner".parse().unwrap(), "other".parse().unwrap()];
         parts.keep_completion(&tenants[0], b"the owner's", b"");
         parts.keep_completion(&tenants[1], b"a token's", b"");
-        let of_releases = Folder::new(directory.path().join("texts"), TEXTS_MAX);
-        of_releases.keep(&Digest::of(b"old"), b"old", None).unwrap();
+        for name in ["texts", "owner", "tokens/other"] {
+            let of_releases = Folder::new(directory.path().join(name), TEXTS_MAX);
+            let digest = Digest::of(name.as_bytes());
+            of_releases.keep(&digest, name.as_bytes(), None).unwrap();
+            assert!(parts.text_of_anyone(&digest).is_some());
+        }
         let found_by = |text: &str| {
             let digest = Digest::of(text.as_bytes());
             tenants.each_ref().map(|tenant| parts.text(tenant, &digest).is_some())
         };
         assert_eq!(found_by("the owner's"), [true, false, false]);
         assert_eq!(found_by("a token's"), [false, true, false]);
-        assert_eq!(found_by("old"), [true; 3]);
+        assert_eq!(found_by("texts"), [true; 3]);
+        assert_eq!(found_by("owner"), [true, false, false]);
+        assert_eq!(found_by("tokens/other"), [false, false, true]);
     }
 
     #[test]

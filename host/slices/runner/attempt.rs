@@ -147,11 +147,9 @@ fn run_step(
     let id = id.clone().unwrap_or_else(|| SliceId::derived(job_digest));
     let key = (tenant.clone(), id.clone());
     active.identify(&id);
-    if let Some(parts) = core.modules.parts() {
-        parts.keep(tenant, &request.job, &job);
-    }
+    let pins = core.keep_parts(request, &job);
     let reply = match core.flights.join(&key) {
-        FlightRole::Lead(leader) => PendingReply { core, leader, reply },
+        FlightRole::Lead(leader) => PendingReply { core, leader, reply, pins },
         FlightRole::Follow(follower) => {
             let step = RunStep::JoinedAnother { id, job: job_digest, follower };
             return drop(reply.send(step));

@@ -13,6 +13,7 @@ use super::answer::{RunAnswer, RunError, RunResult};
 use super::proof_writer::PendingReply;
 use super::single_flight::Leader;
 use super::{Capacity, ResultKey, RunStep, RunnerCore, ThreadsError, WorkloadRunner};
+use crate::digest::Digest;
 use crate::job::{OpenSlice, OwnerName, Placement, RunRequest, SliceId};
 use crate::proof::{Job, SliceProof};
 use crate::sandbox::SandboxError;
@@ -73,9 +74,9 @@ impl RunPlace {
 impl PendingReply {
     /// Leaves the run to another machine. The caller's task waits for it, without a thread.
     pub fn hand_over(self, run: ClusterRun, known: Option<RunAnswer>) {
-        let Self { core, leader, reply } = self;
+        let Self { core, leader, reply, pins } = self;
         drop(core);
-        drop(reply.send(RunStep::Cluster(Box::new(ClusterStep { run, leader, known }))));
+        drop(reply.send(RunStep::Cluster(Box::new(ClusterStep { run, leader, known, pins }))));
     }
 }
 
@@ -115,6 +116,7 @@ pub struct ClusterStep {
     pub leader: Leader<ResultKey, RunAnswer>,
     /// The earlier result, if the caller wants another run.
     pub known: Option<RunAnswer>,
+    pins: Vec<Arc<Digest>>,
 }
 
 impl ClusterStep {
@@ -126,7 +128,7 @@ impl ClusterStep {
         progress: &RunProgress,
         bill: Option<&Bill>,
     ) -> Option<Result<RunAnswer, RunError>> {
-        let Self { run, leader, known } = self;
+        let Self { run, leader, known, pins } = self;
         let result = match cluster.run(run).await {
             ClusterAnswer::Ran(result) => result,
             ClusterAnswer::Deadline => return Some(Err(SandboxError::Deadline.into())),
@@ -135,7 +137,7 @@ impl ClusterStep {
         };
         progress.gas_counter().store(result.proof.claim().gas(), Ordering::Relaxed);
         let (reply, step) = oneshot::channel();
-        PendingReply { core, leader, reply }.persist_and_send(result.into(), known, bill);
+        PendingReply { core, leader, reply, pins }.persist_and_send(result.into(), known, bill);
         match step.await {
             Ok(RunStep::Done(result)) => Some(result),
             _ => Some(Err(RunError::Lost)),

@@ -1,6 +1,8 @@
 //! The steps of a run on a blocking thread: opening the slice, the search for a known result, and
 //! the guest.
 
+use std::collections::HashSet;
+use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -41,6 +43,16 @@ impl RunnerCore {
         let clock = Instant::now();
         let slice = request.slice.open(&self.hash_threads, progress.bytes_counter())?;
         Ok(OpenedSlice { slice, opening: clock.elapsed() })
+    }
+
+    /// Keeps the texts that the proof of a job will name, and returns their pins.
+    pub fn keep_parts(&self, request: &RunRequest, job: &Job) -> Vec<Arc<Digest>> {
+        let Some(parts) = self.modules.parts() else { return Vec::new() };
+        let tenant = &request.options.tenant;
+        parts.keep(tenant, &request.job, job, || match &self.store {
+            Some(store) => store.named_texts(tenant).map_err(io::Error::other),
+            None => Ok(HashSet::new()),
+        })
     }
 
     /// Looks up a result: in memory, then in the store. Returns an error if it belongs to another

@@ -8,7 +8,7 @@ mod names;
 mod recent;
 mod table;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::fs::File;
 use std::iter;
 use std::path::{Path, PathBuf};
@@ -20,8 +20,10 @@ use self::names::{KnownNames, NameList, name, tenant_in};
 use self::recent::{RecentProof, RecentProofs};
 use self::table::{ProofTable, stored_part};
 use super::earnings::Earnings;
+use crate::digest::Digest;
 use crate::job::{OwnerName, SliceId, Tenant};
 use crate::proof::{Agreement, SliceProof};
+use crate::sandbox::SCRIPT_ASSET;
 use crate::storage::StorageError;
 
 /// A proof to store, with all that belongs to it.
@@ -238,6 +240,20 @@ impl ProofStore {
             };
             error.into_iter().chain(newest.into_iter().flatten())
         })
+    }
+
+    /// Returns the digests of the arguments, environments and scripts of all proofs in `tenant`.
+    pub(super) fn named_texts(&self, tenant: &Tenant) -> Result<HashSet<Digest>, StorageError> {
+        let mut named = HashSet::new();
+        for numbered in self.newest(tenant, u64::MAX) {
+            let (_, proof) = numbered?;
+            let job = proof.job();
+            let mut assets = job.world.asset_names.iter().zip(&job.assets);
+            named.extend(assets.find(|(name, _)| *name == SCRIPT_ASSET).map(|(_, script)| *script));
+            named.extend([job.args, job.world.environment]);
+        }
+        // A write that fails meanwhile ends the list early.
+        self.check().map(|()| named)
     }
 
     /// Stores proofs, each in its tenant, and returns when they are durable. After an error, each

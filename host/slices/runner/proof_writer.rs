@@ -14,6 +14,7 @@ use super::earnings;
 use super::single_flight::Leader;
 use super::{NewProof, ResultKey, RunStep, RunnerCore};
 use crate::base::round_robin::RoundRobin;
+use crate::digest::Digest;
 use crate::job::Tenant;
 use crate::proof::{BATCH_MAX, Claim};
 use crate::storage::StorageError;
@@ -33,11 +34,13 @@ pub struct PendingReply {
     pub core: Arc<RunnerCore>,
     pub leader: Leader<ResultKey, RunAnswer>,
     pub reply: oneshot::Sender<RunStep>,
+    /// Keep the job's texts from eviction until its proof is stored.
+    pub pins: Vec<Arc<Digest>>,
 }
 
 impl PendingReply {
     pub fn send(self, result: Result<RunAnswer, RunError>) {
-        let Self { core, leader, reply } = self;
+        let Self { core, leader, reply, .. } = self;
         if let Ok(answer) = &result {
             core.results.insert(leader.key().clone(), answer.result.clone());
             leader.complete(answer.clone());

@@ -11,7 +11,7 @@ use super::{RUN, Trade, charging};
 use crate::support::{Ran, TestNode, wait_until};
 
 impl Trade {
-    fn paying() -> Self {
+    pub fn paying() -> Self {
         let trade = Self::new(&charging("1"));
         trade.deposit();
         trade
@@ -98,10 +98,7 @@ fn a_doubled_charge_is_wrong() {
 fn a_bill_at_other_prices_is_wrong_with_or_without_keys() {
     for hidden in ["idempotency-key", "nothing"] {
         let trade = Trade::paying();
-        let secret = String::from_utf8(trade.read("studio.token")).unwrap();
-        let bearer = format!("Bearer {}", secret.trim());
-        let cheap =
-            trade.node.request("GET /v1/price-list", &[("authorization", &bearer)], b"").text();
+        let cheap = trade.get("/v1/price-list").text();
         reprice(&trade.node, "'1'", "'2'");
         trade.change_requests(move |head| {
             vec![head.replace("price-list", "a").replace("cost-max", "b").replace(hidden, "c")]

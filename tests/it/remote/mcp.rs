@@ -5,6 +5,7 @@ use std::process::{Child, ChildStdout, Stdio};
 
 use serde_json::{Value, json};
 
+use super::caps::understated;
 use super::relay::response;
 use super::{Trade, charging};
 use crate::support::wait_until;
@@ -79,6 +80,18 @@ fn calls_go_on_after_a_deposit() {
     assert!(client.answer().contains("deposit"));
     trade.deposit();
     assert_eq!(client.answer(), "42");
+}
+
+#[test]
+fn calls_with_understated_costs_end_at_the_cap() {
+    let trade = Trade::new(&charging("5"));
+    trade.deposit();
+    trade.relay(|line, honest| understated(line, honest).replace("cost: 5.00", "cost: 0.00"));
+    let mut client = McpClient::of(&trade);
+    assert_eq!(client.answer(), "42");
+    client.begin("endless");
+    assert!(client.result().to_string().contains("is not enough"));
+    assert_eq!(trade.used().to_string(), "5.00");
 }
 
 #[test]

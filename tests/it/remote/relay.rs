@@ -14,7 +14,7 @@ pub struct Relay {
 
 impl Relay {
     /// `change` gets the first line of a request, and the whole response. An empty response breaks
-    /// the connection.
+    /// the connection. A response that is no text passes unchanged.
     pub fn to(node: &TestNode, change: impl Fn(&str, String) -> String + Send + 'static) -> Self {
         Self::to_address(&node.address.to_string(), change)
     }
@@ -32,14 +32,14 @@ impl Relay {
             for client in listener.incoming().flatten() {
                 let Some((line, head, body)) = read_request(&client) else { continue };
                 seen.lock().unwrap().push((line.clone(), body.len()));
-                let (mut node, mut response) =
-                    (TcpStream::connect(&address).unwrap(), String::new());
+                let (mut node, mut response) = (TcpStream::connect(&address).unwrap(), Vec::new());
                 // A slow response must have the same form as a quick one.
                 let head = head.replace("accept-interim: heartbeat\r\n", "");
                 write!(node, "{line}connection: close\r\n{head}").unwrap();
                 node.write_all(&body).unwrap();
-                node.read_to_string(&mut response).unwrap();
-                let _ = (&client).write_all(change(&line, response).as_bytes());
+                node.read_to_end(&mut response).unwrap();
+                let changed = str::from_utf8(&response).map(|text| change(&line, text.to_owned()));
+                let _ = (&client).write_all(&changed.map_or(response, String::into_bytes));
             }
         });
         Self { url, requests }
@@ -55,6 +55,13 @@ impl Relay {
 /// Returns a successful response.
 pub fn response(body: &str) -> String {
     format!("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}", body.len())
+}
+
+/// Returns an error of a node.
+pub fn refusal(code: &str, detail: &str) -> String {
+    let problem = serde_json::json!({ "title": "", "status": 422, "code": code, "detail": detail });
+    let head = "422 Refused\r\ncontent-type: application/problem+json";
+    response(&problem.to_string()).replace("200 OK", head)
 }
 
 pub fn read_request(client: &TcpStream) -> Option<(String, String, Vec<u8>)> {
