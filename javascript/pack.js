@@ -15,6 +15,9 @@ const PACK_BYTES_MAX = 1 << 30;
 /** Most entries: a split job can have 200,000 input files. */
 const PACK_ENTRIES_MAX = 250_000;
 
+/** Bytes beyond the proofs' that are still read, so that a small forgery is refuted by name. */
+const SPARE_BYTES = 1 << 20;
+
 /** Longest manifest, with the names of so many files. */
 const MANIFEST_BYTES_MAX = 64 << 20;
 
@@ -52,14 +55,14 @@ async function readManifest(/** @type {ZipEntry[]} */ entries) {
   return { top, proof: top + proof, inputs: inputs.map((name) => top + name), omitted };
 }
 
-/** Refuses inputs and outputs with more than twice the bytes that the proofs name. */
+/** Refuses inputs and outputs with far more bytes than the proofs name. */
 function checkSizes(/** @type {ZipEntry[]} */ entries, /** @type {Manifest} */ manifest, /** @type {SignedJob[]} */ jobs) {
   const named = jobs.reduce((sum, { proof }) => sum + proof.job.input.bytes + proof.output.bytes, 0);
   const inputs = new Set(manifest.inputs);
   const isOutput = (/** @type {string} */ name) =>
     name.startsWith(`${manifest.top}result/`) && name !== manifest.proof && !SYSTEM_FILE.test(name);
   const bytes = sizeOf(entries.filter(({ name }) => inputs.has(name) || isOutput(name)));
-  if (bytes > 2 * named) throw new FormatError(`its inputs and outputs have ${bytes} bytes, and its proofs name ${named}`);
+  if (bytes > 2 * named + SPARE_BYTES) throw new FormatError(`its inputs and outputs have ${bytes} bytes, and its proofs name ${named}`);
 }
 
 const sizeOf = (/** @type {ZipEntry[]} */ entries) => entries.reduce((sum, entry) => sum + entry.size, 0);
@@ -93,10 +96,10 @@ export async function checkPack(given, checker, onProgress, onRead) {
     else if (name !== `${manifest.top}pack.json`) files.push({ name, bytes: await read() });
   }
   const pack = new PackCheck(manifest, files, jobs, checker);
+  const places = pack.findJobParts(given, split?.texts ?? []);
   const said = {
     ...jobs.at(-1),
     split: split && { parts: split.parts.length, is_reduced: Boolean(split.reduce), signers: signersOf(jobs) },
-    places: pack.findJobParts(given, split?.texts ?? []),
   };
   onRead({ ...said, parts: [] });
   const checkKind = () => {
@@ -104,7 +107,10 @@ export async function checkPack(given, checker, onProgress, onRead) {
     return video ? pack.checkVideo(proof, onProgress) : pack.checkJob(proof, onProgress);
   };
   const found = pack.otherJob(given, video?.to) ?? (await checkKind());
-  return { ...said, ...pack.conclude(found), places: said.places };
+  // The caller may add its own copy of an input or an output.
+  const placeOf = (/** @type {Uint8Array} */ bytes) =>
+    places.get(checker.digest(bytes)) ?? pack.files.find((it) => it.place && checker.digest(it.bytes) === checker.digest(bytes))?.place;
+  return { ...said, ...pack.conclude(found), places: (given.files ?? []).map((bytes) => placeOf(bytes) ?? null) };
 }
 
 class PackCheck {
@@ -136,7 +142,7 @@ class PackCheck {
     this.outputs = files.filter(({ name }) => name !== manifest.proof && [this.stem, `${this.stem}.output`].includes(name));
   }
 
-  /** Collects the parts of the jobs. Returns the places of the files that came beside the pack. */
+  /** Collects the parts of the jobs. Returns the place of each digest that the jobs name. */
   findJobParts(/** @type {import('./index.js').Files} */ given, /** @type {Uint8Array[]} */ texts) {
     const { digest } = this.checker;
     const { files = [], modules = [], assets = [], args = [] } = given;
@@ -151,7 +157,7 @@ class PackCheck {
     for (const bytes of [...packed.map((file) => file.bytes), ...texts, ...typed, ...files, ...modules, ...assets, given.module]) {
       if (bytes) this.jobParts.set(digest(bytes), bytes);
     }
-    return files.map((bytes) => places.get(digest(bytes)) ?? null);
+    return places;
   }
 
   /** Returns a verdict if the caller expects another job than the pack has. `to` is the conversion of a video. */

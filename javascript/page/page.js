@@ -287,7 +287,8 @@ function showProof(/** @type {any} */ result, /** @type {[string, Uint8Array][]}
   }
   const isUndecided = result.is_tree && !result.outcome;
   for (const [index, [name]] of files.entries()) {
-    const place = result.places?.[index];
+    if (!result.places) break;
+    const place = result.places[index];
     const unplaced = isUndecided ? 'only a run tells: this proof is about several files at once' : 'no part of this proof';
     row(printable(name), place ? `the ${place} of this proof` : unplaced);
   }

@@ -95,7 +95,7 @@ class PackChecks:
             (true | {zipfile.ZipInfo(f"{TREE}/stdout"): b"x"}, "two entries"),
             (true | {link: b"text"}, "is a link"),
             *((true | {name: b""}, "component") for name in ("/a", "a//b", "./a", "a/../b", "..\\a")),
-            (true | {f"{TREE}/stdout": bytes(1 << 20)}, "its proofs name"),
+            (true | {f"{TREE}/stdout": bytes(2 << 20)}, "its proofs name"),
             (declaring(true, STORED_SIZE, 300), "overlaps"),
             (declaring(true | {"pack.json": bytes(1 << 20)}, SIZE, 9), "more than 9 bytes"),
             (zipped(true).replace(b"/stdout", b"/stderr", 1), "second name"),
@@ -107,7 +107,7 @@ class PackChecks:
         pack = run_and_pack(self.node, "text", "echo.wasm", "--env=KEY=secret")
         self.expect(pack, "unverifiable", "omits the environment")
         self.expect(pack, "not comparable", "another environment", "--env=KEY=guess")
-        self.expect(pack, "agree", "", "--env=KEY=secret")
+        self.expect(pack, "agree", "the input of this proof", "--env=KEY=secret", str(self.node.work / "text"))
 
     def cuts(self) -> None:
         """JavaScript cuts random tables where the node does, and confirms no cut inside a record."""
