@@ -4,9 +4,10 @@
     tests/faults/replay.py [NAME...]
 
 The first line of each patch names the tests that must fail: those of the meter for a patch of the meter, and crash
-tests otherwise. A patch is in the working tree while its tests build; `.ci/run faults` works on a copy. Each NAME is a
-part of a patch's name and selects it; without a NAME, all patches are tried. A test that hangs counts as failed,
-because some of these faults let a guest run for ever.
+tests for one of a store. For a patch of a verifier, it has options of the conformance suite. A patch is in the working
+tree while its tests build or run; `.ci/run faults` works on a copy. Each NAME is a part of a patch's name and selects
+it; without a NAME, all patches are tried. A Rust test that hangs counts as failed, because some of these faults let a
+guest run for ever.
 """
 
 import json
@@ -18,6 +19,8 @@ import subprocess
 import sys
 import threading
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
@@ -41,6 +44,8 @@ def tests_that_catch(patch: pathlib.Path) -> list[str]:
 
 
 def suite_of(patch: pathlib.Path) -> str:
+    if tests_that_catch(patch)[0].startswith("--"):
+        return "conformance"
     return "meter" if "+++ b/host/meter/" in patch.read_text() else "crash"
 
 
@@ -54,10 +59,11 @@ def build(suite: str) -> str:
     return next(it["executable"] for it in messages if it.get("executable") and it["target"]["name"] == suite)
 
 
-def build_with(patch: pathlib.Path) -> str:
+@contextmanager
+def applied(patch: pathlib.Path) -> Iterator[None]:
     subprocess.run(["git", "apply", patch], cwd=ROOT, check=True)
     try:
-        return build(suite_of(patch))
+        yield
     finally:
         subprocess.run(["git", "apply", "--reverse", patch], cwd=ROOT, check=True)
 
@@ -85,6 +91,36 @@ def run(program, filters):
     return [failed[1] if failed else died], message[1] if message else ""
 
 
+def build_node() -> None:
+    subprocess.run(["cargo", "build", "--quiet"], cwd=ROOT, check=True)
+
+
+def run_conformance(patch: pathlib.Path) -> tuple[list[str], str]:
+    """Returns the number of failed cases as a text, if there are any, and the first of them."""
+    command = [ROOT / "tests/conformance/check.py", TARGET / "debug/node", *tests_that_catch(patch)]
+    ran = subprocess.run(command, capture_output=True, text=True)
+    failed = re.findall(r"^FAILED: (.*)", ran.stdout, re.MULTILINE)
+    if ran.returncode != 0 and not failed:
+        sys.exit(f"the conformance suite does not run:\n{ran.stderr}")
+    return ([f"failed cases: {len(failed)}"], failed[0]) if failed else ([], "")
+
+
+def run_without_faults(suite: str, patches: list[pathlib.Path]) -> list[tuple[list[str], str]]:
+    if suite == "conformance":
+        build_node()
+        return [run_conformance(patch) for patch in patches]
+    return [run(build(suite), sorted({name for patch in patches for name in tests_that_catch(patch)}))]
+
+
+def run_with(patch: pathlib.Path) -> tuple[list[str], str]:
+    with applied(patch):
+        if suite_of(patch) == "conformance":
+            build_node()
+            return run_conformance(patch)
+        program = build(suite_of(patch))
+    return run(program, tests_that_catch(patch))
+
+
 def main():
     began = time.monotonic()
     chosen = sys.argv[1:]
@@ -94,14 +130,13 @@ def main():
     if not patches:
         sys.exit("no patch has such a name")
     for suite in sorted(set(map(suite_of, patches))):
-        filters = {name for patch in patches if suite_of(patch) == suite for name in tests_that_catch(patch)}
-        failed, message = run(build(suite), sorted(filters))
-        if failed:
-            sys.exit(f"the tests fail without a fault: {', '.join(failed)}: {message}")
+        for failed, message in run_without_faults(suite, [patch for patch in patches if suite_of(patch) == suite]):
+            if failed:
+                sys.exit(f"the tests fail without a fault: {', '.join(failed)}: {message}")
 
     missed = 0
     for patch in patches:
-        failed, message = run(build_with(patch), tests_that_catch(patch))
+        failed, message = run_with(patch)
         verdict = "".join(failed) or "MISSED"
         is_caught = failed and failed != ["(no such test)"]
         missed += not is_caught

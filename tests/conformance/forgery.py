@@ -1,0 +1,131 @@
+"""A dishonest node: signs false claims, and makes outputs that match them.
+
+Each `forge_` function takes the files of a true result, and returns those that it replaces.
+"""
+
+import gzip
+import re
+from base64 import b64decode, b64encode
+
+from compute_node import proof as codec
+from compute_node.tree import archive
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from files import RESPONSE, Files, below, flip
+
+KEY = Ed25519PrivateKey.from_private_bytes(bytes(32))
+# These magic bytes precede gzip. In its content, each proof follows its length in LEB128.
+CONTAINERS = (b"FLMPROF1", b"SPLPROF1")
+PROOF, OUTPUT = "result/data.proof", "result/data.output"
+
+
+def proofs_in(file: bytes) -> list[bytes]:
+    """Returns the proofs of single jobs that a file has."""
+    if file.startswith(CONTAINERS):
+        content = gzip.decompress(file[8:])
+        found = re.finditer(b"(.)(.)(?=SLCPROOF)", content, re.DOTALL)
+        return [content[it.end() :][: ord(it[1]) - 128 + 128 * ord(it[2])] for it in found]
+    if file.startswith(b"HTTP/"):
+        return [b64decode(text) for text in re.findall(rb"(?i)slice-proof: (\S+)", file)]
+    return [file] if file.startswith(codec.MAGIC) else []
+
+
+def with_length(proof: bytes) -> bytes:
+    return bytes([len(proof) % 128 + 128, len(proof) // 128]) + proof
+
+
+def replace_content(container: bytes, old: bytes, new: bytes) -> bytes:
+    content = gzip.decompress(container[8:])
+    assert old in content, old
+    return container[:8] + gzip.compress(content.replace(old, new, 1))
+
+
+def replace_proof(file: bytes, old: bytes, new: bytes) -> bytes:
+    if file.startswith(CONTAINERS):
+        return replace_content(file, with_length(old), with_length(new))
+    return new if file == old else file.replace(b64encode(old), b64encode(new))
+
+
+def claim(file: bytes, job: int = -1) -> codec.Fields:
+    return codec.read_proof(proofs_in(file)[job])
+
+
+def sign(file: bytes, changes: codec.Fields, job: int = -1) -> bytes:
+    """Changes fields of one proof in a file, and signs it with `KEY` as a batch of one."""
+    signer = KEY.public_key().public_bytes_raw()
+    signed = codec.signed_part({**claim(file, job), "signer": signer.hex(), **changes})
+    salt = bytes(16)
+    leaf = codec.digest(salt + signed, "compute-host proof batch leaf v2")
+    signature = KEY.sign(codec.signed_message(signer, 1, leaf))
+    proof = codec.close(signed + salt + codec.U32.write(1) + codec.U32.write(0) + signature)
+    return replace_proof(file, proofs_in(file)[job], proof)
+
+
+def sign_output(file: bytes, output: bytes) -> bytes:
+    """Claims that the last job has succeeded with this output."""
+    digest = codec.digest(output).hex()
+    blob = {"blake3": digest, "bytes": len(output)}
+    return sign(file, {"outcome": {"code": "done"}, "proof": digest, "output": blob})
+
+
+def sign_tree(file: bytes, tree: Files) -> bytes:
+    return sign_output(file, b"".join(archive(tree, claim(file)["job.world.time_unix_ms"] // 1000)))
+
+
+def forge_bytes(files: Files, name: str = OUTPUT, proof: str = PROOF) -> Files:
+    output = flip(files.get(name) or b"invented", 0)
+    return {name: output, proof: sign_output(files[proof], output)}
+
+
+def forge_completion(files: Files) -> Files:
+    return forge_bytes(files, "result/data.txt", "result/data.txt.proof")
+
+
+def forge_tree(files: Files) -> Files:
+    forged = {f"{OUTPUT}/stdout": flip(files[f"{OUTPUT}/stdout"])}
+    tree = {name.removeprefix(f"{OUTPUT}/"): data for name, data in below(files | forged, OUTPUT).items()}
+    return forged | {PROOF: sign_tree(files[PROOF], tree)}
+
+
+def forge_conversion(files: Files) -> Files:
+    png = flip(files["result/data.png"])
+    tree = {"picture.png": png, "picture.jpg": files["result/data.jpg"]}
+    return {"result/data.png": png, PROOF: sign_tree(files[PROOF], tree)}
+
+
+def forge_response(files: Files) -> Files:
+    response = flip(files[RESPONSE])
+    head = b64decode(re.findall(rb"(?i)slice-output-head: (\S+)", response)[0])
+    return {RESPONSE: sign_output(response, head + response.partition(b"\r\n\r\n")[2])}
+
+
+def forge_video(files: Files) -> Files:
+    """Changes the header of the video, which the recipe of the last job has as literal bytes."""
+    proof = files["result/data.webm.proof"]
+    content = gzip.decompress(proof[8:])
+    recipe = content[content.rindex(b"recipe 1") :][: claim(proof)["output"]["bytes"]]
+    forged = recipe.replace(b"V_VP9", b"V_VP8")
+    return {
+        "result/data.webm": files["result/data.webm"].replace(b"V_VP9", b"V_VP8"),
+        "result/data.webm.proof": sign_output(replace_content(proof, recipe, forged), forged),
+    }
+
+
+def forge_last_part(files: Files) -> Files:
+    output = flip(files[OUTPUT])
+    part = output[-claim(files[PROOF])["output"]["bytes"] :]
+    return {OUTPUT: output, PROOF: sign_output(files[PROOF], part)}
+
+
+def forge_last_step(files: Files) -> Files:
+    step, computed = "result/.session/000002", files["result/digest"]
+    output = files[f"{step}.output"].replace(computed, flip(computed))
+    proof = sign_output(files[f"{step}.proof"], output)
+    return {"result/digest": flip(computed), f"{step}.output": output, f"{step}.proof": proof}
+
+
+def drop_last_part(files: Files) -> Files:
+    """Leaves only true proofs with their true outputs, which do not cover the input."""
+    parts = [with_length(proof) for proof in proofs_in(files[PROOF])]
+    old, new = (bytes([len(some)]) + b"".join(some) for some in (parts, parts[:-1]))
+    output = files[OUTPUT][: -claim(files[PROOF])["output"]["bytes"]]
+    return {OUTPUT: output, PROOF: replace_content(files[PROOF], old, new)}

@@ -1,0 +1,27 @@
+;; Writes the tree of a session's step, with a text from `kinds.py` and the digest of its input.
+(module
+  (import "compute" "input_len" (func $length (result i64)))
+  (import "compute" "input_blake3" (func $hash (param i64 i64 i32)))
+  (import "wasi_snapshot_preview1" "path_create_directory"
+    (func $mkdir (param i32 i32 i32) (result i32)))
+  (import "wasi_snapshot_preview1" "path_open"
+    (func $open (param i32 i32 i32 i32 i32 i64 i64 i32 i32) (result i32)))
+  (import "wasi_snapshot_preview1" "fd_write" (func $write (param i32 i32 i32 i32) (result i32)))
+  (memory (export "memory") 1)
+  (data (i32.const 100) "out/files/digest")
+  (data (i32.const 200) "out/result.json")
+  (data (i32.const 250) "{\"failed\":false,\"removed\":[]}")
+  (data (i32.const 300) "out/stdout")
+  (data (i32.const 350) "{text}")
+  (func $save (param $path i32) (param $path_bytes i32) (param $data i32) (param $bytes i32)
+    (drop (call $open (i32.const 3) (i32.const 1) (local.get $path) (local.get $path_bytes)
+      (i32.const 1) (i64.const 66) (i64.const 0) (i32.const 0) (i32.const 0)))
+    (i32.store (i32.const 8) (local.get $data))
+    (i32.store (i32.const 12) (local.get $bytes))
+    (drop (call $write (i32.load (i32.const 0)) (i32.const 8) (i32.const 1) (i32.const 16))))
+  (func (export "_start")
+    (call $hash (i64.const 0) (call $length) (i32.const 150))
+    (drop (call $mkdir (i32.const 3) (i32.const 100) (i32.const 9)))
+    (call $save (i32.const 100) (i32.const 16) (i32.const 150) (i32.const 32))
+    (call $save (i32.const 200) (i32.const 15) (i32.const 250) (i32.const 29))
+    (call $save (i32.const 300) (i32.const 10) (i32.const 350) (i32.const {length}))))
