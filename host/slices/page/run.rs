@@ -151,6 +151,8 @@ fn result(service: &SliceService, tenant: &Tenant, run: &RunSummary, proof: &Sli
                         "Put the environment variables into the pack"
                     }
                 }
+            }
+            p .actions.scripted {
                 button .primary type="button" data-verify=(source) { "Verify in this browser" }
                 (pack_button(id, &proof::file_name(proof)))
                 button type="button" data-page=(source)
