@@ -397,8 +397,8 @@ fn open_market(directory: &DataDir, config: &Config) -> Result<Arc<Market>, Node
 
 fn open_judge(directory: &DataDir, config: &Config) -> Result<DisputeJudge, SandboxError> {
     let reader = GuestReader::new(Path::new(PROGRAM), directory.modules(config), config.gate)?;
-    let verifier = Verifier::new(PROGRAM, directory.verifier_code(config));
-    Ok(DisputeJudge::new(reader.with_parts(directory.proof_parts()), verifier))
+    let reader = reader.with_parts(directory.proof_parts()).with_caches(directory.code_caches());
+    Ok(DisputeJudge::new(reader, Verifier::with_caches(PROGRAM, directory.code_caches())))
 }
 
 fn open_queues(

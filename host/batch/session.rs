@@ -11,7 +11,7 @@ use compute_sandbox::GateLimits;
 use compute_sandbox::limits::Limits;
 use compute_slices::batch::BatchRunner;
 use compute_slices::modules::{ProofParts, StoredModules};
-use compute_slices::verify::CodeOpener;
+use compute_slices::verify::CodeCaches;
 use tokio::runtime::Runtime;
 
 use crate::made_files::MadeFiles;
@@ -38,8 +38,8 @@ pub trait LocalNode {
     /// Returns the stored modules, which may only be read.
     fn modules(&self) -> anyhow::Result<StoredModules>;
 
-    /// Returns what opens the cache for the engines that verify. It creates the data directory.
-    fn verifier_code(&self) -> CodeOpener;
+    /// Returns the code for the engines that verify. A long module creates the data directory.
+    fn code_caches(&self) -> CodeCaches;
 
     /// Returns a copy of the price board, if there is one.
     fn price_board(&self) -> Option<PriceBoard>;

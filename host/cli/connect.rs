@@ -13,7 +13,7 @@ use crate::modules::StoredModules;
 use crate::node::{DataDir, LockedDataDir, NodeError, OpenNotice};
 use crate::prices::{PriceBoard, saved_board};
 use crate::storage::Reserve;
-use crate::verify::CodeOpener;
+use crate::verify::CodeCaches;
 
 /// Poll interval while another process holds the directory: it may be released, or a node may start
 /// to serve.
@@ -80,14 +80,8 @@ impl LocalNode for DataDir {
         Ok(self.modules(&self.config()?))
     }
 
-    fn verifier_code(&self) -> CodeOpener {
-        let directory = self.clone();
-        Box::new(move || {
-            if !directory.state().exists() {
-                directory.create().ok()?;
-            }
-            directory.verifier_code(&directory.config().ok()?)
-        })
+    fn code_caches(&self) -> CodeCaches {
+        self.code_caches()
     }
 
     fn price_board(&self) -> Option<PriceBoard> {

@@ -21,7 +21,7 @@ use crate::access::Exposure;
 use crate::base::process;
 use crate::base::time::system_clock;
 use crate::cluster::{ClusterAccess, Coordinator, CoordinatorParts, Referee, StoreAddress};
-use crate::commands::guest::{reader, verifier};
+use crate::commands::guest::{caching_reader, verifier};
 use crate::http::AppState;
 use crate::interface::addresses::Addresses;
 use crate::interface::auth::Authenticator;
@@ -115,7 +115,7 @@ fn coordinator_parts(
 ) -> anyhow::Result<CoordinatorParts> {
     let (runner, config) = (&state.slices.runner, data_dir.config()?);
     let session = super::connect::session(data_dir);
-    let (reader, verifier) = (reader(&session)?, verifier(&session));
+    let (reader, verifier) = (caching_reader(&session)?, verifier(&session));
     let prices = state.prices.board.clone();
     Ok(CoordinatorParts {
         modules: runner.modules().clone(),

@@ -10,7 +10,6 @@ use crate::base::blocking::blocking;
 use crate::job::{Placement, Policy, Reuse, RunOptions, RunRequest};
 use crate::proof::SliceProof;
 use crate::runner::WorkloadRunner;
-use crate::sandbox::MeterFor;
 use crate::verify::{
     Case, Finding, GuestReader, NamedGuest, Scrutiny, SliceSource, Verifier, judge,
 };
@@ -74,9 +73,7 @@ impl Referee {
 
     fn prepare(&self, contents: &RunContents) -> Result<(NamedGuest, Case), String> {
         let RunRequest { job, slice, options } = &*contents.request;
-        let metered = self.reader.workload(MeterFor::Runs, &job.workload);
-        let guest =
-            NamedGuest::new(job.workload.name(), metered.map_err(|error| error.to_string())?);
+        let guest = self.reader.workload(&job.workload).map_err(|error| error.to_string())?;
         let slice = match slice.path().map(PathBuf::from) {
             Some(path) => SliceSource::File(path),
             None => SliceSource::Bytes(

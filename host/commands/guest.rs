@@ -141,14 +141,14 @@ pub fn reader(session: &Session) -> anyhow::Result<GuestReader> {
     Ok(reader.with_parts(session.proof_parts()))
 }
 
-/// Opens a [`reader`] that keeps metered modules beside the verifier's code.
+/// Opens a [`reader`] that meters no guest whose code is here.
 pub fn caching_reader(session: &Session) -> anyhow::Result<GuestReader> {
-    Ok(reader(session)?.with_cache(session.node.verifier_code()))
+    Ok(reader(session)?.with_caches(session.node.code_caches()))
 }
 
-/// Creates the verifier, which keeps compiled code in the data directory.
+/// Creates the verifier, which uses the compiled code in the data directory.
 pub fn verifier(session: &Session) -> Verifier {
-    Verifier::opening(PROGRAM, session.node.verifier_code())
+    Verifier::with_caches(PROGRAM, session.node.code_caches())
 }
 
 /// Meters the guest that `--module` names.
@@ -157,20 +157,22 @@ pub fn meter(
     purpose: MeterFor,
     module: &OsStr,
 ) -> anyhow::Result<MeteredModule> {
-    let metered = match find(module, reader.stored())? {
-        NamedModule::Stored(digest) => reader.stored_module(purpose, &digest),
-        NamedModule::File(bytes) => reader.meter(purpose, bytes).map_err(GuestError::from),
-    };
-    metered.map_err(|error| unusable(module, error))
+    let metered = reader.meter(purpose, bytes_of(reader, module)?);
+    metered.map_err(|error| unusable(module, error.into()))
+}
+
+fn bytes_of(reader: &GuestReader, module: &OsStr) -> anyhow::Result<Vec<u8>> {
+    match find(module, reader.stored())? {
+        NamedModule::Stored(digest) => {
+            reader.stored().read(&digest).map_err(|error| unusable(module, error.into()))
+        }
+        NamedModule::File(bytes) => Ok(bytes),
+    }
 }
 
 /// Admits the guest that `--module` names, for the reruns of proofs.
 pub fn admit(reader: &GuestReader, module: &OsStr) -> anyhow::Result<NamedGuest> {
-    let wasm = match find(module, reader.stored())? {
-        NamedModule::Stored(digest) => reader.stored().read(&digest)?,
-        NamedModule::File(bytes) => bytes,
-    };
-    reader.guest("module", wasm).map_err(|error| unusable(module, error))
+    reader.guest("module", bytes_of(reader, module)?).map_err(|error| unusable(module, error))
 }
 
 fn unusable(module: &OsStr, error: GuestError) -> anyhow::Error {

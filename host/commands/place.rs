@@ -41,7 +41,7 @@ impl<A: Args, P: Args + Into<RemoteOptions>> Placed<A, P> {
             return command(self.args, &session);
         }
         let local = LocalParts {
-            reader: guest::reader(&session)?,
+            reader: guest::caching_reader(&session)?,
             verifier: guest::verifier(&session),
             stored_assets: Box::new(AssetStores(vec![
                 Arc::new(Models::of(&session)?),

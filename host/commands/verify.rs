@@ -23,7 +23,7 @@ use compute_batch::job_inputs::PROGRAM;
 use compute_batch::{Session, Spool, warn_of_weak_confinement};
 use compute_remote::SampleSize;
 use compute_sandbox::isolation::{Isolation, WorkerPool};
-use compute_sandbox::{CodeTier, CompileEngine, Confinement, EngineKind, KernelFeature, MeterFor};
+use compute_sandbox::{CodeTier, CompileEngine, Confinement, EngineKind, KernelFeature};
 use compute_slices::job::Workload;
 use compute_slices::verify::{self, GuestReader, Matrix, NamedGuest, RunCount, Verifier};
 use compute_verifier::{HeldFiles, PathKind, ProofEngines};
@@ -224,13 +224,12 @@ fn guests(job: &JobArgs, file: &Path, reader: &GuestReader) -> anyhow::Result<Ve
     let workload = Workload::of_file(file).with_context(|| {
         format!("cannot tell the workload of `{}` from its name; give a --module", file.display())
     })?;
-    let module = reader.workload(MeterFor::Runs, &workload)?;
-    Ok(vec![NamedGuest::new(workload.name(), module)])
+    Ok(vec![reader.workload(&workload)?])
 }
 
 fn given(module: &OsString, reader: &GuestReader) -> anyhow::Result<NamedGuest> {
     let name = Path::new(module).file_name().unwrap_or(module).to_string_lossy();
-    Ok(NamedGuest::new(name, guest::meter(reader, MeterFor::Runs, module)?))
+    Ok(NamedGuest::new(name, guest::admit(reader, module)?.module))
 }
 
 pub fn doctor(args: &DoctorArgs, session: &Session) -> anyhow::Result<ExitStatus> {

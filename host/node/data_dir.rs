@@ -44,6 +44,7 @@ use crate::key::Keyring;
 use crate::models::Models;
 use crate::modules::{CompiledCode, ProofParts, StoredModules};
 use crate::storage::if_exists;
+use crate::verify::CodeCaches;
 use compute_batch::MadeFiles;
 
 /// Name of the file in the state directory with the secret for `cache/`.
@@ -161,9 +162,16 @@ impl DataDir {
         self.code_in(self.cache(), config)
     }
 
-    /// Opens the cache of code for the engines that verify, like [`Self::code`].
-    pub fn verifier_code(&self, config: &Config) -> Option<CompiledCode> {
-        self.code_in(self.cache().join("verifier"), config)
+    /// Opens the code for the engines that verify, like [`Self::code`]. Needs no lock.
+    pub fn code_caches(&self) -> CodeCaches {
+        let config = self.config().ok();
+        let directory = self.clone();
+        CodeCaches::new(config.as_ref().and_then(|config| self.code(config)), move || {
+            if !directory.state().exists() {
+                directory.create().ok()?;
+            }
+            directory.code_in(directory.cache().join("verifier"), &config?)
+        })
     }
 
     fn code_in(&self, directory: PathBuf, config: &Config) -> Option<CompiledCode> {

@@ -6,8 +6,8 @@ use compute_base::digest::Digest;
 use compute_interface::client::NodeClient;
 use compute_interface::remote::Remotes;
 use compute_proof::SliceProof;
+use compute_sandbox::MeterFor;
 use compute_sandbox::limits::Limits;
-use compute_sandbox::{EngineKind, MeterFor};
 use compute_slices::batch::{BatchError, BatchRequest, GuestSource, ReadySlice, StoredAssets};
 use compute_slices::job::{AMPLE, Asset, RunOptions, RunSettings, Workload, limits_of};
 use compute_slices::modules::{ModulesError, ProofParts, StoredError};
@@ -93,12 +93,12 @@ impl LocalAuditor {
         let settings = RunSettings { limits, ..job.spec.settings.clone() };
         let slice = SliceSource::File(job.path.clone());
         let (inputs, engines) =
-            (JobInputs { slice, settings, timeout_ms: None }, [EngineKind::Cranelift]);
+            (JobInputs { slice, settings, timeout_ms: None }, [local.verifier.engine_for(&guest)]);
         let _core = self.cores.acquire().await?;
         Ok(block_in_place(|| verify::recheck(&local.verifier, proof, &guest, &inputs, &engines)))
     }
 
-    /// Meters a module once. Downloads one that only the remote has.
+    /// Reads a module once. Downloads one that only the remote has.
     async fn guest(
         &self,
         local: &LocalParts,
@@ -109,13 +109,13 @@ impl LocalAuditor {
         if let Some(guest) = guests.get(&digest) {
             return Ok(guest.clone());
         }
-        let module = match block_in_place(|| local.reader.workload(MeterFor::Runs, workload)) {
+        let guest = match block_in_place(|| local.reader.workload(workload)) {
             Err(GuestError::Stored(StoredError::NotFound(_))) => {
                 let wasm = modules::download(api, &digest).await?;
-                block_in_place(|| local.reader.meter(MeterFor::Runs, wasm))?
+                block_in_place(|| local.reader.guest(workload.name(), wasm))?
             }
-            module => module?,
+            guest => guest?,
         };
-        Ok(guests.entry(digest).or_insert(NamedGuest::new(workload.name(), module)).clone())
+        Ok(guests.entry(digest).or_insert(guest).clone())
     }
 }

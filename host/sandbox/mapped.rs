@@ -15,4 +15,4 @@ pub use self::map::{
     MAPPED_BYTES_MIN, check_unchanged, is_mapped, map_private, map_users, read_at, read_whole,
     without_changes,
 };
-pub use self::transfer::{MappedFiles, receive_assets};
+pub use self::transfer::{MappedFiles, receive_assets, receive_file, send_file};

@@ -2,6 +2,7 @@
 //! confined process of its own.
 
 use std::fmt;
+use std::fs::File;
 use std::str::FromStr;
 use std::sync::Arc;
 
@@ -40,6 +41,15 @@ impl EngineKind {
             Self::Winch => "winch",
             Self::Pulley => "pulley",
             Self::Wasmi => "wasmi",
+        }
+    }
+
+    /// Returns the tier of this engine, if it also compiles code for runs.
+    pub const fn tier(self) -> Option<CodeTier> {
+        match self {
+            Self::Cranelift => Some(CodeTier::Optimised),
+            Self::Winch => Some(CodeTier::Baseline),
+            Self::Pulley | Self::Wasmi => None,
         }
     }
 
@@ -118,10 +128,18 @@ impl ReferenceEngine {
             BuiltEngine::Interpreter => CompiledFor::Interpreter(Interpreter::new(metered)?),
         }))
     }
-}
 
-impl ReferenceEngine {
-    /// Loads what [`Reference::code`] returned for an engine of this kind.
+    /// Creates an engine that loads the code of a [`Compiler`](crate::Compiler) of this tier.
+    ///
+    /// # Errors
+    ///
+    /// The same as [`ReferenceEngine::new`].
+    pub fn of_tier(tier: CodeTier) -> Result<Self, SandboxError> {
+        let engine = GuestEngine::new(Engine::without_pool(tier)?)?;
+        Ok(Self(BuiltEngine::Compiler(Arc::new(engine))))
+    }
+
+    /// Maps code that was compiled for an engine of this kind.
     ///
     /// # Errors
     ///
@@ -130,13 +148,13 @@ impl ReferenceEngine {
     ///
     /// # Safety
     ///
-    /// `code` must be the output of [`Reference::code`], and unchanged.
-    pub unsafe fn load(&self, code: &[u8]) -> Result<Reference, SandboxError> {
+    /// `code` must be the output of [`Reference::code`] or of a compiler, and stay unchanged.
+    pub unsafe fn load(&self, code: File) -> Result<Reference, SandboxError> {
         let BuiltEngine::Compiler(engine) = &self.0 else {
             return Err(SandboxError::Engine("an interpreter loads no code".to_owned()));
         };
         // SAFETY: the caller's promise is the condition.
-        let program = unsafe { engine.load_copy(code) }?;
+        let program = unsafe { engine.load_file(code) }?;
         Ok(Reference(CompiledFor::Compiler(engine.clone(), Box::new(program))))
     }
 }

@@ -25,6 +25,7 @@ pub use self::later::{LATER_COMMAND, LaterCompiler};
 pub use self::names::{ModuleKey, ModuleName, NotAName};
 pub use self::problem::{of_module, of_stored};
 pub use self::proof_parts::{ProofParts, TEXT_BYTES_MAX};
+pub(crate) use self::shipped::read_by as read_shipped;
 pub use self::shipped::write_sections;
 use self::stored::tenant_of;
 pub use self::stored::{
@@ -454,7 +455,7 @@ impl Modules {
 
 /// Returns the name of native code. It identifies the module, the gate that the module passed, and
 /// the settings of the engine.
-fn code_name(module: &Digest, settings: &Digest, gate: &GateLimits) -> Digest {
+pub(crate) fn code_name(module: &Digest, settings: &Digest, gate: &GateLimits) -> Digest {
     let parts = [*module.as_bytes(), *settings.as_bytes(), *gate.digest().as_bytes()];
     Digest::of(&parts.concat())
 }

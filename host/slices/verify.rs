@@ -1,5 +1,7 @@
 //! Verification: runs a job again on each engine, in a confined process for each.
 
+mod module;
+mod caches;
 mod guest;
 mod job;
 mod child;
@@ -15,16 +17,18 @@ mod page;
 mod pack;
 
 pub use self::answer::{AnswerCheck, check_answer};
+pub use self::caches::CodeCaches;
 pub use self::child::{COMMAND as VERIFY_COMMAND, serve_one_job};
 pub use self::diff::{DiffSide, Difference, TraceError, TraceFile, diff, trace};
 pub use self::doctor::{Diagnosis, doctor};
 #[doc(hidden)]
 pub use self::finding::{Finding, Scrutiny, judge};
-pub use self::guest::{CodeOpener, GuestError, GuestReader, NamedGuest};
+pub use self::guest::{GuestError, GuestReader, NamedGuest};
 #[doc(hidden)]
 pub use self::job::JobInputs as Case;
 pub use self::job::{EngineResult, EngineRun, JobInputs, SliceSource};
 pub use self::matrix::{Cell, Matrix, RunCount};
+pub use self::module::GuestModule;
 pub use self::pack::{OmittedKind, OmittedPart, PackManifest, PackWriter};
 #[doc(hidden)]
 pub use self::page::extension_of as ending_of;

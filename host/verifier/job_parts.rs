@@ -18,7 +18,7 @@ use compute_batch::{Session, files, tree};
 use compute_models::{Model, Models};
 use compute_proof::{Job, likely_args};
 use compute_sandbox::limits::Limits;
-use compute_sandbox::{MeterFor, ROOT_TREE, SCRIPT_ASSET, WorldSettings};
+use compute_sandbox::{ROOT_TREE, SCRIPT_ASSET, WorldSettings};
 use compute_slices::batch::StoredAssets as _;
 use compute_slices::job::{Asset, BUILT_IN, BuiltInModule, RunSettings, Workload, limits_of};
 use compute_slices::modules::{ProofParts, StoredError};
@@ -327,9 +327,7 @@ impl JobParts {
         }
         let name = &*job.workload;
         let guest = match Workload::named(name) {
-            Some(reference) => {
-                self.reader.workload(MeterFor::Runs, &reference).map(|it| NamedGuest::new(name, it))
-            }
+            Some(reference) => self.reader.workload(&reference),
             None => self.reader.guest(name, self.module(&job.module)?),
         };
         let guest = guest.map_err(fault)?;

@@ -77,7 +77,7 @@ fn a_song_keeps_its_tags() {
 
 #[test]
 fn several_audio_files_come_from_one_run_with_a_proof() {
-    let here = Workplace::sharing_code();
+    let here = Workplace::new();
     let old = wav(8_000, 800);
     here.file("a.wav", &old);
     let to = ["--to", "flac", "--to", "half.wav length=0.05"];

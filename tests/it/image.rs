@@ -68,7 +68,7 @@ fn the_running_node_converts_each_image_once() {
 
 #[test]
 fn several_new_images_come_from_one_run() {
-    let here = Workplace::sharing_code();
+    let here = Workplace::new();
     here.file("a.bmp", bmp(40, 20));
     let ran = convert(&here, &["a.bmp", "--to", "small.png 10", "--to", "png 30", "--proof"]);
     assert_eq!(ran.code, 0, "{ran:?}");

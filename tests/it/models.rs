@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use serde_json::{Value, json};
 
 use crate::page::permissions::{get_as, request_as, tokens};
-use crate::support::{Message, TestNode, Workplace, root, verify_engine};
+use crate::support::{Message, TestNode, Workplace, root};
 
 const ALPHABET: &str = "abcdefghijklmnopqrstuvwxyz";
 
@@ -212,15 +212,13 @@ fn a_conversation_has_a_completion_with_a_proof() {
     assert_eq!(node.get(&format!("/v1/proofs/{id}")).json()["outcome"]["code"], "done");
     let page = node.get(&format!("/runs/{id}")).text();
     assert!(page.contains("<dd>Spell the alphabet.</dd>") && page.contains(ALPHABET), "{page}");
-    let buyer = Workplace::sharing_code();
+    let buyer = Workplace::new();
     buyer.file("chat.proof", node.get(&format!("/v1/proofs/{id}")).text());
     for part in ["input", "output"] {
         buyer.file(format!("chat.{part}"), node.get(&format!("/v1/slices/{id}/{part}")).text());
     }
     let verify = format!("compute verify chat.proof chat.input --model {}", folder.display());
-    buyer
-        .run(&format!("{verify} --arg output=json --engines {}", verify_engine()))
-        .is(0, "agree\n", "");
+    buyer.run(&format!("{verify} --arg output=json")).is(0, "agree\n", "");
     let unstored = chat(&node, &json!({ "store": false, "seed": 7 })).headers["slice-id"].clone();
     node.get(&format!("/v1/slices/{unstored}/input")).is_error(410, "input_gone");
 

@@ -38,7 +38,7 @@ struct Trade {
 
 impl Trade {
     fn new(config: &str) -> Self {
-        let buyer = Workplace::sharing_code();
+        let buyer = Workplace::new();
         buyer.file("copy.wat", COPY);
         std::fs::create_dir(buyer.path("in")).unwrap();
         (0..6).for_each(|index| drop(buyer.file(format!("in/{index}"), format!("text {index}"))));

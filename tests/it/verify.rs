@@ -3,6 +3,7 @@
 
 mod claims;
 mod kept_code;
+mod run_code;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -19,7 +20,8 @@ use compute_host::sandbox::{
     SandboxError, meter,
 };
 use compute_host::verify::{
-    Case, DiffSide, Difference, Matrix, NamedGuest, RunCount, SliceSource, Verifier, diff,
+    Case, DiffSide, Difference, GuestModule, Matrix, NamedGuest, RunCount, SliceSource, Verifier,
+    diff,
 };
 use serde_json::json;
 
@@ -227,7 +229,8 @@ fn summing(offset: u32) -> Arc<[u8]> {
 #[test]
 fn diff_finds_the_byte_where_two_runs_diverge() {
     let (well, broken) = (summing(0), summing(1));
-    let side = |engine, module: &Arc<[u8]>| DiffSide { engine, module: module.clone() };
+    let side =
+        |engine, module: &Arc<[u8]>| DiffSide { engine, module: GuestModule::from_metered(module) };
     let compare = |left: &DiffSide, right: &DiffSide| {
         diff(&Verifier::new(plain_node(), None), &case(b""), [left, right]).unwrap()
     };
@@ -263,7 +266,10 @@ fn diff_names_the_host_call_that_differs() {
                    (i32.const 0)))"#
         ))
     };
-    let sides = [4, 5].map(|len| DiffSide { engine: EngineKind::Wasmi, module: reading(len) });
+    let sides = [4, 5].map(|len| DiffSide {
+        engine: EngineKind::Wasmi,
+        module: GuestModule::from_metered(&reading(len)),
+    });
     let found =
         diff(&Verifier::new(plain_node(), None), &case(b"0123456789"), [&sides[0], &sides[1]])
             .unwrap()
@@ -352,8 +358,8 @@ fn a_verifier_process_with_an_invalid_answer_has_failed() {
         ("killed", "kill -9 $$".to_owned()),
     ] {
         // More than a pipe holds, so that a child that does not read blocks the writer.
-        let module: Arc<[u8]> = vec![0; 1 << 20].into();
-        let guests = [NamedGuest::metered("m", module)];
+        let module = GuestModule::from_metered(&vec![0; 1 << 20]);
+        let guests = [NamedGuest::new("m", module)];
         let (engines, repeats) = ([EngineKind::Wasmi], RunCount { runs: 1, jobs: 1 });
         let matrix = Matrix::of(
             &Verifier::new(here.script(name, &body), None),

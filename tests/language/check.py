@@ -22,7 +22,7 @@ import to_gguf
 from huggingface_hub import hf_hub_download
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
-from harness import ROOT, Node, node_under_test, require, size
+from harness import ROOT, Node, node_under_test, require
 
 TEXT = """
 Good morning, and welcome to the harbour. The first ferry leaves at nine o'clock from the northern pier. Please keep
@@ -250,7 +250,6 @@ def check_released_proof(node: Node) -> None:
     release, module = ROOT / "tests/releases/37d1d10b", node.work / "released.wasm"
     module.write_bytes(gzip.decompress((release / "language.wasm.gz").read_bytes()))
     job = ["--module", module, "--model", "HuggingFaceTB/SmolLM2-135M-Instruct", "--arg", "tokens=12"]
-    job += ["--engines", size("winch", "cranelift")]
     verdict = node.output("compute", "verify", release / "question.txt.proof", release / "question.txt", *job)
     node.expect(verdict.startswith("agree"), f"the proof of 37d1d10b: {verdict}")
 

@@ -33,7 +33,7 @@ pub fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("this is `tests/support`")
 }
 
-/// Returns the engine on which to verify a built-in workload, if the engine is not the subject.
+/// Returns the engine on which to verify a module of an earlier release, which has no code here.
 pub fn verify_engine() -> &'static str {
     size("winch", "cranelift")
 }

@@ -59,7 +59,7 @@ impl Seller {
     }
 
     pub fn started_by(start: impl FnOnce(&Workplace) -> TestNode) -> Self {
-        let here = Workplace::sharing_code();
+        let here = Workplace::new();
         here.config(PRICES);
         let bearer = new_bearer(&here, "till --permission run --account shop");
         let staff = new_bearer(&here, "staff --permission admin");

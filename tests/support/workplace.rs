@@ -38,7 +38,7 @@ impl Workplace {
     }
 
     /// Creates a directory whose node shares the native code of `verify` with other tests, so that
-    /// each large module is compiled once. At their full size, tests share nothing.
+    /// a module without shipped code is compiled once. At their full size, tests share nothing.
     pub fn sharing_code() -> Self {
         let here = Self::new();
         let mut script = Command::new(root().join("tests/support/share_code.sh"));

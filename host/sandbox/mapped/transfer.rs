@@ -1,11 +1,11 @@
-//! Transfer of the files of assets to a child process, before it is confined.
+//! Transfer of the files of assets and code to a child process, before it is confined.
 //!
-//! Each file comes with a record: the digest, and the start and end of the asset as little-endian
+//! Each asset comes with a record: the digest, and the start and end of the asset as little-endian
 //! `u64`. A record without a file ends the list.
 
 use std::fs::File;
 use std::io::{self, Write as _};
-use std::os::fd::{AsRawFd as _, FromRawFd as _};
+use std::os::fd::{AsRawFd as _, BorrowedFd, FromRawFd as _};
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
@@ -100,6 +100,31 @@ pub fn receive_assets(socket: &UnixStream) -> io::Result<Vec<Asset>> {
         // SAFETY: this is a child process, and the host checks the file after each run.
         let map = unsafe { map_part(&file, &(start..end)) }?;
         assets.push(Asset::known(SharedBytes::of(map), digest.into()));
+    }
+}
+
+/// Sends one file, or none, to a child that calls [`receive_file`].
+///
+/// # Errors
+///
+/// The child does not read it.
+pub fn send_file(socket: &UnixStream, file: Option<BorrowedFd<'_>>) -> io::Result<()> {
+    let number = file.map(|file| file.as_raw_fd());
+    uninterrupted(|| socket.send_with_fd(&[0], number.as_slice())).map(drop)
+}
+
+/// Receives what [`send_file`] has sent.
+///
+/// # Errors
+///
+/// The host has closed the connection.
+pub fn receive_file(socket: &UnixStream) -> io::Result<Option<File>> {
+    let mut number = [-1];
+    match uninterrupted(|| socket.recv_with_fd(&mut [0], &mut number))? {
+        (0, _) => Err(io::ErrorKind::UnexpectedEof.into()),
+        (_, 0) => Ok(None),
+        // SAFETY: the kernel has just created this file number for this process.
+        _ => Ok(Some(unsafe { File::from_raw_fd(number[0]) })),
     }
 }
 

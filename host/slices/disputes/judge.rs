@@ -14,7 +14,7 @@ use crate::proof::{Blob, SliceProof};
 use crate::runner::WorkloadRunner;
 use crate::sandbox::Input as _;
 use crate::verify::{
-    Finding, GuestError, GuestReader, JobInputs, NamedGuest, Scrutiny, SliceSource, Verifier, judge,
+    Finding, GuestError, GuestReader, JobInputs, Scrutiny, SliceSource, Verifier, judge,
 };
 
 /// Disputes that run beside the node's jobs, and further ones for tokens that have none running.
@@ -60,10 +60,7 @@ impl DisputeJudge {
         }
         let (proof, inputs) = (&job.proof, job.inputs()?);
         let finding = match self.reader.of_job(proof.job()) {
-            Ok(module) => {
-                let guest = NamedGuest::new(&*proof.job().workload, module);
-                judge(&self.verifier, proof, &guest, &inputs, Scrutiny::First)
-            }
+            Ok(guest) => judge(&self.verifier, proof, &guest, &inputs, Scrutiny::First),
             Err(GuestError::Stored(StoredError::NotFound(module))) => {
                 let detail = format!(
                     "this node no longer has the module {module} of the proof; add it again"

@@ -26,7 +26,7 @@ const OUTPUT_BYTES_MAX: u64 = 1 << 16;
 /// its gas is not checked.
 pub struct AnswerCheck {
     job: EngineJob,
-    module: Digest,
+    guest: NamedGuest,
     prompt_bytes: u64,
 }
 
@@ -64,17 +64,20 @@ impl AnswerCheck {
             claimed: Some((proof.job().input, claimed)),
             ..EngineJob::new(EngineKind::Cranelift, &guest.module, &inputs, 1)
         };
-        Ok(Self { job, module: guest.digest, prompt_bytes: proof.job().input.bytes })
+        Ok(Self { job, guest: guest.clone(), prompt_bytes: proof.job().input.bytes })
     }
 
     /// Returns the verdict of each check. Shorter prompts run first, so that each turn of a
     /// conversation finds the earlier ones in the prefix cache.
     pub fn run_all(verifier: &Verifier, checks: &[Self]) -> Vec<Verdict> {
         let mut sorted: Vec<_> = checks.iter().enumerate().collect();
-        sorted.sort_by_key(|(_, check)| (check.module, check.prompt_bytes));
+        sorted.sort_by_key(|(_, check)| (check.guest.digest, check.prompt_bytes));
         let mut verdicts = vec![verdict_of(None); checks.len()];
-        for series in sorted.chunk_by(|(_, one), (_, other)| one.module == other.module) {
-            let jobs: Vec<_> = series.iter().map(|(_, check)| check.job.clone()).collect();
+        for series in sorted.chunk_by(|(_, one), (_, other)| one.guest.digest == other.guest.digest)
+        {
+            let engine = verifier.engine_for(&series[0].1.guest);
+            let jobs = series.iter().map(|(_, check)| EngineJob { engine, ..check.job.clone() });
+            let jobs: Vec<_> = jobs.collect();
             let mut results = verifier.run_series(&jobs);
             if results.len() < jobs.len() {
                 // A job that ends the process must not hide the verdicts of the others.

@@ -1,5 +1,5 @@
 //! Child process of the verifier, for one engine and one module. The child reads its jobs, opens
-//! their slices and confines itself. Only then does it compile and run the untrusted module.
+//! their slices and confines itself. Only then does it load or compile the module, and run it.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -15,13 +15,15 @@ use std::thread::Builder;
 use std::time::{Duration, Instant};
 
 use super::job::{
-    EngineJob, EngineResult, EngineRun, JobSeries, SliceSource, read_code, write_code,
+    CodeSource, EngineJob, EngineResult, EngineRun, JobSeries, SliceSource, read_code, write_code,
 };
+use super::module::CodePurpose;
 use crate::digest::{Digest, HashThreads};
 use crate::job::{Asset, OpenSlice, Slice};
 use crate::limits::Limits;
 use crate::proof::{Blob, profile};
-use crate::sandbox::mapped::receive_assets;
+use crate::sandbox::isolation::CodeFile;
+use crate::sandbox::mapped::{receive_assets, receive_file, send_file};
 use crate::sandbox::worker::{
     self, Bounds, Hello, HelloError, IDLE_MAX, ProcessExit, ProcessPurpose,
 };
@@ -45,17 +47,21 @@ const GAS_A_SECOND: u64 = 1_000_000;
 const CPU_SECONDS: u64 = 300;
 const CPU_SECONDS_A_MIB: u64 = 10;
 
+/// Code of the failure of an engine that cannot load the file that it got.
+const CODE_REFUSED: &str = "code_refused";
+
 /// The result of a run, with the memory if it was requested.
 pub type JobAnswer = (EngineResult, Option<Vec<u8>>);
 
 /// Runs `series` in a child process of `program`, which must be the same binary as this `node`.
 /// Returns the result of each run, with the memory if it was requested; and the code of the module,
 /// if it was requested and the child compiled it.
-pub fn run(program: &Path, series: &JobSeries) -> (Vec<JobAnswer>, Option<Vec<u8>>) {
-    let failed = |message: String| {
-        let failed = EngineResult::Failed { code: "engine_failed".to_owned(), message };
-        (vec![(failed, None)], None)
-    };
+pub fn run(
+    program: &Path,
+    series: &JobSeries,
+    file: Option<&CodeFile>,
+) -> (Vec<JobAnswer>, Option<Vec<u8>>) {
+    let failed = |message| (vec![(EngineResult::engine_failed(message), None)], None);
     let engine = series.jobs[0].engine;
     let child = match worker::start_with_socket(program, &[COMMAND]) {
         Ok(child) => child,
@@ -67,6 +73,7 @@ pub fn run(program: &Path, series: &JobSeries) -> (Vec<JobAnswer>, Option<Vec<u8
     let mapped = series.mapped_files();
     let write_job = |input: ChildStdin| {
         let socket = UnixStream::from(OwnedFd::from(input));
+        send_file(&socket, file.map(CodeFile::as_fd))?;
         mapped.send(&socket).and_then(|()| series.write(&mut BufWriter::new(socket)))
     };
     let exchange = |input, output| {
@@ -95,6 +102,12 @@ pub fn run(program: &Path, series: &JobSeries) -> (Vec<JobAnswer>, Option<Vec<u8
     }
 }
 
+/// Returns whether the child could not load its file of code.
+pub fn has_refused_code(answers: &[JobAnswer]) -> bool {
+    let mut results = answers.iter().map(|(result, _)| result);
+    results.any(|it| matches!(it, EngineResult::Failed { code, .. } if code == CODE_REFUSED))
+}
+
 fn read_answers(
     output: ChildStdout,
     series: &JobSeries,
@@ -106,7 +119,7 @@ fn read_answers(
         HelloError::Pipe(error) => error,
         error @ HelloError::OtherBuild => io::Error::other(error),
     })?;
-    if series.returns_code {
+    if series.returns_code() {
         *code = read_code(&mut output)?;
     }
     for _ in series.jobs.iter().flat_map(|job| 0..job.runs) {
@@ -123,7 +136,7 @@ fn bounds(series: &JobSeries) -> Bounds {
         let memory = job.inputs.settings.limits.memory_bytes.min(Limits::MEMORY_BYTES_MAX);
         memory.saturating_add(job.output_bytes_max()).saturating_mul(2)
     };
-    let compile_seconds = CPU_SECONDS_A_MIB * (series.jobs[0].module.len() as u64 >> 20);
+    let compile_seconds = CPU_SECONDS_A_MIB * (series.metered.len() as u64 >> 20);
     let seconds = series.jobs.iter().map(gas_seconds);
     Bounds {
         cpu_seconds: seconds.fold(CPU_SECONDS + compile_seconds, u64::saturating_add),
@@ -135,14 +148,17 @@ fn bounds(series: &JobSeries) -> Bounds {
 /// Executes the jobs from standard input. The process is unusable afterwards.
 pub fn serve_one_job() -> io::Result<()> {
     worker::enter()?;
-    let mapped = mapped_assets()?;
+    let (code, mapped) = receive_files()?;
     let series = JobSeries::read(&mut io::stdin().lock(), &mapped)?;
     let runs = open_runs(&series.jobs)?;
     // There is still only one thread. Threads that it starts later inherit the same denial.
     let mut denied = worker::deny_access(bounds(&series), ProcessPurpose::Verify)?;
     // The compiler and the decoder each have their threads.
     denied.allow_threads(2 * series.threads);
-    let engine = ReferenceEngine::with_threads(series.jobs[0].engine, series.threads);
+    if let Some(code) = &code {
+        denied.allow_mapped(code.metadata()?.len());
+    }
+    let engine = engine_of(&series).map_err(|error| failed(&error));
     // Repeated runs are compared, so they share no cache.
     let is_repeated = runs.len() > series.jobs.len();
     let control = RunControl {
@@ -151,14 +167,16 @@ pub fn serve_one_job() -> io::Result<()> {
         ..RunControl::default()
     };
     with_guest_stack(|| {
+        denied.allow_loading()?;
+        let loaded = engine.as_ref().ok().zip(code).map(|(engine, code)| load(engine, code));
         let confinement = denied.confine()?;
         let mut output = BufWriter::new(io::stdout().lock());
         Hello { rules: profile().digest(), confinement }.write(&mut output)?;
-        let (reference, code) = compiled(engine, &series);
-        if series.returns_code {
-            write_code(code.as_deref(), &mut output)?;
+        let compile = || engine?.compile(&series.metered).map_err(|error| failed(&error));
+        let reference = loaded.unwrap_or_else(compile);
+        if series.returns_code() {
+            write_code(reference.as_ref().ok().and_then(Reference::code).as_deref(), &mut output)?;
         }
-        drop(code);
         run_all(&reference, &control, runs, output)
     })?
 }
@@ -181,17 +199,18 @@ fn open_runs(jobs: &[EngineJob]) -> io::Result<Vec<(&EngineJob, OpenSlice)>> {
     Ok(runs)
 }
 
-/// Receives the mapped assets that precede the job. Only a socket can pass files.
-fn mapped_assets() -> io::Result<Vec<Asset>> {
+/// Receives the code and the mapped assets that precede the job. Only a socket can pass files.
+fn receive_files() -> io::Result<(Option<File>, Vec<Asset>)> {
     let input = File::from(io::stdin().as_fd().try_clone_to_owned()?);
     if !input.metadata()?.file_type().is_socket() {
-        return Ok(Vec::new());
+        return Ok((None, Vec::new()));
     }
-    receive_assets(&OwnedFd::from(input).into())
+    let socket = OwnedFd::from(input).into();
+    Ok((receive_file(&socket)?, receive_assets(&socket)?))
 }
 
 fn run_all(
-    reference: &Result<Reference, SandboxError>,
+    reference: &Result<Reference, EngineResult>,
     control: &RunControl,
     runs: Vec<(&EngineJob, OpenSlice)>,
     mut to: impl Write,
@@ -204,7 +223,7 @@ fn run_all(
         }
         let ran = match reference {
             Ok(reference) => run_once(job, control, reference, input, slice),
-            Err(error) => Err(failed(error)),
+            Err(failure) => Err(failure.clone()),
         };
         match ran {
             Ok((found, memory)) => {
@@ -216,25 +235,22 @@ fn run_all(
     Ok(())
 }
 
-/// Loads the code that came with the job, or compiles the module. Returns the code if it is new and
-/// requested.
-fn compiled(
-    engine: Result<ReferenceEngine, SandboxError>,
-    series: &JobSeries,
-) -> (Result<Reference, SandboxError>, Option<Vec<u8>>) {
-    let engine = match engine {
-        Ok(engine) => engine,
-        Err(error) => return (Err(error), None),
-    };
-    // SAFETY: the host sends only code that it has kept under its MAC since a child of this binary
-    // compiled it.
-    let kept = series.code.as_ref().map(|code| unsafe { engine.load(code) });
-    if let Some(Ok(reference)) = kept {
-        return (Ok(reference), None);
+fn engine_of(series: &JobSeries) -> Result<ReferenceEngine, SandboxError> {
+    let engine = series.jobs[0].engine;
+    match (series.source, engine.tier()) {
+        (CodeSource::File(CodePurpose::Runs), Some(tier)) => ReferenceEngine::of_tier(tier),
+        (CodeSource::File(_), _) => ReferenceEngine::new(engine),
+        (CodeSource::Module { .. }, _) => ReferenceEngine::with_threads(engine, series.threads),
     }
-    let compiled = engine.compile(&series.jobs[0].module);
-    let code = compiled.as_ref().ok().filter(|_| series.returns_code).and_then(Reference::code);
-    (compiled, code)
+}
+
+fn load(engine: &ReferenceEngine, code: File) -> Result<Reference, EngineResult> {
+    // SAFETY: the host sends only code from its own program or under its MAC, and discards the
+    // results if the file changes.
+    unsafe { engine.load(code) }.map_err(|error| EngineResult::Failed {
+        code: CODE_REFUSED.to_owned(),
+        message: error.to_string(),
+    })
 }
 
 fn failed(error: &SandboxError) -> EngineResult {

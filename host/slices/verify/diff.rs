@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::guest::NamedGuest;
 use super::job::{EngineJob, EngineResult, EngineRun, JobInputs};
+use super::module::GuestModule;
 use super::verifier::Verifier;
 use crate::base::text::explained;
 use crate::digest::Digest;
@@ -27,8 +28,7 @@ const PARTS_MIN: u64 = 4;
 #[derive(Clone)]
 pub struct DiffSide {
     pub engine: EngineKind,
-    /// The metered module.
-    pub module: Arc<[u8]>,
+    pub module: Arc<GuestModule>,
 }
 
 /// The first difference between two runs.

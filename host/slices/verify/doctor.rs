@@ -4,6 +4,7 @@
 use super::guest::NamedGuest;
 use super::job::{JobInputs, SliceSource};
 use super::matrix::{Matrix, RunCount};
+use super::module::GuestModule;
 use super::verifier::Verifier;
 use crate::digest::{Digest, Hasher};
 use crate::job::RunSettings;
@@ -114,6 +115,6 @@ fn inputs() -> JobInputs {
 
 fn guest(name: &str, wat: &str) -> NamedGuest {
     let wasm = to_binary(wat.as_bytes()).expect("the battery is valid text");
-    let module = meter::rewrite(&wasm).expect("the battery can be metered").into();
-    NamedGuest::metered(name, module)
+    let module = meter::rewrite(&wasm).expect("the battery can be metered");
+    NamedGuest::new(name, GuestModule::from_metered(&module))
 }

@@ -7,10 +7,6 @@ use super::verifier::Verifier;
 use crate::proof::SliceProof;
 use crate::sandbox::EngineKind;
 
-/// Engines that must contradict a proof before it counts as false. If only one of them
-/// does, the fault is in an engine.
-const ENGINES: [EngineKind; 2] = [EngineKind::Cranelift, EngineKind::Wasmi];
-
 /// The finding about one proof.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Finding {
@@ -29,7 +25,8 @@ pub enum Scrutiny {
     First,
 }
 
-/// Runs the job of a proof again on up to two engines.
+/// Runs the job of a proof again on a compiler and an interpreter. Both must contradict it before
+/// it counts as false. If only one of them does, the fault is in an engine.
 pub fn judge(
     verifier: &Verifier,
     proof: &SliceProof,
@@ -38,10 +35,10 @@ pub fn judge(
     scrutiny: Scrutiny,
 ) -> Finding {
     let run = |engine| recheck(verifier, proof, guest, inputs, &[engine]);
-    let verdicts = match run(ENGINES[0]) {
+    let verdicts = match run(verifier.engine_for(guest)) {
         Verdict::Agree if scrutiny == Scrutiny::First => return Finding::True,
         Verdict::NotComparable(why) | Verdict::Unverifiable(why) => return Finding::Unknown(why),
-        first => [first, run(ENGINES[1])],
+        first => [first, run(EngineKind::Wasmi)],
     };
     match verdicts {
         [Verdict::Agree, Verdict::Agree] => Finding::True,

@@ -2,23 +2,18 @@
 //! modules, and this process handles only the result.
 
 use std::path::Path;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
+use super::caches::CodeCaches;
+use super::module::GuestModule;
 use crate::digest::Digest;
-use crate::job::{Tenant, Workload, WorkloadGuest};
-use crate::modules::{CompiledCode, ProofParts, StoredError, StoredModules};
+use crate::job::{Workload, WorkloadGuest};
+use crate::modules::{ProofParts, StoredError, StoredModules};
 use crate::proof::Job;
 use crate::sandbox::{
-    Admitted, CodeTier, CompileEngine, Compiler, GateLimits, GateReport, MeterFor, MeteredModule,
-    PrepareError, SandboxError,
+    CodeTier, CompileEngine, Compiler, GateLimits, GateReport, MeterFor, MeteredModule,
+    ModuleFormat, PrepareError, SandboxError, format_of,
 };
-
-/// Bytes of a module from which its metered form is worth a file.
-const CACHED_BYTES_MIN: usize = 1 << 20;
-const METERED_DOMAIN: &str = "compute-host metered module v1";
-
-/// Opens the cache of code, if there can be one.
-pub type CodeOpener = Box<dyn FnOnce() -> Option<CompiledCode> + Send>;
 
 /// A guest, with the name that its user knows.
 #[derive(Clone)]
@@ -26,26 +21,17 @@ pub struct NamedGuest {
     pub name: String,
     /// Digest of the module before it was metered.
     pub digest: Digest,
-    /// The metered module.
-    pub module: Arc<[u8]>,
-    admitted: Option<Admitted>,
+    pub module: Arc<GuestModule>,
 }
 
 impl NamedGuest {
-    pub fn new(name: impl Into<String>, module: MeteredModule) -> Self {
-        let MeteredModule { admitted, metered } = module;
-        let digest = admitted.digest();
-        Self { name: name.into(), digest, module: metered, admitted: Some(admitted) }
-    }
-
-    /// Creates a guest of which only the metered form is known.
-    pub fn metered(name: &str, module: Arc<[u8]>) -> Self {
-        Self { name: name.to_owned(), digest: Digest::of(&module), module, admitted: None }
+    pub fn new(name: impl Into<String>, module: Arc<GuestModule>) -> Self {
+        Self { name: name.into(), digest: module.digest, module }
     }
 
     /// Returns the admitted module, in binary format.
     pub fn wasm(&self) -> &[u8] {
-        self.admitted.as_ref().map_or(&[], Admitted::wasm)
+        &self.module.wasm
     }
 }
 
@@ -63,8 +49,8 @@ pub struct GuestReader {
     stored: StoredModules,
     parts: Option<ProofParts>,
     gate: GateLimits,
-    compiler: Compiler,
-    cache: LazyLock<Option<CompiledCode>, CodeOpener>,
+    compiler: Arc<Compiler>,
+    caches: CodeCaches,
 }
 
 impl GuestReader {
@@ -77,12 +63,13 @@ impl GuestReader {
     ) -> Result<Self, SandboxError> {
         let compiler =
             Compiler::child(program, CompileEngine::new(CodeTier::Optimised)?.settings_digest());
-        Ok(Self { stored, parts: None, gate, compiler, cache: LazyLock::new(Box::new(|| None)) })
+        let caches = CodeCaches::new(None, || None);
+        Ok(Self { stored, parts: None, gate, compiler: Arc::new(compiler), caches })
     }
 
-    /// Keeps the metered form of long modules.
-    pub fn with_cache(self, open: CodeOpener) -> Self {
-        Self { cache: LazyLock::new(open), ..self }
+    /// Skips the gate and the meter for guests that have code in `caches`.
+    pub fn with_caches(self, caches: CodeCaches) -> Self {
+        Self { caches, ..self }
     }
 
     /// Adds the modules of earlier programs, whose proofs are still checked.
@@ -94,7 +81,7 @@ impl GuestReader {
         &self.stored
     }
 
-    pub const fn compiler(&self) -> &Compiler {
+    pub fn compiler(&self) -> &Compiler {
         &self.compiler
     }
 
@@ -105,58 +92,40 @@ impl GuestReader {
 
     /// Admits a module in any format.
     pub fn guest(&self, name: &str, wasm: Vec<u8>) -> Result<NamedGuest, GuestError> {
-        Ok(NamedGuest::new(name, self.meter(MeterFor::Runs, wasm)?))
+        self.guest_within(name, self.gate, wasm)
+    }
+
+    fn guest_within(
+        &self,
+        name: &str,
+        gate: GateLimits,
+        bytes: Vec<u8>,
+    ) -> Result<NamedGuest, GuestError> {
+        let wasm = match format_of(&bytes) {
+            Ok(ModuleFormat::Binary) => bytes,
+            _ => self.compiler.to_binary(&gate, &bytes)?,
+        };
+        let module = GuestModule::new(wasm, gate, self.compiler.clone());
+        // The name of code covers the gate, so a module with code has passed it.
+        if self.caches.best_engine(&module).is_none() {
+            module.metered()?;
+        }
+        Ok(NamedGuest::new(name, Arc::new(module)))
     }
 
     /// Meters a module in binary or text format.
     pub fn meter(&self, purpose: MeterFor, wasm: Vec<u8>) -> Result<MeteredModule, PrepareError> {
-        self.meter_within(purpose, &self.gate, wasm.into())
+        self.compiler.meter(purpose, &self.gate, wasm)
     }
 
-    fn meter_within(
-        &self,
-        purpose: MeterFor,
-        gate: &GateLimits,
-        wasm: Arc<[u8]>,
-    ) -> Result<MeteredModule, PrepareError> {
-        let is_cached = matches!(purpose, MeterFor::Runs) && wasm.len() >= CACHED_BYTES_MIN;
-        let Some(cache) = is_cached.then(|| self.cache.as_ref()).flatten() else {
-            return self.compiler.meter(purpose, gate, wasm);
-        };
-        let digest = Digest::of(&wasm);
-        let parts = [digest, self.compiler.settings_digest(), gate.digest()];
-        let name = Digest::in_domain(METERED_DOMAIN, parts.map(|it| *it.as_bytes()).as_flattened());
-        if let Some(metered) = cache.read(&name, &Tenant::OWNER) {
-            let admitted = Admitted::passed(gate, wasm);
-            return Ok(MeteredModule { admitted, metered: metered.bytes().into() });
-        }
-        let module = self.compiler.meter(purpose, gate, wasm)?;
-        // A text or a component is admitted as another module, which only the child can make.
-        if module.admitted.digest() == digest {
-            cache.store(&name, &module.metered, &Tenant::OWNER);
-        }
-        Ok(module)
-    }
-
-    pub fn workload(
-        &self,
-        purpose: MeterFor,
-        workload: &Workload,
-    ) -> Result<MeteredModule, GuestError> {
-        Ok(match workload.module() {
+    pub fn workload(&self, workload: &Workload) -> Result<NamedGuest, GuestError> {
+        let name = workload.name();
+        match workload.module() {
             WorkloadGuest::Admitted(module) => {
-                self.meter_within(purpose, module.limits(), module.wasm()[..].into())?
+                self.guest_within(name, *module.limits(), module.wasm().to_vec())
             }
-            WorkloadGuest::Stored(digest) => self.stored_module(purpose, &digest)?,
-        })
-    }
-
-    pub fn stored_module(
-        &self,
-        purpose: MeterFor,
-        digest: &Digest,
-    ) -> Result<MeteredModule, GuestError> {
-        Ok(self.meter(purpose, self.stored.read(digest)?)?)
+            WorkloadGuest::Stored(digest) => self.guest(name, self.stored.read(&digest)?),
+        }
     }
 
     /// Returns whether an earlier program of this node had this module built in, and has run it.
@@ -164,14 +133,14 @@ impl GuestReader {
         self.parts.as_ref().is_some_and(|parts| parts.has_module(module))
     }
 
-    /// Meters the guest that a proof names, which must be stored here.
-    pub fn of_job(&self, job: &Job) -> Result<MeteredModule, GuestError> {
+    /// Returns the guest that a proof names, which must be stored here.
+    pub fn of_job(&self, job: &Job) -> Result<NamedGuest, GuestError> {
         let workload = Workload::named(&job.workload).unwrap_or(Workload::Stored(job.module));
-        match self.workload(MeterFor::Runs, &workload) {
+        match self.workload(&workload) {
             Err(GuestError::Stored(StoredError::NotFound(key))) => {
                 let former = self.parts.as_ref().and_then(|parts| parts.module(&job.module));
                 let (wasm, _) = former.ok_or(StoredError::NotFound(key))?;
-                Ok(self.meter(MeterFor::Runs, wasm)?)
+                self.guest(&job.workload, wasm)
             }
             found => found,
         }

@@ -1,5 +1,5 @@
 //! Messages between the verifier and its worker: the jobs to run, and the results. Each begins with
-//! a frame of JSON, and a frame for each blob follows. The files of mapped assets precede the jobs.
+//! a frame of JSON, and a frame for each blob follows. Files of code and assets precede the jobs.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::module::{CodePurpose, GuestModule};
 use crate::digest::Digest;
 use crate::job::{Asset, RunSettings};
 use crate::limits::Limits;
@@ -37,20 +38,28 @@ const BLOB_BYTES_MAX: u64 = Limits::MEMORY_BYTES_MAX;
 pub struct JobSeries<'a> {
     /// At least one.
     pub jobs: Cow<'a, [EngineJob]>,
-    /// Code of the module, which this engine compiled before.
-    pub code: Option<Cow<'a, [u8]>>,
-    /// Whether the results begin with the code, if the child had to compile it.
-    pub returns_code: bool,
+    pub source: CodeSource,
+    /// The metered module; empty if the child gets code.
+    pub metered: Arc<[u8]>,
     /// Threads that compile, and that evaluate a language model.
     pub threads: usize,
+}
+
+/// The source of the child's code.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CodeSource {
+    /// The child maps the file that precedes the jobs.
+    File(CodePurpose),
+    /// The child compiles the metered module. Its results may begin with the code.
+    Module { returns_code: bool },
 }
 
 /// A job on one engine.
 #[derive(Clone)]
 pub struct EngineJob {
     pub engine: EngineKind,
-    /// The metered module.
-    pub module: Arc<[u8]>,
+    /// Empty in the child, which gets its code with the series.
+    pub module: Arc<GuestModule>,
     pub inputs: JobInputs,
     /// Key of the random bytes of a WASI program: the digest of the job that a proof names.
     pub random_key: Option<Digest>,
@@ -80,11 +89,11 @@ pub enum SliceSource {
     Bytes(Arc<[u8]>),
 }
 
-/// The module follows, then its code or an empty blob, and then the jobs.
+/// The metered module follows, and then the jobs.
 #[derive(Serialize, Deserialize)]
 struct SeriesHeader {
     engine: String,
-    returns_code: bool,
+    source: CodeSource,
     threads: usize,
     jobs: usize,
 }
@@ -200,7 +209,12 @@ impl EngineRun {
 
 impl EngineJob {
     /// Creates a job whose runs are compared by the digest of all their checkpoints.
-    pub fn new(engine: EngineKind, module: &Arc<[u8]>, inputs: &JobInputs, runs: u32) -> Self {
+    pub fn new(
+        engine: EngineKind,
+        module: &Arc<GuestModule>,
+        inputs: &JobInputs,
+        runs: u32,
+    ) -> Self {
         Self {
             engine,
             module: module.clone(),
@@ -260,7 +274,7 @@ impl EngineJob {
     fn read(
         from: &mut impl Read,
         engine: EngineKind,
-        module: &Arc<[u8]>,
+        module: &Arc<GuestModule>,
         mapped: &[Asset],
     ) -> io::Result<Self> {
         let header: Header = frame::read_json(from, JSON, JSON_BYTES_MAX)?;
@@ -299,6 +313,10 @@ impl EngineJob {
 }
 
 impl JobSeries<'_> {
+    pub const fn returns_code(&self) -> bool {
+        matches!(self.source, CodeSource::Module { returns_code: true })
+    }
+
     /// Returns the files that the child maps, each once.
     pub fn mapped_files(&self) -> MappedFiles {
         let assets = self.jobs.iter().flat_map(|job| &job.inputs.settings.assets);
@@ -309,32 +327,34 @@ impl JobSeries<'_> {
     }
 
     pub fn write(&self, to: &mut impl Write) -> io::Result<()> {
-        let EngineJob { engine, module, .. } = &self.jobs[0];
         let header = SeriesHeader {
-            engine: engine.name().to_owned(),
-            returns_code: self.returns_code,
+            engine: self.jobs[0].engine.name().to_owned(),
+            source: self.source,
             threads: self.threads,
             jobs: self.jobs.len(),
         };
         frame::write_json(to, JSON, &header)?;
-        frame::write(to, BLOB, module)?;
-        write_code(self.code.as_deref(), to)?;
+        frame::write(to, BLOB, &self.metered)?;
         self.jobs.iter().try_for_each(|job| job.write(to))
     }
 
     /// Reads a series, whose mapped assets are `mapped`.
     pub fn read(from: &mut impl Read, mapped: &[Asset]) -> io::Result<Self> {
-        let SeriesHeader { engine, returns_code, threads, jobs } =
+        let SeriesHeader { engine, source, threads, jobs } =
             frame::read_json(from, JSON, JSON_BYTES_MAX)?;
         let engine = engine.parse().map_err(|_| invalid("the job names an unknown engine"))?;
-        let module = read_blob(from)?.into();
-        let code = read_code(from)?.map(Cow::from);
+        let metered = read_blob(from)?.into();
+        let module = GuestModule::from_metered(&[]);
         let jobs = (0..jobs.max(1)).map(|_| EngineJob::read(from, engine, &module, mapped));
-        Ok(Self { jobs: jobs.collect::<io::Result<_>>()?, code, returns_code, threads })
+        Ok(Self { jobs: jobs.collect::<io::Result<_>>()?, source, metered, threads })
     }
 }
 
 impl EngineResult {
+    pub(super) fn engine_failed(message: String) -> Self {
+        Self::Failed { code: "engine_failed".to_owned(), message }
+    }
+
     pub fn write(mut self, memory: Option<&[u8]>, to: &mut impl Write) -> io::Result<()> {
         if let Self::Found(found) = &mut self {
             found.has_memory = memory.is_some();

@@ -1,6 +1,7 @@
 //! Gas profile of a run: by function, and by host call.
 
 use super::job::{EngineJob, EngineResult, JobInputs};
+use super::module::GuestModule;
 use super::verifier::Verifier;
 use crate::sandbox::{EngineKind, MeteredModule, Outcome, TRACED_START, TraceWindow};
 
@@ -38,10 +39,11 @@ pub fn profile(
     guest: &MeteredModule,
     inputs: &JobInputs,
 ) -> Result<Profile, String> {
+    let module = GuestModule::from_metered(&guest.metered);
     let job = EngineJob {
         window: Some(TraceWindow::NONE),
         tells_trace: true,
-        ..EngineJob::new(EngineKind::Cranelift, &guest.metered, inputs, 1)
+        ..EngineJob::new(EngineKind::Cranelift, &module, inputs, 1)
     };
     let found = match verifier.run(&job).pop() {
         Some((EngineResult::Found(found), _)) => found,

@@ -160,7 +160,7 @@ mod tests {
     use super::*;
     use crate::job::RunSettings;
     use crate::limits::Limits;
-    use crate::verify::SliceSource;
+    use crate::verify::{GuestModule, SliceSource};
 
     #[test]
     fn a_false_claim_costs_its_gas_and_one_quantum() {
@@ -176,7 +176,8 @@ mod tests {
             };
             for gas in [0, 7, QUANTUM, u64::MAX] {
                 let claimed = Claimed { gas, output_bytes: 0 };
-                let job = EngineJob::new(EngineKind::Wasmi, &Arc::default(), &inputs, 1);
+                let job =
+                    EngineJob::new(EngineKind::Wasmi, &GuestModule::from_metered(&[]), &inputs, 1);
                 let job = checked(blob, claimed, job);
                 assert_eq!(job.gas_max(), gas.saturating_add(QUANTUM).min(gas_max));
                 assert!(job.window.is_none(), "nothing is hashed that nothing compares");

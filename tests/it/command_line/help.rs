@@ -28,7 +28,7 @@ fn the_first_page_has_all_commands_on_one_screen() {
 
 #[test]
 fn the_examples_of_the_first_page_convert_and_verify() {
-    let here = Workplace::sharing_code();
+    let here = Workplace::new();
     here.file("photo.jpg", std::fs::read(root().join("examples/images/lake.jpg")).unwrap());
     let help = here.run("--help").output();
     let mut examples = help.lines().filter_map(|line| line.strip_prefix("  node "));

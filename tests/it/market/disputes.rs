@@ -26,7 +26,7 @@ fn cheating_seller() -> (Seller, [SliceProof; 2]) {
 
 /// Returns a directory in which the seller is the remote `studio`.
 fn buyer_of(seller: &Seller) -> Workplace {
-    let (buyer, node) = (Workplace::sharing_code(), &seller.node);
+    let (buyer, node) = (Workplace::new(), &seller.node);
     buyer.file("token", seller.bearer.trim_start_matches("Bearer "));
     let (url, key) = (node.url(), node.here.public_key());
     buyer.run(&format!("remote add studio {url} --key {key} --token-file token")).output();

@@ -62,7 +62,7 @@ pub fn alphabet_files(count: usize) -> Vec<Vec<u8>> {
 
 #[test]
 fn a_gguf_file_runs_with_a_proof_that_names_it() {
-    let (here, file) = (Workplace::sharing_code(), alphabet_files(1).remove(0));
+    let (here, file) = (Workplace::new(), alphabet_files(1).remove(0));
     here.file("prompt.txt", "Spell the alphabet.");
     here.file("alphabet.gguf", &file);
     let ran = here.run("compute infer alphabet.gguf prompt.txt --out out --proof");
@@ -95,7 +95,7 @@ fn a_gguf_file_runs_with_a_proof_that_names_it() {
 
 #[test]
 fn each_completion_in_a_directory_gets_its_own_verdict() {
-    let here = Workplace::sharing_code();
+    let here = Workplace::new();
     here.file("alphabet.gguf", alphabet_files(1).remove(0));
     // The shortest prompt runs first, so the order of the runs is not that of the files.
     for (name, tokens) in [("a", 9), ("b", 7), ("c", 5), ("d", 3), ("e", 2)] {

@@ -102,7 +102,7 @@ fn the_page_for_a_buyer_has_all_that_he_needs() {
 
 #[test]
 fn a_true_proof_does_not_vouch_for_another_output() {
-    let here = Workplace::sharing_code();
+    let here = Workplace::new();
     here.file("data", "a slice");
     here.file("copy.wat", fixtures::COPY);
     here.file("a.png", fs::read(root().join("examples/digits/drawn-7.png")).unwrap());

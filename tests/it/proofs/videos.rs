@@ -2,7 +2,7 @@
 
 use compute_media::VideoProof;
 
-use crate::support::{Workplace, root, verify_engine};
+use crate::support::{Workplace, root};
 
 /// Converts a video, whose proof is then `out/lake.webm.proof` and so on.
 fn convert(here: &Workplace, to: &str) {
@@ -14,7 +14,7 @@ fn convert(here: &Workplace, to: &str) {
 
 #[test]
 fn each_proof_command_reads_the_proof_of_a_video() {
-    let here = Workplace::sharing_code();
+    let here = Workplace::new();
     for format in ["webm", "mp4"] {
         let to = format!("{format} 64 to=1s");
         convert(&here, &to);
@@ -51,11 +51,11 @@ fn each_proof_command_reads_the_proof_of_a_video() {
 
 #[test]
 fn videos_give_a_frame_or_their_audio_without_more_options() {
-    let here = Workplace::sharing_code();
+    let here = Workplace::new();
     here.file("clips/lake.mp4", std::fs::read(root().join("examples/videos/lake.mp4")).unwrap());
     here.node(["compute", "convert", "clips/lake.mp4", "--to", "png 8", "--proof"]).output();
     let verify = "compute verify clips/lake.png.proof clips/lake.mp4";
-    let verified = here.run(&format!("{verify} --engines {}", verify_engine())).output();
+    let verified = here.run(verify).output();
     assert_eq!(verified, "agree: ran split, concatenation and the only segment again\n");
     let limited = here.run("compute convert clips/lake.mp4 --to webm --gas 1000");
     assert!(limited.code == 1 && limited.stderr.contains("gas"), "{limited:?}");

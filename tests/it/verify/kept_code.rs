@@ -8,7 +8,7 @@ use compute_host::digest::{Digest, MacKey};
 use compute_host::job::Tenant;
 use compute_host::modules::CompiledCode;
 use compute_host::sandbox::{EngineKind, Outcome};
-use compute_host::verify::{Matrix, NamedGuest, RunCount, Verifier};
+use compute_host::verify::{GuestModule, Matrix, NamedGuest, RunCount, Verifier};
 
 use super::{case, metered};
 use crate::support::{Workplace, plain_node};
@@ -20,7 +20,7 @@ fn guest(answer: u32) -> NamedGuest {
         r#"(module (memory (export "memory") 2) (data (i32.const 0) "{data}")
              (func (export "run") (result i32) (i32.const {answer})))"#
     ));
-    NamedGuest::metered(&answer.to_string(), module)
+    NamedGuest::new(answer.to_string(), GuestModule::from_metered(&module))
 }
 
 fn cache(directory: &Path) -> CompiledCode {
@@ -78,59 +78,29 @@ fn no_code_is_kept_under_a_secret_that_others_can_read() {
 }
 
 #[test]
-fn a_long_module_is_metered_once_for_each_gate() {
-    let here = Workplace::new();
-    let directory = here.path("node-data/cache/verifier");
-    let data = "a".repeat(1 << 20);
-    let text = format!(
-        r#"(module (memory (export "memory") 16) (data (i32.const 0) "{data}")
-             (func (export "run") (result i32) (i32.const 0)))"#
-    );
-    here.file("long.wasm", wat::parse_str(text).unwrap());
-    // An interpreter keeps no code.
-    let verify = || here.run("verify long.wasm --module long.wasm --engines wasmi --runs 1");
-    let kept_file = || {
-        let ran = verify();
-        assert_eq!(ran.code, 0, "{ran:?}");
-        let [name] = kept(&directory)[..] else { panic!("one file is kept") };
-        let path = directory.join(format!("{name}.code"));
-        (path.metadata().unwrap().ino(), path)
-    };
-    let first = kept_file();
-    assert_eq!(kept_file(), first);
-    fs::write(&first.1, &guest(1).module).unwrap();
-    assert_ne!(kept_file(), first, "a changed file is replaced");
-
-    here.file("node-data/config.toml", "[gate]\ndata_bytes = 1000000");
-    let ran = verify();
-    assert!(ran.code == 2 && ran.stderr.contains("is refused"), "{ran:?}");
-}
-
-#[test]
 fn each_compiling_engine_uses_the_code_that_it_kept() {
-    let (one, other) = (guest(1), guest(2));
     for engine in [EngineKind::Cranelift, EngineKind::Winch, EngineKind::Pulley] {
         let directory = tempfile::tempdir().unwrap();
         let directory = directory.path();
-        let first = outcome(directory, &one, engine);
+        let first = outcome(directory, &guest(1), engine);
         let [name] = kept(directory)[..] else { panic!("{engine} keeps one file") };
         let others = tempfile::tempdir().unwrap();
-        let second = outcome(others.path(), &other, engine);
+        let second = outcome(others.path(), &guest(2), engine);
         assert_ne!(first, second);
 
         // The code of the other guest under the name of the first shows that no module is compiled.
         let [other_name] = kept(others.path())[..] else { panic!("{engine} keeps one file") };
         let code = cache(others.path()).read(&other_name, &Tenant::OWNER).unwrap();
         cache(directory).store(&name, code.bytes(), &Tenant::OWNER);
-        assert_eq!(outcome(directory, &one, engine), second, "{engine}");
+        assert_eq!(outcome(directory, &guest(1), engine), second, "{engine}");
 
         // Code that the engine refuses is replaced.
         cache(directory).store(&name, b"for another processor", &Tenant::OWNER);
-        assert_eq!(outcome(directory, &one, engine), first, "{engine}");
+        assert_eq!(outcome(directory, &guest(1), engine), first, "{engine}");
         let replaced = cache(directory).read(&name, &Tenant::OWNER).unwrap();
         assert!(replaced.bytes().len() > 100_000, "{engine}");
     }
     let directory = tempfile::tempdir().unwrap();
-    outcome(directory.path(), &one, EngineKind::Wasmi);
+    outcome(directory.path(), &guest(1), EngineKind::Wasmi);
     assert!(kept(directory.path()).is_empty(), "an interpreter compiles nothing");
 }
