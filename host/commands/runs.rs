@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use clap::Args;
 use indicatif::{HumanBytes, HumanDuration};
 
@@ -67,6 +67,10 @@ The end of each log is kept beside the proof.";
 pub fn list(args: ListArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let ListArgs { mut list, max, json } = args;
     let api = session.api(ApiPart::Runs)?;
+    let ListRuns { kind, state, failed, outcome, module, id, .. } = &list;
+    let has_filter = state.is_some()
+        || failed.is_some()
+        || [kind, outcome, module, id].into_iter().any(Option::is_some);
     let mut cursors = PageCursors::default();
     let mut shown = 0;
     loop {
@@ -93,6 +97,10 @@ pub fn list(args: ListArgs, session: &Session) -> anyhow::Result<ExitStatus> {
             return Ok(ExitStatus::Done);
         };
         if session.remote.is_some() {
+            ensure!(
+                has_filter || !page.runs.is_empty(),
+                "the remote sends an empty page before the end of its list; tell its operator"
+            );
             cursors.follow(&next)?;
         }
         list.after = Some(next);

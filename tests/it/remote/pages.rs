@@ -22,7 +22,7 @@ fn serve_pages(trade: &Trade, page: Value, change: impl Fn(&mut Value, u64) + Se
 #[test]
 fn a_list_of_empty_or_repeated_pages_ends() {
     let trade = Trade::new("");
-    for command in ["list --on studio", "module list --on studio"] {
+    for command in ["list --failed --on studio", "module list --on studio"] {
         for (period, why) in [(3, "repeats a page"), (2_000, "does not end within 1000 pages")] {
             serve_pages(&trade, json!({ "runs": [], "modules": [] }), move |page, number| {
                 page["next"] = format!("{:064}", number % period).into();
@@ -30,6 +30,7 @@ fn a_list_of_empty_or_repeated_pages_ends() {
             trade.buyer.run(command).is_error(why);
         }
     }
+    trade.buyer.run("list --on studio").is_error("sends an empty page");
 }
 
 #[test]
@@ -42,7 +43,8 @@ fn a_list_goes_on_after_empty_pages_and_ends_at_its_limit() {
             page["runs"] = json!([]);
         }
     });
-    assert_eq!(trade.buyer.run("list --max 8 --on studio").output().lines().count(), 1 + 8);
+    let listed = trade.buyer.run("list --state done --max 8 --on studio").output();
+    assert_eq!(listed.lines().count(), 1 + 8);
     serve_pages(&trade, trade.get("/v1/modules").json(), |page, number| {
         page["next"] = format!("{number:064}").into();
         page["modules"][0]["added_by"] = "x".repeat(11 << 20).into();
