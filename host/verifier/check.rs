@@ -16,7 +16,7 @@ use compute_base::node_files::NodeFiles;
 use compute_batch::tree::HashWriter;
 use compute_slices::verify::Verdict;
 
-/// How far a check goes beyond signatures, links and files.
+/// The work of a check beyond signatures, links and files.
 pub enum CheckDepth<'a> {
     Files,
     Rerun(Rerunner<'a>),

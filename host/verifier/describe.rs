@@ -1,4 +1,4 @@
-//! What a proof claims: which program ran with which arguments, and how it ended.
+//! The claim of a proof: which program ran with which arguments, and how it ended.
 
 use indicatif::{HumanBytes, HumanCount};
 use serde_json::{Value, json};

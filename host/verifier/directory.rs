@@ -12,6 +12,7 @@ use crate::evidence::{Evidence, HeldFiles};
 use crate::files::{FileIndex, has_extension, stem_of};
 use crate::job_parts::JobParts;
 use crate::kinds::is_response;
+use crate::outputs::may_be_input;
 use crate::report::{CheckedPart, PartStatus, VerifyReport};
 use crate::rerun::Rerunner;
 use crate::signers::Signers;
@@ -81,7 +82,8 @@ impl ProofDirectory {
             let named = self.inputs.join(stem.file_name().unwrap_or_default());
             files.inputs.push(if named.exists() { named } else { self.inputs.clone() });
         } else if input.bytes > 0 {
-            let found = self.index.find(input);
+            let mut found = self.index.find(input).to_vec();
+            found.retain(|file| may_be_input(proof.proof(), path, file));
             let is_own =
                 |file: &&PathBuf| names_of(file).any(|name| names_of(&stem).any(|own| own == name));
             let directory = self.inputs.display();

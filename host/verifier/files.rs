@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::fs::{self, FileType};
-use std::os::unix::fs::MetadataExt as _;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
@@ -29,9 +29,14 @@ pub fn has_digest(path: &Path, digest: Digest) -> anyhow::Result<bool> {
     Ok(metadata.is_file() && blob_at(path)?.blake3 == digest)
 }
 
-pub fn is_same_file(one: &Path, other: &Path) -> bool {
-    let id = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));
-    id(one).is_some() && id(one) == id(other)
+/// Resolves the directory of a file. A link keeps its own name.
+pub fn absolute(file: impl AsRef<Path>) -> io::Result<PathBuf> {
+    let file = file.as_ref();
+    Ok(file.with_file_name(".").canonicalize()?.join(file.file_name().unwrap_or_default()))
+}
+
+pub fn is_same_path(one: &Path, other: &Path) -> bool {
+    absolute(one).is_ok_and(|one| absolute(other).is_ok_and(|other| one == other))
 }
 
 /// Returns whether an operating system has added the file, or a directory above it.

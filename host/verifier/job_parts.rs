@@ -24,7 +24,7 @@ use compute_slices::job::{Asset, BUILT_IN, BuiltInModule, RunSettings, Workload,
 use compute_slices::modules::{ProofParts, StoredError};
 use compute_slices::verify::{GuestReader, NamedGuest, Verdict};
 
-/// What the user says about a job. A proof of anything else is not comparable.
+/// The user's description of a job. A proof of anything else is not comparable.
 #[derive(Default)]
 pub struct GivenParts {
     pub modules: Vec<NamedGuest>,

@@ -45,10 +45,12 @@ impl Evidence {
         let present = |path: &Path| (path.exists() && path != files.proof).then(|| path.to_owned());
         if files.inputs.is_empty() {
             let input = proof.proofs()[0].job().input;
+            let near = siblings(&files.proof)
+                .filter(|file| outputs::may_be_input(proof.proof(), &files.proof, file));
             files.inputs.extend(match proof {
                 AnyProof::Split(_) => present(&name),
                 _ if input.bytes == 0 => None,
-                _ => FileIndex::of(siblings(&files.proof)).find(input).iter().min().cloned(),
+                _ => FileIndex::of(near).find(input).iter().min().cloned(),
             });
         }
         let looks_beside = files.outputs.is_empty();

@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
 use crate::evidence::HeldFiles;
-use crate::files::{blob_at, has_digest, is_same_file, is_system_path, siblings, stem_of, walk};
+use crate::files::{blob_at, has_digest, is_same_path, is_system_path, siblings, stem_of, walk};
 use crate::job_parts::workload_of;
 use crate::report::{CheckedPart, PartRole, PartStatus, fault};
 use compute_base::digest::Digest;
@@ -34,21 +34,30 @@ pub fn beside(proof: &SliceProof, held: &HeldFiles, args: &[u8]) -> Vec<PathBuf>
     let (job, name) = (proof.job(), stem_of(&held.proof));
     let output = name.with_added_extension("output");
     // `run` names a proof after its input, or else after its program.
-    let may_be_input = || has_digest(&name, job.input.blake3).unwrap_or(false);
-    let is_result = name.is_file()
-        && match workload_of(job) {
-            Some(_) => !((output.exists() || !proof.outcome().is_done()) && may_be_input()),
-            None => !(output.exists() || job.input.bytes == 0 || may_be_input()),
-        };
+    let is_of_run = workload_of(job).is_none() && (output.exists() || job.input.bytes == 0);
+    let is_input = || {
+        held.inputs.iter().any(|input| is_same_path(&name, input))
+            || (held.inputs.is_empty() || may_be_input(proof, &held.proof, &name))
+                && has_digest(&name, job.input.blake3).unwrap_or(false)
+    };
+    let is_result = name.is_file() && name != held.proof && !is_of_run && !is_input();
     let format = format_of(&String::from_utf8_lossy(args));
     let is_format = !format.is_empty() && format.chars().all(char::is_alphanumeric);
     let has_format = is_format && is_conversion(proof) && !is_tree(proof);
     let with_format = has_format.then(|| name.with_added_extension(format));
     let places = [Some(output), with_format, is_result.then_some(name)].into_iter().flatten();
-    let is_other = |place: &PathBuf| {
-        held.inputs.iter().chain([&held.proof]).all(|file| !is_same_file(place, file))
-    };
-    places.filter(|place| place.symlink_metadata().is_ok()).filter(is_other).collect()
+    places.filter(|place| place.symlink_metadata().is_ok()).collect()
+}
+
+/// Returns false for the place where `convert` and `infer` write. A copy of the input there must
+/// not pass for the input itself.
+pub fn may_be_input(proof: &SliceProof, proof_file: &Path, file: &Path) -> bool {
+    let name = stem_of(proof_file);
+    let writes_there = workload_of(proof.job()).is_some()
+        && proof.outcome().is_done()
+        && !is_tree(proof)
+        && !name.with_added_extension("output").exists();
+    !(writes_there && is_same_path(file, &name))
 }
 
 pub fn is_tree(proof: &SliceProof) -> bool {
@@ -167,7 +176,7 @@ impl<'a> OutputCheck<'a> {
 
     fn converted_files(&mut self, stem: &Path, inputs: &[PathBuf]) {
         let mut others: Vec<PathBuf> = candidates(stem).into_iter().map(|(_, it)| it).collect();
-        others.retain(|path| !inputs.iter().any(|input| is_same_file(path, input)));
+        others.retain(|path| !inputs.iter().any(|input| is_same_path(path, input)));
         let Some(tree) = self.tree.clone() else {
             return others.iter().for_each(|path| self.add(path, Ok(needs_rerun(path))));
         };

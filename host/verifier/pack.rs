@@ -5,7 +5,21 @@ mod archive;
 mod page;
 mod contents;
 
+use std::path::Path;
+
+use anyhow::anyhow;
+
 pub(crate) use self::archive::has_manifest;
 pub use self::contents::{EntryContent, PackContents, PackEntry, PackOptions};
 pub(crate) use self::page::is_page;
 pub use self::unpacked::UnpackedFiles;
+use crate::job_parts::JobParts;
+
+/// Extracts a pack or a page, and adds the parts of its jobs to `parts`.
+pub fn unpack(path: &Path, is_page: bool, parts: &mut JobParts) -> anyhow::Result<UnpackedFiles> {
+    let mut files = UnpackedFiles::new()?;
+    let read = if is_page { files.read_page(path, parts) } else { files.read_pack(path, parts) };
+    let named = |error| files.with_names(&format!("cannot read `{}`: {error:#}", path.display()));
+    read.map_err(|error| anyhow!(named(error)))?;
+    Ok(files)
+}

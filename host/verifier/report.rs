@@ -61,7 +61,7 @@ pub struct CheckedPart {
     pub role: PartRole,
     pub status: PartStatus,
     pub file: Option<PathBuf>,
-    /// What was confirmed, or else the reason.
+    /// The confirmed fact, or else the reason.
     pub detail: String,
 }
 

@@ -33,7 +33,7 @@ impl PathKind {
             return Journal::of(path).map_or(Self::Directory, |_| Self::Proof);
         }
         let mut bytes = Vec::new();
-        // Whoever reads the file reports an error.
+        // The reader of the file reports an error.
         let _ = open_regular(path).and_then(|file| file.take(HEAD_BYTES).read_to_end(&mut bytes));
         let head = String::from_utf8_lossy(&text::plain(bytes)).into_owned();
         let is_named = has_extension(path, "certificate")

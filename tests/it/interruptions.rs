@@ -186,7 +186,7 @@ fn start(here: &Workplace, slice: &str) -> Child {
 }
 
 /// Waits for the node to end, and returns its peak memory in KiB.
-fn with_peak_memory(mut node: Child) -> (Ran, u64) {
+pub fn with_peak_memory(mut node: Child) -> (Ran, u64) {
     let mut peak_kib = 0;
     while node.try_wait().unwrap().is_none() {
         // High-water mark of the resident set.

@@ -3,6 +3,8 @@
 mod buyers;
 mod forged;
 mod json;
+mod packs;
+mod reports;
 mod validated;
 mod videos;
 

@@ -11,7 +11,7 @@ use crate::{ExitStatus, guest, print_error};
 use compute_batch::Session;
 use compute_remote::SampleSize;
 use compute_slices::verify::Verdict;
-use compute_verifier::pack::UnpackedFiles;
+use compute_verifier::pack::{UnpackedFiles, unpack};
 use compute_verifier::{
     CheckDepth, Evidence, EvidenceKind, HeldFiles, PathKind, ProofDirectory, Rerunner, Signers,
     VerifyReport, check,
@@ -27,8 +27,11 @@ pub fn verify(
     let signers = Signers::new(session, args.proof.key.as_deref())?;
     let mut parts = args.proof.job_parts(session)?;
     let unpacked = match PathKind::of(&files.proof) {
-        PathKind::Pack => Some(UnpackedFiles::of_pack(&files.proof, &mut parts)?),
-        PathKind::Page => Some(UnpackedFiles::of_page(&files.proof, &mut parts)?),
+        PathKind::Pack => Some(unpack(&files.proof, false, &mut parts)?),
+        PathKind::Page => {
+            print_error("not checked", &"page: its script, and the text that it shows");
+            Some(unpack(&files.proof, true, &mut parts)?)
+        }
         _ => None,
     };
     let rerunner = Rerunner {

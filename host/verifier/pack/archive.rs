@@ -58,14 +58,6 @@ fn top_of(archive: &PackArchive) -> Option<String> {
 
 impl UnpackedFiles {
     /// Extracts a pack, and adds the parts of its jobs to `parts`.
-    pub fn of_pack(path: &Path, parts: &mut JobParts) -> anyhow::Result<Self> {
-        let mut unpacked = Self::new()?;
-        let read = unpacked.read_pack(path, parts);
-        let read =
-            read.map_err(|error| anyhow::anyhow!(unpacked.with_names(&format!("{error:#}"))));
-        read.map(|()| unpacked).with_context(|| format!("cannot read pack `{}`", path.display()))
-    }
-
     pub(super) fn read_pack(&mut self, path: &Path, parts: &mut JobParts) -> anyhow::Result<()> {
         let archive = &mut open(path)?;
         let top = top_of(archive).context("it has no `pack.json`; `node proof pack` writes one")?;

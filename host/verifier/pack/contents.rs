@@ -10,7 +10,7 @@ use anyhow::{Context as _, bail, ensure};
 use crate::check::{CheckDepth, check};
 use crate::directory::ProofDirectory;
 use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, HeldFiles};
-use crate::files::{stem_of, walk};
+use crate::files::{absolute, stem_of, walk};
 use crate::job_parts::{JobParts, assets_of};
 use crate::outputs::is_tree;
 use crate::report::{CheckedPart, PartRole, PartStatus, VerifyReport};
@@ -306,12 +306,6 @@ impl<'a> PackContents<'a> {
 
 fn name_of(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
-}
-
-/// Resolves the directory of a file. A link keeps its own name.
-fn absolute(file: impl AsRef<Path>) -> io::Result<PathBuf> {
-    let file = file.as_ref();
-    Ok(file.with_file_name(".").canonicalize()?.join(file.file_name().unwrap_or_default()))
 }
 
 fn file_name_of(asset: &str) -> &str {

@@ -26,15 +26,7 @@ pub fn is_page(head: &str) -> bool {
 
 impl UnpackedFiles {
     /// Extracts a page, and adds the parts of its job to `parts`.
-    pub fn of_page(path: &Path, parts: &mut JobParts) -> anyhow::Result<Self> {
-        let mut unpacked = Self::new()?;
-        let read = unpacked.read_page(path, parts);
-        let read =
-            read.map_err(|error| anyhow::anyhow!(unpacked.with_names(&format!("{error:#}"))));
-        read.map(|()| unpacked).with_context(|| format!("cannot read page `{}`", path.display()))
-    }
-
-    fn read_page(&mut self, path: &Path, parts: &mut JobParts) -> anyhow::Result<()> {
+    pub(super) fn read_page(&mut self, path: &Path, parts: &mut JobParts) -> anyhow::Result<()> {
         let html = String::from_utf8(text::plain(read_shared(path, PAGE_BYTES_MAX)?))?;
         let (mut files, mut left) = (Vec::new(), PAGE_BYTES_MAX);
         for element in html.split("<script").skip(1) {

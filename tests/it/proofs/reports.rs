@@ -1,0 +1,120 @@
+//! The report of `verify`, and the options that pin signer and output.
+
+use std::fs;
+
+use compute_host::proof::SliceProof;
+use serde_json::json;
+
+use crate::support::{Ran, Workplace, fixtures, root};
+
+const VERIFY: &str = "verify out/a.proof in/a";
+
+fn after_runs() -> Workplace {
+    let here = Workplace::new();
+    here.file("in/a", "one word");
+    here.file("in/b", "just two words");
+    let module = root().join("guest-workloads/dist/word-count-rust.wasm");
+    here.run(&format!("module add {} --name count", module.display())).output();
+    here.run("run in/a in/b --module count --arg fast --out out").output();
+    here
+}
+
+/// Returns each part with its status.
+fn checks(here: &Workplace, line: &str) -> String {
+    let report = here.run(&format!("{line} --json")).json().remove(0);
+    let checks = report["checks"].as_array().unwrap().iter();
+    let checks: Vec<_> = checks.map(|it| format!("{} {}", it["part"], it["status"])).collect();
+    checks.join(", ").replace('"', "")
+}
+
+#[test]
+fn the_report_says_what_was_checked_and_what_was_not() {
+    let here = after_runs();
+    let report = here.run(VERIFY).stderr;
+    for text in [&*here.public_key(), "given `fast`", "confirmed: output: `out/a.output`"] {
+        assert!(report.contains(text), "{text}: {report}");
+    }
+    let claim = &here.run(&format!("{VERIFY} --json")).json()[0]["claims"][0];
+    assert_eq!((&claim["args"], &claim["outcome"]), (&json!(["fast"]), &json!("done")));
+
+    fs::remove_file(here.path("out/a.output")).unwrap();
+    let absent = "signature confirmed, input confirmed, run confirmed, output not checked";
+    assert_eq!(checks(&here, VERIFY), absent);
+
+    // An output that matches a false claim is not confirmed.
+    let proof = SliceProof::read(&fs::read(here.path("out/a.proof")).unwrap()).unwrap();
+    here.file("out/a.proof", fixtures::forged(proof.job().clone(), b"false").to_bytes());
+    here.file("out/a.output", "false");
+    assert_eq!(checks(&here, VERIFY), absent.replace("run confirmed", "run refuted"));
+}
+
+#[test]
+fn the_signer_and_the_output_can_be_named() {
+    let here = after_runs();
+    for (options, code) in [
+        ("--key self".to_owned(), 0),
+        (format!("--key {}", here.public_key()), 0),
+        (format!("--key {}", Workplace::new().public_key()), 1),
+        ("--key nobody".to_owned(), 2),
+        ("--output out/a.output".to_owned(), 0),
+        ("--output out/a.output --output out/b.output".to_owned(), 1),
+        ("--output none".to_owned(), 2),
+        // The released alias of `--output-from`.
+        ("--output stdout".to_owned(), 0),
+        ("--output tree".to_owned(), 2),
+    ] {
+        assert_eq!(here.run(&format!("{VERIFY} {options}")).code, code, "{options}");
+    }
+    here.run("verify in/a --module count --key self").is_error("--key needs a proof");
+}
+
+#[test]
+fn a_copy_of_the_input_does_not_pass_for_the_output() {
+    let here = after_runs();
+    here.file("out/a.output", "one word");
+    assert_eq!(here.run("verify out/a.proof").code, 1);
+    let image = fs::read(root().join("examples/digits/drawn-7.png")).unwrap();
+    here.file("seven.png", &image);
+    here.run("convert seven.png --to webp --proof --out web").output();
+    here.file("web/seven.webp", image);
+    for (paths, code) in
+        [("web/seven.webp.proof seven.png", 1), ("web/seven.webp.proof", 2), ("web", 2)]
+    {
+        assert_eq!(here.run(&format!("verify {paths}")).code, code, "{paths}");
+    }
+}
+
+#[test]
+fn a_directory_hides_no_false_output() {
+    let here = after_runs();
+    let rename = |from: &str, to: &str| {
+        for extension in ["proof", "output"] {
+            let [from, to] = [from, to].map(|name| here.path(format!("out/{name}.{extension}")));
+            fs::rename(from, to).unwrap();
+        }
+    };
+    here.file("out/c.output", "invented");
+    let ran = here.run("verify out in");
+    assert!(ran.code == 2 && ran.stdout.contains("no proof covers `out/c.output`"), "{ran:?}");
+
+    let swap = || [("a", "c"), ("b", "a"), ("c", "b")].map(|(from, to)| rename(from, to));
+    swap();
+    let ran = here.run("verify out in");
+    assert!(ran.code == 2 && ran.stdout.contains("the proof for `in/b`, under another"), "{ran:?}");
+    swap();
+
+    // A sample saves reruns, not comparisons.
+    here.file("out/a.output", "forged");
+    here.file("out/b.output", "forged");
+    assert_eq!(here.run("verify out in --sample 1").stdout.matches(": disagree").count(), 2);
+}
+
+#[test]
+fn a_fault_of_this_machine_refutes_nothing() {
+    let here = after_runs();
+    here.run("run --json in/b --module count --split 1KiB --out parts").output();
+    let mut command = here.command(["verify", "parts/b.proof", "in/b"]);
+    command.env("TMPDIR", here.path("none"));
+    let ran = Ran::of(command);
+    assert!(ran.code == 2 && ran.stdout.starts_with("unverifiable"), "{ran:?}");
+}
