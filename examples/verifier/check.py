@@ -135,7 +135,7 @@ def check_forgeries(check: Check, arguments: list[Any]) -> int:
 
 def check_output_and_key(check: Check, arguments: list[Any]) -> None:
     """Gives the verifier another key, and puts an invented output beside a true proof."""
-    signer = proofs.read_proof(arguments[0].read_bytes())["signer"]
+    claim = proofs.read_proof(arguments[0].read_bytes())
     if not check.reports(check.verify(*arguments, "--key", "00" * 32), 1, "signer"):
         sys.exit("another signer is not reported")
     output = arguments[0].with_suffix(".output")
@@ -143,8 +143,9 @@ def check_output_and_key(check: Check, arguments: list[Any]) -> None:
     if not check.reports(check.verify(*arguments), 1, "output"):
         sys.exit("an invented output is not reported")
     output.unlink()
-    if not check.reports(check.verify(*arguments, "--key", signer), 0, "not checked"):
-        sys.exit("an absent output is not listed as not checked")
+    code, text = check.verify(*arguments, "--key", claim["signer"])
+    if code != 0 or ("not checked" in text) != (claim["output"]["bytes"] > 0):
+        sys.exit(f"an absent output has the wrong report: exit code {code}\n{text}")
     if check.verify(*arguments, "--output", output)[0] != 2:
         sys.exit("an absent --output is no error")
 

@@ -101,6 +101,8 @@ def verify(options: argparse.Namespace) -> tuple[int, list[str]]:
     agree = f"agree: claim {digest}, signed by {claim['signer']}"
     output = options.output or options.proof.with_suffix(".output")
     if options.output is None and not os.path.lexists(output):
+        if claim["output"]["bytes"] == 0:
+            return AGREE, [agree]
         return AGREE, [agree, f"not checked: the output, because there is no `{output}`"]
     if output.is_dir() or digest_of(output) != claim["output"]:
         return DISAGREE, ["disagree", f"output: `{output}` is not the one that the proof names"]
