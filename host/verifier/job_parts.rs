@@ -311,6 +311,10 @@ impl JobParts {
             Some(KnownProgram { name, .. }) => format!(
                 "the program of this proof is not here; `node module get {name}` fetches it"
             ),
+            None if BUILT_IN.iter().any(|workload| workload.has_version(digest)) => format!(
+                "the proof needs the module {digest} of an earlier release; write it to a file \
+                with `node module export` on the node that ran it, and name it by --module"
+            ),
             None => format!(
                 "the program of this proof, {digest}, is not here. The node that ran it writes it \
                 to a file: `node module export {digest} program.wasm`. Then add --module \

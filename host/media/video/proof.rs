@@ -13,6 +13,7 @@ use tempfile::NamedTempFile;
 use super::plan::{Plan, PlannedStep};
 use compute_base::digest::Digest;
 use compute_base::private_file::open_regular;
+use compute_built_in::MUX;
 use compute_proof::SliceProof;
 use compute_sandbox::WorldSettings;
 use compute_split::checks::{check_outputs, digest_of_file};
@@ -102,6 +103,9 @@ impl VideoProof {
         );
         let plan = Plan::read(&self.plan, self.split.job().input.bytes)?;
         ensure!(plan.jobs.len() == self.jobs.len(), "it has another number of jobs than its plan");
+        // Otherwise the bytes of the recipe would pass for the video.
+        let needs_recipe = plan.last.module()?.name == MUX.name;
+        ensure!(self.recipe.is_some() == needs_recipe, "its recipe is missing, or out of place");
         let split = PlannedStep::split(&self.to);
         let steps = [&split].into_iter().chain(plan.jobs.iter().map(|job| &job.step));
         for (step, proof) in steps.chain([&plan.last]).zip(self.proofs()) {

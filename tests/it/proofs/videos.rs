@@ -81,6 +81,7 @@ fn a_changed_proof_of_a_video_is_not_valid() {
         VideoProof { to: "webm 1080".to_owned(), ..read(&here) },
         VideoProof { jobs: Vec::new(), ..read(&here) },
         VideoProof { plan: Vec::new(), ..read(&here) },
+        VideoProof { recipe: None, ..read(&here) },
         VideoProof { recipe: Some(Vec::new()), ..read(&here) },
     ] {
         assert_eq!(validate(changed, "")["code"], "damaged");
