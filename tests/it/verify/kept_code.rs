@@ -1,7 +1,7 @@
 //! Code that a verifier keeps: the next run of a module starts without a compilation.
 
 use std::fs::{self, Permissions};
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use compute_host::digest::{Digest, MacKey};
