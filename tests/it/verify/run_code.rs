@@ -112,7 +112,9 @@ fn a_result_of_mapped_code_that_has_changed_is_discarded() {
 
     let verifier = Verifier::with_caches(plain_node(), data_dir(&here).code_caches());
     let count = RunCount { runs: 1, jobs: 1 };
-    let matrix = Matrix::of(&verifier, &guests, &[EngineKind::Winch], &case(b""), count, &|| ());
+    let mut inputs = case(b"");
+    inputs.settings.limits.memory_bytes = 2 * MAPPED_BYTES_MIN;
+    let matrix = Matrix::of(&verifier, &guests, &[EngineKind::Winch], &inputs, count, &|| ());
     let outcome = matrix.cells[0].first().and_then(|found| found.outcome());
     assert_eq!(outcome, Some(Outcome::Done), "{:?}", matrix.failures);
 }
