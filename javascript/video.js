@@ -24,17 +24,17 @@ export async function parseVideo(/** @type {Uint8Array} */ bytes) {
   const [jobs, last] = [stored.list(stored.bytes), stored.bytes()];
   const [recipe, rest] = [stored.option(stored.bytes), stored.bytes()];
   const planned = new Postcard(plan, 'filmpln1');
-  const readArgs = () => {
-    // The name of the workload.
-    planned.text();
-    return planned.list(planned.text);
-  };
-  const segments = planned.list(() => ({ args: readArgs(), frames: planned.number(), slice: planned.pieces() }));
+  const readStep = () => ({ workload: planned.text(), args: planned.list(planned.text) });
+  const segments = planned.list(() => ({ ...readStep(), frames: planned.number(), slice: planned.pieces() }));
+  const concatenation = readStep();
+  // Otherwise the bytes of the recipe would pass for the video.
+  const needsRecipe = ['mux', 'film'].includes(concatenation.workload);
+  if (needsRecipe !== (recipe !== undefined)) throw new FormatError('its recipe is missing, or out of place');
   if (segments.length !== jobs.length) throw new FormatError('it has another number of jobs than its plan');
   const steps = [
     { proof: split, args: ['cut', to] },
     ...segments.map(({ args, slice }, index) => ({ proof: jobs[index], args, slice })),
-    { proof: last, args: readArgs() },
+    { proof: last, args: concatenation.args },
   ];
   return { to, plan, steps, recipe, rest };
 }
@@ -73,6 +73,8 @@ export async function checkVideo(files, checker, onProgress = () => {}, onRead =
   const { to, plan, steps, recipe, rest } = await parseVideo(files.proof);
   const jobs = steps.map(({ proof }) => checker.read(proof));
   if (jobs.some((job) => job.proof.outcome.code !== 'done')) throw new FormatError('one of its jobs has failed');
+  const isPlain = jobs.every(({ proof: { job } }) => job.world.output === 'stdout' && job.assets.length === 0);
+  if (!isPlain) throw new FormatError('one of its jobs belongs to another conversion');
 
   const last = steps.length - 1;
   const is = (/** @type {Uint8Array | undefined} */ file, /** @type {{ blake3: string }} */ named) =>

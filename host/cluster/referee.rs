@@ -73,7 +73,8 @@ impl Referee {
 
     fn prepare(&self, contents: &RunContents) -> Result<(NamedGuest, Case), String> {
         let RunRequest { job, slice, options } = &*contents.request;
-        let guest = self.reader.workload(&job.workload).map_err(|error| error.to_string())?;
+        let guest =
+            self.reader.guest_of_workload(&job.workload).map_err(|error| error.to_string())?;
         let slice = match slice.path().map(PathBuf::from) {
             Some(path) => SliceSource::File(path),
             None => SliceSource::Bytes(

@@ -224,12 +224,12 @@ fn guests(job: &JobArgs, file: &Path, reader: &GuestReader) -> anyhow::Result<Ve
     let workload = Workload::of_file(file).with_context(|| {
         format!("cannot tell the workload of `{}` from its name; give a --module", file.display())
     })?;
-    Ok(vec![reader.workload(&workload)?])
+    Ok(vec![reader.guest_of_workload(&workload)?])
 }
 
 fn given(module: &OsString, reader: &GuestReader) -> anyhow::Result<NamedGuest> {
     let name = Path::new(module).file_name().unwrap_or(module).to_string_lossy();
-    Ok(NamedGuest::new(name, guest::admit(reader, module)?.module))
+    Ok(NamedGuest::of_module(name, guest::admit(reader, module)?.module))
 }
 
 pub fn doctor(args: &DoctorArgs, session: &Session) -> anyhow::Result<ExitStatus> {

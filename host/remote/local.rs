@@ -109,7 +109,7 @@ impl LocalAuditor {
         if let Some(guest) = guests.get(&digest) {
             return Ok(guest.clone());
         }
-        let guest = match block_in_place(|| local.reader.workload(workload)) {
+        let guest = match block_in_place(|| local.reader.guest_of_workload(workload)) {
             Err(GuestError::Stored(StoredError::NotFound(_))) => {
                 let wasm = modules::download(api, &digest).await?;
                 block_in_place(|| local.reader.guest(workload.name(), wasm))?

@@ -97,6 +97,18 @@ impl GuestEngine {
         self.program(&module, Some(code))
     }
 
+    /// Makes a program from a copy of native code, also for an engine without memory of its own for
+    /// code.
+    ///
+    /// # Safety
+    ///
+    /// The same as for [`GuestEngine::load`].
+    pub unsafe fn load_copy(&self, code: &[u8]) -> Result<LoadedProgram, SandboxError> {
+        // SAFETY: the caller's promise is the condition.
+        let module = unsafe { Module::deserialize(self.engine.inner(), code) };
+        self.program(&module.map_err(SandboxError::engine)?, None)
+    }
+
     /// Maps native code from a file, whose pages all processes share.
     ///
     /// # Safety

@@ -139,6 +139,16 @@ impl ReferenceEngine {
         Ok(Self(BuiltEngine::Compiler(Arc::new(engine))))
     }
 
+    /// Does the same as [`ReferenceEngine::load_file`], with a copy of `code`.
+    ///
+    /// # Safety
+    ///
+    /// `code` must be the output of [`Reference::code`].
+    pub unsafe fn load(&self, code: &[u8]) -> Result<Reference, SandboxError> {
+        // SAFETY: the caller's promise is the condition.
+        self.load_by(|engine| unsafe { engine.load_copy(code) })
+    }
+
     /// Maps code that was compiled for an engine of this kind.
     ///
     /// # Errors
@@ -149,12 +159,19 @@ impl ReferenceEngine {
     /// # Safety
     ///
     /// `code` must be the output of [`Reference::code`] or of a compiler, and stay unchanged.
-    pub unsafe fn load(&self, code: File) -> Result<Reference, SandboxError> {
+    pub unsafe fn load_file(&self, code: File) -> Result<Reference, SandboxError> {
+        // SAFETY: the caller's promise is the condition.
+        self.load_by(|engine| unsafe { engine.load_file(code) })
+    }
+
+    fn load_by(
+        &self,
+        load: impl FnOnce(&GuestEngine) -> Result<LoadedProgram, SandboxError>,
+    ) -> Result<Reference, SandboxError> {
         let BuiltEngine::Compiler(engine) = &self.0 else {
             return Err(SandboxError::Engine("an interpreter loads no code".to_owned()));
         };
-        // SAFETY: the caller's promise is the condition.
-        let program = unsafe { engine.load_file(code) }?;
+        let program = load(engine)?;
         Ok(Reference(CompiledFor::Compiler(engine.clone(), Box::new(program))))
     }
 }

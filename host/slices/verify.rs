@@ -15,9 +15,11 @@ mod doctor;
 mod profile;
 mod page;
 mod pack;
+mod aliases;
 
-pub use self::answer::{AnswerCheck, check_answer};
-pub use self::caches::CodeCaches;
+pub use self::aliases::check_answer;
+pub use self::answer::AnswerCheck;
+pub use self::caches::{CodeCaches, CodeOpener};
 pub use self::child::{COMMAND as VERIFY_COMMAND, serve_one_job};
 pub use self::diff::{DiffSide, Difference, TraceError, TraceFile, diff, trace};
 pub use self::doctor::{Diagnosis, doctor};

@@ -2,12 +2,12 @@
 //! its contents, serialized by postcard and compressed by gzip.
 
 use std::fs::File;
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
 use flate2::Compression;
-use flate2::read::GzDecoder;
+use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -36,11 +36,13 @@ impl ProofContainer {
     }
 
     pub fn read<T: DeserializeOwned>(&self, path: &Path) -> anyhow::Result<T> {
-        let (mut file, mut start, mut contents) = (File::open(path)?, [0; 8], Vec::new());
+        let (mut file, mut start, mut contents) =
+            (BufReader::new(File::open(path)?), [0; 8], Vec::new());
         file.read_exact(&mut start)?;
         ensure!(start == self.magic, "it is another kind of proof");
-        GzDecoder::new(file).take(BYTES_MAX + 1).read_to_end(&mut contents)?;
+        GzDecoder::new(&mut file).take(BYTES_MAX + 1).read_to_end(&mut contents)?;
         ensure!(contents.len() as u64 <= BYTES_MAX, "it has more than {BYTES_MAX} bytes");
+        ensure!(file.fill_buf()?.is_empty(), "it has bytes after its end");
         postcard::from_bytes(&contents).context("it is damaged")
     }
 }

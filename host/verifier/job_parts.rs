@@ -331,7 +331,7 @@ impl JobParts {
         }
         let name = &*job.workload;
         let guest = match Workload::named(name) {
-            Some(reference) => self.reader.workload(&reference),
+            Some(reference) => self.reader.guest_of_workload(&reference),
             None => self.reader.guest(name, self.module(&job.module)?),
         };
         let guest = guest.map_err(fault)?;

@@ -359,7 +359,7 @@ fn a_verifier_process_with_an_invalid_answer_has_failed() {
     ] {
         // More than a pipe holds, so that a child that does not read blocks the writer.
         let module = GuestModule::from_metered(&vec![0; 1 << 20]);
-        let guests = [NamedGuest::new("m", module)];
+        let guests = [NamedGuest::of_module("m", module)];
         let (engines, repeats) = ([EngineKind::Wasmi], RunCount { runs: 1, jobs: 1 });
         let matrix = Matrix::of(
             &Verifier::new(here.script(name, &body), None),

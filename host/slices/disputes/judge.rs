@@ -59,7 +59,7 @@ impl DisputeJudge {
             return Ok(ruling);
         }
         let (proof, inputs) = (&job.proof, job.inputs()?);
-        let finding = match self.reader.of_job(proof.job()) {
+        let finding = match self.reader.guest_of_job(proof.job()) {
             Ok(guest) => judge(&self.verifier, proof, &guest, &inputs, Scrutiny::First),
             Err(GuestError::Stored(StoredError::NotFound(module))) => {
                 let detail = format!(

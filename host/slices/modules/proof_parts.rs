@@ -87,7 +87,7 @@ impl ProofParts {
 
     /// Keeps what the proof of a job will name, and returns pins, which the caller holds until that
     /// proof is stored. `named` returns the digests that the tenant's stored proofs name.
-    pub(crate) fn keep(
+    pub(crate) fn keep_pinned(
         &self,
         tenant: &Tenant,
         spec: &JobSpec,
@@ -98,6 +98,11 @@ impl ProofParts {
         // A failure costs only those who check the proof some work: they have to ask for the text.
         let keep = |(digest, text)| self.texts_of(tenant).jobs.keep(digest, text, &named).ok();
         texts_in(spec, job).filter_map(keep).collect()
+    }
+
+    /// Does the same without the stored proofs, and so evicts nothing.
+    pub fn keep(&self, tenant: &Tenant, spec: &JobSpec, job: &Job) {
+        self.keep_pinned(tenant, spec, job, || Err(io::ErrorKind::Unsupported.into()));
     }
 
     /// Keeps what the proof of a remote names.
@@ -262,7 +267,7 @@ mod tests {
         let spec = JobSpec { workload: Workload::named("image").unwrap(), settings };
         let job = spec.on(Blob { blake3: Digest::of(b""), bytes: 0 });
         assert_eq!(parts.text(&Tenant::OWNER, &job.args), None);
-        parts.keep(&Tenant::OWNER, &spec, &job, || Ok(HashSet::new()));
+        parts.keep_pinned(&Tenant::OWNER, &spec, &job, || Ok(HashSet::new()));
         assert_eq!(parts.text(&Tenant::OWNER, &job.args).as_deref(), Some(&b"webp 400"[..]));
         let (wasm, gzip) = parts.module(&job.module).unwrap();
         assert_eq!((Digest::of(&wasm), &*gzip), (IMAGE.digest(), IMAGE.gzip()));
@@ -271,7 +276,7 @@ mod tests {
         fs::write(parts.folder(JOBS, &Tenant::OWNER).join(job.args.to_string()), "jpg").unwrap();
         assert_eq!(parts.text(&Tenant::OWNER, &job.args), None);
         let parts = ProofParts::new(directory.path());
-        parts.keep(&Tenant::OWNER, &spec, &job, || Ok(HashSet::new()));
+        parts.keep_pinned(&Tenant::OWNER, &spec, &job, || Ok(HashSet::new()));
         assert!(parts.text(&Tenant::OWNER, &job.args).is_some());
     }
 

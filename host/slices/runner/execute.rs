@@ -49,7 +49,7 @@ impl RunnerCore {
     pub fn keep_parts(&self, request: &RunRequest, job: &Job) -> Vec<Arc<Digest>> {
         let Some(parts) = self.modules.parts() else { return Vec::new() };
         let tenant = &request.options.tenant;
-        parts.keep(tenant, &request.job, job, || match &self.store {
+        parts.keep_pinned(tenant, &request.job, job, || match &self.store {
             Some(store) => store.named_texts(tenant).map_err(io::Error::other),
             None => Ok(HashSet::new()),
         })

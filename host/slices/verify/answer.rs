@@ -91,18 +91,6 @@ impl AnswerCheck {
     }
 }
 
-/// Runs one [`AnswerCheck`].
-pub fn check_answer(
-    verifier: &Verifier,
-    proof: &SliceProof,
-    guest: &NamedGuest,
-    inputs: &JobInputs,
-    answer: Vec<u8>,
-) -> Verdict {
-    let run = |check| AnswerCheck::run_all(verifier, &[check]).remove(0);
-    AnswerCheck::new(proof, guest, inputs, answer).map_or_else(Verdict::NotComparable, run)
-}
-
 fn verdict_of(result: Option<EngineResult>) -> Verdict {
     match result {
         Some(EngineResult::Found(found)) => match found.outcome() {

@@ -20,11 +20,12 @@ pub const LONG_BYTES_MIN: usize = 32 << 10;
 
 const NAME_DOMAIN: &str = "compute-host verifier code v1";
 
-type CacheOpener = Box<dyn FnOnce() -> Option<CompiledCode> + Send>;
+/// Opens the cache of code, if there can be one.
+pub type CodeOpener = Box<dyn FnOnce() -> Option<CompiledCode> + Send>;
 
 pub struct CodeCaches {
     of_runs: Option<CompiledCode>,
-    own: LazyLock<Option<CompiledCode>, CacheOpener>,
+    own: LazyLock<Option<CompiledCode>, CodeOpener>,
 }
 
 /// The way in which long code gets from a cache to a child.

@@ -247,7 +247,7 @@ fn engine_of(series: &JobSeries) -> Result<ReferenceEngine, SandboxError> {
 fn load(engine: &ReferenceEngine, code: File) -> Result<Reference, EngineResult> {
     // SAFETY: the host sends only code from its own program or under its MAC, and discards the
     // results if the file changes.
-    unsafe { engine.load(code) }.map_err(|error| EngineResult::Failed {
+    unsafe { engine.load_file(code) }.map_err(|error| EngineResult::Failed {
         code: CODE_REFUSED.to_owned(),
         message: error.to_string(),
     })

@@ -116,5 +116,5 @@ fn inputs() -> JobInputs {
 fn guest(name: &str, wat: &str) -> NamedGuest {
     let wasm = to_binary(wat.as_bytes()).expect("the battery is valid text");
     let module = meter::rewrite(&wasm).expect("the battery can be metered");
-    NamedGuest::new(name, GuestModule::from_metered(&module))
+    NamedGuest::of_module(name, GuestModule::from_metered(&module))
 }

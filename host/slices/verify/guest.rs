@@ -25,7 +25,7 @@ pub struct NamedGuest {
 }
 
 impl NamedGuest {
-    pub fn new(name: impl Into<String>, module: Arc<GuestModule>) -> Self {
+    pub fn of_module(name: impl Into<String>, module: Arc<GuestModule>) -> Self {
         Self { name: name.into(), digest: module.digest, module }
     }
 
@@ -110,7 +110,7 @@ impl GuestReader {
         if self.caches.best_engine(&module).is_none() {
             module.metered()?;
         }
-        Ok(NamedGuest::new(name, Arc::new(module)))
+        Ok(NamedGuest::of_module(name, Arc::new(module)))
     }
 
     /// Meters a module in binary or text format.
@@ -118,7 +118,7 @@ impl GuestReader {
         self.compiler.meter(purpose, &self.gate, wasm)
     }
 
-    pub fn workload(&self, workload: &Workload) -> Result<NamedGuest, GuestError> {
+    pub fn guest_of_workload(&self, workload: &Workload) -> Result<NamedGuest, GuestError> {
         let name = workload.name();
         match workload.module() {
             WorkloadGuest::Admitted(module) => {
@@ -134,9 +134,9 @@ impl GuestReader {
     }
 
     /// Returns the guest that a proof names, which must be stored here.
-    pub fn of_job(&self, job: &Job) -> Result<NamedGuest, GuestError> {
+    pub fn guest_of_job(&self, job: &Job) -> Result<NamedGuest, GuestError> {
         let workload = Workload::named(&job.workload).unwrap_or(Workload::Stored(job.module));
-        match self.workload(&workload) {
+        match self.guest_of_workload(&workload) {
             Err(GuestError::Stored(StoredError::NotFound(key))) => {
                 let former = self.parts.as_ref().and_then(|parts| parts.module(&job.module));
                 let (wasm, _) = former.ok_or(StoredError::NotFound(key))?;

@@ -10,7 +10,7 @@ use crate::report::{CheckedPart, PartRole, PartStatus};
 use compute_base::private_file::open_regular;
 use compute_batch::files;
 use compute_proof::SliceProof;
-use compute_slices::routes::slices::handler::SavedResponse;
+use compute_slices::routes::slices::handler::{ResponseJob, SavedResponse};
 use compute_slices::verify::Verdict;
 
 pub fn is_response(path: &Path) -> bool {
@@ -37,7 +37,7 @@ pub fn read(held: HeldFiles) -> anyhow::Result<Evidence> {
     let saved = parse(&held.proof)?;
     let body = held.inputs.first().map(|path| files::read_asset("body", path)).transpose()?;
     let mut evidence = Evidence::new(EvidenceKind::Response, held);
-    let (proof, slice) = match saved.check(&body.unwrap_or_default()) {
+    let ResponseJob { proof, slice, unproven } = match saved.check(&body.unwrap_or_default()) {
         Ok(job) => job,
         Err(verdict) => {
             let is_request = matches!(verdict, Verdict::NotComparable(_));
@@ -48,10 +48,11 @@ pub fn read(held: HeldFiles) -> anyhow::Result<Evidence> {
     };
     let line = slice.split(|byte| *byte == b'\n').next().unwrap_or_default().trim_ascii();
     let request = format!("the request `{}`", String::from_utf8_lossy(line));
+    let headers = format!("the added headers `{}`", unproven.join("`, `"));
     evidence.links.extend([
         CheckedPart::new(PartRole::Input, PartStatus::Confirmed, request),
         CheckedPart::of_file(PartRole::Output, &evidence.files.proof, Verdict::Agree),
-        CheckedPart::new(PartRole::Output, PartStatus::Skipped, "headers that a server has added"),
+        CheckedPart::new(PartRole::Output, PartStatus::Skipped, headers),
     ]);
     let slice = Some(evidence.keep_bytes(&slice)?);
     evidence.signers.push(proof.signer());

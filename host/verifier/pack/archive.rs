@@ -171,7 +171,13 @@ fn manifest(archive: &mut PackArchive, top: &str) -> anyhow::Result<PackManifest
     let json: serde_json::Value = serde_json::from_slice(&json).context(damaged)?;
     let version = json.get("version").context(damaged)?;
     ensure!(*version == PackManifest::VERSION, "it is of version {version}; update the node");
-    serde_json::from_value(json).context(damaged)
+    let manifest: PackManifest = serde_json::from_value(json).context(damaged)?;
+    ensure!(
+        Path::new(&manifest.proof).starts_with("result")
+            && manifest.inputs.iter().all(|input| Path::new(input).starts_with("input")),
+        "its proof must be in `result/`, and its inputs in `input/`"
+    );
+    Ok(manifest)
 }
 
 fn proofs_in(file: &Path) -> anyhow::Result<Vec<SliceProof>> {

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, bail};
+use anyhow::Context as _;
 use data_encoding::BASE64;
 use flate2::read::GzDecoder;
 
@@ -53,17 +53,18 @@ impl UnpackedFiles {
             left -= path.metadata()?.len();
             files.push(path);
         }
-        let Some((first, others)) = files.split_first() else {
-            bail!("it has no proof; `node proof page PROOF` writes a page with one");
-        };
-        self.uncovered.extend(others.iter().cloned());
-        match has_extension(first, "zip") {
-            true => self.read_pack(first, parts),
-            false => self.assign_roles(first, others, parts),
+        let is_proof = |file: &PathBuf| has_extension(file, "proof") || has_extension(file, "zip");
+        let index = files.iter().position(is_proof);
+        let index = index.context("it has no proof; `node proof page PROOF` writes one with it")?;
+        let proof = files.remove(index);
+        self.uncovered.extend(files.iter().cloned());
+        match has_extension(&proof, "zip") {
+            true => self.read_pack(&proof, parts),
+            false => self.assign_roles(&proof, &files, parts),
         }
     }
 
-    /// A page has no manifest. The outputs follow the proof, and the rest is known by its digests.
+    /// A page has no manifest. Its files are known by their digests, and false outputs by name.
     fn assign_roles(
         &mut self,
         proof_file: &Path,
@@ -72,20 +73,27 @@ impl UnpackedFiles {
     ) -> anyhow::Result<()> {
         let proof = AnyProof::read_signed(proof_file)?;
         let (input, named) = (proof.proofs()[0].job().input, named_parts(proof.proofs()));
-        let mut may_be_output = true;
+        let (mut outputs, mut unknown) = (Vec::new(), Vec::new());
         for file in files {
             let blob = blob_at(file)?;
-            let is_part = named.contains(&blob.blake3) && blob.bytes > 0;
-            let is_input = blob == input && blob.bytes > 0 && self.files.inputs.is_empty();
-            let is_in_tree = file.ancestors().skip(1).any(|above| has_extension(above, "output"));
-            may_be_output &= is_in_tree || !(is_part || is_input);
-            if may_be_output || blob == proof.proof().output() {
-                self.files.outputs.push(file.clone());
+            let is_output = file.ancestors().any(|path| has_extension(path, "output"));
+            let is_input = blob == input && !is_output && self.files.inputs.is_empty();
+            self.files.inputs.extend(is_input.then(|| file.clone()));
+            if is_output || blob == proof.proof().output() {
+                outputs.push(file.clone());
+            } else if !is_input && !named.contains(&blob.blake3) {
+                unknown.push(file.clone());
             }
-            may_be_output &= is_tree(proof.proof());
-            self.files.inputs.extend((is_input && !is_in_tree).then(|| file.clone()));
             parts.packed.insert(blob.blake3, file.clone());
         }
+        // The outputs of `convert` and `infer`. One of these files could also be a changed input.
+        if outputs.is_empty() && (input.bytes == 0 || !self.files.inputs.is_empty()) {
+            let is_named = |file: &PathBuf| file.file_name() == proof_file.file_stem();
+            let is_of_tree =
+                |file: &PathBuf| is_tree(proof.proof()) && !has_extension(file, "wasm");
+            outputs.extend(unknown.into_iter().filter(|file| is_named(file) || is_of_tree(file)));
+        }
+        self.files.outputs = outputs;
         parts.packed.retain(|digest, _| named.contains(digest));
         self.uncovered.retain(|file| parts.packed.values().all(|part| part != file));
         self.files.proof = proof_file.to_owned();

@@ -118,7 +118,7 @@ fn a_malformed_pack_is_refused() {
     assert!(!outside.exists());
     verify_with(&here, "input/data", &vec![0; 2 << 20]).is_error("the largest is `input/data`");
     verify_with(&here, "pack.json", br#"{"version":2}"#).is_error("update the node");
-    let escape = br#"{"version":1,"proof":"../out/data.proof","inputs":[],"omitted":[]}"#;
+    let escape = br#"{"version":1,"proof":"result/../../data.proof","inputs":[],"omitted":[]}"#;
     verify_with(&here, "pack.json", escape).is_error("is not a plain path");
 
     let link = |zip: &mut ZipWriter<File>| {

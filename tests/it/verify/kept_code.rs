@@ -20,7 +20,7 @@ fn guest(answer: u32) -> NamedGuest {
         r#"(module (memory (export "memory") 2) (data (i32.const 0) "{data}")
              (func (export "run") (result i32) (i32.const {answer})))"#
     ));
-    NamedGuest::new(answer.to_string(), GuestModule::from_metered(&module))
+    NamedGuest::of_module(answer.to_string(), GuestModule::from_metered(&module))
 }
 
 fn cache(directory: &Path) -> CompiledCode {

@@ -17,7 +17,7 @@ use percent_encoding::percent_decode_str;
 use tokio::task::block_in_place;
 
 use self::request::HandlerRequest;
-pub use self::saved::SavedResponse;
+pub use self::saved::{ResponseJob, SavedResponse};
 use super::query::RequestHead;
 use super::{bytes_of, headers_of, of_guest, of_run_with};
 use crate::job::{RunRequest, Slice};

@@ -25,6 +25,13 @@ pub struct SavedResponse {
     body: Bytes,
 }
 
+pub struct ResponseJob {
+    pub proof: SliceProof,
+    pub slice: Vec<u8>,
+    /// Names of the headers that the node, a proxy or anybody else has added.
+    pub unproven: Vec<String>,
+}
+
 impl SavedResponse {
     /// Parses the last response in a file; `None` unless it names a slice. curl writes the heads of
     /// interim responses and of redirects before it.
@@ -58,9 +65,9 @@ impl SavedResponse {
         SliceProof::read(&self.decoded(SLICE_PROOF)?).map_err(|_| damaged(SLICE_PROOF))
     }
 
-    /// Compares the response with its proof. Returns the proof and the slice, which remain to be
-    /// run; or the verdict, if that is known.
-    pub fn check(&self, request_body: &[u8]) -> Result<(SliceProof, Vec<u8>), Verdict> {
+    /// Compares the response with its proof. Returns the job, which remains to be run; or the
+    /// verdict, if that is known.
+    pub fn check(&self, request_body: &[u8]) -> Result<ResponseJob, Verdict> {
         let proof = self.proof()?;
         let head = self.decoded(SLICE_HEAD)?;
         let slice = [&head, request_body].concat();
@@ -86,9 +93,15 @@ impl SavedResponse {
             *name != CONTENT_SECURITY_POLICY
                 && values(proven.headers(), name) != values(&self.headers, name)
         };
+        let is_proven = |name: &HeaderName| {
+            name != CONTENT_SECURITY_POLICY && proven.headers().contains_key(name)
+                || [SLICE_PROOF, SLICE_HEAD, OUTPUT_HEAD].contains(name)
+        };
+        let unproven = self.headers.keys().filter(|name| !is_proven(name));
+        let unproven = unproven.map(HeaderName::to_string).collect();
         match proven.headers().keys().chain(&NEVER_ADDED).find(differs) {
             Some(name) => Err(other(&format!("the header `{name}`"))),
-            None => Ok((proof, slice)),
+            None => Ok(ResponseJob { proof, slice, unproven }),
         }
     }
 
