@@ -96,14 +96,11 @@ EXCEPTIONS = {
     "* result/.session/last missing": CONFIRMED | UNDECIDED,
     # A recipient may get only some files of a conversion. The others are listed as not checked.
     "verify loose conversion: result/data.??g missing": PARTLY,
+    # A browser confirms by name those that a page has.
+    "page page conversion: result/data.??g missing": CONFIRMED,
+    "chromium page conversion: result/data.??g missing": CONFIRMED,
     # Each proof of a directory has its own verdict, which is on the claim if its output is missing.
     "verify loose directory: *.output missing": PARTLY,
-    # This verifier reports each absent output as not checked, also one without bytes.
-    **{
-        f"example loose {kind}: {change}": CONFIRMED | PARTLY
-        for kind in ["no-output", "failed"]
-        for change in ["untouched", "signer required"]
-    },
 }
 
 

@@ -4,11 +4,13 @@ Each `forge_` function takes the files of a true result, and returns those that 
 """
 
 import gzip
+import io
 import re
 from base64 import b64decode, b64encode
 
 from compute_node import proof as codec
 from compute_node.tree import archive
+from compute_node.video_proof import VideoProof, restore
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from files import RESPONSE, Files, below, flip
 
@@ -16,6 +18,7 @@ KEY = Ed25519PrivateKey.from_private_bytes(bytes(32))
 # These magic bytes precede gzip. In its content, each proof follows its length in LEB128.
 CONTAINERS = (b"FLMPROF1", b"SPLPROF1")
 PROOF, OUTPUT = "result/data.proof", "result/data.output"
+VIDEO_PROOF, VIDEO = "result/data.webm.proof", "result/data.webm"
 
 
 def proofs_in(file: bytes) -> list[bytes]:
@@ -29,8 +32,9 @@ def proofs_in(file: bytes) -> list[bytes]:
     return [file] if file.startswith(codec.MAGIC) else []
 
 
-def with_length(proof: bytes) -> bytes:
-    return bytes([len(proof) % 128 + 128, len(proof) // 128]) + proof
+def with_length(data: bytes) -> bytes:
+    high, low = divmod(len(data), 128)
+    return bytes([low + 128, high] if high else [low]) + data
 
 
 def replace_content(container: bytes, old: bytes, new: bytes) -> bytes:
@@ -98,16 +102,27 @@ def forge_response(files: Files) -> Files:
     return {RESPONSE: sign_output(response, head + response.partition(b"\r\n\r\n")[2])}
 
 
-def forge_video(files: Files) -> Files:
-    """Changes the header of the video, which the recipe of the last job has as literal bytes."""
-    proof = files["result/data.webm.proof"]
+def recipe_in(proof: bytes) -> bytes:
+    """Returns the output of a video's last job."""
     content = gzip.decompress(proof[8:])
-    recipe = content[content.rindex(b"recipe 1") :][: claim(proof)["output"]["bytes"]]
+    return content[content.rindex(b"recipe 1") :][: claim(proof)["output"]["bytes"]]
+
+
+def forge_video(files: Files) -> Files:
+    """Changes the header of the video, which the recipe has as literal bytes."""
+    recipe = recipe_in(files[VIDEO_PROOF])
     forged = recipe.replace(b"V_VP9", b"V_VP8")
-    return {
-        "result/data.webm": files["result/data.webm"].replace(b"V_VP9", b"V_VP8"),
-        "result/data.webm.proof": sign_output(replace_content(proof, recipe, forged), forged),
-    }
+    proof = sign_output(replace_content(files[VIDEO_PROOF], recipe, forged), forged)
+    return {VIDEO: files[VIDEO].replace(b"V_VP9", b"V_VP8"), VIDEO_PROOF: proof}
+
+
+def deliver_recipe(files: Files) -> Files:
+    """Passes the recipe off as the video, as if the last job had written the file itself."""
+    proof = files[VIDEO_PROOF]
+    video, joined = VideoProof(proof), io.BytesIO()
+    restore(video.recipe, io.BytesIO(files[VIDEO]), video.rest, claim(proof)["job.input"]["bytes"], joined)
+    old = b"\1" + with_length(recipe_in(proof)) + with_length(video.rest)
+    return {VIDEO: recipe_in(proof), VIDEO_PROOF: replace_content(proof, old, b"\0" + with_length(joined.getvalue()))}
 
 
 def forge_last_part(files: Files) -> Files:

@@ -10,7 +10,7 @@ import forgery
 import scripted
 import wasmtime
 from files import ARGUMENTS, ASSET, ENVIRONMENT, MODEL, MODULE, RESPONSE, Files, job_options, read, write
-from forgery import OUTPUT, PROOF
+from forgery import OUTPUT, PROOF, VIDEO_PROOF
 from harness import Node, ffmpeg
 
 INPUT = "input/data"
@@ -137,9 +137,12 @@ KINDS = {
     "video": Kind(
         lambda order: order.convert("input/data.mp4", "-frames 3", "webm 16"),
         forgery.forge_video,
-        proof="result/data.webm.proof",
+        proof=VIDEO_PROOF,
         input="input/data.mp4",
-        lies={"conversion changed": edit_container("result/data.webm.proof", b"webm 16", b"webm 32")},
+        lies={
+            "conversion changed": edit_container(VIDEO_PROOF, b"webm 16", b"webm 32"),
+            "recipe delivered": forgery.deliver_recipe,
+        },
     ),
     "split": Kind(
         lambda order: order.job("echo", "--split=16"),
