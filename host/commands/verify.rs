@@ -166,6 +166,7 @@ fn compare_engines(
         let name = name.display();
         ensure!(!is_given, "{option} needs a proof, and `{name}` is none; name the proof first");
     }
+    slice.metadata().with_context(|| format!("cannot open slice `{}`", name.display()))?;
     let guests = guests(job, name, &guest::caching_reader(session)?)?;
     let verifier = &guest::verifier(session).on_all_cores();
     let config = session.node.config()?;

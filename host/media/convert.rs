@@ -214,6 +214,14 @@ impl<'a> ConvertReporter<'a> {
             false => self.sources.write(source, new_output()?, &self.new_files)?,
         };
         let proof = self.sources.proof_path(source);
+        // An earlier conversion may have written one of several files alone, with its own proof.
+        for (_, target) in self.sources.targets(source).filter(|_| !was_there) {
+            let earlier = target.with_added_extension("proof");
+            if earlier != proof {
+                // Another node's proof stays.
+                let _ = self.new_files.remove(&earlier);
+            }
+        }
         if self.args.proof {
             self.new_files.write(&proof, &answer.result.proof.to_bytes())?;
         } else if !was_there {

@@ -133,6 +133,12 @@ impl HubName {
         })
     }
 
+    /// Returns the same path if the cache has the model. Asks no server.
+    pub fn cached(&self) -> Option<PathBuf> {
+        let cache = HubCache::of_user(self).ok()?;
+        cache.complete_model().or_else(|| self.path_in(cache.folder()?))
+    }
+
     /// Returns the path of the model in a folder that has its weights. They are fetched last.
     fn path_in(&self, folder: PathBuf) -> Option<PathBuf> {
         let has_weights =

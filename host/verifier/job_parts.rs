@@ -15,7 +15,7 @@ use compute_agents::{Runtimes, StoredRuntime, python_data};
 use compute_base::digest::Digest;
 use compute_batch::job_inputs::JobInputArgs;
 use compute_batch::{Session, files, tree};
-use compute_models::{Model, Models};
+use compute_models::{HubName, Model, Models};
 use compute_proof::{Job, likely_args};
 use compute_sandbox::limits::Limits;
 use compute_sandbox::{ROOT_TREE, SCRIPT_ASSET, WorldSettings};
@@ -38,7 +38,7 @@ pub struct JobParts {
     /// Files that came with the proof, by their digests.
     pub packed: HashMap<Digest, PathBuf>,
     /// The model that a pack names instead of including it.
-    pub(crate) omitted_model: Option<String>,
+    pub(crate) omitted_model: Option<HubName>,
     reader: GuestReader,
     limits: Limits,
     kept: ProofParts,
@@ -91,6 +91,11 @@ impl JobParts {
                 let why = format!("the asset `{name}` is not one that the proof names");
                 return other(first.difference(&has).filter(|_| is_whole).unwrap_or(why));
             }
+        }
+        let omitted = self.omitted_model.as_ref().filter(|_| self.given.model.is_none());
+        if let Some(cached) = omitted.and_then(HubName::cached) {
+            // If these are other files, the proof's are reported as missing.
+            drop(self.model_assets(&cached, first));
         }
         let ordered = self.given.inputs.joined();
         if let EvidenceKind::Video { to, .. } = &evidence.kind
@@ -168,7 +173,8 @@ impl JobParts {
 
     fn given_assets(&self, job: &Job) -> anyhow::Result<Vec<(String, Digest)>> {
         let root = assets_of(job).find(|(name, _)| *name == ROOT_TREE).map(|(_, digest)| digest);
-        let mut assets = self.model_assets(job)?;
+        let model = self.given.model.as_ref().map(|model| self.model_assets(model, job));
+        let mut assets = model.transpose()?.unwrap_or_default();
         for (name, path) in self.options(job).assets() {
             let asset = self.open(path, || match name {
                 ROOT_TREE => Ok(Asset::new(tree::read(path, root)?.into_bytes())),
@@ -179,10 +185,13 @@ impl JobParts {
         Ok(assets)
     }
 
-    /// Opens the files of `--model`. Earlier releases passed fewer files, so a proof with an
+    /// Opens the files of a model. Earlier releases passed fewer files, so a proof with an
     /// earlier module needs only those that it names.
-    pub(crate) fn model_assets(&self, job: &Job) -> anyhow::Result<Vec<(String, Digest)>> {
-        let Some(given) = &self.given.model else { return Ok(Vec::new()) };
+    pub(crate) fn model_assets(
+        &self,
+        given: &Path,
+        job: &Job,
+    ) -> anyhow::Result<Vec<(String, Digest)>> {
         let find = || Model::of_job(given, &job.world.asset_names);
         let Model { module, mut assets, .. } =
             Model::stored(given, &self.models).map_or_else(find, Ok)?;
@@ -270,7 +279,11 @@ impl JobParts {
             }
             (ROOT_TREE, Some((runtime, _)), _) => format!("`node module get {runtime}` fetches it"),
             (ROOT_TREE, None, _) => "these are the program's files; name them by --root".into(),
-            (.., Some(model)) => format!("add --model {model}, which fetches it if needed"),
+            (.., Some(model)) => {
+                let why =
+                    format!("the model of this proof is not here; --model {model} fetches it");
+                return Verdict::Unverifiable(why);
+            }
             _ => "name it by --asset, or its model by --model".into(),
         };
         let count = job.assets.len();
@@ -316,9 +329,8 @@ impl JobParts {
                 with `node module export` on the node that ran it, and name it by --module"
             ),
             None => format!(
-                "the program of this proof, {digest}, is not here. The node that ran it writes it \
-                to a file: `node module export {digest} program.wasm`. Then add --module \
-                program.wasm"
+                "the program of this proof, {digest}, is not here; add --module program.wasm. A \
+                node that stores it writes that file by `node module export {digest} program.wasm`"
             ),
         };
         former.map(|(wasm, _)| wasm).ok_or(Verdict::Unverifiable(why))

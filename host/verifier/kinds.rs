@@ -12,9 +12,10 @@ use anyhow::{Context as _, bail, ensure};
 pub use self::response::{is_response, proof_of_response};
 use crate::any_proof::AnyProof;
 use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, HeldFiles, HeldSlice, StepKind};
-use crate::files::{FileIndex, siblings, stem_of};
+use crate::files::{FileIndex, is_same_path, siblings, stem_of};
 use crate::job_parts::JobParts;
 use crate::outputs;
+use crate::report::{CheckedPart, PartStatus};
 use compute_agents::Journal;
 use compute_proof::SliceProof;
 
@@ -64,6 +65,11 @@ impl Evidence {
             let args = parts.args(&evidence, &evidence.jobs[0]).unwrap_or_default();
             evidence.files.outputs = outputs::beside(file.proof(), &evidence.files, &args);
             evidence.kind = EvidenceKind::Job { looks_beside };
+        }
+        let HeldFiles { proof, inputs, outputs } = &evidence.files;
+        let is_held = inputs.iter().chain(outputs).chain([proof]).any(|it| is_same_path(it, &name));
+        if name.is_file() && !is_held {
+            evidence.links.push(CheckedPart::uncovered(&name, PartStatus::Skipped));
         }
         Ok(evidence)
     }

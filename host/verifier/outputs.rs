@@ -7,7 +7,9 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
 use crate::evidence::HeldFiles;
-use crate::files::{blob_at, has_digest, is_same_path, is_system_path, siblings, stem_of, walk};
+use crate::files::{
+    blob_at, has_digest, has_extension, is_same_path, is_system_path, siblings, stem_of, walk,
+};
 use crate::job_parts::workload_of;
 use crate::report::{CheckedPart, PartRole, PartStatus, fault};
 use compute_base::digest::Digest;
@@ -33,14 +35,19 @@ pub type TreeFiles = BTreeMap<PathBuf, Digest>;
 pub fn beside(proof: &SliceProof, held: &HeldFiles, args: &[u8]) -> Vec<PathBuf> {
     let (job, name) = (proof.job(), stem_of(&held.proof));
     let output = name.with_added_extension("output");
+    let has = |digest| has_digest(&name, digest).unwrap_or(false);
     // `run` names a proof after its input, or else after its program.
-    let is_of_run = workload_of(job).is_none() && (output.exists() || job.input.bytes == 0);
-    let is_input = || {
-        held.inputs.iter().any(|input| is_same_path(&name, input))
-            || (held.inputs.is_empty() || may_be_input(proof, &held.proof, &name))
-                && has_digest(&name, job.input.blake3).unwrap_or(false)
+    let is_program = || {
+        ["wasm", "wat"].iter().any(|it| has_extension(&name, it)) && job.input.bytes == 0
+            || job.assets.iter().copied().any(has)
     };
-    let is_result = name.is_file() && name != held.proof && !is_of_run && !is_input();
+    let is_of_run = || workload_of(job).is_none() && (output.exists() || is_program());
+    let is_input = || {
+        let is_ambiguous = held.inputs.is_empty() || may_be_input(proof, &held.proof, &name);
+        held.inputs.iter().any(|input| is_same_path(&name, input))
+            || is_ambiguous && job.input != proof.output() && has(job.input.blake3)
+    };
+    let is_result = name.is_file() && name != held.proof && !is_of_run() && !is_input();
     let format = format_of(&String::from_utf8_lossy(args));
     let is_format = !format.is_empty() && format.chars().all(char::is_alphanumeric);
     let has_format = is_format && is_conversion(proof) && !is_tree(proof);

@@ -17,8 +17,16 @@ use crate::job_parts::JobParts;
 
 /// Extracts a pack or a page, and adds the parts of its jobs to `parts`.
 pub fn unpack(path: &Path, is_page: bool, parts: &mut JobParts) -> anyhow::Result<UnpackedFiles> {
-    let mut files = UnpackedFiles::new()?;
-    let read = if is_page { files.read_page(path, parts) } else { files.read_pack(path, parts) };
+    let mut files = if path.is_dir() {
+        UnpackedFiles::at(path.to_owned(), None)
+    } else {
+        UnpackedFiles::new()?
+    };
+    let read = match is_page {
+        true => files.read_page(path, parts),
+        false if path.is_dir() => files.read_extracted(parts),
+        false => files.read_pack(path, parts),
+    };
     let named = |error| files.with_names(&format!("cannot read `{}`: {error:#}", path.display()));
     read.map_err(|error| anyhow!(named(error)))?;
     Ok(files)

@@ -30,7 +30,12 @@ pub enum PathKind {
 impl PathKind {
     pub fn of(path: &Path) -> Self {
         if path.is_dir() {
-            return Journal::of(path).map_or(Self::Directory, |_| Self::Proof);
+            let is_pack = path.join(PackManifest::NAME).is_file() && path.join("result").is_dir();
+            return match Journal::of(path) {
+                Some(_) => Self::Proof,
+                None if is_pack => Self::Pack,
+                None => Self::Directory,
+            };
         }
         let mut bytes = Vec::new();
         // The reader of the file reports an error.

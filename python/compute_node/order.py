@@ -90,8 +90,7 @@ def accept(
             for order, job in zip(orders, proof.jobs):
                 check_job(peer, order, job)
                 check_quorum(peer, order, job)
-            if cost is not None:
-                check_charge(peer, orders[0].prices, proof.jobs, cost)
+            check_charge(peer, orders[0].prices, proof.jobs, cost)
         if source is not None and not proof.has_source(source):
             raise FalseResponse("its proof is of another input, or of other parts of it")
         if not proof.has_output(output):
@@ -145,8 +144,16 @@ def check_quorum(peer: Peer, order: Order, proof: Fields) -> None:
         raise FalseResponse(f"its certificate does not show that {quorum} owners agree")
 
 
-def check_charge(peer: Peer, prices: Fields | None, proofs: Sequence[Fields], cost: str) -> None:
-    check_cap(cost, peer.connection.client.headers.get("Cost-Max"))
+def check_charge(
+    peer: Peer, prices: Fields | None, proofs: Sequence[Fields], cost: str | None
+) -> None:
+    cap = peer.connection.client.headers.get("Cost-Max")
+    if cost is None:
+        # Without a stated charge, a result counts at its full price.
+        if cap and prices is not None:
+            check_cap(full_price(prices, proofs), cap)
+        return
+    check_cap(cost, cap)
     if prices is not None and is_charge(cost, prices, proofs):
         return
     # The prices may have changed since they were fetched.
@@ -154,5 +161,9 @@ def check_charge(peer: Peer, prices: Fields | None, proofs: Sequence[Fields], co
     if prices is None:
         raise FalseResponse.of_charge(f"it charged {cost} without a price list")
     if not is_charge(cost, prices, proofs):
-        due = Decimal(charge_of(prices, proofs).full) / NANOS_PER_UNIT
-        raise FalseResponse.of_charge(f"it charged {cost}, and its price list gives {due:f}")
+        due = full_price(prices, proofs)
+        raise FalseResponse.of_charge(f"it charged {cost}, and its price list gives {due}")
+
+
+def full_price(prices: Fields, proofs: Sequence[Fields]) -> str:
+    return f"{Decimal(charge_of(prices, proofs).full) / NANOS_PER_UNIT:f}"

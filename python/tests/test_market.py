@@ -118,6 +118,15 @@ class ChargeTest(SellerTest):
         with self.proxy.lying(in_field("Slice-Cost", lambda _: "0.0005")):
             self.assertRaisesRegex(FalseResponse, "list gives", self.node.run, "transcode", b"new")
 
+    def test_a_result_without_a_stated_charge_counts_in_full(self) -> None:
+        def hide_cap_and_cost(message) -> None:
+            del message.headers["Cost-Max"]
+            del message.headers["Slice-Cost"]
+
+        with Node(self.proxy.url, token=self.seller[1], cost_max="0.0001") as node:
+            with self.proxy.lying(hide_cap_and_cost):
+                self.assertRaisesRegex(FalseResponse, "a cap", node.run, "transcode", b"new")
+
     def test_a_price_list_is_signed_and_current(self) -> None:
         server, token = self.seller
         run = self.node.run

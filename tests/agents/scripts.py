@@ -53,7 +53,10 @@ def other_machine(node: Node) -> None:
     proof = ["verify", "report/sales.csv.proof", "sales.csv"]
     assert "--python" in node.run(*proof).stdout
     assert node.run(*proof, "--python", "alone.py").stdout.startswith("not comparable")
-    assert node.output(*proof, "--python", "report.py") == "agree\n"
+    listed = node.output("proof", "pack", *proof[1:], "--python", "report.py")
+    assert "job/main.py" in listed and "the runtime python-data" in listed, listed
+    assert node.output("verify", "sales.csv.proof.zip") == "agree\n"
+    assert "module get python-data" in node.run("--data-dir", "new", "verify", "sales.csv.proof.zip").stdout
 
 
 def split_and_reduce(node: Node) -> None:

@@ -254,6 +254,20 @@ def check_released_proof(node: Node) -> None:
     node.expect(verdict.startswith("agree"), f"the proof of 37d1d10b: {verdict}")
 
 
+def check_pack(node: Node) -> None:
+    """A pack only names a model of the hub. `verify` takes it from the cache, and fetches nothing."""
+    model = "sentence-transformers/all-MiniLM-L6-v2"
+    (node.work / "packed.txt").write_text("A short text.")
+    node.output("infer", model, "packed.txt", "--out", "packed", "--proof")
+    [proof] = (node.work / "packed").glob("*.proof")
+    listed = node.output("proof", "pack", proof, "packed.txt", "--model", model, "--out", "model.zip")
+    node.expect(f"the model {model}" in listed and "safetensors" not in listed, listed)
+    node.expect(node.output("verify", "model.zip") == "agree\n", "the pack of an embedding")
+    without = {**node.env, "HF_HOME": str(node.work / "no-hub")}
+    ran = subprocess.run([node.program, "verify", "model.zip"], cwd=node.work, env=without, capture_output=True)
+    node.expect(ran.returncode == 2 and f"--model {model}".encode() in ran.stdout, str(ran))
+
+
 if __name__ == "__main__":
     require("espeak-ng")
     with node_under_test() as node:
@@ -263,3 +277,4 @@ if __name__ == "__main__":
         if sys.argv[2:] != ["large"]:
             check_gguf(node)
             check_released_proof(node)
+            check_pack(node)

@@ -52,7 +52,10 @@ pub fn verify(
         Some(directory) => command.many(directory),
         None if PathKind::of(&files.proof) == PathKind::Directory => {
             let is_alone = own.inputs.is_empty() && own.outputs.is_empty();
-            ensure!(is_alone, "to compare your files with a pack of many proofs, unzip it first");
+            ensure!(
+                is_alone,
+                "a pack of many proofs takes no other files; compare yours with its own"
+            );
             ProofDirectory::of(&files).and_then(|directory| command.many(directory))
         }
         None => command.one(files, own),

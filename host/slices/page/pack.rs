@@ -134,7 +134,7 @@ impl<'a> RunPack<'a> {
 
     fn add_output(&mut self, run: &EndedRun, proof: &SliceProof) -> Result<(), HttpProblem> {
         let signed = ContentLocation::Memory(proof.to_bytes().into());
-        if !proof.outcome().is_done() {
+        if proof.output().bytes == 0 {
             return self.add_result(signed, None).map(drop);
         }
         // Once a proof is evicted, its id may belong to another job than that of the task.

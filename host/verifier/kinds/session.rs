@@ -156,6 +156,9 @@ impl StepChain {
                 Ok(false) => {
                     let change = OutsideChange { step: None, path: name.clone(), was_computed };
                     self.from_outside.push(change);
+                    let why = format!("`{}` has been removed", path.display());
+                    let removed = CheckedPart::new(PartRole::Output, PartStatus::Skipped, why);
+                    parts.extend(was_computed.then_some(removed));
                     continue;
                 }
             };

@@ -1,15 +1,16 @@
 //! Reads a stranger's ZIP file. The proofs come first, because they limit all other entries.
 
 use std::fs::{self, File};
-use std::io::{self, BufReader, Read as _};
-use std::path::Path;
+use std::io::{self, BufReader, Read};
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 use zip::ZipArchive;
 
 use super::unpacked::{UnpackedFiles, named_parts};
 use crate::any_proof::AnyProof;
-use crate::files::{ENTRIES_MAX, has_extension};
+use crate::evidence::HeldFiles;
+use crate::files::{ENTRIES_MAX, blob_at, has_extension, walk};
 use crate::job_parts::JobParts;
 use crate::kinds::{is_response, proof_of_response};
 use compute_base::private_file::{open_regular, read_up_to};
@@ -62,20 +63,11 @@ impl UnpackedFiles {
         let archive = &mut open(path)?;
         let top = top_of(archive).context("it has no `pack.json`; `node proof pack` writes one")?;
         let mut entries = self.list(archive, &top)?;
-        let manifest = manifest(archive, &top)?;
-        self.files.proof = self.path_of(&manifest.proof)?;
-        for input in &manifest.inputs {
-            self.files.inputs.push(self.path_of(input)?);
-        }
-        let models = manifest.omitted.into_iter().filter(|it| it.kind == OmittedKind::Model);
-        parts.omitted_model =
-            models.map(|it| it.source).find(|it| HubName::of(it.as_ref()).is_some());
+        let manifest = archive.by_name(&format!("{top}{}", PackManifest::NAME))?;
+        let manifest = self.read_manifest(manifest, parts)?;
 
-        let is_proof = |entry: &mut ArchivedFile| {
-            let path = Path::new(&entry.name);
-            entry.name == manifest.proof
-                || path.starts_with(&manifest.proof) && has_extension(path, "proof")
-        };
+        let is_proof =
+            |it: &mut ArchivedFile| is_proof_of(manifest.proof.as_ref(), it.name.as_ref());
         let of_proofs: Vec<_> = entries.extract_if(.., is_proof).collect();
         self.extract_all(archive, &of_proofs, PROOFS_BYTES_MAX)?;
         let mut proofs = Vec::new();
@@ -94,6 +86,51 @@ impl UnpackedFiles {
         self.extract_parts(archive, &of_jobs, &proofs, parts)
     }
 
+    /// Does the same for a pack that a browser or a person has extracted.
+    pub(super) fn read_extracted(&mut self, parts: &mut JobParts) -> anyhow::Result<()> {
+        self.read_manifest(open_regular(&self.top.join(PackManifest::NAME))?, parts)?;
+        for (name, kind) in walk(&self.top)? {
+            ensure!(kind.is_file() || kind.is_dir(), "`{}` is no regular file", name.display());
+            let is_entry = kind.is_file() && name != Path::new(PackManifest::NAME);
+            self.uncovered.extend(is_entry.then(|| self.top.join(name)));
+        }
+        let is_proof = |file: &&PathBuf| is_proof_of(&self.files.proof, file);
+        let proofs = self.uncovered.iter().filter(is_proof).flat_map(|file| proofs_in(file));
+        let mut named = named_parts(&proofs.flatten().collect::<Vec<_>>());
+        let of_jobs = self.top.join("job");
+        for file in self.uncovered.clone().into_iter().filter(|it| it.starts_with(&of_jobs)) {
+            if let Some(digest) = named.take(&blob_at(&file)?.blake3) {
+                self.uncovered.remove(&file);
+                parts.packed.insert(digest, file);
+            }
+        }
+        Ok(())
+    }
+
+    fn read_manifest(
+        &mut self,
+        file: impl Read,
+        parts: &mut JobParts,
+    ) -> anyhow::Result<PackManifest> {
+        let damaged = "its `pack.json` is damaged";
+        let json = text::plain(read_up_to(file, MANIFEST_BYTES_MAX).context(damaged)?);
+        let json: serde_json::Value = serde_json::from_slice(&json).context(damaged)?;
+        let version = json.get("version").context(damaged)?;
+        ensure!(*version == PackManifest::VERSION, "it is of version {version}; update the node");
+        let manifest: PackManifest = serde_json::from_value(json).context(damaged)?;
+        let place = |name: &str, directory| {
+            ensure!(Path::new(name).starts_with(directory), "`{name}` must be in `{directory}/`");
+            self.path_of(name)
+        };
+        let proof = place(&manifest.proof, "result")?;
+        let inputs =
+            manifest.inputs.iter().map(|it| place(it, "input")).collect::<Result<_, _>>()?;
+        self.files = HeldFiles { proof, inputs, outputs: Vec::new() };
+        let mut models = manifest.omitted.iter().filter(|it| it.kind == OmittedKind::Model);
+        parts.omitted_model = models.find_map(|model| HubName::of(model.source.as_ref()));
+        Ok(manifest)
+    }
+
     /// Checks the archive's structure, makes its directories, and returns its files.
     fn list(&mut self, archive: &mut PackArchive, top: &str) -> anyhow::Result<Vec<ArchivedFile>> {
         ensure!(archive.len() <= ENTRIES_MAX, "it has more than {ENTRIES_MAX} entries");
@@ -109,10 +146,14 @@ impl UnpackedFiles {
                 .map_or_else(|_| entry.name(), |it| Ok(it.into()))?;
             ensure!(!entry.is_symlink(), "`{full}` is a link");
             let is_directory = full.ends_with('/');
-            self.path_of(full.strip_suffix('/').unwrap_or(&full))?;
+            // bsdtar names the top directory `.`.
+            let plain = if top == "./" { full.strip_prefix(top).unwrap_or(&full) } else { &full };
+            if !plain.is_empty() {
+                self.path_of(plain.strip_suffix('/').unwrap_or(plain))?;
+            }
             match full.strip_prefix(top) {
                 Some(PackManifest::NAME) => {}
-                Some(name) if is_directory => fs::create_dir_all(self.top().join(name))?,
+                Some(name) if is_directory => fs::create_dir_all(self.top.join(name))?,
                 Some(name) => {
                     let is_new = self.uncovered.insert(self.path_of(name)?);
                     ensure!(is_new, "two of its entries have the name `{name}`");
@@ -164,20 +205,9 @@ impl UnpackedFiles {
     }
 }
 
-fn manifest(archive: &mut PackArchive, top: &str) -> anyhow::Result<PackManifest> {
-    let entry = archive.by_name(&format!("{top}{}", PackManifest::NAME))?;
-    let damaged = "its `pack.json` is damaged";
-    let json = text::plain(read_up_to(entry, MANIFEST_BYTES_MAX).context(damaged)?);
-    let json: serde_json::Value = serde_json::from_slice(&json).context(damaged)?;
-    let version = json.get("version").context(damaged)?;
-    ensure!(*version == PackManifest::VERSION, "it is of version {version}; update the node");
-    let manifest: PackManifest = serde_json::from_value(json).context(damaged)?;
-    ensure!(
-        Path::new(&manifest.proof).starts_with("result")
-            && manifest.inputs.iter().all(|input| Path::new(input).starts_with("input")),
-        "its proof must be in `result/`, and its inputs in `input/`"
-    );
-    Ok(manifest)
+/// `subject` is the proof or the directory that the manifest names.
+fn is_proof_of(subject: &Path, file: &Path) -> bool {
+    file == subject || file.starts_with(subject) && has_extension(file, "proof")
 }
 
 fn proofs_in(file: &Path) -> anyhow::Result<Vec<SliceProof>> {

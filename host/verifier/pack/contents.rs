@@ -244,7 +244,7 @@ impl<'a> PackContents<'a> {
             if may_omit && digest == python_data::record().root {
                 self.omit(digest, OmittedKind::Runtime, python_data::NAME);
             } else if let Some(model) = model
-                && parts.model_assets(job)?.iter().any(|(_, own)| *own == digest)
+                && parts.model_assets(model, job)?.iter().any(|(_, own)| *own == digest)
             {
                 self.omit(digest, OmittedKind::Model, &model.to_string_lossy());
             } else {

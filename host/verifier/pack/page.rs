@@ -9,7 +9,7 @@ use flate2::read::GzDecoder;
 use super::unpacked::{UnpackedFiles, named_parts};
 use crate::any_proof::AnyProof;
 use crate::files::{blob_at, has_extension};
-use crate::job_parts::JobParts;
+use crate::job_parts::{JobParts, workload_of};
 use crate::outputs::is_tree;
 use compute_base::digest::Digest;
 use compute_base::private_file::read_shared;
@@ -21,7 +21,7 @@ const PAGE_BYTES_MAX: u64 = 2 * PACKED_BYTES_MAX;
 
 /// Recognises a page by its first bytes.
 pub fn is_page(head: &str) -> bool {
-    head.starts_with("<!DOCTYPE html>") && head.contains("Check a proof</title>")
+    head.contains("<!DOCTYPE html>") && head.contains("Check a proof</title>")
 }
 
 impl UnpackedFiles {
@@ -88,10 +88,17 @@ impl UnpackedFiles {
         }
         // The outputs of `convert` and `infer`. One of these files could also be a changed input.
         if outputs.is_empty() && (input.bytes == 0 || !self.files.inputs.is_empty()) {
-            let is_named = |file: &PathBuf| file.file_name() == proof_file.file_stem();
-            let is_of_tree =
-                |file: &PathBuf| is_tree(proof.proof()) && !has_extension(file, "wasm");
-            outputs.extend(unknown.into_iter().filter(|file| is_named(file) || is_of_tree(file)));
+            let stem = proof_file.file_stem().unwrap_or_default().as_encoded_bytes();
+            let is_output = |file: &PathBuf| {
+                let name = file.file_name().unwrap_or_default().as_encoded_bytes();
+                match (is_tree(proof.proof()), workload_of(proof.proof().job())) {
+                    (false, _) => name == stem,
+                    (true, Some(_)) => name.starts_with(stem),
+                    // Up to 0.3, a page has the files of a tree without their directory.
+                    (true, None) => !has_extension(file, "wasm"),
+                }
+            };
+            outputs.extend(unknown.into_iter().filter(is_output));
         }
         self.files.outputs = outputs;
         parts.packed.retain(|digest, _| named.contains(digest));

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read};
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Context as _, ensure};
 use tempfile::TempDir;
@@ -22,25 +22,31 @@ use compute_sandbox::is_file_name;
 
 pub struct UnpackedFiles {
     pub files: HeldFiles,
-    directory: TempDir,
+    pub(super) top: PathBuf,
+    /// `None` if the user has extracted the files.
+    temporary: Option<TempDir>,
     /// The entries that no proof has covered so far.
     pub(super) uncovered: BTreeSet<PathBuf>,
 }
 
 impl UnpackedFiles {
+    pub(super) fn at(top: PathBuf, temporary: Option<TempDir>) -> Self {
+        Self { files: HeldFiles::default(), top, temporary, uncovered: BTreeSet::new() }
+    }
+
     pub(super) fn new() -> anyhow::Result<Self> {
         let mut builder = tempfile::Builder::new();
         let directory =
             builder.prefix("pack-").permissions(Permissions::from_mode(0o700)).tempdir();
         let directory = directory.context("cannot make a temporary directory; set TMPDIR")?;
-        Ok(Self { files: HeldFiles::default(), directory, uncovered: BTreeSet::new() })
+        Ok(Self::at(directory.path().to_owned(), Some(directory)))
     }
 
     /// Returns the place of an entry. The directory gets no links, so that place is inside it.
     pub(super) fn path_of(&self, name: &str) -> anyhow::Result<PathBuf> {
         let is_inside = name.split('/').all(is_file_name);
         ensure!(is_inside, "the path `{name}` is not a plain path inside it");
-        Ok(self.directory.path().join(name))
+        Ok(self.top.join(name))
     }
 
     /// Writes an entry of at most `bytes_max` bytes.
@@ -51,7 +57,7 @@ impl UnpackedFiles {
         bytes_max: u64,
     ) -> anyhow::Result<PathBuf> {
         let path = self.path_of(name)?;
-        let space = rustix::fs::statvfs(self.directory.path())?;
+        let space = rustix::fs::statvfs(&self.top)?;
         ensure!(
             bytes_max <= space.f_bavail.saturating_mul(space.f_frsize),
             "the temporary directory has no space for `{name}`; set TMPDIR to another"
@@ -80,10 +86,11 @@ impl UnpackedFiles {
     }
 
     pub fn uncovered(&self) -> Vec<CheckedPart> {
-        let part = |file: &PathBuf| match is_system_path(file) {
-            true => CheckedPart::uncovered(file, PartStatus::Skipped),
-            false => CheckedPart::uncovered(file, PartStatus::NotComparable),
-        };
+        let part =
+            |file: &PathBuf| match is_system_path(file.strip_prefix(&self.top).unwrap_or(file)) {
+                true => CheckedPart::uncovered(file, PartStatus::Skipped),
+                false => CheckedPart::uncovered(file, PartStatus::NotComparable),
+            };
         self.uncovered.iter().map(part).collect()
     }
 
@@ -115,11 +122,10 @@ impl UnpackedFiles {
 
     /// Replaces the temporary paths in a text by the names of their entries.
     pub fn with_names(&self, text: &str) -> String {
-        text.replace(&*self.top().join("").to_string_lossy(), "")
-    }
-
-    pub(super) fn top(&self) -> &Path {
-        self.directory.path()
+        match self.temporary {
+            Some(_) => text.replace(&*self.top.join("").to_string_lossy(), ""),
+            None => text.to_owned(),
+        }
     }
 }
 

@@ -182,3 +182,11 @@ fn a_line_of_json_is_a_proof() {
         assert_eq!(here.run(&format!("compute proof {command} line.json")).code, 0, "{command}");
     }
 }
+
+#[test]
+fn a_conversion_removes_the_proof_of_a_replaced_file() {
+    let here = Workplace::new();
+    converted(&here, &["png 10"]);
+    converted(&here, &["png 12", "webp 8"]);
+    assert!(here.path("lake.proof").exists() && !here.path("lake.png.proof").exists());
+}

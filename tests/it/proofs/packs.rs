@@ -154,6 +154,21 @@ fn an_entry_without_a_proof_is_never_confirmed() {
 }
 
 #[test]
+fn an_extracted_pack_is_a_pack() {
+    let here = after_run("");
+    here.run(PACK).output();
+    repack(&here, |name| Some(format!("./{name}")), |_| ());
+    verify(&here, "changed.zip").is(0, "agree\n", "");
+    let mut pack = ZipArchive::new(File::open(here.path("data.proof.zip")).unwrap()).unwrap();
+    pack.extract(here.path("sent")).unwrap();
+    verify(&here, "sent").is(0, "agree\n", "");
+    here.file("sent/job/more", "more");
+    verify(&here, "sent").is(2, "not comparable: no proof covers `sent/job/more`\n", "");
+    here.file("sent/result/data.output", "forged");
+    assert_eq!(verify(&here, "sent").code, 1);
+}
+
+#[test]
 fn a_program_from_the_pack_does_not_run_the_users_script() {
     let here = after_run("--asset __main__=table");
     here.run(PACK).output();

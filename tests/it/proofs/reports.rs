@@ -37,6 +37,10 @@ fn the_report_says_what_was_checked_and_what_was_not() {
     let claim = &here.run(&format!("{VERIFY} --json")).json()[0]["claims"][0];
     assert_eq!((&claim["args"], &claim["outcome"]), (&json!(["fast"]), &json!("done")));
 
+    let stray = here.file("out/a", "invented");
+    assert!(here.run(VERIFY).stderr.contains("no proof covers `out/a`"));
+    fs::remove_file(stray).unwrap();
+
     fs::remove_file(here.path("out/a.output")).unwrap();
     let absent = "signature confirmed, input confirmed, run confirmed, output not checked";
     assert_eq!(checks(&here, VERIFY), absent);
