@@ -10,7 +10,7 @@ from pathlib import Path
 from unittest import mock
 
 import httpx
-from proxy import Proxy, in_body, in_field, in_request
+from proxy import Message, Proxy, in_body, in_field, in_request
 from support import ROOT, Server, run_program
 
 from compute_node import FalseResponse, Node, NodeError
@@ -119,7 +119,7 @@ class ChargeTest(SellerTest):
             self.assertRaisesRegex(FalseResponse, "list gives", self.node.run, "transcode", b"new")
 
     def test_a_result_without_a_stated_charge_counts_in_full(self) -> None:
-        def hide_cap_and_cost(message) -> None:
+        def hide_cap_and_cost(message: Message) -> None:
             del message.headers["Cost-Max"]
             del message.headers["Slice-Cost"]
 

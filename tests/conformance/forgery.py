@@ -7,11 +7,9 @@ import gzip
 import io
 import re
 from base64 import b64decode, b64encode
-from io import BytesIO
 
 from compute_node import proof as codec
 from compute_node.tree import archive
-from compute_node.video_proof import VideoProof, restore
 from compute_node.video_proof import VideoProof, restore
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from files import RESPONSE, Files, below, flip
@@ -34,9 +32,9 @@ def proofs_in(file: bytes) -> list[bytes]:
     return [file] if file.startswith(codec.MAGIC) else []
 
 
-def with_length(content: bytes) -> bytes:
-    digits = [len(content) >> shift & 127 for shift in range(0, max(len(content).bit_length(), 1), 7)]
-    return bytes([digit + 128 for digit in digits[:-1]] + digits[-1:]) + content
+def with_length(data: bytes) -> bytes:
+    high, low = divmod(len(data), 128)
+    return bytes([low + 128, high] if high else [low]) + data
 
 
 def replace_content(container: bytes, old: bytes, new: bytes) -> bytes:
@@ -125,17 +123,6 @@ def deliver_recipe(files: Files) -> Files:
     restore(video.recipe, io.BytesIO(files[VIDEO]), video.rest, claim(proof)["job.input"]["bytes"], joined)
     old = b"\1" + with_length(recipe_in(proof)) + with_length(video.rest)
     return {VIDEO: recipe_in(proof), VIDEO_PROOF: replace_content(proof, old, b"\0" + with_length(joined.getvalue()))}
-
-
-def deliver_the_recipe(files: Files) -> Files:
-    """Declares that the last job has returned the video itself. No signature covers that."""
-    proof, joined = files["result/data.webm.proof"], BytesIO()
-    video, content = VideoProof(proof), gzip.decompress(proof[8:])
-    recipe = content[content.rindex(b"recipe 1") :][: claim(proof)["output"]["bytes"]]
-    restore(video.recipe, BytesIO(files["result/data.webm"]), video.rest, claim(proof)["job.input"]["bytes"], joined)
-    end = b"\1" + with_length(recipe) + with_length(video.rest)
-    forged = replace_content(proof, end, b"\0" + with_length(joined.getvalue()))
-    return {"result/data.webm": recipe, "result/data.webm.proof": forged}
 
 
 def forge_last_part(files: Files) -> Files:

@@ -5,7 +5,7 @@ use std::fs;
 use compute_host::proof::SliceProof;
 use serde_json::json;
 
-use crate::support::{Ran, Workplace, fixtures, root};
+use crate::support::{Ran, Workplace, fixtures, root, wasi};
 
 const VERIFY: &str = "verify out/a.proof in/a";
 
@@ -121,4 +121,24 @@ fn a_fault_of_this_machine_refutes_nothing() {
     command.env("TMPDIR", here.path("none"));
     let ran = Ran::of(command);
     assert!(ran.code == 2 && ran.stdout.starts_with("unverifiable"), "{ran:?}");
+}
+
+#[test]
+fn a_session_needs_a_runtime_that_the_user_has_chosen() {
+    let here = Workplace::new();
+    let head =
+        json!({ "version": 1, "previous": null, "time_unix_ms": 0, "code": "", "files": [] });
+    here.file("work/.session/000001.json", format!("{head}\n"));
+    // The archive of an empty tree.
+    here.file("work/.session/000001.output", [0; 1024]);
+    here.file("idle.wat", wasi::program(""));
+    here.file("root/driver", "ignores the code");
+    let job = "--module idle.wat --root root";
+    here.run(&format!("run work/.session/000001.json {job} --output-from tree --out .")).output();
+    fs::rename(here.path("000001.json.proof"), here.path("work/.session/000001.proof")).unwrap();
+    here.run(&format!("runtime add idle {job}")).output();
+    here.run("proof pack work --complete").output();
+    assert!(here.run("verify work.proof.zip").output().starts_with("agree"));
+    let ran = here.run("--data-dir stranger verify work.proof.zip");
+    assert!(ran.stdout.starts_with("unverifiable: step 1: its runtime is not stored"), "{ran:?}");
 }
