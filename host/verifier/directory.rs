@@ -11,7 +11,7 @@ use crate::check::{CheckDepth, check};
 use crate::evidence::{Evidence, HeldFiles};
 use crate::files::{FileIndex, has_extension, stem_of};
 use crate::job_parts::JobParts;
-use crate::kinds::is_response;
+use crate::kinds::{is_response, proof_of_response, request_body_of};
 use crate::outputs::may_be_input;
 use crate::report::{CheckedPart, PartStatus, VerifyReport};
 use crate::rerun::Rerunner;
@@ -27,7 +27,7 @@ const ANSWERS_MAX: usize = 64;
 type CheckedProof = anyhow::Result<(Evidence, VerifyReport)>;
 
 pub struct ProofDirectory {
-    /// Files of proofs, and directories of sessions.
+    /// Files of proofs and responses, and directories of sessions.
     pub proofs: Vec<PathBuf>,
     /// The other files, until a proof covers them.
     others: HashSet<PathBuf>,
@@ -46,8 +46,16 @@ impl ProofDirectory {
             "after the directory `{}`, name only that of the inputs",
             top.display()
         );
-        let (found, others) = files::expand_with_others(std::slice::from_ref(top), &["proof"])?;
-        let mut others: HashSet<PathBuf> = others.into_iter().map(PathBuf::from).collect();
+        let tops = std::slice::from_ref(top);
+        let (mut found, mut others) = match files::expand_with_others(tops, &["proof"]) {
+            Ok((found, others)) => (found, others.into_iter().map(PathBuf::from).collect()),
+            // A directory of responses has no such file.
+            Err(error) => (Vec::new(), files::expand(tops, files::ANY).or(Err(error))?),
+        };
+        let is_signed = |file: &mut PathBuf| is_response(file) && proof_of_response(file).is_some();
+        found.extend(others.extract_if(.., is_signed));
+        ensure!(!found.is_empty(), "no file below `{}` is a `.proof` or a response", top.display());
+        let mut others = HashSet::from_iter(others);
         let mut proofs = Vec::new();
         for file in found {
             let above = || file.ancestors().skip(1).take_while(|it| it != top);
@@ -74,6 +82,7 @@ impl ProofDirectory {
     pub(crate) fn read(&mut self, path: &Path, parts: &JobParts) -> anyhow::Result<Evidence> {
         let mut files = HeldFiles { proof: path.to_owned(), ..HeldFiles::default() };
         if path.is_dir() || is_response(path) {
+            files.inputs.extend(request_body_of(path, &self.index));
             return Evidence::read(files, parts);
         }
         let (proof, stem) = (AnyProof::read_signed(path)?, stem_of(path));

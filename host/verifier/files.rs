@@ -1,6 +1,6 @@
 //! Finds and hashes the user's files.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fs::{self, FileType};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -85,7 +85,8 @@ pub fn walk(top: &Path) -> anyhow::Result<Vec<(PathBuf, FileType)>> {
 /// Files by their content. Only those with the length of a wanted one are hashed.
 #[derive(Default)]
 pub struct FileIndex {
-    unread: HashMap<u64, Vec<PathBuf>>,
+    by_length: HashMap<u64, Vec<PathBuf>>,
+    hashed_lengths: HashSet<u64>,
     hashed: HashMap<Digest, Vec<PathBuf>>,
 }
 
@@ -94,14 +95,19 @@ impl FileIndex {
         let mut index = Self::default();
         for file in files {
             if let Ok(metadata) = file.metadata() {
-                index.unread.entry(metadata.len()).or_default().push(file);
+                index.by_length.entry(metadata.len()).or_default().push(file);
             }
         }
         index
     }
 
+    pub fn of_length(&self, bytes: u64) -> Vec<PathBuf> {
+        self.by_length.get(&bytes).cloned().unwrap_or_default()
+    }
+
     pub fn find(&mut self, blob: Blob) -> &[PathBuf] {
-        for file in self.unread.remove(&blob.bytes).unwrap_or_default() {
+        let unread = self.hashed_lengths.insert(blob.bytes).then(|| self.of_length(blob.bytes));
+        for file in unread.unwrap_or_default() {
             if let Ok(found) = blob_at(&file) {
                 self.hashed.entry(found.blake3).or_default().push(file);
             }

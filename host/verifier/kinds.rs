@@ -9,7 +9,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, bail, ensure};
 
-pub use self::response::{is_response, proof_of_response};
+pub use self::response::{begins_as_response, is_response, proof_of_response, request_body_of};
 use crate::any_proof::AnyProof;
 use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, HeldFiles, HeldSlice, StepKind};
 use crate::files::{FileIndex, is_same_path, siblings, stem_of};

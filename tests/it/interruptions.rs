@@ -219,6 +219,6 @@ fn interrupt(node: &Child) {
     send(node, rustix::process::Signal::INT);
 }
 
-fn send(node: &Child, signal: rustix::process::Signal) {
+pub fn send(node: &Child, signal: rustix::process::Signal) {
     rustix::process::kill_process(rustix::process::Pid::from_child(node), signal).unwrap();
 }

@@ -107,7 +107,7 @@ impl VerifyCommand<'_> {
             match checked {
                 Ok((evidence, mut report)) => {
                     printer.unpacked.iter_mut().for_each(|it| it.cover(&evidence, &mut report));
-                    if is_sampled || matches!(report.objection(), Some(Verdict::Disagree(_))) {
+                    if is_sampled || report.objection().is_some() {
                         ends.push(printer.print(Some(path), &evidence, &report)?);
                     }
                 }

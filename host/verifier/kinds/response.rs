@@ -1,11 +1,12 @@
 //! The response of a handler, as `curl -i` saves it. Its input is the body of the request.
 
-use std::io::Read as _;
-use std::path::Path;
+use std::io::Read;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 
 use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, HeldFiles, StepKind};
+use crate::files::FileIndex;
 use crate::report::{CheckedPart, PartRole, PartStatus};
 use compute_base::private_file::open_regular;
 use compute_batch::files;
@@ -14,9 +15,12 @@ use compute_slices::routes::slices::handler::{ResponseJob, SavedResponse};
 use compute_slices::verify::Verdict;
 
 pub fn is_response(path: &Path) -> bool {
+    open_regular(path).is_ok_and(begins_as_response)
+}
+
+pub fn begins_as_response(mut file: impl Read) -> bool {
     let mut start = [0; 5];
-    open_regular(path).and_then(|mut file| file.read_exact(&mut start)).is_ok()
-        && &start == b"HTTP/"
+    file.read_exact(&mut start).is_ok() && &start == b"HTTP/"
 }
 
 fn parse(path: &Path) -> anyhow::Result<SavedResponse> {
@@ -27,6 +31,14 @@ fn parse(path: &Path) -> anyhow::Result<SavedResponse> {
 
 pub fn proof_of_response(path: &Path) -> Option<SliceProof> {
     parse(path).ok()?.proof().ok()
+}
+
+/// Finds the body of a response's request, unless that is empty.
+pub fn request_body_of(path: &Path, inputs: &FileIndex) -> Option<PathBuf> {
+    let saved = parse(path).ok()?;
+    let is_body = |body: Vec<u8>| !matches!(saved.check(&body), Err(Verdict::NotComparable(_)));
+    let files = inputs.of_length(saved.request_bytes().filter(|bytes| *bytes > 0)?);
+    files.into_iter().find(|file| files::read_asset("body", file).is_ok_and(is_body))
 }
 
 pub fn read(held: HeldFiles) -> anyhow::Result<Evidence> {

@@ -12,7 +12,7 @@ use crate::any_proof::AnyProof;
 use crate::evidence::HeldFiles;
 use crate::files::{ENTRIES_MAX, blob_at, has_extension, walk};
 use crate::job_parts::JobParts;
-use crate::kinds::{is_response, proof_of_response};
+use crate::kinds::{begins_as_response, is_response, proof_of_response};
 use compute_base::private_file::{open_regular, read_up_to};
 use compute_base::text;
 use compute_batch::tree::HashWriter;
@@ -66,8 +66,10 @@ impl UnpackedFiles {
         let manifest = archive.by_name(&format!("{top}{}", PackManifest::NAME))?;
         let manifest = self.read_manifest(manifest, parts)?;
 
-        let is_proof =
-            |it: &mut ArchivedFile| is_proof_of(manifest.proof.as_ref(), it.name.as_ref());
+        let is_proof = |it: &mut ArchivedFile| {
+            let is_response = || archive.by_index(it.index).is_ok_and(begins_as_response);
+            is_proof_of(manifest.proof.as_ref(), it.name.as_ref(), is_response)
+        };
         let of_proofs: Vec<_> = entries.extract_if(.., is_proof).collect();
         self.extract_all(archive, &of_proofs, PROOFS_BYTES_MAX)?;
         let mut proofs = Vec::new();
@@ -94,7 +96,7 @@ impl UnpackedFiles {
             let is_entry = kind.is_file() && name != Path::new(PackManifest::NAME);
             self.uncovered.extend(is_entry.then(|| self.top.join(name)));
         }
-        let is_proof = |file: &&PathBuf| is_proof_of(&self.files.proof, file);
+        let is_proof = |file: &&PathBuf| is_proof_of(&self.files.proof, file, || is_response(file));
         let proofs = self.uncovered.iter().filter(is_proof).flat_map(|file| proofs_in(file));
         let mut named = named_parts(&proofs.flatten().collect::<Vec<_>>());
         let of_jobs = self.top.join("job");
@@ -206,8 +208,8 @@ impl UnpackedFiles {
 }
 
 /// `subject` is the proof or the directory that the manifest names.
-fn is_proof_of(subject: &Path, file: &Path) -> bool {
-    file == subject || file.starts_with(subject) && has_extension(file, "proof")
+fn is_proof_of(subject: &Path, file: &Path, is_response: impl FnOnce() -> bool) -> bool {
+    file == subject || file.starts_with(subject) && (has_extension(file, "proof") || is_response())
 }
 
 fn proofs_in(file: &Path) -> anyhow::Result<Vec<SliceProof>> {

@@ -17,6 +17,8 @@ use crate::job_parts::JobParts;
 use crate::report::{CheckedPart, PartRole, PartStatus, VerifyReport};
 use crate::signers::Signers;
 use compute_base::digest::Digest;
+use compute_interface::client;
+use compute_interface::terminal::{ExitStatus, interrupted};
 use compute_proof::SliceProof;
 use compute_sandbox::is_file_name;
 
@@ -39,6 +41,7 @@ impl UnpackedFiles {
         let directory =
             builder.prefix("pack-").permissions(Permissions::from_mode(0o700)).tempdir();
         let directory = directory.context("cannot make a temporary directory; set TMPDIR")?;
+        remove_on_interrupt(directory.path().to_owned())?;
         Ok(Self::at(directory.path().to_owned(), Some(directory)))
     }
 
@@ -127,6 +130,19 @@ impl UnpackedFiles {
             None => text.to_owned(),
         }
     }
+}
+
+/// Without this, Ctrl-C would leave gigabytes behind.
+fn remove_on_interrupt(directory: PathBuf) -> anyhow::Result<()> {
+    let runtime = client::runtime()?;
+    std::thread::Builder::new().spawn(move || {
+        runtime.block_on(interrupted());
+        // No verdict may be printed on files that are being removed.
+        let _streams = (io::stdout().lock(), io::stderr().lock());
+        drop(fs::remove_dir_all(directory));
+        std::process::exit(ExitStatus::Interrupted as i32);
+    })?;
+    Ok(())
 }
 
 /// Returns the digests of the modules, arguments, environments and assets of some jobs.

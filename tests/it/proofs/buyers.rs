@@ -187,6 +187,7 @@ fn a_line_of_json_is_a_proof() {
 fn a_conversion_removes_the_proof_of_a_replaced_file() {
     let here = Workplace::new();
     converted(&here, &["png 10"]);
-    converted(&here, &["png 12", "webp 8"]);
+    assert!(here.path("lake.png.proof").exists());
+    here.node(["convert", "lake.jpg", "--to=png 12", "--to=webp 8", "--proof", "--out=."]).output();
     assert!(here.path("lake.proof").exists() && !here.path("lake.png.proof").exists());
 }

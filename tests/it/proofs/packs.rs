@@ -7,8 +7,8 @@ use std::process::Stdio;
 use zip::write::SimpleFileOptions;
 use zip::{ZipArchive, ZipWriter};
 
-use crate::interruptions::with_peak_memory;
-use crate::support::{Ran, Workplace, fixtures};
+use crate::interruptions::{send, with_peak_memory};
+use crate::support::{Ran, Workplace, fixtures, wait_until};
 
 const PACK: &str = "proof pack out/data.proof data --module echo.wat";
 
@@ -178,7 +178,7 @@ fn a_program_from_the_pack_does_not_run_the_users_script() {
 }
 
 #[test]
-fn memory_does_not_grow_with_a_pack() {
+fn a_large_pack_needs_little_memory_and_leaves_no_file() {
     let here = Workplace::new();
     here.sparse("data", 300 << 20);
     here.file("zero.wat", fixtures::returning(0));
@@ -189,4 +189,15 @@ fn memory_does_not_grow_with_a_pack() {
         let (ran, peak_kib) = with_peak_memory(child);
         assert!(ran.code == 0 && (1..100 << 10).contains(&peak_kib), "{peak_kib} KiB: {ran:?}");
     }
+
+    fs::create_dir(here.path("tmp")).unwrap();
+    let mut command = here.command(["verify", "data.proof.zip"]);
+    let mut child = command.env("TMPDIR", here.path("tmp")).spawn().unwrap();
+    let left = || here.path("tmp").read_dir().unwrap().flatten();
+    wait_until("the extraction", || {
+        left().any(|pack| pack.path().join("job/program.wasm").exists())
+    });
+    send(&child, rustix::process::Signal::INT);
+    child.wait().unwrap();
+    assert_eq!(left().count(), 0);
 }

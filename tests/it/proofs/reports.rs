@@ -131,7 +131,7 @@ fn a_session_needs_a_runtime_that_the_user_has_chosen() {
     here.file("work/.session/000001.json", format!("{head}\n"));
     // The archive of an empty tree.
     here.file("work/.session/000001.output", [0; 1024]);
-    here.file("idle.wat", wasi::program(""));
+    here.file("idle.wat", wasi::program(r#"(func (export "_start"))"#));
     here.file("root/driver", "ignores the code");
     let job = "--module idle.wat --root root";
     here.run(&format!("run work/.session/000001.json {job} --output-from tree --out .")).output();

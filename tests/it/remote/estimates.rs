@@ -63,7 +63,7 @@ fn the_quote_of_a_video_is_near_its_cost() {
     let used = trade.used();
     assert!(quote < used + used && used < quote + quote, "{quote} for {used}");
     let honest = buyer.run("account dispute lake.webm.proof lake.mp4 --on studio");
-    assert!(honest.code == 1 && honest.stderr.contains("no job of the video"), "{honest:?}");
+    assert!(honest.code == 1 && honest.stderr.contains("no job of the proof"), "{honest:?}");
     assert_eq!((buyer.run("account check --on studio").code, trade.used()), (0, used));
 }
 

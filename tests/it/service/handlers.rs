@@ -168,6 +168,13 @@ fn a_third_party_verifies_a_saved_response() {
         let expected = format!("disagree: {what} is not the proven one\n");
         verify(response.replace(old, new), "body").is(1, &expected, "");
     }
+    other.file("saved/response", &response);
+    other.file("sent/a", "other");
+    other.file("sent/b", "order");
+    other.run("proof pack saved sent --module shop.wat").output();
+    assert_eq!(other.run("verify saved.proof.zip").stdout, "result/saved/response: agree\n");
+    other.file("saved/response", response.replace("price: 5", "price: 9"));
+    assert_eq!(other.run("verify saved sent --module shop.wat").code, 1);
     assert!(verify(response, "").stdout.starts_with("not comparable: the proof is of another"));
 }
 

@@ -65,6 +65,16 @@ impl SavedResponse {
         SliceProof::read(&self.decoded(SLICE_PROOF)?).map_err(|_| damaged(SLICE_PROOF))
     }
 
+    /// Returns the length of the request's body.
+    pub fn request_bytes(&self) -> Option<u64> {
+        self.proof()
+            .ok()?
+            .job()
+            .input
+            .bytes
+            .checked_sub(self.decoded(SLICE_HEAD).ok()?.len() as u64)
+    }
+
     /// Compares the response with its proof. Returns the job, which remains to be run; or the
     /// verdict, if that is known.
     pub fn check(&self, request_body: &[u8]) -> Result<ResponseJob, Verdict> {
