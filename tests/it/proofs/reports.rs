@@ -133,7 +133,8 @@ fn a_session_needs_a_runtime_that_the_user_has_chosen() {
     here.file("work/.session/000001.output", [0; 1024]);
     here.file("idle.wat", wasi::program(r#"(func (export "_start"))"#));
     here.file("root/driver", "ignores the code");
-    let job = "--module idle.wat --root root";
+    here.run("module add idle.wat --name idle").output();
+    let job = "--module idle --root root";
     here.run(&format!("run work/.session/000001.json {job} --output-from tree --out .")).output();
     fs::rename(here.path("000001.json.proof"), here.path("work/.session/000001.proof")).unwrap();
     here.run(&format!("runtime add idle {job}")).output();
