@@ -22,17 +22,21 @@ import tomllib
 BROWSER_PACKAGES = [f"host/{name}" for name in "primitives matmul decoder meter lower link world proof".split()]
 
 # All files that a step reads, as Git pathspecs. A step that is not here always runs.
+# `guests` also builds `verify.wasm`, but leaves a change of its sources to `verify-wasm`.
 FILES = {
     "workloads": [
         *["workloads", "guest-workloads/blake3_small.py", "fuzz/gguf", "host/decoder", "host/matmul"],
         *["tests/audio/files", "tests/image/forms", "NOTICES"],
     ],
-    "guests": ["guest-workloads", "workloads/toolchains.py", "benches/kernels", "javascript", *BROWSER_PACKAGES],
+    "guests": ["guest-workloads", "workloads/toolchains.py", "benches/kernels"],
+    "verify-wasm": [
+        *["guest-workloads", "workloads/toolchains.py", *BROWSER_PACKAGES],
+        *["javascript/Cargo.*", "javascript/src", "javascript/dist"],
+    ],
     "locks": ["tests/model", "host/base/storage/group_commit.rs", "host/slices/runner/single_flight.rs"],
     "false-node": [".", ":!*.rs"],
 }
-# npm's manifest has the program's version, and no build reads it.
-FILES_OF_EACH = [".cargo", ".ci/env", ".ci/tools.txt", "*clippy.toml", "rust-toolchain*", ":!javascript/package.json"]
+FILES_OF_EACH = [".cargo", ".ci/env", ".ci/tools.txt", "*clippy.toml", "rust-toolchain*"]
 
 # These variables of `.cargo/config.toml` are for the node's own tests.
 TEST_VARIABLES = {"RUST_TEST_THREADS", "PROPTEST_RNG_SEED"}

@@ -10,7 +10,7 @@ from pathlib import Path
 SCRIPT = Path(__file__).resolve().parents[1] / "unchanged.py"
 
 RELEASED = {
-    ".ci/run": "\nfull=(benches)\nstep_guests() {\n    cargo test\n}\nstep_benches() {\n    cargo bench\n}\n",
+    ".ci/run": "\nfull=(benches)\nstep_verify-wasm() {\n    cargo test\n}\nstep_benches() {\n    cargo bench\n}\n",
     ".cargo/config.toml": "[env]\n",
     "Cargo.toml": """[workspace]
         package = { version = "1.0.0", rust-version = "1.95" }
@@ -38,7 +38,7 @@ class Unchanged(unittest.TestCase):
         env = os.environ | {"PATH": f"{self.folder}/bin:{os.environ['PATH']}"}
         return subprocess.check_output(["sh", "-ec", command], cwd=self.folder, env=env, text=True)
 
-    def ask(self, action: str = "check", step: str = "guests") -> str:
+    def ask(self, action: str = "check", step: str = "verify-wasm") -> str:
         return self.shell(f"'{sys.executable}' '{SCRIPT}' {action} {step} passes")
 
     def test_other_files_do_not_count(self) -> None:
