@@ -188,7 +188,8 @@ mod tests {
 
     #[test]
     fn each_part_of_the_page_is_in_its_place() {
-        let page = page();
+        // Template literals in the scripts are no placeholders.
+        let page = page().replace("${", "");
         for place in
             ["{policy}", "{style}", "{version}", "{worker}", "{code}", "{script}", "\nimport"]
         {
