@@ -6,7 +6,6 @@ mod rotation;
 mod trust;
 mod ring;
 mod signer;
-pub mod commands;
 
 use std::io;
 

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{ExitStatus, connect, print, print_one, printable};
 use crate::base::time::timestamp;
-use crate::key::commands::{KeyAnswer, KeyRequest};
+use crate::interface::keys::{ImportKey, RotateKey, RotatedKey};
 use crate::key::{KeyName, Keyring, PublicKey, RetiredKey, read_rotation};
 use crate::node::DataDir;
 
@@ -78,15 +78,21 @@ pub fn main(command: KeyCommand, json: bool, data_dir: &DataDir) -> anyhow::Resu
     let now = SystemTime::now();
     data_dir.create()?;
     let keyring = data_dir.keyring();
+    // A running node signs with the key, so it must make the change.
+    let open = || connect::api(data_dir, |locked| Ok(locked.key_routes()));
     match command {
         KeyCommand::Show => show(json, &keyring, now),
-        KeyCommand::Rotate => change(KeyRequest::Rotate, json, data_dir),
+        KeyCommand::Rotate => show_rotation(open()?.call(&RotateKey {})?, json, &keyring),
         KeyCommand::Export { file } => {
             let key = keyring.export(&file, now)?;
             let object = json!({ "public_key": key, "file": file.to_string_lossy() });
             print_one(json, &object, &format!("{key}  {}", file.display()))
         }
-        KeyCommand::Import { file } => change(KeyRequest::Import { file }, json, data_dir),
+        KeyCommand::Import { file } => {
+            let api = open()?;
+            let key = api.call(&ImportKey { file: api.path_of(&file)? })?;
+            print_one(json, &json!({ "public_key": key, "file": keyring.path() }), &key.to_string())
+        }
         KeyCommand::Trust(command) => trust(command, json, &keyring),
     }
 }
@@ -130,36 +136,22 @@ fn formerly(RetiredKey { rotation, statement }: &RetiredKey) -> Value {
     })
 }
 
-/// Changes the node's key: through the running node, which signs with it, or else in this process.
-fn change(mut request: KeyRequest, json: bool, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
-    let api = connect::api(data_dir, |locked| Ok(locked.key_routes()))?;
-    if let KeyRequest::Import { file } = &mut request {
-        *file = api.path_of(file)?;
-    }
-    let answer = api.call(&request)?;
-    let keyring = data_dir.keyring();
-    match answer {
-        KeyAnswer::Rotated { public_key, former } => {
-            let statement = keyring.statement(&former);
-            let object = json!({
-                "public_key": public_key,
-                "short": public_key.short(),
-                "former": former,
-                "statement": statement.to_string_lossy(),
-            });
-            let lines = [
-                ("key", public_key.to_string()),
-                ("former", former.to_string()),
-                ("give", format!("{} to those who trust the former key", statement.display())),
-            ];
-            let lines = lines.map(|(name, value)| printable(&format!("{name:<8}{value}")));
-            tell_lines(json, &object, &lines)
-        }
-        KeyAnswer::Imported { public_key } => {
-            let object = json!({ "public_key": public_key, "file": keyring.path() });
-            print_one(json, &object, &public_key.to_string())
-        }
-    }
+fn show_rotation(rotated: RotatedKey, json: bool, keyring: &Keyring) -> anyhow::Result<ExitStatus> {
+    let RotatedKey { public_key, former } = rotated;
+    let statement = keyring.statement(&former);
+    let object = json!({
+        "public_key": public_key,
+        "short": public_key.short(),
+        "former": former,
+        "statement": statement.to_string_lossy(),
+    });
+    let lines = [
+        ("key", public_key.to_string()),
+        ("former", former.to_string()),
+        ("give", format!("{} to those who trust the former key", statement.display())),
+    ];
+    let lines = lines.map(|(name, value)| printable(&format!("{name:<8}{value}")));
+    tell_lines(json, &object, &lines)
 }
 
 fn trust(command: TrustCommand, json: bool, keyring: &Keyring) -> anyhow::Result<ExitStatus> {

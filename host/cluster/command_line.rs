@@ -11,8 +11,9 @@ use compute_interface::terminal::{ExitStatus, print};
 use super::access::ClusterAccess;
 use super::connection::ClusterAddress;
 use super::fleet::WaitingSlices;
+use super::routes::{ExpelOwner, ExplainTask, ReadmitOwner, ShowCluster};
 use super::setup::{CERTIFICATE_FILE, KEY_FILE, NewCluster, invite};
-use super::status::{ClusterRequest, ClusterResponse, ClusterStatus};
+use super::status::ClusterStatus;
 use crate::base::private_file;
 use crate::base::program;
 use crate::base::quantity::{counts, duration};
@@ -20,7 +21,6 @@ use crate::base::text::printable;
 use crate::base::time::system_clock;
 use crate::job::OwnerName;
 use crate::runner::Earnings;
-use compute_slices::queue::TaskId;
 
 /// Access for the nodes that accept slices, which can also invite others.
 const ACCESS_FILE: &str = "node.access";
@@ -58,19 +58,11 @@ pub enum ClusterCommand {
         days: Option<u32>,
     },
     /// Give no more slices to the machines of an owner
-    Expel {
-        owner: OwnerName,
-        /// Reason, which `status` shows
-        #[arg(long, default_value = "by the node's owner")]
-        reason: String,
-    },
+    Expel(ExpelOwner),
     /// Give slices to the machines of an expelled owner again
-    Readmit { owner: OwnerName },
+    Readmit(ReadmitOwner),
     /// Say why a task has not ended
-    Why {
-        /// The id that the node returned for the slice
-        task: TaskId,
-    },
+    Why(ExplainTask),
     /// Show the cluster's server, its members, and the slices that wait for one
     Status {
         #[arg(long)]
@@ -119,24 +111,17 @@ pub fn main(
             let program = program::name();
             print(format!("{program} work --join {}\n", file.display()).as_bytes())?;
         }
-        ClusterCommand::Expel { owner, reason } => {
-            open()?.call(&ClusterRequest::Expel { owner, reason })?;
-        }
-        ClusterCommand::Readmit { owner } => {
-            open()?.call(&ClusterRequest::Readmit(owner))?;
-        }
+        ClusterCommand::Expel(expel) => open()?.call(&expel)?,
+        ClusterCommand::Readmit(readmit) => open()?.call(&readmit)?,
         ClusterCommand::Status { json } => {
-            if let ClusterResponse::Status(status) = open()?.call(&ClusterRequest::Status)? {
-                let text =
-                    if json { serde_json::to_string(&status)? + "\n" } else { text(&status) };
-                print(text.as_bytes())?;
-            }
+            let status = open()?.call(&ShowCluster {})?;
+            let text = if json { serde_json::to_string(&status)? + "\n" } else { text(&status) };
+            print(text.as_bytes())?;
         }
-        ClusterCommand::Why { task } => {
-            if let ClusterResponse::Why(reasons) = open()?.call(&ClusterRequest::Why(task))? {
-                let lines = reasons.iter().map(|reason| printable(reason) + "\n");
-                print(lines.collect::<String>().as_bytes())?;
-            }
+        ClusterCommand::Why(explain) => {
+            let reasons = open()?.call(&explain)?;
+            let lines = reasons.iter().map(|reason| printable(reason) + "\n");
+            print(lines.collect::<String>().as_bytes())?;
         }
     }
     Ok(ExitStatus::Done)

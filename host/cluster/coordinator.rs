@@ -33,7 +33,7 @@ use super::message::{
 };
 use super::referee::Referee;
 use super::sent_run::{MemberEnd, SHORT_BYTES, SentRun};
-use super::status::{ClusterCounts, ClusterRequest, ClusterStatus};
+use super::status::{ClusterCounts, ClusterStatus};
 use super::store::ContentStore;
 use crate::base::random::{random_below, random_bytes};
 use crate::base::time::millis;
@@ -132,17 +132,6 @@ impl Coordinator {
         }))
     }
 
-    pub fn execute(&self, request: ClusterRequest) -> io::Result<()> {
-        match request {
-            ClusterRequest::Status | ClusterRequest::Why(_) => Ok(()),
-            ClusterRequest::Expel { owner, reason } => {
-                self.expel(&owner, &reason, None);
-                Ok(())
-            }
-            ClusterRequest::Readmit(owner) => self.readmit(&owner),
-        }
-    }
-
     pub fn counts(&self) -> ClusterCounts {
         *self.counts.lock()
     }
@@ -171,7 +160,7 @@ impl Coordinator {
     }
 
     /// Gives work to the members of an expelled owner again.
-    fn readmit(&self, owner: &OwnerName) -> io::Result<()> {
+    pub(crate) fn readmit(&self, owner: &OwnerName) -> io::Result<()> {
         self.expelled.remove(owner)?;
         self.fleet.lock().readmit(owner);
         Ok(())

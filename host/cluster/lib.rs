@@ -35,7 +35,7 @@ pub use self::metrics::TABLE as METRICS;
 pub use self::referee::Referee;
 pub use self::routes::ClusterService;
 pub use self::setup::invite;
-use self::status::{ClusterCounts, ClusterRequest, ClusterResponse};
+use self::status::ClusterCounts;
 pub use self::store::StoreAddress;
 
 use compute_base::{self as base, key};

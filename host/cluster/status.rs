@@ -1,4 +1,4 @@
-//! The state of a cluster, and the commands that change it.
+//! The state of a cluster.
 
 use std::collections::BTreeMap;
 
@@ -8,30 +8,6 @@ use super::connection::ClusterAddress;
 use super::fleet::{MemberStatus, WaitingSlices};
 use crate::job::OwnerName;
 use crate::runner::Earnings;
-use compute_slices::queue::TaskId;
-
-/// A command of the node's owner.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum ClusterRequest {
-    Status,
-    Expel {
-        owner: OwnerName,
-        reason: String,
-    },
-    Readmit(OwnerName),
-    /// Asks why a task has not ended.
-    Why(TaskId),
-}
-
-/// The response to a command.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum ClusterResponse {
-    Status(ClusterStatus),
-    /// Why a task has not ended: a sentence for each reason.
-    Why(Vec<String>),
-}
 
 /// Numbers of runs at members and of audits, since the start.
 #[derive(Clone, Copy, Debug, Default)]
