@@ -39,12 +39,7 @@ use crate::interface::client::BlockingClient;
 use crate::interface::terminal::{ExitStatus, is_broken_pipe, print, print_error, print_one};
 use crate::modules::{LATER_COMMAND, write_sections};
 use crate::node::{DataDir, LockedDataDir, OpenNotice};
-use crate::sandbox::isolation::{COMMAND as RUN_COMMAND, serve_runs};
-use crate::sandbox::worker::Bounds;
-use crate::sandbox::{
-    COMPILE_COMMAND, CodeTier, FILE_BYTES_MAX, lower_background_thread, serve_one_module,
-};
-use crate::verify::{VERIFY_COMMAND, serve_one_job};
+use crate::sandbox::{FILE_BYTES_MAX, lower_background_thread};
 use compute_batch::NewFiles;
 use compute_batch::deferred::Deferred;
 
@@ -100,25 +95,9 @@ enum NodeCommand {
     /// Record deposits and payouts, check statements, and dispute proofs
     #[command(after_help = ACCOUNT_EXAMPLES)]
     Account(Deferred<WithJson<MarketCommand>>),
-    /// Run one job on one engine; only for child processes of the node
-    #[command(hide = true, name = VERIFY_COMMAND)]
-    RunOnOneEngine,
-    /// Compile one module; only for child processes of the node
-    #[command(hide = true, name = COMPILE_COMMAND)]
-    CompileOneModule {
-        cpu_seconds: u64,
-        memory_bytes: u64,
-        #[arg(long, default_value_t = 1)]
-        threads: usize,
-        #[arg(long)]
-        baseline: bool,
-    },
     /// Compile the module from standard input for later commands; only for processes of the node
     #[command(hide = true, name = LATER_COMMAND)]
     CompileForLater,
-    /// Run guests; only for child processes of the node
-    #[command(hide = true, name = RUN_COMMAND)]
-    RunGuests,
     /// Write the sections that a package adds to the program; see `packaging/add_code.sh`
     #[command(hide = true)]
     CompileIncluded { directory: PathBuf },
@@ -149,10 +128,7 @@ enum ComputeCommand {
 /// Checks the data directory before a command uses it.
 fn prepare_data_dir(command: &NodeCommand, data_dir: &DataDir) -> anyhow::Result<()> {
     match command {
-        NodeCommand::RunOnOneEngine
-        | NodeCommand::RunGuests
-        | NodeCommand::CompileOneModule { .. }
-        | NodeCommand::CompileForLater
+        NodeCommand::CompileForLater
         | NodeCommand::CompileIncluded { .. }
         | NodeCommand::Completions { .. } => Ok(()),
         // These have a log.
@@ -187,6 +163,8 @@ fn check_data_dir(data_dir: &DataDir) -> anyhow::Result<()> {
 }
 
 pub fn main() -> ExitCode {
+    // The error is about threads, and at this point only an emulator can have one.
+    let _ = crate::serve_if_child();
     let Cli { data_dir, command } = called::parse();
     let data_dir = DataDir::new(data_dir);
     if let Err(error) = prepare_data_dir(&command, &data_dir) {
@@ -196,12 +174,6 @@ pub fn main() -> ExitCode {
     let end = match command {
         NodeCommand::Short(command) | NodeCommand::Compute(Deferred(command)) => {
             compute(command, &data_dir)
-        }
-        NodeCommand::RunOnOneEngine => done(serve_one_job()),
-        NodeCommand::RunGuests => done(serve_runs()),
-        NodeCommand::CompileOneModule { cpu_seconds, memory_bytes, threads, baseline } => {
-            let tier = if baseline { CodeTier::Baseline } else { CodeTier::Optimised };
-            done(serve_one_module(Bounds { cpu_seconds, memory_bytes }, threads, tier))
         }
         NodeCommand::CompileForLater => compile_for_later(&data_dir),
         NodeCommand::CompileIncluded { directory } => done(write_sections(&directory)),

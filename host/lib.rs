@@ -1,6 +1,10 @@
 //! A host for untrusted WebAssembly. The input is a module and a slice of data; the output is a
 //! proof that anyone can check again.
 //!
+//! ```no_run
+#![doc = include_str!("../examples/run_untrusted.rs")]
+//! ```
+//!
 //! Programs can rely on the documented modules: `job` describes what to run, `runner` runs it,
 //! `modules` stores programs, and `proof`, `key` and `verify` are for buyers of results. The hidden
 //! modules are parts of the program `node`, and may change with each release.
@@ -49,6 +53,9 @@ pub use compute_slices::{job, modules, runner, verify};
 #[doc(hidden)]
 pub use compute_split as split;
 
+pub use self::entry::serve_if_child;
+
+mod entry;
 #[cfg(feature = "jemalloc")]
 mod allocator;
 #[doc(hidden)]

@@ -15,7 +15,6 @@ mod shared {
     pub mod agree;
     mod constants;
     mod enliven;
-    mod input;
     pub mod subject;
     mod wasmi_faults;
 

@@ -8,16 +8,13 @@ use std::sync::{Arc, LazyLock};
 use arbitrary::Unstructured;
 use compute_sandbox::limits::Limits;
 use compute_sandbox::{
-    Admitted, Asset, Compiler, GateLimits, GateReport, Invocation, NativeCode, Outcome, Sandbox,
-    SandboxError,
+    Admitted, Asset, Compiler, GateLimits, GateReport, InputBytes, Invocation, NativeCode, Outcome,
+    Sandbox, SandboxError,
 };
 use compute_world::interface::{ABI_FUNCTIONS, ABI_MODULE};
 use libfuzzer_sys::{Corpus, fuzz_target};
 use wasm_smith::{Config, Module};
 use wasmparser::ValType;
-
-#[path = "../../tests/fuzz/input.rs"]
-mod input;
 
 const LIMITS: Limits =
     Limits { gas: 200_000, memory_bytes: 4 << 16, output_bytes: 1000, log_bytes: 100 };
@@ -57,7 +54,7 @@ fn run(admitted: &Admitted) {
     // SAFETY: our own compiler has just produced the code, for an engine with the same settings.
     let program = unsafe { SANDBOX.load(NativeCode::of(&code).expect("the host has memory")) }
         .expect("compiled code can be loaded");
-    let input = Box::new(input::InputBytes(b"abcdefghij".into()));
+    let input = Box::new(InputBytes(b"abcdefghij".into()));
     let invocation = Invocation {
         args: (*b"arguments").into(),
         assets: Arc::new([Asset::new(*b"weights")]),

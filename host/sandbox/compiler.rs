@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use compute_meter as meter;
 
-pub use self::child::{COMMAND, serve_one_module};
+pub use self::child::{COMMAND, serve_arguments, serve_one_module};
 use self::children::{Children, Reply};
 use self::pipe::PrepareGoal;
 use super::engine::{self, CodeTier, CompileEngine, IMAGE_BYTES_ALWAYS};
@@ -120,8 +120,8 @@ impl Compiler {
         CompileEngine::portable().map(|engine| Self(CompilerPlace::InProcess(engine)))
     }
 
-    /// Creates a compiler that starts a child process for each module. `program` must handle the
-    /// subcommand [`COMMAND`] by [`serve_one_module`]. `settings` is the
+    /// Creates a compiler that starts a child process for each module. `program` must call
+    /// [`serve_if_child`](crate::serve_if_child). `settings` is the
     /// [`Sandbox::settings_digest`](super::Sandbox::settings_digest) of the engine that loads the
     /// code. A child with other settings is refused.
     pub fn child(program: impl Into<PathBuf>, settings: Digest) -> Self {

@@ -8,24 +8,15 @@
 //! # Use
 //!
 //! ```no_run
-//! use compute_sandbox::limits::Limits;
-//! use compute_sandbox::{Admitted, Input, Invocation, Sandbox};
-//!
-//! fn run(wasm: Vec<u8>, input: Box<dyn Input>) -> Result<(), Box<dyn std::error::Error>> {
-//!     let sandbox = Sandbox::new(1)?;
-//!     let program = sandbox.compile(&Admitted::new(wasm)?)?;
-//!     let execution = sandbox.run(&program, Invocation::new(input, Limits::DEFAULT))?;
-//!     println!("{}, {} gas", execution.outcome, execution.usage.gas);
-//!     Ok(())
-//! }
+#![doc = include_str!("examples/run_guest.rs")]
 //! ```
 //!
-//! `examples/run_guest.rs` is a whole program. The steps:
+//! The steps:
 //!
-//! 1. [`Admitted::new`] is the gate: it validates a module, and checks it against the rules and
-//!    [`LIMITS`]. A [`Refusal`] names the first broken rule, and a remedy.
-//! 2. [`Sandbox::compile`] compiles in this process. For untrusted modules use [`Compiler::child`],
-//!    which reads and compiles them in a confined process.
+//! 1. [`serve_if_child`] lets the program start confined copies of itself.
+//! 2. [`Sandbox::compile_confined`] passes a module through the gate, which checks it against the
+//!    rules and [`LIMITS`], and compiles it. A [`Refusal`] names the first broken rule, and a
+//!    remedy. For a trusted module, [`Admitted::new`] and [`Sandbox::compile`] need no child.
 //! 3. [`Sandbox::run`] runs a guest in an instance of its own. The [`Execution`] has its outcome,
 //!    output, log and usage.
 //! 4. [`Reference`] runs the same module on another engine, to verify a result.
@@ -48,7 +39,7 @@
 //! - The confinement of child processes needs Linux with seccomp and Landlock. Without them the
 //!   children run, and [`Compiler::confinement`] says what is missing.
 //! - A program of [`Sandbox::compile`] runs in the calling process. A guest that escapes from the
-//!   engine then has the caller's privileges. [`Program::isolated`] uses worker processes instead.
+//!   engine then has the caller's privileges.
 
 #![warn(missing_docs)]
 
@@ -98,6 +89,10 @@ mod sandbox;
 mod wasmi;
 // Verification engines.
 mod reference;
+// An input in memory.
+mod input;
+// Entry point of the child processes.
+mod entry;
 
 /// Matrix multiplication that is bit-identical on every CPU.
 pub use compute_matmul as matmul;
@@ -136,7 +131,9 @@ pub use self::compiler::{
     PrepareError, PreparedModule, portable_settings, serve_one_module,
 };
 pub use self::engine::{CodeTier, CompileEngine};
+pub use self::entry::{THIS_PROGRAM, serve_if_child, serve_subcommand};
 pub use self::error::{CompilerError, SandboxError, WorkerError};
+pub use self::input::InputBytes;
 pub use self::kernel::KernelFeature;
 pub use self::native::NativeCode;
 pub use self::priority::{Priority, had_long_run, lower_background_thread, prioritise_server};

@@ -1,19 +1,20 @@
 //! The serving engine: compiles programs, and runs them in worker processes or in this one.
 
 use std::io::Read;
+use std::path::Path;
 use std::sync::Arc;
 
-use super::compiler::Compiler;
+use super::compiler::{Compiler, PrepareError, PreparedModule};
 use super::engine::{CodeTier, Engine};
 use super::error::SandboxError;
 use super::guest_engine::{GuestEngine, LoadedProgram};
-use super::isolation::{CodeFile, WorkerPool};
+use super::isolation::{CodeFile, Isolation, WorkerPool};
 use super::mapped::without_changes;
 use super::native::NativeCode;
 use super::streaming::{OutputListener, with_listener};
 use super::threads::with_guest_stack;
 use crate::digest::Digest;
-use compute_world::gate::Admitted;
+use compute_world::gate::{Admitted, GateLimits};
 use compute_world::invocation::Invocation;
 use compute_world::run::Execution;
 
@@ -99,6 +100,20 @@ impl Sandbox {
     /// [`SandboxError::AddressSpace`] if the system provides too little.
     pub fn new(concurrent_runs: u32) -> Result<Self, SandboxError> {
         Ok(Self(GuestEngine::new(Engine::new(CodeTier::Optimised, concurrent_runs)?)?))
+    }
+
+    /// Checks and compiles an untrusted module or component in a confined process. Each of its runs
+    /// gets one, too. `program` is the result of [`serve_if_child`](crate::serve_if_child).
+    ///
+    /// # Errors
+    ///
+    /// [`PrepareError`] says whether the module or the host is the reason.
+    pub fn compile_confined(&self, program: &Path, module: &[u8]) -> Result<Program, PrepareError> {
+        let settings = self.settings_digest();
+        let PreparedModule { admitted, code } =
+            Compiler::child(program, settings).prepare(&GateLimits::DEFAULT, module)?;
+        let workers = Arc::new(WorkerPool::new(program, settings, Isolation::Run));
+        Ok(Program::isolated(workers, admitted.digest(), &code, CodeTier::Optimised)?)
     }
 
     /// Compiles in this process. Use it only for modules that the node's owner trusts.

@@ -21,6 +21,7 @@ mod execute;
 mod attempt;
 mod streaming_run;
 
+use std::path::Path;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
@@ -57,7 +58,8 @@ use crate::job::{RunRequest, SliceId, Tenant};
 use crate::key::{PublicKey, Signer, random_key};
 use crate::modules::Modules;
 use crate::proof::{Agreement, Certificate, SliceProof};
-use crate::sandbox::Sandbox;
+use crate::sandbox::isolation::{Isolation, WorkerPool};
+use crate::sandbox::{Compiler, GateLimits, Sandbox};
 use crate::storage::StorageError;
 
 /// Maximum requests that wait for a thread. In practice each entry point bounds them earlier and by
@@ -137,10 +139,28 @@ impl WorkloadRunner {
     }
 
     /// Creates a runner that keeps results only in memory. The signing key is random and is lost
-    /// with the runner.
+    /// with the runner. Guests are compiled and run in this process.
     pub fn in_memory(capacity: Capacity) -> Result<Self, RunError> {
         let sandbox = Arc::new(Sandbox::new(capacity.guests())?);
         let modules = Modules::in_process(sandbox.clone())?;
+        Self::with_random_key(sandbox, modules, capacity)
+    }
+
+    /// Creates such a runner for untrusted modules, which confined processes compile and run.
+    /// `program` is the result of `compute_host::serve_if_child`.
+    pub fn confined(program: &Path, capacity: Capacity) -> Result<Self, RunError> {
+        let sandbox = Arc::new(Sandbox::new(capacity.guests())?);
+        let compiler = Compiler::child(program, sandbox.settings_digest());
+        let workers = WorkerPool::new(program, sandbox.settings_digest(), Isolation::Tenant);
+        let modules = Modules::new(sandbox.clone(), compiler, GateLimits::DEFAULT);
+        Self::with_random_key(sandbox, modules.with_workers(Arc::new(workers)), capacity)
+    }
+
+    fn with_random_key(
+        sandbox: Arc<Sandbox>,
+        modules: Modules,
+        capacity: Capacity,
+    ) -> Result<Self, RunError> {
         let signer = Signer::new(random_key().map_err(RunError::Random)?);
         Ok(Self::new(sandbox, modules, Arc::new(signer), None, capacity)?)
     }

@@ -8,6 +8,7 @@ mod child;
 mod verifier;
 mod matrix;
 mod recheck;
+mod result;
 mod finding;
 mod answer;
 mod diff;
@@ -40,4 +41,5 @@ pub use self::page::{
 pub use self::profile::{FunctionGas, Profile, ProfileEntry, profile};
 pub(crate) use self::recheck::other_job;
 pub use self::recheck::{Verdict, recheck, rerun};
+pub use self::result::verify_result;
 pub use self::verifier::Verifier;

@@ -9,12 +9,11 @@ use compute_sandbox::digest::Digest;
 use compute_sandbox::isolation::{Isolation, WorkerPool};
 use compute_sandbox::limits::{Limits, Usage};
 use compute_sandbox::{
-    Admitted, Asset, Checkpoint, CodeTier, Compiler, EngineKind, Execution, Invocation, Outcome,
-    Program, ReferenceEngine, Refusal, RunControl, Sandbox, SandboxError, TraceWindow, TracedCall,
-    meter,
+    Admitted, Asset, Checkpoint, CodeTier, Compiler, EngineKind, Execution, InputBytes, Invocation,
+    Outcome, Program, ReferenceEngine, Refusal, RunControl, Sandbox, SandboxError, TraceWindow,
+    TracedCall, meter,
 };
 
-use super::input::InputBytes;
 use super::scramble::scrambled;
 use super::wasmi_faults::avoided;
 

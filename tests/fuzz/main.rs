@@ -6,7 +6,6 @@ mod wasmi_faults;
 mod enliven;
 mod constants;
 mod subject;
-mod input;
 mod agree;
 mod tally;
 

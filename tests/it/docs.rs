@@ -11,15 +11,17 @@ use crate::support::{Ran, Workplace, blake3, precompiled_node, require, reserve_
 
 /// Pages whose `sh` blocks run here, except for `cargo test`. `docs/tutorial.md` and
 /// `examples/programs/README.md` have their own tests.
-const DOCUMENTS: [&str; 8] = [
+const DOCUMENTS: [&str; 10] = [
     "README.md",
     "docs/audio.md",
     "docs/design/metering.md",
     "docs/images.md",
+    "docs/library.md",
     "docs/models.md",
     "docs/prices.md",
     "docs/proofs.md",
     "docs/wasi.md",
+    "host/sandbox/README.md",
 ];
 
 fn read(path: &str) -> String {

@@ -27,6 +27,7 @@ mod hub;
 mod image;
 mod javascript;
 mod job;
+mod library;
 mod key;
 mod market;
 mod old_kernel;

@@ -17,6 +17,20 @@ pub const BASELINE: &str = "--baseline";
 /// Option with the number of threads that compile, by default one.
 pub const THREADS: &str = "--threads";
 
+/// Calls [`serve_one_module`] with the arguments of this process, which follow [`COMMAND`].
+pub fn serve_arguments() -> io::Result<()> {
+    let arguments: Vec<_> = std::env::args_os().skip(2).collect();
+    let position = |option: &str| arguments.iter().position(|argument| argument == option);
+    let number = |index: usize| {
+        let number = arguments.get(index).and_then(|text| text.to_str()?.parse::<u64>().ok());
+        number.ok_or_else(|| io::Error::other(format!("`{COMMAND}` is only for child processes")))
+    };
+    let bounds = Bounds { cpu_seconds: number(0)?, memory_bytes: number(1)? };
+    let threads = position(THREADS).map_or(Ok(1), |index| number(index + 1))?;
+    let tier = position(BASELINE).map_or(CodeTier::Optimised, |_| CodeTier::Baseline);
+    serve_one_module(bounds, threads as usize, tier)
+}
+
 /// Confines this process, then compiles or reports on the module from standard input. The process
 /// is unusable afterwards. Call it while the process has one thread.
 pub fn serve_one_module(bounds: Bounds, threads: usize, tier: CodeTier) -> io::Result<()> {

@@ -1,14 +1,9 @@
-//! Runs a guest on some bytes, and prints its outcome, its output and its usage:
-//!
-//! ```sh
-//! cargo run --example run_guest
-//! ```
+//! Runs an untrusted guest on some bytes, and prints its outcome, its output and its usage.
 
 use std::error::Error;
 
-use compute_sandbox::digest::Digest;
 use compute_sandbox::limits::Limits;
-use compute_sandbox::{Admitted, Input, InputError, Invocation, Sandbox};
+use compute_sandbox::{InputBytes, Invocation, Sandbox};
 
 /// Outputs the number of bytes of its input, as eight bytes.
 const GUEST: &str = r#"(module
@@ -20,32 +15,15 @@ const GUEST: &str = r#"(module
     (call $output_write (i32.const 0) (i32.const 8))
     (i32.const 0)))"#;
 
-struct Bytes(&'static [u8]);
-
-impl Input for Bytes {
-    fn len(&self) -> u64 {
-        self.0.len() as u64
-    }
-
-    fn digest(&self) -> Digest {
-        Digest::of(self.0)
-    }
-
-    fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<(), InputError> {
-        buffer.copy_from_slice(&self.0[offset as usize..][..buffer.len()]);
-        Ok(())
-    }
-}
-
 fn main() -> Result<(), Box<dyn Error>> {
+    let this_program = compute_sandbox::serve_if_child()?;
     // Address space and a thread for one guest at a time.
     let sandbox = Sandbox::new(1)?;
     // The gate checks the module, and names the rule that a module breaks.
-    let module = Admitted::new(wat::parse_str(GUEST)?)?;
-    let program = sandbox.compile(&module)?;
+    let guest = sandbox.compile_confined(this_program, GUEST.as_bytes())?;
 
-    let input = Box::new(Bytes(b"an untrusted slice"));
-    let execution = sandbox.run(&program, Invocation::new(input, Limits::DEFAULT))?;
+    let input = Box::new(InputBytes(b"an untrusted slice".to_vec()));
+    let execution = sandbox.run(&guest, Invocation::new(input, Limits::DEFAULT))?;
     println!("{}: {:?}", execution.outcome, execution.output);
     println!("{} gas, {} bytes of memory", execution.usage.gas, execution.usage.memory_bytes);
     Ok(())

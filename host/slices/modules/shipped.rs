@@ -13,10 +13,8 @@ use object::{Object as _, ObjectSection as _, ReadCache};
 use super::code_name;
 use crate::job::{BUILT_IN, BuiltInModule};
 use crate::sandbox::{
-    Admitted, CODE_BYTES_MAX, Compiler, GateLimits, SandboxError, portable_settings,
+    Admitted, CODE_BYTES_MAX, Compiler, GateLimits, SandboxError, THIS_PROGRAM, portable_settings,
 };
-
-const PROGRAM: &str = "/proc/self/exe";
 
 /// Each section begins with the name of the code: see [`code_name`].
 const NAME_BYTES: usize = 32;
@@ -33,7 +31,7 @@ pub fn read_by<T, E>(
     gate: &GateLimits,
     load: impl FnOnce(&mut dyn Read, usize) -> Result<T, E>,
 ) -> Option<T> {
-    read_from(Path::new(PROGRAM), module, gate, load)
+    read_from(Path::new(THIS_PROGRAM), module, gate, load)
 }
 
 fn read_from<T, E>(

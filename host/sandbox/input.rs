@@ -1,8 +1,10 @@
-//! An input in memory. With `Slice`, the libFuzzer targets would build most of the node.
+//! An input in memory.
 
-use compute_sandbox::digest::Digest;
-use compute_sandbox::{Input, InputError};
+use crate::digest::Digest;
+use compute_world::input::Input;
+use compute_world::interrupt::InputError;
 
+/// The input of a run, in memory.
 pub struct InputBytes(pub Vec<u8>);
 
 impl Input for InputBytes {
