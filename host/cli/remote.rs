@@ -8,7 +8,9 @@ use serde_json::json;
 
 use super::{ExitStatus, print_one};
 use crate::base::text::decoded;
-use crate::interface::remote::{Invitation, RemoteName, RemoteNode, RemoteRecord, Remotes};
+use crate::interface::remote::{
+    Invitation, Invitee, RemoteName, RemoteNode, RemoteRecord, Remotes,
+};
 use crate::key::PublicKey;
 use crate::node::DataDir;
 use compute_batch::files::read_up_to;
@@ -82,7 +84,11 @@ pub fn main(command: RemoteCommand, json: bool, data_dir: &DataDir) -> anyhow::R
 impl NewRemote {
     fn record(&self) -> anyhow::Result<RemoteRecord> {
         let link = if self.url == "-" { read_text(Path::new("-"))? } else { self.url.clone() };
-        let mut record = match (Invitation::read(&link), self.key) {
+        ensure!(
+            Invitation::read(&link, Invitee::Peer).is_none(),
+            "the invitation is for the courier; pass it to `node courier peer add`"
+        );
+        let mut record = match (Invitation::read(&link, Invitee::Customer), self.key) {
             (Some(Invitation { url, key, token }), _) => {
                 ensure!(self.key.is_none_or(|own| own == key), "the invitation has the key {key}");
                 ensure!(self.token_file.is_none(), "the invitation has a token; omit --token-file");

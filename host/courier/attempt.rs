@@ -13,7 +13,7 @@ use super::circuit_breaker::{BreakerFailure, CircuitBreaker, FailureScope};
 use super::forward::{BundleContent, ForwardError, ForwardOutcome, Forwarder, OutboundBundle};
 use super::sealed::{SEALED_NAME, SealedHeader};
 use super::store::FailedAttempt;
-use super::wire::{Acknowledgement, Delivery, Receipt, SignedRefusal};
+use super::wire::{Acknowledgement, Delivery, Receipt, ReceiptId, SignedRefusal};
 use super::{Courier, CourierError, Peer, backoff};
 use crate::base::blocking::blocking;
 use crate::base::time::{millis, timestamp};
@@ -43,6 +43,8 @@ pub enum AttemptOutcome {
     /// No result: the owner dropped the receipt meanwhile, or it was acknowledged by another
     /// transport.
     ReceiptRemoved,
+    /// No attempt: the receipt had no destination, and another one has its bundle for this peer.
+    Merged { into: ReceiptId },
     /// No result: the flush ended before the destination replied. The receipt stays pending.
     Abandoned,
 }
@@ -137,6 +139,14 @@ impl Courier {
         breaker: Arc<Mutex<CircuitBreaker>>,
         abandoned: impl Future<Output = ()>,
     ) -> Result<EndedAttempt, CourierError> {
+        if receipt.destination.is_none() {
+            let into = receipt.id_for(Some(&to.name));
+            let courier = self.clone();
+            if blocking(move || courier.store.merge(&receipt.id, &into)).await?? {
+                let outcome = AttemptOutcome::Merged { into };
+                return Ok(EndedAttempt { outcome, took: Duration::ZERO });
+            }
+        }
         let failures_before = breaker.lock().failures();
         let began = Instant::now();
         let (delivery, signature, name) = {

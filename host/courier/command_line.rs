@@ -1,6 +1,5 @@
 //! `node courier`: commands for the courier.
 
-mod args;
 mod mounts;
 mod folder;
 mod source;
@@ -17,29 +16,34 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, bail};
 use compute_interface::client::{BlockingClient, NodeClient};
 use compute_interface::event_stream::FollowingFile;
-use compute_interface::remote::RemoteName;
 use compute_interface::terminal::{ExitStatus, interrupted, print, print_error, print_one};
 use indicatif::HumanCount;
 use serde_json::json;
 use tokio::sync::Notify;
 
-pub use self::args::CourierCommand;
-use self::args::{AckCommand, PeerCommand};
 use self::save::{SaveOptions, save};
 use self::screen::Screen;
 use self::seal::Seal;
 use self::source::BundleSource;
+pub use crate::args::CourierCommand;
+use crate::args::{AckCommand, PeerCommand};
 use crate::base::binary::Binary;
 use crate::base::node_files::NodeFiles;
+use crate::base::text::decoded;
 use crate::base::time::millis;
 use crate::base::{private_file, process};
-use crate::commands::{CourierRequest, INTERRUPTED, ListFilter};
+use crate::commands::INTERRUPTED;
 use crate::events::CourierEvent;
 use crate::key::{KeyName, Keyring, read_rotation};
 use crate::routes::outbox::OutboxQuery;
 use crate::sealed::SEALED_NAME;
-use crate::wire::{ACKNOWLEDGEMENT_BYTES_MAX, Acknowledgement, IdPrefix, Sender};
-use crate::{CourierError, Peers, Settings};
+use crate::wire::{ACKNOWLEDGEMENT_BYTES_MAX, Acknowledgement, Sender};
+use crate::{CourierError, DefaultPeer, Peers, Settings};
+
+/// Longest invitation on standard input. Its address has at most 512 bytes.
+const INVITATION_BYTES_MAX: u64 = 4 << 10;
+
+const NO_REPLY: &str = "the running node did not respond";
 
 /// The node whose courier gets the commands.
 pub struct CourierNode<'a> {
@@ -49,6 +53,8 @@ pub struct CourierNode<'a> {
     pub cache: PathBuf,
     /// Reads the settings, which only some commands need.
     pub settings: &'a dyn Fn() -> anyhow::Result<Settings>,
+    /// Returns the address at which the node serves.
+    pub url: &'a dyn Fn() -> anyhow::Result<String>,
     /// Returns the API of the node.
     pub open: &'a dyn Fn() -> anyhow::Result<BlockingClient>,
 }
@@ -58,85 +64,73 @@ impl CourierNode<'_> {
         Keyring::new(self.state.clone())
     }
 
+    fn default_destination(&self) -> anyhow::Result<Option<KeyName>> {
+        Ok((self.settings)()?.destination.or(DefaultPeer::file_in(&self.state).read()?.0))
+    }
+
     fn peers(&self) -> Result<Peers, CourierError> {
         Ok(Peers::file_in(&self.state).read()?)
     }
 }
 
-/// Executes a command.
+/// Completes a command with the files and paths of this process, and executes it.
 pub fn main(
-    command: CourierCommand,
+    mut command: CourierCommand,
     json: bool,
     node: &CourierNode<'_>,
 ) -> anyhow::Result<ExitStatus> {
-    let mut session = CourierSession { node, json, bundle: None, seal: None, remote: None };
-    let request = match command {
-        CourierCommand::Send { file, sender, to, expires, name, seal, on } => {
-            let source = BundleSource::open(&file, name, node)
+    let mut session = CourierSession { node, json, bundle: None, seal: None };
+    match &mut command {
+        CourierCommand::Invite { url: url @ None, .. } => *url = Some((node.url)()?),
+        CourierCommand::Send { file, sender, to, name, seal, .. } => {
+            let source = BundleSource::open(file, name.take(), node)
                 .with_context(|| format!("cannot read the bundle `{}`", file.display()))?;
             session.bundle = source.file;
             if let (Some(sender), None) = (&sender, &to) {
                 note_peer_as_sender(sender, node)?;
             }
-            let mut name = source.name;
-            if let Some(recipient) = seal {
-                let seal = Seal::new(recipient.or_else(|| to.clone()), name, node)?;
-                (name, session.seal) = (SEALED_NAME.parse().ok(), Some(seal));
+            *name = source.name;
+            if let Some(recipient) = seal.take() {
+                let recipient = recipient.or_else(|| to.clone());
+                session.seal = Some(Seal::new(recipient, name.take(), node)?);
+                *name = SEALED_NAME.parse().ok();
             }
-            session.remote = on;
-            CourierRequest::Send { sender, to, expires_in_ms: expires.map(millis), name }
         }
-        CourierCommand::Save { id, directory, force, key } => {
-            let options = SaveOptions { directory, replaces_file: force, key };
-            return save(&mut session, id, &options);
+        CourierCommand::Save { directory, force, key, .. } => {
+            let options =
+                SaveOptions { directory: directory.take(), replaces_file: *force, key: key.take() };
+            return save(&mut session, command, &options);
         }
-        CourierCommand::Onward { id, to } => CourierRequest::Onward { id, to },
-        CourierCommand::Flush { retry_for } => {
-            CourierRequest::Flush { retry_for_ms: millis(retry_for) }
+        // Programs that read the list without an option expect pending receipts alone.
+        CourierCommand::List { pending, .. } => *pending |= json,
+        CourierCommand::Export { directory, .. } => {
+            *directory = mounts::export_directory(directory)?
         }
-        CourierCommand::List { pending, dead, acked, received } => CourierRequest::List {
-            which: match (dead, acked, received) {
-                (true, ..) => ListFilter::Dead,
-                (_, true, _) => ListFilter::Acknowledged,
-                (.., true) => ListFilter::Received,
-                // Programs that read the list without an option expect pending receipts alone.
-                _ if pending || json => ListFilter::Pending,
-                _ => ListFilter::Undelivered,
-            },
-        },
-        CourierCommand::Show { id } => CourierRequest::Show { id },
-        CourierCommand::Retry { ids, dead } => CourierRequest::Retry { ids, all_dead: dead },
-        CourierCommand::Drop { ids } => CourierRequest::Drop { ids },
-        CourierCommand::Export { directory, to } => {
-            CourierRequest::Export { directory: mounts::export_directory(&directory)?, to }
+        CourierCommand::Import { directory } => *directory = absolute(directory)?,
+        CourierCommand::Peer(PeerCommand::Add { key, .. }) if key == "-" => {
+            let failed = "cannot read the invitation from standard input";
+            let bytes = private_file::read_up_to(io::stdin(), INVITATION_BYTES_MAX);
+            *key = decoded(&bytes.context(failed)?).context(failed)?;
         }
-        CourierCommand::Import { directory } => {
-            CourierRequest::Import { directory: absolute(&directory)? }
+        CourierCommand::Peer(PeerCommand::Follow { statement, text }) => {
+            *text = read_rotation(statement)?.to_text();
         }
-        CourierCommand::Peer(PeerCommand::Add { name, key, address }) => {
-            CourierRequest::AddPeer { name, public_key: key.to_string(), address }
-        }
-        CourierCommand::Peer(PeerCommand::Follow { statement }) => {
-            CourierRequest::FollowPeer { statement: read_rotation(&statement)?.to_text() }
-        }
-        CourierCommand::Peer(PeerCommand::List) => CourierRequest::ListPeers,
-        CourierCommand::Peer(PeerCommand::Remove { name }) => CourierRequest::RemovePeer { name },
-        CourierCommand::Rewards => CourierRequest::Rewards,
-        CourierCommand::Ack(AckCommand::Export { id, file }) => {
-            return export_acknowledgement(&mut session, id, &file);
+        CourierCommand::Ack(AckCommand::Export { file, .. }) => {
+            return export_acknowledgement(&mut session, &file.clone(), command);
         }
         CourierCommand::Ack(AckCommand::Verify { files }) => {
-            return verify_acknowledgements(&files, json, node);
+            return verify_acknowledgements(files, json, node);
         }
         CourierCommand::Fsck => return fsck(&mut session),
-    };
-    session.execute(request)
+        _ => {}
+    }
+    session.execute(command)
 }
 
 /// Prints how to send a bundle to the peer whose name is given as that of the sender.
 fn note_peer_as_sender(sender: &Sender, node: &CourierNode<'_>) -> anyhow::Result<()> {
     let Ok(name) = sender.to_string().parse::<KeyName>() else { return Ok(()) };
-    let is_destination = (node.settings)()?.destination.as_ref() == Some(&name);
+    let is_destination = node.default_destination()?.as_ref() == Some(&name);
     if !is_destination && node.peers()?.named(&name).is_some() {
         let note = "is a peer, and is named as the sender here; to send the bundle to this peer";
         print_error("note", &format_args!("`{name}` {note}, add `--to {name}`"));
@@ -155,14 +149,12 @@ struct CourierSession<'a> {
     bundle: Option<File>,
     /// `None` if the bundle is sent as it is.
     seal: Option<Seal>,
-    /// The carrier of the bundle, if that is not this node.
-    remote: Option<RemoteName>,
 }
 
 impl CourierSession<'_> {
     /// Executes the request and shows its replies.
-    fn execute(mut self, request: CourierRequest) -> anyhow::Result<ExitStatus> {
-        let (is_list, unread) = (matches!(request, CourierRequest::List { .. }), Notify::new());
+    fn execute(mut self, request: CourierCommand) -> anyhow::Result<ExitStatus> {
+        let (is_list, unread) = (matches!(request, CourierCommand::List { .. }), Notify::new());
         let mut screen = Screen::new(self.json, &request);
         let show = |event| {
             screen.show(event);
@@ -178,18 +170,24 @@ impl CourierSession<'_> {
         screen.end
     }
 
+    /// Executes a request that has one reply.
+    fn reply(&mut self, request: CourierCommand) -> anyhow::Result<Option<CourierEvent>> {
+        let mut reply = None;
+        self.send(request, |event| reply = Some(event), std::future::pending())?;
+        Ok(reply)
+    }
+
     /// Executes the request, until it is done or `unwanted` resolves.
     fn send(
         &mut self,
-        request: CourierRequest,
+        request: CourierCommand,
         mut on_event: impl FnMut(CourierEvent),
         unwanted: impl Future<Output = ()>,
     ) -> anyhow::Result<()> {
         let bundle = self.following_bundle(&request)?;
-        if let Some(remote) = &self.remote
-            && let CourierRequest::Send { to: Some(to), name, expires_in_ms, .. } = request
-        {
-            let api = BlockingClient::remote(&self.node.state, remote)?;
+        if let CourierCommand::Send { on: Some(on), to: Some(to), name, expires, .. } = request {
+            let api = BlockingClient::remote(&self.node.state, &on)?;
+            let expires_in_ms = expires.map(millis);
             on_event(remote::send(api, &OutboxQuery { to, name, expires_in_ms }, bundle)?);
             return Ok(());
         }
@@ -211,8 +209,8 @@ impl CourierSession<'_> {
     }
 
     /// Returns the bundle that follows the request; it is empty unless the request sends one.
-    fn following_bundle(&mut self, request: &CourierRequest) -> anyhow::Result<FollowingFile> {
-        if !matches!(request, CourierRequest::Send { .. }) {
+    fn following_bundle(&mut self, request: &CourierCommand) -> anyhow::Result<FollowingFile> {
+        if !matches!(request, CourierCommand::Send { .. }) {
             return Ok(Box::new(tokio::io::empty()));
         }
         let bundle: FollowingFile = match self.bundle.take() {
@@ -232,18 +230,14 @@ impl CourierSession<'_> {
 
 fn export_acknowledgement(
     session: &mut CourierSession<'_>,
-    id: IdPrefix,
     file: &Path,
+    command: CourierCommand,
 ) -> anyhow::Result<ExitStatus> {
-    let mut exported = None;
-    let on_event = |event| {
-        if let CourierEvent::AcknowledgementBytes { bytes } = event {
-            exported = Some(bytes);
-        }
+    let Some(CourierEvent::AcknowledgementBytes { bytes: Binary(bytes) }) =
+        session.reply(command)?
+    else {
+        bail!(NO_REPLY)
     };
-    let request = CourierRequest::ExportAcknowledgement { id };
-    session.send(request, on_event, std::future::pending())?;
-    let Some(Binary(bytes)) = exported else { bail!("the running node did not respond") };
     let acknowledgement =
         Acknowledgement::from_bytes(&bytes).context("the acknowledgement is damaged")?;
     private_file::create(file, &bytes)
@@ -274,14 +268,9 @@ fn verify_acknowledgements(
 }
 
 fn fsck(session: &mut CourierSession<'_>) -> anyhow::Result<ExitStatus> {
-    let mut report = None;
-    let on_event = |event| {
-        if let CourierEvent::Checked(checked) = event {
-            report = Some(checked);
-        }
+    let Some(CourierEvent::Checked(report)) = session.reply(CourierCommand::Fsck)? else {
+        bail!(NO_REPLY)
     };
-    session.send(CourierRequest::Fsck, on_event, std::future::pending())?;
-    let report = report.context("the running node did not respond")?;
     print(show::fsck(&report, session.json).as_bytes())?;
     Ok(if report.is_intact() { ExitStatus::Done } else { ExitStatus::No })
 }

@@ -26,6 +26,9 @@ pub enum CourierEvent {
         /// Name that the receipt keeps, because the bundle was sent before under another one.
         #[serde(skip_serializing_if = "Option::is_none")]
         former_name: Option<BundleName>,
+        /// Receipt of the same bundle that waited for a destination, and is removed.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        replaces: Option<ReceiptId>,
     },
     Flush(FlushEvent),
     Flushed(Summary),
@@ -60,6 +63,14 @@ pub enum CourierEvent {
     Checked(FsckReport),
     Peer(PeerLine),
     PeerRemoved(PeerLine),
+    Invited {
+        name: KeyName,
+        invitation: String,
+        expires_ms: u64,
+    },
+    InvitationWithdrawn {
+        name: KeyName,
+    },
 }
 
 /// State of a bundle before it was sent.
@@ -187,11 +198,11 @@ pub(super) fn received_bundle(
     }
 }
 
-pub(super) fn peer_line(peer: &Peer, default: Option<&KeyName>) -> PeerLine {
+pub(super) fn peer_line(courier: &Courier, peer: &Peer) -> PeerLine {
     PeerLine {
         name: peer.name.clone(),
         public_key: peer.public_key.to_string(),
         address: peer.address.as_ref().map(ToString::to_string),
-        is_default: default == Some(&peer.name),
+        is_default: courier.default_destination().as_ref() == Some(&peer.name),
     }
 }

@@ -396,7 +396,10 @@ impl<F: Forwarder> FlushRun<F> {
         let EndedAttempt { outcome, took } = attempt;
         let took_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         let summary = &mut self.summary;
-        let is_attempt = !matches!(outcome, AttemptOutcome::Exported | AttemptOutcome::Abandoned);
+        let is_attempt = !matches!(
+            outcome,
+            AttemptOutcome::Exported | AttemptOutcome::Merged { .. } | AttemptOutcome::Abandoned
+        );
         summary.attempts += u64::from(is_attempt);
         match outcome {
             AttemptOutcome::Forwarded { credit } => {
@@ -429,6 +432,7 @@ impl<F: Forwarder> FlushRun<F> {
                     took_us: Some(took_us),
                 });
             }
+            AttemptOutcome::Merged { into } => on_event(FlushEvent::Merged { id, into }),
             AttemptOutcome::ReceiptRemoved | AttemptOutcome::Abandoned => {}
         }
     }

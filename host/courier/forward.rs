@@ -76,7 +76,7 @@ pub enum ForwardError {
         code: Option<String>,
         /// The peer's signed refusal, not verified yet: up to `REFUSAL_BYTES_MAX` bytes.
         signed: Option<Vec<u8>>,
-        /// Pause that the peer requested, at most `RETRY_AFTER_MAX`.
+        /// Pause that the peer requested. `backoff` limits it.
         retry_after: Option<Duration>,
     },
     /// The peer was not reached, or did not complete its reply in time.

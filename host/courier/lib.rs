@@ -2,20 +2,21 @@
 //!
 //! A `Courier` belongs to one node. `wire` has the signed statements that nodes exchange, and
 //! `sealed` encrypts a bundle for one node. `store` has the records of one node, and `peers` lists
-//! the nodes that it knows. `send` accepts a bundle.
+//! the nodes that it knows, to which `invitations` adds. `send` accepts a bundle.
 //! A `flush` attempts all pending deliveries: `attempt` makes one attempt for one receipt through a
 //! `Forwarder`, and `circuit_breaker` and `backoff` limit their rate. `receive` is the receiving
 //! side, and `parts` resumes an interrupted bundle there. `removable_media` moves bundles
 //! between nodes without a network. `rewards` copies credit to the market's ledger. `work` is the
 //! loop of a serving node.
-//! `commands` are those of the owner, and `events` the replies: `routes` handles them, and
-//! `command_line` sends them.
+//! `args` has the owner's commands, and `events` the replies. `command_line` sends a command,
+//! `routes` receives it, and `commands` executes it.
 
 pub mod wire;
 pub mod sealed;
 pub mod store;
 mod settings;
 mod peers;
+mod invitations;
 mod backoff;
 mod forward;
 mod circuit_breaker;
@@ -29,6 +30,7 @@ mod send;
 mod events;
 mod removable_media;
 mod find;
+mod args;
 mod commands;
 mod metrics;
 mod page;
@@ -52,11 +54,12 @@ use self::forward::HttpSetupError;
 pub use self::forward::{
     BundleContent, ForwardError, ForwardOutcome, Forwarder, HttpForwarder, OutboundBundle,
 };
+use self::invitations::IssuedInvitations;
 use self::metrics::AttemptTimes;
 pub use self::metrics::TABLE as METRICS;
 use self::parts::{IncomingPart, PartialLease, PartialLeases, ReceivedPart};
 pub use self::peers::Peer;
-use self::peers::{AddedPeer, Address, NotAnAddress, Peers, PeersError};
+use self::peers::{Address, DefaultPeer, Peers, PeersError};
 use self::quotas::CarrierQuotas;
 use self::receive::{Admission, DeliveryRefusal, IncomingBundle};
 pub use self::routes::{ClosedCourier, CourierService, carrier_routes};
@@ -101,6 +104,10 @@ pub struct Courier {
     peers_file: LineFile<Peers>,
     /// Content of the peers file.
     peers: RwLock<Arc<Peers>>,
+    default_file: LineFile<DefaultPeer>,
+    /// Content of the default file.
+    default_peer: RwLock<Option<KeyName>>,
+    invitations: LineFile<IssuedInvitations>,
     settings: Settings,
     clock: Clock,
     http: OnceLock<Arc<HttpForwarder>>,
@@ -132,12 +139,17 @@ impl Courier {
         let store = CourierStore::open(&directory_in(state))?;
         let peers_file = Peers::file_in(state);
         let peers = RwLock::new(Arc::new(peers_file.read()?));
+        let default_file = DefaultPeer::file_in(state);
+        let default_peer = RwLock::new(default_file.read()?.0);
         let quotas = CarrierQuotas::new(&settings);
         Ok(Self {
             store,
             signer,
             peers_file,
             peers,
+            default_file,
+            default_peer,
+            invitations: IssuedInvitations::file_in(state),
             settings,
             clock,
             http: OnceLock::new(),
@@ -178,20 +190,37 @@ impl Courier {
         change: impl FnOnce(&mut Peers) -> Result<T, PeersError>,
     ) -> Result<T, CourierError> {
         let changed = self.peers_file.change(|peers| Ok::<_, CourierError>(change(peers)?))?;
-        let peers = Arc::new(self.peers_file.read()?);
-        *self.peers.write() = peers;
+        // The lock comes first, so that an earlier list cannot replace a later one.
+        let mut peers = self.peers.write();
+        *peers = Arc::new(self.peers_file.read()?);
         self.new_work.send_replace(());
         Ok(changed)
     }
 
+    /// Returns the default destination: that of the config, or else that of a command.
+    pub(crate) fn default_destination(&self) -> Option<KeyName> {
+        self.settings.destination.clone().or_else(|| self.default_peer.read().clone())
+    }
+
+    pub(crate) fn set_default_peer(&self, name: Option<KeyName>) -> Result<(), LineFileError> {
+        let mut default_peer = self.default_peer.write();
+        self.default_file.change(|DefaultPeer(stored)| {
+            stored.clone_from(&name);
+            Ok::<_, LineFileError>(())
+        })?;
+        *default_peer = name;
+        self.new_work.send_replace(());
+        Ok(())
+    }
+
     /// Returns the peer for a destination, or the reason why there is none.
     pub(crate) fn peer_for(&self, destination: Option<&KeyName>) -> Result<Peer, String> {
-        let Some(name) = destination.or(self.settings.destination.as_ref()) else {
-            return Err("no default destination is set; set `destination` under `[courier]` in \
-            config.toml to the name of a peer, or send with --to"
+        let Some(name) = destination.cloned().or_else(|| self.default_destination()) else {
+            return Err("no default destination is set; set one with `node courier peer default \
+            NAME`, or send the bundle again with --to"
                 .to_owned());
         };
-        self.peers().named(name).cloned().ok_or_else(|| {
+        self.peers().named(&name).cloned().ok_or_else(|| {
             format!(
                 "no peer has the name `{name}`; add it with `node courier peer add \
                 {name} KEY ADDRESS`"

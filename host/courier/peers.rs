@@ -3,10 +3,12 @@
 //! address if there is one.
 
 mod address;
+mod default;
 
 use std::path::Path;
 
-pub use self::address::{Address, NotAnAddress};
+pub use self::address::Address;
+pub use self::default::DefaultPeer;
 use crate::base::line_file::{LineFile, LineList};
 use crate::key::{KeyName, PublicKey, Rotation};
 

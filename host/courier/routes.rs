@@ -1,6 +1,7 @@
 //! `/v1/courier`: bundles that carriers deliver, and the counts of the courier. docs/courier.md has
 //! the protocol.
 
+mod join;
 pub mod outbox;
 mod owner;
 pub mod parts;
@@ -30,7 +31,7 @@ use tokio::sync::watch;
 use utoipa::{OpenApi, ToSchema};
 
 use super::sealed::{ACCEPTS_HEADER, SEALED_NAME};
-use super::wire::{Delivery, NotASignedName, Receipt};
+use super::wire::{Delivery, JoinRequest, NotASignedName, Receipt};
 use super::{Admission, Courier, DeliveryRefusal, IncomingBundle};
 use crate::base::blocking::blocking;
 use crate::base::pace::Pace;
@@ -42,7 +43,15 @@ pub use self::owner::ClosedCourier;
 
 /// The courier of a serving node, and what its routes need. Their description is its `OpenApi`.
 #[derive(Clone, OpenApi)]
-#[openapi(paths(receive, parts::append, parts::offset, accepted, outbox::send, status))]
+#[openapi(paths(
+    receive,
+    parts::append,
+    parts::offset,
+    accepted,
+    join::redeem,
+    outbox::send,
+    status
+))]
 pub struct CourierService {
     pub courier: Arc<Courier>,
     pub pools: ServicePools,
@@ -59,10 +68,13 @@ impl CourierService {
     }
 }
 
-/// Returns the route on which carriers deliver bundles.
+/// Returns the routes on which carriers join and deliver bundles.
 pub fn carrier_routes(courier: Arc<Courier>) -> Router {
     let bundles = post(receive).patch(parts::append).head(parts::offset).options(accepted);
-    Router::new().at("/v1/courier/bundles", bundles).with_state(courier)
+    Router::new()
+        .at("/v1/courier/bundles", bundles)
+        .at(JoinRequest::PATH, post(join::redeem))
+        .with_state(courier)
 }
 
 const ACKNOWLEDGEMENT: &str = "application/vnd.compute-host.acknowledgement";

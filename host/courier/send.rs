@@ -68,6 +68,8 @@ pub struct SentBundle {
     pub submitted: SubmitResult,
     /// Name that the receipt keeps, because the bundle was sent before under another one.
     pub former_name: Option<BundleName>,
+    /// Receipt of the same bundle that waited for a destination, and is removed.
+    pub replaces: Option<ReceiptId>,
 }
 
 impl Courier {
@@ -141,18 +143,33 @@ impl Courier {
         Ok(())
     }
 
-    /// Returns the receipt's id. A bundle that was sent before the default destination had a name
-    /// keeps its id, so it is not sent again.
+    /// Returns the receipt's id. A bundle that was sent without a destination keeps its id if it
+    /// goes or went to the same peer, so it is not sent again.
     fn id_of(&self, receipt: &Receipt) -> Result<ReceiptId, CourierStoreError> {
-        let (bundle, sender) = (&receipt.bundle, &receipt.sender);
-        let destination = receipt.destination.as_ref();
-        if destination.is_some() && destination == self.settings.destination.as_ref() {
-            let unnamed = ReceiptId::of(bundle, sender, None);
-            if self.store.receipt(&unnamed)?.is_some() || self.store.credit(&unnamed)?.is_some() {
-                return Ok(unnamed);
-            }
+        let unnamed = receipt.id_for(None);
+        let Some(name) = &receipt.destination else { return Ok(unnamed) };
+        let is_same = if self.store.receipt(&unnamed)?.is_some() {
+            receipt.destination == self.default_destination()
+        } else if self.store.credit(&unnamed)?.is_some() {
+            let key = self.peers().named(name).map(|peer| peer.public_key);
+            let acknowledged = self.store.acknowledged_named(&unnamed.into(), 1)?;
+            acknowledged.iter().any(|it| Some(it.acknowledgement.delivery().destination) == key)
+        } else {
+            false
+        };
+        Ok(if is_same { unnamed } else { receipt.id_for(Some(name)) })
+    }
+
+    /// Removes the receipt that waits for a destination, if `receipt` gives its bundle one.
+    fn replace_waiting(&self, receipt: &Receipt) -> Result<Option<ReceiptId>, CourierStoreError> {
+        let unnamed = receipt.id_for(None);
+        let is_waiting = receipt.id != unnamed
+            && self.default_destination().is_none()
+            && self.store.receipt(&unnamed)?.is_some();
+        if !is_waiting {
+            return Ok(None);
         }
-        Ok(ReceiptId::of(bundle, sender, destination))
+        Ok(self.store.drop_receipt(&unnamed)?.map(|dropped| dropped.id))
     }
 }
 
@@ -182,7 +199,7 @@ impl BundleUpload {
         courier.check_quota(staged.bytes(), quota_percent)?;
         let finished = staged.finish()?;
         let (bundle, now_ms) = (blob_of(&finished), courier.now_ms());
-        let destination = to.or_else(|| courier.settings.destination.clone());
+        let destination = to.or_else(|| courier.default_destination());
         let mut receipt = Receipt {
             id: ReceiptId::of(&bundle, &sender, None),
             bundle,
@@ -200,6 +217,9 @@ impl BundleUpload {
         };
         receipt.id = courier.id_of(&receipt)?;
         let submitted = courier.store.submit(finished, &receipt)?;
+        // Neither a token nor a relay decides where the owner's bundle goes.
+        let is_of_owner = hops == 0 && quota_percent != TOKENS_QUOTA_PERCENT;
+        let replaces = if is_of_owner { courier.replace_waiting(&receipt)? } else { None };
         courier.new_work.send_replace(());
         let Receipt { id, sender, destination, name, .. } = receipt;
         let former_name = match &submitted {
@@ -208,6 +228,14 @@ impl BundleUpload {
             }
             SubmitResult::New | SubmitResult::Credited(_) => None,
         };
-        Ok(SentBundle { id, bytes: bundle.bytes, sender, to: destination, submitted, former_name })
+        Ok(SentBundle {
+            id,
+            bytes: bundle.bytes,
+            sender,
+            to: destination,
+            submitted,
+            former_name,
+            replaces,
+        })
     }
 }

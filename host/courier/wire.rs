@@ -2,7 +2,7 @@
 //! `Delivery` is signed by its carrier and says what is delivered. An `Acknowledgement` is signed
 //! by the destination and says that it has stored the bundle durably. A `SignedRefusal` is signed
 //! by the destination and says that it will not store the bundle. A `BundleName` travels beside a
-//! delivery.
+//! delivery. A `JoinRequest` redeems an invitation.
 
 mod name;
 mod receipt;
@@ -11,10 +11,12 @@ mod signed_name;
 mod statement;
 mod acknowledgement;
 mod refusal;
+mod join;
 
 pub(crate) use self::acknowledgement::ACKNOWLEDGEMENT_BYTES_MAX;
 pub use self::acknowledgement::Acknowledgement;
 pub use self::delivery::Delivery;
+pub(crate) use self::join::{JoinRequest, invitation_key};
 pub use self::name::BundleName;
 pub(crate) use self::receipt::{CLOCK_SET_MS, IdPrefix};
 pub use self::receipt::{Receipt, ReceiptId, ReceiptState, Sender};

@@ -37,6 +37,7 @@ pub mod query;
 pub mod operation;
 pub mod keys;
 pub mod interim;
+pub mod retry_after;
 pub mod remote;
 pub mod client;
 pub mod event_stream;

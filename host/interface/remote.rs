@@ -8,14 +8,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use axum::body::{Body, HttpBody as _};
-use axum::http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER};
+use axum::http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE};
 use axum::http::{HeaderValue, Request, Response, StatusCode};
 use parking_lot::Mutex;
 
-pub use self::invitation::Invitation;
+pub use self::invitation::{Invitation, Invitee};
 pub use self::record::{RemoteName, RemoteRecord, Remotes};
 use super::interim::{self, ACCEPT_INTERIM, InterimListener};
 use super::problem::PROBLEM;
+use super::retry_after;
 use crate::base::http_client;
 use crate::base::key::PublicKey;
 
@@ -113,8 +114,5 @@ fn pause_after(response: &Response<Body>) -> Option<Duration> {
     let is_of_proxy = headers.get(CONTENT_TYPE).is_none_or(|kind| kind != PROBLEM);
     let is_for_all = response.status() == StatusCode::TOO_MANY_REQUESTS
         || response.status() == StatusCode::SERVICE_UNAVAILABLE && is_of_proxy;
-    let value = headers.get(RETRY_AFTER).filter(|_| is_for_all)?.to_str().ok()?;
-    let until_date =
-        || httpdate::parse_http_date(value).ok()?.elapsed().err().map(|it| it.duration());
-    value.parse().map(Duration::from_secs).ok().or_else(until_date)
+    retry_after::pause(headers).filter(|_| is_for_all)
 }

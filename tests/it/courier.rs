@@ -15,6 +15,8 @@ mod serve;
 mod damage;
 mod full_disk;
 mod commands;
+mod invitations;
+mod destinations;
 mod names;
 mod save;
 mod sealed;

@@ -121,7 +121,7 @@ fn a_sender_who_is_a_peer_may_be_meant_as_receiver() {
     assert_eq!(send("alice --to carol"), for_bob.replace("bob", "carol"));
     assert_eq!(send("carol --to bob"), for_bob.replace("alice", "carol"));
     here.config("");
-    assert!(send("alice").contains("waits for a destination; set `destination`"));
+    assert!(send("alice").contains("waits for a destination; set one with"));
 }
 
 #[test]

@@ -13,17 +13,16 @@ use compute_interface::client::runtime;
 use compute_interface::terminal::{ExitStatus, interrupted, print_one};
 use serde_json::json;
 
-use super::{CourierNode, CourierSession, folder};
+use super::{CourierCommand, CourierNode, CourierSession, NO_REPLY, folder};
 use crate::base::private_file;
 use crate::base::text::printable;
-use crate::commands::CourierRequest;
 use crate::commands::INTERRUPTED;
 use crate::digest::{Digest, Hasher};
 use crate::events::CourierEvent;
 use crate::key::KeyOwner;
 use crate::received_path;
 use crate::sealed::SealedHeader;
-use crate::wire::{BundleName, IdPrefix};
+use crate::wire::BundleName;
 
 /// Beginning of the temporary names in the directory.
 const TEMPORARY: &str = ".node-";
@@ -39,17 +38,10 @@ pub struct SaveOptions {
 
 pub fn save(
     session: &mut CourierSession<'_>,
-    id: IdPrefix,
+    command: CourierCommand,
     options: &SaveOptions,
 ) -> anyhow::Result<ExitStatus> {
-    let mut found = None;
-    let on_event = |event| {
-        if let CourierEvent::Received(received) = event {
-            found = Some(received);
-        }
-    };
-    session.send(CourierRequest::FindReceived { id }, on_event, std::future::pending())?;
-    let Some(received) = found else { bail!("the running node did not respond") };
+    let Some(CourierEvent::Received(received)) = session.reply(command)? else { bail!(NO_REPLY) };
     // The paths of a running node may begin in another directory.
     let stored = received_path(&session.node.state, &received.bundle);
     // The command's signals are caught since the request.

@@ -7,7 +7,8 @@ use indicatif::ProgressBar;
 
 use super::show;
 use crate::FlushEvent;
-use crate::commands::{CourierRequest, INTERRUPTED, ListFilter};
+use crate::args::CourierCommand;
+use crate::commands::INTERRUPTED;
 use crate::events::CourierEvent;
 use crate::wire::ReceiptState;
 
@@ -24,9 +25,9 @@ pub struct Screen {
 }
 
 impl Screen {
-    pub const fn new(json: bool, request: &CourierRequest) -> Self {
-        let counts_dead = matches!(request, CourierRequest::Flush { .. });
-        let notes_dead = matches!(request, CourierRequest::List { which: ListFilter::Undelivered });
+    pub const fn new(json: bool, request: &CourierCommand) -> Self {
+        let counts_dead = matches!(request, CourierCommand::Flush { .. });
+        let notes_dead = matches!(request, CourierCommand::List { dead: false, .. });
         Self { json, counts_dead, notes_dead, bar: None, end: Ok(ExitStatus::Done) }
     }
 

@@ -27,8 +27,7 @@ impl Seal {
         name: Option<BundleName>,
         node: &CourierNode<'_>,
     ) -> anyhow::Result<Self> {
-        let destination = || Ok::<_, anyhow::Error>((node.settings)()?.destination);
-        let peer = peer.map_or_else(destination, |peer| Ok(Some(peer)))?;
+        let peer = peer.map_or_else(|| node.default_destination(), |peer| Ok(Some(peer)))?;
         let peer = peer.context("a bundle is sealed for one peer; name it with --to")?;
         let peers = node.peers()?;
         let peer = peers.named(&peer).ok_or(SendError::UnknownPeer(peer))?;

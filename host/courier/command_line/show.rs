@@ -32,13 +32,13 @@ pub fn json(event: &CourierEvent) -> Table {
 
 pub fn text(event: &CourierEvent) -> Table {
     let line = match event {
-        CourierEvent::Sent { id, was, sender, to, former_name, .. } => {
+        CourierEvent::Sent { id, was, sender, to, former_name, replaces, .. } => {
             // Standard output has the id alone, for scripts.
             let destination = match to {
                 Some(to) => format!("the bundle of `{sender}` is for the peer `{to}`"),
                 None => format!(
-                    "the bundle of `{sender}` waits for a destination; set `destination` under \
-                    `[courier]` in config.toml to the name of a peer, or send it again with --to"
+                    "the bundle of `{sender}` waits for a destination; set one with `node courier \
+                    peer default NAME`, or send it again with --to"
                 ),
             };
             let before = match was {
@@ -51,7 +51,10 @@ pub fn text(event: &CourierEvent) -> Table {
             let named = former_name.as_ref().map_or_else(String::new, |name| {
                 format!("; it keeps the name `{name}`, under which it was sent before")
             });
-            return Table::Noted(id.to_string(), destination + &before + &named);
+            let replaced = replaces.map_or_else(String::new, |waiting| {
+                format!("; it replaces the receipt {waiting}, which had no destination")
+            });
+            return Table::Noted(id.to_string(), destination + &before + &named + &replaced);
         }
         CourierEvent::Flush(event) => return flush(event),
         CourierEvent::Flushed(summary) => summed_up(summary),
@@ -72,6 +75,15 @@ pub fn text(event: &CourierEvent) -> Table {
         CourierEvent::Checked(report) => fsck_lines(report),
         CourierEvent::Peer(peer) => peer_line(peer),
         CourierEvent::PeerRemoved(peer) => format!("removed {}", peer_line(peer)),
+        CourierEvent::Invited { name, invitation, expires_ms } => {
+            let note = format!(
+                "the invitation is secret, and works once until {}; `{name}` runs `node courier \
+                peer add NAME INVITATION --default`",
+                timestamp(*expires_ms)
+            );
+            return Table::Noted(invitation.clone(), note);
+        }
+        CourierEvent::InvitationWithdrawn { name } => format!("withdrew the invitation for {name}"),
         CourierEvent::AcknowledgementBytes { .. } => return Table::Nothing,
     };
     Table::Line(line)
@@ -93,6 +105,10 @@ fn flush(event: &FlushEvent) -> Table {
         FlushEvent::DeadLettered { id, error, .. } => Table::Aside(
             "error",
             format!("{id} is dead: {error}; `node courier retry {id}` tries it again"),
+        ),
+        FlushEvent::Merged { id, into } => Table::Aside(
+            "note",
+            format!("{id} is merged into {into}: bundle, sender and destination are the same"),
         ),
         FlushEvent::NoRoute { reason, .. } => Table::Aside("error", reason.clone()),
     }
@@ -199,6 +215,9 @@ fn received_line(received: &ReceivedBundle) -> String {
 }
 
 fn rewards_lines(rewards: &Rewards) -> String {
+    if rewards.receipts == 0 {
+        return "no rewards yet: a bundle earns credit when its destination acknowledges it".into();
+    }
     let line = |credit: u64, receipts: u64, bytes: u64, of: &str| {
         format!("{:>16}  for {} of {}  {of}", count(credit), count(receipts), HumanBytes(bytes))
     };

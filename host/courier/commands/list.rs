@@ -5,17 +5,26 @@ use std::sync::Arc;
 use super::super::Courier;
 use super::super::events::{CourierEvent, acknowledged, received_bundle};
 use super::super::wire::{Receipt, ReceiptState};
-use super::{CourierRequestError, ListFilter};
 use crate::base::blocking::blocking;
 
 /// Entries per read from the store.
 pub const LIST_PAGE: usize = 256;
 
+#[derive(Clone, Copy)]
+pub enum ListFilter {
+    /// The pending receipts, and then the dead ones.
+    Undelivered,
+    Pending,
+    Dead,
+    Acknowledged,
+    Received,
+}
+
 async fn list_receipts(
     courier: &Arc<Courier>,
     state: ReceiptState,
     reply: &mut impl FnMut(CourierEvent),
-) -> Result<(), CourierRequestError> {
+) -> anyhow::Result<()> {
     let mut last: Option<Receipt> = None;
     loop {
         let (courier, after) = (courier.clone(), last.take());
@@ -31,7 +40,7 @@ pub async fn list(
     courier: &Arc<Courier>,
     which: ListFilter,
     reply: &mut impl FnMut(CourierEvent),
-) -> Result<(), CourierRequestError> {
+) -> anyhow::Result<()> {
     match which {
         ListFilter::Undelivered => {
             list_receipts(courier, ReceiptState::Pending, reply).await?;

@@ -22,7 +22,8 @@ async fn an_interrupted_list_ends_early() {
         events.push(event);
         closed.notify_one();
     };
-    let request = CourierRequest::List { which: ListFilter::Pending };
+    let request =
+        CourierCommand::List { pending: true, dead: false, acked: false, received: false };
     let listed = execute(&courier, request, tokio::io::empty(), reply, closed.notified());
     listed.await.unwrap();
     assert_eq!(events.pop(), Some(CourierEvent::Problem { what: INTERRUPTED.to_owned() }));

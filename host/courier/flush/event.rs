@@ -62,6 +62,11 @@ pub enum FlushEvent {
         #[serde(rename = "why")]
         reason: String,
     },
+    /// A receipt is removed, because `into` has the same bundle, sender and destination.
+    Merged {
+        id: ReceiptId,
+        into: ReceiptId,
+    },
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

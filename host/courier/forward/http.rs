@@ -30,9 +30,9 @@ use super::checked::CheckedPieces;
 use super::{BundleContent, ForwardError, ForwardOutcome, Forwarder, Message, OutboundBundle};
 use crate::base::http_client;
 use crate::base::pace::Pace;
-use crate::key::Signature;
+use crate::key::{NodeKey, PublicKey, Signature};
 use crate::sealed::{ACCEPTS_HEADER, SEALED_NAME};
-use crate::wire::Delivery;
+use crate::wire::{Delivery, JoinRequest};
 
 /// Idle connections that stay open for each peer: their number and their maximum age. More
 /// connections than concurrent attempts are useless, and the peer has closed older ones.
@@ -77,6 +77,39 @@ impl HttpForwarder {
             .build()
             .map_err(|cause| HttpSetupError { cause: cause.into() })?;
         Ok(Self { client, timeout, offsets: Arc::default() })
+    }
+
+    /// Redeems an invitation of `to` for `carrier`. The pinned key must confirm it.
+    pub(crate) async fn join(
+        &self,
+        to: &Peer,
+        carrier: PublicKey,
+        invitation: &NodeKey,
+    ) -> Result<(), ForwardError> {
+        let address = to.address.as_ref().ok_or_else(|| no_address(to))?;
+        let peer = PeerName { name: to.name.to_string(), address };
+        let join =
+            JoinRequest { invitation: invitation.public(), destination: to.public_key, carrier };
+        let request = self
+            .client
+            .post(format!("{address}{}", JoinRequest::PATH))
+            .header("content-length", 0)
+            .header("courier-invitation", join.invitation.to_string())
+            .header("courier-destination", join.destination.to_string())
+            .header("courier-carrier", carrier.to_string())
+            .header("courier-signature", join.sign(invitation).to_string())
+            .timeout(self.timeout);
+        let response = request.send().await.map_err(|error| peer.unreachable(error))?;
+        if !response.status().is_success() {
+            return Err(peer.refusal(response).await);
+        }
+        let header = response.headers().get("courier-signature");
+        let signature = header.and_then(|value| value.to_str().ok()?.parse().ok());
+        if signature.is_some_and(|signature| join.is_confirmed(&signature)) {
+            return Ok(());
+        }
+        let message = peer.message("did not sign its response with the key in the invitation");
+        Err(ForwardError::InvalidResponse { message })
     }
 
     /// Asks a peer whether it can open sealed bundles. Returns `None` if there is no response.

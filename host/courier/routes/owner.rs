@@ -16,14 +16,15 @@ use compute_market::Market;
 use tokio::sync::mpsc;
 use tokio::task::block_in_place;
 
-use super::super::commands::{CourierRequest, CourierRequestError, execute};
+use super::super::args::CourierCommand;
+use super::super::commands::execute;
 use super::super::events::CourierEvent;
 use super::super::store::CourierStore;
 use super::super::{Courier, directory_in};
 use super::CourierService;
 use crate::base::blocking::blocking;
 
-impl LongOperation for CourierRequest {
+impl LongOperation for CourierCommand {
     type Event = CourierEvent;
     const PATH: &str = "/v1/local/courier";
     /// Events are small. Those of a flush are dropped when the client does not keep up.
@@ -33,7 +34,7 @@ impl LongOperation for CourierRequest {
 impl CourierService {
     /// Returns the route of the owner's commands. They end early when the node stops.
     pub fn owner_routes(self) -> Router {
-        Router::new().at(CourierRequest::PATH, post(execute_in_node)).with_state(self)
+        Router::new().at(CourierCommand::PATH, post(execute_in_node)).with_state(self)
     }
 }
 
@@ -59,7 +60,7 @@ async fn execute_in_node(
     event_stream::respond(request, work).await
 }
 
-fn failure(error: CourierRequestError) -> Failure {
+fn failure(error: impl std::fmt::Display) -> Failure {
     Failure::new("courier", &error)
 }
 
@@ -76,25 +77,25 @@ pub struct ClosedCourier {
 impl ClosedCourier {
     /// Returns the route of the owner's commands. They end early by the signals of this process.
     pub fn owner_routes(self) -> Router {
-        Router::new().at(CourierRequest::PATH, post(execute_here)).with_state(self)
+        Router::new().at(CourierCommand::PATH, post(execute_here)).with_state(self)
     }
 }
 
 async fn execute_here(State(closed): State<ClosedCourier>, request: Request<Body>) -> Response {
     let work = |request, bundle, events: mpsc::Sender<CourierEvent>| async move {
         let reply = |event| block_in_place(|| drop(events.blocking_send(event)));
-        if request == CourierRequest::Fsck {
+        if matches!(request, CourierCommand::Fsck) {
             // Nothing else has the store open, so what is damaged can be rebuilt.
             let rebuild = move || CourierStore::fsck(&directory_in(&closed.state));
-            let report = blocking(rebuild).await.map_err(|error| failure(error.into()))?;
-            reply(CourierEvent::Checked(report.map_err(|error| failure(error.into()))?));
+            let report = blocking(rebuild).await.map_err(failure)?;
+            reply(CourierEvent::Checked(report.map_err(failure)?));
             return Ok(());
         }
         let can_earn = matches!(
             request,
-            CourierRequest::Flush { .. }
-                | CourierRequest::Export { .. }
-                | CourierRequest::Import { .. }
+            CourierCommand::Flush { .. }
+                | CourierCommand::Export { .. }
+                | CourierCommand::Import { .. }
         );
         let open = move || {
             let courier = (closed.open)()?;
@@ -103,7 +104,7 @@ async fn execute_here(State(closed): State<ClosedCourier>, request: Request<Body
             }
             anyhow::Ok(courier)
         };
-        let opened = blocking(open).await.map_err(|error| failure(error.into()));
+        let opened = blocking(open).await.map_err(failure);
         let opened = opened?.map_err(|error| Failure::new("courier", &format_args!("{error:#}")));
         execute(&Arc::new(opened?), request, bundle, reply, interrupted()).await.map_err(failure)
     };

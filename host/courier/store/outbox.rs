@@ -76,6 +76,16 @@ impl CourierStore {
         })
     }
 
+    /// Removes the receipt `id` if the receipt `into` exists or was credited. Returns whether it
+    /// did.
+    pub(crate) fn merge(
+        &self,
+        id: &ReceiptId,
+        into: &ReceiptId,
+    ) -> Result<bool, CourierStoreError> {
+        Ok(self.known(into)?.is_some() && self.drop_receipt(id)?.is_some())
+    }
+
     fn known(&self, id: &ReceiptId) -> Result<Option<SubmitResult>, CourierStoreError> {
         if let Some(receipt) = self.receipt(id)? {
             return Ok(Some(SubmitResult::Known(Box::new(receipt))));

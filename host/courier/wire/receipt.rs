@@ -176,6 +176,11 @@ impl Receipt {
     /// Longest wait for the next attempt: the day that a destination may request, plus an hour.
     pub(crate) const WAIT_MS_MAX: u64 = 25 * 60 * 60 * 1_000;
 
+    /// Returns the id that the same bundle and sender have with this destination.
+    pub(crate) fn id_for(&self, destination: Option<&KeyName>) -> ReceiptId {
+        ReceiptId::of(&self.bundle, &self.sender, destination)
+    }
+
     /// Returns a corrected receipt if its times come from another clock than `now_ms`: one that was
     /// ahead and was set back, or one that had never been set. The corrected times count from
     /// `now_ms`. Returns `None` if the times need no correction.

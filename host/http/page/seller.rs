@@ -20,7 +20,7 @@ use crate::interface::page::TableColumn::{Number, Text};
 use crate::interface::page::{empty, field, heading, table};
 use crate::interface::problem::HttpProblem;
 use crate::interface::query::Parameters;
-use crate::interface::remote::{Invitation, RemoteRecord};
+use crate::interface::remote::{Invitation, Invitee, RemoteRecord};
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -41,7 +41,7 @@ pub async fn invite(
     let key = state.market.signer.public();
     let invited = state.pools.on_disk(&caller.tenant, move || {
         let url = RemoteRecord::new(&url, key)?.url;
-        anyhow::Ok(Invitation { url, key, token: invite(name.trim())? }.to_string())
+        anyhow::Ok(Invitation { url, key, token: invite(name.trim())? }.link(Invitee::Customer))
     });
     invited.await?.map(Json).map_err(|error| HttpProblem::malformed(format!("{error:#}")))
 }

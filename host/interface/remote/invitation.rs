@@ -1,6 +1,4 @@
-//! `Invitation`: one link for a new customer, which a browser and `remote add` both take.
-
-use std::fmt;
+//! `Invitation`: one link with the address of a node, its key and a secret.
 
 use crate::base::key::PublicKey;
 use crate::credentials::SIGN_IN;
@@ -13,17 +11,36 @@ pub struct Invitation {
     pub token: String,
 }
 
-impl Invitation {
-    pub fn read(link: &str) -> Option<Self> {
-        let (url, rest) = link.trim().split_once(&format!("{SIGN_IN}#key="))?;
-        let (key, token) = rest.split_once("&token=").filter(|(_, token)| !token.is_empty())?;
-        Some(Self { url: url.to_owned(), key: key.parse().ok()?, token: token.to_owned() })
+/// The holder of an invitation. The links differ, so that no command takes the wrong kind.
+#[derive(Clone, Copy)]
+pub enum Invitee {
+    /// Passes the link to a browser, or to `remote add`.
+    Customer,
+    /// Passes the link to `courier peer add`. It needs no quotes in a shell.
+    Peer,
+}
+
+impl Invitee {
+    const fn path_and_separator(self) -> (&'static str, char) {
+        match self {
+            Self::Customer => (SIGN_IN, '&'),
+            Self::Peer => ("/courier", ','),
+        }
     }
 }
 
-impl fmt::Display for Invitation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl Invitation {
+    pub fn read(link: &str, invitee: Invitee) -> Option<Self> {
+        let (path, separator) = invitee.path_and_separator();
+        let (url, rest) = link.trim().split_once(&format!("{path}#key="))?;
+        let fields = rest.split_once(&format!("{separator}token="));
+        let (key, token) = fields.filter(|(_, token)| !token.is_empty())?;
+        Some(Self { url: url.to_owned(), key: key.parse().ok()?, token: token.to_owned() })
+    }
+
+    pub fn link(&self, invitee: Invitee) -> String {
         let Self { url, key, token } = self;
-        write!(f, "{}{SIGN_IN}#key={key}&token={token}", url.trim_end_matches('/'))
+        let (path, separator) = invitee.path_and_separator();
+        format!("{}{path}#key={key}{separator}token={token}", url.trim_end_matches('/'))
     }
 }

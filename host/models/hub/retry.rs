@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use reqwest::StatusCode;
-use reqwest::header::{HeaderMap, RETRY_AFTER};
+use reqwest::header::HeaderMap;
 
+use compute_interface::retry_after;
 use compute_interface::terminal::print_error;
 
 /// Attempts after the first one.
@@ -50,7 +51,7 @@ pub fn is_temporary(status: StatusCode) -> bool {
 pub fn stated_seconds(headers: &HeaderMap) -> Option<u64> {
     let lines = headers.get_all("ratelimit").iter().filter_map(|line| line.to_str().ok());
     let reset = lines.flat_map(|line| line.split(',')).filter_map(seconds_until_reset).max();
-    reset.or_else(|| headers.get(RETRY_AFTER)?.to_str().ok()?.parse().ok())
+    reset.or_else(|| retry_after::pause(headers).map(|pause| pause.as_secs()))
 }
 
 /// Reads a limit such as `"resolvers";r=0;t=40`. Returns `None` if requests remain.
@@ -77,7 +78,7 @@ mod tests {
         ] {
             let mut headers = HeaderMap::new();
             headers.insert("ratelimit", limits.parse().unwrap());
-            headers.insert(RETRY_AFTER, 3.into());
+            headers.insert("retry-after", 3.into());
             assert_eq!(stated_seconds(&headers), Some(expected), "{limits}");
         }
         assert_eq!(stated_seconds(&HeaderMap::new()), None);

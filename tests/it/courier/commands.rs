@@ -161,3 +161,10 @@ fn removable_media_carry_bundles_and_acknowledgements() {
     carrier.run(&format!("import {stick}"));
     assert_eq!(carrier.credit(), (2, 2));
 }
+
+#[test]
+fn rewards_says_when_there_are_none() {
+    let side = Side::new();
+    assert!(side.run("rewards").output().starts_with("no rewards yet"));
+    assert_eq!(side.credit(), (0, 0));
+}

@@ -42,6 +42,7 @@ pub struct Forger {
 }
 
 pub struct Proxy {
+    pub url: String,
     fault: Arc<Mutex<Fault>>,
     requests: Arc<AtomicUsize>,
 }
@@ -51,7 +52,7 @@ impl Proxy {
     pub fn between(carrier: &Side, destination: &Side, node: &TestNode) -> Self {
         let (node, forger) = (node.address, Forger { destination: destination.node_key() });
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
         let fault = Arc::new(Mutex::new(Fault::None));
         let (requests, forger) = (Arc::new(AtomicUsize::new(0)), Arc::new(forger));
         let (what, count) = (fault.clone(), requests.clone());
@@ -61,8 +62,8 @@ impl Proxy {
                 std::thread::spawn(move || handle(stream, node, &what, &count, &forger));
             }
         });
-        carrier.add_peer("bob", &destination.key(), &format!("http://{address}"));
-        Self { fault, requests }
+        carrier.add_peer("bob", &destination.key(), &url);
+        Self { url, fault, requests }
     }
 
     pub fn set(&self, fault: Fault) {

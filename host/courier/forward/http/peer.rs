@@ -1,7 +1,6 @@
 //! The peer: its replies, and messages about it.
 
-use std::time::SystemTime;
-
+use compute_interface::retry_after;
 use reqwest::{Response, StatusCode};
 
 use super::super::checked::ReadFault;
@@ -107,7 +106,7 @@ impl PeerName<'_> {
 
     pub async fn refusal(&self, mut response: Response) -> ForwardError {
         let status = response.status();
-        let retry_after = response::retry_after(response.headers(), SystemTime::now());
+        let retry_after = retry_after::pause(response.headers());
         let location = response.headers().get("location").map(|url| {
             let url = String::from_utf8_lossy(url.as_bytes()).into_owned();
             format!(" with a redirect to {url}, which is not followed")

@@ -1,12 +1,9 @@
 //! Parsing of HTTP responses.
 
-use std::time::{Duration, SystemTime};
-
 use data_encoding::BASE64;
 use reqwest::Response;
-use reqwest::header::{HeaderMap, RETRY_AFTER};
+use reqwest::header::HeaderMap;
 
-use crate::backoff;
 use crate::wire::{REFUSAL_BYTES_MAX, is_refusal_code};
 
 /// Maximum size of a refusal's body. A longer one is not parsed.
@@ -23,22 +20,6 @@ pub async fn read(response: &mut Response, bytes_max: usize) -> reqwest::Result<
         }
     }
     Ok(bytes)
-}
-
-/// Returns the requested pause (RFC 9110, section 10.2.3), at most [`backoff::RETRY_AFTER_MAX`]. A
-/// date counts from the `Date` header if there is one, so that different clocks do no harm.
-pub fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
-    let requested = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
-    if !requested.is_empty() && requested.bytes().all(|byte| byte.is_ascii_digit()) {
-        // A number that does not fit is a long time.
-        let seconds = requested.parse().unwrap_or(u64::MAX);
-        return Some(Duration::from_secs(seconds).min(backoff::RETRY_AFTER_MAX));
-    }
-    let date = |text: &str| httpdate::parse_http_date(text).ok();
-    let sent =
-        headers.get("date").and_then(|value| value.to_str().ok()).and_then(date).unwrap_or(now);
-    let wait = date(requested)?.duration_since(sent).unwrap_or_default();
-    Some(wait.min(backoff::RETRY_AFTER_MAX))
 }
 
 /// Returns the number of bytes of a bundle that the peer has.
@@ -81,37 +62,6 @@ pub fn problem(bytes: &[u8]) -> RefusalContent {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn retry_after_is_in_seconds_or_a_date() {
-        let now = httpdate::parse_http_date("Sun, 06 Nov 1994 08:49:37 GMT").unwrap();
-        let day = Some(backoff::RETRY_AFTER_MAX);
-        let seconds = |seconds| Some(Duration::from_secs(seconds));
-        for (value, date, wait) in [
-            ("0", None, seconds(0)),
-            ("120", None, seconds(120)),
-            (" 120 ", None, seconds(120)),
-            ("86401", None, day),
-            ("99999999999999999999999999", None, day),
-            ("Sun, 06 Nov 1994 08:50:37 GMT", None, seconds(60)),
-            ("Sunday, 06-Nov-94 08:50:37 GMT", None, seconds(60)),
-            ("Sun, 06 Nov 1994 08:40:00 GMT", None, seconds(0)),
-            ("Sat, 06 Nov 2094 08:40:00 GMT", None, day),
-            ("Sun, 06 Nov 1994 09:00:10 GMT", Some("Sun, 06 Nov 1994 09:00:00 GMT"), seconds(10)),
-            ("Sun, 06 Nov 1994 08:50:37 GMT", Some("yesterday"), seconds(60)),
-            ("", None, None),
-            ("-1", None, None),
-            ("1.5", None, None),
-            ("soon", None, None),
-            ("Sun, 99 Nov 1994 08:49:37 GMT", None, None),
-        ] {
-            let mut headers = HeaderMap::new();
-            headers.insert(RETRY_AFTER, value.parse().unwrap());
-            headers.extend(date.map(|date| (reqwest::header::DATE, date.parse().unwrap())));
-            assert_eq!(retry_after(&headers, now), wait, "{value}, {date:?}");
-        }
-        assert_eq!(retry_after(&HeaderMap::new(), now), None);
-    }
 
     #[test]
     fn an_invalid_problem_document_gives_no_reason() {

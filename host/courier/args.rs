@@ -1,26 +1,40 @@
-//! Arguments of `node courier`.
+//! Arguments of `node courier`. They are also the operation that the command sends to its node,
+//! without the fields that only the command's own process uses.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Subcommand;
 use compute_interface::remote::RemoteName;
+use serde::{Deserialize, Serialize};
 
 use crate::base::quantity::duration;
-use crate::key::{KeyName, PublicKey};
+use crate::key::KeyName;
 use crate::wire::{BundleName, IdPrefix, Sender};
 
-#[derive(Subcommand)]
+#[derive(Subcommand, Serialize, Deserialize)]
 #[command(after_help = COURIER_EXAMPLES)]
 pub enum CourierCommand {
+    /// Print an invitation, with which one other node becomes a peer and can send bundles here
+    Invite {
+        /// The name that the other node gets here; an earlier invitation for it is withdrawn
+        name: KeyName,
+        /// The address at which it reaches this node [default: that of the running node]
+        #[arg(long)]
+        url: Option<String>,
+        /// How long the invitation is valid
+        #[arg(long, value_name = "TIME", default_value = "7d", value_parser = duration)]
+        expires: Duration,
+    },
     /// Accept a bundle for a peer, and print the id of its receipt when both are on disk
     Send {
         /// The file or folder to send, or `-` for standard input
+        #[serde(skip)]
         file: PathBuf,
         /// The sender of the bundle [default: this node, by the short form of its key]; --to names
         /// the peer that receives it
         sender: Option<Sender>,
-        /// The peer that receives it [default: `courier.destination` in the config]
+        /// The peer that receives it [default: the default destination]
         #[arg(long, value_name = "PEER")]
         to: Option<KeyName>,
         /// How long to try to deliver it, such as 12h or 7d [default: `courier.expires_ms` in the
@@ -32,9 +46,11 @@ pub enum CourierCommand {
         name: Option<BundleName>,
         /// Encrypt the file and its name for this peer alone [default: the one of --to]
         #[arg(long, value_name = "PEER", num_args = 0..=1, require_equals = true)]
+        #[serde(skip)]
         seal: Option<Option<KeyName>>,
         /// Let this remote carry it to its peer of --to, with the token as the sender
         #[arg(long, value_name = "REMOTE", requires = "to", conflicts_with = "sender")]
+        #[serde(skip)]
         on: Option<RemoteName>,
     },
     /// Write a received bundle to a directory, under the name of its file or folder
@@ -43,12 +59,14 @@ pub enum CourierCommand {
         id: IdPrefix,
         /// The directory to write to, which is created if it does not exist [default: the current
         /// one]
+        #[serde(skip)]
         directory: Option<PathBuf>,
         /// Replace a file of that name; a folder replaces nothing
         #[arg(long)]
         force: bool,
         /// A backup of this node's former key, for a bundle that was sealed before a rotation
         #[arg(long = "key-file", alias = "key", value_name = "FILE")]
+        #[serde(skip)]
         key: Option<PathBuf>,
     },
     /// Carry a received bundle on to another peer, and print the id of its new receipt
@@ -119,8 +137,9 @@ pub enum CourierCommand {
 
 const COURIER_EXAMPLES: &str = "\
 Examples:
-  node courier peer add bob PUBLIC_KEY http://192.0.2.7:7700
-  node courier send Documents --to bob           print the id of the receipt
+  node courier invite anna                       on bob's node: print an invitation
+  node courier peer add bob INVITATION --default
+  node courier send Documents                    print the id of the receipt
   node courier send bundle.bin alice --to bob    name another sender
   node courier flush                             forward all pending bundles
   node courier list --dead                       list dead bundles, and why
@@ -128,35 +147,46 @@ Examples:
   node courier save 3f9a Documents               save one under its name
   node courier rewards                           show the earned credit
 
-With `destination = \"bob\"` under `[courier]` in config.toml, --to is not needed.
 Exit codes: 0 all forwarded, 1 some remain or are dead, 2 an error, 130 interrupted (nothing is
 lost).";
 
-#[derive(Subcommand)]
+#[derive(Subcommand, Serialize, Deserialize)]
 pub enum PeerCommand {
-    /// Add a peer by the key that its `node key show` prints; without an address, it is reached
-    /// through directories only
+    /// Add a peer, and pin its key
     Add {
         name: KeyName,
-        #[arg(value_name = "PUBLIC_KEY")]
-        key: PublicKey,
-        #[arg(value_name = "ADDRESS")]
+        /// The peer's invitation, or the key that its `node key show` prints (`-` is standard
+        /// input)
+        #[arg(value_name = "INVITATION_OR_KEY")]
+        key: String,
+        /// The peer's address [default: that of the invitation]; without one, the peer is reached
+        /// through directories only
         address: Option<String>,
+        /// Make it the default destination
+        #[arg(long)]
+        default: bool,
     },
+    /// Make a peer the default destination, for bundles that are sent without --to
+    Default { name: KeyName },
     /// Replace the pinned key of a peer, as the rotation statement signed by its former key says
     Follow {
         /// The statement that the peer's `node key rotate` wrote
+        #[serde(skip)]
         statement: PathBuf,
+        /// Content of that file.
+        #[arg(skip)]
+        text: String,
     },
     /// Print one line for each peer: its key, its name and its address
     List,
-    /// Remove a peer; bundles that are pending for it wait until it is added again
+    /// Remove a peer or its invitation; its pending bundles wait until it is added again
     Remove { name: KeyName },
 }
 
 const PEER_EXAMPLES: &str = "\
 Examples:
   node courier peer add bob d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a http://192.0.2.7:7700
+  node courier peer add bob - --default < invitation.txt
   node courier peer list
   node courier peer follow bob.rotation     after bob's `node key rotate`
   node courier peer remove bob
@@ -164,17 +194,19 @@ Examples:
 This node accepts bundles from peers only. An acknowledgement counts only if the pinned key of the
 peer has signed it.";
 
-#[derive(Subcommand)]
+#[derive(Subcommand, Serialize, Deserialize)]
 pub enum AckCommand {
     /// Write the acknowledgement of a receipt to a file, as evidence
     Export {
         id: IdPrefix,
         /// The file to write; an existing file is left unchanged
+        #[serde(skip)]
         file: PathBuf,
     },
     /// Check whether files are acknowledgements, of which bundle, and signed by whom
     Verify {
         #[arg(required = true)]
+        #[serde(skip)]
         files: Vec<PathBuf>,
     },
 }
