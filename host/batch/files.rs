@@ -183,7 +183,7 @@ pub fn check_distinct(files: &[PathBuf], is_case_sensitive: bool) -> anyhow::Res
                 "`{}` and `{}` would both write their proof to `{}`; run them with different --out",
                 other.display(),
                 file.display(),
-                path_beside(Path::new("DIR"), file, ".proof").display()
+                path_beside(Path::new(""), file, ".proof").display()
             );
         }
     }

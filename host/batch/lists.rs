@@ -22,11 +22,11 @@ type ParseNames = fn(&[u8]) -> anyhow::Result<Vec<PathBuf>>;
 pub struct FileLists {
     /// Read the names of the files and directories from LIST (`-` is standard input), one on each
     /// line
-    #[arg(long, value_name = "LIST", conflicts_with = "paths")]
+    #[arg(long, value_name = "LIST")]
     files_from: Option<PathBuf>,
     /// Read them from LIST (`-` is standard input), each followed by a zero byte, as `find -print0`
     /// writes them
-    #[arg(long, value_name = "LIST", conflicts_with_all = ["paths", "files_from"])]
+    #[arg(long, value_name = "LIST", conflicts_with = "files_from")]
     files0_from: Option<PathBuf>,
 }
 
@@ -42,6 +42,9 @@ impl FileLists {
             (None, Some(list)) => (list, names_before_zeros),
             (None, None) => return Ok(paths.to_vec()),
         };
+        if let Some(path) = paths.first() {
+            bail!("`{}` cannot be used with a list of files; add it to the list", path.display());
+        }
         let read = read_up_to(list, LIST_BYTES_MAX).map_err(anyhow::Error::from);
         let names = read.and_then(|bytes| parse(&bytes));
         let names =

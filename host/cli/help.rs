@@ -9,7 +9,7 @@ const MAIN: [&str; 4] = ["convert", "infer", "run", "verify"];
 const GROUPS: &str = "
   list, logs, cancel, retry            Follow runs and queued tasks
   module, model, runtime, mcp          Store programs, and serve them to agents
-  proof, key, diff, doctor             Inspect proofs, keys and engines
+  proof, key, diff, doctor, cache      Inspect proofs, keys, engines and disk use
   serve, health, token, work, cluster  Serve over HTTP, or work in a cluster
   remote, account, price, courier      Buy and sell runs, and deliver files
   help, completions, man               Show the options of each command";
@@ -19,7 +19,7 @@ Examples:
   node convert photo.jpg --to 'webp 800' --proof
   node verify photo.webp.proof photo.jpg
   node infer HuggingFaceTB/SmolLM2-135M-Instruct prompt.txt
-  node run --module ./guest.wasm --out results data/
+  node run guest.wasm data.txt --out -
 
 Exit codes: 0 done, 1 a guest or a check failed, 2 an error, 130 interrupted.";
 

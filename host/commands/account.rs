@@ -89,7 +89,7 @@ fn dispute(
             api.runtime.block_on(send_dispute(&api.client, proof, inputs, args.cost_max))?;
         print_ruling(&ruling, json)
     };
-    let job = JobArgs { modules: Vec::new(), inputs: args.job.clone() };
+    let job = JobArgs { inputs: args.job.clone(), ..JobArgs::default() };
     let given = ProofArgs { job, model: args.model.clone(), ..ProofArgs::default() };
     let (parts, verifier) = (&given.job_parts(session)?, &guest::verifier(session));
     let mut spool = Spool::default();

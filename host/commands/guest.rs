@@ -18,7 +18,7 @@ use compute_sandbox::{
 };
 use compute_slices::batch::{BatchRequest, GuestSource};
 use compute_slices::job::{BuiltInModule, built_in_named};
-use compute_slices::modules::{ModuleKey, StoredError, StoredModules};
+use compute_slices::modules::{ModuleKey, ModuleName, StoredError, StoredModules};
 use compute_slices::verify::{GuestError, GuestReader, NamedGuest, Verifier};
 
 /// Bytes that are read of a file: more than any limit admits, so that the report names the other
@@ -191,6 +191,24 @@ fn first(report: &GateReport) -> String {
     first.map_or_else(String::new, |refusal| {
         format!("[{}]: {refusal}; {}", refusal.code(), refusal.hint())
     })
+}
+
+/// Returns the default name of an uploaded module: `word-count` for `dist/Word Count.wasm`.
+pub fn name_of_file(file: &Path) -> anyhow::Result<ModuleName> {
+    let refusal = |why: &str| {
+        anyhow::anyhow!("cannot name a module after `{}`: {why}; give a --name", file.display())
+    };
+    let is_stdin = ["-", "/dev/stdin"].iter().any(|name| file == Path::new(name));
+    if is_stdin || file.exists() && !file.is_file() {
+        return Err(refusal("it is not a regular file"));
+    }
+    let name = file.file_name().unwrap_or_default().to_string_lossy();
+    let name = name.to_ascii_lowercase().replace([' ', '@'], "-");
+    let name = name.strip_suffix(".wasm").or_else(|| name.strip_suffix(".wat")).unwrap_or(&name);
+    if built_in_named(name).is_some() || KnownProgram::named(name).is_some() {
+        return Err(refusal(&format!("it would replace the node's own `{name}`")));
+    }
+    name.parse::<ModuleName>().map_err(|error| refusal(&error.to_string()))
 }
 
 /// Reads a module in any format.

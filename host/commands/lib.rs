@@ -7,6 +7,7 @@ mod waiting;
 mod report;
 /// Guests of the command line, and what reads and verifies them.
 pub mod guest;
+mod program;
 mod place;
 mod handler;
 mod module;
@@ -69,8 +70,8 @@ pub enum SliceCommand {
     /// Find the first difference between two runs
     #[command(after_help = DIFF_EXAMPLES)]
     Diff(Deferred<DiffArgs>),
-    /// Run a fixed set of guests on every engine, and print a fingerprint to compare with other
-    /// machines
+    /// Check the config, the stored modules and every engine, and print a fingerprint to compare
+    /// with other machines
     #[command(after_help = DOCTOR_EXAMPLES)]
     Doctor(Deferred<DoctorArgs>),
     /// Store models, so that requests can name them
@@ -114,7 +115,7 @@ pub fn main(command: SliceCommand, session: Session) -> anyhow::Result<ExitStatu
         SliceCommand::Convert(Deferred(args)) => {
             args.execute(session, |args, session| compute_media::convert(&args, session))
         }
-        SliceCommand::Verify(Deferred(args)) => verify::verify(&args, &session),
+        SliceCommand::Verify(Deferred(args)) => verify::verify(*args, &session),
         SliceCommand::Diff(Deferred(args)) => verify::diff(&args, &session),
         SliceCommand::Doctor(Deferred(args)) => verify::doctor(&args, &session),
         SliceCommand::Model(Deferred(WithJson { command, json })) => {

@@ -19,10 +19,12 @@ use compute_base::quantity::counts;
 use compute_base::time::timestamp;
 use compute_batch::job_inputs::JobInputArgs;
 use compute_batch::{ApiPart, NewFiles, Session, Spool, warn_of_weak_confinement};
-use compute_interface::client::{ApiError, BlockingClient, NodeClient, ReceivedProblem};
+use compute_interface::client::{ApiError, BlockingClient, ReceivedProblem};
 use compute_remote::modules as remote;
 use compute_sandbox::{ComponentSummary, GateReport, MeterFor, ModuleFormat, format_of};
-use compute_slices::modules::commands::{self, ListedModule, ModuleAnswer, ModuleRequest};
+use compute_slices::modules::commands::{
+    ListStoredModules, ListedModule, ModuleListing, ModuleRemoval, RemoveStoredModule, StoreModule,
+};
 use compute_slices::modules::{ModuleKey, ModuleName, ModuleRecord};
 use compute_slices::verify;
 
@@ -34,6 +36,15 @@ pub enum ModuleCommand {
         #[arg(value_name = "FILE")]
         file: PathBuf,
         /// Name for the module; a name of another module moves to this one
+        #[arg(long)]
+        name: Option<ModuleName>,
+    },
+    /// Add a module under the name of its file, such as `words` for words.wasm
+    Upload {
+        /// .wasm or .wat
+        #[arg(value_name = "FILE")]
+        file: PathBuf,
+        /// Another name for the module
         #[arg(long)]
         name: Option<ModuleName>,
     },
@@ -105,6 +116,7 @@ it was granted and did not use; that gas has a line of its own.";
 pub const MODULE_EXAMPLES: &str = "\
 Examples:
   node module check guest.wasm
+  node module upload words.wasm
   node module add guest.wasm --name word-count
   wat2wasm guest.wat --output=- | node module add -
   node module get python-data
@@ -127,6 +139,10 @@ pub fn main(command: ModuleCommand, json: bool, session: &Session) -> anyhow::Re
     }
     match command {
         ModuleCommand::Add { file, name } => add(&file, name.as_ref(), json, session),
+        ModuleCommand::Upload { file, name } => {
+            let name = name.map_or_else(|| guest::name_of_file(&file), Ok)?;
+            add(&file, Some(&name), json, session)
+        }
         ModuleCommand::Get { program } => get(&program, json, session),
         ModuleCommand::Profile { module, file, inputs, top } => {
             profile(&module, &file, &inputs, top, json, session)
@@ -186,10 +202,18 @@ fn add_read(
     session: &Session,
 ) -> anyhow::Result<ExitStatus> {
     format_of(&wasm).with_context(|| format!("cannot use `{}`", file.display()))?;
-    let by = format!("user {}", rustix::process::getuid().as_raw());
-    let request = ModuleRequest::Add { wasm: Binary(wasm), name: name.cloned(), by };
-    let added = match execute(request, session) {
-        Ok(ModuleAnswer::Refused(report)) => return refused(file, &report, json),
+    let added_by = format!("user {}", rustix::process::getuid().as_raw());
+    let api = session.api(ApiPart::Modules)?;
+    let is_remote = session.remote.is_some();
+    let added = while_compiling(wasm.len(), || match is_remote {
+        true => api.runtime.block_on(remote::add(&api.client, wasm, name.cloned())).map(Ok),
+        false => {
+            Ok(api.call(&StoreModule { wasm: Binary(wasm), name: name.cloned(), added_by })?)
+        }
+    });
+    let added = match added {
+        Ok(Ok(added)) => added,
+        Ok(Err(report)) => return refused(file, &report, json),
         Err(error) => match refusal(&error) {
             Some(problem) if problem.code == "not_a_module" => {
                 bail!("cannot use `{}`: {}", file.display(), problem.detail)
@@ -203,37 +227,18 @@ fn add_read(
             }
             _ => return Err(error),
         },
-        Ok(answer) => answer,
     };
-    let ModuleAnswer::Added { digest, bytes, is_new, renamed, lacks } = added else {
-        bail!("the running node sent a response to another command")
-    };
-    warn_of_weak_confinement(&lacks);
-    if let (Some(name), Some(before)) = (name, renamed) {
+    let digest = added.digest;
+    warn_of_weak_confinement(&added.lacks);
+    if let (Some(name), Some(before)) = (name, added.renamed) {
         print_error(
             "note",
             &format_args!("`{name}` now names this module, and no longer {before}"),
         );
     }
     let shown = name.map_or_else(|| file.to_string_lossy().into_owned(), ToString::to_string);
-    let object = json!({ "digest": digest, "name": name, "bytes": bytes, "new": is_new });
+    let object = json!({ "digest": digest, "name": name, "bytes": added.bytes, "new": added.new });
     print_one(json, &object, &format!("{digest}  {shown}"))
-}
-
-/// Changes the store: through the running node, or else in this process.
-fn execute(request: ModuleRequest, session: &Session) -> anyhow::Result<ModuleAnswer> {
-    let api = session.api(ApiPart::Modules)?;
-    match &request {
-        ModuleRequest::Add { wasm, .. } => while_compiling(wasm.0.len(), || call(&api, request)),
-        _ => call(&api, request),
-    }
-}
-
-fn call(api: &BlockingClient, request: ModuleRequest) -> anyhow::Result<ModuleAnswer> {
-    match api.client {
-        NodeClient::Remote(_) => api.runtime.block_on(remote::execute(&api.client, request)),
-        _ => Ok(api.call(&request)?),
-    }
 }
 
 /// Returns the refusal of the node, if that is the error.
@@ -300,12 +305,11 @@ fn list(json: bool, session: &Session) -> anyhow::Result<ExitStatus> {
         None => BlockingClient::running(&session.state)?,
     };
     loop {
-        let answer = match &node {
-            None => commands::list(&session.node.modules()?, after.as_ref())?,
-            Some(node) => call(node, ModuleRequest::List { after })?,
-        };
-        let ModuleAnswer::Listed { modules, next } = answer else {
-            bail!("the running node sent a response to another command");
+        let page = ListStoredModules { after };
+        let ModuleListing { modules, next } = match &node {
+            None => page.read(&session.node.modules()?)?,
+            Some(node) if session.remote.is_some() => remote::list(node)?,
+            Some(node) => node.call(&page)?,
         };
         for ListedModule { digest, names, record } in modules {
             match record {
@@ -361,16 +365,17 @@ fn show(module: &ModuleKey, json: bool, session: &Session) -> anyhow::Result<Exi
 }
 
 fn remove(module: &ModuleKey, json: bool, session: &Session) -> anyhow::Result<ExitStatus> {
-    let removed = execute(ModuleRequest::Remove { module: module.clone() }, session);
-    let (digest, gone) = match removed {
-        Ok(ModuleAnswer::Removed { digest, module_removed }) => (digest, module_removed),
-        Ok(_) => bail!("the running node sent a response to another command"),
-        Err(error) if session.remote.is_some() => return Err(error),
-        Err(error) if refusal(&error).is_some_and(|problem| problem.code == "no_such_module") => {
-            return Err(guest::no_module(module, &session.node.modules()?));
-        }
-        Err(error) => return Err(error),
+    let api = session.api(ApiPart::Modules)?;
+    let ModuleRemoval { digest, module_removed: gone } = match session.remote {
+        Some(_) => api.call(&remote::RemoveModule { module: module.clone() })?,
+        None => match api.call(&RemoveStoredModule { module: module.clone() }) {
+            Err(ApiError::Refused(problem)) if problem.code == "no_such_module" => {
+                return Err(guest::no_module(module, &session.node.modules()?));
+            }
+            removed => removed?,
+        },
     };
+    drop(api);
     let line = if gone {
         handler::forget(&digest, session)?;
         format!("removed {digest}")

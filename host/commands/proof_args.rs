@@ -19,6 +19,8 @@ pub struct JobArgs {
     /// of the proof]
     #[arg(long = "module", value_name = "NAME|DIGEST|FILE")]
     pub modules: Vec<OsString>,
+    #[arg(skip)]
+    pub has_guests_as_paths: bool,
     #[command(flatten)]
     pub inputs: JobInputArgs,
 }

@@ -72,7 +72,8 @@ fn facts(report: &GateReport, limits: &GateLimits) -> Vec<(&'static str, String)
     ]
 }
 
-fn list<T: AsRef<str>>(items: &[T]) -> String {
+/// Joins the first items with commas, and counts the others.
+pub fn list<T: AsRef<str>>(items: &[T]) -> String {
     const SHOWN_MAX: usize = 20;
     let mut shown: Vec<&str> = items.iter().take(SHOWN_MAX).map(AsRef::as_ref).collect();
     let more = format!("and {} more", items.len().saturating_sub(SHOWN_MAX));

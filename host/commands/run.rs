@@ -1,16 +1,24 @@
 //! `node run`.
 
 mod lines;
+mod output;
 mod step;
+mod first_path;
+mod result_files;
 mod split;
 
+use std::collections::HashSet;
 use std::ffi::OsString;
+use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context as _, ensure};
 use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser};
 
 use self::lines::{json_line, text_line};
+use self::output::OutputPrinter;
+use self::result_files::{ResultFiles, skip_results};
 use self::split::SplitArgs;
 use self::step::JobStep;
 use super::guest::{self, NamedModule};
@@ -20,10 +28,9 @@ use compute_agents::known::{PYTHON, QUICKJS};
 use compute_base::binary::Binary;
 use compute_batch::job_inputs::JobInputArgs;
 use compute_batch::{
-    self as batch, BatchArgs, BatchProgress, BatchReporter, FileLists, NewContent, NewFiles,
-    Session, Spool, WorkBar, files,
+    self as batch, BatchArgs, BatchProgress, BatchReporter, FileLists, NewFiles, Session, Spool,
+    WorkBar, files,
 };
-use compute_media::format_of;
 use compute_sandbox::{OutputSource, WorldSettings, is_file_name};
 use compute_slices::batch::{BatchFile, BatchRequest, Failure, GuestSource, SliceReport};
 use compute_slices::job::{PolicyChoice, SliceId, USER_NAMES, built_in_named};
@@ -33,7 +40,8 @@ use compute_slices::runner::RunAnswer;
 #[derive(Args)]
 #[command(after_help = RUN_EXAMPLES)]
 pub struct RunArgs {
-    /// Slices (`-` is standard input), or directories: all files below them whose names end in
+    /// The program (.wasm, .wat, .py, .js or a stored module), unless an option names it. Then
+    /// slices (`-` is standard input), or directories: all files below them whose names end in
     /// `.slice`; if there are none and the guest is named, all visible files
     #[arg(required_unless_present_any = ["files_from", "files0_from", "python", "javascript"])]
     #[arg(value_name = "FILE|DIR")]
@@ -60,7 +68,7 @@ pub struct RunArgs {
     #[arg(long, value_name = "SCRIPT", conflicts_with_all = ["module", "workload", "python"])]
     javascript: Option<PathBuf>,
     /// Call this function of a component; the slice has its arguments as JSON
-    #[arg(long, value_name = "FUNCTION", requires = "module")]
+    #[arg(long, value_name = "FUNCTION")]
     invoke: Option<String>,
     #[command(flatten)]
     inputs: JobInputArgs,
@@ -75,22 +83,27 @@ pub struct RunArgs {
     policy: PolicyChoice,
     /// Write each proof to DIR as the slice's name followed by `.proof`, and the guest's output
     /// with `.output`; an image or audio file also gets the extension of its format. A slice with
-    /// an error leaves existing files unchanged
+    /// an error leaves existing files unchanged. `-` prints only the outputs
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
+    #[arg(skip)]
+    printer: OutputPrinter,
 }
+
+/// `tar` stops at the end of the first archive.
+const ONE_TREE: &str = "`--out -` prints the tree of only one run, as a tar archive; use --out DIR";
 
 const RUN_EXAMPLES: &str = "\
 Examples:
-  node run --module ./guest.wasm --out results data/
+  node run guest.wasm data.txt --out -
+  cat data.txt | node run --module words - --out - | jq .
+  node run guest.wasm data/ --out results
   node run --module word-count --arg --lines --out counted notes.txt
-  node run --python count.py --out counted data/
-  node run --python report.py --out report sales.csv
+  node run report.py sales.csv --out report
   node run --javascript count.js --out counted data/
   node run --python count.py --split 64MiB --reduce sum.py trips.csv --out result
   node run --module tool.wasm --invoke shout --out called arguments.json
   node run --module word-count --json notes/ | jq -r .proof
-  camera | node run --module detect -
   find logs -name '*.log' -print0 | node run --module word-count --files0-from -
   node run --module ./guest.wasm --asset model=weights.bin --memory 1GiB image.raw
 
@@ -103,6 +116,25 @@ the code of the failure. A slice that was run before is served from the cache.
 Exit codes: 0 all done, 1 a guest failed, 2 an error, 130 interrupted (finished proofs are kept).";
 
 impl RunArgs {
+    /// Decides how outputs are shown. Afterwards, `out` can only be a directory.
+    fn choose_printer(&mut self) -> anyhow::Result<()> {
+        if self.out.take_if(|out| matches!(out.to_str(), Some("-" | "/dev/stdout"))).is_some() {
+            ensure!(
+                !self.batch.json,
+                "`--out -` and --json both write to standard output; omit one, or use --out DIR"
+            );
+            ensure!(!(self.split.is_given() && self.asks_for_tree()), ONE_TREE);
+            self.printer = OutputPrinter::Stdout { is_in_line: false.into() };
+        } else if io::stdout().is_terminal() && !self.batch.json {
+            self.printer = OutputPrinter::Preview;
+        }
+        Ok(())
+    }
+
+    fn asks_for_tree(&self) -> bool {
+        self.inputs.world.output == Some(OutputSource::Tree)
+    }
+
     fn python_step(
         &self,
         script: &Path,
@@ -128,29 +160,40 @@ impl RunArgs {
     }
 }
 
-pub fn run(args: RunArgs, session: &Session) -> anyhow::Result<ExitStatus> {
-    let args = &args;
+pub fn run(mut args: RunArgs, session: &Session) -> anyhow::Result<ExitStatus> {
+    args.take_program(session)?;
+    ensure!(
+        args.invoke.is_none() || args.module.is_some(),
+        "--invoke needs a component; name it first, or by --module"
+    );
+    args.choose_printer()?;
     let mut step = args.step(session)?;
-    if let (Some(script), true) =
-        (step.script.clone(), args.paths.is_empty() && !args.lists.is_given())
-    {
-        anyhow::ensure!(!args.split.is_given(), "--split and --reduce need an input file");
+    let named = args.lists.named(&args.paths)?;
+    let program = step.script.clone().or_else(|| step.module.clone().map(PathBuf::from));
+    if let Some(program) = program.filter(|_| named.is_empty()) {
+        ensure!(!args.split.is_given(), "--split and --reduce need an input file");
         let mut spool = Spool::default();
         let copy = Some(Binary::of_path(spool.empty()?));
-        let slice = BatchFile { path: Binary::of_path(script.clone()), copy, known_output: None };
-        return run_slices(args, step, &[script], vec![slice], spool, session);
+        let slice = BatchFile { path: Binary::of_path(program.clone()), copy, known_output: None };
+        return run_slices(&args, step, &[program], vec![slice], spool, session);
     }
-    let named = args.lists.named(&args.paths)?;
     if args.split.is_given() {
-        return split::run(args, &step, &named, session);
+        let scratch = args.printer.is_for_stdout().then(tempfile::tempdir).transpose();
+        let scratch = scratch.context("cannot create a directory for the parts; set TMPDIR")?;
+        args.out = scratch.as_ref().map(|scratch| scratch.path().to_owned()).or(args.out);
+        return split::run(&args, &step, &named, session);
     }
     // A file's name need only say something if it selects the guest.
     let has_guest = step.module.is_some() || args.workload.is_some();
-    let files = if has_guest {
+    let mut files = if has_guest {
         files::expand_or_all(&named, files::SLICES)?
     } else {
         files::expand(&named, files::SLICES)?
     };
+    if let Some(out) = &args.out {
+        skip_results(&mut files, &named, out)?;
+    }
+    ensure!(!(files.len() > 1 && args.printer.is_for_stdout() && args.asks_for_tree()), ONE_TREE);
     if args.id.is_some() && files.len() != 1 {
         anyhow::bail!("--id names one slice, but {} are given", files.len());
     }
@@ -161,7 +204,7 @@ pub fn run(args: RunArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     }
     let mut spool = Spool::default();
     let slices = spool.batch(&files, session.node.config()?.slice_bytes_max)?;
-    run_slices(args, step, &files, slices, spool, session)
+    run_slices(&args, step, &files, slices, spool, session)
 }
 
 fn run_slices(
@@ -172,7 +215,7 @@ fn run_slices(
     mut spool: Spool,
     session: &Session,
 ) -> anyhow::Result<ExitStatus> {
-    anyhow::ensure!(args.runtime.is_none() || args.python.is_some(), "--runtime needs --python");
+    ensure!(args.runtime.is_none() || args.python.is_some(), "--runtime needs --python");
     if let Some(out) = &args.out {
         files::check_distinct(files, files::make_output_directory(out)?)?;
     }
@@ -224,7 +267,7 @@ fn request(args: &RunArgs, step: &JobStep, session: &Session) -> anyhow::Result<
         id: args.id.as_ref().map(ToString::to_string),
         no_cache: args.batch.no_cache,
         policy: args.policy.clone(),
-        with_output: args.out.is_some(),
+        with_output: args.out.is_some() || args.printer.is_for_stdout(),
         with_compiling: true,
         is_streamed: false,
     })
@@ -252,6 +295,27 @@ impl<'a> RunReporter<'a> {
             proven: 0,
             total,
             bar: WorkBar::new(total, "slices"),
+        }
+    }
+
+    /// Prints the log of a run, and its output in place of its line.
+    fn print_output(&self, file: &Path, answer: &RunAnswer) -> anyhow::Result<ExitStatus> {
+        let mut bytes = answer.result.output.as_deref().context("the node sent no output")?;
+        let mut logged: &[u8] = &[];
+        if output::is_tree(&answer.result) && !self.args.asks_for_tree() {
+            bytes = output::printed_in(file, bytes)?;
+            logged = bytes;
+        }
+        print_log_without(&file.to_string_lossy(), answer, logged);
+        self.args.printer.write(file, bytes)
+    }
+
+    fn preview(&self, file: &Path, answer: &RunAnswer) {
+        let printer = &self.args.printer;
+        match &self.args.out {
+            _ if self.total > 1 => {}
+            Some(out) => printer.preview_written(&files::path_beside(out, file, ".output")),
+            None => printer.preview(&answer.result),
         }
     }
 }
@@ -297,20 +361,42 @@ impl BatchReporter for RunReporter<'_> {
         self.bar.finish_one();
         let line =
             if self.args.batch.json { json_line(file, &result) } else { text_line(file, &result) };
-        self.bar.suspend(|| {
-            if let (Ok(answer), false) = (&result, self.args.batch.json) {
+        let print_message = || message.iter().for_each(|(kind, text)| print_error(kind, text));
+        let shown = self.bar.suspend(|| match &result {
+            Ok(answer) if self.args.printer.is_for_stdout() => {
+                let shown = self.print_output(file, answer);
+                print_message();
+                shown
+            }
+            Ok(answer) if !self.args.batch.json => {
                 print_log(&file.to_string_lossy(), answer);
+                print_message();
+                print(&line)?;
+                self.preview(file, answer);
+                Ok(end)
             }
-            if let Some((kind, message)) = message {
-                print_error(kind, &message);
+            _ => {
+                print_message();
+                print(&line).map(|()| end)
             }
-            print(&line)
-        })
+        });
+        self.end = self.end.max(shown?);
+        Ok(())
     }
 }
 
 fn print_log(name: &str, answer: &RunAnswer) {
-    for line in String::from_utf8_lossy(&answer.result.log).lines() {
+    print_log_without(name, answer, &[]);
+}
+
+/// Omits the lines of `printed`, because a runtime copies standard output to the log.
+fn print_log_without(name: &str, answer: &RunAnswer, printed: &[u8]) {
+    let log = String::from_utf8_lossy(&answer.result.log);
+    let mut wanted: HashSet<&str> = log.lines().collect();
+    for line in String::from_utf8_lossy(printed).lines() {
+        wanted.remove(line);
+    }
+    for line in log.lines().filter(|line| wanted.contains(line)) {
         print_error("log", &format_args!("`{name}`: {line}"));
     }
     step::remedy_for(&answer.result).iter().for_each(|remedy| print_error("note", remedy));
@@ -327,72 +413,4 @@ fn new_files<'a>(
     });
     let read = slices.iter().map(PathBuf::as_path).chain(of_steps);
     NewFiles::new(session.made_files(), read, "choose another directory with --out")
-}
-
-/// Writes the results of slices to a directory.
-struct ResultFiles<'a> {
-    out: &'a Path,
-    new_files: NewFiles,
-    /// Extension of the output files, if the guest is one of the converters.
-    format: Option<String>,
-}
-
-impl<'a> ResultFiles<'a> {
-    fn new(
-        args: &RunArgs,
-        step: &JobStep,
-        out: &'a Path,
-        slices: &[PathBuf],
-        session: &Session,
-    ) -> Self {
-        let new_files = new_files(slices, [step], session);
-        let world = args.inputs.world.or(WorldSettings::default());
-        let new_files = new_files.with_time(world.time_unix_ms / 1_000);
-        let is_converter = args
-            .workload
-            .as_deref()
-            .and_then(built_in_named)
-            .is_some_and(|module| module.conventions.file_per_argument);
-        let format =
-            is_converter.then(|| format_of(&String::from_utf8_lossy(&args.inputs.joined())));
-        let format = format.filter(|format| !format.is_empty());
-        Self { out, new_files, format }
-    }
-
-    /// Writes the proof and the output, each atomically, so that no reader sees half a file. The
-    /// store already has the proof durably.
-    fn write(
-        &self,
-        file: &Path,
-        answer: &RunAnswer,
-        certificate: Option<&[u8]>,
-    ) -> anyhow::Result<()> {
-        let (result, job) = (&answer.result, answer.result.proof.job());
-        let proof = result.proof.to_bytes();
-        let output = result.output.as_deref().filter(|output| !output.is_empty());
-        let is_tree = job.world.output == OutputSource::Tree.to_string();
-        let content = output.map(|output| match is_tree {
-            true => NewContent::Tree(output),
-            false => NewContent::File(output),
-        });
-        // The output is first, because it fails most often. The former proof then stays.
-        for (suffix, content) in [
-            (".output", content),
-            (".certificate", certificate.map(NewContent::File)),
-            (".proof", Some(NewContent::File(&proof))),
-        ] {
-            let path = files::path_beside(self.out, file, suffix);
-            match content {
-                Some(content) => self.new_files.put(&path, content)?,
-                None => self.new_files.remove(&path)?,
-            }
-        }
-        // Viewers recognize an image by its extension, and other programs read `.output`.
-        if let (Some(format), Some(output), false) = (&self.format, output, is_tree) {
-            let [first, named] = [".output", &format!(".{format}")]
-                .map(|suffix| files::path_beside(self.out, file, suffix));
-            self.new_files.link(&first, &named, output)?;
-        }
-        Ok(())
-    }
 }

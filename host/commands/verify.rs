@@ -1,9 +1,11 @@
 //! `node verify`, `diff` and `doctor`.
 
+mod programs;
 mod show;
 mod proofs;
 mod sample;
 mod diff;
+mod doctor;
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -11,21 +13,19 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, ensure};
 use clap::Args;
 use compute_interface::terminal::progress_bar;
-use serde_json::{Value, json};
 
 pub use self::diff::diff;
+pub use self::doctor::{DOCTOR_EXAMPLES, DoctorArgs, doctor};
 pub use self::sample::SampleArgs;
 use super::engines::{Engines, parse_engines, parse_proof_engines};
 use super::proof_args::{JobArgs, ProofArgs};
 use super::{ExitStatus, guest, matrix, print, print_error};
 use compute_base::quantity::counts;
-use compute_batch::job_inputs::PROGRAM;
-use compute_batch::{Session, Spool, warn_of_weak_confinement};
+use compute_batch::{Session, Spool};
 use compute_remote::SampleSize;
-use compute_sandbox::isolation::{Isolation, WorkerPool};
-use compute_sandbox::{CodeTier, CompileEngine, Confinement, EngineKind, KernelFeature};
+use compute_sandbox::EngineKind;
 use compute_slices::job::Workload;
-use compute_slices::verify::{self, GuestReader, Matrix, NamedGuest, RunCount, Verifier};
+use compute_slices::verify::{GuestReader, Matrix, NamedGuest, RunCount};
 use compute_verifier::{HeldFiles, PathKind, ProofEngines};
 
 /// Template of the progress bar.
@@ -36,7 +36,8 @@ pub struct VerifyArgs {
     /// A pack or a page; or a proof, followed by its inputs, unless they are beside it; or a
     /// directory of proofs, followed by that of their inputs; or a handler's response, followed by
     /// the request's body; or the directory of a session; or a slice (`-` is standard input), on
-    /// which the engines are compared
+    /// which the engines are compared. The program of a proof, or the modules to compare, may come
+    /// first
     #[arg(required = true, value_name = "[PROOF] FILE")]
     paths: Vec<PathBuf>,
     #[command(flatten)]
@@ -91,16 +92,6 @@ pub struct DiffArgs {
     json: bool,
 }
 
-#[derive(Args)]
-pub struct DoctorArgs {
-    /// The engines: all, or some of cranelift, winch, pulley and wasmi, separated by commas
-    #[arg(long, value_name = "ENGINES", default_value = "all", value_parser = parse_engines)]
-    engines: Engines,
-    /// Print JSON instead
-    #[arg(long)]
-    json: bool,
-}
-
 pub const VERIFY_EXAMPLES: &str = "\
 Examples:
   node verify sales.csv.proof.zip --key studio
@@ -111,7 +102,8 @@ Examples:
   node verify response.txt --module handler.wasm
   node verify clip.webm.proof clip.mp4 --sample 5
   node verify PROOF.json data --module word-count --engines all
-  node verify data --module old.wasm --module new.wasm
+  node verify guest.wasm out/data.txt.proof data.txt
+  node verify dist/transcode-*.wasm data
   node verify out/prompt.txt.proof prompt.txt --answer out/prompt.txt \
     --model HuggingFaceTB/SmolLM2-135M-Instruct
 
@@ -131,15 +123,9 @@ Examples:
 
 Exit codes: 0 the runs are the same, 1 they differ, 2 an error.";
 
-pub const DOCTOR_EXAMPLES: &str = "\
-Examples:
-  node doctor
-  node doctor --json | jq -r .fingerprint
-
-Two machines with the same fingerprint computed bit-identical results in all tests.
-Exit codes: 0 all engines agree, 1 some do not.";
-
-pub fn verify(args: &VerifyArgs, session: &Session) -> anyhow::Result<ExitStatus> {
+pub fn verify(mut args: VerifyArgs, session: &Session) -> anyhow::Result<ExitStatus> {
+    args.take_programs(session)?;
+    let args = &args;
     let mut spool = Spool::default();
     let files = args.proof.held_files(&args.paths, session, &mut spool)?;
     match PathKind::of(&files.proof) {
@@ -219,66 +205,19 @@ fn print_refusals(matrix: &Matrix) {
 }
 
 fn guests(job: &JobArgs, file: &Path, reader: &GuestReader) -> anyhow::Result<Vec<NamedGuest>> {
-    if !job.modules.is_empty() {
-        return job.modules.iter().map(|module| given(module, reader)).collect();
+    let modules = &job.modules;
+    let given = |module: &OsString| {
+        // A pattern such as `*/guest.wasm` has one file name for all guests.
+        let name = Path::new(module).file_name();
+        let namesakes = modules.iter().filter(|it| Path::new(it).file_name() == name).count();
+        let name = name.filter(|_| namesakes == 1 || !job.has_guests_as_paths).unwrap_or(module);
+        Ok(NamedGuest::of_module(name.to_string_lossy(), guest::admit(reader, module)?.module))
+    };
+    if !modules.is_empty() {
+        return modules.iter().map(given).collect();
     }
     let workload = Workload::of_file(file).with_context(|| {
         format!("cannot tell the workload of `{}` from its name; give a --module", file.display())
     })?;
     Ok(vec![reader.guest_of_workload(&workload)?])
-}
-
-fn given(module: &OsString, reader: &GuestReader) -> anyhow::Result<NamedGuest> {
-    let name = Path::new(module).file_name().unwrap_or(module).to_string_lossy();
-    Ok(NamedGuest::of_module(name, guest::admit(reader, module)?.module))
-}
-
-pub fn doctor(args: &DoctorArgs, session: &Session) -> anyhow::Result<ExitStatus> {
-    let engines = &args.engines.0;
-    let bar = progress_bar(14 * engines.len() as u64, BAR);
-    let diagnosis = verify::doctor(&Verifier::new(PROGRAM, None), engines, &|| bar.inc(1));
-    bar.finish_and_clear();
-    let reader = guest::reader(session)?;
-    let compiler = reader.compiler();
-    compiler.probe()?;
-    let missing = compiler.confinement().map(Confinement::missing).unwrap_or_default();
-    let settings = CompileEngine::new(CodeTier::Optimised)?.settings_digest();
-    let has_namespaces = WorkerPool::new(PROGRAM, settings, Isolation::Run).probe()?;
-    // Guests run behind the same mechanisms, and in namespaces.
-    let mut guests_lack = missing.clone();
-    guests_lack.extend((!has_namespaces).then_some("namespaces"));
-    if args.json {
-        let matrices: Vec<Value> =
-            diagnosis.matrices.iter().map(|found| matrix::json(found, engines)).collect();
-        let object = json!({
-            "fingerprint": diagnosis.fingerprint,
-            "agree": diagnosis.agrees(),
-            "battery": matrices,
-            "compiler_lacks": missing,
-            "guests_lack": guests_lack,
-            "kernel_lacks": KernelFeature::missing(),
-        });
-        print(format!("{object:#}\n").as_bytes())?;
-    } else {
-        for found in &diagnosis.matrices {
-            let came_to = found.cells.first().map_or_else(String::new, matrix::cell);
-            let verdict = if found.agrees() { "agree" } else { "disagree" };
-            print(format!("{:24} {verdict:8} {came_to}\n", found.guests.concat()).as_bytes())?;
-            print_refusals(found);
-        }
-        for (what, lacks) in [("compiler", &missing), ("guests", &guests_lack)] {
-            let confined = match lacks.as_slice() {
-                [] => "confined".to_owned(),
-                lacks => format!("without {}", lacks.join(" and ")),
-            };
-            print(format!("{what:24} {confined}\n").as_bytes())?;
-        }
-        for KernelFeature { name, since, effect, .. } in KernelFeature::missing() {
-            let line = format!("{:24} without {name} (Linux {since}): {effect}\n", "kernel");
-            print(line.as_bytes())?;
-        }
-        print(format!("fingerprint {}\n", diagnosis.fingerprint).as_bytes())?;
-    }
-    warn_of_weak_confinement(&guests_lack);
-    Ok(diagnosis.matrices.iter().map(end_of).max().unwrap_or(ExitStatus::Done))
 }

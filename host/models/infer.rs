@@ -113,6 +113,9 @@ Exit codes: 0 all done, 1 the model failed on an input, 2 an error, 130 interrup
 
 pub fn infer(args: &InferArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     args.check_order()?;
+    if args.out.as_deref().is_some_and(|out| out.as_os_str() == "-") {
+        bail!("--out takes a directory, not `-`; omit it to print the outputs, or use --json");
+    }
     let (model, on_remote) = args.model(session)?;
     let extensions = match model.kind {
         _ if args.is_table() => TABLES,

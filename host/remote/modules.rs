@@ -8,7 +8,9 @@ use compute_interface::negotiate::{BYTES, WASM};
 use compute_interface::operation::Operation;
 use compute_interface::query;
 use compute_sandbox::FILE_BYTES_MAX;
-use compute_slices::modules::commands::{ListedModule, ModuleAnswer, ModuleRequest};
+use compute_slices::modules::commands::{
+    ListedModule, ModuleListing, ModuleReceipt, ModuleRemoval,
+};
 use compute_slices::modules::{ModuleKey, ModuleName, ModuleRecord};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -27,9 +29,6 @@ pub struct RemoteModule {
     added_unix_ms: u64,
     added_by: String,
     also_added_by: Vec<String>,
-    #[serde(default)]
-    new: bool,
-    renamed: Option<Digest>,
 }
 
 impl RemoteModule {
@@ -56,19 +55,13 @@ impl Operation for ShowModule {
 }
 
 #[derive(Serialize)]
-struct RemoveModule {
+pub struct RemoveModule {
     #[serde(skip)]
-    module: ModuleKey,
-}
-
-#[derive(Deserialize)]
-struct RemoteRemoval {
-    digest: Digest,
-    module_removed: bool,
+    pub module: ModuleKey,
 }
 
 impl Operation for RemoveModule {
-    type Answer = RemoteRemoval;
+    type Answer = ModuleRemoval;
     const METHOD: Method = Method::DELETE;
     const PATH: &str = ShowModule::PATH;
 
@@ -93,31 +86,14 @@ impl Operation for ListModules {
     const PATH: &str = "/v1/modules";
 }
 
-/// Executes a command of an owner with the routes for tokens.
-pub async fn execute(api: &NodeClient, request: ModuleRequest) -> anyhow::Result<ModuleAnswer> {
-    Ok(match request {
-        ModuleRequest::Add { wasm, name, .. } => {
-            let RemoteModule { digest, bytes, new, renamed, .. } = add(api, wasm.0, name).await?;
-            ModuleAnswer::Added { digest, bytes, is_new: new, renamed, lacks: Vec::new() }
-        }
-        ModuleRequest::Remove { module } => {
-            let RemoteRemoval { digest, module_removed } =
-                api.call(&RemoveModule { module }).await?;
-            ModuleAnswer::Removed { digest, module_removed }
-        }
-        ModuleRequest::List { after } => {
-            ModuleAnswer::Listed { modules: list(api, after).await?, next: None }
-        }
-    })
-}
-
 /// Returns the modules of all pages.
-async fn list(api: &NodeClient, mut after: Option<Digest>) -> anyhow::Result<Vec<ListedModule>> {
+pub fn list(api: &BlockingClient) -> anyhow::Result<ModuleListing> {
+    let mut after = None;
     let mut listed = Vec::new();
     let mut cursors = PageCursors::default();
     let mut bytes = 0;
     loop {
-        let RemoteModulePage { modules, next } = api.call(&ListModules { after }).await?;
+        let RemoteModulePage { modules, next } = api.call(&ListModules { after })?;
         bytes += serde_json::to_vec(&modules)?.len();
         ensure!(
             bytes <= LIST_BYTES_MAX,
@@ -128,7 +104,7 @@ async fn list(api: &NodeClient, mut after: Option<Digest>) -> anyhow::Result<Vec
             digest: module.digest,
             names: module.names,
         }));
-        let Some(next) = next else { return Ok(listed) };
+        let Some(next) = next else { return Ok(ModuleListing { modules: listed, next }) };
         cursors.follow(&next)?;
         after = Some(next);
     }
@@ -138,7 +114,7 @@ pub async fn add(
     api: &NodeClient,
     wasm: Vec<u8>,
     name: Option<ModuleName>,
-) -> anyhow::Result<RemoteModule> {
+) -> anyhow::Result<ModuleReceipt> {
     let path = format!("{}?{}", ListModules::PATH, query::format(&json!({ "name": name }))?);
     let request = Request::post(path).header(CONTENT_TYPE, BYTES).body(Body::from(wasm))?;
     Ok(api.json(api.send(request).await?).await?)

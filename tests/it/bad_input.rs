@@ -290,7 +290,7 @@ fn two_slices_that_would_write_one_proof_file_are_refused() {
         2,
         "",
         "error: `a/transcode.slice` and `b/transcode.slice` would both write their proof to \
-         `DIR/transcode.slice.proof`; run them with different --out\n",
+         `transcode.slice.proof`; run them with different --out\n",
     );
 }
 

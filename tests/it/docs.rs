@@ -111,7 +111,7 @@ fn each_sh_block_works_and_prints_what_is_shown() {
         let text = read(document);
         assert!(examples(&text).next().is_some(), "{document} has no `sh` block");
         for Example { commands, output } in examples(&text) {
-            if commands == "cargo test\n" {
+            if commands == "cargo test\n" || commands.contains("| jq") && !require("jq") {
                 continue;
             }
             let ran = run_block(commands, &here);
@@ -124,6 +124,14 @@ fn each_sh_block_works_and_prints_what_is_shown() {
         }
     }
     assert!(compared >= 4, "only {compared} outputs were found");
+}
+
+/// These commands would empty the cache that the other pages share.
+#[test]
+fn the_cache_commands_of_the_manual_work() {
+    let text = read("docs/limits.md");
+    let printed = run_block(examples(&text).next().unwrap().commands, &Workplace::new()).output();
+    assert!(printed.contains("compiled code") && printed.contains("freed"), "{printed}");
 }
 
 /// Runs the first `bash` block of a document in `here`, on a free port instead of `port`.
@@ -151,7 +159,7 @@ fn the_courier_walk_through_delivers_a_bundle() {
 }
 
 #[test]
-fn the_http_walk_through_runs_three_slices() {
+fn the_http_walk_through_runs_a_slice_in_each_way() {
     if !require("curl") {
         return;
     }

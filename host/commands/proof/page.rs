@@ -90,7 +90,8 @@ fn put(path: &Path, page: &str, read: &[&Path], session: &Session) -> anyhow::Re
 fn collect(args: &PageArgs, session: &Session) -> anyhow::Result<Packed<'static>> {
     let proof = AnyProof::read_signed(&args.file)?;
     let inputs = JobInputArgs::default().with_args(args.args.clone());
-    let job = JobArgs { modules: Vec::from_iter(args.module.clone()), inputs };
+    let job =
+        JobArgs { modules: Vec::from_iter(args.module.clone()), inputs, ..JobArgs::default() };
     let mut parts = ProofArgs { job, ..ProofArgs::default() }.job_parts(session)?;
     for path in &args.assets {
         let digest = files::open_asset("of the run", path)?.digest();

@@ -1,5 +1,4 @@
-//! Commands of a node's owner that change its module store, and their route. A command is one
-//! value, and so is its response.
+//! Operations of a node's owner on its module store, and their route.
 
 use std::sync::Arc;
 
@@ -10,8 +9,10 @@ use axum::{Json, Router};
 use compute_interface::log::Routes as _;
 use compute_interface::operation::{FieldLocation, Operation};
 use compute_interface::problem::HttpProblem;
+use compute_interface::query::Parameters;
 use serde::{Deserialize, Serialize};
 use tokio::task::block_in_place;
+use utoipa::IntoParams;
 
 use super::names::{ModuleKey, ModuleName};
 use super::{
@@ -23,48 +24,73 @@ use crate::base::time::system_clock;
 use crate::digest::Digest;
 use crate::sandbox::{Confinement, GateReport};
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum ModuleRequest {
-    /// Check, compile and store a module, in its text or binary format. `by` is the adder.
-    Add { wasm: Binary, name: Option<ModuleName>, by: String },
-    /// Remove a name, and the module with its last name. With a digest, remove the module and all
-    /// its names.
-    Remove { module: ModuleKey },
-    /// List the first [`LISTED_MAX`] stored modules behind this one, in the order of their digests.
-    List { after: Option<Digest> },
+/// Modules in one response: each may have a thousand adders, and a response has a bounded length.
+const LISTED_MAX: usize = 100;
+
+/// Checks, compiles and stores a module, in its text or binary format.
+#[derive(Serialize, Deserialize)]
+pub struct StoreModule {
+    pub wasm: Binary,
+    pub name: Option<ModuleName>,
+    pub added_by: String,
 }
 
-/// Modules in one response: each may have a thousand adders, and a response is a line of bounded
-/// length.
-pub const LISTED_MAX: usize = 100;
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum ModuleAnswer {
-    Added {
-        digest: Digest,
-        bytes: u64,
-        is_new: bool,
-        /// The module to which the name referred before.
-        renamed: Option<Digest>,
-        /// Confinement of the compiler that the kernel does not support.
-        lacks: Vec<String>,
-    },
-    /// The gate refuses the module. The report has all reasons.
-    Refused(Box<GateReport>),
-    Removed {
-        digest: Digest,
-        module_removed: bool,
-    },
-    Listed {
-        modules: Vec<ListedModule>,
-        /// Start of the next page.
-        next: Option<Digest>,
-    },
+#[derive(Serialize, Deserialize)]
+pub struct ModuleReceipt {
+    pub digest: Digest,
+    pub bytes: u64,
+    #[serde(default)]
+    pub new: bool,
+    /// The module to which the name referred before.
+    pub renamed: Option<Digest>,
+    /// Confinement of the compiler that the kernel does not support.
+    #[serde(default)]
+    pub lacks: Vec<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+impl Operation for StoreModule {
+    /// The gate's report has all reasons against a module.
+    type Answer = Result<ModuleReceipt, Box<GateReport>>;
+    const METHOD: Method = Method::POST;
+    const FIELDS: FieldLocation = FieldLocation::Body;
+    const PATH: &str = "/v1/local/modules";
+}
+
+/// Removes a name, and the module with its last name. A digest removes the module and all names.
+#[derive(Serialize, Deserialize)]
+pub struct RemoveStoredModule {
+    pub module: ModuleKey,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct ModuleRemoval {
+    pub digest: Digest,
+    pub module_removed: bool,
+}
+
+impl Operation for RemoveStoredModule {
+    type Answer = ModuleRemoval;
+    const METHOD: Method = Method::DELETE;
+    const FIELDS: FieldLocation = FieldLocation::Body;
+    const PATH: &str = StoreModule::PATH;
+}
+
+/// Lists a page of the stored modules, including damaged ones, in the order of their digests.
+#[derive(Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct ListStoredModules {
+    #[param(value_type = Option<String>)]
+    pub after: Option<Digest>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct ModuleListing {
+    pub modules: Vec<ListedModule>,
+    /// Start of the next page.
+    pub next: Option<Digest>,
+}
+
+#[derive(Serialize, Deserialize)]
 pub struct ListedModule {
     pub digest: Digest,
     pub names: Vec<ModuleName>,
@@ -72,78 +98,71 @@ pub struct ListedModule {
     pub record: Result<ModuleRecord, String>,
 }
 
-/// Returns the response to [`ModuleRequest::List`].
-pub fn list(stored: &StoredModules, after: Option<&Digest>) -> Result<ModuleAnswer, StoredError> {
-    let Page { modules, next } = stored.page(after, LISTED_MAX)?;
-    let modules = modules.into_iter().map(|Listed { digest, names, record }| ListedModule {
-        digest,
-        names,
-        record: record.map_err(|error| error.to_string()),
-    });
-    Ok(ModuleAnswer::Listed { modules: modules.collect(), next })
+impl Operation for ListStoredModules {
+    type Answer = ModuleListing;
+    const PATH: &str = StoreModule::PATH;
 }
 
-/// Executes `request`. `now_ms` is the current time. Blocks on the disk and on the compiler.
-pub fn execute(
-    modules: &Modules,
-    request: ModuleRequest,
-    now_ms: u64,
-) -> Result<ModuleAnswer, Arc<ModulesError>> {
-    match request {
-        ModuleRequest::Add { wasm: Binary(wasm), name, by } => {
-            let admitted = match modules.prepare(wasm) {
-                Ok(admitted) => admitted,
-                Err(error) => match &*error {
-                    ModulesError::Refused(report) => {
-                        return Ok(ModuleAnswer::Refused(report.clone()));
-                    }
-                    _ => return Err(error),
-                },
-            };
-            let bytes = admitted.wasm().len() as u64;
-            let record = ModuleRecord::new(bytes, now_ms, by);
-            let claim = name.as_ref().map(|name| NameClaim { name, takes_over: true });
-            let addition = modules.add(&admitted, claim, &record)?;
-            let missing = modules.confinement().map(Confinement::missing).unwrap_or_default();
-            Ok(ModuleAnswer::Added {
-                digest: admitted.digest(),
-                bytes,
-                is_new: addition.added == AddedModule::New,
-                renamed: addition.renamed,
-                lacks: missing.into_iter().map(str::to_owned).collect(),
-            })
-        }
-        ModuleRequest::Remove { module } => {
-            let remove = || {
-                let stored = modules.store()?;
-                let digest = stored.find(&module)?;
-                Ok(ModuleAnswer::Removed { digest, module_removed: stored.remove(&module)? })
-            };
-            remove().map_err(|error: StoredError| Arc::new(error.into()))
-        }
-        ModuleRequest::List { after } => {
-            let listed = modules.store().and_then(|stored| list(stored, after.as_ref()));
-            listed.map_err(|error| Arc::new(error.into()))
-        }
+impl ListStoredModules {
+    /// Reads the page, which needs no lock of the data directory.
+    pub fn read(&self, stored: &StoredModules) -> Result<ModuleListing, StoredError> {
+        let Page { modules, next } = stored.page(self.after.as_ref(), LISTED_MAX)?;
+        let modules = modules.into_iter().map(|Listed { digest, names, record }| ListedModule {
+            digest,
+            names,
+            record: record.map_err(|error| error.to_string()),
+        });
+        Ok(ModuleListing { modules: modules.collect(), next })
     }
 }
 
-impl Operation for ModuleRequest {
-    type Answer = ModuleAnswer;
-    const METHOD: Method = Method::POST;
-    const FIELDS: FieldLocation = FieldLocation::Body;
-    const PATH: &str = "/v1/local/modules";
-}
-
-/// Returns the route of the commands.
 pub fn owner_routes(modules: Arc<Modules>) -> Router {
-    Router::new().at(ModuleRequest::PATH, post(answer)).with_state(modules)
+    Router::new().at(StoreModule::PATH, post(store).delete(remove).get(list)).with_state(modules)
 }
 
-async fn answer(
+async fn store(
     State(modules): State<Arc<Modules>>,
-    Json(request): Json<ModuleRequest>,
-) -> Result<Json<ModuleAnswer>, HttpProblem> {
-    let answer = block_in_place(|| execute(&modules, request, system_clock()));
-    answer.map(Json).map_err(|error| of_module(&error))
+    Json(StoreModule { wasm, name, added_by }): Json<StoreModule>,
+) -> Result<Json<<StoreModule as Operation>::Answer>, HttpProblem> {
+    let admitted = match block_in_place(|| modules.prepare(wasm.0)) {
+        Ok(admitted) => admitted,
+        Err(ref error) if let ModulesError::Refused(report) = &**error => {
+            return Ok(Json(Err(report.clone())));
+        }
+        Err(error) => return Err(of_module(&error)),
+    };
+    let record = ModuleRecord::new(admitted.wasm().len() as u64, system_clock(), added_by);
+    let claim = name.as_ref().map(|name| NameClaim { name, takes_over: true });
+    let addition = block_in_place(|| modules.add(&admitted, claim, &record));
+    let addition = addition.map_err(|error| of_module(&error))?;
+    let missing = modules.confinement().map(Confinement::missing).unwrap_or_default();
+    Ok(Json(Ok(ModuleReceipt {
+        digest: admitted.digest(),
+        bytes: record.bytes,
+        new: addition.added == AddedModule::New,
+        renamed: addition.renamed,
+        lacks: missing.into_iter().map(str::to_owned).collect(),
+    })))
+}
+
+async fn remove(
+    State(modules): State<Arc<Modules>>,
+    Json(RemoveStoredModule { module }): Json<RemoveStoredModule>,
+) -> Result<Json<ModuleRemoval>, HttpProblem> {
+    block_in_place(|| {
+        let stored = modules.store()?;
+        let digest = stored.find(&module)?;
+        let module_removed = stored.remove(&module)?;
+        if module_removed {
+            modules.remove_code(&digest);
+        }
+        Ok(Json(ModuleRemoval { digest, module_removed }))
+    })
+}
+
+async fn list(
+    State(modules): State<Arc<Modules>>,
+    Parameters(page): Parameters<ListStoredModules>,
+) -> Result<Json<ModuleListing>, HttpProblem> {
+    Ok(Json(block_in_place(|| page.read(modules.store()?))?))
 }

@@ -1,0 +1,91 @@
+//! The first path of `node run` as its program.
+
+use std::os::unix::fs::FileTypeExt as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::bail;
+
+use super::RunArgs;
+use crate::program::{self, ProgramLanguage};
+use crate::{guest, print_error};
+use compute_agents::known::KnownProgram;
+use compute_batch::{Session, files};
+use compute_slices::job::Workload;
+
+impl RunArgs {
+    /// Moves a first path that is a program to its option, unless the command has a guest.
+    pub(super) fn take_program(&mut self, session: &Session) -> anyhow::Result<()> {
+        let has_script = self.python.is_some() || self.javascript.is_some();
+        let has_guest = has_script || self.module.is_some() || self.workload.is_some();
+        let Some(first) = self.paths.first().filter(|_| !has_guest) else { return Ok(()) };
+        let Some(language) = language_of(first, session)? else {
+            let is_misplaced = |path: &&PathBuf| {
+                Workload::of_file(path).is_none() && ProgramLanguage::of(path).is_some()
+            };
+            if let Some(path) = self.paths.iter().find(is_misplaced) {
+                note_slice(path, "to run it, name it first");
+            } else if let Some(key) = program::module_key(first)
+                && first.extension().is_none()
+                && self.paths.len() > 1
+            {
+                print_error("note", &guest::no_module(&key, &session.node.modules()?));
+            }
+            return Ok(());
+        };
+        if first.exists() && self.names_select_workloads() {
+            let option = language.option();
+            note_slice(first, &format!("its name selects a workload; to run it, use {option}"));
+            return Ok(());
+        }
+        let first = self.paths.remove(0);
+        match language {
+            ProgramLanguage::WebAssembly => {
+                self.module = Some(program::as_module(first, session).into());
+            }
+            ProgramLanguage::Python => self.python = Some(first),
+            ProgramLanguage::JavaScript => self.javascript = Some(first),
+        }
+        match self.paths.first() {
+            Some(second) if ProgramLanguage::of(second) == Some(language) => {
+                note_slice(second, "only the first path is a program");
+            }
+            None if !self.lists.is_given() && is_stdin_redirected() => {
+                let warning = "no input is named, so the slice is empty; `-` names standard input";
+                print_error("warning", &warning);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Returns whether the command works with all its paths as slices.
+    fn names_select_workloads(&self) -> bool {
+        let needs_program = self.split.is_given()
+            || self.lists.is_given()
+            || self.invoke.is_some()
+            || self.runtime.is_some()
+            || self.id.is_some() && self.paths.len() > 1;
+        let selects = |path: &PathBuf| Workload::of_file(path).is_some();
+        !needs_program
+            && self.paths.first().is_some_and(selects)
+            && files::expand(&self.paths, files::SLICES).is_ok_and(|all| all.iter().all(selects))
+    }
+}
+
+fn language_of(path: &Path, session: &Session) -> anyhow::Result<Option<ProgramLanguage>> {
+    let language = ProgramLanguage::of(path);
+    let (None, Some(key)) = (language, program::module_key(path)) else { return Ok(language) };
+    if KnownProgram::named(&key.to_string()).is_some() {
+        bail!("`{key}` is an interpreter; name only the script, as in `node run SCRIPT FILE`");
+    }
+    let is_module = session.remote.is_some() || program::is_stored(&key, session);
+    Ok(is_module.then_some(ProgramLanguage::WebAssembly))
+}
+
+fn note_slice(path: &Path, why: &str) {
+    print_error("note", &format_args!("`{}` is taken as a slice: {why}", path.display()));
+}
+
+fn is_stdin_redirected() -> bool {
+    std::fs::metadata("/proc/self/fd/0").is_ok_and(|it| it.is_file() || it.file_type().is_fifo())
+}
