@@ -235,15 +235,21 @@ class PackCheck {
   }
 
   async checkJob(/** @type {Uint8Array} */ proof, /** @type {Progress} */ onProgress) {
-    const { stem, checker } = this;
-    const { output, outcome } = this.jobs[0].proof;
+    const { checker } = this;
+    const { output } = this.jobs[0].proof;
     const ran =
       this.compareOutputs((bytes) => checker.digest(bytes) === output.blake3) ??
       this.compareInput() ??
       this.lackingParts() ??
       (await this.run(0, proof, this.inputs[0]?.bytes, onProgress));
-    if (ran.verdict !== 'agree') return ran;
+    return this.compareFiles(ran);
+  }
 
+  /** Compares the files that the last job has written, if its run agrees. */
+  compareFiles(/** @type {any} */ ran) {
+    if (ran.verdict !== 'agree') return ran;
+    const { stem, checker } = this;
+    const { output, outcome } = this.jobs[this.jobs.length - 1].proof;
     /** @type {import('./outputs.js').OutputTree} */
     const tree = ran.tree ?? [];
     const below = this.files.filter(({ name }) => name.startsWith(`${stem}.output/`));
@@ -273,7 +279,7 @@ class PackCheck {
   async checkSplit(/** @type {SplitProof} */ split, /** @type {Progress} */ onProgress) {
     const contradiction = split.contradiction();
     if (contradiction) return { verdict: 'disagree', why: `the proof contradicts itself: ${contradiction}` };
-    const slices = split.cut(this.inputs);
+    const slices = await split.cut(this.inputs);
     if (typeof slices === 'string') return { verdict: 'not comparable', why: slices };
     for (const file of this.inputs) file.place = 'input';
     if (split.reduce) {
@@ -283,12 +289,19 @@ class PackCheck {
       joined.place = 'input of the reduce step';
       slices.push([joined.bytes]);
     }
-    return (
+    const isTree = split.reduce?.job.world.output === 'tree';
+    let last = {};
+    const runStep = async (/** @type {number} */ index, /** @type {Progress} */ onShare) => {
+      const step = await this.run(index, split.proofs[index], assemble(slices[index]), onShare);
+      last = { tree: step.tree, outcome: step.outcome };
+      return step;
+    };
+    const ran =
       this.compareOutputs((bytes) => split.isResult(bytes)) ??
-      this.lackingOutput() ??
+      (isTree ? undefined : this.lackingOutput()) ??
       this.lackingParts() ??
-      runAll(this.jobs, onProgress, (index, onShare) => this.run(index, split.proofs[index], assemble(slices[index]), onShare))
-    );
+      (await runAll(this.jobs, onProgress, runStep));
+    return isTree && ran.verdict === 'agree' ? this.compareFiles({ ...ran, ...last }) : ran;
   }
 
   /** Adds the status of each entry to the verdict on the jobs. */

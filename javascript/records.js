@@ -14,6 +14,8 @@ const COMPARED_RECORDS = 10;
 const DELIMITERS = ['|', '\t', ';', ','];
 
 const QUOTE = 0x22;
+const BACKSLASH = 0x5c;
+const UNDERSCORE = 0x5f;
 
 /** @typedef {{ format: string, headerLines?: number }} RecordRule */
 
@@ -45,6 +47,15 @@ function delimitersOfRecord(/** @type {string} */ text) {
   return { found, later: '' };
 }
 
+/** Returns a copy in which each unit that a backslash escapes is `_`. */
+function maskEscaped(/** @type {Uint8Array} */ units) {
+  const masked = new Uint8Array(units);
+  for (let at = 1; at < masked.length; at++) {
+    if (masked[at - 1] === BACKSLASH) masked[at] = UNDERSCORE;
+  }
+  return masked;
+}
+
 export class RecordFile {
   unitBytes = 1;
   /** The end of what each part repeats. */
@@ -68,6 +79,7 @@ export class RecordFile {
     const head = this.head(start);
     if (head.includes('\0')) throw new CutError('it is not text');
     this.lineEnd = head.includes('\r') && !head.includes('\n') ? '\r' : '\n';
+    if (rule.format === 'escaped') this.units = maskEscaped(this.units);
     const isTable = rule.format !== 'lines';
     // The last line of a table's header is a record, which may have quotes.
     for (let line = Number(isTable); line < (rule.headerLines ?? 0); line++) {

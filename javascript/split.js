@@ -2,15 +2,18 @@
 // The proof of a split job, and the links between its input, its parts and its reduce step.
 // host/split/proof.rs defines the format.
 
-import { assemble, FormatError, openContainer, startsWith } from './bytes.js';
+import { assemble, FormatError, gunzip, openContainer, startsWith } from './bytes.js';
 import { CutError, RecordFile } from './records.js';
 
 const SPLIT_MAGIC = 'SPLPROF1';
-const RECORD_FORMATS = ['lines', 'csv', 'tsv'];
+const RECORD_FORMATS = ['lines', 'csv', 'tsv', 'escaped'];
 
 /** Most parts of a job, and most lines of a header, as in the node. */
 const PARTS_MAX = 200_000;
 const HEADER_LINES_MAX = 0xffff;
+
+/** Most bytes that the compressed inputs of a job may have in memory. */
+const CONTENT_BYTES_MAX = 1 << 30;
 
 /** @typedef {import('./jobs.js').JobChecker} JobChecker */
 
@@ -22,6 +25,16 @@ function readRule(/** @type {import('./bytes.js').Postcard} */ stored) {
   const headerLines = stored.option(() => stored.number());
   if (!format || (headerLines ?? 0) > HEADER_LINES_MAX) throw new FormatError('the proof has an unknown rule for records');
   return { format, headerLines };
+}
+
+/** Returns the content of a gzip file, and any other file as it is. */
+async function contentOf(/** @type {Uint8Array} */ file, /** @type {number} */ bytesMax) {
+  if (!startsWith(file, '\x1f\x8b\x08')) return file;
+  const content = await gunzip([file], bytesMax, 'its content');
+  // Engines differ in what they do with bytes behind the first member, which ends with its length.
+  const stated = new DataView(file.buffer, file.byteOffset).getUint32(file.length - 4, true);
+  if (stated !== content.length) throw new FormatError('it is not a single gzip member');
+  return content;
 }
 
 export class SplitProof {
@@ -62,16 +75,20 @@ export class SplitProof {
 
   /**
    * Cuts the inputs as the proof says. Returns the pieces of each part, or why they are not the signed ones.
-   * @returns {Uint8Array[][] | string}
+   * @returns {Promise<Uint8Array[][] | string>}
    */
-  cut(/** @type {{ name: string, bytes: Uint8Array }[]} */ inputs) {
+  async cut(/** @type {{ name: string, bytes: Uint8Array }[]} */ inputs) {
     const { rules, parts } = this;
     if (inputs.length !== rules.length) return `the number of input files is ${inputs.length}, and ${rules.length} in the proof`;
     const slices = [];
+    const named = parts.reduce((sum, part) => sum + part.job.input.bytes, 0);
+    let bytesLeft = Math.min(named, CONTENT_BYTES_MAX);
     for (const [index, { name, bytes }] of inputs.entries()) {
       const rule = rules[index];
       try {
-        for (const pieces of rule ? new RecordFile(bytes, rule).parts(this.partBytes) : [[bytes]]) {
+        const content = rule ? await contentOf(bytes, bytesLeft) : bytes;
+        bytesLeft -= content.length;
+        for (const pieces of rule ? new RecordFile(content, rule).parts(this.partBytes) : [[bytes]]) {
           if (this.digest(assemble(pieces)) !== parts.at(slices.length)?.job.input.blake3) {
             return `part ${slices.length + 1}, of \`${name}\`, is not what the proof has read`;
           }
@@ -79,6 +96,7 @@ export class SplitProof {
         }
       } catch (error) {
         if (error instanceof CutError) return `cannot split \`${name}\`: ${error.message}`;
+        if (error instanceof FormatError) return `cannot split \`${name}\` here: ${error.message}; use \`node verify\``;
         throw error;
       }
     }

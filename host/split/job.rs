@@ -1,20 +1,16 @@
 //! `SplitJob`: maps the parts of an input and reduces their outputs, wherever the steps run.
 
-use std::collections::HashMap;
-use std::fs::File;
-use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use crate::cut::CutInputs;
+use crate::driver::{FormerOutputs, PartDriver, PartEvent, PartPlan, PlannedPart, ReadyPart};
 use crate::part_files::PartFiles;
 use crate::proof::SplitProof;
 use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
-use compute_proof::SliceProof;
 use compute_slices::runner::RunAnswer;
 
 /// The reason why a step has failed, as its guest says it.
@@ -38,6 +34,13 @@ pub trait PartSteps: Sync {
         slice: &Path,
         lengths: Vec<u8>,
     ) -> impl Future<Output = anyhow::Result<Option<RunAnswer>>> + Send;
+
+    fn report(&self, _event: PartEvent) {}
+
+    /// Returns the most bytes of the outputs of all parts.
+    fn output_bytes_max(&self) -> u64 {
+        u64::MAX
+    }
 }
 
 pub struct SplitJob {
@@ -58,92 +61,72 @@ pub struct SplitResult {
     pub reduced: Option<Vec<u8>>,
 }
 
-/// The outputs of an earlier result. They are used only if the node has proofs of them.
-#[derive(Default)]
-struct FormerOutputs {
-    joined: PathBuf,
-    /// Offset and length, by the digest of the slice.
-    places: HashMap<Digest, (u64, u64)>,
+/// The map step on each part of a cut.
+struct MapPlan<'a, S> {
+    cut: &'a Arc<CutInputs>,
+    steps: &'a S,
 }
 
 impl SplitJob {
     pub async fn run(&self, steps: &impl PartSteps) -> anyhow::Result<SplitResult> {
         let (cut, former) = (&self.cut, self.former.clone());
-        let former = blocking(move || former.and_then(|proof| FormerOutputs::of(&proof))).await?;
-        let former = Arc::new(former.unwrap_or_default());
-        let parts = stream::iter(0..cut.parts.len()).map(|index| self.map(steps, index, &former));
-        let parts = parts.buffered(self.parts_ahead).try_collect().await;
+        let former = blocking(move || former.and_then(|proof| former_outputs(&proof))).await?;
+        let driver = PartDriver {
+            files: &self.files,
+            former: Arc::new(former.unwrap_or_default()),
+            parts_ahead: self.parts_ahead,
+            permits: None,
+            bytes_max: steps.output_bytes_max(),
+            report: &|event| steps.report(event),
+        };
+        let mapped = driver.run(&MapPlan { cut, steps }).await;
         cut.check_unchanged()?;
+        let (parts, joined) = mapped?;
         let mut proof = SplitProof {
             part_bytes: cut.part_bytes,
             rules: cut.inputs.iter().map(|input| input.rule).collect(),
-            parts: parts?,
+            parts,
             reduce: None,
             texts: Vec::new(),
         };
-        let (files, count) = (self.files.clone(), cut.parts.len());
-        let joined = blocking(move || files.concatenate(count)).await??;
         let reduce = steps.reduce(&joined, proof.lengths()).await?;
-        let reduce = reduce.map(|answer| done("the reduce step", answer)).transpose()?;
+        if let Some(failed) = reduce.as_ref().filter(|it| !it.result.outcome.is_done()) {
+            anyhow::bail!(GuestFailure(format!("the reduce step: {}", failed.result.reason())));
+        }
         proof.reduce = reduce.as_ref().map(|answer| answer.result.proof.clone());
         let reduced =
             reduce.map(|it| it.result.output.clone().context("the node returned no output"));
         Ok(SplitResult { proof, joined, reduced: reduced.transpose()? })
     }
+}
 
-    async fn map(
-        &self,
-        steps: &impl PartSteps,
-        index: usize,
-        former: &Arc<FormerOutputs>,
-    ) -> anyhow::Result<SliceProof> {
-        let (cut, files, former) = (self.cut.clone(), self.files.clone(), former.clone());
-        let prepare = move || -> io::Result<_> {
-            let part = &cut.parts[index];
-            let source = &cut.inputs[part.input].path;
-            let (slice, digest) = match part.is_whole {
-                true => (source.clone(), cut.write(index, &mut io::sink())?),
-                false => (files.slice(index), files.write_slice(index, &part.recipe, source)?),
-            };
-            // A failure only costs a run.
-            let _ = former.output_of(&digest).map(|output| files.write_output(index, output));
-            Ok((slice, digest, files.known_output(index)))
-        };
+impl<S: PartSteps> PartPlan for MapPlan<'_, S> {
+    fn count(&self) -> usize {
+        self.cut.parts.len()
+    }
+
+    fn part(&self, index: usize) -> PlannedPart<'_> {
+        let part = &self.cut.parts[index];
+        let source = &self.cut.inputs[part.input].path;
+        PlannedPart { source, recipe: &part.recipe, is_whole: part.is_whole, units: 1 }
+    }
+
+    async fn run(&self, index: usize, part: &ReadyPart) -> anyhow::Result<RunAnswer> {
         let name = self.cut.name_of(index);
-        let prepared = blocking(prepare).await?;
-        let (slice, digest, known) = prepared.with_context(|| format!("cannot copy `{name}`"))?;
-        let answer = steps.map(&name, &slice, known).await;
-        self.files.remove_slice(index);
-        let answer = done(&format!("`{name}`"), answer?)?;
-        let is_same = answer.result.proof.job().input.blake3 == digest;
+        let answer = self.steps.map(&name, &part.slice, part.known_output).await?;
+        if !answer.result.outcome.is_done() {
+            let cut = self.cut.clone();
+            let lines = blocking(move || cut.lines_of(index)).await?;
+            let lines = lines.map(|lines| format!(" ({lines})")).unwrap_or_default();
+            anyhow::bail!(GuestFailure(format!("`{name}`: {}{lines}", answer.result.reason())));
+        }
+        let is_same = answer.result.proof.job().input.blake3 == part.digest;
         anyhow::ensure!(is_same, "`{name}` changed while it was read; repeat the command");
-        self.files.keep(index, &answer).await?;
-        Ok(answer.result.proof.clone())
+        Ok(answer)
     }
 }
 
-fn done(step: &str, answer: RunAnswer) -> Result<RunAnswer, GuestFailure> {
-    match answer.result.outcome.is_done() {
-        true => Ok(answer),
-        false => Err(GuestFailure(format!("{step}: {}", answer.result.reason()))),
-    }
-}
-
-impl FormerOutputs {
-    fn of(proof_file: &Path) -> Option<Self> {
-        let (proof, mut end) = (SplitProof::read(proof_file).ok()?, 0_u64);
-        let places = proof.parts.iter().map(|part| {
-            let (offset, bytes) = (end, part.output().bytes);
-            end = end.saturating_add(bytes);
-            (part.job().input.blake3, (offset, bytes))
-        });
-        Some(Self { places: places.collect(), joined: proof.joined_beside(proof_file) })
-    }
-
-    fn output_of(&self, slice: &Digest) -> Option<io::Take<File>> {
-        let (offset, bytes) = self.places.get(slice)?;
-        let mut file = File::open(&self.joined).ok()?;
-        file.seek(SeekFrom::Start(*offset)).ok()?;
-        Some(file.take(*bytes))
-    }
+fn former_outputs(proof_file: &Path) -> Option<FormerOutputs> {
+    let proof = SplitProof::read(proof_file).ok()?;
+    Some(FormerOutputs::new(&proof.parts, proof.joined_beside(proof_file)))
 }

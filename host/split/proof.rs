@@ -14,6 +14,7 @@ use crate::records::RecordRule;
 use compute_base::digest::Digest;
 use compute_base::private_file::open_regular;
 use compute_proof::{Job, SliceProof};
+use compute_sandbox::OutputSource;
 use compute_slices::verify::Verdict;
 
 /// Name of the last asset of a reduce step: the length of each output in its slice, one per line.
@@ -71,6 +72,14 @@ impl SplitProof {
     /// Returns the gas of all steps.
     pub fn gas(&self) -> u64 {
         self.proofs().map(|proof| proof.claim().gas()).fold(0, u64::saturating_add)
+    }
+
+    /// Returns whether the result is a tree of files, which only a reduce step can write.
+    pub fn has_tree(&self) -> bool {
+        let tree = OutputSource::Tree.to_string();
+        self.reduce
+            .as_ref()
+            .is_some_and(|it| it.job().world.output == tree && it.output().bytes > 0)
     }
 
     /// Returns the asset [`LENGTHS_ASSET`].

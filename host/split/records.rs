@@ -1,14 +1,16 @@
 //! The ends of the records in a text file. Proofs name the parts between them, so these rules must
 //! never change: `docs/split.md` states them.
 
+use std::fmt;
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use anyhow::ensure;
 use clap::ValueEnum;
-use memchr::{memchr, memrchr};
+use memchr::{memchr, memchr_iter, memrchr};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -30,13 +32,26 @@ pub enum RecordFormat {
     Csv,
     /// The same, with tabs
     Tsv,
+    /// Like csv, and a backslash escapes the next character, as in Spark and MySQL
+    Escaped,
 }
 
 impl RecordFormat {
     /// Returns the format that the name of a file suggests.
     pub fn of(file: &Path) -> Self {
-        let extension = file.extension().and_then(|it| it.to_str()).unwrap_or_default();
-        Self::from_str(extension, true).unwrap_or(Self::Lines)
+        let name = file.to_string_lossy().to_ascii_lowercase();
+        let name = Path::new(name.strip_suffix(".gz").unwrap_or(&name));
+        match name.extension().and_then(|extension| extension.to_str()) {
+            Some("csv") => Self::Csv,
+            Some("tsv") => Self::Tsv,
+            _ => Self::Lines,
+        }
+    }
+}
+
+impl fmt::Display for RecordFormat {
+    fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.to_possible_value().map_or(Ok(()), |value| to.write_str(value.get_name()))
     }
 }
 
@@ -46,6 +61,25 @@ pub struct RecordRule {
     pub format: RecordFormat,
     /// Lines that each part repeats. By default that is the header of a table, and else nothing.
     pub header_lines: Option<u16>,
+}
+
+impl RecordRule {
+    pub const LINES: Self = Self { format: RecordFormat::Lines, header_lines: None };
+}
+
+/// The parts of a rule that the user has stated.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RuleChoice {
+    pub records: Option<RecordFormat>,
+    pub header_lines: Option<u16>,
+}
+
+impl RuleChoice {
+    /// Returns the rule for a file, whatever its content.
+    pub fn by_name(self, name: &str) -> RecordRule {
+        let format = self.records.unwrap_or_else(|| RecordFormat::of(Path::new(name)));
+        RecordRule { format, header_lines: self.header_lines }
+    }
 }
 
 /// A text file. Positions count code units, of which UTF-16 has one in two bytes.
@@ -60,6 +94,7 @@ pub struct RecordFile<'a> {
     line_end: u8,
     /// `None` if quotes have no meaning.
     delimiter: Option<u8>,
+    is_escaped: bool,
     /// The end of what each part repeats.
     header_end: u64,
 }
@@ -84,6 +119,7 @@ impl<'a> RecordFile<'a> {
             text_start: 0,
             line_end,
             delimiter: None,
+            is_escaped: rule.format == RecordFormat::Escaped,
             header_end: 0,
         };
         match text.window(0)?[..] {
@@ -114,7 +150,11 @@ impl<'a> RecordFile<'a> {
             text.header_end = start;
         }
         if is_table {
-            start += text.read_dialect(&text.window(start)?, rule)?;
+            let mut head = text.window(start)?;
+            if text.is_escaped {
+                mask_escaped(&mut head, &mut false);
+            }
+            start += text.read_dialect(&head, rule)?;
             if rule.header_lines != Some(0) {
                 text.header_end = text.end_of_records(start, 0)?;
             }
@@ -163,6 +203,32 @@ impl<'a> RecordFile<'a> {
         self.header_end * self.unit_bytes()
     }
 
+    pub const fn delimiter(&self) -> Option<u8> {
+        self.delimiter
+    }
+
+    pub const fn line_end(&self) -> u8 {
+        self.line_end
+    }
+
+    /// Returns the number of the line that has this byte, from 1.
+    pub fn line_at(&self, byte: u64) -> io::Result<u64> {
+        let mut line = 1;
+        for start in (0..byte).step_by(WINDOW_UNITS as usize) {
+            let text = self.read(start..byte.min(start + WINDOW_UNITS))?;
+            line += memchr_iter(self.line_end, &text).count() as u64;
+        }
+        Ok(line)
+    }
+
+    /// Returns the byte at which the last of the records in these bytes begins.
+    pub fn start_of_last_record(&self, records: &Range<u64>) -> io::Result<u64> {
+        let start = (records.start / self.unit_bytes()).max(self.text_start);
+        let end = records.end / self.unit_bytes();
+        let found = self.end_of_records(start, end.saturating_sub(start + 1))?;
+        Ok(if found < end { found } else { start } * self.unit_bytes())
+    }
+
     /// Returns the end of the part whose records begin at byte `start`, and which has at most
     /// `bytes_max` bytes with the header. A part has at least one record.
     pub fn end_of_part(&self, start: u64, bytes_max: u64) -> io::Result<Option<u64>> {
@@ -180,10 +246,14 @@ impl<'a> RecordFile<'a> {
             return Ok(self.units);
         }
         let (mut at, mut quoting, mut last_end) = (start, Quoting::MayOpen, None);
+        let mut follows_backslash = false;
         while at < self.units && (at < limit || last_end.is_none()) {
             let (mut window, is_beyond) = (self.window(at)?, at >= limit);
             if !is_beyond {
                 window.truncate(usize::try_from(limit - at).unwrap_or(usize::MAX));
+            }
+            if self.is_escaped {
+                mask_escaped(&mut window, &mut follows_backslash);
             }
             self.each_unquoted(&window, &mut quoting, |offset, text| {
                 let end = match is_beyond {
@@ -223,13 +293,39 @@ impl<'a> RecordFile<'a> {
         }
     }
 
-    /// Reads some units as bytes. In UTF-16, each unit beyond a byte becomes 255.
+    /// Reads the start of the text, behind its byte order mark.
+    pub fn head(&self, units_max: u64) -> io::Result<Vec<u8>> {
+        self.units_at(self.text_start, units_max)
+    }
+
+    /// Reads the units in a range of bytes.
+    pub fn read(&self, bytes: Range<u64>) -> io::Result<Vec<u8>> {
+        let units = bytes.end.saturating_sub(bytes.start) / self.unit_bytes();
+        self.units_at(bytes.start / self.unit_bytes(), units)
+    }
+
     fn window(&self, at: u64) -> io::Result<Vec<u8>> {
-        let mut bytes = vec![0; ((self.units - at).min(WINDOW_UNITS) * self.unit_bytes()) as usize];
+        self.units_at(at, WINDOW_UNITS)
+    }
+
+    /// Reads some units as bytes. In UTF-16, each unit beyond a byte becomes 255.
+    fn units_at(&self, at: u64, units_max: u64) -> io::Result<Vec<u8>> {
+        let units = self.units.saturating_sub(at).min(units_max);
+        let mut bytes = vec![0; (units * self.unit_bytes()) as usize];
         self.file.read_exact_at(&mut bytes, at * self.unit_bytes())?;
         let Some(decode) = self.utf16 else { return Ok(bytes) };
         let units = bytes.as_chunks().0.iter();
         Ok(units.map(|unit| u8::try_from(decode(*unit)).unwrap_or(u8::MAX)).collect())
+    }
+}
+
+/// Replaces each unit that a backslash escapes by `_`. The flag carries over to the next window.
+pub fn mask_escaped(window: &mut [u8], follows_backslash: &mut bool) {
+    for unit in window {
+        if *follows_backslash {
+            *unit = b'_';
+        }
+        *follows_backslash = *unit == b'\\';
     }
 }
 

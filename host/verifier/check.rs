@@ -5,9 +5,9 @@ use std::path::Path;
 
 use anyhow::Context as _;
 
-use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, HeldSlice};
-use crate::files::blob_at;
-use crate::outputs::OutputCheck;
+use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, HeldSlice, StepKind};
+use crate::files::{blob_at, stem_of};
+use crate::outputs::{OutputCheck, is_tree};
 use crate::report::PartRole::{Input, Output, Program, Run};
 use crate::report::{CheckedPart, PartStatus, VerifyReport, fault};
 use crate::rerun::{Rerunner, try_in_parallel};
@@ -55,6 +55,12 @@ pub fn check(evidence: &Evidence, signers: &Signers, depth: CheckDepth) -> Verif
             files.outputs.dedup();
         }
         report.parts.extend(OutputCheck::run(proof, &files, looks_beside, is_true, tree));
+    } else if let Some(ClaimedJob { step: StepKind::Reduce, proof, .. }) = evidence.jobs.last()
+        && is_tree(proof)
+    {
+        let files = &evidence.files;
+        let looks_beside = files.outputs == [stem_of(&files.proof).with_added_extension("output")];
+        report.parts.extend(OutputCheck::run(proof, files, looks_beside, is_true, tree));
     }
     if !is_true && !matches!(depth, CheckDepth::Files) {
         let outputs = report.parts.iter_mut().filter(|part| part.role == Output);

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::io::{self, Write};
 use std::path::PathBuf;
 
-use tempfile::NamedTempFile;
+use tempfile::{NamedTempFile, TempPath};
 
 use crate::report::{CheckedPart, PartRole};
 use compute_base::digest::Digest;
@@ -38,7 +38,7 @@ pub struct Evidence {
     /// Arguments and assets that the proof carries.
     pub(crate) texts: HashMap<Digest, Asset>,
     /// Slices that were reconstructed from the files.
-    pub(crate) temporary: Vec<NamedTempFile>,
+    pub(crate) temporary: Vec<TempPath>,
 }
 
 pub enum EvidenceKind {
@@ -138,7 +138,7 @@ impl Evidence {
     /// Keeps a reconstructed slice for as long as the evidence.
     pub(crate) fn keep(&mut self, slice: NamedTempFile) -> HeldSlice {
         let path = slice.path().to_owned();
-        self.temporary.push(slice);
+        self.temporary.push(slice.into_temp_path());
         HeldSlice::File(path)
     }
 

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use parking_lot::Mutex;
 use tempfile::NamedTempFile;
 
-use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, HeldSlice};
+use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, HeldSlice, StepKind};
 use crate::job_parts::JobParts;
 use crate::outputs::TreeFiles;
 use crate::report::{CheckedPart, PartRole, PartStatus, VerifyReport, fault};
@@ -43,7 +43,7 @@ pub struct Rerunner<'a> {
 }
 
 impl Rerunner<'_> {
-    /// Adds the result of the reruns to a report. Returns the files of the last tree that ran.
+    /// Adds the result of the reruns to a report. Returns the files of a resulting tree.
     pub(crate) fn run(&self, evidence: &Evidence, report: &mut VerifyReport) -> Option<TreeFiles> {
         let (optional, mut chosen): (Vec<_>, Vec<_>) =
             evidence.jobs.iter().partition(|job| job.step.is_sampled());
@@ -55,7 +55,10 @@ impl Rerunner<'_> {
         let (engines, tree) = (Mutex::default(), Mutex::default());
         let bar = progress_bar(chosen.len() as u64, "{bar:30} {pos}/{len} {elapsed}");
         let run = |job: &&ClaimedJob| {
-            *tree.lock() = self.run_job(evidence, job, &engines).map_err(|it| job.name_in(it))?;
+            let files = self.run_job(evidence, job, &engines).map_err(|it| job.name_in(it))?;
+            if job.step != StepKind::Part {
+                *tree.lock() = files;
+            }
             bar.inc(1);
             Ok(())
         };

@@ -109,6 +109,8 @@ def check(
 def is_output(output: Source | Mapping[str, Source], proof: AnyProof) -> bool:
     """Returns whether a file, or all files of a tree, are what the program wrote."""
     job = proof.jobs[-1]
+    if isinstance(proof, SplitProof) and job["job.world.output"] == "tree":
+        return proof.has_reduced() and is_output(output, JobProof(job))
     is_done = isinstance(proof, JobProof) and proof.outcome == "done"
     is_tree = is_done and job["job.world.output"] == "tree"
     if isinstance(output, (str, os.PathLike)) and os.path.isdir(output):

@@ -10,7 +10,7 @@ import struct
 from collections.abc import Iterator
 from typing import IO, NamedTuple
 
-FORMATS = ("lines", "csv", "tsv")
+FORMATS = ("lines", "csv", "tsv", "escaped")
 # Code units at the start that decide how a text is read.
 WINDOW_UNITS = 64 << 10
 # Among equally frequent delimiters, the first is taken.
@@ -18,6 +18,7 @@ DELIMITERS = b",;\t|"
 QUOTE = ord('"')
 # Excel's first line, such as `sep=;`.
 STATED_DELIMITER = re.compile(rb'("?)sep=(.)\1[\r\n]', re.DOTALL)
+ESCAPE = re.compile(rb"\\.", re.DOTALL)
 
 
 class RecordRule(NamedTuple):
@@ -41,6 +42,7 @@ class Records:
         head = self.read(self.text_start, WINDOW_UNITS)
         self.line_end = b"\r" if b"\r" in head and b"\n" not in head else b"\n"
         self.quoted: re.Pattern[bytes] | None = None
+        self.is_escaped = rule.format == "escaped"
 
         is_table = rule.format != "lines"
         start = self.text_start
@@ -48,7 +50,7 @@ class Records:
         for _ in range((rule.header_lines or 0) - is_table):
             start = self.header_end = self.end_of_records(start, 0)
         if is_table:
-            start += self.read_dialect(self.read(start, WINDOW_UNITS), rule.format)
+            start += self.read_dialect(self.masked(start, WINDOW_UNITS), rule.format)
             if rule.header_lines != 0:
                 self.header_end = self.end_of_records(start, 0)
 
@@ -89,8 +91,13 @@ class Records:
 
     def unquoted(self, start: int, units: int) -> bytes:
         """Reads from the start of a record, with zeros in place of quoted fields."""
-        text = self.read(start, units)
+        text = self.masked(start, units)
         return self.quoted.sub(lambda field: bytes(len(field[0])), text) if self.quoted else text
+
+    def masked(self, start: int, units: int) -> bytes:
+        """Reads from the start of a record, with `_` in place of each escaped unit."""
+        text = self.read(start, units)
+        return ESCAPE.sub(rb"\\_", text) if self.is_escaped else text
 
     def read(self, start: int, units: int) -> bytes:
         """Reads code units as bytes. In UTF-16, each unit beyond a byte becomes 255."""

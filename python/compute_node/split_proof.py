@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import gzip
+import zlib
 from itertools import zip_longest
+from tempfile import TemporaryFile
+from typing import IO
 
 from .container import Postcard, decompress, has_outputs, made, require
 from .cut import FORMATS, RecordRule, Records
 from .proof import CLAIM, digest
 from .rules import read_valid
-from .sources import Source, digest_of, seekable
+from .sources import PIECE_BYTES, Source, digest_of, seekable
 
 MAGIC = b"SPLPROF1"
+GZIP_MAGIC = b"\x1f\x8b\x08"
 # The fields in which all parts are equal.
 SHARED = [name for name in CLAIM if name.startswith("job.") and name != "job.input"]
 
@@ -48,22 +53,44 @@ class SplitProof:
         if rule is None:
             return inputs == [digest_of(source)]
         with seekable(source) as file:
-            slices = (made(part, file) for part in Records(file, rule).parts(self.part_bytes))
-            return all(found == named for found, named in zip_longest(slices, inputs))
+            if file.read(len(GZIP_MAGIC)) != GZIP_MAGIC:
+                return self.has_text(file, rule)
+            with TemporaryFile() as text:
+                bytes_max = sum(named["bytes"] for named in inputs)
+                return gunzip(file, text, bytes_max) and self.has_text(text, rule)
+
+    def has_text(self, file: IO[bytes], rule: RecordRule) -> bool:
+        inputs = (part["job.input"] for part in self.parts)
+        slices = (made(part, file) for part in Records(file, rule).parts(self.part_bytes))
+        return all(found == named for found, named in zip_longest(slices, inputs))
 
     def has_output(self, output: Source) -> bool:
         """Returns whether `output` is the result of the whole job."""
         if self.reduce is None:
             with seekable(output) as joined:
                 return self.part_outputs is None and has_outputs(joined, self.parts)
+        return self.has_reduced() and digest_of(output) == self.reduce["output"]
+
+    def has_reduced(self) -> bool:
+        """Returns whether a reduce step has read the outputs of the parts."""
+        if self.reduce is None:
+            return False
         if self.part_outputs is None:
             raise ValueError("the output of a reduce step needs `part_outputs`, the `.parts` file")
         with seekable(self.part_outputs) as joined:
-            return bool(
-                digest_of(joined) == self.reduce["job.input"]
-                and has_outputs(joined, self.parts)
-                and digest_of(output) == self.reduce["output"]
-            )
+            return digest_of(joined) == self.reduce["job.input"] and has_outputs(joined, self.parts)
+
+
+def gunzip(file: IO[bytes], to: IO[bytes], bytes_max: int) -> bool:
+    """Decompresses a file. Returns False if it is damaged, or its content is too long."""
+    file.seek(0)
+    try:
+        with gzip.open(file) as content:
+            while to.tell() <= bytes_max and (piece := content.read(PIECE_BYTES)):
+                to.write(piece)
+    except (gzip.BadGzipFile, EOFError, zlib.error):
+        return False
+    return to.tell() <= bytes_max
 
 
 def read_rule(stored: Postcard) -> RecordRule:

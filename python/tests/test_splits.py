@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import io
 import os
 import random
 
 from support import NodeTest
 
-from compute_node import GuestFailed, InvalidProof, NodeError, check
+from compute_node import FalseResponse, GuestFailed, InvalidProof, NodeError, SplitTask, check
 
 COPY = b"""(module
   (import "compute" "input_read" (func $read (param i32 i64 i32) (result i32)))
@@ -32,6 +33,34 @@ class SplitTest(NodeTest):
         with self.assertRaisesRegex(GuestFailed, "part 1: .* gas"):
             self.node.split(module, table, 16, gas=1)
 
+    def test_a_queued_job_is_retried_saved_and_removed(self) -> None:
+        text = b"first\nsecond\n"
+        failed = self.node.submit_split("echo", io.BytesIO(text), 8, reduce="word-count", gas=1)
+        self.assertRaisesRegex(NodeError, "part 1: .* gas", failed.wait)
+        self.assertEqual(failed.cancel()["error"]["code"], "guest_failed")
+        job = failed.retry(gas=10**8)
+        del failed
+        result = job.wait(out=self.here / "queued/text")
+        self.assertEqual((result.output, result.part_outputs), (b'{"lines":2,"words":2}\n', text))
+        names = sorted(os.listdir(self.here / "queued"))
+        self.assertEqual(names, ["text.output", "text.parts", "text.proof"])
+        self.assertEqual(self.node.split_task(job.id).wait().output, result.output)
+
+        other = self.node.submit_split("echo", text.upper(), 8, reduce="word-count")
+        with self.assertRaisesRegex(FalseResponse, "another input"):
+            SplitTask(job._peer, job.id, other._request).wait(out=self.here / "false/text")
+        self.assertEqual(os.listdir(self.here / "false"), [])
+        job.remove()
+        self.assertRaises(NodeError, job.status)
+
+    def test_a_table_that_is_cut_into_lines_warns(self) -> None:
+        table = b"city,count\n" + b"Oslo,12\nRome,7\n" * 9
+        with self.assertWarnsRegex(UserWarning, "records"):
+            result = self.node.split("echo", table, 64)
+        with self.assertWarnsRegex(UserWarning, "records"):
+            queued = self.node.submit_split("echo", table, 64).wait()
+        self.assertEqual((queued.output, queued.warnings), (table, result.warnings))
+
     def test_a_split_proof_fits_only_its_files(self) -> None:
         text = b"first\nsecond\n"
         result = self.node.split("echo", text, 8, reduce="word-count")
@@ -47,7 +76,7 @@ class SplitTest(NodeTest):
 
     def test_the_client_cuts_random_texts_as_the_node_does(self) -> None:
         pick = random.Random(1)
-        pieces = [*'ab"",,;|\t\n\n\r\u0a22', "\r\n", ',"']
+        pieces = [*'ab"",,;|\t\n\n\r\u0a22', "\r\n", ',"', "\\", "\\"]
         starts = ["", "", "", "\n", "sep=;\n", '"sep=^"\r\n', 'sep="\n']
         marks = [("", "utf-8"), *(("\ufeff", it) for it in ("utf-8", "utf-16-le", "utf-16-be"))]
         count = 1_000 if os.environ.get("FULL_TESTS") == "1" else 100
@@ -58,7 +87,7 @@ class SplitTest(NodeTest):
             data = text.encode(encoding) + pick.choice([b"", b"x"])
             size = pick.randrange(1, 60)
             rule = {
-                "records": pick.choice(["lines", "csv", "csv", "tsv"]),
+                "records": pick.choice(["lines", "csv", "csv", "tsv", "escaped"]),
                 "header_lines": pick.choice([None, 0, 1, 2]),
             }
             try:

@@ -99,7 +99,8 @@ def sample(claim: Claim, cases: list[Case], seed: int) -> list[Case]:
         return size(fewest if claim.verifier == "javascript" else [], some)
     # The package starts a thread for each case. A page has megabytes, and so has a pack with a built-in module.
     is_slow = claim.verifier == "javascript" or claim.form == "page" or (claim.form == "pack" and is_built_in)
-    return size(some, cases) if is_slow else cases
+    # The kinds `reduced` and `tree` have most cases of their combination.
+    return size(some, cases) if is_slow or cases[0].kind == "reduced-tree" else cases
 
 
 def trials_of(kind: str, seller: Node, buyer: Node, options: argparse.Namespace) -> Iterator[Trial]:

@@ -49,7 +49,7 @@ SEPARATE_FILES = PAGE | {Flaw.NO_OUTPUT: CONFIRMED | UNDECIDED}
 PLAIN_JOBS = ["bytes", "no-output", "failed"]
 BUILT_IN = ["conversion", "completion", "video"]
 WITH_PAGE = [*PLAIN_JOBS, "tree", *BUILT_IN]
-WITH_PROOF_FILE = [*WITH_PAGE, "split", "reduced"]
+WITH_PROOF_FILE = [*WITH_PAGE, "split", "reduced", "reduced-tree"]
 
 
 class Claim(NamedTuple):
@@ -87,7 +87,7 @@ EXCEPTIONS = {
     "answer * false gas": CONFIRMED,
     # The proof of a split job has its arguments.
     "* split: job/arguments missing": CONFIRMED,
-    "* reduced: job/arguments missing": CONFIRMED,
+    "* reduced*: job/arguments missing": CONFIRMED,
     # Servers and proxies add headers, which `verify` lists as not checked.
     "* response: untouched": PARTLY,
     "* response: signer required": PARTLY,

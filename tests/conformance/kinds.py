@@ -1,5 +1,6 @@
 """The kinds of results, and how a seller makes a true one of each."""
 
+import gzip
 import json
 import subprocess
 from collections.abc import Callable
@@ -30,9 +31,9 @@ class Order:
     buyer: Node
     colour: str
 
-    def job(self, module: str, *options: str, source: str = INPUT) -> None:
+    def job(self, module: str, *options: str, source: str = INPUT, data: bytes = b"") -> None:
         files = {
-            INPUT: "".join(f"{self.colour} line {number}\n" for number in range(3)).encode(),
+            INPUT: data or "".join(f"{self.colour} line {number}\n" for number in range(3)).encode(),
             MODULE: guest(module, f"{self.colour} module "),
             ARGUMENTS: f"{self.colour}-argument".encode(),
             ENVIRONMENT: f"C={self.colour}-variable".encode(),
@@ -45,6 +46,13 @@ class Order:
     def reduced(self) -> None:
         write(self.seller.work, {"job/reduce.wasm": guest("echo", f"{self.colour} sum ")})
         self.job("echo", "--split=16", "--reduce=job/reduce.wasm")
+
+    def reduced_tree(self) -> None:
+        """Reduces a compressed table with backslash escapes to several files."""
+        table = "id,text\n" + "".join(f'{number},"3\\" {self.colour}\nhinge"\n' for number in range(2))
+        write(self.seller.work, {"job/reduce.wasm": guest("tree", f"{self.colour} sum ")})
+        options = ["--split=16", "--records=escaped", "--reduce=job/reduce.wasm", "--output-from=tree"]
+        self.job("echo", *options, data=gzip.compress(table.encode(), compresslevel=0, mtime=0))
 
     def directory(self) -> None:
         write(self.seller.work, {"input/second": f"{self.colour} second".encode()})
@@ -150,6 +158,7 @@ KINDS = {
         lies={"last part missing": forgery.drop_last_part},
     ),
     "reduced": Kind(Order.reduced),
+    "reduced-tree": Kind(Order.reduced_tree, forgery.forge_tree, places=(f"{OUTPUT}/added",)),
     "session": Kind(Order.session, forgery.forge_last_step, proof="result", input=None),
     "directory": Kind(Order.directory, proof="result", input="input"),
 }

@@ -117,7 +117,7 @@ class Verifiers(ExitStack):
         given: dict[str, Any] = {"input": delivery.inputs[0], "output": next(iter(delivery.outputs), None)}
         if delivery.case.kind == "conversion":
             given["output"] = {f"picture{path.suffix}": path for path in delivery.outputs}
-        if delivery.case.kind == "reduced":
+        if delivery.case.kind.startswith("reduced"):
             given["part_outputs"] = delivery.proof.with_suffix(".parts")
         try:
             checked = compute_node.check(delivery.proof, signer=delivery.case.key, **given)

@@ -1,5 +1,10 @@
 //! Jobs of many parts: `--split`, `--reduce`, their proof, and `/v1/splits`.
 
+mod dialects;
+mod guards;
+
+use std::io::Write as _;
+
 use compute_host::split::SplitProof;
 use data_encoding::BASE64;
 
@@ -22,6 +27,12 @@ fn workplace() -> Workplace {
 
 fn read(here: &Workplace, path: &str) -> String {
     std::fs::read_to_string(here.path(path)).unwrap()
+}
+
+fn gzip(text: &str) -> Vec<u8> {
+    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    encoder.write_all(text.as_bytes()).unwrap();
+    encoder.finish().unwrap()
 }
 
 /// Returns the number of all parts and of those that needed no run.
@@ -152,8 +163,10 @@ fn the_files_of_a_directory_are_reduced_in_their_order() {
 fn a_job_that_cannot_be_split_is_refused() {
     let here = workplace();
     here.file("t.csv.gz", b"\x1f\x8b\x08\0");
+    here.file("t.zip", b"PK\x03\x04\0");
     for (line, why) in [
-        ("--split 1MiB t.csv.gz --out out", "decompress or convert it first"),
+        ("--split 1MiB t.csv.gz --out out", "cannot decompress it"),
+        ("--split 1MiB t.zip --out out", "decompress or convert it first"),
         ("--split 1MiB t.csv --out out --output-from tree", "cannot be trees"),
         ("--split 1MiB none --out out", "`none`"),
         ("--split 1MiB t.csv", "--out"),
@@ -181,7 +194,7 @@ fn a_request_gets_the_result_of_the_command() {
     node.add_module("failing", FAILING);
     let failed = node.post(&target.replace("module=copy", "module=failing"), TABLE.as_bytes());
     failed.is_error(422, "guest_failed");
-    assert_eq!(failed.json()["detail"], "the input, part 1: no such column");
+    assert_eq!(failed.json()["detail"], "the input, part 1: no such column (lines 2 to 3)");
     node.post(target, b"\0").is_error(422, "malformed");
     node.post(&target.replace("reduce=copy&", ""), b"").is_error(422, "malformed");
     assert_eq!(here.path("node-data/cache/spool").read_dir().unwrap().count(), 0);

@@ -117,16 +117,17 @@ class PackChecks:
         for number in range(30):
             delimiter, end = choose(",;|"), choose(["\n", "\r\n", "\r"])
             fields = ["plain", 'in"side', f'"two{end}lines"', f'"a""{end}""{delimiter}"', "\u0a0a\u2222"]
+            fields += ["back\\", '"two\\\\"']
             rows = [delimiter.join([choose(fields), choose(fields)]) for _ in range(6)]
             text = choose(["", end, f"sep={delimiter}{end}"]) + end.join(rows) + choose(["", end])
             mark, encoding = choose([("", "utf-8"), *(("\ufeff", it) for it in ("utf-8", "utf-16-le", "utf-16-be"))])
             (tables / f"{number}.{choose(['csv', 'csv', 'tsv', 'txt'])}").write_bytes((mark + text).encode(encoding))
-        for header in [], ["--header-lines=0"], ["--header-lines=2"]:
+        for header in [], ["--header-lines=0"], ["--header-lines=2"], ["--header-lines=1", "--records=escaped"]:
             pack = run_and_pack(self.node, "tables", "echo.wasm", "--split=70", "--reduce=echo.wasm", *header)
             self.expect(pack, "agree")
 
         (self.node.work / "quoted").write_text('a,"b\nc"\n')
-        pack = run_and_pack(self.node, "quoted", "echo.wasm", "--split=5", "--header-lines=0")
+        pack = run_and_pack(self.node, "quoted", "echo.wasm", "--split=5", "--records=lines", "--header-lines=0")
         self.expect(pack, "agree")
         proof = pack["result/quoted.proof"]
         # The size of a part, the number of files, "has a rule", and the format: from `lines` to `csv`.

@@ -61,3 +61,9 @@ if __name__ == "__main__":
         node.output(*shlex.split(commands[0].replace("64MiB", "4KiB")))
         node.expect(json.loads((node.work / "result/trips.csv.output").read_text()) == expected, "another sum")
         node.expect("ran 1 of 5" in node.output(*shlex.split(commands[2])), "another sample")
+
+        mean = "import csv, statistics, sys\nprint(statistics.fmean({}))"
+        (node.work / "count.py").write_text(mean.format("int(row['cents']) for row in csv.DictReader(sys.stdin)"))
+        (node.work / "sum.py").write_text(mean.format("map(float, sys.stdin)"))
+        warned = node.run(*shlex.split(commands[0].replace("64MiB", "16KiB"))).stderr
+        node.expect("the result depends on the cut" in warned, f"a mean of means passes: {warned}")

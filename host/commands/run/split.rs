@@ -1,6 +1,9 @@
 //! `node run --split` and `--reduce`: a job of many parts, with one proof.
 
+mod inputs;
 mod steps;
+mod compare;
+mod trial;
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -12,7 +15,9 @@ use anyhow::{Context as _, ensure};
 use clap::Args;
 use serde_json::json;
 
+use self::inputs::{InputCopies, NamedCut};
 use self::steps::{CommandSteps, StepRequests};
+use self::trial::{SampleFinding, SampleRuns};
 use super::lines::hash_line;
 use super::step::JobStep;
 use super::{RunArgs, new_files, request};
@@ -20,17 +25,18 @@ use crate::waiting::while_showing;
 use crate::{ExitStatus, guest, print, print_error};
 use compute_agents::known::QUICKJS;
 use compute_base::digest::Digest;
-use compute_base::node_files::NodeFiles;
 use compute_base::process::cores;
 use compute_base::quantity::sizes;
-use compute_batch::{BatchClient, NewFiles, Session, Spool, WorkSample, files, with_client};
+use compute_batch::{BatchClient, NewContent, NewFiles, Session, WorkSample, files, with_client};
 use compute_interface::client::NodeClient;
-use compute_sandbox::OutputSource;
+use compute_interface::terminal::is_broken_pipe;
+use compute_sandbox::{OutputSource, is_file_name};
 use compute_slices::batch::{BatchRequest, Failure, GuestSource};
 use compute_slices::job::built_in;
 use compute_split::checks::digest_of_file;
 use compute_split::{
-    CutInputs, GuestFailure, PartFiles, RecordFormat, RecordRule, SplitInput, SplitJob, SplitResult,
+    CutInputs, GuestFailure, PartFiles, RecordFormat, RuleChoice, SplitJob, SplitResult,
+    output_warnings,
 };
 
 const HEADING: &str = "Options of a job of many parts";
@@ -49,7 +55,7 @@ pub struct SplitArgs {
     #[arg(help_heading = HEADING, long, value_name = "BYTES", requires = "out")]
     #[arg(conflicts_with = "id", value_parser = sizes(1..=i64::MAX as u64))]
     split: Option<u64>,
-    /// How --split finds record ends [default: by the extension, or else lines]
+    /// How --split finds record ends [default: by the content and the extension]
     #[arg(help_heading = HEADING, long, value_name = "FORMAT", requires = "split")]
     records: Option<RecordFormat>,
     /// Lines at the start of a file that each part repeats; 0 for none [default: the header of CSV]
@@ -69,12 +75,10 @@ impl SplitArgs {
     pub const fn is_given(&self) -> bool {
         self.split.is_some() || self.reduce.is_some()
     }
-}
 
-/// A job of the command, and the file after which its results are named.
-struct NamedCut {
-    name: PathBuf,
-    cut: Arc<CutInputs>,
+    const fn choice(&self) -> RuleChoice {
+        RuleChoice { records: self.records, header_lines: self.header_lines }
+    }
 }
 
 pub(super) fn run(
@@ -91,23 +95,42 @@ pub(super) fn run(
     let reduce = reduce_step(args, session)?;
     let has_runtime = [map].into_iter().chain(&reduce).any(|step| step.runtime.is_some());
     ensure!(args.runtime.is_none() || has_runtime, "--runtime needs a Python script");
+    let paths = files::expand_or_all(named, files::SLICES)?;
+    let mut map = map.clone();
+    map.inputs.world.input_name = input_name(args, &map, &paths);
+    if map.inputs.world.output == Some(OutputSource::Tree) {
+        ensure!(
+            reduce.is_some(),
+            "the outputs of parts cannot be trees; use `--output-from file:NAME` or standard output"
+        );
+        map = map.with_output(OutputSource::Stdout);
+    }
+    let map = &map;
+    // A single run of a runtime's script delivers its files. A remote would charge for a trial.
+    let finds_files = args.inputs.world.output.is_none() && session.remote.is_none();
+    let as_tree = |step: &JobStep| {
+        (finds_files && step.runtime.is_some()).then(|| step.with_output(OutputSource::Tree))
+    };
+    let linked = |step: JobStep| linked_request(args, &step, session);
     let requests = StepRequests {
         map: map_request(args, map, session)?,
-        reduce: reduce.as_ref().map(|step| linked_request(args, step, session)).transpose()?,
+        reduce: reduce.clone().map(linked).transpose()?,
+        reduce_as_tree: reduce.as_ref().and_then(as_tree).map(linked).transpose()?,
     };
     let steps = || [map].into_iter().chain(&reduce);
-    let mut texts: Vec<Vec<u8>> = steps().map(|step| step.inputs.joined()).collect();
+    let mut scripts = Vec::new();
     for script in steps().filter_map(|step| step.script.as_ref()).filter(|it| it.is_file()) {
-        texts.push(files::read_asset("script", script)?);
+        scripts.push(files::read_asset("script", script)?);
     }
-    let paths = files::expand_or_all(named, files::SLICES)?;
     let is_case_sensitive = files::make_output_directory(out)?;
-    if reduce.is_none() {
+    if reduce.is_none() && !args.printer.is_for_stdout() {
         files::check_distinct(&paths, is_case_sensitive)?;
     }
-    let mut spool = Spool::default();
-    let jobs = while_showing("splitting", || cut(&args.split, named, &paths, out, &mut spool))?;
-    let command = SplitCommand { args, out, texts, new_files: new_files(&paths, steps(), session) };
+    let mut copies = InputCopies::default();
+    let jobs = while_showing("splitting", || copies.cut(&args.split, named, &paths, out))?;
+    let time_s = requests.map.world.time_unix_ms / 1_000;
+    let new_files = new_files(&paths, steps(), session).with_time(time_s);
+    let command = SplitCommand { args, out, scripts, new_files };
 
     let sample = async |client: BatchClient| {
         let mut sample = WorkSample { files: paths.len() as u64, ..WorkSample::default() };
@@ -117,17 +140,57 @@ pub(super) fn run(
         Ok(sample)
     };
     let work = async |client: BatchClient| {
+        let mut requests = requests.clone();
+        let mut samples = SampleRuns::new(&client);
+        if let (Some(step), Some(job)) = (as_tree(map), jobs.first())
+            && let Some(file) = samples.find_output(&linked(step)?, &job.cut).await?
+        {
+            requests.map = map_request(args, &map.with_output(file), session)?;
+        }
+        if args.inputs.world.output.is_none() {
+            let map = Some(map).filter(|_| requests.map.world.output == OutputSource::Stdout);
+            let reduce = reduce.as_ref().filter(|_| requests.reduce_as_tree.is_none());
+            map.into_iter().chain(reduce).for_each(note_lost_files);
+        }
         let mut end = ExitStatus::Done;
         for job in &jobs {
-            let ran = command.run(job, &CommandSteps::new(&client, &requests, &job.cut)).await;
+            let ran = command.run(job, &requests, &mut samples).await;
+            if ran.as_ref().is_err_and(is_broken_pipe) {
+                break;
+            }
             end = end.max(ran.or_else(|error| command.report_error(job, &error))?);
         }
         Ok(end)
     };
     Ok(with_client(session, &args.batch, sample, work)?.unwrap_or_else(|| {
-        print_error("interrupted", &"finished parts are kept; repeat the command to resume");
+        if !args.printer.is_for_stdout() {
+            print_error("interrupted", &"finished parts are kept; repeat the command to resume");
+        }
         ExitStatus::Interrupted
     }))
+}
+
+/// Tells the user of a script that seems to write files, which may happen only after the sample.
+fn note_lost_files(step: &JobStep) {
+    let calls = [".to_csv(", ".to_excel(", ".savefig(", ".write_text(", "\"w\"", "'w'"];
+    if let Some(script) = &step.script
+        && calls.iter().any(|call| step.mentions(call))
+    {
+        let rule = "only standard output is kept, and no file; --output-from changes that";
+        print_error("note", &format_args!("`{}`: {rule}", script.display()));
+    }
+}
+
+/// Returns the name under which a part is a file: for a runtime, that of the only input.
+fn input_name(args: &RunArgs, map: &JobStep, paths: &[PathBuf]) -> Option<String> {
+    let ([only], Some(_), None) = (paths, &map.runtime, &map.inputs.world.input_name) else {
+        return map.inputs.world.input_name.clone();
+    };
+    let name = only.file_name()?.to_str()?;
+    let name = args.split.split.and(name.strip_suffix(".gz")).unwrap_or(name);
+    let is_named = only.is_file() && is_file_name(name);
+    let uses_default = ["in/slice", "\"slice\"", "'slice'"].iter().any(|it| map.mentions(it));
+    (is_named && (map.mentions(name) || !uses_default)).then(|| name.to_owned())
 }
 
 /// Returns the reduce step. It has the assets, the world and the limits of the map step.
@@ -147,10 +210,6 @@ fn linked_request(
     session: &Session,
 ) -> anyhow::Result<BatchRequest> {
     let mut request = BatchRequest { with_compiling: false, ..request(args, step, session)? };
-    ensure!(
-        request.world.output != OutputSource::Tree,
-        "the outputs of parts cannot be trees; use `--output-from file:NAME` or standard output"
-    );
     guest::link(&mut request, session)?;
     Ok(request)
 }
@@ -175,73 +234,46 @@ fn map_request(args: &RunArgs, step: &JobStep, session: &Session) -> anyhow::Res
     Ok(request)
 }
 
-/// Cuts the files: into one job if their outputs are reduced, and otherwise into one for each.
-fn cut(
-    args: &SplitArgs,
-    named: &[PathBuf],
-    paths: &[PathBuf],
-    out: &Path,
-    spool: &mut Spool,
-) -> anyhow::Result<Vec<NamedCut>> {
-    let (nodes, results) = (NodeFiles::default(), out.canonicalize()?);
-    for directory in named.iter().filter(|path| path.is_dir()) {
-        ensure!(
-            !results.starts_with(directory.canonicalize()?),
-            "the results would become inputs in `{}`; choose another directory with --out",
-            directory.display()
-        );
-    }
-    let mut inputs = Vec::new();
-    for path in paths {
-        let name = path.display().to_string();
-        let copy = spool.copy_of(path, u64::MAX)?;
-        if copy.is_none() {
-            nodes.check_path(path).with_context(|| format!("cannot open slice `{name}`"))?;
-        }
-        let format = args.records.unwrap_or_else(|| RecordFormat::of(path));
-        let rule = args.split.map(|_| RecordRule { format, header_lines: args.header_lines });
-        inputs.push(SplitInput { name, path: copy.unwrap_or_else(|| path.clone()), rule });
-    }
-    let job = |name, inputs| {
-        Ok(NamedCut { name, cut: CutInputs::of(inputs, args.split.unwrap_or(0))?.into() })
-    };
-    match (&args.reduce, named) {
-        (None, _) => {
-            paths.iter().zip(inputs).map(|(path, it)| job(path.clone(), vec![it])).collect()
-        }
-        (_, [only]) if only.file_name().is_none() => Ok(vec![job(only.canonicalize()?, inputs)?]),
-        (_, [only]) => Ok(vec![job(only.clone(), inputs)?]),
-        (_, _) => Ok(vec![job("reduced".into(), inputs)?]),
-    }
-}
-
 /// All that the jobs of a command share.
 struct SplitCommand<'a> {
     args: &'a RunArgs,
     out: &'a Path,
-    /// The arguments and the scripts, which the proof contains.
-    texts: Vec<Vec<u8>>,
+    /// The scripts, which the proof contains.
+    scripts: Vec<Vec<u8>>,
     new_files: NewFiles,
 }
 
 impl SplitCommand<'_> {
-    async fn run(&self, job: &NamedCut, steps: &CommandSteps<'_>) -> anyhow::Result<ExitStatus> {
+    async fn run(
+        &self,
+        job: &NamedCut,
+        requests: &StepRequests,
+        samples: &mut SampleRuns<'_>,
+    ) -> anyhow::Result<ExitStatus> {
         let path = |suffix| files::path_beside(self.out, &job.name, suffix);
         let id = Digest::of(job.name.file_name().unwrap_or_default().as_encoded_bytes());
         let _lock = PartFiles::lock(self.out, &id)?;
+        let (cut, finding) = self.try_cut(&job.cut, requests, samples).await?;
+        self.describe(&cut, finding)?;
+        let steps = &CommandSteps::new(samples.client, requests, &cut, &samples.new_slices);
         let split = SplitJob {
-            cut: job.cut.clone(),
+            cut: cut.clone(),
             files: PartFiles::open(self.out, &id)?,
-            parts_ahead: self.parts_ahead(&job.cut, steps.client),
+            parts_ahead: self.parts_ahead(&cut, steps.client),
             former: Some(path(".proof")),
         };
         let SplitResult { mut proof, joined, reduced } = steps.showing(split.run(steps)).await?;
-        proof.texts.clone_from(&self.texts);
+        let is_tree = proof.has_tree();
+        let reduce = requests.reduce_as_tree.as_ref().filter(|_| is_tree);
+        let ran = [&requests.map].into_iter().chain(reduce.or(requests.reduce.as_ref()));
+        proof.texts = ran.map(|step| step.args.0.clone()).chain(self.scripts.clone()).collect();
+        output_warnings(&proof, &joined)?.iter().for_each(|it| print_error("warning", it));
         let mut digest = self.copy(&joined, &proof.joined_beside(&path(".proof")))?;
         match reduced {
             Some(output) => {
                 digest = Digest::of(&output);
-                self.new_files.write(&path(".output"), &output)?;
+                let content = if is_tree { NewContent::Tree } else { NewContent::File };
+                self.new_files.put(&path(".output"), content(&output))?;
             }
             None => self.new_files.remove(&path(".parts"))?,
         }
@@ -255,11 +287,53 @@ impl SplitCommand<'_> {
                 "file": file, "parts": parts, "known_parts": known, "gas": gas, "output": digest,
             });
             print(format!("{line}\n").as_bytes())?;
-        } else {
-            print_error("note", &format_args!("parts: {parts}, of which known: {known}"));
-            print(&hash_line(&digest.to_string(), &job.name))?;
+            return Ok(ExitStatus::Done);
         }
-        Ok(ExitStatus::Done)
+        print_error("note", &format_args!("parts: {parts}, of which known: {known}"));
+        let line = hash_line(&digest.to_string(), &job.name);
+        self.args.printer.show_written(&job.name, &path(".output"), &line)
+    }
+
+    /// Tries a cut on a sample. The rules that the names suggest replace those of the contents if
+    /// only they give the result of one run, as for a guest that counts the lines of a table.
+    async fn try_cut(
+        &self,
+        cut: &Arc<CutInputs>,
+        requests: &StepRequests,
+        samples: &mut SampleRuns<'_>,
+    ) -> anyhow::Result<(Arc<CutInputs>, SampleFinding)> {
+        let by_name = inputs::by_name(cut, self.args.split.choice());
+        let is_remote = matches!(samples.client, NodeClient::Remote(_));
+        if is_remote || by_name.is_none() && requests.reduce.is_none() {
+            return Ok((cut.clone(), SampleFinding::NotRun));
+        }
+        let finding = samples.compare(requests, cut).await?;
+        if let (SampleFinding::Different(_), Some(inputs)) = (&finding, by_name)
+            && let Ok(other) = CutInputs::of(inputs, cut.part_bytes)
+            && let SampleFinding::Alike = samples.compare(requests, &other).await?
+        {
+            return Ok((other.into(), SampleFinding::Alike));
+        }
+        Ok((cut.clone(), finding))
+    }
+
+    fn describe(&self, cut: &CutInputs, finding: SampleFinding) -> anyhow::Result<()> {
+        for parts in cut.parts.chunk_by(|one, next| one.input == next.input) {
+            if !self.args.batch.json && (parts.len() > 1 || cut.inputs.len() == 1) {
+                cut.summary(parts[0].input)?.iter().for_each(|line| print_error("note", line));
+            }
+        }
+        cut.warnings(self.args.split.choice())?.iter().for_each(|it| print_error("warning", it));
+        match finding {
+            // Joined outputs, such as a count for each part, are meant to depend on the cut.
+            _ if self.args.split.reduce.is_none() => {}
+            SampleFinding::Different(warning) => print_error("warning", &warning),
+            SampleFinding::Failed(why) => {
+                print_error("note", &format_args!("the steps are not tested on a sample: {why}"));
+            }
+            SampleFinding::Alike | SampleFinding::NotRun => {}
+        }
+        Ok(())
     }
 
     fn parts_ahead(&self, cut: &CutInputs, client: &BatchClient) -> usize {
@@ -278,6 +352,9 @@ impl SplitCommand<'_> {
         let (mut from, mut new) = (File::open(from)?, self.new_files.begin(to)?);
         let digest = io::copy(&mut from, new.as_file_mut()).and_then(|_| digest_of_file(&from));
         let digest = digest.with_context(|| format!("cannot write `{}`", to.display()))?;
+        if to.is_dir() {
+            self.new_files.remove(to)?;
+        }
         self.new_files.place(new, to, &digest).map(|()| digest)
     }
 

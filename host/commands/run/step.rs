@@ -1,6 +1,7 @@
 //! `JobStep`: the program of a job with its inputs, and the choice of a Python for a script.
 
 use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt as _;
 use std::path::{Path, PathBuf};
 
 use compute_agents::known::{KnownProgram, PYTHON, QUICKJS};
@@ -11,6 +12,7 @@ use compute_sandbox::OutputSource;
 use compute_slices::modules::ModuleName;
 use compute_slices::runner::RunResult;
 
+#[derive(Clone)]
 pub struct JobStep {
     pub module: Option<OsString>,
     pub inputs: JobInputArgs,
@@ -46,6 +48,27 @@ impl JobStep {
         let module = Some(runtime.module.to_string().into());
         Self { module, inputs, script: Some(script.to_owned()), runtime: Some(runtime) }
     }
+
+    /// Returns the same step with another source of its output.
+    pub fn with_output(&self, output: OutputSource) -> Self {
+        let mut step = self.clone();
+        if let Some(runtime) = &self.runtime {
+            let source = output.to_string();
+            let mut args: Vec<_> = runtime.script_args(&source).map(OsString::from).collect();
+            let joined = self.inputs.joined();
+            let own = joined.split(|byte| *byte == 0).skip(args.len());
+            args.extend(own.map(|arg| OsString::from_vec(arg.to_vec())));
+            step.inputs = self.inputs.with_args(args);
+        }
+        step.inputs.world.output = Some(output);
+        step
+    }
+
+    /// Returns whether the script or an argument contains a text.
+    pub fn mentions(&self, text: &str) -> bool {
+        self.script.as_deref().is_some_and(|script| text_of(script).contains(text))
+            || String::from_utf8_lossy(&self.inputs.joined()).contains(text)
+    }
 }
 
 /// Returns the runtime `named`, or else the one that suits a script; `None` for plain Python.
@@ -66,9 +89,13 @@ pub fn runtime_for(
 /// Returns whether `python` is stored, and the script imports no package that it lacks.
 fn suits_plain_python(script: &Path, session: &Session) -> anyhow::Result<bool> {
     let is_stored = session.node.modules()?.find(&PYTHON.parse()?).is_ok();
-    // A pipe can be read only once.
+    Ok(is_stored && !imports_data_package(&text_of(script)))
+}
+
+/// Returns the text of a script, or nothing for a pipe, which can be read only once.
+fn text_of(script: &Path) -> String {
     let text = script.is_file().then(|| files::read_asset("script", script).ok()).flatten();
-    Ok(is_stored && !imports_data_package(&String::from_utf8_lossy(&text.unwrap_or_default())))
+    String::from_utf8_lossy(&text.unwrap_or_default()).into_owned()
 }
 
 fn imports_data_package(script: &str) -> bool {

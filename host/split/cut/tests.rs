@@ -7,6 +7,7 @@ use crate::records::RecordFormat;
 const LINES: RecordRule = RecordRule { format: RecordFormat::Lines, header_lines: None };
 const CSV: RecordRule = RecordRule { format: RecordFormat::Csv, ..LINES };
 const TSV: RecordRule = RecordRule { format: RecordFormat::Tsv, ..LINES };
+const ESCAPED: RecordRule = RecordRule { format: RecordFormat::Escaped, ..LINES };
 
 const fn with_header(rule: RecordRule, lines: u16) -> RecordRule {
     RecordRule { header_lines: Some(lines), ..rule }
@@ -43,6 +44,8 @@ fn files_in_odd_forms_are_cut_at_record_ends() {
         (CSV, 1, "a\n", &["1\n", "\"never closed\n2\n3\n"]),
         (CSV, 1, "\"sep=;\"\na;b\n", &["1;\"\n\"\n", "2;3\n"]),
         (TSV, 1, "a, b, c\td\n", &["1\t\"\n\"\n", "2\t3\n"]),
+        (ESCAPED, 1, "a,b\n", &["1,\"3\\\" x\ny\"\n", "2,\"\\\\\"\n", "3,x\\\ny\n", "\\\"4,\\"]),
+        (ESCAPED, 7, "a,b\n", &["1,\\\nx\n", "2,y\n"]),
         (with_header(CSV, 3), 1, "\"Report, 2026\n\nid;t\n", &["1;\"\n\"\n", "2;3\n"]),
         (with_header(LINES, 2), 1, "#a\n#b\n", &["1\n", "2\n"]),
         (with_header(LINES, 9), 1, "#a\n#b\n", &[""]),

@@ -4,13 +4,15 @@ use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
 
+use anyhow::ensure;
+
 use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, HeldFiles, HeldSlice, StepKind};
 use crate::files::{has_digest, stem_of};
 use crate::outputs::none_held;
 use crate::report::{CheckedPart, PartRole, PartStatus, fault};
 use compute_batch::files;
 use compute_slices::verify::Verdict;
-use compute_split::{CutInputs, SplitInput, SplitProof};
+use compute_split::{CutInputs, SplitInput, SplitProof, gunzip};
 
 pub fn read(split: &SplitProof, mut held: HeldFiles) -> anyhow::Result<Evidence> {
     held.inputs = files::expand_or_all(&held.inputs, files::SLICES)?;
@@ -40,6 +42,10 @@ pub fn read(split: &SplitProof, mut held: HeldFiles) -> anyhow::Result<Evidence>
         evidence.jobs.push(ClaimedJob { slice: Some(HeldSlice::File(joined)), ..job });
     }
 
+    // A tree is compared after the rerun, which lists its files.
+    if split.has_tree() {
+        return Ok(evidence);
+    }
     for output in &held.outputs {
         let verdict = compare_result(split, output).unwrap_or_else(fault);
         evidence.links.push(CheckedPart::of_file(PartRole::Output, output, verdict));
@@ -60,12 +66,28 @@ fn cut_inputs(split: &SplitProof, evidence: &mut Evidence) -> anyhow::Result<Res
     if files.len() != split.rules.len() {
         return other("input files", files.len(), split.rules.len());
     }
-    let inputs = files.iter().zip(&split.rules).map(|(path, rule)| SplitInput {
-        name: path.display().to_string(),
-        path: path.clone(),
-        rule: *rule,
-    });
-    let cut = Arc::new(CutInputs::of(inputs.collect(), split.part_bytes)?);
+    let bytes = split.parts.iter().map(|part| part.job().input.bytes);
+    let mut bytes_left = bytes.fold(0, u64::saturating_add);
+    let mut inputs = Vec::new();
+    for (path, rule) in files.iter().zip(&split.rules) {
+        let name = path.display().to_string();
+        let fits = |bytes| {
+            ensure!(bytes <= bytes_left, "its content is longer than the parts");
+            Ok(())
+        };
+        let path = match rule.map_or(Ok(None), |_| gunzip(path, &std::env::temp_dir(), fits)) {
+            Err(error) => return Ok(Err(format!("cannot split `{name}`: {error:#}"))),
+            Ok(None) => path.clone(),
+            Ok(Some(content)) => {
+                bytes_left = bytes_left.saturating_sub(content.as_file().metadata()?.len());
+                let path = content.path().to_owned();
+                evidence.temporary.push(content.into_temp_path());
+                path
+            }
+        };
+        inputs.push(SplitInput { name, path, rule: *rule });
+    }
+    let cut = Arc::new(CutInputs::of(inputs, split.part_bytes)?);
     if cut.parts.len() != split.parts.len() {
         return other("parts", cut.parts.len(), split.parts.len());
     }

@@ -1,5 +1,6 @@
 //! The steps of a job of many parts, as batches of one slice each.
 
+use std::collections::{BTreeMap, HashSet};
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -11,6 +12,7 @@ use crate::run::print_log;
 use compute_base::binary::Binary;
 use compute_base::digest::Digest;
 use compute_batch::{BatchClient, BatchProgress, EstimatedWork, WorkBar, WorkSample, run_one};
+use compute_sandbox::{ArchiveContent, ArchiveError, read_archive};
 use compute_slices::batch::{AssetSource, BatchFile, BatchRequest};
 use compute_slices::job::PolicyChoice;
 use compute_slices::runner::{CacheSource, RunAnswer};
@@ -18,10 +20,16 @@ use compute_split::{CutInputs, LENGTHS_ASSET, PartSteps};
 
 const SHOW_EVERY: Duration = Duration::from_millis(500);
 
+/// The file in which a runtime keeps standard output if the output is a tree.
+pub const STDOUT_FILE: &str = "stdout.txt";
+
 /// The requests of the steps, without files.
+#[derive(Clone)]
 pub struct StepRequests {
     pub map: BatchRequest,
     pub reduce: Option<BatchRequest>,
+    /// The reduce step as a single run of its script has it. It counts if it writes files.
+    pub reduce_as_tree: Option<BatchRequest>,
 }
 
 impl StepRequests {
@@ -42,7 +50,26 @@ impl StepRequests {
     }
 }
 
-async fn run_on(
+/// Returns the request of a reduce step with its last asset.
+pub fn with_lengths(reduce: &BatchRequest, lengths: Vec<u8>) -> BatchRequest {
+    let mut request = reduce.clone();
+    request.assets.push((LENGTHS_ASSET.to_owned(), AssetSource::Inline(Binary(lengths))));
+    request
+}
+
+/// Returns the content of each file in the archive of a tree.
+pub fn files_in(tree: &[u8]) -> Result<BTreeMap<String, &[u8]>, ArchiveError> {
+    let mut files = BTreeMap::new();
+    read_archive::<ArchiveError>(tree, |entry| {
+        if let ArchiveContent::File(range) = entry.content {
+            files.insert(String::from_utf8_lossy(&entry.path).into_owned(), &tree[range]);
+        }
+        Ok(())
+    })?;
+    Ok(files)
+}
+
+pub async fn run_on(
     client: &BatchClient,
     request: BatchRequest,
     name: &str,
@@ -60,12 +87,19 @@ pub struct CommandSteps<'a> {
     requests: &'a StepRequests,
     bar: Mutex<WorkBar>,
     known_parts: AtomicUsize,
+    /// Slices that are in the cache only because a sample had them.
+    sampled: &'a HashSet<Digest>,
 }
 
 impl<'a> CommandSteps<'a> {
-    pub fn new(client: &'a BatchClient, requests: &'a StepRequests, cut: &CutInputs) -> Self {
+    pub fn new(
+        client: &'a BatchClient,
+        requests: &'a StepRequests,
+        cut: &CutInputs,
+        sampled: &'a HashSet<Digest>,
+    ) -> Self {
         let bar = Mutex::new(WorkBar::new(cut.parts.len(), "parts"));
-        Self { client, requests, bar, known_parts: AtomicUsize::new(0) }
+        Self { client, requests, bar, known_parts: AtomicUsize::new(0), sampled }
     }
 
     /// Returns the number of parts that needed no run.
@@ -94,7 +128,9 @@ impl PartSteps for CommandSteps<'_> {
         known: Option<Digest>,
     ) -> anyhow::Result<RunAnswer> {
         let answer = run_on(self.client, self.requests.map.clone(), name, slice, known).await?;
-        self.known_parts.fetch_add((answer.source != CacheSource::Run).into(), Ordering::Relaxed);
+        let is_sampled = self.sampled.contains(&answer.result.proof.job().input.blake3);
+        let is_known = answer.source != CacheSource::Run && (known.is_some() || !is_sampled);
+        self.known_parts.fetch_add(is_known.into(), Ordering::Relaxed);
         let mut bar = self.bar.lock();
         bar.finish_one();
         bar.suspend(|| print_log(name, &answer));
@@ -102,10 +138,17 @@ impl PartSteps for CommandSteps<'_> {
     }
 
     async fn reduce(&self, slice: &Path, lengths: Vec<u8>) -> anyhow::Result<Option<RunAnswer>> {
-        let Some(mut request) = self.requests.reduce.clone() else { return Ok(None) };
-        request.assets.push((LENGTHS_ASSET.to_owned(), AssetSource::Inline(Binary(lengths))));
+        let Some(request) = &self.requests.reduce else { return Ok(None) };
         let name = "the reduce step";
-        let answer = run_on(self.client, request, name, slice, None).await?;
+        let run =
+            |step| run_on(self.client, with_lengths(step, lengths.clone()), name, slice, None);
+        let mut answer = run(self.requests.reduce_as_tree.as_ref().unwrap_or(request)).await?;
+        if self.requests.reduce_as_tree.is_some() {
+            let tree = answer.result.output.as_deref().filter(|_| answer.result.outcome.is_done());
+            if files_in(tree.unwrap_or_default())?.keys().all(|file| file == STDOUT_FILE) {
+                answer = run(request).await?;
+            }
+        }
         self.bar.lock().suspend(|| print_log(name, &answer));
         Ok(Some(answer))
     }

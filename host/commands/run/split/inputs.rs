@@ -1,0 +1,97 @@
+//! Turns the paths of a command into the cuts of its jobs.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Context as _, ensure};
+use tempfile::TempPath;
+
+use super::SplitArgs;
+use compute_base::node_files::NodeFiles;
+use compute_base::storage::Reserve;
+use compute_batch::Spool;
+use compute_split::{CutInputs, RuleChoice, SplitInput, gunzip};
+
+/// Space that decompressed inputs leave free.
+const FREE_BYTES_MIN: u64 = 256 << 20;
+
+/// A job of the command, and the file after which its results are named.
+pub struct NamedCut {
+    pub name: PathBuf,
+    pub cut: Arc<CutInputs>,
+}
+
+/// The contents of pipes and of gzip files, which are deleted on drop.
+#[derive(Default)]
+pub struct InputCopies {
+    spool: Spool,
+    decompressed: Vec<TempPath>,
+}
+
+impl InputCopies {
+    /// Cuts the files: into one job if their outputs are reduced, and otherwise into one for each.
+    pub fn cut(
+        &mut self,
+        args: &SplitArgs,
+        named: &[PathBuf],
+        paths: &[PathBuf],
+        out: &Path,
+    ) -> anyhow::Result<Vec<NamedCut>> {
+        let (nodes, results) = (NodeFiles::default(), out.canonicalize()?);
+        for directory in named.iter().filter(|path| path.is_dir()) {
+            ensure!(
+                !results.starts_with(directory.canonicalize()?),
+                "the results would become inputs in `{}`; choose another directory with --out",
+                directory.display()
+            );
+        }
+        let mut inputs = Vec::new();
+        for path in paths {
+            let name = path.display().to_string();
+            let copy = self.spool.copy_of(path, u64::MAX)?;
+            if copy.is_none() {
+                nodes.check_path(path).with_context(|| format!("cannot open slice `{name}`"))?;
+            }
+            let path = copy.unwrap_or_else(|| path.clone());
+            let mut input = SplitInput { name, path, rule: None };
+            if args.split.is_some() {
+                let found = self.find_rule(&mut input, args.choice());
+                found.with_context(|| format!("cannot split `{}`", input.name))?;
+            }
+            inputs.push(input);
+        }
+        let job = |name, inputs| {
+            Ok(NamedCut { name, cut: CutInputs::of(inputs, args.split.unwrap_or(0))?.into() })
+        };
+        match (&args.reduce, named) {
+            (None, _) => {
+                paths.iter().zip(inputs).map(|(path, it)| job(path.clone(), vec![it])).collect()
+            }
+            (_, [only]) if only.file_name().is_none() => {
+                Ok(vec![job(only.canonicalize()?, inputs)?])
+            }
+            (_, [only]) => Ok(vec![job(only.clone(), inputs)?]),
+            (_, _) => Ok(vec![job("reduced".into(), inputs)?]),
+        }
+    }
+
+    fn find_rule(&mut self, input: &mut SplitInput, choice: RuleChoice) -> anyhow::Result<()> {
+        let directory = std::env::temp_dir();
+        let reserve = Reserve::new(vec![directory.clone()], FREE_BYTES_MIN);
+        let has_space = |_| reserve.check(0).context("its content needs more space in `TMPDIR`");
+        if let Some(content) = gunzip(&input.path, &directory, has_space)? {
+            input.path = content.path().to_owned();
+            self.decompressed.push(content.into_temp_path());
+        }
+        input.rule = Some(choice.by_content(&input.name, &input.path)?);
+        Ok(())
+    }
+}
+
+/// Returns the inputs with the rules that their names suggest, if those are other ones.
+pub fn by_name(cut: &CutInputs, choice: RuleChoice) -> Option<Vec<SplitInput>> {
+    let rule_of = |input: &SplitInput| input.rule.map(|_| choice.by_name(&input.name));
+    let renamed = |input: &SplitInput| SplitInput { rule: rule_of(input), ..input.clone() };
+    let differs = cut.inputs.iter().any(|input| input.rule != rule_of(input));
+    differs.then(|| cut.inputs.iter().map(renamed).collect())
+}
