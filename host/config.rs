@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use toml::de::DeTable;
 
-pub use self::file::ConfigFile;
+pub use self::file::{ConfigFile, token_hashes};
 use self::keys::{GATE, check_keys, span_start};
 use self::models::ModelsConfig;
 pub use self::tokens::{TokenEntry, account_name};
@@ -26,13 +26,13 @@ use crate::interface::access::{Tokens, TokensError};
 use crate::interface::settings::Serve;
 use crate::job::{Allowance, OWNERS_MAX};
 use crate::limits::Limits;
-use crate::media;
 use crate::modules::Quota;
 use crate::prices;
 use crate::runner::Capacity;
 use crate::sandbox::isolation::Isolation;
 use crate::sandbox::{GateLimits, LIMITS};
 use crate::slices::defaults::JOBS_MAX;
+use crate::split::tasks::PartsQuota;
 use crate::tasks::QueueLimits;
 
 /// Default file of a new data directory: every key with its meaning, all commented out.
@@ -53,7 +53,8 @@ pub struct Config {
     pub models: ModelsConfig,
     pub queue: QueueLimits,
     #[serde(alias = "films")]
-    pub videos: media::Settings,
+    pub videos: PartsQuota,
+    pub splits: PartsQuota,
     pub serve: Serve,
     pub courier: Settings,
     pub prices: prices::Settings,
@@ -73,6 +74,17 @@ pub struct ComputeConfig {
     pub jobs: Option<usize>,
     pub slice_bytes_max: u64,
     pub timeout_ms: u64,
+    pub priority: GuestPriority,
+}
+
+/// CPU priority of the guests and compilers that a serving node or a member runs for others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum GuestPriority {
+    /// They yield to request handlers, and so to other programs too.
+    Low,
+    /// They have the priority of the node's process.
+    Normal,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -127,7 +139,12 @@ const TIMEOUT_MS: u64 = 120_000;
 
 impl Default for ComputeConfig {
     fn default() -> Self {
-        Self { jobs: None, slice_bytes_max: 64 << 30, timeout_ms: TIMEOUT_MS }
+        Self {
+            jobs: None,
+            slice_bytes_max: 64 << 30,
+            timeout_ms: TIMEOUT_MS,
+            priority: GuestPriority::Low,
+        }
     }
 }
 
@@ -282,7 +299,7 @@ impl Config {
             .try_for_each(|limit| within(GATE, limit.key, self.gate.of(limit.name), limit.highest))
     }
 
-    /// Checks the limits of tasks and videos.
+    /// Checks the limits of tasks.
     fn check_queues(
         &self,
         within: &impl Fn(&'static str, &'static str, u64, u64) -> Result<(), ConfigProblem>,
@@ -292,11 +309,13 @@ impl Config {
         within("queue", "bytes_max", self.queue.bytes_max, i64_max)?;
         within("queue", "finished_max", self.queue.finished_max, QueueLimits::ENTRIES_MAX)?;
         within("queue", "outputs_bytes_max", self.queue.outputs_bytes_max, i64_max)?;
-        let entries_max = media::Settings::ENTRIES_MAX;
-        within("videos", "entries_max", self.videos.entries_max, entries_max)?;
-        within("videos", "bytes_max", self.videos.bytes_max, i64_max)?;
-        within("videos", "finished_max", self.videos.finished_max, entries_max)?;
-        within("videos", "finished_bytes_max", self.videos.finished_bytes_max, i64_max)
+        for (table, quota) in [("videos", self.videos), ("splits", self.splits)] {
+            within(table, "entries_max", quota.entries_max, PartsQuota::ENTRIES_MAX)?;
+            within(table, "bytes_max", quota.bytes_max, i64_max)?;
+            within(table, "finished_max", quota.finished_max, PartsQuota::ENTRIES_MAX)?;
+            within(table, "finished_bytes_max", quota.finished_bytes_max, i64_max)?;
+        }
+        Ok(())
     }
 
     fn check_courier(

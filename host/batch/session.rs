@@ -32,6 +32,9 @@ pub struct Session {
 pub trait LocalNode {
     fn config(&self) -> anyhow::Result<SliceConfig>;
 
+    /// Returns the problems of a config that can be read, such as a missing certificate.
+    fn check_config(&self) -> anyhow::Result<Vec<anyhow::Error>>;
+
     /// Creates the data directory if needed. Returns the space that its disks must keep free.
     fn create(&self) -> anyhow::Result<Reserve>;
 

@@ -70,6 +70,10 @@ impl LocalNode for DataDir {
         })
     }
 
+    fn check_config(&self) -> anyhow::Result<Vec<anyhow::Error>> {
+        Ok(self.check_config(&self.config()?))
+    }
+
     fn create(&self) -> anyhow::Result<Reserve> {
         let config = self.config()?;
         self.create()?;

@@ -9,7 +9,7 @@ const MAIN: [&str; 4] = ["convert", "infer", "run", "verify"];
 const GROUPS: &str = "
   list, logs, cancel, retry            Follow runs and queued tasks
   module, model, runtime, mcp          Store programs, and serve them to agents
-  proof, key, diff, doctor, cache      Inspect proofs, keys, engines and disk use
+  proof, key, diff, doctor, cache      Inspect proofs, keys, engines and cache
   serve, health, token, work, cluster  Serve over HTTP, or work in a cluster
   remote, account, price, courier      Buy and sell runs, and deliver files
   help, completions, man               Show the options of each command";

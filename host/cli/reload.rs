@@ -11,12 +11,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::blocking::blocking;
 use crate::config::{Config, ConfigFile};
+use crate::digest::Digest;
 use crate::interface::access::{Expiry, Exposure, Token, Tokens};
 use crate::interface::auth::Authenticator;
 use crate::interface::operation::{FieldLocation, Operation};
 use crate::interface::problem::HttpProblem;
-use crate::interface::settings::Serve;
-use crate::interface::tls::{ServerCertificate, Tls, certificate};
+use crate::interface::tls::{ServerCertificate, Tls};
 use crate::node::DataDir;
 
 /// Access settings, read from the config.
@@ -28,13 +28,7 @@ pub struct AccessSettings {
 
 impl AccessSettings {
     pub fn read(config: &Config, data_dir: &DataDir) -> anyhow::Result<Self> {
-        let Serve { tls_certificate, tls_key, .. } = &config.serve;
-        let certificate = match (tls_certificate, tls_key) {
-            (Some(chain), Some(key)) => {
-                Some(certificate(&data_dir.path().join(chain), &data_dir.path().join(key))?)
-            }
-            _ => None,
-        };
+        let certificate = data_dir.certificate(config)?;
         Ok(Self { tokens: config.tokens()?, certificate })
     }
 }
@@ -49,14 +43,14 @@ impl Operation for ReloadAccess {
     const PATH: &str = "/v1/local/reload";
 }
 
-/// Makes the running node refuse a token. The response is whether it had that token.
+/// Makes the running node refuse a token. The response is its hash, if the node had it.
 #[derive(Serialize, Deserialize)]
 pub struct RevokeToken {
     pub name: String,
 }
 
 impl Operation for RevokeToken {
-    type Answer = bool;
+    type Answer = Option<Digest>;
     const METHOD: Method = Method::POST;
     const FIELDS: FieldLocation = FieldLocation::Body;
     const PATH: &str = "/v1/local/revoke";
@@ -77,7 +71,7 @@ impl Reload {
     pub fn route(self: Arc<Self>) -> Router {
         let authenticator = self.authenticator.clone();
         let revoke = async move |Json(RevokeToken { name }): Json<RevokeToken>| {
-            Json(authenticator.revoke(|token| token.name.token() == Some(&name)))
+            Json(authenticator.revoke(|token| token.name.token() == Some(&name)).pop())
         };
         let reload = async move || match self.clone().execute_and_log().await {
             Ok(()) => Ok(Json(self.url())),

@@ -22,6 +22,7 @@ use crate::base::process;
 use crate::base::time::system_clock;
 use crate::cluster::{ClusterAccess, Coordinator, CoordinatorParts, Referee, StoreAddress};
 use crate::commands::guest::{caching_reader, verifier};
+use crate::config::GuestPriority;
 use crate::http::AppState;
 use crate::interface::addresses::Addresses;
 use crate::interface::auth::Authenticator;
@@ -79,8 +80,11 @@ pub fn serve(args: &ServeArgs, data_dir: &DataDir) -> anyhow::Result<ExitStatus>
     // Checked before the first thread starts, because code that fails to start a thread later
     // cannot report it clearly.
     let files_max = process::raise_limit_of_files();
-    prioritise_server();
     let config = data_dir.config()?;
+    // The user of a command waits for all that its node does.
+    if config.compute.priority == GuestPriority::Low && !args.for_command {
+        prioritise_server();
+    }
     process::check_threads(workers() + config.capacity(None).jobs + process::THREADS_RESERVED)?;
     let log = log::start(args.log_format).context("cannot start the thread that writes the log")?;
     if args.for_command {

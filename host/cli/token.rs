@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
@@ -11,9 +11,9 @@ use super::{ExitStatus, print, print_error, print_one};
 use crate::access::{Expiry, Permission, Secret};
 use crate::base::quantity::duration_ms;
 use crate::base::time::{system_clock, timestamp};
-use crate::config::{ConfigFile, TokenEntry, account_name};
+use crate::config::{ConfigFile, TokenEntry, account_name, token_hashes};
 use crate::interface::client::BlockingClient;
-use crate::interface::remote::{Invitation, RemoteRecord};
+use crate::interface::remote::{Invitation, Invitee, RemoteRecord};
 use crate::job::Tenant;
 use crate::node::DataDir;
 
@@ -37,7 +37,7 @@ pub enum TokenCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Remove a token from the config; a running node refuses it at once, and cancels its tasks
+    /// Revoke a token permanently; a running node refuses it at once, and cancels its tasks
     Revoke { name: Tenant },
 }
 
@@ -130,19 +130,23 @@ fn create(token: NewToken, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
     Ok(ExitStatus::Done)
 }
 
+/// Returns the address of the running node, for an invitation.
+pub fn own_url(data_dir: &DataDir) -> anyhow::Result<String> {
+    let running = BlockingClient::running(&data_dir.state())?;
+    let url = running.map(|node| node.call(&ReloadAccess {})).transpose()?;
+    url.filter(|url| !url.contains("//HOST")).context(
+        "the address of this node is not known; name it with --url, such as \
+        https://node.example:7700",
+    )
+}
+
 fn invite(name: &str, url: Option<String>, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
-    let url = match url {
-        Some(url) => url,
-        None => reload(data_dir)?.filter(|url| !url.contains("//HOST")).context(
-            "the address of this node is not known; name it with --url, such as \
-            https://node.example:7700",
-        )?,
-    };
+    let url = url.map_or_else(|| own_url(data_dir), Ok)?;
     data_dir.create()?;
     let key = data_dir.keyring().node_key(SystemTime::now())?.0.public();
     let url = RemoteRecord::new(&url, key)?.url;
     let token = data_dir.add_customer(name)?;
-    print(format!("{}\n", Invitation { url, key, token }).as_bytes())?;
+    print(format!("{}\n", Invitation { url, key, token }.link(Invitee::Customer)).as_bytes())?;
     reload(data_dir)?;
     let next = format!("`node account deposit {name} AMOUNT --reference TEXT` records its payment");
     print_error("note", &format_args!("the link is secret; send it to the customer, and {next}"));
@@ -155,6 +159,7 @@ fn list(json: bool, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
         let mut line = format!("{name:16}  {}", permissions.join(","));
         line.extend(entry.account.as_ref().map(|account| format!("  account {account}")));
         line.extend(entry.expires.map(|expiry| match expiry.has_passed() {
+            true if expiry == TokenEntry::REVOKED => "  revoked".to_owned(),
             true => format!("  expired {expiry}"),
             false => format!("  expires {expiry}"),
         }));
@@ -164,18 +169,36 @@ fn list(json: bool, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
 }
 
 fn revoke(name: &str, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
+    let in_config = token_hashes(&data_dir.config_file(), name);
+    let record = |hash: &_| data_dir.record_revocation(hash);
+    let recorded = in_config.iter().try_for_each(record);
     let removed = remove(name, data_dir);
     // The running node is told by name, because a reload needs all settings to be valid.
     let running = BlockingClient::running(&data_dir.state())?;
-    let request = RevokeToken { name: name.to_owned() };
-    let is_refused = running.is_some_and(|node| node.call(&request).unwrap_or(false));
-    if let Err(error) = removed {
-        let rest = "the running node refuses the token until its next reload; remove it by hand";
-        return Err(if is_refused { anyhow::anyhow!("{error:#}; {rest}") } else { error });
+    let told = running.and_then(|node| node.call(&RevokeToken { name: name.to_owned() }).ok());
+    let in_node = told.flatten();
+    let recorded = in_node.as_ref().map_or(Ok(()), record).and(recorded);
+    let is_removed = removed.is_ok();
+    match (removed, recorded) {
+        (Ok(()), Ok(())) => {}
+        (Err(error), _) if in_config.is_empty() && in_node.is_none() => {
+            bail!("{error:#}; nothing was revoked")
+        }
+        (Err(error), Err(cause)) => {
+            bail!("{error:#}; {cause:#}; the token works again after the next reload or start")
+        }
+        (Err(error), Ok(())) => print_error(
+            "warning",
+            &format_args!("{error:#}; the config is unchanged, but the revocation is permanent"),
+        ),
+        (Ok(()), Err(cause)) => print_error("warning", &format_args!("{cause:#}")),
     }
-    match reload(data_dir) {
-        Err(error) if is_refused => print_error("warning", &error.root_cause()),
-        reloaded => _ = reloaded?,
+    // An unchanged config may be half written, so a node that was told does not load it.
+    if is_removed || told.is_none() {
+        match reload(data_dir) {
+            Err(error) if told.is_some() => print_error("warning", &error.root_cause()),
+            reloaded => _ = reloaded?,
+        }
     }
     print(format!("revoked {name}\n").as_bytes())?;
     Ok(ExitStatus::Done)

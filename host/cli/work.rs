@@ -9,6 +9,7 @@ use super::serve::signals::{self, SignalEffect, Signals};
 use crate::base::process;
 use crate::base::quantity::{count, counts};
 use crate::cluster::{ClusterAccess, Member, MemberOffer};
+use crate::config::GuestPriority;
 use crate::node::DataDir;
 use crate::sandbox::prioritise_server;
 use crate::slices::defaults::JOBS_MAX;
@@ -47,9 +48,12 @@ SIGTERM or Ctrl-C ends it when its slices have ended; a second one ends it at on
 
 pub fn work(args: &WorkArgs, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
     process::raise_limit_of_files();
-    prioritise_server();
+    let config = data_dir.config()?;
+    if config.compute.priority == GuestPriority::Low {
+        prioritise_server();
+    }
     let jobs = args.jobs.map(|jobs| jobs as usize);
-    let capacity = data_dir.config()?.capacity(jobs);
+    let capacity = config.capacity(jobs);
     process::check_threads(RUNTIME_THREADS + capacity.jobs + process::THREADS_RESERVED)?;
     let log = log::start(args.log_format).context("cannot start the thread that writes the log")?;
     #[cfg(feature = "jemalloc")]

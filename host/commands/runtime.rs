@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::{ExitStatus, guest, print_one};
+use super::{ExitStatus, guest, print_error, print_one};
 use compute_agents::packages::PackageTree;
 use compute_agents::{Runtimes, StoredRuntime};
 use compute_base::digest::Digest;
@@ -74,7 +74,16 @@ pub fn main(command: RuntimeCommand, json: bool, session: &Session) -> anyhow::R
     };
     match command {
         RuntimeCommand::Add(args) => print(&args.name, &add(&args, &runtimes, session)?),
-        RuntimeCommand::Remove { name } => print(&name, &runtimes.remove(&name)?),
+        RuntimeCommand::Remove { name } => {
+            let runtime = runtimes.remove(&name)?;
+            let module = runtime.module;
+            let is_stored = session.node.modules().is_ok_and(|stored| stored.contains(&module));
+            if is_stored && runtimes.list()?.iter().all(|(_, other)| other.module != module) {
+                let remedy = format!("`node module remove {module}` frees both");
+                print_error("note", &format!("the module and its compiled code stay; {remedy}"));
+            }
+            print(&name, &runtime)
+        }
         RuntimeCommand::List => {
             runtimes
                 .list()?

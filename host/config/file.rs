@@ -12,6 +12,7 @@ use super::tokens::TokenEntry;
 use super::{Config, FILE_BYTES_MAX};
 use crate::base::private_file;
 use crate::base::text::decoded;
+use crate::digest::Digest;
 
 /// A config that no other command changes meanwhile. Only its syntax must be valid, so that no
 /// wrong setting prevents a revocation.
@@ -118,6 +119,33 @@ impl ConfigFile {
         self.text = text;
         Ok(())
     }
+}
+
+/// Returns the hashes of the token `name` in a config that may be no valid TOML. Each line of such
+/// a file is parsed alone, under the header of its table.
+pub fn token_hashes(path: &Path, name: &str) -> Vec<Digest> {
+    let bytes = private_file::read_shared(path, FILE_BYTES_MAX).unwrap_or_default();
+    let text = decoded(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned());
+    let hash_in = |table: toml::Table| -> Option<Digest> {
+        table.get("tokens")?.get(name)?.get("hash")?.as_str()?.parse().ok()
+    };
+    if let Ok(table) = text.parse() {
+        return hash_in(table).into_iter().collect();
+    }
+    let mut hashes = Vec::new();
+    let mut header = "";
+    for line in text.lines().map(str::trim) {
+        if line.starts_with('[') {
+            header = line;
+        } else if line.contains("hash") {
+            hashes.extend(format!("{header}\n{line}").parse().ok().and_then(hash_in));
+            // A second hash belongs to another token, whose header is damaged.
+            if line.starts_with("hash") {
+                header = "";
+            }
+        }
+    }
+    hashes
 }
 
 /// Adds the places of a value, and of all keys and values in it.

@@ -11,13 +11,14 @@ use crate::sandbox::LIMITS;
 /// Known keys, by table. The keys of the gate are in [`LIMITS`]. A test compares this list with
 /// [`Config`](super::Config).
 const KEYS: &[(&str, &[&str])] = &[
-    ("compute", &["jobs", "slice_bytes_max", "timeout_ms"]),
+    ("compute", &["jobs", "slice_bytes_max", "timeout_ms", "priority"]),
     ("limits", &["gas", "memory_bytes", "output_bytes", "log_bytes"]),
     ("sandbox", &["isolation", "kept_bytes_max"]),
     ("results", &["entries_max", "bytes_max"]),
     ("store", &["proofs_max", "reserve_bytes"]),
     ("queue", &["entries_max", "bytes_max", "finished_max", "outputs_bytes_max"]),
     ("videos", &["entries_max", "bytes_max", "finished_max", "finished_bytes_max"]),
+    ("splits", &["entries_max", "bytes_max", "finished_max", "finished_bytes_max"]),
     ("modules", &["modules_max", "bytes_max", "code_bytes_max", "tiering"]),
     ("models", &["bytes_max"]),
     (

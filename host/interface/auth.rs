@@ -27,6 +27,7 @@ use super::log::{RequestToken, record_token};
 use super::problem::{HttpProblem, for_owner};
 use super::rate::Rate;
 use super::settings::Serve;
+use crate::base::digest::Digest;
 use crate::base::shares::Pool;
 use crate::base::tenant::Tenant;
 
@@ -36,7 +37,7 @@ const REFUSAL_DELAY: Duration = Duration::from_millis(100);
 
 /// Routes that need no token: the response says nothing about any tenant, or the sender signs the
 /// request.
-const OPEN_ROUTES: [(&str, Method); 13] = [
+const OPEN_ROUTES: [(&str, Method); 14] = [
     (PROBES[0], Method::GET),
     (PROBES[1], Method::GET),
     ("/v1/openapi.json", Method::GET),
@@ -50,6 +51,7 @@ const OPEN_ROUTES: [(&str, Method); 13] = [
     ("/v1/courier/bundles", Method::PATCH),
     ("/v1/courier/bundles", Method::HEAD),
     ("/v1/courier/bundles", Method::OPTIONS),
+    ("/v1/courier/peers", Method::POST),
 ];
 
 /// Paths that anybody may read while the node has a public page.
@@ -163,13 +165,14 @@ impl Authenticator {
         self.replaced.notify_one();
     }
 
-    /// Lets the tokens expire now for which `is_revoked` holds. Returns whether there are any.
-    pub fn revoke(&self, is_revoked: impl Fn(&Token) -> bool) -> bool {
+    /// Lets the tokens expire now for which `is_revoked` holds. Returns their hashes.
+    pub fn revoke(&self, is_revoked: impl Fn(&Token) -> bool) -> Vec<Digest> {
         let mut known = self.known.write();
-        let has_any = known.tokens.list().iter().any(&is_revoked);
+        let revoked = known.tokens.list().iter().filter(|token| is_revoked(token));
+        let hashes = revoked.map(|token| token.hash).collect();
         *known = KnownTokens::of(known.tokens.without(is_revoked));
         self.replaced.notify_one();
-        has_any
+        hashes
     }
 
     /// Opens or closes the public page and the price list for callers without a token.

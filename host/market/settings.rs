@@ -56,6 +56,11 @@ impl Settings {
         *self != Self::default()
     }
 
+    /// Returns the names of all lanes but the default one.
+    pub fn lane_names(&self) -> impl Iterator<Item = &String> {
+        self.prices.keys().filter(|name| *name != DEFAULT_LANE)
+    }
+
     /// Returns the key that is wrong, and the message.
     pub fn check(&self) -> Result<(), (&'static str, String)> {
         let is_unit = |unit: &String| {

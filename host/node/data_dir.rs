@@ -18,9 +18,11 @@
 //! | `state/node.key`, `state/keys/` | the node's keys, and trusted ones (`key::ring`) |
 //! | `state/expelled/`               | evidence against members (`cluster::expelled`)  |
 //! | `state/remotes/`                | other nodes, with tokens (`interface::remote`)  |
+//! | `state/revoked/`                | hashes of revoked tokens (`node::tokens`)       |
 //! | `state/made`                    | files written for the owner (`made_files`)      |
 //! | `state/films`                   | videos converted for the owner (`media`)        |
 //! | `state/film-tasks/`             | videos of clients (`media`)                     |
+//! | `state/split-tasks/`            | split jobs of clients (`split`)                 |
 //! | `state/node.sock`               | the owner's socket (`interface::client`)     |
 //! | `state/lock`, `state/cache.key` | the lock, and the secret of `cache/`            |
 
@@ -120,9 +122,10 @@ impl DataDir {
         Ok(self.config.get_or_init(|| config).clone())
     }
 
-    /// Reads the config again; a missing file means the defaults.
+    /// Reads the config again; a missing file means the defaults. Revoked tokens have expired.
     pub fn read_config(&self) -> Result<Config, NodeError> {
-        let config = Config::read(&self.config_file())?;
+        let mut config = Config::read(&self.config_file())?;
+        self.expire_revoked(&mut config).map_err(|cause| self.failed(cause))?;
         config.serve.tls_key.iter().for_each(|key| node_files::protect(&self.path.join(key)));
         Ok(config)
     }
@@ -159,7 +162,11 @@ impl DataDir {
     /// Opens the cache of code for the engine that serves. Returns `None` where no node has been
     /// created, and where others could know the secret.
     pub fn code(&self, config: &Config) -> Option<CompiledCode> {
-        self.code_in(self.cache(), config)
+        let key = self.state().join(CACHE_KEY);
+        private_file::check(&key).ok()?;
+        let key = read_cache_key(&key).ok()?;
+        DirBuilder::new().recursive(true).mode(0o700).create(self.cache()).ok()?;
+        Some(CompiledCode::new(self.cache(), key, config.modules.code_bytes_max))
     }
 
     /// Opens the code for the engines that verify, like [`Self::code`]. Needs no lock.
@@ -170,16 +177,8 @@ impl DataDir {
             if !directory.state().exists() {
                 directory.create().ok()?;
             }
-            directory.code_in(directory.cache().join("verifier"), &config?)
+            directory.code(&config?).map(CompiledCode::for_verifiers)
         })
-    }
-
-    fn code_in(&self, directory: PathBuf, config: &Config) -> Option<CompiledCode> {
-        let key = self.state().join(CACHE_KEY);
-        private_file::check(&key).ok()?;
-        let key = read_cache_key(&key).ok()?;
-        DirBuilder::new().recursive(true).mode(0o700).create(&directory).ok()?;
-        Some(CompiledCode::new(directory, key, config.modules.code_bytes_max))
     }
 
     /// Takes the access of others to the state away, if the group of a mounted volume has any, for

@@ -49,7 +49,7 @@ impl DataDir {
     }
 
     /// Resolves a lane to a built-in workload, a stored model, a module of the owner, or a digest.
-    fn lane_guest(&self, config: &Config, name: &str) -> Option<LaneGuest> {
+    pub(super) fn lane_guest(&self, config: &Config, name: &str) -> Option<LaneGuest> {
         if let Some(workload) = Workload::named(name) {
             return Some(LaneGuest { module: workload.digest(), weights: None });
         }

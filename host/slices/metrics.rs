@@ -58,6 +58,8 @@ compute_interface::metrics! {
         "modules refused by the gate, by the first rule that they broke";
     MODULES: Gauge "node_modules" [], "stored modules";
     MODULE_BYTES: Gauge "node_modules_bytes" [], "bytes of the stored modules";
+    CACHE_BYTES: Gauge "node_cache_bytes" [],
+        "bytes of compiled code in `cache/`, which `modules.code_bytes_max` limits";
 }
 
 // Upper bounds of buckets. Dashboards and alerts name bounds, so none is ever removed.
@@ -181,6 +183,7 @@ impl SliceMetrics {
             (QUEUE_RUNNING, depth.running),
             (QUEUE_BYTES, depth.bytes),
             (QUEUE_OUTPUT_BYTES, depth.output_bytes),
+            (CACHE_BYTES, runner.modules().cache_bytes()),
         ] {
             register_gauge(registry, &family, [(&[], value as f64)]);
         }

@@ -3,7 +3,9 @@
 
 mod names;
 mod stored;
+mod code_files;
 mod code;
+mod cache;
 mod error;
 mod shipped;
 mod proof_parts;
@@ -18,6 +20,9 @@ use std::io::Read;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+#[doc(hidden)]
+pub use self::cache::{CacheContents, RemovedCode};
+pub(crate) use self::cache::{settings_of, verifier_code_name};
 pub use self::code::CompiledCode;
 pub use self::error::ModulesError;
 use self::failures::KnownFailures;

@@ -1,10 +1,10 @@
 //! Priorities of the processes that run guests: a command keeps that of its caller, and a server
-//! lowers it for requests.
+//! lowers it for requests, unless its config forbids that.
 
 use std::fs;
 use std::process::{Child, Stdio};
 
-use crate::support::{TestNode, Workplace, wait_for};
+use crate::support::{TestNode, Workplace, wait_for, wait_until};
 
 const ENDLESS: &str = r#"(module (memory (export "memory") 1)
     (func (export "run") (result i32) (loop (br 0)) unreachable))"#;
@@ -75,4 +75,28 @@ fn a_server_lowers_guests_of_requests_but_not_of_commands() {
     assert_eq!(node.post("/v1/modules?name=endless", ENDLESS.as_bytes()).status(), 201);
     node.submit(&[], "module=endless", b"");
     assert!(nice_of_guest(&node.child) >= (nice("self").unwrap() + 10).min(19));
+}
+
+#[test]
+fn with_normal_priority_a_server_lowers_no_guest() {
+    let node = TestNode::with_config("[compute]\npriority = 'normal'");
+    node.add_module("endless", ENDLESS);
+    node.submit(&[], "module=endless", b"");
+    assert_eq!(nice_of_guest(&node.child), nice("self").unwrap());
+}
+
+/// A compiler inherits the priority of the thread that starts it.
+#[test]
+fn a_node_that_mcp_starts_lowers_none_of_its_threads() {
+    let here = Workplace::new();
+    let mut command = here.command(["serve", "--for-command"]);
+    let mut node = command.stdin(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+    wait_until("the node", || here.run("health").code == 0);
+    here.file("transcode.slice", "");
+    here.run("run transcode.slice").output();
+    let tasks = format!("{}/task", node.id());
+    let threads = fs::read_dir(format!("/proc/{tasks}")).unwrap().flatten();
+    let values = threads.filter_map(|it| nice(&format!("{tasks}/{}", it.file_name().display())));
+    assert_eq!(values.max(), nice("self"));
+    node.wait().unwrap();
 }

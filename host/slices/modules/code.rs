@@ -11,11 +11,11 @@
 //!
 //! A file counts for each tenant that compiled or loaded it, and is deleted with the last of them.
 //! The tenant with the most bytes loses files first. So one token's modules do not evict the code
-//! that another token's modules run on.
+//! that another token's modules run on. The code of verifiers gets what runs leave of the budget.
 
 mod users;
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
@@ -25,6 +25,7 @@ use std::time::{Duration, SystemTime};
 use parking_lot::Mutex;
 
 use self::users::CodeUsers;
+use super::code_files::{self, COST, SEAL, TEMPORARY, VERIFIER, path_in};
 use crate::base::digest::MacVerifier;
 use crate::base::private_file;
 use crate::digest::{Digest, MacKey};
@@ -36,6 +37,8 @@ const MAC_BYTES: usize = 32;
 
 pub struct CompiledCode {
     directory: PathBuf,
+    /// For the code of verifiers: the directory with the code of runs.
+    of_runs: Option<PathBuf>,
     key: MacKey,
     bytes_max: u64,
     /// Index of the existing files, read from the directory before the first write. Files are
@@ -47,7 +50,19 @@ impl CompiledCode {
     /// Creates a cache of up to `bytes_max` bytes of code in `directory`. `key` must be secret from
     /// everybody else who can write there.
     pub const fn new(directory: PathBuf, key: MacKey, bytes_max: u64) -> Self {
-        Self { directory, key, bytes_max, users: OnceLock::new() }
+        Self { directory, of_runs: None, key, bytes_max, users: OnceLock::new() }
+    }
+
+    /// Returns the part of this cache for verifiers. It shares the budget, and evicts no code of
+    /// runs.
+    pub fn for_verifiers(self) -> Self {
+        let own = Self::new(self.directory.join(VERIFIER), self.key, self.bytes_max);
+        Self { of_runs: Some(self.directory), ..own }
+    }
+
+    /// Returns the directory that the budget covers.
+    pub(super) fn cache(&self) -> &Path {
+        self.of_runs.as_ref().unwrap_or(&self.directory)
     }
 
     /// Returns the code stored under `name`, like [`Self::read_by`].
@@ -75,9 +90,12 @@ impl CompiledCode {
     }
 
     /// Opens long code under `name` for workers to map, if this node wrote it and changes will
-    /// show.
+    /// show. No process evicts or prunes the file while it is open.
     pub fn map(&self, name: &Digest, tenant: &Tenant) -> Option<(File, FileStamp)> {
         let file = self.open(name)?;
+        if matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)) {
+            return None;
+        }
         let stamp = FileStamp::of(&file).ok().filter(|stamp| stamp.bytes >= MAPPED_BYTES_MIN)?;
         let (sealed, path) =
             (Digest::in_domain(SEAL_DOMAIN, name.as_bytes()), self.seal_path(name));
@@ -134,7 +152,20 @@ impl CompiledCode {
         let users = self.users.get_or_init(|| Mutex::new(self.scan()));
         if self.write(name, code).is_ok() {
             self.record_use(&mut users.lock(), tenant, name, code.len() as u64 + MAC_BYTES as u64);
+            let _ = self.evict_for_verifiers();
         }
+    }
+
+    /// Evicts the code of verifiers that does not fit beside the code of runs. Other processes
+    /// write both, so only the directories tell their sizes.
+    fn evict_for_verifiers(&self) -> io::Result<()> {
+        let files = code_files::list(&self.cache().join(VERIFIER))?;
+        if files.is_empty() {
+            return Ok(());
+        }
+        let of_runs = code_files::bytes_of(&code_files::list(self.cache())?);
+        code_files::surplus(&files, self.bytes_max.saturating_sub(of_runs))
+            .try_for_each(|code| code_files::remove(&code.path).map(drop))
     }
 
     /// Returns the sum that [`Self::set_cost`] has written under `name`, or else 0.
@@ -175,10 +206,16 @@ impl CompiledCode {
     /// Records a use, and deletes files that fit in no tenant's share any more.
     fn record_use(&self, users: &mut CodeUsers, tenant: &Tenant, name: &Digest, bytes: u64) {
         users.record_use(tenant, name, bytes);
+        if users.bytes() > self.bytes_max {
+            // Files that were pruned meanwhile must not displace others.
+            users.retain(|name| self.path(name).exists());
+        }
+        self.evict(users);
+    }
+
+    fn evict(&self, users: &mut CodeUsers) {
         while let Some(unused) = users.evict(self.bytes_max) {
-            let _ = fs::remove_file(self.path(&unused));
-            let _ = fs::remove_file(self.cost_path(&unused));
-            let _ = fs::remove_file(self.seal_path(&unused));
+            let _ = code_files::remove(&self.path(&unused));
         }
     }
 
@@ -192,31 +229,15 @@ impl CompiledCode {
         Ok(())
     }
 
-    /// Lists the files of the directory, the most recently used last. Removes files that are not
-    /// code or are incomplete. The former users are unknown, so the files count for the owner until
-    /// others use them.
+    /// Builds the index from the directory, and removes the leftovers of a crash. The former users
+    /// are unknown, so the files count for the owner until others use them.
     fn scan(&self) -> CodeUsers {
-        let mut found: Vec<(SystemTime, Digest, u64)> = Vec::new();
-        for entry in fs::read_dir(&self.directory).into_iter().flatten().flatten() {
-            let name = entry.file_name();
-            let digest = name.to_str().and_then(|name| name.strip_suffix(SUFFIX)?.parse().ok());
-            match (digest, entry.metadata()) {
-                (Some(digest), Ok(metadata)) => {
-                    let seal = fs::metadata(self.seal_path(&digest)).and_then(|it| it.modified());
-                    let used = metadata.modified().ok().max(seal.ok());
-                    found.push((used.unwrap_or(SystemTime::UNIX_EPOCH), digest, metadata.len()));
-                }
-                _ if name.to_str().is_some_and(|name| name.starts_with(TEMPORARY)) => {
-                    drop(fs::remove_file(entry.path()))
-                }
-                _ => {}
-            }
-        }
-        found.sort();
+        code_files::remove_abandoned(&self.directory);
         let mut users = CodeUsers::default();
-        for (_, digest, bytes) in found {
-            self.record_use(&mut users, &Tenant::OWNER, &digest, bytes);
+        for code in code_files::list(&self.directory).unwrap_or_default() {
+            users.record_use(&Tenant::OWNER, &code.name, code.bytes);
         }
+        self.evict(&mut users);
         users
     }
 
@@ -225,11 +246,11 @@ impl CompiledCode {
     }
 
     fn seal_path(&self, name: &Digest) -> PathBuf {
-        self.directory.join(format!("{name}{SEAL_SUFFIX}"))
+        self.path(name).with_extension(SEAL)
     }
 
     fn cost_path(&self, name: &Digest) -> PathBuf {
-        self.directory.join(format!("{name}{COST_SUFFIX}"))
+        self.path(name).with_extension(COST)
     }
 }
 
@@ -247,16 +268,7 @@ impl Read for VerifiedReader<'_> {
     }
 }
 
-fn path_in(directory: &Path, name: &Digest) -> PathBuf {
-    directory.join(format!("{name}{SUFFIX}"))
-}
-
-const SUFFIX: &str = ".code";
-/// Suffix of the gas that baseline code has used.
-const COST_SUFFIX: &str = ".gas";
-const SEAL_SUFFIX: &str = ".seal";
 const SEAL_DOMAIN: &str = "compute-host code seal v1";
-const TEMPORARY: &str = ".new-";
 
 #[cfg(test)]
 mod tests;

@@ -2,6 +2,7 @@
 //! wait for a compiler that takes five.
 
 use std::io::{self, Seek as _, Write as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -62,11 +63,11 @@ impl Modules {
         let Some(name) = self.file_name(&digest, CodeTier::Optimised) else { return Ok(()) };
         let Some(files) = &self.code else { return Ok(()) };
         // Commands go on while one process compiles, and may soon have cost as much again.
-        let Some(_claim) = files.claim(&name) else { return Ok(()) };
+        let Some(claim) = files.claim(&name) else { return Ok(()) };
         if files.read(&name, &tenant).is_none() {
             let prepared = self.compiler.prepare_from(origin_of(&digest), &self.gate, wasm)?;
-            // The user may have removed the data directory meanwhile, and wants no new one.
-            if files.is_there() {
+            // The user may have removed the data directory meanwhile, or the module with the claim.
+            if files.is_there() && claim.metadata().is_ok_and(|claim| claim.nlink() > 0) {
                 files.store(&name, &prepared.code, &tenant);
             }
         }

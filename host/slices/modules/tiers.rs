@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::baseline_cost::BaselineCost;
 use super::later::{LaterCompiler, origin_of};
-use super::{Modules, ModulesError};
+use super::{ModuleKey, Modules, ModulesError};
 use crate::base::semaphore::FairSemaphore;
 use crate::digest::Digest;
 use crate::job::{Tenant, Workload, WorkloadGuest, is_reference};
@@ -260,6 +260,10 @@ impl Modules {
             return Ok(());
         }
         let code = self.compile(&self.compiler, workload.module())?;
+        // A module that was removed meanwhile must leave no code.
+        if let WorkloadGuest::Stored(_) = workload.module() {
+            self.find(&ModuleKey::Digest(digest))?;
+        }
         self.programs.insert(digest, self.store_and_load(digest, &code, tier, tenant)?);
         Ok(())
     }

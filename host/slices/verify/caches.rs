@@ -10,15 +10,13 @@ use std::sync::{Arc, LazyLock};
 use super::module::{CodePurpose, GuestModule, OpenCode};
 use crate::digest::Digest;
 use crate::job::{Tenant, built_in};
-use crate::modules::{CompiledCode, code_name, read_shipped};
+use crate::modules::{CompiledCode, code_name, read_shipped, settings_of, verifier_code_name};
 use crate::sandbox::isolation::CodeFile;
-use crate::sandbox::{CodeTier, CompileEngine, EngineKind};
+use crate::sandbox::{CodeTier, EngineKind};
 
 /// Modules from this length on, in bytes, are worth a file and threads. A shorter one compiles in a
 /// tenth of a second.
 pub const LONG_BYTES_MIN: usize = 32 << 10;
-
-const NAME_DOMAIN: &str = "compute-host verifier code v1";
 
 /// Opens the cache of code, if there can be one.
 pub type CodeOpener = Box<dyn FnOnce() -> Option<CompiledCode> + Send>;
@@ -98,17 +96,10 @@ impl CodeCaches {
         if module.wasm.len() < LONG_BYTES_MIN || engine == EngineKind::Wasmi {
             return None;
         }
-        // The settings cover the version of the meter.
         let settings = settings_of(CodeTier::Optimised)?;
-        let mut parts = vec![Digest::of(engine.full_name().as_bytes()), settings, module.digest];
-        parts.extend(module.metering.as_ref().map(|metering| metering.gate.digest()));
-        let parts: Vec<u8> = parts.iter().flat_map(|part| *part.as_bytes()).collect();
-        Some((self.own.as_ref()?, Digest::in_domain(NAME_DOMAIN, &parts)))
+        let gate = module.metering.as_ref().map(|metering| &metering.gate);
+        Some((self.own.as_ref()?, verifier_code_name(&module.digest, engine, &settings, gate)))
     }
-}
-
-fn settings_of(tier: CodeTier) -> Option<Digest> {
-    Some(CompileEngine::new(tier).ok()?.settings_digest())
 }
 
 /// Opens the code under `name`, if its MAC is right.

@@ -41,21 +41,21 @@ fn a_revocation_takes_effect_beside_any_faulty_setting() {
     let seller = Seller::new();
     let here = &seller.node.here;
     let faults = [
-        ("[limits]\ngas = 'much'", 0),
-        ("[serve]\ntls_certificate = 'none.pem'\ntls_key = 'none.pem'", 0),
-        ("[tokens.broken]\nhash = 1", 0),
-        ("unfinished = ", 2),
+        "[limits]\ngas = 'much'",
+        "[serve]\ntls_certificate = 'none.pem'\ntls_key = 'none.pem'",
+        "[tokens.broken]\nhash = 1",
+        "unfinished = ",
     ];
     let bearers: Vec<String> =
         (0..5).map(|at| new_bearer(here, &format!("leaked-{at} --permission run"))).collect();
     let status =
         |bearer: &str| seller.node.request(RUN, &[("authorization", bearer)], b"").status();
     let config = || std::fs::read_to_string(here.path("node-data/config.toml")).unwrap();
-    for (at, (fault, code)) in faults.into_iter().enumerate() {
+    for (at, fault) in faults.into_iter().enumerate() {
         add_to_config(here, fault);
         assert_eq!(status(&bearers[at]), 200);
         let revoked = here.run(&format!("token revoke leaked-{at}"));
-        assert_eq!((revoked.code, status(&bearers[at])), (code, 401), "{revoked:?}");
+        assert_eq!((revoked.code, status(&bearers[at])), (0, 401), "{revoked:?}");
         here.config(config().replace(fault, ""));
     }
     here.config(config().replace("leaked-4", "renamed") + "[limits]\ngas = 'much'");

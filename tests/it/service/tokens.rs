@@ -69,3 +69,48 @@ fn an_expired_token_is_refused_and_its_tasks_end() {
     let refused = node.request("GET /v1/modules", &bob, b"").json();
     assert!(refused["detail"].as_str().unwrap().contains("has expired"), "{refused}");
 }
+
+#[test]
+fn a_revocation_outlasts_a_syntax_error_and_its_repair() {
+    let (leaked, of_leaked) = token("leaked", "run");
+    let (kept, of_kept) = token("kept", "run");
+    let sound = format!("{of_leaked}\n{of_kept}");
+    let node = TestNode::with_config(&sound);
+    // Only the running node knows the hash.
+    node.here.config("[tokens.leaked");
+    let revoked = node.here.run("token revoke leaked");
+    assert!(revoked.code == 0 && revoked.stderr.contains("line 1"), "{revoked:?}");
+    assert_eq!(status(&node, &leaked), 401);
+
+    node.here.config(&sound);
+    node.signal(rustix::process::Signal::HUP);
+    wait_until("the reload", || node.has_logged("reloaded tokens"));
+    assert_eq!([&leaked, &kept].map(|it| status(&node, it)), [401, 200]);
+    let node = node.kill_and_restart();
+    assert_eq!([&leaked, &kept].map(|it| status(&node, it)), [401, 200]);
+    let new = node.here.run("token new leaked --permission run --save").stdout;
+    assert_eq!([&leaked, &new].map(|it| status(&node, it)), [401, 200]);
+}
+
+#[test]
+fn without_a_node_a_token_is_revoked_in_a_broken_config() {
+    let (_, leaked) = token("leaked", "run");
+    let (_, kept) = token("kept", "run");
+    let sound = format!("{leaked}\n{kept}");
+    let hash = leaked.lines().find(|line| line.starts_with("hash")).unwrap();
+    for broken in [
+        format!("hosts = [\n{sound}"),
+        format!("\u{feff}{sound}\n[compute").replace('\n', "\r\n"),
+        format!("{leaked}\n{}", kept.replacen('[', "", 1)),
+        format!("[tokens]\nleaked = {{ {hash} }}\n'"),
+    ] {
+        let here = Workplace::new();
+        here.config(&broken);
+        here.run("token revoke nobody").is_error("nothing was revoked");
+        assert_eq!(here.run("token revoke leaked").code, 0, "{broken}");
+        here.config(&sound);
+        let listed = here.run("token list").output();
+        let revoked: Vec<bool> = listed.lines().map(|line| line.ends_with("revoked")).collect();
+        assert_eq!(revoked, [false, true], "{broken}\n{listed}");
+    }
+}

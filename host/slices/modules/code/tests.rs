@@ -172,7 +172,38 @@ fn files_of_an_interrupted_write_are_removed() {
     let left = fixture.directory.path().join(format!("{TEMPORARY}abc"));
     fs::write(&left, b"half").unwrap();
     fixture.files(1, 3).store(&name("a"), &fixture.code, &Tenant::OWNER);
+    assert!(left.exists(), "another process may still write it");
+    let long_ago = SystemTime::now() - 2 * code_files::ABANDONED_AFTER;
+    File::open(&left).unwrap().set_modified(long_ago).unwrap();
+    fixture.files(1, 3).store(&name("a"), &fixture.code, &Tenant::OWNER);
     assert!(!left.exists());
+}
+
+#[test]
+fn verifiers_get_what_runs_leave_of_one_budget() {
+    let fixture = CodeFixture::new();
+    let names = ["a", "b", "c"].map(name);
+    let of_runs = fixture.files(1, 3);
+    let of_verifiers = fixture.files(1, 3).for_verifiers();
+    let verifiers_have = || names.map(|name| of_verifiers.path(&name).exists());
+    of_runs.store(&names[0], &fixture.code, &Tenant::OWNER);
+    names.iter().for_each(|name| of_verifiers.store(name, &fixture.code, &Tenant::OWNER));
+    assert_eq!(verifiers_have(), [false, true, true]);
+    of_runs.store(&names[1], &fixture.code, &Tenant::OWNER);
+    assert_eq!(verifiers_have(), [false, false, true]);
+    assert_eq!(fixture.existing(&names), names[..2]);
+}
+
+#[test]
+fn code_that_another_process_pruned_displaces_none() {
+    let fixture = CodeFixture::new();
+    let [old, pruned, new] = ["a", "b", "c"].map(name);
+    let files = fixture.files(1, 2);
+    files.store(&old, &fixture.code, &Tenant::OWNER);
+    files.store(&pruned, &fixture.code, &Tenant::OWNER);
+    assert!(code_files::remove(&files.path(&pruned)).unwrap());
+    files.store(&new, &fixture.code, &Tenant::OWNER);
+    assert_eq!(fixture.existing(&[old, pruned, new]), [old, new]);
 }
 
 #[test]
@@ -187,6 +218,7 @@ fn long_code_is_mapped_only_while_it_is_unchanged() {
     };
     let code = CodeFile::in_place(file, stamp, CodeTier::Optimised);
     assert!(files.map(&name, owner).is_some() && files.read(&name, owner).is_some());
+    assert!(!code_files::remove(&files.path(&name)).unwrap(), "mapped code stays");
     code.check().expect("a use is no change");
 
     let writer = OpenOptions::new().write(true).open(files.path(&name)).unwrap();

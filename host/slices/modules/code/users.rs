@@ -27,6 +27,20 @@ impl CodeUsers {
         self.parts.add(tenant, number, *name, bytes);
     }
 
+    /// Returns the bytes of all parts.
+    pub const fn bytes(&self) -> u64 {
+        self.parts.all().bytes
+    }
+
+    /// Forgets each file for which `exists` does not hold.
+    pub fn retain(&mut self, exists: impl Fn(&Digest) -> bool) {
+        for (_, users) in self.files.extract_if(|name, _| !exists(name)) {
+            for (tenant, number) in users {
+                self.parts.remove(&tenant, number, Evicted::Entry);
+            }
+        }
+    }
+
     /// Evicts parts while all together exceed `bytes_max`: each time, the tenant with the most
     /// bytes loses its least recently used part. Returns the first file without parts, which the
     /// caller must delete. Call it until it returns `None`.

@@ -17,6 +17,13 @@ pub struct Listed {
     pub record: Result<ModuleRecord, StoredError>,
 }
 
+impl Listed {
+    /// Returns the first name, or else the digest.
+    pub fn label(&self) -> String {
+        self.names.first().map_or_else(|| self.digest.to_string(), ToString::to_string)
+    }
+}
+
 /// Page of a list: modules in the order of their digests.
 #[derive(Debug)]
 pub struct Page {
@@ -48,6 +55,11 @@ impl Page {
 }
 
 impl StoredModules {
+    /// Returns all modules, in the order of their digests. The quota bounds their number.
+    pub fn list(&self) -> Result<Vec<Listed>, StoredError> {
+        Ok(self.page(None, usize::MAX)?.modules)
+    }
+
     /// Returns the first `max` modules after `after`, in the order of their digests.
     pub fn page(&self, after: Option<&Digest>, max: usize) -> Result<Page, StoredError> {
         let page = match &*self.lock() {
