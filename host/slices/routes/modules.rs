@@ -257,6 +257,9 @@ pub async fn remove(
         } else {
             view.stored.remove_for(&key, &caller.name())?
         };
+        if module_removed {
+            service.runner.modules().remove_code(&digest);
+        }
         Ok(Json(RemovedModuleBody { digest, module_removed }))
     });
     response.await?
