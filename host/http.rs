@@ -68,6 +68,7 @@ pub struct AppState {
     agents: AgentService,
     runtimes: Arc<Runtimes>,
     pub videos: VideoService,
+    splits: SplitService,
     pub courier: Arc<Courier>,
     pub prices: PriceService,
     pub market: MarketService,
@@ -119,6 +120,7 @@ impl AppState {
             models: ModelService { models: node.models, slices: slices.clone() },
             agents: AgentService::new(slices.clone(), node.runtimes.clone()),
             runtimes: node.runtimes,
+            splits: SplitService { queue: queues.splits, slices: slices.clone() },
             slices,
             videos: VideoService { queue: queues.videos, pools: pools.clone() },
             courier: Arc::new(courier),
@@ -198,7 +200,7 @@ fn routes(state: AppState) -> Router {
     let (models, courier, market) =
         (state.models.clone(), state.courier_service(), state.market.clone());
     let disputes = DisputeService { slices: slices.clone(), judge: state.judge.clone() };
-    let (splits, bytes_max) = (SplitService(slices.clone()), slices.upload_bytes_max);
+    let (splits, bytes_max) = (state.splits.clone(), slices.upload_bytes_max);
     let agents = state.agents.clone();
     let routes = page::routes(&state)
         .at("/v1/openapi.json", get(openapi::describe))

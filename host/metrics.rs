@@ -13,7 +13,7 @@ pub use self::scrape::{ScrapeError, ScrapeSources};
 use crate::interface::metrics::{HttpMetrics, register_counter, register_gauge};
 pub use crate::interface::metrics::{MetricFamily, MetricKind};
 use crate::slices::metrics::SliceMetrics;
-use crate::{cluster, courier, interface, media, prices, slices};
+use crate::{cluster, courier, interface, media, prices, slices, split};
 
 pub const CONTENT_TYPE: &str = prometheus::TEXT_FORMAT;
 
@@ -23,6 +23,7 @@ pub static TABLE: LazyLock<Vec<MetricFamily>> = LazyLock::new(|| {
         slices::metrics::TABLE,
         table::TABLE,
         media::METRICS,
+        split::METRICS,
         interface::metrics::TABLE,
         cluster::METRICS,
         prices::METRICS,

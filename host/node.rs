@@ -2,7 +2,9 @@
 
 mod data_dir;
 mod market;
+mod queues;
 mod tokens;
+mod check;
 
 use std::fs::{DirBuilder, File};
 use std::io;
@@ -16,6 +18,7 @@ use compute_market::{Market, MarketService};
 use tokio::sync::watch;
 
 pub use self::data_dir::{DataDir, LockedDataDir, OpenState};
+pub use self::queues::Queues;
 use crate::base::time::system_clock;
 use crate::batch::BatchRunner;
 use crate::config::{Config, ConfigError};
@@ -26,7 +29,6 @@ use crate::interface::pools::ServicePools;
 use crate::job::Tenant;
 use crate::job::Workload;
 use crate::key::{KeyError, Keyring, Signer};
-use crate::media::{self, VideoQueue};
 use crate::models::{self, Models};
 use crate::modules::{
     self, CompiledCode, LaterCompiler, Modules, ModulesError, Recompile, StoredModules,
@@ -34,7 +36,6 @@ use crate::modules::{
 use crate::prices::{PriceService, SharedBoard};
 use crate::queue::TaskStoreError;
 use crate::runner::{Capacity, Earnings, ProofStore, ThreadsError, WorkloadRunner};
-use crate::runs::NodeRuns;
 use crate::sandbox::isolation::{Isolation, WorkerPool};
 use crate::sandbox::{Compiler, Sandbox, SandboxError};
 use crate::slices::batch::AssetStores;
@@ -42,7 +43,6 @@ use crate::slices::disputes::DisputeJudge;
 use crate::slices::handlers::HandlerStore;
 use crate::slices::service::SliceService;
 use crate::storage::{Reserve, StorageError, if_exists};
-use crate::tasks::{Settings, SliceQueue};
 use crate::verify::{GuestReader, Verifier};
 use compute_agents::Runtimes;
 
@@ -71,12 +71,6 @@ pub struct Services {
     pub judge: DisputeJudge,
     /// An empty directory for temporary files.
     pub spool: PathBuf,
-}
-
-/// The queues of all kinds of tasks.
-pub struct Queues {
-    pub slices: Arc<SliceQueue>,
-    pub videos: Arc<VideoQueue>,
 }
 
 /// Messages to the owner while the node opens.
@@ -149,7 +143,7 @@ impl Node {
             uploaded_assets: Arc::default(),
             handlers: self.handlers.clone(),
             queue: queues.slices.clone(),
-            runs: NodeRuns::new(queues.slices.clone(), [queues.videos.clone() as _]),
+            runs: queues.runs(),
             defaults,
             upload_bytes_max,
             pools,
@@ -296,9 +290,8 @@ impl LockedDataDir {
         };
         node.runner.set_market(market.clone(), Box::new(timeout_of));
         let courier = open_courier(&directory, node.signer.clone(), &node.config)?;
-        let queues = open_queues(&directory, &node, capacity, cluster_jobs)?;
-        queues.slices.set_reserve(node.reserve.clone());
-        queues.videos.set_reserve(node.reserve.clone());
+        let queues = Queues::open(&directory, &node, capacity, cluster_jobs)?;
+        queues.set_reserve(&node.reserve);
         courier.store().set_reserve(&node.reserve);
         courier.set_market(market.clone());
         // Counts the stored modules now, so that a later request finds the count.
@@ -315,7 +308,7 @@ impl LockedDataDir {
     pub fn run_routes(self, notify: fn(OpenNotice)) -> Result<Router, NodeError> {
         let directory = self.directory.clone();
         let node = self.open_node(None, notify)?;
-        let queues = open_queues(&directory, &node, node.config.capacity(None), 0)?;
+        let queues = Queues::open(&directory, &node, node.config.capacity(None), 0)?;
         let pools = ServicePools::new(&node.config.serve, directory.cache(), node.reserve.clone());
         // No request outlives the command.
         let (_, stopping) = watch::channel(false);
@@ -399,27 +392,6 @@ fn open_judge(directory: &DataDir, config: &Config) -> Result<DisputeJudge, Sand
     let reader = GuestReader::new(Path::new(PROGRAM), directory.modules(config), config.gate)?;
     let reader = reader.with_parts(directory.proof_parts()).with_caches(directory.code_caches());
     Ok(DisputeJudge::new(reader, Verifier::with_caches(PROGRAM, directory.code_caches())))
-}
-
-fn open_queues(
-    directory: &DataDir,
-    node: &Node,
-    capacity: Capacity,
-    cluster_jobs: usize,
-) -> Result<Queues, NodeError> {
-    let jobs = capacity.jobs.max(cluster_jobs);
-    let settings = Settings {
-        quota: node.config.queue,
-        slice_bytes_max: node.config.serve.slice_bytes_max,
-        jobs,
-        spare_jobs: capacity.spare_jobs,
-        clock: system_clock,
-    };
-    let state = directory.state();
-    let slices = SliceQueue::open(&state.join("accepted"), node.runner.clone(), settings)?;
-    let videos =
-        media::open_queue(state.join("film-tasks"), node.batch_runner(), jobs, node.config.videos)?;
-    Ok(Queues { slices, videos })
 }
 
 fn open_courier(

@@ -17,6 +17,8 @@ use compute_slices::job::built_in_named;
 use compute_slices::runs::{
     CancelRun, ListRuns, ListSlices, PAGE_RUNS_MAX, RetryRun, RunSummary, ShowRun, ShownRun,
 };
+use compute_split::tasks::PartsWork as _;
+use compute_split::{SplitProof, SplitWork};
 use compute_verifier::ProofFile;
 
 /// Digits of a slice id and of a digest that identify them among others in a list.
@@ -57,11 +59,12 @@ pub const LIST_EXAMPLES: &str = "\
 Examples:
   node list
   node list --failed
+  node list --kind split
   node logs 3f7a
   node cancel 91c0
   node retry 91c0 --gas 10G
 
-The list has the tasks and videos that wait or run, and then all that has ended.
+The list has the tasks that wait or run, and then all that has ended.
 The end of each log is kept beside the proof.";
 
 pub fn list(args: ListArgs, session: &Session) -> anyhow::Result<ExitStatus> {
@@ -108,23 +111,34 @@ pub fn list(args: ListArgs, session: &Session) -> anyhow::Result<ExitStatus> {
 }
 
 pub fn logs(args: LogsArgs, session: &Session) -> anyhow::Result<ExitStatus> {
-    let (run, path) = (&args.run, Path::new(&args.run));
-    let id = match path.is_file() {
-        true => {
-            let proof = ProofFile::read(path);
-            let proof = proof.with_context(|| format!("cannot read the proof `{run}`"))?;
-            let proof = proof.with_context(|| format!("`{run}` is no proof"))?;
-            proof.proof().slice_id().as_str().to_owned()
-        }
-        false => run.clone(),
-    };
-    let ShownRun { summary, log } =
-        session.api(ApiPart::Runs)?.call(&ShowRun { id, ..args.show })?;
-    let log = log.as_deref().filter(|log| !log.is_empty()).or(summary.reason.as_deref());
-    let lines = log.unwrap_or_default().lines();
-    let shown: String = lines.map(|line| printable(line).to_string() + "\n").collect();
-    print(shown.as_bytes())?;
+    let runs = runs_named(&args.run)?;
+    let api = session.api(ApiPart::Runs)?;
+    for (id, label) in runs {
+        let ShownRun { summary, log } = api.call(&ShowRun { id, ..args.show.clone() })?;
+        let log = log.as_deref().filter(|log| !log.is_empty()).or(summary.reason.as_deref());
+        let lines = log.unwrap_or_default().lines();
+        let shown: String = lines.map(|line| label.clone() + &printable(line) + "\n").collect();
+        print(shown.as_bytes())?;
+    }
     Ok(ExitStatus::Done)
+}
+
+/// Returns the id of each run that the argument of `logs` names, and the label of its lines.
+fn runs_named(run: &str) -> anyhow::Result<Vec<(String, String)>> {
+    let path = Path::new(run);
+    let unreadable = || format!("cannot read the proof `{run}`");
+    if !path.is_file() {
+        return Ok(vec![(run.to_owned(), String::new())]);
+    }
+    if SplitProof::CONTAINER.is_at(path) {
+        let split = SplitProof::read(path).with_context(unreadable)?;
+        let parts = (1..=split.parts.len()).map(|number| format!("part {number}: "));
+        let labels = parts.chain(["the reduce step: ".to_owned()]);
+        return Ok(split.proofs().map(|step| step.slice_id().to_string()).zip(labels).collect());
+    }
+    let proof = ProofFile::read(path).with_context(unreadable)?;
+    let proof = proof.with_context(|| format!("`{run}` is no proof"))?;
+    Ok(vec![(proof.proof().slice_id().to_string(), String::new())])
 }
 
 pub fn cancel(args: CancelArgs, session: &Session) -> anyhow::Result<ExitStatus> {
@@ -168,6 +182,9 @@ fn line(run: &RunSummary, now_ms: u64) -> String {
         &duration.unwrap_or_default(),
         &format!("{} ago", HumanDuration(age)),
     ]);
+    if run.kind == SplitWork::NAME {
+        line += "  split job";
+    }
     line.extend(run.cost.map(|cost| format!("  cost {cost}")));
     if let Some(reason) = &run.reason {
         line += &format!("  {reason}");

@@ -23,7 +23,7 @@ use crate::models::OpenAiApi;
 use crate::prices::PriceService;
 use crate::slices::disputes::DisputeService;
 use crate::slices::routes::SliceApi;
-use crate::split::SplitService;
+use crate::split::SplitApi;
 
 #[derive(OpenApi)]
 #[openapi(
@@ -46,7 +46,7 @@ struct NodeApi;
 static TEXT: LazyLock<String> = LazyLock::new(|| {
     let mut api = ApiDescription::openapi();
     let slices =
-        [SliceApi::openapi(), SplitService::openapi(), OpenAiApi::openapi(), NodeApi::openapi()];
+        [SliceApi::openapi(), SplitApi::openapi(), OpenAiApi::openapi(), NodeApi::openapi()];
     let others = [VideoService::openapi(), PriceService::openapi(), CourierService::openapi()];
     let market = [MarketService::openapi(), DisputeService::openapi()];
     for subject in slices.into_iter().chain(others).chain(market).chain([AgentService::openapi()]) {
@@ -137,7 +137,7 @@ struct SharedParts;
 
 impl Modify for SharedParts {
     fn modify(&self, document: &mut utoipa::openapi::OpenApi) {
-        for path in ["/v1/slices", "/v1/modules", "/v1/videos"] {
+        for path in ["/v1/slices", "/v1/modules", "/v1/videos", "/v1/splits"] {
             let item = document.paths.paths.get_mut(path);
             item.into_iter().for_each(describe_put);
         }

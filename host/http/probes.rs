@@ -69,7 +69,17 @@ pub async fn scrape(
         let stores = state.check_stores().map(|(name, result)| (name, result.is_ok()));
         let stores = &stores[..];
         let videos = &state.videos.queue;
-        metrics.text(&ScrapeSources { slices, videos, prices, courier, cluster, stores, reserve })
+        let splits = &state.splits.queue;
+        metrics.text(&ScrapeSources {
+            slices,
+            videos,
+            splits,
+            prices,
+            courier,
+            cluster,
+            stores,
+            reserve,
+        })
     });
     let text = text.await?.map_err(|error| HttpProblem::of_host(error.code(), &error))?;
     Ok(([(CONTENT_TYPE, metrics::CONTENT_TYPE)], text).into_response())

@@ -30,7 +30,7 @@ const ALIASES: [MetricFamily; 4] = [
 /// Registers the present figures.
 pub fn read_metrics(queue: &VideoQueue, registry: &Registry) {
     let QueueStats { waiting, running, bytes, output_bytes } = queue.depth();
-    let frames = queue.kind().frames.load(Ordering::Relaxed);
+    let frames = queue.kind().work.frames.load(Ordering::Relaxed);
     let videos = [(&["waiting"][..], waiting as f64), (&["running"], running as f64)];
     let standard = [VIDEOS, VIDEO_BYTES, FINISHED_BYTES, FRAMES];
     for [of_videos, of_bytes, of_finished, of_frames] in [standard, ALIASES] {

@@ -12,14 +12,11 @@ use serde::Deserialize;
 use utoipa::{IntoParams, OpenApi};
 
 use super::options::check_conversion;
-use super::queue::task::OPTIONS_BYTES_MAX;
-use super::queue::{VideoKind, VideoQueue, VideoStatus};
+use super::queue::{OPTIONS_BYTES_MAX, VideoKind, VideoQueue, VideoStatus};
 use super::schema::{Collection, VideoBody, VideoFormSchema, VideoPageBody};
-use compute_base::blocking::blocking;
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::body::{BodyPieces, FormReader, UploadSource, content_length, is_form};
-use compute_interface::disk::of_storage;
 use compute_interface::log::Routes as _;
 use compute_interface::pools::{RequestMemory, ServicePools};
 use compute_interface::problem::HttpProblem;
@@ -99,7 +96,7 @@ pub async fn convert(
         return Err(HttpProblem::malformed("the video is missing: send its bytes as the body"));
     }
     let id = service.pools.on_disk(tenant, move || upload.finish(to)).await??;
-    tracing::debug!(video = %id, "accepted a video");
+    tracing::debug!(task = %id, "accepted a video");
     // A quick client may have deleted it.
     let body = collection.body(&service.queue.status(tenant, &id)?.ok_or_else(no_such_video)?);
     let location = HeaderValue::try_from(&body.status)?;
@@ -243,15 +240,7 @@ pub async fn remove(
 ) -> Result<StatusCode, HttpProblem> {
     let VideoStatus { id, .. } = service.find(&caller, &video)?;
     let _permit = service.pools.disk_permit(&caller.tenant).await?;
-    // The video is removed completely, even if the client disconnects.
-    let remove = async move {
-        let queue = service.queue;
-        queue.kind().store.forget_unfinished(&id);
-        queue.cancel(&caller.tenant, &id).await?;
-        let removed = blocking(move || queue.kind().store.remove(&id)).await?;
-        removed.map_err(|error| of_storage("store", &error))
-    };
-    tokio::spawn(remove).await?.map(|()| StatusCode::NO_CONTENT)
+    VideoKind::remove(service.queue, caller.tenant, id).await.map(|()| StatusCode::NO_CONTENT)
 }
 
 pub fn no_such_video() -> HttpProblem {

@@ -8,13 +8,13 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::queue::VideoStatus;
-use super::queue::task::VideoOutcome;
 use compute_interface::log::Route;
 use compute_interface::schema::{BinarySchema, TaskIdSchema};
 use compute_market::Money;
 use compute_slices::queue::TaskPhase;
 use compute_slices::routes::schema::TaskErrorBody;
 use compute_slices::runs::RunState;
+use compute_split::tasks::{PartsOutcome, PartsResult};
 
 /// Status of a video. Fields that are not required depend on the state.
 #[derive(Clone, Default, Serialize, ToSchema)]
@@ -130,7 +130,7 @@ impl Collection {
         let body = VideoBody {
             video: id.to_string(),
             released_key: id.to_string(),
-            to: task.to.clone(),
+            to: task.request.clone(),
             source_bytes: task.bytes,
             accepted_unix_ms: task.accepted_ms,
             cost: *cost,
@@ -142,22 +142,24 @@ impl Collection {
                 let counts = progress.counts();
                 VideoBody {
                     state: RunState::Running,
-                    frames: Some(counts.frames).filter(|frames| *frames > 0),
+                    frames: Some(counts.units).filter(|frames| *frames > 0),
                     frames_done: Some(counts.finished),
                     frames_per_second: counts.per_second,
                     ..body
                 }
             }
-            TaskPhase::Ended(VideoOutcome::Done { frames, video, notes, .. }) => VideoBody {
-                state: RunState::Done,
-                frames: Some(*frames),
-                output: Some(format!("{status}/output")),
-                output_bytes: Some(video.bytes),
-                proof: Some(format!("{status}/proof")),
-                notes: Some(notes.clone()).filter(|notes| !notes.is_empty()),
-                ..body
-            },
-            TaskPhase::Ended(VideoOutcome::Failed { code, message }) => {
+            TaskPhase::Ended(PartsOutcome::Done(PartsResult { units, output, notes, .. })) => {
+                VideoBody {
+                    state: RunState::Done,
+                    frames: Some(*units),
+                    output: Some(format!("{status}/output")),
+                    output_bytes: Some(output.bytes),
+                    proof: Some(format!("{status}/proof")),
+                    notes: Some(notes.clone()).filter(|notes| !notes.is_empty()),
+                    ..body
+                }
+            }
+            TaskPhase::Ended(PartsOutcome::Failed { code, message, .. }) => {
                 let error = TaskErrorBody { code: code.clone(), message: message.clone() };
                 VideoBody { state: RunState::Failed, error: Some(error), ..body }
             }

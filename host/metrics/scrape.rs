@@ -11,6 +11,7 @@ use crate::media::{self, VideoQueue};
 use crate::modules::StoredError;
 use crate::prices::SharedBoard;
 use crate::slices::service::SliceService;
+use crate::split::{self, SplitQueue};
 use crate::storage::Reserve;
 
 /// The parts of a node whose figures are exported.
@@ -18,6 +19,7 @@ use crate::storage::Reserve;
 pub struct ScrapeSources<'a> {
     pub slices: &'a SliceService,
     pub videos: &'a VideoQueue,
+    pub splits: &'a SplitQueue,
     pub prices: &'a SharedBoard,
     pub courier: &'a Courier,
     pub cluster: Option<&'a Coordinator>,
@@ -52,6 +54,7 @@ impl ScrapeSources<'_> {
             cluster.read_metrics(registry);
         }
         media::read_metrics(self.videos, registry);
+        split::read_metrics(self.splits, registry);
         self.prices.read_metrics(system_clock(), registry);
         Ok(self.courier.read_metrics(registry)?)
     }

@@ -1,10 +1,13 @@
-//! `/v1/splits`: runs a job of many parts on the body of a request.
+//! `/v1/splits`: runs a job of many parts on the body of a request, now or as a task.
 
+use std::fs::File;
 use std::path::Path;
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 
 use axum::extract::{Request, State};
-use axum::routing::post;
+use axum::http::header::{HeaderMap, HeaderName, HeaderValue, LINK, LOCATION};
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::{get, post};
 use axum::{Json, Router};
 use data_encoding::BASE64;
 use parking_lot::Mutex;
@@ -12,40 +15,54 @@ use serde::{Deserialize, Serialize};
 use utoipa::openapi::path::Parameter;
 use utoipa::{IntoParams, OpenApi, ToSchema};
 
-use crate::cut::{CutInputs, SplitInput};
-use crate::job::{PartSteps, SplitJob, SplitResult};
+use crate::checks::digest_of_file;
+use crate::job::SplitResult;
 use crate::part_files::PartFiles;
-use crate::proof::LENGTHS_ASSET;
-use crate::records::{RecordFormat, RecordRule};
+use crate::queue::{StoredSplit, write_result};
+use crate::records::{RecordFormat, RuleChoice};
+use crate::request::{CutChoice, FinishedSplit, SplitError, SplitOrder, SplitPlace};
+use crate::status::{self, SplitService, SplitTaskBody};
 use compute_base::digest::Digest;
-use compute_base::process::cores;
+use compute_base::random::random_bytes;
 use compute_base::shares::Share;
 use compute_base::tenant::Tenant;
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
+use compute_interface::disk::{of_storage, refused};
 use compute_interface::log::Routes as _;
+use compute_interface::negotiate::{ResponseFormat, negotiate, prefers_async};
 use compute_interface::problem::HttpProblem;
 use compute_interface::query;
 use compute_interface::schema::{BinarySchema, NameSchema};
-use compute_interface::spool::SpooledFile;
 use compute_sandbox::OutputSource;
-use compute_slices::job::{Asset, JobSpec, RunOptions, RunRequest, RunSettings, Slice};
+use compute_slices::job::JobSpec;
+use compute_slices::queue::{NewTask, TaskId};
 use compute_slices::routes::remedy::Remedies;
 use compute_slices::routes::schema::SliceFormSchema;
 use compute_slices::routes::slices::query::{RequestHead, SliceQuery};
-use compute_slices::routes::slices::upload::{FileSink, RunSink, Upload, receive};
+use compute_slices::routes::slices::tasks::{accepted_at, no_such_task};
+use compute_slices::routes::slices::upload::{FileSink, FormAsset, RunSink, Upload, receive};
 use compute_slices::routes::slices::{check_tree, guest_failed, of_run_with};
-use compute_slices::runner::RunAnswer;
+use compute_slices::runs::{AnyQueue as _, TaskFile};
 use compute_slices::service::SliceService;
 
-/// The jobs of many parts of a node's clients. The description of its route is its `OpenApi`.
+const SPLIT_WARNINGS: HeaderName = HeaderName::from_static("split-warnings");
+
+/// OpenAPI description of the routes.
 #[derive(OpenApi)]
-#[openapi(paths(run), components(schemas(RecordFormat)))]
-pub struct SplitService(pub SliceService);
+#[openapi(
+    paths(run, status::show, status::parts, status::remove),
+    components(schemas(RecordFormat))
+)]
+pub struct SplitApi;
 
 impl SplitService {
     pub fn routes(self) -> Router {
-        Router::new().at("/v1/splits", post(run)).with_state(self.0)
+        Router::new()
+            .at("/v1/splits", post(run).put(run))
+            .at("/v1/splits/{task}", get(status::show).delete(status::remove))
+            .at("/v1/splits/{task}/parts", get(status::parts))
+            .with_state(self)
     }
 }
 
@@ -94,17 +111,68 @@ struct SplitBody {
     part_outputs: Option<String>,
     /// The proof of all steps, in base64.
     proof: String,
+    /// Reasons why the result may differ from that of one run.
+    warnings: Vec<String>,
+}
+
+/// The part of a request that is known before its body.
+struct SplitHead {
+    cut: CutChoice,
+    map: RequestHead,
+    reduce: Option<JobSpec>,
+}
+
+impl SplitHead {
+    fn read(service: &SliceService, caller: &Caller, query: &str) -> Result<Self, HttpProblem> {
+        let SplitQuery { steps, map } = query::parse(query, &PARAMETERS)?;
+        let map = map.resolve(service, caller)?;
+        if steps.reduce.is_none() && !steps.reduce_arg.is_empty() {
+            return Err(HttpProblem::malformed("`reduce_arg` needs `reduce`"));
+        }
+        let args = steps.reduce_arg.into_iter().map(String::into_bytes).collect();
+        let reduce = steps.reduce.map(|module| RequestHead::of_module(service, caller, module));
+        let reduce = reduce.transpose()?.map(|head| head.with_body(args, Vec::new()).0);
+        let rule = RuleChoice { records: steps.records, header_lines: steps.header_lines };
+        Ok(Self { cut: CutChoice { part_bytes: steps.split_bytes, rule }, map, reduce })
+    }
+
+    fn with_body(
+        self,
+        args: Vec<Vec<u8>>,
+        assets: Vec<FormAsset>,
+    ) -> Result<SplitOrder, HttpProblem> {
+        let (map, options) = self.map.with_body(args, assets);
+        check_tree(&map.settings)?;
+        if options.id.is_some() || map.settings.world.output == OutputSource::Tree {
+            let detail = "a job of many parts has neither `id` nor `output=tree`";
+            return Err(HttpProblem::malformed(detail));
+        }
+        Ok(SplitOrder { cut: self.cut, map, reduce: self.reduce, options })
+    }
 }
 
 /// Cuts the input into parts, runs a guest on each, and joins or reduces their outputs.
 #[utoipa::path(
     post, path = "/v1/splits", operation_id = "runSplit", tag = "slices",
-    params(StepsQuery, SliceQuery),
+    params(
+        StepsQuery, SliceQuery,
+        ("Prefer" = Option<String>, Header, nullable = false,
+            description = "`respond-async` accepts the job now and runs it later (RFC 7240)."),
+    ),
     request_body(content(
         (BinarySchema = "application/octet-stream"), (SliceFormSchema = "multipart/form-data"),
     )),
     responses(
-        (status = 200, body = SplitBody, description = "All steps have succeeded."),
+        (status = 200, description = "All steps have succeeded. If the body is the output, the \
+            node keeps the job as a task that has ended.",
+            headers(
+                ("Location" = String, description = "Path of that task's status."),
+                ("Link" = String, description = "Path of its proof, with `rel=\"describedby\"`."),
+                ("Split-Warnings" = String, description = "Number of the warnings in its status."),
+            ),
+            content((SplitBody = "application/json"), (BinarySchema = "application/octet-stream"))),
+        (status = 202, body = SplitTaskBody, description = "The job is on disk, and runs later.",
+            headers(("Location" = String, description = "Path of the task's status."))),
         (status = 404, description = "No stored module has this digest or name, or an asset \
             must be sent first."),
         (status = 413, description = "The input or the outputs exceed the share of one token."),
@@ -115,132 +183,154 @@ struct SplitBody {
     ),
 )]
 async fn run(
-    State(service): State<SliceService>,
+    State(service): State<SplitService>,
     caller: Caller,
     request: Request,
-) -> Result<Json<SplitBody>, HttpProblem> {
+) -> Result<Response, HttpProblem> {
     caller.require(Permission::Run)?;
-    let SplitQuery { steps, map } = query::parse(request.uri().query().unwrap_or(""), &PARAMETERS)?;
-    let (pools, tenant) = (&service.pools, &caller.tenant);
-    let map = map.resolve(&service, &caller)?;
-    let remedies = map.remedies(&caller);
-    let reduce = steps.reduce.map(|module| RequestHead::of_module(&service, &caller, module));
-    let reduce = reduce.transpose()?;
-    if reduce.is_none() && !steps.reduce_arg.is_empty() {
-        return Err(HttpProblem::malformed("`reduce_arg` needs `reduce`"));
+    let head = SplitHead::read(&service.slices, &caller, request.uri().query().unwrap_or(""))?;
+    match prefers_async(request.headers()) {
+        true => enqueue(&service, &caller, head, request).await,
+        false => run_now(&service, &caller, head, request).await,
     }
-    let _run = pools.runs.reserve(tenant, 1)?;
-    let sink = FileSink(RunSink { service: &service, tenant });
-    let Upload { slice: SpooledFile { path, share }, args, assets, mut memory } =
-        receive(&service, tenant, pools.memory_of(tenant)?, request, sink).await?;
-    let (map, options) = map.with_body(args, assets);
-    check_tree(&map.settings)?;
-    if options.id.is_some() || map.settings.world.output == OutputSource::Tree {
-        return Err(HttpProblem::malformed(
-            "a job of many parts has neither `id` nor `output=tree`",
-        ));
-    }
-    let reduce_args = steps.reduce_arg.into_iter().map(String::into_bytes).collect();
-    let reduce = reduce.map(|head| head.with_body(reduce_args, Vec::new()).0);
-
-    let format = steps.records.unwrap_or(RecordFormat::Lines);
-    let rule = Some(RecordRule { format, header_lines: steps.header_lines });
-    let input = SplitInput { name: "the input".to_owned(), path: path.to_path_buf(), rule };
-    let part_bytes = steps.split_bytes;
-    let cut = pools.on_disk(tenant, move || CutInputs::of(vec![input], part_bytes)).await?;
-    let cut = Arc::new(cut.map_err(|error| HttpProblem::malformed(format!("{error:#}")))?);
-    let directory =
-        tempfile::tempdir_in(&pools.directory).map_err(|error| of_host(error.into()))?;
-    let files = PartFiles::open(directory.path(), &Digest::of(b"")).map_err(of_host)?;
-    let disk = Mutex::new(pools.spool.reserve(tenant, 0)?);
-    let steps = RequestSteps {
-        service: &service,
-        map,
-        reduce,
-        options,
-        remedies,
-        files: files.clone(),
-        disk,
-    };
-    let job = SplitJob { cut, files, parts_ahead: 2 * cores(), former: None };
-    let ran = job.run(&steps).await;
-    let mut result =
-        ran.map_err(|error| error.downcast().map_or_else(of_host, |StepProblem(it)| it))?;
-    drop((path, share));
-    let steps = [&steps.map].into_iter().chain(&steps.reduce);
-    result.proof.texts = steps.map(|step| step.settings.args.to_vec()).collect();
-    // The bytes, their base64, and the JSON text.
-    let bytes = job.files.bytes() as usize + result.reduced.as_ref().map_or(0, Vec::len);
-    memory.hold(bytes.saturating_mul(4))?;
-    Ok(Json(pools.on_disk(tenant, move || body_of(result)).await?.map_err(of_host)?))
 }
 
-fn body_of(SplitResult { proof, joined, reduced }: SplitResult) -> anyhow::Result<SplitBody> {
+async fn enqueue(
+    service: &SplitService,
+    caller: &Caller,
+    head: SplitHead,
+    request: Request,
+) -> Result<Response, HttpProblem> {
+    let tenant = &caller.tenant;
+    // The quota limits the length of the input.
+    let slices = SliceService { upload_bytes_max: u64::MAX, ..service.slices.clone() };
+    let staged = service.queue.begin(tenant)?;
+    let Upload { slice: staged, args, assets, memory: _memory } =
+        receive(&slices, tenant, slices.pools.memory_of(tenant)?, request, staged).await?;
+    let order = head.with_body(args, assets)?;
+    let id = slices.pools.on_disk(tenant, move || staged.finish(order)).await??;
+    tracing::debug!(task = %id, "accepted a split job");
+    let body = SplitTaskBody::from(service.find(caller, &id.to_string())?);
+    accepted_at(body.status.clone(), body)
+}
+
+async fn run_now(
+    service: &SplitService,
+    caller: &Caller,
+    head: SplitHead,
+    request: Request,
+) -> Result<Response, HttpProblem> {
+    let slices = &service.slices;
+    let pools = &slices.pools;
+    let tenant = &caller.tenant;
+    let format = negotiate(request.headers(), &[ResponseFormat::Json, ResponseFormat::Output]);
+    let remedies = head.map.remedies(caller);
+    let failed = |error| problem_of(error, &remedies);
+    let _run = pools.runs.reserve(tenant, 1)?;
+    let sink = FileSink(RunSink { service: slices, tenant });
+    let Upload { slice: source, args, assets, mut memory } =
+        receive(slices, tenant, pools.memory_of(tenant)?, request, sink).await?;
+    let order = head.with_body(args, assets)?;
+    let accepted_ms = slices.now_ms();
+
+    let path = source.path.to_path_buf();
+    let choice = order.cut;
+    let spool = pools.directory.clone();
+    let bytes_max = slices.upload_bytes_max;
+    let mut content = pools.spool.reserve(tenant, 0)?;
+    let cut = move || {
+        let input = choice.apply(&path, &spool, bytes_max, |bytes| grow_to(&mut content, bytes));
+        input.map(|input| (input, content))
+    };
+    let (input, _content) = pools.on_disk(tenant, cut).await?.map_err(failed)?;
+    let directory = tempfile::tempdir_in(&pools.directory).map_err(of_host)?;
+    let files = PartFiles::open(directory.path(), &Digest::of(b"")).map_err(of_host)?;
+    let disk = Mutex::new(pools.spool.reserve(tenant, 0)?);
+    let place = SplitPlace {
+        runner: &slices.runner,
+        files: files.clone(),
+        parts_ahead: service.queue.kind().parts_ahead,
+        bytes_max: u64::MAX,
+        report: &|_| {},
+        check_bytes: &|bytes| grow_to(&mut disk.lock(), bytes),
+    };
+    let finished = order.run(input, place).await.map_err(failed)?;
+
+    let bytes = files.bytes() + finished.result.reduced.as_ref().map_or(0, Vec::len) as u64;
+    if !matches!(format, Ok(ResponseFormat::Output)) {
+        // The bytes, their base64, and the JSON text.
+        memory.hold(bytes.saturating_mul(4) as usize)?;
+        let body = pools.on_disk(tenant, move || body_of(finished)).await?;
+        return Ok(Json(body.map_err(of_host)?).into_response());
+    }
+    let id = TaskId::from_bytes(random_bytes().map_err(of_host)?);
+    let new = NewTask { id, tenant: tenant.clone(), accepted_ms };
+    let service = service.clone();
+    let stream = move || keep_and_stream(&service, &new, &order, &source.path, finished, bytes);
+    pools.on_disk(tenant, stream).await?
+}
+
+/// Stores a result of `bytes` as a task that has ended, and responds with its output.
+fn keep_and_stream(
+    SplitService { queue, slices }: &SplitService,
+    new: &NewTask,
+    order: &SplitOrder,
+    source: &Path,
+    finished: FinishedSplit,
+    bytes: u64,
+) -> Result<Response, HttpProblem> {
+    let NewTask { id, tenant, .. } = new;
+    let store = &queue.kind().store;
+    let bytes = bytes + finished.result.proof.to_bytes().map_err(of_host)?.len() as u64;
+    if bytes > store.quota.finished_bytes_max {
+        return Err(HttpProblem::new(413, "too_large", queue.kind().too_large()));
+    }
+    slices.pools.reserve.check(bytes).map_err(|error| refused(&error))?;
+    let headers = [
+        (LOCATION, HeaderValue::try_from(format!("/v1/splits/{id}"))?),
+        (LINK, HeaderValue::try_from(format!("</v1/runs/{id}/proof>; rel=\"describedby\""))?),
+        (SPLIT_WARNINGS, finished.warnings.len().into()),
+    ];
+    let source = File::open(source).map_err(of_host)?;
+    let stored = digest_of_file(&source).and_then(|digest| StoredSplit::of_finished(order, digest));
+    let stored = stored.map_err(of_host)?;
+    let input_bytes = source.metadata().map_err(of_host)?.len();
+    let kept = store.keep(new, stored, input_bytes, |files| write_result(finished, files));
+    kept.map_err(|error| of_storage("store", &error))?;
+    let output = queue.open(tenant, id, TaskFile::Output)?.ok_or_else(no_such_task)?;
+    Ok((headers, output.respond(&HeaderMap::new())?).into_response())
+}
+
+fn body_of(FinishedSplit { result, warnings, .. }: FinishedSplit) -> std::io::Result<SplitBody> {
+    let SplitResult { proof, joined, reduced } = result;
     let joined = BASE64.encode(&std::fs::read(joined)?);
     let (output, part_outputs) = match reduced {
         Some(reduced) => (BASE64.encode(&reduced), Some(joined)),
         None => (joined, None),
     };
     let (parts, gas) = (proof.parts.len(), proof.gas());
-    Ok(SplitBody { parts, gas, output, part_outputs, proof: BASE64.encode(&proof.to_bytes()?) })
+    let proof = BASE64.encode(&proof.to_bytes()?);
+    Ok(SplitBody { parts, gas, output, part_outputs, proof, warnings })
 }
 
-fn of_host(error: anyhow::Error) -> HttpProblem {
-    HttpProblem::of_host("storage_failed", &*error)
-}
-
-/// The response to a step without a result.
-#[derive(Debug, thiserror::Error)]
-#[error("a step was refused")]
-struct StepProblem(HttpProblem);
-
-fn refused(problem: impl Into<HttpProblem>) -> StepProblem {
-    StepProblem(problem.into())
-}
-
-struct RequestSteps<'a> {
-    service: &'a SliceService,
-    map: JobSpec,
-    /// Only its module, its arguments and its limits count. All else is that of `map`.
-    reduce: Option<JobSpec>,
-    options: RunOptions,
-    remedies: Remedies,
-    files: PartFiles,
-    /// The token's share of the disk for `files`.
-    disk: Mutex<Share<Tenant>>,
-}
-
-impl RequestSteps<'_> {
-    async fn run(&self, name: &str, job: JobSpec, slice: &Path) -> anyhow::Result<RunAnswer> {
-        self.disk.lock().grow_to(self.files.bytes()).map_err(refused)?;
-        let slice = Slice::from_file(slice, u64::MAX)?;
-        let request = RunRequest { job, slice, options: self.options.clone() };
-        let ran = self.service.runner.run_for_output(request).await;
-        let answer = ran.map_err(|error| refused(of_run_with(&error, &self.remedies)))?;
-        if answer.result.outcome.is_done() {
-            return Ok(answer);
-        }
-        let problem = guest_failed(&answer.result, &self.remedies);
-        Err(refused(problem.with(|body| body.detail = format!("{name}: {}", body.detail).into()))
-            .into())
+/// Returns the response to a job without a result.
+fn problem_of(error: anyhow::Error, remedies: &Remedies) -> HttpProblem {
+    if let Some(error) = error.downcast_ref() {
+        return of_run_with(error, remedies);
+    }
+    match error.downcast() {
+        Ok(SplitError::Refused(problem)) => problem,
+        Ok(SplitError::Guest { step, lines, result }) => guest_failed(&result, remedies)
+            .with(|body| body.detail = format!("{step}: {}{lines}", body.detail).into()),
+        Err(error) => of_host(error),
     }
 }
 
-impl PartSteps for RequestSteps<'_> {
-    async fn map(&self, name: &str, slice: &Path, _: Option<Digest>) -> anyhow::Result<RunAnswer> {
-        self.run(name, self.map.clone(), slice).await
-    }
+fn of_host(error: impl std::fmt::Display) -> HttpProblem {
+    HttpProblem::of_host("storage_failed", &format_args!("{error:#}"))
+}
 
-    async fn reduce(&self, slice: &Path, lengths: Vec<u8>) -> anyhow::Result<Option<RunAnswer>> {
-        let Some(JobSpec { workload, settings: own }) = self.reduce.clone() else {
-            return Ok(None);
-        };
-        let mut settings =
-            RunSettings { args: own.args, limits: own.limits, ..self.map.settings.clone() };
-        let names = &mut Arc::make_mut(&mut settings.world).asset_names;
-        names.extend((names.len()..settings.assets.len()).map(|index| index.to_string()));
-        names.push(LENGTHS_ASSET.to_owned());
-        settings.assets.push(Asset::new(lengths));
-        self.run("the reduce step", JobSpec { workload, settings }, slice).await.map(Some)
-    }
+/// Grows a token's share of the disk, for the temporary files of a request.
+fn grow_to(share: &mut Share<Tenant>, bytes: u64) -> Result<(), SplitError> {
+    share.grow_to(bytes).map_err(|error| SplitError::Refused(error.into()))
 }

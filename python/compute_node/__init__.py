@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from .node import Node
     from .run import Result
     from .sessions import PythonResult, Session
-    from .splits import SplitResult
+    from .splits import SplitResult, SplitTask
     from .tasks import Run, Task
     from .videos import Film, NewFilm, NewVideo, Video
 else:
@@ -35,6 +35,7 @@ else:
         "Run": "tasks",
         "Session": "sessions",
         "SplitResult": "splits",
+        "SplitTask": "splits",
         "Task": "tasks",
         "Video": "videos",
     }
@@ -63,6 +64,7 @@ __all__ = [
     "Run",
     "Session",
     "SplitResult",
+    "SplitTask",
     "Task",
     "Video",
     "check",

@@ -20,7 +20,7 @@ from .proof import digest
 from .run import Result, run_slice
 from .sessions import PythonResult, Session
 from .sources import FileName, Source, decode, opener
-from .splits import SplitResult, run_split
+from .splits import SplitRequest, SplitResult, SplitSteps, SplitTask
 from .tasks import Run, Task
 from .videos import Video, convert
 
@@ -159,11 +159,31 @@ class Node:
     ) -> SplitResult:
         """Cuts data into parts, runs a guest on each, and joins or reduces their outputs.
 
-        `records` is `lines`, `csv` or `tsv`, by default as the name of a file says; docs/split.md
+        `records` is a format such as `csv`, by default as the name of a file says; docs/split.md
         has the rules. `reduce` is a stored module. A guest that fails raises `GuestFailed`.
         """
-        steps = (part_bytes, records, header_lines, reduce, reduce_args)
-        return run_split(self._peer, guest, data, *steps, given(job))
+        steps = SplitSteps(part_bytes, records, header_lines, reduce, reduce_args)
+        return SplitRequest(self._peer, guest, data, steps, given(job)).run(self._peer)
+
+    def submit_split(
+        self,
+        guest: str,
+        data: Source,
+        part_bytes: int,
+        *,
+        records: str | None = None,
+        header_lines: int | None = None,
+        reduce: str | None = None,
+        reduce_args: str | Sequence[str] = (),
+        **job: Unpack[Job],
+    ) -> SplitTask:
+        """Queues the job of `split`, and returns as soon as the data is on the node's disk."""
+        steps = SplitSteps(part_bytes, records, header_lines, reduce, reduce_args)
+        return SplitRequest(self._peer, guest, data, steps, given(job)).submit(self._peer)
+
+    def split_task(self, id: str) -> SplitTask:
+        """Returns the split job with this id. Only the signer and the output can be checked."""
+        return SplitTask(self._peer, id)
 
     def session(
         self,

@@ -2,20 +2,31 @@
 
 from __future__ import annotations
 
+import json
 import os
+import shutil
+import warnings
+import weakref
 from base64 import b64decode
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from contextlib import ExitStack, suppress
+from copy import copy
+from dataclasses import dataclass, field, replace
 from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
 
 from .cut import RecordRule
 from .errors import FalseResponse, reading_response
 from .job import Job, RunBody, number, query
 from .order import Order, accept
+from .parts_task import PartsTask, unchanged
 from .peer import Guest, Peer
 from .proof import Fields, digest
+from .run import receive
 from .sources import FileName, Source, rereadable
 from .split_proof import SplitProof
+from .tasks import resubmit, retried
 
 # Name of the last asset of a reduce step.
 LENGTHS = "part-lengths"
@@ -27,62 +38,187 @@ class SplitResult:
 
     parts: int
     gas: int
-    output: bytes = field(repr=False)
-    """The output of the reduce step, or else the outputs of the parts in their order."""
-    part_outputs: bytes | None = field(repr=False)
-    """The outputs of the parts, if they were reduced."""
+    _output: bytes | Path = field(repr=False)
+    _part_outputs: bytes | Path | None = field(repr=False)
     proof: bytes = field(repr=False)
     """The proof of all steps, for `node verify`."""
+    warnings: Sequence[str] = field(default=(), repr=False)
+    """Reasons why the result may differ from that of one run."""
+
+    @property
+    def path(self) -> Path | None:
+        """The file with the output, if one was wanted."""
+        return self._output if isinstance(self._output, Path) else None
+
+    @property
+    def output(self) -> bytes:
+        """The output of the reduce step, or else the outputs of the parts in their order."""
+        return content_of(self._output)
+
+    @property
+    def part_outputs(self) -> bytes | None:
+        """The outputs of the parts, if they were reduced."""
+        return None if self._part_outputs is None else content_of(self._part_outputs)
 
     def save(self, path: FileName) -> None:
         """Writes the files that `node verify` needs: `PATH.output`, `.parts` and `.proof`."""
         Path(path).parent.mkdir(parents=True, exist_ok=True)
-        files = {".output": self.output, ".parts": self.part_outputs, ".proof": self.proof}
+        files = {".output": self._output, ".parts": self._part_outputs, ".proof": self.proof}
         for suffix, content in files.items():
-            if content is not None:
+            if isinstance(content, Path):
+                with suppress(shutil.SameFileError):
+                    shutil.copyfile(content, os.fspath(path) + suffix)
+            elif content is not None:
                 Path(os.fspath(path) + suffix).write_bytes(content)
 
 
-def run_split(
-    peer: Peer,
-    guest: str,
-    data: Source,
-    part_bytes: int,
-    records: str | None,
-    header_lines: int | None,
-    reduce: str | None,
-    reduce_args: str | Sequence[str],
-    job: Job,
-) -> SplitResult:
-    name = data if isinstance(data, (str, os.PathLike)) else getattr(data, "name", "")
-    by_name = {".csv": "csv", ".tsv": "tsv"}.get(Path(str(name)).suffix.lower(), "lines")
-    params = [*query(guest, job), ("split_bytes", part_bytes), ("records", records or by_name)]
-    params += [] if header_lines is None else [("header_lines", header_lines)]
-    params += [("reduce", reduce)] if reduce else []
-    several = [reduce_args] if isinstance(reduce_args, str) else reduce_args
-    params += [("reduce_arg", arg) for arg in several]
-    map_order = Order.of(peer, Guest.named(guest), job)
-    reduce_order = Order.of(peer, Guest(reduce), {"args": several}) if reduce else None
+def content_of(held: bytes | Path) -> bytes:
+    return held.read_bytes() if isinstance(held, Path) else held
 
-    with rereadable(data) as source:
-        body = RunBody(source, job)
+
+@dataclass(frozen=True)
+class SplitSteps:
+    """The arguments of `Node.split` that a single run lacks."""
+
+    part_bytes: int
+    records: str | None
+    header_lines: int | None
+    reduce: str | None
+    reduce_args: str | Sequence[str]
+
+
+class SplitRequest:
+    """A request for a split job. It holds the data as long as a result may need checking."""
+
+    def __init__(self, peer: Peer, guest: str, data: Source, steps: SplitSteps, job: Job) -> None:
+        name = data if isinstance(data, (str, os.PathLike)) else getattr(data, "name", "")
+        suffix = Path(str(name).lower().removesuffix(".gz")).suffix
+        self.steps = steps
+        self.records = steps.records or {".csv": "csv", ".tsv": "tsv"}.get(suffix)
+        args = [steps.reduce_args] if isinstance(steps.reduce_args, str) else steps.reduce_args
+        self.params = [*query(guest, job), ("split_bytes", steps.part_bytes)]
+        self.params += [("records", self.records)] if self.records else []
+        self.params += [] if steps.header_lines is None else [("header_lines", steps.header_lines)]
+        self.params += [("reduce", steps.reduce)] if steps.reduce else []
+        self.params += [("reduce_arg", arg) for arg in args]
+        self.map = Order.of(peer, Guest.named(guest), job)
+        self.reduce = Order.of(peer, Guest(steps.reduce), {"args": args}) if steps.reduce else None
+        with ExitStack() as copies:
+            self.source = copies.enter_context(rereadable(data))
+            self.body = RunBody(self.source, job)
+            weakref.finalize(self.body, copies.pop_all().close)
+
+    def orders(self, proof: SplitProof) -> list[Order]:
+        """Checks the cut of a proof, and returns the order of each step."""
+        header_lines = self.steps.header_lines
+        lines = None if header_lines is None else number("header_lines", header_lines)
+        rule = RecordRule(self.records or "lines", lines)
+        check_unsigned(proof, number("bytes", self.steps.part_bytes), rule)
+        part = self.map.having({"job.assets": self.body.sent()["job.assets"]})
+        last = [self.reduce.having(inherited(proof))] if self.reduce else []
+        return [part] * len(proof.parts) + last
+
+    def run(self, peer: Peer) -> SplitResult:
         response = peer.connection.fetch(
-            "POST", "/v1/splits", params=params, headers=body.headers, body=body.open
+            "POST", "/v1/splits", params=self.params, headers=self.body.headers, body=self.body.open
         )
         with reading_response():
             found = response.json()
             signed = b64decode(found["proof"])
             output = b64decode(found["output"])
-            part_outputs = b64decode(found["part_outputs"]) if reduce else None
+            part_outputs = b64decode(found["part_outputs"]) if self.reduce else None
             proof = SplitProof(signed, part_outputs)
-        lines = None if header_lines is None else number("header_lines", header_lines)
-        check_unsigned(proof, number("bytes", part_bytes), RecordRule(records or by_name, lines))
-        orders = [map_order.having({"job.assets": body.sent()["job.assets"]})] * len(proof.parts)
-        if reduce_order:
-            orders.append(reduce_order.having(inherited(proof)))
-        accept(peer, proof, orders, output, source=source, cost=response.headers.get("Slice-Cost"))
-    gas = sum(step["gas"] for step in proof.jobs)
-    return SplitResult(len(proof.parts), gas, output, part_outputs, signed)
+        cost = response.headers.get("Slice-Cost")
+        accept(peer, proof, self.orders(proof), output, source=self.source, cost=cost)
+        notes = warn(found.get("warnings", ()))
+        return SplitResult(len(proof.parts), gas_of(proof), output, part_outputs, signed, notes)
+
+    def submit(self, peer: Peer) -> SplitTask:
+        status = peer.connection.read(
+            "POST",
+            "/v1/splits",
+            params=self.params,
+            headers={**self.body.headers, "Prefer": "respond-async"},
+            body=self.body.open,
+            can_repeat=False,
+        )
+        with reading_response():
+            return SplitTask(peer, json.loads(status)["task"], self)
+
+
+class SplitTask(PartsTask):
+    """A split job that a node runs. `Node.split_task` returns it by its id.
+
+    While it is `running`, its status has `parts` and `parts_done`.
+    """
+
+    def __init__(self, peer: Peer, id: str, request: SplitRequest | None = None) -> None:
+        super().__init__(peer, "splits", id)
+        self._request = request
+
+    def wait(self, *, out: FileName | None = None) -> SplitResult:
+        """Waits for the end of the job. A job without a result raises `NodeError`.
+
+        With `out`, the result goes to `OUT.output`, `.parts` and `.proof` instead of memory, once
+        it has passed all checks.
+        """
+        status = self._done()
+        if out is None:
+            return self._receive(status, None)
+        Path(out).parent.mkdir(parents=True, exist_ok=True)
+        name = os.fspath(out)
+        with TemporaryDirectory(prefix=".compute_node-", dir=Path(out).parent) as directory:
+            result = self._receive(status, Path(directory))
+            Path(directory, "proof").write_bytes(result.proof)
+            files = {it.name: it.replace(f"{name}.{it.name}") for it in Path(directory).iterdir()}
+        return replace(result, _output=files["output"], _part_outputs=files.get("parts"))
+
+    def retry(self, *, gas: int | None = None, timeout: float | None = None) -> SplitTask:
+        """Submits a failed job once more, also with other limits, and returns the new one."""
+        request = copy(self._request)
+        if request is not None:
+            request.map = retried(self._peer, request.map, gas)
+        new = resubmit(self._peer, f"/v1/runs/{self.id}", gas, timeout)
+        return SplitTask(self._peer, new, request)
+
+    def _receive(self, status: dict[str, Any], directory: Path | None) -> SplitResult:
+        signed = self._connection.read("GET", f"/v1/runs/{self.id}/proof")
+        with reading_response():
+            proof = SplitProof(signed, None)
+        request = self._request
+        orders = request.orders(proof) if request else None
+        source = unchanged(request.source, request.body.sent()["job.input"]) if request else None
+        length = sum(part["output"]["bytes"] for part in proof.parts)
+        parts = None
+        if proof.reduce:
+            parts = proof.part_outputs = self._fetch(f"{self._path}/parts", length, directory)
+            length = proof.reduce["output"]["bytes"]
+        output = self._fetch(f"/v1/runs/{self.id}/output", length, directory)
+        accept(self._peer, proof, orders, output, source=source, cost=status.get("cost"))
+        notes = warn(status.get("warnings", ()))
+        return SplitResult(len(proof.parts), gas_of(proof), output, parts, signed, notes)
+
+    def _fetch(self, route: str, length: int, directory: Path | None) -> bytes | Path:
+        """Downloads a file, into `directory` if one is given. The caller checks it."""
+        out = None if directory is None else directory / Path(route).name
+
+        def attempt() -> bytes | Path:
+            with self._connection.open("GET", route) as response:
+                path, content = receive(response, out, length, lambda _: None)
+                return path or content
+
+        return self._connection.repeat(attempt)
+
+
+def gas_of(proof: SplitProof) -> int:
+    return sum(step["gas"] for step in proof.jobs)
+
+
+def warn(texts: Sequence[str]) -> tuple[str, ...]:
+    """Issues warnings at the line that has called the client."""
+    for text in texts:
+        warnings.warn(text, stacklevel=4)
+    return tuple(texts)
 
 
 def check_unsigned(proof: SplitProof, part_bytes: int, rule: RecordRule) -> None:

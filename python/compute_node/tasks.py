@@ -70,15 +70,8 @@ class Task:
 
     def retry(self, *, gas: int | None = None, timeout: float | None = None) -> Task:
         """Submits a failed task once more, also with other limits, and returns the new one."""
-        limits = {"gas": gas, "timeout_ms": None if timeout is None else round(1000 * timeout)}
-        given = [(name, limit) for name, limit in limits.items() if limit is not None]
-        path = f"/v1/slices/{self.id}/retry"
-        order = self._order
-        if order is not None:
-            options = order.options if gas is None else {**order.options, "gas": gas}
-            order = replace(order, options=options, prices=self._peer.current_prices())
-        response = self._connection.read("POST", path, params=given, can_repeat=False)
-        return Task(self._peer, json.loads(response)["task"], order)
+        order = None if self._order is None else retried(self._peer, self._order, gas)
+        return Task(self._peer, resubmit(self._peer, f"/v1/slices/{self.id}", gas, timeout), order)
 
     again = retry
 
@@ -130,3 +123,17 @@ class Task:
                 return receive_result(self._peer, self._order, stated, response, out)
 
         return replace(self._connection.repeat(attempt), _slice_id=self.id, cost=None)
+
+
+def retried(peer: Peer, order: Order, gas: int | None) -> Order:
+    """Returns the order of a retry, which has the present prices."""
+    options = order.options if gas is None else {**order.options, "gas": gas}
+    return replace(order, options=options, prices=peer.current_prices())
+
+
+def resubmit(peer: Peer, path: str, gas: int | None, timeout: float | None) -> str:
+    """Retries the task at `path`, and returns the id of the new one."""
+    limits = {"gas": gas, "timeout_ms": None if timeout is None else round(1000 * timeout)}
+    given = [(name, limit) for name, limit in limits.items() if limit is not None]
+    response = peer.connection.read("POST", f"{path}/retry", params=given, can_repeat=False)
+    return str(json.loads(response)["task"])

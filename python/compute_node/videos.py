@@ -3,21 +3,17 @@
 from __future__ import annotations
 
 import json
-import time
 import weakref
-from collections.abc import Iterator
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
-from urllib.parse import quote
 
-from .errors import NodeError, reading_response
+from .errors import reading_response
 from .order import Order, accept
+from .parts_task import PartsTask, unchanged
 from .peer import Guest, Peer
 from .run import receive, replace_file
-from .sources import FileName, Source, Upload, digest_of, rereadable
-from .tasks import ENDED, POLL_SECONDS_MAX, POLL_SECONDS_MIN
+from .sources import FileName, Source, Upload, rereadable
 from .video_proof import VideoProof
 
 
@@ -53,13 +49,6 @@ class VideoOrder:
         ]
         return [self.split, *planned]
 
-    def unchanged_source(self) -> Source | None:
-        """Returns the source, unless its file was changed or removed after the upload."""
-        with suppress(OSError):
-            if digest_of(self.source) == self.split.fields["job.input"]:
-                return self.source
-        return None
-
 
 def convert(peer: Peer, source: Source, to: str) -> Video:
     with ExitStack() as copies:
@@ -75,37 +64,16 @@ def convert(peer: Peer, source: Source, to: str) -> Video:
         return video
 
 
-class Video:
-    """A video that a node converts. `Node.video` returns it by its id."""
+class Video(PartsTask):
+    """A video that a node converts. `Node.video` returns it by its id.
+
+    While it is `running`, its status has `frames`, `frames_done` and `frames_per_second`, each as
+    soon as it is known.
+    """
 
     def __init__(self, peer: Peer, id: str, order: VideoOrder | None = None) -> None:
-        self.id = quote(id, safe="")
-        self._peer = peer
-        self._connection = peer.connection
+        super().__init__(peer, "videos", id)
         self._order = order
-
-    def __repr__(self) -> str:
-        return f"Video({self.id!r})"
-
-    def status(self) -> dict[str, Any]:
-        """Returns the status: its `state` is `waiting`, `running`, `done` or `failed`."""
-        return dict(json.loads(self._connection.read("GET", f"/v1/videos/{self.id}")))
-
-    def progress(self) -> Iterator[dict[str, Any]]:
-        """Yields the status at each change, up to the end of the conversion.
-
-        While the video is `running`, it has `frames`, `frames_done` and `frames_per_second`, each
-        as soon as it is known.
-        """
-        status: dict[str, Any] = {}
-        pause = POLL_SECONDS_MIN
-        while status.get("state") not in ENDED:
-            if status:
-                time.sleep(pause)
-                pause = min(1.5 * pause, POLL_SECONDS_MAX)
-            former, status = status, self.status()
-            if status != former:
-                yield status
 
     def wait(self, *, out: FileName | None = None) -> NewVideo:
         """Waits for the end of the conversion, and returns the new video with its proof.
@@ -114,15 +82,13 @@ class Video:
         it: that of `new.webm` to `new.webm.proof`. A video that cannot be converted raises
         `NodeError`.
         """
-        *_, status = self.progress()
-        if status["state"] == "failed":
-            error = status["error"]
-            raise NodeError({"code": error["code"], "detail": error["message"]})
+        status = self._done()
         signed = self._connection.read("GET", f"/v1/videos/{self.id}/proof")
         with reading_response():
             proof = VideoProof(signed)
-        orders = self._order.jobs(self._peer, proof) if self._order else None
-        source = self._order.unchanged_source() if self._order else None
+        order = self._order
+        orders = order.jobs(self._peer, proof) if order else None
+        source = unchanged(order.source, order.split.fields["job.input"]) if order else None
 
         def check(output: Source) -> None:
             accept(self._peer, proof, orders, output, source=source, cost=status.get("cost"))
@@ -137,10 +103,6 @@ class Video:
             with replace_file(f"{video.path}.proof") as file:
                 file.write(signed)
         return video
-
-    def remove(self) -> None:
-        """Stops the conversion, and deletes the video, the new one and its proof from the node."""
-        self._connection.read("DELETE", f"/v1/videos/{self.id}", can_repeat=False)
 
 
 # Released names.

@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 import os
 import random
+import warnings
 
 from support import NodeTest
 
@@ -75,6 +76,7 @@ class SplitTest(NodeTest):
             self.assertRaises(InvalidProof, check, damaged)
 
     def test_the_client_cuts_random_texts_as_the_node_does(self) -> None:
+        warnings.filterwarnings("ignore", category=UserWarning, module=__name__)
         pick = random.Random(1)
         pieces = [*'ab"",,;|\t\n\n\r\u0a22', "\r\n", ',"', "\\", "\\"]
         starts = ["", "", "", "\n", "sep=;\n", '"sep=^"\r\n', 'sep="\n']

@@ -22,6 +22,7 @@ mod tokens;
 mod shutdown;
 mod signals;
 mod slices;
+mod splits;
 mod tasks;
 mod tiers;
 mod unread;

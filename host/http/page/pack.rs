@@ -1,9 +1,10 @@
-//! The route for the pack of a run. It adds what `slices` does not know: videos, runtimes and
-//! models.
+//! The route for the pack of a run. It adds what `slices` does not know: videos, split jobs,
+//! runtimes and models.
 
 use axum::extract::{Path, Request, State};
 use axum::response::Response;
 use serde::Deserialize;
+use tempfile::NamedTempFile;
 use utoipa::IntoParams;
 
 use crate::base::private_file;
@@ -17,11 +18,12 @@ use crate::interface::query;
 use crate::interface::response::ContentLocation;
 use crate::job::{ASSETS_BYTES_MAX, ASSETS_MAX, Tenant};
 use crate::media::VideoProof;
-use crate::proof::Job;
+use crate::proof::{Blob, Job};
 use crate::runs::TaskFile;
 use crate::slices::page::pack::{PackRequest, RunPack};
 use crate::slices::routes::slices::output::EndedRun;
 use crate::slices::routes::slices::upload::{FormAsset, receive_asset};
+use crate::split::SplitProof;
 use crate::verify::{OmittedKind, OmittedPart};
 
 /// Most files of a form: the assets, the input, the output and the module.
@@ -92,9 +94,28 @@ fn respond(
         && let Some(output) = task.queue.open(tenant, &task.id, TaskFile::Output)?
     {
         request.memory.hold(proof.bytes.size() as usize)?;
-        let video = read_video(state, &proof.bytes).map_err(failed)?;
+        let file = copy_of(state, &proof.bytes).map_err(failed)?;
+        if let Some(known) = state.splits.queue.kind().store.task(&task.id) {
+            let split = SplitProof::read(file.path()).map_err(failed)?;
+            request.omissible = stored_parts(state, split.parts[0].job()).map_err(failed)?;
+            let mut pack = RunPack::new(service, tenant, request);
+            pack.add_input(Blob { blake3: known.task.request.source, bytes: known.input_bytes })?;
+            split.texts.iter().chain([&split.lengths()]).for_each(|text| pack.skip(text));
+            split
+                .parts
+                .iter()
+                .take(1)
+                .chain(&split.reduce)
+                .try_for_each(|it| pack.add_job(it.job()))?;
+            let stem = pack.add_result(proof.bytes, Some(output.bytes))?;
+            if let Some(outputs) = state.splits.queue.kind().open_part_outputs(&task.id)? {
+                pack.add_file(format!("{stem}.parts"), outputs.bytes);
+            }
+            return pack.respond();
+        }
+        let video = VideoProof::read(file.path()).map_err(failed)?;
         let mut pack = RunPack::new(service, tenant, request);
-        pack.add_input(video.split.job())?;
+        pack.add_input(video.split.job().input)?;
         video.proofs().try_for_each(|proof| pack.add_module(proof.job()))?;
         pack.add_result(proof.bytes, Some(output.bytes))?;
         return pack.respond();
@@ -106,10 +127,10 @@ fn respond(
     pack.respond()
 }
 
-fn read_video(state: &AppState, proof: &ContentLocation) -> anyhow::Result<VideoProof> {
+fn copy_of(state: &AppState, proof: &ContentLocation) -> anyhow::Result<NamedTempFile> {
     let file = private_file::temporary_in(&state.pools.directory, "proof-")?;
     std::fs::write(&file, proof.first(usize::MAX)?)?;
-    VideoProof::read(file.path())
+    Ok(file)
 }
 
 /// Returns the files of the job's runtime and of the stored models. No token may download them.

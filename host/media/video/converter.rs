@@ -6,9 +6,10 @@ use std::fs::File;
 use std::io::Write;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
+use std::sync::Arc;
 
 use anyhow::Context as _;
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::plan::{Plan, PlannedStep};
@@ -17,10 +18,10 @@ use compute_base::binary::Binary;
 use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
 use compute_batch::{BatchClient, of_workload, run_one};
-use compute_proof::SliceProof;
 use compute_slices::batch::{BatchFile, BatchRequest};
 use compute_slices::job::{LimitsChoice, MUX};
-use compute_slices::runner::{CacheSource, RunAnswer};
+use compute_slices::runner::RunAnswer;
+use compute_split::driver::{PartDriver, PartEvent, PartPlan, PlannedPart, ReadyPart};
 use compute_split::recipe::Recipe;
 use compute_split::{GuestFailure, PartFiles};
 
@@ -49,22 +50,6 @@ pub struct VideoOrder<'a> {
     pub bytes_max: u64,
 }
 
-/// Progress of a conversion.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum VideoEvent {
-    /// The video is split into segments with this many frames in total.
-    Planned { frames: u64 },
-    /// A segment with so many frames is done. It may have been there already.
-    Finished { frames: u64, was_there: bool },
-    /// The segments now have so many bytes on disk.
-    Stored { bytes: u64 },
-}
-
-/// The segments of the new video have more bytes than its order allows.
-#[derive(Debug, thiserror::Error)]
-#[error("the new video has more than the {0} bytes that are allowed")]
-pub struct VideoTooLarge(pub u64);
-
 /// Converts videos, whose segments share its limit.
 pub struct VideoConverter {
     client: BatchClient,
@@ -90,10 +75,12 @@ pub struct ConcatenatedVideo {
     files: PartFiles,
 }
 
-/// A converted segment, whose output is on disk.
-struct FinishedSegment {
-    proof: SliceProof,
-    log: Vec<u8>,
+/// The segments of one video.
+struct SegmentPlan<'a> {
+    converter: &'a VideoConverter,
+    video: VideoOrder<'a>,
+    plan: &'a Plan,
+    notes: Mutex<BTreeSet<String>>,
 }
 
 impl VideoConverter {
@@ -108,11 +95,11 @@ impl VideoConverter {
         Self { client, limits, no_cache, segments: Semaphore::new(segments_ahead) }
     }
 
-    /// Converts a video, and tells `report` how far it is.
+    /// Converts a video, and tells `report` how many frames are done.
     pub async fn convert(
         &self,
         video: VideoOrder<'_>,
-        report: &(dyn Fn(VideoEvent) + Sync),
+        report: &(dyn Fn(PartEvent) + Sync),
     ) -> anyhow::Result<ConcatenatedVideo> {
         let mut notes = BTreeSet::new();
 
@@ -122,28 +109,24 @@ impl VideoConverter {
         add_notes(&mut notes, &split.result.log);
         let plan_bytes = split.result.output.clone().context("the node returned no plan")?;
         let plan = Plan::read(&plan_bytes, video.source.metadata()?.len())?;
-        report(VideoEvent::Planned { frames: plan.frames() });
 
         // 2. Transcode the segments in parallel.
         let directory = video.directory.to_owned();
         let conversion = Digest::of(&[&plan_bytes, video.name.as_bytes()].concat());
         let files = blocking(move || PartFiles::open(&directory, &conversion)).await??;
-        let jobs = stream::iter(0..plan.jobs.len())
-            .map(|index| self.convert_segment(video, &files, &plan, index, report));
-        let mut bytes_left = video.bytes_max;
-        let jobs = jobs.buffered(SEGMENTS_AHEAD).map(|job| {
-            let job = job?;
-            let left = bytes_left.checked_sub(job.proof.output().bytes);
-            bytes_left = left.ok_or(VideoTooLarge(video.bytes_max))?;
-            anyhow::Ok(job)
-        });
-        let jobs: Vec<FinishedSegment> = jobs.try_collect().await?;
-        jobs.iter().for_each(|job| add_notes(&mut notes, &job.log));
+        let driver = PartDriver {
+            files: &files,
+            former: Arc::default(),
+            parts_ahead: SEGMENTS_AHEAD,
+            permits: Some(&self.segments),
+            bytes_max: video.bytes_max,
+            report,
+        };
+        let segments = SegmentPlan { converter: self, video, plan: &plan, notes: notes.into() };
+        let (jobs, slice_path) = driver.run(&segments).await?;
+        let mut notes = segments.notes.into_inner();
 
         // 3. Concatenate: the last job reads all outputs, and returns the new video or its recipe.
-        let outputs = files.clone();
-        let count = plan.jobs.len();
-        let slice_path = blocking(move || outputs.concatenate(count)).await??;
         let last = self.run(video, &plan.last, Some(&slice_path), None).await?;
         add_notes(&mut notes, &last.result.log);
         let output = last.result.output.clone().context("the node returned no video")?;
@@ -157,49 +140,12 @@ impl VideoConverter {
             to: video.to.to_owned(),
             split: split.result.proof.clone(),
             plan: plan_bytes,
-            jobs: jobs.into_iter().map(|job| job.proof).collect(),
+            jobs,
             last: last.result.proof.clone(),
             recipe: None,
             rest: Vec::new(),
         };
         Ok(ConcatenatedVideo { frames, notes, proofs, output, recipe, slice, files })
-    }
-
-    /// Converts a segment, unless an interrupted conversion has done so.
-    async fn convert_segment(
-        &self,
-        video: VideoOrder<'_>,
-        files: &PartFiles,
-        plan: &Plan,
-        index: usize,
-        report: &(dyn Fn(VideoEvent) + Sync),
-    ) -> anyhow::Result<FinishedSegment> {
-        let _permit = self.segments.acquire().await?;
-        let job = &plan.jobs[index];
-        let slice = job.slice.clone();
-        let source = video.source.to_owned();
-        let is_used = !self.no_cache;
-        let to = files.clone();
-        let written = blocking(move || -> std::io::Result<Option<Digest>> {
-            to.write_slice(index, &slice, &source)?;
-            Ok(is_used.then(|| to.known_output(index)).flatten())
-        });
-        let known = written.await?.context("cannot write a segment of the video")?;
-        report(VideoEvent::Stored { bytes: files.bytes() });
-        let answer = self.run(video, &job.step, Some(&files.slice(index)), known).await;
-        files.remove_slice(index);
-        let answer = match answer {
-            Err(error) if error.is::<GuestFailure>() && job.frames == 0 && plan.frames() > 0 => {
-                let hint = "its audio cannot be converted; `audio=no` leaves it out";
-                return Err(error.context(hint));
-            }
-            answer => answer?,
-        };
-        files.keep(index, &answer).await?;
-        report(VideoEvent::Stored { bytes: files.bytes() });
-        let was_there = answer.source != CacheSource::Run;
-        report(VideoEvent::Finished { frames: job.frames.into(), was_there });
-        Ok(FinishedSegment { proof: answer.result.proof.clone(), log: answer.result.log.clone() })
     }
 
     /// Runs a step on a slice, or else on the video itself. If its output is `known_output`, the
@@ -224,6 +170,30 @@ impl VideoConverter {
         match answer.result.outcome.is_done() {
             true => Ok(answer),
             false => Err(GuestFailure(answer.result.reason()).into()),
+        }
+    }
+}
+
+impl PartPlan for SegmentPlan<'_> {
+    fn count(&self) -> usize {
+        self.plan.jobs.len()
+    }
+
+    fn part(&self, index: usize) -> PlannedPart<'_> {
+        let job = &self.plan.jobs[index];
+        let source = self.video.source;
+        PlannedPart { source, recipe: &job.slice, is_whole: false, units: job.frames.into() }
+    }
+
+    async fn run(&self, index: usize, part: &ReadyPart) -> anyhow::Result<RunAnswer> {
+        let Self { converter, video, plan, notes } = self;
+        let job = &plan.jobs[index];
+        let known = part.known_output.filter(|_| !converter.no_cache);
+        match converter.run(*video, &job.step, Some(&part.slice), known).await {
+            Err(error) if error.is::<GuestFailure>() && job.frames == 0 && plan.frames() > 0 => {
+                Err(error.context("its audio cannot be converted; `audio=no` leaves it out"))
+            }
+            answer => answer.inspect(|answer| add_notes(&mut notes.lock(), &answer.result.log)),
         }
     }
 }

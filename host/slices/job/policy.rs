@@ -13,7 +13,7 @@ use crate::proof::{OWNERS_MAX, OwnerName};
 const NAMED_MAX: usize = 32;
 
 /// Machines that may run a guest.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Placement {
     /// This node, or one machine of its cluster.
     #[default]
@@ -24,7 +24,7 @@ pub enum Placement {
     Quorum(NonZeroU8),
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Policy {
     pub placement: Placement,
     /// Owners whose machines may get the slice; all of them if there is none.

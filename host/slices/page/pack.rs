@@ -13,7 +13,7 @@ use super::buyer::{kept_module, kept_text, media_name};
 use crate::base::{private_file, program};
 use crate::digest::Digest;
 use crate::job::{Asset, Tenant};
-use crate::proof::{Job, SliceProof, likely_args};
+use crate::proof::{Blob, Job, SliceProof, likely_args};
 use crate::routes::slices::output::EndedRun;
 use crate::routes::slices::upload::FormAsset;
 use crate::sandbox::{ArchiveContent, OutputSource, is_file_name, read_archive};
@@ -68,8 +68,18 @@ impl<'a> RunPack<'a> {
     /// Adds the proof of a single job with all its files.
     pub fn add_run(&mut self, run: &EndedRun) -> Result<(), HttpProblem> {
         let proof = run.proof(self.service, self.tenant)?;
-        let job = proof.job();
-        self.add_input(job)?;
+        self.add_input(proof.job().input)?;
+        self.add_job(proof.job())?;
+        self.add_output(run, &proof)
+    }
+
+    /// Leaves out a part of a job that its proof contains.
+    pub fn skip(&mut self, part: &[u8]) {
+        self.job_parts.insert(Digest::of(part));
+    }
+
+    /// Adds all of a job but its input.
+    pub fn add_job(&mut self, job: &Job) -> Result<(), HttpProblem> {
         self.add_module(job)?;
         self.add_job_part(job.args, "arguments", |_| Ok(likely_args(job).map(Bytes::from)))?;
         let blake3 = job.world.environment;
@@ -83,18 +93,22 @@ impl<'a> RunPack<'a> {
             let name = name.map_or_else(String::new, |name| format!("-{name}"));
             self.add_job_part(*digest, &format!("asset-{index}{name}"), |_| Ok(None))?;
         }
-        self.add_output(run, &proof)
+        Ok(())
     }
 
-    pub fn add_input(&mut self, job: &Job) -> Result<(), HttpProblem> {
-        if job.input.bytes == 0 {
+    pub fn add_file(&mut self, name: String, content: ContentLocation) {
+        self.entries.push((name, content));
+    }
+
+    pub fn add_input(&mut self, blob: Blob) -> Result<(), HttpProblem> {
+        if blob.bytes == 0 {
             return Ok(());
         }
-        let Some(input) = self.find(job.input.blake3)? else {
-            self.missing.push(format!("the input ({} bytes)", job.input.bytes));
+        let Some(input) = self.find(blob.blake3)? else {
+            self.missing.push(format!("the input ({} bytes)", blob.bytes));
             return Ok(());
         };
-        let name = self.sent(job.input.blake3).and_then(|file| file.file_name.as_deref());
+        let name = self.sent(blob.blake3).and_then(|file| file.file_name.as_deref());
         let name = format!("input/{}", name.filter(|it| is_entry_name(it)).unwrap_or("input"));
         self.manifest.inputs.push(name.clone());
         self.entries.push((name, ContentLocation::Memory(input)));

@@ -81,6 +81,9 @@ fn content(
                 (field("The input", &html! {
                     input #original type="file" data-bytes=(run.input_bytes);
                 }))
+                @if run.kind == "split" {
+                    (field("Assets", &html! { input #other-files type="file" multiple; }))
+                }
                 (pack_button(run.id(), "run"))
             }
         }

@@ -17,7 +17,7 @@ pub const PAGE_RUNS_MAX: usize = 1_000;
 #[derive(Args, Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ListRuns {
-    /// Show only this kind: `slice` or `video`
+    /// Show only this kind: `slice`, `video` or `split`
     #[arg(long, value_name = "KIND")]
     pub kind: Option<String>,
     /// Show only what is `waiting`, `running`, `done` or `failed`
@@ -87,7 +87,7 @@ pub struct ShowRun {
 pub struct ShownRun {
     #[serde(flatten)]
     pub summary: RunSummary,
-    /// The log of a run, or the notes on a video. Absent until there is one.
+    /// The log of a run or a split job, or the notes on a video. Absent until there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub log: Option<String>,

@@ -51,6 +51,7 @@ pub enum ListedEnd<'a> {
     Failed {
         code: &'a str,
         message: &'a str,
+        log: &'a [String],
     },
 }
 
@@ -193,6 +194,7 @@ impl ListedTask {
     fn set_end(&mut self, end: ListedEnd<'_>) {
         let summary = &mut self.summary;
         summary.state = RunState::Done;
+        let text = |log: &[String]| log.iter().map(|line| line.clone() + "\n").collect();
         let code = match end {
             ListedEnd::Run { id, outcome } => {
                 self.run = Some(id.clone());
@@ -200,10 +202,11 @@ impl ListedTask {
             }
             ListedEnd::Files { output_bytes, log } => {
                 summary.output_bytes = Some(output_bytes);
-                self.log = Some(log.iter().map(|line| line.clone() + "\n").collect());
+                self.log = Some(text(log));
                 Outcome::Done.code().0
             }
-            ListedEnd::Failed { code, message } => {
+            ListedEnd::Failed { code, message, log } => {
+                self.log = (!log.is_empty()).then(|| text(log));
                 summary.state = RunState::Failed;
                 summary.reason = Some(message.to_owned());
                 code
@@ -227,7 +230,7 @@ impl ListedKind for SliceKind {
             TaskOutcome::Done { slice_id, outcome, .. } => {
                 ListedEnd::Run { id: slice_id, outcome: *outcome }
             }
-            TaskOutcome::Failed { code, message } => ListedEnd::Failed { code, message },
+            TaskOutcome::Failed { code, message } => ListedEnd::Failed { code, message, log: &[] },
         }
     }
 }

@@ -14,10 +14,10 @@ use crate::tasks::SliceKind;
 /// Task, or run that has ended.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RunSummary {
-    /// `slice` or `video`.
+    /// `slice`, `video` or `split`.
     #[serde(default = "slice_kind")]
     pub kind: String,
-    /// Absent for a video, and for a task without a run.
+    /// Absent for a video, a split job, and a task without a run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<SliceIdSchema>, nullable = false)]
     pub slice_id: Option<String>,

@@ -43,7 +43,7 @@ use crate::storage::{
     encode, is_behind,
 };
 
-pub use self::blob::BlobWriter;
+pub use self::blob::{BlobWriter, encode_arguments, read_arguments};
 
 /// Version of the database.
 const VERSION: u8 = 1;
@@ -54,7 +54,7 @@ const RECORD: u8 = b'e';
 
 /// Returns the bytes that the arguments and assets of a task take.
 pub fn job_bytes(settings: &RunSettings) -> u64 {
-    blob::encode_arguments(settings).iter().map(|piece| piece.len() as u64).sum()
+    encode_arguments(settings).iter().map(|piece| piece.len() as u64).sum()
 }
 
 /// Returns the key of a record. The number grows with each accepted task.
@@ -238,7 +238,7 @@ impl TaskStore {
         slice: BlobWriter,
     ) -> Result<u64, TaskStoreError> {
         let mut arguments = BlobWriter::default();
-        for piece in blob::encode_arguments(settings) {
+        for piece in encode_arguments(settings) {
             self.write(&mut arguments, &piece)?;
         }
         let directory = self.files_directory();

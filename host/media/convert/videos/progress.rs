@@ -3,8 +3,8 @@
 use std::fmt::Write;
 use std::time::Duration;
 
-use crate::video::converter::VideoEvent;
 use compute_interface::terminal::progress_bar;
+use compute_split::driver::PartEvent;
 use indicatif::{HumanDuration, ProgressBar, ProgressState};
 
 /// Interval at which the time in the bar changes.
@@ -33,14 +33,14 @@ impl Default for FrameBar {
 }
 
 impl FrameBar {
-    pub fn show(&self, event: VideoEvent) {
+    pub fn show(&self, event: PartEvent) {
         match event {
-            VideoEvent::Planned { frames } => {
+            PartEvent::Planned { units: frames } => {
                 self.0.inc_length(frames);
                 self.0.enable_steady_tick(TICK_EVERY);
             }
-            VideoEvent::Finished { frames, .. } => self.0.inc(frames),
-            VideoEvent::Stored { .. } => {}
+            PartEvent::Finished { units: frames, .. } => self.0.inc(frames),
+            PartEvent::Stored { .. } => {}
         }
     }
 

@@ -210,7 +210,7 @@ pub async fn output(
     get, path = "/v1/runs/{id}/proof", operation_id = "showRunProof", tag = "slices",
     params(("id" = SliceIdSchema, Path, description = "Task id, or a slice id, percent-encoded.")),
     responses(
-        (status = 200, description = "The proof of a slice, or the proofs of all jobs of a video.",
+        (status = 200, description = "The proof of a slice, a video or a split job.",
             content((BinarySchema = "application/vnd.compute-host.proof"),
                 (BinarySchema = "application/octet-stream"))),
         (status = 304, description = "The proof is unchanged: `If-None-Match` has its `ETag`."),

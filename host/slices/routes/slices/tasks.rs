@@ -6,6 +6,7 @@ use axum::http::StatusCode;
 use axum::http::header::{HeaderName, HeaderValue, LOCATION};
 use axum::response::{IntoResponse, Response};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::Serialize;
 
 use super::super::runs::{resubmit, tenant_of};
 use super::super::schema::{TaskBody, TaskErrorBody};
@@ -32,7 +33,12 @@ pub async fn accepted(
     id: TaskId,
 ) -> Result<Response, HttpProblem> {
     let status = body_of(service, &tenant, &id).await?;
-    let location = HeaderValue::try_from(path_of(&id))?;
+    accepted_at(path_of(&id), status)
+}
+
+/// Returns that response for a task of any kind, whose status is at `path`.
+pub fn accepted_at(path: String, status: impl Serialize) -> Result<Response, HttpProblem> {
+    let location = HeaderValue::try_from(path)?;
     let headers =
         [(LOCATION, location), (PREFERENCE_APPLIED, HeaderValue::from_static(RESPOND_ASYNC))];
     Ok((StatusCode::ACCEPTED, headers, Json(status)).into_response())
@@ -172,7 +178,7 @@ pub async fn status_of(
         .ok_or_else(no_such_task)
 }
 
-fn no_such_task() -> HttpProblem {
+pub fn no_such_task() -> HttpProblem {
     let detail = "this token has no task with this id, or the task ended long ago";
     HttpProblem::new(404, "no_such_task", detail)
 }

@@ -3,7 +3,7 @@
 //! those of other tasks. Longer parts are files.
 
 use std::fs::OpenOptions;
-use std::io::{self, Read as _, Seek as _};
+use std::io::{self, Seek as _};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
@@ -87,32 +87,18 @@ impl StoredBlob {
             .map(move |piece| [&[prefix][..], &number.to_be_bytes(), &piece.to_be_bytes()].concat())
     }
 
-    /// Reads and verifies the accepted bytes.
+    /// Reads and verifies bytes that are in the database.
     fn read(
         &self,
         database: &Database,
         prefix: u8,
         number: u64,
-        files: &Path,
         id: &TaskId,
     ) -> Result<Vec<u8>, TaskStoreError> {
         let mut bytes = Vec::new();
-        match self.place {
-            BlobLocation::Database => {
-                for key in self.pieces(prefix, number) {
-                    bytes.extend_from_slice(
-                        &database.get(&key)?.ok_or(TaskStoreError::TaskDamaged { id: *id })?,
-                    );
-                }
-            }
-            BlobLocation::File => {
-                let path = path(files, id, prefix);
-                let at = TaskStoreError::at(&path);
-                let file = private_file::open(&path, OpenOptions::new().read(true)).map_err(at)?;
-                // One byte more than expected is enough to detect a longer file.
-                file.take(self.blob.bytes.saturating_add(1)).read_to_end(&mut bytes).map_err(at)?;
-            }
-            BlobLocation::Gone => return Err(TaskStoreError::TaskDamaged { id: *id }),
+        for key in self.pieces(prefix, number) {
+            let piece = database.get(&key)?.ok_or(TaskStoreError::TaskDamaged { id: *id })?;
+            bytes.extend_from_slice(&piece);
         }
         let is_whole =
             bytes.len() as u64 == self.blob.bytes && Digest::of(&bytes) == self.blob.blake3;
@@ -129,26 +115,12 @@ impl StoredBlob {
         limits: Limits,
     ) -> Result<RunSettings, TaskStoreError> {
         let damaged = TaskStoreError::TaskDamaged { id: *id };
-        if self.place != BlobLocation::File || self.blob.bytes < MAPPED_BYTES_MIN {
-            let bytes = self.read(database, ASSETS, number, files, id)?;
+        if self.place != BlobLocation::File {
+            let bytes = self.read(database, ASSETS, number, id)?;
             return decode_copied(&bytes, limits).ok_or(damaged);
         }
-        let (path, threads) = (path(files, id, ASSETS), HashThreads::new(1));
-        let map = || {
-            let file = private_file::open(&path, OpenOptions::new().read(true))?;
-            // SAFETY: the file is complete and private. It is only read and removed.
-            let map = |part| unsafe { map_private(file.try_clone()?, part, &threads, ()) };
-            let whole = map(0..file.metadata()?.len())?;
-            let Some((mut settings, parts)) = decode_arguments(whole.bytes(), limits)
-                .filter(|_| whole.digest() == self.blob.blake3)
-            else {
-                return Ok(None);
-            };
-            let assets = parts.into_iter().map(|part| map(part.start as u64..part.end as u64));
-            settings.assets = assets.collect::<io::Result<_>>()?;
-            Ok(Some(settings))
-        };
-        map().map_err(TaskStoreError::at(&path))?.ok_or(damaged)
+        let path = path(files, id, ASSETS);
+        read_arguments(&path, self.blob, limits).map_err(TaskStoreError::at(&path))?.ok_or(damaged)
     }
 
     /// Returns the bytes as a slice. A file is read and verified when the slice is opened.
@@ -160,7 +132,7 @@ impl StoredBlob {
         id: &TaskId,
     ) -> Result<Slice, TaskStoreError> {
         if self.place == BlobLocation::Database {
-            return Ok(Slice::from_bytes(self.read(database, SLICE, number, files, id)?));
+            return Ok(Slice::from_bytes(self.read(database, SLICE, number, id)?));
         }
         match Slice::from_file(path(files, id, SLICE), self.blob.bytes) {
             Ok(slice) => Ok(slice.expecting(self.blob.blake3)),
@@ -186,7 +158,7 @@ impl StoredBlob {
     ) -> Result<TaskOutput, TaskStoreError> {
         let damaged = |path: &Path| TaskStoreError::OutputDamaged { path: path.to_owned() };
         match self.place {
-            BlobLocation::Database => match self.read(database, OUTPUT, number, files, id) {
+            BlobLocation::Database => match self.read(database, OUTPUT, number, id) {
                 Err(TaskStoreError::TaskDamaged { .. }) => Err(damaged(database.path())),
                 bytes => Ok(TaskOutput::Held(bytes?)),
             },
@@ -290,6 +262,34 @@ pub fn encode_arguments(input: &RunSettings) -> Vec<std::borrow::Cow<'_, [u8]>> 
         .chain(assets)
         .chain([args[..].into()])
         .collect()
+}
+
+/// Reads a private file that has the bytes of [`encode_arguments`], and that nothing writes to.
+/// Long assets are mapped. Returns `None` unless the file is `expected`.
+pub fn read_arguments(
+    path: &Path,
+    expected: Blob,
+    limits: Limits,
+) -> io::Result<Option<RunSettings>> {
+    let file = private_file::open(path, OpenOptions::new().read(true))?;
+    if file.metadata()?.len() != expected.bytes {
+        return Ok(None);
+    }
+    if expected.bytes < MAPPED_BYTES_MIN {
+        let bytes = private_file::read_up_to(file, expected.bytes)?;
+        return Ok(decode_copied(&bytes, limits).filter(|_| Digest::of(&bytes) == expected.blake3));
+    }
+    let threads = HashThreads::new(1);
+    // SAFETY: the file is complete and private. It is only read and removed.
+    let map = |part| unsafe { map_private(file.try_clone()?, part, &threads, ()) };
+    let whole = map(0..expected.bytes)?;
+    let decoded = decode_arguments(whole.bytes(), limits);
+    let Some((mut settings, parts)) = decoded.filter(|_| whole.digest() == expected.blake3) else {
+        return Ok(None);
+    };
+    let assets = parts.into_iter().map(|part| map(part.start as u64..part.end as u64));
+    settings.assets = assets.collect::<io::Result<_>>()?;
+    Ok(Some(settings))
 }
 
 /// Decodes what [`encode_arguments`] encoded, and copies the assets.
