@@ -5,6 +5,7 @@ mod help;
 mod suggestion;
 mod called;
 mod connect;
+mod cache;
 mod health;
 mod key;
 mod reload;
@@ -22,6 +23,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use clap::{Parser, Subcommand};
 
+use self::cache::{CACHE_EXAMPLES, CacheArgs};
 use self::health::HEALTH_EXAMPLES;
 use self::key::{KEY_EXAMPLES, KeyCommand};
 use self::price::BoardCommand;
@@ -83,6 +85,9 @@ enum NodeCommand {
     /// Check whether the running node accepts work
     #[command(after_help = HEALTH_EXAMPLES)]
     Health,
+    /// Show the disk space that compiled code takes, and free it
+    #[command(after_help = CACHE_EXAMPLES)]
+    Cache(Deferred<CacheArgs>),
     /// Show, rotate, back up and trust the keys that sign proofs
     #[command(after_help = KEY_EXAMPLES)]
     Key(Deferred<WithJson<KeyCommand>>),
@@ -185,6 +190,7 @@ pub fn main() -> ExitCode {
                 BlockingClient::running(&data_dir.state())?.with_context(missing)
             })
         }
+        NodeCommand::Cache(Deferred(args)) => cache::main(args, &data_dir),
         NodeCommand::Health => health::health(&data_dir),
         NodeCommand::Token(Deferred(command)) => token::main(command, &data_dir),
         NodeCommand::Remote(Deferred(WithJson { command, json })) => {
@@ -219,7 +225,8 @@ fn compute(command: ComputeCommand, data_dir: &DataDir) -> anyhow::Result<ExitSt
             let state = data_dir.state();
             let cache = data_dir.cache();
             let settings = || Ok(data_dir.config()?.courier);
-            let node = CourierNode { state, cache, settings: &settings, open: &open };
+            let url = || token::own_url(data_dir);
+            let node = CourierNode { state, cache, settings: &settings, url: &url, open: &open };
             courier::main(command, json, &node)
         }
         ComputeCommand::Price(Deferred(WithJson { command, json })) => {
