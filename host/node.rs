@@ -37,7 +37,7 @@ use crate::prices::{PriceService, SharedBoard};
 use crate::queue::TaskStoreError;
 use crate::runner::{Capacity, Earnings, ProofStore, ThreadsError, WorkloadRunner};
 use crate::sandbox::isolation::{Isolation, WorkerPool};
-use crate::sandbox::{Compiler, Sandbox, SandboxError};
+use crate::sandbox::{Compiler, Sandbox, SandboxError, THIS_PROGRAM};
 use crate::slices::batch::AssetStores;
 use crate::slices::disputes::DisputeJudge;
 use crate::slices::handlers::HandlerStore;
@@ -45,9 +45,6 @@ use crate::slices::service::SliceService;
 use crate::storage::{Reserve, StorageError, if_exists};
 use crate::verify::{GuestReader, Verifier};
 use compute_agents::Runtimes;
-
-/// Path of this very program, which also works if its file was replaced after the start.
-const PROGRAM: &str = "/proc/self/exe";
 
 pub struct Node {
     pub config: Config,
@@ -160,7 +157,7 @@ impl DataDir {
         let config = self.config()?;
         let Some(code) = self.code(&config) else { return Ok(()) };
         let sandbox = Arc::new(Sandbox::new(1)?);
-        let compiler = Compiler::child(PROGRAM, sandbox.settings_digest());
+        let compiler = Compiler::child(THIS_PROGRAM, sandbox.settings_digest());
         let compiler = compiler.with_threads(config.capacity(None).jobs);
         let modules = Modules::new(sandbox, compiler, config.gate).with_code(code);
         Ok(modules.compile_for_later(wasm)?)
@@ -175,7 +172,7 @@ impl LockedDataDir {
         let capacity = config.capacity(jobs);
         let proofs = self.open_proofs(&config, notify)?;
         let later =
-            LaterCompiler { program: PROGRAM.into(), data_dir: self.directory.path().into() };
+            LaterCompiler { program: THIS_PROGRAM.into(), data_dir: self.directory.path().into() };
         let recompile = config.modules.tiering.then_some(Recompile::ForLater(later));
         self.open(config, capacity, recompile, Some(proofs), 0)
     }
@@ -219,7 +216,8 @@ impl LockedDataDir {
         let sandbox = Arc::new(Sandbox::new(capacity.guests().saturating_add(auditors))?);
         // The user of a command waits for its code, and nobody else does.
         let threads = if capacity.spare_jobs > 0 { 1 } else { capacity.jobs };
-        let compiler = Compiler::child(PROGRAM, sandbox.settings_digest()).with_threads(threads);
+        let compiler =
+            Compiler::child(THIS_PROGRAM, sandbox.settings_digest()).with_threads(threads);
         let reserve = Reserve::new(directory.disks(), config.store.reserve_bytes);
         let stored = directory.modules(&config).with_reserve(reserve.clone());
         let models = Arc::new(directory.models(&config).with_reserve(reserve.clone()));
@@ -231,13 +229,13 @@ impl LockedDataDir {
         }
         if config.sandbox.isolation != Isolation::None {
             let settings = sandbox.settings_digest();
-            let workers = WorkerPool::new(PROGRAM, settings, config.sandbox.isolation);
+            let workers = WorkerPool::new(THIS_PROGRAM, settings, config.sandbox.isolation);
             let workers = workers.with_threads(capacity.jobs);
             let workers = workers.keeping(config.sandbox.kept_bytes_max.unwrap_or(u64::MAX));
             modules = modules.with_workers(Arc::new(workers));
             // A CPU without a baseline compiler is no error.
             if let Some(reason) = recompile
-                && let Ok(baseline) = Compiler::baseline_child(PROGRAM)
+                && let Ok(baseline) = Compiler::baseline_child(THIS_PROGRAM)
             {
                 modules = modules.with_baseline(baseline.with_threads(threads), reason);
             }
@@ -389,9 +387,9 @@ fn open_market(directory: &DataDir, config: &Config) -> Result<Arc<Market>, Node
 }
 
 fn open_judge(directory: &DataDir, config: &Config) -> Result<DisputeJudge, SandboxError> {
-    let reader = GuestReader::new(Path::new(PROGRAM), directory.modules(config), config.gate)?;
+    let reader = GuestReader::new(Path::new(THIS_PROGRAM), directory.modules(config), config.gate)?;
     let reader = reader.with_parts(directory.proof_parts()).with_caches(directory.code_caches());
-    Ok(DisputeJudge::new(reader, Verifier::with_caches(PROGRAM, directory.code_caches())))
+    Ok(DisputeJudge::new(reader, Verifier::with_caches(THIS_PROGRAM, directory.code_caches())))
 }
 
 fn open_courier(

@@ -14,9 +14,6 @@ use compute_sandbox::{ROOT_TREE, SCRIPT_ASSET, WorldSettings, is_asset_name};
 use compute_slices::job::{Asset, LimitsChoice, RunSettings, WORLD_HEADING, WorldChoice};
 use compute_slices::verify::{JobInputs, SliceSource};
 
-/// Path of this very program.
-pub const PROGRAM: &str = "/proc/self/exe";
-
 /// Arguments of a guest.
 #[derive(Args, Clone, Default)]
 pub struct JobInputArgs {

@@ -9,12 +9,11 @@ use super::print_error;
 use compute_agents::known::KnownProgram;
 use compute_base::binary::Binary;
 use compute_base::digest::Digest;
-use compute_batch::job_inputs::PROGRAM;
 use compute_batch::{Session, files};
 use compute_remote::modules::ShowModule;
 use compute_sandbox::{
     ComponentSummary, GateReport, LimitName, MeterFor, MeteredModule, ModuleFormat, PrepareError,
-    format_of,
+    THIS_PROGRAM, format_of,
 };
 use compute_slices::batch::{BatchRequest, GuestSource};
 use compute_slices::job::{BuiltInModule, built_in_named};
@@ -136,8 +135,11 @@ pub fn no_module(key: &ModuleKey, stored: &StoredModules) -> anyhow::Error {
 
 /// Opens the reader for the modules of a data directory.
 pub fn reader(session: &Session) -> anyhow::Result<GuestReader> {
-    let reader =
-        GuestReader::new(Path::new(PROGRAM), session.node.modules()?, session.node.config()?.gate)?;
+    let reader = GuestReader::new(
+        Path::new(THIS_PROGRAM),
+        session.node.modules()?,
+        session.node.config()?.gate,
+    )?;
     Ok(reader.with_parts(session.proof_parts()))
 }
 
@@ -148,7 +150,7 @@ pub fn caching_reader(session: &Session) -> anyhow::Result<GuestReader> {
 
 /// Creates the verifier, which uses the compiled code in the data directory.
 pub fn verifier(session: &Session) -> Verifier {
-    Verifier::with_caches(PROGRAM, session.node.code_caches())
+    Verifier::with_caches(THIS_PROGRAM, session.node.code_caches())
 }
 
 /// Meters the guest that `--module` names.

@@ -10,9 +10,9 @@ use parking_lot::Mutex;
 
 use super::{ExitStatus, guest, runtime};
 use compute_agents::{ComponentTool, PythonSession, Runtimes, ToolServer, python_data};
-use compute_batch::job_inputs::PROGRAM;
 use compute_batch::{BatchClient, Session, with_step_client};
 use compute_interface::client::{BlockingClient, NodeClient};
+use compute_sandbox::THIS_PROGRAM;
 use compute_slices::job::LimitsChoice;
 use compute_slices::modules::{ModuleKey, ModuleName};
 
@@ -99,7 +99,7 @@ impl NodeKeeper {
     }
 
     fn start(&self) -> std::io::Result<Child> {
-        let mut node = Command::new(PROGRAM);
+        let mut node = Command::new(THIS_PROGRAM);
         node.arg("--data-dir").arg(self.state.parent().unwrap_or(Path::new(".")));
         node.args(["serve", "--for-command"]).stdin(Stdio::piped());
         node.stdout(Stdio::null()).stderr(Stdio::null()).spawn()

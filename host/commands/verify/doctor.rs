@@ -9,12 +9,11 @@ use crate::engines::{Engines, parse_engines};
 use crate::{ExitStatus, guest, matrix, print, print_error};
 use compute_agents::{Runtimes, StoredRuntime};
 use compute_base::digest::Digest;
-use compute_batch::job_inputs::PROGRAM;
 use compute_batch::{Session, warn_of_weak_confinement};
 use compute_interface::figures::counted;
 use compute_interface::terminal::progress_bar;
 use compute_sandbox::isolation::{Isolation, WorkerPool};
-use compute_sandbox::{CodeTier, CompileEngine, Confinement, KernelFeature};
+use compute_sandbox::{CodeTier, CompileEngine, Confinement, KernelFeature, THIS_PROGRAM};
 use compute_slices::modules::{ModuleKey, ModulesError, StoredModules};
 use compute_slices::verify::{self, GuestReader, Verifier};
 
@@ -48,13 +47,13 @@ pub fn doctor(args: &DoctorArgs, session: &Session) -> anyhow::Result<ExitStatus
     let DataDirReport { checked, problems } = check_data_dir(&reader, session)?;
     let engines = &args.engines.0;
     let bar = progress_bar(14 * engines.len() as u64, BAR);
-    let diagnosis = verify::doctor(&Verifier::new(PROGRAM, None), engines, &|| bar.inc(1));
+    let diagnosis = verify::doctor(&Verifier::new(THIS_PROGRAM, None), engines, &|| bar.inc(1));
     bar.finish_and_clear();
     let compiler = reader.compiler();
     compiler.probe()?;
     let missing = compiler.confinement().map(Confinement::missing).unwrap_or_default();
     let settings = CompileEngine::new(CodeTier::Optimised)?.settings_digest();
-    let has_namespaces = WorkerPool::new(PROGRAM, settings, Isolation::Run).probe()?;
+    let has_namespaces = WorkerPool::new(THIS_PROGRAM, settings, Isolation::Run).probe()?;
     // Guests run behind the same mechanisms, and in namespaces.
     let mut guests_lack = missing.clone();
     guests_lack.extend((!has_namespaces).then_some("namespaces"));
