@@ -51,7 +51,10 @@ pub enum RunsError {
     Module(#[from] StoredError),
     #[error(transparent)]
     ModuleName(#[from] NotAName),
-    #[error("no run or task has the id `{0}`; `node list` shows the last ones")]
+    #[error(
+        "no run or task has the id `{0}`; `node list` shows the last ones, and the node's owner \
+        selects those of a token with --token"
+    )]
     NoSuchRun(String),
     #[error("several runs have ids that begin with `{0}`; write more of it")]
     SeveralRuns(String),

@@ -46,7 +46,11 @@ pub fn text(event: &CourierEvent) -> Table {
                 SendStatus::Dead => {
                     format!("; it was dead; `node courier retry {id}` tries it again")
                 }
-                SendStatus::Acknowledged => "; it was acknowledged before".to_owned(),
+                SendStatus::Acknowledged => {
+                    "; it was acknowledged before, and is not sent again under any name; \
+                    to repeat it, give another sender after the path"
+                        .to_owned()
+                }
             };
             let named = former_name.as_ref().map_or_else(String::new, |name| {
                 format!("; it keeps the name `{name}`, under which it was sent before")
