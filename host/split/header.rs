@@ -29,6 +29,9 @@ impl HeaderGuess {
         let is_comparable =
             |row: &&TableRow| row.fields.len() == first.fields.len() && row.fields != first.fields;
         let below: Vec<_> = below.iter().filter(is_comparable).collect();
+        let integers: Vec<u16> = first.fields.iter().filter_map(|it| it.parse().ok()).collect();
+        let is_series =
+            integers.len() > 1 && integers.windows(2).all(|pair| pair[0].abs_diff(pair[1]) == 1);
         let (mut names, mut years, mut numbers, mut recurring) = (0, 0, 0, 0);
         for (index, value) in first.fields.iter().enumerate().filter(|(_, it)| !is_missing(it)) {
             let column = below.iter().map(|row| row.fields[index].as_str());
@@ -37,8 +40,9 @@ impl HeaderGuess {
                 is_most(column.iter().filter(|it| test(it)).count(), column.len())
             };
             let recurs = || column.iter().any(|other| pattern(other).eq(pattern(value)));
+            let is_rare_year = are_most(|it| !is_year(it)) || is_series && !are_most(is_year);
             match (are_most(is_number), is_number(value)) {
-                (true, true) if is_year(value) && are_most(|it| !is_year(it)) => years += 1,
+                (true, true) if is_year(value) && is_rare_year => years += 1,
                 (true, true) => numbers += 1,
                 _ if recurs() => recurring += 1,
                 (true, false) => names += 1,

@@ -35,6 +35,22 @@ impl RuleChoice {
             None => Ok(TextSurvey::of(&open_regular(path)?, self.by_name(name))?.rule),
         }
     }
+
+    /// Returns the rule to try if that of the content does not suit the guest: the rule of the
+    /// name, or else the opposite of an uncertain guess of the header.
+    pub fn second_guess(self, name: &str, path: &Path) -> anyhow::Result<RecordRule> {
+        let named = self.by_name(name);
+        let TextSurvey { rule, header, .. } = TextSurvey::of(&open_regular(path)?, named)?;
+        let header_lines = match header {
+            _ if rule != named || self.records.is_some() || self.header_lines.is_some() => {
+                return Ok(named);
+            }
+            HeaderGuess::Present => None,
+            HeaderGuess::Absent => Some(1),
+            HeaderGuess::Doubtful | HeaderGuess::Unknown => Some(0),
+        };
+        Ok(RecordRule { header_lines, ..named })
+    }
 }
 
 impl TextSurvey {

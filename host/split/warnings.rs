@@ -80,7 +80,7 @@ fn rule_warning(
     } else if is_unsure {
         "it is unclear where its header ends, so each part may repeat or lose a record".to_owned()
     } else if is_guessed && Path::new(name).extension().is_some() {
-        format!("unlike its name, its content suggests {found}")
+        format!("its content suggests {found}, which is unusual for its extension")
     } else {
         return Ok(None);
     };

@@ -294,22 +294,20 @@ impl SplitCommand<'_> {
         self.args.printer.show_written(&job.name, &path(".output"), &line)
     }
 
-    /// Tries a cut on a sample. The rules that the names suggest replace those of the contents if
-    /// only they give the result of one run, as for a guest that counts the lines of a table.
+    /// Tries a cut on a sample. A second guess replaces it if only that gives the result of one
+    /// run, as for a header of numbers, or a guest that counts the lines of a table.
     async fn try_cut(
         &self,
         cut: &Arc<CutInputs>,
         requests: &StepRequests,
         samples: &mut SampleRuns<'_>,
     ) -> anyhow::Result<(Arc<CutInputs>, SampleFinding)> {
-        let by_name = inputs::by_name(cut, self.args.split.choice());
-        let is_remote = matches!(samples.client, NodeClient::Remote(_));
-        if is_remote || by_name.is_none() && requests.reduce.is_none() {
+        if matches!(samples.client, NodeClient::Remote(_)) {
             return Ok((cut.clone(), SampleFinding::NotRun));
         }
         let finding = samples.compare(requests, cut).await?;
-        if let (SampleFinding::Different(_), Some(inputs)) = (&finding, by_name)
-            && let Ok(other) = CutInputs::of(inputs, cut.part_bytes)
+        if let SampleFinding::Different(_) = finding
+            && let Some(other) = inputs::second_cut(cut, self.args.split.choice())
             && let SampleFinding::Alike = samples.compare(requests, &other).await?
         {
             return Ok((other.into(), SampleFinding::Alike));
@@ -325,9 +323,16 @@ impl SplitCommand<'_> {
         }
         cut.warnings(self.args.split.choice())?.iter().for_each(|it| print_error("warning", it));
         match finding {
-            // Joined outputs, such as a count for each part, are meant to depend on the cut.
-            _ if self.args.split.reduce.is_none() => {}
-            SampleFinding::Different(warning) => print_error("warning", &warning),
+            SampleFinding::Different(warning) if self.args.split.reduce.is_some() => {
+                print_error("warning", &warning);
+            }
+            _ if self.args.batch.json => {}
+            // Joined outputs, such as a count for each part, may be meant to depend on the cut.
+            SampleFinding::Different(_) => print_error(
+                "note",
+                &"on a sample, the joined outputs differ from the output of one run; --reduce can \
+                combine them",
+            ),
             SampleFinding::Failed(why) => {
                 print_error("note", &format_args!("the steps are not tested on a sample: {why}"));
             }

@@ -25,6 +25,7 @@ fn clean_files_get_their_rule_and_no_warning() {
         ("t.csv", "sep=;\na;b\n", "@;x", "a header of 2 lines"),
         ("t.csv", "name,city\n", "name@,Oslo", "a header of 1 line"),
         ("t.csv", "country,2019,2020\n", "x,@,@", "a header of 1 line"),
+        ("-", "country,2019,2020\n", "x,@00,@50\nx,20@,@", "a header of 1 line"),
         ("t.csv", ",T1\n", "@,@", "a header of 1 line"),
         ("t.csv", "#,name\n", "@,x", "a header of 1 line"),
         ("t.csv", "name\n", "Ann Lee@", "a header of 1 line"),

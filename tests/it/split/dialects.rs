@@ -111,3 +111,21 @@ fn a_split_job_equals_a_single_run_or_names_the_cause() {
     }
     assert!(unequal > 0, "the guest notices a wrong cut");
 }
+
+#[test]
+fn the_guest_decides_a_header_that_looks_like_a_record() {
+    let numbers: String = (1..90).map(|row| format!("{},{}\n", 400 + row, 3 * row)).collect();
+    let words = "Ann,Oslo\n".to_owned() + &"Bo,Rome\nCy,Bern\n".repeat(40);
+    for (name, table, top) in [("spectra.txt", numbers, HEADER), ("people.csv", words, "")] {
+        let here = Workplace::in_memory();
+        here.file("guest.wat", KnownDialect { quote: '"', is_escaped: false, top }.guest());
+        here.file(name, table);
+        let whole = here.run(&format!("run guest.wat {name} --out -")).stdout;
+        let cut = here.run(&format!("run guest.wat {name} --split 200 --out -"));
+        assert_eq!((cut.code, &cut.stdout), (0, &whole), "{cut:?}");
+
+        let wrong = format!("--split 200 --header-lines {}", 1 - top.lines().count());
+        let cut = here.run(&format!("run guest.wat {name} {wrong} --out -"));
+        assert!(cut.stdout != whole && cut.stderr.contains("joined outputs differ"), "{cut:?}");
+    }
+}

@@ -88,10 +88,12 @@ impl InputCopies {
     }
 }
 
-/// Returns the inputs with the rules that their names suggest, if those are other ones.
-pub fn by_name(cut: &CutInputs, choice: RuleChoice) -> Option<Vec<SplitInput>> {
-    let rule_of = |input: &SplitInput| input.rule.map(|_| choice.by_name(&input.name));
-    let renamed = |input: &SplitInput| SplitInput { rule: rule_of(input), ..input.clone() };
-    let differs = cut.inputs.iter().any(|input| input.rule != rule_of(input));
-    differs.then(|| cut.inputs.iter().map(renamed).collect())
+/// Cuts the inputs by the second guess of their rules, if that is another one.
+pub fn second_cut(cut: &CutInputs, choice: RuleChoice) -> Option<CutInputs> {
+    let mut inputs = cut.inputs.clone();
+    for input in &mut inputs {
+        input.rule = Some(choice.second_guess(&input.name, &input.path).ok()?);
+    }
+    let differs = inputs.iter().zip(&cut.inputs).any(|(new, old)| new.rule != old.rule);
+    differs.then(|| CutInputs::of(inputs, cut.part_bytes).ok())?
 }
