@@ -49,6 +49,9 @@ pub async fn list(
         ListFilter::Pending => list_receipts(courier, ReceiptState::Pending, reply).await?,
         ListFilter::Dead => list_receipts(courier, ReceiptState::Dead, reply).await?,
         ListFilter::Acknowledged => {
+            // The list reads the archive, which lags behind a running flush.
+            let archiver = courier.clone();
+            let archived = blocking(move || archiver.store.archive()).await?;
             let mut last = None;
             loop {
                 let (from, courier) = (last.take(), courier.clone());
@@ -59,6 +62,7 @@ pub async fn list(
                 page.iter()
                     .for_each(|(_, entry)| reply(CourierEvent::Acknowledged(acknowledged(entry))));
             }
+            archived?;
         }
         ListFilter::Received => {
             let mut last = None;
