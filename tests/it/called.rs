@@ -43,7 +43,7 @@ fn all_help_texts_use_the_name_of_the_program() {
     }
     let shown = Ran::of(called(&here, "compute-node", "run --help")).output();
     assert!(shown.contains("\nUsage: compute-node run "), "{shown}");
-    assert!(shown.contains("\n  camera | compute-node run --module detect -\n"), "{shown}");
+    assert!(shown.contains("\n  cat data.txt | compute-node run "), "{shown}");
     let version = Ran::of(called(&here, "compute-node", "--version")).output();
     assert!(version.starts_with("compute-node "), "{version}");
 }

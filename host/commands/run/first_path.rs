@@ -27,6 +27,7 @@ impl RunArgs {
             } else if let Some(key) = program::module_key(first)
                 && first.extension().is_none()
                 && self.paths.len() > 1
+                && self.paths[1..].iter().all(|path| path.exists() || path == Path::new("-"))
             {
                 print_error("note", &guest::no_module(&key, &session.node.modules()?));
             }
