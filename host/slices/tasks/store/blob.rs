@@ -236,7 +236,7 @@ const WITH_WORLD: u64 = u64::MAX;
 
 /// Encodes arguments and assets: the number of assets and the length of each, as u64,
 /// little-endian; then the assets; then the arguments. The encoding is empty if there are neither.
-/// Unless the settings of the world are the default, [`WITH_WORLD`] precedes all that, and the
+/// Unless the settings of the world are the default, `WITH_WORLD` precedes all that, and the
 /// length and the JSON format of the settings.
 pub fn encode_arguments(input: &RunSettings) -> Vec<std::borrow::Cow<'_, [u8]>> {
     let RunSettings { args, assets, world, limits: _ } = input;
