@@ -326,7 +326,6 @@ impl SplitCommand<'_> {
             SampleFinding::Different(warning) if self.args.split.reduce.is_some() => {
                 print_error("warning", &warning);
             }
-            _ if self.args.batch.json => {}
             // Joined outputs, such as a count for each part, may be meant to depend on the cut.
             SampleFinding::Different(_) => print_error(
                 "note",

@@ -125,7 +125,8 @@ fn the_guest_decides_a_header_that_looks_like_a_record() {
         assert_eq!((cut.code, &cut.stdout), (0, &whole), "{cut:?}");
 
         let wrong = format!("--split 200 --header-lines {}", 1 - top.lines().count());
-        let cut = here.run(&format!("run guest.wat {name} {wrong} --out -"));
-        assert!(cut.stdout != whole && cut.stderr.contains("joined outputs differ"), "{cut:?}");
+        let cut = here.run(&format!("run guest.wat {name} {wrong} --json --out cut"));
+        assert_ne!(read(&here, &format!("cut/{name}.output")), whole);
+        assert!(cut.stderr.contains("joined outputs differ"), "{cut:?}");
     }
 }
