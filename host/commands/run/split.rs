@@ -303,6 +303,10 @@ impl SplitCommand<'_> {
         samples: &mut SampleRuns<'_>,
     ) -> anyhow::Result<(Arc<CutInputs>, SampleFinding)> {
         if matches!(samples.client, NodeClient::Remote(_)) {
+            if requests.reduce.is_some() && cut.parts.len() > 1 {
+                let why = "a remote may charge for it; try a small input without --on";
+                return Ok((cut.clone(), SampleFinding::Failed(why.to_owned())));
+            }
             return Ok((cut.clone(), SampleFinding::NotRun));
         }
         let finding = samples.compare(requests, cut).await?;
