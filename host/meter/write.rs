@@ -18,6 +18,7 @@ use super::gas::Charge;
 use super::live_across_call::{Lookahead, Preserved};
 use super::module::{Meter, val_type};
 use super::schedule::{BYTES_SHIFT, ELEMENT, ELEMENTS_SHIFT, PAGE};
+use super::stack::measured_frame_bytes;
 use super::walk::{BodyFindings, BodyWalk};
 
 /// Writes one body of a function of type `ty`.
@@ -44,7 +45,8 @@ pub fn body(
         meter.signature(ty)?.params().iter().map(|ty| val_type(*ty)).collect();
     let params = types.len() as u32;
     types.extend(locals.iter().flat_map(|(count, ty)| std::iter::repeat_n(*ty, *count as usize)));
-    let walked = BodyWalk::over(meter, ty, &types, &operators)?;
+    let mut walked = BodyWalk::over(meter, ty, &types, &operators)?;
+    walked.frame_bytes = measured_frame_bytes(body.as_bytes()).unwrap_or(walked.frame_bytes);
     let mut writer = BodyWriter {
         refill: meter.refill(),
         counter: meter.counter(meter.bodies - 1),
