@@ -222,6 +222,7 @@ impl LockedDataDir {
         let stored = directory.modules(&config).with_reserve(reserve.clone());
         let models = Arc::new(directory.models(&config).with_reserve(reserve.clone()));
         let code = CompiledCode::new(directory.cache(), cache_key, config.modules.code_bytes_max);
+        let snapshots = Arc::new(code.for_snapshots());
         let modules = Modules::new(sandbox.clone(), compiler, config.gate).with_jobs(capacity.jobs);
         let mut modules = modules.with_store(stored).with_code(code);
         if proofs.is_some() {
@@ -230,7 +231,7 @@ impl LockedDataDir {
         if config.sandbox.isolation != Isolation::None {
             let settings = sandbox.settings_digest();
             let workers = WorkerPool::new(THIS_PROGRAM, settings, config.sandbox.isolation);
-            let workers = workers.with_threads(capacity.jobs);
+            let workers = workers.with_threads(capacity.jobs).with_snapshots(snapshots);
             let workers = workers.keeping(config.sandbox.kept_bytes_max.unwrap_or(u64::MAX));
             modules = modules.with_workers(Arc::new(workers));
             // A CPU without a baseline compiler is no error.

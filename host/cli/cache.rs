@@ -36,7 +36,7 @@ enum CacheCommand {
     Size,
     /// Remove the code that no stored or built-in module uses, and code above the budget
     Prune,
-    /// Remove all compiled code, or that of some modules
+    /// Remove all compiled code and all snapshots, or the code of some modules
     Clean {
         /// A stored or built-in module
         #[arg(value_name = "NAME|DIGEST")]
@@ -126,6 +126,7 @@ fn show(
             "bytes": bytes,
             "bytes_max": bytes_max,
             "unused_bytes": unused,
+            "snapshot_bytes": contents.snapshot_bytes(),
             "modules": modules,
             "stored_bytes": BTreeMap::from(STORES.map(|(store, _)| (store, store_bytes(store)))),
         });
@@ -136,6 +137,9 @@ fn show(
     text.extend(modules.iter().map(|module| line(module.bytes, &format!("  {}", module.name))));
     if unused > 0 {
         text += &line(unused, "  unused (`node cache prune`)");
+    }
+    if contents.snapshot_bytes() > 0 {
+        text += &line(contents.snapshot_bytes(), "snapshots (`node cache clean`)");
     }
     for (store, command) in STORES {
         text += &line(store_bytes(store), &format!("stored {store} (`node {command} list`)"));

@@ -35,3 +35,4 @@ pub use self::code_file::CodeFile;
 pub use self::pool::{Isolation, PoolCounts, WorkerPool};
 pub use self::worker::serve_runs;
 pub use self::zygote::{COMMAND, serve_copies};
+pub use crate::snapshot::SnapshotStore;

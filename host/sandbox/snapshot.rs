@@ -7,6 +7,7 @@
 
 mod memory;
 mod shared;
+mod stored;
 
 use std::io;
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use wasmtime::{Memory, Val, format_err};
 
 pub use self::memory::{SnapshotMemory, has_pagemap_scan};
 pub use self::shared::snapshot_file;
+pub use self::stored::{SnapshotStore, StoredSnapshot};
 use super::error::SandboxError;
 use super::guest_engine::{GuestEngine, GuestInstance, LoadedProgram, watch_thread};
 use crate::digest::{Digest, Hasher};
@@ -63,6 +65,11 @@ impl SnapshotKey {
             settings: invocation.world.settings.clone(),
             limits: invocation.limits,
         }
+    }
+
+    /// Returns the key as bytes.
+    pub fn to_bytes(&self) -> postcard::Result<Vec<u8>> {
+        postcard::to_allocvec(&(&*self.args, &self.assets, &*self.settings, self.limits))
     }
 }
 
@@ -147,8 +154,11 @@ impl<'a> SnapshotProgram<'a> {
         started: impl FnOnce(u64, bool),
     ) -> (Result<GuestEnd, SandboxError>, bool) {
         let key = SnapshotKey::of(&invocation);
-        if let Some(snapshot) = &mut self.snapshot {
-            snapshot.key.get_or_insert_with(|| key.clone());
+        if let Some(adopted) = self.snapshot.as_mut().filter(|snapshot| snapshot.key.is_none()) {
+            adopted.key = Some(key.clone());
+            if let Some(world) = &mut adopted.world {
+                world.attach(&invocation.world.settings, &invocation.assets);
+            }
         }
         let fits = |snapshot: &&Snapshot| snapshot.key.as_ref() == Some(&key);
         if let Some(snapshot) = self.snapshot.as_ref().filter(fits) {

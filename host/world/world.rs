@@ -9,6 +9,8 @@ mod archive;
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 pub use self::archive::{ArchiveContent, ArchiveEntry, ArchiveError, ArchiveWriter, read_archive};
 pub(crate) use self::directory::{ContentKind, Inode};
 pub use self::errno::{Errno, errno_of, no_result};
@@ -22,6 +24,7 @@ pub use compute_primitives::settings::{
 };
 pub use compute_primitives::version::WorldVersion;
 
+use crate::asset::Asset;
 use crate::digest::Digest;
 
 /// Most open descriptors.
@@ -56,7 +59,7 @@ impl WorldStart {
 }
 
 /// An open descriptor.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Serialize, Deserialize)]
 pub struct Descriptor {
     pub inode: Inode,
     pub position: u64,
@@ -66,8 +69,10 @@ pub struct Descriptor {
     pub can_write: bool,
 }
 
-#[derive(Clone)]
+/// A world is serialized without its job; see [`World::attach`].
+#[derive(Clone, Serialize, Deserialize)]
 pub struct World {
+    #[serde(skip)]
     pub start: WorldStart,
     pub files: Files,
     descriptors: Vec<Option<Descriptor>>,
@@ -75,8 +80,10 @@ pub struct World {
     free_from: usize,
     /// Time since the start, in nanoseconds.
     elapsed_ns: u64,
-    random: blake3::OutputReader,
-    is_random_read: bool,
+    /// The number of random bytes that the program has read; `None` before its first request.
+    random_bytes: Option<u64>,
+    #[serde(skip)]
+    random: Option<blake3::OutputReader>,
     /// Whether the program has called a function for sockets.
     pub is_network_missed: bool,
 }
@@ -89,8 +96,8 @@ impl World {
             descriptors: Vec::new(),
             free_from: 0,
             elapsed_ns: 0,
-            random: start.random(),
-            is_random_read: false,
+            random_bytes: None,
+            random: None,
             is_network_missed: false,
             start,
         };
@@ -101,18 +108,21 @@ impl World {
 
     /// Returns whether the program has read random bytes that belong to this job alone.
     pub fn knows_job(&self) -> bool {
-        self.is_random_read && self.start.settings.seed.is_none()
+        self.random_bytes.is_some() && self.start.settings.seed.is_none()
     }
 
     /// Returns a copy for another job with the same settings. The program must not know this job.
     #[must_use]
     pub fn of_job(&self, start: WorldStart) -> Self {
-        let mut world = self.clone();
-        if !world.is_random_read {
-            world.random = start.random();
+        Self { start, random: None, ..self.clone() }
+    }
+
+    /// Gives a deserialized world the root tree among the assets of its job.
+    pub fn attach(&mut self, settings: &WorldSettings, assets: &[Asset]) {
+        let root = settings.asset_names.iter().zip(assets).find(|(name, _)| *name == ROOT_TREE);
+        if let Some((_, root)) = root {
+            self.files.attach(root.bytes());
         }
-        world.start = start;
-        world
     }
 
     /// Creates the first files and descriptors.
@@ -187,8 +197,13 @@ impl World {
     }
 
     pub(crate) fn fill_random(&mut self, bytes: &mut [u8]) {
-        self.is_random_read = true;
-        self.random.fill(bytes);
+        let random = self.random.get_or_insert_with(|| {
+            let mut random = self.start.random();
+            random.set_position(self.random_bytes.unwrap_or(0));
+            random
+        });
+        random.fill(bytes);
+        self.random_bytes = Some(random.position());
     }
 
     pub fn descriptor(&mut self, number: u32) -> Result<&mut Descriptor, Errno> {

@@ -26,6 +26,7 @@ mod lies;
 mod mapped;
 mod scarce;
 mod snapshots;
+mod stored;
 
 /// Reads its input through a small window, and writes it out again.
 const COPY: &str = r#"(module

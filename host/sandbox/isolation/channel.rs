@@ -129,6 +129,9 @@ pub enum WorkerMessage {
     Failed(RunFault),
     /// Output that the guest has just written.
     Wrote(Vec<u8>),
+    /// The common snapshot is complete. The host shall store it, and then write one byte. Only then
+    /// does the guest get its input, so that no input can change what is stored.
+    Prepared,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

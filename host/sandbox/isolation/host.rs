@@ -339,6 +339,10 @@ impl WorkerProcess {
                         feed.prepare_next(half.other());
                     }
                 }
+                WorkerMessage::Prepared => {
+                    self.common.iter().for_each(|common| common.save());
+                    self.channel.signal()?;
+                }
                 WorkerMessage::Ended(end) => return Ok(self.receive_end(end, limits)?),
                 WorkerMessage::Failed(fault) => return Err(WorkerFailure::Reported(fault.into())),
             }

@@ -23,10 +23,11 @@ use crate::digest::Digest;
 use crate::error::{SandboxError, WorkerError};
 use crate::mapped::MappedFiles;
 use crate::priority::Priority;
-use crate::snapshot::SnapshotKey;
+use crate::snapshot::{SnapshotKey, SnapshotStore, StoredSnapshot};
 use crate::streaming::OutputListener;
 use compute_world::invocation::Invocation;
 use compute_world::run::Execution;
+use compute_world::world::ROOT_TREE;
 
 /// Which runs share a process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,6 +71,7 @@ pub struct WorkerPool {
     kept_bytes_max: u64,
     idle: Arc<Mutex<Vec<IdleWorker>>>,
     preparations: Preparations,
+    snapshots: Option<Arc<dyn SnapshotStore>>,
     /// Recent deaths by tenant and module.
     deaths: Mutex<HashMap<WorkerKey, Vec<Instant>>>,
     starter: OnceLock<Starter>,
@@ -179,6 +181,7 @@ impl WorkerPool {
             kept_bytes_max: u64::MAX,
             idle: Arc::default(),
             preparations: Preparations::default(),
+            snapshots: None,
             deaths: Mutex::default(),
             starter: OnceLock::new(),
             reaper: OnceLock::new(),
@@ -193,6 +196,12 @@ impl WorkerPool {
     #[must_use]
     pub fn keeping(self, bytes_max: u64) -> Self {
         Self { kept_bytes_max: bytes_max, ..self }
+    }
+
+    /// Sets the store for the snapshots of the owner's jobs that have a large root tree.
+    #[must_use]
+    pub fn with_snapshots(self, store: Arc<dyn SnapshotStore>) -> Self {
+        Self { snapshots: Some(store), ..self }
     }
 
     /// Sets the most threads of a run. By default, a run with a large model may use all cores.
@@ -299,9 +308,13 @@ impl WorkerPool {
             }
             let Some(job) = snapshot.as_ref().filter(|_| is_costly) else { break None };
             match self.preparations.role(key, job, &mapped) {
-                PreparationRole::Prepare(common) | PreparationRole::Use(common) => {
+                PreparationRole::Prepare(common) => {
+                    if let Some(stored) = self.stored(&key.1, invocation) {
+                        common.load(stored);
+                    }
                     break Some((common, job.clone()));
                 }
+                PreparationRole::Use(common) => break Some((common, job.clone())),
                 PreparationRole::Alone => break None,
                 PreparationRole::Wait => {}
             }
@@ -323,6 +336,15 @@ impl WorkerPool {
         };
         process.load(code, &self.settings, key.3, common, mapped)?;
         Ok(process)
+    }
+
+    /// Returns the place of a run's snapshot in the store. A token's jobs would displace the
+    /// owner's, and a prepared model is as large as its files.
+    fn stored(&self, module: &Digest, invocation: &Invocation) -> Option<StoredSnapshot> {
+        let has_root = invocation.world.settings.asset_names.iter().any(|name| name == ROOT_TREE);
+        let store = self.snapshots.clone().filter(|_| has_root && invocation.tenant.is_empty())?;
+        let job = SnapshotKey::of(invocation).to_bytes().ok()?;
+        Some(StoredSnapshot::new(store, &[module.as_bytes(), self.settings.as_bytes(), &job]))
     }
 
     /// Returns an idle worker that maps these assets, and keeps `snapshot`, or keeps none.

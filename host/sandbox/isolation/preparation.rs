@@ -1,7 +1,8 @@
 //! Preparations: the jobs with a snapshot that several workers use. A large model takes long, so
 //! one worker does it, and the runs that need the same one wait for it.
 
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::fs::File;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -11,7 +12,7 @@ use crate::digest::Digest;
 use crate::engine::CodeTier;
 use crate::mapped::MappedFiles;
 use crate::priority::Priority;
-use crate::snapshot::{SnapshotKey, snapshot_file};
+use crate::snapshot::{SnapshotKey, StoredSnapshot, snapshot_file};
 
 /// Bytes of assets from which runs wait for a common snapshot. Others are prepared in less time
 /// than a new worker takes, or soon after.
@@ -23,7 +24,9 @@ pub type WorkerKey = (Arc<str>, Digest, CodeTier, Priority);
 
 /// A snapshot that one worker makes, and others use too.
 pub struct CommonSnapshot {
-    file: OwnedFd,
+    file: File,
+    /// Its place for later processes, until it is saved there.
+    unsaved: Mutex<Option<StoredSnapshot>>,
     /// Its bytes, or one of the two other stages.
     stage: AtomicU64,
     /// The files that all its workers map.
@@ -38,6 +41,24 @@ impl CommonSnapshot {
     pub fn bytes(&self) -> Option<u64> {
         Some(self.stage.load(Ordering::Acquire))
             .filter(|stage| ![PREPARING, ABSENT].contains(stage))
+    }
+
+    /// Ends the preparation with a stored snapshot, if there is one. Otherwise
+    /// [`CommonSnapshot::save`] will store this one.
+    pub fn load(&self, stored: StoredSnapshot) {
+        match stored.load(&self.file) {
+            Some(bytes) => self.finish(Some(bytes)),
+            None => *self.unsaved.lock() = Some(stored),
+        }
+    }
+
+    /// Stores a snapshot that has just been prepared.
+    pub fn save(&self) {
+        if let Some((stored, bytes)) = self.unsaved.lock().take().zip(self.bytes())
+            && self.mapped.check().is_ok()
+        {
+            stored.save(&self.file, bytes);
+        }
     }
 
     /// Ends the preparation, with a snapshot of `bytes` bytes or without one. Only the first call
@@ -94,7 +115,12 @@ impl Preparations {
         }
         let Ok(file) = snapshot_file() else { return PreparationRole::Alone };
         let (stage, mapped) = (PREPARING.into(), mapped.clone());
-        let snapshot = Arc::new(CommonSnapshot { file, stage, mapped });
+        let snapshot = Arc::new(CommonSnapshot {
+            file: file.into(),
+            unsaved: Mutex::default(),
+            stage,
+            mapped,
+        });
         all.push((key.clone(), job.clone(), Arc::downgrade(&snapshot)));
         PreparationRole::Prepare(snapshot)
     }

@@ -240,6 +240,10 @@ impl Worker<'_> {
             numbers.snapshot_bytes.store(snapshot_bytes, Ordering::Relaxed);
             numbers.is_shared.store(is_shared.into(), Ordering::Relaxed);
             numbers.has_started.store(1, Ordering::Release);
+            if is_shared {
+                // If the host has gone, the end of the run shows it.
+                let _ = wait_until_stored(&mut self.channel.lock());
+            }
         };
         let ServedProgram { engine, program, snapshots, .. } = &mut self.loaded;
         let run = || match (snapshots.as_mut(), wanted) {
@@ -346,6 +350,12 @@ impl Worker<'_> {
 
 /// A run, the snapshot that it may leave, and the listener of its output.
 type ReceivedRun = (Invocation, Option<SnapshotWanted>, Option<OutputListener>);
+
+fn wait_until_stored(channel: &mut WorkerChannel) -> io::Result<()> {
+    channel.queue(&WorkerMessage::Prepared)?;
+    channel.flush()?;
+    channel.wait_for_signal()
+}
 
 /// Sends output of a guest that still runs to the host.
 fn pass_on(channel: &Mutex<WorkerChannel>, output: &[u8]) {

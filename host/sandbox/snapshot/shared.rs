@@ -14,10 +14,17 @@ use super::{SNAPSHOT_BYTES_MAX, Snapshot};
 use crate::digest::Digest;
 use compute_world::remarks::MetLimits;
 use compute_world::run::MemoryLimiter;
+use compute_world::world::World;
 
 /// Largest state besides the memory. A snapshot with a longer one, such as one with much output,
 /// stays with its worker.
-const STATE_BYTES_MAX: usize = 64 << 10;
+const STATE_BYTES_MAX: usize = 16 << 20;
+
+/// The state follows its length, a `u64`.
+const LENGTH_BYTES: usize = 8;
+
+/// Length of the file.
+pub const FILE_BYTES: u64 = SNAPSHOT_BYTES_MAX + (LENGTH_BYTES + STATE_BYTES_MAX) as u64;
 
 /// Creates the file of a snapshot. Its pages take memory once they are written.
 ///
@@ -26,11 +33,11 @@ const STATE_BYTES_MAX: usize = 64 << 10;
 /// The system has too little memory, or no free file numbers.
 pub fn snapshot_file() -> io::Result<OwnedFd> {
     let file = memfd_create("snapshot", MemfdFlags::CLOEXEC)?;
-    ftruncate(&file, SNAPSHOT_BYTES_MAX + STATE_BYTES_MAX as u64)?;
+    ftruncate(&file, FILE_BYTES)?;
     Ok(file)
 }
 
-/// The state of a guest besides its memory. A WASI program has more, which is not shared.
+/// The state of a guest besides its memory. A change needs a new domain in `stored.rs`.
 #[derive(Serialize, Deserialize)]
 struct SharedState {
     bytes: u64,
@@ -43,6 +50,7 @@ struct SharedState {
     log: Vec<u8>,
     committed: Option<[u8; 32]>,
     met: MetLimits,
+    world: Option<Box<World>>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -55,14 +63,21 @@ enum SharedValue {
 }
 
 fn map(file: &File) -> io::Result<MmapRaw> {
-    MmapOptions::new().offset(SNAPSHOT_BYTES_MAX).len(STATE_BYTES_MAX).map_raw(file)
+    MmapOptions::new().offset(SNAPSHOT_BYTES_MAX).len(LENGTH_BYTES + STATE_BYTES_MAX).map_raw(file)
+}
+
+/// Copies bytes from the beginning of a map.
+fn read(map: &MmapRaw, bytes: &mut [u8]) {
+    assert!(bytes.len() <= map.len());
+    // SAFETY: the map is at least as long as `bytes`, and no reference to it exists.
+    unsafe { bytes.as_mut_ptr().copy_from_nonoverlapping(map.as_ptr(), bytes.len()) };
 }
 
 impl Snapshot {
     /// Writes the state besides the memory to the file of the memory. Returns whether other workers
     /// can use the snapshot.
     pub fn share(&self, file: &File) -> bool {
-        if self.hasher.is_some() || self.world.is_some() {
+        if self.hasher.is_some() {
             return false;
         }
         let value = |value: &Val| match value {
@@ -85,10 +100,12 @@ impl Snapshot {
             log: self.log.clone(),
             committed: self.committed.map(|digest| *digest.as_bytes()),
             met: self.met.clone(),
+            world: self.world.clone(),
         };
         let (Ok(state), Ok(map)) = (postcard::to_allocvec(&state), map(file)) else { return false };
         let fits = state.len() <= STATE_BYTES_MAX;
         if fits {
+            let state = [&(state.len() as u64).to_le_bytes()[..], &state].concat();
             // SAFETY: the map is as long as that, and no reference to it exists.
             unsafe { map.as_mut_ptr().copy_from_nonoverlapping(state.as_ptr(), state.len()) };
         }
@@ -98,10 +115,13 @@ impl Snapshot {
     /// Reads the state that another worker has written.
     pub fn shared(file: &File) -> io::Result<Self> {
         let map = map(file)?;
-        let mut bytes = vec![0; STATE_BYTES_MAX];
-        // SAFETY: the map is as long as `bytes`, and no reference to it exists.
-        unsafe { bytes.as_mut_ptr().copy_from_nonoverlapping(map.as_ptr(), bytes.len()) };
-        let state: SharedState = postcard::from_bytes(&bytes).map_err(io::Error::other)?;
+        let mut length = [0; LENGTH_BYTES];
+        read(&map, &mut length);
+        let length = (u64::from_le_bytes(length) as usize).min(STATE_BYTES_MAX);
+        let mut bytes = vec![0; LENGTH_BYTES + length];
+        read(&map, &mut bytes);
+        let state = postcard::from_bytes(&bytes[LENGTH_BYTES..]);
+        let state: SharedState = state.map_err(io::Error::other)?;
         let value = |value: SharedValue| match value {
             SharedValue::I32(number) => Val::I32(number),
             SharedValue::I64(number) => Val::I64(number),
@@ -122,7 +142,7 @@ impl Snapshot {
             committed: state.committed.map(Digest::from),
             met: state.met,
             hasher: None,
-            world: None,
+            world: state.world,
         })
     }
 }

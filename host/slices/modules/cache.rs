@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::code_files::{self, CachedCode, VERIFIER, bytes_of, path_in};
+use super::code_files::{self, CachedCode, SNAPSHOTS, VERIFIER, bytes_of, path_in};
 use super::{Modules, code_name};
 use crate::digest::Digest;
 use crate::job::{built_in, is_reference};
@@ -76,6 +76,7 @@ pub struct CacheContents<'a> {
     files: Vec<CachedCode>,
     /// The module of each file that is not unused.
     modules: HashMap<PathBuf, Digest>,
+    snapshots: Vec<CachedCode>,
 }
 
 /// Result of a removal, in bytes.
@@ -102,12 +103,17 @@ impl<'a> CacheContents<'a> {
                 modules.remove(&path);
             }
         }
-        Ok(Self { paths, files, modules })
+        Ok(Self { paths, files, modules, snapshots: code_files::list(&cache.join(SNAPSHOTS))? })
     }
 
     /// Returns the bytes of all code.
     pub fn bytes(&self) -> u64 {
         bytes_of(&self.files)
+    }
+
+    /// Returns the bytes of all stored snapshots.
+    pub fn snapshot_bytes(&self) -> u64 {
+        bytes_of(&self.snapshots)
     }
 
     /// Returns the bytes of each known module that has code.
@@ -122,13 +128,14 @@ impl<'a> CacheContents<'a> {
         bytes
     }
 
-    /// Removes unused code, and then evicts code above `bytes_max`.
+    /// Removes unused code, and then evicts code, and snapshots, above `bytes_max`.
     pub fn prune(self, bytes_max: u64) -> io::Result<RemovedCode> {
         let (used, unused): (Vec<_>, Vec<_>) =
             self.files.into_iter().partition(|code| self.modules.contains_key(&code.path));
-        let mut removed = remove(unused.iter().chain(code_files::surplus(&used, bytes_max)))?;
-        for directory in [self.paths.cache, &self.paths.cache.join(VERIFIER)] {
-            removed.freed_bytes += code_files::remove_abandoned(directory);
+        let surplus = [&used, &self.snapshots].map(|files| code_files::surplus(files, bytes_max));
+        let mut removed = remove(unused.iter().chain(surplus.into_iter().flatten()))?;
+        for directory in ["", VERIFIER, SNAPSHOTS] {
+            removed.freed_bytes += code_files::remove_abandoned(&self.paths.cache.join(directory));
         }
         Ok(removed)
     }

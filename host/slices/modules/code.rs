@@ -25,15 +25,19 @@ use std::time::{Duration, SystemTime};
 use parking_lot::Mutex;
 
 use self::users::CodeUsers;
-use super::code_files::{self, COST, SEAL, TEMPORARY, VERIFIER, path_in};
+use super::code_files::{self, COST, SEAL, SNAPSHOTS, TEMPORARY, VERIFIER, path_in};
 use crate::base::digest::MacVerifier;
 use crate::base::private_file;
 use crate::digest::{Digest, MacKey};
 use crate::job::Tenant;
+use crate::sandbox::isolation::SnapshotStore;
 use crate::sandbox::mapped::{FileStamp, MAPPED_BYTES_MIN};
 use crate::sandbox::{CODE_BYTES_MAX, NativeCode};
 
 const MAC_BYTES: usize = 32;
+
+/// Most bytes of all stored snapshots: a dozen of `python-data`.
+const SNAPSHOTS_BYTES_MAX: u64 = 1 << 30;
 
 pub struct CompiledCode {
     directory: PathBuf,
@@ -58,6 +62,12 @@ impl CompiledCode {
     pub fn for_verifiers(self) -> Self {
         let own = Self::new(self.directory.join(VERIFIER), self.key, self.bytes_max);
         Self { of_runs: Some(self.directory), ..own }
+    }
+
+    /// Returns a cache beside this one for snapshots, with a budget of its own.
+    pub fn for_snapshots(&self) -> Self {
+        let key = MacKey::new(self.key.mac(&Digest::of(SNAPSHOTS.as_bytes()), &[]));
+        Self::new(self.directory.join(SNAPSHOTS), key, self.bytes_max.min(SNAPSHOTS_BYTES_MAX))
     }
 
     /// Returns the directory that the budget covers.
@@ -189,6 +199,13 @@ impl CompiledCode {
         Some(file)
     }
 
+    /// Waits until no other process has a [claim](Self::claim) on the code under `name`.
+    pub fn wait_for_claim(&self, name: &Digest) {
+        let file = private_file::open(&self.cost_path(name), OpenOptions::new().read(true));
+        // Without the file, there is no claim.
+        let _ = file.and_then(|file| file.lock_shared());
+    }
+
     /// Records an attempt to compile the code under `name`, as the time of the file of its cost.
     /// Returns false instead if any process has recorded one within `pause`.
     pub fn begin_attempt(&self, name: &Digest, pause: Duration) -> bool {
@@ -251,6 +268,18 @@ impl CompiledCode {
 
     fn cost_path(&self, name: &Digest) -> PathBuf {
         self.path(name).with_extension(COST)
+    }
+}
+
+impl SnapshotStore for CompiledCode {
+    fn load(&self, name: &Digest, read: &mut dyn FnMut(&mut dyn Read) -> io::Result<()>) -> bool {
+        self.read_by(name, &Tenant::OWNER, |stored, _| read(stored)).is_some()
+    }
+
+    fn save(&self, name: &Digest, bytes: &[u8]) {
+        if private_file::make_directory(&self.directory).is_ok() {
+            self.store(name, bytes, &Tenant::OWNER);
+        }
     }
 }
 

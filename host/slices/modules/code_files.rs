@@ -13,6 +13,9 @@ use crate::storage::if_exists;
 /// Subdirectory with the code that verifiers have compiled.
 pub const VERIFIER: &str = "verifier";
 
+/// Subdirectory with stored snapshots, whose files are like those of code.
+pub const SNAPSHOTS: &str = "snapshots";
+
 /// Extensions of code, of its seal, and of the gas that baseline code has used.
 pub const CODE: &str = "code";
 pub const SEAL: &str = "seal";

@@ -2,13 +2,15 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use serde::{Deserialize, Serialize};
+
 use super::errno::Errno;
 
 /// Number of a node. Numbers are never used again.
 pub type Inode = u64;
 
 /// The kind of a node's content.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ContentKind {
     Directory,
     File,
@@ -21,7 +23,7 @@ pub enum ContentKind {
     Link,
 }
 
-#[derive(Clone)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct Directory {
     pub parent: Inode,
     /// Whether the guest can change its entries.
@@ -33,7 +35,7 @@ pub struct Directory {
 }
 
 /// An entry. Its kind is here too, because a listing has it.
-#[derive(Clone)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct DirectoryEntry {
     pub name: Box<[u8]>,
     pub inode: Inode,

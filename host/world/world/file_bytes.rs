@@ -2,15 +2,22 @@
 
 use std::ops::{Deref, Range};
 
+use serde::{Deserialize, Serialize};
+
 use crate::asset::SharedBytes;
 
 /// Bytes of a file.
-#[derive(Clone)]
+#[derive(Clone, Serialize, Deserialize)]
 pub enum FileBytes {
     /// Bytes that the guest wrote.
     Own(Vec<u8>),
     /// A part of an archive. All runs share it, until one changes the file.
-    Packed(SharedBytes, Range<usize>),
+    Packed(#[serde(skip, default = "no_archive")] SharedBytes, Range<usize>),
+}
+
+/// Stands for the archive until [`Files::attach`](super::Files::attach) is called.
+fn no_archive() -> SharedBytes {
+    SharedBytes::of([])
 }
 
 impl FileBytes {

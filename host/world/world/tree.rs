@@ -4,9 +4,12 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use super::directory::{ContentKind, Directory, DirectoryEntry, Inode};
 use super::errno::{Errno, WasiResult};
 use super::file_bytes::FileBytes;
+use crate::asset::SharedBytes;
 use crate::interrupt::HostInterrupt;
 
 /// Maximum files, directories and links, and maximum entries of all directories.
@@ -20,7 +23,7 @@ pub const ROOT: Inode = 1;
 const FIRST_ENTRY: u64 = 2;
 
 /// The content of a node.
-#[derive(Clone)]
+#[derive(Clone, Serialize, Deserialize)]
 pub enum Content {
     Directory(Directory),
     File(FileBytes),
@@ -57,7 +60,7 @@ impl Content {
 }
 
 /// A file, directory or link. Times are in nanoseconds since 1970.
-#[derive(Clone)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct WorldNode {
     pub content: Content,
     pub links: u64,
@@ -68,7 +71,7 @@ pub struct WorldNode {
     pub changed: u64,
 }
 
-#[derive(Clone)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct Files {
     nodes: HashMap<Inode, WorldNode>,
     last_inode: Inode,
@@ -107,6 +110,15 @@ impl Files {
         let root = tree.insert(Content::Directory(Directory::new(ROOT)), now);
         debug_assert_eq!(root, ROOT);
         tree
+    }
+
+    /// Gives a deserialized tree the archive that it was unpacked from.
+    pub(crate) fn attach(&mut self, root: &SharedBytes) {
+        for node in self.nodes.values_mut() {
+            if let Content::File(FileBytes::Packed(archive, _)) = &mut node.content {
+                archive.clone_from(root);
+            }
+        }
     }
 
     /// Returns the bytes of the files and links that the guest wrote.

@@ -19,7 +19,7 @@ use crate::support::{noise, plain_node};
 /// Returns a reactor that works for more than a quantum of gas in `_initialize`, and ends it with
 /// the operators `initialize`. Its output has eight bytes of the slice, eight bytes that `run`
 /// wrote, two globals, and the digest of its whole memory.
-fn reactor(initialize: &str, run: &str) -> String {
+pub(super) fn reactor(initialize: &str, run: &str) -> String {
     let functions = [
         ("compute", "input_len", "", "i64"),
         ("compute", "input_read", "i32 i64 i32", "i32"),
@@ -83,7 +83,7 @@ const NO_SNAPSHOT: &str = "the node: no snapshot was taken: ";
 
 /// Everything about a run that must not depend on a snapshot.
 #[derive(Debug, PartialEq)]
-struct Observed {
+pub(super) struct Observed {
     outcome: Outcome,
     proof: Option<Digest>,
     usage: Usage,
@@ -92,7 +92,7 @@ struct Observed {
     gas_granted: u64,
 }
 
-fn observe(lab: &Lab, program: &Program, run: Invocation) -> Observed {
+pub(super) fn observe(lab: &Lab, program: &Program, run: Invocation) -> Observed {
     let gas = run.control.gas_granted.clone();
     let execution = lab.sandbox.run(program, run).unwrap();
     Observed {
@@ -106,7 +106,7 @@ fn observe(lab: &Lab, program: &Program, run: Invocation) -> Observed {
 }
 
 /// Returns a run on the slice number `slice`, whose job has a digest of its own.
-fn numbered_run(slice: u64, settings: &WorldSettings) -> Invocation {
+pub(super) fn numbered_run(slice: u64, settings: &WorldSettings) -> Invocation {
     let content = noise(slice, 10 + slice as usize);
     let random_key = Some(Digest::of(&content));
     let world = WorldStart { settings: settings.clone().into(), random_key };
