@@ -171,10 +171,14 @@ impl LockedDataDir {
         let config = self.directory.config()?;
         let capacity = config.capacity(jobs);
         let proofs = self.open_proofs(&config, notify)?;
-        let later =
-            LaterCompiler { program: THIS_PROGRAM.into(), data_dir: self.directory.path().into() };
-        let recompile = config.modules.tiering.then_some(Recompile::ForLater(later));
+        let recompile = config.modules.tiering.then_some(self.recompile_for_later());
         self.open(config, capacity, recompile, Some(proofs), 0)
+    }
+
+    /// Returns the policy of a process that may end before the optimising compiler does.
+    pub fn recompile_for_later(&self) -> Recompile {
+        let data_dir = self.directory.path().into();
+        Recompile::ForLater(LaterCompiler { program: THIS_PROGRAM.into(), data_dir })
     }
 
     /// Opens a node that works for others, who store its proofs.
@@ -267,6 +271,7 @@ impl LockedDataDir {
     pub fn open_services(
         self,
         cluster_jobs: usize,
+        recompile: Recompile,
         notify: fn(OpenNotice),
     ) -> Result<Services, NodeError> {
         let directory = self.directory.clone();
@@ -275,7 +280,7 @@ impl LockedDataDir {
         make_empty(&spool)
             .map_err(|cause| NodeError::DataDirectory { path: spool.clone(), cause })?;
         let capacity = config.capacity(None).for_several();
-        let recompile = config.modules.tiering.then_some(Recompile::WhenIdle);
+        let recompile = config.modules.tiering.then_some(recompile);
         let proofs = self.open_proofs(&config, notify)?;
         proofs.open_table()?;
         let market = open_market(&directory, &config)?;

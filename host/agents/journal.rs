@@ -1,22 +1,25 @@
 //! `Journal`: the steps of a session, in `.session` of its directory.
 //!
 //! `N.json` is the head of a step's slice, `N.output` its output, and `N.proof` its proof, which is
-//! written last. `files/DIGEST` is each content that a step has read or replaced. `last` has the
-//! number of steps, so that a missing last one is found.
+//! written last. `files/DIGEST` is each content that a step has read, written or replaced. `last`
+//! has the number of steps, so that a missing last one is found.
+
+mod output;
 
 use std::fs::{self, File};
 use std::io::{self, Read, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use anyhow::{Context as _, ensure};
 use tempfile::NamedTempFile;
 
-use crate::step::{FILES_BYTES_MAX, StepFile, StepHead};
+use crate::step::{FILES_BYTES_MAX, StateLayer, StepFile, StepHead, StepOutput};
 use compute_base::digest::Digest;
 use compute_base::private_file::{self, open_regular};
 use compute_base::storage::{digest_of, if_exists};
-use compute_proof::SliceProof;
+use compute_proof::{Blob, SliceProof};
 
 const FILES: &str = "files";
 const LAST: &str = "last";
@@ -27,6 +30,22 @@ const FILE_BYTES_MAX: u64 = 1 << 30;
 #[derive(Clone)]
 pub struct Journal {
     directory: PathBuf,
+}
+
+/// A step of a journal. Its output is that of its proof; only `verify` compares its head.
+pub struct RecordedStep {
+    pub proof: SliceProof,
+    pub head: StepHead,
+    archive: Vec<u8>,
+    /// The parts of the output that are in `files/`.
+    pub contents: Vec<Blob>,
+}
+
+impl RecordedStep {
+    /// Returns `None` if the step has changed nothing.
+    pub fn output(&self) -> Option<StepOutput<'_>> {
+        StepOutput::read(&self.archive).ok().filter(|_| self.proof.outcome().is_done())
+    }
 }
 
 impl Journal {
@@ -85,6 +104,18 @@ impl Journal {
         Ok(SliceProof::read(&self.read_part(number, "proof")?)?)
     }
 
+    pub fn step(&self, number: u64) -> anyhow::Result<RecordedStep> {
+        let proof = self.proof(number)?;
+        let head = StepHead::read(&self.read_part(number, "json")?)?;
+        let stored = self.read_part(number, "output")?;
+        let (archive, contents) = match head.version {
+            1 => (stored, Vec::new()),
+            _ => output::join(&stored, self)?,
+        };
+        ensure!(Digest::of(&archive) == proof.output().blake3, output::OTHER);
+        Ok(RecordedStep { proof, head, archive, contents })
+    }
+
     /// Returns the file with the number of steps.
     pub fn count_path(&self) -> PathBuf {
         self.directory.join(LAST)
@@ -95,28 +126,28 @@ impl Journal {
         self.directory.join(kept(digest))
     }
 
-    /// Writes a slice: the line of its head, and the kept content of each file.
-    pub(crate) fn slice_of(
-        &self,
-        line: &[u8],
-        files: &[StepFile],
-    ) -> anyhow::Result<NamedTempFile> {
-        let mut named = NamedTempFile::new()?;
-        let slice = named.as_file_mut();
-        slice.write_all(line)?;
-        for StepFile { path, bytes, blake3 } in files {
-            let copied = match open_regular(&self.copy_path(blake3)) {
-                Ok(content) => append(content.take(bytes + 1), slice)?,
-                // An empty content is not kept.
-                Err(_) => (0, Digest::of(b"")),
-            };
-            ensure!(
-                copied == (*bytes, *blake3),
-                "its `{path}` is missing or changed in `{}`",
-                Self::place_of(blake3)
-            );
+    /// Writes a slice: the layers, the line of the head, and the kept content of each file.
+    pub(crate) fn slice_of(&self, head: &StepHead) -> anyhow::Result<NamedTempFile> {
+        let mut slice = NamedTempFile::new()?;
+        for StateLayer { bytes, blake3 } in &head.state {
+            let copied = self.copy_to(slice.as_file_mut(), *bytes, blake3);
+            copied.context("cannot read the variables; `reset` begins without them")?;
         }
-        Ok(named)
+        slice.write_all(&head.line()?)?;
+        for StepFile { path, bytes, blake3, .. } in head.files.iter().filter(|it| it.bytes > 0) {
+            self.copy_to(slice.as_file_mut(), *bytes, blake3).with_context(|| {
+                format!("cannot read the copy of `{path}`; if it is damaged, remove it")
+            })?;
+        }
+        Ok(slice)
+    }
+
+    fn copy_to(&self, slice: &mut File, bytes: u64, digest: &Digest) -> anyhow::Result<()> {
+        let place = Self::place_of(digest);
+        let content = open_regular(&self.copy_path(digest)).context(format!("`{place}`"))?;
+        let copied = append(content.take(bytes + 1), slice)?;
+        ensure!(copied == (bytes, *digest), "`{place}` is changed");
+        Ok(())
     }
 
     /// Appends a step durably.
@@ -127,27 +158,27 @@ impl Journal {
         proof: &SliceProof,
         output: &[u8],
     ) -> io::Result<()> {
-        write_file(&self.path(number, "json"), &head.line()?)?;
-        write_file(&self.path(number, "output"), output)?;
+        write_file(&self.path(number, "json"), &head.line()?, None)?;
+        write_file(&self.path(number, "output"), &output::split(output, self)?, None)?;
+        private_file::sync_directory(&self.directory.join(FILES))?;
         private_file::sync_directory(&self.directory)?;
-        write_file(&self.path(number, "proof"), &proof.to_bytes())?;
+        write_file(&self.path(number, "proof"), &proof.to_bytes(), None)?;
         private_file::sync_directory(&self.directory)?;
-        write_file(&self.count_path(), format!("{number}\n").as_bytes())
+        write_file(&self.count_path(), format!("{number}\n").as_bytes(), None)
     }
 
     /// Keeps the content of a file durably, and returns its length and its digest.
-    pub(crate) fn keep(&self, path: &Path) -> anyhow::Result<(u64, Digest)> {
-        let mut file = open_regular(path)?;
+    pub(crate) fn keep(&self, mut file: File) -> anyhow::Result<(u64, Digest)> {
         let bytes = file.metadata()?.len();
         ensure!(bytes <= FILES_BYTES_MAX, "it has more than {} MiB", FILES_BYTES_MAX >> 20);
         if bytes == 0 {
             return Ok((0, Digest::of(b"")));
         }
         let digest = digest_of(&mut file)?;
-        let path = self.copy_path(&digest);
-        if path.symlink_metadata().is_ok_and(|it| it.len() == bytes) {
+        if self.has(&digest, bytes) {
             return Ok((bytes, digest));
         }
+        let path = self.copy_path(&digest);
         // The file may change meanwhile, so the copy is named by its own digest.
         let mut copy = temporary_beside(&path)?;
         file.rewind()?;
@@ -158,12 +189,16 @@ impl Journal {
         Ok((bytes, digest))
     }
 
+    fn has(&self, digest: &Digest, bytes: u64) -> bool {
+        self.copy_path(digest).symlink_metadata().is_ok_and(|it| it.len() == bytes)
+    }
+
     /// Returns the path of a kept content, from the session's directory.
     pub(crate) fn place_of(digest: &Digest) -> String {
         format!("{}/{}", Self::DIRECTORY, kept(digest))
     }
 
-    pub fn read_part(&self, number: u64, extension: &str) -> anyhow::Result<Vec<u8>> {
+    fn read_part(&self, number: u64, extension: &str) -> anyhow::Result<Vec<u8>> {
         let path = self.path(number, extension);
         let bytes = private_file::read_shared(&path, FILE_BYTES_MAX);
         bytes.with_context(|| format!("cannot read `{}`", path.display()))
@@ -189,12 +224,17 @@ fn temporary_beside(path: &Path) -> io::Result<NamedTempFile> {
 }
 
 /// Replaces a file completely or not at all, and follows no link. A former file keeps its mode.
-pub(crate) fn write_file(path: &Path, content: &[u8]) -> io::Result<()> {
+pub(crate) fn write_file(
+    path: &Path,
+    content: &[u8],
+    modified: Option<SystemTime>,
+) -> io::Result<()> {
     let mut file = temporary_beside(path)?;
     if let Some(former) = path.symlink_metadata().ok().filter(fs::Metadata::is_file) {
         file.as_file().set_permissions(former.permissions())?;
     }
     file.write_all(content)?;
+    modified.map_or(Ok(()), |time| file.as_file().set_modified(time))?;
     file.as_file().sync_all()?;
     file.persist(path)?;
     Ok(())

@@ -3,28 +3,31 @@
 mod schema;
 mod content;
 mod component;
+mod python;
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, anyhow};
 use rmcp::model::{
     CallToolRequestParams, CallToolResponse, CallToolResult, ContentBlock, Implementation,
-    JsonObject, ListToolsResult, PaginatedRequestParams, ServerCapabilities, ServerConfig, Tool,
+    JsonObject, ListToolsResult, PaginatedRequestParams, ProgressNotificationParam,
+    ServerCapabilities, ServerConfig,
 };
 use rmcp::service::RequestContext;
 use rmcp::transport::async_rw::AsyncRwTransport;
 use rmcp::{ErrorData, RoleServer, ServerHandler, ServiceExt as _};
-use serde_json::{Value, json};
+use tokio_util::sync::CancellationToken;
 
 pub use self::component::ComponentTool;
-use crate::runtimes::{Runtimes, StoredRuntime};
-use crate::session::{PythonSession, RUN_PYTHON};
-use compute_base::binary::Binary;
+pub use self::python::PythonTool;
+use crate::session::{RUN_PYTHON, StepLimits};
 use compute_base::blocking::blocking;
-use compute_batch::{BatchClient, of_module};
+use compute_batch::BatchClient;
 use compute_market::{Order, within};
-use compute_slices::batch::BatchRequest;
-use compute_slices::job::LimitsChoice;
+
+/// Interval at which a client that asks for progress hears of a running call.
+const PROGRESS_EVERY: Duration = Duration::from_secs(2);
 
 /// Longest message of a client: the longest code, with each byte escaped.
 pub const MESSAGE_BYTES_MAX: usize = 8 << 20;
@@ -33,45 +36,33 @@ pub const MESSAGE_BYTES_MAX: usize = 8 << 20;
 #[derive(Clone)]
 pub struct ToolServer {
     client: BatchClient,
-    limits: LimitsChoice,
+    limits: StepLimits,
     python: Option<PythonTool>,
     components: Arc<[ComponentTool]>,
     /// Makes sure that the client's node runs. May block.
     prepare: Arc<dyn Fn() -> anyhow::Result<()> + Send + Sync>,
     /// The order that pays for the runs. The SDK calls a tool in a task of its own.
     order: Option<Arc<Order>>,
-}
-
-#[derive(Clone)]
-struct PythonTool {
-    session: PythonSession,
-    request: BatchRequest,
-    packages: String,
+    /// Ends the call of an HTTP request, whose cancellation arrives in another one.
+    cancelled: CancellationToken,
 }
 
 impl ToolServer {
-    pub fn new(client: BatchClient, limits: LimitsChoice, components: Vec<ComponentTool>) -> Self {
-        let components = ComponentTool::with_distinct_names(components, RUN_PYTHON).into();
-        let prepare = Arc::new(|| Ok(()));
-        Self { client, limits, python: None, components, prepare, order: None }
-    }
-
-    /// Offers `run_python`.
-    #[must_use]
-    pub fn with_python(
-        self,
-        session: PythonSession,
-        runtimes: &Runtimes,
-        runtime: &StoredRuntime,
+    pub fn new(
+        client: BatchClient,
+        limits: StepLimits,
+        python: Option<PythonTool>,
+        components: Vec<ComponentTool>,
     ) -> Self {
-        let request = BatchRequest {
-            args: Binary(runtime.step_args()),
-            assets: vec![runtimes.root_source(runtime)],
-            limits: self.limits,
-            ..of_module(runtime.module, "the runtime")
-        };
-        let packages = runtime.packages.join(", ");
-        Self { python: Some(PythonTool { session, request, packages }), ..self }
+        Self {
+            client,
+            limits,
+            python,
+            components: ComponentTool::with_distinct_names(components, RUN_PYTHON).into(),
+            prepare: Arc::new(|| Ok(())),
+            order: None,
+            cancelled: CancellationToken::new(),
+        }
     }
 
     /// Calls `prepare` before each run.
@@ -83,9 +74,9 @@ impl ToolServer {
         Self { prepare: Arc::new(prepare), ..self }
     }
 
-    /// Lets the order of the current request pay for the runs.
-    pub(crate) fn for_current_order(self) -> Self {
-        Self { order: Order::current(), ..self }
+    /// Serves the current HTTP request, whose order pays for the runs.
+    pub(crate) fn for_request(self, cancelled: CancellationToken) -> Self {
+        Self { order: Order::current(), cancelled, ..self }
     }
 
     /// Serves one client on standard input and output, until it leaves.
@@ -100,48 +91,27 @@ impl ToolServer {
         let prepare = self.prepare.clone();
         blocking(move || prepare()).await??;
         if let Some(python) = self.python.as_ref().filter(|_| name == RUN_PYTHON) {
-            return python.call(&self.client, arguments).await;
+            return python.call(&self.client, self.limits, arguments).await;
         }
         let tool = self.components.iter().find(|tool| tool.name() == name);
         let tool = tool.with_context(|| format!("there is no tool `{name}`"))?;
-        tool.call(&self.client, self.limits, arguments).await
+        tool.call(&self.client, self.limits.choice, arguments).await
     }
 }
 
-impl PythonTool {
-    fn description(&self) -> Tool {
-        let packages = match self.packages.as_str() {
-            "" => "Only the standard library exists".to_owned(),
-            packages => format!("These packages exist beside the standard library: {packages}"),
-        };
-        let text = format!(
-            "Runs Python in a sandbox, and returns what it prints, the value of its last \
-            expression, a traceback, figures as images, and the names of changed files. \
-            {packages}. The working directory has the user's files. Files there persist between \
-            calls; variables and imports do not. There is no network, no pip, no subprocess, no \
-            thread and no asyncio. numpy's default integer has 32 bits and overflows silently, also \
-            in pandas, so pass dtype='int64', and write astype('int64') for astype(int). Each call \
-            has a proof by which it can be run again."
-        );
-        let schema = json!({
-            "type": "object",
-            "properties": { "code": { "type": "string", "description": "The Python code to run." } },
-            "required": ["code"],
-            "additionalProperties": false,
-        });
-        Tool::new(RUN_PYTHON, text, rmcp::model::object(schema))
-    }
-
-    async fn call(
-        &self,
-        client: &BatchClient,
-        mut arguments: JsonObject,
-    ) -> anyhow::Result<CallToolResult> {
-        let (Some(Value::String(code)), true) = (arguments.remove("code"), arguments.is_empty())
-        else {
-            bail!("`{RUN_PYTHON}` takes one argument, `code`, which is a string");
-        };
-        Ok(content::of_step(self.session.run(client, self.request.clone(), code).await?))
+/// Sends the seconds that a call has taken, if its client asks for progress. Never returns.
+async fn report_progress(context: &RequestContext<RoleServer>) {
+    let Some(token) = context.meta.get_progress_token() else {
+        return std::future::pending().await;
+    };
+    for count in 1.. {
+        tokio::time::sleep(PROGRESS_EVERY).await;
+        let seconds = (PROGRESS_EVERY * count).as_secs_f64();
+        // If the client has gone, the call is cancelled.
+        let _ = context
+            .peer
+            .notify_progress(ProgressNotificationParam::new(token.clone(), seconds))
+            .await;
     }
 }
 
@@ -156,9 +126,12 @@ impl ServerHandler for ToolServer {
         _: Option<PaginatedRequestParams>,
         _: RequestContext<RoleServer>,
     ) -> Result<ListToolsResult, ErrorData> {
-        let python = self.python.iter().map(PythonTool::description);
-        let components = self.components.iter().map(ComponentTool::description);
-        Ok(ListToolsResult::with_all_items(python.chain(components).collect()))
+        let mut tools = Vec::new();
+        if let Some(python) = &self.python {
+            tools.push(python.description().await);
+        }
+        tools.extend(self.components.iter().map(ComponentTool::description));
+        Ok(ListToolsResult::with_all_items(tools))
     }
 
     async fn call_tool(
@@ -167,8 +140,13 @@ impl ServerHandler for ToolServer {
         context: RequestContext<RoleServer>,
     ) -> Result<CallToolResponse, ErrorData> {
         let call = self.call(&request.name, request.arguments.unwrap_or_default());
-        let called = context.ct.run_until_cancelled(within(self.order.clone(), call)).await;
-        let result = called.unwrap_or_else(|| Err(anyhow::anyhow!("the call was cancelled")));
+        let called = tokio::select! {
+            result = within(self.order.clone(), call) => Some(result),
+            () = context.ct.cancelled() => None,
+            () = self.cancelled.cancelled() => None,
+            () = report_progress(&context) => None,
+        };
+        let result = called.unwrap_or_else(|| Err(anyhow!("the call was cancelled")));
         // A model can act on the result of a tool, but sees no error of the protocol.
         let failed = |error| CallToolResult::error(vec![ContentBlock::text(format!("{error:#}"))]);
         Ok(result.unwrap_or_else(failed).into())

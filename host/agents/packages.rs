@@ -1,39 +1,16 @@
 //! Wheels of pure Python, added to the root tree of a runtime.
 
-use std::collections::HashSet;
-use std::io::Cursor;
+use std::collections::{BTreeSet, HashSet};
 
 use anyhow::{Context as _, bail, ensure};
-use zip::ZipArchive;
 
-use compute_base::private_file::read_up_to;
+use compute_python_data::read_zip;
 use compute_sandbox::{ArchiveContent, ArchiveWriter, is_file_name, read_archive};
-use compute_slices::job::COPIED_BYTES_MAX;
 
 /// The directory of added packages, which comes before those of the runtime in `sys.path`.
 const SITE: &str = "site";
 
 const NATIVE_EXTENSIONS: [&str; 4] = [".so", ".pyd", ".dylib", ".dll"];
-
-/// Calls `each` with the path and the content of each file in a zip archive.
-pub(crate) fn read_zip(
-    bytes: &[u8],
-    mut each: impl FnMut(&str, &[u8]) -> anyhow::Result<()>,
-) -> anyhow::Result<()> {
-    let mut archive = ZipArchive::new(Cursor::new(bytes)).context("it is no zip archive")?;
-    let mut left = COPIED_BYTES_MAX;
-    for index in 0..archive.len() {
-        let file = archive.by_index(index)?;
-        let path = file.name()?.into_owned();
-        if !file.is_dir() {
-            let content =
-                read_up_to(file, left).with_context(|| format!("cannot read `{path}`"))?;
-            left -= content.len() as u64;
-            each(&path, &content)?;
-        }
-    }
-    Ok(())
-}
 
 /// A root tree to which wheels are added.
 pub struct PackageTree {
@@ -60,9 +37,22 @@ impl PackageTree {
         Ok(Self { archive, paths })
     }
 
-    /// Adds a wheel, and returns the name of its package.
-    pub fn add(&mut self, wheel: &[u8]) -> anyhow::Result<String> {
+    /// Adds a wheel, and returns its names in an `import`. Returns `None` instead if the runtime's
+    /// own library has that package, as for a dependency that `pip download` has fetched.
+    pub fn add(&mut self, wheel: &[u8]) -> anyhow::Result<Option<BTreeSet<String>>> {
         let mut package = None;
+        read_zip(wheel, |path, _| {
+            package = package_of(path.as_bytes()).or(package.take());
+            Ok(())
+        })?;
+        let package = package
+            .context("it is no wheel; `pip download --only-binary=:all: NAME` fetches one")?;
+        let mut own =
+            self.paths.iter().filter(|path| !path.starts_with(format!("{SITE}/").as_bytes()));
+        if own.any(|path| package_of(path).as_ref() == Some(&package)) {
+            return Ok(None);
+        }
+        let mut names = BTreeSet::new();
         read_zip(wheel, |path, content| {
             ensure!(path.split('/').all(is_file_name), "`{path}` in it is no valid path");
             if NATIVE_EXTENSIONS.iter().any(|extension| path.ends_with(extension)) {
@@ -71,9 +61,7 @@ impl PackageTree {
                     pure Python, named `*-none-any.whl`, can be added"
                 );
             }
-            let metadata = path.strip_suffix(".dist-info/WHEEL").filter(|it| !it.contains('/'));
-            package =
-                metadata.and_then(|it| Some(it.split_once('-')?.0.to_owned())).or(package.take());
+            names.extend(import_name(installed_path(path)));
             let installed = format!("{SITE}/{}", installed_path(path));
             ensure!(
                 self.paths.insert(installed.clone().into_bytes()),
@@ -81,7 +69,7 @@ impl PackageTree {
             );
             Ok(self.archive.file(installed.as_bytes(), content)?)
         })?;
-        package.context("it is no wheel; `pip download --only-binary=:all: NAME` fetches one")
+        Ok(Some(names))
     }
 
     pub fn finish(mut self) -> anyhow::Result<Vec<u8>> {
@@ -90,8 +78,37 @@ impl PackageTree {
     }
 }
 
+/// Returns the normalized name of the package if a path is in `PACKAGE-VERSION.dist-info`.
+fn package_of(path: &[u8]) -> Option<String> {
+    let (directory, _) = str::from_utf8(path).ok()?.split_once(".dist-info/")?;
+    let (package, _) = directory.rsplit('/').next()?.split_once('-')?;
+    let is_vendored = directory.contains("vendor");
+    (!is_vendored).then(|| package.to_lowercase().replace('.', "_"))
+}
+
+/// Returns the public top-level module to which a file belongs.
+fn import_name(path: &str) -> Option<String> {
+    let top = path.strip_suffix(".py")?.split('/').next()?;
+    let is_identifier = top.chars().all(|it| it.is_alphanumeric() || it == '_');
+    (is_identifier && !top.starts_with('_')).then(|| top.to_owned())
+}
+
 /// Returns the path of a wheel's file after installation.
 fn installed_path(path: &str) -> &str {
     let data = path.split_once('/').filter(|(top, _)| top.ends_with(".data"));
     data.and_then(|(_, rest)| rest.strip_prefix("purelib/")).unwrap_or(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_package_has_a_name_and_names_to_import() {
+        let name = package_of(b"usr/lib/Python_Docx-1.2.dist-info/METADATA");
+        assert_eq!(name.as_deref(), Some("python_docx"));
+        assert_eq!(package_of(b"usr/lib/pip/_vendor/six-1.0.dist-info/METADATA"), None);
+        let paths = ["docx/api.py", "six.py", "_private.py", "a-1.dist-info/b.py", "data/c.txt"];
+        assert_eq!(paths.into_iter().filter_map(import_name).collect::<Vec<_>>(), ["docx", "six"]);
+    }
 }

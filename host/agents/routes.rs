@@ -2,22 +2,20 @@
 
 use std::sync::Arc;
 
-use axum::body::Body;
 use axum::extract::{Path, Request, State};
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post, put};
 use axum::{Json, Router};
-use rmcp::transport::streamable_http_server::session::never::NeverSessionManager;
-use rmcp::transport::{StreamableHttpServerConfig, StreamableHttpService};
 use serde::Deserialize;
 use utoipa::{IntoParams, OpenApi};
 
+use crate::exchange::{McpExchange, RunningCalls};
 use crate::hosted::{HostedSession, HostedSessions, of_disk};
-use crate::mcp::{ComponentTool, MESSAGE_BYTES_MAX, ToolServer};
-use crate::python_data;
+use crate::mcp::{ComponentTool, MESSAGE_BYTES_MAX, PythonTool, ToolServer};
 use crate::runtimes::{Runtimes, StoredRuntime};
+use crate::session::StepLimits;
 use crate::step::FILES_BYTES_MAX;
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
@@ -27,9 +25,9 @@ use compute_interface::problem::HttpProblem;
 use compute_interface::query::Parameters;
 use compute_interface::schema::{BinarySchema, NameSchema};
 use compute_interface::spool::BodySpool;
+use compute_python_data::NAME;
 use compute_sandbox::{ArchiveWriter, Priority};
 use compute_slices::batch::BatchRunner;
-use compute_slices::job::LimitsChoice;
 use compute_slices::modules::{ModuleKey, ModuleName};
 use compute_slices::service::SliceService;
 
@@ -43,6 +41,7 @@ pub struct AgentService {
     slices: SliceService,
     runtimes: Arc<Runtimes>,
     sessions: Arc<HostedSessions>,
+    calls: Arc<RunningCalls>,
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -60,9 +59,15 @@ struct McpQuery {
     tool: Vec<String>,
 }
 
+impl McpQuery {
+    fn session(&self) -> &str {
+        self.session.as_deref().unwrap_or("default")
+    }
+}
+
 impl AgentService {
     pub fn new(slices: SliceService, runtimes: Arc<Runtimes>) -> Self {
-        Self { slices, runtimes, sessions: Arc::default() }
+        Self { slices, runtimes, sessions: Arc::default(), calls: Arc::default() }
     }
 
     pub fn routes(self) -> Router {
@@ -111,18 +116,28 @@ impl AgentService {
             components.extend(tools.map_err(|error| HttpProblem::malformed(format!("{error:#}")))?);
         }
         let SliceService { runner, stored_assets, defaults, .. } = self.slices.clone();
+        let output_bytes = Some(defaults.of_strangers.limits.output_bytes);
+        let limits = StepLimits { output_bytes, ..StepLimits::default() };
         let tenant = caller.tenant.clone();
         let node =
             BatchRunner { runner, stored_assets, defaults, tenant, priority: Priority::Background };
         let server =
-            ToolServer::new(NodeClient::InProcess(node), LimitsChoice::default(), components);
-        let runtime = match self.runtime(query.runtime.as_deref().unwrap_or(python_data::NAME)) {
-            Err(_) if query.runtime.is_none() && !query.tool.is_empty() => return Ok(server),
-            runtime => runtime?,
+            |python| ToolServer::new(NodeClient::InProcess(node), limits, python, components);
+        let runtime = query.runtime.as_deref().unwrap_or(NAME);
+        match self.runtime(runtime) {
+            Err(problem) if query.runtime.is_some() => return Err(problem),
+            Err(_) if !query.tool.is_empty() => return Ok(server(None)),
+            // Without the default runtime, the tool tells the model how to get it.
+            _ => {}
+        }
+        let hosted = self.open(caller, query.session())?;
+        let python = PythonTool {
+            session: hosted.session.clone(),
+            runtimes: self.runtimes.clone(),
+            runtime: parse_name(runtime)?,
+            program: compute_base::program::name().to_owned(),
         };
-        let hosted = self.open(caller, query.session.as_deref().unwrap_or("default"))?;
-        let server = server.with_python(hosted.session.clone(), &self.runtimes, &runtime);
-        Ok(server.preparing(move || hosted.reserve(0)))
+        Ok(server(Some(python)).preparing(move || hosted.reserve(0)))
     }
 }
 
@@ -144,24 +159,16 @@ async fn mcp(
     Parameters(query): Parameters<McpQuery>,
     request: Request,
 ) -> Result<Response, HttpProblem> {
+    let session = query.session().to_owned();
     let server = service.on_disk(&caller, move |it, caller| it.server(caller, &query)).await?;
     let pools = &service.slices.pools;
-    let _run = pools.runs.reserve(&caller.tenant, 1)?;
+    let run = pools.runs.reserve(&caller.tenant, 1)?;
     let mut memory = pools.memory_of(&caller.tenant)?;
     let (head, body) = request.into_parts();
     let spool = BodySpool { pools, owner: &caller.tenant, bytes_max: MESSAGE_BYTES_MAX as u64 };
     let body = spool.collect(Request::from_parts(head.clone(), body), &mut memory).await?;
-    // Each request stands alone, and is paid before its response. The node checks host names.
-    let config = StreamableHttpServerConfig::default()
-        .with_legacy_session_mode(false)
-        .with_json_response(true)
-        .with_max_request_body_bytes(MESSAGE_BYTES_MAX)
-        .disable_allowed_hosts();
-    let _cancel = config.cancellation_token.clone().drop_guard();
-    let server = server.for_current_order();
-    let manager = Arc::new(NeverSessionManager::default());
-    let transport = StreamableHttpService::new(move || Ok(server.clone()), manager, config);
-    Ok(transport.handle(Request::from_parts(head, Body::from(body))).await.into_response())
+    let exchange = McpExchange { calls: service.calls, tenant: caller.tenant, session, server };
+    Ok(exchange.respond(head, body.into(), (run, memory)).await)
 }
 
 /// Shows a runtime. A job can name its root tree in a part `asset_digest`.
@@ -275,7 +282,7 @@ async fn upload(
         hosted
             .reserve(content.len() as u64)
             .map_err(|it| HttpProblem::new(413, "too_large", it.to_string()))?;
-        let written = state.workspace.write(&file, &content);
+        let written = state.workspace.write(&file, &content, None);
         written.map_err(|error| HttpProblem::malformed(format!("cannot write the file: {error}")))
     };
     service.on_disk(&caller, write).await.map(|_| StatusCode::NO_CONTENT)

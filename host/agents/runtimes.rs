@@ -16,6 +16,7 @@ use compute_base::digest::Digest;
 use compute_base::private_file;
 use compute_base::storage::if_exists;
 use compute_proof::Job;
+use compute_python_data::{ARGUMENT, NAME, VERSIONS, Version};
 use compute_sandbox::ROOT_TREE;
 use compute_slices::batch::{AssetSource, StoredAssets};
 use compute_slices::job::{Asset, MappedTrees};
@@ -41,6 +42,29 @@ pub struct StoredRuntime {
 }
 
 impl StoredRuntime {
+    pub fn of(version: &Version) -> Self {
+        Self {
+            module: version.module(),
+            root: version.root(),
+            args: vec![ARGUMENT.to_owned()],
+            packages: version.packages.iter().map(|name| (*name).to_owned()).collect(),
+        }
+    }
+
+    /// Returns the version of `python-data` that this runtime is, or has added packages to.
+    pub fn version(&self) -> Option<&'static Version> {
+        Version::of_module(&self.module)
+    }
+
+    /// Returns the advice to update, if there is a newer version.
+    pub fn update_hint(&self) -> Option<String> {
+        let older = self.version().filter(|version| !version.is_newest())?.name;
+        Some(format!(
+            "this runtime has the interpreter of {older}, whose integers can overflow silently; \
+            `node module get {NAME}` fetches the newest"
+        ))
+    }
+
     /// Returns the arguments before those of a script whose job has this source of its output.
     pub fn script_args<'a>(&'a self, output: &'a str) -> impl DoubleEndedIterator<Item = &'a str> {
         self.args.iter().map(String::as_str).chain([output])
@@ -71,8 +95,14 @@ impl Runtimes {
 
     /// Stores a runtime durably. `tree` is the archive with the digest of its root.
     pub fn add(&self, name: &ModuleName, runtime: &StoredRuntime, tree: &[u8]) -> io::Result<()> {
-        let former = self.get(name).ok().flatten();
+        let former = self.read(name).ok().flatten();
         private_file::make_directory(&self.directory)?;
+        // The proofs of a version that an update replaces still need its files.
+        if let Some(former) = former.as_ref().filter(|it| name.as_str() == NAME && *it != runtime)
+            && let Some(version) = former.version().filter(|it| *former == StoredRuntime::of(it))
+        {
+            private_file::replace(&self.path_of(version.name), &serde_json::to_vec(former)?)?;
+        }
         private_file::replace(&self.tree_path(&runtime.root), tree)?;
         private_file::replace(&self.record_path(name)?, &serde_json::to_vec(runtime)?)?;
         former.map_or(Ok(()), |former| self.release(&former.root))
@@ -80,7 +110,7 @@ impl Runtimes {
 
     /// Removes a runtime, and its tree unless another one has it too.
     pub fn remove(&self, name: &ModuleName) -> anyhow::Result<StoredRuntime> {
-        let runtime = self.find(name)?;
+        let runtime = self.read(name)?.with_context(|| Self::missing(name))?;
         fs::remove_file(self.record_path(name)?)?;
         self.release(&runtime.root)?;
         Ok(runtime)
@@ -93,7 +123,20 @@ impl Runtimes {
         Ok(())
     }
 
+    /// Returns a runtime. The name of a version finds it under any name, and `python-data` finds
+    /// the newest stored version.
     pub fn get(&self, name: &ModuleName) -> io::Result<Option<StoredRuntime>> {
+        let found = self.read(name)?;
+        if found.is_some() || Version::named(name.as_str()).is_none() {
+            return Ok(found);
+        }
+        let stored = self.list()?;
+        let versions = VERSIONS.iter().rev().filter(|it| [NAME, it.name].contains(&name.as_str()));
+        let is_stored = |runtime: &_| stored.iter().any(|(_, other)| other == runtime);
+        Ok(versions.map(StoredRuntime::of).find(is_stored))
+    }
+
+    fn read(&self, name: &ModuleName) -> io::Result<Option<StoredRuntime>> {
         let Ok(path) = self.record_path(name) else { return Ok(None) };
         let text = if_exists(private_file::read(&path, RECORD_BYTES_MAX))?;
         Ok(text.map(|text| serde_json::from_slice(&text)).transpose()?)
@@ -106,8 +149,9 @@ impl Runtimes {
     }
 
     pub fn missing(name: &ModuleName) -> String {
+        let known = Version::named(name.as_str()).map_or(NAME, |_| name.as_str());
         format!(
-            "no runtime `{name}` is stored; `node module get python-data` fetches Python with \
+            "no runtime `{name}` is stored; `node module get {known}` fetches Python with \
             numpy and pandas, and `node runtime add` stores another"
         )
     }
@@ -119,7 +163,7 @@ impl Runtimes {
             let file = entry?.file_name();
             let name = file.to_str().and_then(|file| file.strip_suffix(".json")?.parse().ok());
             if let Some(name) = name {
-                all.extend(self.get(&name)?.map(|runtime| (name, runtime)));
+                all.extend(self.read(&name)?.map(|runtime| (name, runtime)));
             }
         }
         all.sort_by(|one, other| one.0.as_str().cmp(other.0.as_str()));
@@ -137,10 +181,16 @@ impl Runtimes {
     }
 
     fn record_path(&self, name: &ModuleName) -> io::Result<PathBuf> {
-        match name.token() {
-            None => Ok(self.directory.join(format!("{name}.json"))),
-            Some(_) => Err(io::Error::other("the name of a runtime cannot have a token's prefix")),
+        if name.token().is_some() && Version::named(name.as_str()).is_none() {
+            return Err(io::Error::other(
+                "only the versions of python-data have an `@` in their name",
+            ));
         }
+        Ok(self.path_of(name.as_str()))
+    }
+
+    fn path_of(&self, name: &str) -> PathBuf {
+        self.directory.join(format!("{name}.json"))
     }
 
     fn tree_path(&self, root: &Digest) -> PathBuf {
@@ -157,5 +207,27 @@ impl StoredAssets for Runtimes {
 
     fn asset_of(&self, digest: &Digest) -> Option<Asset> {
         self.trees.open(&self.tree_path(digest), digest).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_update_keeps_the_former_version_under_its_name() {
+        let state = tempfile::tempdir().unwrap();
+        let runtimes = Runtimes::in_state(state.path());
+        let [old, new] = [0, 1].map(|index| StoredRuntime::of(&VERSIONS[index]));
+        let get = |name: &str| runtimes.get(&name.parse().unwrap()).unwrap();
+        runtimes.add(&NAME.parse().unwrap(), &old, b"old").unwrap();
+        assert_eq!([get("python-data@1"), get("python-data@2")], [Some(old.clone()), None]);
+        assert!(old.update_hint().is_some() && new.update_hint().is_none());
+
+        runtimes.add(&NAME.parse().unwrap(), &new, b"new").unwrap();
+        assert_eq!([get(NAME), get("python-data@2")], [Some(new.clone()), Some(new)]);
+        assert_eq!(fs::read(runtimes.tree_path(&old.root)).unwrap(), b"old");
+        runtimes.remove(&NAME.parse().unwrap()).unwrap();
+        assert_eq!([get(NAME), get("python-data@1")], [Some(old.clone()), Some(old)]);
     }
 }

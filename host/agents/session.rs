@@ -9,15 +9,20 @@ use anyhow::{Context as _, ensure};
 use tempfile::NamedTempFile;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
-use crate::step::{CODE_BYTES_MAX, STEP_VERSION, StepHead, StepOutput};
+use crate::listing::FileListing;
+use crate::runtimes::{Runtimes, StoredRuntime};
+use crate::step::{CODE_BYTES_MAX, STEP_VERSION, StateLayer, StepHead, StepOutput};
 use crate::workspace::Workspace;
 use compute_base::binary::Binary;
 use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
 use compute_base::time::system_clock;
-use compute_batch::{BatchClient, run_one};
-use compute_sandbox::{Outcome, OutputSource};
+use compute_batch::{BatchClient, of_module, run_one};
+use compute_proof::SliceProof;
+use compute_sandbox::limits::Limits;
+use compute_sandbox::{Outcome, OutputSource, WorldSettings};
 use compute_slices::batch::{BatchFile, BatchRequest};
+use compute_slices::job::LimitsChoice;
 use compute_slices::runner::{RunAnswer, RunResult};
 
 pub const RUN_PYTHON: &str = "run_python";
@@ -25,7 +30,21 @@ pub const RUN_PYTHON: &str = "run_python";
 const DAMAGED: &str =
     "the session is damaged; its user must move `.session` away to begin a new one";
 
-const IMAGE_EXTENSIONS: [&str; 3] = [".png", ".jpg", ".jpeg"];
+/// The exit code of a driver that cannot restore the state.
+const STATE_DOES_NOT_FIT: i32 = 75;
+
+#[derive(Clone, Copy, Default)]
+pub struct StepLimits {
+    pub choice: LimitsChoice,
+    /// `None` if a remote decides it.
+    pub output_bytes: Option<u64>,
+}
+
+pub struct StepCall {
+    pub code: String,
+    /// Whether to begin without variables.
+    pub reset: bool,
+}
 
 /// A clone is the same session.
 #[derive(Clone)]
@@ -33,8 +52,10 @@ pub struct PythonSession(Arc<Mutex<SessionState>>);
 
 pub struct SessionState {
     pub workspace: Workspace,
-    /// Notes on files that the model has had already.
+    /// Notes that the model has had already.
     reported: HashSet<String>,
+    /// The claim of a step, and the state after it. That saves reading its output.
+    last: Option<(Digest, Vec<StateLayer>)>,
 }
 
 /// The result of a step.
@@ -50,12 +71,13 @@ pub struct StepReport {
 
 /// A step that is ready to run.
 struct PreparedStep {
-    state: OwnedMutexGuard<SessionState>,
+    session: OwnedMutexGuard<SessionState>,
     _lock: File,
     number: u64,
     head: StepHead,
     slice: NamedTempFile,
-    left_out: Vec<String>,
+    listing: FileListing,
+    notes: Vec<String>,
 }
 
 impl PythonSession {
@@ -65,7 +87,7 @@ impl PythonSession {
     }
 
     pub(crate) fn of(workspace: Workspace) -> Self {
-        Self(Arc::new(Mutex::new(SessionState { workspace, reported: HashSet::new() })))
+        Self(Arc::new(Mutex::new(SessionState { workspace, reported: HashSet::new(), last: None })))
     }
 
     /// Waits until no step runs.
@@ -73,20 +95,51 @@ impl PythonSession {
         self.0.clone().lock_owned().await
     }
 
-    /// Runs one step with the job of `request`. A step that is cancelled changes nothing.
+    /// Runs one step. A step that is cancelled changes nothing.
     pub(crate) async fn run(
         &self,
         client: &BatchClient,
-        mut request: BatchRequest,
-        code: String,
+        runtimes: &Runtimes,
+        runtime: StoredRuntime,
+        limits: StepLimits,
+        call: StepCall,
     ) -> anyhow::Result<StepReport> {
-        ensure!(code.len() <= CODE_BYTES_MAX, "the code has more than {CODE_BYTES_MAX} bytes");
-        let state = self.lock().await;
-        let step = blocking(move || PreparedStep::new(state, code)).await??;
-        request.world.output = OutputSource::Tree;
-        let answer = run_on(client, RUN_PYTHON, request, step.slice.path()).await?;
+        ensure!(call.code.len() <= CODE_BYTES_MAX, "the code has more than {CODE_BYTES_MAX} bytes");
+        let request = BatchRequest {
+            args: Binary(runtime.step_args()),
+            assets: vec![runtimes.root_source(&runtime)],
+            limits: limits.choice,
+            output_bytes: limits.output_bytes,
+            world: WorldSettings { output: OutputSource::Tree, ..WorldSettings::default() },
+            ..of_module(runtime.module, "the runtime")
+        };
+        let session = self.lock().await;
+        let mut step =
+            blocking(move || PreparedStep::new(session, &runtime, limits, call)).await??;
+        let mut answer = run_on(client, RUN_PYTHON, request.clone(), step.slice.path()).await?;
+        // Only a proof tells the limit of a remote. The state must not cost the step its files.
+        let output_bytes = answer.result.proof.job().limits.output_bytes;
+        if answer.result.outcome == Outcome::OutputLimit && output_bytes < step.head.output_bytes {
+            step = blocking(move || step.with_output_bytes(output_bytes)).await??;
+            answer = run_on(client, RUN_PYTHON, request, step.slice.path()).await?;
+        }
         blocking(move || step.finish(&answer.result)).await?
     }
+}
+
+/// Runs an empty step, so that the node stores the snapshot from which all steps begin.
+pub async fn warm_up(
+    client: &BatchClient,
+    runtimes: &Runtimes,
+    runtime: StoredRuntime,
+    limits: StepLimits,
+) -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let session = PythonSession::of(Workspace::hosted(directory.path())?);
+    let call = StepCall { code: String::new(), reset: false };
+    let report = session.run(client, runtimes, runtime, limits, call).await?;
+    ensure!(!report.failed, "{}", report.notes.join("; "));
+    Ok(())
 }
 
 /// Runs the job of a call of `tool` on a temporary file.
@@ -104,45 +157,92 @@ pub async fn run_on(
     run_one(client, BatchRequest { files: vec![file], ..request }).await
 }
 
+impl SessionState {
+    /// Returns the state after a step.
+    fn state_after(&self, number: u64, proof: &SliceProof) -> anyhow::Result<Vec<StateLayer>> {
+        if let Some((_, state)) = self.last.as_ref().filter(|it| it.0 == proof.claim_digest()) {
+            return Ok(state.clone());
+        }
+        let step = self.workspace.journal.step(number).with_context(|| {
+            format!("cannot read the variables of step {number}; `reset` begins without them")
+        })?;
+        let before = &step.head.state;
+        Ok(step.output().map_or_else(|| before.clone(), |output| output.state_after(before)))
+    }
+}
+
 impl PreparedStep {
-    fn new(state: OwnedMutexGuard<SessionState>, code: String) -> anyhow::Result<Self> {
-        let workspace = &state.workspace;
+    fn new(
+        session: OwnedMutexGuard<SessionState>,
+        runtime: &StoredRuntime,
+        limits: StepLimits,
+        StepCall { code, mut reset }: StepCall,
+    ) -> anyhow::Result<Self> {
+        let workspace = &session.workspace;
         let lock = workspace.journal.lock()?;
         let last = workspace.journal.steps().context(DAMAGED)?;
         let previous = (last > 0).then(|| workspace.journal.proof(last)).transpose();
         let previous = previous.context(DAMAGED)?;
-        let listing = workspace.list()?;
+
+        let mut notes: Vec<_> =
+            runtime.update_hint().filter(|_| session.last.is_none()).into_iter().collect();
+        let mut state = Vec::new();
+        if let Some(proof) = previous.as_ref().filter(|_| !reset) {
+            state = session.state_after(last, proof)?;
+            if !state.is_empty() && !runtime.is_of_step(proof.job()) {
+                notes
+                    .push("the earlier variables are gone, because the runtime has changed".into());
+                state.clear();
+                reset = true;
+            }
+        }
+
+        let mut listing = workspace.list()?;
+        let former_limit = previous.as_ref().map(|proof| proof.job().limits.output_bytes);
         let head = StepHead {
             version: STEP_VERSION,
             previous: previous.map(|proof| proof.claim_digest()),
             time_unix_ms: system_clock(),
             code,
-            files: workspace.keep(&listing)?,
+            files: workspace.keep(&mut listing)?,
+            state,
+            reset,
+            output_bytes: limits
+                .output_bytes
+                .or(former_limit)
+                .unwrap_or(Limits::DEFAULT.output_bytes),
+            directory: workspace.users_path(),
         };
-        let slice = workspace.journal.slice_of(&head.line()?, &head.files);
-        let slice = slice.context(
-            "cannot prepare the step; if `.session` is damaged, its user must move it away",
-        )?;
-        Ok(Self { state, _lock: lock, number: last + 1, head, slice, left_out: listing.left_out })
+        let slice = workspace.journal.slice_of(&head)?;
+        Ok(Self { session, _lock: lock, number: last + 1, head, slice, listing, notes })
+    }
+
+    fn with_output_bytes(mut self, output_bytes: u64) -> anyhow::Result<Self> {
+        self.head.output_bytes = output_bytes;
+        self.slice = self.session.workspace.journal.slice_of(&self.head)?;
+        Ok(self)
     }
 
     /// Records the step, and then applies its changes.
     fn finish(mut self, result: &RunResult) -> anyhow::Result<StepReport> {
-        let SessionState { workspace, reported } = &mut *self.state;
+        let (head, listing) = (&self.head, &self.listing);
+        let SessionState { workspace, reported, last } = &mut *self.session;
         let archive = result.output.as_deref().unwrap_or_default();
         ensure!(Digest::of(archive) == result.proof.output().blake3, "the node sent no output");
-        workspace.journal.append(self.number, &self.head, &result.proof, archive)?;
+        workspace.journal.append(self.number, head, &result.proof, archive)?;
         let output = match result.outcome {
             Outcome::Done => StepOutput::read(archive).map_err(|error| format!("{error:#}")),
             outcome => Err(advice_on(outcome)),
         };
+        let claim = result.proof.claim_digest();
+        *last = output.as_ref().ok().map(|output| (claim, output.state_after(&head.state)));
         let mut report = match output {
             Ok(output) => StepReport {
                 stdout: output.stdout.to_vec(),
-                images: images_of(&output),
+                images: output.images().map(<[u8]>::to_vec).collect(),
                 notes: [
-                    workspace.conflicts(&self.head.digests(), &output),
-                    workspace.apply(&output),
+                    workspace.conflicts(&head.digests(), &output, listing),
+                    workspace.apply(&output, listing),
                 ]
                 .concat(),
                 failed: output.failed,
@@ -150,21 +250,19 @@ impl PreparedStep {
             },
             Err(why) => StepReport {
                 stdout: result.log.clone(),
-                notes: vec![format!("No file was changed, because {why}.")],
+                notes: vec![format!("No file was changed, and no variable, because {why}.")],
                 failed: true,
                 ..StepReport::default()
             },
         };
-        report.notes.extend(self.left_out.into_iter().filter(|it| reported.insert(it.clone())));
-        report.proof = format!("step {}, proof {}", self.number, result.proof.claim_digest());
+        // These come first, because a long list of notes is cut.
+        report.notes.splice(..0, self.notes.into_iter().chain(listing.surplus_note()));
+        let unusable = listing.unusable.iter();
+        let unusable = unusable.map(|(path, why)| format!("`{path}` is not in the sandbox: {why}"));
+        report.notes.extend(unusable.filter(|note| reported.insert(note.clone())));
+        report.proof = format!("step {}, proof {claim}", self.number);
         Ok(report)
     }
-}
-
-fn images_of(output: &StepOutput<'_>) -> Vec<Vec<u8>> {
-    let is_image = |path: &str| IMAGE_EXTENSIONS.iter().any(|it| path.to_lowercase().ends_with(it));
-    let saved = output.files.iter().filter(|(path, _)| is_image(path)).map(|(_, content)| content);
-    output.figures.iter().chain(saved).map(|image| image.to_vec()).collect()
 }
 
 /// Says why a run has ended, and what a model can do about it.
@@ -174,7 +272,10 @@ fn advice_on(outcome: Outcome) -> String {
             "look for an endless loop, use numpy instead of loops, or use several calls"
         }
         Outcome::OutputLimit => "print less, and write fewer or smaller files in one call",
-        _ => "avoid deep recursion and very large allocations",
+        Outcome::Failed(STATE_DOES_NOT_FIT) => {
+            "the variables need a higher memory limit; `reset` begins without them"
+        }
+        _ => "avoid deep recursion and very large allocations; if each call fails, use `reset`",
     };
     format!("{outcome}; {advice}")
 }

@@ -9,21 +9,27 @@ use serde::{Deserialize, Serialize};
 use compute_base::digest::Digest;
 use compute_sandbox::{ArchiveContent, is_file_name, read_archive};
 
-pub const STEP_VERSION: u32 = 1;
+pub const STEP_VERSION: u32 = 2;
 
 /// Most files and directories of a step, and the most bytes of all. The world has room for them,
 /// and for some new ones.
 pub const FILES_MAX: usize = 10_000;
 pub const FILES_BYTES_MAX: u64 = 200 << 20;
 
+/// Most layers of a state, and the most bytes of all.
+const LAYERS_MAX: usize = 254;
+const STATE_BYTES_MAX: u64 = 1 << 30;
+
 /// Longest code of a step.
 pub const CODE_BYTES_MAX: usize = 1 << 20;
+
+const IMAGE_EXTENSIONS: [&str; 3] = [".png", ".jpg", ".jpeg"];
 
 /// The digest of each file by its path. That of a directory ends in `/`, and it has no bytes.
 pub type FileDigests = BTreeMap<String, Digest>;
 
-/// The first line of a step's slice. The contents of the files follow it, in their order.
-#[derive(Serialize, Deserialize)]
+/// A line of a step's slice. The layers precede it, and the contents of the files follow it.
+#[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StepHead {
     pub version: u32,
@@ -32,6 +38,26 @@ pub struct StepHead {
     pub time_unix_ms: u64,
     pub code: String,
     pub files: Vec<StepFile>,
+    /// The variables that earlier steps have left, the oldest layer first.
+    #[serde(default)]
+    pub state: Vec<StateLayer>,
+    /// Whether the step begins without them.
+    #[serde(default)]
+    pub reset: bool,
+    /// The output limit, within which a driver fits its layer. With 0, it writes none.
+    #[serde(default)]
+    pub output_bytes: u64,
+    /// The host's path of the files.
+    #[serde(default)]
+    pub directory: Option<String>,
+}
+
+/// Bytes that a step has written for later ones. Only its driver understands them.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct StateLayer {
+    pub bytes: u64,
+    pub blake3: Digest,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -40,6 +66,8 @@ pub struct StepFile {
     pub path: String,
     pub bytes: u64,
     pub blake3: Digest,
+    #[serde(default)]
+    pub modified_unix_ms: u64,
 }
 
 impl StepHead {
@@ -48,18 +76,24 @@ impl StepHead {
         let text = line.strip_suffix(b"\n").filter(|text| !text.contains(&b'\n'));
         let text = text.context("its head is not one line")?;
         let head: Self = serde_json::from_slice(text).context("its head is damaged")?;
-        if head.version != STEP_VERSION {
+        if !(1..=STEP_VERSION).contains(&head.version) {
             let why = format!("it is of version {}; update the node", head.version);
             bail!(io::Error::new(io::ErrorKind::Unsupported, why));
         }
         let bytes = head.files.iter().fold(0_u64, |sum, file| sum.saturating_add(file.bytes));
         ensure!(head.files.len() <= FILES_MAX && bytes <= FILES_BYTES_MAX, "it has too many files");
+        ensure!(is_within_limits(&head.state), "it has too much state");
         ensure!(head.digests().len() == head.files.len(), "its head lists a path twice");
         for StepFile { path, bytes, .. } in &head.files {
             ensure!(is_visible_path(path), "its path `{path}` is invalid");
             ensure!(*bytes == 0 || !path.ends_with('/'), "its directory `{path}` has bytes");
         }
         Ok(head)
+    }
+
+    /// Returns whether the step begins without variables, as each one of version 1 does.
+    pub const fn begins_anew(&self) -> bool {
+        self.reset || self.version == 1
     }
 
     pub fn line(&self) -> serde_json::Result<Vec<u8>> {
@@ -71,6 +105,11 @@ impl StepHead {
     pub fn digests(&self) -> FileDigests {
         self.files.iter().map(|file| (file.path.clone(), file.blake3)).collect()
     }
+}
+
+fn is_within_limits(state: &[StateLayer]) -> bool {
+    let bytes = state.iter().fold(0_u64, |sum, layer| sum.saturating_add(layer.bytes));
+    state.len() <= LAYERS_MAX && bytes <= STATE_BYTES_MAX
 }
 
 /// Returns whether a path stays below its directory, and has no hidden name.
@@ -89,12 +128,20 @@ pub struct StepOutput<'a> {
     pub removed: Vec<String>,
     /// Whether the code has raised an exception, or exited with an error.
     pub failed: bool,
+    pub modified_unix_ms: BTreeMap<String, u64>,
+    /// The new layer, and the number of earlier ones that stay below it.
+    pub layer: Option<&'a [u8]>,
+    pub kept_layers: usize,
 }
 
 #[derive(Deserialize)]
 struct StepEnd {
     failed: bool,
     removed: Vec<String>,
+    #[serde(default)]
+    modified_unix_ms: BTreeMap<String, u64>,
+    #[serde(default)]
+    kept_layers: usize,
 }
 
 impl<'a> StepOutput<'a> {
@@ -110,6 +157,7 @@ impl<'a> StepOutput<'a> {
             let path = String::from_utf8(entry.path)?;
             match path.split_once('/').unwrap_or((&path, "")) {
                 ("stdout", "") => output.stdout = content,
+                ("state", "") => output.layer = Some(content).filter(|it| !it.is_empty()),
                 ("result.json", "") => end = Some(serde_json::from_slice(content)?),
                 (_, "") => {}
                 ("figures", _) => output.figures.push(content),
@@ -118,11 +166,27 @@ impl<'a> StepOutput<'a> {
             }
             Ok(())
         })?;
-        let StepEnd { failed, removed } =
+        let StepEnd { failed, removed, modified_unix_ms, kept_layers } =
             end.context("the code has ended the interpreter, as `os._exit` does")?;
         let count = output.files.len().max(removed.len());
         ensure!(count <= FILES_MAX, "the code has changed more than {FILES_MAX} files");
-        Ok(Self { failed, removed, ..output })
+        Ok(Self { failed, removed, modified_unix_ms, kept_layers, ..output })
+    }
+
+    /// Returns the state after the step, which began with `before`.
+    pub fn state_after(&self, before: &[StateLayer]) -> Vec<StateLayer> {
+        let Some(layer) = self.layer else { return before.to_vec() };
+        let layer = StateLayer { bytes: layer.len() as u64, blake3: Digest::of(layer) };
+        let after: Vec<_> = before.iter().copied().take(self.kept_layers).chain([layer]).collect();
+        if is_within_limits(&after) { after } else { before.to_vec() }
+    }
+
+    /// Returns the figures, and then the images among the files.
+    pub fn images(&self) -> impl Iterator<Item = &'a [u8]> {
+        let is_image =
+            |path: &str| IMAGE_EXTENSIONS.iter().any(|it| path.to_lowercase().ends_with(it));
+        let saved = self.files.iter().filter(move |(path, _)| is_image(path));
+        self.figures.iter().copied().chain(saved.map(|(_, content)| *content))
     }
 
     /// Turns the files before the step into those after it.
@@ -141,14 +205,17 @@ mod tests {
 
     fn line(files: &[(&str, u64)]) -> Vec<u8> {
         let blake3 = Digest::of(b"");
-        let files =
-            files.iter().map(|&(path, bytes)| StepFile { path: path.into(), bytes, blake3 });
+        let file = |&(path, bytes): &(&str, u64)| StepFile {
+            path: path.into(),
+            bytes,
+            blake3,
+            modified_unix_ms: 0,
+        };
         let head = StepHead {
             version: STEP_VERSION,
-            previous: None,
-            time_unix_ms: 0,
             code: "1\n2".into(),
-            files: files.collect(),
+            files: files.iter().map(file).collect(),
+            ..StepHead::default()
         };
         head.line().unwrap()
     }

@@ -2,11 +2,13 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
 
 use crate::journal::{Journal, write_file};
-use crate::step::{FILES_BYTES_MAX, FILES_MAX, FileDigests, StepFile, StepOutput, is_visible_path};
+use crate::listing::{FileListing, Lister};
+use crate::step::{FILES_BYTES_MAX, FileDigests, StepFile, StepOutput, is_visible_path};
 use compute_base::digest::Digest;
 use compute_base::node_files::NodeFiles;
 use compute_base::private_file::open_regular;
@@ -17,19 +19,6 @@ pub struct Workspace {
     pub journal: Journal,
     /// Whether files of a node may be below it. A hosted session is itself in a data directory.
     is_users: bool,
-}
-
-/// The files that a step gets, and a note on each that it does not.
-#[derive(Default)]
-pub struct FileListing {
-    paths: Vec<(String, u64)>,
-    pub left_out: Vec<String>,
-}
-
-impl FileListing {
-    fn bytes(&self) -> u64 {
-        self.paths.iter().fold(0, |sum, (_, bytes)| sum.saturating_add(*bytes))
-    }
 }
 
 impl Workspace {
@@ -51,72 +40,50 @@ impl Workspace {
         self.is_users && (nodes.is_data(path) || nodes.check_path(path).is_err())
     }
 
-    /// Lists the visible files and directories, without following a link.
-    pub fn list(&self) -> anyhow::Result<FileListing> {
-        let nodes = NodeFiles::default();
-        let mut listing = FileListing::default();
-        let mut waiting = vec![String::new()];
-        while let Some(directory) = waiting.pop() {
-            let entries = fs::read_dir(self.directory.join(&directory));
-            for entry in entries.with_context(|| format!("cannot read `./{directory}`"))? {
-                let entry = entry?;
-                let name = entry.file_name();
-                let path = format!("{directory}{}", name.to_string_lossy());
-                let metadata = entry.metadata()?;
-                let mut leave_out =
-                    |why| listing.left_out.push(format!("`{path}` is not in the sandbox: {why}"));
-                match () {
-                    () if name.as_encoded_bytes().starts_with(b".") => {}
-                    () if name.to_str().is_none() => leave_out("its name is not UTF-8"),
-                    () if !metadata.is_dir() && !metadata.is_file() => {
-                        leave_out("it is a link or a special file");
-                    }
-                    () if self.is_of_node(&nodes, &entry.path()) => {
-                        leave_out("it belongs to a node");
-                    }
-                    () if metadata.is_file() => listing.paths.push((path, metadata.len())),
-                    () => {
-                        listing.paths.push((format!("{path}/"), 0));
-                        waiting.push(format!("{path}/"));
-                    }
-                }
-                ensure!(
-                    listing.paths.len() <= FILES_MAX,
-                    "the session has more than {FILES_MAX} files; its user must move some away"
-                );
-            }
-        }
-        listing.paths.sort();
-        if listing.bytes() > FILES_BYTES_MAX
-            && let Some((path, _)) = listing.paths.iter().max_by_key(|(_, bytes)| bytes)
-        {
-            bail!(
-                "the files of the session have more than {} MiB, and the largest is `{path}`; its \
-                user must move some away, or process them with `node run --split`",
-                FILES_BYTES_MAX >> 20
-            );
-        }
-        Ok(listing)
+    /// Returns the path by which the user knows the directory.
+    pub fn users_path(&self) -> Option<String> {
+        let path = std::path::absolute(&self.directory).ok().filter(|_| self.is_users)?;
+        path.into_os_string().into_string().ok()
     }
 
-    /// Keeps each listed file in the journal, and returns it as it was kept.
-    pub fn keep(&self, listing: &FileListing) -> anyhow::Result<Vec<StepFile>> {
+    pub fn list(&self) -> anyhow::Result<FileListing> {
+        let nodes = NodeFiles::default();
+        let lister =
+            Lister { top: &self.directory, is_of_node: &|path| self.is_of_node(&nodes, path) };
+        lister.list().with_context(|| format!("cannot read `{}`", self.directory.display()))
+    }
+
+    /// Keeps each listed file in the journal, and returns it as it was kept. One that cannot be
+    /// opened is left out.
+    pub fn keep(&self, listing: &mut FileListing) -> anyhow::Result<Vec<StepFile>> {
+        let mut files = Vec::new();
         let mut total = 0;
-        let mut keep = |path: &str| {
-            let (bytes, blake3) = match path.ends_with('/') {
-                true => (0, Digest::of(b"")),
-                false => self.journal.keep(&self.directory.join(path))?,
+        for (path, entry) in listing.entries.clone() {
+            let file = (!path.ends_with('/')).then(|| open_regular(&self.directory.join(&path)));
+            let (bytes, blake3) = match file {
+                None => (0, Digest::of(b"")),
+                Some(Ok(file)) => {
+                    self.journal.keep(file).with_context(|| format!("cannot copy `{path}`"))?
+                }
+                Some(Err(error)) => {
+                    listing.leave_out(&path, &error);
+                    continue;
+                }
             };
             total += bytes;
-            ensure!(total <= FILES_BYTES_MAX, "it has grown too large");
-            Ok(StepFile { path: path.to_owned(), bytes, blake3 })
-        };
-        let paths = listing.paths.iter().map(|(path, _)| path);
-        paths.map(|path| keep(path).with_context(|| format!("cannot copy `{path}`"))).collect()
+            ensure!(total <= FILES_BYTES_MAX, "`{path}` has grown too large meanwhile; call again");
+            files.push(StepFile { path, bytes, blake3, modified_unix_ms: entry.modified_unix_ms });
+        }
+        Ok(files)
     }
 
     /// Returns a note on each file that a step has changed, and somebody else since it began.
-    pub fn conflicts(&self, before: &FileDigests, output: &StepOutput<'_>) -> Vec<String> {
+    pub fn conflicts(
+        &self,
+        before: &FileDigests,
+        output: &StepOutput<'_>,
+        listing: &FileListing,
+    ) -> Vec<String> {
         let is_changed = |path: &&String| {
             let digest = self.resolve(path).and_then(|it| Ok(digest_of(&mut open_regular(&it)?)?));
             digest.is_ok_and(|digest| before.get(*path) != Some(&digest))
@@ -124,16 +91,27 @@ impl Workspace {
         let paths = output.files.iter().map(|(path, _)| path).chain(&output.removed);
         let note =
             |path| format!("the user changed `{path}` during this call; tell them of the copy");
-        paths.filter(|path| !path.ends_with('/')).filter(is_changed).map(note).collect()
+        let files = paths.filter(|path| !path.ends_with('/') && !listing.hides(path));
+        files.filter(is_changed).map(note).collect()
     }
 
     /// Applies the changes of a step, and returns a note on each.
-    pub fn apply(&self, output: &StepOutput<'_>) -> Vec<String> {
+    pub fn apply(&self, output: &StepOutput<'_>, listing: &FileListing) -> Vec<String> {
         let mut removed: Vec<&String> = output.removed.iter().collect();
         // A directory comes after its files.
         removed.sort_by(|one, other| other.cmp(one));
         let removed = removed.into_iter().map(|path| (path, self.remove(path)));
-        let written = output.files.iter().map(|(path, content)| (path, self.write(path, content)));
+        let write = |path: &String, content| {
+            let is_unseen = listing.hides(path) && self.resolve(path)?.is_file();
+            ensure!(!is_unseen, "the user has a file of this name, which is not in the sandbox");
+            let modified = output.modified_unix_ms.get(path).map(|ms| Duration::from_millis(*ms));
+            self.write(
+                path,
+                content,
+                modified.and_then(|it| SystemTime::UNIX_EPOCH.checked_add(it)),
+            )
+        };
+        let written = output.files.iter().map(|(path, content)| (path, write(path, content)));
         let note = |(path, done): (_, anyhow::Result<_>)| {
             done.unwrap_or_else(|error| Some(format!("`{path}` is not changed: {error:#}")))
         };
@@ -141,7 +119,12 @@ impl Workspace {
     }
 
     /// Writes a file, or creates a directory. Returns a note on a file.
-    pub fn write(&self, path: &str, content: &[u8]) -> anyhow::Result<Option<String>> {
+    pub fn write(
+        &self,
+        path: &str,
+        content: &[u8],
+        modified: Option<SystemTime>,
+    ) -> anyhow::Result<Option<String>> {
         let target = self.resolve(path)?;
         if path.ends_with('/') {
             ensure!(content.is_empty(), "a name that ends in `/` is that of a directory");
@@ -149,7 +132,7 @@ impl Workspace {
         }
         target.parent().map_or(Ok(()), fs::create_dir_all)?;
         let former = self.keep_former(&target)?;
-        write_file(&target, content)?;
+        write_file(&target, content, modified)?;
         let bytes = content.len();
         Ok(Some(match former {
             None => format!("new file `{path}` ({bytes} bytes)"),
@@ -171,7 +154,7 @@ impl Workspace {
     fn keep_former(&self, target: &Path) -> anyhow::Result<Option<String>> {
         let Ok(metadata) = target.symlink_metadata() else { return Ok(None) };
         ensure!(metadata.is_file(), "a directory or a special file has this name");
-        Ok(Some(match self.journal.keep(target)? {
+        Ok(Some(match self.journal.keep(open_regular(target)?)? {
             (0, _) => String::new(),
             (_, digest) => format!("; the user has a copy in `{}`", Journal::place_of(&digest)),
         }))
@@ -215,8 +198,8 @@ mod tests {
         fs::write(work.join(".env"), "secret").unwrap();
 
         let listing = workspace.list().unwrap();
-        assert_eq!(listing.paths, [("mine".to_owned(), 6)]);
-        assert_eq!(listing.left_out.len(), 2);
+        assert_eq!(listing.entries.keys().collect::<Vec<_>>(), ["mine"]);
+        assert_eq!(listing.unusable.len(), 2);
         let absolute = outside.join("secret").display().to_string();
         let hostile = [
             "../outside/secret",
@@ -232,7 +215,7 @@ mod tests {
             removed: hostile.map(str::to_owned).into(),
             ..StepOutput::default()
         };
-        let notes = workspace.apply(&output);
+        let notes = workspace.apply(&output, &FileListing::default());
         assert_eq!(
             notes.iter().filter(|it| it.contains("is not changed")).count(),
             14,
@@ -245,14 +228,26 @@ mod tests {
         let output = StepOutput { files, ..StepOutput::default() };
         for (before, conflicts) in [("former", 0), ("earlier", 1)] {
             let before = FileDigests::from([("mine".to_owned(), Digest::of(before.as_bytes()))]);
-            assert_eq!(workspace.conflicts(&before, &output).len(), conflicts);
+            assert_eq!(workspace.conflicts(&before, &output, &listing).len(), conflicts);
         }
         let before = FileDigests::from([("mine".to_owned(), Digest::of(b"former"))]);
         let as_directory = StepOutput { files: vec![("mine/".to_owned(), &[][..])], ..output };
-        assert_eq!(workspace.conflicts(&before, &as_directory), [""; 0]);
-        let note = workspace.write("mine", b"new").unwrap().unwrap();
+        assert_eq!(workspace.conflicts(&before, &as_directory, &listing), [""; 0]);
+        let note = workspace.write("mine", b"new", None).unwrap().unwrap();
         let copy = note.split('`').nth(3).unwrap();
         assert_eq!(fs::read(work.join(copy)).unwrap(), b"former");
         assert_eq!(fs::read(work.join("mine")).unwrap(), b"new");
+    }
+
+    #[test]
+    fn a_file_that_the_code_has_not_seen_is_not_replaced() {
+        let work = tempfile::tempdir().unwrap();
+        let workspace = Workspace::open(work.path()).unwrap();
+        fs::write(work.path().join("log"), "former").unwrap();
+        let listing = FileListing { surplus: ["log".to_owned()].into(), ..FileListing::default() };
+        let files = vec![("log".to_owned(), &b"appended"[..])];
+        let notes = workspace.apply(&StepOutput { files, ..StepOutput::default() }, &listing);
+        assert!(notes[0].contains("not in the sandbox"), "{notes:?}");
+        assert_eq!(fs::read(work.path().join("log")).unwrap(), b"former");
     }
 }

@@ -96,6 +96,7 @@ pub fn of_module(module: Digest, name: &str) -> BatchRequest {
         args: Binary(Vec::new()),
         assets: Vec::new(),
         limits: LimitsChoice::default(),
+        output_bytes: None,
         world: WorldSettings::default(),
         id: None,
         no_cache: false,

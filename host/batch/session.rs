@@ -1,6 +1,6 @@
 //! `Session`: the data directory of a command, and the node that works for it.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use compute_base::key::Keyring;
@@ -73,6 +73,10 @@ pub enum ApiPart {
 impl Session {
     pub fn api(&self, part: ApiPart) -> anyhow::Result<BlockingClient> {
         self.remote.as_ref().map_or_else(|| self.node.api(part), RemoteOrder::api)
+    }
+
+    pub fn data_dir(&self) -> &Path {
+        self.state.parent().unwrap_or(Path::new("."))
     }
 
     /// Returns the node's keys, which may not exist yet.

@@ -22,6 +22,7 @@ use crate::base::process;
 use crate::base::time::system_clock;
 use crate::cluster::{ClusterAccess, Coordinator, CoordinatorParts, Referee, StoreAddress};
 use crate::commands::guest::{caching_reader, verifier};
+use crate::commands::mcp::users_lock;
 use crate::config::GuestPriority;
 use crate::http::AppState;
 use crate::interface::addresses::Addresses;
@@ -31,6 +32,7 @@ use crate::interface::serve::{ListenerConfig, listen};
 use crate::interface::settings::ListenAddress;
 use crate::interface::tls::Tls;
 use crate::key::Signer;
+use crate::modules::Recompile;
 use crate::node::DataDir;
 use crate::runner::Capacity;
 use crate::sandbox::prioritise_server;
@@ -58,7 +60,7 @@ pub struct ServeArgs {
     /// Format of the log [default: `human` on a terminal, or else `json`]
     #[arg(long, value_name = "FORMAT", value_enum)]
     log_format: Option<LogFormat>,
-    /// Serve only the owner's socket, until standard input ends; only for `node mcp`
+    /// Serve only the owner's socket, as long as it has users; only for `node mcp` and `Node.local`
     #[arg(long, hide = true)]
     for_command: bool,
 }
@@ -88,7 +90,7 @@ pub fn serve(args: &ServeArgs, data_dir: &DataDir) -> anyhow::Result<ExitStatus>
     process::check_threads(workers() + config.capacity(None).jobs + process::THREADS_RESERVED)?;
     let log = log::start(args.log_format).context("cannot start the thread that writes the log")?;
     if args.for_command {
-        stop_with_input().context("cannot start the thread that waits for the command")?;
+        stop_without_users(data_dir).context("cannot wait for the users of the node")?;
     }
     let connections_max = connections_max(config.serve.connections_max, files_max);
     let end = connections_max
@@ -97,10 +99,13 @@ pub fn serve(args: &ServeArgs, data_dir: &DataDir) -> anyhow::Result<ExitStatus>
     end
 }
 
-/// Stops the node when standard input ends, as it does however the parent process ends.
-fn stop_with_input() -> std::io::Result<()> {
-    let wait = || {
-        let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
+/// Stops the node when its last user has ended, in whatever way.
+fn stop_without_users(data_dir: &DataDir) -> std::io::Result<()> {
+    let users = users_lock(&data_dir.state())?;
+    let wait = move || {
+        let _ = users.lock();
+        // A new user waits until this process has ended.
+        std::mem::forget(users);
         // SAFETY: the call has no preconditions.
         unsafe { libc::kill(libc::getpid(), libc::SIGTERM) }
     };
@@ -150,7 +155,10 @@ fn serve_and_log(
     }
     let cluster = args.cluster.as_deref().map(ClusterAccess::read).transpose()?;
     let cluster_jobs = if args.cluster.is_some() { REMOTE_JOBS } else { 0 };
-    let services = data_dir.lock(&log::notice)?.open_services(cluster_jobs, log::notice)?;
+    let locked = data_dir.lock(&log::notice)?;
+    let recompile =
+        if args.for_command { locked.recompile_for_later() } else { Recompile::WhenIdle };
+    let services = locked.open_services(cluster_jobs, recompile, log::notice)?;
     let settings = services.node.config.serve.clone();
     let listen = args.listen.as_ref().unwrap_or(&settings.listen);
     let addresses = if args.for_command { Ok(Vec::new()) } else { listen.resolve() };

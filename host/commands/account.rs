@@ -95,7 +95,8 @@ fn dispute(
     let mut spool = Spool::default();
     let files = given.held_files(&[args.proof.clone(), args.file.clone()], session, &mut spool)?;
     let evidence = Evidence::read(files, parts)?;
-    let rerunner = Rerunner { parts, verifier, engines: None, sample: None, on_refuted: None };
+    let rerunner =
+        Rerunner { parts, verifier, engines: None, sample: None, step: None, on_refuted: None };
     if let EvidenceKind::Job { .. } = evidence.kind {
         return match rerunner.only_job(&evidence) {
             Ok((proof, inputs)) => send(proof, &inputs),

@@ -10,9 +10,10 @@ pub mod guest;
 mod program;
 mod place;
 mod handler;
-mod module;
 mod runtime;
-mod mcp;
+mod module;
+/// `node mcp`, and the lock of the node that it starts.
+pub mod mcp;
 mod proof_args;
 mod proof;
 mod runs;
@@ -86,6 +87,9 @@ pub enum SliceCommand {
     /// Offer Python and components as tools to an agent, over standard input and output
     #[command(after_help = MCP_EXAMPLES)]
     Mcp(Deferred<Placed<McpArgs>>),
+    /// Keep a node running, for `Node.local` of the Python client
+    #[command(hide = true)]
+    KeepNode,
     /// Read, validate and pack written proofs
     #[command(subcommand, after_help = PROOF_EXAMPLES)]
     Proof(Deferred<ProofCommand>),
@@ -128,6 +132,7 @@ pub fn main(command: SliceCommand, session: Session) -> anyhow::Result<ExitStatu
             runtime::main(command, json, &session)
         }
         SliceCommand::Mcp(Deferred(args)) => args.execute(session, mcp::serve),
+        SliceCommand::KeepNode => mcp::keep_node(&session),
         SliceCommand::Proof(Deferred(command)) => proof::main(command, &session),
     }
 }

@@ -1,15 +1,20 @@
 //! `node mcp`.
 
+use std::fs::{File, OpenOptions};
+use std::io;
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
 use parking_lot::Mutex;
 
-use super::{ExitStatus, guest, runtime};
-use compute_agents::{ComponentTool, PythonSession, Runtimes, ToolServer, python_data};
+use super::{ExitStatus, guest, print, runtime};
+use compute_agents::{ComponentTool, PythonSession, PythonTool, Runtimes, ToolServer, python_data};
+use compute_base::{private_file, program};
 use compute_batch::{BatchClient, Session, with_step_client};
 use compute_interface::client::{BlockingClient, NodeClient};
 use compute_sandbox::THIS_PROGRAM;
@@ -51,19 +56,20 @@ pub fn serve(args: McpArgs, session: &Session) -> anyhow::Result<ExitStatus> {
         let digest = stored.find(key).map_err(|error| guest::not_found(error, &stored))?;
         components.extend(ComponentTool::all_of(&key.to_string(), digest, &stored.read(&digest)?)?);
     }
-    let runtimes = Runtimes::in_state(&session.state);
-    let open =
-        |directory| anyhow::Ok((runtimes.find(&args.runtime)?, PythonSession::open(directory)?));
-    let python = args.dir.as_deref().map(open).transpose()?;
-    let limits = runtime::limits(args.limits, session)?;
-    let keeper = NodeKeeper { state: session.state.clone(), child: Mutex::default() };
+    let data_dir = std::path::absolute(session.data_dir())?;
+    let python =
+        args.dir.as_deref().map(PythonSession::open).transpose()?.map(|opened| PythonTool {
+            session: opened,
+            runtimes: Arc::new(Runtimes::in_state(&session.state)),
+            runtime: args.runtime,
+            program: format!("{} --data-dir {:?}", program::name(), data_dir.to_string_lossy()),
+        });
+    let limits = runtime::step_limits(args.limits, session)?;
     let work = async |client: BatchClient| {
         let is_local = matches!(client, NodeClient::Socket(_));
-        let mut server = ToolServer::new(client, limits, components);
-        if let Some((runtime, python)) = python {
-            server = server.with_python(python, &runtimes, &runtime);
-        }
+        let mut server = ToolServer::new(client, limits, python, components);
         if is_local {
+            let keeper = NodeKeeper::new(session)?;
             server = server.preparing(move || keeper.ensure_node());
         }
         server.serve_stdio().await
@@ -71,17 +77,46 @@ pub fn serve(args: McpArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     Ok(with_step_client(session, work)?.map_or(ExitStatus::Interrupted, |()| ExitStatus::Done))
 }
 
+/// Keeps a node running until standard input ends, and prints the directory of its socket.
+pub fn keep_node(session: &Session) -> anyhow::Result<ExitStatus> {
+    let keeper = NodeKeeper::new(session)?;
+    keeper.ensure_node()?;
+    print(&[session.state.as_os_str().as_encoded_bytes(), b"\n"].concat())?;
+    io::copy(&mut io::stdin(), &mut io::sink())?;
+    Ok(ExitStatus::Done)
+}
+
 /// Starts a node without a network if none runs. So several agents and commands share one data
 /// directory, and one snapshot.
 struct NodeKeeper {
     state: PathBuf,
-    /// The node ends with the pipe to it.
+    data_dir: PathBuf,
+    users: File,
     child: Mutex<Option<Child>>,
 }
 
+/// Opens the file on which each user of such a node holds a shared lock. The node ends when it gets
+/// the exclusive one.
+pub fn users_lock(state: &Path) -> io::Result<File> {
+    let mut options = OpenOptions::new();
+    private_file::open(&state.join("users.lock"), options.write(true).create(true).truncate(false))
+}
+
 impl NodeKeeper {
+    fn new(session: &Session) -> anyhow::Result<Self> {
+        session.node.create()?;
+        Ok(Self {
+            state: session.state.clone(),
+            data_dir: session.data_dir().to_owned(),
+            users: users_lock(&session.state).context("cannot open `state/users.lock`")?,
+            child: Mutex::default(),
+        })
+    }
+
     fn ensure_node(&self) -> anyhow::Result<()> {
         let mut child = self.child.lock();
+        // This waits for a node that has begun to end.
+        self.users.lock_shared()?;
         let mut is_started = false;
         while BlockingClient::running(&self.state)?.is_none() {
             match child.as_mut().map(Child::try_wait).transpose()? {
@@ -98,10 +133,11 @@ impl NodeKeeper {
         Ok(())
     }
 
-    fn start(&self) -> std::io::Result<Child> {
+    fn start(&self) -> io::Result<Child> {
         let mut node = Command::new(THIS_PROGRAM);
-        node.arg("--data-dir").arg(self.state.parent().unwrap_or(Path::new(".")));
-        node.args(["serve", "--for-command"]).stdin(Stdio::piped());
+        node.arg("--data-dir").arg(&self.data_dir).args(["serve", "--for-command"]);
+        // A client may kill the whole process group of its server.
+        node.process_group(0).stdin(Stdio::null());
         node.stdout(Stdio::null()).stderr(Stdio::null()).spawn()
     }
 }

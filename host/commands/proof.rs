@@ -6,7 +6,7 @@ mod page;
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, anyhow};
+use anyhow::{Context as _, anyhow, ensure};
 use clap::Subcommand;
 use serde_json::{Value, json};
 
@@ -14,6 +14,7 @@ use self::check::{CHECK_EXAMPLES, CheckArgs};
 use self::pack::{PACK_EXAMPLES, PackArgs};
 use self::page::{PAGE_EXAMPLES, PageArgs};
 use super::{ExitStatus, print, print_error, print_one, printable};
+use compute_agents::{Journal, notebook_of};
 use compute_base::key::KeyOwner;
 use compute_base::time::timestamp;
 use compute_batch::Session;
@@ -27,14 +28,19 @@ pub enum ProofCommand {
     Check(CheckArgs),
     /// Print the content of a proof file
     #[command(after_help = "Examples:\n  node proof show lake.webp.proof\n  \
-        node proof show --json lake.webp.proof > PROOF.json")]
+        node proof show --json lake.webp.proof > PROOF.json\n  \
+        node proof show work --ipynb > work.ipynb")]
     Show {
-        /// A proof in binary or JSON format, a certificate, or the proof of a video or a split job
+        /// A proof in binary or JSON format, a certificate, or the proof of a video or a split job;
+        /// with --ipynb, the directory of a session
         #[arg(value_name = "FILE")]
         file: PathBuf,
         /// Print the proof as JSON
         #[arg(long)]
         json: bool,
+        /// Print a session as a Jupyter notebook
+        #[arg(long, conflicts_with = "json")]
+        ipynb: bool,
     },
     /// Write one ZIP file with a proof and all that `node verify` needs for it
     #[command(after_help = PACK_EXAMPLES)]
@@ -80,7 +86,8 @@ Exit codes: 0 all valid, 1 some are not, 2 an error.";
 pub fn main(command: ProofCommand, session: &Session) -> anyhow::Result<ExitStatus> {
     match command {
         ProofCommand::Check(args) => check::check(&args, session),
-        ProofCommand::Show { file, json } => show(&file, json),
+        ProofCommand::Show { file, ipynb: true, .. } => show_notebook(&file),
+        ProofCommand::Show { file, json, .. } => show(&file, json),
         ProofCommand::Pack(args) => pack::write(&args, session),
         ProofCommand::Page(args) => page::write(&args, session),
         ProofCommand::Validate { files, signer, json } => {
@@ -89,7 +96,18 @@ pub fn main(command: ProofCommand, session: &Session) -> anyhow::Result<ExitStat
     }
 }
 
+fn show_notebook(directory: &Path) -> anyhow::Result<ExitStatus> {
+    let name = directory.display();
+    let journal = Journal::of(directory)
+        .with_context(|| format!("--ipynb needs a session, and `{name}` has no `.session`"))?;
+    let notebook =
+        notebook_of(&journal).with_context(|| format!("cannot read session `{name}`"))?;
+    print(format!("{notebook:#}\n").as_bytes())?;
+    Ok(ExitStatus::Done)
+}
+
 fn show(file: &Path, json: bool) -> anyhow::Result<ExitStatus> {
+    ensure!(Journal::of(file).is_none(), "`{}` is a session; add --ipynb", file.display());
     let content = AnyProof::read(file).map_err(anyhow::Error::from);
     let content = content.and_then(|content| content.map_err(|error| anyhow!(error.why)));
     let content = content.with_context(|| format!("cannot read proof `{}`", file.display()))?;

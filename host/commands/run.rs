@@ -23,8 +23,8 @@ use self::split::SplitArgs;
 use self::step::JobStep;
 use super::guest::{self, NamedModule};
 use super::{ExitStatus, print, print_error, runtime};
-use compute_agents::Runtimes;
 use compute_agents::known::{PYTHON, QUICKJS};
+use compute_agents::{Runtimes, StoredRuntime};
 use compute_base::binary::Binary;
 use compute_batch::job_inputs::JobInputArgs;
 use compute_batch::{
@@ -142,6 +142,9 @@ impl RunArgs {
         session: &Session,
     ) -> anyhow::Result<JobStep> {
         let runtime = step::runtime_for(script, &inputs, self.runtime.as_ref(), session)?;
+        if let Some(hint) = runtime.as_ref().and_then(StoredRuntime::update_hint) {
+            print_error("note", &hint);
+        }
         let output = if self.split.is_given() { OutputSource::Stdout } else { OutputSource::Tree };
         Ok(match runtime {
             Some(runtime) => JobStep::of_runtime(runtime, script, inputs, output),
@@ -263,6 +266,7 @@ fn request(args: &RunArgs, step: &JobStep, session: &Session) -> anyhow::Result<
         args: Binary(inputs.joined()),
         assets,
         limits,
+        output_bytes: None,
         world: inputs.world.or(WorldSettings::default()),
         id: args.id.as_ref().map(ToString::to_string),
         no_cache: args.batch.no_cache,

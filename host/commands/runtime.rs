@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::{ExitStatus, guest, print_error, print_one};
 use compute_agents::packages::PackageTree;
-use compute_agents::{Runtimes, StoredRuntime};
+use compute_agents::{Runtimes, StepLimits, StoredRuntime};
 use compute_base::digest::Digest;
 use compute_batch::{Session, files, tree};
 use compute_slices::job::{COPIED_BYTES_MAX, LimitsChoice};
@@ -65,6 +65,16 @@ pub fn limits(mut given: LimitsChoice, session: &Session) -> anyhow::Result<Limi
     Ok(given)
 }
 
+/// Least output limit of a step on this machine: all that a world can hold.
+const OUTPUT_BYTES_MIN: u64 = 256 << 20;
+
+/// Does the same for a step, whose output also has its variables.
+pub fn step_limits(given: LimitsChoice, session: &Session) -> anyhow::Result<StepLimits> {
+    let own = session.node.config()?.limits.output_bytes.max(OUTPUT_BYTES_MIN);
+    let output_bytes = session.remote.is_none().then_some(own);
+    Ok(StepLimits { choice: limits(given, session)?, output_bytes })
+}
+
 pub fn main(command: RuntimeCommand, json: bool, session: &Session) -> anyhow::Result<ExitStatus> {
     let runtimes = Runtimes::in_state(&session.state);
     let print = |name: &ModuleName, runtime: &StoredRuntime| {
@@ -104,7 +114,13 @@ fn add(
     for path in &args.wheels {
         let wheel = files::read_up_to(path, COPIED_BYTES_MAX).map_err(anyhow::Error::from);
         let package = wheel.and_then(|wheel| tree.add(&wheel));
-        runtime.packages.push(package.with_context(|| format!("cannot add `{}`", path.display()))?);
+        match package.with_context(|| format!("cannot add `{}`", path.display()))? {
+            Some(names) => runtime.packages.extend(names),
+            None => {
+                let why = "the runtime has its own build of that package";
+                print_error("note", &format_args!("`{}` is skipped: {why}", path.display()));
+            }
+        }
     }
     if !args.wheels.is_empty() {
         root = tree.finish()?;

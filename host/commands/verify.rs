@@ -59,6 +59,10 @@ pub struct VerifyArgs {
     /// [default: all]
     #[arg(long, value_name = "SHARE")]
     sample: Option<SampleSize>,
+    /// Run only this step of a session again; the others are compared with their proofs
+    #[arg(long, value_name = "N", value_parser = counts::<usize>(1..=u32::MAX as u64))]
+    #[arg(conflicts_with_all = ["sample", "segments", "answer"])]
+    step: Option<usize>,
     /// Number of runs of each guest on each engine, one after another
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = counts::<u32>(1..=1000))]
     runs: u32,
@@ -99,6 +103,7 @@ Examples:
   node verify web/ photos/ --sample 5%
   node verify result/trips.csv.proof trips.csv --sample 5%
   node verify report/sales.csv.proof sales.csv --python report.py
+  node verify work --step 3
   node verify response.txt --module handler.wasm
   node verify clip.webm.proof clip.mp4 --sample 5
   node verify PROOF.json data --module word-count --engines all
@@ -147,6 +152,7 @@ fn compare_engines(
         ("--key", key.is_some()),
         ("--output", !outputs.is_empty()),
         ("--sample", args.sample.is_some()),
+        ("--step", args.step.is_some()),
         ("the engine `v8`", args.engines.as_ref().is_some_and(|given| given.v8)),
     ] {
         let name = name.display();

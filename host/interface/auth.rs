@@ -68,11 +68,14 @@ pub struct Caller {
     token: Option<Arc<Token>>,
     /// The setting `serve.isolate_tenants`.
     isolates_tenants: bool,
+    /// Whether the request came through the owner's socket.
+    is_local: bool,
 }
 
 impl Caller {
     /// The node's owner.
-    pub const OWNER: Self = Self { tenant: Tenant::OWNER, token: None, isolates_tenants: false };
+    pub const OWNER: Self =
+        Self { tenant: Tenant::OWNER, token: None, isolates_tenants: false, is_local: false };
 
     pub fn may(&self, permission: Permission) -> bool {
         self.token.as_ref().is_none_or(|token| token.may(permission))
@@ -82,6 +85,11 @@ impl Caller {
     /// no caller has.
     pub fn holds(&self, permission: Permission) -> bool {
         self.token.as_ref().is_some_and(|token| token.may(permission))
+    }
+
+    /// Returns true if the caller may exceed the limits of the config, as commands do.
+    pub fn may_exceed_limits(&self) -> bool {
+        self.is_local || self.holds(Permission::Admin)
     }
 
     /// Returns true if the modules and metrics of other tokens are hidden from the caller.
@@ -249,7 +257,10 @@ impl Authenticator {
             HttpProblem::new(429, "too_many_requests", detail).after(Some(retry_after))
         })?;
         let (tenant, token) = (token.name.clone(), Some(token.clone()));
-        Ok((Caller { tenant, token, isolates_tenants: self.isolates_tenants }, delay))
+        Ok((
+            Caller { tenant, token, isolates_tenants: self.isolates_tenants, is_local: false },
+            delay,
+        ))
     }
 
     /// Refuses a forwarded request to a node without tokens: its sender may be anybody, and would
@@ -355,7 +366,7 @@ fn close(mut response: Response) -> Response {
 /// Middleware of the local socket: every request is the owner's.
 pub async fn owner_layer(request: Request, next: Next) -> Response {
     let mut request = drain_on_drop(request);
-    request.extensions_mut().insert(Caller::OWNER);
+    request.extensions_mut().insert(Caller { is_local: true, ..Caller::OWNER });
     for_owner(next.run(request).await)
 }
 

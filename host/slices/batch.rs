@@ -48,6 +48,9 @@ pub struct BatchRequest {
     pub assets: Vec<(String, AssetSource)>,
     #[serde(flatten)]
     pub limits: LimitsChoice,
+    /// Replaces the output limit of the config.
+    #[serde(default)]
+    pub output_bytes: Option<u64>,
     /// Settings of a WASI program; the names of the assets are above.
     pub world: WorldSettings,
     pub id: Option<String>,

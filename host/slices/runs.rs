@@ -9,7 +9,6 @@ mod page;
 
 use std::sync::Arc;
 
-use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::problem::HttpProblem;
 
@@ -144,8 +143,7 @@ impl NodeRuns {
     }
 }
 
-/// Refuses limits above `max`, which are those of the config. A higher limit needs a token with the
-/// permission `admin`.
+/// Refuses limits above `max`, which are those of the config, unless the caller may exceed them.
 pub fn check_limits(
     caller: &Caller,
     choice: &LimitsChoice,
@@ -158,7 +156,7 @@ pub fn check_limits(
     ];
     for (table, name, requested, max) in limits {
         if let Some(requested) = requested.filter(|requested| *requested > max)
-            && !caller.holds(Permission::Admin)
+            && !caller.may_exceed_limits()
         {
             let detail = format!(
                 "`{name}` is {requested}, and this node allows at most {max}; its owner can raise \

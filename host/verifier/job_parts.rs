@@ -44,7 +44,7 @@ pub struct JobParts {
     kept: ProofParts,
     models: Models,
     trees: Runtimes,
-    /// The stored runtimes, and the one that `node module get` builds.
+    /// The runtimes that `node module get` builds, and the stored ones.
     runtimes: Vec<(String, StoredRuntime)>,
     /// Each file is read once, for any number of jobs.
     opened: Mutex<HashMap<PathBuf, Asset>>,
@@ -55,6 +55,7 @@ impl JobParts {
     pub fn new(session: &Session, reader: GuestReader, given: GivenParts) -> anyhow::Result<Self> {
         let trees = Runtimes::in_state(&session.state);
         let stored = trees.list()?.into_iter().map(|(name, runtime)| (name.to_string(), runtime));
+        let known = python_data::VERSIONS.iter().map(|it| (it.name.into(), StoredRuntime::of(it)));
         let guests = given.modules.iter().map(|guest| (guest.digest, guest.clone()));
         Ok(Self {
             guests: Mutex::new(guests.collect()),
@@ -65,7 +66,7 @@ impl JobParts {
             limits: session.node.config()?.limits,
             kept: session.proof_parts(),
             models: Models::of(session)?,
-            runtimes: stored.chain([(python_data::NAME.into(), python_data::record())]).collect(),
+            runtimes: known.chain(stored).collect(),
             trees,
             opened: Mutex::default(),
         })

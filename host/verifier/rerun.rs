@@ -38,6 +38,8 @@ pub struct Rerunner<'a> {
     /// `None` for the engine that is ready soonest.
     pub engines: Option<&'a ProofEngines>,
     pub sample: Option<SampleSize>,
+    /// The number of the only step that runs again, instead of a sample.
+    pub step: Option<usize>,
     /// Gets each job whose proof is false. The other jobs still run.
     pub on_refuted: Option<&'a RefutedJobHandler<'a>>,
 }
@@ -48,7 +50,10 @@ impl Rerunner<'_> {
         let (optional, mut chosen): (Vec<_>, Vec<_>) =
             evidence.jobs.iter().partition(|job| job.step.is_sampled());
         let all = || (0..optional.len()).collect();
-        let sample: BTreeSet<usize> = self.sample.map_or_else(all, |it| it.choose(optional.len()));
+        let sample: BTreeSet<usize> = match self.step {
+            Some(step) => (0..optional.len()).filter(|index| index + 1 == step).collect(),
+            None => self.sample.map_or_else(all, |it| it.choose(optional.len())),
+        };
         chosen.extend(sample.iter().map(|index| optional[*index]));
         report.sample = sample.iter().map(|index| index + 1).collect();
 

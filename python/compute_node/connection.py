@@ -29,15 +29,21 @@ OF_PROXIES = (502, 504)
 SHORT_SECONDS = 2.0
 RETRY_SECONDS, RESTART_SECONDS, CONNECT_SECONDS = 1.0, 0.2, 10.0
 KEEP_ALIVE_SECONDS = 60
+CONNECTING = ("connection.connect_tcp", "connection.connect_unix_socket", "connection.start_tls")
 
 
 class Connection:
     """Connections to one node. Several threads may use them."""
 
     def __init__(
-        self, url: str, headers: dict[str, str], certificate: FileName | None, patience: float
+        self,
+        url: str,
+        headers: dict[str, str],
+        certificate: FileName | None,
+        patience: float,
+        unix_socket: str | None = None,
     ) -> None:
-        self.settings = (url, headers, certificate, patience)
+        self.settings = (url, headers, certificate, patience, unix_socket)
         self.url, self.patience = url, patience
         self.was_reached = False
         self.stopped = threading.Event()
@@ -49,13 +55,16 @@ class Connection:
             verify = ssl.create_default_context(cafile=certificate) if certificate else True
         # A proxy cannot reach the node of this machine.
         is_local = httpx.URL(url).host in ("localhost", "127.0.0.1", "::1")
+        limits = httpx.Limits(max_connections=None)
+        local = unix_socket and httpx.HTTPTransport(verify, uds=unix_socket, limits=limits)
         self.client = httpx.Client(
             base_url=url,
             headers={"Accept-Encoding": "identity", "User-Agent": "compute_node", **headers},
             timeout=httpx.Timeout(None, connect=CONNECT_SECONDS),
             verify=verify,
             trust_env=not is_local,
-            limits=httpx.Limits(max_connections=None),
+            limits=limits,
+            transport=local or None,
         )
 
     def another(self) -> Connection:
@@ -75,13 +84,13 @@ class Connection:
 
     def _trace(self, event: str, info: dict[str, Any]) -> None:
         """Remembers the socket of a new connection."""
-        if event not in ("connection.connect_tcp.complete", "connection.start_tls.complete"):
+        if not event.endswith(".complete") or not event.startswith(CONNECTING):
             return
         connected = info["return_value"].get_extra_info("socket")
         # A run may take hours, so requests have no time limit. With this option, the system notices
         # when the other machine is gone.
         connected.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        if hasattr(socket, "TCP_KEEPIDLE"):
+        if hasattr(socket, "TCP_KEEPIDLE") and "unix" not in event:
             connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEP_ALIVE_SECONDS)
         with self.lock:
             self.sockets.add(connected)

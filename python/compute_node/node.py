@@ -8,10 +8,12 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from decimal import Decimal
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
+from urllib.parse import quote
 
 from .connection import Connection, Params
-from .errors import FalseResponse
+from .errors import FalseResponse, NodeError
 from .job import Job, RunBody, given, query
+from .local import LocalNode
 from .mapping import OUTPUT, run_files
 from .order import Order
 from .pages import list_runs, list_statements
@@ -28,6 +30,9 @@ if TYPE_CHECKING:
     from typing_extensions import Unpack
 
 URL = "http://127.0.0.1:7700"
+RUNTIME = "python-data"
+# The memory limit of Python on this machine, as for `node mcp`.
+LOCAL_MEMORY_BYTES = 2 << 30
 # Start of a module in binary format. The node converts text and components before it hashes them.
 CORE_MODULE = b"\0asm\1\0\0\0"
 
@@ -50,6 +55,8 @@ class Node:
     Each result is compared with its order, and a false one raises `FalseResponse`. `key`, or
     `COMPUTE_NODE_KEY`, pins the node's public key, or several; without it, the first signer counts.
     """
+
+    _local: LocalNode | None = None
 
     def __init__(
         self,
@@ -81,6 +88,19 @@ class Node:
         keys = key.split(",") if isinstance(key, str) else key
         self._peer = Peer(self._connection, keys)
 
+    @classmethod
+    def local(cls, data_dir: FileName | None = None, *, program: FileName | None = None) -> Node:
+        """Returns the node of this machine, as its owner. One is started if none runs.
+
+        The data directory is by default that of the command `compute-node`. The first call of
+        Python fetches `python-data` if that is missing.
+        """
+        node = cls.__new__(cls)
+        node._local = LocalNode(data_dir, program)
+        node._connection = Connection("http://localhost", {}, None, 60, node._local.socket)
+        node._peer = Peer(node._connection, None)
+        return node
+
     def __enter__(self) -> Node:
         return self
 
@@ -88,8 +108,10 @@ class Node:
         self.close()
 
     def close(self) -> None:
-        """Closes the connections to the node."""
+        """Closes the connections to the node. A local node ends with its last user."""
         self._connection.client.close()
+        if self._local:
+            self._local.close()
 
     def add_module(self, module: Source, name: str | None = None) -> str:
         """Stores a module, in binary or text format, and returns its digest."""
@@ -189,22 +211,38 @@ class Node:
         self,
         files: Mapping[str, Source] | None = None,
         *,
-        runtime: str = "python-data",
+        runtime: str = RUNTIME,
+        variables: bool = True,
         **job: Unpack[Job],
     ) -> Session:
-        """Begins a session, whose calls of `run_python` share files; see docs/agents.md."""
-        return Session(self._peer, runtime, files or {}, given(job))
+        """Begins a session, whose calls share files, and `variables`; see docs/agents.md."""
+        job = given(job)
+        if self._local:
+            job.setdefault("memory_bytes", LOCAL_MEMORY_BYTES)
+        try:
+            record = self._runtime(runtime)
+        except NodeError as error:
+            is_known = error.code == "no_such_runtime" and runtime.split("@")[0] == RUNTIME
+            if not (self._local and is_known):
+                raise
+            self._local.get(runtime)
+            record = self._runtime(runtime)
+        return Session(self._peer, record, files or {}, job, variables)
+
+    def _runtime(self, name: str) -> dict[str, Any]:
+        record = self._connection.read("GET", f"/v1/runtimes/{quote(name, safe='')}")
+        return dict(json.loads(record))
 
     def run_python(
         self,
         code: str,
         files: Mapping[str, Source] | None = None,
         *,
-        runtime: str = "python-data",
+        runtime: str = RUNTIME,
         **job: Unpack[Job],
     ) -> PythonResult:
         """Runs Python code in a directory with these files, as a session of one step."""
-        return self.session(files, runtime=runtime, **job).run_python(code)
+        return self.session(files, runtime=runtime, variables=False, **job).run_python(code)
 
     def submit(self, guest: str, slice: Source, **job: Unpack[Job]) -> Task:
         """Lets the node run a guest later, and returns as soon as the slice is on its disk."""

@@ -1,17 +1,17 @@
-"""Python for agents: a session is a chain of proofs, and its state is a set of files."""
+"""Python for agents: a session is a chain of proofs, with files and variables."""
 
 from __future__ import annotations
 
 import io
 import json
+import os
 import tarfile
 import time
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from decimal import Decimal
 from pathlib import Path
 from typing import Any
-from urllib.parse import quote
 
 from .errors import ComputeError
 from .job import Job
@@ -23,6 +23,8 @@ from .sources import FileName, Source, opener
 IMAGES = (".png", ".jpg", ".jpeg")
 FILES_MAX = 10_000
 FILES_BYTES_MAX = 200 << 20
+# A node's default. Only a proof tells another limit.
+OUTPUT_BYTES = 64 << 20
 
 
 @dataclass(frozen=True)
@@ -44,25 +46,82 @@ class PythonResult:
 
 
 class Session:
-    """Calls that share files. The node keeps nothing of them but proofs."""
+    """Calls that share files and variables. The node keeps nothing of them but proofs."""
 
     files: dict[str, bytes]
     """The files of the next call, which you may change. The path of a directory ends in `/`."""
 
-    def __init__(self, peer: Peer, runtime: str, files: Mapping[str, Source], job: Job) -> None:
+    def __init__(
+        self,
+        peer: Peer,
+        runtime: Mapping[str, Any],
+        files: Mapping[str, Source],
+        job: Job,
+        variables: bool,
+    ) -> None:
         if taken := {"args", "assets", "env", "output", "id"} & set(job):
             raise TypeError(f"`{min(taken)}` is not an option of a session")
         self.files = {path: b"".join(opener(file)().pieces) for path, file in files.items()}
+        # The time of a file counts as long as it has this content.
+        self._modified = {
+            path: (self.files[path], max(os.stat(file).st_mtime_ns, 0) // 1_000_000)
+            for path, file in files.items()
+            if isinstance(file, (str, os.PathLike))
+        }
         self._peer = peer
-        record = peer.connection.read("GET", f"/v1/runtimes/{quote(runtime, safe='')}")
-        self._runtime = json.loads(record)
-        self._job: Job = {**job, "args": self._runtime["args"], "output": "tree"}
+        self._runtime = runtime
+        self._job: Job = {**job, "args": runtime["args"], "output": "tree"}
+        self._output_bytes = OUTPUT_BYTES if variables else 0
         self._journal: dict[str, bytes] = {}
+        self._layers: list[bytes] = []
         self._steps = 0
         self._previous: str | None = None
 
-    def run_python(self, code: str) -> PythonResult:
-        """Runs code on the files. Raises `FalseResponse` if the result is not of this call."""
+    def run_python(self, code: str, *, reset: bool = False) -> PythonResult:
+        """Runs code, with `reset` without the variables of earlier calls.
+
+        Raises `FalseResponse` if the result is not of this call.
+        """
+        files = self._checked_files()
+        layers = [] if reset else self._layers
+        now = time.time_ns() // 1_000_000
+        for path, data in files:
+            if path not in self._modified or self._modified[path][0] != data:
+                self._modified[path] = data, now
+        head = {
+            "version": 2,
+            "previous": self._previous,
+            "time_unix_ms": now,
+            "code": code,
+            "files": [
+                {"path": path, **blob(data), "modified_unix_ms": self._modified[path][1]}
+                for path, data in files
+            ],
+            "state": [blob(layer) for layer in layers],
+            "reset": reset,
+        }
+        module, root = self._runtime["module"], self._runtime["root"]
+        while True:
+            assumed = self._output_bytes
+            line = json.dumps({**head, "output_bytes": assumed}).encode() + b"\n"
+            slice = b"".join([*layers, line, *(data for _, data in files)])
+            result = run_slice(self._peer, module, slice, None, False, self._job, root)
+            claim = read_proof(result.proof)
+            self._output_bytes = assumed and claim["job.limits.output_bytes"]
+            # The variables must not cost a call its files.
+            if result.outcome != "output_limit" or self._output_bytes >= assumed:
+                break
+
+        self._steps += 1
+        self._previous = claim_digest(claim)
+        self._layers = layers
+        # The empty list says that no content is cut from the output.
+        parts = {"json": line, "output": b"[]\n" + result.output, "proof": result.proof}
+        self._journal.update({f"{self._steps:06}.{name}": data for name, data in parts.items()})
+        self._keep(data for _, data in files)
+        return self._apply(result, self._previous)
+
+    def _checked_files(self) -> list[tuple[str, bytes]]:
         if hidden := [path for path in self.files if not is_visible(path)]:
             raise ValueError(f"`{hidden[0]}` must be a relative path without hidden names")
         files = sorted({**directories_of(self.files), **self.files}.items())
@@ -71,28 +130,16 @@ class Session:
         if len(files) > FILES_MAX or sum(len(data) for _, data in files) > FILES_BYTES_MAX:
             limit = f"{FILES_MAX} files with {FILES_BYTES_MAX >> 20} MiB"
             raise ValueError(f"a session holds {limit}; remove some from `files`")
-        listed: list[dict[str, Any]] = [
-            {"path": path, "bytes": len(data), "blake3": digest(data).hex()} for path, data in files
-        ]
-        now = time.time_ns() // 1_000_000
-        head = {"version": 1, "previous": self._previous, "time_unix_ms": now, "code": code}
-        line = json.dumps({**head, "files": listed}).encode() + b"\n"
-        slice = b"".join([line, *(data for _, data in files)])
-        module, root = self._runtime["module"], self._runtime["root"]
-        result = run_slice(self._peer, module, slice, None, False, self._job, root)
+        return files
 
-        self._steps += 1
-        self._previous = claim_digest(read_proof(result.proof))
-        for extension, data in ("json", line), ("output", result.output), ("proof", result.proof):
-            self._journal[f"{self._steps:06}.{extension}"] = data
-        for entry, (_, data) in zip(listed, files):
-            self._journal[f"files/{entry['blake3']}"] = data
-        return self._apply(result, self._previous)
+    def _keep(self, contents: Iterable[bytes]) -> None:
+        for content in contents:
+            self._journal.setdefault(f"files/{digest(content).hex()}", content)
 
     def _apply(self, result: Result, proof_id: str) -> PythonResult:
         parts = read_tree(result.output) if result.outcome == "done" else {}
         if "result.json" not in parts:
-            stdout = f"{result.log}[no file was changed: the run ended with `{result.outcome}`]\n"
+            stdout = f"{result.log}[nothing was changed: the run ended with `{result.outcome}`]\n"
             return PythonResult(stdout, True, proof_id, [], {}, result.proof, result.cost)
         end = json.loads(parts["result.json"])
         stdout = parts.get("stdout", b"").decode(errors="replace")
@@ -103,6 +150,12 @@ class Session:
         for path in end["removed"]:
             self.files.pop(path, None)
         self.files.update(changed)
+        times = end.get("modified_unix_ms", {})
+        for path in changed.keys() & times:
+            self._modified[path] = changed[path], times[path]
+        if layer := parts.get("state"):
+            self._layers = [*self._layers[: end.get("kept_layers", 0)], layer]
+            self._keep([layer])
         images = list(below(parts, "figures/").values())
         images += [data for path, data in changed.items() if path.lower().endswith(IMAGES)]
         files = {path: data for path, data in changed.items() if not path.endswith("/")}
@@ -120,6 +173,13 @@ class Session:
             (target if path.endswith("/") else target.parent).mkdir(parents=True, exist_ok=True)
             if not path.endswith("/"):
                 target.write_bytes(data)
+            content, modified = self._modified.get(path, (None, 0))
+            if content == data:
+                os.utime(target, ns=(modified * 1_000_000,) * 2)
+
+
+def blob(data: bytes) -> dict[str, object]:
+    return {"bytes": len(data), "blake3": digest(data).hex()}
 
 
 def is_visible(path: str) -> bool:

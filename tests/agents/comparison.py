@@ -1,8 +1,10 @@
-"""Compares the packages of python-data with the native ones, on the seeded data of `operations.py`."""
+"""Compares the packages of python-data with the native ones: seeded operations, and docstring examples."""
 
 import json
+import re
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import numpy as np
@@ -11,12 +13,29 @@ from harness import Node
 OPERATIONS = Path(__file__).with_name("operations.py")
 TOLERANCE = 1e-7
 
-# The differences that docs/agents.md lists.
-KNOWN = {
-    "np.array([1]).itemsize",
-    "np.arange(100_000).sum()",
-    "np.finfo(np.longdouble).eps",
+# The difference that docs/agents.md lists.
+KNOWN = {"np.finfo(np.longdouble).eps"}
+
+DOCSTRINGS = Path(__file__).with_name("docstrings.py")
+PACKAGES = {
+    "numpy": ". fft linalg ma polynomial random strings",
+    "pandas": ". api.types api.typing arrays core.indexes.accessors core.strings.accessor",
+    "scipy": """cluster.hierarchy cluster.vq fft integrate interpolate linalg ndimage optimize signal sparse
+        sparse.csgraph sparse.linalg spatial spatial.distance special stats stats.contingency stats.mstats""",
+    "sklearn": """cluster compose covariance cross_decomposition datasets decomposition discriminant_analysis ensemble
+        feature_extraction feature_extraction.text feature_selection gaussian_process impute inspection isotonic
+        linear_model manifold metrics metrics.pairwise mixture model_selection multiclass naive_bayes neighbors
+        neural_network pipeline preprocessing svm tree utils""",
+    "statsmodels": "api stats.api tools tsa.api",
 }
+DOCUMENTED = [f"{package}.{name}".rstrip(".") for package, names in PACKAGES.items() for name in names.split()]
+SAMPLED = ["numpy", "pandas", "scipy.special", "scipy.stats", "sklearn.metrics", "statsmodels.tools"]
+
+# Indices have another type, and objects other addresses.
+INSIGNIFICANT = re.compile(r"(,\s*dtype=)?u?int(32|64)|0x\w+|\s")
+
+# These examples print addresses, uninitialized memory, or unseeded random numbers.
+UNREPEATABLE = re.compile(r"\b(id\(|ids\(|ctypes|empty|empty_like|tomaxint|SeedSequence|PCG64)\b")
 
 
 def compare(node: Node, every: int) -> None:
@@ -36,3 +55,30 @@ def is_close(ours: list | str, native: list | str) -> bool:
     if isinstance(ours, str) or isinstance(native, str) or len(ours) != len(native):
         return False
     return np.allclose(ours, native, rtol=0, atol=TOLERANCE * np.nanmax(np.abs(native)), equal_nan=True)
+
+
+def run_docstrings(node: Node, runtime: str, arguments: list[object]) -> dict:
+    options = ["--gas", "1e13", "--timeout", "1h", "--output-from", "stdout", "--out", "-"]
+    options += [f"--arg={argument}" for argument in arguments]
+    return json.loads(node.output("run", "--python", DOCSTRINGS, "--runtime", runtime, *options).splitlines()[-1])
+
+
+def printed(result: dict) -> list[str]:
+    return [INSIGNIFICANT.sub("", text) for text in result["printed"]]
+
+
+def compare_docstrings(node: Node, modules: list[str], every: int) -> None:
+    """Whatever the patches of version 2 have changed must be what the native packages print."""
+    with ThreadPoolExecutor() as pool:
+        runtimes = "python-data@1", "python-data"
+        old, new = pool.map(lambda runtime: run_docstrings(node, runtime, [every, *modules]), runtimes)
+    assert list(old) == list(new) and len(new) >= 1500 // every
+    repeatable = {name: result for name, result in new.items() if not UNREPEATABLE.search("".join(result["sources"]))}
+    changed = {name: result for name, result in repeatable.items() if printed(result) != printed(old[name])}
+    ran = subprocess.check_output([sys.executable, DOCSTRINGS], input=json.dumps(changed), cwd=node.work, text=True)
+    native = json.loads(ran.splitlines()[-1])
+    print(f"{len(repeatable)} docstrings: {len(changed)} print something else than in version 1", flush=True)
+    for name, result in changed.items():
+        texts = (printed(results[name]) for results in (old, new, native))
+        for source, before, now, right in zip(result["sources"], *texts, strict=True):
+            node.expect(now in (before, right), f"{name}: {source}sandbox: {now[:300]}\nnative:  {right[:300]}")

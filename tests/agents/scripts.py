@@ -35,7 +35,12 @@ def without_input(node: Node) -> None:
     assert node.output("verify", "out/other.py.proof") == "agree\n"
     (node.work / "wrong.py").write_text("def f():\n    1 / 0\nf()")
     failed = node.run("run", "--python", "wrong.py", "--arg", "x")
-    assert failed.returncode == 1 and "1 / 0" in failed.stderr and "node_driver" not in failed.stderr, failed
+    assert failed.returncode == 1 and "1 / 0" in failed.stderr and "node_runtime" not in failed.stderr, failed
+    dated = "import datetime; datetime.date.today(); open('/tmp/a', 'w'); open('/mnt/data/b', 'w')"
+    (node.work / "dated.py").write_text(dated)
+    notes = node.run("run", "--python", "dated.py", "--arg", "x", "--out", "out").stderr
+    assert "`--time`" in notes and "`/tmp/a`" in notes and (node.work / "out/dated.py.output/b").exists(), notes
+    assert "--time" not in node.run("run", "--python", "dated.py", "--time", "2026-01-01T00:00:00Z").stderr
 
 
 def output_as_input(node: Node) -> None:
@@ -54,7 +59,7 @@ def other_machine(node: Node) -> None:
     assert "--python" in node.run(*proof).stdout
     assert node.run(*proof, "--python", "alone.py").stdout.startswith("not comparable")
     listed = node.output("proof", "pack", *proof[1:], "--python", "report.py")
-    assert "job/main.py" in listed and "the runtime python-data" in listed, listed
+    assert "job/main.py" in listed and "the runtime python-data@2" in listed, listed
     assert node.output("verify", "sales.csv.proof.zip") == "agree\n"
     assert "module get python-data" in node.run("--data-dir", "new", "verify", "sales.csv.proof.zip").stdout
 
@@ -68,19 +73,20 @@ def split_and_reduce(node: Node) -> None:
 
 
 def wheels(node: Node) -> None:
-    for name, file in ("pure", "pure/__init__.py"), ("native", "native/_fast.cpython-311-x86_64-linux-gnu.so"):
+    for name, file in ("pure_python", "pure/__init__.py"), ("native", "native/_fast.so"), ("lxml", "lxml/etree.so"):
         with zipfile.ZipFile(node.work / f"{name}.whl", "w", zipfile.ZIP_DEFLATED) as wheel:
             wheel.writestr(file, "ANSWER = 42")
             wheel.writestr(f"{name}-1.0.dist-info/WHEEL", "")
     for file, reason in ("native.whl", "native code"), ("sales.csv", "no zip archive"):
         refused = node.run("runtime", "add", "mine", "--from", "python-data", "--wheel", file)
         assert refused.returncode == 2 and reason in refused.stderr, refused
-    node.output("runtime", "add", "mine", "--from", "python-data", "--wheel", "pure.whl")
+    added = node.run("runtime", "add", "mine", "--from=python-data", "--json", "--wheel", "pure_python.whl", "lxml.whl")
+    assert json.loads(added.stdout)["packages"][-1] == "pure" and "`lxml.whl` is skipped" in added.stderr, added
     (node.work / "uses.py").write_text("import pure\nprint(pure.ANSWER, open('sales.csv').readline(), end='')")
     node.output("run", "--python", "uses.py", "--runtime", "mine", "--output-from", "stdout", "--out", ".", "sales.csv")
     assert (node.work / "sales.csv.output").read_text() == "42 month,region,revenue\n"
     node.output("runtime", "remove", "mine")
-    assert len(list((node.data / "state/runtimes").iterdir())) == 2
+    assert len(list((node.data / "state/runtimes").iterdir())) == 4
 
 
 def plain_python(node: Node) -> None:
@@ -91,7 +97,7 @@ def plain_python(node: Node) -> None:
     assert json.loads(failed.stdout)["job"]["module"] == plain
     assert "--runtime python-data" in node.run("run", "--python", "hidden.py").stderr
     assert json.loads(node.output("run", "--python=alone.py", "--arg=x", "--json"))["job"]["module"] != plain
-    shutil.copytree(ROOT / "host/agents/python", node.work / "driver/runtime")
+    shutil.copytree(ROOT / "host/python_data/v1", node.work / "driver/runtime")
     node.output("runtime", "add", "plain", "--module", "python", "--root", "driver", "--arg", "/runtime/main.py")
     node.output("run", "--python", "other.py", "--runtime", "plain", "--arg", "y", "--out", "plain")
     assert (node.work / "plain/other.py.output/stdout.txt").read_text() == "['y', 'y']\n"

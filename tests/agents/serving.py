@@ -11,7 +11,7 @@ from decimal import Decimal
 from unittest import TestCase, mock
 
 import httpx
-from harness import ROOT, Node
+from harness import ROOT, Node, wait_until
 from mcp import Client
 from mcp.client.streamable_http import create_mcp_http_client, streamable_http_client
 from sessions import connect, run
@@ -48,15 +48,29 @@ async def hosted(node: Node, url: str, buyer: str, other: str) -> None:
     assert [http.delete("/sessions/default").status_code for _ in range(2)] == [204, 404]
 
 
-def python_client(node: Node, url: str, buyer: str) -> None:
+def local_client(node: Node) -> None:
+    """The manual's example, in which no node runs."""
     example = re.findall(r"```python\n(.*?)```", (ROOT / "docs/agents.md").read_text(), re.DOTALL)[0]
-    with chdir(node.work), mock.patch.dict(os.environ, COMPUTE_NODE_TOKEN=buyer):
-        exec(example.replace("http://127.0.0.1:7700", url), {})
-    assert "up to step 2" in node.output("verify", "saved", "--sample", "1")
+    (node.work / "bin").mkdir()
+    (node.work / "bin/compute-node").symlink_to(node.program)
+    env = node.env | {"PATH": f"{node.work}/bin:{node.env['PATH']}"}
+    with chdir(node.work), mock.patch.dict(os.environ, env):
+        exec(example, {})
+    assert "up to step 2" in node.output("verify", "saved", "--step", "2")
+    wait_until("the end of the node", lambda: node.run("health").returncode != 0)
 
+
+def python_client(node: Node, url: str, buyer: str) -> None:
     client = compute_node.Node(url, token=buyer)
     result = client.run_python("import matplotlib.pyplot as p; p.plot([1]); open('d/b', 'w')", {"d/a": b""})
     assert len(result.images) == 1 and list(result.files) == ["d/b"] and result.cost == Decimal(1), result
+    archive = client.run_python("import zipfile; unclosed = zipfile.ZipFile('a.zip', 'w')").files["a.zip"]
+    assert archive.startswith(b"PK"), "a single call ends as a script does"
+    session = client.session()
+    session.run_python("x = 6")
+    result = session.run_python("x = 7; large = b'1' * (80 << 20); print('shown')")
+    assert result.stdout.startswith("shown\n[the variables are as they were") and not result.failed, result
+    assert session.run_python("x * 7").stdout == "42\n" and session.run_python("x", reset=True).failed
     with TestCase().assertRaisesRegex(ValueError, "a session holds"):
         client.run_python("1", {str(number): b"" for number in range(10_001)})
     with TestCase().assertRaisesRegex(ValueError, "`a` cannot be both"):
@@ -64,12 +78,14 @@ def python_client(node: Node, url: str, buyer: str) -> None:
 
 
 async def on_a_remote(node: Node) -> None:
-    async with connect(node, "--dir", "bought", "--on", "seller", "--cost-max", "1.5") as client:
-        assert (await run(client, "6 * 7"))[0].startswith("42")
+    async with connect(node, "--dir", "bought", "--on", "seller", "--cost-max", "2.5") as client:
+        await run(client, "x = 6")
+        assert (await run(client, "x * 7"))[0].startswith("42")
         assert "--cost-max" in (await run(client, "1", fails=True))[0]
 
 
 def check(node: Node) -> None:
+    local_client(node)
     (node.data / "config.toml").write_text("[market]\nunit = 'EUR'\nprices.default = { run = '1' }\n")
     new = ["--permission", "run", "--save"]
     buyer, other = [node.output("token", "new", it, "--account", it, *new).strip() for it in ("buyer", "other")]

@@ -7,7 +7,7 @@ import shutil
 import sqlite3
 import subprocess
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, closing, suppress
 from pathlib import Path
 
@@ -24,9 +24,9 @@ async def connect(node: Node, *options: str) -> AsyncIterator[Client]:
         yield client
 
 
-async def run(client: Client, code: str, fails: bool = False) -> tuple[str, int]:
+async def run(client: Client, code: str, fails: bool = False, **options: bool) -> tuple[str, int]:
     """Returns the text of a result, and the number of its images."""
-    result = await client.call_tool("run_python", {"code": code})
+    result = await client.call_tool("run_python", {"code": code, **options})
     text = "\n".join(block.text for block in result.content if block.type == "text")
     assert bool(result.is_error) == fails, f"{code}\n{text}"
     return text, sum(block.type == "image" for block in result.content)
@@ -34,14 +34,15 @@ async def run(client: Client, code: str, fails: bool = False) -> tuple[str, int]
 
 async def calls(node: Node, client: Client) -> None:
     tools = {tool.name: tool for tool in (await client.list_tools()).tools}
-    assert all(word in tools["run_python"].description for word in ["pandas", "variables", "no network"])
+    for fact in "pandas 3.0", "variables and imports persist", "no network", "JPEG", "Parquet":
+        assert fact in tools["run_python"].description, fact
     assert tools["add"].input_schema["required"] == ["a", "b"]
     assert (await client.call_tool("add", {"a": 2, "b": 40})).content[0].text.strip() == "42"
     assert (await client.call_tool("add", {"a": "two"})).is_error
 
     text, _ = await run(client, "x = 1\nlog = open('log', 'w'); log.write('a')\nx / 0", fails=True)
-    assert "line 3" in text and "x / 0" in text and "node_driver" not in text, text
-    assert (await run(client, "open('log').read(), 'x' in globals()"))[0].startswith("('a', False)")
+    assert "line 3" in text and "x / 0" in text and "node_runtime" not in text, text
+    assert (await run(client, "open('log').read(), 'x' in globals()"))[0].startswith("('a', True)")
     code = "import random, time, numpy; print(time.time(), random.random(), numpy.random.rand())"
     first, second = [(await run(client, code))[0].split()[:3] for _ in range(2)]
     assert all(one != other for one, other in zip(first, second, strict=True)), first
@@ -59,6 +60,8 @@ async def figures(node: Node, client: Client) -> None:
         ("plt.savefig('first.png'); plt.plot([2, 1])", 2),
         ("plt.gcf().show(); plt.show(block=False); assert plt.gca().lines", 1),
         ("raise SystemExit", 1),
+        ("display(plt.gcf())", 1),
+        ("plt.gcf().set_size_inches(1, 30); plt.savefig('tall.png', dpi=300)", 0),
     ]:
         assert (await run(client, plot + code))[1] == images, code
     assert (node.work / "work/after.png").read_bytes() == (node.work / "work/before.png").read_bytes()
@@ -68,16 +71,12 @@ async def idioms(client: Client) -> None:
     for code in [
         "sys.stdout = io.StringIO(); sys.stdout = sys.__stdout__; print(42)",
         "sys.stdout = sys.stderr = io.TextIOWrapper(sys.stdout.buffer); print(42)",
-        "class Late:\n def __del__(self): sys.stdout.write('42')\nlate = Late()",
     ]:
         assert (await run(client, f"import io, sys\n{code}"))[0].startswith("42"), code
     text, _ = await run(client, "import torch", fails=True)
     assert "no pip" in text and "site-packages" not in text, text
     assert "no pip" in (await run(client, "import pandas; pandas.DataFrame().to_parquet('a')", fails=True))[0]
     assert "no pip" not in (await run(client, "from shlex import pipe", fails=True))[0]
-    text, _ = await run(client, "open('large', 'w').truncate(201 << 20)", fails=True)
-    assert "a session holds" in text, text
-    assert "new file `small`" in (await run(client, "open('small', 'w')"))[0]
 
 
 async def databases(node: Node, client: Client) -> None:
@@ -86,19 +85,22 @@ async def databases(node: Node, client: Client) -> None:
     opened = "import sqlite3; c = sqlite3.connect('wal.db'); "
     text, _ = await run(client, opened + "c.execute('select * from t')", fails=True)
     opened += f"c.execute('{text.split('`')[1]}'); "
-    # Neither the last value nor a module keeps the lock.
+    # An open transaction lasts, and its lock does not outlast a reset.
     await run(client, opened + "c.execute('delete from t')")
-    await run(client, opened + "sqlite3.kept = c.execute('select * from t')")
-    assert (await run(client, opened + "c.execute('select * from t').fetchall()"))[0].startswith("[(7,), (8,)]")
+    assert (await run(client, "c.execute('select * from t').fetchall()"))[0].startswith("[]")
+    text, _ = await run(client, opened + "c.execute('select * from t').fetchall()", reset=True)
+    assert text.startswith("[(7,), (8,)]"), text
 
 
 async def limits(node: Node, client: Client) -> None:
-    text, _ = await run(client, "open('lost', 'w').close(); print('began')\nwhile True: pass", fails=True)
+    await run(client, "kept = 1")
+    text, _ = await run(client, "kept = 2; open('lost', 'w').close(); print('began')\nwhile True: pass", fails=True)
     assert "began" in text and "endless loop" in text and not (node.work / "limits/lost").exists(), text
-    text, _ = await run(client, "a = []\nwhile True: a.append(bytearray(10**7))", fails=True)
+    text, _ = await run(client, "kept = []\nwhile True: kept.append(bytearray(10**7))", fails=True)
     assert "MemoryError" in text and "chunks" in text, text
     assert "SystemExit: 3" in (await run(client, "raise SystemExit(3)", fails=True))[0]
-    assert "No file was changed" in (await run(client, "import os; os._exit(0)", fails=True))[0]
+    assert "No file was changed" in (await run(client, "import os; kept = 3; os._exit(0)", fails=True))[0]
+    assert (await run(client, "kept"))[0].startswith("1\n")
 
 
 async def files(node: Node, client: Client) -> None:
@@ -124,15 +126,19 @@ for name in 'link/planted', '.env', '../planted': open(name, 'w').write('x')"""
     assert "step 1," in (await run(client, "1"))[0]
 
 
-def peak_memory(argument: str) -> int:
-    """Returns the most bytes that the one process with this argument has had in memory."""
-    peaks = []
+def processes_with(*arguments: str) -> list[Path]:
+    found = []
     for process in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):
-            if argument.encode() in (process / "cmdline").read_bytes().split(b"\0"):
-                peaks += re.findall(r"VmHWM:\s*(\d+) kB", (process / "status").read_text())
-    (peak,) = peaks
-    return int(peak) << 10
+            if set(arguments) <= set((process / "cmdline").read_text(errors="replace").split("\0")):
+                found.append(process)
+    return found
+
+
+def peak_memory(argument: str) -> int:
+    """Returns the most bytes that the one process with this argument has had in memory."""
+    (process,) = processes_with(argument)
+    return int(re.findall(r"VmHWM:\s*(\d+) kB", (process / "status").read_text())[0]) << 10
 
 
 async def large_file(node: Node) -> None:
@@ -144,8 +150,7 @@ async def large_file(node: Node) -> None:
         (work / "table").write_bytes(b"12345678" * (8 << 20))
         text, _ = await run(client, "print(open('table').read().count('8') >> 20); open('table', 'w').write('less')")
         assert text.startswith("8\n") and peak_memory(str(work)) - before < 32 << 20, text
-        (copy,) = (work / ".session/files").iterdir()
-        assert copy.name in text and copy.stat().st_size == 64 << 20, text
+        assert (work / text.split("`")[-2]).stat().st_size == 64 << 20, text
 
 
 async def cancelled_call(node: Node) -> None:
@@ -156,7 +161,7 @@ async def cancelled_call(node: Node) -> None:
             await asyncio.wait_for(run(client, "while True: pass"), 1)
         (node.work / "short/b").write_text("2")
         text, _ = await asyncio.wait_for(run(client, "open('c', 'w').write(open('a').read() + open('b').read())"), 120)
-        assert "step 2," in text and '"running"' not in node.output("list", "--json")
+        assert "step 2," in text, text
 
 
 def changed_sessions(node: Node) -> None:
@@ -165,10 +170,18 @@ def changed_sessions(node: Node) -> None:
     verdict = json.loads(node.output("verify", "short", "--json"))
     changes = [(change["step"], change["path"]) for change in verdict["from_outside"]]
     assert verdict["steps"] == 3 and changes == [(2, "b"), (None, "a"), (None, "b")], verdict
-    assert "outside: `a` (after the last step), `b` (step 2)" in node.output("verify", "short", "--sample", "1")
+    summary = node.output("verify", "short", "--step", "3")
+    assert "only step 3 again; changed from outside: `a` (after the last step), `b` (step 2)" in summary, summary
+    assert "the last step is 3" in node.run("verify", "short", "--step", "4").stderr
 
     def replace(path: Path, old: bytes, new: bytes) -> None:
         path.write_bytes(path.read_bytes().replace(old, new))
+
+    def is_short(path: Path) -> bool:
+        return path.stat().st_size == 1
+
+    def flip(path: Path) -> None:
+        path.write_bytes(path.read_bytes()[::-1])
 
     def remove(journal: Path, step: int) -> None:
         for file in journal.glob(f"00000{step}.*"):
@@ -198,7 +211,8 @@ def changed_sessions(node: Node) -> None:
         (set_a_variable, "step 1: its job has environment variables"),
         (lambda journal: replace(journal / "000001.json", b"'1'", b"'7'"), "step 1: its code"),
         (lambda journal: replace(journal / "000002.output", b"12\0", b"13\0"), "step 2: its output"),
-        (lambda journal: [file.write_text("9") for file in journal.glob("files/*")], "step 2: its `a`"),
+        (lambda journal: [it.write_text("9") for it in journal.glob("files/*") if is_short(it)], "step 2: its `a`"),
+        (lambda journal: [flip(it) for it in journal.glob("files/*") if not is_short(it)], "step 1: its output"),
         (lambda journal: remove(journal, 2), "step 2: cannot read"),
         (lambda journal: remove(journal, 3), "step 3: cannot read"),
         (link_a_result, "c` is not what the session has computed"),
@@ -211,7 +225,7 @@ def changed_sessions(node: Node) -> None:
         assert ran.returncode == 1 and reason in ran.stdout, (reason, ran)
 
 
-async def check_all(node: Node, npm: Path) -> None:
+async def check_all(node: Node, npm: Path, more: list[Callable[[Node], Awaitable[None]]]) -> None:
     node.output("module", "add", HERE / "add.wat", "--name", "adder")
     # The first server starts the node, which the others use too.
     async with connect(node, "--dir", "work", "--tool", "adder") as client:
@@ -222,13 +236,15 @@ async def check_all(node: Node, npm: Path) -> None:
         async with connect(node, "--dir", "limits", "--gas", "12G", "--memory", "512MiB") as limited:
             await limits(node, limited)
             await files(node, limited)
+        for each in more:
+            await each(node)
         await large_file(node)
         await cancelled_call(node)
         script = shutil.copy(HERE / "client.mjs", npm / "mcp-client.mjs")
         subprocess.run(["node", script, node.program, "mcp", "--dir", node.work / "short"], env=node.env, check=True)
 
 
-def check(node: Node, npm: Path) -> None:
-    asyncio.run(check_all(node, npm))
+def check(node: Node, npm: Path, *more: Callable[[Node], Awaitable[None]]) -> None:
+    asyncio.run(check_all(node, npm, list(more)))
     changed_sessions(node)
     print("passed: sessions", flush=True)

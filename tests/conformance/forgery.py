@@ -5,6 +5,7 @@ Each `forge_` function takes the files of a true result, and returns those that 
 
 import gzip
 import io
+import json
 import re
 from base64 import b64decode, b64encode
 
@@ -18,6 +19,7 @@ KEY = Ed25519PrivateKey.from_private_bytes(bytes(32))
 # These magic bytes precede gzip. In its content, each proof follows its length in LEB128.
 CONTAINERS = (b"FLMPROF1", b"SPLPROF1")
 PROOF, OUTPUT = "result/data.proof", "result/data.output"
+LAST_STEP, KEPT = "result/.session/000002", "result/.session/files/"
 VIDEO_PROOF, VIDEO = "result/data.webm.proof", "result/data.webm"
 
 
@@ -131,11 +133,37 @@ def forge_last_part(files: Files) -> Files:
     return {OUTPUT: output, PROOF: sign_output(files[PROOF], part)}
 
 
+def sign_last_step(files: Files, computed: bytes, changes: codec.Fields) -> Files:
+    """Claims that the last step has computed these bytes."""
+    stored = files[f"{LAST_STEP}.output"].replace(files["result/digest"], computed)
+    line, _, output = stored.partition(b"\n")
+    for cut in json.loads(line):
+        output = output[: cut["offset"]] + files[KEPT + cut["blake3"]] + output[cut["offset"] :]
+    proof = sign(sign_output(files[f"{LAST_STEP}.proof"], output), changes)
+    return {"result/digest": computed, f"{LAST_STEP}.output": stored, f"{LAST_STEP}.proof": proof}
+
+
 def forge_last_step(files: Files) -> Files:
-    step, computed = "result/.session/000002", files["result/digest"]
-    output = files[f"{step}.output"].replace(computed, flip(computed))
-    proof = sign_output(files[f"{step}.proof"], output)
-    return {"result/digest": flip(computed), f"{step}.output": output, f"{step}.proof": proof}
+    return sign_last_step(files, flip(files["result/digest"]), {})
+
+
+def replace_state(files: Files, layers: list[bytes]) -> Files:
+    """Gives the last step another state. Its proof is true, so only the chain can refute it."""
+    head = json.loads(files[f"{LAST_STEP}.json"])
+    head["state"] = [{"bytes": len(layer), "blake3": codec.digest(layer).hex()} for layer in layers]
+    contents = b"".join(files[KEPT + file["blake3"]] for file in head["files"])
+    # The gas depends on the length of the slice.
+    length = claim(files[f"{LAST_STEP}.proof"])["job.input"]["bytes"]
+    line = json.dumps(head, separators=(",", ":")).encode()
+    line = line.ljust(length - len(b"".join(layers) + contents) - 1) + b"\n"
+    computed = codec.digest(b"".join([*layers, line, contents]))
+    step = sign_last_step(files, computed, {"job.input": {"blake3": computed.hex(), "bytes": length}})
+    return step | {f"{LAST_STEP}.json": line} | {KEPT + codec.digest(layer).hex(): layer for layer in layers}
+
+
+def invent_state(files: Files) -> Files:
+    (layer,) = json.loads(files[f"{LAST_STEP}.json"])["state"]
+    return replace_state(files, [flip(files[KEPT + layer["blake3"]])])
 
 
 def drop_last_part(files: Files) -> Files:

@@ -159,6 +159,12 @@ KINDS = {
     ),
     "reduced": Kind(Order.reduced),
     "reduced-tree": Kind(Order.reduced_tree, forgery.forge_tree, places=(f"{OUTPUT}/added",)),
-    "session": Kind(Order.session, forgery.forge_last_step, proof="result", input=None),
+    "session": Kind(
+        Order.session,
+        forgery.forge_last_step,
+        proof="result",
+        input=None,
+        lies={"state invented": forgery.invent_state, "state dropped": lambda files: forgery.replace_state(files, [])},
+    ),
     "directory": Kind(Order.directory, proof="result", input="input"),
 }

@@ -1,4 +1,5 @@
 ;; Writes the tree of a session's step, with a text from `kinds.py` and the digest of its input.
+;; The text is also its state.
 (module
   (import "compute" "input_len" (func $length (result i64)))
   (import "compute" "input_blake3" (func $hash (param i64 i64 i32)))
@@ -12,6 +13,7 @@
   (data (i32.const 200) "out/result.json")
   (data (i32.const 250) "{\"failed\":false,\"removed\":[]}")
   (data (i32.const 300) "out/stdout")
+  (data (i32.const 320) "out/state")
   (data (i32.const 350) "{text}")
   (func $save (param $path i32) (param $path_bytes i32) (param $data i32) (param $bytes i32)
     (drop (call $open (i32.const 3) (i32.const 1) (local.get $path) (local.get $path_bytes)
@@ -24,4 +26,5 @@
     (drop (call $mkdir (i32.const 3) (i32.const 100) (i32.const 9)))
     (call $save (i32.const 100) (i32.const 16) (i32.const 150) (i32.const 32))
     (call $save (i32.const 200) (i32.const 15) (i32.const 250) (i32.const 29))
+    (call $save (i32.const 320) (i32.const 9) (i32.const 350) (i32.const {length}))
     (call $save (i32.const 300) (i32.const 10) (i32.const 350) (i32.const {length}))))

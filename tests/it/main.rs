@@ -32,6 +32,7 @@ mod job;
 mod library;
 mod key;
 mod market;
+mod mcp;
 mod old_kernel;
 mod onnx;
 mod models;

@@ -89,14 +89,17 @@ fn with_normal_priority_a_server_lowers_no_guest() {
 #[test]
 fn a_node_that_mcp_starts_lowers_none_of_its_threads() {
     let here = Workplace::new();
-    let mut command = here.command(["serve", "--for-command"]);
-    let mut node = command.stdin(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
-    wait_until("the node", || here.run("health").code == 0);
     here.file("transcode.slice", "");
     here.run("run transcode.slice").output();
+    let user = fs::File::create(here.path("node-data/state/users.lock")).unwrap();
+    user.lock_shared().unwrap();
+    let mut node = here.command(["serve", "--for-command"]).stderr(Stdio::null()).spawn().unwrap();
+    wait_until("the node", || here.run("health").code == 0);
+    here.run("run transcode.slice --no-cache").output();
     let tasks = format!("{}/task", node.id());
     let threads = fs::read_dir(format!("/proc/{tasks}")).unwrap().flatten();
     let values = threads.filter_map(|it| nice(&format!("{tasks}/{}", it.file_name().display())));
     assert_eq!(values.max(), nice("self"));
+    drop(user);
     node.wait().unwrap();
 }

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use anyhow::{Context as _, ensure};
-use rmcp::model::{CallToolResult, ContentBlock, JsonObject, Tool};
+use rmcp::model::{CallToolResult, ContentBlock, JsonObject, Tool, ToolAnnotations};
 use tempfile::NamedTempFile;
 
 use super::{content, schema};
@@ -18,6 +18,9 @@ use compute_slices::job::LimitsChoice;
 /// Longest name of a tool, with room for a number: providers of models accept 64 bytes.
 const NAME_BYTES_MAX: usize = 60;
 
+/// The function by which componentize-py initializes a component while it builds it.
+const INTERNAL: &str = "exports#init:";
+
 #[derive(Clone)]
 pub struct ComponentTool {
     name: String,
@@ -30,7 +33,8 @@ pub struct ComponentTool {
 impl ComponentTool {
     /// Returns a tool for each function of a linked component.
     pub fn all_of(shown_name: &str, module: Digest, wasm: &[u8]) -> anyhow::Result<Vec<Self>> {
-        let signatures = ComponentSummary::of(wasm).functions;
+        let mut signatures = ComponentSummary::of(wasm).functions;
+        signatures.retain(|signature| !signature.starts_with(INTERNAL));
         ensure!(
             !signatures.is_empty(),
             "`{shown_name}` cannot be a tool: it is no component whose world exports functions"
@@ -69,7 +73,8 @@ impl ComponentTool {
     pub(super) fn description(&self) -> Tool {
         let text =
             format!("Calls `{}` in a sandbox, and returns the result as JSON.", self.signature);
-        Tool::new(self.name.clone(), text, self.parameters.clone())
+        let hints = ToolAnnotations::new().read_only(true).open_world(false);
+        Tool::new(self.name.clone(), text, self.parameters.clone()).with_annotations(hints)
     }
 
     pub(super) async fn call(

@@ -3,6 +3,7 @@
 use data_encoding::BASE64;
 use rmcp::model::{CallToolResult, ContentBlock};
 
+use crate::notebook::media_type_of;
 use crate::session::StepReport;
 
 /// Bytes that are shown of the start and of the end of a long text.
@@ -14,6 +15,9 @@ const NOTES_MAX: usize = 50;
 const IMAGES_MAX: usize = 8;
 const IMAGE_BYTES_MAX: usize = 3 << 20;
 
+/// Longest side of an image. A provider refuses more, and then each later request too.
+const SIDE_PIXELS_MAX: usize = 8_000;
+
 pub fn of_step(report: StepReport) -> CallToolResult {
     let StepReport { stdout, images, mut notes, failed, proof } = report;
     if notes.len() > NOTES_MAX {
@@ -24,7 +28,8 @@ pub fn of_step(report: StepReport) -> CallToolResult {
         images.iter().filter_map(|it| image(it)).take(IMAGES_MAX).collect();
     if shown.len() < images.len() {
         notes.push(format!(
-            "[{} images are not shown; a call shows {IMAGES_MAX} PNG or JPEG files of up to {} MiB]",
+            "[{} images are not shown; a call shows {IMAGES_MAX} PNG or JPEG files of up to {} MiB \
+            and {SIDE_PIXELS_MAX} pixels a side]",
             images.len() - shown.len(),
             IMAGE_BYTES_MAX >> 20
         ));
@@ -54,11 +59,8 @@ pub fn text(bytes: &[u8]) -> ContentBlock {
 }
 
 fn image(bytes: &[u8]) -> Option<ContentBlock> {
-    let media_type = match bytes {
-        _ if bytes.len() > IMAGE_BYTES_MAX => return None,
-        [0x89, b'P', b'N', b'G', ..] => "image/png",
-        [0xff, 0xd8, 0xff, ..] => "image/jpeg",
-        _ => return None,
-    };
+    let size = imagesize::blob_size(bytes).ok()?;
+    let fits = bytes.len() <= IMAGE_BYTES_MAX && size.width.max(size.height) <= SIDE_PIXELS_MAX;
+    let media_type = media_type_of(bytes).filter(|_| fits)?;
     Some(ContentBlock::image(BASE64.encode(bytes), media_type))
 }

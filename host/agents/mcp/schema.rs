@@ -76,10 +76,11 @@ fn of_primitive(kind: &str) -> Option<Value> {
         "string" => json!({ "type": "string" }),
         "char" => json!({ "type": "string", "minLength": 1, "maxLength": 1 }),
         "f32" | "f64" => json!({ "type": "number" }),
-        "u8" | "u16" | "u32" | "u64" => {
-            integer(0, u64::MAX >> (64 - kind[1..].parse::<u32>().ok()?))
-        }
-        "s8" | "s16" | "s32" | "s64" => {
+        // Clients round a bound beyond 2^53, and providers then refuse it.
+        "u64" => json!({ "type": "integer", "minimum": 0 }),
+        "s64" => json!({ "type": "integer" }),
+        "u8" | "u16" | "u32" => integer(0, u64::MAX >> (64 - kind[1..].parse::<u32>().ok()?)),
+        "s8" | "s16" | "s32" => {
             let min = i64::MIN >> (64 - kind[1..].parse::<u32>().ok()?);
             integer(min, (!min).cast_unsigned())
         }
@@ -97,10 +98,20 @@ fn of_parameters(kind: &str, types: Vec<Option<WitType>>) -> Option<Value> {
         ("option", [some]) if is_nested => json!({ "anyOf": [tagged("some", some), nothing()] }),
         ("option", [some]) => json!({ "anyOf": [some, nothing()] }),
         ("result", [ok, err]) => json!({ "anyOf": [tagged("ok", ok), tagged("err", err)] }),
-        ("tuple", items) => json!({
-            "type": "array", "prefixItems": items, "minItems": items.len(), "maxItems": items.len(),
-        }),
+        ("tuple", items) => tuple(items),
         _ => return None,
+    })
+}
+
+/// Some clients know only `items`.
+fn tuple(items: &[Value]) -> Value {
+    let any = match items {
+        [first, rest @ ..] if rest.iter().all(|item| item == first) => first.clone(),
+        _ => json!({ "anyOf": items }),
+    };
+    let count = items.len();
+    json!({
+        "type": "array", "prefixItems": items, "items": any, "minItems": count, "maxItems": count,
     })
 }
 
@@ -128,18 +139,16 @@ fn record(members: Vec<NamedType<'_>>) -> Option<Value> {
         required.extend((!ty.is_option).then_some(name));
         properties.insert(name.to_owned(), ty.schema);
     }
-    Some(closed_object(properties.into(), &required))
+    Some(object_of(properties.into(), &required))
 }
 
 fn tagged(name: &str, schema: &Value) -> Value {
-    closed_object(json!({ name: schema }), &[name])
+    object_of(json!({ name: schema }), &[name])
 }
 
-fn closed_object(properties: Value, required: &[&str]) -> Value {
-    json!({
-        "type": "object", "properties": properties, "required": required,
-        "additionalProperties": false,
-    })
+/// Gemini's SDK fails on `"additionalProperties": false`. The call refuses other properties.
+fn object_of(properties: Value, required: &[&str]) -> Value {
+    json!({ "type": "object", "properties": properties, "required": required })
 }
 
 #[cfg(test)]
@@ -157,7 +166,10 @@ mod tests {
         assert_eq!(schema["required"], json!(["a-b"]));
         let item = json!({ "type": "integer", "minimum": -128, "maximum": 127 });
         assert_eq!(schema["properties"]["a-b"]["items"], item);
-        assert_eq!(schema["properties"]["c"]["anyOf"][0]["prefixItems"][0]["maximum"], u64::MAX);
+        let tuple = &schema["properties"]["c"]["anyOf"][0];
+        assert_eq!(tuple["prefixItems"][0], json!({ "type": "integer", "minimum": 0 }));
+        assert_eq!(tuple["items"]["anyOf"], tuple["prefixItems"]);
+        assert_eq!(schema_of("tuple<f64, f64>").unwrap()["items"], json!({ "type": "number" }));
         let schema = schema_of("variant { point, circle: result<_, enum { a, b }> }").unwrap();
         assert_eq!(schema["anyOf"][0], json!({ "const": "point" }));
         let result = &schema["anyOf"][1]["properties"]["circle"]["anyOf"];

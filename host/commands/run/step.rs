@@ -101,7 +101,7 @@ fn text_of(script: &Path) -> String {
 fn imports_data_package(script: &str) -> bool {
     let is_package = |module: &str| {
         let top = module.trim_start().split(['.', ' ', '\t', '#']).next().unwrap_or_default();
-        python_data::PACKAGES.contains(&top)
+        python_data::NEWEST.packages.contains(&top)
     };
     script.split(['\n', '\r', ';', '\u{feff}']).any(|statement| {
         match statement.trim().split_once(char::is_whitespace) {
@@ -118,7 +118,7 @@ pub fn remedy_for(result: &RunResult) -> Option<String> {
     let reason = (!result.outcome.is_done()).then(|| result.reason())?;
     let package =
         reason.strip_prefix("ModuleNotFoundError: No module named '")?.strip_suffix('\'')?;
-    python_data::PACKAGES.contains(&package).then(|| {
+    python_data::NEWEST.packages.contains(&package).then(|| {
         format!(
             "the runtime `python-data` has {package}; fetch it with `node module get python-data`, \
             and add `--runtime python-data`"

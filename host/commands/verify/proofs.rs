@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use anyhow::{anyhow, ensure};
+use anyhow::{anyhow, bail, ensure};
 use serde_json::Value;
 
 use super::VerifyArgs;
@@ -16,6 +16,8 @@ use compute_verifier::{
     CheckDepth, Evidence, EvidenceKind, HeldFiles, PathKind, ProofDirectory, Rerunner, Signers,
     VerifyReport, check,
 };
+
+const STEP_NEEDS_SESSION: &str = "--step needs the directory or the pack of one session";
 
 /// `listed` replaces the search for proofs in `files`.
 pub fn verify(
@@ -39,6 +41,7 @@ pub fn verify(
         verifier: &guest::verifier(session).on_all_cores(),
         engines: args.engines.as_ref(),
         sample: args.segments.map(|count| SampleSize::Count(count as usize)),
+        step: args.step,
         on_refuted: None,
     };
     let (files, own) = match &unpacked {
@@ -88,6 +91,13 @@ impl VerifyCommand<'_> {
                 || !matches!(evidence.kind, EvidenceKind::Job { .. } | EvidenceKind::Response),
             "--sample needs a directory of proofs, or a proof of many jobs"
         );
+        match (args.step, &evidence.kind) {
+            (Some(step), EvidenceKind::Session { steps, .. }) => {
+                ensure!(step as u64 <= *steps, "--step is {step}, and the last step is {steps}");
+            }
+            (Some(_), _) => bail!(STEP_NEEDS_SESSION),
+            (None, _) => {}
+        }
         let depth = args.answer.as_deref().map_or(CheckDepth::Rerun(rerunner), |answer| {
             CheckDepth::Scored(answer, rerunner.score(&[(&evidence, answer)]).remove(0))
         });
@@ -102,6 +112,7 @@ impl VerifyCommand<'_> {
 
     fn many(&mut self, mut directory: ProofDirectory) -> anyhow::Result<ExitStatus> {
         let (args, printer) = (self.args, &mut self.printer);
+        ensure!(args.step.is_none(), STEP_NEEDS_SESSION);
         let mut ends = Vec::new();
         let each = |path: &Path, is_sampled, checked: anyhow::Result<(_, VerifyReport)>| {
             match checked {

@@ -127,7 +127,13 @@ impl VerdictPrinter<'_> {
                 (fields["steps"], fields["claim"]) = (json!(steps), json!(claim));
                 fields["from_outside"] = from_outside.iter().map(change).collect();
                 let (claim, changes) = (claim.unwrap_or_default(), outside_summary(from_outside));
-                format!("the chain is complete up to step {steps}, proof {claim}{changes}")
+                fields["run_again"] = json!(sample);
+                let ran = match sample.as_slice() {
+                    all if all.len() == parts => String::new(),
+                    [step] => format!("; ran only step {step} again"),
+                    some => format!("; ran only {} steps again", some.len()),
+                };
+                format!("the chain is complete up to step {steps}, proof {claim}{ran}{changes}")
             }
         };
         (fields, Some(summary))

@@ -37,7 +37,8 @@ impl BatchRequest {
         let world = Arc::new(WorldSettings { asset_names, ..self.world });
         let nodes = NodeFiles::default();
         let assets = read_assets(self.assets, stored, &nodes)?;
-        let Allowance { limits, timeout_ms } = self.limits.or(allowance);
+        let Allowance { mut limits, timeout_ms } = self.limits.or(allowance);
+        limits.output_bytes = self.output_bytes.unwrap_or(limits.output_bytes);
         let settings = RunSettings { args: self.args.0.into(), assets, limits, world };
         let options = RunOptions {
             id: self.id.map(|id| id.parse::<SliceId>()).transpose()?,

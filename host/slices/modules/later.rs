@@ -19,8 +19,8 @@ use crate::sandbox::{CodeTier, ModuleOrigin};
 /// directory by [`Modules::compile_for_later`].
 pub const LATER_COMMAND: &str = "compile-for-later";
 
-/// If this variable is not empty, a built-in module waits for better code like any other. It is for
-/// data directories that are thrown away, such as those of tests.
+/// If this variable is not empty, a built-in module or a runtime waits for better code like any
+/// other. It is for data directories that are thrown away, such as those of tests.
 const NO_EAGER_VARIABLE: &str = "NODE_NO_EAGER_COMPILE";
 
 /// Time after which another command starts the compiler for a built-in module again, because the
@@ -36,6 +36,11 @@ pub struct LaterCompiler {
 }
 
 impl LaterCompiler {
+    /// Returns whether a module that is likely to run often is compiled before it has cost as much.
+    pub fn is_eager() -> bool {
+        std::env::var_os(NO_EAGER_VARIABLE).is_none_or(|value| value.is_empty())
+    }
+
     /// Starts the process, which may outlive this one. It has a process group of its own, so an
     /// interrupt from the terminal does not reach it.
     pub fn start(&self, wasm: &[u8]) -> io::Result<Child> {
@@ -77,8 +82,7 @@ impl Modules {
     /// Returns whether this command starts the compiler at its first run. Only the first
     /// command with a built-in module does, because that module is likely to run again.
     pub(super) fn begin_eager_attempt(&self, module: &Digest) -> bool {
-        let is_off = std::env::var_os(NO_EAGER_VARIABLE).is_some_and(|value| !value.is_empty());
-        if is_off || built_in(module).is_none() {
+        if !LaterCompiler::is_eager() || built_in(module).is_none() {
             return false;
         }
         let code = self.code.as_ref().zip(self.file_name(module, CodeTier::Optimised));
@@ -104,10 +108,8 @@ impl Modules {
         let tenant = tenant.clone();
         let wait = move || {
             let is_done = process.wait().is_ok_and(|status| status.success());
-            let modules = modules.upgrade().filter(|_| is_done);
-            let Some(modules) = modules else { return };
-            if let Some(program) = modules.load_file(digest, CodeTier::Optimised, &tenant) {
-                modules.programs.insert(digest, program);
+            if let Some(modules) = modules.upgrade().filter(|_| is_done) {
+                modules.adopt_optimised(digest, &tenant);
             }
         };
         // Without the thread, only later processes use the code.

@@ -183,6 +183,9 @@ impl Modules {
     ) -> Option<Arc<BaselineRun>> {
         let recompiler = self.recompiler.as_ref()?;
         let digest = workload.digest();
+        if recompiler.is_for_command() {
+            self.adopt_optimised(digest, tenant);
+        }
         let is_first = !recompiler.costs.contains_key(&digest);
         let cost = recompiler.costs.get_with(digest, || Arc::new(self.cost_of(workload)));
         match &recompiler.reason {
@@ -204,6 +207,12 @@ impl Modules {
         });
         run.watch(gas_granted);
         Some(run)
+    }
+
+    /// Lets later runs use the optimised code that another process has stored meanwhile.
+    pub(super) fn adopt_optimised(&self, module: Digest, tenant: &Tenant) -> bool {
+        let program = self.load_file(module, CodeTier::Optimised, tenant);
+        program.map(|program| self.programs.insert(module, program)).is_some()
     }
 
     /// Returns the name under which commands add up the cost of baseline code.
@@ -257,6 +266,13 @@ impl Modules {
         let digest = workload.digest();
         let tier = CodeTier::Optimised;
         if self.programs.get(&digest).is_some_and(|program| program.tier() == tier) {
+            return Ok(());
+        }
+        // The process that `module get` has started may be compiling the module.
+        if let Some((files, name)) = self.code.as_ref().zip(self.file_name(&digest, tier)) {
+            files.wait_for_claim(&name);
+        }
+        if self.adopt_optimised(digest, tenant) {
             return Ok(());
         }
         let code = self.compile(&self.compiler, workload.module())?;

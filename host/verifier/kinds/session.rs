@@ -1,4 +1,5 @@
-//! A session: each step names the one before it, and reads the files that the earlier ones left.
+//! A session: each step names the one before it, and reads the files and the state that the
+//! earlier ones left.
 
 use std::collections::{BTreeSet, HashSet};
 use std::fs::File;
@@ -12,9 +13,9 @@ use crate::evidence::{
 };
 use crate::files::{blob_at, has_digest, walk};
 use crate::report::{CheckedPart, PartRole, PartStatus, fault};
-use compute_agents::{FileDigests, Journal, StepHead, StepOutput};
+use compute_agents::{FileDigests, Journal, StateLayer, StepHead};
 use compute_base::digest::Digest;
-use compute_proof::Blob;
+use compute_proof::{Blob, Job};
 use compute_sandbox::{OutputSource, ROOT_TREE};
 use compute_slices::verify::Verdict;
 
@@ -23,6 +24,7 @@ use compute_slices::verify::Verdict;
 struct StepChain {
     jobs: Vec<ClaimedJob>,
     files: FileDigests,
+    state: Vec<StateLayer>,
     /// Files whose content is that of a step's output.
     computed: BTreeSet<String>,
     from_outside: Vec<OutsideChange>,
@@ -67,7 +69,6 @@ fn verdict_of(error: anyhow::Error) -> Verdict {
 impl StepChain {
     fn add(&mut self, journal: &Journal, number: u64) -> anyhow::Result<()> {
         let proof = journal.proof(number)?;
-        let head = StepHead::read(&journal.read_part(number, "json")?)?;
         let world = &proof.job().world;
         ensure!(
             world.asset_names == [ROOT_TREE] && world.output == OutputSource::Tree.to_string(),
@@ -77,14 +78,15 @@ impl StepChain {
             world.environment == Digest::of(b""),
             "its job has environment variables, which can change what its code does"
         );
+        let step = journal.step(number)?;
+        let head = &step.head;
         let previous = self.jobs.last().map(|job| job.proof.claim_digest());
         ensure!(head.previous == previous, "it does not follow the step before it");
-        let output = journal.read_part(number, "output")?;
-        ensure!(
-            Digest::of(&output) == proof.output().blake3,
-            "its output is not that of its proof"
-        );
-        let slice = Some(self.slice_of(journal, number, &head)?);
+        self.follow_state(head, proof.job())?;
+        for content in &step.contents {
+            self.kept_copy(journal, *content, "output")?;
+        }
+        let slice = Some(self.slice_of(journal, number, head)?);
 
         let files = head.digests();
         let paths: BTreeSet<&String> = files.keys().chain(self.files.keys()).collect();
@@ -94,8 +96,8 @@ impl StepChain {
             self.from_outside.extend((!path.ends_with('/')).then_some(change));
         }
         self.files = files;
-        // Without such an output, the step has changed nothing.
-        if let (true, Ok(output)) = (proof.outcome().is_done(), StepOutput::read(&output)) {
+        if let Some(output) = step.output() {
+            self.state = output.state_after(&head.state);
             output.apply_to(&mut self.files);
             self.computed.extend(output.files.into_iter().map(|(path, _)| path));
         }
@@ -105,29 +107,56 @@ impl StepChain {
         Ok(())
     }
 
-    /// Checks the journal's copies of a step's files. Its slice is its head, followed by them.
+    /// A layer can redefine anything, even `print`. So unlike a file, none may come from outside.
+    fn follow_state(&mut self, head: &StepHead, job: &Job) -> anyhow::Result<()> {
+        if head.begins_anew() {
+            self.state.clear();
+        }
+        ensure!(
+            head.state == self.state,
+            "its variables are not those that the earlier steps left"
+        );
+        let runtime_of = |job: &Job| (job.module, job.assets.clone(), job.args);
+        let former = self.jobs.last().map(|former| runtime_of(former.proof.job()));
+        ensure!(
+            self.state.is_empty() || former == Some(runtime_of(job)),
+            "its variables are those of another runtime"
+        );
+        Ok(())
+    }
+
+    /// Checks the journal's copy of a content, and returns its path.
+    fn kept_copy(
+        &mut self,
+        journal: &Journal,
+        content: Blob,
+        name: &str,
+    ) -> anyhow::Result<PathBuf> {
+        let copy = journal.copy_path(&content.blake3);
+        if self.kept.insert((content.blake3, content.bytes)) {
+            let matches = copy.try_exists()? && blob_at(&copy)? == content;
+            ensure!(matches, "its {name} is missing or changed in `{}`", copy.display());
+            self.records.push(copy.clone());
+        }
+        Ok(copy)
+    }
+
+    /// Returns the slice of a step: its layers, its head, and its files.
     fn slice_of(
         &mut self,
         journal: &Journal,
         number: u64,
         head: &StepHead,
     ) -> anyhow::Result<HeldSlice> {
-        let mut pieces = vec![journal.path(number, "json")];
+        let mut pieces = Vec::new();
+        for &StateLayer { bytes, blake3 } in &head.state {
+            pieces.push(self.kept_copy(journal, Blob { blake3, bytes }, "state")?);
+        }
+        pieces.push(journal.path(number, "json"));
         // An empty content is not kept.
         for file in head.files.iter().filter(|it| it.bytes > 0 || it.blake3 != Digest::of(b"")) {
-            let copy = journal.copy_path(&file.blake3);
-            if self.kept.insert((file.blake3, file.bytes)) {
-                let named = Blob { blake3: file.blake3, bytes: file.bytes };
-                let matches = copy.try_exists()? && blob_at(&copy)? == named;
-                ensure!(
-                    matches,
-                    "its `{}` is missing or changed in `{}`",
-                    file.path,
-                    copy.display()
-                );
-                self.records.push(copy.clone());
-            }
-            pieces.push(copy);
+            let content = Blob { blake3: file.blake3, bytes: file.bytes };
+            pieces.push(self.kept_copy(journal, content, &format!("`{}`", file.path))?);
         }
         let write = move |to: &mut dyn Write| {
             pieces.iter().try_for_each(|piece| io::copy(&mut File::open(piece)?, to).map(drop))

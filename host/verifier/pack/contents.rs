@@ -241,8 +241,9 @@ impl<'a> PackContents<'a> {
             if !self.seen.insert(digest) {
                 continue;
             }
-            if may_omit && digest == python_data::record().root {
-                self.omit(digest, OmittedKind::Runtime, python_data::NAME);
+            let version = python_data::VERSIONS.iter().find(|version| version.root() == digest);
+            if let Some(version) = version.filter(|_| may_omit) {
+                self.omit(digest, OmittedKind::Runtime, version.name);
             } else if let Some(model) = model
                 && parts.model_assets(model, job)?.iter().any(|(_, own)| *own == digest)
             {

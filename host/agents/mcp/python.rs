@@ -1,0 +1,98 @@
+//! `PythonTool`: a session as the tool `run_python`.
+
+use std::sync::Arc;
+
+use anyhow::{Context as _, anyhow};
+use rmcp::model::{CallToolResult, JsonObject, Tool, ToolAnnotations};
+use serde::Deserialize;
+use serde_json::json;
+
+use super::content;
+use crate::runtimes::{Runtimes, StoredRuntime};
+use crate::session::{PythonSession, RUN_PYTHON, StepCall, StepLimits};
+use compute_base::blocking::blocking;
+use compute_batch::BatchClient;
+use compute_slices::modules::ModuleName;
+
+#[derive(Clone)]
+pub struct PythonTool {
+    pub session: PythonSession,
+    pub runtimes: Arc<Runtimes>,
+    /// The runtime is looked up for each call, so the user can fetch it meanwhile.
+    pub runtime: ModuleName,
+    /// The words that begin a command for this data directory.
+    pub program: String,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct PythonArguments {
+    code: Option<String>,
+    reset: Option<bool>,
+}
+
+impl PythonTool {
+    async fn runtime(&self) -> anyhow::Result<StoredRuntime> {
+        let tool = self.clone();
+        blocking(move || tool.runtimes.find(&tool.runtime)).await?.map_err(|error| {
+            let remedy = format!("{error:#}").replace("`node ", &format!("`{} ", self.program));
+            anyhow!("{remedy}. Ask the user to do that, and then call again")
+        })
+    }
+
+    pub(super) async fn description(&self) -> Tool {
+        let runtime = self.runtime().await;
+        let facts =
+            runtime.map_or_else(|why| format!("It cannot run yet: {why}."), |it| facts_of(&it));
+        let text = format!(
+            "Runs Python in a sandbox, and returns what it prints, the value of its last \
+            expression, a traceback, figures as images, and the names of changed files. The working \
+            directory has the user's files; only files there persist between calls. There is no \
+            network, no pip, no subprocess and no thread. Each call has a proof by which it can be \
+            run again. {facts}"
+        );
+        let reset = "Forget all variables and imports first; files stay.";
+        let schema = json!({
+            "type": "object",
+            "properties": {
+                "code": { "type": "string", "description": "The Python code to run." },
+                "reset": { "type": "boolean", "description": reset },
+            },
+            "required": ["code"],
+        });
+        // The journal has a copy of each file that a call replaces.
+        let hints = ToolAnnotations::new().read_only(false).destructive(false).open_world(false);
+        Tool::new(RUN_PYTHON, text, rmcp::model::object(schema)).with_annotations(hints)
+    }
+
+    pub(super) async fn call(
+        &self,
+        client: &BatchClient,
+        limits: StepLimits,
+        arguments: JsonObject,
+    ) -> anyhow::Result<CallToolResult> {
+        let usage = || format!("`{RUN_PYTHON}` takes the string `code`, and the boolean `reset`");
+        let PythonArguments { code, reset } =
+            serde_json::from_value(arguments.into()).with_context(usage)?;
+        let reset = reset.unwrap_or(false);
+        let code = code.or(reset.then(String::new)).with_context(usage)?;
+        let runtime = self.runtime().await?;
+        let step =
+            self.session.run(client, &self.runtimes, runtime, limits, StepCall { code, reset });
+        Ok(content::of_step(step.await?))
+    }
+}
+
+fn facts_of(runtime: &StoredRuntime) -> String {
+    let version = runtime.version();
+    let state = match version.is_some_and(|version| version.keeps_state) {
+        true => "As in a notebook, variables and imports persist between calls.",
+        false => "Each call begins without variables and imports.",
+    };
+    let packages = match runtime.packages.join(", ").as_str() {
+        "" => "Only the standard library exists.".to_owned(),
+        packages => format!("These packages exist beside the standard library: {packages}."),
+    };
+    let facts = [state, &packages].into_iter().chain(version.map(|version| version.facts));
+    facts.collect::<Vec<_>>().join(" ")
+}

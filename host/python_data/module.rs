@@ -1,0 +1,55 @@
+//! The module of each version, made from that of the wheel.
+
+use crate::integers;
+use crate::patch::ModulePatch;
+
+/// The code that the interpreter runs when it starts, and our replacement.
+const IMPORTS: &str = "import encodings, io, os, sys, json, csv, re, _colorize";
+const PRELOAD: &str = "exec(open('/runtime/preload.py').read())";
+
+/// Address of the flag that says whether the interpreter has started.
+const IS_RUNNING: u32 = 27_524_484;
+
+/// Version 1 only passes the gate, and lets the node take a snapshot after the imports.
+pub fn version_1(wasm: &[u8]) -> anyhow::Result<Vec<u8>> {
+    let mut patch = ModulePatch::of(wasm)?;
+    start_early(&mut patch, "")?;
+    patch.finish()
+}
+
+pub fn version_2(wasm: &[u8]) -> anyhow::Result<Vec<u8>> {
+    let mut patch = ModulePatch::of(wasm)?;
+    integers::widen(&mut patch)?;
+
+    patch.link(include_str!("state.wat"))?;
+    start_early(&mut patch, "call $hash_base")?;
+    patch.prepend("run", "call $run_if_step")?;
+    let open = "call $__imported_wasi_snapshot_preview1_path_open";
+    patch.replace("__wasi_path_open", 1, open, "call $open_and_record")?;
+
+    // `node_runtime/clock.py` handles this signal for each reading of the date.
+    let read = "call $__wasi_clock_time_get";
+    let signal = "local.get 0 i32.eqz if i32.const 62 call $PyErr_SetInterruptEx drop end";
+    patch.replace("__wrap___wasi_clock_time_get", 1, read, &format!("{signal} {read}"))?;
+
+    // The wheel lets CPython use 128 KiB of the C stack, which ends at 16 MiB. It gets 4 MiB.
+    let stack = "i32.const 0xc00000 local.set 1 i32.const 0x400000 local.set 2";
+    patch.prepend("PyUnstable_ThreadState_SetStackProtection", stack)?;
+    // The meter knows the frame of this body. That of version 1 must keep its charge.
+    patch.prepend("_PyEval_EvalFrameDefault", "nop")?;
+    patch.finish()
+}
+
+/// Lets `_initialize` start the interpreter, run a file of the root tree, and then run `more`.
+fn start_early(patch: &mut ModulePatch<'_>, more: &str) -> anyhow::Result<()> {
+    patch
+        .define("_initialize", &format!("call $__wasm_call_ctors call $wizer_initialize {more}"))?;
+    patch.replace_text(IMPORTS, PRELOAD);
+    // CPython calls `fstat(0)` when it starts, and the slice's length would rule out a snapshot.
+    // Until then, it gets the status of standard output: `fd |= !(fd | is_running)`.
+    let hide_slice = format!(
+        "local.get 0 local.get 0 i32.const 0 i32.load8_u offset={IS_RUNNING} \
+        i32.or i32.eqz i32.or local.set 0"
+    );
+    patch.prepend("__wrap___wasi_fd_filestat_get", &hide_slice)
+}
