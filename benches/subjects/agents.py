@@ -1,7 +1,8 @@
 """`run_python` over MCP with `python-data`, from the request to its result, with optimised code. The
-peer is a new process of native Python, with the versions of `.ci/packages.txt` and its bytecode
-cached. The `groupby` includes the copy of the file into the sandbox. Memory is the proportional set
-size of the node, its workers and each `node mcp`, after one call in each session.
+peer is a native kernel that keeps its variables and imports, on one thread, with the versions of
+`.ci/packages.txt`. For a first call or a command, it is a new process that imports pandas and
+matplotlib. The `groupby` includes the copy of the file into the sandbox. Memory is the proportional
+set size of the node, its workers and each `node mcp`, after one call in each session.
 """
 
 import json
@@ -9,16 +10,22 @@ import os
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
-from contextlib import ExitStack, chdir, contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 
-from harness import ROOT, Node
-from measuring import Bench, Row, children, timed
+from harness import ROOT, Node, wait_until
+from measuring import Bench, Row, children, compute, timed
 
 CHART = (ROOT / "examples/agents/report.py").read_text().replace("sys.stdin", "'sales.csv'")
 GROUPBY = "import pandas as pd; print(pd.read_csv('large.csv').groupby('zone').cents.mean().sum())"
+IMPORTS = "import pandas, matplotlib.pyplot"
+T_TEST = "from scipy import stats; print(stats.ttest_ind([1, 2, 3, 4], [2, 4, 6, 9]).pvalue)"
+LOOP = "def f():\n    total = 0\n    for i in range(3_000_000): total += i * i % 7\n    return total\nprint(f())"
+TABLE = "import numpy, pandas; df = pandas.DataFrame(numpy.random.rand({}, 10))"
+KERNEL = """import json, sys
+for line in sys.stdin: exec(json.loads(line)); print(file=sys.stderr)"""
 ROWS = "".join(f"{number % 97},{number % 5_000},{number / 7:.4f},note {number % 50}\n" for number in range(40_000))
 
 
@@ -66,31 +73,77 @@ def memory_mb(parent: int | str = "self") -> float:
     return sum(of(pid) + memory_mb(pid) for pid in children(parent))
 
 
-def native_ms(directory: Path, code: str) -> float:
-    with chdir(directory):
-        return timed(sys.executable, "-c", code).wall_ms
+@contextmanager
+def kernel(directory: Path) -> Iterator[Callable[[str], float]]:
+    """Yields a function that times a cell in a native process."""
+    command = [sys.executable, "-uc", KERNEL]
+    env = os.environ | {"OPENBLAS_NUM_THREADS": "1", "MPLBACKEND": "agg"}
+    pipe = subprocess.PIPE
+    with subprocess.Popen(command, cwd=directory, env=env, stdin=pipe, stdout=subprocess.DEVNULL, stderr=pipe) as it:
+
+        def run_ms(code: str) -> float:
+            assert it.stdin and it.stderr
+            began = time.perf_counter()
+            os.write(it.stdin.fileno(), f"{json.dumps(code)}\n".encode())
+            if (said := it.stderr.readline()) != b"\n":
+                sys.exit(f"the native kernel says: {said!r}")
+            return 1000 * (time.perf_counter() - began)
+
+        yield run_ms
+
+
+def starts(bench: Bench, node: Node) -> Iterator[Row]:
+    """No node runs before any of these."""
+    script = bench.directory() / "script.py"
+    script.write_text(IMPORTS)
+
+    def first_call_ms() -> float:
+        began = time.perf_counter()
+        with session(node, bench.directory()):
+            took_ms = 1000 * (time.perf_counter() - began)
+        wait_until("the end of the node", lambda: node.run("health").returncode != 0)
+        return took_ms
+
+    def command_ms() -> float:
+        # The same script again would be a stored result.
+        script.write_text(f"{IMPORTS} # {time.time()}")
+        return compute(node, "run", "--python", script).wall_ms
+
+    for case, ours in ("first call of a new `node mcp`", first_call_ms), ("`run --python` as a command", command_ms):
+        ours()
+        medians = bench.medians(5, ours, lambda: timed(sys.executable, script).wall_ms)
+        yield Row(case, "ms", medians[0], medians[1], "native Python", ours_max=1000)
+
+
+def cells(bench: Bench, node: Node) -> Iterator[Row]:
+    table = "zone,cents,km,note\n" + ROWS * (bench.count(10**8, quick=10**6) // len(ROWS))
+    sales = (ROOT / "examples/agents/sales.csv").read_text()
+    for case, files, first, code, rounds, aims in [
+        ("`print(1)`", {}, "x = 1", "print(1)", 31, (None, 50)),
+        ("a second t-test with scipy", {}, T_TEST, T_TEST, 9, (None, 300)),
+        ("`len(df)` of 100 MB", {}, TABLE.format(bench.count(1_250_000)), "len(df)", 9, (None, 500)),
+        ("a small CSV file to a PNG chart", {"sales.csv": sales}, CHART, CHART, 9, (None, None)),
+        ("`read_csv` and `groupby` on 100 MB", {"large.csv": table}, IMPORTS, GROUPBY, 3, (2, None)),
+        ("a Python loop", {}, "0", LOOP, 5, (3, None)),
+    ]:
+        directory = bench.directory()
+        for name, text in files.items():
+            (directory / name).write_text(text)
+        with session(node, directory) as client, kernel(directory) as native_ms:
+            client.run_ms(first)
+            native_ms(first)
+            ours, theirs = bench.medians(rounds, partial(client.run_ms, code), partial(native_ms, code))
+        yield Row(case, "ms", ours, theirs, "native kernel", *aims)
 
 
 def rows(bench: Bench) -> Iterator[Row]:
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
-    node = bench.node()
-    node.configure("[modules]\ntiering = false")
-    node.output("module", "get", "python-data")
-    small = bench.directory()
-    large = bench.directory()
-    (small / "sales.csv").write_bytes((ROOT / "examples/agents/sales.csv").read_bytes())
-    (large / "large.csv").write_text("zone,cents,km,note\n" + ROWS * (bench.count(10**8, quick=10**6) // len(ROWS)))
+    node = bench.optimised_node("module", "get", "python-data")
+    yield from starts(bench, node)
     with ExitStack() as sessions:
-        first = sessions.enter_context(session(node, small))
+        sessions.enter_context(session(node, bench.directory()))
         one = memory_mb()
         for _ in range(9):
             sessions.enter_context(session(node, bench.directory()))
         yield Row("memory of ten sessions", "MB", memory_mb(), one, "of one", ratio_max=2)
-        second = sessions.enter_context(session(node, large))
-        for case, client, directory, code, rounds, aims in [
-            ("`print(1)`", first, small, "print(1)", 31, (None, 30)),
-            ("a small CSV file to a PNG chart", first, small, CHART, 9, (0.5, None)),
-            ("`read_csv` and `groupby` on 100 MB", second, large, GROUPBY, 5, (1.5, None)),
-        ]:
-            ours, theirs = bench.medians(rounds, partial(client.run_ms, code), partial(native_ms, directory, code))
-            yield Row(case, "ms", ours, theirs, "native Python", *aims)
+        yield from cells(bench, node)
