@@ -2,7 +2,7 @@
 //!
 //! `N.json` is the head of a step's slice, `N.output` its output, and `N.proof` its proof, which is
 //! written last. `files/DIGEST` is each content that a step has read, written or replaced. `last`
-//! has the number of steps, so that a missing last one is found.
+//! has the number of applied steps, so that a missing or an interrupted last one is found.
 
 mod output;
 
@@ -85,15 +85,23 @@ impl Journal {
 
     /// Returns the number of steps that the session has had.
     pub fn steps(&self) -> anyhow::Result<u64> {
-        let last = private_file::read_shared(&self.count_path(), FILE_BYTES_MAX);
-        let last = if_exists(last)?.unwrap_or_else(|| b"0".to_vec());
-        let last = String::from_utf8_lossy(&last).trim().parse::<u32>();
-        let mut count = u64::from(last.context("`.session/last` is damaged; it must be a number")?);
-        // A crash can come between a proof and `last`.
+        let mut count = self.applied_steps()?;
         while self.path(count + 1, "proof").exists() {
             count += 1;
         }
         Ok(count)
+    }
+
+    /// Returns the number of steps whose changes are in the directory.
+    pub(crate) fn applied_steps(&self) -> anyhow::Result<u64> {
+        let last = private_file::read_shared(&self.count_path(), FILE_BYTES_MAX);
+        let last = if_exists(last)?.unwrap_or_else(|| b"0".to_vec());
+        let last = String::from_utf8_lossy(&last).trim().parse::<u32>();
+        last.map(u64::from).context("`.session/last` is damaged; it must be a number")
+    }
+
+    pub(crate) fn mark_applied(&self, number: u64) -> io::Result<()> {
+        write_file(&self.count_path(), format!("{number}\n").as_bytes(), None)
     }
 
     pub fn path(&self, number: u64, extension: &str) -> PathBuf {
@@ -163,8 +171,7 @@ impl Journal {
         private_file::sync_directory(&self.directory.join(FILES))?;
         private_file::sync_directory(&self.directory)?;
         write_file(&self.path(number, "proof"), &proof.to_bytes(), None)?;
-        private_file::sync_directory(&self.directory)?;
-        write_file(&self.count_path(), format!("{number}\n").as_bytes(), None)
+        private_file::sync_directory(&self.directory)
     }
 
     /// Keeps the content of a file durably, and returns its length and its digest.

@@ -158,6 +158,17 @@ pub async fn run_on(
 }
 
 impl SessionState {
+    /// Writes the files that an interrupted step has not written yet, and returns a note on that.
+    fn resume(&self, number: u64) -> anyhow::Result<Option<String>> {
+        let step = self.workspace.journal.step(number)?;
+        let resume = |output| self.workspace.resume(&step.head.digests(), output).len();
+        let files = step.output().map_or(0, resume);
+        self.workspace.journal.mark_applied(number)?;
+        let note =
+            format!("step {number} was interrupted; {files} of its files are written only now");
+        Ok((files > 0).then_some(note))
+    }
+
     /// Returns the state after a step.
     fn state_after(&self, number: u64, proof: &SliceProof) -> anyhow::Result<Vec<StateLayer>> {
         if let Some((_, state)) = self.last.as_ref().filter(|it| it.0 == proof.claim_digest()) {
@@ -186,6 +197,9 @@ impl PreparedStep {
 
         let mut notes: Vec<_> =
             runtime.update_hint().filter(|_| session.last.is_none()).into_iter().collect();
+        if workspace.journal.applied_steps()? < last {
+            notes.extend(session.resume(last).context(DAMAGED)?);
+        }
         let mut state = Vec::new();
         if let Some(proof) = previous.as_ref().filter(|_| !reset) {
             state = session.state_after(last, proof)?;
@@ -255,6 +269,7 @@ impl PreparedStep {
                 ..StepReport::default()
             },
         };
+        workspace.journal.mark_applied(self.number)?;
         // These come first, because a long list of notes is cut.
         report.notes.splice(..0, self.notes.into_iter().chain(listing.surplus_note()));
         let unusable = listing.unusable.iter();

@@ -84,10 +84,8 @@ impl Workspace {
         output: &StepOutput<'_>,
         listing: &FileListing,
     ) -> Vec<String> {
-        let is_changed = |path: &&String| {
-            let digest = self.resolve(path).and_then(|it| Ok(digest_of(&mut open_regular(&it)?)?));
-            digest.is_ok_and(|digest| before.get(*path) != Some(&digest))
-        };
+        let is_changed =
+            |path: &&String| self.digest(path).is_some_and(|it| before.get(*path) != Some(&it));
         let paths = output.files.iter().map(|(path, _)| path).chain(&output.removed);
         let note =
             |path| format!("the user changed `{path}` during this call; tell them of the copy");
@@ -116,6 +114,21 @@ impl Workspace {
             done.unwrap_or_else(|error| Some(format!("`{path}` is not changed: {error:#}")))
         };
         removed.chain(written).filter_map(note).collect()
+    }
+
+    /// Applies the rest of a step that was interrupted. A file that has changed since then stays.
+    pub fn resume(&self, before: &FileDigests, mut output: StepOutput<'_>) -> Vec<String> {
+        let is_as_before = |path: &String| match path.ends_with('/') {
+            true => self.directory.join(path).is_dir() == before.contains_key(path),
+            false => self.digest(path).as_ref() == before.get(path),
+        };
+        output.removed.retain(is_as_before);
+        output.files.retain(|(path, _)| is_as_before(path));
+        self.apply(&output, &FileListing::default())
+    }
+
+    fn digest(&self, path: &str) -> Option<Digest> {
+        digest_of(&mut open_regular(&self.resolve(path).ok()?).ok()?).ok()
     }
 
     /// Writes a file, or creates a directory. Returns a note on a file.
@@ -237,6 +250,24 @@ mod tests {
         let copy = note.split('`').nth(3).unwrap();
         assert_eq!(fs::read(work.join(copy)).unwrap(), b"former");
         assert_eq!(fs::read(work.join("mine")).unwrap(), b"new");
+    }
+
+    #[test]
+    fn an_interrupted_step_spares_later_changes() {
+        let work = tempfile::tempdir().unwrap();
+        let workspace = Workspace::open(work.path()).unwrap();
+        let present = [("done", "new"), ("edited", "mine"), ("gone", "old"), ("late", "old")];
+        for (path, content) in present {
+            fs::write(work.path().join(path), content).unwrap();
+        }
+        let before = present.map(|(path, _)| (path.to_owned(), Digest::of(b"old"))).into();
+        let written = ["done", "edited", "late", "made"];
+        let files = written.map(|path| (path.to_owned(), &b"new"[..])).into();
+        let output = StepOutput { files, removed: vec!["gone".into()], ..StepOutput::default() };
+        assert_eq!(workspace.resume(&before, output).len(), 3);
+        let contents = written.map(|path| fs::read_to_string(work.path().join(path)).unwrap());
+        assert_eq!(contents, ["new", "mine", "new", "new"]);
+        assert!(!work.path().join("gone").exists());
     }
 
     #[test]
