@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::journal::{Journal, RecordedStep};
 use compute_base::time::timestamp;
 
-/// Returns a notebook with a cell for each step. Nothing is verified.
+/// Returns a notebook with a cell for each step.
 pub fn notebook_of(journal: &Journal) -> anyhow::Result<Value> {
     let mut cells = Vec::new();
     for number in 1..=journal.steps()? {

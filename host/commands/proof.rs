@@ -6,7 +6,7 @@ mod page;
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, anyhow, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::Subcommand;
 use serde_json::{Value, json};
 
@@ -14,12 +14,16 @@ use self::check::{CHECK_EXAMPLES, CheckArgs};
 use self::pack::{PACK_EXAMPLES, PackArgs};
 use self::page::{PAGE_EXAMPLES, PageArgs};
 use super::{ExitStatus, print, print_error, print_one, printable};
+use crate::proof_args::ProofArgs;
 use compute_agents::{Journal, notebook_of};
 use compute_base::key::KeyOwner;
 use compute_base::time::timestamp;
 use compute_batch::Session;
 use compute_proof::{Claim, SliceProof};
-use compute_verifier::{AnyProof, NotValid, PartStatus, ProofFile, Signers};
+use compute_slices::verify::Verdict;
+use compute_verifier::{
+    AnyProof, CheckDepth, Evidence, HeldFiles, NotValid, PartStatus, ProofFile, Signers,
+};
 
 #[derive(Subcommand)]
 pub enum ProofCommand {
@@ -86,7 +90,7 @@ Exit codes: 0 all valid, 1 some are not, 2 an error.";
 pub fn main(command: ProofCommand, session: &Session) -> anyhow::Result<ExitStatus> {
     match command {
         ProofCommand::Check(args) => check::check(&args, session),
-        ProofCommand::Show { file, ipynb: true, .. } => show_notebook(&file),
+        ProofCommand::Show { file, ipynb: true, .. } => show_notebook(&file, session),
         ProofCommand::Show { file, json, .. } => show(&file, json),
         ProofCommand::Pack(args) => pack::write(&args, session),
         ProofCommand::Page(args) => page::write(&args, session),
@@ -96,14 +100,24 @@ pub fn main(command: ProofCommand, session: &Session) -> anyhow::Result<ExitStat
     }
 }
 
-fn show_notebook(directory: &Path) -> anyhow::Result<ExitStatus> {
+fn show_notebook(directory: &Path, session: &Session) -> anyhow::Result<ExitStatus> {
     let name = directory.display();
     let journal = Journal::of(directory)
         .with_context(|| format!("--ipynb needs a session, and `{name}` has no `.session`"))?;
-    let notebook =
-        notebook_of(&journal).with_context(|| format!("cannot read session `{name}`"))?;
+    let notebook = compare_journal(directory, session).and_then(|()| notebook_of(&journal));
+    let notebook = notebook.with_context(|| format!("cannot show session `{name}`"))?;
     print(format!("{notebook:#}\n").as_bytes())?;
     Ok(ExitStatus::Done)
+}
+
+/// Fails unless the steps of a session are those of its proofs. Its present files do not count.
+fn compare_journal(directory: &Path, session: &Session) -> anyhow::Result<()> {
+    let files = HeldFiles { proof: directory.to_owned(), ..HeldFiles::default() };
+    let evidence = Evidence::read(files, &ProofArgs::default().job_parts(session)?)?;
+    let signers = Signers::new(session, None)?;
+    let mut report = compute_verifier::check(&evidence, &signers, CheckDepth::Files);
+    report.parts.retain(|part| part.file.is_none());
+    report.objection().as_ref().and_then(Verdict::why).map_or(Ok(()), |why| bail!("{why}"))
 }
 
 fn show(file: &Path, json: bool) -> anyhow::Result<ExitStatus> {

@@ -74,6 +74,21 @@ async def all_kinds(node: Node) -> None:
     assert [cell.source for cell in cells] == [DEFINITIONS, CHECKS, "k"]
     assert "logged again" in cells[1].outputs[0].text and "image/png" in cells[1].outputs[1].data
     assert cells[1].metadata.proof == text.split()[-1] and cells[2].metadata.tags == ["raises-exception"]
+    head = work / ".session/000001.json"
+    head.write_text(head.read_text().replace("k = 1", "k = 9"))
+    assert "step 1: its code" in node.run("proof", "show", "kinds", "--ipynb").stderr
+
+
+async def interrupted_step(node: Node) -> None:
+    async with connect(node, "--dir", "interrupted") as client:
+        await run(client, "for name in 'ab': open(name, 'w').write(name)")
+        # A kill between the two files leaves this.
+        for name in "b", ".session/last":
+            (node.work / "interrupted" / name).unlink()
+        text, _ = await run(client, "print(open('b').read())")
+        assert text.startswith("b\n") and "step 1 was interrupted; 1 of" in text, text
+        (node.work / "interrupted/b").unlink()
+        assert "interrupted" not in (await run(client, "1"))[0]
 
 
 async def sizes(node: Node) -> None:
@@ -114,6 +129,7 @@ async def released_session(node: Node) -> None:
 
 async def check(node: Node) -> None:
     await all_kinds(node)
+    await interrupted_step(node)
     await sizes(node)
     await released_session(node)
     print("passed: variables", flush=True)
