@@ -156,6 +156,7 @@ class Session:
         if layer := parts.get("state"):
             self._layers = [*self._layers[: end.get("kept_layers", 0)], layer]
             self._keep([layer])
+            self._journal[f"{self._steps:06}.output"] = without_content(result.output, layer)
         images = list(below(parts, "figures/").values())
         images += [data for path, data in changed.items() if path.lower().endswith(IMAGES)]
         files = {path: data for path, data in changed.items() if not path.endswith("/")}
@@ -180,6 +181,12 @@ class Session:
 
 def blob(data: bytes) -> dict[str, object]:
     return {"bytes": len(data), "blake3": digest(data).hex()}
+
+
+def without_content(output: bytes, content: bytes) -> bytes:
+    """Returns an output as the journal stores it, if it keeps this content in a file."""
+    before, _, after = output.partition(content)
+    return json.dumps([{"offset": len(before), **blob(content)}]).encode() + b"\n" + before + after
 
 
 def is_visible(path: str) -> bool:

@@ -57,6 +57,10 @@ def local_client(node: Node) -> None:
     with chdir(node.work), mock.patch.dict(os.environ, env):
         exec(example, {})
     assert "up to step 2" in node.output("verify", "saved", "--step", "2")
+    journal = node.work / "saved/.session"
+    max(journal.glob("files/*"), key=lambda file: file.stat().st_size).write_bytes(b"damaged")
+    assert node.run("verify", "saved").returncode == 1
+    assert (journal / "000002.output").stat().st_size < 10_000, "a layer is stored once"
     wait_until("the end of the node", lambda: node.run("health").returncode != 0)
 
 
