@@ -73,6 +73,9 @@ def compare_docstrings(node: Node, modules: list[str], every: int) -> None:
         runtimes = "python-data@1", "python-data"
         old, new = pool.map(lambda runtime: run_docstrings(node, runtime, [every, *modules]), runtimes)
     assert list(old) == list(new) and len(new) >= 1500 // every
+    # Two versions that fail alike would print the same.
+    outputs = [text for result in new.values() for text in result["printed"] if text]
+    assert sum(text.startswith("ERROR") for text in outputs) < len(outputs) / 10, outputs[:20]
     repeatable = {name: result for name, result in new.items() if not UNREPEATABLE.search("".join(result["sources"]))}
     changed = {name: result for name, result in repeatable.items() if printed(result) != printed(old[name])}
     ran = subprocess.check_output([sys.executable, DOCSTRINGS], input=json.dumps(changed), cwd=node.work, text=True)
