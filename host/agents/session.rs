@@ -30,6 +30,8 @@ pub const RUN_PYTHON: &str = "run_python";
 const DAMAGED: &str =
     "the session is damaged; its user must move `.session` away to begin a new one";
 
+const UNCHANGED: &str = "no file was changed, and no variable";
+
 /// The exit code of a driver that cannot restore the state.
 const STATE_DOES_NOT_FIT: i32 = 75;
 
@@ -116,12 +118,15 @@ impl PythonSession {
         let session = self.lock().await;
         let mut step =
             blocking(move || PreparedStep::new(session, &runtime, limits, call)).await??;
-        let mut answer = run_on(client, RUN_PYTHON, request.clone(), step.slice.path()).await?;
+        let mut answer = run_on(client, RUN_PYTHON, request.clone(), step.slice.path())
+            .await
+            .context(UNCHANGED)?;
         // Only a proof tells the limit of a remote. The state must not cost the step its files.
         let output_bytes = answer.result.proof.job().limits.output_bytes;
         if answer.result.outcome == Outcome::OutputLimit && output_bytes < step.head.output_bytes {
             step = blocking(move || step.with_output_bytes(output_bytes)).await??;
-            answer = run_on(client, RUN_PYTHON, request, step.slice.path()).await?;
+            answer =
+                run_on(client, RUN_PYTHON, request, step.slice.path()).await.context(UNCHANGED)?;
         }
         blocking(move || step.finish(&answer.result)).await?
     }

@@ -116,7 +116,7 @@ impl Workspace {
         removed.chain(written).filter_map(note).collect()
     }
 
-    /// Applies the rest of a step that was interrupted. A file that has changed since then stays.
+    /// Applies the rest of a step that was interrupted. A file with another content stays.
     pub fn resume(&self, before: &FileDigests, mut output: StepOutput<'_>) -> Vec<String> {
         let is_as_before = |path: &String| match path.ends_with('/') {
             true => self.directory.join(path).is_dir() == before.contains_key(path),

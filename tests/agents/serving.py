@@ -85,7 +85,8 @@ async def on_a_remote(node: Node) -> None:
     async with connect(node, "--dir", "bought", "--on", "seller", "--cost-max", "2.5") as client:
         await run(client, "x = 6")
         assert (await run(client, "x * 7"))[0].startswith("42")
-        assert "--cost-max" in (await run(client, "1", fails=True))[0]
+        refusal, _ = await run(client, "1", fails=True)
+        assert "--cost-max" in refusal and "no file was changed" in refusal, refusal
 
 
 def check(node: Node) -> None:
