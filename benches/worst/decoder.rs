@@ -65,7 +65,7 @@ impl Case {
         let graph: String = bytes.map(|byte| format!("\\{byte:02x}")).collect();
         let (graph_len, count) = (4 * words.len(), self.tokens);
         format!(
-            r#"(module (import "compute" "decoder_forward_v2"
+            r#"(module (import "compute" "decoder_forward_v3"
                 (func $forward (param i32 i32 i32 i32 i32 i32) (result i32)))
             (memory (export "memory") 33) (data (i32.const 0) "{graph}")
             (func (export "run") (result i32) (local $call i64)

@@ -46,7 +46,7 @@ class Run:
         self.group: int | None = None
         self.graph: decoder.Graph | None = None
         self.tokens: list[int] = []
-        self.irrevocable = 0
+        self.irrevocable = self.before_outputs = self.prompt = 0
         self.store: Any = None
         self.memory: Any = None
 
@@ -200,6 +200,9 @@ class Run:
     def decoder_forward_v2(self, *arguments: int) -> int:
         return self.forward_graph(2, *arguments)
 
+    def decoder_forward_v3(self, *arguments: int) -> int:
+        return self.forward_graph(3, *arguments)
+
     def forward_graph(self, version: int, graph: int, graph_len: int, *rest: int) -> int:
         ptr, count, outputs, dst = rest
         self.charge_call(graph_len + 4 * count + 8 * len(self.job.assets))
@@ -213,12 +216,20 @@ class Run:
             raise Ended("trap_unreachable") from None
         self.checked(dst, 4 * outputs * self.graph.nodes[-1].width)
         if self.graph.kv_bytes(count) > self.job.memory_max:
+            if version >= 3:
+                fitting = self.graph.tokens_within(self.job.memory_max)
+                self.memory.write(self.store, fitting.to_bytes(4, "little"), dst)
             return 2
         pairs = zip(self.tokens, tokens[:-outputs])
         known = len(list(takewhile(lambda pair: pair[0] == pair[1], pairs)))
         if self.graph.state_size and known < len(self.tokens):
             known = self.irrevocable if self.irrevocable <= known else 0
+        elif self.graph.window and known < self.before_outputs:
+            known = self.prompt if self.prompt <= known else 0
         self.charge(self.graph.gas(known, count, outputs))
+        if known < count - outputs or known == 0:
+            self.prompt = count - outputs
+        self.before_outputs = count - outputs
         self.tokens = []
         try:
             values = self.graph.forward(tokens, outputs)
@@ -282,6 +293,7 @@ ABI: dict[str, tuple[list[Callable], list[Callable]]] = {
     "conv_f32": ([I], []),
     "decoder_forward": ([I, I, I, I, I, I], [I]),
     "decoder_forward_v2": ([I, I, I, I, I, I], [I]),
+    "decoder_forward_v3": ([I, I, I, I, I, I], [I]),
     "args_len": ([], [L]),
     "args_read": ([I, L, I], [I]),
     "asset_len": ([I], [L]),

@@ -202,7 +202,7 @@ def run(check: Check) -> None:
     check.guest(reads, long, "done")
     for name, calls in [("products", guests.PRODUCTS), ("integers", guests.INTEGER_PRODUCTS)]:
         check.guest(check.small_guest(name, "".join(calls) + guests.END), long, "done")
-    for version in (1, 2):
+    for version in (1, 2, 3):
         text, weights = decoder_guest.guest(version)
         (work / "decoder.wasm").write_bytes(wasmtime.wat2wasm(text))
         (work / "weights").write_bytes(weights)

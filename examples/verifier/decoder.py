@@ -1,5 +1,6 @@
 """The graphs of `decoder_forward` as plain loops: docs/design/decoder.md."""
 
+from bisect import bisect_right
 from collections.abc import Sequence
 from dataclasses import dataclass
 from io import BytesIO
@@ -52,6 +53,9 @@ class Graph:
         ends = (at + 1 for at, node in enumerate(self.nodes) if node.operator in WITH_KV_CACHE + WITH_STATE)
         self.head = max(ends, default=0)
         self.state_size = sum(map(self.state_size_of, self.nodes))
+        self.layers = [node for node in self.nodes if node.operator in WITH_KV_CACHE]
+        # The largest window of the sliding layers, or 0.
+        self.window: int = max((node.rest[1] for node in self.layers if version >= 3), default=0)
         last_use = {used: at for at, node in enumerate(self.nodes) for used in (*node.inputs, at)}
         live: set[int] = set()
         for at in (at for at, node in enumerate(self.nodes) if node.operator != CONSTANT):
@@ -182,8 +186,14 @@ class Graph:
         return 0
 
     def kv_bytes(self, count: int) -> int:
-        kv_size = sum(self.kv_size(node) for node in self.nodes if node.operator in WITH_KV_CACHE)
-        return 4 * round_up(count, 32) * kv_size + 16 * self.state_size
+        size = 0
+        for node in self.layers:
+            kept = min(count, 2 * round_up(self.window, 32) + 256) if self.window and node.rest[1] else count
+            size += round_up(kept, 32) * self.kv_size(node)
+        return 4 * size + 16 * self.state_size
+
+    def tokens_within(self, limit: int) -> int:
+        return bisect_right(range(1, SIZE_MAX + 1), limit, key=self.kv_bytes)
 
     def token_gas(self, node: Node) -> int:
         """Returns the part of a node's price that is the same for each token."""

@@ -80,26 +80,41 @@ class Model:
             row = self.node(d.ADD, self.node(d.EMBEDDING, rest=self.matrix(kind, VOCABULARY, 256)), x)
             y = self.node(d.ADD, y, self.node(d.MATMUL, row, rest=self.matrix(kind, 17, 256)))
 
+    def sliding(self) -> None:
+        """Two windows and a layer without one, and a head that shares the keys of a window."""
+        x = self.node(d.EMBEDDING, rest=self.matrix(m.F32, VOCABULARY, 4))
+        first = self.node(d.ATTENTION, x, x, x, 2, 33)
+        x = self.node(d.ADD, x, self.node(d.ATTENTION, first, x, first, 4, 5))
+        x = self.node(d.SHARED_ATTENTION, self.node(d.ATTENTION, x, first, x, 2, 0), first)
+        self.node(d.MATMUL, x, rest=self.matrix(m.F32, 17, 4))
+
 
 def guest(version: int) -> tuple[str, bytes]:
     """Returns the module's text and its asset. The output has the result and the outputs of each call."""
     model = Model()
-    (Model.transformer if version == 1 else Model.hybrid)(model)
-    name = "decoder_forward" if version == 1 else "decoder_forward_v2"
+    (Model.transformer, Model.hybrid, Model.sliding)[version - 1](model)
+    name = "decoder_forward" if version == 1 else f"decoder_forward_v{version}"
     too_large = pack("<IIf", d.CONSTANT, 1, 1e10) + pack("<3I", d.MUL, 0, 0)
-    tokens = pack("<70I", *(index * index // 3 % VOCABULARY for index in range(70)))
+    tokens = pack("<250I", *(index * index // 3 % VOCABULARY for index in range(250)))
     first, second = (8192, len(model.graph)), (4096, len(too_large))
     # A prompt, one more token, a shorter sequence, a KV cache above 8 MiB, a value out of range, and the prompt again.
     calls = [(*first, 0, 69, 2), (*first, 0, 70, 1), (*first, 0, 3, 1), (*first, 16384, 40960, 1), (*second, 0, 1, 1)]
     if version > 1:
         # Guesses, and a call that takes them back.
         calls[2:2] = [(*first, 0, 12, 2), (*first, 0, 11, 1)]
+    if version > 2:
+        # Returns to the outputs of the last call, to the prompt, to a token after it, and to one before it.
+        ends = [(100, 1), (102, 2), (104, 2), (103, 1), (100, 1), (102, 2), (104, 2), (102, 1), (103, 1), (101, 1)]
+        # A call with only outputs has an empty prompt.
+        ends += [(4, 1), (2, 2), (4, 2), (6, 2), (8, 2), (5, 1)]
+        # A prompt whose first keys are evicted.
+        calls[:0] = [(*first, 0, *end) for end in ends] + [(*first, 16384, 400, 1)]
     body = "".join(
         f"(i32.store (i32.const 1020) (call $forward {''.join(f'(i32.const {value})' for value in (*call, 1024))}))"
         "(call $output (i32.const 1020) (i32.const 140))"
         for call in [*calls, (*first, 0, 4, 1)]
     )
-    segments = [(0, tokens), (4096, too_large), (8192, model.graph)]
+    segments = [(0, tokens), (4096, too_large), (8192, model.graph), (16384, tokens)]
     data = "".join(f'(data (i32.const {at}) "' + "".join(map("\\{:02x}".format, part)) + '")' for at, part in segments)
     module = f"""(module
         (import "compute" "{name}" (func $forward (param i32 i32 i32 i32 i32 i32) (result i32)))

@@ -73,7 +73,7 @@ extern "C" fn asset_len(_index: u32) -> i64 {
 
 /// The checks of the host function, which panic where it would trap.
 #[unsafe(no_mangle)]
-unsafe extern "C" fn decoder_forward_v2(
+unsafe extern "C" fn decoder_forward_v3(
     graph: *const u8,
     graph_len: u32,
     tokens: *const u32,
@@ -86,7 +86,7 @@ unsafe extern "C" fn decoder_forward_v2(
     // SAFETY: as above.
     let tokens = unsafe { std::slice::from_raw_parts(tokens, count as usize) };
     let model = fs::read(&*MODEL).unwrap();
-    let graph = Graph::parse_as(GraphVersion::V2, graph, &[&model]);
+    let graph = Graph::parse_as(GraphVersion::V3, graph, &[&model]);
     let graph = graph.expect("the host accepts the graph");
     assert!(graph.accepts(tokens, outputs as usize));
     0

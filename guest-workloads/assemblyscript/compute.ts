@@ -74,6 +74,12 @@ export declare function decoderForwardV2(
   graph: usize, graphLen: u32, tokens: usize, count: u32, outputs: u32, dst: usize,
 ): u32;
 
+/** Does the same for a graph of version 3. */
+@external("compute", "decoder_forward_v3")
+export declare function decoderForwardV3(
+  graph: usize, graphLen: u32, tokens: usize, count: u32, outputs: u32, dst: usize,
+): u32;
+
 /** Returns the length of the job's arguments. */
 @external("compute", "args_len")
 export declare function argsLen(): u64;

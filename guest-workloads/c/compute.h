@@ -69,6 +69,10 @@ COMPUTE_IMPORT(decoder_forward) int decoder_forward(const void *graph, size_t gr
 COMPUTE_IMPORT(decoder_forward_v2) int decoder_forward_v2(const void *graph, size_t graph_len, const uint32_t *tokens,
                                                           size_t count, size_t outputs, float *dst);
 
+/* The same for a graph of version 3. With the result 2, `dst` gets the number of tokens that fit, as a uint32_t. */
+COMPUTE_IMPORT(decoder_forward_v3) int decoder_forward_v3(const void *graph, size_t graph_len, const uint32_t *tokens,
+                                                          size_t count, size_t outputs, float *dst);
+
 /* The job's arguments. */
 COMPUTE_IMPORT(args_len) uint64_t args_len(void);
 COMPUTE_IMPORT(args_read) size_t args_read(void *dst, uint64_t offset, size_t len);

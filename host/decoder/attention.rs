@@ -1,4 +1,4 @@
-//! The KV cache, and the attention that reads it.
+//! The pages of the KV cache, and the attention that reads them.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -19,9 +19,9 @@ const F16_LIMIT: f32 = 65_520.0;
 
 type PageLine = [u16; PAGE_TOKENS];
 
-/// The keys and values of [`PAGE_TOKENS`] tokens in all layers, as `f16`. Sequences share the pages
-/// of a common prefix. Each head has a line of all tokens for each dimension of its keys, and then
-/// for each panel of its values a line for each token.
+/// The keys and values of [`PAGE_TOKENS`] tokens, as `f16`: in all sliding layers, or in all
+/// others. Sequences share the pages of a common prefix. Each head has a line of all tokens for
+/// each dimension of its keys, and then for each panel of its values a line for each token.
 pub type KvPage = Arc<[PageLine]>;
 
 #[derive(Clone, Copy, Debug)]
@@ -31,6 +31,8 @@ pub struct AttentionLayer {
     pub head_dim: usize,
     /// The most tokens that a token sees.
     pub window: usize,
+    /// Whether the KV cache may evict the tokens before the window.
+    pub is_sliding: bool,
     /// The layer's first line in each page.
     pub first_line: usize,
 }

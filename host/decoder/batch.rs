@@ -4,9 +4,9 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use self::products::PreparedInputs;
-use crate::attention::KvPage;
 use crate::graph::{AssetSlices, Graph, GraphOperator};
 use crate::instruction_set::InstructionSet;
+use crate::kv_cache::KvCache;
 use crate::math::{self, TokenRows};
 use crate::recurrence::StateLine;
 use crate::simd::{Simd, Vectorized};
@@ -83,7 +83,7 @@ impl<'a> TokenBatch<'a> {
     pub fn evaluate<E>(
         &mut self,
         nodes: Range<usize>,
-        pages: &mut [KvPage],
+        cache: &mut KvCache,
         state: &mut [StateLine],
         check: &impl Fn() -> Result<(), E>,
     ) -> Result<(), Stop<E>> {
@@ -94,6 +94,7 @@ impl<'a> TokenBatch<'a> {
                 GraphOperator::Constant(_) => vec![],
                 GraphOperator::Matmul { x, route, matrix } => self.multiply(*x, *route, matrix),
                 GraphOperator::Attention(attention) => {
+                    let pages = cache.pages_of(&attention.layer);
                     self.store(pages, attention);
                     self.attend(pages, attention)
                 }

@@ -7,6 +7,7 @@ use std::ops::Range;
 
 use crate::attention::{AttentionLayer, PAGE_TOKENS};
 use crate::format::WeightFormat;
+use crate::kv_cache::KvLayout;
 use crate::math::settle;
 use crate::matmul::{BATCH_TOKENS, WeightMatrix};
 use crate::recurrence::{DeltaLayer, StateLayout, StateLine};
@@ -27,6 +28,8 @@ pub enum GraphVersion {
     V1,
     /// Mixtures of experts, recurrent layers, and more formats.
     V2,
+    /// Sliding windows that bound the KV cache.
+    V3,
 }
 
 /// The bytes of each asset.
@@ -38,8 +41,7 @@ pub struct Graph {
     pub(crate) nodes: Vec<GraphNode>,
     /// The first node after the last one that writes to the KV cache or the state.
     pub(crate) head: usize,
-    /// Lines of a page of the KV cache.
-    pub(crate) page_lines: u64,
+    pub(crate) kv_layout: KvLayout,
     /// Lines of the recurrent state.
     pub(crate) state_lines: u64,
     /// The least token that an embedding lacks.
@@ -125,18 +127,13 @@ impl Graph {
     /// Most tokens of a sequence.
     pub const TOKENS_MAX: usize = 1 << 20;
 
-    /// Parses a graph of the newest version.
-    pub fn parse(bytes: &[u8], assets: AssetSlices<'_>) -> Option<Self> {
-        Self::parse_as(GraphVersion::V2, bytes, assets)
-    }
-
     /// Returns `None` for bytes that break a rule.
     pub fn parse_as(version: GraphVersion, bytes: &[u8], assets: AssetSlices<'_>) -> Option<Self> {
         require((1..=BYTES_MAX).contains(&bytes.len()))?;
         let graph = Self {
             nodes: vec![],
             head: 0,
-            page_lines: 0,
+            kv_layout: KvLayout::default(),
             state_lines: 0,
             vocabulary: usize::MAX,
             assets: BTreeSet::new(),
@@ -186,9 +183,17 @@ impl Graph {
 
     /// Returns the bytes of the KV cache and the states for a sequence that the graph accepts.
     pub fn kv_bytes(&self, tokens: usize) -> u64 {
-        let pages =
-            (2 * tokens.next_multiple_of(PAGE_TOKENS) as u64).saturating_mul(self.page_lines);
-        pages.saturating_add(self.state_bytes().saturating_mul(STATES_MAX as u64))
+        let states = self.state_bytes().saturating_mul(STATES_MAX as u64);
+        self.kv_layout.bytes(tokens).saturating_add(states)
+    }
+
+    /// Returns the most tokens whose [KV cache](Self::kv_bytes) fits in `bytes`, or 0.
+    pub fn tokens_within(&self, bytes: u64) -> usize {
+        let bits = (PAGE_TOKENS.ilog2()..=Self::TOKENS_MAX.ilog2()).rev();
+        bits.fold(0, |tokens, bit| {
+            let more = Self::TOKENS_MAX.min(tokens + (1 << bit));
+            if self.kv_bytes(more) <= bytes { more } else { tokens }
+        })
     }
 
     /// Returns how many of the last tokens are a batch of their own, so that a recurrent model can
@@ -276,15 +281,24 @@ impl GraphParser<'_> {
         let head_dim = self.size()?;
         let window = self.number()?;
         require(v_width == kv_width && width % kv_width == 0 && kv_width % head_dim == 0)?;
+        let is_sliding = self.version >= GraphVersion::V3 && window > 0;
+        let layout = &mut self.graph.kv_layout;
+        let lines = if is_sliding {
+            layout.window = layout.window.max(Some(window.min(Graph::TOKENS_MAX)));
+            &mut layout.sliding_lines
+        } else {
+            &mut layout.full_lines
+        };
         let layer = AttentionLayer {
             q_heads: width / head_dim,
             kv_heads: kv_width / head_dim,
             head_dim,
             window: if window == 0 { Graph::TOKENS_MAX } else { window },
+            is_sliding,
             // If this does not fit, neither does the KV cache.
-            first_line: self.graph.page_lines as usize,
+            first_line: *lines as usize,
         };
-        self.graph.page_lines += layer.lines() as u64;
+        *lines += layer.lines() as u64;
         self.graph.head = self.graph.nodes.len() + 1;
         Some((AttentionNode { q, stored: Some([k, v]), sinks: None, layer }, width))
     }

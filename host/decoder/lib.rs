@@ -23,8 +23,10 @@ mod format;
 mod blocks;
 // Matrix multiplication.
 mod matmul;
-// The KV cache, and attention.
+// Pages of keys and values, and attention.
 mod attention;
+// The pages that a sequence keeps.
+mod kv_cache;
 // Operators with a recurrent state.
 mod recurrence;
 // The description of a model.

@@ -3,9 +3,9 @@
 use std::iter::repeat_n;
 use std::sync::Arc;
 
-use crate::attention::{KvPage, PAGE_TOKENS};
 use crate::batch::{Evaluator, Stop, TokenBatch};
 use crate::graph::STATES_MAX;
+use crate::kv_cache::KvCache;
 use crate::matmul::BATCH_TOKENS;
 use crate::recurrence::{PANEL, StateLine};
 
@@ -13,12 +13,23 @@ use crate::recurrence::{PANEL, StateLine};
 #[derive(Clone, Debug, Default)]
 pub struct Sequence {
     pub(crate) tokens: Vec<u32>,
-    pub(crate) pages: Vec<KvPage>,
+    pub(crate) kv_cache: KvCache,
     /// The points from which a recurrent model can continue, in ascending order.
     pub(crate) checkpoints: Vec<StateCheckpoint>,
     is_recurrent: bool,
     /// The tokens before the revocable ones of the last call.
     committed: usize,
+    /// Only a run's own calls with sliding layers set this, because gas depends on it.
+    pub(crate) returns: Option<WindowReturns>,
+}
+
+/// The lengths to which a sequence with sliding layers returns without gas.
+#[derive(Clone, Copy, Debug)]
+pub struct WindowReturns {
+    /// The tokens before the outputs of the last call that paid for some of them.
+    prompt: usize,
+    /// The tokens before the outputs of the last call. Each greater length is free too.
+    before_outputs: usize,
 }
 
 /// The recurrent state after some of the first tokens.
@@ -38,20 +49,23 @@ impl Sequence {
     pub fn common_prefix(&self, tokens: &[u32]) -> usize {
         let equal = self.equal_tokens(tokens);
         if !self.is_recurrent {
-            return equal;
+            return self.kv_cache.usable_prefix(equal);
         }
         let mut lengths = self.checkpoints.iter().map(|checkpoint| checkpoint.tokens);
-        lengths.rfind(|length| *length <= equal).unwrap_or(0)
+        let has_window = |length: usize| self.kv_cache.usable_prefix(length) == length;
+        lengths.rfind(|length| *length <= equal && has_window(*length)).unwrap_or(0)
     }
 
-    /// Returns how many of the first `tokens` cost no gas. Only the last call's checkpoints
-    /// count, because the others depend on the prefix cache.
+    /// Returns how many of the first `tokens` cost no gas. Not all checkpoints and pages count,
+    /// because some depend on the prefix cache.
     pub fn paid_prefix(&self, tokens: &[u32]) -> usize {
         let equal = self.equal_tokens(tokens);
-        match [self.tokens.len(), self.committed].into_iter().find(|length| *length <= equal) {
-            _ if !self.is_recurrent => equal,
-            length => length.unwrap_or(0),
-        }
+        let lengths = match self.returns {
+            _ if self.is_recurrent => [self.tokens.len(), self.committed],
+            Some(returns) => [equal.max(returns.before_outputs), returns.prompt],
+            None => return equal,
+        };
+        lengths.into_iter().find(|length| *length <= equal).unwrap_or(0)
     }
 
     fn equal_tokens(&self, tokens: &[u32]) -> usize {
@@ -72,8 +86,16 @@ impl Sequence {
         check: impl Fn() -> Result<(), E>,
     ) -> Result<Vec<f32>, Stop<E>> {
         let graph = evaluator.graph;
-        self.tokens.truncate(self.common_prefix(&tokens[..tokens.len() - outputs]));
-        self.pages.truncate(self.tokens.len().div_ceil(PAGE_TOKENS));
+        let before_outputs = tokens.len() - outputs;
+        let prompt = match self.returns {
+            Some(last) if self.paid_prefix(&tokens[..before_outputs]) == before_outputs => {
+                last.prompt.min(before_outputs)
+            }
+            _ => before_outputs,
+        };
+        self.returns = graph.kv_layout.window.and(Some(WindowReturns { prompt, before_outputs }));
+        self.tokens.truncate(self.common_prefix(&tokens[..before_outputs]));
+        self.kv_cache.truncate(self.tokens.len());
         self.checkpoints.retain(|checkpoint| checkpoint.tokens <= self.tokens.len());
         self.is_recurrent = graph.state_lines > 0;
         let mut values = vec![];
@@ -82,18 +104,18 @@ impl Sequence {
         let batches = tokens[self.tokens.len()..self.committed].rchunks(BATCH_TOKENS).rev();
         for new in batches.chain(tokens[self.committed..].chunks(BATCH_TOKENS)) {
             let (start, end) = (self.tokens.len(), self.tokens.len() + new.len());
-            let empty_page = || repeat_n([0; PAGE_TOKENS], graph.page_lines as usize).collect();
-            self.pages.resize_with(end.div_ceil(PAGE_TOKENS), empty_page);
             let mut batch = TokenBatch::new(evaluator, new, start);
             let mut state = self.take_state(graph.state_lines as usize, new.len());
-            batch.evaluate(0..graph.head, &mut self.pages, Arc::make_mut(&mut state), &check)?;
+            let cache = &mut self.kv_cache;
+            cache.extend(graph.kv_layout, start..end, prompt);
+            batch.evaluate(0..graph.head, cache, Arc::make_mut(&mut state), &check)?;
             if self.is_recurrent {
                 self.checkpoints.push(StateCheckpoint { tokens: end, state });
             }
             self.tokens.extend(new);
             if end == tokens.len() {
                 batch.keep_last(outputs);
-                batch.evaluate(graph.head..graph.nodes.len(), &mut self.pages, &mut [], &check)?;
+                batch.evaluate(graph.head..graph.nodes.len(), cache, &mut [], &check)?;
                 values = batch.finish();
             }
         }

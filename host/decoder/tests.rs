@@ -2,6 +2,7 @@
 //! tests show that nothing but the model and the tokens decides them.
 
 mod version_2;
+mod version_3;
 
 use std::convert::Infallible;
 use std::sync::Mutex;
@@ -24,6 +25,8 @@ struct TestModel {
     nodes: u32,
     asset: Vec<u8>,
     seed: u64,
+    /// The version of the graph, if it is not 2.
+    version: Option<GraphVersion>,
 }
 
 impl TestModel {
@@ -92,7 +95,7 @@ impl TestModel {
 
     fn parse(&self) -> Option<Graph> {
         let bytes: Vec<u8> = self.words.iter().flat_map(|word| word.to_le_bytes()).collect();
-        Graph::parse(&bytes, &[&self.asset])
+        Graph::parse_as(self.version.unwrap_or(GraphVersion::V2), &bytes, &[&self.asset])
     }
 
     fn forward(

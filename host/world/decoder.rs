@@ -46,6 +46,19 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         self.forward_graph(GraphVersion::V2, graph, graph_len, tokens, count, outputs, dst)
     }
 
+    /// Does the same for a graph of version 3.
+    pub fn decoder_forward_v3(
+        &mut self,
+        graph: u32,
+        graph_len: u32,
+        tokens: u32,
+        count: u32,
+        outputs: u32,
+        dst: u32,
+    ) -> HostResult<u32> {
+        self.forward_graph(GraphVersion::V3, graph, graph_len, tokens, count, outputs, dst)
+    }
+
     fn forward_graph(
         &mut self,
         version: GraphVersion,
@@ -76,6 +89,11 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         }
         let target = self.memory.part(dst, (4 * outputs * graph.output_width()) as u64)?;
         if graph.kv_bytes(tokens.len()) > self.run.limits.memory_bytes {
+            if version >= GraphVersion::V3 {
+                let fitting = graph.tokens_within(self.run.limits.memory_bytes) as u32;
+                let target = self.memory.part(dst, 4)?;
+                self.memory.overwrite(target).copy_from_slice(&fitting.to_le_bytes());
+            }
             self.run.decoder = Some(decoder);
             return Ok(KV_CACHE_TOO_LARGE);
         }
@@ -132,6 +150,8 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         let resources = self.run.gas_meter.decoder_resources().filter(|_| is_first);
         let cache = resources.map(|resources| {
             let mut model = Hasher::default();
+            // The layout of the KV cache depends on the version.
+            model.update(&[version as u8]);
             model.update(Digest::of(bytes).as_bytes());
             for index in graph.assets() {
                 model.update(self.run.assets[index].digest().as_bytes());
@@ -187,6 +207,44 @@ mod tests {
         let mut call = HostCall { memory: &mut memory[..], run, state: MeterState::BEGIN };
         assert_eq!(call.decoder_forward_v2(0, 20, 0, 1, 1, 20).unwrap(), WRITTEN);
         assert!(call.decoder_forward(0, 20, 0, 1, 1, 20).is_err());
+    }
+
+    /// A constant, and attention to it with a window of 1, which takes 128 bytes per token.
+    const WINDOWED: [u32; 9] = [0, 1, 0, 9, 0, 0, 0, 1, 1];
+
+    /// Returns the result and the first output of a run with one call for `count` tokens.
+    fn windowed(
+        version: GraphVersion,
+        count: u32,
+        memory_bytes: u64,
+        resources: &Arc<DecoderResources>,
+    ) -> [u32; 2] {
+        let mut memory = WINDOWED.map(u32::to_le_bytes).concat();
+        memory.extend(7_u32.to_le_bytes());
+        memory.resize(40 + 4 * count as usize, 0);
+        let limits = Limits { memory_bytes, ..Limits::DEFAULT };
+        let mut invocation = Invocation::new(Box::new(NoInput), limits);
+        invocation.control.decoder_resources = Some(resources.clone());
+        let run = &mut HostState::new(invocation);
+        let mut call = HostCall { memory: &mut memory[..], run, state: MeterState::BEGIN };
+        let result = call.forward_graph(version, 0, 36, 40, count, 1, 36).unwrap();
+        [result, u32::from_le_bytes(memory.as_chunks().0[9])]
+    }
+
+    #[test]
+    fn only_version_3_counts_a_window_and_says_what_fits() {
+        let call = |version, bytes| windowed(version, 1_000, bytes, &Arc::default());
+        assert_eq!(call(GraphVersion::V2, 320 * 128), [KV_CACHE_TOO_LARGE, 7]);
+        assert_eq!(call(GraphVersion::V3, 320 * 128), [WRITTEN, 0]);
+        assert_eq!(call(GraphVersion::V3, 320 * 128 - 1), [KV_CACHE_TOO_LARGE, 288]);
+    }
+
+    #[test]
+    fn versions_do_not_share_a_cached_prefix() {
+        let resources = &Arc::default();
+        for version in [GraphVersion::V2, GraphVersion::V3, GraphVersion::V2] {
+            assert_eq!(windowed(version, 1_000, 1 << 20, resources), [WRITTEN, 0]);
+        }
     }
 
     #[test]

@@ -43,8 +43,8 @@ pub struct DecoderRun {
     pub(crate) bytes: Vec<u8>,
     pub(crate) graph: Graph,
     pub(crate) sequence: Sequence,
-    /// The resources, and the digest of graph and weights. Only the first graph of a run uses the
-    /// prefix cache, because gas does not pay for the search.
+    /// The resources, and the digest of version, graph and weights. Only the first graph of a run
+    /// uses the prefix cache, because gas does not pay for the search.
     pub(crate) cache: Option<(Arc<DecoderResources>, Digest)>,
 }
 

@@ -33,6 +33,9 @@ macro_rules! with_compute_functions {
             decoder_forward_v2(
                 graph: u32, graph_len: u32, tokens: u32, count: u32, outputs: u32, dst: u32
             ) -> u32
+            decoder_forward_v3(
+                graph: u32, graph_len: u32, tokens: u32, count: u32, outputs: u32, dst: u32
+            ) -> u32
             args_len() -> u64
             args_read(dst: u32, offset: u64, len: u32) -> u32
             asset_len(index: u32) -> i64

@@ -71,7 +71,7 @@ impl TestModel {
     }
 
     /// A recurrent layer, a mixture of experts, attention with sinks, and a head that shares it.
-    fn hybrid(format: u32) -> Self {
+    pub(super) fn hybrid(format: u32) -> Self {
         let mut model = Self::default();
         let x = model.with_matrix(&[1], format, VOCABULARY, 256);
         let x = model.node(&[6, x, 256, 1e-5_f32.to_bits()]);

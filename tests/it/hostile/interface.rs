@@ -46,6 +46,7 @@ fn imports_with_another_signature_are_refused() {
         ("conv_f32", "(param i32)"),
         ("decoder_forward", "(param i32 i32 i32 i32 i32 i32) (result i32)"),
         ("decoder_forward_v2", "(param i32 i32 i32 i32 i32 i32) (result i32)"),
+        ("decoder_forward_v3", "(param i32 i32 i32 i32 i32 i32) (result i32)"),
         ("args_len", "(result i64)"),
         ("args_read", "(param i32 i64 i32) (result i32)"),
         ("asset_len", "(param i32) (result i64)"),

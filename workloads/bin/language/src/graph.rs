@@ -1,5 +1,5 @@
 //! Decoders that the host evaluates, with weights that stay in the assets. docs/design/decoder.md
-//! specifies the graph and the function `decoder_forward_v2`.
+//! specifies the graph and the function `decoder_forward_v3`.
 
 #[cfg(test)]
 #[path = "graph/tests.rs"]
@@ -309,10 +309,12 @@ impl HostDecoder {
                 "the model computes a number that is infinite or too large, so its weights are \
                  probably damaged; download it again, or use another quantization",
             )),
+            // The node's HTTP routes recognize the start of this message.
             _ => Err(Failure::Input(format!(
-                "the KV cache of {} tokens exceeds the memory limit; shorten the prompt or the \
-                 completion, or give the run more memory, up to --memory 4GiB",
-                tokens.len()
+                "the KV cache of {} tokens exceeds the memory limit, in which {} tokens fit; \
+                 shorten the prompt or the completion, or use a smaller model",
+                tokens.len(),
+                logits[0].to_bits()
             ))),
         }
     }
@@ -325,7 +327,7 @@ mod host {
     #[link(wasm_import_module = "compute")]
     unsafe extern "C" {
         safe fn asset_len(index: u32) -> i64;
-        fn decoder_forward_v2(
+        fn decoder_forward_v3(
             graph: *const u8,
             graph_len: u32,
             tokens: *const u32,
@@ -352,7 +354,7 @@ mod host {
             let [bytes, count, outputs] = [graph.len(), tokens.len(), outputs].map(|it| it as u32);
             // SAFETY: the only caller allocates the width of the last node for each output.
             unsafe {
-                decoder_forward_v2(
+                decoder_forward_v3(
                     graph.as_ptr(),
                     bytes,
                     tokens.as_ptr(),
