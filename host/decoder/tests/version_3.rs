@@ -162,3 +162,13 @@ fn an_interrupted_call_leaves_no_false_window() {
 fn no_graph_of_version_3_causes_a_panic() {
     change_each_word(TestModel::hybrid(39).as_version(GraphVersion::V3));
 }
+
+#[test]
+fn a_checkpoint_counts_only_with_its_window() {
+    let mut model = TestModel::sliding(33);
+    model.with_matrix(&[22, model.nodes - 1], 0, 8, 4);
+    let tokens = tokens(1_500);
+    let sequence = &mut Sequence::default();
+    model.last(sequence, &tokens).unwrap();
+    assert_eq!([1_490, 1_000].map(|equal| sequence.common_prefix(&tokens[..equal])), [1_436, 0]);
+}
