@@ -3,7 +3,7 @@
 The documents link to each other by relative paths, which work in the repository. In the book:
 
 - a page from outside `docs/` has its path in the repository, such as `packaging/README.html`;
-- a link to any other file outside `docs/` becomes its text, followed by that path.
+- a link to any file but a page or an image in `docs/images/` becomes its text, followed by that path.
 """
 
 import json
@@ -40,7 +40,7 @@ def move(chapter: dict[str, Any], pages: set[str]) -> None:
             return link[0]
         text = link["text"]
         target = posixpath.normpath(posixpath.join(posixpath.dirname(source), link["path"]))
-        if target in pages or target.startswith("docs/"):
+        if target in pages or target.startswith("docs/images/"):
             path = posixpath.relpath(in_book(target), posixpath.dirname(in_book(source)) or ".")
             return f"[{text}]({path}{link['anchor'] or ''})"
         return f"`{target}`" if target.endswith(text.strip("`/")) else f"{text} (`{target}`)"

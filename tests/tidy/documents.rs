@@ -132,6 +132,16 @@ fn each_link_between_documents_has_a_target() {
     }
 }
 
+#[test]
+fn each_page_of_the_manual_is_in_its_summary() {
+    let folder = root().join("docs");
+    let summary = read(folder.join("SUMMARY.md"));
+    for page in documents_below(&folder).iter().filter(|page| !page.ends_with("SUMMARY.md")) {
+        let link = format!("]({})", page.strip_prefix(&folder).unwrap().display());
+        assert!(summary.contains(&link), "docs/SUMMARY.md lacks {}", page.display());
+    }
+}
+
 /// The changelog is about the past.
 #[test]
 fn documents_describe_the_present() {

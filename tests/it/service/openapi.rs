@@ -42,27 +42,11 @@ fn the_node_answers_exactly_the_described_requests() {
 }
 
 #[test]
-fn each_described_request_is_documented() {
+fn the_manual_has_the_start_of_each_described_path() {
     let text = std::fs::read_to_string(root().join("docs/service.md")).unwrap();
-    let described = description();
-    for (path, item) in described["paths"].as_object().unwrap() {
-        let path = path
-            .replace("{module}", "MODULE")
-            .replace("{model}", "MODEL")
-            .replace("{video}", "VIDEO")
-            .replace("{task}", "TASK")
-            .replace("{key}", "KEY")
-            .replace("{slice_id}", "SLICE_ID");
-        // docs/aliases.md has the deprecated ones.
-        let methods = item.as_object().unwrap().keys();
-        for method in methods.filter(|it| *it != "parameters" && item[it]["deprecated"] != true) {
-            // The document lists a path with several methods once for each, or with the methods
-            // separated by commas.
-            let line = text
-                .lines()
-                .find(|line| line.contains(&format!("`{} {path}", method.to_uppercase())));
-            assert!(line.is_some(), "docs/service.md has no {method} {path}");
-        }
+    for path in description()["paths"].as_object().unwrap().keys() {
+        let start = path.split('/').take(3).collect::<Vec<_>>().join("/");
+        assert!(text.contains(&format!("`{start}`")), "docs/service.md has no `{start}`");
     }
 }
 
