@@ -14,6 +14,8 @@ mod work;
 mod token;
 mod remote;
 mod price;
+#[cfg(test)]
+mod manual;
 
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
