@@ -3,9 +3,10 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{anyhow, ensure};
+use anyhow::{anyhow, bail, ensure};
 use hf_settings::{ModelFiles as _, Task};
 use indicatif::HumanBytes;
+use serde_json::Value;
 
 use super::onnx;
 use super::transformers::{ModelAssets, ModelKind, WEIGHTS};
@@ -13,6 +14,11 @@ use compute_slices::job::{ASSETS_BYTES_MAX, COPIED_BYTES_MAX};
 
 /// Model types whose safetensors stay outside the guest's memory.
 const MAPPED_TYPES: [&str; 4] = ["llama", "mistral", "qwen2", "qwen3"];
+
+/// Model types that the workload `language` runs only as GGUF, separated by spaces.
+const GGUF_TYPES: &str = "mixtral mistral3 ministral3 qwen3_moe qwen3_5 qwen3_5_text qwen3_5_moe \
+    qwen3_5_moe_text gemma3 gemma3_text gemma4 gemma4_text gpt_oss granite granitemoe \
+    granitemoehybrid smollm3 phi3";
 
 /// The use of a model, as far as it restricts the format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +74,16 @@ impl ModelUse {
 }
 
 fn check_safetensors(assets: &ModelAssets, bytes: Option<u64>) -> anyhow::Result<ModelKind> {
+    let config = assets.read("config").and_then(|text| serde_json::from_slice(&text).ok());
+    let config: Value = config.unwrap_or_default();
+    let model_type = config["model_type"].as_str().unwrap_or_default();
+    let has_mamba = config["layer_types"].as_array().is_some_and(|it| it.contains(&"mamba".into()));
+    if GGUF_TYPES.split(' ').any(|known| known == model_type) && !has_mamba {
+        bail!(
+            "the model type `{model_type}` runs only from a GGUF file; name a repository that has \
+             one, often this name with `-GGUF`, or convert the model with llama.cpp"
+        );
+    }
     let Some(bytes) = bytes else {
         // Other weights do not help a model of another type.
         if assets.contains("config") {
@@ -80,10 +96,7 @@ fn check_safetensors(assets: &ModelAssets, bytes: Option<u64>) -> anyhow::Result
         ));
     };
     let task = hf_settings::check(assets)?;
-    let config = assets.read("config").and_then(|text| serde_json::from_slice(&text).ok());
-    let is_mapped = config.is_some_and(|config: serde_json::Value| {
-        MAPPED_TYPES.iter().any(|model_type| config["model_type"] == *model_type)
-    });
+    let is_mapped = MAPPED_TYPES.contains(&model_type);
     if is_mapped { check_size(bytes) } else { check_copied_size(bytes) }?;
     Ok(task.into())
 }

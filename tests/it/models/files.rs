@@ -22,6 +22,11 @@ fn a_model_that_cannot_run_is_not_stored() {
     refused("alphabet", "`tokenizer.json` is missing");
     here.file("alphabet/config.json", r#"{"model_type": "phi"}"#);
     refused("alphabet", "the model type `phi`");
+    for (layer, reason) in [("attention", "runs only from a GGUF"), ("mamba", "is not supported")] {
+        let config = format!(r#"{{"model_type": "granitemoehybrid", "layer_types": ["{layer}"]}}"#);
+        here.file("alphabet/config.json", &config);
+        refused("alphabet", reason);
+    }
     assert_eq!(here.run("compute model list").stdout, "");
 }
 
