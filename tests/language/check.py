@@ -22,7 +22,7 @@ import to_gguf
 from huggingface_hub import hf_hub_download
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
-from harness import ROOT, Node, node_under_test, require
+from harness import ROOT, Node, ffmpeg, node_under_test, require, size
 
 TEXT = """
 Good morning, and welcome to the harbour. The first ferry leaves at nine o'clock from the northern pier. Please keep
@@ -41,6 +41,11 @@ There is soup and bread in the kitchen. Please stay in your seat while the ship 
 today.
 """
 WORD_ERROR_RATE_MAX = 0.05
+
+# Two sentences in a recording of 140 seconds: the start in seconds, the gain, the text, and a word that Whisper hears.
+SENTENCES = [(8, 1, "Good morning, and welcome.", "morning"), (75, 0.1, "Thank you for your visit today.", "visit")]
+# The color and the amplitude of the noise in that recording.
+NOISES = [("white", 0), ("pink", 0.002), ("brown", 0.02)]
 
 NEWS = "Angela Merkel met the board of Siemens in Munich, and flew to New York on Friday."
 ENTITIES = [("PER", "Angela Merkel", 0), ("ORG", "Siemens", 31), ("LOC", "Munich", 42), ("LOC", "New York", 62)]
@@ -228,6 +233,24 @@ def check(node: Node, case: Case) -> None:
     node.expect(case.is_right(output), message)
 
 
+def check_noise(node: Node, color: str, amplitude: float) -> None:
+    """Noise before, between and after speech has no words, and each sentence has its own time."""
+    file = node.work / f"{color}.opus"
+    inputs = ["-f", "lavfi", "-i", f"anoisesrc=d=140:r=22050:c={color}:a={amplitude}:seed=1"]
+    filters = ""
+    for number, (start, gain, text, _) in enumerate(SENTENCES, 1):
+        subprocess.run(["espeak-ng", "-v", "en-us", "-s", "150", "-w", node.work / f"{number}.wav", text], check=True)
+        inputs += ["-i", str(node.work / f"{number}.wav")]
+        filters += f"[{number}]volume={gain},adelay={start}s[s{number}];"
+    ffmpeg(*inputs, "-filter_complex", f"{filters}[0][s1][s2]amix=3:normalize=0", "-b:a", "24k", file)
+    output = infer(node, Case("openai/whisper-tiny", file, bool))
+    heard = [(segment["start"], segment["end"], segment["text"]) for segment in output["segments"]]
+    print(message := f"in {color} noise of {amplitude}: {heard}", flush=True)
+    node.expect(len(heard) == len(SENTENCES), message)
+    for (start, end, text), (spoken, _, _, word) in zip(heard, SENTENCES, strict=False):
+        node.expect(abs(start - spoken) < 0.5 and end < spoken + 4 and word in text, message)
+
+
 def check_gguf(node: Node) -> None:
     """The chat model has the same results in Q8_0, and the tokens of its `tokenizer.json`."""
     folder, file = Path(hf_hub_download(CHAT, "config.json", local_files_only=True)).parent, node.work / "chat.gguf"
@@ -269,12 +292,14 @@ def check_pack(node: Node) -> None:
 
 
 if __name__ == "__main__":
-    require("espeak-ng")
+    require("espeak-ng", "ffmpeg")
     with node_under_test() as node:
         for case in [*CASES, Case("openai/whisper-tiny", speech(node.work), is_transcribed)]:
             if (case.model not in SMALL) == (sys.argv[2:] == ["large"]):
                 check(node, case)
         if sys.argv[2:] != ["large"]:
+            for noise in size(NOISES[-1:], NOISES):
+                check_noise(node, *noise)
             check_gguf(node)
             check_released_proof(node)
             check_pack(node)

@@ -76,7 +76,7 @@ fn special_tokens() -> SpecialTokens {
 }
 
 /// Returns noise that is switched on and off five times a second.
-fn syllables(seconds: usize) -> Vec<f32> {
+pub fn syllables(seconds: usize) -> Vec<f32> {
     let samples = noise(3, seconds * SAMPLE_RATE).into_iter().enumerate();
     samples
         .map(|(at, x)| if (at * 5 / SAMPLE_RATE).is_multiple_of(2) { x / 10.0 } else { 0.0 })
@@ -201,30 +201,6 @@ fn silence_and_steady_noise_have_no_words() {
         let active = Activity::detect(&mixed).within(0..mixed.len());
         assert_eq!(active, Some(2 * SAMPLE_RATE..3 * SAMPLE_RATE));
     }
-}
-
-#[test]
-fn faint_noise_before_speech_is_a_pause() {
-    let scaled = |samples: &[f32], gain: f32| samples.iter().map(|x| x * gain).collect::<Vec<_>>();
-    let start = |before: &[f32]| {
-        let samples = [before, &syllables(3)].concat();
-        Activity::detect(&samples).within(0..samples.len()).unwrap().start
-    };
-    let hiss = noise(5, 9 * SAMPLE_RATE);
-    let mut level = 0.0;
-    let low_pass = |x: &f32| {
-        level = 0.99 * level + x;
-        level
-    };
-    let rumble: Vec<f32> = hiss.iter().map(low_pass).collect();
-    let after_silence = [vec![0.0; SAMPLE_RATE], scaled(&hiss, 0.002)].concat();
-    for noise in [scaled(&rumble, 0.000_1), scaled(&rumble, 0.000_7), after_silence] {
-        assert_eq!(start(&noise), noise.len());
-    }
-    // A speaker who is as faint is heard.
-    let mut quiet_speech = scaled(&hiss, 0.000_1);
-    crate::math::add(&mut quiet_speech[4 * SAMPLE_RATE..], &scaled(&syllables(2), 0.005));
-    assert_eq!(start(&quiet_speech), 4 * SAMPLE_RATE);
 }
 
 #[test]

@@ -8,13 +8,10 @@ pub const SAMPLE_RATE: usize = 16_000;
 
 /// Samples between two frames, and samples in one frame.
 pub const HOP_LENGTH: usize = 160;
-const N_FFT: usize = 400;
+pub const N_FFT: usize = 400;
 
 /// Frequency bins from 0 to the Nyquist frequency.
 const FFT_BINS: usize = N_FFT / 2 + 1;
-
-/// Frames in one matrix multiplication.
-const BATCH_FRAMES: usize = 60;
 
 /// Whisper's input length: 30 seconds.
 pub const CHUNK_SAMPLES: usize = 30 * SAMPLE_RATE;
@@ -22,7 +19,6 @@ const FRAMES: usize = CHUNK_SAMPLES / HOP_LENGTH;
 
 #[derive(Debug)]
 pub struct LogMel {
-    mel_bins: usize,
     /// The windowed DFT matrix: sines and cosines of each bin, for each sample of a frame.
     dft: Vec<f32>,
     /// The weight of each frequency bin in each mel bin.
@@ -42,7 +38,7 @@ impl LogMel {
                 dft[FFT_BINS + bin] = (weight * libm::cos(angle)) as f32;
             }
         }
-        Self { mel_bins, dft, filter_bank: mel_filter_bank(mel_bins) }
+        Self { dft, filter_bank: mel_filter_bank(mel_bins) }
     }
 
     /// Returns 3,000 frames of mel bins. Shorter audio is padded with silence.
@@ -54,23 +50,26 @@ impl LogMel {
         let before = samples[1..=half].iter().rev();
         let after = samples[CHUNK_SAMPLES - half - 1..CHUNK_SAMPLES - 1].iter().rev();
         let samples: Vec<f32> = before.chain(&samples).chain(after).copied().collect();
-        let mut spectrogram = Vec::with_capacity(FRAMES * self.mel_bins);
-        const { assert!(FRAMES.is_multiple_of(BATCH_FRAMES) && BATCH_FRAMES <= TILE) };
-        for first in (0..FRAMES).step_by(BATCH_FRAMES) {
-            let windows = (first..first + BATCH_FRAMES)
-                .flat_map(|frame| &samples[frame * HOP_LENGTH..][..N_FFT])
-                .copied();
-            let output = matmul(&windows.collect::<Vec<_>>(), &self.dft, N_FFT);
+        let mut spectrogram =
+            self.energies(samples.windows(N_FFT).step_by(HOP_LENGTH).take(FRAMES));
+        spectrogram.iter_mut().for_each(|mel| *mel = libm::log10f(mel.max(1e-10)));
+        let max = spectrogram.iter().copied().fold(f32::MIN, f32::max);
+        spectrogram.iter_mut().for_each(|mel| *mel = (mel.max(max - 8.0) + 4.0) / 4.0);
+        spectrogram
+    }
+
+    /// Returns the energy in each mel bin, for each window of [`N_FFT`] samples.
+    pub fn energies<'a>(&self, windows: impl Iterator<Item = &'a [f32]>) -> Vec<f32> {
+        let mut energies = vec![];
+        for batch in Vec::from_iter(windows).chunks(TILE) {
+            let output = matmul(&batch.concat(), &self.dft, N_FFT);
             let power = output.chunks_exact(2 * FFT_BINS).flat_map(|output| {
                 let (sines, cosines) = output.split_at(FFT_BINS);
                 sines.iter().zip(cosines).map(|(s, c)| s * s + c * c)
             });
-            let sums = matmul(&power.collect::<Vec<_>>(), &self.filter_bank, FFT_BINS);
-            spectrogram.extend(sums.iter().map(|sum| libm::log10f(sum.max(1e-10))));
+            energies.extend(matmul(&power.collect::<Vec<_>>(), &self.filter_bank, FFT_BINS));
         }
-        let max = spectrogram.iter().copied().fold(f32::MIN, f32::max);
-        spectrogram.iter_mut().for_each(|mel| *mel = (mel.max(max - 8.0) + 4.0) / 4.0);
-        spectrogram
+        energies
     }
 }
 
