@@ -176,6 +176,24 @@ def compare(node: Node, post: Post, file: Path, request: dict[str, Any], expecte
     node.expect(other == expected, f"{file.stem}: llama-server answers {other}")
 
 
+def check_history(node: Node, file: Path, family: Family) -> None:
+    """No order of messages that a client can produce ends the conversation."""
+    function = {"name": "weather", "arguments": JSON}
+    calls = [{"id": f"toolu_{number}", "type": "function", "function": function} for number in range(2)]
+    messages = {
+        "u": QUESTION[1],
+        "s": QUESTION[0],
+        "a": {"role": "assistant", "content": ANSWER},
+        "e": {"role": "assistant", "content": ""},
+        "c": {"role": "assistant", "content": "", "tool_calls": calls[:1]},
+        "p": {"role": "assistant", "content": "", "tool_calls": calls},
+        **{str(n): {"role": "tool", "tool_call_id": call["id"], "content": "Dry."} for n, call in enumerate(calls)},
+    }
+    order = "auusaaueu" + ("a0up01ucuac0u" if family.call else "")
+    request = {"messages": [messages[letter] for letter in order], "max_tokens": 1}
+    generate(node, file, request | ({"tools": TOOLS} if family.call else {}))
+
+
 def check(node: Node, folder: Path, name: str, family: Family) -> None:
     template = (folder / f"src/models/templates/{name}.jinja").read_text()
     reasoning = REASONING if family.reasoning else ""
@@ -199,6 +217,7 @@ def check(node: Node, folder: Path, name: str, family: Family) -> None:
         # With Nemo's template, llama-server drops the system message here, and the node keeps it.
         request["messages"] = [*QUESTION["Nemo" in name :], message, result]
     step("answer", family.before_answer + ANSWER, [ANSWER, []])
+    check_history(node, node.work / f"{name}-answer.gguf", family)
     print(name, flush=True)
 
 

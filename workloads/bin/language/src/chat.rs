@@ -3,6 +3,7 @@
 
 mod python;
 mod history;
+mod order;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -24,6 +25,10 @@ const FILE: &str = "chat_template.jinja";
 
 /// Marks a place in a message, to find it in the rendered text.
 const MARKER: &str = "CHAT_TEMPLATE_MARKER";
+
+/// The efforts beyond `low` and `high`, each with the next more common one.
+const RARE_EFFORTS: [(&str, &str); 4] =
+    [("none", "minimal"), ("minimal", "low"), ("max", "xhigh"), ("xhigh", "high")];
 
 const SPECIAL_TOKENS: [&str; 7] =
     ["bos_token", "eos_token", "unk_token", "sep_token", "pad_token", "cls_token", "mask_token"];
@@ -84,7 +89,8 @@ impl ChatTemplate {
         self.source.contains(text)
     }
 
-    /// Returns the prompt for a conversation. Fails if the template would omit a part of it.
+    /// Returns the prompt for a conversation, in the first form that the template renders in full.
+    /// A client sends its history with each turn, so one refused message would end a conversation.
     pub fn prompt(
         &self,
         messages: &[Value],
@@ -94,23 +100,40 @@ impl ChatTemplate {
         let mut messages = messages.to_vec();
         let mut tools = tools.to_vec();
         history::pair_results(&mut messages);
+        if let Ok(prompt) = self.whole_prompt(messages.clone(), &tools, options) {
+            return Ok(prompt);
+        }
+        history::shorten_ids(&mut messages);
+        tools.iter_mut().for_each(history::complete_tool);
+        self.whole_prompt(messages.clone(), &tools, options).or_else(|refusal| {
+            let mut forms = order::FORMS.iter().map(|form| form(&messages));
+            let prompt = forms.find_map(|form| self.whole_prompt(form, &tools, options).ok());
+            let prompt = prompt.ok_or(refusal)?;
+            eprintln!("note: messages are joined or split, as the model's chat template demands");
+            Ok(prompt)
+        })
+    }
+
+    /// Fails if the template would omit a part of the conversation.
+    fn whole_prompt(
+        &self,
+        mut messages: Vec<Value>,
+        tools: &[Value],
+        options: &TemplateOptions,
+    ) -> Result<String, Failure> {
         if self.mentions("message.thinking") {
             messages.iter_mut().for_each(history::reasoning_to_thinking);
         } else if self.mentions("[THINK]") && !self.mentions("reasoning_content") {
             messages.iter_mut().for_each(history::reasoning_to_content);
         }
-        let mut prompt = self.render(&messages, &tools, options).or_else(|_| {
-            history::shorten_ids(&mut messages);
-            tools.iter_mut().for_each(history::complete_tool);
-            self.render(&messages, &tools, options)
-        })?;
-        let mut omitted = self.omitted(&messages, &tools, options)?;
+        let mut prompt = self.render(&messages, tools, options)?;
+        let mut omitted = self.omitted(&messages, tools, options)?;
         if omitted.is_some_and(|place| place.message == 0)
             && let Some(moved) = history::system_to_last_question(&messages)
             && self.has_system_role()
         {
-            prompt = self.render(&moved, &tools, options)?;
-            omitted = self.omitted(&moved, &tools, options)?;
+            prompt = self.render(&moved, tools, options)?;
+            omitted = self.omitted(&moved, tools, options)?;
             omitted.iter_mut().for_each(|place| place.message += 1);
             omitted.map_or(Ok(()), |place| Err(place.refusal(&messages)))?;
             messages = moved;
@@ -120,7 +143,7 @@ impl ChatTemplate {
             return Ok(prompt);
         }
         messages.last_mut().into_iter().for_each(|last| append(&mut last["content"], MARKER));
-        let prompt = self.render(&messages, &tools, options)?;
+        let prompt = self.render(&messages, tools, options)?;
         Ok(prompt.rsplit_once(MARKER).map_or(&*prompt, |(before, _)| before).to_string())
     }
 
@@ -133,7 +156,7 @@ impl ChatTemplate {
         let mut context = self.special_tokens.clone();
         context.insert("documents".into(), Value::Null);
         if let Some(effort) = &options.reasoning_effort {
-            context.insert("reasoning_effort".into(), json!(effort));
+            context.insert("reasoning_effort".into(), json!(self.nearest_effort(effort)));
             context.insert("enable_thinking".into(), json!(effort != "none"));
         }
         context.extend(options.variables.clone());
@@ -148,6 +171,20 @@ impl ChatTemplate {
             let reason = error.detail().map_or_else(|| error.to_string(), ToString::to_string);
             Failure::Input(format!("the model's chat template rejects the conversation: {reason}"))
         })
+    }
+
+    /// Replaces a rare effort that the template does not list. That of gpt-oss writes any effort
+    /// into the prompt, but the model knows only `low`, `medium` and `high`.
+    fn nearest_effort<'a>(&self, effort: &'a str) -> &'a str {
+        let is_listed =
+            |name| ['"', '\''].iter().any(|it| self.mentions(&format!("{it}{name}{it}")));
+        let mut nearest = effort;
+        for (rare, next) in RARE_EFFORTS {
+            if nearest == rare && !is_listed(rare) {
+                nearest = next;
+            }
+        }
+        nearest
     }
 
     /// Returns the first part that does not reach the prompt: many templates skip unknown roles,

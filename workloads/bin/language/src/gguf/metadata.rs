@@ -9,8 +9,9 @@ use serde_json::Value;
 
 /// The keys in the namespaces of the architecture and the tokenizer that do not affect the output,
 /// by their ends.
-const HARMLESS: [&str; 9] = [
+const HARMLESS: [&str; 10] = [
     "_token_id",
+    "_token_ids",
     ".vocab_size",
     ".tensor_data_layout",
     ".rope.scaling.original_context_length",
@@ -21,16 +22,14 @@ const HARMLESS: [&str; 9] = [
     ".chat_templates",
 ];
 
-/// The keys that are harmless if they are 0 or false, by their ends.
-const OFF: [&str; 12] = [
+/// The keys that are harmless if they are 0 or false, by their ends. Ollama writes an
+/// `add_*_token` for each special token.
+const OFF: [&str; 9] = [
     ".expert_count",
     ".expert_used_count",
     ".final_logit_softcapping",
     ".attention.sliding_window",
-    ".add_eos_token",
-    ".add_sep_token",
-    ".add_padding_token",
-    ".add_unknown_token",
+    "_token",
     ".add_space_prefix",
     ".remove_extra_whitespaces",
     ".mirostat",

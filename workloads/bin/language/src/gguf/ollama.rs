@@ -36,8 +36,14 @@ const KEYS: [(&str, &str); 7] = [
 ];
 
 /// Keys in the namespace of the architecture, and the only value that llama.cpp's layout implies.
-const IMPLIED: [(&str, f64); 3] =
-    [("rope.scaling.mscale", 1.0), ("norm_top_k_prob", 1.0), ("ssm.v_head_reordered", 1.0)];
+/// Ollama writes 0 for a parameter of YaRN that the model does not have.
+const IMPLIED: [(&str, f64); 5] = [
+    ("rope.scaling.mscale", 1.0),
+    ("rope.scaling.yarn_beta_fast", 0.0),
+    ("rope.scaling.yarn_beta_slow", 0.0),
+    ("norm_top_k_prob", 1.0),
+    ("ssm.v_head_reordered", 1.0),
+];
 
 /// The ends of tensor names, and those in llama.cpp.
 const TENSORS: [(&str, &str); 5] = [
@@ -89,6 +95,9 @@ pub fn translate(metadata: &mut Metadata, tensors: &mut Tensors) {
     tensors.0.retain(|name, _| !UNUSED_TENSORS.iter().any(|unused| name.starts_with(unused)));
     KEYS.iter().for_each(|(old, new)| metadata.rename(&key(old), &key(new)));
     TENSORS.iter().for_each(|(old, new)| rename_tensors(tensors, old, new));
+    for unscaled in ["", "default"] {
+        metadata.replace(&key("rope.scaling.type"), unscaled, "none");
+    }
     for (name, value) in IMPLIED {
         if metadata.number(&key(name)) == Some(value) {
             metadata.0.remove(&key(name));

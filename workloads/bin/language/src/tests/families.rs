@@ -231,6 +231,33 @@ fn ollamas_other_files_are_those_of_llama_cpp() {
 }
 
 #[test]
+fn the_unset_keys_of_ollamas_converter_are_harmless() {
+    const REQUEST: &str = r#"{"raw_prompt": "Hello"}"#;
+    for name in ["gemma4", "mistral3", "llama"] {
+        let mut file = record(name).file;
+        let generate = |file: &TinyGguf| text(&file.model(), &["json", "tokens=4"], REQUEST);
+        file.fields.retain(|key, _| !key.contains("rope.scaling."));
+        let expected = generate(&file);
+        for token in ["eos", "unknown", "seperator", "padding", "cls", "mask"] {
+            file.set(&format!("tokenizer.ggml.add_{token}_token"), Field::Flag(false));
+        }
+        for token in ["bos", "padding"] {
+            let ids = Field::from_iter([Field::Count(1)]);
+            file.set(&format!("tokenizer.ggml.{token}_token_ids"), ids);
+        }
+        if name == "mistral3" {
+            file.set("mistral3.rope.scaling.type", "");
+            for key in ["factor", "beta_fast", "beta_slow"] {
+                file.set(&format!("mistral3.rope.scaling.{key}"), Field::Float(0.0));
+            }
+        }
+        assert_eq!(generate(&file), expected, "{name}");
+        file.set("tokenizer.ggml.add_mask_token", Field::Flag(true));
+        assert!(failure(&file.model(), &[], REQUEST).contains("add_mask_token` (true)"));
+    }
+}
+
+#[test]
 fn qwen35_may_fuse_projections_and_have_draft_layers() {
     let original = record("qwen35").file;
     let mut file = original.clone();

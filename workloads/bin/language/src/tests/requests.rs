@@ -191,14 +191,14 @@ fn a_part_that_the_template_would_omit_is_refused() {
     let after_user = |message: Value| json!([{ "role": "user", "content": "Hi" }, message]);
     let with_call =
         after_user(json!({ "role": "assistant", "content": null, "tool_calls": [call] }));
-    let with_result = after_user(json!({ "role": "tool", "content": "Rain." }));
+    let with_result = after_user(json!({ "role": "ipython", "content": "Rain." }));
     let misplaced = json!({ "name": "a", "type": "object", "properties": {} });
     let bare_schema = json!({ "type": "json_schema", "json_schema": misplaced });
     let bare_parameters = json!({ "type": "function", "function": misplaced });
     for (template, fields, reason) in [
         (None, json!({ "tools": tools() }), "`tools` needs a model"),
         (None, json!({ "messages": with_call }), "the tool call of message 2"),
-        (Some(only_users), json!({ "messages": with_result }), "the role \"tool\" of message 2"),
+        (Some(only_users), json!({ "messages": with_result }), "role \"ipython\" of message 2"),
         (None, json!({ "reasoning_effort": "high" }), "`reasoning_effort` needs a reasoning"),
         (Some(HERMES), json!({ "tools": tools(), "tool_choice": "any" }), "invalid `tool_choice`"),
         (None, json!({ "response_format": bare_schema }), "for `response_format`"),

@@ -193,7 +193,7 @@ fn results_follow_the_order_of_their_calls() {
     assert!(prompt.starts_with("<|user|>Be brief.\n\n12\n34<|model|>[CALLS]"), "{prompt}");
     assert!(prompt.ends_with("(call00001 f: one)(call00002 g: two)"), "{prompt}");
     assert!(model(&hermes(), &messages).prompt().contains("one<|user|>two"));
-    assert!(model(&bare(), &messages).refusal().contains("parallel tool calls of message 3"));
+    assert!(model(&bare(), &messages).prompt().contains(r#"one<|model|>{"name": "g""#));
     for cut in ["{\"ci", "[]"] {
         messages[2]["tool_calls"][1] = call("call_long_2", "g", cut);
         let refusal = model(&hermes(), &messages).refusal();
