@@ -47,6 +47,9 @@ COMPLETIONS = {
 }
 DEBIAN_ZSH = f"zsh/vendor-completions/_{NAME}"
 
+# PyPI's default limit for a file.
+WHEEL_BYTES_MAX = 100 * 10**6
+
 CONTROL = """\
 Package: {name}
 Version: {version}
@@ -231,6 +234,8 @@ def wheel(built: Build, scratch: Path) -> Path:
                 line = f"{script},sha256={digest},{len(program)}"
                 content = re.sub(f"{script},.*", line, content.decode()).encode()
             new.writestr(entry, content, compresslevel=1 if built.is_quick else 9)
+    if (size := package.stat().st_size) > WHEEL_BYTES_MAX and not built.is_quick:
+        sys.exit(f"{package} has {size:,} bytes, and PyPI takes {WHEEL_BYTES_MAX:,}; make the program smaller")
     return package
 
 
