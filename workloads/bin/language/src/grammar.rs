@@ -12,6 +12,11 @@ use serde_json::{Value, json};
 use crate::gguf_tokenizer::GgufTokenizer;
 use crate::prompt::OutputSchema;
 
+const BOUNDS: [&str; 4] = ["minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum"];
+
+/// llguidance reads a bound as an `f64`, in which larger integers are inexact.
+const BOUND_MAX: f64 = (1_u64 << 53) as f64;
+
 /// The bytes of each token.
 pub struct Vocabulary(TokEnv);
 
@@ -27,12 +32,34 @@ pub struct Constraint {
 pub fn json_rule(output: &OutputSchema) -> String {
     let mut schema = output.schema.clone().map_or_else(|| json!({ "type": "object" }), Value::from);
     let is_lenient = output.strict != Some(true);
+    if is_lenient {
+        remove_large_bounds(&mut schema);
+    }
     // With free whitespace, a small model writes line breaks up to the token limit.
     schema["x-guidance"] = json!({
         "whitespace_flexible": false, "item_separator": ", ", "key_separator": ": ",
         "lenient": is_lenient, "coerce_one_of": is_lenient,
     });
     format!("%json {schema}")
+}
+
+/// Removes bounds such as those of a 64-bit integer, for which llguidance refuses the schema.
+fn remove_large_bounds(schema: &mut Value) {
+    match schema {
+        Value::Array(schemas) => schemas.iter_mut().for_each(remove_large_bounds),
+        Value::Object(keywords) => keywords.retain(|name, value| {
+            if !["const", "enum"].contains(&&**name) {
+                remove_large_bounds(value);
+            }
+            let is_large = value.as_f64().is_some_and(|bound| bound.abs() > BOUND_MAX);
+            let is_removed = is_large && BOUNDS.contains(&&**name);
+            if is_removed {
+                eprintln!("note: the `{name}` {value} of a schema is too large to be enforced");
+            }
+            !is_removed
+        }),
+        _ => {}
+    }
 }
 
 impl Vocabulary {

@@ -131,6 +131,16 @@ fn a_strict_schema_is_enforced_or_refused() {
 }
 
 #[test]
+fn the_bounds_of_64_bit_integers_refuse_only_a_strict_schema() {
+    let signed = json!({ "type": "integer", "minimum": i64::MIN, "maximum": i64::MAX });
+    let unsigned = json!({ "type": "integer", "minimum": 0, "maximum": u64::MAX });
+    let schema = json!({ "type": "array", "prefixItems": [signed, unsigned], "minItems": 2 });
+    let request = |strict| json!({ "response_format": format_of(schema.clone(), strict) });
+    assert!(refusal(&plain(), request(true)).contains("cannot enforce"));
+    assert!(completion(&plain(), request(false)).starts_with('['));
+}
+
+#[test]
 fn a_required_call_has_the_syntax_of_the_template() {
     for template in [HERMES, LLAMA_3] {
         let model = model(&json!({}), Some(template));
