@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Request, State};
 use axum::http::header::{HeaderValue, X_CONTENT_TYPE_OPTIONS};
-use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
+use axum::middleware::{Next, from_fn, from_fn_with_state, map_request, map_response};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use compute_agents::{AgentService, Runtimes};
@@ -48,7 +48,7 @@ use crate::interface::response::reserve_response;
 use crate::interface::serve::DRAIN;
 use crate::media::VideoService;
 use crate::metrics::Metrics;
-use crate::models::{ModelService, accept_api_key, add_errors};
+use crate::models::{ModelService, accept_api_key, add_errors, mark_repeatable};
 use crate::node::Services;
 use crate::prices::PriceService;
 use crate::slices::disputes::{DisputeJudge, DisputeService};
@@ -171,6 +171,7 @@ pub fn network_routes(state: AppState, authenticator: Arc<Authenticator>) -> Rou
         .layer(from_fn_with_state(authenticator.exposure(), relative_links))
         .layer(from_fn_with_state((authenticator, connections), auth_layer))
         .layer(from_fn_with_state(market.market, page::sign_in_layer))
+        .layer(map_request(mark_repeatable))
         .layer(from_fn(accept_api_key))
         .layer(from_fn(add_errors))
         .layer(from_fn_with_state(metrics, trace_request))

@@ -92,6 +92,11 @@ impl Bill {
         let needed = self.charge(&books, &run).map_or(Money::ZERO, |(_, amount)| amount);
         self.hold(&mut books, &mut state, needed)?;
         state.result = Some(run);
+        if let Some(keyed) = &self.order.keyed
+            && self.order.totals.lock().is_repeat
+        {
+            keyed.repeated_claims.lock().insert(claim.digest());
+        }
         Ok(())
     }
 
@@ -168,7 +173,7 @@ impl Bill {
         let full = self.rates.charge(run.gas, run.bytes);
         let paid = run.claim.filter(|claim| books.paid(&self.order.account, claim).is_some());
         match (paid, &self.order.id) {
-            (Some(claim), Some(id)) if books.has_order_paid(id, &claim) => None,
+            (Some(claim), Some(id)) if books.paid_by_order(id, &claim).is_some() => None,
             (Some(_), _) if self.is_rerun => Some((EntryKind::Rerun, full)),
             (Some(_), _) => Some((EntryKind::Repeat, self.rates.repeat(run.bytes))),
             (None, _) => Some((EntryKind::Charge, full)),

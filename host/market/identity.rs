@@ -1,5 +1,8 @@
 //! The identity of a paid request: its `Idempotency-Key`, or a key that stands in for one.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -13,6 +16,7 @@ use compute_interface::body::{content_length, is_form};
 use compute_interface::pools::{RequestMemory, ServicePools};
 use compute_interface::problem::HttpProblem;
 use compute_interface::spool::BodySpool;
+use serde_json::value::RawValue;
 
 /// Request header: all requests of a token with the same value are one order.
 pub const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
@@ -29,17 +33,34 @@ const JSON_BYTES_MAX: u64 = 8 << 20;
 const STAND_INS_MAX: u64 = 100_000;
 const STAND_IN_LIFETIME: Duration = Duration::from_secs(3_600);
 
+/// Extension of a request whose client may repeat it without any header, as Codex does.
+#[derive(Clone, Copy)]
+pub struct Repeatable;
+
 pub struct RequestIdentity {
     pub key: String,
-    /// Whether the client has chosen the key, and so can cancel its request.
-    pub is_named: bool,
+    /// `None` if the client has chosen the key, and so can cancel its request.
+    pub stand_in: Option<Arc<StandInKey>>,
     /// The memory of a body that was read to recognise it.
     _memory: RequestMemory,
 }
 
+pub struct StandInKey {
+    key: String,
+    /// Whether its last client has left before the end of the response.
+    has_lost_client: AtomicBool,
+}
+
 /// The newest stand-in key, by the digest of its request.
 #[derive(Clone)]
-pub struct StandInKeys(moka::sync::Cache<Digest, String>);
+pub struct StandInKeys(moka::sync::Cache<Digest, Arc<StandInKey>>);
+
+impl StandInKey {
+    /// Gives the key to the next equal request.
+    pub fn lose_client(&self) {
+        self.has_lost_client.store(true, Ordering::Relaxed);
+    }
+}
 
 impl Default for StandInKeys {
     fn default() -> Self {
@@ -66,38 +87,59 @@ impl StandInKeys {
         let keys: Vec<&HeaderValue> = request.headers().get_all(IDEMPOTENCY_KEY).iter().collect();
         if !keys.is_empty() {
             let key = checked(&keys)?;
-            return Ok(Some(RequestIdentity { key, is_named: true, _memory: Default::default() }));
+            return Ok(Some(RequestIdentity { key, stand_in: None, _memory: Default::default() }));
         }
-        let Some(count) = request.headers().get(RETRY_COUNT) else { return Ok(None) };
-        let is_retry = count != "0";
-        let mut memory = pools.memory_of(tenant)?;
+        let count = request.headers().get(RETRY_COUNT);
+        let is_retry = count.is_some_and(|count| count != "0");
         let length = content_length(request.headers());
+        let is_read =
+            !is_form(request.headers()) && length.is_some_and(|length| length <= JSON_BYTES_MAX);
+        let is_repeatable = is_read && request.extensions().get::<Repeatable>().is_some();
+        if count.is_none() && !is_repeatable {
+            return Ok(None);
+        }
+        let mut memory = pools.memory_of(tenant)?;
         // The boundary of a form changes with each attempt. Files of one length then share an
         // order, in which each different result is still charged.
-        let mut content = None;
-        if !is_form(request.headers()) && length.is_some_and(|length| length <= JSON_BYTES_MAX) {
+        let mut content = format!("{length:?}");
+        if is_read {
             let mut unread = Request::new(std::mem::take(request.body_mut()));
             *unread.headers_mut() = request.headers().clone();
             let spool = BodySpool { pools, owner: tenant, bytes_max: JSON_BYTES_MAX };
             let body = spool.collect(unread, &mut memory).await?;
-            content = Some(Digest::of(&body));
+            content = digest_of_call(&body).to_string();
             *request.body_mut() = Body::from(body);
         }
-        let fingerprint = format!("{tenant:?} {} {length:?} {content:?}", request.uri());
-        let fingerprint = Digest::of(fingerprint.as_bytes());
-        let key = match self.0.get(&fingerprint).filter(|key| is_retry && !is_stopped(key)) {
-            Some(key) => key,
+        let fingerprint = Digest::of(format!("{tenant:?} {} {content}", request.uri()).as_bytes());
+        let is_repeated = |earlier: &Arc<StandInKey>| {
+            let has_lost_client = earlier.has_lost_client.swap(false, Ordering::Relaxed);
+            (is_retry || is_read && has_lost_client) && !is_stopped(&earlier.key)
+        };
+        let stand_in = match self.0.get(&fingerprint).filter(is_repeated) {
+            Some(earlier) => earlier,
             None => {
                 let random = random_bytes().map(u128::from_le_bytes);
                 let random =
                     random.map_err(|error| HttpProblem::of_host("no_randomness", &error))?;
                 let key = format!("{random:032x}");
-                self.0.insert(fingerprint, key.clone());
-                key
+                let new = Arc::new(StandInKey { key, has_lost_client: false.into() });
+                self.0.insert(fingerprint, new.clone());
+                new
             }
         };
-        Ok(Some(RequestIdentity { key, is_named: false, _memory: memory }))
+        let key = stand_in.key.clone();
+        Ok(Some(RequestIdentity { key, stand_in: Some(stand_in), _memory: memory }))
     }
+}
+
+/// Returns the digest of a body without its choice of a stream. Claude Code repeats a broken stream
+/// as a plain request.
+fn digest_of_call(body: &[u8]) -> Digest {
+    let fields = serde_json::from_slice(body).and_then(|mut fields: BTreeMap<&str, &RawValue>| {
+        fields.retain(|name, _| !["stream", "stream_options"].contains(name));
+        serde_json::to_vec(&fields)
+    });
+    Digest::of(fields.as_deref().unwrap_or(body))
 }
 
 fn checked(keys: &[&HeaderValue]) -> Result<String, HttpProblem> {

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 use std::str::FromStr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
@@ -12,6 +12,7 @@ use compute_base::digest::Digest;
 use compute_interface::auth::Caller;
 use compute_interface::problem::HttpProblem;
 use futures_util::FutureExt as _;
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use super::money::Money;
@@ -53,11 +54,13 @@ pub async fn order_layer(
         key: market.keys.join(id),
         target: request.uri().to_string(),
         turn: OnceCell::new(),
+        ends_with_client_from: OnceLock::new(),
+        repeated_claims: Mutex::default(),
     });
     let order = Arc::new(Order { cost_max, id, keyed, ..order });
     let work = within(Some(order.clone()), next.run(request));
     let mut response = match order.keyed.as_ref().zip(identity.as_ref()) {
-        Some((keyed, it)) => outliving(&order, &keyed.key, it.is_named, work.boxed()).await,
+        Some((keyed, it)) => outliving(&order, &keyed.key, it.stand_in.clone(), work.boxed()).await,
         None => work.await,
     };
     let totals = *order.totals.lock();

@@ -34,7 +34,7 @@ pub use self::bill::Bill;
 pub use self::dispute::{Dispute, DisputeRuling, DisputeVerdict};
 pub use self::entry::{CarriedBundles, EntryKind, LedgerEntry, MemberWork};
 pub use self::error::{DisputeError, PaymentError};
-pub use self::identity::IDEMPOTENCY_KEY;
+pub use self::identity::{IDEMPOTENCY_KEY, Repeatable};
 pub use self::layer::{COST_MAX, PRICE_LIST, SLICE_COST, order_layer};
 pub use self::ledger::{Authorship, Earned, RewardCursor};
 pub use self::market::{Market, MarketTerms, PriceSource};

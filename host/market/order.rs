@@ -3,7 +3,9 @@
 //! The order of the current work is a task-local value. So it reaches the runner through every
 //! route, and no route has billing code.
 
-use std::sync::Arc;
+use std::collections::HashSet;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 
 use compute_base::digest::Digest;
 use compute_base::tenant::Tenant;
@@ -17,6 +19,9 @@ use super::ledger::{AcceptedOrder, Books, LedgerRecord};
 use super::market::Market;
 use super::money::Money;
 use super::price_list::PriceList;
+
+/// Time in which a client that has left may have missed the start of a stream, and repeats it.
+const START_ARRIVES_WITHIN: Duration = Duration::from_secs(2);
 
 tokio::task_local! {
     static CURRENT: Option<Arc<Order>>;
@@ -53,6 +58,10 @@ pub struct KeyedRequest {
     pub target: String,
     /// Held from its first run on.
     pub turn: OnceCell<OwnedMutexGuard<()>>,
+    /// The time from which a client without a key leaves in order to stop the run.
+    pub ends_with_client_from: OnceLock<Instant>,
+    /// Its results, if earlier requests with the key have paid. Locked only while the ledger is.
+    pub repeated_claims: Mutex<HashSet<Digest>>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -130,9 +139,22 @@ impl Order {
         CURRENT.try_with(Clone::clone).ok().flatten()
     }
 
-    /// Returns the sum of its charges so far.
+    /// Returns the sum that it has paid for the results of this request. Earlier requests with the
+    /// same key may have paid for these, or for others.
     pub fn cost(&self) -> Money {
-        self.totals.lock().spent
+        let books = self.market.ledger.lock();
+        let totals = *self.totals.lock();
+        let repeat = self.keyed.as_ref().zip(self.id.as_ref()).filter(|_| totals.is_repeat);
+        let Some((keyed, id)) = repeat else { return totals.spent };
+        let claims = keyed.repeated_claims.lock();
+        claims.iter().filter_map(|claim| books.paid_by_order(id, claim)).sum()
+    }
+
+    /// Notes that a stream has begun which its client never repeats, unless that has a key.
+    pub fn end_with_client(&self) {
+        if let Some(keyed) = &self.keyed {
+            keyed.ends_with_client_from.get_or_init(|| Instant::now() + START_ARRIVES_WITHIN);
+        }
     }
 
     /// Returns a digest that each repeat of this request has too; `None` without a key. All that

@@ -10,40 +10,42 @@ use compute_interface::problem::HttpProblem;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 
+use super::identity::StandInKey;
 use super::keys::{ActiveKey, WaitingClient};
 use super::order::Order;
 
 /// Time for which a run waits for a repeat. Our clients retry for a minute.
 const GRACE: Duration = Duration::from_secs(90);
 
-/// The same for OpenAI's clients, which retry within 8 s and have no way to cancel.
+/// The same for clients without a key, which retry within 8 s and have no way to cancel.
 const GRACE_WITHOUT_KEY: Duration = Duration::from_secs(15);
-
-/// These clients repeat a stream only if its head is lost. If one ends later, they want the model
-/// to stop.
-const HEAD_ARRIVES_WITHIN: Duration = Duration::from_secs(2);
 
 /// Work for a client. If it is dropped before its end, it goes on in the background.
 struct OutlivingWork<T> {
     work: Option<T>,
     finish: fn(T) -> BoxFuture<'static, ()>,
     order: Arc<Order>,
-    grace: Duration,
-    /// The time from which the work ends with its connection.
-    until: Option<Instant>,
+    stand_in: Option<Arc<StandInKey>>,
     _client: WaitingClient,
 }
 
 impl<T> Drop for OutlivingWork<T> {
     fn drop(&mut self) {
+        let Some((work, keyed)) = self.work.take().zip(self.order.keyed.as_ref()) else { return };
+        if let Some(stand_in) = &self.stand_in {
+            if keyed.ends_with_client_from.get().is_some_and(|from| *from <= Instant::now()) {
+                return;
+            }
+            stand_in.lose_client();
+        }
         // A request that has not begun its run has nothing that a repeat could use.
-        let running = self.order.keyed.as_ref().filter(|keyed| keyed.turn.initialized());
-        let running = running.filter(|_| self.until.is_none_or(|until| Instant::now() < until));
-        let Some((work, keyed)) = self.work.take().zip(running) else { return };
+        if !keyed.turn.initialized() {
+            return;
+        }
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
         let finished = (self.finish)(work);
         let key = keyed.key.clone();
-        let grace = self.grace;
+        let grace = if self.stand_in.is_some() { GRACE_WITHOUT_KEY } else { GRACE };
         runtime.spawn(async move {
             tokio::select! {
                 biased;
@@ -59,18 +61,16 @@ impl<T> Drop for OutlivingWork<T> {
 pub async fn outliving(
     order: &Arc<Order>,
     key: &Arc<ActiveKey>,
-    is_named: bool,
+    stand_in: Option<Arc<StandInKey>>,
     response: BoxFuture<'static, Response>,
 ) -> Response {
-    let grace = if is_named { GRACE } else { GRACE_WITHOUT_KEY };
     let mut head = OutlivingWork {
         work: None,
         finish: |response: BoxFuture<'static, Response>| {
             response.then(|response| drain(response.into_body().into_data_stream())).boxed()
         },
         order: order.clone(),
-        grace,
-        until: None,
+        stand_in: stand_in.clone(),
         _client: key.add_client(),
     };
     let response = tokio::select! {
@@ -91,8 +91,7 @@ pub async fn outliving(
             work: Some(body.into_data_stream()),
             finish: drain,
             order: order.clone(),
-            grace,
-            until: (!is_named).then(|| Instant::now() + HEAD_ARRIVES_WITHIN),
+            stand_in,
             _client: key.add_client(),
         };
         let pieces = stream::unfold(rest, async |mut rest| {

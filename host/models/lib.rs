@@ -25,6 +25,6 @@ pub use self::command_line::{MODEL_EXAMPLES, ModelCommand, main as model};
 pub use self::hub::HubName;
 pub use self::infer::{INFER_EXAMPLES, InferArgs, infer};
 pub use self::model::Model;
-pub use self::openai::{OpenAiApi, accept_api_key, add_errors};
+pub use self::openai::{OpenAiApi, accept_api_key, add_errors, mark_repeatable};
 pub use self::service::ModelService;
 pub use self::store::Models;

@@ -24,18 +24,32 @@ mod transcriptions;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use axum::Router;
+use axum::extract::Request;
 use axum::http::header::{HeaderMap, HeaderValue, LINK};
 use axum::routing::{get, post};
 use compute_interface::log::Routes as _;
+use compute_market::Repeatable;
 use utoipa::OpenApi;
 
 pub use self::anthropic::accept_api_key;
 use self::description::ModelRouteParts;
 pub use self::errors::add_errors;
-use self::errors::error_of;
+use self::errors::{ANTHROPIC_PATH, error_of};
 use crate::service::ModelService;
 use compute_slices::job::SliceId;
 use compute_slices::routes::slices::{SLICE_ID, tasks};
+
+/// Beginnings of the paths of these routes.
+const PATHS: [&str; 8] = [
+    ANTHROPIC_PATH,
+    "/v1/chat/",
+    "/v1/completions",
+    "/v1/responses",
+    "/v1/embeddings",
+    "/v1/rerank",
+    "/v1/audio/",
+    "/v1/models",
+];
 
 /// Maximum size of a JSON request body.
 const REQUEST_BYTES_MAX: u64 = 8 << 20;
@@ -74,6 +88,18 @@ impl ModelService {
             .at("/v1/models/{*model}", get(list::show))
             .with_state(self)
     }
+}
+
+/// Middleware that tells the market to expect repeats of a request to these routes.
+pub async fn mark_repeatable(mut request: Request) -> Request {
+    if is_own(&request) {
+        request.extensions_mut().insert(Repeatable);
+    }
+    request
+}
+
+fn is_own(request: &Request) -> bool {
+    PATHS.iter().any(|path| request.uri().path().starts_with(path))
 }
 
 /// Returns the headers that name the proof of a response.

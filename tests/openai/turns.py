@@ -40,6 +40,10 @@ def text(content: str, kind: str = "text") -> dict[str, Any]:
     return {"type": kind, "text": content}
 
 
+def placeholder(kind: str) -> str:
+    return f"[A part of the type `{kind}` is left out, because you read text only.]"
+
+
 def job_input(client: OpenAI, response: Response) -> dict[str, Any]:
     return json.loads(client.get(f"/runs/{response.slice_id}/input", cast_to=bytes))
 
@@ -123,7 +127,9 @@ def check_responses(client: OpenAI) -> None:
     cut = streamed_response(client, model="thinker", input="Which city?", max_output_tokens=2)
     assert (cut.output[0].status, cut.output_text) == ("incomplete", ""), cut
     foreign = {"type": "reasoning", "summary": [], "encrypted_content": "gAAAA"}
-    assert "encrypted" in refusal(openai.BadRequestError, create, model="thinker", input=[USER, foreign, USER]).message
+    searched = {"type": "web_search_call", "id": "ws_1", "status": "completed"}
+    resumed = create(model="thinker", input=[question, foreign, searched, reasoning, message, USER])
+    assert resumed.slice_id == second.slice_id and "another provider" in resumed.notes[0], resumed
 
     function = {"type": "function", "name": "weather", "strict": False, "parameters": SCHEMA}
     tools = [{"type": "namespace", "name": "maps", "description": "Places.", "tools": [function]}, function]
@@ -133,11 +139,18 @@ def check_responses(client: OpenAI) -> None:
     result = {"type": "function_call_output", "call_id": call.call_id, "output": "Rain"}
     after = create(model="thinker", input=[USER, reasoning, call, result], tools=tools)
     assert conversation(client, after)[1:] == [f"assistant|{REASONING}|maps__weather", "tool|Rain"]
+    figure = result | {"output": [text("Rain", "input_text"), {"type": "input_image", "image_url": "data:,"}]}
+    cut = call.model_copy(update={"arguments": '{"ci'})
+    after = create(model="thinker", input=[USER, cut, figure, USER], tools=tools)
+    assert conversation(client, after)[2] == f"tool|Rain\n{placeholder('input_image')}"
+    assert "image" in after.notes[0] and "without its arguments" in after.notes[1], after
     choice = {"type": "allowed_tools", "mode": "required", "tools": [{"type": "function", "name": "weather"}]}
     call = create(model="caller", input=[USER], tools=tools, tool_choice=choice, parallel_tool_calls=False).output[1]
     assert (call.namespace, call.name) == (None, "weather"), call
     for tool in [{"type": "web_search"}, {"type": "custom", "name": "patch"}, function | {"name": "maps__weather"}]:
         assert refusal(openai.BadRequestError, create, model="caller", input="a", tools=[*tools, tool]).param == "tools"
+    live = refusal(openai.BadRequestError, create, model="caller", input="a", tools=[{"type": "web_search"}])
+    assert 'web_search = "disabled"' in live.body["message"], live
 
     # The fields of a request of Codex 0.177.
     roles = ["developer", "developer", "user", "user"]
@@ -223,6 +236,27 @@ def check_messages(client: Anthropic, reader: OpenAI) -> None:
     assert job_input(reader, message)["reasoning_effort_hint"] == "high"
 
 
+def check_attachments(client: Anthropic, reader: OpenAI) -> None:
+    """Only an attachment that the user asks about now is refused."""
+    image, document = ({"type": kind, "source": {}} for kind in ["image", "document"])
+    foreign = [{"type": "thinking", "thinking": "", "signature": "Eo8B"}, {"type": "redacted_thinking", "data": "E"}]
+    call = {"type": "tool_use", "id": "1", "name": "maps__weather", "input": {}}
+    result = {"type": "tool_result", "tool_use_id": "1", "content": [image]}
+    turns = [("user", [image]), ("assistant", [*foreign, call]), ("user", [result, document])]
+    messages = [{"role": role, "content": content} for role, content in turns]
+    message = streamed_message(client, model="thinker", messages=messages)
+    seen = [f"user|{placeholder('image')}", "assistant|maps__weather", f"tool|{placeholder('image')}"]
+    assert conversation(reader, message) == [*seen, f"user|{placeholder('document')}"]
+    assert "placeholder" in message.notes[0] and "another provider" in message.notes[1], message
+
+    asked = {"role": "user", "content": [{"type": "image_url", "image_url": {"url": "data:,"}}]}
+    reply, create = {"role": "assistant", "content": "Yes."}, reader.chat.completions.create
+    assert "placeholder" in create(model="plain", messages=[asked, reply, USER]).notes[0]
+    assert "placeholder" in next(create(model="plain", messages=[asked, reply, USER], stream=True)).notes[0]
+    for messages in [[USER, reply, asked], [asked, USER]]:
+        assert "`image_url`" in refusal(openai.BadRequestError, create, model="plain", messages=messages).message
+
+
 def check_message_errors(client: Anthropic) -> None:
     def said(kind: type[Exception], sender: Anthropic = client, **more: object) -> str:
         body = refusal(kind, sender.messages.create, model="plain", max_tokens=5, messages=[USER], extra_body=more).body
@@ -236,7 +270,6 @@ def check_message_errors(client: Anthropic) -> None:
         ("`image`", turn("user", {"type": "image", "source": {}})),
         ("`tool_use`", turn("user", {"type": "tool_use", "id": "1", "name": "f", "input": {}})),
         ("`tool_use_id`", turn("user", {"type": "tool_result"})),
-        ("another provider", turn("assistant", {"type": "thinking", "thinking": "", "signature": "Eo8B"})),
         ("role `tool`", turn("tool")),
         ("prompt is too long", turn("user", text("a" * 5000))),
         ("`tools`", {"tools": [{"type": "web_search_20250305", "name": "web_search"}]}),
@@ -272,5 +305,6 @@ if __name__ == "__main__":
             check_chat(client)
             check_responses(client)
             check_messages(Anthropic(base_url=url, **access), client)
+            check_attachments(Anthropic(base_url=url, **access), client)
             check_message_errors(Anthropic(base_url=url, **access))
             check_infer(node)

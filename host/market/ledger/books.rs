@@ -64,9 +64,9 @@ enum IndexKey<'a> {
     Entry(&'a Account, u64),
     /// A [`PaidResult`].
     Paid(&'a Account, &'a Digest),
-    /// The time at which an order has paid for a claim.
+    /// The amount that an order has paid for a claim, and the time.
     PaidByOrder(&'a str, &'a Digest),
-    /// The same by slice id, which is known before the run; only for an order with a key.
+    /// That time by slice id, which is known before the run; only for an order with a key.
     PaidSlice(&'a str, &'a str),
     /// The offset of the terms of a task or a video.
     Accepted(&'a str),
@@ -186,7 +186,7 @@ impl Books {
         charges.mark |= u8::from(entry.kind == EntryKind::Stopped);
         self.index.put(&key, charges);
         let Some(claim) = &run.claim else { return };
-        self.index.put(&IndexKey::PaidByOrder(id, claim), now);
+        self.index.put(&IndexKey::PaidByOrder(id, claim), IndexRow { amount: entry.amount, ..now });
         if key_of_order(id).is_some() {
             self.index.put(&IndexKey::PaidSlice(id, &run.slice_id), now);
         }
@@ -246,8 +246,8 @@ impl Books {
         Some(PaidResult { amount: row.amount, ruling })
     }
 
-    pub fn has_order_paid(&self, id: &str, claim: &Digest) -> bool {
-        self.order_row(id, &IndexKey::PaidByOrder(id, claim), system_clock()).is_some()
+    pub fn paid_by_order(&self, id: &str, claim: &Digest) -> Option<Money> {
+        Some(self.order_row(id, &IndexKey::PaidByOrder(id, claim), system_clock())?.amount)
     }
 
     pub fn has_order_paid_slice(&self, id: &str, slice_id: &str) -> bool {

@@ -7,8 +7,8 @@ mod input;
 use std::collections::HashSet;
 
 use axum::extract::Request;
-use axum::http::HeaderValue;
-use axum::http::header::AUTHORIZATION;
+use axum::http::header::{AUTHORIZATION, USER_AGENT};
+use axum::http::{HeaderMap, HeaderValue};
 use axum::middleware::Next;
 use axum::response::Response;
 use serde::Deserialize;
@@ -20,6 +20,7 @@ use self::input::{AnthropicContent, AnthropicMessage, AnthropicPrompt};
 use self::thinking::{ThinkingConfig, ThinkingDisplay};
 use super::errors::ANTHROPIC_PATH;
 use super::fields::{KnownFields, unsupported};
+use super::generation::conversation::{Notes, alternating};
 use super::generation::request::{SharedFields, token_limit};
 use super::generation::{TextRequest, present};
 use compute_interface::problem::HttpProblem;
@@ -128,11 +129,15 @@ struct OutputConfig {
     ),
 )]
 pub async fn create(
+    headers: HeaderMap,
     TextRequest(job, body): TextRequest<MessagesBody>,
 ) -> Result<Response, HttpProblem> {
-    let fields = body.fields()?;
+    let (fields, notes) = body.fields()?;
     let display = body.thinking.as_ref().and_then(ThinkingConfig::display);
-    job.respond(body.shared, fields, |head| MessagesFormat { head, display }).await
+    let agent = headers.get(USER_AGENT).map(HeaderValue::as_bytes);
+    let is_claude_code = agent.is_some_and(|agent| agent.starts_with(b"claude-cli/"));
+    let format = |head| MessagesFormat { head, display, notes, is_claude_code };
+    job.respond(body.shared, fields, format).await
 }
 
 /// Middleware that reads `X-Api-Key` as a bearer token, unless there is an `Authorization`. On
@@ -153,7 +158,7 @@ pub async fn accept_api_key(mut request: Request, next: Next) -> Response {
 
 impl MessagesBody {
     /// Returns this route's fields of the slice.
-    fn fields(&self) -> Result<Value, HttpProblem> {
+    fn fields(&self) -> Result<(Value, Notes), HttpProblem> {
         OTHER_FIELDS.check_all(&self.others)?;
         self.context_management.iter().try_for_each(check_edits)?;
         let prompt = AnthropicPrompt::of(self.system.as_ref(), &self.messages)?;
@@ -164,8 +169,9 @@ impl MessagesBody {
         let none = OutputConfig::default();
         let output = self.output_config.as_ref().unwrap_or(&none);
         let display = self.thinking.as_ref().and_then(ThinkingConfig::display);
-        Ok(json!({
-            "messages": prompt.conversation.alternating().0,
+        let (messages, notes) = prompt.conversation.finish("messages")?;
+        let fields = json!({
+            "messages": alternating(messages),
             "max_tokens": token_limit(self.max_tokens),
             "stop": self.stop_sequences.as_ref().filter(|all| !all.is_empty()),
             "response_format": output.response_format()?,
@@ -173,7 +179,8 @@ impl MessagesBody {
             "tool_choice": choice.map(AnthropicToolChoice::json),
             "parallel_tool_calls": is_serial.then_some(false),
             "reasoning_effort_hint": output.effort(display)?,
-        }))
+        });
+        Ok((fields, notes))
     }
 }
 

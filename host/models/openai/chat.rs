@@ -6,6 +6,7 @@ use serde_json::{Map, Value, json};
 use utoipa::ToSchema;
 
 use super::fields::KnownFields;
+use super::generation::conversation::{Conversation, Notes};
 use super::generation::messages::{ChatMessage, ChatToolCall, check_tools};
 use super::generation::output::{
     CompletionHead, GeneratedOutput, ResponseHead, SampledToken, TokenUsage,
@@ -83,6 +84,10 @@ struct ChatCompletion {
     head: CompletionHead,
     choices: Vec<ChatChoice>,
     usage: TokenUsage,
+    /// The parts of the request that the model did not get. A stream has them in its first chunk.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false, value_type = Vec<String>)]
+    notes: Notes,
 }
 
 /// One choice of a chat completion.
@@ -130,20 +135,24 @@ struct ChatLogprobs {
     ),
 )]
 pub async fn chat(TextRequest(job, body): TextRequest<ChatBody>) -> Result<Response, HttpProblem> {
-    let fields = body.fields()?;
-    job.respond(body.shared, fields, ChatFormat).await
+    let (fields, notes) = body.fields()?;
+    job.respond(body.shared, fields, |head| ChatFormat { head, notes }).await
 }
 
 impl ChatBody {
     /// Returns this route's fields of the slice.
-    fn fields(&self) -> Result<Value, HttpProblem> {
+    fn fields(&self) -> Result<(Value, Notes), HttpProblem> {
         OTHER_FIELDS.check_all(&self.others)?;
-        let messages = self.messages.iter().map(|message| message.json("messages"));
+        let mut conversation = Conversation::default();
+        for message in &self.messages {
+            conversation.add_message(message, ChatFormat::PROMPT)?;
+        }
+        let (messages, notes) = conversation.finish(ChatFormat::PROMPT)?;
         let tools = self.tools.as_deref().filter(|tools| !tools.is_empty());
         check_tools(tools.unwrap_or_default())?;
         let max_tokens = self.max_completion_tokens.or(self.max_tokens).unwrap_or(TOKENS);
-        Ok(json!({
-            "messages": messages.collect::<Result<Vec<_>, _>>()?,
+        let fields = json!({
+            "messages": messages,
             "max_tokens": token_limit(max_tokens),
             "n": self.n,
             "logprobs": self.logprobs.filter(|is_wanted| *is_wanted),
@@ -156,16 +165,20 @@ impl ChatBody {
             "chat_template_kwargs": self.chat_template_kwargs,
             "continue_final_message": self.continue_final_message,
             "add_generation_prompt": self.add_generation_prompt,
-        }))
+        });
+        Ok((fields, notes))
     }
 }
 
-struct ChatFormat(ResponseHead);
+struct ChatFormat {
+    head: ResponseHead,
+    notes: Notes,
+}
 
 impl ChatFormat {
     fn choices(&self, output: GeneratedOutput) -> impl Iterator<Item = ChatChoice> {
         output.choices().map(|(index, choice)| {
-            let tool_calls = choice.calls(&self.0.id, index);
+            let tool_calls = choice.calls(&self.head.id, index);
             let content =
                 Some(choice.text).filter(|text| !text.is_empty() || tool_calls.is_empty());
             let reasoning_content = choice.reasoning_content;
@@ -179,7 +192,7 @@ impl ChatFormat {
     }
 
     fn chunk_head(&self) -> CompletionHead {
-        self.0.completion("chatcmpl", "chat.completion.chunk")
+        self.head.completion("chatcmpl", "chat.completion.chunk")
     }
 
     fn chunk(&self, index: usize, delta: &Value) -> Value {
@@ -193,14 +206,19 @@ impl TextFormat for ChatFormat {
     const PROMPT: &str = "messages";
 
     fn body(&self, output: GeneratedOutput) -> impl Serialize {
-        let (head, usage) = (self.0.completion("chatcmpl", "chat.completion"), output.usage());
-        ChatCompletion { head, choices: self.choices(output).collect(), usage }
+        let (head, usage) = (self.head.completion("chatcmpl", "chat.completion"), output.usage());
+        let choices = self.choices(output).collect();
+        ChatCompletion { head, choices, usage, notes: self.notes.clone() }
     }
 }
 
 impl EventFormat for ChatFormat {
     fn begin(&self) -> Vec<Value> {
-        vec![self.chunk(0, &json!({ "role": "assistant", "content": "" }))]
+        let mut chunk = self.chunk(0, &json!({ "role": "assistant", "content": "" }));
+        if !self.notes.is_empty() {
+            chunk["notes"] = json!(self.notes);
+        }
+        vec![chunk]
     }
 
     fn reasoning_delta(&self, text: &str, _: &TurnText) -> Vec<Value> {
@@ -229,7 +247,7 @@ impl EventFormat for ChatFormat {
                 "index": index, "delta": {}, "logprobs": logprobs, "finish_reason": finish_reason,
             })));
         }
-        self.0.add_usage(&mut events, usage);
+        self.head.add_usage(&mut events, usage);
         events
     }
 }
@@ -245,7 +263,7 @@ mod tests {
             body[name] = value.clone();
         }
         let body: ChatBody = typed(&body)?;
-        body.shared.slice_with(body.fields()?).map(Value::from)
+        body.shared.slice_with(body.fields()?.0).map(Value::from)
     }
 
     #[test]

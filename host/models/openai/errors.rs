@@ -8,21 +8,10 @@ use axum::middleware::Next;
 use axum::response::Response;
 use serde_json::{Value, json};
 
+use super::is_own;
 use compute_interface::problem::PROBLEM;
 
 pub const ANTHROPIC_PATH: &str = "/v1/messages";
-
-/// Beginnings of the paths to which these clients send requests.
-const PATHS: [&str; 8] = [
-    ANTHROPIC_PATH,
-    "/v1/chat/",
-    "/v1/completions",
-    "/v1/responses",
-    "/v1/embeddings",
-    "/v1/rerank",
-    "/v1/audio/",
-    "/v1/models",
-];
 
 /// Longest error: one with the log of a guest.
 const ERROR_BYTES_MAX: usize = 1 << 20;
@@ -30,7 +19,7 @@ const ERROR_BYTES_MAX: usize = 1 << 20;
 /// Middleware that adds the field `error` to each problem of these routes, also to those that the
 /// layers around them cause.
 pub async fn add_errors(request: Request, next: Next) -> Response {
-    let is_own = PATHS.iter().any(|path| request.uri().path().starts_with(path));
+    let is_own = is_own(&request);
     let is_anthropic = request.uri().path().starts_with(ANTHROPIC_PATH);
     let response = next.run(request).await;
     if !is_own || response.headers().get(CONTENT_TYPE).is_none_or(|kind| kind != PROBLEM) {

@@ -33,8 +33,8 @@ use compute_proof::Blob;
 use compute_slices::job::{LimitsChoice, Slice, SliceId, Tenant};
 use compute_slices::runner::RunProgress;
 
-/// Start of the workload's message for a prompt that exceeds the context length.
-const PROMPT_TOO_LONG: &str = "the prompt has ";
+/// Starts of the workload's messages for more tokens than the context or the memory limit allows.
+const CONTEXT_IS_FULL: [&str; 2] = ["the prompt has ", "the KV cache of "];
 
 /// The responses of one route, whole and streamed.
 pub trait TextFormat: EventFormat {
@@ -110,16 +110,15 @@ impl TextJob {
             model: model.record.name.to_string(),
             streams_usage: shared.streams_usage(),
         });
-        let with_field = |problem| with_field::<F>(problem, &names);
+        let explain = Box::new(move |problem| with_field::<F>(problem, &names));
         if shared.stream == Some(true) {
             let _shares = [run, service.slices.pools.event_streams.reserve(&caller.tenant, 1)?];
             let run = service.slices.runner.run_streaming(request);
-            let response = StreamedResponse { model, run, format, _shares };
-            return response.respond(&id).await.map_err(with_field);
+            return StreamedResponse { model, run, format, explain, _shares }.respond(&id).await;
         }
         let progress = RunProgress::default();
         let ran = service.slices.runner.output_of(request, None, &progress).await;
-        let answer = model.succeeded(ran).map_err(with_field)?;
+        let answer = model.succeeded(ran).map_err(explain)?;
         let output = answer.result.output.as_deref().unwrap_or_default();
         let output: GeneratedOutput = serde_json::from_slice(output)
             .map_err(|error| HttpProblem::internal(format!("the output is not JSON: {error}")))?;
@@ -134,7 +133,7 @@ fn with_field<F: TextFormat>(problem: HttpProblem, names: &[String]) -> HttpProb
     if problem.code() != "guest_failed" {
         return problem;
     }
-    if reason.starts_with(PROMPT_TOO_LONG) {
+    if CONTEXT_IS_FULL.iter().any(|start| reason.starts_with(start)) {
         let detail = format!("{}: {reason}", F::TOO_LONG);
         return bad_request("context_length_exceeded", F::PROMPT, detail);
     }

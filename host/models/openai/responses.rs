@@ -14,6 +14,7 @@ use self::input::{EarlierResponses, ResponseInput};
 use self::tools::{ResponseTools, nested, tool_choice};
 use super::fields::KnownFields;
 use super::generation::TextRequest;
+use super::generation::conversation::alternating;
 use super::generation::request::{HARMLESS, SharedFields, TOKENS, token_limit};
 use compute_interface::problem::HttpProblem;
 
@@ -95,10 +96,10 @@ pub async fn respond(
     let ResponsesBody { shared, input, instructions, previous_response_id, .. } = body;
     let (slices, tenant) = (&job.service.slices, &job.caller.tenant);
     let earlier = EarlierResponses { runner: slices.runner.clone(), tenant: tenant.clone() };
-    let messages = move || input.messages(instructions, previous_response_id, &earlier);
-    let messages = slices.pools.on_disk(tenant, messages).await??;
-    fields["messages"] = if is_codex { messages.alternating() } else { messages }.0.into();
-    job.respond(shared, fields, |head| ResponsesFormat { head, settings, tools }).await
+    let read = move || input.conversation(instructions, previous_response_id, &earlier);
+    let (messages, notes) = slices.pools.on_disk(tenant, read).await??.finish("input")?;
+    fields["messages"] = if is_codex { alternating(messages) } else { messages }.into();
+    job.respond(shared, fields, |head| ResponsesFormat { head, settings, tools, notes }).await
 }
 
 impl ResponsesBody {

@@ -1,11 +1,15 @@
 //! Streamed responses, as server-sent events.
+//!
+//! A CPU can take minutes for a prompt, and clients give up on a silent stream. So the head does
+//! not wait for the first token, and each heartbeat is an event: agents ignore comments.
 
 use std::convert::Infallible;
 
-use axum::response::sse::{Event, KeepAlive, Sse};
+use axum::response::sse::{Event, Sse};
 use axum::response::{IntoResponse, Response};
 use futures_util::{StreamExt as _, stream};
 use serde_json::{Value, json};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::job::ModelJob;
 use super::usage::RunUsage;
@@ -16,7 +20,7 @@ use compute_interface::problem::HttpProblem;
 use compute_market::{Order, within};
 use compute_slices::job::{SliceId, Tenant};
 use compute_slices::routes::slices::events::{HEARTBEAT, OF_STREAMS};
-use compute_slices::runner::{RunPart, StreamingRun};
+use compute_slices::runner::{RunAnswer, RunError, RunPart, StreamingRun};
 
 /// Marks the end of a stream whose events have no types.
 const LAST: &str = "[DONE]";
@@ -25,6 +29,9 @@ const LAST: &str = "[DONE]";
 pub trait EventFormat: Send + 'static {
     /// Whether each event is named by its `type` and has a `sequence_number`.
     const HAS_TYPED_EVENTS: bool = false;
+
+    /// Whether clients repeat a stream that breaks. Others leave in order to stop the model.
+    const IS_REPEATED: bool = false;
 
     /// Returns the first events.
     fn begin(&self) -> Vec<Value> {
@@ -39,12 +46,17 @@ pub trait EventFormat: Send + 'static {
     /// Returns the events for the next piece of the text.
     fn delta(&self, text: &str, sent: &TurnText) -> Vec<Value>;
 
+    /// Returns events that say only that the run goes on.
+    fn heartbeat(&self, sent: &TurnText) -> Vec<Value> {
+        self.delta("", sent)
+    }
+
     /// Returns the events after the last token. `output` is the model's whole output.
     fn end(&self, output: &Value, usage: RunUsage) -> Vec<Value>;
 
-    /// Returns the last event of a run that fails after it has begun to write.
-    fn failure(&self, problem: &HttpProblem) -> Value {
-        json!({ "error": error_of(problem.status(), problem.code(), problem.detail(), None) })
+    /// Returns the last events of a run that fails after the head.
+    fn failure(&self, problem: &HttpProblem) -> Vec<Value> {
+        vec![json!({ "error": error_of(problem.status(), problem.code(), problem.detail(), None) })]
     }
 }
 
@@ -53,6 +65,8 @@ pub struct StreamedResponse<F> {
     pub model: ModelJob,
     pub run: StreamingRun,
     pub format: F,
+    /// Translates a problem of the job into one of the request.
+    pub explain: Box<dyn Fn(HttpProblem) -> HttpProblem + Send>,
     /// Shares of the node that the run holds.
     pub _shares: [Share<Tenant>; 2],
 }
@@ -62,50 +76,61 @@ struct OpenStream<F> {
     text: StreamedText,
     sent: TurnText,
     event_count: u64,
+    heartbeat_at: Instant,
 }
 
 impl<F: EventFormat> StreamedResponse<F> {
-    /// Responds when the model begins to write. An earlier failure is an ordinary error.
+    /// Responds when the model begins to write, or with the first heartbeat. An earlier failure is
+    /// an ordinary error.
     pub async fn respond(mut self, id: &SliceId) -> Result<Response, HttpProblem> {
-        let first = self.run.next().await;
-        let first = match first {
-            Some(RunPart::Ended(ended)) => Some(RunPart::Ended(Ok(self.model.succeeded(ended)?))),
+        let first = match timeout(HEARTBEAT, self.run.next()).await.ok().flatten() {
+            Some(RunPart::Ended(ended)) => Some(RunPart::Ended(Ok(self.succeeded(ended)?))),
             first => first,
         };
-        let (begun, text) = (self.format.begin(), StreamedText::default());
-        let mut open =
-            OpenStream { response: self, text, sent: TurnText::default(), event_count: 0 };
-        let begun = open.encode(begun);
+        let mut open = OpenStream {
+            response: self,
+            text: StreamedText::default(),
+            sent: TurnText::default(),
+            event_count: 0,
+            heartbeat_at: Instant::now() + HEARTBEAT,
+        };
+        let mut begun = open.encode(open.response.format.begin());
+        begun.extend(first.into_iter().flat_map(|part| open.events(part)));
         // The body of a response is polled outside of its request.
-        let first = stream::once(async { begun }).chain(stream::unfold(
-            (open, first, Order::current()),
-            async |(mut open, first, order)| {
-                let part = match first {
-                    Some(part) => part,
-                    None => open.response.run.next().await?,
-                };
-                let events = within(order.clone(), async { open.events(part) }).await;
-                Some((events, (open, None, order)))
-            },
-        ));
-        let events = first.flat_map(|events: Vec<Event>| {
-            stream::iter(events.into_iter().map(Ok::<_, Infallible>))
+        let rest = stream::unfold((open, Order::current()), async |(mut open, order)| {
+            let events = within(order.clone(), open.next_events()).await?;
+            Some((events, (open, order)))
         });
-        let events = Sse::new(events);
-        let events = events.keep_alive(KeepAlive::new().interval(HEARTBEAT));
+        let events = stream::iter([begun]).chain(rest).flat_map(stream::iter);
+        let events = Sse::new(events.map(Ok::<_, Infallible>));
         Ok((OF_STREAMS, proof_headers(id), events).into_response())
+    }
+
+    fn succeeded(&self, ended: Result<RunAnswer, RunError>) -> Result<RunAnswer, HttpProblem> {
+        self.model.succeeded(ended).map_err(&self.explain)
     }
 }
 
 impl<F: EventFormat> OpenStream<F> {
+    /// Waits for the next part of the run, or for a heartbeat. Returns `None` after the last part.
+    async fn next_events(&mut self) -> Option<Vec<Event>> {
+        Some(match timeout_at(self.heartbeat_at, self.response.run.next()).await {
+            Ok(part) => self.events(part?),
+            Err(_) => self.encode(self.response.format.heartbeat(&self.sent)),
+        })
+    }
+
     fn events(&mut self, part: RunPart) -> Vec<Event> {
         let ended = match part {
             RunPart::Written(output) => {
+                if let Some(order) = Order::current().filter(|_| !F::IS_REPEATED) {
+                    order.end_with_client();
+                }
                 let new = self.text.add(&output);
                 let events = self.deltas(&new);
                 return self.encode(events);
             }
-            RunPart::Ended(ended) => self.response.model.succeeded(ended),
+            RunPart::Ended(ended) => self.response.succeeded(ended),
         };
         let events = match ended {
             Ok(answer) => {
@@ -123,7 +148,7 @@ impl<F: EventFormat> OpenStream<F> {
                 let end = self.response.format.end(&output, usage);
                 [self.deltas(&rest), end].concat()
             }
-            Err(problem) => vec![self.response.format.failure(&problem)],
+            Err(problem) => self.response.format.failure(&problem),
         };
         let mut events = self.encode(events);
         events.extend((!F::HAS_TYPED_EVENTS).then(|| Event::default().data(LAST)));
@@ -145,6 +170,9 @@ impl<F: EventFormat> OpenStream<F> {
     }
 
     fn encode(&mut self, events: Vec<Value>) -> Vec<Event> {
+        if !events.is_empty() {
+            self.heartbeat_at = Instant::now() + HEARTBEAT;
+        }
         let encode = |mut data: Value| {
             let mut event = Event::default();
             if F::HAS_TYPED_EVENTS {

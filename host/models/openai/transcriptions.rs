@@ -127,7 +127,8 @@ async fn respond(
         let _shares = [run, service.slices.pools.event_streams.reserve(&caller.tenant, 1)?];
         let (run, format) =
             (service.slices.runner.run_streaming(request), SpeechEvents { _file: file });
-        return StreamedResponse { model, run, format, _shares }.respond(&id).await;
+        let explain = Box::new(std::convert::identity);
+        return StreamedResponse { model, run, format, explain, _shares }.respond(&id).await;
     }
     let ran = service.slices.runner.run_for_output(request).await;
     drop(file);

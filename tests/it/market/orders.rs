@@ -1,10 +1,10 @@
 //! One order, one charge: requests with a key, and stops that the seller causes.
 
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::TcpStream;
+use std::net::{Shutdown, TcpStream};
 
 use compute_market::Money;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{RUN, at_once};
 use crate::models::alphabet;
@@ -18,7 +18,8 @@ fn begin(seller: &Seller, line: &str, header: (&str, &str), body: &str) -> TcpSt
     let mut client = TcpStream::connect(seller.node.address).unwrap();
     let head = format!("Authorization: {}\r\n{}: {}", seller.bearer, header.0, header.1);
     let length = body.len();
-    let head = format!("Host: localhost\r\n{head}\r\nContent-Length: {length}");
+    let head =
+        format!("Host: localhost\r\nConnection: close\r\n{head}\r\nContent-Length: {length}");
     write!(client, "{line} HTTP/1.1\r\n{head}\r\n\r\n{body}").unwrap();
     client
 }
@@ -122,6 +123,78 @@ fn a_broken_stream_is_repeated_and_charged_once() {
     }
     // On a busy machine, a stream without a key may end too late for a repeat.
     assert_eq!(seller.kinds().iter().filter(|kind| *kind != "stopped").count(), 3);
+}
+
+#[test]
+fn a_reused_key_states_the_cost_of_each_result() {
+    let seller = seller_of_a_model();
+    let cost = |max_tokens: u32| {
+        let body = json!({ "model": "alphabet", "prompt": "c", "max_tokens": max_tokens });
+        let answer = seller.send("POST /v1/completions", &[KEY], &body.to_string()).json();
+        money(answer["usage"]["cost"].as_str().unwrap())
+    };
+    let [first, second] = [cost(1), cost(9)];
+    assert_eq!(first + second, seller.figure("used"));
+    assert_eq!([cost(1), cost(9)], [first, second]);
+}
+
+/// Reads a response up to a line with `words`, and returns its slice id. The node has seen the end
+/// of the connection when this returns.
+fn leave_after(words: &str, client: TcpStream) -> String {
+    let mut lines = BufReader::new(&client).lines().map_while(Result::ok);
+    let id = lines.find_map(|line| line.strip_prefix("slice-id: ").map(str::to_owned));
+    assert!(lines.any(|line| line.contains(words)), "the response has no {words}");
+    client.shutdown(Shutdown::Write).unwrap();
+    lines.for_each(drop);
+    id.unwrap()
+}
+
+#[test]
+fn an_agent_gets_heartbeats_and_pays_once_for_its_repeats() {
+    let seller = Seller::started_by(|here| {
+        here.file("endless.wat", crate::support::fixtures::ENDLESS);
+        here.run("module add endless.wat --name endless").output();
+        add_to_config(here, "[compute]\njobs = 1\n[limits]\ngas = '9e18'");
+        alphabet(here);
+        here.run("model add alphabet").output();
+        TestNode::start_in(here)
+    });
+    seller.deposit("1000000", "large");
+    // While this run has the only job, each model is silent.
+    let _endless = begin(&seller, "POST /v1/slices?module=endless", KEY, "");
+    wait_until("the run", || seller.figure("held") > money("0.002"));
+
+    let messages = json!([{ "role": "user", "content": "Hi" }]);
+    let chat = json!({ "messages": messages, "max_tokens": 9 });
+    let (first_attempt, no_count) = (("x-stainless-retry-count", "0"), ("originator", "codex"));
+    let requests = [
+        ("messages", first_attempt, chat.clone(), r#"{"type":"ping""#),
+        ("messages?beta=true", ("user-agent", "claude-cli/2"), chat.clone(), "message_delta"),
+        ("responses", no_count, json!({ "input": "Hi" }), r#""sequence_number":2"#),
+        ("chat/completions", no_count, chat, r#""delta":{"content":""}"#),
+    ];
+    let body = |mut body: Value, stream: bool| {
+        (body["model"], body["stream"]) = ("alphabet".into(), stream.into());
+        body["temperature"] = 1.5.into();
+        body.to_string()
+    };
+    let ids = at_once(requests.len(), |index| {
+        let (route, header, fields, heartbeat) = requests[index].clone();
+        let client = begin(&seller, &format!("POST /v1/{route}"), header, &body(fields, true));
+        leave_after(heartbeat, client)
+    });
+    // Claude Code repeats a broken stream as a plain request.
+    let repeats = requests.map(|(route, header, fields, _)| {
+        begin(
+            &seller,
+            &format!("POST /v1/{route}"),
+            header,
+            &body(fields, !route.starts_with("messages")),
+        )
+    });
+    seller.send("POST /v1/orders/order%201%2Fa/cancel", &[], "");
+    assert_eq!(repeats.map(|client| leave_after("\"cost\"", client)), *ids);
+    assert_eq!(seller.kinds(), ["deposit", "stopped", "charge", "charge", "charge", "charge"]);
 }
 
 #[test]

@@ -6,6 +6,7 @@ use utoipa::ToSchema;
 
 use super::super::errors::anthropic_type;
 use super::super::generation::TextFormat;
+use super::super::generation::conversation::Notes;
 use super::super::generation::output::{GeneratedChoice, GeneratedOutput, ResponseHead};
 use super::super::stream::EventFormat;
 use super::super::usage::RunUsage;
@@ -31,6 +32,10 @@ pub struct MessageResponse {
     usage: MessageUsage,
     /// Slice id of the proof.
     slice_id: String,
+    /// The parts of the request that the model did not get.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false, value_type = Vec<String>)]
+    notes: Notes,
 }
 
 /// Token counts, gas and cost of a message.
@@ -50,6 +55,8 @@ pub struct MessagesFormat {
     pub head: ResponseHead,
     /// `None` if the client expects no thinking block.
     pub display: Option<ThinkingDisplay>,
+    pub notes: Notes,
+    pub is_claude_code: bool,
 }
 
 impl MessagesFormat {
@@ -64,6 +71,7 @@ impl MessagesFormat {
             stop_sequence: None,
             usage: MessageUsage::default(),
             slice_id: self.head.id.as_str().to_owned(),
+            notes: self.notes.clone(),
         }
     }
 
@@ -142,6 +150,7 @@ impl TextFormat for MessagesFormat {
 
 impl EventFormat for MessagesFormat {
     const HAS_TYPED_EVENTS: bool = true;
+    const IS_REPEATED: bool = true;
 
     fn begin(&self) -> Vec<Value> {
         let mut message = json!(self.empty());
@@ -173,6 +182,15 @@ impl EventFormat for MessagesFormat {
         events
     }
 
+    fn heartbeat(&self, _: &TurnText) -> Vec<Value> {
+        if !self.is_claude_code {
+            return vec![json!({ "type": "ping" })];
+        }
+        // Claude Code leaves after ten minutes of pings. Others may take this event for the end.
+        let delta = json!({ "stop_reason": null, "stop_sequence": null });
+        vec![json!({ "type": "message_delta", "delta": delta, "usage": { "output_tokens": 0 } })]
+    }
+
     fn end(&self, output: &Value, usage: RunUsage) -> Vec<Value> {
         let output = GeneratedOutput::of(output, usage);
         let message = self.finished(&output);
@@ -199,9 +217,9 @@ impl EventFormat for MessagesFormat {
         events
     }
 
-    fn failure(&self, problem: &HttpProblem) -> Value {
+    fn failure(&self, problem: &HttpProblem) -> Vec<Value> {
         let error =
             json!({ "type": anthropic_type(problem.status()), "message": problem.detail() });
-        json!({ "type": "error", "error": error })
+        vec![json!({ "type": "error", "error": error })]
     }
 }

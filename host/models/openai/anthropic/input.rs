@@ -82,7 +82,7 @@ impl AnthropicPrompt {
         messages: &[AnthropicMessage],
     ) -> Result<Self, HttpProblem> {
         let mut prompt = Self::default();
-        let system = system.map(|system| prompt.texts(system, "system")).transpose()?;
+        let system = system.map(|system| prompt.texts(system, "system", "system")).transpose()?;
         let is_for_model = |text: &&String| !text.is_empty() && !text.starts_with(BILLING_BLOCK);
         for text in system.iter().flatten().filter(is_for_model) {
             prompt.conversation.add_text("system", text);
@@ -97,31 +97,38 @@ impl AnthropicPrompt {
                 let detail = format!("a message has the role `{role:.32}`; the roles are {roles}");
                 return Err(unsupported(PARAM, detail));
             }
-            content.try_for_each(PARAM, |block| prompt.add(role, block))?;
+            content.try_for_each(PARAM, |block, kind| prompt.add(role, block, kind))?;
         }
         Ok(prompt)
     }
 
-    /// Adds a block. Returns whether a message with this role can have it.
-    fn add(&mut self, role: &str, block: ContentBlock) -> Result<bool, HttpProblem> {
+    /// Adds a block of the type `kind`. Returns whether a message with this role can have it.
+    fn add(&mut self, role: &str, block: ContentBlock, kind: &str) -> Result<bool, HttpProblem> {
         match (role, block) {
             (_, ContentBlock::Text { text }) => self.conversation.add_text(role, &text),
             ("assistant", ContentBlock::Thinking { thinking, signature }) => {
                 let omitted = signature.filter(|it| thinking.is_empty() && !it.is_empty());
-                let text = omitted.map_or(Some(thinking), |signature| omitted_text(&signature));
-                let detail = "a `thinking` block is encrypted by another provider; remove it";
-                self.conversation.add_reasoning(&text.ok_or_else(|| unsupported(PARAM, detail))?);
+                match omitted.map_or(Some(thinking), |signature| omitted_text(&signature)) {
+                    Some(text) => self.conversation.add_reasoning(&text),
+                    None => self.conversation.skip_foreign(),
+                }
             }
             ("assistant", ContentBlock::ToolUse { id, name, input }) => {
                 let arguments = Value::from(input).to_string();
                 self.conversation.add_call(id, FunctionCall { name, arguments });
             }
             ("user", ContentBlock::ToolResult { tool_use_id, content, is_error }) => {
-                let texts = content.map(|content| self.texts(&content, PARAM)).transpose()?;
+                let texts =
+                    content.map(|content| self.texts(&content, "tool", PARAM)).transpose()?;
                 let text = texts.unwrap_or_default().join(PART_SEPARATOR);
                 // No chat template has a flag for a failed call.
                 let start = if is_error == Some(true) { "Error: " } else { "" };
                 self.conversation.add_result(&tool_use_id, &format!("{start}{text}"));
+            }
+            ("assistant", ContentBlock::Other) => self.conversation.skip_foreign(),
+            (_, ContentBlock::Other) => {
+                let text = self.conversation.placeholder(role, kind);
+                self.conversation.add_text(role, &text);
             }
             _ => return Ok(false),
         }
@@ -132,15 +139,19 @@ impl AnthropicPrompt {
     fn texts(
         &mut self,
         content: &AnthropicContent,
+        role: &str,
         param: &str,
     ) -> Result<Vec<String>, HttpProblem> {
         let mut texts = Vec::new();
-        content.try_for_each(param, |block| {
+        content.try_for_each(param, |block, kind| {
             match block {
                 ContentBlock::Text { text } => texts.push(text),
                 ContentBlock::ToolReference { tool_name } => {
                     texts.push(format!("The tool {tool_name} is available."));
                     self.loaded_tools.insert(tool_name);
+                }
+                ContentBlock::Other if role == "tool" => {
+                    texts.push(self.conversation.placeholder(role, kind));
                 }
                 _ => return Ok(false),
             }
@@ -151,16 +162,18 @@ impl AnthropicPrompt {
 }
 
 impl AnthropicContent {
-    /// Passes each block to `accept`, and refuses the first for which that returns false.
+    /// Passes each block and its type to `accept`, and refuses the first that is not accepted.
     fn try_for_each(
         &self,
         param: &str,
-        mut accept: impl FnMut(ContentBlock) -> Result<bool, HttpProblem>,
+        mut accept: impl FnMut(ContentBlock, &str) -> Result<bool, HttpProblem>,
     ) -> Result<(), HttpProblem> {
         let blocks = match self {
-            Self::Text(text) => return accept(ContentBlock::Text { text: text.clone() }).map(drop),
+            Self::Text(text) => {
+                return accept(ContentBlock::Text { text: text.clone() }, "text").map(drop);
+            }
             Self::Blocks(blocks) if blocks.is_empty() => {
-                return accept(ContentBlock::Text { text: String::new() }).map(drop);
+                return accept(ContentBlock::Text { text: String::new() }, "text").map(drop);
             }
             Self::Blocks(blocks) => blocks,
         };
@@ -168,8 +181,8 @@ impl AnthropicContent {
             let parsed = ContentBlock::deserialize(block).map_err(|error| {
                 malformed(param, format!("a block in `{param}`: {}", explained(&error.to_string())))
             })?;
-            if !accept(parsed)? {
-                let kind = block["type"].as_str().unwrap_or_default();
+            let kind = block["type"].as_str().unwrap_or_default();
+            if !accept(parsed, kind)? {
                 let detail = format!(
                     "`{param}` has a block `{kind:.32}` that is not supported in its place; the \
                      models read text, their own thinking and calls, and the results of tools"

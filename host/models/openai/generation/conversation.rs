@@ -1,21 +1,48 @@
-//! A conversation that is assembled from the items or blocks of another API.
+//! A conversation that is assembled from the messages, items or blocks of a request.
+//!
+//! A client sends its whole history with each turn, so the refusal of one part would end the
+//! conversation for good. A part that the model cannot read is therefore left out, with a note.
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
-use super::messages::{ChatToolCall, FunctionCall, PART_SEPARATOR, ToolKind};
+use super::super::fields::unsupported;
+use super::messages::{ChatMessage, ChatToolCall, FunctionCall, PART_SEPARATOR, ToolKind};
+use compute_interface::problem::HttpProblem;
 
-/// Messages in the format of chat completions.
+const ATTACHMENT_NOTE: &str =
+    "the model reads text only: it got a placeholder for each image or other attachment";
+const FOREIGN_NOTE: &str =
+    "the model did not get the encrypted items and built-in tool calls of another provider";
+const ARGUMENTS_NOTE: &str =
+    "the model got an earlier tool call without its arguments, which are not a JSON object";
+
+/// The notes of a response on the parts of its request that the model did not get.
+pub type Notes = Vec<&'static str>;
+
 #[derive(Default)]
-pub struct Conversation(pub Vec<Value>);
+pub struct Conversation {
+    /// In the format of chat completions.
+    pub messages: Vec<Value>,
+    notes: Notes,
+    /// The type of the last part of the user that is no text, and the number of earlier messages.
+    attachment: Option<(String, usize)>,
+}
 
 impl Conversation {
     /// Returns the last message if it has this role, or else a new one.
-    pub fn turn_of(&mut self, role: &str) -> &mut Value {
-        if self.0.last().is_none_or(|last| last["role"] != role) {
-            self.0.push(json!({ "role": role, "content": "" }));
+    fn turn_of(&mut self, role: &str) -> &mut Value {
+        if self.messages.last().is_none_or(|last| last["role"] != role) {
+            self.messages.push(json!({ "role": role, "content": "" }));
         }
-        let last = self.0.len() - 1;
-        &mut self.0[last]
+        let last = self.messages.len() - 1;
+        &mut self.messages[last]
+    }
+
+    /// Adds a message as a turn of its own. `param` is the field that has the conversation.
+    pub fn add_message(&mut self, message: &ChatMessage, param: &str) -> Result<(), HttpProblem> {
+        let message = message.json(param, |role, kind| self.placeholder(role, kind))?;
+        self.messages.push(message);
+        Ok(())
     }
 
     pub fn add_text(&mut self, role: &str, text: &str) {
@@ -35,24 +62,74 @@ impl Conversation {
     }
 
     pub fn add_result(&mut self, call_id: &str, text: &str) {
-        self.0.push(json!({ "role": "tool", "content": text, "tool_call_id": call_id }));
+        self.messages.push(json!({ "role": "tool", "content": text, "tool_call_id": call_id }));
     }
 
-    /// Returns the form that all chat templates accept: many allow only one system message, at the
-    /// start, and no two messages of the user in a row.
-    pub fn alternating(self) -> Self {
-        let mut joined = Self::default();
-        for message in self.0 {
-            let text = message["content"].as_str().unwrap_or_default();
-            let is_start = joined.0.last().is_none_or(|last| last["role"] == "system");
-            match message["role"].as_str() {
-                Some("system" | "developer") if is_start => joined.add_text("system", text),
-                Some("system" | "developer" | "user") => joined.add_text("user", text),
-                _ => joined.0.push(message),
+    /// Returns the text that stands in for a part of the type `kind` in the next message.
+    pub fn placeholder(&mut self, role: &str, kind: &str) -> String {
+        self.note(ATTACHMENT_NOTE);
+        if !["assistant", "tool"].contains(&role) {
+            self.attachment = Some((format!("{kind:.32}"), self.messages.len()));
+        }
+        format!("[A part of the type `{kind:.32}` is left out, because you read text only.]")
+    }
+
+    /// Notes an item that only another provider can read.
+    pub fn skip_foreign(&mut self) {
+        self.note(FOREIGN_NOTE);
+    }
+
+    fn note(&mut self, note: &'static str) {
+        if !self.notes.contains(&note) {
+            self.notes.push(note);
+        }
+    }
+
+    /// Returns the messages for the workload. `param` is the field that has the conversation.
+    pub fn finish(mut self, param: &str) -> Result<(Vec<Value>, Notes), HttpProblem> {
+        if let Some(kind) = self.attachment_of_question() {
+            let detail = format!("a message has a part `{kind}`; the models read text only");
+            return Err(unsupported(param, detail));
+        }
+        let mut messages = std::mem::take(&mut self.messages);
+        let calls = messages.iter_mut().filter_map(|it| it.get_mut("tool_calls")?.as_array_mut());
+        for call in calls.flatten() {
+            // The token limit may have cut them.
+            let text = call["function"]["arguments"].as_str().unwrap_or_default().trim();
+            if !text.is_empty() && serde_json::from_str::<Map<String, Value>>(text).is_err() {
+                call["function"]["arguments"] = "{}".into();
+                self.note(ARGUMENTS_NOTE);
             }
         }
-        joined
+        Ok((messages, self.notes))
     }
+
+    /// Returns the type of an attachment that the user asks about now. One that follows the result
+    /// of a tool comes from that tool.
+    fn attachment_of_question(&self) -> Option<&str> {
+        let (kind, earlier) = self.attachment.as_ref()?;
+        let is_reply =
+            |message: &Value| message["role"] == "assistant" || message["role"] == "tool";
+        let reply = self.messages.iter().rposition(is_reply);
+        let is_asked = reply.is_none_or(|at| at < *earlier && self.messages[at]["role"] != "tool");
+        is_asked.then_some(kind)
+    }
+}
+
+/// Joins messages for chat templates that allow only one system message, at the start, and no two
+/// messages of the user in a row.
+pub fn alternating(messages: Vec<Value>) -> Vec<Value> {
+    let mut joined = Conversation::default();
+    for message in messages {
+        let text = message["content"].as_str().unwrap_or_default();
+        let is_start = joined.messages.last().is_none_or(|last| last["role"] == "system");
+        match message["role"].as_str() {
+            Some("system" | "developer") if is_start => joined.add_text("system", text),
+            Some("system" | "developer" | "user") => joined.add_text("user", text),
+            _ => joined.messages.push(message),
+        }
+    }
+    joined.messages
 }
 
 fn append(text: &mut Value, part: &str) {

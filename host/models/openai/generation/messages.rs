@@ -47,7 +47,7 @@ pub enum MessageContent {
     Parts(Vec<MessagePart>),
 }
 
-/// A part of a message. Only text is supported.
+/// A part of a message. The models read only text.
 #[derive(Deserialize, ToSchema)]
 pub struct MessagePart {
     #[serde(rename = "type")]
@@ -83,7 +83,12 @@ pub struct FunctionCall {
 
 impl ChatMessage {
     /// Returns the message for the workload. `param` is the field that has the conversation.
-    pub fn json(&self, param: &str) -> Result<Value, HttpProblem> {
+    /// `placeholder` gets the role, and the type of each part that is no text.
+    pub fn json(
+        &self,
+        param: &str,
+        mut placeholder: impl FnMut(&str, &str) -> String,
+    ) -> Result<Value, HttpProblem> {
         OTHER_FIELDS.check_all(&self.others)?;
         let role = match &*self.role {
             "developer" => "system",
@@ -95,7 +100,7 @@ impl ChatMessage {
             }
         };
         let content = match &self.content {
-            Some(content) => content.text(param)?,
+            Some(content) => content.text(|kind| placeholder(role, kind)),
             None if role == "assistant" => String::new(),
             None => return Err(malformed(param, format!("a `{role}` message needs `content`"))),
         };
@@ -112,21 +117,15 @@ impl ChatMessage {
 }
 
 impl MessageContent {
-    /// Returns the parts as one text.
-    pub fn text(&self, param: &str) -> Result<String, HttpProblem> {
+    /// Returns the parts as one text. `placeholder` gets the type of each other part.
+    pub fn text(&self, mut placeholder: impl FnMut(&str) -> String) -> String {
         let text = |MessagePart { kind, text }: &MessagePart| match (&**kind, text) {
-            ("text" | "input_text" | "output_text", Some(text)) => Ok(text.clone()),
-            _ => {
-                let detail =
-                    format!("a message has a part `{kind:.32}`; the models read text only");
-                Err(unsupported(param, detail))
-            }
+            ("text" | "input_text" | "output_text", Some(text)) => text.clone(),
+            _ => placeholder(kind),
         };
         match self {
-            Self::Text(text) => Ok(text.clone()),
-            Self::Parts(parts) => {
-                Ok(parts.iter().map(text).collect::<Result<Vec<_>, _>>()?.join(PART_SEPARATOR))
-            }
+            Self::Text(text) => text.clone(),
+            Self::Parts(parts) => parts.iter().map(text).collect::<Vec<_>>().join(PART_SEPARATOR),
         }
     }
 }

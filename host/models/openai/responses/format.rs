@@ -6,6 +6,7 @@ use utoipa::ToSchema;
 
 use super::super::errors::error_of;
 use super::super::generation::TextFormat;
+use super::super::generation::conversation::Notes;
 use super::super::generation::output::{GeneratedChoice, GeneratedOutput, ResponseHead};
 use super::super::stream::EventFormat;
 use super::super::usage::RunUsage;
@@ -39,10 +40,10 @@ pub struct ModelResponse {
     usage: Option<ResponseUsage>,
     /// Slice id of the proof.
     slice_id: String,
-    /// The tools of the request that the model did not get.
+    /// The tools and other parts of the request that the model did not get.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false, value_type = Vec<String>)]
-    notes: Vec<&'static str>,
+    notes: Notes,
     #[serde(flatten)]
     #[schema(ignore)]
     settings: Value,
@@ -61,6 +62,7 @@ pub struct ResponsesFormat {
     /// The fields of the request that a response repeats.
     pub settings: Value,
     pub tools: ResponseTools,
+    pub notes: Notes,
 }
 
 /// The items whose text is streamed.
@@ -146,7 +148,7 @@ impl ResponsesFormat {
             output: Vec::new(),
             usage: None,
             slice_id: id.as_str().to_owned(),
-            notes: self.tools.notes.clone(),
+            notes: [&*self.tools.notes, &self.notes].concat(),
             settings: self.settings.clone(),
         }
     }
@@ -235,6 +237,7 @@ impl TextFormat for ResponsesFormat {
 
 impl EventFormat for ResponsesFormat {
     const HAS_TYPED_EVENTS: bool = true;
+    const IS_REPEATED: bool = true;
 
     fn begin(&self) -> Vec<Value> {
         let fields = json!({ "response": self.in_progress() });
@@ -266,6 +269,15 @@ impl EventFormat for ResponsesFormat {
         events
     }
 
+    fn heartbeat(&self, sent: &TurnText) -> Vec<Value> {
+        // Clients may replace their copy of the response with this one.
+        let texts = [(TextItem::Reasoning, &sent.reasoning), (TextItem::Message, &sent.text)];
+        let begun = texts.into_iter().filter(|(_, text)| !text.is_empty());
+        let output = begun.map(|(kind, text)| kind.item(&self.head.id, "in_progress", text));
+        let response = ModelResponse { output: output.collect(), ..self.in_progress() };
+        vec![event("in_progress", json!({ "response": response }))]
+    }
+
     fn end(&self, output: &Value, usage: RunUsage) -> Vec<Value> {
         let output = GeneratedOutput::of(output, usage);
         let response = self.finished(&output);
@@ -285,10 +297,14 @@ impl EventFormat for ResponsesFormat {
         response.output.iter().enumerate().flat_map(events).chain([last]).collect()
     }
 
-    fn failure(&self, problem: &HttpProblem) -> Value {
+    fn failure(&self, problem: &HttpProblem) -> Vec<Value> {
+        let (code, message) = (problem.code(), problem.detail());
+        let mut response = json!(ModelResponse { status: "failed", ..self.in_progress() });
+        response["error"] = json!({ "code": code, "message": message });
         // The API's reference has these fields in the event, and its clients look for `error`.
-        let error = error_of(problem.status(), problem.code(), problem.detail(), None);
-        let message = problem.detail();
-        json!({ "type": "error", "code": problem.code(), "message": message, "error": error })
+        let error = error_of(problem.status(), code, message, None);
+        let error = json!({ "type": "error", "code": code, "message": message, "error": error });
+        // Codex reads only the second event.
+        vec![error, event("failed", json!({ "response": response }))]
     }
 }

@@ -24,6 +24,9 @@ const PARAM: &str = "input";
 /// it as `system`.
 const INSTRUCTIONS: &str = "developer";
 
+/// The ends of the types of items that only another provider writes, such as `web_search_call`.
+const FOREIGN_ENDINGS: [&str; 3] = ["_call", "_output", "compaction"];
+
 /// Most items of the type `item_reference`. Each one reads up to 64 KiB from the disk.
 const REFERENCES_MAX: usize = 256;
 
@@ -55,7 +58,7 @@ pub struct EarlierResponses {
 
 impl ResponseInput {
     /// Returns the whole conversation. Reads from the disk.
-    pub fn messages(
+    pub fn conversation(
         self,
         instructions: Option<String>,
         previous_id: Option<String>,
@@ -63,13 +66,15 @@ impl ResponseInput {
     ) -> Result<Conversation, HttpProblem> {
         let instructions =
             instructions.map(|text| json!({ "role": INSTRUCTIONS, "content": text }));
-        let mut messages = Conversation(Vec::from_iter(instructions));
+        let mut conversation = Conversation::default();
+        conversation.messages.extend(instructions);
         if let Some(id) = previous_id {
             let param = "previous_response_id";
             let (before, output) =
                 earlier.conversation(&id).ok_or_else(|| not_stored(param, &id))?;
-            messages.0.extend(before.into_iter().filter(|message| message["role"] != INSTRUCTIONS));
-            output.iter().try_for_each(|item| append(&mut messages, item))?;
+            let before = before.into_iter().filter(|message| message["role"] != INSTRUCTIONS);
+            conversation.messages.extend(before);
+            output.iter().try_for_each(|item| append(&mut conversation, item))?;
         }
         let items = match self {
             Self::Text(text) => vec![json!({ "role": "user", "content": text })],
@@ -85,37 +90,42 @@ impl ResponseInput {
                 let id: String = convert(&item["id"])?;
                 item = earlier.item(&id).ok_or_else(|| not_stored(PARAM, &id))?;
             }
-            append(&mut messages, &item)?;
+            append(&mut conversation, &item)?;
         }
-        Ok(messages)
+        Ok(conversation)
     }
 }
 
 /// Adds an item to a conversation. Reasoning, text and calls form one message of the assistant.
-fn append(messages: &mut Conversation, item: &Value) -> Result<(), HttpProblem> {
+fn append(conversation: &mut Conversation, item: &Value) -> Result<(), HttpProblem> {
     match item["type"].as_str().unwrap_or("message") {
         "message" => {
-            let mut message = convert::<ChatMessage>(item)?.json(PARAM)?;
+            let mut message = convert::<ChatMessage>(item)?
+                .json(PARAM, |role, kind| conversation.placeholder(role, kind))?;
             let is_its_reasoning = |last: &mut Value| {
                 last["reasoning_content"].is_string()
                     && last["content"] == ""
                     && last["tool_calls"].is_null()
                     && message["role"] == "assistant"
             };
-            if let Some(mut last) = messages.0.pop_if(is_its_reasoning) {
+            if let Some(mut last) = conversation.messages.pop_if(is_its_reasoning) {
                 message["reasoning_content"] = last["reasoning_content"].take();
             }
-            messages.0.push(message);
+            conversation.messages.push(message);
         }
-        "reasoning" => convert::<ReasoningItem>(item)?.add_to(messages)?,
+        "reasoning" => convert::<ReasoningItem>(item)?.add_to(conversation),
         "function_call" => {
             let mut function = convert::<FunctionCall>(item)?;
             function.name = qualified(item["namespace"].as_str(), &function.name);
-            messages.add_call(convert(&item["call_id"])?, function);
+            conversation.add_call(convert(&item["call_id"])?, function);
         }
         "function_call_output" => {
-            let content = convert::<MessageContent>(&item["output"])?.text(PARAM)?;
-            messages.add_result(&convert::<String>(&item["call_id"])?, &content);
+            let content = convert::<MessageContent>(&item["output"])?
+                .text(|kind| conversation.placeholder("tool", kind));
+            conversation.add_result(&convert::<String>(&item["call_id"])?, &content);
+        }
+        other if FOREIGN_ENDINGS.iter().any(|ending| other.ends_with(ending)) => {
+            conversation.skip_foreign();
         }
         other => {
             let detail = format!(
@@ -130,15 +140,13 @@ fn append(messages: &mut Conversation, item: &Value) -> Result<(), HttpProblem> 
 
 impl ReasoningItem {
     /// Adds the content, or else the summary.
-    fn add_to(self, messages: &mut Conversation) -> Result<(), HttpProblem> {
+    fn add_to(self, conversation: &mut Conversation) {
         let parts = self.content.filter(|parts| !parts.is_empty()).or(self.summary);
         let parts = parts.unwrap_or_default();
         if parts.is_empty() && self.encrypted_content.is_some_and(|text| !text.is_empty()) {
-            let detail = "`input` has reasoning that another provider has encrypted; remove it";
-            return Err(unsupported(PARAM, detail));
+            conversation.skip_foreign();
         }
-        parts.iter().for_each(|part| messages.add_reasoning(&part.text));
-        Ok(())
+        parts.iter().for_each(|part| conversation.add_reasoning(&part.text));
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use serde_json::{Value, json};
 
 use super::super::fields::{malformed, unsupported};
+use super::super::generation::conversation::Notes;
 use compute_interface::problem::HttpProblem;
 
 const PARAM: &str = "tools";
@@ -23,7 +24,7 @@ pub struct ResponseTools {
     /// The functions in namespaces, by the name that the model sees.
     members: HashMap<String, NamespaceMember>,
     /// A note for each tool that the model does not get.
-    pub notes: Vec<&'static str>,
+    pub notes: Notes,
 }
 
 struct NamespaceMember {
@@ -132,7 +133,10 @@ fn function(tool: &Value) -> Result<Value, HttpProblem> {
         return Ok(nested(tool));
     }
     let kind = tool["type"].as_str().unwrap_or_default();
-    let detail = format!("`tools` has the type `{kind:.32}`; the node supports only functions");
+    let mut detail = format!("`tools` has the type `{kind:.32}`; the node supports only functions");
+    if kind == "web_search" {
+        detail += ", so remove it, or set `web_search = \"disabled\"` in the config of Codex";
+    }
     Err(unsupported(PARAM, detail))
 }
 
