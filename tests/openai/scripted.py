@@ -18,7 +18,7 @@ OTHERS = [byte for byte in range(256) if byte not in PRINTABLE]
 ALPHABET = [chr(byte if byte in PRINTABLE else 256 + OTHERS.index(byte)) for byte in range(256)]
 
 
-def write(file: Path, script: list[str], template: str) -> Path:
+def write(file: Path, script: list[str], template: str, head_width: int = WIDTH) -> Path:
     pieces = ["".join(ALPHABET[byte] for byte in piece.encode()) for piece in script]
     tokens = list(dict.fromkeys([*ALPHABET, "~~", *CONTROL, *MARKERS, *pieces]))
     ids = [tokens.index(piece) for piece in [*pieces, CONTROL[1]]]
@@ -33,6 +33,8 @@ def write(file: Path, script: list[str], template: str) -> Path:
     writer.add_block_count(1)
     writer.add_feed_forward_length(WIDTH)
     writer.add_head_count(1)
+    writer.add_key_length(head_width)
+    writer.add_value_length(head_width)
     writer.add_layer_norm_rms_eps(1e-6)
     writer.add_tokenizer_model("gpt2")
     writer.add_tokenizer_pre("qwen2")
@@ -46,7 +48,10 @@ def write(file: Path, script: list[str], template: str) -> Path:
     writer.add_tensor("output.weight", output)
     for name in ["output_norm", "blk.0.attn_norm", "blk.0.ffn_norm"]:
         writer.add_tensor(f"{name}.weight", np.ones(WIDTH, np.float32))
-    for name in ["attn_q", "attn_k", "attn_v", "attn_output", "ffn_gate", "ffn_up", "ffn_down"]:
+    for name in ["attn_q", "attn_k", "attn_v"]:
+        writer.add_tensor(f"blk.0.{name}.weight", np.zeros((head_width, WIDTH), np.float32))
+    writer.add_tensor("blk.0.attn_output.weight", np.zeros((WIDTH, head_width), np.float32))
+    for name in ["ffn_gate", "ffn_up", "ffn_down"]:
         writer.add_tensor(f"blk.0.{name}.weight", np.zeros((WIDTH, WIDTH), np.float32))
     writer.write_header_to_file()
     writer.write_kv_data_to_file()

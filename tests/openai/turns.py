@@ -279,6 +279,10 @@ def check_message_errors(client: Anthropic) -> None:
     ]:
         message = said(anthropic.BadRequestError, **more)
         assert message.startswith("invalid_request_error") and words in message, message
+    # The KV cache of this model has 32 KiB for each token.
+    small = client.with_options(default_query={"memory_bytes": "64MiB"})
+    message = said(anthropic.BadRequestError, small, model="wide", **turn("user", text("a" * 3000)))
+    assert "prompt is too long" in message and "2048 tokens fit" in message, message
     assert said(anthropic.NotFoundError, model="other").startswith("not_found_error")
     assert said(anthropic.AuthenticationError, client.with_options(api_key="wrong")).startswith("authentication_error")
 
@@ -295,6 +299,7 @@ if __name__ == "__main__":
         node.output(
             "compute", "model", "add", scripted.write(node.work / "plain.gguf", ["It is", " Paris."], PLAIN_TEMPLATE)
         )
+        node.output("model", "add", scripted.write(node.work / "wide.gguf", ["Hi"], PLAIN_TEMPLATE, head_width=8192))
         # Only the template beside these files has reasoning and tools.
         (node.work / "chat_template.jinja").write_text(TEMPLATE)
         for name, script in SCRIPTS.items():
