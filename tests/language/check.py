@@ -43,7 +43,7 @@ today.
 WORD_ERROR_RATE_MAX = 0.05
 
 # Two sentences in a recording of 140 seconds: the start in seconds, the gain, the text, and a word that Whisper hears.
-SENTENCES = [(8, 1, "Good morning, and welcome.", "morning"), (75, 0.1, "Thank you for your visit today.", "visit")]
+SENTENCES = [(8, 1, "Good morning, and welcome.", "morning"), (75, 0.1, "Thank you for your visit today.", "today")]
 # The color and the amplitude of the noise in that recording.
 NOISES = [("white", 0), ("pink", 0.002), ("brown", 0.02)]
 
