@@ -357,6 +357,8 @@ fn proofs_of_f98a293d_are_verified() {
 #[test]
 fn proofs_of_b7dcbe88_are_verified() {
     let here = unpack("b7dcbe88-proofs", Workplace::sharing_code());
+    let language = released_module(&here, "b7dcbe88/language");
+    here.node(["module", "add", &language, "--name", "old-language"]).output();
     for (line, argument) in [
         (
             "reduced/table.csv.proof table.csv --module word-count-rust.wasm --module sort-lines-c.wasm",
