@@ -206,7 +206,8 @@ def run(check: Check) -> None:
         text, weights = decoder_guest.guest(version)
         (work / "decoder.wasm").write_bytes(wasmtime.wat2wasm(text))
         (work / "weights").write_bytes(weights)
-        for file, outcome in [(small, "trap_unreachable"), (work / "weights", "done")]:
+        (work / "half").write_bytes(weights[: len(weights) // 2])
+        for file, outcome in [(work / "half", "trap_unreachable"), (work / "weights", "done")]:
             job = ["--module", work / "decoder.wasm", "--asset", f"weights={file}"]
             if check.guest(job[1], small, outcome, *job[2:], limits=["--memory", "8MiB"]):
                 check.on_all_engines(work / "small.proof", small, *job)
