@@ -4,10 +4,10 @@
 FROM rust:1.95-trixie AS build
 WORKDIR /src
 COPY . .
-# The caches make a second build short: the first needs some ten minutes for the sandbox's compiler.
+# The caches keep the compiled dependencies for the next build.
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/src/target \
-    cargo build --release --locked --manifest-path packaging/compute-node/Cargo.toml && \
-    mkdir /out && packaging/add_code.sh target/release/compute-node /out/compute-node
+    cargo build --profile dist --locked --manifest-path packaging/compute-node/Cargo.toml && \
+    mkdir /out && packaging/add_code.sh target/dist/compute-node /out/compute-node
 
 # The program needs the C library, which the base has, and nothing else.
 FROM debian:trixie-slim

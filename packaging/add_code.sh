@@ -1,7 +1,7 @@
 #!/bin/sh
 # Adds the native code of the built-in modules to a program, so that its first run compiles nothing:
 #
-#     packaging/add_code.sh target/release/compute-node compute-node
+#     packaging/add_code.sh target/dist/compute-node compute-node
 #
 # EMULATOR and OBJCOPY name the tools for a program of another kind of machine. CODE_DIR names
 # a directory that keeps the code, so that the next call compiles only the modules that changed.

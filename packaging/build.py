@@ -245,7 +245,7 @@ FORMS = {"deb": deb, "tarball": tarball, "wheel": wheel, "source": source}
 def main() -> None:
     parser = argparse.ArgumentParser(description="Builds packages of the program.")
     parser.add_argument("forms", nargs="+", choices=sorted(FORMS), metavar="FORM", help=", ".join(FORMS))
-    parser.add_argument("--profile", default="release", help="Cargo's profile: release, or dev for tests")
+    parser.add_argument("--profile", default="dist", help="Cargo's profile: dist, or dev for tests")
     parser.add_argument(
         "--machine",
         choices=sorted(ARCHITECTURES),
