@@ -28,7 +28,7 @@ struct Case {
     tokens: u32,
 }
 
-const CASES: [Case; 20] = [
+const CASES: [Case; 21] = [
     Case { name: "narrow add", width: 2, node: &[3, 0, 1], tokens: 1 },
     Case { name: "wide add of a short operand", width: 1 << 16, node: &[3, 0, 1], tokens: 16 },
     Case { name: "narrow sigmoid", width: 2, node: &[5, 0], tokens: 1 },
@@ -37,6 +37,7 @@ const CASES: [Case; 20] = [
     Case { name: "rope of tiny heads", width: 1 << 16, node: &[8, 0, 1, 2, 1], tokens: 16 },
     Case { name: "attention of tiny heads", width: 256, node: &[9, 0, 0, 0, 1, 0], tokens: 1 },
     Case { name: "long attention", width: 1, node: &[9, 0, 0, 0, 1, 0], tokens: 1_000 },
+    Case { name: "long sliding attention", width: 1, node: &[9, 0, 0, 0, 1, 1], tokens: 250_000 },
     Case { name: "Q6_K embedding", width: 1, node: &[1, 14, 0, 0, 0, 2, 4_096], tokens: 4 },
     Case { name: "Q5_1, short rows", width: 32, node: &[2, 0, 7, 0, 0, 0, 4_096, 32], tokens: 1 },
     Case { name: "Q4_0, one block", width: 32, node: &[2, 0, 2, 0, 0, 0, 1, 32], tokens: 1 },

@@ -203,23 +203,23 @@ fn a_value_out_of_range_gives_no_result() {
 
 #[test]
 fn no_graph_causes_a_panic() {
-    change_each_word(TestModel::transformer(14));
+    change_each_word(TestModel::transformer(14), &[0, 3]);
 }
 
 /// A changed word either breaks a rule or leaves a graph that can be evaluated.
-fn change_each_word(mut model: TestModel) {
+fn change_each_word(mut model: TestModel, tokens: &[u32]) {
     let mut accepted = 0;
     for index in 0..model.words.len() {
         let original = model.words[index];
         for word in [0, 1, 2, 7, 1 << 20, u32::MAX, original / 2, original.wrapping_add(1)] {
             model.words[index] = word;
-            if model.parse().is_some_and(|graph| graph.accepts(&[0, 3], 1)) {
-                accepted += u32::from(model.last(&mut Sequence::default(), &[0, 3]).is_ok());
+            if model.parse().is_some_and(|graph| graph.accepts(tokens, 1)) {
+                accepted += usize::from(model.last(&mut Sequence::default(), tokens).is_ok());
             }
         }
         model.words[index] = original;
     }
-    assert!((200..model.words.len() as u32 * 4).contains(&accepted), "{accepted}");
+    assert!((model.words.len() / 2..model.words.len() * 4).contains(&accepted), "{accepted}");
     model.asset.pop();
     assert!(model.parse().is_none());
 }

@@ -1,8 +1,6 @@
 //! The identity of a paid request: its `Idempotency-Key`, or a key that stands in for one.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -40,25 +38,34 @@ pub struct Repeatable;
 pub struct RequestIdentity {
     pub key: String,
     /// `None` if the client has chosen the key, and so can cancel its request.
-    pub stand_in: Option<Arc<StandInKey>>,
+    pub stand_in: Option<StandInKey>,
     /// The memory of a body that was read to recognise it.
     _memory: RequestMemory,
 }
 
+#[derive(Clone)]
 pub struct StandInKey {
     key: String,
-    /// Whether its last client has left before the end of the response.
-    has_lost_client: AtomicBool,
+    fingerprint: Digest,
+    keys: StandInKeys,
 }
 
-/// The newest stand-in key, by the digest of its request.
+/// The stand-in key that a repeat would get, by the digest of its request.
 #[derive(Clone)]
-pub struct StandInKeys(moka::sync::Cache<Digest, Arc<StandInKey>>);
+pub struct StandInKeys(moka::sync::Cache<Digest, RememberedKey>);
+
+#[derive(Clone)]
+struct RememberedKey {
+    key: String,
+    /// Whether its last client has got no result.
+    awaits_repeat: bool,
+}
 
 impl StandInKey {
     /// Gives the key to the next equal request.
-    pub fn lose_client(&self) {
-        self.has_lost_client.store(true, Ordering::Relaxed);
+    pub fn await_repeat(&self) {
+        let remembered = RememberedKey { key: self.key.clone(), awaits_repeat: true };
+        self.keys.0.insert(self.fingerprint, remembered);
     }
 }
 
@@ -111,24 +118,27 @@ impl StandInKeys {
             *request.body_mut() = Body::from(body);
         }
         let fingerprint = Digest::of(format!("{tenant:?} {} {content}", request.uri()).as_bytes());
-        let is_repeated = |earlier: &Arc<StandInKey>| {
-            let has_lost_client = earlier.has_lost_client.swap(false, Ordering::Relaxed);
-            (is_retry || is_read && has_lost_client) && !is_stopped(&earlier.key)
-        };
-        let stand_in = match self.0.get(&fingerprint).filter(is_repeated) {
-            Some(earlier) => earlier,
-            None => {
-                let random = random_bytes().map(u128::from_le_bytes);
-                let random =
-                    random.map_err(|error| HttpProblem::of_host("no_randomness", &error))?;
-                let key = format!("{random:032x}");
-                let new = Arc::new(StandInKey { key, has_lost_client: false.into() });
-                self.0.insert(fingerprint, new.clone());
-                new
-            }
-        };
+        let stand_in = self.assign(fingerprint, |earlier| {
+            (is_retry || is_read && earlier.awaits_repeat) && !is_stopped(&earlier.key)
+        })?;
         let key = stand_in.key.clone();
         Ok(Some(RequestIdentity { key, stand_in: Some(stand_in), _memory: memory }))
+    }
+
+    /// Returns the key of an earlier request with this fingerprint, or else a new one.
+    fn assign(
+        &self,
+        fingerprint: Digest,
+        is_repeated: impl FnOnce(&RememberedKey) -> bool,
+    ) -> Result<StandInKey, HttpProblem> {
+        let random = random_bytes().map(u128::from_le_bytes);
+        let random = random.map_err(|error| HttpProblem::of_host("no_randomness", &error))?;
+        let entry = self.0.entry(fingerprint).and_upsert_with(|earlier| {
+            let repeated = earlier.map(moka::Entry::into_value).filter(is_repeated);
+            let key = repeated.map_or_else(|| format!("{random:032x}"), |it| it.key);
+            RememberedKey { key, awaits_repeat: false }
+        });
+        Ok(StandInKey { key: entry.into_value().key, fingerprint, keys: self.clone() })
     }
 }
 
@@ -154,5 +164,21 @@ fn checked(keys: &[&HeaderValue]) -> Result<String, HttpProblem> {
             "the header `{IDEMPOTENCY_KEY}` must occur once, with 1 to {KEY_BYTES_MAX} ASCII \
             characters, such as a UUID"
         ))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_repeat_gets_the_key_of_the_broken_one_of_two_equal_requests() {
+        let keys = StandInKeys::default();
+        let next = || keys.assign(Digest::of(b"body"), |it| it.awaits_repeat).unwrap();
+        let [first, second] = [next(), next()];
+        assert_ne!(first.key, second.key);
+        first.await_repeat();
+        assert_eq!(next().key, first.key);
+        assert_ne!(next().key, first.key);
     }
 }

@@ -15,6 +15,7 @@ use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
+use super::identity::StandInKey;
 use super::money::Money;
 use super::order::{KeyedRequest, Order, within};
 use super::outlive::outliving;
@@ -68,6 +69,9 @@ pub async fn order_layer(
     let status = response.status();
     if status == StatusCode::GATEWAY_TIMEOUT || is_charged && !status.is_success() {
         response.headers_mut().insert(SHOULD_RETRY, HeaderValue::from_static("false"));
+    } else if !status.is_success() {
+        // A refused repeat must not use up the key of an earlier attempt.
+        identity.iter().flat_map(|it| &it.stand_in).for_each(StandInKey::await_repeat);
     }
     // A streamed response begins before its cost is known.
     if (totals.has_run || is_charged) && totals.held == Money::ZERO {

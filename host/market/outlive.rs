@@ -25,7 +25,7 @@ struct OutlivingWork<T> {
     work: Option<T>,
     finish: fn(T) -> BoxFuture<'static, ()>,
     order: Arc<Order>,
-    stand_in: Option<Arc<StandInKey>>,
+    stand_in: Option<StandInKey>,
     _client: WaitingClient,
 }
 
@@ -36,7 +36,7 @@ impl<T> Drop for OutlivingWork<T> {
             if keyed.ends_with_client_from.get().is_some_and(|from| *from <= Instant::now()) {
                 return;
             }
-            stand_in.lose_client();
+            stand_in.await_repeat();
         }
         // A request that has not begun its run has nothing that a repeat could use.
         if !keyed.turn.initialized() {
@@ -61,7 +61,7 @@ impl<T> Drop for OutlivingWork<T> {
 pub async fn outliving(
     order: &Arc<Order>,
     key: &Arc<ActiveKey>,
-    stand_in: Option<Arc<StandInKey>>,
+    stand_in: Option<StandInKey>,
     response: BoxFuture<'static, Response>,
 ) -> Response {
     let mut head = OutlivingWork {

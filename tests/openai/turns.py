@@ -253,8 +253,16 @@ def check_attachments(client: Anthropic, reader: OpenAI) -> None:
     reply, create = {"role": "assistant", "content": "Yes."}, reader.chat.completions.create
     assert "placeholder" in create(model="plain", messages=[asked, reply, USER]).notes[0]
     assert "placeholder" in next(create(model="plain", messages=[asked, reply, USER], stream=True)).notes[0]
-    for messages in [[USER, reply, asked], [asked, USER]]:
-        assert "`image_url`" in refusal(openai.BadRequestError, create, model="plain", messages=messages).message
+    assert "`image_url`" in refusal(openai.BadRequestError, create, model="plain", messages=[USER, reply, asked]).message
+    # A client keeps the refused message. An agent also joins it with the next one.
+    assert "placeholder" in create(model="plain", messages=[asked, USER]).notes[0]
+    claude_code = client.with_options(default_headers={"User-Agent": "claude-cli/2"})
+    joined = streamed_message(claude_code, model="plain", messages=[{"role": "user", "content": [image, text("So?")]}])
+    assert conversation(reader, joined) == [f"user|{placeholder('image')}\nSo?"]
+
+    for declined in [{"content": None, "refusal": "No."}, {"content": [{"type": "refusal", "refusal": "No."}]}]:
+        answer = create(model="plain", messages=[USER, {"role": "assistant", **declined}, USER])
+        assert conversation(reader, answer)[1] == "assistant|No."
 
 
 def check_message_errors(client: Anthropic) -> None:

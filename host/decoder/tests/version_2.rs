@@ -343,7 +343,7 @@ fn version_1_refuses_what_version_2_adds() {
 
 #[test]
 fn no_graph_of_version_2_causes_a_panic() {
-    change_each_word(TestModel::hybrid(39));
+    change_each_word(TestModel::hybrid(39), &[0, 3]);
 }
 
 #[test]

@@ -160,7 +160,9 @@ fn an_interrupted_call_leaves_no_false_window() {
 
 #[test]
 fn no_graph_of_version_3_causes_a_panic() {
-    change_each_word(TestModel::hybrid(39).as_version(GraphVersion::V3));
+    change_each_word(TestModel::hybrid(39).as_version(GraphVersion::V3), &[0, 3]);
+    // With these tokens, pages are evicted.
+    change_each_word(TestModel::sliding(33), &tokens(700));
 }
 
 #[test]

@@ -21,7 +21,7 @@ use super::books::Books;
 use super::index::{IndexRows, SortedFile};
 use crate::seal::json;
 
-const VERSION: u32 = 1;
+const VERSION: u32 = 2;
 const BOOKS: &str = "books";
 const BOOKS_BYTES_MAX: u64 = 1 << 30;
 
@@ -64,7 +64,7 @@ impl Checkpoints {
     }
 
     fn read(&self, ledger: &File) -> io::Result<(Books, u64)> {
-        let unfit = || io::Error::other("it is damaged, or of another ledger");
+        let unfit = || io::Error::other("it is damaged, or of another ledger or release");
         let bytes = private_file::read(&self.directory.join(BOOKS), BOOKS_BYTES_MAX)?;
         let (digest, text) = bytes.split_first_chunk().ok_or_else(unfit)?;
         let mut values = serde_json::Deserializer::from_slice(text);

@@ -132,10 +132,10 @@ pub async fn create(
     headers: HeaderMap,
     TextRequest(job, body): TextRequest<MessagesBody>,
 ) -> Result<Response, HttpProblem> {
-    let (fields, notes) = body.fields()?;
     let display = body.thinking.as_ref().and_then(ThinkingConfig::display);
     let agent = headers.get(USER_AGENT).map(HeaderValue::as_bytes);
     let is_claude_code = agent.is_some_and(|agent| agent.starts_with(b"claude-cli/"));
+    let (fields, notes) = body.fields(is_claude_code)?;
     let format = |head| MessagesFormat { head, display, notes, is_claude_code };
     job.respond(body.shared, fields, format).await
 }
@@ -158,7 +158,7 @@ pub async fn accept_api_key(mut request: Request, next: Next) -> Response {
 
 impl MessagesBody {
     /// Returns this route's fields of the slice.
-    fn fields(&self) -> Result<(Value, Notes), HttpProblem> {
+    fn fields(&self, is_claude_code: bool) -> Result<(Value, Notes), HttpProblem> {
         OTHER_FIELDS.check_all(&self.others)?;
         self.context_management.iter().try_for_each(check_edits)?;
         let prompt = AnthropicPrompt::of(self.system.as_ref(), &self.messages)?;
@@ -169,7 +169,10 @@ impl MessagesBody {
         let none = OutputConfig::default();
         let output = self.output_config.as_ref().unwrap_or(&none);
         let display = self.thinking.as_ref().and_then(ThinkingConfig::display);
-        let (messages, notes) = prompt.conversation.finish("messages")?;
+        if !is_claude_code {
+            prompt.conversation.check_question("messages")?;
+        }
+        let (messages, notes) = prompt.conversation.finish();
         let fields = json!({
             "messages": alternating(messages),
             "max_tokens": token_limit(self.max_tokens),

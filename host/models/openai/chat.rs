@@ -147,7 +147,8 @@ impl ChatBody {
         for message in &self.messages {
             conversation.add_message(message, ChatFormat::PROMPT)?;
         }
-        let (messages, notes) = conversation.finish(ChatFormat::PROMPT)?;
+        conversation.check_question(ChatFormat::PROMPT)?;
+        let (messages, notes) = conversation.finish();
         let tools = self.tools.as_deref().filter(|tools| !tools.is_empty());
         check_tools(tools.unwrap_or_default())?;
         let max_tokens = self.max_completion_tokens.or(self.max_tokens).unwrap_or(TOKENS);

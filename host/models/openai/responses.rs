@@ -97,9 +97,14 @@ pub async fn respond(
     let (slices, tenant) = (&job.service.slices, &job.caller.tenant);
     let earlier = EarlierResponses { runner: slices.runner.clone(), tenant: tenant.clone() };
     let read = move || input.conversation(instructions, previous_response_id, &earlier);
-    let (messages, notes) = slices.pools.on_disk(tenant, read).await??.finish("input")?;
+    let conversation = slices.pools.on_disk(tenant, read).await??;
+    if !is_codex {
+        conversation.check_question("input")?;
+    }
+    let (messages, notes) = conversation.finish();
     fields["messages"] = if is_codex { alternating(messages) } else { messages }.into();
-    job.respond(shared, fields, |head| ResponsesFormat { head, settings, tools, notes }).await
+    let format = |head| ResponsesFormat { head, settings, tools, notes, is_codex };
+    job.respond(shared, fields, format).await
 }
 
 impl ResponsesBody {

@@ -30,8 +30,10 @@ pub trait EventFormat: Send + 'static {
     /// Whether each event is named by its `type` and has a `sequence_number`.
     const HAS_TYPED_EVENTS: bool = false;
 
-    /// Whether clients repeat a stream that breaks. Others leave in order to stop the model.
-    const IS_REPEATED: bool = false;
+    /// Returns whether the client repeats a stream that breaks. Others leave to stop the model.
+    fn is_repeated(&self) -> bool {
+        false
+    }
 
     /// Returns the first events.
     fn begin(&self) -> Vec<Value> {
@@ -123,7 +125,9 @@ impl<F: EventFormat> OpenStream<F> {
     fn events(&mut self, part: RunPart) -> Vec<Event> {
         let ended = match part {
             RunPart::Written(output) => {
-                if let Some(order) = Order::current().filter(|_| !F::IS_REPEATED) {
+                if let Some(order) =
+                    Order::current().filter(|_| !self.response.format.is_repeated())
+                {
                     order.end_with_client();
                 }
                 let new = self.text.add(&output);

@@ -94,6 +94,21 @@ fn a_repeat_joins_the_run_of_a_lost_connection() {
 }
 
 #[test]
+fn a_refused_repeat_leaves_the_key_to_the_next() {
+    let seller = Seller::new();
+    seller.deposit("1000", "large");
+    let (line, first) = ("POST /v1/slices?module=endless&gas=4G", ("x-stainless-retry-count", "0"));
+    let client = begin(&seller, line, first, "");
+    wait_until("the run", || seller.figure("held") + seller.figure("used") > money("0.002"));
+    client.shutdown(Shutdown::Write).unwrap();
+    // On a busy machine, the result may come first. The next call is then an order of its own.
+    let has_result = BufReader::new(client).lines().next().is_some_and(|line| line.is_ok());
+    assert_eq!(seller.send(line, &[first, ("accept", "image/png")], "").status(), 406);
+    seller.send(line, &[first], "");
+    assert_eq!(seller.kinds().len(), 2 + usize::from(has_result), "{:?}", seller.kinds());
+}
+
+#[test]
 fn a_sampled_completion_is_repeated_and_charged_once() {
     let seller = seller_of_a_model();
     let body = json!({ "model": "alphabet", "prompt": "Hi", "temperature": 1.5, "max_tokens": 9 });

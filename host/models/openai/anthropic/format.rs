@@ -150,7 +150,10 @@ impl TextFormat for MessagesFormat {
 
 impl EventFormat for MessagesFormat {
     const HAS_TYPED_EVENTS: bool = true;
-    const IS_REPEATED: bool = true;
+
+    fn is_repeated(&self) -> bool {
+        self.is_claude_code
+    }
 
     fn begin(&self) -> Vec<Value> {
         let mut message = json!(self.empty());

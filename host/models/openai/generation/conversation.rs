@@ -85,12 +85,22 @@ impl Conversation {
         }
     }
 
-    /// Returns the messages for the workload. `param` is the field that has the conversation.
-    pub fn finish(mut self, param: &str) -> Result<(Vec<Value>, Notes), HttpProblem> {
-        if let Some(kind) = self.attachment_of_question() {
-            let detail = format!("a message has a part `{kind}`; the models read text only");
-            return Err(unsupported(param, detail));
+    /// Refuses an attachment that the user asks about now. `param` is the field that has the
+    /// conversation. Not for agents, which would keep the attachment in their next question.
+    pub fn check_question(&self, param: &str) -> Result<(), HttpProblem> {
+        let Some((kind, position)) = &self.attachment else { return Ok(()) };
+        let last = |role: &str| self.messages.iter().rposition(|it| it["role"] == role);
+        let is_past = last("user") > Some(*position) || last("assistant") >= Some(*position);
+        let is_from_tool = last("tool") > last("assistant");
+        if is_past || is_from_tool {
+            return Ok(());
         }
+        let rule = "the models read text only, so send the question without it";
+        Err(unsupported(param, format!("a message has a part `{kind}`; {rule}")))
+    }
+
+    /// Returns the messages for the workload.
+    pub fn finish(mut self) -> (Vec<Value>, Notes) {
         let mut messages = std::mem::take(&mut self.messages);
         let calls = messages.iter_mut().filter_map(|it| it.get_mut("tool_calls")?.as_array_mut());
         for call in calls.flatten() {
@@ -101,18 +111,7 @@ impl Conversation {
                 self.note(ARGUMENTS_NOTE);
             }
         }
-        Ok((messages, self.notes))
-    }
-
-    /// Returns the type of an attachment that the user asks about now. One that follows the result
-    /// of a tool comes from that tool.
-    fn attachment_of_question(&self) -> Option<&str> {
-        let (kind, earlier) = self.attachment.as_ref()?;
-        let is_reply =
-            |message: &Value| message["role"] == "assistant" || message["role"] == "tool";
-        let reply = self.messages.iter().rposition(is_reply);
-        let is_asked = reply.is_none_or(|at| at < *earlier && self.messages[at]["role"] != "tool");
-        is_asked.then_some(kind)
+        (messages, self.notes)
     }
 }
 

@@ -17,7 +17,6 @@ const OTHER_FIELDS: KnownFields = KnownFields {
     unsupported: &[
         ("function_call", "null", "use `tool_calls`"),
         ("audio", "null", "the models read text only"),
-        ("refusal", "", "send the text as `content`"),
     ],
 };
 
@@ -27,6 +26,8 @@ pub struct ChatMessage {
     /// `system`, `user`, `assistant` or `tool`; `developer` is another name of `system`.
     role: String,
     content: Option<MessageContent>,
+    /// An earlier refusal of the assistant, which the model gets as its text.
+    refusal: Option<String>,
     /// Name of the author, for chat templates that use it.
     name: Option<String>,
     /// The assistant's earlier reasoning, for chat templates that use it.
@@ -52,6 +53,7 @@ pub enum MessageContent {
 pub struct MessagePart {
     #[serde(rename = "type")]
     kind: String,
+    #[serde(alias = "refusal")]
     text: Option<String>,
 }
 
@@ -99,11 +101,12 @@ impl ChatMessage {
                 return Err(unsupported(param, detail));
             }
         };
-        let content = match &self.content {
+        let mut content = match &self.content {
             Some(content) => content.text(|kind| placeholder(role, kind)),
             None if role == "assistant" => String::new(),
             None => return Err(malformed(param, format!("a `{role}` message needs `content`"))),
         };
+        content.push_str(self.refusal.as_deref().unwrap_or_default());
         let message = present(json!({
             "role": role,
             "content": content,
@@ -120,7 +123,7 @@ impl MessageContent {
     /// Returns the parts as one text. `placeholder` gets the type of each other part.
     pub fn text(&self, mut placeholder: impl FnMut(&str) -> String) -> String {
         let text = |MessagePart { kind, text }: &MessagePart| match (&**kind, text) {
-            ("text" | "input_text" | "output_text", Some(text)) => text.clone(),
+            ("text" | "input_text" | "output_text" | "refusal", Some(text)) => text.clone(),
             _ => placeholder(kind),
         };
         match self {

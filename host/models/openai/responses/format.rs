@@ -63,6 +63,7 @@ pub struct ResponsesFormat {
     pub settings: Value,
     pub tools: ResponseTools,
     pub notes: Notes,
+    pub is_codex: bool,
 }
 
 /// The items whose text is streamed.
@@ -237,7 +238,10 @@ impl TextFormat for ResponsesFormat {
 
 impl EventFormat for ResponsesFormat {
     const HAS_TYPED_EVENTS: bool = true;
-    const IS_REPEATED: bool = true;
+
+    fn is_repeated(&self) -> bool {
+        self.is_codex
+    }
 
     fn begin(&self) -> Vec<Value> {
         let fields = json!({ "response": self.in_progress() });
