@@ -103,7 +103,7 @@ fn a_refused_repeat_leaves_the_key_to_the_next() {
     client.shutdown(Shutdown::Write).unwrap();
     // On a busy machine, the result may come first. The next call is then an order of its own.
     let has_result = BufReader::new(client).lines().next().is_some_and(|line| line.is_ok());
-    assert_eq!(seller.send(line, &[first, ("accept", "image/png")], "").status(), 406);
+    assert_eq!(seller.send(line, &[first, ("accept", "text/html")], "").status(), 406);
     seller.send(line, &[first], "");
     assert_eq!(seller.kinds().len(), 2 + usize::from(has_result), "{:?}", seller.kinds());
 }
