@@ -72,7 +72,9 @@ def compare_docstrings(node: Node, modules: list[str], every: int) -> None:
     with ThreadPoolExecutor() as pool:
         runtimes = "python-data@1", "python-data"
         old, new = pool.map(lambda runtime: run_docstrings(node, runtime, [every, *modules]), runtimes)
-    assert list(old) == list(new) and len(new) >= 1500 // every
+    # `np.uint` is another type in each version, so two docstrings have no counterpart.
+    new = {name: result for name, result in new.items() if result["sources"] == old.get(name, {}).get("sources")}
+    assert len(new) >= max(1500 // every, len(old) - 2), (len(old), len(new))
     # Two versions that fail alike would print the same.
     outputs = [text for result in new.values() for text in result["printed"] if text]
     assert sum(text.startswith("ERROR") for text in outputs) < len(outputs) / 10, outputs[:20]
