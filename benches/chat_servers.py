@@ -126,7 +126,7 @@ def unused_simd(system_info: str) -> list[str]:
     return [name for name, flag in SIMD.items() if flag in flags and f" {name} = 1" not in system_info]
 
 
-def llama_name(bench: Bench, log: str) -> str:
+def llama_build(bench: Bench, log: str) -> str:
     """Returns the version, threads and widest SIMD that the peer reports. Exits if it is no native build."""
     printed = subprocess.run(["llama-server", "--version"], capture_output=True, text=True, check=True)
     version = re.search(r"version: (.+)", printed.stdout + printed.stderr)
@@ -137,7 +137,7 @@ def llama_name(bench: Bench, log: str) -> str:
     if (unused := unused_simd(info[0])) and not bench.is_quick:
         sys.exit(f"llama-server does not use this CPU's {', '.join(unused)}; build it with -DGGML_NATIVE=ON")
     simd = next((name for name in SIMD if f" {name} = 1" in info[0]), "no wide SIMD")
-    short_version = re.sub(r"build \d+, commit ", "", version[1])
+    short_version = re.sub(r"build \d+, commit ", "", version[1]).removesuffix(" (unknown)")
     return f"llama.cpp {short_version}, {info[1]} threads, {simd}"
 
 
@@ -146,14 +146,14 @@ def llama_server(bench: Bench, model: Path, log: Path, context: int = 1024) -> I
     require("llama-server")
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = str(free.getsockname()[1])
-    server = Server(f"http://127.0.0.1:{port}")
+    server = Server(f"http://127.0.0.1:{port}", "llama.cpp")
     threads = str(len(os.sched_getaffinity(0)))
     command = ["llama-server", "--model", str(model), "--port", port, "--threads", threads]
     command += ["--parallel", str(CHATS), "--ctx-size", str(CHATS * context), "--verbosity", "4"]
     with log.open("w") as file, subprocess.Popen(command, stderr=file) as process:
         try:
             wait_until("llama-server to be ready", server.is_ready)
-            server.name = llama_name(bench, log.read_text(errors="replace"))
+            bench.peer_builds.add(llama_build(bench, log.read_text(errors="replace")))
             yield server
         finally:
             process.terminate()

@@ -29,11 +29,14 @@ SUBJECTS = [module.name for module in pkgutil.iter_modules([str(ROOT / "benches/
 HEADER = "| case | this program | peer | ratio | aim |\n|---|---|---|---|---|"
 
 
-def build() -> Path:
-    command = ["cargo", "build", "--release", "--features=jemalloc", "--bin=node"]
+def build(work: Path) -> Path:
+    """Returns the program of the packages."""
+    command = ["cargo", "build", "--locked", "--profile=dist", "--package=compute-node"]
     command.append("--message-format=json-render-diagnostics")
     built = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, check=True)
-    return Path(next(filter(None, (json.loads(line).get("executable") for line in built.stdout.splitlines()))))
+    plain = next(filter(None, (json.loads(line).get("executable") for line in built.stdout.splitlines())))
+    subprocess.run([ROOT / "packaging/add_code.sh", plain, work / "compute-node"], check=True)
+    return work / "compute-node"
 
 
 def machine() -> str:
@@ -57,8 +60,10 @@ def line(row: Row) -> str:
 
 def section(name: str, bench: Bench) -> str:
     subject = import_module(f"subjects.{name}")
+    bench.peer_builds.clear()
     rows = "\n".join(line(row) for row in subject.rows(bench))
-    return f"### {name}\n\n{inspect.getdoc(subject)}\n\n{machine()}\n\n{HEADER}\n{rows}"
+    setup = "\n".join([machine(), *(f"The peer is {build}." for build in sorted(bench.peer_builds))])
+    return f"### {name}\n\n{inspect.getdoc(subject)}\n\n{setup}\n\n{HEADER}\n{rows}"
 
 
 def with_section(readme: str, name: str, text: str) -> str:
@@ -86,7 +91,7 @@ def measure(bench: Bench, subjects: list[str]) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("subjects", nargs="*", metavar="SUBJECT", help=f"{', '.join(SUBJECTS)}; by default all")
-    parser.add_argument("--node", type=Path, metavar="PATH", help="use this release build instead of building one")
+    parser.add_argument("--node", type=Path, metavar="PATH", help="use this program instead of building one")
     parser.add_argument("--quick", action="store_true", help="one round on few inputs; writes nothing")
     parser.add_argument("--readme", choices=["write", "check"], help="only derive README.md's table from the results")
     options = parser.parse_args()
@@ -95,10 +100,10 @@ def main() -> None:
     if unknown := set(options.subjects) - set(SUBJECTS):
         parser.error(f"there is no subject `{min(unknown)}`; the subjects are {', '.join(SUBJECTS)}")
     if not options.readme:
-        program = options.node.resolve() if options.node else build()
-        if program.parent.name == "debug" and not options.quick:
-            parser.error("the tables are for the release profile; add --quick to try a debug build")
+        if options.node and "debug" in options.node.resolve().parts and not options.quick:
+            parser.error("the tables are for an optimised build; add --quick to try a debug build")
         with tempfile.TemporaryDirectory() as work:
+            program = options.node.resolve() if options.node else build(Path(work))
             measure(Bench(program, Path(work), is_quick=options.quick), options.subjects or SUBJECTS)
     if options.readme == "check":
         if summarised_readme() != README.read_text():

@@ -50,6 +50,8 @@ class Bench:
 
     def __init__(self, program: Path, work: Path, *, is_quick: bool) -> None:
         self.program, self.work, self.is_quick = program, work, is_quick
+        # Versions and options of the current subject's peers, which stand above its table.
+        self.peer_builds: set[str] = set()
         # Orphans become children of this process, so that `timed` counts a command's workers.
         if ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) != 0:
             sys.exit("cannot adopt the workers of commands")

@@ -27,9 +27,12 @@ class Result:
     ratio: str
 
 
+def section(tables: str, subject: str) -> str:
+    return tables.partition(f"\n### {subject}\n")[2].partition("\n#")[0].replace("**", "")
+
+
 def results(tables: str, subject: str) -> list[Result]:
-    section = tables.partition(f"\n### {subject}\n")[2].partition("\n#")[0]
-    rows = re.findall(r"(?m)^\| (.+?) \| (.+?) \| .+?, (.+?) \| ([\d.]+) \|", section.replace("**", ""))
+    rows = re.findall(r"(?m)^\| (.+?) \| (.+?) \| .+?, (.+?) \| ([\d.]+) \|", section(tables, subject))
     return [Result(*cells) for cells in rows]
 
 
@@ -54,5 +57,8 @@ def with_summary(readme: str, tables: str) -> str:
     if not header:
         sys.exit(f"README.md needs a table that begins with\n{HEADER}")
     rows = "\n".join(line(tables, *task) for task in TASKS)
+    subjects = sorted({subject for _, subject, _ in TASKS})
+    if len({machine for name in subjects for machine in re.findall("Measured on .*", section(tables, name))}) > 1:
+        sys.exit(f"the README's table would mix machines; run `benches/headline.py {' '.join(subjects)}`")
     after = rest.partition("\n\n")[2]
     return f"{before}{HEADER}\n{rows}\n\n{after}"

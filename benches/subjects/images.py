@@ -1,5 +1,5 @@
-"""Time of a whole command that resizes JPEG photos of 11 megapixels to 800 pixels. The program is
-built from source, and has compiled its optimised code. The remote is a node on the same cores.
+"""Time of a whole command that resizes JPEG photos of 11 megapixels to 800 pixels. The remote is a
+node on the same cores.
 """
 
 import shutil
