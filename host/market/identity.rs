@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_repeat_gets_the_key_of_the_broken_one_of_two_equal_requests() {
+    fn a_repeat_gets_the_key_of_the_broken_request() {
         let keys = StandInKeys::default();
         let next = || keys.assign(Digest::of(b"body"), |it| it.awaits_repeat).unwrap();
         let [first, second] = [next(), next()];
