@@ -253,7 +253,8 @@ def check_attachments(client: Anthropic, reader: OpenAI) -> None:
     reply, create = {"role": "assistant", "content": "Yes."}, reader.chat.completions.create
     assert "placeholder" in create(model="plain", messages=[asked, reply, USER]).notes[0]
     assert "placeholder" in next(create(model="plain", messages=[asked, reply, USER], stream=True)).notes[0]
-    assert "`image_url`" in refusal(openai.BadRequestError, create, model="plain", messages=[USER, reply, asked]).message
+    refused = refusal(openai.BadRequestError, create, model="plain", messages=[USER, reply, asked])
+    assert "`image_url`" in refused.message
     # A client keeps the refused message. An agent also joins it with the next one.
     assert "placeholder" in create(model="plain", messages=[asked, USER]).notes[0]
     claude_code = client.with_options(default_headers={"User-Agent": "claude-cli/2"})
