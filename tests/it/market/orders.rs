@@ -98,13 +98,13 @@ fn a_refused_repeat_leaves_the_key_to_the_next() {
     let seller = Seller::new();
     seller.deposit("1000", "large");
     let (line, first) = ("POST /v1/slices?module=endless&gas=4G", ("x-stainless-retry-count", "0"));
-    let client = begin(&seller, line, first, "");
+    let client = begin(&seller, line, first, "x");
     wait_until("the run", || seller.figure("held") + seller.figure("used") > money("0.002"));
     client.shutdown(Shutdown::Write).unwrap();
     // On a busy machine, the result may come first. The next call is then an order of its own.
     let has_result = BufReader::new(client).lines().next().is_some_and(|line| line.is_ok());
-    assert_eq!(seller.send(line, &[first, ("accept", "text/html")], "").status(), 406);
-    seller.send(line, &[first], "");
+    assert_eq!(seller.send(line, &[first, ("accept", "text/html")], "x").status(), 406);
+    seller.send(line, &[first], "x");
     assert_eq!(seller.kinds().len(), 2 + usize::from(has_result), "{:?}", seller.kinds());
 }
 
