@@ -35,7 +35,7 @@ SAMPLED = ["numpy", "pandas", "scipy.special", "scipy.stats", "sklearn.metrics",
 INSIGNIFICANT = re.compile(r"(,\s*dtype=)?u?int(32|64)|0x\w+|\s")
 
 # These examples print addresses, uninitialized memory, or unseeded random numbers.
-UNREPEATABLE = re.compile(r"\b(id\(|ids\(|ctypes|empty|empty_like|tomaxint|SeedSequence|PCG64)\b")
+UNREPEATABLE = re.compile(r"\b(ids?(?=\()|ctypes|empty|empty_like|tomaxint|SeedSequence|PCG64)\b")
 
 
 def compare(node: Node, every: int) -> None:
