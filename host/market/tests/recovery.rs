@@ -76,6 +76,22 @@ fn a_start_reads_only_what_follows_a_fitting_checkpoint() {
 }
 
 #[test]
+fn an_index_of_version_1_is_built_again() {
+    let mut shop = Shop::new().restart(4);
+    ledger_with(&shop, 10);
+    let (figures, books) = (shop.figures(), shop.directory.path().join("ledger.index/books"));
+    shop = shop.restart(100);
+    let saved = String::from_utf8(fs::read(&books).unwrap().split_off(32)).unwrap();
+    for version in [2, 1] {
+        let text = saved.replacen("\"version\":2", &format!("\"version\":{version}"), 1);
+        let digest = Digest::of(text.as_bytes());
+        fs::write(&books, [digest.as_bytes(), text.as_bytes()].concat()).unwrap();
+        shop = shop.restart(100);
+        assert_eq!((shop.figures(), books.exists()), (figures, version == 2));
+    }
+}
+
+#[test]
 fn each_manual_entry_can_be_reversed_once() {
     let shop = Shop::new().restart(2);
     let record = |kind, nanos, reference| {

@@ -2,6 +2,7 @@
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{Shutdown, TcpStream};
+use std::time::Duration;
 
 use compute_market::Money;
 use serde_json::{Value, json};
@@ -153,12 +154,17 @@ fn a_reused_key_states_the_cost_of_each_result() {
     assert_eq!([cost(1), cost(9)], [first, second]);
 }
 
-/// Reads a response up to a line with `words`, and returns its slice id. The node has seen the end
-/// of the connection when this returns.
 fn leave_after(words: &str, client: TcpStream) -> String {
+    leave_later(words, Duration::ZERO, client)
+}
+
+/// Reads a response up to a line with `words`, stays for a time, and returns its slice id. The node
+/// has seen the end of the connection when this returns.
+fn leave_later(words: &str, stay: Duration, client: TcpStream) -> String {
     let mut lines = BufReader::new(&client).lines().map_while(Result::ok);
     let id = lines.find_map(|line| line.strip_prefix("slice-id: ").map(str::to_owned));
     assert!(lines.any(|line| line.contains(words)), "the response has no {words}");
+    std::thread::sleep(stay);
     client.shutdown(Shutdown::Write).unwrap();
     lines.for_each(drop);
     id.unwrap()
@@ -210,6 +216,40 @@ fn an_agent_gets_heartbeats_and_pays_once_for_its_repeats() {
     seller.send("POST /v1/orders/order%201%2Fa/cancel", &[], "");
     assert_eq!(repeats.map(|client| leave_after("\"cost\"", client)), *ids);
     assert_eq!(seller.kinds(), ["deposit", "stopped", "charge", "charge", "charge", "charge"]);
+}
+
+#[test]
+fn leaving_a_stream_ends_the_order_except_for_an_agent() {
+    let seller = Seller::started_by(|here| {
+        add_to_config(here, "[compute]\njobs = 8\n[limits]\ngas = '9e18'");
+        // Without its template's last token, the model writes one byte until the context is full.
+        let config = std::fs::read_to_string(alphabet(here).join("config.json")).unwrap();
+        here.file("alphabet/config.json", config.replace(":500", ":100000"));
+        let settings = json!({ "chat_template": "{{ messages[0].content }}" });
+        here.file("alphabet/tokenizer_config.json", settings.to_string());
+        here.run("model add alphabet").output();
+        TestNode::start_in(here)
+    });
+    seller.deposit("1000000", "large");
+    let sdk = ("x-stainless-retry-count", "0");
+    let chat =
+        |text| json!({ "messages": [{ "role": "user", "content": text }], "max_tokens": 99_000 });
+    let codex = json!({ "input": "D", "store": false, "client_metadata": {} });
+    let requests = [
+        ("messages", sdk, chat("A")),
+        ("responses", sdk, json!({ "input": "B", "max_output_tokens": 99_000 })),
+        ("messages", ("user-agent", "claude-cli/2"), chat("C")),
+        ("responses", ("originator", "codex"), codex),
+    ];
+    let is_same_order = at_once(requests.len(), |index| {
+        let (route, header, mut body) = requests[index].clone();
+        (body["model"], body["stream"]) = ("alphabet".into(), true.into());
+        (body["temperature"], body["top_k"]) = (1.into(), 1.into());
+        let send = || begin(&seller, &format!("POST /v1/{route}"), header, &body.to_string());
+        // The seed, and so the slice id, follows from the order.
+        leave_later("\\u0000", Duration::from_secs(2), send()) == leave_after("", send())
+    });
+    assert_eq!(is_same_order, [false, false, true, true]);
 }
 
 #[test]
