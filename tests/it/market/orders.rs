@@ -222,9 +222,9 @@ fn an_agent_gets_heartbeats_and_pays_once_for_its_repeats() {
 fn leaving_a_stream_ends_the_order_except_for_an_agent() {
     let seller = Seller::started_by(|here| {
         add_to_config(here, "[compute]\njobs = 8\n[limits]\ngas = '9e18'");
-        // Without its template's last token, the model writes one byte until the context is full.
+        // With another end token, the model repeats the alphabet until its context is full.
         let config = std::fs::read_to_string(alphabet(here).join("config.json")).unwrap();
-        here.file("alphabet/config.json", config.replace(":500", ":100000"));
+        here.file("alphabet/config.json", config.replace("500", "100000").replace("256", "257"));
         let settings = json!({ "chat_template": "{{ messages[0].content }}" });
         here.file("alphabet/tokenizer_config.json", settings.to_string());
         here.run("model add alphabet").output();
@@ -247,7 +247,7 @@ fn leaving_a_stream_ends_the_order_except_for_an_agent() {
         (body["temperature"], body["top_k"]) = (1.into(), 1.into());
         let send = || begin(&seller, &format!("POST /v1/{route}"), header, &body.to_string());
         // The seed, and so the slice id, follows from the order.
-        leave_later("\\u0000", Duration::from_secs(2), send()) == leave_after("", send())
+        leave_later(r#":"z""#, Duration::from_secs(2), send()) == leave_after("", send())
     });
     assert_eq!(is_same_order, [false, false, true, true]);
 }
