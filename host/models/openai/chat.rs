@@ -300,6 +300,16 @@ mod tests {
     }
 
     #[test]
+    fn a_refusal_is_a_line_of_its_message() {
+        let cases = [("Sorry.", "No.", "Sorry.\nNo."), ("", "No.", "No."), ("Yes.", "", "Yes.")];
+        for (content, refusal, expected) in cases {
+            let message = json!({ "role": "assistant", "content": content, "refusal": refusal });
+            let slice = slice(&json!({ "messages": [message] }));
+            assert_eq!(slice.unwrap()["messages"][0]["content"], expected);
+        }
+    }
+
+    #[test]
     fn a_developer_message_is_a_system_message() {
         let of = |role| slice(&json!({ "messages": [{ "role": role, "content": "Be brief." }] }));
         assert_eq!(of("developer").unwrap()["messages"][0]["role"], "system");

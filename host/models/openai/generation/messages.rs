@@ -101,12 +101,16 @@ impl ChatMessage {
                 return Err(unsupported(param, detail));
             }
         };
-        let mut content = match &self.content {
+        let text = match &self.content {
             Some(content) => content.text(|kind| placeholder(role, kind)),
             None if role == "assistant" => String::new(),
             None => return Err(malformed(param, format!("a `{role}` message needs `content`"))),
         };
-        content.push_str(self.refusal.as_deref().unwrap_or_default());
+        let content = match self.refusal.as_deref() {
+            None | Some("") => text,
+            Some(refusal) if text.is_empty() => refusal.to_owned(),
+            Some(refusal) => [&text, refusal].join(PART_SEPARATOR),
+        };
         let message = present(json!({
             "role": role,
             "content": content,
