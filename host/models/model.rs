@@ -3,12 +3,14 @@
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
+use serde_json::Value;
 
 use super::format::{self, ModelFormat, ModelUse, WeightsBytes};
 use super::hub::HubName;
 use super::transformers::{self, ModelAssets, ModelKind};
 use super::{gguf, onnx, sentence_transformers};
 use crate::store::{ModelTask, Models};
+use compute_interface::terminal::print_error;
 use compute_slices::job::{BuiltInModule, LANGUAGE, ONNX, built_in_named};
 
 /// Configuration files of a model folder, with their names as assets.
@@ -91,13 +93,15 @@ impl Model {
             return Ok(Self { module: &LANGUAGE, kind: Some(ModelKind::Generator), assets });
         }
         let format = wanted.format(path, WeightsBytes { safetensors, onnx: onnx_bytes });
-        Ok(match (format.with_context(context)?, onnx) {
+        let found = match (format.with_context(context)?, onnx) {
             (ModelFormat::Safetensors(kind), _) if path.is_dir() => {
                 Self { module: &LANGUAGE, kind, assets: ModelAssets::in_folder(path).0 }
             }
             (_, Some(file)) => Self { module: &ONNX, kind: None, assets: assets(path, file)? },
             (_, None) => bail!("the folder `{}` has no model in ONNX", model.display()),
-        })
+        };
+        found.assets.iter().for_each(|(_, path)| warn_if_invalid_json(path));
+        Ok(found)
     }
 
     /// Returns whether the model reads text, or is of the workload `language`.
@@ -128,6 +132,22 @@ impl Model {
             );
         }
         format::check_size(bytes)
+    }
+}
+
+/// The workloads skip some settings that are not valid JSON. They refuse an invalid tokenizer.
+fn warn_if_invalid_json(path: &Path) {
+    if path.extension().is_none_or(|it| it != "json") || path.ends_with("tokenizer.json") {
+        return;
+    }
+    let parsed = std::fs::read(path).map(|bytes| serde_json::from_slice::<Value>(&bytes));
+    if let Ok(Err(error)) = parsed {
+        let message = format!(
+            "`{}` is not valid JSON: {error}; without its settings, results may be wrong; \
+             download it again, or save it as UTF-8 without a byte order mark",
+            path.display()
+        );
+        print_error("warning", &message);
     }
 }
 

@@ -77,6 +77,29 @@ fn images_are_prepared_as_their_image_processor_does_it() {
     assert!(ran.code == 0 && ran.stderr.contains("`DonutImageProcessor`"), "{ran:?}");
 }
 
+#[test]
+fn invalid_settings_of_a_model_get_a_warning() {
+    let here = Workplace::new();
+    here.file("model/model.onnx", graph::mirror());
+    here.file("columns.bmp", columns());
+    here.file("model/tokenizer_config.json", "{}");
+    let invalid = [
+        ("preprocessor_config.json", "\u{feff}{\"do_rescale\": false}"),
+        ("config.json", r#"{"id2label": {"0": "Eng"#),
+        ("1_Pooling/config.json", ""),
+    ];
+    for (file, text) in invalid {
+        here.file(format!("model/{file}"), text);
+    }
+    let inferred = here.node(["infer", "model", "columns.bmp", "--arg", "image 4x4"]);
+    for ran in [inferred, here.run("model add model")] {
+        assert_eq!((ran.code, ran.stderr.matches("warning: ").count()), (0, 3), "{ran:?}");
+        for (file, _) in invalid {
+            assert!(ran.stderr.contains(&format!("`model/{file}` is not valid JSON")), "{ran:?}");
+        }
+    }
+}
+
 /// Browsers and old programs have other endings for a JPEG, phones save HEIC, web pages a data URL,
 /// and a Mac writes a second file beside each on a foreign drive.
 #[test]
