@@ -1,5 +1,6 @@
 //! The files of a model: a GGUF or ONNX file, or a Hugging Face model folder.
 
+use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
@@ -100,7 +101,10 @@ impl Model {
             (_, Some(file)) => Self { module: &ONNX, kind: None, assets: assets(path, file)? },
             (_, None) => bail!("the folder `{}` has no model in ONNX", model.display()),
         };
-        found.assets.iter().for_each(|(_, path)| warn_if_invalid_json(path));
+        if !matches!(wanted, ModelUse::Rerun(_)) {
+            let files: BTreeSet<&Path> = found.assets.iter().map(|(_, path)| &**path).collect();
+            files.into_iter().for_each(warn_if_invalid_json);
+        }
         Ok(found)
     }
 

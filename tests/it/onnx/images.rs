@@ -82,7 +82,8 @@ fn invalid_settings_of_a_model_get_a_warning() {
     let here = Workplace::new();
     here.file("model/model.onnx", graph::mirror());
     here.file("columns.bmp", columns());
-    here.file("model/tokenizer_config.json", "{}");
+    // This valid file names the pooling's settings a second time.
+    here.file("model/modules.json", r#"[{"type": "models.Pooling", "path": "1_Pooling"}]"#);
     let invalid = [
         ("preprocessor_config.json", "\u{feff}{\"do_rescale\": false}"),
         ("config.json", r#"{"id2label": {"0": "Eng"#),
@@ -91,13 +92,17 @@ fn invalid_settings_of_a_model_get_a_warning() {
     for (file, text) in invalid {
         here.file(format!("model/{file}"), text);
     }
-    let inferred = here.node(["infer", "model", "columns.bmp", "--arg", "image 4x4"]);
+    let inferred =
+        here.node(["infer", "model", "columns.bmp", "--arg=image 4x4", "--out=out", "--proof"]);
     for ran in [inferred, here.run("model add model")] {
         assert_eq!((ran.code, ran.stderr.matches("warning: ").count()), (0, 3), "{ran:?}");
         for (file, _) in invalid {
             assert!(ran.stderr.contains(&format!("`model/{file}` is not valid JSON")), "{ran:?}");
         }
     }
+    // A rerun needs the files as they are.
+    let ran = here.run("verify out/columns.bmp.json.proof columns.bmp --model model");
+    assert!(ran.code == 0 && !ran.stderr.contains("warning: "), "{ran:?}");
 }
 
 /// Browsers and old programs have other endings for a JPEG, phones save HEIC, web pages a data URL,
