@@ -7,6 +7,7 @@
 The MCP SDK is installed in NPM, and WHEELS has the wheels of python-data.
 """
 
+import asyncio
 import re
 import shutil
 import subprocess
@@ -57,18 +58,18 @@ if __name__ == "__main__":
         npm, wheels, *more = sys.argv[2:]
         node.env |= {"PIP_FIND_LINKS": wheels, "NODE_NO_EAGER_COMPILE": "1"}
         follow_the_manual(node)
-        get_released_runtime(node)
         if more:
+            get_released_runtime(node)
+            asyncio.run(variables.released_session(node))
+            verify_released_proofs(node)
             with node.serving():
                 scripts.check_runtimes(node)
                 comparison.compare(node, every=1)
-                comparison.compare_docstrings(node, comparison.DOCUMENTED, every=1)
+                comparison.compare_docstrings(node)
             engines.check(node)
         else:
             sessions.check(node, Path(npm), habits.check, variables.check)
-            verify_released_proofs(node)
             with node.serving():
                 scripts.check(node)
                 comparison.compare(node, every=8)
-                comparison.compare_docstrings(node, comparison.SAMPLED, every=12)
             serving.check(node)

@@ -29,7 +29,6 @@ PACKAGES = {
     "statsmodels": "api stats.api tools tsa.api",
 }
 DOCUMENTED = [f"{package}.{name}".rstrip(".") for package, names in PACKAGES.items() for name in names.split()]
-SAMPLED = ["numpy", "pandas", "scipy.special", "scipy.stats", "sklearn.metrics", "statsmodels.tools"]
 
 # Indices have another type, and objects other addresses.
 INSIGNIFICANT = re.compile(r"(,\s*dtype=)?u?int(32|64)|0x\w+|\s")
@@ -67,14 +66,14 @@ def printed(result: dict) -> list[str]:
     return [INSIGNIFICANT.sub("", text) for text in result["printed"]]
 
 
-def compare_docstrings(node: Node, modules: list[str], every: int) -> None:
+def compare_docstrings(node: Node) -> None:
     """Whatever the patches of version 2 have changed must be what the native packages print."""
     with ThreadPoolExecutor() as pool:
         runtimes = "python-data@1", "python-data"
-        old, new = pool.map(lambda runtime: run_docstrings(node, runtime, [every, *modules]), runtimes)
+        old, new = pool.map(lambda runtime: run_docstrings(node, runtime, [1, *DOCUMENTED]), runtimes)
     # `np.uint` is another type in each version, so two docstrings have no counterpart.
     new = {name: result for name, result in new.items() if result["sources"] == old.get(name, {}).get("sources")}
-    assert len(new) >= max(1500 // every, len(old) - 2), (len(old), len(new))
+    assert len(new) >= max(1500, len(old) - 2), (len(old), len(new))
     # Two versions that fail alike would print the same.
     outputs = [text for result in new.values() for text in result["printed"] if text]
     assert sum(text.startswith("ERROR") for text in outputs) < len(outputs) / 10, outputs[:20]

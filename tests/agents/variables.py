@@ -131,5 +131,4 @@ async def check(node: Node) -> None:
     await all_kinds(node)
     await interrupted_step(node)
     await sizes(node)
-    await released_session(node)
     print("passed: variables", flush=True)
