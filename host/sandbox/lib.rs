@@ -117,7 +117,6 @@ pub use compute_world::invocation::Invocation;
 pub use compute_world::limits::HELD_BYTES_MAX;
 pub use compute_world::outcome::{Outcome, Trap};
 pub use compute_world::remarks::remark_on;
-pub use compute_world::remedies;
 pub use compute_world::run::Execution;
 pub use compute_world::trace::{Checkpoint, START as TRACED_START, Trace, TraceWindow, TracedCall};
 pub use compute_world::world::{
@@ -151,3 +150,15 @@ pub use self::{
 };
 #[doc(hidden)]
 pub use compute_world::format::{ModuleFormat as ModuleForm, format_of as form_of};
+
+/// The ways to raise the limits of a run, for messages.
+pub mod remedies {
+    pub use compute_world::remedies::*;
+
+    #[doc(hidden)]
+    #[deprecated]
+    pub const OUTPUT: &str = "`limits.output_bytes` in config.toml raises it";
+    #[doc(hidden)]
+    #[deprecated]
+    pub const LOG: &str = "`limits.log_bytes` in config.toml raises it";
+}

@@ -14,6 +14,7 @@ mod later;
 mod failures;
 mod tiers;
 mod problem;
+mod aliases;
 pub mod commands;
 
 use std::io::Read;
@@ -433,7 +434,8 @@ impl Modules {
         })
     }
 
-    fn find(&self, key: &ModuleKey) -> Result<Digest, StoredError> {
+    #[doc(hidden)]
+    pub fn find(&self, key: &ModuleKey) -> Result<Digest, StoredError> {
         self.store()?.find(key)
     }
 

@@ -1,5 +1,8 @@
 //! Operations of a node's owner on its module store, and their route.
 
+#[deprecated(note = "use the methods of `Modules` and `StoredModules`")]
+mod aliases;
+
 use std::sync::Arc;
 
 use axum::extract::State;
@@ -14,6 +17,9 @@ use serde::{Deserialize, Serialize};
 use tokio::task::block_in_place;
 use utoipa::IntoParams;
 
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use self::aliases::{LISTED_MAX, ModuleAnswer, ModuleRequest, execute, list};
 use super::names::{ModuleKey, ModuleName};
 use super::{
     AddedModule, Listed, ModuleRecord, Modules, ModulesError, NameClaim, Page, StoredError,
@@ -25,7 +31,7 @@ use crate::digest::Digest;
 use crate::sandbox::{Confinement, GateReport};
 
 /// Modules in one response: each may have a thousand adders, and a response has a bounded length.
-const LISTED_MAX: usize = 100;
+const PAGE_MODULES_MAX: usize = 100;
 
 /// Checks, compiles and stores a module, in its text or binary format.
 #[derive(Serialize, Deserialize)]
@@ -56,6 +62,34 @@ impl Operation for StoreModule {
     const PATH: &str = "/v1/local/modules";
 }
 
+impl StoreModule {
+    /// Blocks on the disk and on the compiler.
+    fn execute(
+        self,
+        modules: &Modules,
+        now_ms: u64,
+    ) -> Result<<Self as Operation>::Answer, Arc<ModulesError>> {
+        let admitted = match modules.prepare(self.wasm.0) {
+            Ok(admitted) => admitted,
+            Err(ref error) if let ModulesError::Refused(report) = &**error => {
+                return Ok(Err(report.clone()));
+            }
+            Err(error) => return Err(error),
+        };
+        let record = ModuleRecord::new(admitted.wasm().len() as u64, now_ms, self.added_by);
+        let claim = self.name.as_ref().map(|name| NameClaim { name, takes_over: true });
+        let addition = modules.add(&admitted, claim, &record)?;
+        let missing = modules.confinement().map(Confinement::missing).unwrap_or_default();
+        Ok(Ok(ModuleReceipt {
+            digest: admitted.digest(),
+            bytes: record.bytes,
+            new: addition.added == AddedModule::New,
+            renamed: addition.renamed,
+            lacks: missing.into_iter().map(str::to_owned).collect(),
+        }))
+    }
+}
+
 /// Removes a name, and the module with its last name. A digest removes the module and all names.
 #[derive(Serialize, Deserialize)]
 pub struct RemoveStoredModule {
@@ -75,6 +109,18 @@ impl Operation for RemoveStoredModule {
     const PATH: &str = StoreModule::PATH;
 }
 
+impl RemoveStoredModule {
+    fn execute(&self, modules: &Modules) -> Result<ModuleRemoval, StoredError> {
+        let stored = modules.store()?;
+        let digest = stored.find(&self.module)?;
+        let module_removed = stored.remove(&self.module)?;
+        if module_removed {
+            modules.remove_code(&digest);
+        }
+        Ok(ModuleRemoval { digest, module_removed })
+    }
+}
+
 /// Lists a page of the stored modules, including damaged ones, in the order of their digests.
 #[derive(Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -90,7 +136,7 @@ pub struct ModuleListing {
     pub next: Option<Digest>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListedModule {
     pub digest: Digest,
     pub names: Vec<ModuleName>,
@@ -106,7 +152,7 @@ impl Operation for ListStoredModules {
 impl ListStoredModules {
     /// Reads the page, which needs no lock of the data directory.
     pub fn read(&self, stored: &StoredModules) -> Result<ModuleListing, StoredError> {
-        let Page { modules, next } = stored.page(self.after.as_ref(), LISTED_MAX)?;
+        let Page { modules, next } = stored.page(self.after.as_ref(), PAGE_MODULES_MAX)?;
         let modules = modules.into_iter().map(|Listed { digest, names, record }| ListedModule {
             digest,
             names,
@@ -117,50 +163,25 @@ impl ListStoredModules {
 }
 
 pub fn owner_routes(modules: Arc<Modules>) -> Router {
-    Router::new().at(StoreModule::PATH, post(store).delete(remove).get(list)).with_state(modules)
+    Router::new().at(StoreModule::PATH, post(store).delete(remove).get(page)).with_state(modules)
 }
 
 async fn store(
     State(modules): State<Arc<Modules>>,
-    Json(StoreModule { wasm, name, added_by }): Json<StoreModule>,
+    Json(addition): Json<StoreModule>,
 ) -> Result<Json<<StoreModule as Operation>::Answer>, HttpProblem> {
-    let admitted = match block_in_place(|| modules.prepare(wasm.0)) {
-        Ok(admitted) => admitted,
-        Err(ref error) if let ModulesError::Refused(report) = &**error => {
-            return Ok(Json(Err(report.clone())));
-        }
-        Err(error) => return Err(of_module(&error)),
-    };
-    let record = ModuleRecord::new(admitted.wasm().len() as u64, system_clock(), added_by);
-    let claim = name.as_ref().map(|name| NameClaim { name, takes_over: true });
-    let addition = block_in_place(|| modules.add(&admitted, claim, &record));
-    let addition = addition.map_err(|error| of_module(&error))?;
-    let missing = modules.confinement().map(Confinement::missing).unwrap_or_default();
-    Ok(Json(Ok(ModuleReceipt {
-        digest: admitted.digest(),
-        bytes: record.bytes,
-        new: addition.added == AddedModule::New,
-        renamed: addition.renamed,
-        lacks: missing.into_iter().map(str::to_owned).collect(),
-    })))
+    let answer = block_in_place(|| addition.execute(&modules, system_clock()));
+    answer.map(Json).map_err(|error| of_module(&error))
 }
 
 async fn remove(
     State(modules): State<Arc<Modules>>,
-    Json(RemoveStoredModule { module }): Json<RemoveStoredModule>,
+    Json(removal): Json<RemoveStoredModule>,
 ) -> Result<Json<ModuleRemoval>, HttpProblem> {
-    block_in_place(|| {
-        let stored = modules.store()?;
-        let digest = stored.find(&module)?;
-        let module_removed = stored.remove(&module)?;
-        if module_removed {
-            modules.remove_code(&digest);
-        }
-        Ok(Json(ModuleRemoval { digest, module_removed }))
-    })
+    Ok(Json(block_in_place(|| removal.execute(&modules))?))
 }
 
-async fn list(
+async fn page(
     State(modules): State<Arc<Modules>>,
     Parameters(page): Parameters<ListStoredModules>,
 ) -> Result<Json<ModuleListing>, HttpProblem> {

@@ -38,6 +38,12 @@ impl GuestReader {
         Ok(self.meter(purpose, self.stored().read(digest)?)?)
     }
 
+    #[doc(hidden)]
+    #[deprecated(note = "use `was_built_in`")]
+    pub fn was_included(&self, module: &Digest) -> bool {
+        self.was_built_in(module)
+    }
+
     pub fn of_job(&self, job: &Job) -> Result<MeteredModule, GuestError> {
         Ok(self.meter(MeterFor::Runs, self.guest_of_job(job)?.wasm().to_vec())?)
     }

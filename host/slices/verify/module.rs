@@ -55,7 +55,7 @@ impl GuestModule {
     }
 
     /// Returns the metered form. The first call gets it from a confined child.
-    pub(super) fn metered(&self) -> Result<Arc<[u8]>, PrepareError> {
+    pub fn metered(&self) -> Result<Arc<[u8]>, PrepareError> {
         let Some(Metering { gate, compiler, metered }) = &self.metering else {
             return Ok(self.wasm[..].into());
         };
