@@ -2,6 +2,7 @@
 
 mod documents;
 mod error_codes;
+mod library;
 mod limits;
 mod parameters;
 mod security;
