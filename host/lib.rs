@@ -5,9 +5,9 @@
 #![doc = include_str!("../examples/run_untrusted.rs")]
 //! ```
 //!
-//! Programs can rely on the documented modules: `job` describes what to run, `runner` runs it,
-//! `modules` stores programs, and `proof`, `key` and `verify` are for buyers of results. The hidden
-//! modules are parts of the program `node`, and may change with each release.
+//! `job` describes what to run, `runner` runs it, `modules` stores programs, and `proof`, `key` and
+//! `verify` are for buyers of results. The hidden modules are parts of the program `node`.
+//! `docs/compatibility.md` states what later releases keep.
 //!
 //! The modules below are in reading order, and each uses only those above it. `tests/tidy`
 //! checks that.
