@@ -20,7 +20,8 @@ if TYPE_CHECKING:
     from .node import Node
     from .run import Result
     from .sessions import PythonResult, Session
-    from .splits import SplitResult, SplitTask
+    from .split_result import SplitResult
+    from .splits import SplitTask
     from .tasks import Run, Task
     from .videos import Film, NewFilm, NewVideo, Video
 else:
@@ -34,7 +35,7 @@ else:
         "Result": "run",
         "Run": "tasks",
         "Session": "sessions",
-        "SplitResult": "splits",
+        "SplitResult": "split_result",
         "SplitTask": "splits",
         "Task": "tasks",
         "Video": "videos",

@@ -8,7 +8,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from decimal import Decimal
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
-from urllib.parse import quote
 
 from .connection import Connection, Params
 from .errors import FalseResponse, NodeError
@@ -22,7 +21,8 @@ from .proof import digest
 from .run import Result, run_slice
 from .sessions import PythonResult, Session
 from .sources import FileName, Source, decode, opener
-from .splits import SplitRequest, SplitResult, SplitSteps, SplitTask
+from .split_result import SplitResult
+from .splits import SplitRequest, SplitSteps, SplitTask
 from .tasks import Run, Task
 from .videos import Video, convert
 
@@ -220,18 +220,14 @@ class Node:
         if self._local:
             job.setdefault("memory_bytes", LOCAL_MEMORY_BYTES)
         try:
-            record = self._runtime(runtime)
+            record = self._peer.runtime(runtime)
         except NodeError as error:
             is_known = error.code == "no_such_runtime" and runtime.split("@")[0] == RUNTIME
             if not (self._local and is_known):
                 raise
             self._local.get(runtime)
-            record = self._runtime(runtime)
+            record = self._peer.runtime(runtime)
         return Session(self._peer, record, files or {}, job, variables)
-
-    def _runtime(self, name: str) -> dict[str, Any]:
-        record = self._connection.read("GET", f"/v1/runtimes/{quote(name, safe='')}")
-        return dict(json.loads(record))
 
     def run_python(
         self,

@@ -8,7 +8,7 @@ import threading
 import time
 from collections.abc import Sequence
 from copy import copy
-from typing import NamedTuple
+from typing import Any, NamedTuple
 from urllib.parse import quote
 
 from .connection import Connection
@@ -106,6 +106,11 @@ class Peer:
             raise
         with reading_response():
             return None if guest.is_workload else str(json.loads(record)["digest"])
+
+    def runtime(self, name: str) -> dict[str, Any]:
+        """Returns the record of a runtime."""
+        record = self.connection.read("GET", f"/v1/runtimes/{quote(name, safe='')}")
+        return dict(json.loads(record))
 
     def prices(self) -> Fields | None:
         """Returns a recent price list; None if the node does not charge."""

@@ -13,6 +13,8 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Any
 
+from .aliases import UNSET, peer_of, require
+from .connection import Connection
 from .errors import ComputeError
 from .job import Job
 from .peer import Peer
@@ -53,12 +55,18 @@ class Session:
 
     def __init__(
         self,
-        peer: Peer,
-        runtime: Mapping[str, Any],
-        files: Mapping[str, Source],
-        job: Job,
-        variables: bool,
+        peer: Peer | Connection = UNSET,
+        runtime: Mapping[str, Any] | str = UNSET,
+        files: Mapping[str, Source] = UNSET,
+        job: Job = UNSET,
+        variables: bool = False,
+        *,
+        connection: Connection | None = None,
     ) -> None:
+        peer = peer_of(peer, connection)
+        require(runtime=runtime, files=files, job=job)
+        if isinstance(runtime, str):
+            runtime = peer.runtime(runtime)
         if taken := {"args", "assets", "env", "output", "id"} & set(job):
             raise TypeError(f"`{min(taken)}` is not an option of a session")
         self.files = {path: b"".join(opener(file)().pieces) for path, file in files.items()}

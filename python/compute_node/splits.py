@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
 import warnings
 import weakref
 from base64 import b64decode
 from collections.abc import Sequence
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from copy import copy
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -26,54 +25,11 @@ from .proof import Fields, digest
 from .run import receive
 from .sources import FileName, Source, rereadable
 from .split_proof import SplitProof
+from .split_result import SplitResult
 from .tasks import resubmit, retried
 
 # Name of the last asset of a reduce step.
 LENGTHS = "part-lengths"
-
-
-@dataclass(frozen=True)
-class SplitResult:
-    """The result of a job of many parts."""
-
-    parts: int
-    gas: int
-    _output: bytes | Path = field(repr=False)
-    _part_outputs: bytes | Path | None = field(repr=False)
-    proof: bytes = field(repr=False)
-    """The proof of all steps, for `node verify`."""
-    warnings: Sequence[str] = field(default=(), repr=False)
-    """Reasons why the result may differ from that of one run."""
-
-    @property
-    def path(self) -> Path | None:
-        """The file with the output, if one was wanted."""
-        return self._output if isinstance(self._output, Path) else None
-
-    @property
-    def output(self) -> bytes:
-        """The output of the reduce step, or else the outputs of the parts in their order."""
-        return content_of(self._output)
-
-    @property
-    def part_outputs(self) -> bytes | None:
-        """The outputs of the parts, if they were reduced."""
-        return None if self._part_outputs is None else content_of(self._part_outputs)
-
-    def save(self, path: FileName) -> None:
-        """Writes the files that `node verify` needs: `PATH.output`, `.parts` and `.proof`."""
-        Path(path).parent.mkdir(parents=True, exist_ok=True)
-        files = {".output": self._output, ".parts": self._part_outputs, ".proof": self.proof}
-        for suffix, content in files.items():
-            if isinstance(content, Path):
-                with suppress(shutil.SameFileError):
-                    shutil.copyfile(content, os.fspath(path) + suffix)
-            elif content is not None:
-                Path(os.fspath(path) + suffix).write_bytes(content)
-
-
-def content_of(held: bytes | Path) -> bytes:
-    return held.read_bytes() if isinstance(held, Path) else held
 
 
 @dataclass(frozen=True)
@@ -171,7 +127,9 @@ class SplitTask(PartsTask):
             result = self._receive(status, Path(directory))
             Path(directory, "proof").write_bytes(result.proof)
             files = {it.name: it.replace(f"{name}.{it.name}") for it in Path(directory).iterdir()}
-        return replace(result, _output=files["output"], _part_outputs=files.get("parts"))
+        output = files["output"]
+        parts = files.get("parts")
+        return SplitResult(result.parts, result.gas, output, parts, result.proof, result.warnings)
 
     def retry(self, *, gas: int | None = None, timeout: float | None = None) -> SplitTask:
         """Submits a failed job once more, also with other limits, and returns the new one."""

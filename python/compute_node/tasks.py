@@ -9,6 +9,8 @@ from dataclasses import dataclass, fields, replace
 from typing import Any
 from urllib.parse import quote
 
+from .aliases import UNSET, peer_of, require
+from .connection import Connection
 from .errors import GuestFailed, NodeError, reading_response
 from .order import Order
 from .peer import Peer
@@ -51,7 +53,16 @@ class Run:
 class Task:
     """A task of a node. `Node.task` returns it by its id."""
 
-    def __init__(self, peer: Peer, id: str, order: Order | None = None) -> None:
+    def __init__(
+        self,
+        peer: Peer | Connection = UNSET,
+        id: str = UNSET,
+        order: Order | None = None,
+        *,
+        connection: Connection | None = None,
+    ) -> None:
+        peer = peer_of(peer, connection)
+        require(id=id)
         self.id = quote(id, safe="")
         self._peer = peer
         self._connection = peer.connection

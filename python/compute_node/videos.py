@@ -8,6 +8,8 @@ from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from .aliases import UNSET, peer_of, require
+from .connection import Connection
 from .errors import reading_response
 from .order import Order, accept
 from .parts_task import PartsTask, unchanged
@@ -71,7 +73,16 @@ class Video(PartsTask):
     soon as it is known.
     """
 
-    def __init__(self, peer: Peer, id: str, order: VideoOrder | None = None) -> None:
+    def __init__(
+        self,
+        peer: Peer | Connection = UNSET,
+        id: str = UNSET,
+        order: VideoOrder | None = None,
+        *,
+        connection: Connection | None = None,
+    ) -> None:
+        peer = peer_of(peer, connection)
+        require(id=id)
         super().__init__(peer, "videos", id)
         self._order = order
 
