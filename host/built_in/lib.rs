@@ -133,6 +133,7 @@ pub static LANGUAGE: BuiltInModule = BuiltInModule {
         "f5900a44fa00b1bf7084f3a111010ae64b5d81e530daa1bb8e1048be52ebebf7",
         "3f34dfe0f79a84c117bbb8a97637680d67633859f0e7b6f5c516ea18f7fa7611",
         "42f871f32b8565f9dc52e46fcee2fbfd4026d05e0cbe3f427ed1fb42ea3fadf7",
+        "98bf6f001abc5a1d4003b905d9d8838fe8f45e8413d1f13e966116a49c0149da",
     ],
     ..module!("language")
 };

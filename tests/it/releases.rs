@@ -11,22 +11,24 @@ use flate2::read::GzDecoder;
 use crate::support::{TestNode, Workplace, root, verify_engine};
 
 /// Time shortly after the last offer in the archive of a commit. Offers count for 60 hours.
-const OFFERED_MS: [(&str, u64); 6] = [
+const OFFERED_MS: [(&str, u64); 7] = [
     ("40de36c", 1_797_806_400_000),
     ("4e559fe", 1_797_806_400_000),
     ("994d714", 1_797_927_600_000),
     ("37d1d10b", 1_798_240_800_000),
     ("f98a293d", 1_798_319_000_000),
     ("b7dcbe88", 1_798_514_900_000),
+    ("ae8376b4", 1_798_709_700_000),
 ];
 
 /// The version that each release prints.
-const VERSIONS: [(&str, &str); 5] = [
+const VERSIONS: [(&str, &str); 6] = [
     ("4e559fe", "0.1.0"),
     ("994d714", "0.2.0"),
     ("37d1d10b", "0.2.0"),
     ("f98a293d", "0.2.0"),
     ("b7dcbe88", "0.3.0"),
+    ("ae8376b4", "0.4.0"),
 ];
 
 /// Result of the module `words` on [`LINES`], from the program that wrote the archive.
@@ -107,6 +109,17 @@ fn the_version_is_that_of_no_release() {
         let (_, version) = release.unwrap_or_else(|| panic!("add {commit} to VERSIONS"));
         assert_ne!(env!("CARGO_PKG_VERSION"), version, "raise the version after {commit}");
     }
+}
+
+#[test]
+fn data_of_ae8376b4_opens_whole() {
+    let tasks = [
+        "a963fd1c0122a97eb0ff9f4778c5a7dd",
+        "97660f31626d9b757c9b771141c5cc12",
+        "3c1fd7ef065e88ed98dfbc28768633c8",
+        "c6d0fadfe87a37c60bfba77427b88f0e",
+    ];
+    assert_has_proof(&opened_whole("ae8376b4", tasks));
 }
 
 #[test]
@@ -375,5 +388,22 @@ fn proofs_of_b7dcbe88_are_verified() {
         let line = format!("verify proofs/{line} --engines winch");
         let verified = here.node(line.split(' ').chain(argument));
         assert!(verified.code == 0 && verified.stdout.starts_with("agree"), "{line}: {verified:?}");
+    }
+}
+
+/// When `language` changes, keep that of the release, as for `b7dcbe88`.
+/// `tests/agents/released.py` verifies the packs that need `python-data`.
+#[test]
+fn packs_and_proofs_of_ae8376b4_are_verified() {
+    let here = unpack("ae8376b4-proofs", Workplace::sharing_code());
+    for line in [
+        "packs/job.zip",
+        "packs/directory.zip",
+        "packs/split.zip",
+        "packs/images.zip",
+        "proofs/prompt.txt.proof prompt.txt --model sliding.gguf",
+    ] {
+        let verdict = printed(&here, &format!("verify {line} --engines {}", verify_engine()));
+        assert!(verdict.starts_with("agree"), "{line}: {verdict}");
     }
 }

@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """Print what programs and scripts can rely on in a node, a line for each item: commands and their options, requests
-with their parameters and answers, config keys, and metrics.
+with their parameters and answers, config keys, metrics, exit codes, `--json` keys, and JavaScript names.
 
     interface.py NODE > RELEASE.interface      records the interface of a release
-    interface.py NODE RELEASE.interface        names all that the node lacks of that release; then the exit code is 1
+    interface.py NODE RELEASE.interface...     names all that the node lacks of a release; then the exit code is 1
 """
 
 import functools
@@ -16,6 +16,10 @@ import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
+from harness import ROOT, Node, node_under_test
+from outputs import outputs
 
 METHODS = ("get", "post", "put", "delete", "patch", "head")
 MODULE = b'(module (memory (export "memory") 1) (func (export "run") (result i32) (i32.const 0)))'
@@ -86,6 +90,18 @@ def config_keys(text: str) -> Iterator[str]:
             yield f"config {table} {found[1]} = {found[2]}"
 
 
+def javascript_names() -> Iterator[str]:
+    """The exports of the JavaScript package, and the members of its types."""
+    for file in "index.js", "index.d.ts":
+        text = (ROOT / "javascript" / file).read_text()
+        for name in re.findall(r"^export (?:async )?\w+ (\w+)", text, re.MULTILINE):
+            yield f"javascript {file} {name}"
+        for name, body in re.findall(r"^export interface (\w+)(.*?)^}", text, re.MULTILINE | re.DOTALL):
+            for member in re.findall(r"^  (\w+)\??:", body, re.MULTILINE):
+                yield f"javascript {file} {name}.{member}"
+
+
+@functools.cache
 def accepts(node: Path, item: str) -> bool:
     """Whether the node accepts an item of a release that it does not list, such as an alias."""
     kind, _, rest = item.partition(" ")
@@ -122,7 +138,7 @@ def has_config_key(node: Path, setting: str) -> bool:
     table, _, line = setting.partition(" ")
     with tempfile.TemporaryDirectory() as directory:
         (Path(directory) / "config.toml").write_text(f"[{table}]\n{line}\n")
-        command = [node, "--data-dir", directory, "compute", "module", "list"]
+        command = [str(node), "--data-dir", directory, "compute", "module", "list"]
         return subprocess.run(command, capture_output=True).returncode == 0
 
 
@@ -132,46 +148,37 @@ def standard(item: str) -> str:
     return item
 
 
-def interface(node: Path) -> set[str]:
-    items = set(commands(node))
-    with tempfile.TemporaryDirectory() as directory:
-        data = Path(directory) / "node-data"
-        serve = [node, "--data-dir", data, "serve", "--listen", "127.0.0.1:0"]
-        with subprocess.Popen(serve, stderr=subprocess.PIPE, text=True) as serving:
-            try:
-                assert serving.stderr
-                found = (re.search(r"listening on (http://[0-9.:]+)", line) for line in serving.stderr)
-                url = next(address[1] for address in found if address)
-                with urllib.request.urlopen(url + "/v1/openapi.json") as answer:
-                    description = json.load(answer)
-                # The node knows how its compiler is confined once it has started one.
-                add = urllib.request.Request(url + "/v1/modules", MODULE, TYPE, method="POST")
-                urllib.request.urlopen(add).close()
-                with urllib.request.urlopen(url + "/metrics") as answer:
-                    metrics = re.findall(r"^# TYPE (\w+) (\w+)", answer.read().decode(), re.MULTILINE)
-                items.update(config_keys((data / "config.toml").read_text()))
-            finally:
-                serving.terminate()
-    items.update(requests(description))
-    items.update(f"metric {name} {kind}" for name, kind in metrics)
+def interface(node: Node) -> set[str]:
+    items = {*commands(node.program), *javascript_names()}
+    server = Node(node.program, node.work / "server")
+    server.work.mkdir()
+    with server.serving() as url:
+        with urllib.request.urlopen(url + "/v1/openapi.json") as answer:
+            items.update(requests(json.load(answer)))
+        # The node knows how its compiler is confined once it has started one.
+        add = urllib.request.Request(url + "/v1/modules", MODULE, TYPE, method="POST")
+        urllib.request.urlopen(add).close()
+        with urllib.request.urlopen(url + "/metrics") as answer:
+            metrics = re.findall(r"^# TYPE (\w+) (\w+)", answer.read().decode(), re.MULTILINE)
+        items.update(f"metric {name} {kind}" for name, kind in metrics)
+        items.update(config_keys((server.data / "config.toml").read_text()))
+        items.update(outputs(node, server))
     return items
 
 
-def main() -> int:
-    node = Path(sys.argv[1]).resolve()
-    items = interface(node)
-    if len(sys.argv) == 2:
-        print("\n".join(sorted(items)))
-        return 0
-    release = Path(sys.argv[2])
-    promised = release.read_text().splitlines()
-    missing = [item for item in promised if standard(item) not in items and not accepts(node, item)]
-    for item in missing:
-        print(f"missing since {release.stem}: {item}")
-    if not missing:
-        print(f"all {len(promised)} items of {release.stem} are there")
-    return 1 if missing else 0
+def main() -> None:
+    with node_under_test() as node:
+        node.env["NODE_NO_EAGER_COMPILE"] = "1"
+        items = interface(node)
+        if len(sys.argv) == 2:
+            print("\n".join(sorted(items)))
+        for release in map(Path, sys.argv[2:]):
+            promised = release.read_text().splitlines()
+            for item in promised:
+                is_kept = item in items or standard(item) in items or accepts(node.program, item)
+                node.expect(is_kept, f"missing since {release.stem}: {item}")
+            print(f"checked {len(promised)} items of {release.stem}")
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()
