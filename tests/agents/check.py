@@ -18,6 +18,7 @@ sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
 import comparison
 import engines
 import habits
+import released
 import scripts
 import serving
 import sessions
@@ -68,7 +69,7 @@ if __name__ == "__main__":
                 comparison.compare_docstrings(node)
             engines.check(node)
         else:
-            sessions.check(node, Path(npm), habits.check, variables.check)
+            sessions.check(node, Path(npm), habits.check, variables.check, released.check)
             with node.serving():
                 scripts.check(node)
                 comparison.compare(node, every=8)
