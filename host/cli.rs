@@ -275,12 +275,12 @@ fn completions(shell: clap_complete::Shell) -> anyhow::Result<ExitStatus> {
 
 fn man_pages(directory: &Path, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
     let context = || format!("cannot write the man pages to `{}`", directory.display());
-    // Node.js has a page `node.1` too.
-    let title = format!("\n.TH {} ", program::name());
-    let is_former =
-        move |path: &Path, _: &_| std::fs::read_to_string(path).is_ok_and(|it| it.contains(&title));
-    let new_files =
-        NewFiles::new(data_dir.made_files(), [], "name another directory").or_replace(is_former);
+    let new_files = NewFiles::new(data_dir.made_files(), [], "name another directory");
+    let new_files = new_files.replace_only("a man page of this program", |there| {
+        // Node.js has a page `node.1` too.
+        let title = format!("\n.TH {} ", there.path.file_stem().unwrap_or_default().display());
+        std::fs::read_to_string(there.path).is_ok_and(|page| page.contains(&title))
+    });
     std::fs::create_dir_all(directory).with_context(context)?;
     let pages = tempfile::tempdir().with_context(context)?;
     clap_mangen::generate_to(called::command(), &pages).with_context(context)?;

@@ -130,6 +130,12 @@ impl NodeFiles {
         opened.map_or(Ok(()), |file| self.check(&file))
     }
 
+    /// Returns whether the file at `path` belongs to a node.
+    #[doc(hidden)]
+    pub fn has(&self, path: &Path) -> bool {
+        self.check_path(path).is_err_and(|error| is_refused(&error))
+    }
+
     /// Returns whether a directory has the data of a node, and nothing else.
     pub fn is_data(&self, directory: &Path) -> bool {
         self.owner(directory).is_some()

@@ -36,7 +36,7 @@ pub use self::execute::{
 };
 pub use self::lists::FileLists;
 pub use self::made_files::MadeFiles;
-pub use self::new_files::{NewContent, NewFiles};
+pub use self::new_files::{ExistingFile, NewContent, NewFiles};
 pub use self::progress::{BatchProgress, WorkBar};
 pub use self::results::{run_one, warn_of_weak_confinement};
 pub use self::session::{ApiPart, BatchClient, LocalNode, Session, SliceConfig};

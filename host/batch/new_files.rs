@@ -1,5 +1,6 @@
 //! The files that commands write for their user. None of them replaces a file that the command has
-//! read or written, or that no command of this node has made.
+//! read or written, or that no command of this node has made. If the user names the file
+//! itself, [`NewFiles::replace_only`] decides by its kind instead.
 //!
 //! Several paths can lead to one file: by links, by a directory that is mounted twice, and on a
 //! drive where case does not matter (FAT, exFAT, NTFS). So a file in use is recognised by device
@@ -20,6 +21,7 @@ use super::files;
 use super::tree::{self, UNSET_S};
 use crate::made_files::MadeFiles;
 use compute_base::digest::Digest;
+use compute_base::node_files::NodeFiles;
 use compute_base::private_file;
 use compute_base::storage::digest_of;
 use compute_proof::{JSON_BYTES_MAX, SliceProof};
@@ -27,15 +29,25 @@ use compute_proof::{JSON_BYTES_MAX, SliceProof};
 /// Beginning of the temporary names beside new files.
 const TEMPORARY: &str = ".node-";
 
-/// Recognises a file of another version of the program by its path or its digest.
-type IsFormer = Box<dyn Fn(&Path, &Digest) -> bool>;
+/// A regular file at the path of a new one.
+pub struct ExistingFile<'a> {
+    pub path: &'a Path,
+    /// Whether any command of this node has written these bytes.
+    pub is_made: bool,
+}
+
+/// The only kind of file that a command replaces.
+struct ReplacedKind {
+    name: &'static str,
+    includes: Box<dyn Fn(&ExistingFile<'_>) -> bool>,
+}
 
 pub struct NewFiles {
     used: RefCell<UsedFiles>,
     made: MadeFiles,
     /// The files in `made`, which are read when a file is in the way.
     known: OnceCell<HashSet<Digest>>,
-    is_former: IsFormer,
+    kind: Option<ReplacedKind>,
     /// Remedy if a file is in the way.
     remedy: &'static str,
     /// Time of the entries in the archives, in seconds since 1970.
@@ -69,12 +81,15 @@ impl NewFiles {
         remedy: &'static str,
     ) -> Self {
         let mut used = UsedFiles::default();
-        read.into_iter().for_each(|path| used.add(path));
+        for path in read {
+            used.add(path);
+            used.add_directories_above(path);
+        }
         Self {
             used: RefCell::new(used),
             made,
             known: OnceCell::new(),
-            is_former: Box::new(|_, _| false),
+            kind: None,
             remedy,
             time_s: UNSET_S,
         }
@@ -87,10 +102,15 @@ impl NewFiles {
         self
     }
 
-    /// Also replaces the files that `is_former` recognises, by their path or their digest.
+    /// Replaces only files of one kind, such as "a trace". Each command whose user names the new
+    /// file needs this, because a mistaken argument is often the result of another command.
     #[must_use]
-    pub fn or_replace(mut self, is_former: impl Fn(&Path, &Digest) -> bool + 'static) -> Self {
-        self.is_former = Box::new(is_former);
+    pub fn replace_only(
+        mut self,
+        name: &'static str,
+        includes: impl Fn(&ExistingFile<'_>) -> bool + 'static,
+    ) -> Self {
+        self.kind = Some(ReplacedKind { name, includes: Box::new(includes) });
         self
     }
 
@@ -132,20 +152,19 @@ impl NewFiles {
 
     /// Creates a file that [`NewFiles::place`] moves to `path` when it is finished.
     pub fn begin(&self, path: &Path) -> anyhow::Result<NamedTempFile> {
+        let (shown, remedy) = (path.display(), self.remedy);
+        // The move would replace a link such as `/dev/stdout`.
+        ensure!(!is_stream(path), "cannot write `{shown}`: it is a pipe or a device; {remedy}");
         let directory = directory_of(path);
         fs::create_dir_all(directory)
             .and_then(|()| temporary().tempfile_in(directory))
-            .with_context(|| format!("cannot write `{}`", path.display()))
+            .with_context(|| format!("cannot write `{shown}`"))
     }
 
     /// Moves a finished file to `path`. `digest` is that of its bytes.
     pub fn place(&self, file: NamedTempFile, path: &Path, digest: &Digest) -> anyhow::Result<()> {
         let context = || format!("cannot write `{}`", path.display());
-        let is_there = || File::open(path).and_then(|mut file| digest_of(&mut file));
-        let occupant = match is_there().is_ok_and(|found| found == *digest) && !self.uses(path) {
-            true => Occupant::Former(path.symlink_metadata().with_context(context)?),
-            false => self.occupant(path, None).with_context(context)?,
-        };
+        let occupant = self.occupant_for(path, digest)?;
         // If this fails, a later command does not replace the file.
         let _ = self.made.add(digest);
         match occupant {
@@ -155,6 +174,11 @@ impl NewFiles {
         .with_context(context)?;
         self.used.borrow_mut().add(path);
         Ok(())
+    }
+
+    /// Fails if [`NewFiles::place`] would refuse `path`.
+    pub fn check_place(&self, path: &Path, digest: &Digest) -> anyhow::Result<()> {
+        self.occupant_for(path, digest).map(drop)
     }
 
     /// Gives a file that was just written another name, or else makes a copy.
@@ -204,6 +228,16 @@ impl NewFiles {
         }
     }
 
+    /// Finds out what a finished file with this digest would replace.
+    fn occupant_for(&self, path: &Path, digest: &Digest) -> anyhow::Result<Occupant> {
+        let context = || format!("cannot write `{}`", path.display());
+        let found = File::open(path).and_then(|mut file| digest_of(&mut file));
+        if found.is_ok_and(|found| found == *digest) && !self.uses(path) {
+            return Ok(Occupant::Former(path.symlink_metadata().with_context(context)?));
+        }
+        self.occupant(path, None).with_context(context)
+    }
+
     /// Finds out what is at `path`. It is an error if `new` may not replace it.
     fn occupant(&self, path: &Path, new: Option<NewContent<'_>>) -> anyhow::Result<Occupant> {
         let there = match fs::symlink_metadata(path) {
@@ -222,9 +256,18 @@ impl NewFiles {
         };
         let found = found.with_context(|| format!("another file is there; {remedy}"))?;
         let is_known = || self.known.get_or_init(|| self.made.read()).contains(&found);
+        let is_same =
+            matches!(new, Some(NewContent::File(new)) if !is_directory && found == Digest::of(new));
+        if let Some(ReplacedKind { name, includes }) = &self.kind {
+            // A stored module looks like an exported one, and a lock is an empty file.
+            ensure!(!NodeFiles::default().has(path), "it belongs to a node; {remedy}");
+            let existing = ExistingFile { path, is_made: is_known() };
+            let is_of_kind = is_same || !is_directory && includes(&existing);
+            ensure!(is_of_kind, "it exists, and is not {name}; {remedy}");
+            return Ok(Occupant::Former(there));
+        }
         match new {
-            Some(NewContent::File(new)) if !is_directory && found == Digest::of(new) => {}
-            _ if is_known() || (self.is_former)(path, &found) => {}
+            _ if is_same || is_known() => {}
             Some(NewContent::File(new)) if is_same_claim(path, new) => {
                 return Ok(Occupant::SameClaim);
             }
@@ -269,6 +312,16 @@ impl UsedFiles {
     fn add(&mut self, path: &Path) {
         self.ids.extend(id_of(path));
         self.names.extend(Self::name_of(path));
+    }
+
+    /// Protects a file from the replacement of an output directory that contains it.
+    fn add_directories_above(&mut self, path: &Path) {
+        let Ok(path) = path.canonicalize() else { return };
+        for id in path.ancestors().skip(1).filter_map(id_of) {
+            if !self.ids.insert(id) {
+                break;
+            }
+        }
     }
 
     fn has(&self, path: &Path) -> bool {

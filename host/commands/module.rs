@@ -18,7 +18,7 @@ use compute_base::digest::Digest;
 use compute_base::quantity::counts;
 use compute_base::time::timestamp;
 use compute_batch::job_inputs::JobInputArgs;
-use compute_batch::{ApiPart, NewFiles, Session, Spool, warn_of_weak_confinement};
+use compute_batch::{ApiPart, ExistingFile, NewFiles, Session, Spool, warn_of_weak_confinement};
 use compute_interface::client::{ApiError, BlockingClient, ReceivedProblem};
 use compute_remote::modules as remote;
 use compute_sandbox::{ComponentSummary, GateReport, MeterFor, ModuleFormat, format_of};
@@ -397,13 +397,18 @@ fn export(
     let is_stored = key.is_some_and(|key| stored.find(&key).is_ok());
     let read = (!is_stored).then_some(Path::new(module));
     let new_files = NewFiles::new(session.made_files(), read, "name another file");
-    // An earlier export may have been of another module.
-    let is_module = |there: &Path, _: &Digest| {
-        std::fs::read(there).is_ok_and(|there| format_of(&there) == Ok(ModuleFormat::Binary))
-    };
-    new_files.or_replace(is_module).write(file, wasm)?;
+    new_files.replace_only("an exported module", is_export).write(file, wasm)?;
     let object = json!({ "digest": digest, "bytes": wasm.len(), "file": file.to_string_lossy() });
     print_one(json, &object, &format!("{digest}  {}", file.display()))
+}
+
+/// Recognises an earlier export, which may have been of another module.
+fn is_export(there: &ExistingFile<'_>) -> bool {
+    match format_of(&std::fs::read(there.path).unwrap_or_default()) {
+        Ok(ModuleFormat::Binary) => true,
+        Ok(ModuleFormat::Component) => there.is_made,
+        _ => false,
+    }
 }
 
 fn object(digest: &Digest, record: &ModuleRecord, names: &[ModuleName]) -> Value {

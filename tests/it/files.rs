@@ -1,5 +1,7 @@
 //! The files of people: no command loses one, and new files have the names that people expect.
 
+mod destinations;
+
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::{Command, Stdio};

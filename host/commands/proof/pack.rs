@@ -77,11 +77,12 @@ pub fn write(args: &PackArgs, session: &Session) -> anyhow::Result<ExitStatus> {
         }
         out => out.clone().unwrap_or(name),
     };
-    let read = contents.entries.values().filter_map(|entry| match &entry.content {
-        EntryContent::File(path) => Some(path.as_path()),
-        _ => None,
-    });
+    let assets = args.proof.job.inputs.assets().map(|(_, path)| path);
+    let read = files_of(&contents).chain(assets);
     let new_files = NewFiles::new(session.made_files(), read, "name another file by --out");
+    let new_files = new_files.replace_only("a pack that this node has made", |there| {
+        there.is_made && PathKind::of(there.path) == PathKind::Pack
+    });
     let file = new_files.begin(&out)?;
     let written = while_showing("packing", || contents.write(BufWriter::new(file.as_file())));
     written.with_context(context)?.flush()?;
@@ -89,6 +90,14 @@ pub fn write(args: &PackArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let digest = digest_of(&mut file.reopen()?)?;
     new_files.place(file, &out, &digest)?;
     list(&contents, &out, args.json)
+}
+
+/// Returns the files that a pack or a page copies.
+pub fn files_of<'a>(contents: &'a PackContents) -> impl Iterator<Item = &'a Path> {
+    contents.entries.values().filter_map(|entry| match &entry.content {
+        EntryContent::File(path) => Some(path.as_path()),
+        _ => None,
+    })
 }
 
 fn list(contents: &PackContents, out: &Path, json: bool) -> anyhow::Result<ExitStatus> {

@@ -9,6 +9,7 @@ use anyhow::{Context as _, ensure};
 use clap::Args;
 use indicatif::HumanBytes;
 
+use super::pack::files_of;
 use crate::proof_args::{JobArgs, ProofArgs};
 use crate::{ExitStatus, print, print_error, printable};
 use compute_base::digest::Digest;
@@ -17,9 +18,6 @@ use compute_batch::{NewFiles, Session, Spool, files};
 use compute_slices::verify::{PACKED_BYTES_MAX, Packed, PackedFile, page};
 use compute_verifier::pack::{EntryContent, PackContents, PackEntry, PackOptions};
 use compute_verifier::{AnyProof, Evidence, HeldFiles, PartRole, PathKind, Signers, stem_of};
-
-/// Prefix of the hash of the page's script, which differs between versions.
-const SCRIPT: &str = "'sha256-";
 
 #[derive(Args)]
 pub struct PageArgs {
@@ -57,37 +55,68 @@ program. It runs the program again in the browser, offline. Without a proof, the
 files on it.";
 
 pub fn write(args: &PageArgs, session: &Session) -> anyhow::Result<ExitStatus> {
-    if args.page.is_none() && args.input.is_none() && PathKind::of(&args.file) != PathKind::Proof {
-        return put(&args.file, page(), &[], session);
+    let kind = PathKind::of(&args.file);
+    ensure!(
+        kind != PathKind::Pack,
+        "`{}` is a pack, and this command takes a proof; to check the pack in a browser, run \
+        `node proof page verify.html`, and drop the pack on that page",
+        args.file.display()
+    );
+    if args.page.is_none() && args.input.is_none() && kind != PathKind::Proof {
+        let remedy = "name another file for the page, or embed a result with \
+            `node proof page PROOF --input FILE`";
+        let new_files = NewFiles::new(session.made_files(), [], remedy);
+        let new_files = new_files.replace_only("an empty page", |it| embeds_only(it.path, &[]));
+        return put(&args.file, page(), &new_files);
     }
-    let packed = collect(args, session)?;
+    let mut read = args.assets.clone();
+    let html = collect(args, session, &mut read)?.page();
+    let files = embedded_files(&html);
+    let read = read.iter().chain(&args.input).chain(&args.outputs).map(PathBuf::as_path);
+    let new_files = NewFiles::new(session.made_files(), read, "name another file for the page");
+    let new_files = new_files.replace_only("a page that this node has made", move |there| {
+        let is_own_page = there.is_made && PathKind::of(there.path) == PathKind::Page;
+        is_own_page || embeds_only(there.path, &files)
+    });
     let beside = || PathBuf::from(format!("{}.html", stem_of(&args.file).display()));
-    let read = [&args.file].into_iter().chain(&args.input).chain(&args.outputs).chain(&args.assets);
-    let read: Vec<&Path> = read.map(PathBuf::as_path).collect();
-    put(&args.page.clone().unwrap_or_else(beside), &packed.page(), &read, session)
+    put(&args.page.clone().unwrap_or_else(beside), &html, &new_files)
 }
 
-/// Writes the page in the place of an earlier one, but of no other file.
-fn put(path: &Path, page: &str, read: &[&Path], session: &Session) -> anyhow::Result<ExitStatus> {
+/// Returns whether `path` is a page of any version with no other files than these.
+fn embeds_only(path: &Path, files: &[Digest]) -> bool {
+    if PathKind::of(path) != PathKind::Page {
+        // `mktemp` creates an empty file.
+        return path.metadata().is_ok_and(|metadata| metadata.len() == 0);
+    }
+    let Ok(html) = fs::read_to_string(path) else { return false };
+    embedded_files(&html).iter().all(|file| files.contains(file))
+}
+
+/// Returns a digest of each element that embeds a file.
+fn embedded_files(html: &str) -> Vec<Digest> {
+    let starts = html.split(" data-name=\"").skip(1);
+    let elements = starts.filter_map(|rest| rest.split("</script>").next());
+    elements.map(|element| Digest::of(element.as_bytes())).collect()
+}
+
+fn put(path: &Path, page: &str, new_files: &NewFiles) -> anyhow::Result<ExitStatus> {
     if path == Path::new("-") {
         print(page.as_bytes())?;
         return Ok(ExitStatus::Done);
     }
-    let beginning = page.split(SCRIPT).next().unwrap_or_default().to_owned();
-    let is_page = move |there: &Path, _: &Digest| {
-        let there = fs::read(there);
-        there.is_ok_and(|there| there.is_empty() || there.starts_with(beginning.as_bytes()))
-    };
-    NewFiles::new(session.made_files(), read.iter().copied(), "name another file for the page")
-        .or_replace(is_page)
-        .write(path, page.as_bytes())?;
+    new_files.write(path, page.as_bytes())?;
     print(printable(&format!("{}: open it in a browser", path.display())).as_bytes())?;
     print(b"\n")?;
     Ok(ExitStatus::Done)
 }
 
 /// Collects what a buyer needs. Says what is missing, because the page then checks less.
-fn collect(args: &PageArgs, session: &Session) -> anyhow::Result<Packed<'static>> {
+/// Adds the files that it finds to `read`.
+fn collect(
+    args: &PageArgs,
+    session: &Session,
+    read: &mut Vec<PathBuf>,
+) -> anyhow::Result<Packed<'static>> {
     let proof = AnyProof::read_signed(&args.file)?;
     let inputs = JobInputArgs::default().with_args(args.args.clone());
     let job =
@@ -105,6 +134,7 @@ fn collect(args: &PageArgs, session: &Session) -> anyhow::Result<Packed<'static>
     let options = PackOptions { is_complete: true, with_environment: Some(true) };
     let contents =
         PackContents::of_proof(&evidence, &Signers::new(session, None)?, &parts, options)?;
+    read.extend(files_of(&contents).map(Path::to_owned));
 
     let title = stem_of(&args.file).file_name().unwrap_or_default().to_string_lossy().into_owned();
     let mut packed = Packed { title, ..Packed::default() };

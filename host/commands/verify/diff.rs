@@ -35,12 +35,14 @@ pub fn diff(args: &DiffArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let difference = match (sides.as_slice(), &args.keep, &args.with) {
         ([side], Some(file), _) => {
             let trace = verify::trace(&verifier, &guest, &inputs, side.engine)?;
-            let is_trace = |path: &Path, _: &_| {
-                let json = files::read_up_to(path, TRACE_BYTES_MAX);
+            let assets = args.job.inputs.assets().map(|(_, path)| path);
+            let read = assets.chain([&*args.file]);
+            let new_files = NewFiles::new(session.made_files(), read, "name another file");
+            let new_files = new_files.replace_only("a trace", |there| {
+                let json = files::read_up_to(there.path, TRACE_BYTES_MAX);
                 json.is_ok_and(|json| TraceFile::from_json(&json).is_ok())
-            };
-            let new_files = NewFiles::new(session.made_files(), [&*args.file], "name another file");
-            new_files.or_replace(is_trace).write(file, trace.to_json().as_bytes())?;
+            });
+            new_files.write(file, trace.to_json().as_bytes())?;
             print(
                 format!("{} checkpoints in {}\n", trace.checkpoints(), file.display()).as_bytes(),
             )?;

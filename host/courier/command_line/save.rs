@@ -14,6 +14,7 @@ use compute_interface::terminal::{ExitStatus, interrupted, print_one};
 use serde_json::json;
 
 use super::{CourierCommand, CourierNode, CourierSession, NO_REPLY, folder};
+use crate::base::node_files::NodeFiles;
 use crate::base::private_file;
 use crate::base::text::printable;
 use crate::commands::INTERRUPTED;
@@ -95,6 +96,11 @@ fn write(mut file: SavedFile, path: &Path, replaces_file: bool) -> anyhow::Resul
         // Another folder of that name is replaced only if it is empty.
         fs::rename(&new, path).with_context(|| format!("cannot create `{shown}`"))?;
     } else {
+        // The sender has chosen the name, so --force is no consent to this.
+        ensure!(
+            !NodeFiles::default().has(path),
+            "`{shown}` belongs to a node, and no bundle replaces it; name another directory"
+        );
         let exists = || {
             format!("`{shown}` exists; name another directory, or replace the file with --force")
         };

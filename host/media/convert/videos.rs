@@ -168,6 +168,8 @@ impl VideoCommand<'_> {
         let (digest, bytes) =
             written.with_context(|| format!("cannot write `{}`", video.path.display()))?;
         drop(to);
+        // A video that stays keeps its proof.
+        self.new_files.check_place(&video.path, &digest)?;
         let proof_path = with_suffix(&video.path, ".proof");
         if self.args.proof {
             self.new_files.write(&proof_path, &concatenated.proof()?.to_bytes()?)?;

@@ -120,6 +120,22 @@ fn a_folder_arrives_as_a_folder() {
 }
 
 #[test]
+fn no_courier_command_replaces_the_key_of_a_node() {
+    let (carrier, destination, _node) = pair();
+    carrier.here.file("backup", "a bundle");
+    let id = deliver(&carrier, "backup");
+    for (side, line, path) in [
+        (&destination, format!("save {id} --force"), "backup"),
+        (&carrier, format!("ack export {id} key"), "key"),
+    ] {
+        assert_eq!(side.here.run(&format!("key export {path}")).code, 0);
+        let key = fs::read(side.here.path(path)).unwrap();
+        side.run(&line).is_error(format!("`{path}`"));
+        assert!(fs::read(side.here.path(path)).unwrap() == key, "{line}");
+    }
+}
+
+#[test]
 fn a_folder_that_cannot_arrive_whole_is_not_sent() {
     let side = Side::with("bundle_bytes_max = 1000");
     for (folder, target) in [("up", "../up"), ("root", "/etc/passwd"), ("back", "a/../..")] {
