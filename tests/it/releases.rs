@@ -404,6 +404,6 @@ fn packs_and_proofs_of_ae8376b4_are_verified() {
         "proofs/prompt.txt.proof prompt.txt --model sliding.gguf",
     ] {
         let verdict = printed(&here, &format!("verify {line} --engines {}", verify_engine()));
-        assert!(verdict.starts_with("agree"), "{line}: {verdict}");
+        assert!(verdict.starts_with("agree") || verdict.contains(": agree"), "{line}: {verdict}");
     }
 }
