@@ -16,7 +16,6 @@ mod shared {
     mod constants;
     mod enliven;
     pub mod subject;
-    mod wasmi_faults;
 
     use super::scramble;
 }
@@ -30,9 +29,7 @@ fuzz_target!(|bytes: &[u8]| -> Corpus {
     let Ok(subject) = subject::subject(bytes) else { return Corpus::Reject };
     match subject.judged(&ENGINES) {
         Verdict::Refused(_) => Corpus::Reject,
-        Verdict::Agree(_) | Verdict::WasmiFails(_) => Corpus::Keep,
-        Verdict::Differ(difference) | Verdict::WasmiDiffers(difference) => {
-            panic!("engines differ:\n{difference}")
-        }
+        Verdict::Agree(_) => Corpus::Keep,
+        Verdict::Differ(difference) => panic!("engines differ:\n{difference}"),
     }
 });

@@ -1,7 +1,5 @@
 //! wasmi: a verification engine by other authors than all the other engines.
 
-mod far_stores;
-
 use std::ops::ControlFlow;
 
 use compute_meter::{ATOMIC_TRAP, EXCEPTION, FRAMES_MAX, REFILL, STARTS, start_gas};
@@ -50,8 +48,6 @@ impl Interpreter {
             .wasm_extended_const(false)
             .wasm_relaxed_simd(false);
         let engine = Engine::new(&config);
-        let metered = far_stores::with_fresh_values(metered)
-            .map_err(|error| SandboxError::Compile(error.to_string()))?;
         let module = Module::new(&engine, metered)
             .map_err(|error| SandboxError::Compile(error.to_string()))?;
         Ok(Self { engine, module })

@@ -15,7 +15,6 @@ use compute_sandbox::{
 };
 
 use super::scramble::scrambled;
-use super::wasmi_faults::avoided;
 
 /// Gas of a run. It is enough for most modules, and is soon spent.
 pub const GAS: u64 = 400_000;
@@ -64,10 +63,6 @@ pub struct Facts {
 pub enum Verdict {
     Refused(Refusal),
     Agree(Facts),
-    /// Only wasmi differs, and it agrees when the code avoids wasmi's known faults.
-    WasmiFails(Facts),
-    /// Only wasmi differs, and no known fault explains it.
-    WasmiDiffers(String),
     Differ(String),
 }
 
@@ -87,26 +82,8 @@ impl Engines {
             Err(refusal) => return Verdict::Refused(refusal),
         };
         let mut ran = self.run(admitted.wasm(), gas);
-        let alike = |ran: &[(&str, Result<Facts, String>)], but: &str| {
-            let mut others =
-                ran.iter().filter(|(engine, _)| *engine != but).map(|(_, facts)| facts);
-            let first = others.next();
-            first.is_some_and(|first| first.is_ok() && others.all(|other| other == first))
-        };
-        if alike(&ran, "") {
-            return ran.swap_remove(0).1.map_or_else(Verdict::Differ, Verdict::Agree);
-        }
-        let wasmi = EngineKind::Wasmi.name();
-        if alike(&ran, wasmi)
-            && let Ok(changed) = Admitted::new(avoided(wasm))
-        {
-            let mut again = self.run(changed.wasm(), gas);
-            if alike(&again, "") {
-                return again.swap_remove(0).1.map_or_else(Verdict::Differ, Verdict::WasmiFails);
-            }
-        }
-        if alike(&ran, wasmi) {
-            Verdict::WasmiDiffers(difference(&ran))
+        if ran.iter().all(|(_, facts)| facts.is_ok() && *facts == ran[0].1) {
+            ran.swap_remove(0).1.map_or_else(Verdict::Differ, Verdict::Agree)
         } else {
             Verdict::Differ(difference(&ran))
         }

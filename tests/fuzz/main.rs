@@ -2,7 +2,6 @@
 
 #[path = "../meter/scramble.rs"]
 mod scramble;
-mod wasmi_faults;
 mod enliven;
 mod constants;
 mod subject;
@@ -88,7 +87,7 @@ fn judge(engines: &Engines, seed: u64, tally: &mut Tally) -> Option<String> {
     if let Some(difference) = in_a_worker.flatten() {
         return Some(format!("seed {seed}, {}\n{difference}", file.display()));
     }
-    let (Verdict::Differ(difference) | Verdict::WasmiDiffers(difference)) = judged else {
+    let Verdict::Differ(difference) = judged else {
         std::fs::remove_file(file).unwrap();
         return None;
     };
@@ -151,18 +150,8 @@ fn engines_agree_on_the_modules_of_former_differences() {
     assert!(!files.is_empty());
     for file in files {
         let shown = file.display();
-        let is_named = |start: &str| {
-            file.file_name().is_some_and(|name| name.to_string_lossy().starts_with(start))
-        };
-        let (fails, differs) = (is_named("wasmi-fails"), is_named("wasmi-differs"));
         match engines.judge(&wat::parse_file(&file).unwrap(), GAS) {
-            Verdict::Agree(_) => {
-                assert!(!fails && !differs, "{shown}: wasmi has fixed this fault; rename the file")
-            }
-            Verdict::WasmiFails(_) => assert!(fails, "{shown}: wasmi alone differs"),
-            Verdict::WasmiDiffers(difference) => {
-                assert!(differs, "{shown}: wasmi alone differs:\n{difference}")
-            }
+            Verdict::Agree(_) => {}
             Verdict::Refused(refusal) => panic!("{shown}: {refusal}"),
             Verdict::Differ(difference) => panic!("{shown}:\n{difference}"),
         }

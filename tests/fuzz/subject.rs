@@ -34,9 +34,7 @@ impl Subject {
         // same on all engines.
         let metered = |wasm: &[u8]| meter::rewrite(wasm).map_err(|error| error.to_string());
         match verdict {
-            Verdict::Agree(_) | Verdict::WasmiFails(_)
-                if metered(&self.wasm) != metered(&self.plain) =>
-            {
+            Verdict::Agree(_) if metered(&self.wasm) != metered(&self.plain) => {
                 Verdict::Differ("the meter computes its constants otherwise".to_owned())
             }
             verdict => verdict,

@@ -25,8 +25,6 @@ pub struct Tally {
     /// Modules whose constants are computed.
     with_sums: u64,
     with_atomics: u64,
-    /// Modules on which wasmi showed a known fault.
-    wasmi_failed: u64,
     outcomes: BTreeMap<&'static str, u64>,
     operators: BTreeSet<String>,
 }
@@ -38,12 +36,8 @@ impl Tally {
                 *self.refused.entry(refusal.code()).or_default() += 1;
                 return;
             }
-            Verdict::Differ(_) | Verdict::WasmiDiffers(_) => return,
+            Verdict::Differ(_) => return,
             Verdict::Agree(facts) => facts,
-            Verdict::WasmiFails(facts) => {
-                self.wasmi_failed += 1;
-                facts
-            }
         };
         if self.modules.is_multiple_of(SAMPLED_EVERY) {
             self.record_operators(wasm);
@@ -120,7 +114,6 @@ impl Tally {
         self.with_initialize += other.with_initialize;
         self.with_sums += other.with_sums;
         self.with_atomics += other.with_atomics;
-        self.wasmi_failed += other.wasmi_failed;
         for (rule, count) in other.refused {
             *self.refused.entry(rule).or_default() += count;
         }
@@ -147,7 +140,6 @@ impl fmt::Display for Tally {
         for (what, count) in self.kinds() {
             writeln!(f, "{:.1} % have {what}", share(count))?;
         }
-        writeln!(f, "{} on which wasmi failed as it is known to", self.wasmi_failed)?;
         let mut outcomes: Vec<_> = self.outcomes.iter().collect();
         outcomes.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
         for (outcome, count) in outcomes {

@@ -152,8 +152,7 @@ fn engines_agree_on_lowered_modules() {
             Ok(None) | Err(LowerError::Pages { .. }) => continue,
             Err(error) => panic!("seed {seed}: {error}"),
         };
-        // wasmi has faults on blocks with parameters, which `tests/fuzz` knows how to avoid.
-        let engines = ENGINES.into_iter().filter(|kind| *kind != Kind::Wasmi);
+        let engines = ENGINES.into_iter();
         let mut all = engines.map(|kind| on_a_deep_stack(|| run(&lowered, kind, Form::Metered)));
         let first = all.next().unwrap();
         assert!(all.all(|other| other == first), "seed {seed}");

@@ -117,26 +117,3 @@ fn gas_is_the_sum_over_executed_operators() {
 fn zipped<T: Clone>([one, two, three]: [Vec<T>; 3]) -> Vec<[T; 3]> {
     one.into_iter().zip(two).zip(three).map(|((one, two), three)| [one, two, three]).collect()
 }
-
-/// Smallest program among the generated ones that shows the fault in wasmi 2.0.0, which does not
-/// concern the meter. Until the fault is fixed, generated programs select by a condition in a
-/// local.
-#[test]
-#[ignore = "wasmi 2.0.0 loses the condition of a `select` if another integer is on the \
-operand stack"]
-fn wasmi_selects_like_the_other_engines() {
-    let wasm = wat::parse_str(
-        r#"(module (func (export "run") (param i64 f32 f32 i32) (result f32)
-             (i64.sub (local.get 0) (i64.const 5))
-             (select (f32.neg (local.get 1)) (f32.const 9) (i32.eqz (local.get 3)))
-             (local.set 1) (drop) (local.get 1)))"#,
-    )
-    .unwrap();
-    let arguments = [Value::I64(1), Value::F32(1f32.to_bits()), Value::F32(0), Value::I32(0)];
-    for kind in ALL {
-        let mut machine = Machine::new(kind, Form::Plain);
-        let instance = machine.instantiate(&wasm).unwrap();
-        let result = machine.invoke(instance, "run", &arguments);
-        assert_eq!(result.values(), [Value::F32((-1f32).to_bits())], "{kind:?}");
-    }
-}

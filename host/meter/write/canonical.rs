@@ -34,7 +34,7 @@ impl BodyWriter<'_> {
     }
 
     /// Writes a `select` between the value and the canonical NaN. The condition comes from a local,
-    /// because wasmi 2.0.0 otherwise loses the condition of a `select`.
+    /// which no engine needs, but the vectors pin these bytes.
     fn select(&mut self, shape: Shapes, temporary: u32) {
         let is_number = self.temporary(Temporary::IsNumber);
         let mut sink = self.sink();

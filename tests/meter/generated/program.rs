@@ -255,7 +255,7 @@ impl ProgramGenerator {
             }
             2 => {
                 let (one, two) = (self.expression(ty, deeper), self.expression(ty, deeper));
-                format!("(select {one} {two} (local.get $l{}i32))", self.below(LOCALS))
+                format!("(select {one} {two} (i32.eqz (local.get $l{}i32)))", self.below(LOCALS))
             }
             3 => self.valued_block(ty, deeper),
             4 => {
