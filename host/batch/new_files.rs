@@ -169,7 +169,7 @@ impl NewFiles {
         let _ = self.made.add(digest);
         match occupant {
             Occupant::Nothing => private_file::persist_new(file, path),
-            _ => file.persist(path).map(drop).map_err(|error| error.error),
+            _ => replace(file, path),
         }
         .with_context(context)?;
         self.used.borrow_mut().add(path);
@@ -368,6 +368,17 @@ fn write_file(path: &Path, bytes: &[u8], former: Option<&Metadata>) -> io::Resul
             _old = Some(aside);
         }
         Some(_) => {}
+    }
+    replace(file, path)
+}
+
+/// Moves a file to `path`, with the mode of the file there, which may be private.
+fn replace(file: NamedTempFile, path: &Path) -> io::Result<()> {
+    if let Ok(former) = path.metadata()
+        && former.is_file()
+    {
+        // This fails on a drive without modes.
+        let _ = file.as_file().set_permissions(Permissions::from_mode(former.mode() & 0o777));
     }
     file.persist(path)?;
     Ok(())

@@ -397,7 +397,7 @@ fn export(
     let is_stored = key.is_some_and(|key| stored.find(&key).is_ok());
     let read = (!is_stored).then_some(Path::new(module));
     let new_files = NewFiles::new(session.made_files(), read, "name another file");
-    new_files.replace_only("an exported module", is_export).write(file, wasm)?;
+    new_files.replace_only("a binary module", is_export).write(file, wasm)?;
     let object = json!({ "digest": digest, "bytes": wasm.len(), "file": file.to_string_lossy() });
     print_one(json, &object, &format!("{digest}  {}", file.display()))
 }

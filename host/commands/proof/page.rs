@@ -57,8 +57,8 @@ files on it.";
 pub fn write(args: &PageArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let kind = PathKind::of(&args.file);
     ensure!(
-        kind != PathKind::Pack,
-        "`{}` is a pack, and this command takes a proof; to check the pack in a browser, run \
+        kind != PathKind::Pack && args.file.extension().is_none_or(|it| it != "zip"),
+        "`{}` names a pack, and this command takes a proof; to check a pack in a browser, run \
         `node proof page verify.html`, and drop the pack on that page",
         args.file.display()
     );
@@ -73,7 +73,8 @@ pub fn write(args: &PageArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let html = collect(args, session, &mut read)?.page();
     let files = embedded_files(&html);
     let read = read.iter().chain(&args.input).chain(&args.outputs).map(PathBuf::as_path);
-    let new_files = NewFiles::new(session.made_files(), read, "name another file for the page");
+    let remedy = "name another file for the page; the input goes after --input";
+    let new_files = NewFiles::new(session.made_files(), read, remedy);
     let new_files = new_files.replace_only("a page that this node has made", move |there| {
         let is_own_page = there.is_made && PathKind::of(there.path) == PathKind::Page;
         is_own_page || embeds_only(there.path, &files)

@@ -1,7 +1,7 @@
 //! Commands that take a path to write, and the files that may be there already.
 
 use std::fs;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
 
 use super::writer;
 use crate::support::{Ran, Workplace, fixtures, root};
@@ -76,7 +76,22 @@ fn no_command_replaces_a_file_of_another_kind() {
         }
     }
     assert!(failures.is_empty(), "{failures:#?}");
-    here.run("proof page pack.zip").is_error("`node proof page verify.html`");
+    for pack in ["pack.zip", "mistyped.zip"] {
+        here.run(&format!("proof page {pack}")).is_error("`node proof page verify.html`");
+    }
+    here.run("proof page out/data.proof data").is_error("--input");
+}
+
+#[test]
+fn a_replaced_file_stays_private() {
+    let here = after_run();
+    for (command, path) in WRITERS {
+        succeed(&here, &format!("{command} {path}"));
+        fs::set_permissions(here.path(path), fs::Permissions::from_mode(0o600)).unwrap();
+        succeed(&here, &format!("{command} {path}"));
+        let mode = here.path(path).metadata().unwrap().permissions().mode();
+        assert_eq!(mode & 0o777, 0o600, "{command}");
+    }
 }
 
 #[test]
