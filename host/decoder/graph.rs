@@ -41,7 +41,8 @@ pub struct Graph {
     pub(crate) nodes: Vec<GraphNode>,
     /// The first node after the last one that writes to the KV cache or the state.
     pub(crate) head: usize,
-    pub(crate) kv_layout: KvLayout,
+    #[doc(hidden)]
+    pub kv_layout: KvLayout,
     /// Lines of the recurrent state.
     pub(crate) state_lines: u64,
     /// The least token that an embedding lacks.

@@ -10,19 +10,23 @@
 #![warn(missing_docs)]
 
 // Vector operations, for each instruction set.
-mod simd;
+#[doc(hidden)]
+pub mod simd;
 // The instruction sets that this CPU has.
 mod instruction_set;
 // Helper threads.
 mod threads;
 // Operations on the vector of one token.
-mod math;
+#[doc(hidden)]
+pub mod math;
 // Formats of weights.
-mod format;
+#[doc(hidden)]
+pub mod format;
 // Their block layouts.
 mod blocks;
 // Matrix multiplication.
-mod matmul;
+#[doc(hidden)]
+pub mod matmul;
 // Pages of keys and values, and attention.
 mod attention;
 // The pages that a sequence keeps.
@@ -39,10 +43,10 @@ mod batch;
 mod sequence;
 // Sequences of earlier runs.
 mod prefix_cache;
-#[cfg(test)]
-mod tests;
 
 pub use self::batch::{Evaluator, Stop};
+#[doc(hidden)]
+pub use self::graph::STATES_MAX;
 pub use self::graph::{Graph, GraphVersion};
 pub use self::instruction_set::InstructionSet;
 pub use self::prefix_cache::PrefixCache;

@@ -24,7 +24,8 @@ impl<K> Default for PrefixCache<K> {
 }
 
 impl<K> PrefixCache<K> {
-    pub(crate) const fn with_limit(bytes_max: u64) -> Self {
+    #[doc(hidden)]
+    pub const fn with_limit(bytes_max: u64) -> Self {
         Self { sequences: vec![], bytes_max }
     }
 

@@ -13,9 +13,11 @@ use crate::recurrence::{PANEL, StateLine};
 #[derive(Clone, Debug, Default)]
 pub struct Sequence {
     pub(crate) tokens: Vec<u32>,
-    pub(crate) kv_cache: KvCache,
+    #[doc(hidden)]
+    pub kv_cache: KvCache,
     /// The points from which a recurrent model can continue, in ascending order.
-    pub(crate) checkpoints: Vec<StateCheckpoint>,
+    #[doc(hidden)]
+    pub checkpoints: Vec<StateCheckpoint>,
     is_recurrent: bool,
     /// The tokens before the revocable ones of the last call.
     committed: usize,

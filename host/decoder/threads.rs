@@ -80,7 +80,8 @@ impl Threads {
     }
 
     /// Calls `body` once with each index below `tasks`.
-    pub(crate) fn for_each(&self, tasks: usize, body: &(dyn Fn(usize) + Sync)) {
+    #[doc(hidden)]
+    pub fn for_each(&self, tasks: usize, body: &(dyn Fn(usize) + Sync)) {
         let allowed = self.allowed.as_ref().map_or(1, |allowed| allowed());
         let count = allowed.min(self.helpers.len() + 1).min(tasks);
         if count <= 1 {

@@ -274,7 +274,7 @@ fn a_recurrent_model_continues_from_a_checkpoint() {
     let first = tokens(458);
     let mut sequence = Sequence::default();
     model.last(&mut sequence, &first).unwrap();
-    assert_eq!(sequence.checkpoints.len(), graph::STATES_MAX);
+    assert_eq!(sequence.checkpoints.len(), STATES_MAX);
     let mut cache = PrefixCache::default();
     cache.insert((), sequence);
     let limit = model.parse().unwrap().kv_bytes(458);

@@ -7,13 +7,12 @@ mod version_3;
 use std::convert::Infallible;
 use std::sync::Mutex;
 
+use compute_decoder::format::WeightFormat;
+use compute_decoder::math::to_f16;
+use compute_decoder::simd::Simd as _;
+use compute_decoder::simd::scalar::Scalar;
+use compute_decoder::*;
 use compute_matmul::exp;
-
-use super::*;
-use crate::format::WeightFormat;
-use crate::math::to_f16;
-use crate::simd::Simd as _;
-use crate::simd::scalar::Scalar;
 
 const FORMATS: [u32; 11] = [0, 1, 2, 3, 6, 7, 8, 12, 13, 14, 30];
 const VOCABULARY: u32 = 21;
