@@ -12,7 +12,7 @@ from pathlib import Path
 
 from archives import SIMDE, fetch
 from sources import CODECS, Workspace, digest, library_files, source_files
-from toolchains import CACHE, Failed, Unavailable, blake3, environment, fetched, record, run, zig
+from toolchains import CACHE, Failed, Unavailable, blake3, environment, fetched, record, registry_remaps, run, rust, zig
 
 HERE = Path(__file__).resolve().parent
 SIMD = HERE / CODECS / "simd"
@@ -24,14 +24,7 @@ class Builder:
     def __init__(self, workspace: Workspace) -> None:
         self.workspace = workspace
         self.target: str = workspace.toolchain["target"]
-        version = workspace.toolchain["rust"]
-
-        def install(home: Path) -> None:
-            options = ["--profile", "minimal", "--component", "clippy", "--target", self.target, "--no-self-update"]
-            env = environment() | {"RUSTUP_HOME": str(home)}
-            run(["rustup", "toolchain", "install", version, *options], Unavailable, env=env)
-
-        (self.bin,) = fetched(f"rust-{version}-clippy-{self.target}", install).glob("toolchains/*/bin")
+        self.bin = rust(workspace.toolchain["rust"])
         self.zig = zig(workspace.toolchain["zig"])
         self.env = environment() | {"RUSTC": str(self.bin / "rustc")}
         self.env["PATH"] = f"{self.bin}{os.pathsep}{self.env['PATH']}"
@@ -43,6 +36,9 @@ class Builder:
         guest = self.workspace.guests[name]
         target_dir = self.cargo(name, "build")
         return Path(target_dir, self.target, guest["profile"], guest["file"]).read_bytes()
+
+    def lint(self, name: str) -> None:
+        self.cargo(name, "clippy", "--", "--deny=warnings")
 
     def cargo(self, name: str, command: str, *arguments: str) -> Path:
         """Runs a cargo command for a workload, and returns the target directory."""
@@ -67,8 +63,7 @@ class Builder:
         rustflags = toolchain["rustflags"] + guest.get("rustflags", [])
         target_dir = CACHE / f"workloads-{digest(rustflags, [], HERE)[:16]}"
         # Panic messages name source files. Cargo passes those of workspace members as relative paths.
-        registry = Path(os.environ.get("CARGO_HOME") or Path.home() / ".cargo") / "registry/src"
-        remaps = [f"{target_dir}=/target", *(f"{crates}=/crates" for crates in sorted(registry.iterdir()))]
+        remaps = [f"{target_dir}=/target", *registry_remaps()]
         cflags = [toolchain["cflags"], f"-I{simd_headers()}", *(f"-ffile-prefix-map={remap}" for remap in remaps)]
         suffix = self.target.replace("-", "_")
         return self.env | {
@@ -149,13 +144,15 @@ def main() -> bool:
     for name in names:
         file = f"{name}.wasm"
         if arguments.clippy:
-            builder.cargo(name, "clippy", "--", "--deny=warnings")
+            builder.lint(name)
         elif arguments.out:
             arguments.out.mkdir(parents=True, exist_ok=True)
             (arguments.out / file).write_bytes(builder.build(name))
         else:
             # Taken first, so that an edit during the build leaves the module stale.
             sources = workspace.sources_digest(name)
+            if f"bin/{name}" not in workspace.cargo["workspace"]["default-members"]:
+                builder.lint(name)  # the native `cargo clippy` omits it
             module = builder.build(name)
             (HERE / "dist" / file).write_bytes(module)
             record(HERE / "dist/manifest.toml", file, module, sources_blake3=sources)

@@ -3,7 +3,7 @@
 import hashlib
 import json
 import tomllib
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +14,8 @@ Table = dict[str, Any]
 CODECS = "lib/codecs-sys"
 # Names of files and directories in a package that are not compiled into a module.
 NOT_COMPILED = {"tests", "tests.rs", "testdata", "README.md", "licenses", "target"}
+# The keys of a module's entry in a manifest that its build writes.
+OUTPUTS = ("bytes", "blake3", "sources_blake3")
 
 
 def read_toml(path: Path) -> Table:
@@ -59,11 +61,11 @@ class Workspace:
     def sources_digest(self, name: str) -> str:
         """Returns the digest of all that determines a module: sources, dependencies, profile, toolchain and flags."""
         guest = self.guests[name]
-        packages = self.reached(guest["package"])
+        packages = reached(self.lock, guest["package"], self.is_compiled)
         members = [package["name"] for package in packages if "source" not in package]
         settings = {
             "toolchain": self.toolchain,
-            "guest": {key: value for key, value in guest.items() if key not in ("bytes", "blake3", "sources_blake3")},
+            "guest": {key: value for key, value in guest.items() if key not in OUTPUTS},
             "profiles": list(self.profiles(guest["profile"], {package["name"] for package in packages})),
             "crates": sorted(package["checksum"] for package in packages if "source" in package),
             "members": {member: self.manifest(member) for member in members},
@@ -86,22 +88,9 @@ class Workspace:
         used = dependencies(manifest) & shared["dependencies"].keys()
         return manifest | {"inherited": [shared["package"], {name: shared["dependencies"][name] for name in used}]}
 
-    def reached(self, member: str) -> list[Table]:
-        """Returns the entries of the lock file that a member depends on, and its own."""
-        found: list[Table] = []
-        waiting = [member]
-        while waiting:
-            # The lock file adds a version to a name only if it has several.
-            name, *version = waiting.pop().split()[:2]
-            package = next(it for it in self.lock if it["name"] == name and version in ([], [it["version"]]))
-            if package not in found:
-                found.append(package)
-                needs = package.get("dependencies", [])
-                if "source" not in package:  # a member's entry also lists its dev-dependencies
-                    wanted = dependencies(self.manifest(name))
-                    needs = [need for need in needs if need.split()[0] in wanted]
-                waiting += needs
-        return found
+    def is_compiled(self, package: Table, dependency: str) -> bool:
+        """A member's entry in the lock file also lists its dev-dependencies."""
+        return "source" in package or dependency in dependencies(self.manifest(package["name"]))
 
     def profiles(self, name: str, packages: set[str]) -> Iterator[Table]:
         """Yields a profile and those that it inherits, with only the overrides that apply to the packages."""
@@ -110,6 +99,37 @@ class Workspace:
         yield profile | {"package": overrides}
         if "inherits" in profile:
             yield from self.profiles(profile["inherits"], packages)
+
+
+def reached(lock: list[Table], start: str, follows: Callable[[Table, str], bool] = lambda *_: True) -> list[Table]:
+    """Returns the entries of a lock file that a package depends on, and its own."""
+    found: list[Table] = []
+    waiting = [start]
+    while waiting:
+        # The lock file adds a version to a name only if it has several.
+        name, *version = waiting.pop().split()[:2]
+        package = next(it for it in lock if it["name"] == name and version in ([], [it["version"]]))
+        if package not in found:
+            found.append(package)
+            waiting += [need for need in package.get("dependencies", []) if follows(package, need.split()[0])]
+    return found
+
+
+def as_dependency(manifest: Table, workspace: Table) -> Table:
+    """Returns a package's manifest as another workspace sees it."""
+    manifest.pop("dev-dependencies", None)
+    inherit(manifest, workspace | workspace["package"] | workspace["dependencies"])
+    return manifest
+
+
+def inherit(table: Table, shared: Table) -> None:
+    """Adds the workspace's value to each entry with `workspace = true`."""
+    for key, value in table.items():
+        if isinstance(value, dict):
+            if value.get("workspace") is True:
+                value["workspace"] = shared[key]
+            else:
+                inherit(value, shared)
 
 
 def dependencies(manifest: Table) -> set[str]:

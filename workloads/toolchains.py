@@ -67,6 +67,24 @@ def environment() -> dict[str, str]:
     return kept | {"ZIG_GLOBAL_CACHE_DIR": str(CACHE / "zig"), "ZIG_LOCAL_CACHE_DIR": str(CACHE / "zig")}
 
 
+def rust(version: str) -> Path:
+    """Returns the directory of the programs of a Rust release, from rustup."""
+
+    def install(home: Path) -> None:
+        options = ["--profile=minimal", "--component=clippy", "--target=wasm32-wasip1,wasm32-unknown-unknown"]
+        env = environment() | {"RUSTUP_HOME": str(home)}
+        run(["rustup", "toolchain", "install", version, *options, "--no-self-update"], Unavailable, env=env)
+
+    (programs,) = fetched(f"rust-{version}", install).glob("toolchains/*/bin")
+    return programs
+
+
+def registry_remaps() -> list[str]:
+    """Returns `FROM=TO` for each directory of downloaded crates, whose path must not reach a module."""
+    registry = Path(os.environ.get("CARGO_HOME") or Path.home() / ".cargo") / "registry/src"
+    return [f"{crates}=/crates" for crates in sorted(registry.iterdir())]
+
+
 def zig(version: str) -> Path:
     """Returns the Zig executable, from the Python package `ziglang`."""
     name = f"ziglang=={version}"

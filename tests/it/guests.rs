@@ -32,8 +32,6 @@ fn guest(file: &str) -> Workload {
 struct Entry {
     file: String,
     language: String,
-    /// A guest with a package has all of its sources there.
-    #[serde(default)]
     sources: Vec<String>,
     bytes: usize,
     blake3: String,
@@ -88,7 +86,7 @@ fn each_built_guest_matches_the_manifest() {
                 entry.file
             );
             for source in &entry.sources {
-                assert!(folder.join(source).is_file(), "{}: there is no {source}", entry.file);
+                assert!(folder.join(source).exists(), "{}: there is no {source}", entry.file);
             }
             assert!(named.insert(entry.file), "a guest is named twice");
         }

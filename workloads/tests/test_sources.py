@@ -39,7 +39,7 @@ CHANGES = [
     ("Cargo.toml", ("tract-linalg.opt-level = 3", "tract-linalg.opt-level = 2"), "onnx"),
     ("Cargo.toml", ('lto = "fat"', 'lto = "thin"'), ALL),
     ("Cargo.toml", (r"(libwebp-sys = .*)false", r"\1true"), "image video"),
-    ("Cargo.toml", (r"(\[profile.dev]\nopt-level =) 1", r"\1 2"), ""),
+    ("Cargo.toml", ("language.opt-level = 1", "language.opt-level = 2"), ""),
     ("dist/manifest.toml", ("threshold=700", "threshold=701"), "video"),
     ("dist/manifest.toml", ('rust = "', 'rust = "0'), ALL),
     ("dist/manifest.toml", ("\nbytes = ", "\nbytes = 0x"), ""),
