@@ -3,8 +3,8 @@
 
     tests/faults/replay.py [NAME...]
 
-The first line of each patch names the tests that must fail: those of the meter for a patch of the meter, and crash
-tests for one of a store. For a patch of a verifier, it has options of the conformance suite. A patch is in the working
+The first line of each patch names the tests that must fail: those of the patched package if `OPTIONS` has it, and
+else crash tests. For a patch of a verifier, it has options of the conformance suite. A patch is in the working
 tree while its tests build or run; `.ci/run faults` works on a copy. Each NAME is a part of a patch's name and selects
 it; without a NAME, all patches are tried. A Rust test that hangs counts as failed, because some of these faults let a
 guest run for ever.
@@ -28,8 +28,10 @@ TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resol
 
 # Cargo's options for each test program. An unoptimized build of the meter takes seconds for each fault.
 OPTIONS = {
-    "meter": ["--package", "compute-meter", "--config", "profile.dev.package.compute-meter.opt-level=0"],
-    "crash": [],
+    "meter": ["--package", "compute-meter", "--test", "meter", "--config", "profile.dev.package.compute-meter.opt-level=0"],
+    "crash": ["--test", "crash"],
+    "split": ["--package", "compute-split", "--lib"],
+    "sandbox": ["--package", "compute-sandbox", "--lib"],
 }
 
 # Characters of a test's message that are shown.
@@ -46,17 +48,17 @@ def tests_that_catch(patch: pathlib.Path) -> list[str]:
 def suite_of(patch: pathlib.Path) -> str:
     if tests_that_catch(patch)[0].startswith("--"):
         return "conformance"
-    return "meter" if "+++ b/host/meter/" in patch.read_text() else "crash"
+    return next((suite for suite in OPTIONS if f"+++ b/host/{suite}/" in patch.read_text()), "crash")
 
 
 def build(suite: str) -> str:
     """Returns the path of a test program."""
-    command = ["cargo", "test", "--test", suite, *OPTIONS[suite], "--no-run", "--message-format=json-render-diagnostics"]
+    command = ["cargo", "test", *OPTIONS[suite], "--no-run", "--message-format=json-render-diagnostics"]
     built = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
     if built.returncode != 0:
         sys.exit(f"the tests do not compile:\n{built.stderr}")
     messages = map(json.loads, built.stdout.splitlines())
-    return next(it["executable"] for it in messages if it.get("executable") and it["target"]["name"] == suite)
+    return next(it["executable"] for it in messages if it.get("executable") and it["profile"]["test"])
 
 
 @contextmanager

@@ -19,12 +19,18 @@ fn numbered(count: usize, each: impl Fn(usize) -> String) -> String {
 pub fn refused_or_compiles(attack: &str, functions: &str) {
     let text = format!("(module {MEMORY} {RUN} (table 100 funcref) {functions})");
     let wasm = wat::parse_str(text).unwrap_or_else(|error| panic!("{attack}: {error}"));
+    // The gate would refuse a mistyped bomb too, perhaps for its size.
+    if let Err(error) = wasmparser::validate(&wasm) {
+        panic!("{attack}: the bomb is invalid: {error}");
+    }
     let bytes = wasm.len();
     let compiler = Compiler::baseline_child(plain_node()).unwrap();
     match compiler.prepare(&GateLimits::DEFAULT, wasm) {
         Ok(prepared) => println!("{attack}: {bytes} bytes, compiles to {}", prepared.code.len()),
         Err(PrepareError::Refused(report)) => {
-            println!("{attack}: {bytes} bytes, refused [{}]", report.refusals[0].code());
+            let code = report.refusals[0].code();
+            assert_ne!(code, "invalid", "{attack}");
+            println!("{attack}: {bytes} bytes, refused [{code}]");
         }
         // The compiler's own verdict is a refusal, too.
         Err(PrepareError::Sandbox(SandboxError::Compile(verdict))) => {
@@ -32,6 +38,12 @@ pub fn refused_or_compiles(attack: &str, functions: &str) {
         }
         Err(error) => panic!("{attack}: an admitted module fails: {error}"),
     }
+}
+
+#[test]
+#[should_panic(expected = "the bomb is invalid")]
+fn a_mistyped_bomb_fails_its_test() {
+    refused_or_compiles("a missing operand", "(func i32.add)");
 }
 
 /// Returns a function with `locals` locals that are all live in each of `loops` nested loops.
