@@ -1,0 +1,16 @@
+name: setup
+description: Adds what `.ci/install` needs to the Rust image.
+runs:
+  using: composite
+  steps:
+    - shell: bash
+      run: |
+        git config --global --add safe.directory "$PWD"
+        apt-get update -q
+        apt-get install -qy python3-pip python3-venv
+    - uses: actions/setup-node@v6
+      with:
+        node-version: 20
+    - uses: mamba-org/setup-micromamba@v2
+      with:
+        init-shell: none
