@@ -1,13 +1,15 @@
 """CI omits a step only if none of its inputs has changed."""
 
 import os
+import shutil
 import subprocess
 import sys
 import tempfile
 import unittest
 from pathlib import Path
 
-SCRIPT = Path(__file__).resolve().parents[1] / "unchanged.py"
+ROOT = Path(__file__).resolve().parents[2]
+SCRIPT = ROOT / ".ci/unchanged.py"
 
 RELEASED = {
     ".ci/run": "\nfull=(benches)\nstep_verify-wasm() {\n    cargo test\n}\nstep_benches() {\n    cargo bench\n}\n",
@@ -17,7 +19,7 @@ RELEASED = {
         dependencies = { blake3 = "1", tokio = "1" }""",
     "host/meter/Cargo.toml": "[dependencies]\nblake3.workspace = true\n",
     "host/meter/lib.rs": "",
-    "guest-workloads/build.py": "",
+    "javascript/src/lib.rs": "",
     "bin/rustc": "#!/bin/sh\necho rustc 1.95.0",
 }
 
@@ -29,7 +31,7 @@ class Unchanged(unittest.TestCase):
             path = Path(self.folder, name)
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(text)
-        self.shell("chmod +x bin/rustc guest-workloads/build.py; git init -q; git add .")
+        self.shell("chmod +x bin/rustc javascript/src/lib.rs; git init -q; git add .")
         self.shell("git -c user.name=test -c user.email= commit -qm release")
         self.shell('echo "## 1.0.0 ($(git rev-parse HEAD))" >CHANGELOG.md')
         self.shell("mkdir -p tests/releases; touch tests/releases/$(git rev-parse HEAD).interface")
@@ -42,7 +44,7 @@ class Unchanged(unittest.TestCase):
         return self.shell(f"'{sys.executable}' '{SCRIPT}' {action} {step} passes")
 
     def test_other_files_do_not_count(self) -> None:
-        self.shell("touch host/cli.rs; sed -i 's/1.0.0/2.0.0/; s/tokio/sled/' Cargo.toml")
+        self.shell("touch host/cli.rs host/meter/README.md; sed -i 's/1.0.0/2.0.0/; s/tokio/sled/' Cargo.toml")
         self.shell("echo '[dev-dependencies]' >>host/meter/Cargo.toml")
         self.assertIn("since the release", self.ask())
 
@@ -66,6 +68,31 @@ class Unchanged(unittest.TestCase):
                 self.assertEqual(self.ask(), "")
                 self.ask("record")
                 self.assertIn("since a pass", self.ask())
+
+    def test_a_change_selects_the_packages_that_reach_it(self) -> None:
+        for pattern in [".ci/run", "Cargo.toml", "host/*/Cargo.toml", "workloads/Cargo.*", "workloads/*/**/Cargo.toml"]:
+            for file in ROOT.glob(pattern):
+                copy = self.folder / file.relative_to(ROOT)
+                copy.parent.mkdir(parents=True, exist_ok=True)
+                shutil.copy(file, copy)
+        every = self.ask("select", "workloads").replace("--package=", "")
+        self.ask("record", "workloads")
+        self.shell("git add .")
+        for change, expected in [
+            ("touch NOTICES workloads/bin/audio/README.md workloads/bin/onnx/new.rs", ""),
+            ("sed -i 's/opt-level = 1/opt-level = 2/' workloads/Cargo.toml", ""),
+            ("touch workloads/bin/audio/tests.rs", "audio"),
+            ("touch workloads/lib/audio-decode/new.rs", "audio audio-decode hf-settings language mux"),
+            ("touch host/matmul/new.rs", "hf-settings language"),
+            ("""sed -i '/^name = "flac-codec"/a new = 1' workloads/Cargo.lock""", "audio"),
+            ("sed -i 's/overflow-checks = false/overflow-checks = true/' workloads/Cargo.toml", every),
+            ("touch clippy.toml", every),
+        ]:
+            with self.subTest(change):
+                self.shell(f"git checkout -q .; git clean -fq; {change}")
+                selected = self.ask("select", "workloads").replace("--package=", "")
+                self.assertCountEqual(selected.split(), expected.split())
+                self.assertEqual(self.ask("check", "workloads") == "", bool(expected))
 
     def test_a_step_runs_without_history(self) -> None:
         self.shell("echo '## 1.0.0 (abcdef12)' >CHANGELOG.md; touch tests/releases/abcdef12.interface")
