@@ -10,10 +10,12 @@ CI = Path(__file__).resolve().parents[1]
 # Two steps, of which only the second needs the downloads. These end only once the first has begun.
 STEPS = """
 gates=(first) without_downloads=(first) concurrent=(second) omits_unchanged=false
+PATH=$logs:$PATH
+python3 --version
 mkfifo "$logs/pipe"
-step_downloads() { timeout 60 cat "$logs/pipe"; echo fetched >"$logs/data"; $download; }
+step_downloads() { timeout 60 cat "$logs/pipe"; ln -s /bin/echo "$logs/python3"; $download; }
 step_first() { timeout 60 tee "$logs/pipe"; }
-step_second() { cat "$logs/data"; }
+step_second() { python3 fetched; }
 run_steps first second
 report 3 || echo "the run fails"
 """
