@@ -51,11 +51,11 @@ use crate::metrics::Metrics;
 use crate::models::{ModelService, accept_api_key, add_errors, mark_repeatable};
 use crate::node::Services;
 use crate::prices::PriceService;
-use crate::slices::disputes::{DisputeJudge, DisputeService};
 use crate::slices::incidents::log_failed_guest;
 use crate::slices::service::SliceService;
 use crate::split::SplitService;
 use crate::storage::Reserve;
+use compute_rerun::disputes::{DisputeJudge, DisputeService};
 
 /// Time for the last responses of a node that stops.
 const LAST_ANSWER_TIME: Duration = Duration::from_secs(1);

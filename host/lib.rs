@@ -47,14 +47,15 @@ pub use compute_models as models;
 pub use compute_prices as prices;
 #[doc(hidden)]
 pub use compute_slices::{self as slices, batch, queue, runs, tasks};
-/// Jobs, modules, the runner, and verification: everything that runs a guest on a slice.
-pub use compute_slices::{job, modules, runner, verify};
+/// Jobs, modules and the runner: everything that runs a guest on a slice.
+pub use compute_slices::{job, modules, runner};
 /// Jobs of many parts with one proof.
 #[doc(hidden)]
 pub use compute_split as split;
 
 pub use self::entry::serve_if_child;
 
+pub mod verify;
 mod entry;
 #[cfg(feature = "jemalloc")]
 mod allocator;

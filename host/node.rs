@@ -39,12 +39,12 @@ use crate::runner::{Capacity, Earnings, ProofStore, ThreadsError, WorkloadRunner
 use crate::sandbox::isolation::{Isolation, WorkerPool};
 use crate::sandbox::{Compiler, Sandbox, SandboxError, THIS_PROGRAM};
 use crate::slices::batch::AssetStores;
-use crate::slices::disputes::DisputeJudge;
 use crate::slices::handlers::HandlerStore;
 use crate::slices::service::SliceService;
 use crate::storage::{Reserve, StorageError, if_exists};
 use crate::verify::{GuestReader, Verifier};
 use compute_agents::Runtimes;
+use compute_rerun::disputes::DisputeJudge;
 
 pub struct Node {
     pub config: Config,

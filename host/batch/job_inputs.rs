@@ -10,9 +10,9 @@ use crate::session::SliceConfig;
 use crate::spool::Spool;
 use crate::{files, tree};
 use compute_base::node_files::NodeFiles;
+use compute_rerun::{JobInputs, SliceSource};
 use compute_sandbox::{ROOT_TREE, SCRIPT_ASSET, WorldSettings, is_asset_name};
 use compute_slices::job::{Asset, LimitsChoice, RunSettings, WORLD_HEADING, WorldChoice};
-use compute_slices::verify::{JobInputs, SliceSource};
 
 /// Arguments of a guest.
 #[derive(Args, Clone, Default)]

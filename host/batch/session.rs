@@ -7,11 +7,11 @@ use compute_base::key::Keyring;
 use compute_base::storage::Reserve;
 use compute_interface::client::{BlockingClient, NodeClient};
 use compute_remote::{PriceBoard, RemoteOrder, SellerRunner};
+use compute_rerun::CodeCaches;
 use compute_sandbox::GateLimits;
 use compute_sandbox::limits::Limits;
 use compute_slices::batch::BatchRunner;
 use compute_slices::modules::{ProofParts, StoredModules};
-use compute_slices::verify::CodeCaches;
 use tokio::runtime::Runtime;
 
 use crate::made_files::MadeFiles;

@@ -41,4 +41,4 @@ pub use self::store::StoreAddress;
 use compute_base::{self as base, key};
 use compute_proof as proof;
 use compute_sandbox::{self as sandbox, digest, limits};
-use compute_slices::{job, modules, runner, tasks, verify};
+use compute_slices::{job, modules, runner, tasks};

@@ -10,8 +10,8 @@ use crate::base::blocking::blocking;
 use crate::job::{Placement, Policy, Reuse, RunOptions, RunRequest};
 use crate::proof::SliceProof;
 use crate::runner::WorkloadRunner;
-use crate::verify::{
-    Case, Finding, GuestReader, NamedGuest, Scrutiny, SliceSource, Verifier, judge,
+use compute_rerun::{
+    Finding, GuestReader, JobInputs, NamedGuest, Scrutiny, SliceSource, Verifier, judge,
 };
 
 /// Disputes that are decided at once. Each starts a process for each proof and engine.
@@ -71,7 +71,7 @@ impl Referee {
         findings.await.unwrap_or_else(stopped)
     }
 
-    fn prepare(&self, contents: &RunContents) -> Result<(NamedGuest, Case), String> {
+    fn prepare(&self, contents: &RunContents) -> Result<(NamedGuest, JobInputs), String> {
         let RunRequest { job, slice, options } = &*contents.request;
         let guest =
             self.reader.guest_of_workload(&job.workload).map_err(|error| error.to_string())?;
@@ -81,7 +81,7 @@ impl Referee {
                 contents.slice_up_to(u64::MAX).ok_or("the slice cannot be read")?.into(),
             ),
         };
-        let case = Case {
+        let case = JobInputs {
             slice,
             settings: job.settings.clone(),
             timeout_ms: options.timeout.map(crate::base::time::millis),

@@ -16,8 +16,8 @@ use compute_interface::remote::{RemoteName, Remotes};
 use compute_market::command_line::{self as ledger, AccountCommand};
 use compute_market::{DisputeRuling, DisputeVerdict, Money, PurchaseLog, ShowAccount};
 use compute_proof::SliceProof;
-use compute_slices::disputes::send_dispute;
-use compute_slices::verify::JobInputs;
+use compute_rerun::JobInputs;
+use compute_rerun::disputes::send_dispute;
 use compute_verifier::{CheckDepth, Evidence, EvidenceKind, Rerunner, Signers, check};
 
 pub use compute_market::command_line::{ACCOUNT_EXAMPLES, check_statements};

@@ -11,6 +11,7 @@ use compute_base::binary::Binary;
 use compute_base::digest::Digest;
 use compute_batch::{Session, files};
 use compute_remote::modules::ShowModule;
+use compute_rerun::{GuestError, GuestReader, NamedGuest, Verifier};
 use compute_sandbox::{
     ComponentSummary, GateReport, LimitName, MeterFor, MeteredModule, ModuleFormat, PrepareError,
     THIS_PROGRAM, format_of,
@@ -18,7 +19,6 @@ use compute_sandbox::{
 use compute_slices::batch::{BatchRequest, GuestSource};
 use compute_slices::job::{BuiltInModule, built_in_named};
 use compute_slices::modules::{ModuleKey, ModuleName, StoredError, StoredModules};
-use compute_slices::verify::{GuestError, GuestReader, NamedGuest, Verifier};
 
 /// Bytes that are read of a file: more than any limit admits, so that the report names the other
 /// broken rules too.

@@ -3,8 +3,9 @@
 use serde_json::{Value, json};
 
 use super::printable;
+use compute_compare::{Cell, Matrix};
+use compute_rerun::EngineResult;
 use compute_sandbox::EngineKind;
-use compute_slices::verify::{Cell, EngineResult, Matrix};
 
 /// Formats the matrix with one row for each guest and one column for each engine.
 pub fn text(matrix: &Matrix, engines: &[EngineKind]) -> String {

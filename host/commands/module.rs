@@ -26,7 +26,6 @@ use compute_slices::modules::commands::{
     ListStoredModules, ListedModule, ModuleListing, ModuleRemoval, RemoveStoredModule, StoreModule,
 };
 use compute_slices::modules::{ModuleKey, ModuleName, ModuleRecord};
-use compute_slices::verify;
 
 #[derive(Subcommand)]
 pub enum ModuleCommand {
@@ -237,8 +236,9 @@ fn profile(
     let guest = guest::meter(&guest::reader(session)?, MeterFor::Profiles, module)?;
     let mut spool = Spool::default();
     let inputs = inputs.resolve(file, &config, &mut spool)?;
-    let profiled =
-        while_showing("running", || verify::profile(&guest::verifier(session), &guest, &inputs));
+    let profiled = while_showing("running", || {
+        compute_rerun::profile(&guest::verifier(session), &guest, &inputs)
+    });
     let profile = profiled.map_err(|why| anyhow::anyhow!("`{}`: {why}", file.display()))?;
     let shown = if json {
         format!("{}\n", report::profile_json(&profile))

@@ -20,7 +20,7 @@ use compute_base::key::KeyOwner;
 use compute_base::time::timestamp;
 use compute_batch::Session;
 use compute_proof::{Claim, SliceProof};
-use compute_slices::verify::Verdict;
+use compute_slices::verdict::Verdict;
 use compute_verifier::{
     AnyProof, CheckDepth, Evidence, HeldFiles, NotValid, PartStatus, ProofFile, Signers,
 };

@@ -6,8 +6,8 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use super::{print_error, printable};
+use compute_rerun::{Profile, ProfileEntry};
 use compute_sandbox::{ComponentSummary, GateLimits, GateReport, LIMITS, Limit};
-use compute_slices::verify::{Profile, ProfileEntry};
 
 /// Number of limits shown: those that the module comes nearest to.
 const NEAREST: usize = 4;

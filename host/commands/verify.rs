@@ -22,10 +22,11 @@ use super::proof_args::{JobArgs, ProofArgs};
 use super::{ExitStatus, guest, matrix, print, print_error};
 use compute_base::quantity::counts;
 use compute_batch::{Session, Spool};
+use compute_compare::{Matrix, RunCount};
 use compute_remote::SampleSize;
+use compute_rerun::{GuestReader, NamedGuest};
 use compute_sandbox::EngineKind;
 use compute_slices::job::Workload;
-use compute_slices::verify::{GuestReader, Matrix, NamedGuest, RunCount};
 use compute_verifier::{HeldFiles, PathKind, ProofEngines};
 
 /// Template of the progress bar.

@@ -21,9 +21,9 @@ use crate::interface::schema::{NameSchema, ProblemBody};
 use crate::media::VideoService;
 use crate::models::OpenAiApi;
 use crate::prices::PriceService;
-use crate::slices::disputes::DisputeService;
 use crate::slices::routes::SliceApi;
 use crate::split::SplitApi;
+use compute_rerun::disputes::DisputeService;
 
 #[derive(OpenApi)]
 #[openapi(

@@ -6,14 +6,13 @@ use compute_base::digest::Digest;
 use compute_interface::client::NodeClient;
 use compute_interface::remote::Remotes;
 use compute_proof::SliceProof;
+use compute_rerun::{GuestError, GuestReader, JobInputs, NamedGuest, SliceSource, Verifier};
 use compute_sandbox::MeterFor;
 use compute_sandbox::limits::Limits;
 use compute_slices::batch::{BatchError, BatchRequest, GuestSource, ReadySlice, StoredAssets};
 use compute_slices::job::{AMPLE, Asset, RunOptions, RunSettings, Workload, limits_of};
 use compute_slices::modules::{ModulesError, ProofParts, StoredError};
-use compute_slices::verify::{
-    self, GuestError, GuestReader, JobInputs, NamedGuest, SliceSource, Verdict, Verifier,
-};
+use compute_slices::verdict::Verdict;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::task::block_in_place;
 
@@ -95,7 +94,9 @@ impl LocalAuditor {
         let (inputs, engines) =
             (JobInputs { slice, settings, timeout_ms: None }, [local.verifier.engine_for(&guest)]);
         let _core = self.cores.acquire().await?;
-        Ok(block_in_place(|| verify::recheck(&local.verifier, proof, &guest, &inputs, &engines)))
+        Ok(block_in_place(|| {
+            compute_rerun::recheck(&local.verifier, proof, &guest, &inputs, &engines)
+        }))
     }
 
     /// Reads a module once. Downloads one that only the remote has.

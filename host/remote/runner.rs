@@ -14,7 +14,7 @@ use compute_proof::{Blob, SliceProof};
 use compute_slices::batch::{BatchPart, BatchRequest, Failure, ReadySlice, SliceReport};
 use compute_slices::job::{RunRequest, SliceError};
 use compute_slices::runner::{RunAnswer, RunError, RunResult};
-use compute_slices::verify::Verdict;
+use compute_slices::verdict::Verdict;
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::Mutex;

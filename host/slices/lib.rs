@@ -1,9 +1,8 @@
 //! Slices: everything that runs a guest on a slice of data, and proves the result.
 //!
 //! `job` describes what to run, `modules` stores and compiles programs, `runner` computes each
-//! result once and signs it, `queue` accepts tasks that outlive the process, and `verify` runs a
-//! job again. `routes` and `page` serve all of it. The modules are in reading order, and each uses
-//! only those above it.
+//! result once and signs it, and `queue` accepts tasks that outlive the process. `routes` and
+//! `page` serve all of it. The modules are in reading order, and each uses only those above it.
 
 use compute_base::{self as base, key, storage};
 use compute_proof as proof;
@@ -30,8 +29,9 @@ pub mod assets;
 pub mod handlers;
 /// `SliceService`: what the routes and the web UI need.
 pub mod service;
-/// Verification: runs a job again on each engine, in its own process.
-pub mod verify;
+pub mod verdict;
+/// Pages and packs of proofs.
+pub mod export;
 /// Metrics of slices, tasks and modules.
 pub mod metrics;
 /// Errors as responses of the HTTP API.
@@ -40,7 +40,5 @@ mod problems;
 pub mod incidents;
 /// Routes of the HTTP API.
 pub mod routes;
-/// Disputes: a buyer lets its seller run the job of a paid proof again.
-pub mod disputes;
 /// Parts of the web UI, and its documents about runs.
 pub mod page;

@@ -23,7 +23,8 @@ use std::time::{Duration, Instant};
 
 #[doc(hidden)]
 pub use self::cache::{CacheContents, RemovedCode};
-pub(crate) use self::cache::{settings_of, verifier_code_name};
+#[doc(hidden)]
+pub use self::cache::{settings_of, verifier_code_name};
 pub use self::code::CompiledCode;
 pub use self::error::ModulesError;
 use self::failures::KnownFailures;
@@ -31,7 +32,8 @@ pub use self::later::{LATER_COMMAND, LaterCompiler};
 pub use self::names::{ModuleKey, ModuleName, NotAName};
 pub use self::problem::{of_module, of_stored};
 pub use self::proof_parts::{ProofParts, TEXT_BYTES_MAX};
-pub(crate) use self::shipped::read_by as read_shipped;
+#[doc(hidden)]
+pub use self::shipped::read_by as read_shipped;
 pub use self::shipped::write_sections;
 use self::stored::tenant_of;
 pub use self::stored::{
@@ -462,7 +464,8 @@ impl Modules {
 
 /// Returns the name of native code. It identifies the module, the gate that the module passed, and
 /// the settings of the engine.
-pub(crate) fn code_name(module: &Digest, settings: &Digest, gate: &GateLimits) -> Digest {
+#[doc(hidden)]
+pub fn code_name(module: &Digest, settings: &Digest, gate: &GateLimits) -> Digest {
     let parts = [*module.as_bytes(), *settings.as_bytes(), *gate.digest().as_bytes()];
     Digest::of(&parts.concat())
 }

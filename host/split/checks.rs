@@ -6,7 +6,7 @@ use std::io;
 use crate::recipe::{Piece, Recipe};
 use compute_base::digest::Digest;
 use compute_proof::SliceProof;
-use compute_slices::verify::Verdict;
+use compute_slices::verdict::Verdict;
 
 /// Compares a file with the outputs of `proofs`, one after another. `name` is its name in messages.
 pub fn check_outputs(proofs: &[SliceProof], joined: &File, name: &str) -> io::Result<Verdict> {

@@ -15,7 +15,7 @@ use compute_base::digest::Digest;
 use compute_base::private_file::open_regular;
 use compute_proof::{Job, SliceProof};
 use compute_sandbox::OutputSource;
-use compute_slices::verify::Verdict;
+use compute_slices::verdict::Verdict;
 
 /// Name of the last asset of a reduce step: the length of each output in its slice, one per line.
 pub const LENGTHS_ASSET: &str = "part-lengths";

@@ -14,7 +14,7 @@ use crate::rerun::{Rerunner, try_in_parallel};
 use crate::signers::Signers;
 use compute_base::node_files::NodeFiles;
 use compute_batch::tree::HashWriter;
-use compute_slices::verify::Verdict;
+use compute_slices::verdict::Verdict;
 
 /// The work of a check beyond signatures, links and files.
 pub enum CheckDepth<'a> {

@@ -19,7 +19,7 @@ use crate::signers::Signers;
 use compute_agents::Journal;
 use compute_batch::files;
 use compute_remote::SampleSize;
-use compute_slices::verify::Verdict;
+use compute_slices::verdict::Verdict;
 
 /// Most completions that one process checks, with one prefix cache.
 const ANSWERS_MAX: usize = 64;

@@ -11,7 +11,7 @@ use compute_base::digest::Digest;
 use compute_base::key::PublicKey;
 use compute_proof::SliceProof;
 use compute_slices::job::{Asset, BuiltInModule};
-use compute_slices::verify::Verdict;
+use compute_slices::verdict::Verdict;
 use compute_split::RecordRule;
 
 /// The files in the user's hands.

@@ -17,12 +17,13 @@ use compute_batch::job_inputs::JobInputArgs;
 use compute_batch::{Session, files, tree};
 use compute_models::{HubName, Model, Models};
 use compute_proof::{Job, likely_args};
+use compute_rerun::{GuestReader, NamedGuest};
 use compute_sandbox::limits::Limits;
 use compute_sandbox::{ROOT_TREE, SCRIPT_ASSET, WorldSettings};
 use compute_slices::batch::StoredAssets as _;
 use compute_slices::job::{Asset, BUILT_IN, BuiltInModule, RunSettings, Workload, limits_of};
 use compute_slices::modules::{ProofParts, StoredError};
-use compute_slices::verify::{GuestReader, NamedGuest, Verdict};
+use compute_slices::verdict::Verdict;
 
 /// The user's description of a job. A proof of anything else is not comparable.
 #[derive(Default)]

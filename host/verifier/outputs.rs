@@ -18,7 +18,7 @@ use compute_batch::tree::digest_of_output;
 use compute_media::format_of;
 use compute_proof::SliceProof;
 use compute_sandbox::OutputSource;
-use compute_slices::verify::Verdict;
+use compute_slices::verdict::Verdict;
 
 /// Most files among which those of a conversion are searched without a rerun.
 const BESIDE_MAX: usize = 16;

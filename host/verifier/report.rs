@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use compute_slices::verify::Verdict;
+use compute_slices::verdict::Verdict;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PartRole {

@@ -19,8 +19,9 @@ use compute_batch::files::read_asset;
 use compute_interface::terminal::progress_bar;
 use compute_proof::SliceProof;
 use compute_remote::SampleSize;
+use compute_rerun::{AnswerCheck, JobInputs, SliceSource, Verifier};
 use compute_sandbox::EngineKind;
-use compute_slices::verify::{self, AnswerCheck, JobInputs, SliceSource, Verdict, Verifier};
+use compute_slices::verdict::Verdict;
 
 /// Engines that check a proof.
 #[derive(Clone)]
@@ -101,7 +102,7 @@ impl Rerunner<'_> {
                 used.push(name);
             }
         }
-        let result = verify::rerun(self.verifier, &job.proof, &guest, &inputs, &own);
+        let result = compute_rerun::rerun(self.verifier, &job.proof, &guest, &inputs, &own);
         if let (Err(Verdict::Disagree(_)), Some(handle)) = (&result, self.on_refuted) {
             return handle(&job.proof, &inputs).map(|()| None).map_err(fault);
         }

@@ -9,7 +9,7 @@ use crate::pack::{has_manifest, is_page};
 use compute_agents::Journal;
 use compute_base::private_file::open_regular;
 use compute_base::text;
-use compute_slices::verify::PackManifest;
+use compute_slices::export::PackManifest;
 
 /// Bytes by which a file is recognised.
 const HEAD_BYTES: u64 = 4096;

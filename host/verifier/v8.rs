@@ -12,10 +12,12 @@ use flate2::write::GzDecoder;
 
 use crate::nodejs;
 use compute_proof::SliceProof;
+use compute_rerun::{JobInputs, SliceSource};
 use compute_sandbox::deny_changes;
 use compute_sandbox::mapped::read_whole;
+use compute_slices::export::{CHECKER, JAVASCRIPT_PACKAGE};
 use compute_slices::job::COPIED_BYTES_MAX;
-use compute_slices::verify::{CHECKER, JAVASCRIPT_PACKAGE, JobInputs, SliceSource, Verdict};
+use compute_slices::verdict::Verdict;
 
 pub const V8: &str = "v8";
 

@@ -175,7 +175,7 @@ class JavaScriptCheck(verifier.Check):
     def battery(self) -> None:
         """Runs the modules with which `node doctor` compares engines."""
         binaries = []
-        for module in (ROOT / "host/slices/verify/battery").glob("*.wat"):
+        for module in (ROOT / "host/compare/battery").glob("*.wat"):
             binaries.append(self.work / f"{module.stem}.wasm")
             self.run_node("module", "add", module, "--name", module.stem)
             self.run_node("module", "export", module.stem, binaries[-1])

@@ -17,7 +17,7 @@ use crate::runner::{
     ClusterAnswer, ClusterAnswerFuture, ClusterRun, ClusterRunner, Pay, RunResult,
 };
 use crate::sent_run::{MemberEnd, RunContents, SHORT_BYTES, SentRun};
-use crate::verify::Finding;
+use compute_rerun::Finding;
 
 /// Rounds in which members that were wrong or failed are replaced by others.
 const ROUNDS_MAX: usize = 4;

@@ -13,7 +13,7 @@ use crate::waiting::while_showing;
 use crate::{ExitStatus, print, print_error, print_one, printable};
 use compute_base::storage::digest_of;
 use compute_batch::{NewFiles, Session, Spool};
-use compute_slices::verify::{OmittedKind, OmittedPart};
+use compute_slices::export::{OmittedKind, OmittedPart};
 use compute_verifier::pack::{EntryContent, PackContents, PackOptions};
 use compute_verifier::{Evidence, PathKind, Signers, stem_of};
 

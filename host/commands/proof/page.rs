@@ -15,7 +15,7 @@ use crate::{ExitStatus, print, print_error, printable};
 use compute_base::digest::Digest;
 use compute_batch::job_inputs::JobInputArgs;
 use compute_batch::{NewFiles, Session, Spool, files};
-use compute_slices::verify::{PACKED_BYTES_MAX, Packed, PackedFile, page};
+use compute_slices::export::{PACKED_BYTES_MAX, Packed, PackedFile, page};
 use compute_verifier::pack::{EntryContent, PackContents, PackEntry, PackOptions};
 use compute_verifier::{AnyProof, Evidence, HeldFiles, PartRole, PathKind, Signers, stem_of};
 

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::{DiffArgs, guests};
 use crate::{ExitStatus, guest, print};
 use compute_batch::{NewFiles, Session, Spool, files};
-use compute_slices::verify::{self, DiffSide, TraceFile};
+use compute_rerun::{DiffSide, TraceFile};
 
 /// Largest trace file.
 const TRACE_BYTES_MAX: u64 = 1 << 30;
@@ -34,7 +34,7 @@ pub fn diff(args: &DiffArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     };
     let difference = match (sides.as_slice(), &args.keep, &args.with) {
         ([side], Some(file), _) => {
-            let trace = verify::trace(&verifier, &guest, &inputs, side.engine)?;
+            let trace = compute_rerun::trace(&verifier, &guest, &inputs, side.engine)?;
             let assets = args.job.inputs.assets().map(|(_, path)| path);
             let read = assets.chain([&*args.file]);
             let new_files = NewFiles::new(session.made_files(), read, "name another file");
@@ -50,10 +50,10 @@ pub fn diff(args: &DiffArgs, session: &Session) -> anyhow::Result<ExitStatus> {
         }
         ([side], None, Some(file)) => {
             let kept = kept(file)?;
-            let new = verify::trace(&verifier, &guest, &inputs, side.engine)?;
+            let new = compute_rerun::trace(&verifier, &guest, &inputs, side.engine)?;
             kept.diff(&new).with_context(|| format!("cannot compare with `{}`", file.display()))?
         }
-        ([one, other], None, None) => verify::diff(&verifier, &inputs, [one, other])?,
+        ([one, other], None, None) => compute_rerun::diff(&verifier, &inputs, [one, other])?,
         _ => bail!("give two --engines to compare, or one with --keep or --with"),
     };
     let shown = if args.json {
@@ -65,8 +65,8 @@ pub fn diff(args: &DiffArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     Ok(if difference.is_some() { ExitStatus::No } else { ExitStatus::Done })
 }
 
-fn difference_text(difference: Option<&verify::Difference>) -> String {
-    let Some(verify::Difference { gas, what, call, memory }) = difference else {
+fn difference_text(difference: Option<&compute_rerun::Difference>) -> String {
+    let Some(compute_rerun::Difference { gas, what, call, memory }) = difference else {
         return "the same\n".to_owned();
     };
     let mut text = format!(
@@ -89,8 +89,8 @@ fn difference_text(difference: Option<&verify::Difference>) -> String {
     text
 }
 
-fn difference_json(difference: Option<&verify::Difference>) -> String {
-    let object = difference.map(|verify::Difference { gas, what, call, memory }| {
+fn difference_json(difference: Option<&compute_rerun::Difference>) -> String {
+    let object = difference.map(|compute_rerun::Difference { gas, what, call, memory }| {
         json!({
             "gas": [gas.start, gas.end],
             "what": what,

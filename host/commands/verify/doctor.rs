@@ -12,10 +12,10 @@ use compute_base::digest::Digest;
 use compute_batch::{Session, warn_of_weak_confinement};
 use compute_interface::figures::counted;
 use compute_interface::terminal::progress_bar;
+use compute_rerun::{GuestReader, Verifier};
 use compute_sandbox::isolation::{Isolation, WorkerPool};
 use compute_sandbox::{CodeTier, CompileEngine, Confinement, KernelFeature, THIS_PROGRAM};
 use compute_slices::modules::{ModuleKey, ModulesError, StoredModules};
-use compute_slices::verify::{self, GuestReader, Verifier};
 
 #[derive(Args)]
 pub struct DoctorArgs {
@@ -47,7 +47,8 @@ pub fn doctor(args: &DoctorArgs, session: &Session) -> anyhow::Result<ExitStatus
     let DataDirReport { checked, problems } = check_data_dir(&reader, session)?;
     let engines = &args.engines.0;
     let bar = progress_bar(14 * engines.len() as u64, BAR);
-    let diagnosis = verify::doctor(&Verifier::new(THIS_PROGRAM, None), engines, &|| bar.inc(1));
+    let diagnosis =
+        compute_compare::doctor(&Verifier::new(THIS_PROGRAM, None), engines, &|| bar.inc(1));
     bar.finish_and_clear();
     let compiler = reader.compiler();
     compiler.probe()?;

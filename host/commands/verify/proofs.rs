@@ -10,7 +10,7 @@ use super::show::VerdictPrinter;
 use crate::{ExitStatus, guest, print_error};
 use compute_batch::Session;
 use compute_remote::SampleSize;
-use compute_slices::verify::Verdict;
+use compute_slices::verdict::Verdict;
 use compute_verifier::pack::{UnpackedFiles, unpack};
 use compute_verifier::{
     CheckDepth, Evidence, EvidenceKind, HeldFiles, PathKind, ProofDirectory, Rerunner, Signers,

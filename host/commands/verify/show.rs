@@ -5,7 +5,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use crate::{ExitStatus, print_error, print_one};
-use compute_slices::verify::Verdict;
+use compute_slices::verdict::Verdict;
 use compute_verifier::pack::UnpackedFiles;
 use compute_verifier::{
     CheckedPart, Evidence, EvidenceKind, JobParts, OutsideChange, PartRole, PartStatus,

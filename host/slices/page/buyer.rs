@@ -7,12 +7,12 @@ use axum::response::{IntoResponse as _, Response};
 
 use super::proof::file_name;
 use crate::digest::Digest;
+use crate::export::{Packed, PackedFile, extension_of};
 use crate::job::Tenant;
 use crate::proof::Job;
 use crate::routes::slices::media::media_type;
 use crate::routes::slices::output::EndedRun;
 use crate::service::SliceService;
-use crate::verify::{Packed, PackedFile, extension_of};
 use compute_interface::problem::HttpProblem;
 
 /// Longest output in a page that the node makes; `node proof page` takes longer ones.

@@ -19,9 +19,9 @@ use serde::Deserialize;
 
 use super::of_query;
 use crate::digest::Digest;
+use crate::export::page;
 use crate::job::{Tenant, built_in};
 use crate::service::SliceService;
-use crate::verify::page;
 use compute_interface::negotiate::WASM;
 use compute_interface::problem::HttpProblem;
 

@@ -98,7 +98,8 @@ impl WorkloadRunner {
     }
 
     /// Calls [`ClusterRunner::blame`], if there are other machines.
-    pub(crate) fn blame(&self, owner: &OwnerName, proof: &SliceProof, why: &str) {
+    #[doc(hidden)]
+    pub fn blame(&self, owner: &OwnerName, proof: &SliceProof, why: &str) {
         self.0.cluster.get().into_iter().for_each(|cluster| cluster.blame(owner, proof, why));
     }
 

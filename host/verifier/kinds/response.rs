@@ -12,7 +12,7 @@ use compute_base::private_file::open_regular;
 use compute_batch::files;
 use compute_proof::SliceProof;
 use compute_slices::routes::slices::handler::{ResponseJob, SavedResponse};
-use compute_slices::verify::Verdict;
+use compute_slices::verdict::Verdict;
 
 pub fn is_response(path: &Path) -> bool {
     open_regular(path).is_ok_and(begins_as_response)

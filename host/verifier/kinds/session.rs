@@ -17,7 +17,7 @@ use compute_agents::{FileDigests, Journal, StateLayer, StepHead};
 use compute_base::digest::Digest;
 use compute_proof::{Blob, Job};
 use compute_sandbox::{OutputSource, ROOT_TREE};
-use compute_slices::verify::Verdict;
+use compute_slices::verdict::Verdict;
 
 /// The state of a session after the steps that are read so far.
 #[derive(Default)]

@@ -11,7 +11,7 @@ use crate::files::{has_digest, stem_of};
 use crate::outputs::none_held;
 use crate::report::{CheckedPart, PartRole, PartStatus, fault};
 use compute_batch::files;
-use compute_slices::verify::Verdict;
+use compute_slices::verdict::Verdict;
 use compute_split::{CutInputs, SplitInput, SplitProof, gunzip};
 
 pub fn read(split: &SplitProof, mut held: HeldFiles) -> anyhow::Result<Evidence> {

@@ -18,8 +18,8 @@ use compute_base::text;
 use compute_batch::tree::HashWriter;
 use compute_models::HubName;
 use compute_proof::SliceProof;
+use compute_slices::export::{OmittedKind, PackManifest};
 use compute_slices::job::{ASSETS_BYTES_MAX, COPIED_BYTES_MAX};
-use compute_slices::verify::{OmittedKind, PackManifest};
 
 /// Longest manifest: it can name some hundred thousand inputs.
 const MANIFEST_BYTES_MAX: u64 = 64 << 20;

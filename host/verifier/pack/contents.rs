@@ -20,8 +20,9 @@ use compute_agents::python_data;
 use compute_base::digest::Digest;
 use compute_models::HubName;
 use compute_sandbox::{ROOT_TREE, SCRIPT_ASSET};
+use compute_slices::export::{OmittedKind, OmittedPart, PackManifest, PackWriter};
 use compute_slices::job::{Asset, Workload};
-use compute_slices::verify::{OmittedKind, OmittedPart, PackManifest, PackWriter, Verdict};
+use compute_slices::verdict::Verdict;
 
 #[derive(Clone, Copy)]
 pub struct PackOptions {

@@ -11,7 +11,7 @@ use super::{OUTPUT_HEAD, SLICE_HEAD, response};
 use crate::digest::Digest;
 use crate::proof::SliceProof;
 use crate::routes::slices::SLICE_PROOF;
-use crate::verify::Verdict;
+use crate::verdict::Verdict;
 
 /// Most headers of the handler, the node and its proxies.
 const HEADERS_MAX: usize = 200;

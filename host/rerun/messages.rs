@@ -205,6 +205,21 @@ impl EngineRun {
     pub fn outcome(&self) -> Option<Outcome> {
         Outcome::from_code(&self.outcome, self.failure)
     }
+
+    /// Returns the first property in which two runs of one job differ.
+    #[doc(hidden)]
+    pub fn difference(&self, other: &Self) -> Option<&'static str> {
+        match () {
+            () if self.input != other.input => Some("the slice that they read"),
+            () if self.outcome() != other.outcome() => Some("the outcome"),
+            () if self.proof != other.proof => Some("the proof"),
+            () if self.output != other.output => Some("the output"),
+            () if self.gas != other.gas => Some("the gas"),
+            () if self.memory_bytes != other.memory_bytes => Some("the memory's size"),
+            () if self.trace != other.trace => Some("the checkpoints"),
+            () => None,
+        }
+    }
 }
 
 impl EngineJob {

@@ -23,9 +23,9 @@ use crate::base::blocking::blocking;
 use crate::job::{RunSettings, limits_of};
 use crate::limits::Limits;
 use crate::proof::{JSON_BYTES_MAX, SliceProof};
-use crate::routes::slices::upload::{ReceivedSlice, RunSink, Upload, receive_form};
 use crate::sandbox::WorldSettings;
-use crate::service::SliceService;
+use compute_slices::routes::slices::upload::{ReceivedSlice, RunSink, Upload, receive_form};
+use compute_slices::service::SliceService;
 
 /// The route of disputes, and what it needs. Its description is this type's `OpenApi`.
 #[derive(Clone, OpenApi)]

@@ -4,44 +4,14 @@
 use std::sync::Arc;
 
 use super::guest::NamedGuest;
-use super::job::{EngineJob, EngineResult, EngineRun, JobInputs};
+use super::messages::{EngineJob, EngineResult, EngineRun, JobInputs};
 use super::verifier::Verifier;
+use crate::Verdict;
 use crate::digest::Digest;
 use crate::job::Workload;
 use crate::proof::{Blob, FoundResult, Job, JobLimits, SliceProof, world_of};
 use crate::sandbox::meter::QUANTUM;
 use crate::sandbox::{Claimed, ClaimedAmount, EngineKind};
-
-/// Result of a re-run, compared with a proof.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
-    Agree,
-    /// The difference, and the engine on which it occurred.
-    Disagree(String),
-    /// The reason why the proof belongs to another job.
-    NotComparable(String),
-    /// The reason why the job could not be run.
-    Unverifiable(String),
-}
-
-impl Verdict {
-    /// Returns the verdict as a stable code.
-    pub const fn word(&self) -> &'static str {
-        match self {
-            Self::Agree => "agree",
-            Self::Disagree(_) => "disagree",
-            Self::NotComparable(_) => "not comparable",
-            Self::Unverifiable(_) => "unverifiable",
-        }
-    }
-
-    pub fn why(&self) -> Option<&str> {
-        match self {
-            Self::Agree => None,
-            Self::Disagree(why) | Self::NotComparable(why) | Self::Unverifiable(why) => Some(why),
-        }
-    }
-}
 
 /// Runs the job of `proof` again on each of `engines`, until one has a different result. The digest
 /// of the slice is computed where the slice is run.
@@ -160,7 +130,7 @@ mod tests {
     use super::*;
     use crate::job::RunSettings;
     use crate::limits::Limits;
-    use crate::verify::{GuestModule, SliceSource};
+    use crate::{GuestModule, SliceSource};
 
     #[test]
     fn a_false_claim_costs_its_gas_and_one_quantum() {

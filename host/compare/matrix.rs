@@ -1,10 +1,8 @@
 //! Matrix of guests and engines: runs the same slice through each pair several times, and compares
 //! the results.
 
-use super::guest::NamedGuest;
-use super::job::{EngineJob, EngineResult, EngineRun, JobInputs};
-use super::verifier::Verifier;
-use crate::sandbox::EngineKind;
+use compute_rerun::{EngineJob, EngineResult, EngineRun, JobInputs, NamedGuest, Verifier};
+use compute_sandbox::EngineKind;
 
 /// Number of runs of each guest on each engine.
 #[derive(Clone, Copy)]
@@ -139,7 +137,7 @@ fn disagreements(names: &[String], cells: &[Cell]) -> Vec<String> {
             continue;
         };
         for cell in of_guest() {
-            for what in cell.found().filter_map(|found| differs(first, found)) {
+            for what in cell.found().filter_map(|found| first.difference(found)) {
                 let sentence = match cell.engine == first_engine {
                     true => format!("{name}: two runs on {first_engine} differ in {what}"),
                     false => format!("{name}: {first_engine} and {} differ in {what}", cell.engine),
@@ -162,18 +160,4 @@ fn disagreements(names: &[String], cells: &[Cell]) -> Vec<String> {
         }
     }
     disagreements
-}
-
-/// Returns the first property in which two runs of one job differ.
-pub(super) fn differs(one: &EngineRun, other: &EngineRun) -> Option<&'static str> {
-    match () {
-        () if one.input != other.input => Some("the slice that they read"),
-        () if one.outcome() != other.outcome() => Some("the outcome"),
-        () if one.proof != other.proof => Some("the proof"),
-        () if one.output != other.output => Some("the output"),
-        () if one.gas != other.gas => Some("the gas"),
-        () if one.memory_bytes != other.memory_bytes => Some("the memory's size"),
-        () if one.trace != other.trace => Some("the checkpoints"),
-        () => None,
-    }
 }

@@ -12,9 +12,10 @@ use compute_market::{COST_MAX, DisputeRuling, Money};
 use super::PATH;
 use super::routes::DisputeQuery;
 use crate::job::RunSettings;
+use crate::messages::{JobInputs, SliceSource};
 use crate::proof::SliceProof;
+use crate::recheck::other_job;
 use crate::sandbox::mapped::read_whole;
-use crate::verify::{JobInputs, SliceSource, other_job};
 
 /// Error of a dispute that has got no ruling.
 #[derive(Debug, thiserror::Error)]

@@ -11,11 +11,9 @@ use crate::digest::HashThreads;
 use crate::job::{RunSettings, Slice, Tenant};
 use crate::modules::StoredError;
 use crate::proof::{Blob, SliceProof};
-use crate::runner::WorkloadRunner;
 use crate::sandbox::Input as _;
-use crate::verify::{
-    Finding, GuestError, GuestReader, JobInputs, Scrutiny, SliceSource, Verifier, judge,
-};
+use crate::{Finding, GuestError, GuestReader, JobInputs, Scrutiny, SliceSource, Verifier, judge};
+use compute_slices::runner::WorkloadRunner;
 
 /// Disputes that run beside the node's jobs, and further ones for tokens that have none running.
 const RUNNING_MAX: usize = 1;

@@ -1,16 +1,14 @@
 //! Self-test of the machine and its engines: a fixed battery of modules. Two machines with the same
 //! fingerprint agree on everything that the battery tests.
 
-use super::guest::NamedGuest;
-use super::job::{JobInputs, SliceSource};
-use super::matrix::{Matrix, RunCount};
-use super::module::GuestModule;
-use super::verifier::Verifier;
-use crate::digest::{Digest, Hasher};
-use crate::job::RunSettings;
-use crate::limits::Limits;
-use crate::proof::profile;
-use crate::sandbox::{EngineKind, meter, to_binary};
+use compute_proof::profile;
+use compute_rerun::{EngineRun, GuestModule, JobInputs, NamedGuest, SliceSource, Verifier};
+use compute_sandbox::digest::{Digest, Hasher};
+use compute_sandbox::limits::Limits;
+use compute_sandbox::{EngineKind, meter, to_binary};
+use compute_slices::job::RunSettings;
+
+use crate::matrix::{Matrix, RunCount};
 
 /// Modules whose results must be equal on every engine.
 const BATTERY: [(&str, &str); 8] = [
@@ -93,7 +91,7 @@ pub fn doctor(
     Diagnosis { matrices, fingerprint: hasher.finish() }
 }
 
-fn facts(found: &super::job::EngineRun) -> Digest {
+fn facts(found: &EngineRun) -> Digest {
     let outcome = found.outcome().map(|outcome| outcome.code());
     let text = format!(
         "{outcome:?} {:?} {} {} {:?}",

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::guest::NamedGuest;
-use super::job::{EngineJob, EngineResult, EngineRun, JobInputs};
+use super::messages::{EngineJob, EngineResult, EngineRun, JobInputs};
 use super::module::GuestModule;
 use super::verifier::Verifier;
 use crate::base::text::explained;
@@ -162,7 +162,7 @@ pub fn diff(
         Ok([run(verifier, inputs, sides[0], window)?, run(verifier, inputs, sides[1], window)?])
     };
     let [(left, _), (right, _)] = both(TraceWindow::WHOLE)?;
-    let ends = super::matrix::differs(&left, &right);
+    let ends = left.difference(&right);
     let memory_bytes = left.memory_bytes.max(right.memory_bytes);
     let parts = (HASHED_BYTES_MAX / memory_bytes.max(1)).clamp(PARTS_MIN, PARTS);
     let kept = |found: &EngineRun| (found.kept_every, found.checkpoints.clone());

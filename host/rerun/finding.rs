@@ -1,9 +1,10 @@
 //! `Finding`: a verdict on a proof that is certain enough to blame its signer.
 
 use super::guest::NamedGuest;
-use super::job::JobInputs;
-use super::recheck::{Verdict, recheck};
+use super::messages::JobInputs;
+use super::recheck::recheck;
 use super::verifier::Verifier;
+use crate::Verdict;
 use crate::proof::SliceProof;
 use crate::sandbox::EngineKind;
 

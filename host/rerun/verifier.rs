@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use super::caches::{CodeAccess, CodeCaches, LONG_BYTES_MIN};
 use super::child::{self, JobAnswer};
 use super::guest::NamedGuest;
-use super::job::{CodeSource, EngineJob, EngineResult, JobSeries};
+use super::messages::{CodeSource, EngineJob, EngineResult, JobSeries};
 use crate::base::process::cores;
 use crate::job::Tenant;
 use crate::modules::CompiledCode;
@@ -48,7 +48,8 @@ impl Verifier {
     }
 
     /// Returns the result of each run, with the memory if it was requested.
-    pub(super) fn run(&self, job: &EngineJob) -> Vec<JobAnswer> {
+    #[doc(hidden)]
+    pub fn run(&self, job: &EngineJob) -> Vec<JobAnswer> {
         self.run_series(std::slice::from_ref(job))
     }
 

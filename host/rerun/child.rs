@@ -14,7 +14,7 @@ use std::sync::atomic::AtomicU64;
 use std::thread::Builder;
 use std::time::{Duration, Instant};
 
-use super::job::{
+use super::messages::{
     CodeSource, EngineJob, EngineResult, EngineRun, JobSeries, SliceSource, read_code, write_code,
 };
 use super::module::CodePurpose;

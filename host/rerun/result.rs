@@ -4,10 +4,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::guest::NamedGuest;
-use super::job::{JobInputs, SliceSource};
+use super::messages::{JobInputs, SliceSource};
 use super::module::GuestModule;
-use super::recheck::{Verdict, recheck};
+use super::recheck::recheck;
 use super::verifier::Verifier;
+use crate::Verdict;
 use crate::digest::Digest;
 use crate::job::{JobSpec, WorkloadGuest};
 use crate::proof::SliceProof;

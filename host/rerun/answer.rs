@@ -6,9 +6,10 @@ use std::sync::Arc;
 use compute_built_in::BUILT_IN;
 
 use super::guest::NamedGuest;
-use super::job::{EngineJob, EngineResult, JobInputs};
-use super::recheck::{Verdict, in_its_world, other_job};
+use super::messages::{EngineJob, EngineResult, JobInputs};
+use super::recheck::{in_its_world, other_job};
 use super::verifier::Verifier;
+use crate::Verdict;
 use crate::digest::Digest;
 use crate::job::Asset;
 use crate::proof::{Blob, SliceProof};

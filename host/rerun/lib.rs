@@ -1,0 +1,40 @@
+//! Reruns one job on any engine, in a confined process, to check a proof or to examine a guest.
+//!
+//! [`GuestReader`] admits a guest, [`Verifier`] runs it, and [`recheck`] compares the run with a
+//! proof. The modules are in reading order, and each uses only those above it.
+
+use compute_base as base;
+use compute_proof as proof;
+use compute_sandbox::{self as sandbox, digest, limits};
+use compute_slices::verdict::Verdict;
+use compute_slices::{job, modules};
+
+mod module;
+mod caches;
+mod guest;
+mod messages;
+mod child;
+mod verifier;
+mod recheck;
+mod result;
+mod finding;
+mod answer;
+mod diff;
+mod profile;
+/// Disputes: a buyer lets its seller run the job of a paid proof again.
+pub mod disputes;
+mod aliases;
+
+pub use self::aliases::check_answer;
+pub use self::answer::AnswerCheck;
+pub use self::caches::{CodeCaches, CodeOpener};
+pub use self::child::{COMMAND as VERIFY_COMMAND, serve_one_job};
+pub use self::diff::{DiffSide, Difference, TraceError, TraceFile, diff, trace};
+pub use self::finding::{Finding, Scrutiny, judge};
+pub use self::guest::{GuestError, GuestReader, NamedGuest};
+pub use self::messages::{EngineJob, EngineResult, EngineRun, JobInputs, SliceSource};
+pub use self::module::GuestModule;
+pub use self::profile::{FunctionGas, Profile, ProfileEntry, profile};
+pub use self::recheck::{recheck, rerun};
+pub use self::result::verify_result;
+pub use self::verifier::Verifier;
