@@ -17,6 +17,7 @@ pub mod mcp;
 mod proof_args;
 mod proof;
 mod runs;
+mod step;
 mod run;
 mod matrix;
 mod verify;

@@ -2,7 +2,6 @@
 
 mod lines;
 mod output;
-mod step;
 mod first_path;
 mod result_files;
 mod split;
@@ -20,8 +19,8 @@ use self::lines::{json_line, text_line};
 use self::output::OutputPrinter;
 use self::result_files::{ResultFiles, skip_results};
 use self::split::SplitArgs;
-use self::step::JobStep;
 use super::guest::{self, NamedModule};
+use super::step::{self, JobStep};
 use super::{ExitStatus, print, print_error, runtime};
 use compute_agents::known::{PYTHON, QUICKJS};
 use compute_agents::{Runtimes, StoredRuntime};

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use anyhow::ensure;
 
 use super::output::is_tree;
-use super::step::JobStep;
 use super::{RunArgs, new_files};
 use crate::print_error;
+use crate::step::JobStep;
 use compute_batch::{NewContent, NewFiles, Session, files};
 use compute_media::format_of;
 use compute_sandbox::WorldSettings;

@@ -5,7 +5,8 @@ use std::path::Path;
 use anyhow::{Context as _, bail};
 use serde_json::json;
 
-use super::{DiffArgs, guests};
+use super::DiffArgs;
+use super::guests::guests;
 use crate::{ExitStatus, guest, print};
 use compute_batch::{NewFiles, Session, Spool, files};
 use compute_rerun::{DiffSide, TraceFile};

@@ -4,7 +4,8 @@ use anyhow::{Context as _, ensure};
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::{BAR, end_of, print_refusals};
+use super::BAR;
+use super::guests::{end_of, print_refusals};
 use crate::engines::{Engines, parse_engines};
 use crate::{ExitStatus, guest, matrix, print, print_error};
 use compute_agents::{Runtimes, StoredRuntime};

@@ -1,0 +1,106 @@
+//! `node verify GUEST... SLICE`: each guest on each engine.
+
+use std::ffi::OsString;
+use std::path::Path;
+
+use anyhow::{Context as _, ensure};
+
+use super::{BAR, VerifyArgs};
+use crate::proof_args::{JobArgs, ProofArgs};
+use crate::{ExitStatus, guest, matrix, print, print_error};
+use compute_batch::{Session, Spool};
+use compute_compare::{Matrix, RunCount};
+use compute_interface::terminal::progress_bar;
+use compute_rerun::{GuestReader, NamedGuest};
+use compute_sandbox::EngineKind;
+use compute_slices::job::Workload;
+use compute_verifier::HeldFiles;
+
+pub fn compare(
+    args: &VerifyArgs,
+    HeldFiles { proof: slice, outputs, .. }: &HeldFiles,
+    session: &Session,
+) -> anyhow::Result<ExitStatus> {
+    let (name, ProofArgs { job, model, python, key, .. }) = (&args.paths[0], &args.proof);
+    for (option, is_given) in [
+        ("--model", model.is_some()),
+        ("--answer", args.answer.is_some()),
+        ("--python", python.is_some()),
+        ("--key", key.is_some()),
+        ("--output", !outputs.is_empty()),
+        ("--sample", args.sample.is_some()),
+        ("--step", args.step.is_some()),
+        ("the engine `v8`", args.engines.as_ref().is_some_and(|given| given.v8)),
+    ] {
+        let name = name.display();
+        ensure!(!is_given, "{option} needs a proof, and `{name}` is none; name the proof first");
+    }
+    slice.metadata().with_context(|| format!("cannot open slice `{}`", name.display()))?;
+    let guests = guests(job, name, &guest::caching_reader(session)?)?;
+    let verifier = &guest::verifier(session).on_all_cores();
+    let config = session.node.config()?;
+    let inputs = args.proof.job_inputs().resolve(slice, &config, &mut Spool::default())?;
+    let engines = args.engines.as_ref().map_or(&EngineKind::ALL[..], |given| &given.own);
+    let jobs = args.jobs as usize;
+    let waves = if jobs > 1 { 2 } else { 1 };
+    let runs = guests.len() * engines.len() * waves;
+    let bar = progress_bar(runs as u64, BAR);
+    let progress = || bar.inc(1);
+    let found = Matrix::of(
+        verifier,
+        &guests,
+        engines,
+        &inputs,
+        RunCount { runs: args.runs, jobs },
+        &progress,
+    );
+    bar.finish_and_clear();
+    if args.json {
+        print(format!("{:#}\n", matrix::json(&found, engines)).as_bytes())?;
+    } else {
+        print(matrix::text(&found, engines).as_bytes())?;
+        print_refusals(&found);
+        if found.agrees() {
+            let why =
+                format!("`{}` is no proof, so only the engines were compared", name.display());
+            print_error("not checked", &why);
+        }
+        let engines = engines.iter().map(|engine| engine.name()).collect::<Vec<_>>().join(", ");
+        let verdict = if found.agrees() { "agree" } else { "disagree" };
+        print(
+            format!("{verdict}: {} runs and {jobs} at once on {engines}\n", args.runs).as_bytes(),
+        )?;
+    }
+    Ok(end_of(&found))
+}
+
+pub fn end_of(matrix: &Matrix) -> ExitStatus {
+    match () {
+        () if !matrix.disagreements.is_empty() => ExitStatus::No,
+        () if !matrix.failures.is_empty() => ExitStatus::Error,
+        () => ExitStatus::Done,
+    }
+}
+
+pub fn print_refusals(matrix: &Matrix) {
+    matrix.failures.iter().for_each(|failure| print_error("error", failure));
+    matrix.disagreements.iter().for_each(|disagreement| print_error("differs", disagreement));
+}
+
+pub fn guests(job: &JobArgs, file: &Path, reader: &GuestReader) -> anyhow::Result<Vec<NamedGuest>> {
+    let modules = &job.modules;
+    let given = |module: &OsString| {
+        // A pattern such as `*/guest.wasm` has one file name for all guests.
+        let name = Path::new(module).file_name();
+        let namesakes = modules.iter().filter(|it| Path::new(it).file_name() == name).count();
+        let name = name.filter(|_| namesakes == 1 || !job.has_guests_as_paths).unwrap_or(module);
+        Ok(NamedGuest::of_module(name.to_string_lossy(), guest::admit(reader, module)?.module))
+    };
+    if !modules.is_empty() {
+        return modules.iter().map(given).collect();
+    }
+    let workload = Workload::of_file(file).with_context(|| {
+        format!("cannot tell the workload of `{}` from its name; give a --module", file.display())
+    })?;
+    Ok(vec![reader.guest_of_workload(&workload)?])
+}
