@@ -38,7 +38,7 @@ pub use self::lists::FileLists;
 pub use self::made_files::MadeFiles;
 pub use self::new_files::{ExistingFile, NewContent, NewFiles};
 pub use self::progress::{BatchProgress, WorkBar};
-pub use self::results::{run_one, warn_of_weak_confinement};
+pub use self::results::{run_one, run_one_logged, warn_of_weak_confinement};
 pub use self::session::{ApiPart, BatchClient, LocalNode, Session, SliceConfig};
 pub use self::spool::Spool;
 pub use self::summary::{FileEnd, FilesSummary};

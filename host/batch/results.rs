@@ -21,7 +21,7 @@ use compute_slices::batch::{
     AssetSource, Batch, BatchEvent, BatchPart, BatchRequest, BatchRunner, EventReader, GuestSource,
 };
 use compute_slices::job::built_in_named;
-use compute_slices::runner::RunAnswer;
+use compute_slices::runner::{RunAnswer, RunProgress};
 
 pub const ENDED_EARLY: &str = "the running node has ended before all slices were done";
 
@@ -66,12 +66,24 @@ impl RunningBatch {
 }
 
 /// Runs a batch of one slice, which is one of many steps. A guest's failure is not an `Err`.
-pub async fn run_one(client: &BatchClient, mut request: BatchRequest) -> anyhow::Result<RunAnswer> {
+pub async fn run_one(client: &BatchClient, request: BatchRequest) -> anyhow::Result<RunAnswer> {
+    run_one_logged(client, request, &mut String::new()).await
+}
+
+/// Does the same. `timeout_log` gets the log of a guest that reaches its time limit.
+pub async fn run_one_logged(
+    client: &BatchClient,
+    mut request: BatchRequest,
+    timeout_log: &mut String,
+) -> anyhow::Result<RunAnswer> {
     let parts = match client.clone() {
         // The queue needs the type of an error, to decide on another attempt.
         NodeClient::InProcess(node) => {
             let batch = blocking(move || Batch::open(request, &node)).await??;
-            return Ok(batch.run_first().await??);
+            let progress = RunProgress::default();
+            let ran = batch.run_first(&progress).await?;
+            *timeout_log = progress.timeout_log();
+            return Ok(ran?);
         }
         NodeClient::Socket(state) => {
             make_absolute(&mut request)?;
@@ -82,6 +94,7 @@ pub async fn run_one(client: &BatchClient, mut request: BatchRequest) -> anyhow:
     let mut parts = pin!(parts);
     while let Some(part) = parts.next().await {
         if let BatchPart::Ended(report) = part? {
+            *timeout_log = report.timeout_log;
             return Ok(report.result?);
         }
     }

@@ -324,6 +324,19 @@ impl<'a> WasiAdapter<'a> {
     }
 }
 
+/// Returns the index behind the adapter's last function, if `module` is a linked component. The
+/// adapter's constants identify such a module.
+pub fn adapter_end(module: &[u8]) -> Option<u32> {
+    let constants = CoreModule::parse(module).ok()?.data.first()?.data;
+    for adapter in [ADAPTER_1, ADAPTER_2] {
+        let adapter = CoreModule::parse(adapter).ok()?;
+        if adapter.data.first()?.data == constants {
+            return Some((adapter.imports.len() + adapter.functions.len()) as u32);
+        }
+    }
+    None
+}
+
 /// Returns the address of a static that the adapter exports as a global.
 fn address_in(output: &LinkedModule<'_>, global: u32) -> u32 {
     let FoldedConstant::I32(address) = output.initial_value(global) else {

@@ -35,6 +35,7 @@ mod component;
 // The original import names of a wrapped command.
 mod import_names;
 
+pub use self::adapter::adapter_end;
 pub use self::component::link;
 pub use self::error::{INSTANCES_MAX, LinkError, NESTING_MAX, REPEATED_BYTES_MAX};
 pub use self::import_names::restore_import_names;

@@ -126,6 +126,8 @@ pub use self::error::MeterError;
 pub use self::exceptions::declares_tags;
 pub use self::function_names::{original_index, with_function_names};
 pub use self::gas::{RETURN_MAX, SMALL_MAX, UNCHECKED_MAX, UNPOLLED_MAX};
+#[doc(hidden)]
+pub use self::module::CodeOrigin;
 use self::module::Meter;
 pub use self::names::{
     ATOMIC_TRAP, EXCEPTION, IMPORT_MODULE, REFILL, UNALIGNED_ATOMIC, UNSHARED_WAIT, WHOLE_STATE,
@@ -187,7 +189,7 @@ pub fn features() -> WasmFeatures {
 /// not valid, the output is not specified.
 pub fn rewrite(wasm: &[u8]) -> Result<Vec<u8>, MeterError> {
     let lowered = lower(wasm)?;
-    sections::rewrite(lowered.as_deref().unwrap_or(wasm), Meter::default())
+    sections::rewrite(lowered.as_deref().unwrap_or(wasm), &mut Meter::default())
 }
 
 /// Does the same as [`rewrite`], and also counts the gas of each function in a global, for a
@@ -199,6 +201,16 @@ pub fn rewrite(wasm: &[u8]) -> Result<Vec<u8>, MeterError> {
 /// The same as [`rewrite`].
 pub fn rewrite_with_counters(wasm: &[u8]) -> Result<Vec<u8>, MeterError> {
     let lowered = lower(wasm)?;
-    let meter = Meter { counts: true, ..Meter::default() };
-    sections::rewrite(lowered.as_deref().unwrap_or(wasm), meter)
+    let mut meter = Meter { counts: true, ..Meter::default() };
+    sections::rewrite(lowered.as_deref().unwrap_or(wasm), &mut meter)
+}
+
+/// Does the same as [`rewrite`], and returns the origins of each body's code, in order. A module
+/// that needs [`lower`] has none.
+#[doc(hidden)]
+pub fn rewrite_with_origins(wasm: &[u8]) -> Result<(Vec<u8>, Vec<Vec<CodeOrigin>>), MeterError> {
+    let lowered = lower(wasm)?;
+    let mut meter = Meter { origins: lowered.is_none().then(Vec::new), ..Meter::default() };
+    let metered = sections::rewrite(lowered.as_deref().unwrap_or(wasm), &mut meter)?;
+    Ok((metered, meter.origins.unwrap_or_default()))
 }

@@ -39,6 +39,17 @@ pub struct Meter {
     pub steps: u64,
     /// Branch hints of each body, for rarely executed branches.
     pub hints: Vec<Vec<BranchHint>>,
+    /// The origins of each body's code, if a backtrace needs them.
+    pub origins: Option<Vec<Vec<CodeOrigin>>>,
+}
+
+/// The operator that a stretch of metered code stands for.
+#[doc(hidden)]
+pub struct CodeOrigin {
+    /// Bytes from the start of the stretch to the end of its metered body.
+    pub bytes_to_end: u32,
+    /// Offset of the operator in the meter's input.
+    pub offset: u32,
 }
 
 impl Meter {

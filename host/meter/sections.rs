@@ -34,7 +34,7 @@ struct Sections {
 }
 
 /// Returns the metered form of `wasm`.
-pub fn rewrite(wasm: &[u8], mut meter: Meter) -> Result<Vec<u8>, MeterError> {
+pub fn rewrite(wasm: &[u8], meter: &mut Meter) -> Result<Vec<u8>, MeterError> {
     let mut out = Sections::default();
     meter.read(wasm, &mut out)?;
     meter.add_helpers(&mut out);
@@ -163,7 +163,7 @@ impl Meter {
     }
 
     /// Writes the metered module.
-    fn module(mut self, out: &Sections) -> Vec<u8> {
+    fn module(&mut self, out: &Sections) -> Vec<u8> {
         let refill_index = self.refill();
         let refill = self.added_type(vec![ValType::I64], vec![ValType::I64]);
         let mut imports = out.imports.clone();
@@ -204,7 +204,7 @@ impl Meter {
             module.section(&DataCountSection { count });
         }
         let mut hints = BranchHints::new();
-        for (function, hints_of_body) in (refill_index + 1..).zip(self.hints) {
+        for (function, hints_of_body) in (refill_index + 1..).zip(self.hints.drain(..)) {
             if !hints_of_body.is_empty() {
                 hints.function_hints(function, hints_of_body);
             }

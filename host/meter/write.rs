@@ -16,7 +16,7 @@ use super::bulk::{self, Bulk};
 use super::error::MeterError;
 use super::gas::Charge;
 use super::live_across_call::{Lookahead, Preserved};
-use super::module::{Meter, val_type};
+use super::module::{CodeOrigin, Meter, val_type};
 use super::schedule::{BYTES_SHIFT, ELEMENT, ELEMENTS_SHIFT, PAGE};
 use super::stack::measured_frame_bytes;
 use super::walk::{BodyFindings, BodyWalk};
@@ -133,7 +133,11 @@ impl BodyWriter<'_> {
             (walked.charges.iter().peekable(), walked.canonical.iter().peekable());
         let (source, base) = (body.as_bytes(), body.range().start);
         let mut lookahead = Lookahead::new(self.types.len(), operators.len());
+        let mut written = Vec::new();
         for (at, operator) in operators.iter().enumerate() {
+            if self.meter.origins.is_some() {
+                written.push(self.bytes.len());
+            }
             while let Some(charge) = charges.next_if(|charge| charge.at == at) {
                 let preserved = if charge.is_poll_point {
                     lookahead.locals(&operators[at..], &self.types)
@@ -181,6 +185,13 @@ impl BodyWriter<'_> {
             sink.i64_const((frame as i64) << 32).i64_add();
         }
         sink.end();
+        if let Some(origins) = &mut self.meter.origins {
+            let of_body = written.iter().zip(starts).map(|(written, start)| CodeOrigin {
+                bytes_to_end: (self.bytes.len() - written) as u32,
+                offset: *start as u32,
+            });
+            origins.push(of_body.collect());
+        }
         Ok(())
     }
 

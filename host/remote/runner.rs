@@ -218,7 +218,8 @@ impl SellerRunner {
             self.audit(job, &proof).await?;
         }
         let result = Arc::new(RunResult::of(proof, output, log.into_bytes()));
-        Ok(SliceReport { result: Ok(RunAnswer { result, source }), certificate })
+        let result = Ok(RunAnswer { result, source });
+        Ok(SliceReport { result, certificate, timeout_log: String::new() })
     }
 
     /// Runs a job again here, and keeps a refuted proof as evidence.

@@ -1,36 +1,33 @@
 //! Child process of the verifier, for one engine and one module. The child reads its jobs, opens
 //! their slices and confines itself. Only then does it load or compile the module, and run it.
 
-use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, BufReader, BufWriter, Write};
+use std::io::{self, BufReader, BufWriter};
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::fs::FileTypeExt as _;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::{ChildStdin, ChildStdout};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::thread::Builder;
-use std::time::{Duration, Instant};
 
-use super::messages::{
-    CodeSource, EngineJob, EngineResult, EngineRun, JobSeries, SliceSource, read_code, write_code,
-};
+use super::jobs::{SeriesRunner, open_runs};
+use super::messages::{EngineJob, EngineResult};
 use super::module::CodePurpose;
-use crate::digest::{Digest, HashThreads};
-use crate::job::{Asset, OpenSlice, Slice};
+use super::observation::RunObserver;
+use super::series::{CodeSource, JobSeries, read_code, write_code};
+use super::symbols::ModuleSymbols;
+use crate::job::Asset;
 use crate::limits::Limits;
-use crate::proof::{Blob, profile};
+use crate::proof::profile;
+use crate::sandbox::examine::{ReferenceRuns, SNAPSHOT_BYTES_MAX, SnapshotMemory, snapshot_file};
 use crate::sandbox::isolation::CodeFile;
 use crate::sandbox::mapped::{receive_assets, receive_file, send_file};
 use crate::sandbox::worker::{
     self, Bounds, Hello, HelloError, IDLE_MAX, ProcessExit, ProcessPurpose,
 };
 use crate::sandbox::{
-    ArchiveContent, ArchiveError, DecoderResources, Input as _, Invocation, OutputSource,
-    Reference, ReferenceEngine, RunControl, SandboxError, WorldStart, read_archive,
-    with_guest_stack,
+    DecoderResources, Reference, ReferenceEngine, RunControl, SandboxError, with_guest_stack,
 };
 
 /// Hidden subcommand that runs the child.
@@ -88,7 +85,7 @@ pub fn run(
     };
     let supervised = worker::supervise(child, IDLE_MAX, exchange);
     if let Err(changed) = mapped.check() {
-        return (vec![(self::failed(&changed), None)], None);
+        return (vec![(EngineResult::of_error(&changed), None)], None);
     }
     match supervised {
         Ok((Ok(()), _)) => (answers, code),
@@ -136,7 +133,7 @@ fn bounds(series: &JobSeries) -> Bounds {
         let memory = job.inputs.settings.limits.memory_bytes.min(Limits::MEMORY_BYTES_MAX);
         memory.saturating_add(job.output_bytes_max()).saturating_mul(2)
     };
-    let compile_seconds = CPU_SECONDS_A_MIB * (series.metered.len() as u64 >> 20);
+    let compile_seconds = CPU_SECONDS_A_MIB * (series.wasm.len() as u64 >> 20);
     let seconds = series.jobs.iter().map(gas_seconds);
     Bounds {
         cpu_seconds: seconds.fold(CPU_SECONDS + compile_seconds, u64::saturating_add),
@@ -150,7 +147,8 @@ pub fn serve_one_job() -> io::Result<()> {
     worker::enter()?;
     let (code, mapped) = receive_files()?;
     let series = JobSeries::read(&mut io::stdin().lock(), &mapped)?;
-    let runs = open_runs(&series.jobs)?;
+    let runs = open_runs(&series.jobs);
+    let snapshot = snapshot_memory(&series.jobs);
     // There is still only one thread. Threads that it starts later inherit the same denial.
     let mut denied = worker::deny_access(bounds(&series), ProcessPurpose::Verify)?;
     // The compiler and the decoder each have their threads.
@@ -158,7 +156,11 @@ pub fn serve_one_job() -> io::Result<()> {
     if let Some(code) = &code {
         denied.allow_mapped(code.metadata()?.len());
     }
-    let engine = engine_of(&series).map_err(|error| failed(&error));
+    if snapshot.is_some() {
+        // A second map writes the snapshot.
+        denied.allow_mapped(SNAPSHOT_BYTES_MAX);
+    }
+    let engine = engine_of(&series);
     // Repeated runs are compared, so they share no cache.
     let is_repeated = runs.len() > series.jobs.len();
     let control = RunControl {
@@ -172,31 +174,37 @@ pub fn serve_one_job() -> io::Result<()> {
         let confinement = denied.confine()?;
         let mut output = BufWriter::new(io::stdout().lock());
         Hello { rules: profile().digest(), confinement }.write(&mut output)?;
-        let compile = || engine?.compile(&series.metered).map_err(|error| failed(&error));
-        let reference = loaded.unwrap_or_else(compile);
+        let mut symbols = None;
+        let compile = || {
+            if series.source != CodeSource::Unmetered {
+                return engine?.compile(&series.wasm);
+            }
+            let read = ModuleSymbols::new(&series.wasm).map_err(SandboxError::Meter)?;
+            engine?.compile(&symbols.insert(read).metered)
+        };
+        let reference = match loaded {
+            Some(loaded) => loaded,
+            None => compile().map_err(|error| EngineResult::of_error(&error)),
+        };
         if series.returns_code() {
             write_code(reference.as_ref().ok().and_then(Reference::code).as_deref(), &mut output)?;
         }
-        run_all(&reference, &control, runs, output)
+        let guest = reference.as_ref().map(|reference| ReferenceRuns::new(reference, snapshot));
+        let runner = SeriesRunner { guest, control, symbols, observer: RunObserver::default() };
+        runner.run_all(runs, output)
     })?
 }
 
-/// Opens the slice once for each run, because nothing can be opened after confinement.
-fn open_runs(jobs: &[EngineJob]) -> io::Result<Vec<(&EngineJob, OpenSlice)>> {
-    let mut runs = Vec::new();
-    for job in jobs {
-        let slice = match &job.inputs.slice {
-            SliceSource::File(path) => {
-                Slice::from_file(path, u64::MAX).map_err(io::Error::other)?
-            }
-            SliceSource::Bytes(bytes) => Slice::from_bytes(bytes.clone()),
-        };
-        for _ in 0..job.runs {
-            let open = slice.open(&HashThreads::new(1), &AtomicU64::new(0));
-            runs.push((job, open.map_err(io::Error::other)?));
-        }
+/// Returns memory for a snapshot, if the jobs may share one. A run that checks a claim or an engine
+/// shares nothing. After a failure here, each run calls the start functions.
+fn snapshot_memory(jobs: &[EngineJob]) -> Option<SnapshotMemory> {
+    let only_observes = |job: &EngineJob| {
+        job.observes.is_some() && job.window.is_none() && job.claimed.is_none() && job.runs == 1
+    };
+    if jobs.len() < 2 || jobs[0].engine.tier().is_none() || !jobs.iter().all(only_observes) {
+        return None;
     }
-    Ok(runs)
+    SnapshotMemory::new(snapshot_file().ok()?.into(), None).ok()
 }
 
 /// Receives the code and the mapped assets that precede the job. Only a socket can pass files.
@@ -209,38 +217,13 @@ fn receive_files() -> io::Result<(Option<File>, Vec<Asset>)> {
     Ok((receive_file(&socket)?, receive_assets(&socket)?))
 }
 
-fn run_all(
-    reference: &Result<Reference, EngineResult>,
-    control: &RunControl,
-    runs: Vec<(&EngineJob, OpenSlice)>,
-    mut to: impl Write,
-) -> io::Result<()> {
-    for (job, slice) in runs {
-        let input = Blob { blake3: slice.digest(), bytes: slice.len() };
-        if job.claimed.is_some_and(|(claimed, _)| claimed != input) {
-            EngineResult::OtherSlice(input).write(None, &mut to)?;
-            continue;
-        }
-        let ran = match reference {
-            Ok(reference) => run_once(job, control, reference, input, slice),
-            Err(failure) => Err(failure.clone()),
-        };
-        match ran {
-            Ok((found, memory)) => {
-                EngineResult::Found(Box::new(found)).write(memory.as_deref(), &mut to)?
-            }
-            Err(answer) => answer.write(None, &mut to)?,
-        }
-    }
-    Ok(())
-}
-
 fn engine_of(series: &JobSeries) -> Result<ReferenceEngine, SandboxError> {
     let engine = series.jobs[0].engine;
     match (series.source, engine.tier()) {
         (CodeSource::File(CodePurpose::Runs), Some(tier)) => ReferenceEngine::of_tier(tier),
         (CodeSource::File(_), _) => ReferenceEngine::new(engine),
         (CodeSource::Module { .. }, _) => ReferenceEngine::with_threads(engine, series.threads),
+        (CodeSource::Unmetered, _) => ReferenceEngine::with_backtraces(engine, series.threads),
     }
 }
 
@@ -251,59 +234,4 @@ fn load(engine: &ReferenceEngine, code: File) -> Result<Reference, EngineResult>
         code: CODE_REFUSED.to_owned(),
         message: error.to_string(),
     })
-}
-
-fn failed(error: &SandboxError) -> EngineResult {
-    match error {
-        SandboxError::BeyondClaim(beyond) => EngineResult::Beyond(*beyond),
-        error => EngineResult::Failed { code: error.code().to_owned(), message: error.to_string() },
-    }
-}
-
-fn run_once(
-    job: &EngineJob,
-    control: &RunControl,
-    reference: &Reference,
-    input: Blob,
-    slice: OpenSlice,
-) -> Result<(EngineRun, Option<Vec<u8>>), EngineResult> {
-    let clock = Instant::now();
-    let work = Invocation {
-        args: job.inputs.settings.args.clone(),
-        assets: job.inputs.settings.assets.as_slice().into(),
-        control: RunControl {
-            deadline: job.inputs.timeout_ms.map(|timeout| clock + Duration::from_millis(timeout)),
-            claimed: job.claimed.map(|(_, claimed)| claimed),
-            ..control.clone()
-        },
-        trace: job.window,
-        world: WorldStart {
-            settings: job.inputs.settings.world.clone(),
-            random_key: job.random_key,
-        },
-        ..Invocation::new(Box::new(slice), job.inputs.settings.limits)
-    };
-    let execution = reference.run(work).map_err(|error| failed(&error))?;
-    let duration_us = u64::try_from(clock.elapsed().as_micros()).unwrap_or(u64::MAX);
-    let is_tree = job.inputs.settings.world.output == OutputSource::Tree;
-    // The output of a guest without WASI need not be an archive.
-    let files = is_tree.then(|| files_in(&execution.output).ok()).flatten();
-    let (mut run, memory) = EngineRun::new(input, execution, duration_us, job.tells_trace);
-    run.files = files.unwrap_or_default();
-    Ok((run, memory))
-}
-
-/// Returns the path and digest of each regular file in an archive, including hard links.
-fn files_in(archive: &[u8]) -> Result<Vec<(Vec<u8>, Digest)>, ArchiveError> {
-    let mut files = BTreeMap::new();
-    read_archive::<ArchiveError>(archive, |entry| {
-        let digest = match entry.content {
-            ArchiveContent::File(part) => Some(Digest::of(&archive[part])),
-            ArchiveContent::SameFile(first) => files.get(&first).copied(),
-            ArchiveContent::Directory | ArchiveContent::Link(_) => None,
-        };
-        files.extend(digest.map(|digest| (entry.path, digest)));
-        Ok(())
-    })?;
-    Ok(files.into_iter().collect())
 }

@@ -1,58 +1,21 @@
-//! Messages between the verifier and its worker: the jobs to run, and the results. Each begins with
-//! a frame of JSON, and a frame for each blob follows. Files of code and assets precede the jobs.
+//! Messages between the verifier and its worker: the jobs to run, and the results.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::ffi::OsString;
-use std::io::{self, Read, Write};
-use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::module::{CodePurpose, GuestModule};
+use super::module::GuestModule;
+use super::observation::{Detail, RunObservation};
 use crate::digest::Digest;
-use crate::job::{Asset, RunSettings};
-use crate::limits::Limits;
+use crate::job::RunSettings;
 use crate::proof::Blob;
-use crate::sandbox::mapped::{MappedFiles, is_mapped};
 use crate::sandbox::meter::QUANTUM;
-use crate::sandbox::worker::frame;
 use crate::sandbox::{
-    CODE_BYTES_MAX, Checkpoint, Claimed, ClaimedAmount, EngineKind, Execution, Outcome, Trace,
-    TraceWindow, TracedCall, WorldSettings,
+    Checkpoint, Claimed, ClaimedAmount, EngineKind, Execution, Outcome, SandboxError, Trace,
+    TraceWindow, TracedCall,
 };
-
-/// Tag of a frame of JSON.
-const JSON: u8 = 0;
-/// Tag of a frame with a blob.
-const BLOB: u8 = 1;
-
-/// Maximum bytes of a frame of JSON: a trace has up to some hundred thousand calls.
-const JSON_BYTES_MAX: u64 = 64 << 20;
-/// Maximum bytes of a blob: a guest's whole memory.
-const BLOB_BYTES_MAX: u64 = Limits::MEMORY_BYTES_MAX;
-
-/// The work of one child process: jobs of one module on one engine, which share a prefix cache.
-pub struct JobSeries<'a> {
-    /// At least one.
-    pub jobs: Cow<'a, [EngineJob]>,
-    pub source: CodeSource,
-    /// The metered module; empty if the child gets code.
-    pub metered: Arc<[u8]>,
-    /// Threads that compile, and that evaluate a language model.
-    pub threads: usize,
-}
-
-/// The source of the child's code.
-#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum CodeSource {
-    /// The child maps the file that precedes the jobs.
-    File(CodePurpose),
-    /// The child compiles the metered module. Its results may begin with the code.
-    Module { returns_code: bool },
-}
 
 /// A job on one engine.
 #[derive(Clone)]
@@ -72,6 +35,10 @@ pub struct EngineJob {
     pub claimed: Option<(Blob, Claimed)>,
     /// Whether the result contains the whole trace, or only its digest.
     pub tells_trace: bool,
+    /// The detail of [`EngineRun::observation`]; `None` leaves it empty.
+    pub observes: Option<Detail>,
+    /// For a profile, the symbol of each counter's function. The child demangles them.
+    pub symbols: Vec<Option<String>>,
 }
 
 /// A job without its guest: what each engine and each guest of a comparison gets.
@@ -87,31 +54,6 @@ pub struct JobInputs {
 pub enum SliceSource {
     File(PathBuf),
     Bytes(Arc<[u8]>),
-}
-
-/// The metered module follows, and then the jobs.
-#[derive(Serialize, Deserialize)]
-struct SeriesHeader {
-    engine: String,
-    source: CodeSource,
-    threads: usize,
-    jobs: usize,
-}
-
-/// The slice or its path follows, then the arguments, and then the assets that are not mapped.
-#[derive(Serialize, Deserialize)]
-struct Header {
-    limits: Limits,
-    world: WorldSettings,
-    random_key: Option<Digest>,
-    timeout_ms: Option<u64>,
-    runs: u32,
-    window: Option<TraceWindow>,
-    claimed: Option<(Blob, Claimed)>,
-    tells_trace: bool,
-    slice_is_file: bool,
-    /// For each asset, its digest if it is mapped.
-    mapped: Vec<Option<Digest>>,
 }
 
 /// The result of a run.
@@ -152,8 +94,17 @@ pub struct EngineRun {
     /// Counters for a profile; see [`crate::sandbox::Trace`].
     pub host: BTreeMap<String, (u64, u64)>,
     pub counters: Vec<u64>,
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub observation: RunObservation,
+    /// The demangled symbol of each counter above 0.
+    #[serde(skip)]
+    pub(super) names: Vec<Option<String>>,
+    /// The lines of a backtrace, not yet escaped.
+    #[serde(skip)]
+    pub(super) backtrace: Vec<String>,
     /// Whether a blob with the memory follows.
-    has_memory: bool,
+    pub(super) has_memory: bool,
 }
 
 impl EngineRun {
@@ -196,6 +147,9 @@ impl EngineRun {
             calls,
             host,
             counters,
+            observation: RunObservation::default(),
+            names: Vec::new(),
+            backtrace: Vec::new(),
             has_memory: false,
         };
         (found, memory)
@@ -239,6 +193,8 @@ impl EngineJob {
             window: Some(TraceWindow::WHOLE),
             claimed: None,
             tells_trace: false,
+            observes: None,
+            symbols: Vec::new(),
         }
     }
 
@@ -255,114 +211,6 @@ impl EngineJob {
         let limit = self.inputs.settings.limits.output_bytes;
         claimed.map_or(limit, |claimed| claimed.min(limit))
     }
-
-    fn write(&self, to: &mut impl Write) -> io::Result<()> {
-        let JobInputs { slice, settings, timeout_ms } = &self.inputs;
-        let absolute;
-        let slice_bytes = match slice {
-            SliceSource::File(path) => {
-                // The child starts in the root directory.
-                absolute = std::path::absolute(path)?;
-                absolute.as_os_str().as_bytes()
-            }
-            SliceSource::Bytes(bytes) => bytes,
-        };
-        let mut blobs: Vec<&[u8]> = vec![slice_bytes, &settings.args];
-        let copied = settings.assets.iter().filter(|asset| !is_mapped(asset));
-        blobs.extend(copied.map(|asset| &asset.bytes()[..]));
-        let header = Header {
-            limits: settings.limits,
-            world: (*settings.world).clone(),
-            random_key: self.random_key,
-            timeout_ms: *timeout_ms,
-            runs: self.runs,
-            window: self.window,
-            claimed: self.claimed,
-            tells_trace: self.tells_trace,
-            slice_is_file: matches!(slice, SliceSource::File(_)),
-            mapped: settings.assets.iter().map(|it| is_mapped(it).then(|| it.digest())).collect(),
-        };
-        frame::write_json(to, JSON, &header)?;
-        blobs.iter().try_for_each(|blob| frame::write(to, BLOB, blob))
-    }
-
-    fn read(
-        from: &mut impl Read,
-        engine: EngineKind,
-        module: &Arc<GuestModule>,
-        mapped: &[Asset],
-    ) -> io::Result<Self> {
-        let header: Header = frame::read_json(from, JSON, JSON_BYTES_MAX)?;
-        let slice = read_blob(from)?;
-        let args = read_blob(from)?;
-        let find = |digest| mapped.iter().find(|asset| asset.digest() == digest).cloned();
-        let assets = header.mapped.into_iter().map(|digest| match digest {
-            Some(digest) => find(digest).ok_or_else(|| invalid("the job has too few files")),
-            None => read_blob(from).map(Asset::new),
-        });
-        let inputs = JobInputs {
-            slice: if header.slice_is_file {
-                SliceSource::File(OsString::from_vec(slice).into())
-            } else {
-                SliceSource::Bytes(slice.into())
-            },
-            settings: RunSettings {
-                args: args.into(),
-                assets: assets.collect::<io::Result<_>>()?,
-                limits: header.limits,
-                world: header.world.into(),
-            },
-            timeout_ms: header.timeout_ms,
-        };
-        Ok(Self {
-            engine,
-            module: module.clone(),
-            inputs,
-            random_key: header.random_key,
-            runs: header.runs,
-            window: header.window,
-            claimed: header.claimed,
-            tells_trace: header.tells_trace,
-        })
-    }
-}
-
-impl JobSeries<'_> {
-    pub const fn returns_code(&self) -> bool {
-        matches!(self.source, CodeSource::Module { returns_code: true })
-    }
-
-    /// Returns the files that the child maps, each once.
-    pub fn mapped_files(&self) -> MappedFiles {
-        let assets = self.jobs.iter().flat_map(|job| &job.inputs.settings.assets);
-        let mut mapped: Vec<Asset> = assets.filter(|asset| is_mapped(asset)).cloned().collect();
-        mapped.sort_by_key(Asset::digest);
-        mapped.dedup_by_key(|asset| asset.digest());
-        MappedFiles::of(&mapped)
-    }
-
-    pub fn write(&self, to: &mut impl Write) -> io::Result<()> {
-        let header = SeriesHeader {
-            engine: self.jobs[0].engine.name().to_owned(),
-            source: self.source,
-            threads: self.threads,
-            jobs: self.jobs.len(),
-        };
-        frame::write_json(to, JSON, &header)?;
-        frame::write(to, BLOB, &self.metered)?;
-        self.jobs.iter().try_for_each(|job| job.write(to))
-    }
-
-    /// Reads a series, whose mapped assets are `mapped`.
-    pub fn read(from: &mut impl Read, mapped: &[Asset]) -> io::Result<Self> {
-        let SeriesHeader { engine, source, threads, jobs } =
-            frame::read_json(from, JSON, JSON_BYTES_MAX)?;
-        let engine = engine.parse().map_err(|_| invalid("the job names an unknown engine"))?;
-        let metered = read_blob(from)?.into();
-        let module = GuestModule::from_metered(&[]);
-        let jobs = (0..jobs.max(1)).map(|_| EngineJob::read(from, engine, &module, mapped));
-        Ok(Self { jobs: jobs.collect::<io::Result<_>>()?, source, metered, threads })
-    }
 }
 
 impl EngineResult {
@@ -370,44 +218,10 @@ impl EngineResult {
         Self::Failed { code: "engine_failed".to_owned(), message }
     }
 
-    pub fn write(mut self, memory: Option<&[u8]>, to: &mut impl Write) -> io::Result<()> {
-        if let Self::Found(found) = &mut self {
-            found.has_memory = memory.is_some();
+    pub(super) fn of_error(error: &SandboxError) -> Self {
+        match error {
+            SandboxError::BeyondClaim(beyond) => Self::Beyond(*beyond),
+            error => Self::Failed { code: error.code().to_owned(), message: error.to_string() },
         }
-        frame::write_json(to, JSON, &self)?;
-        if let Self::Found(found) = &self {
-            frame::write_json(to, BLOB, &found.files)?;
-        }
-        memory.map_or(Ok(()), |memory| frame::write(to, BLOB, memory))
     }
-
-    /// Reads a result, and the memory if it was requested.
-    pub fn read(from: &mut impl Read) -> io::Result<(Self, Option<Vec<u8>>)> {
-        let mut answer: Self = frame::read_json(from, JSON, JSON_BYTES_MAX)?;
-        if let Self::Found(found) = &mut answer {
-            found.files = frame::read_json(from, BLOB, BLOB_BYTES_MAX)?;
-        }
-        let has_memory = matches!(&answer, Self::Found(found) if found.has_memory);
-        let memory = has_memory.then(|| read_blob(from)).transpose()?;
-        Ok((answer, memory))
-    }
-}
-
-/// Writes the code of a module, if there is any.
-pub fn write_code(code: Option<&[u8]>, to: &mut impl Write) -> io::Result<()> {
-    frame::write(to, BLOB, code.unwrap_or_default())
-}
-
-/// Reads what [`write_code`] wrote.
-pub fn read_code(from: &mut impl Read) -> io::Result<Option<Vec<u8>>> {
-    let (_, code) = frame::read(from, |tag| (tag == BLOB).then_some(CODE_BYTES_MAX))?;
-    Ok((!code.is_empty()).then_some(code))
-}
-
-fn read_blob(from: &mut impl Read) -> io::Result<Vec<u8>> {
-    Ok(frame::read(from, |tag| (tag == BLOB).then_some(BLOB_BYTES_MAX))?.1)
-}
-
-fn invalid(why: &'static str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, why)
 }

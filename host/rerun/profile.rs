@@ -40,7 +40,9 @@ pub fn profile(
     inputs: &JobInputs,
 ) -> Result<Profile, String> {
     let module = GuestModule::from_metered(&guest.metered);
+    let (indices, symbols): (Vec<_>, _) = guest.admitted.functions().into_iter().unzip();
     let job = EngineJob {
+        symbols,
         window: Some(TraceWindow::NONE),
         tells_trace: true,
         ..EngineJob::new(EngineKind::Cranelift, &module, inputs, 1)
@@ -51,10 +53,9 @@ pub fn profile(
         _ => return Err("the engine sent no result".to_owned()),
     };
     let outcome = found.outcome().ok_or("the engine sent an invalid outcome")?;
-    let functions = guest
-        .admitted
-        .functions()
+    let functions = indices
         .into_iter()
+        .zip(found.names)
         .map(|(index, name)| ProfileEntry::Function(index, name));
     let bulk = ["memory.fill", "memory.copy"].map(ProfileEntry::Bulk);
     let mut parts: Vec<FunctionGas> = functions

@@ -1,11 +1,13 @@
 //! `Verifier`: runs jobs in child processes, on code that is here or that they compile.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use super::caches::{CodeAccess, CodeCaches, LONG_BYTES_MIN};
 use super::child::{self, JobAnswer};
 use super::guest::NamedGuest;
-use super::messages::{CodeSource, EngineJob, EngineResult, JobSeries};
+use super::messages::{EngineJob, EngineResult};
+use super::series::{CodeSource, JobSeries};
 use crate::base::process::cores;
 use crate::job::Tenant;
 use crate::modules::CompiledCode;
@@ -54,10 +56,10 @@ impl Verifier {
     }
 
     /// Runs jobs of one module and engine in one process. If that fails, there is only one result.
-    pub(super) fn run_series(&self, jobs: &[EngineJob]) -> Vec<JobAnswer> {
+    #[doc(hidden)]
+    pub fn run_series(&self, jobs: &[EngineJob]) -> Vec<JobAnswer> {
         let Some(EngineJob { module, engine, .. }) = jobs.first() else { return Vec::new() };
-        let threads = if module.wasm.len() >= LONG_BYTES_MIN { self.threads } else { 1 };
-        let series = |source, metered| JobSeries { jobs: jobs.into(), source, metered, threads };
+        let series = |source, wasm| self.series(jobs, source, wasm);
         // Another process may replace a mapped file, and its file system may forbid execution.
         for access in [CodeAccess::InPlace, CodeAccess::Copied] {
             let Some(code) = self.caches.find(module, *engine, access) else { break };
@@ -79,5 +81,23 @@ impl Verifier {
             cache.store(&name, &compiled, &Tenant::OWNER);
         }
         answers
+    }
+
+    /// Runs a job on code that records its stack. No cache has such code.
+    pub(super) fn run_for_backtrace(&self, job: &EngineJob) -> Option<EngineResult> {
+        let wasm = job.module.wasm[..].into();
+        let series = self.series(std::slice::from_ref(job), CodeSource::Unmetered, wasm);
+        let (mut answers, _) = child::run(&self.program, &series, None);
+        answers.pop().map(|(result, _)| result)
+    }
+
+    fn series<'a>(
+        &self,
+        jobs: &'a [EngineJob],
+        source: CodeSource,
+        wasm: Arc<[u8]>,
+    ) -> JobSeries<'a> {
+        let threads = if jobs[0].module.wasm.len() >= LONG_BYTES_MIN { self.threads } else { 1 };
+        JobSeries { jobs: jobs.into(), source, wasm, threads }
     }
 }

@@ -2,17 +2,18 @@
 //! serialised code) are translated here.
 
 use std::hash::Hash as _;
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use wasmtime::{
     Config, Enabled, InstanceAllocationStrategy, OptLevel, PoolingAllocationConfig, Strategy,
-    WasmFeatures,
+    WasmBacktraceDetails, WasmFeatures,
 };
 
 use super::error::SandboxError;
 use super::native::{self, CodePublisher};
 use crate::digest::Digest;
-use compute_meter::{self as meter, STACK_BYTES};
+use compute_meter::{self as meter, FRAMES_MAX, STACK_BYTES};
 use compute_world::gate::{self, GateLimits};
 use compute_world::limits::Limits;
 use compute_world::outcome::{Outcome, Trap};
@@ -69,6 +70,13 @@ pub const NATIVE_STACK_BYTES: usize = 4 * STACK_BYTES as usize;
 /// and 16 for each global. The limits of the gate allow no more.
 const INSTANCE_BYTES_MAX: usize = 32 << 20;
 
+/// Whether an engine records the stack of a guest that does not return.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Backtraces {
+    Off,
+    Recorded,
+}
+
 pub struct Engine(wasmtime::Engine);
 
 impl Engine {
@@ -122,9 +130,15 @@ impl Engine {
         compiler: Strategy,
         target: Option<&str>,
         is_parallel: bool,
+        backtraces: Backtraces,
     ) -> Result<Self, SandboxError> {
         let mut config = settings(compiler);
         config.parallel_compilation(is_parallel);
+        if backtraces == Backtraces::Recorded {
+            config.generate_address_map(true);
+            // The last calls and the meter's helpers have no stack charge.
+            config.wasm_backtrace_max_frames(NonZeroUsize::new(2 * FRAMES_MAX as usize));
+        }
         // A copy-on-write memory image would need a file, and the process may open none.
         config.memory_init_cow(false);
         if let Some(target) = target {
@@ -235,6 +249,8 @@ fn settings(compiler: Strategy) -> Config {
         // nothing reads it.
         .generate_address_map(false)
         .wasm_backtrace_max_frames(None)
+        // The default reads `WASMTIME_BACKTRACE_DETAILS`, which child processes do not inherit.
+        .wasm_backtrace_details(WasmBacktraceDetails::Disable)
         .native_unwind_info(false)
         .wasm_features(WasmFeatures::all(), false)
         .wasm_features(gate::features(), true);

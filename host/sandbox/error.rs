@@ -5,6 +5,7 @@ use std::process::ExitStatus;
 
 use compute_meter::MeterError;
 
+use super::timeout_log;
 use super::worker::StartError;
 use compute_world::gate::LongestFunction;
 use compute_world::interrupt::{ClaimedAmount, HostFailure, InputError};
@@ -101,7 +102,7 @@ impl From<HostFailure> for SandboxError {
             HostFailure::MemoryLimitTooHigh(bytes) => Self::MemoryLimitTooHigh(bytes),
             HostFailure::Input(error) => Self::Input(error),
             HostFailure::HostMemory => Self::HostMemory,
-            HostFailure::Deadline => Self::Deadline,
+            HostFailure::Deadline { log } => Self::timeout(log),
             HostFailure::Cancelled => Self::Cancelled,
             HostFailure::BeyondClaim(amount) => Self::BeyondClaim(amount),
         }
@@ -127,6 +128,12 @@ impl SandboxError {
             | Self::Meter(_)
             | Self::Input(_) => "sandbox",
         }
+    }
+
+    /// Returns the error of a timeout, and keeps `log` for the caller of the run.
+    pub(super) fn timeout(log: Vec<u8>) -> Self {
+        timeout_log::keep(log);
+        Self::Deadline
     }
 
     pub(super) fn engine(error: wasmtime::Error) -> Self {

@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use compute_meter::{ATOMIC_TRAP, EXCEPTION, STARTS, WHOLE_STATE, global_names, start_gas};
 use memmap2::Mmap;
-use wasmtime::{Func, Global, Instance, InstancePre, Linker, Memory, Module, ModuleExport, Store};
+use wasmtime::{
+    Func, Global, Instance, InstancePre, Linker, Memory, Module, ModuleExport, Store, WasmBacktrace,
+};
 
 use super::engine::{Engine, outcome_of};
 use super::engine_data::EngineData;
@@ -20,7 +22,7 @@ use crate::digest::Digest;
 use compute_world::gas_meter::RunControl;
 use compute_world::interface::{COMMAND_START, RUN};
 use compute_world::invocation::Invocation;
-use compute_world::run::{GuestEnd, RunFailure, StoreData};
+use compute_world::run::{GuestEnd, MeteredFrame, RunFailure, StoreData};
 
 /// Lets a run that begins on the calling thread lower the thread's priority when it is long, and
 /// count its CPU time.
@@ -211,7 +213,11 @@ impl GuestEngine {
             guest.end(returned.is_err());
             Ok((returned?, guest.state))
         });
-        Ok(store.into_data().data.conclude(returned.map_err(|error| failure_of(&error)))?)
+        let stack = returned.as_ref().err().map(stack_of).unwrap_or_default();
+        let returned = returned.map_err(|error| failure_of(&error));
+        let mut end = store.into_data().data.conclude(returned)?;
+        end.last_state.stack = stack;
+        Ok(end)
     }
 }
 
@@ -311,6 +317,15 @@ impl<'a> GuestInstance<'a> {
 
 fn no_such_export() -> wasmtime::Error {
     wasmtime::format_err!("the instance lacks an export that its module has")
+}
+
+fn stack_of(error: &wasmtime::Error) -> Vec<MeteredFrame> {
+    let Some(backtrace) = error.downcast_ref::<WasmBacktrace>() else { return Vec::new() };
+    let frames = backtrace.frames().iter().map(|frame| MeteredFrame {
+        function: frame.func_index(),
+        module_offset: frame.module_offset(),
+    });
+    frames.collect()
 }
 
 fn failure_of(error: &wasmtime::Error) -> RunFailure {

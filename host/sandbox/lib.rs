@@ -53,6 +53,10 @@ mod priority;
 mod tar_tree;
 // Child processes that work on untrusted bytes.
 pub mod worker;
+// Names of functions, as their source has them.
+mod demangle;
+// The log of a run that reached its time limit.
+mod timeout_log;
 // Errors of the host.
 mod error;
 // Huge pages for the memory of guests.
@@ -150,6 +154,20 @@ pub use self::{
 };
 #[doc(hidden)]
 pub use compute_world::format::{ModuleFormat as ModuleForm, format_of as form_of};
+
+/// The parts by which the node examines a guest for its author.
+#[doc(hidden)]
+pub mod examine {
+    pub use super::demangle::demangle;
+    pub use super::reference::ReferenceRuns;
+    pub use super::snapshot::{SNAPSHOT_BYTES_MAX, SnapshotMemory, snapshot_file};
+    pub use super::timeout_log::with_timeout_log;
+    pub use compute_world::component::adapter_end;
+    pub use compute_world::gate::{SectionBytes, functions};
+    pub use compute_world::remarks::UNKEPT_FILES;
+    pub use compute_world::run::{GuestEnd, LastState, MeteredFrame};
+    pub use compute_world::world::{FileChange, Files, TooManyChanges};
+}
 
 /// The ways to raise the limits of a run, for messages.
 pub mod remedies {

@@ -6,6 +6,7 @@ use wasmtime::{
     Val, WasmBacktrace,
 };
 
+use super::demangle::demangle;
 use super::engine_data::EngineData;
 use compute_world::abi::HostState;
 use compute_world::host_functions::{GuestAccess, host_call, refill};
@@ -62,7 +63,7 @@ const NAME_CHARS_MAX: usize = 80;
 /// Returns the functions that run now, the last one first, each by its name or its index.
 fn last_calls(guest: &Caller<'_, EngineData<Memory>>) -> Vec<String> {
     let trace = WasmBacktrace::force_capture(guest);
-    let name = |frame: &FrameInfo| match frame.func_name() {
+    let name = |frame: &FrameInfo| match frame.func_name().map(demangle) {
         Some(name) => format!("`{}`", name.chars().take(NAME_CHARS_MAX).collect::<String>()),
         None => format!("function {}", original_index(frame.func_index())),
     };

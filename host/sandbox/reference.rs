@@ -8,13 +8,14 @@ use std::sync::Arc;
 
 use wasmtime::Strategy;
 
-use super::engine::{CodeTier, Engine};
+use super::engine::{Backtraces, CodeTier, Engine};
 use super::error::SandboxError;
 use super::guest_engine::{GuestEngine, LoadedProgram};
+use super::snapshot::{SNAPSHOT_BYTES_MAX, SnapshotMemory, SnapshotProgram, SnapshotWanted};
 use super::threads::with_guest_stack;
 use super::wasmi::Interpreter;
 use compute_world::invocation::Invocation;
-use compute_world::run::Execution;
+use compute_world::run::{Execution, GuestEnd};
 
 /// An engine for the verification of runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -100,11 +101,25 @@ impl ReferenceEngine {
 
     /// Does the same, and starts the threads that compile. A process can start them only once.
     pub fn with_threads(engine: EngineKind, threads: usize) -> Result<Self, SandboxError> {
+        Self::build(engine, threads, Backtraces::Off)
+    }
+
+    /// Does the same for an engine that records the stack of a failed guest. wasmi records none.
+    #[doc(hidden)]
+    pub fn with_backtraces(engine: EngineKind, threads: usize) -> Result<Self, SandboxError> {
+        Self::build(engine, threads, Backtraces::Recorded)
+    }
+
+    fn build(
+        engine: EngineKind,
+        threads: usize,
+        backtraces: Backtraces,
+    ) -> Result<Self, SandboxError> {
         let compiler = |strategy, target| {
             let pool = rayon::ThreadPoolBuilder::new().num_threads(threads);
             // If the system has no threads to give, the compilation takes longer.
             let is_parallel = threads > 1 && pool.build_global().is_ok();
-            let engine = Engine::to_verify(strategy, target, is_parallel)?;
+            let engine = Engine::to_verify(strategy, target, is_parallel, backtraces)?;
             Ok::<_, SandboxError>(BuiltEngine::Compiler(Arc::new(GuestEngine::new(engine)?)))
         };
         Ok(Self(match engine {
@@ -204,11 +219,43 @@ impl Reference {
     ///
     /// The same as [`Sandbox::run`](crate::Sandbox::run).
     pub fn run(&self, invocation: Invocation) -> Result<Execution, SandboxError> {
-        let run = || match &self.0 {
-            CompiledFor::Compiler(engine, program) => engine.run(program, invocation),
-            CompiledFor::Interpreter(interpreter) => interpreter.run(invocation),
+        Ok(ReferenceRuns::new(self, None).run(invocation)?.into_execution())
+    }
+}
+
+/// Runs of one [`Reference`], one after the other.
+pub struct ReferenceRuns<'a> {
+    reference: &'a Reference,
+    snapshots: Option<SnapshotProgram<'a>>,
+}
+
+impl<'a> ReferenceRuns<'a> {
+    /// With `memory`, a run may begin from the snapshot of an earlier one.
+    pub fn new(reference: &'a Reference, memory: Option<SnapshotMemory>) -> Self {
+        let snapshots = match (&reference.0, memory) {
+            (CompiledFor::Compiler(engine, program), Some(memory))
+                if program.exports_whole_state() =>
+            {
+                Some(SnapshotProgram::new(engine, (**program).clone(), memory))
+            }
+            _ => None,
         };
-        Ok(with_guest_stack(run).map_err(SandboxError::Thread)??.into_execution())
+        Self { reference, snapshots }
+    }
+
+    /// Does the same as [`Reference::run`], and keeps the state in which the guest ended.
+    pub fn run(&mut self, invocation: Invocation) -> Result<GuestEnd, SandboxError> {
+        let run = || match (&self.reference.0, &mut self.snapshots) {
+            (CompiledFor::Compiler(engine, program), Some(snapshots)) => {
+                let wanted = SnapshotWanted { bytes_max: SNAPSHOT_BYTES_MAX, is_for_others: false };
+                let (end, _) = snapshots.run(engine, program, invocation, wanted, |_, _| {});
+                snapshots.reset();
+                end
+            }
+            (CompiledFor::Compiler(engine, program), None) => engine.run(program, invocation),
+            (CompiledFor::Interpreter(interpreter), _) => interpreter.run(invocation),
+        };
+        with_guest_stack(run).map_err(SandboxError::Thread)?
     }
 }
 

@@ -23,7 +23,7 @@ use crate::job::{
 };
 use crate::modules::ModulesError;
 use crate::runner::{
-    CacheSource, RunAnswer, RunError, RunPart, RunResult, StreamingRun, WorkloadRunner,
+    CacheSource, RunAnswer, RunError, RunPart, RunProgress, RunResult, StreamingRun, WorkloadRunner,
 };
 use crate::sandbox::{Priority, WorldSettings};
 pub use compute_interface::event_stream::Failure;
@@ -91,7 +91,12 @@ pub enum BatchEvent {
     /// Output of the only slice, whose guest still runs. Its `Ran` repeats it.
     Written { piece: Binary },
     /// The next slice has no result.
-    NotRun(Failure),
+    NotRun {
+        #[serde(flatten)]
+        failure: Failure,
+        #[serde(default, skip_serializing_if = "String::is_empty")]
+        timeout_log: String,
+    },
 }
 
 /// A part of a batch that runs.
@@ -106,11 +111,13 @@ pub struct SliceReport {
     pub result: Result<RunAnswer, Failure>,
     /// Present if several owners have run the slice.
     pub certificate: Option<Vec<u8>>,
+    /// The log of a guest that reached its time limit, and so has no result.
+    pub timeout_log: String,
 }
 
 impl From<Failure> for SliceReport {
     fn from(failure: Failure) -> Self {
-        Self { result: Err(failure), certificate: None }
+        Self { result: Err(failure), certificate: None, timeout_log: String::new() }
     }
 }
 
@@ -280,10 +287,14 @@ impl Batch {
     }
 
     /// Runs the first slice. The outer error says why it could not be opened.
-    pub async fn run_first(self) -> Result<Result<RunAnswer, RunError>, Failure> {
+    pub async fn run_first(
+        self,
+        progress: &RunProgress,
+    ) -> Result<Result<RunAnswer, RunError>, Failure> {
         let first = self.slices.into_iter().next();
         let slice = first.ok_or_else(|| Failure::new("malformed", &"the batch has no slice"))?;
-        Ok(run_slice(&self.runner, slice.request?, self.with_output, slice.known_output).await)
+        Ok(run_slice(&self.runner, slice.request?, self.with_output, slice.known_output, progress)
+            .await)
     }
 
     /// Runs the slices, several at once, and returns the results in the order of the files.
@@ -303,8 +314,9 @@ impl Batch {
                         Ok(request) => request,
                         Err(failure) => return BatchPart::Ended(failure.into()),
                     };
-                    let ran = run_slice(&runner, request, with_output, known_output).await;
-                    ended(ran, &file, &runner)
+                    let progress = RunProgress::default();
+                    let ran = run_slice(&runner, request, with_output, known_output, &progress);
+                    ended(ran.await, &file, &runner, &progress)
                 }
             })
             .buffered(AHEAD);
@@ -317,10 +329,11 @@ async fn run_slice(
     request: RunRequest,
     with_output: bool,
     known_output: Option<Digest>,
+    progress: &RunProgress,
 ) -> Result<RunAnswer, RunError> {
     match with_output {
-        true => runner.run_for_other_output(request, known_output).await,
-        false => runner.run(request).await,
+        true => runner.output_of(request, known_output, progress).await,
+        false => runner.run_watched(request, progress).await,
     }
 }
 
@@ -333,18 +346,23 @@ fn streamed(
     stream::unfold((run, file, runner), async |(mut run, file, runner)| {
         let part = match run.next().await? {
             RunPart::Written(output) => BatchPart::Written(output),
-            RunPart::Ended(ran) => ended(ran, &file, &runner),
+            RunPart::Ended(ran) => ended(ran, &file, &runner, run.progress()),
         };
         Some((part, (run, file, runner)))
     })
 }
 
 /// Returns the end of the slice in `file`.
-fn ended(ran: Result<RunAnswer, RunError>, file: &Path, runner: &WorkloadRunner) -> BatchPart {
+fn ended(
+    ran: Result<RunAnswer, RunError>,
+    file: &Path,
+    runner: &WorkloadRunner,
+    progress: &RunProgress,
+) -> BatchPart {
     let agreement = ran.as_ref().ok().and_then(|answer| answer.result.agreement.clone());
     let certificate = agreement.map(|agreement| runner.certify(agreement).to_bytes());
     let result = ran.map_err(|error| slice_failure(file, &error));
-    BatchPart::Ended(SliceReport { result, certificate })
+    BatchPart::Ended(SliceReport { result, certificate, timeout_log: progress.timeout_log() })
 }
 
 /// Sends the result of a slice as events, until the receiver is gone.
@@ -384,9 +402,12 @@ impl EventReader {
                 let result = result.map_err(|error| error.to_string())?.into();
                 let result = Ok(RunAnswer { result, source });
                 let certificate = certificate.map(|certificate| certificate.0);
-                Some(BatchPart::Ended(SliceReport { result, certificate }))
+                let timeout_log = String::new();
+                Some(BatchPart::Ended(SliceReport { result, certificate, timeout_log }))
             }
-            BatchEvent::NotRun(failure) => Some(BatchPart::Ended(failure.into())),
+            BatchEvent::NotRun { failure, timeout_log } => {
+                Some(BatchPart::Ended(SliceReport { timeout_log, ..failure.into() }))
+            }
             BatchEvent::Written { piece } => Some(BatchPart::Written(piece.0)),
             BatchEvent::Compiling => None,
         })

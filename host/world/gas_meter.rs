@@ -37,7 +37,8 @@ pub struct RunControl {
     pub claimed: Option<Claimed>,
     /// Called on the run's thread with each grant of gas once the run is long.
     pub when_long: Option<fn()>,
-    /// Whether the log names the last functions of a run that needs too much stack.
+    /// Whether the log names the last functions of a run that needs too much stack, and written
+    /// files that are not in the output.
     pub names_calls: bool,
     /// Without these, `decoder_forward` uses one thread and no prefix cache.
     pub decoder_resources: Option<Arc<DecoderResources>>,

@@ -17,7 +17,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 pub use self::limits::{FILE_BYTES_MAX, GateLimits, LIMITS, Limit, LimitName};
-pub use self::names::LongestFunction;
+pub use self::names::{LongestFunction, functions};
 use self::pass::{GatePass, PassMode};
 pub use self::refusal::{Position, Refusal, Rule};
 pub use self::report::{GateReport, ProgramKind};

@@ -57,7 +57,10 @@ pub enum HostFailure {
     MemoryLimitTooHigh(u64),
     Input(InputError),
     HostMemory,
-    Deadline,
+    /// The log is what the guest had written by then.
+    Deadline {
+        log: Vec<u8>,
+    },
     Cancelled,
     BeyondClaim(ClaimedAmount),
 }

@@ -6,8 +6,17 @@ use serde::{Deserialize, Serialize};
 
 use super::outcome::Outcome;
 use super::remedies::{GAS, LOG, MEMORY, OUTPUT};
-use super::world::{DESCRIPTORS_MAX, FILE_BYTES_MAX, NODES_MAX};
+use super::world::{DESCRIPTORS_MAX, FILE_BYTES_MAX, NODES_MAX, OutputSource, World};
 use crate::limits::{Limits, TABLE_GROWTH_MAX};
+
+/// Beginning of the line that names written files which are not in the output.
+pub const UNKEPT_FILES: &str = "the node: written, but not kept: ";
+
+/// Most files in that line.
+const UNKEPT_MAX: usize = 5;
+
+/// Longest log of a run that reached its time limit. The log travels in one message.
+const TIMEOUT_LOG_BYTES_MAX: u64 = 64 << 10;
 
 /// Limits at which the guest got an error and could continue, and what it wrote instead of its
 /// output.
@@ -76,10 +85,52 @@ pub fn remark_on(outcome: Outcome, limits: &Limits) -> Option<String> {
     Some(line(remark))
 }
 
+/// Returns the line about the written files that a run loses.
+pub(crate) fn on_unkept_files(world: &World, outcome: Outcome) -> Option<String> {
+    match outcome {
+        Outcome::Done => {}
+        // A checker writes its report, and exits with 1. A tree may just be incomplete.
+        Outcome::Failed(_) if world.start.settings.output != OutputSource::Tree => {}
+        _ => return None,
+    }
+    let mut paths = world.unkept_files(UNKEPT_MAX + 1);
+    let first = paths.first()?;
+    let remedy = if paths.len() > 1 && paths.iter().all(|path| path.starts_with("/out/")) {
+        "`--output-from tree` keeps all of /out".to_owned()
+    } else {
+        format!("`--output-from file:{first}` keeps that file")
+    };
+    let more = if paths.len() > UNKEPT_MAX { " and more" } else { "" };
+    paths.truncate(UNKEPT_MAX);
+    Some(format!("{UNKEPT_FILES}`{}`{more}; {remedy}\n", paths.join("`, `")))
+}
+
+/// Returns the end of the log of a run that reached its time limit.
+pub(crate) fn at_timeout(mut log: Vec<u8>, limits: &Limits, met: &MetLimits) -> Vec<u8> {
+    let bytes_max = limits.log_bytes.min(TIMEOUT_LOG_BYTES_MAX) as usize;
+    if met.log || log.len() > bytes_max {
+        let notice = line(format!("the log has only its last {bytes_max} bytes"));
+        enclose(&mut log, &notice, "", bytes_max);
+    }
+    log
+}
+
 /// Appends the remarks on a run to its log, and truncates the log to its limit. Its end is kept.
-pub(crate) fn append(log: &mut Vec<u8>, outcome: Outcome, limits: &Limits, met: &MetLimits) {
+pub(crate) fn append(
+    log: &mut Vec<u8>,
+    outcome: Outcome,
+    limits: &Limits,
+    met: &MetLimits,
+    unkept: Option<String>,
+) {
     let mut remarks = remark_on(outcome, limits).unwrap_or_default();
+    let mut notice = String::new();
     // The last line of a failure is its reason.
+    if outcome.is_done() {
+        remarks.extend(unkept);
+    } else {
+        notice.extend(unkept);
+    }
     if let Some(obstacle) = met.no_snapshot.filter(|_| outcome.is_done()) {
         remarks.push_str(&line(format!("no snapshot was taken: {}", obstacle.reason())));
     }
@@ -93,18 +144,21 @@ pub(crate) fn append(log: &mut Vec<u8>, outcome: Outcome, limits: &Limits, met: 
     if !remarks.is_empty() && log.last().is_some_and(|last| *last != b'\n') {
         log.push(b'\n');
     }
-    let mut notice = String::new();
-    if met.log || log.len() + remarks.len() > bytes_max {
-        notice = line(format!("the log has only its last {bytes_max} bytes; {LOG}"));
+    if met.log || notice.len() + log.len() + remarks.len() > bytes_max {
+        notice += &line(format!("the log has only its last {bytes_max} bytes; {LOG}"));
     }
-    // A log that is too short for remarks has none.
-    if notice.len() + remarks.len() > bytes_max {
-        (notice, remarks) = (String::new(), String::new());
-    }
-    let space = bytes_max - notice.len() - remarks.len();
+    enclose(log, &notice, &remarks, bytes_max);
+}
+
+/// Puts the end of `log` between two texts, so that all has at most `bytes_max`.
+fn enclose(log: &mut Vec<u8>, before: &str, after: &str, bytes_max: usize) {
+    let Some(space) = bytes_max.checked_sub(before.len() + after.len()) else {
+        // A log that is too short for remarks has none.
+        return enclose(log, "", "", bytes_max);
+    };
     let beginning = ..log.len().saturating_sub(space);
-    drop(log.splice(beginning, notice.into_bytes()));
-    log.extend_from_slice(remarks.as_bytes());
+    drop(log.splice(beginning, before.bytes()));
+    log.extend_from_slice(after.as_bytes());
 }
 
 fn more_memory(limits: &Limits) -> &'static str {
@@ -194,16 +248,16 @@ mod tests {
             for written in [0, 99, 100, 1_000] {
                 let limits = Limits { log_bytes, ..Limits::DEFAULT };
                 let mut log = vec![b'x'; written.min(log_bytes as usize)];
-                append(&mut log, trap, &limits, &met);
+                append(&mut log, trap, &limits, &met, None);
                 assert!(log.len() as u64 <= log_bytes, "{log_bytes}, {written}");
             }
         }
         let mut log = b"a line".to_vec();
-        append(&mut log, trap, &Limits::DEFAULT, &met);
+        append(&mut log, trap, &Limits::DEFAULT, &met, None);
         let log = String::from_utf8(log).unwrap();
         assert!(log.starts_with("a line\nthe node: ") && log.contains("`--memory`"), "{log}");
         let mut log = Vec::new();
-        append(&mut log, Outcome::Done, &Limits::DEFAULT, &met);
+        append(&mut log, Outcome::Done, &Limits::DEFAULT, &met, None);
         assert!(log.is_empty(), "a program that succeeds needs no remark");
     }
 }

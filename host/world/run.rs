@@ -9,8 +9,9 @@ use super::abi::HostState;
 use super::interrupt::{HostFailure, HostInterrupt};
 use super::invocation::Invocation;
 use super::outcome::{Outcome, Trap};
-use super::remarks;
+use super::remarks::{self, MetLimits};
 use super::trace::{Trace, Tracer};
+use super::world::World;
 use crate::digest::Digest;
 use crate::limits::{Limits, TABLE_GROWTH_MAX, Usage};
 
@@ -25,17 +26,42 @@ pub struct GuestEnd {
     pub log: Vec<u8>,
     pub usage: Usage,
     pub trace: Option<Trace>,
+    pub last_state: LastState,
+}
+
+/// The state in which a run ended. Only the process that ran the guest has it.
+#[derive(Default)]
+pub struct LastState {
+    pub world: Option<Box<World>>,
+    pub met: MetLimits,
+    /// The calls that had not returned, the last one first, if the engine records them.
+    pub stack: Vec<MeteredFrame>,
+}
+
+/// A place in a metered module.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct MeteredFrame {
+    pub function: u32,
+    pub module_offset: Option<usize>,
 }
 
 impl GuestEnd {
     fn new(outcome: Outcome, run: HostState, usage: Usage) -> Self {
-        let HostState { committed, output, mut log, tracer, limits, met, .. } = run;
-        remarks::append(&mut log, outcome, &limits, &met);
-        Self { outcome, committed, output, log, usage, trace: tracer.map(Tracer::finish) }
+        let HostState { committed, output, mut log, tracer, limits, met, world, gas_meter, .. } =
+            run;
+        let mut unkept = None;
+        // The remark on a missing output names the same files.
+        if gas_meter.names_calls() && met.written.is_none() {
+            unkept = world.as_ref().and_then(|world| remarks::on_unkept_files(world, outcome));
+        }
+        remarks::append(&mut log, outcome, &limits, &met, unkept);
+        let trace = tracer.map(Tracer::finish);
+        let last_state = LastState { world, met, stack: Vec::new() };
+        Self { outcome, committed, output, log, usage, trace, last_state }
     }
 
     pub fn into_execution(self) -> Execution {
-        let Self { outcome, committed, output, log, usage, trace } = self;
+        let Self { outcome, committed, output, log, usage, trace, last_state: _ } = self;
         let proof =
             (outcome == Outcome::Done).then(|| committed.unwrap_or_else(|| Digest::of(&output)));
         Execution { outcome, proof, output, log, usage, trace }
@@ -145,7 +171,10 @@ impl<M> StoreData<M> {
             }
             Err(HostInterrupt::Input(error)) => return Err(HostFailure::Input(error)),
             Err(HostInterrupt::HostMemory) => return Err(HostFailure::HostMemory),
-            Err(HostInterrupt::Deadline) => return Err(HostFailure::Deadline),
+            Err(HostInterrupt::Deadline) => {
+                let HostState { log, limits, met, .. } = self.run;
+                return Err(HostFailure::Deadline { log: remarks::at_timeout(log, &limits, &met) });
+            }
             Err(HostInterrupt::Cancelled) => return Err(HostFailure::Cancelled),
             Err(HostInterrupt::BeyondClaim(amount)) => {
                 return Err(HostFailure::BeyondClaim(amount));

@@ -6,12 +6,14 @@ mod file_bytes;
 mod directory;
 mod tree;
 mod archive;
+mod changes;
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 pub use self::archive::{ArchiveContent, ArchiveEntry, ArchiveError, ArchiveWriter, read_archive};
+pub use self::changes::{FileChange, TooManyChanges};
 pub(crate) use self::directory::{ContentKind, Inode};
 pub use self::errno::{Errno, errno_of, no_result};
 pub(crate) use self::errno::{WasiFailure, WasiResult};
@@ -55,6 +57,16 @@ impl WorldStart {
             (None, key) => key.unwrap_or_else(|| Digest::of(b"")),
         };
         blake3::Hasher::new_keyed(key.as_bytes()).finalize_xof()
+    }
+}
+
+/// Returns the absolute path of the file or directory that is the output.
+pub fn output_path(output: &OutputSource) -> Option<String> {
+    match output {
+        OutputSource::Stdout => None,
+        OutputSource::Tree => Some("/out".to_owned()),
+        OutputSource::File(path) if path.starts_with('/') => Some(path.clone()),
+        OutputSource::File(name) => Some(format!("/out/{name}")),
     }
 }
 
@@ -109,6 +121,29 @@ impl World {
     /// Returns whether the program has read random bytes that belong to this job alone.
     pub fn knows_job(&self) -> bool {
         self.random_bytes.is_some() && self.start.settings.seed.is_none()
+    }
+
+    /// Returns the number of random bytes that the program has read.
+    pub fn random_bytes(&self) -> u64 {
+        self.random_bytes.unwrap_or(0)
+    }
+
+    /// Returns the time that has passed by readings of a clock, and by sleep.
+    pub const fn elapsed_ns(&self) -> u64 {
+        self.elapsed_ns
+    }
+
+    /// Returns the paths of at most `paths_max` written files that are not in the output.
+    pub(crate) fn unkept_files(&self, paths_max: usize) -> Vec<String> {
+        let settings = &self.start.settings;
+        let output = output_path(&settings.output);
+        // A runtime has caches outside of `/out`, and names the script's files there itself.
+        let is_runtime = settings.asset_names.iter().any(|name| name == SCRIPT_ASSET);
+        self.files.written_except(paths_max, |path| {
+            let is_scratch = path == "/tmp" || path.ends_with("/__pycache__");
+            let is_runtimes = is_runtime && path.split('/').nth(1) != Some("out");
+            is_scratch || is_runtimes || Some(path) == output.as_deref()
+        })
     }
 
     /// Returns a copy for another job with the same settings. The program must not know this job.

@@ -155,7 +155,7 @@ impl RunEnd {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum RunFault {
-    Deadline,
+    Deadline { log: Vec<u8> },
     Cancelled,
     HostMemory,
     Engine(String),
@@ -164,7 +164,7 @@ pub enum RunFault {
 impl From<RunFault> for SandboxError {
     fn from(fault: RunFault) -> Self {
         match fault {
-            RunFault::Deadline => Self::Deadline,
+            RunFault::Deadline { log } => Self::timeout(log),
             RunFault::Cancelled => Self::Cancelled,
             RunFault::HostMemory => Self::HostMemory,
             RunFault::Engine(message) => Self::Engine(message),

@@ -34,7 +34,7 @@ use compute_world::interrupt::InputError;
 use compute_world::invocation::Invocation;
 use compute_world::limits::{Limits, Usage};
 use compute_world::outcome::Outcome;
-use compute_world::run::{Execution, GuestEnd};
+use compute_world::run::{Execution, GuestEnd, LastState};
 use compute_world::world::WorldSettings;
 
 /// A worker process. Dropping it kills the process and waits for its end.
@@ -372,6 +372,7 @@ impl WorkerProcess {
             log,
             usage: Usage { gas: end.gas, memory_bytes: end.memory_bytes },
             trace: None,
+            last_state: LastState::default(),
         })
     }
 }

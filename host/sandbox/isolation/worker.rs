@@ -30,6 +30,7 @@ use crate::native::NativeCode;
 use crate::snapshot::{SnapshotMemory, SnapshotProgram, SnapshotWanted, run_with_hidden_state};
 use crate::streaming::{OutputListener, with_listener};
 use crate::threads::with_guest_stack;
+use crate::timeout_log::with_timeout_log;
 use crate::worker::{self, Bounds, Hello, ProcessPurpose};
 use compute_world::asset::{Asset, SharedBytes};
 use compute_world::decoder_run::DecoderResources;
@@ -255,7 +256,7 @@ impl Worker<'_> {
             }
             _ => (engine.run(program, invocation), false),
         };
-        let (result, is_restored) = with_listener(listener, run);
+        let ((result, is_restored), log) = with_timeout_log(|| with_listener(listener, run));
         let mut channel = self.channel.lock();
         numbers.is_restored.store(is_restored.into(), Ordering::Relaxed);
         let snapshot_bytes = snapshots.as_ref().map_or(0, SnapshotProgram::bytes);
@@ -284,7 +285,7 @@ impl Worker<'_> {
                 channel.queue_bytes(&end.log)?;
             }
             Err(error) => channel.queue(&WorkerMessage::Failed(match error {
-                SandboxError::Deadline => RunFault::Deadline,
+                SandboxError::Deadline => RunFault::Deadline { log },
                 SandboxError::Cancelled => RunFault::Cancelled,
                 SandboxError::HostMemory => RunFault::HostMemory,
                 error => RunFault::Engine(error.to_string()),

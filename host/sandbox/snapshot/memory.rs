@@ -24,6 +24,7 @@ const RANGES: usize = 512;
 /// Moves pages to another address, and leaves the first mapping in place without them.
 const MOVE: MremapFlags = MremapFlags::MAYMOVE.union(MremapFlags::DONTUNMAP);
 
+/// The file of a snapshot, and the copy that runs borrow.
 pub struct SnapshotMemory {
     file: File,
     copy: MmapMut,

@@ -24,6 +24,7 @@ struct Counters {
     bytes_read: AtomicU64,
     slice_id: OnceLock<SliceId>,
     listener: Option<OutputListener>,
+    timeout_log: Mutex<Vec<u8>>,
 }
 
 impl fmt::Debug for RunProgress {
@@ -40,6 +41,16 @@ impl RunProgress {
 
     pub(super) fn listener(&self) -> Option<OutputListener> {
         self.0.listener.clone()
+    }
+
+    pub(super) fn keep_timeout_log(&self, log: Vec<u8>) {
+        *self.0.timeout_log.lock() = log;
+    }
+
+    /// Returns the log of a guest that reached its time limit on this machine.
+    #[doc(hidden)]
+    pub fn timeout_log(&self) -> String {
+        String::from_utf8_lossy(&self.0.timeout_log.lock()).into_owned()
     }
 
     /// Returns the id of the slice, which is known once the slice is hashed.

@@ -16,6 +16,7 @@ use super::single_flight::FlightRole;
 use super::{RunStep, RunnerCore, WorkloadRunner};
 use crate::job::{COPIED_BYTES_MAX, JobError, Placement, Reuse, RunOptions, RunRequest, SliceId};
 use crate::proof::Blob;
+use crate::sandbox::examine::with_timeout_log;
 use crate::sandbox::{Input as _, RunControl};
 
 impl WorkloadRunner {
@@ -170,7 +171,10 @@ fn run_step(
     let result = match place {
         RunPlace::Here => {
             let link = CallerLink { control, listener: active.progress().listener() };
-            reply.core.execute(request, link, id, opened, job)
+            let execute = || reply.core.execute(request, link, id, opened, job);
+            let (result, log) = with_timeout_log(execute);
+            active.progress().keep_timeout_log(log);
+            result
         }
         RunPlace::Nowhere => Err(RunError::TooFewOwners),
         RunPlace::Elsewhere => {

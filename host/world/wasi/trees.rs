@@ -111,6 +111,25 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
     }
 }
 
+impl World {
+    /// Returns the files with which this world began, except for the assets and the times. `root`
+    /// is its root tree.
+    pub fn first_files(&self, root: Option<&Asset>) -> Files {
+        let mut world = Self::new(self.start.clone(), 0);
+        if let Some(root) = root {
+            // Neither step fails: a world exists only after both have succeeded.
+            let _ = read_archive::<ArchiveError>(root.bytes(), |entry| {
+                let _ = add(&mut world.files, &names(&entry.path), entry.content, root, 0);
+                Ok(())
+            });
+        }
+        if world.start.settings.version >= WorldVersion::V4 {
+            world.add_devices();
+        }
+        world.files
+    }
+}
+
 /// Returns the names of a path in an archive.
 fn names(path: &[u8]) -> Vec<&[u8]> {
     path.split(|byte| *byte == b'/').filter(|name| !matches!(*name, b"" | b".")).collect()
@@ -154,7 +173,12 @@ impl HostState {
     pub fn take_output(&mut self, code: i32, state: MeterState) -> HostResult<MeterState> {
         let name = match self.world_start.settings.output.clone() {
             OutputSource::Stdout => return Ok(state),
-            OutputSource::Tree => return self.pack_output(state),
+            OutputSource::Tree => {
+                let world = self.world.take();
+                let packed = self.pack_output(world.as_ref().map(|world| &world.files), state);
+                self.world = world;
+                return packed;
+            }
             OutputSource::File(name) => name,
         };
         let file = self.world.as_mut().and_then(|world| world.files.take_file(&name));
@@ -176,15 +200,17 @@ impl HostState {
     }
 
     /// Packs the directories and files in `/out`, in the order of their names.
-    fn pack_output(&mut self, mut state: MeterState) -> HostResult<MeterState> {
-        let world = self.world.take();
+    fn pack_output(
+        &mut self,
+        files: Option<&Files>,
+        mut state: MeterState,
+    ) -> HostResult<MeterState> {
         let time_s = self.world_start.settings.time_unix_ms / 1_000;
         let mut archive = ArchiveWriter::new(OutputWriter { run: self, failure: None }, time_s);
         // Entries that are not packed yet, the next one last: the length of the path above, the
         // name, and the node.
         let mut waiting = Vec::new();
         let mut path = Vec::new();
-        let files = world.as_ref().map(|world| &world.files);
         let top = files.and_then(|files| Some((files, files.find(&[b"out"])?)));
         let list = |files: &Files, inode, above: usize, waiting: &mut Vec<_>| {
             let Ok(directory) = files.directory(inode) else { return };

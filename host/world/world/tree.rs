@@ -22,6 +22,9 @@ pub const ROOT: Inode = 1;
 /// Listing positions of `.` and `..`. Entries follow.
 const FIRST_ENTRY: u64 = 2;
 
+/// Length of a path from which a remark names a directory instead of its files.
+const NAMED_PATH_BYTES_MAX: usize = 512;
+
 /// The content of a node.
 #[derive(Clone, Serialize, Deserialize)]
 pub enum Content {
@@ -392,21 +395,41 @@ impl Files {
         self.nodes.remove(&inode);
     }
 
-    /// Takes the bytes of a file in `/out`, or at a path that begins with a slash.
-    pub(crate) fn take_file(&mut self, file: &str) -> Option<Vec<u8>> {
-        let inode = match file.strip_prefix('/') {
+    /// Returns the file in `/out`, or at a path that begins with a slash.
+    pub(crate) fn find_output(&self, file: &str) -> Option<Inode> {
+        match file.strip_prefix('/') {
             None => self.find(&[b"out", file.as_bytes()]),
             Some(path) => self.find(&path.split('/').map(str::as_bytes).collect::<Vec<_>>()),
-        }?;
-        self.own_bytes(inode).ok().map(std::mem::take)
+        }
+    }
+
+    /// Takes the bytes of that file.
+    pub(crate) fn take_file(&mut self, file: &str) -> Option<Vec<u8>> {
+        self.own_bytes(self.find_output(file)?).ok().map(std::mem::take)
     }
 
     /// Returns the paths of some files that the guest has written, at most `paths_max`.
     pub fn written(&self, paths_max: usize) -> Vec<String> {
+        self.written_except(paths_max, |_| false)
+    }
+
+    /// Does the same, without the files at or below a skipped path.
+    pub(crate) fn written_except(
+        &self,
+        paths_max: usize,
+        is_skipped: impl Fn(&str) -> bool,
+    ) -> Vec<String> {
         let mut written = Vec::new();
+        let is_own = |node: &WorldNode| matches!(node.content, Content::File(FileBytes::Own(_)));
+        // Most runs write no file, and need no paths of their root tree.
+        if !self.nodes.values().any(is_own) {
+            return written;
+        }
         let mut waiting = vec![(ROOT, String::new())];
         while let Some((inode, path)) = waiting.pop() {
             match &self.node(inode).content {
+                _ if inode != ROOT && is_skipped(&path) => {}
+                Content::Directory(_) if path.len() > NAMED_PATH_BYTES_MAX => written.push(path),
                 Content::File(FileBytes::Own(_)) => written.push(path),
                 Content::Directory(directory) => {
                     let entries = directory.by_name().into_iter().rev();

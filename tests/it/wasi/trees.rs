@@ -11,7 +11,7 @@ use super::{
 };
 
 /// Returns an archive with what `add` writes.
-fn archive(add: impl FnOnce(&mut ArchiveWriter<Vec<u8>>)) -> Vec<u8> {
+pub fn archive(add: impl FnOnce(&mut ArchiveWriter<Vec<u8>>)) -> Vec<u8> {
     let mut writer = ArchiveWriter::new(Vec::new(), 0);
     add(&mut writer);
     writer.end().unwrap();

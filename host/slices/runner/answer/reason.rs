@@ -2,6 +2,7 @@
 //! it, such as a stack trace.
 
 use crate::sandbox::Outcome;
+use crate::sandbox::examine::UNKEPT_FILES;
 
 /// Beginning of a remark of the node, which is always the last line.
 const REMARK: &str = "the node: ";
@@ -9,7 +10,8 @@ const REMARK: &str = "the node: ";
 /// Returns why a guest failed, in one line: its last message, or else the outcome.
 pub fn reason_of(outcome: Outcome, log: &[u8]) -> String {
     let log = String::from_utf8_lossy(log);
-    let lines: Vec<&str> = log.lines().filter(|line| !line.trim().is_empty()).collect();
+    let may_be_reason = |line: &&str| !line.trim().is_empty() && !line.starts_with(UNKEPT_FILES);
+    let lines: Vec<&str> = log.lines().filter(may_be_reason).collect();
     let Some(last) = lines.last() else { return outcome.to_string() };
     let found = match last.starts_with(REMARK) {
         true => None,

@@ -1,0 +1,110 @@
+//! All that a guest has produced, and the hidden inputs that it has read.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::digest::Digest;
+use crate::job::{Asset, RunSettings};
+use crate::sandbox::examine::{FileChange, Files, GuestEnd, LastState, TooManyChanges};
+use crate::sandbox::{Outcome, ROOT_TREE, WorldVersion};
+
+/// How much of a run is observed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Detail {
+    Digests,
+    Contents,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct RunObservation {
+    /// Only with [`Detail::Contents`].
+    #[serde(skip)]
+    pub output: Vec<u8>,
+    /// Only with [`Detail::Contents`].
+    #[serde(skip)]
+    pub log: Vec<u8>,
+    /// The digest that the guest itself committed, whatever the outcome.
+    pub committed: Option<Digest>,
+    /// The files that differ from those at the start, by absolute path. An output tree is among
+    /// them as a whole, and an output file is not.
+    pub files: BTreeMap<String, ChangedFile>,
+    /// Whether the guest called WASI.
+    pub has_world: bool,
+    pub random_bytes: u64,
+    /// Above 0 if the guest read a clock, or slept.
+    pub elapsed_ns: u64,
+    /// Whether the guest was refused memory, table elements, files or descriptors.
+    pub has_met_limit: bool,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ChangedFile {
+    pub change: FileChange,
+    /// Digest of a file's bytes, of a link's target, or else of no bytes.
+    pub digest: Digest,
+    /// These bytes; only with [`Detail::Contents`].
+    #[serde(skip)]
+    pub bytes: Vec<u8>,
+}
+
+impl RunObservation {
+    /// Returns the bytes that travel outside of the JSON, in their order.
+    pub(super) fn contents(&mut self) -> impl Iterator<Item = &mut Vec<u8>> {
+        let files = self.files.values_mut().map(|file| &mut file.bytes);
+        [&mut self.output, &mut self.log].into_iter().chain(files)
+    }
+}
+
+/// Observes the runs of a series, and unpacks their common root tree once.
+#[derive(Default)]
+pub struct RunObserver {
+    start: Option<FirstFiles>,
+}
+
+struct FirstFiles {
+    root: Option<Digest>,
+    version: WorldVersion,
+    files: Files,
+}
+
+impl RunObserver {
+    pub fn observe(
+        &mut self,
+        end: &GuestEnd,
+        settings: &RunSettings,
+        detail: Detail,
+    ) -> Result<RunObservation, TooManyChanges> {
+        let content = |bytes: &[u8]| match detail {
+            Detail::Digests => Vec::new(),
+            Detail::Contents => bytes.to_vec(),
+        };
+        let LastState { world, met, .. } = &end.last_state;
+        let mut observation = RunObservation {
+            output: content(&end.output),
+            log: content(&end.log),
+            committed: end.committed,
+            has_world: world.is_some(),
+            has_met_limit: met.memory || met.table || met.files || met.open_files,
+            ..RunObservation::default()
+        };
+        let Some(world) = world else { return Ok(observation) };
+        observation.random_bytes = world.random_bytes();
+        observation.elapsed_ns = world.elapsed_ns();
+
+        let index = settings.world.asset_names.iter().position(|name| name == ROOT_TREE);
+        let tree = index.and_then(|index| settings.assets.get(index));
+        let root = tree.map(Asset::digest);
+        let version = settings.world.version;
+        let start = match &mut self.start {
+            Some(start) if start.root == root && start.version == version => start,
+            start => start.insert(FirstFiles { root, version, files: world.first_files(tree) }),
+        };
+        let has_exited = matches!(end.outcome, Outcome::Done | Outcome::Failed(_));
+        world.changes(&start.files, has_exited.then_some(&end.output), |path, change, bytes| {
+            let file = ChangedFile { change, digest: Digest::of(bytes), bytes: content(bytes) };
+            observation.files.insert(path.to_owned(), file);
+        })?;
+        Ok(observation)
+    }
+}

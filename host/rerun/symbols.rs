@@ -1,0 +1,235 @@
+//! Symbolication: turns the stack of a metered module into functions, files and lines of the
+//! author's module. Names and DWARF are untrusted, so only the confined child does this.
+
+use std::borrow::Cow;
+use std::collections::HashMap;
+
+use addr2line::gimli::{self, Dwarf, EndianSlice, LittleEndian};
+use addr2line::{Context, Location};
+use wasmparser::{Parser, Payload};
+
+use crate::sandbox::examine::{MeteredFrame, adapter_end, demangle, functions};
+use crate::sandbox::meter::{CodeOrigin, MeterError, original_index, rewrite_with_origins};
+use crate::sandbox::{Admitted, GateLimits};
+
+/// Frames that are shown of a deep stack: the last calls, and the first ones.
+const INNER_FRAMES_MAX: usize = 30;
+const OUTER_FRAMES_MAX: usize = 10;
+
+/// Most inlined functions that are shown of one frame.
+const INLINED_MAX: usize = 16;
+
+/// Longest path of a source file. A longer one loses its beginning.
+const FILE_BYTES_MAX: usize = 300;
+
+type DebugInfo<'a> = Context<EndianSlice<'a, LittleEndian>>;
+
+pub struct ModuleSymbols<'a> {
+    pub metered: Vec<u8>,
+    /// Index and symbol of each function with a body. Helpers of meter and lowering follow these.
+    functions: Vec<(u32, Option<String>)>,
+    /// For each body; empty if the lowering or the linker has moved the code.
+    origins: Vec<Vec<CodeOrigin>>,
+    metered_body_ends: Vec<usize>,
+    layout: CodeLayout<'a>,
+    /// For a linked component, the index behind the functions of the WASI adapter.
+    adapter_end: Option<u32>,
+}
+
+#[derive(Default)]
+struct CodeLayout<'a> {
+    /// Offset of the code section's content, from which the addresses of DWARF count.
+    code_start: usize,
+    body_ends: Vec<usize>,
+    custom_sections: HashMap<&'a str, &'a [u8]>,
+}
+
+/// A place in the author's module.
+struct AuthorFrame<'a> {
+    function: u32,
+    symbol: Option<&'a str>,
+    offset: Option<u32>,
+}
+
+/// A function of the source. A frame has several if the compiler has inlined some.
+#[derive(Default)]
+struct SourceFrame {
+    name: Option<String>,
+    location: Option<String>,
+}
+
+impl<'a> ModuleSymbols<'a> {
+    /// Meters `wasm`, which has passed the gate.
+    pub fn new(wasm: &'a [u8]) -> Result<Self, MeterError> {
+        let admitted = Admitted::passed(&GateLimits::DEFAULT, wasm.into());
+        let lowered = admitted.lowered();
+        let (metered, mut origins) = rewrite_with_origins(&lowered)?;
+        let adapter_end = adapter_end(wasm);
+        if matches!(lowered, Cow::Owned(_)) || adapter_end.is_some() {
+            origins.clear();
+        }
+        Ok(Self {
+            functions: functions(wasm),
+            metered_body_ends: CodeLayout::of(&metered).body_ends,
+            layout: CodeLayout::of(wasm),
+            metered,
+            origins,
+            adapter_end,
+        })
+    }
+
+    /// Returns the lines of a backtrace; none if no function of the author was running.
+    pub fn lines(&self, stack: &[MeteredFrame]) -> Vec<String> {
+        let frames = self.frames_of_author(stack);
+        let debug_info = self.layout.debug_info();
+        let is_same = |one: &AuthorFrame<'_>, next: &AuthorFrame<'_>| {
+            one.function == next.function && one.offset == next.offset
+        };
+        let groups: Vec<_> = frames.chunk_by(is_same).collect();
+        let omitted = INNER_FRAMES_MAX..groups.len().saturating_sub(OUTER_FRAMES_MAX);
+        let mut lines = Vec::new();
+        let mut depth = 0;
+        for (index, group) in groups.iter().enumerate() {
+            if !omitted.contains(&index) {
+                let sources = debug_info.as_ref().and_then(|it| self.sources(it, &group[0]));
+                describe(depth, &group[0], sources.unwrap_or_default(), &mut lines);
+                if group.len() > 1 {
+                    lines.push(format!("      ... {} frames like this one", group.len()));
+                }
+            } else if index == omitted.start {
+                let count: usize = groups[omitted.clone()].iter().map(|group| group.len()).sum();
+                lines.push(format!("      ... frames omitted: {count}"));
+            }
+            depth += group.len();
+        }
+        lines.extend(self.hint(&frames).map(|hint| format!("  ({hint})")));
+        lines
+    }
+
+    fn frames_of_author(&self, stack: &[MeteredFrame]) -> Vec<AuthorFrame<'_>> {
+        let mut frames: Vec<_> = stack.iter().filter_map(|frame| self.unmetered(frame)).collect();
+        let Some(adapter_end) = self.adapter_end else { return frames };
+        // The linked module's entry may be a function that the linker has written.
+        frames.pop_if(|frame| frame.symbol == Some("_start"));
+        // The linker lowers a component with several memories, which adds names such as `<heap>`.
+        let is_helper = |symbol: &str| symbol.starts_with('<') && !symbol.contains("::");
+        frames.retain(|it| it.function >= adapter_end && !it.symbol.is_some_and(is_helper));
+        // Only the lack of a name distinguishes the linker's wrappers of imports.
+        if frames.iter().any(|frame| frame.symbol.is_some()) {
+            frames.retain(|frame| frame.symbol.is_some());
+        }
+        frames
+    }
+
+    /// Returns `None` for a helper of the meter or the lowering.
+    fn unmetered(&self, frame: &MeteredFrame) -> Option<AuthorFrame<'_>> {
+        let function = original_index(frame.function);
+        let body = function.checked_sub(self.functions.first()?.0)? as usize;
+        let symbol = self.functions.get(body)?.1.as_deref();
+        let offset = frame.module_offset.and_then(|offset| self.original_offset(body, offset));
+        Some(AuthorFrame { function, symbol, offset })
+    }
+
+    fn original_offset(&self, body: usize, metered_offset: usize) -> Option<u32> {
+        let origins = self.origins.get(body)?;
+        let bytes_to_end = self.metered_body_ends.get(body)?.checked_sub(metered_offset)?;
+        let begun = origins.partition_point(|it| it.bytes_to_end as usize >= bytes_to_end);
+        Some(origins.get(begun.saturating_sub(1))?.offset)
+    }
+
+    /// Returns the functions at a frame, the innermost first; `None` if DWARF has no valid entry.
+    fn sources(&self, info: &DebugInfo<'_>, frame: &AuthorFrame<'_>) -> Option<Vec<SourceFrame>> {
+        let address = u64::from(frame.offset?).checked_sub(self.layout.code_start as u64)?;
+        let mut found = info.find_frames(address).skip_all_loads().ok()?;
+        let mut sources = Vec::new();
+        while let Some(source) = found.next().ok()? {
+            if sources.len() > INLINED_MAX {
+                sources.truncate(INLINED_MAX - 1);
+                sources.push(SourceFrame { name: Some("...".to_owned()), location: None });
+            }
+            let symbol = source.function.as_ref().and_then(|function| function.raw_name().ok());
+            let name = symbol.as_deref().map(demangle);
+            sources.push(SourceFrame { name, location: source.location.and_then(location_text) });
+        }
+        Some(sources)
+    }
+
+    /// Says what the backtrace lacks, and why.
+    fn hint(&self, frames: &[AuthorFrame<'_>]) -> Option<&'static str> {
+        let has_dwarf = self.layout.custom_sections.contains_key(".debug_info");
+        let lacks_names = frames.iter().any(|frame| frame.symbol.is_none());
+        if lacks_names && self.adapter_end.is_some() {
+            Some(
+                "the indices are those of the linked module; for names, do not strip the component",
+            )
+        } else if lacks_names && !has_dwarf {
+            Some("for names, build the module with debug information, and do not strip it")
+        } else if has_dwarf && self.origins.is_empty() && !frames.is_empty() {
+            Some("no lines, because the module uses exceptions, atomics or WebAssembly 3.0")
+        } else {
+            None
+        }
+    }
+}
+
+impl<'a> CodeLayout<'a> {
+    fn of(wasm: &'a [u8]) -> Self {
+        let mut layout = Self::default();
+        for payload in Parser::new(0).parse_all(wasm).map_while(Result::ok) {
+            match payload {
+                Payload::CodeSectionStart { range, .. } => layout.code_start = range.start,
+                Payload::CodeSectionEntry(body) => layout.body_ends.push(body.range().end),
+                Payload::CustomSection(section) => {
+                    layout.custom_sections.insert(section.name(), section.data());
+                }
+                _ => {}
+            }
+        }
+        layout
+    }
+
+    fn debug_info(&self) -> Option<DebugInfo<'a>> {
+        let dwarf = Dwarf::load(|section| {
+            let bytes = self.custom_sections.get(section.name()).copied().unwrap_or_default();
+            gimli::Result::Ok(EndianSlice::new(bytes, LittleEndian))
+        });
+        Context::from_dwarf(dwarf.ok()?).ok()
+    }
+}
+
+/// Appends the lines of one frame.
+fn describe(
+    depth: usize,
+    frame: &AuthorFrame<'_>,
+    mut inlined: Vec<SourceFrame>,
+    lines: &mut Vec<String>,
+) {
+    let own = inlined.pop().unwrap_or_default();
+    let mut add = |name: String, location: Option<String>| {
+        lines.push(format!("{depth:>4}: {name}"));
+        lines.extend(location.map(|location| format!("        at {location}")));
+    };
+    for SourceFrame { name, location } in inlined {
+        add(format!("{} (inlined)", name.as_deref().unwrap_or("a function")), location);
+    }
+    // With line tables alone, DWARF has a name without its namespace.
+    let name = frame.symbol.map(demangle).or(own.name);
+    let mut name = name.unwrap_or_else(|| format!("function {}", frame.function));
+    if let (None, Some(offset)) = (&own.location, frame.offset) {
+        name += &format!(" (offset {offset:#x})");
+    }
+    add(name, own.location);
+}
+
+fn location_text(location: Location<'_>) -> Option<String> {
+    let file = location.file?;
+    // The paths of wasi-libc look relative, so addr2line has put a directory before them.
+    let file = &file[file.rfind("wasisdk://").unwrap_or(0)..];
+    let start = file.ceil_char_boundary(file.len().saturating_sub(FILE_BYTES_MAX));
+    let file = if start > 0 { format!("...{}", &file[start..]) } else { file.to_owned() };
+    Some(match (location.line, location.column) {
+        (Some(line), Some(column @ 1..)) => format!("{file}:{line}:{column}"),
+        (Some(line), _) => format!("{file}:{line}"),
+        (None, _) => file,
+    })
+}
