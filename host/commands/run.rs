@@ -4,9 +4,10 @@ mod lines;
 mod output;
 mod first_path;
 mod result_files;
+mod backtraces;
+mod reporter;
 mod split;
 
-use std::collections::HashSet;
 use std::ffi::OsString;
 use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
@@ -15,26 +16,23 @@ use anyhow::{Context as _, ensure};
 use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser};
 
-use self::lines::{json_line, text_line};
+use self::backtraces::BacktraceScope;
 use self::output::OutputPrinter;
-use self::result_files::{ResultFiles, skip_results};
+use self::reporter::RunReporter;
+use self::result_files::skip_results;
 use self::split::SplitArgs;
 use super::guest::{self, NamedModule};
 use super::step::{self, JobStep};
-use super::{ExitStatus, print, print_error, runtime};
+use super::{ExitStatus, print_error, runtime};
 use compute_agents::known::{PYTHON, QUICKJS};
 use compute_agents::{Runtimes, StoredRuntime};
 use compute_base::binary::Binary;
 use compute_batch::job_inputs::JobInputArgs;
-use compute_batch::{
-    self as batch, BatchArgs, BatchProgress, BatchReporter, FileLists, NewFiles, Session, Spool,
-    WorkBar, files,
-};
+use compute_batch::{self as batch, BatchArgs, FileLists, NewFiles, Session, Spool, files};
 use compute_sandbox::{OutputSource, WorldSettings, is_file_name};
-use compute_slices::batch::{BatchFile, BatchRequest, Failure, GuestSource, SliceReport};
+use compute_slices::batch::{BatchFile, BatchRequest, GuestSource};
 use compute_slices::job::{PolicyChoice, SliceId, USER_NAMES, built_in_named};
 use compute_slices::modules::ModuleName;
-use compute_slices::runner::RunAnswer;
 
 #[derive(Args)]
 #[command(after_help = RUN_EXAMPLES)]
@@ -85,6 +83,10 @@ pub struct RunArgs {
     /// an error leaves existing files unchanged. `-` prints only the outputs
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
+    /// Run each failed slice again on this machine, and print its backtrace [default: only the
+    /// first trap, if that is quick]
+    #[arg(long)]
+    backtrace: bool,
     #[arg(skip)]
     printer: OutputPrinter,
 }
@@ -128,6 +130,16 @@ impl RunArgs {
             self.printer = OutputPrinter::Preview;
         }
         Ok(())
+    }
+
+    const fn backtrace_scope(&self) -> BacktraceScope {
+        if self.backtrace {
+            BacktraceScope::EachFailure
+        } else if self.batch.json {
+            BacktraceScope::None
+        } else {
+            BacktraceScope::FirstTrap
+        }
     }
 
     fn asks_for_tree(&self) -> bool {
@@ -226,7 +238,7 @@ fn run_slices(
         guest::link(&mut request, session)?;
         guest::check_invocable(&request, function, session)?;
     }
-    let mut reporter = RunReporter::new(args, &step, files, session);
+    let mut reporter = RunReporter::new(args, &step, files, &request, session);
     batch::execute(session, &args.batch, request, &mut spool, &mut reporter)
 }
 
@@ -274,135 +286,6 @@ fn request(args: &RunArgs, step: &JobStep, session: &Session) -> anyhow::Result<
         with_compiling: true,
         is_streamed: false,
     })
-}
-
-/// Reports each slice to the user.
-struct RunReporter<'a> {
-    args: &'a RunArgs,
-    result_files: Option<ResultFiles<'a>>,
-    end: ExitStatus,
-    /// Slices that have a proof.
-    proven: usize,
-    total: usize,
-    bar: WorkBar,
-}
-
-impl<'a> RunReporter<'a> {
-    fn new(args: &'a RunArgs, step: &JobStep, files: &[PathBuf], session: &Session) -> Self {
-        let total = files.len();
-        let out = args.out.as_deref();
-        Self {
-            args,
-            result_files: out.map(|out| ResultFiles::new(args, step, out, files, session)),
-            end: ExitStatus::Done,
-            proven: 0,
-            total,
-            bar: WorkBar::new(total, "slices"),
-        }
-    }
-
-    /// Prints the log of a run, and its output in place of its line.
-    fn print_output(&self, file: &Path, answer: &RunAnswer) -> anyhow::Result<ExitStatus> {
-        let mut bytes = answer.result.output.as_deref().context("the node sent no output")?;
-        let mut logged: &[u8] = &[];
-        if output::is_tree(&answer.result) && !self.args.asks_for_tree() {
-            bytes = output::printed_in(file, bytes)?;
-            logged = bytes;
-        }
-        print_log_without(&file.to_string_lossy(), answer, logged);
-        self.args.printer.write(file, bytes)
-    }
-
-    fn preview(&self, file: &Path, answer: &RunAnswer) {
-        let printer = &self.args.printer;
-        match &self.args.out {
-            _ if self.total > 1 => {}
-            Some(out) => printer.preview_written(&files::path_beside(out, file, ".output")),
-            None => printer.preview(&answer.result),
-        }
-    }
-}
-
-impl BatchReporter for RunReporter<'_> {
-    fn interrupted(&mut self) {
-        self.bar.clear();
-        let Self { proven, total, .. } = self;
-        print_error(
-            "interrupted",
-            &format_args!("{proven} of {total} slices are done, and their proofs are stored"),
-        );
-    }
-
-    fn end(&mut self) -> ExitStatus {
-        self.bar.clear();
-        self.end
-    }
-
-    fn progress(&mut self, progress: BatchProgress) {
-        self.bar.show(progress);
-    }
-
-    fn report(&mut self, file: &Path, report: SliceReport) -> anyhow::Result<()> {
-        let result = report.result.and_then(|answer| {
-            let written = match &self.result_files {
-                Some(to) => to.write(file, &answer, report.certificate.as_deref()),
-                None => Ok(()),
-            };
-            let failed = |error| Failure::new("proof_not_written", &format_args!("{error:#}"));
-            written.map(|()| answer).map_err(failed)
-        });
-        let (end, message) = match &result {
-            Err(failure) => (ExitStatus::Error, Some(("error", failure.message.clone()))),
-            Ok(answer) if answer.result.outcome.is_done() => (ExitStatus::Done, None),
-            Ok(answer) => {
-                let why = format!("`{}`: {}", file.display(), answer.result.outcome);
-                (ExitStatus::No, Some(("failed", why)))
-            }
-        };
-        self.end = self.end.max(end);
-        self.proven += usize::from(result.is_ok());
-        self.bar.finish_one();
-        let line =
-            if self.args.batch.json { json_line(file, &result) } else { text_line(file, &result) };
-        let print_message = || message.iter().for_each(|(kind, text)| print_error(kind, text));
-        let shown = self.bar.suspend(|| match &result {
-            Ok(answer) if self.args.printer.is_for_stdout() => {
-                let shown = self.print_output(file, answer);
-                print_message();
-                shown
-            }
-            Ok(answer) if !self.args.batch.json => {
-                print_log(&file.to_string_lossy(), answer);
-                print_message();
-                print(&line)?;
-                self.preview(file, answer);
-                Ok(end)
-            }
-            _ => {
-                print_message();
-                print(&line).map(|()| end)
-            }
-        });
-        self.end = self.end.max(shown?);
-        Ok(())
-    }
-}
-
-fn print_log(name: &str, answer: &RunAnswer) {
-    print_log_without(name, answer, &[]);
-}
-
-/// Omits the lines of `printed`, because a runtime copies standard output to the log.
-fn print_log_without(name: &str, answer: &RunAnswer, printed: &[u8]) {
-    let log = String::from_utf8_lossy(&answer.result.log);
-    let mut wanted: HashSet<&str> = log.lines().collect();
-    for line in String::from_utf8_lossy(printed).lines() {
-        wanted.remove(line);
-    }
-    for line in log.lines().filter(|line| wanted.contains(line)) {
-        print_error("log", &format_args!("`{name}`: {line}"));
-    }
-    step::remedy_for(&answer.result).iter().for_each(|remedy| print_error("note", remedy));
 }
 
 /// Returns the writer of results, which replaces nothing that the steps read.

@@ -1,5 +1,7 @@
 //! Job inputs and outputs of a command line: arguments and assets in, output and log out.
 
+mod failures;
+
 use std::fs;
 use std::sync::mpsc;
 use std::sync::{Arc, Mutex};

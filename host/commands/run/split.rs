@@ -18,6 +18,7 @@ use serde_json::json;
 use self::inputs::{InputCopies, NamedCut};
 use self::steps::{CommandSteps, StepRequests};
 use self::trial::{SampleFinding, SampleRuns};
+use super::backtraces::BacktracePrinter;
 use super::lines::hash_line;
 use super::{RunArgs, new_files, request};
 use crate::step::JobStep;
@@ -130,7 +131,8 @@ pub(super) fn run(
     let jobs = while_showing("splitting", || copies.cut(&args.split, named, &paths, out))?;
     let time_s = requests.map.world.time_unix_ms / 1_000;
     let new_files = new_files(&paths, steps(), session).with_time(time_s);
-    let command = SplitCommand { args, out, scripts, new_files };
+    let backtraces = BacktracePrinter::new(args.backtrace_scope(), session)?;
+    let command = SplitCommand { args, out, scripts, new_files, backtraces };
 
     let sample = async |client: BatchClient| {
         let mut sample = WorkSample { files: paths.len() as u64, ..WorkSample::default() };
@@ -241,6 +243,7 @@ struct SplitCommand<'a> {
     /// The scripts, which the proof contains.
     scripts: Vec<Vec<u8>>,
     new_files: NewFiles,
+    backtraces: BacktracePrinter,
 }
 
 impl SplitCommand<'_> {
@@ -255,7 +258,13 @@ impl SplitCommand<'_> {
         let _lock = PartFiles::lock(self.out, &id)?;
         let (cut, finding) = self.try_cut(&job.cut, requests, samples).await?;
         self.describe(&cut, finding)?;
-        let steps = &CommandSteps::new(samples.client, requests, &cut, &samples.new_slices);
+        let steps = &CommandSteps::new(
+            samples.client,
+            requests,
+            &cut,
+            &samples.new_slices,
+            &self.backtraces,
+        );
         let split = SplitJob {
             cut: cut.clone(),
             files: PartFiles::open(self.out, &id)?,

@@ -8,10 +8,13 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tempfile::NamedTempFile;
 
-use crate::run::print_log;
+use crate::run::backtraces::BacktracePrinter;
+use crate::run::reporter::{print_log, print_timeout_log};
 use compute_base::binary::Binary;
 use compute_base::digest::Digest;
-use compute_batch::{BatchClient, BatchProgress, EstimatedWork, WorkBar, WorkSample, run_one};
+use compute_batch::{
+    BatchClient, BatchProgress, EstimatedWork, WorkBar, WorkSample, run_one, run_one_logged,
+};
 use compute_sandbox::{ArchiveContent, ArchiveError, read_archive};
 use compute_slices::batch::{AssetSource, BatchFile, BatchRequest};
 use compute_slices::job::PolicyChoice;
@@ -76,9 +79,18 @@ pub async fn run_on(
     slice: &Path,
     known_output: Option<Digest>,
 ) -> anyhow::Result<RunAnswer> {
+    run_one(client, on_slice(request, name, slice, known_output)?).await
+}
+
+fn on_slice(
+    request: BatchRequest,
+    name: &str,
+    slice: &Path,
+    known_output: Option<Digest>,
+) -> anyhow::Result<BatchRequest> {
     let copy = Some(Binary::of_path(std::path::absolute(slice)?));
     let files = vec![BatchFile { path: Binary::of_path(name.into()), copy, known_output }];
-    run_one(client, BatchRequest { files, ..request }).await
+    Ok(BatchRequest { files, ..request })
 }
 
 /// Runs the steps, and shows their progress and their logs.
@@ -89,6 +101,7 @@ pub struct CommandSteps<'a> {
     known_parts: AtomicUsize,
     /// Slices that are in the cache only because a sample had them.
     sampled: &'a HashSet<Digest>,
+    backtraces: &'a BacktracePrinter,
 }
 
 impl<'a> CommandSteps<'a> {
@@ -97,9 +110,30 @@ impl<'a> CommandSteps<'a> {
         requests: &'a StepRequests,
         cut: &CutInputs,
         sampled: &'a HashSet<Digest>,
+        backtraces: &'a BacktracePrinter,
     ) -> Self {
         let bar = Mutex::new(WorkBar::new(cut.parts.len(), "parts"));
-        Self { client, requests, bar, known_parts: AtomicUsize::new(0), sampled }
+        Self { client, requests, bar, known_parts: AtomicUsize::new(0), sampled, backtraces }
+    }
+
+    async fn run(
+        &self,
+        request: BatchRequest,
+        name: &str,
+        slice: &Path,
+        known_output: Option<Digest>,
+    ) -> anyhow::Result<RunAnswer> {
+        let request = on_slice(request, name, slice, known_output)?;
+        let mut log = String::new();
+        let answer = run_one_logged(self.client, request, &mut log).await;
+        answer.inspect_err(|_| self.bar.lock().suspend(|| print_timeout_log(name, &log)))
+    }
+
+    fn report(&self, request: &BatchRequest, name: &str, slice: &Path, answer: &RunAnswer) {
+        self.bar.lock().suspend(|| {
+            print_log(name, answer);
+            self.backtraces.print(name, slice, request, &answer.result);
+        });
     }
 
     /// Returns the number of parts that needed no run.
@@ -127,21 +161,19 @@ impl PartSteps for CommandSteps<'_> {
         slice: &Path,
         known: Option<Digest>,
     ) -> anyhow::Result<RunAnswer> {
-        let answer = run_on(self.client, self.requests.map.clone(), name, slice, known).await?;
+        let answer = self.run(self.requests.map.clone(), name, slice, known).await?;
         let is_sampled = self.sampled.contains(&answer.result.proof.job().input.blake3);
         let is_known = answer.source != CacheSource::Run && (known.is_some() || !is_sampled);
         self.known_parts.fetch_add(is_known.into(), Ordering::Relaxed);
-        let mut bar = self.bar.lock();
-        bar.finish_one();
-        bar.suspend(|| print_log(name, &answer));
+        self.bar.lock().finish_one();
+        self.report(&self.requests.map, name, slice, &answer);
         Ok(answer)
     }
 
     async fn reduce(&self, slice: &Path, lengths: Vec<u8>) -> anyhow::Result<Option<RunAnswer>> {
         let Some(request) = &self.requests.reduce else { return Ok(None) };
         let name = "the reduce step";
-        let run =
-            |step| run_on(self.client, with_lengths(step, lengths.clone()), name, slice, None);
+        let run = |step| self.run(with_lengths(step, lengths.clone()), name, slice, None);
         let mut answer = run(self.requests.reduce_as_tree.as_ref().unwrap_or(request)).await?;
         if self.requests.reduce_as_tree.is_some() {
             let tree = answer.result.output.as_deref().filter(|_| answer.result.outcome.is_done());
@@ -149,7 +181,7 @@ impl PartSteps for CommandSteps<'_> {
                 answer = run(request).await?;
             }
         }
-        self.bar.lock().suspend(|| print_log(name, &answer));
+        self.report(&with_lengths(request, lengths), name, slice, &answer);
         Ok(Some(answer))
     }
 }

@@ -1,0 +1,224 @@
+//! The report of `node run` on each slice: its line, its log, and the place of its failure.
+
+use std::collections::HashSet;
+use std::path::{Path, PathBuf};
+use std::sync::Once;
+
+use anyhow::Context as _;
+
+use super::backtraces::{BacktracePrinter, needs_profile, note_no_backtrace};
+use super::lines::{json_line, text_line};
+use super::result_files::ResultFiles;
+use super::{RunArgs, output, request};
+use crate::step::{self, JobStep};
+use crate::{ExitStatus, print, print_error};
+use compute_base::binary::Binary;
+use compute_batch::{BatchProgress, BatchReporter, Session, WorkBar, files};
+use compute_slices::batch::{BatchRequest, Failure, SliceReport};
+use compute_slices::runner::{RunAnswer, RunResult};
+
+/// Reports each slice to the user.
+pub struct RunReporter<'a> {
+    args: &'a RunArgs,
+    result_files: Option<ResultFiles<'a>>,
+    end: ExitStatus,
+    /// Slices that have a proof.
+    proven: usize,
+    total: usize,
+    bar: WorkBar,
+    step: &'a JobStep,
+    session: &'a Session,
+    /// For each slice that is not reported yet, its copy if it came through a pipe.
+    copies: std::vec::IntoIter<Option<Binary>>,
+    /// The request for reruns. It may hold a large tree, so it is built again only after a failure.
+    request: Option<BatchRequest>,
+    backtraces: Option<BacktracePrinter>,
+}
+
+impl<'a> RunReporter<'a> {
+    pub fn new(
+        args: &'a RunArgs,
+        step: &'a JobStep,
+        files: &[PathBuf],
+        request: &BatchRequest,
+        session: &'a Session,
+    ) -> Self {
+        let copies: Vec<_> = request.files.iter().map(|file| file.copy.clone()).collect();
+        let total = files.len();
+        let out = args.out.as_deref();
+        Self {
+            args,
+            result_files: out.map(|out| ResultFiles::new(args, step, out, files, session)),
+            end: ExitStatus::Done,
+            proven: 0,
+            total,
+            bar: WorkBar::new(total, "slices"),
+            step,
+            session,
+            copies: copies.into_iter(),
+            request: reads_pipe(step).then(|| request.clone()),
+            backtraces: None,
+        }
+    }
+
+    fn print_backtrace(
+        &mut self,
+        name: &str,
+        slice: &Path,
+        result: &RunResult,
+    ) -> anyhow::Result<()> {
+        let scope = self.args.backtrace_scope();
+        if !scope.covers(result) {
+            return Ok(());
+        }
+        let request = match &mut self.request {
+            Some(request) => request,
+            none => none.insert(request(self.args, self.step, self.session)?),
+        };
+        let backtraces = match &mut self.backtraces {
+            Some(backtraces) => backtraces,
+            none => none.insert(BacktracePrinter::new(scope, self.session)?),
+        };
+        self.bar.suspend(|| backtraces.print(name, slice, request, result));
+        Ok(())
+    }
+
+    /// Prints the log of a run, and its output in place of its line.
+    fn print_output(&self, file: &Path, answer: &RunAnswer) -> anyhow::Result<ExitStatus> {
+        let mut bytes = answer.result.output.as_deref().context("the node sent no output")?;
+        let mut logged: &[u8] = &[];
+        if output::is_tree(&answer.result) && !self.args.asks_for_tree() {
+            bytes = output::printed_in(file, bytes)?;
+            logged = bytes;
+        }
+        print_log_without(&file.to_string_lossy(), answer, logged);
+        self.args.printer.write(file, bytes)
+    }
+
+    fn preview(&self, file: &Path, answer: &RunAnswer) {
+        let printer = &self.args.printer;
+        match &self.args.out {
+            _ if self.total > 1 => {}
+            Some(out) => printer.preview_written(&files::path_beside(out, file, ".output")),
+            None => printer.preview(&answer.result),
+        }
+    }
+}
+
+impl BatchReporter for RunReporter<'_> {
+    fn interrupted(&mut self) {
+        self.bar.clear();
+        let Self { proven, total, .. } = self;
+        print_error(
+            "interrupted",
+            &format_args!("{proven} of {total} slices are done, and their proofs are stored"),
+        );
+    }
+
+    fn end(&mut self) -> ExitStatus {
+        self.bar.clear();
+        self.end
+    }
+
+    fn progress(&mut self, progress: BatchProgress) {
+        self.bar.show(progress);
+    }
+
+    fn report(&mut self, file: &Path, report: SliceReport) -> anyhow::Result<()> {
+        let name = file.to_string_lossy();
+        let copy = self.copies.next().flatten().map(Binary::into_path);
+        let result = report.result.and_then(|answer| {
+            let written = match &self.result_files {
+                Some(to) => to.write(file, &answer, report.certificate.as_deref()),
+                None => Ok(()),
+            };
+            let failed = |error| Failure::new("proof_not_written", &format_args!("{error:#}"));
+            written.map(|()| answer).map_err(failed)
+        });
+        let (end, message) = match &result {
+            Err(failure) => (ExitStatus::Error, Some(("error", failure.message.clone()))),
+            Ok(answer) if answer.result.outcome.is_done() => (ExitStatus::Done, None),
+            Ok(answer) => {
+                let why = format!("`{}`: {}", file.display(), answer.result.outcome);
+                (ExitStatus::No, Some(("failed", why)))
+            }
+        };
+        self.end = self.end.max(end);
+        self.proven += usize::from(result.is_ok());
+        self.bar.finish_one();
+        let line = if self.args.batch.json {
+            json_line(file, &result, &report.timeout_log)
+        } else {
+            text_line(file, &result)
+        };
+        let print_message = || message.iter().for_each(|(kind, text)| print_error(kind, text));
+        let shown = self.bar.suspend(|| match &result {
+            Ok(answer) if self.args.printer.is_for_stdout() => {
+                let shown = self.print_output(file, answer);
+                print_message();
+                shown
+            }
+            Ok(answer) if !self.args.batch.json => {
+                print_log(&name, answer);
+                print_message();
+                print(&line)?;
+                self.preview(file, answer);
+                Ok(end)
+            }
+            _ => {
+                if !self.args.batch.json {
+                    print_timeout_log(&name, &report.timeout_log);
+                }
+                print_message();
+                print(&line).map(|()| end)
+            }
+        });
+        self.end = self.end.max(shown?);
+        let slice = copy.as_deref().unwrap_or(file);
+        if let Ok(answer) = &result
+            && let Err(why) = self.print_backtrace(&name, slice, &answer.result)
+        {
+            self.bar.suspend(|| note_no_backtrace(&name, &why));
+        }
+        Ok(())
+    }
+}
+
+pub fn print_log(name: &str, answer: &RunAnswer) {
+    print_log_without(name, answer, &[]);
+}
+
+/// Omits the lines of `printed`, because a runtime copies standard output to the log.
+fn print_log_without(name: &str, answer: &RunAnswer, printed: &[u8]) {
+    let log = String::from_utf8_lossy(&answer.result.log);
+    let mut wanted: HashSet<&str> = log.lines().collect();
+    for line in String::from_utf8_lossy(printed).lines() {
+        wanted.remove(line);
+    }
+    for line in log.lines().filter(|line| wanted.contains(line)) {
+        print_log_line(name, line);
+    }
+    if needs_profile(&answer.result) {
+        static NOTED: Once = Once::new();
+        let note = "`node module profile MODULE FILE` shows which functions use the gas";
+        NOTED.call_once(|| print_error("note", &note));
+    }
+    step::remedy_for(&answer.result).iter().for_each(|remedy| print_error("note", remedy));
+}
+
+pub fn print_timeout_log(name: &str, log: &str) {
+    for line in log.lines() {
+        print_log_line(name, line);
+    }
+}
+
+fn print_log_line(name: &str, line: &str) {
+    print_error("log", &format_args!("`{name}`: {line}"));
+}
+
+/// Returns whether the module or an asset can be read only once.
+fn reads_pipe(step: &JobStep) -> bool {
+    let assets = step.inputs.assets().map(|(_, path)| path);
+    let is_pipe = |path: &Path| path.metadata().is_ok_and(|it| !it.is_file() && !it.is_dir());
+    assets.chain(step.module.as_ref().map(Path::new)).any(|path| path == "-" || is_pipe(path))
+}
