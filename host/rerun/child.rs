@@ -14,7 +14,7 @@ use std::thread::Builder;
 use super::jobs::{SeriesRunner, open_runs};
 use super::messages::{EngineJob, EngineResult};
 use super::module::CodePurpose;
-use super::observation::RunObserver;
+use super::observation::SeriesObserver;
 use super::series::{CodeSource, JobSeries, read_code, write_code};
 use super::symbols::ModuleSymbols;
 use crate::job::Asset;
@@ -190,7 +190,7 @@ pub fn serve_one_job() -> io::Result<()> {
             write_code(reference.as_ref().ok().and_then(Reference::code).as_deref(), &mut output)?;
         }
         let guest = reference.as_ref().map(|reference| ReferenceRuns::new(reference, snapshot));
-        let runner = SeriesRunner { guest, control, symbols, observer: RunObserver::default() };
+        let runner = SeriesRunner { guest, control, symbols, observer: SeriesObserver::default() };
         runner.run_all(runs, output)
     })?
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
 use super::messages::{EngineJob, EngineResult, EngineRun, SliceSource};
-use super::observation::RunObserver;
+use super::observation::SeriesObserver;
 use super::symbols::ModuleSymbols;
 use crate::digest::{Digest, HashThreads};
 use crate::job::{OpenSlice, Slice, SliceError};
@@ -48,7 +48,7 @@ pub struct SeriesRunner<'a> {
     pub control: RunControl,
     /// Present if the results have backtraces.
     pub symbols: Option<ModuleSymbols<'a>>,
-    pub observer: RunObserver,
+    pub observer: SeriesObserver,
 }
 
 impl SeriesRunner<'_> {

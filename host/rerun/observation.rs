@@ -58,7 +58,7 @@ impl RunObservation {
 
 /// Observes the runs of a series, and unpacks their common root tree once.
 #[derive(Default)]
-pub struct RunObserver {
+pub struct SeriesObserver {
     start: Option<FirstFiles>,
 }
 
@@ -68,7 +68,7 @@ struct FirstFiles {
     files: Files,
 }
 
-impl RunObserver {
+impl SeriesObserver {
     pub fn observe(
         &mut self,
         end: &GuestEnd,
