@@ -49,7 +49,7 @@ fn a_proof_names_the_world_and_is_verified() {
         assert_ne!(other["slice_id"], plain["slice_id"], "{option}");
     }
     let options = "--module program.wat --env A=b --seed 7";
-    here.run(&format!("compute run --out . {options} data")).output();
+    assert_eq!(here.run(&format!("compute run --out . {options} data")).code, 0);
     let verified = |options: &str| {
         here.run(&format!(
             "compute verify data.proof data --engines cranelift,winch,pulley,wasmi {options}"
