@@ -61,6 +61,7 @@ impl ProofArgs {
         let modules = self.job.modules.iter().map(|module| guest::admit(&reader, module));
         let given = GivenParts {
             modules: modules.collect::<Result<_, _>>()?,
+            module_names: self.job.modules.iter().map(PathBuf::from).collect(),
             inputs: self.job_inputs(),
             script: self.python.clone(),
             model: self.model.clone(),

@@ -10,6 +10,7 @@ mod doctor;
 
 use std::path::PathBuf;
 
+use anyhow::ensure;
 use clap::Args;
 
 pub use self::diff::diff;
@@ -18,21 +19,20 @@ pub use self::sample::SampleArgs;
 use super::ExitStatus;
 use super::engines::{Engines, parse_engines, parse_proof_engines};
 use super::proof_args::{JobArgs, ProofArgs};
+use compute_base::program;
 use compute_base::quantity::counts;
 use compute_batch::{Session, Spool};
 use compute_remote::SampleSize;
-use compute_verifier::{PathKind, ProofEngines};
+use compute_verifier::{PathKind, ProofEngines, contains_proof};
 
 /// Template of the progress bar.
 const BAR: &str = "{bar:30} {pos}/{len} {elapsed}";
 
 #[derive(Args, Default)]
+#[command(override_usage = usage())]
 pub struct VerifyArgs {
-    /// A pack or a page; or a proof, followed by its inputs, unless they are beside it; or a
-    /// directory of proofs, followed by that of their inputs; or a handler's response, followed by
-    /// the request's body; or the directory of a session; or a slice (`-` is standard input), on
-    /// which the engines are compared. The program of a proof, or the modules to compare, may come
-    /// first
+    /// The files and directories to check; `-` is standard input. Inputs that are beside their
+    /// proof may be omitted. The module or script of a proof may come first
     #[arg(required = true, value_name = "[PROOF] FILE")]
     paths: Vec<PathBuf>,
     #[command(flatten)]
@@ -91,6 +91,18 @@ pub struct DiffArgs {
     json: bool,
 }
 
+fn usage() -> String {
+    let forms = [
+        "<PACK|PAGE> [INPUT]...",
+        "<PROOF> [INPUT]...",
+        "<PROOF_DIR> [INPUT_DIR]",
+        "<HTTP_RESPONSE> [REQUEST_BODY]",
+        "<SESSION_DIR>",
+        "[GUEST]... <SLICE>",
+    ];
+    forms.map(|form| format!("{} verify [OPTIONS] {form}", program::name())).join("\n       ")
+}
+
 pub const VERIFY_EXAMPLES: &str = "\
 Examples:
   node verify sales.csv.proof.zip --key studio
@@ -112,6 +124,9 @@ verdict is one of four: agree, disagree, not comparable (the proof is of another
 given here) or unverifiable (it could not be run). Standard error lists each part as confirmed,
 refuted or not checked.
 
+With a slice and no proof, each guest runs on each engine. To compare guests on many inputs, or a
+new guest with earlier results, use `node compare`.
+
 Exit codes: 0 all agree, 1 something disagrees, 2 not comparable, unverifiable, or an error.";
 
 pub const DIFF_EXAMPLES: &str = "\
@@ -128,7 +143,14 @@ pub fn verify(mut args: VerifyArgs, session: &Session) -> anyhow::Result<ExitSta
     let args = &args;
     let mut spool = Spool::default();
     let files = args.proof.held_files(&args.paths, session, &mut spool)?;
-    match PathKind::of(&files.proof) {
+    let kind = PathKind::of(&files.proof);
+    ensure!(
+        kind != PathKind::Other || !contains_proof(&files.proof),
+        "`{}` is no slice: it has a pack or a proof that was archived again or damaged; extract \
+        it and verify its contents, or get the original file",
+        args.paths[0].display()
+    );
+    match kind {
         PathKind::Other if files.inputs.is_empty() => guests::compare(args, &files, session),
         _ => proofs::verify(args, files, None, session),
     }

@@ -6,6 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
+use unicode_normalization::UnicodeNormalization as _;
 
 use compute_base::digest::Digest;
 use compute_base::private_file::open_regular;
@@ -46,6 +47,21 @@ pub fn is_system_path(path: &Path) -> bool {
 
 pub fn has_extension(path: &Path, extension: &str) -> bool {
     path.extension().is_some_and(|own| own.eq_ignore_ascii_case(extension))
+}
+
+/// Returns a path with composed accents (NFC), and with decomposed ones (NFD), as macOS writes it.
+pub fn normal_forms(path: &Path) -> [PathBuf; 2] {
+    let text = path.to_string_lossy();
+    [text.nfc().collect::<String>().into(), text.nfd().collect::<String>().into()]
+}
+
+/// Explains that a file is present only under another of its [`normal_forms`].
+pub fn changed_accents(path: &Path) -> String {
+    format!(
+        "the accents in the name `{}` were decomposed or composed (Unicode NFD, NFC), as macOS \
+        does; verify the original pack, or restore the name",
+        path.display()
+    )
 }
 
 /// Returns `NAME` for the proof `NAME.proof`, `NAME.certificate` or `NAME.proof.json`.

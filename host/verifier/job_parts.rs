@@ -9,6 +9,7 @@ use anyhow::ensure;
 use parking_lot::Mutex;
 
 use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, StepKind};
+use crate::files::has_extension;
 use crate::report::fault;
 use compute_agents::known::KnownProgram;
 use compute_agents::{Runtimes, StoredRuntime, python_data};
@@ -25,10 +26,16 @@ use compute_slices::job::{Asset, BUILT_IN, BuiltInModule, RunSettings, Workload,
 use compute_slices::modules::{ProofParts, StoredError};
 use compute_slices::verdict::Verdict;
 
+/// Remedy for a user who names another guest than that of a proof.
+pub const COMPARE_WITH_RESULTS: &str =
+    "to test another guest against these results, use `node compare NEW INPUTS --expected RESULTS`";
+
 /// The user's description of a job. A proof of anything else is not comparable.
 #[derive(Default)]
 pub struct GivenParts {
     pub modules: Vec<NamedGuest>,
+    /// The modules as the command line spells them.
+    pub module_names: Vec<PathBuf>,
     pub inputs: JobInputArgs,
     pub script: Option<PathBuf>,
     pub model: Option<PathBuf>,
@@ -82,7 +89,8 @@ impl JobParts {
         if let Some(unused) = given.iter().find(|it| jobs().all(|job| job.module != **it))
             && let Some(Job { module, .. }) = jobs().find(|job| !given.contains(&job.module))
         {
-            return other(format!("the proof names the module {module}, and this is {unused}"));
+            let why = format!("the proof names the module {module}, and this is {unused}");
+            return other(format!("{why}; {COMPARE_WITH_RESULTS}"));
         }
         let assets = self.given_assets(first).map_err(fault)?;
         for (name, digest) in &assets {
@@ -91,7 +99,13 @@ impl JobParts {
                 let has = Job { assets: assets.iter().map(|it| it.1).collect(), ..first.clone() };
                 let is_whole = jobs().count() == 1 && has.assets.len() >= first.assets.len();
                 let why = format!("the asset `{name}` is not one that the proof names");
-                return other(first.difference(&has).filter(|_| is_whole).unwrap_or(why));
+                let why = first.difference(&has).filter(|_| is_whole).unwrap_or(why);
+                let is_script = name == SCRIPT_ASSET
+                    || ["py", "js", "mjs"].iter().any(|it| has_extension(name.as_ref(), it));
+                if is_script {
+                    return other(format!("{why}; {COMPARE_WITH_RESULTS}"));
+                }
+                return other(why);
             }
         }
         let omitted = self.omitted_model.as_ref().filter(|_| self.given.model.is_none());

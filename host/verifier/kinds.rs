@@ -5,7 +5,7 @@ mod split;
 mod session;
 mod response;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
 
@@ -15,7 +15,7 @@ use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, HeldFiles, HeldSlice, 
 use crate::files::{FileIndex, is_same_path, siblings, stem_of};
 use crate::job_parts::JobParts;
 use crate::outputs;
-use crate::report::{CheckedPart, PartStatus};
+use crate::report::{CheckedPart, PartRole, PartStatus};
 use compute_agents::Journal;
 use compute_proof::SliceProof;
 
@@ -92,6 +92,38 @@ impl Evidence {
         };
         Ok(Self { signers: proof.signers(), ..evidence })
     }
+}
+
+/// Returns the proofs of all jobs of a file or a session. A damaged response has none.
+pub fn proofs_in(path: &Path) -> anyhow::Result<Vec<SliceProof>> {
+    if let Some(journal) = Journal::of(path) {
+        return (1..=journal.steps()?).map(|number| journal.proof(number)).collect();
+    }
+    if is_response(path) {
+        return Ok(proof_of_response(path).into_iter().collect());
+    }
+    Ok(AnyProof::read_signed(path)?.proofs().into_iter().cloned().collect())
+}
+
+/// Objects to each named module that none of these proofs uses, unless the check of a proof will
+/// object: because it is damaged, or because the only named module is not its own.
+pub fn unused_modules(paths: &[PathBuf], parts: &JobParts) -> Vec<CheckedPart> {
+    let mut unused: Vec<_> = parts.given.modules.iter().zip(&parts.given.module_names).collect();
+    if unused.len() < 2 {
+        return Vec::new();
+    }
+    for path in paths {
+        let proofs = proofs_in(path).unwrap_or_default();
+        unused.retain(|(guest, _)| proofs.iter().all(|proof| proof.job().module != guest.digest));
+        if proofs.is_empty() || unused.is_empty() {
+            return Vec::new();
+        }
+    }
+    let objection = |(_, name): (_, &PathBuf)| {
+        let why = format!("no proof uses the module `{}`", name.display());
+        CheckedPart::new(PartRole::Program, PartStatus::NotComparable, why)
+    };
+    unused.into_iter().map(objection).collect()
 }
 
 fn of_job(proof: &SliceProof, files: HeldFiles) -> anyhow::Result<Evidence> {

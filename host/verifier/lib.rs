@@ -22,6 +22,7 @@ mod directory;
 /// A proof with all its files, as a ZIP file or a page.
 pub mod pack;
 mod sniff;
+mod repacked;
 
 pub use self::any_proof::{AnyProof, NotValid, ProofFile};
 pub use self::check::{CheckDepth, check};
@@ -29,7 +30,9 @@ pub use self::describe::{StepSummary, describe_run};
 pub use self::directory::ProofDirectory;
 pub use self::evidence::{Evidence, EvidenceKind, HeldFiles, OutsideChange};
 pub use self::files::stem_of;
-pub use self::job_parts::{GivenParts, JobParts};
+pub use self::job_parts::{COMPARE_WITH_RESULTS, GivenParts, JobParts};
+pub use self::kinds::unused_modules;
+pub use self::repacked::contains_proof;
 pub use self::report::{CheckedPart, PartRole, PartStatus, VerifyReport};
 pub use self::rerun::{ProofEngines, Rerunner};
 pub use self::signers::{Signers, describe_owner};

@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 
 use crate::evidence::HeldFiles;
 use crate::files::{
-    blob_at, has_digest, has_extension, is_same_path, is_system_path, siblings, stem_of, walk,
+    blob_at, changed_accents, has_digest, has_extension, is_same_path, is_system_path,
+    normal_forms, siblings, stem_of, walk,
 };
 use crate::job_parts::workload_of;
 use crate::report::{CheckedPart, PartRole, PartStatus, fault};
@@ -157,8 +158,16 @@ impl<'a> OutputCheck<'a> {
             return Ok(self.verdict(top, entries.is_empty() && self.proof.output().bytes == 0));
         };
         self.seen.extend(missing.keys().cloned());
-        for (name, kind) in entries.into_iter().filter(|(_, kind)| !kind.is_dir()) {
+        let mut renamed = None;
+        for (mut name, kind) in entries.into_iter().filter(|(_, kind)| !kind.is_dir()) {
             let path = top.join(&name);
+            if !missing.contains_key(&name)
+                && let Some(proven) =
+                    normal_forms(&name).iter().find(|it| missing.contains_key(*it))
+            {
+                name.clone_from(proven);
+                renamed = Some(changed_accents(&path));
+            }
             let matches = match missing.remove(&name) {
                 None if is_system_path(&name) => {
                     self.parts.push(CheckedPart::uncovered(&path, PartStatus::Skipped));
@@ -175,9 +184,9 @@ impl<'a> OutputCheck<'a> {
                 Verdict::Disagree(format!("`{top}` lacks the output `{}`", name.display()))
             }
             _ if is_whole || is_refuted => self.verdict(top, is_whole),
-            (None, top) => Verdict::NotComparable(format!(
-                "`{top}` has the proven files, but an empty directory is added or missing"
-            )),
+            (None, top) => Verdict::NotComparable(renamed.unwrap_or_else(|| {
+                format!("`{top}` has the proven files, but an empty directory is added or missing")
+            })),
         })
     }
 

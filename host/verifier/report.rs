@@ -86,7 +86,10 @@ impl CheckedPart {
     }
 
     pub fn uncovered(file: &Path, status: PartStatus) -> Self {
-        let detail = format!("no proof covers `{}`", file.display());
+        let mut detail = format!("no proof covers `{}`", file.display());
+        if status != PartStatus::Skipped && !unicode_normalization::is_nfc(&detail) {
+            detail += ", whose name has decomposed accents (Unicode NFD)";
+        }
         Self { role: PartRole::File, status, file: Some(file.to_owned()), detail }
     }
 }

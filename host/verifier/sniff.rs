@@ -12,10 +12,10 @@ use compute_base::text;
 use compute_slices::export::PackManifest;
 
 /// Bytes by which a file is recognised.
-const HEAD_BYTES: u64 = 4096;
+pub const HEAD_BYTES: u64 = 4096;
 
-/// First bytes of a proof, a certificate, a video's proof, a split job's proof and a response.
-const MAGICS: [&str; 5] = ["SLCPROOF", "SLCCERT", "FLMPROF", "SPLPROF", "HTTP/"];
+/// First bytes of a proof, a certificate, a video's proof and a split job's proof.
+pub const PROOF_MAGICS: [&str; 4] = ["SLCPROOF", "SLCCERT", "FLMPROF", "SPLPROF"];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum PathKind {
@@ -44,14 +44,28 @@ impl PathKind {
         let is_named = has_extension(path, "certificate")
             || has_extension(path, "proof")
             || has_extension(&path.with_extension(""), "proof");
-        let is_json = head.trim_start().starts_with('{') && head.contains("\"slice_id\"");
-        let is_pack = || is_named || head.contains(PackManifest::NAME) || has_manifest(path);
-        match () {
-            () if MAGICS.iter().any(|magic| head.starts_with(magic)) || is_json => Self::Proof,
-            () if head.starts_with("PK") && is_pack() => Self::Pack,
-            () if is_page(&head) => Self::Page,
-            () if is_named => Self::Proof,
-            () => Self::Other,
+        let has_magic = PROOF_MAGICS.iter().any(|magic| head.starts_with(magic));
+        let is_pack = || is_named || names_manifest(head.as_bytes()) || has_manifest(path);
+        if has_magic || head.starts_with("HTTP/") || is_json_proof(&head) {
+            Self::Proof
+        } else if head.starts_with("PK") && is_pack() {
+            Self::Pack
+        } else if is_page(&head) {
+            Self::Page
+        } else if is_named {
+            Self::Proof
+        } else {
+            Self::Other
         }
     }
+}
+
+pub fn is_json_proof(head: &str) -> bool {
+    head.trim_start().starts_with('{') && head.contains("\"slice_id\"")
+}
+
+/// Returns whether the bytes of an archive have the name `pack.json`; `webpack.json` is another.
+pub fn names_manifest(bytes: &[u8]) -> bool {
+    let mut places = memchr::memmem::find_iter(bytes, PackManifest::NAME);
+    places.any(|at| !bytes[..at].last().is_some_and(u8::is_ascii_lowercase))
 }

@@ -3,7 +3,9 @@
 mod buyers;
 mod forged;
 mod json;
+mod named_guests;
 mod packs;
+mod repacked;
 mod reports;
 mod validated;
 mod videos;

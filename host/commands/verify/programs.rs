@@ -2,14 +2,18 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{bail, ensure};
+use anyhow::{anyhow, bail, ensure};
 
 use super::VerifyArgs;
 use crate::print_error;
 use crate::program::{self, ProgramLanguage};
 use compute_agents::known::QUICKJS;
 use compute_batch::Session;
-use compute_verifier::PathKind;
+use compute_verifier::{COMPARE_WITH_RESULTS, PathKind};
+
+/// Remedy for a user who names guests and inputs, but no proof.
+const COMPARE_ON_INPUTS: &str =
+    "to compare guests without a proof, use `node compare GUEST... INPUTS`";
 
 impl VerifyArgs {
     /// Moves the programs to their options. The paths after a proof are always its inputs, and a
@@ -29,6 +33,16 @@ impl VerifyArgs {
                 "all paths are modules; also name a slice or a proof, or use --module for guests"
             );
         };
+        // Such as `old.py new.py results` and `port.wasm reference.py data.txt`.
+        let is_program = |path: &PathBuf| ProgramLanguage::of(path).is_some() || is_module(path);
+        let programs = self.paths.iter().take_while(|path| is_program(path)).count();
+        if programs > leading.max(1) && programs < self.paths.len() {
+            bail!(
+                "the script `{}` cannot be verified together with another guest; \
+                {COMPARE_ON_INPUTS}; {COMPARE_WITH_RESULTS}",
+                subject.display()
+            );
+        }
         // A pipe can be read only once, and may have a proof.
         let is_slice = subject.is_file() && !is_proof(subject) && rest.iter().all(is_module);
         let guests = self.proof.job.modules.len() + leading + rest.len();
@@ -50,6 +64,14 @@ impl VerifyArgs {
         Ok(())
     }
 
+    /// Points to `compare` if the user has named a guest, and the first path is no proof.
+    pub(super) fn without_proof(&self, error: anyhow::Error) -> anyhow::Error {
+        if self.proof.job.modules.is_empty() && self.proof.python.is_none() {
+            return error;
+        }
+        anyhow!("{error:#}; {COMPARE_ON_INPUTS}")
+    }
+
     fn take_script(&mut self, language: ProgramLanguage) -> anyhow::Result<()> {
         let script = self.paths.remove(0);
         let name = script.display();
@@ -57,7 +79,7 @@ impl VerifyArgs {
         ensure!(
             !self.paths[0].is_file() || is_proof(&self.paths[0]),
             "a script is verified against its proof; run it with --out DIR, and then use `node \
-            verify {name} PROOF FILE`"
+            verify {name} PROOF FILE`; {COMPARE_ON_INPUTS}"
         );
         if language == ProgramLanguage::Python {
             self.proof.python = Some(script);

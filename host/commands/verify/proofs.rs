@@ -1,20 +1,21 @@
 //! `node verify` on one proof, or on a directory of them. Either may come from a pack.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{anyhow, bail, ensure};
 use serde_json::Value;
 
 use super::VerifyArgs;
 use super::show::VerdictPrinter;
+use crate::program::ProgramLanguage;
 use crate::{ExitStatus, guest, print_error};
 use compute_batch::Session;
 use compute_remote::SampleSize;
 use compute_slices::verdict::Verdict;
 use compute_verifier::pack::{UnpackedFiles, unpack};
 use compute_verifier::{
-    CheckDepth, Evidence, EvidenceKind, HeldFiles, PathKind, ProofDirectory, Rerunner, Signers,
-    VerifyReport, check,
+    COMPARE_WITH_RESULTS, CheckDepth, CheckedPart, Evidence, EvidenceKind, HeldFiles, PartRole,
+    PartStatus, PathKind, ProofDirectory, Rerunner, Signers, VerifyReport, check, unused_modules,
 };
 
 const STEP_NEEDS_SESSION: &str = "--step needs the directory or the pack of one session";
@@ -51,15 +52,19 @@ pub fn verify(
     let is_scored = args.answer.is_some();
     let printer = VerdictPrinter { parts: &parts, json: args.json, is_scored, unpacked };
     let mut command = VerifyCommand { args, signers: &signers, rerunner, printer };
+    let kind = PathKind::of(&files.proof);
     let end = match listed {
-        Some(directory) => command.many(directory),
-        None if PathKind::of(&files.proof) == PathKind::Directory => {
+        Some(directory) => command.many(directory, None),
+        None if kind == PathKind::Directory => {
             let is_alone = own.inputs.is_empty() && own.outputs.is_empty();
             ensure!(
                 is_alone,
                 "a pack of many proofs takes no other files; compare yours with its own"
             );
-            ProofDirectory::of(&files).and_then(|directory| command.many(directory))
+            command.directory(&files)
+        }
+        None if kind == PathKind::Other && files.proof.exists() => {
+            command.one(files, own).map_err(|error| args.without_proof(error))
         }
         None => command.one(files, own),
     };
@@ -98,10 +103,15 @@ impl VerifyCommand<'_> {
             (Some(_), _) => bail!(STEP_NEEDS_SESSION),
             (None, _) => {}
         }
-        let depth = args.answer.as_deref().map_or(CheckDepth::Rerun(rerunner), |answer| {
-            CheckDepth::Scored(answer, rerunner.score(&[(&evidence, answer)]).remove(0))
-        });
+        let unused = self.unused_modules(std::slice::from_ref(&evidence.files.proof));
+        let depth = match args.answer.as_deref() {
+            Some(answer) => {
+                CheckDepth::Scored(answer, rerunner.score(&[(&evidence, answer)]).remove(0))
+            }
+            None => CheckDepth::Rerun(rerunner),
+        };
         let mut report = check(&evidence, signers, depth);
+        report.parts.extend(unused);
         if let Some(unpacked) = &mut self.printer.unpacked {
             unpacked.cover(&evidence, &mut report);
             report.parts.extend(unpacked.uncovered());
@@ -110,13 +120,37 @@ impl VerifyCommand<'_> {
         self.printer.print(None, &evidence, &report)
     }
 
-    fn many(&mut self, mut directory: ProofDirectory) -> anyhow::Result<ExitStatus> {
+    fn unused_modules(&self, proofs: &[PathBuf]) -> Vec<CheckedPart> {
+        let mut parts = unused_modules(proofs, self.rerunner.parts);
+        for part in &mut parts {
+            part.detail += &format!("; {COMPARE_WITH_RESULTS}");
+        }
+        parts
+    }
+
+    fn directory(&mut self, files: &HeldFiles) -> anyhow::Result<ExitStatus> {
+        let directory = ProofDirectory::of(files).map_err(|it| self.args.without_proof(it))?;
+        // Before the reruns, whose many lines of `agree` would hide the refusal.
+        if let Some(end) = self.print_objection(self.unused_modules(&directory.proofs))? {
+            return Ok(end);
+        }
+        let program = files.inputs.iter().find(|input| ProgramLanguage::of(input).is_some());
+        self.many(directory, program)
+    }
+
+    /// `program` stands in the place of the inputs, so it must be the input of a proof.
+    fn many(
+        &mut self,
+        mut directory: ProofDirectory,
+        mut program: Option<&PathBuf>,
+    ) -> anyhow::Result<ExitStatus> {
         let (args, printer) = (self.args, &mut self.printer);
         ensure!(args.step.is_none(), STEP_NEEDS_SESSION);
         let mut ends = Vec::new();
-        let each = |path: &Path, is_sampled, checked: anyhow::Result<(_, VerifyReport)>| {
+        let each = |path: &Path, is_sampled, checked: anyhow::Result<(Evidence, _)>| {
             match checked {
                 Ok((evidence, mut report)) => {
+                    program.take_if(|program| evidence.files.inputs.contains(program));
                     printer.unpacked.iter_mut().for_each(|it| it.cover(&evidence, &mut report));
                     if is_sampled || report.objection().is_some() {
                         ends.push(printer.print(Some(path), &evidence, &report)?);
@@ -134,16 +168,25 @@ impl VerifyCommand<'_> {
         let (checked, all) = (ends.len(), directory.proofs.len());
 
         let unpacked = printer.unpacked.as_ref();
-        let parts = unpacked.map_or_else(|| directory.uncovered(), UnpackedFiles::uncovered);
-        printer.print_parts(&parts);
-        let others = VerifyReport { parts, ..VerifyReport::default() };
-        if let Some(verdict) = others.objection() {
-            let top = args.paths.first().map(AsRef::as_ref);
-            ends.push(printer.print_verdict(top, &verdict, Value::Null, None)?);
+        let mut parts = unpacked.map_or_else(|| directory.uncovered(), UnpackedFiles::uncovered);
+        if let Some(program) = program {
+            let why =
+                format!("no proof has the input `{}`; {COMPARE_WITH_RESULTS}", program.display());
+            parts.push(CheckedPart::new(PartRole::Input, PartStatus::NotComparable, why));
         }
+        ends.extend(self.print_objection(parts)?);
         print_error("note", &format_args!("checked {checked} of {all} proofs; {agreeing} agree"));
         // A refuted proof matters more than one that could not be checked.
         let worst = ends.into_iter().max_by_key(|end| (*end == ExitStatus::No, *end));
         Ok(worst.unwrap_or(ExitStatus::Error))
+    }
+
+    /// Prints the parts that belong to no single proof, and a verdict if one of them objects.
+    fn print_objection(&self, parts: Vec<CheckedPart>) -> anyhow::Result<Option<ExitStatus>> {
+        self.printer.print_parts(&parts);
+        let report = VerifyReport { parts, ..VerifyReport::default() };
+        let Some(verdict) = report.objection() else { return Ok(None) };
+        let top = self.args.paths.first().map(AsRef::as_ref);
+        self.printer.print_verdict(top, &verdict, Value::Null, None).map(Some)
     }
 }

@@ -8,11 +8,10 @@ use anyhow::{Context as _, ensure};
 use zip::ZipArchive;
 
 use super::unpacked::{UnpackedFiles, named_parts};
-use crate::any_proof::AnyProof;
 use crate::evidence::HeldFiles;
-use crate::files::{ENTRIES_MAX, blob_at, has_extension, walk};
+use crate::files::{ENTRIES_MAX, blob_at, changed_accents, has_extension, normal_forms, walk};
 use crate::job_parts::JobParts;
-use crate::kinds::{begins_as_response, is_response, proof_of_response};
+use crate::kinds::{begins_as_response, is_response, proofs_in};
 use compute_base::private_file::{open_regular, read_up_to};
 use compute_base::text;
 use compute_batch::tree::HashWriter;
@@ -40,7 +39,7 @@ struct ArchivedFile {
 }
 
 pub fn has_manifest(path: &Path) -> bool {
-    open(path).is_ok_and(|archive| top_of(&archive).is_some())
+    open(path).is_ok_and(|archive| top_of(&archive).is_some() || has_backslashes(&archive))
 }
 
 fn open(path: &Path) -> anyhow::Result<PackArchive> {
@@ -57,11 +56,29 @@ fn top_of(archive: &PackArchive) -> Option<String> {
     archive.file_names().flatten().filter_map(|name| top(&name)).min()
 }
 
+/// Recognises a pack from `Compress-Archive` of Windows PowerShell 5. Behind `result/` or `input/`,
+/// a backslash is a character of a name.
+fn has_backslashes(archive: &PackArchive) -> bool {
+    let has = |part: &str| {
+        let mut names = archive.file_names().flatten();
+        names.any(|name| !name.contains('/') && name.split_inclusive('\\').any(|it| it == part))
+    };
+    has(PackManifest::NAME) && has("result\\")
+}
+
 impl UnpackedFiles {
     /// Extracts a pack, and adds the parts of its jobs to `parts`.
     pub(super) fn read_pack(&mut self, path: &Path, parts: &mut JobParts) -> anyhow::Result<()> {
         let archive = &mut open(path)?;
-        let top = top_of(archive).context("it has no `pack.json`; `node proof pack` writes one")?;
+        ensure!(
+            !has_backslashes(archive),
+            "its paths have backslashes as separators, which ZIP does not allow; extract it with \
+            `unzip`, and verify the directory that has `pack.json`"
+        );
+        let top = top_of(archive).context(
+            "it has no `pack.json` at its top; extract the pack if it contains one, or write one \
+            with `node proof pack`",
+        )?;
         let mut entries = self.list(archive, &top)?;
         let manifest = archive.by_name(&format!("{top}{}", PackManifest::NAME))?;
         let manifest = self.read_manifest(manifest, parts)?;
@@ -90,12 +107,12 @@ impl UnpackedFiles {
 
     /// Does the same for a pack that a browser or a person has extracted.
     pub(super) fn read_extracted(&mut self, parts: &mut JobParts) -> anyhow::Result<()> {
-        self.read_manifest(open_regular(&self.top.join(PackManifest::NAME))?, parts)?;
         for (name, kind) in walk(&self.top)? {
             ensure!(kind.is_file() || kind.is_dir(), "`{}` is no regular file", name.display());
             let is_entry = kind.is_file() && name != Path::new(PackManifest::NAME);
             self.uncovered.extend(is_entry.then(|| self.top.join(name)));
         }
+        self.read_manifest(open_regular(&self.top.join(PackManifest::NAME))?, parts)?;
         let is_proof = |file: &&PathBuf| is_proof_of(&self.files.proof, file, || is_response(file));
         let proofs = self.uncovered.iter().filter(is_proof).flat_map(|file| proofs_in(file));
         let mut named = named_parts(&proofs.flatten().collect::<Vec<_>>());
@@ -122,7 +139,11 @@ impl UnpackedFiles {
         let manifest: PackManifest = serde_json::from_value(json).context(damaged)?;
         let place = |name: &str, directory| {
             ensure!(Path::new(name).starts_with(directory), "`{name}` must be in `{directory}/`");
-            self.path_of(name)
+            let path = self.path_of(name)?;
+            let forms = normal_forms(name.as_ref()).map(|form| self.top.join(form));
+            let is_renamed = !self.has_entry(&path) && forms.iter().any(|it| self.has_entry(it));
+            ensure!(!is_renamed, changed_accents(name.as_ref()));
+            Ok(path)
         };
         let proof = place(&manifest.proof, "result")?;
         let inputs =
@@ -131,6 +152,11 @@ impl UnpackedFiles {
         let mut models = manifest.omitted.iter().filter(|it| it.kind == OmittedKind::Model);
         parts.omitted_model = models.find_map(|model| HubName::of(model.source.as_ref()));
         Ok(manifest)
+    }
+
+    /// Returns whether a listed file is at `path` or below it.
+    fn has_entry(&self, path: &Path) -> bool {
+        self.uncovered.range(path.to_owned()..).next().is_some_and(|file| file.starts_with(path))
     }
 
     /// Checks the archive's structure, makes its directories, and returns its files.
@@ -210,13 +236,6 @@ impl UnpackedFiles {
 /// `subject` is the proof or the directory that the manifest names.
 fn is_proof_of(subject: &Path, file: &Path, is_response: impl FnOnce() -> bool) -> bool {
     file == subject || file.starts_with(subject) && (has_extension(file, "proof") || is_response())
-}
-
-fn proofs_in(file: &Path) -> anyhow::Result<Vec<SliceProof>> {
-    Ok(match is_response(file) {
-        true => proof_of_response(file).into_iter().collect(),
-        false => AnyProof::read_signed(file)?.proofs().into_iter().cloned().collect(),
-    })
 }
 
 fn check_total(entries: &[ArchivedFile], bytes_max: u64) -> anyhow::Result<()> {

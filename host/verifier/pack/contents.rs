@@ -12,6 +12,7 @@ use crate::directory::ProofDirectory;
 use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, HeldFiles};
 use crate::files::{absolute, stem_of, walk};
 use crate::job_parts::{JobParts, assets_of};
+use crate::kinds::unused_modules;
 use crate::outputs::is_tree;
 use crate::report::{CheckedPart, PartRole, PartStatus, VerifyReport};
 use crate::signers::Signers;
@@ -52,7 +53,7 @@ pub struct PackContents<'a> {
     pub entries: BTreeMap<String, PackEntry>,
     /// The reason for each part that is needed and not here.
     pub missing: Vec<String>,
-    /// Files near the proofs that none of them covers.
+    /// Files near the proofs that none of them covers, and named modules that none uses.
     pub uncovered: Vec<CheckedPart>,
     /// Whether the user has named single files of a tree, which have no place in a pack.
     has_loose_outputs: bool,
@@ -112,6 +113,7 @@ impl<'a> PackContents<'a> {
         }
         let report = contents.add(evidence, signers, &places)?;
         contents.uncovered.extend(report.parts.into_iter().filter(|it| it.role == PartRole::File));
+        contents.uncovered.extend(unused_modules(std::slice::from_ref(proof), parts));
         Ok(contents)
     }
 
@@ -138,6 +140,7 @@ impl<'a> PackContents<'a> {
             add().with_context(|| format!("`{}`", proof.display()))?;
         }
         contents.uncovered = directory.uncovered();
+        contents.uncovered.extend(unused_modules(&directory.proofs, parts));
         Ok(contents)
     }
 

@@ -140,6 +140,9 @@ fn a_session_needs_a_runtime_that_the_user_has_chosen() {
     here.run(&format!("runtime add idle {job}")).output();
     here.run("proof pack work --complete").output();
     assert!(here.run("verify work.proof.zip").output().starts_with("agree"));
+    here.file("new.wat", fixtures::ECHO);
+    let ran = here.run("verify idle new.wat work --step 1");
+    assert!(ran.stdout.starts_with("not comparable: no proof uses the module `new"), "{ran:?}");
     let ran = here.run("--data-dir stranger verify work.proof.zip");
     assert!(ran.stdout.starts_with("unverifiable: step 1: its runtime is not stored"), "{ran:?}");
 }

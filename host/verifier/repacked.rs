@@ -1,0 +1,226 @@
+//! Recognises a pack, a page or a proof that was archived again or damaged. As a slice, it would
+//! get `agree` whatever its output is. This search extracts nothing and confirms nothing.
+
+use std::cell::Cell;
+use std::io::{self, BufRead, BufReader, Read};
+use std::path::Path;
+
+use flate2::bufread::{DeflateDecoder, MultiGzDecoder};
+use lzma_rust2::{Lzma2Reader, LzmaReader, XzReader};
+use memchr::memmem;
+use ruzstd::decoding::StreamingDecoder;
+
+use crate::files::has_extension;
+use crate::sniff::{HEAD_BYTES, PROOF_MAGICS, is_json_proof, names_manifest};
+use compute_base::private_file::open_regular;
+use compute_base::text;
+
+/// Bytes that may precede a ZIP file, or the files of a page.
+const PREFIX_BYTES_MAX: u64 = 4 << 20;
+
+/// Most nested formats: a pack in a tar.gz in a ZIP file has four.
+const DEPTH_MAX: u32 = 6;
+
+/// A search reads at most this multiple of the file's size, plus the spare bytes, on all levels
+/// together. That ends a decompression bomb.
+const EXPANSION_MAX: u64 = 32;
+const SPARE_BYTES: u64 = 256 << 20;
+
+/// Most memory of an LZMA decoder: twice the dictionary of `xz -9`.
+const DICTIONARY_BYTES_MAX: u32 = 128 << 20;
+
+/// Signature of a local file header (APPNOTE.TXT, 4.3.7).
+const ZIP_ENTRY: &[u8] = b"PK\x03\x04";
+
+/// Returns whether the file has a proof or the remains of a pack, in any common archive format.
+pub fn contains_proof(path: &Path) -> bool {
+    let Ok(mut file) = open_regular(path) else { return false };
+    let bytes = file.metadata().map_or(0, |metadata| metadata.len());
+    let bytes_left = Cell::new(bytes.saturating_mul(EXPANSION_MAX).saturating_add(SPARE_BYTES));
+    // `a.proof.tar.br`, and a second download: `a.proof (1).zip`.
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    name.contains(".proof.tar")
+        || name.contains(".proof.zip")
+        || name.contains(".proof (")
+        || ProofSearch { bytes_left: &bytes_left, depth: 0 }.in_file(&mut file)
+}
+
+#[derive(Clone, Copy)]
+struct ProofSearch<'a> {
+    bytes_left: &'a Cell<u64>,
+    depth: u32,
+}
+
+impl ProofSearch<'_> {
+    fn in_file(self, file: &mut dyn Read) -> bool {
+        // An empty entry takes time too.
+        self.spend(HEAD_BYTES);
+        let mut file = BudgetedReader { file, search: self };
+        let mut head = Vec::new();
+        let head_bytes = if self.depth == 0 { PREFIX_BYTES_MAX } else { HEAD_BYTES };
+        // The bytes before an error still count.
+        let is_damaged = (&mut file).take(head_bytes).read_to_end(&mut head).is_err();
+        if is_evidence(&head) {
+            return true;
+        }
+        if self.depth == DEPTH_MAX {
+            return false;
+        }
+        let rest = file.take(if is_damaged { 0 } else { u64::MAX });
+        let inner = Self { depth: self.depth + 1, ..self };
+        let found = inner.in_archive(&head, &mut BufReader::new(head.as_slice().chain(rest)));
+        found.unwrap_or_else(|_| lists_pack(&head))
+    }
+
+    fn in_archive(self, head: &[u8], file: &mut dyn BufRead) -> io::Result<bool> {
+        Ok(match head {
+            [0x1f, 0x8b, ..] => self.in_file(&mut MultiGzDecoder::new(file)),
+            [b'B', b'Z', b'h', ..] => self.in_file(&mut bzip2_rs::DecoderReader::new(file)),
+            [0xfd, b'7', b'z', b'X', b'Z', ..] => {
+                self.in_file(&mut XzReader::new_mem_limit(file, true, DICTIONARY_BYTES_MAX >> 10))
+            }
+            [0x28, 0xb5, 0x2f, 0xfd, ..] => {
+                self.in_file(&mut StreamingDecoder::new(file).map_err(io::Error::other)?)
+            }
+            [0x5d, 0, 0, ..] => self.in_file(&mut lzma_after(13, file)?),
+            [b'L', b'Z', b'I', b'P', ..] => self.in_file(&mut lzma_after(6, file)?),
+            [b'7', b'z', 0xbc, 0xaf, ..] => self.in_7z(file)?,
+            // RAR and cpio do not compress names, and LZ4 keeps the first use of a word.
+            [b'R', b'a', b'r', b'!', ..]
+            | [b'0', b'7', b'0', b'7', b'0', ..]
+            | [0x04, 0x22, 0x4d, 0x18, ..] => lists_pack(head),
+            _ if head.get(257..262) == Some(b"ustar") => self.in_tar(file)?,
+            // A disk image, or a tar archive that has lost its alignment.
+            _ if has(head, "\0\0\0\0SLCPROOF") && has(head, ".proof") => true,
+            _ => has(head, ZIP_ENTRY) && self.in_zip(file)?,
+        })
+    }
+
+    fn in_tar(self, file: &mut dyn BufRead) -> io::Result<bool> {
+        // Without `raw`, the library reads a long name of any size into memory.
+        for entry in tar::Archive::new(file).entries()?.raw(true) {
+            let mut entry = entry?;
+            if is_pack_entry(&entry.path_bytes()) || self.in_file(&mut entry) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Uses the local headers, because the central directory may be cut off.
+    fn in_zip(self, file: &mut dyn BufRead) -> io::Result<bool> {
+        const DEFLATED: u16 = 8;
+        while skip_past(file, ZIP_ENTRY)? {
+            let mut header = [0; 26];
+            file.read_exact(&mut header)?;
+            let field = |at: usize| u16::from_le_bytes([header[at], header[at + 1]]);
+            let [method, name_bytes, extra_bytes] = [4, 22, 24].map(field);
+            let stored_bytes = u64::from(field(14)) | u64::from(field(16)) << 16;
+            let mut name = vec![0; name_bytes.into()];
+            file.read_exact(&mut name)?;
+            io::copy(&mut file.take(extra_bytes.into()), &mut io::sink())?;
+            let has_proof = match method {
+                DEFLATED => self.in_file(&mut DeflateDecoder::new(&mut *file)),
+                _ => self.in_file(&mut file.take(stored_bytes)),
+            };
+            if has_proof || is_pack_entry(&name) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// By default, all files are in one stream that follows the header.
+    fn in_7z(self, file: &mut dyn BufRead) -> io::Result<bool> {
+        file.read_exact(&mut [0; 32])?;
+        let file: &mut dyn Read = match file.fill_buf()? {
+            [0, ..] => &mut lzma_after(0, file)?,
+            _ => &mut Lzma2Reader::new(file, DICTIONARY_BYTES_MAX, None),
+        };
+        let mut files = BufReader::new(BudgetedReader { file, search: self });
+        let mut head = files.fill_buf()?;
+        Ok(self.in_file(&mut head) || skip_past(&mut files, PROOF_MAGICS[0].as_bytes())?)
+    }
+
+    fn spend(self, bytes: u64) {
+        self.bytes_left.set(self.bytes_left.get().saturating_sub(bytes));
+    }
+}
+
+/// A file that ends where the budget of its search does.
+struct BudgetedReader<'a> {
+    file: &'a mut dyn Read,
+    search: ProofSearch<'a>,
+}
+
+impl Read for BudgetedReader<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let bytes = self.file.take(self.search.bytes_left.get()).read(buffer)?;
+        self.search.spend(bytes as u64);
+        Ok(bytes)
+    }
+}
+
+/// Decodes the LZMA stream behind a header, with the default parameters of all tools.
+fn lzma_after(header_bytes: u64, file: &mut dyn BufRead) -> io::Result<impl Read> {
+    io::copy(&mut file.take(header_bytes), &mut io::sink())?;
+    LzmaReader::new(file, u64::MAX, 3, 0, 2, DICTIONARY_BYTES_MAX, None)
+}
+
+/// Recognises a proof, a manifest, a response or a page, but no text that only mentions them.
+fn is_evidence(head: &[u8]) -> bool {
+    /// A byte order mark, blank lines, or a line that a shell has added.
+    const STRAY_BYTES_MAX: usize = 64;
+    let first = |bytes: usize| &head[..head.len().min(bytes)];
+    let start = text::plain(first(HEAD_BYTES as usize).to_vec());
+    let start = String::from_utf8_lossy(&start);
+    let start = start.trim_start();
+
+    let has_magic = PROOF_MAGICS.iter().any(|magic| has(first(STRAY_BYTES_MAX), magic));
+    let is_json = is_json_proof(start) && start.contains("\"signature\"");
+    let is_manifest = start.starts_with('{')
+        && ["\"version\"", "\"proof\"", "\"result/"].iter().all(|word| start.contains(word));
+    let is_response = start.starts_with("HTTP/") && start.contains("\nslice-proof:");
+    let is_page = start.contains(" – Check a proof</title>")
+        || has(head, "\"></script><script type=\"text/plain\" data-name=\"");
+    is_response || if start.contains('\0') { has_magic } else { is_json || is_manifest || is_page }
+}
+
+/// Recognises an entry whose content is encrypted, damaged or cut off.
+fn is_pack_entry(name: &[u8]) -> bool {
+    let name = String::from_utf8_lossy(name).replace('\\', "/");
+    let path = Path::new(&name);
+    path.ends_with("job/program.wasm")
+        || name.ends_with(".proof.zip")
+        || has_extension(path, "proof") && path.iter().any(|directory| directory == "result")
+}
+
+/// Looks for the names of a pack in an archive that cannot be parsed here.
+fn lists_pack(head: &[u8]) -> bool {
+    names_manifest(head) && has(head, "result")
+}
+
+fn has(bytes: &[u8], mark: impl AsRef<[u8]>) -> bool {
+    memmem::find(bytes, mark.as_ref()).is_some()
+}
+
+/// Consumes `file` up to the end of the next `mark`, whose first byte must be unique in it.
+fn skip_past(file: &mut dyn BufRead, mark: &[u8]) -> io::Result<bool> {
+    'search: loop {
+        let buffer = file.fill_buf()?;
+        if buffer.is_empty() {
+            return Ok(false);
+        }
+        // A mark may continue in the next buffer.
+        let start = memmem::find(buffer, mark).unwrap_or(buffer.len().saturating_sub(mark.len()));
+        file.consume(start);
+        file.skip_until(mark[0])?;
+        for byte in &mark[1..] {
+            if file.fill_buf()?.first() != Some(byte) {
+                continue 'search;
+            }
+            file.consume(1);
+        }
+        return Ok(true);
+    }
+}
