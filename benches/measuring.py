@@ -120,6 +120,16 @@ def timed(*command: object, stdin: bytes = b"") -> Timed:
     return Timed(wall_ms, cpu_ms_of_children() - cpu_ms, ran.stdout)
 
 
+def usage_of(*command: object) -> resource.struct_rusage:
+    """Runs a command that must succeed, and returns the resources that it has used."""
+    words = [str(word) for word in command]
+    process = subprocess.Popen(words, stdout=subprocess.DEVNULL)
+    _, status, usage = os.wait4(process.pid, 0)
+    if status != 0:
+        sys.exit(f"`{' '.join(words)}` ended with {status}")
+    return usage
+
+
 def compute(node: Node, *arguments: object) -> Timed:
     """Times `node compute ARGUMENTS`."""
     return timed(node.program, "--data-dir", node.data, "compute", *arguments)

@@ -3,13 +3,12 @@ Memory is the largest resident size of the command. Each run takes minutes, so i
 """
 
 import os
-import subprocess
 import time
 from collections.abc import Iterator
 from pathlib import Path
 
 from harness import ROOT, Node
-from measuring import Bench, Row
+from measuring import Bench, Row, usage_of
 
 PROGRAMS = ROOT / "examples/programs"
 ROWS = "".join(f'{number % 97},{number % 5_000},"{"a long note, " * 30}"\n' for number in range(10_000))
@@ -30,9 +29,7 @@ def run(bench: Bench, node: Node, data: Path, jobs: int) -> tuple[float, float]:
     options = ["--no-cache", f"--jobs={jobs}", "--out", bench.directory()]
     cores, began = sorted(os.sched_getaffinity(0))[:jobs], time.perf_counter()
     command = ["taskset", "-c", ",".join(map(str, cores)), node.program, "--data-dir", node.data, "run", data]
-    process = subprocess.Popen([str(word) for word in (*command, *steps, *options)], stdout=subprocess.DEVNULL)
-    _, status, usage = os.wait4(process.pid, 0)
-    node.expect(status == 0, f"the job ended with {status}")
+    usage = usage_of(*command, *steps, *options)
     return time.perf_counter() - began, usage.ru_maxrss / 1e3
 
 

@@ -1,16 +1,17 @@
 //! Slice files of a command line.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 
 use super::left_out::LeftOut;
 use compute_base::node_files::NodeFiles;
 pub use compute_base::node_files::{read_input, read_up_to};
 pub use compute_base::system_files::is_of_system;
+use compute_interface::terminal::print_error;
 use compute_slices::job::{Asset, COPIED_BYTES_MAX};
 
 /// Extensions of the audio files in a directory, for `convert` and for speech recognition.
@@ -188,6 +189,53 @@ pub fn check_distinct(files: &[PathBuf], is_case_sensitive: bool) -> anyhow::Res
         }
     }
     Ok(())
+}
+
+/// Removes the results of earlier runs from the `slices` of a `named` directory that contains
+/// `out`. Other files in `out` remain slices.
+pub fn skip_results(
+    slices: &mut Vec<PathBuf>,
+    named: &[PathBuf],
+    out: &Path,
+) -> anyhow::Result<()> {
+    let Ok(real_out) = out.canonicalize() else { return Ok(()) };
+    let found = slices.len();
+    for directory in named.iter().filter(|path| path.is_dir()) {
+        let Ok(below) = real_out.strip_prefix(directory.canonicalize()?) else { continue };
+        let out = directory.join(below);
+        // In the named directory itself, a result without its slice comes from another command.
+        let names: Option<HashSet<_>> = (out == *directory)
+            .then(|| slices.iter().filter_map(|it| Some(it.file_name()?.to_owned())).collect());
+        let is_result = |slice: &Path| {
+            let entry = out.join(slice.strip_prefix(&out).ok()?.iter().next()?);
+            let stem = entry.file_stem()?;
+            Some(names.as_ref().is_none_or(|names| names.contains(stem)) && is_result(&entry))
+        };
+        slices.retain(|slice| is_result(slice) != Some(true));
+    }
+    let out = out.display();
+    ensure!(!slices.is_empty(), "all files are earlier results in `{out}`; choose another --out");
+    if let skipped @ 1.. = found - slices.len() {
+        print_error(
+            "note",
+            &format_args!("skipping {skipped} files of earlier results in `{out}`"),
+        );
+    }
+    Ok(())
+}
+
+/// Returns whether `path` is a proof, or was written with the proof beside it.
+fn is_result(path: &Path) -> bool {
+    let Some(extension) = path.extension() else { return false };
+    let bytes = |path: &Path| path.metadata().ok().map(|metadata| metadata.len());
+    // A converter's output has a second name, with the extension of its format.
+    let is_second_name = || {
+        let output = path.with_extension("output");
+        bytes(path) == bytes(&output) && std::fs::read(path).ok() == std::fs::read(output).ok()
+    };
+    path.with_extension("proof").is_file()
+        && (["proof", "output", "certificate"].iter().any(|it| extension == *it)
+            || is_second_name())
 }
 
 /// Opens an asset that is not a tree: a regular file, or a pipe.

@@ -11,8 +11,11 @@ use crate::spool::Spool;
 use crate::{files, tree};
 use compute_base::node_files::NodeFiles;
 use compute_rerun::{JobInputs, SliceSource};
+use compute_sandbox::limits::Limits;
 use compute_sandbox::{ROOT_TREE, SCRIPT_ASSET, WorldSettings, is_asset_name};
-use compute_slices::job::{Asset, LimitsChoice, RunSettings, WORLD_HEADING, WorldChoice};
+use compute_slices::job::{
+    Asset, COPIED_BYTES_MAX, LimitsChoice, RunSettings, WORLD_HEADING, WorldChoice,
+};
 
 /// Arguments of a guest.
 #[derive(Args, Clone, Default)]
@@ -76,6 +79,55 @@ impl JobInputArgs {
         assets.chain(self.root.iter().map(|path| (ROOT_TREE, &**path)))
     }
 
+    /// Copies the assets that are pipes, so that several jobs can read them.
+    pub fn spool_assets(&mut self, spool: &mut Spool) -> anyhow::Result<()> {
+        for path in self.assets.iter_mut().map(|(_, path)| path).chain(&mut self.root) {
+            if let Some(copy) = spool.copy_of(path, COPIED_BYTES_MAX)? {
+                *path = copy;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the given options with their values, except for the seed and the time.
+    pub fn options(&self) -> Vec<(&'static str, OsString)> {
+        let Self { args, assets, limits, root, world } = self;
+        let mut options: Vec<_> = args.iter().map(|arg| ("--arg", arg.clone())).collect();
+        for (name, path) in assets {
+            options.push(("--asset", format!("{name}={}", path.display()).into()));
+        }
+        options.extend(root.iter().map(|root| ("--root", root.into())));
+        let environment = world.or(WorldSettings::default()).environment;
+        for variable in String::from_utf8_lossy(&environment).split_terminator('\0') {
+            options.push(("--env", variable.into()));
+        }
+        for (option, value) in [
+            ("--gas", limits.gas.map(|gas| gas.to_string())),
+            ("--memory", limits.memory_bytes.map(|bytes| bytes.to_string())),
+            ("--timeout", limits.timeout_ms.map(|ms| format!("{ms}ms"))),
+            ("--input-name", world.input_name.clone()),
+            ("--output-from", world.output.as_ref().map(ToString::to_string)),
+        ] {
+            options.extend(value.map(|value| (option, value.into())));
+        }
+        options
+    }
+
+    /// Reads the assets, and returns the settings of a job.
+    pub fn settings(&self, default: Limits) -> anyhow::Result<RunSettings> {
+        let assets = self.assets().map(|(name, path)| match name {
+            ROOT_TREE => Ok(Asset::new(tree::read(path, None)?.into_bytes())),
+            _ => files::open_asset(name, path),
+        });
+        let asset_names = self.assets().map(|(name, _)| name.to_owned()).collect();
+        Ok(RunSettings {
+            args: self.joined().into(),
+            assets: assets.collect::<Result<_, _>>()?,
+            limits: self.limits.limits_or(default),
+            world: WorldSettings { asset_names, ..self.world.or(WorldSettings::default()) }.into(),
+        })
+    }
+
     /// Builds the inputs of a job: the slice in `file` with its arguments. Data from a pipe is
     /// copied into `spool`.
     pub fn resolve(
@@ -84,11 +136,7 @@ impl JobInputArgs {
         config: &SliceConfig,
         spool: &mut Spool,
     ) -> anyhow::Result<JobInputs> {
-        let assets = self.assets().map(|(name, path)| match name {
-            ROOT_TREE => Ok(Asset::new(tree::read(path, None)?.into_bytes())),
-            _ => files::open_asset(name, path),
-        });
-        let asset_names = self.assets().map(|(name, _)| name.to_owned()).collect();
+        let settings = self.settings(config.limits)?;
         let copy = spool.copy_of(file, config.slice_bytes_max)?;
         let allowed = if copy.is_some() { Ok(()) } else { NodeFiles::default().check_path(file) };
         let file = std::path::absolute(copy.as_deref().unwrap_or(file))
@@ -98,13 +146,7 @@ impl JobInputArgs {
             .with_context(|| format!("cannot open slice `{}`", file.display()))?;
         Ok(JobInputs {
             slice: SliceSource::File(file),
-            settings: RunSettings {
-                args: self.joined().into(),
-                assets: assets.collect::<Result<_, _>>()?,
-                limits: self.limits.limits_or(config.limits),
-                world: WorldSettings { asset_names, ..self.world.or(WorldSettings::default()) }
-                    .into(),
-            },
+            settings,
             timeout_ms: self.limits.timeout_ms,
         })
     }

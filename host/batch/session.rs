@@ -11,6 +11,7 @@ use compute_rerun::CodeCaches;
 use compute_sandbox::GateLimits;
 use compute_sandbox::limits::Limits;
 use compute_slices::batch::BatchRunner;
+use compute_slices::job::Allowance;
 use compute_slices::modules::{ProofParts, StoredModules};
 use tokio::runtime::Runtime;
 
@@ -58,6 +59,7 @@ pub trait LocalNode {
 pub struct SliceConfig {
     pub limits: Limits,
     pub timeout_ms: u64,
+    pub of_built_in: Allowance,
     pub slice_bytes_max: u64,
     pub gate: GateLimits,
     pub models_bytes_max: u64,

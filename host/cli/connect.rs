@@ -64,6 +64,7 @@ impl LocalNode for DataDir {
         Ok(SliceConfig {
             limits: config.limits,
             timeout_ms: config.run_defaults().of_strangers.timeout_ms,
+            of_built_in: config.run_defaults().of_built_in,
             slice_bytes_max: config.compute.slice_bytes_max,
             gate: config.gate,
             models_bytes_max: config.models.bytes_max,

@@ -3,10 +3,10 @@
 use clap::Command;
 
 /// Commands that come first, each with its own line.
-const MAIN: [&str; 4] = ["convert", "infer", "run", "verify"];
+const MAIN: [&str; 5] = ["convert", "infer", "run", "verify", "compare"];
 
 /// All other commands. A test checks that none is missing.
-const GROUPS: &str = "
+const GROUPS: &str = "  \
   list, logs, cancel, retry            Follow runs and queued tasks
   module, model, runtime, mcp          Store programs, and serve them to agents
   proof, key, diff, doctor, cache      Inspect proofs, keys, engines and cache

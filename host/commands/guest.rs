@@ -82,18 +82,20 @@ pub fn check_invocable(
     function: &str,
     session: &Session,
 ) -> anyhow::Result<()> {
-    let summary = match &request.guest {
-        GuestSource::Module(wasm) => ComponentSummary::of(&wasm.0),
+    match &request.guest {
+        GuestSource::Module(wasm) => check_has_functions(&wasm.0, &request.guest_name, function),
         GuestSource::Stored(digest) if let Ok(wasm) = session.node.modules()?.read(digest) => {
-            ComponentSummary::of(&wasm)
+            check_has_functions(&wasm, &request.guest_name, function)
         }
-        _ => return Ok(()),
-    };
+        _ => Ok(()),
+    }
+}
+
+pub fn check_has_functions(linked: &[u8], name: &str, function: &str) -> anyhow::Result<()> {
     ensure!(
-        !summary.functions.is_empty(),
-        "cannot invoke `{function}`: `{}` is a core module, a command or a handler; omit --invoke, \
-        or build a component whose world exports only functions",
-        request.guest_name
+        !ComponentSummary::of(linked).functions.is_empty(),
+        "cannot invoke `{function}`: `{name}` is a core module, a command or a handler; omit \
+        --invoke, or build a component whose world exports only functions"
     );
     Ok(())
 }

@@ -21,6 +21,7 @@ mod step;
 mod run;
 mod matrix;
 mod verify;
+mod compare;
 /// `node account`, with the parts that need an engine or the files of a job.
 pub mod account;
 
@@ -35,6 +36,7 @@ use compute_remote::OnRemote;
 use compute_slices::runs::RetryRun;
 pub use compute_verifier::nodejs;
 
+use self::compare::CompareArgs;
 use self::mcp::{MCP_EXAMPLES, McpArgs};
 use self::module::{MODULE_EXAMPLES, ModuleCommand};
 use self::place::Placed;
@@ -69,6 +71,8 @@ pub enum SliceCommand {
     /// Check a proof by running its job again, or compare all engines
     #[command(after_help = VERIFY_EXAMPLES)]
     Verify(Deferred<Box<VerifyArgs>>),
+    /// Check that guests compute the same on all inputs, or show why not
+    Compare(Deferred<Box<CompareArgs>>),
     /// Find the first difference between two runs
     #[command(after_help = DIFF_EXAMPLES)]
     Diff(Deferred<DiffArgs>),
@@ -121,6 +125,7 @@ pub fn main(command: SliceCommand, session: Session) -> anyhow::Result<ExitStatu
             args.execute(session, |args, session| compute_media::convert(&args, session))
         }
         SliceCommand::Verify(Deferred(args)) => verify::verify(*args, &session),
+        SliceCommand::Compare(Deferred(args)) => compare::compare(*args, &session),
         SliceCommand::Diff(Deferred(args)) => verify::diff(&args, &session),
         SliceCommand::Doctor(Deferred(args)) => verify::doctor(&args, &session),
         SliceCommand::Model(Deferred(WithJson { command, json })) => {

@@ -1,7 +1,34 @@
-//! Comparison of guests and engines.
+//! Differential testing: do these guests compute the same?
+//!
+//! [`Comparison::report`] takes four steps:
+//!
+//! 1. All guests run on all inputs. Only digests return, so memory does not grow with the outputs.
+//! 2. A sample runs again with other seeds and times.
+//! 3. A sample runs again on the other engines.
+//! 4. A few differences run again with their outputs and logs, and their inputs may be shrunk.
+//!
+//! [`Matrix`] judges one input by the same rules, on all engines. The modules are in reading order,
+//! and each uses only those above it.
 
+mod result;
+mod judgement;
+mod expected;
+mod guest;
+mod schedule;
+mod comparison;
+mod hidden;
+mod engines;
+mod excerpt;
+mod shrink;
+mod explanation;
+mod report;
 mod matrix;
 mod doctor;
 
+pub use self::comparison::{ComparedInput, Comparison};
 pub use self::doctor::{Diagnosis, doctor};
+pub use self::expected::ExpectedResults;
+pub use self::guest::ComparedGuest;
 pub use self::matrix::{Cell, Matrix, RunCount};
+pub use self::report::{ComparisonReport, JUNIT_START, ReportOptions};
+pub use self::result::Aspect;

@@ -1,8 +1,15 @@
 //! Matrix of guests and engines: runs the same slice through each pair several times, and compares
 //! the results.
 
-use compute_rerun::{EngineJob, EngineResult, EngineRun, JobInputs, NamedGuest, Verifier};
+use std::sync::Arc;
+
+use compute_rerun::{Detail, EngineJob, EngineResult, EngineRun, JobInputs, NamedGuest, Verifier};
 use compute_sandbox::EngineKind;
+use compute_slices::job::RunSettings;
+
+use crate::guest::DEFAULT_SEED;
+use crate::judgement::Judgement;
+use crate::result::{Aspect, GuestResult};
 
 /// Number of runs of each guest on each engine.
 #[derive(Clone, Copy)]
@@ -48,7 +55,7 @@ pub struct Matrix {
     pub cells: Vec<Cell>,
     /// Results that should agree but do not, each as a sentence.
     pub disagreements: Vec<String>,
-    /// Runs that failed, each as a sentence.
+    /// Runs that failed or decide nothing, each as a sentence.
     pub failures: Vec<String>,
 }
 
@@ -62,11 +69,21 @@ impl Matrix {
         RunCount { runs, jobs }: RunCount,
         progress: &(dyn Fn() + Sync),
     ) -> Self {
+        let mut inputs = inputs.clone();
+        let compares_guests = guests.len() > 1;
+        if compares_guests {
+            Arc::make_mut(&mut inputs.settings.world).seed.get_or_insert(DEFAULT_SEED);
+        }
+        let run = |guest: &NamedGuest, engine, runs| {
+            let observes = compares_guests.then_some(Detail::Digests);
+            let job =
+                EngineJob { observes, ..EngineJob::new(engine, &guest.module, &inputs, runs) };
+            verifier.run(&job).into_iter().map(|(answer, _)| answer)
+        };
         let mut cells: Vec<Cell> = Vec::new();
         for (index, guest) in guests.iter().enumerate() {
             for engine in engines {
-                let answers =
-                    answers(verifier, &EngineJob::new(*engine, &guest.module, inputs, runs));
+                let answers = run(guest, *engine, runs).collect();
                 cells.push(Cell { guest: index, engine: *engine, answers });
                 progress();
             }
@@ -78,9 +95,7 @@ impl Matrix {
                     scope.spawn(|| {
                         let take = || next.lock().next();
                         while let Some(cell) = take() {
-                            let module = &guests[cell.guest].module;
-                            let job = EngineJob::new(cell.engine, module, inputs, 1);
-                            cell.answers.extend(answers(verifier, &job));
+                            cell.answers.extend(run(&guests[cell.guest], cell.engine, 1));
                             progress();
                         }
                     });
@@ -89,7 +104,40 @@ impl Matrix {
         }
         let names: Vec<String> = guests.iter().map(|guest| guest.name.clone()).collect();
         let (disagreements, failures) = (disagreements(&names, &cells), failures(&names, &cells));
-        Self { guests: names, cells, disagreements, failures }
+        let mut matrix = Self { guests: names, cells, disagreements, failures };
+        if compares_guests {
+            matrix.judge_guests(&inputs.settings);
+        }
+        matrix
+    }
+
+    fn judge_guests(&mut self, settings: &RunSettings) {
+        let mut names = Vec::new();
+        let mut runs = Vec::new();
+        for cells in self.cells.chunk_by(|one, other| one.guest == other.guest) {
+            if let Some(run) = cells.iter().find_map(Cell::first) {
+                names.push(self.guests[cells[0].guest].clone());
+                runs.push(run);
+            }
+        }
+        let results: Vec<_> =
+            runs.iter().map(|run| GuestResult::of((*run).clone(), settings)).collect();
+        let judgement = Judgement::of(&results, &Aspect::ALL);
+        let proven = |side: usize| (runs[side].proof, runs[side].outcome());
+        for mismatch in &judgement.mismatches {
+            let [one, other] = mismatch.sides;
+            self.disagreements.push(if proven(one) == proven(other) {
+                mismatch.sentence(&names)
+            } else {
+                format!("{} and {} differ in the proof", names[one], names[other])
+            });
+        }
+        for (side, why) in judgement.undecided {
+            self.failures.push(format!("{}: {why}", names[side]));
+        }
+        if self.agrees() && !results.iter().flatten().any(|result| result.outcome.is_done()) {
+            self.failures.push("no guest has succeeded; name an input that they accept".to_owned());
+        }
     }
 
     pub fn cell(&self, guest: usize, engine: EngineKind) -> Option<&Cell> {
@@ -99,10 +147,6 @@ impl Matrix {
     pub fn agrees(&self) -> bool {
         self.disagreements.is_empty() && self.failures.is_empty()
     }
-}
-
-fn answers(verifier: &Verifier, job: &EngineJob) -> Vec<EngineResult> {
-    verifier.run(job).into_iter().map(|(answer, _)| answer).collect()
 }
 
 fn failures(names: &[String], cells: &[Cell]) -> Vec<String> {
@@ -125,8 +169,7 @@ fn failures(names: &[String], cells: &[Cell]) -> Vec<String> {
     failures
 }
 
-/// Compares the results. All runs of one guest must agree on everything, on every engine. Different
-/// guests must agree on the outcome and the proof.
+/// Compares the runs of each guest, which must agree on everything, on every engine.
 fn disagreements(names: &[String], cells: &[Cell]) -> Vec<String> {
     let mut disagreements = Vec::new();
     for (guest, name) in names.iter().enumerate() {
@@ -145,17 +188,6 @@ fn disagreements(names: &[String], cells: &[Cell]) -> Vec<String> {
                 if !disagreements.contains(&sentence) {
                     disagreements.push(sentence);
                 }
-            }
-        }
-    }
-    let of =
-        |guest: usize| cells.iter().filter(move |cell| cell.guest == guest).find_map(Cell::first);
-    if let Some((first, found)) = (0..names.len()).find_map(|guest| Some((guest, of(guest)?))) {
-        for (guest, name) in names.iter().enumerate().skip(first + 1) {
-            if let Some(other) = of(guest)
-                && (other.proof, other.outcome()) != (found.proof, found.outcome())
-            {
-                disagreements.push(format!("{} and {name} differ in the proof", names[first]));
             }
         }
     }

@@ -9,6 +9,7 @@ mod cache;
 mod called;
 mod data_directory;
 mod command_line;
+mod compare;
 mod compiler;
 mod confinement;
 mod cost;

@@ -78,7 +78,8 @@ fn guests_of_different_workloads_disagree() {
     let arguments = arguments.map(PathBuf::from).into_iter();
     let ran = here.node(arguments.chain(["--module".into(), one, "--module".into(), other]));
     assert_eq!(ran.code, 1);
-    assert_eq!(ran.stderr, "differs: transcode.wat and word-count-rust.wasm differ in the proof\n");
+    let difference = "differs: transcode.wat and word-count-rust.wasm differ in the proof\n";
+    assert!(ran.stderr.starts_with(difference) && ran.stderr.contains("`node compare`"), "{ran:?}");
     assert!(
         ran.stdout.ends_with("disagree: 1 runs and 1 at once on cranelift\n"),
         "{}",

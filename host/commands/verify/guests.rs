@@ -4,16 +4,21 @@ use std::ffi::OsString;
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
+use indicatif::ProgressBar;
 
 use super::{BAR, VerifyArgs};
 use crate::proof_args::{JobArgs, ProofArgs};
 use crate::{ExitStatus, guest, matrix, print, print_error};
 use compute_batch::{Session, Spool};
-use compute_compare::{Matrix, RunCount};
+use compute_compare::{
+    Aspect, Cell, ComparedGuest, ComparedInput, Comparison, ComparisonReport, Matrix,
+    ReportOptions, RunCount,
+};
 use compute_interface::terminal::progress_bar;
-use compute_rerun::{GuestReader, NamedGuest};
+use compute_rerun::{GuestReader, JobInputs, NamedGuest, Verifier};
 use compute_sandbox::EngineKind;
 use compute_slices::job::Workload;
+use compute_slices::verdict::Verdict;
 use compute_verifier::HeldFiles;
 
 pub fn compare(
@@ -46,7 +51,7 @@ pub fn compare(
     let runs = guests.len() * engines.len() * waves;
     let bar = progress_bar(runs as u64, BAR);
     let progress = || bar.inc(1);
-    let found = Matrix::of(
+    let mut found = Matrix::of(
         verifier,
         &guests,
         engines,
@@ -54,9 +59,23 @@ pub fn compare(
         RunCount { runs: args.runs, jobs },
         &progress,
     );
+    let has_world = found.cells.iter().filter_map(Cell::first).any(|run| run.observation.has_world);
+    let mut warnings = Vec::new();
+    if has_world && found.agrees() {
+        let report = vary_world(verifier, &guests, engines[0], &inputs, name);
+        if let Verdict::Disagree(why) = &report.inputs[0].verdict {
+            found.disagreements.push(why.clone());
+        }
+        warnings = report.warnings;
+    }
     bar.finish_and_clear();
+    for warning in &warnings {
+        print_error("warning", warning);
+    }
     if args.json {
-        print(format!("{:#}\n", matrix::json(&found, engines)).as_bytes())?;
+        let mut object = matrix::json(&found, engines);
+        object["warnings"] = warnings.into();
+        print(format!("{object:#}\n").as_bytes())?;
     } else {
         print(matrix::text(&found, engines).as_bytes())?;
         print_refusals(&found);
@@ -65,13 +84,50 @@ pub fn compare(
                 format!("`{}` is no proof, so only the engines were compared", name.display());
             print_error("not checked", &why);
         }
+        if guests.len() > 1 {
+            print_error(
+                "not checked",
+                &"other inputs; `node compare` takes many, and explains each difference",
+            );
+        }
         let engines = engines.iter().map(|engine| engine.name()).collect::<Vec<_>>().join(", ");
-        let verdict = if found.agrees() { "agree" } else { "disagree" };
+        let verdict = match end_of(&found) {
+            ExitStatus::Done => "agree",
+            ExitStatus::No => "disagree",
+            _ => "unverifiable",
+        };
         print(
             format!("{verdict}: {} runs and {jobs} at once on {engines}\n", args.runs).as_bytes(),
         )?;
     }
     Ok(end_of(&found))
+}
+
+/// Compares the guests with other seeds and times.
+fn vary_world(
+    verifier: &Verifier,
+    guests: &[NamedGuest],
+    engine: EngineKind,
+    inputs: &JobInputs,
+    name: &Path,
+) -> ComparisonReport {
+    let compared = |guest: &NamedGuest| ComparedGuest {
+        guest: guest.clone(),
+        settings: inputs.settings.clone(),
+        timeout_ms: inputs.timeout_ms,
+        engine,
+        options: Vec::new(),
+    };
+    let comparison = Comparison {
+        verifier,
+        expected: None,
+        guests: guests.iter().map(compared).collect(),
+        inputs: vec![ComparedInput { name: name.to_owned(), slice: inputs.slice.clone() }],
+        aspects: Aspect::ALL.into(),
+        threads: 1,
+        bar: ProgressBar::hidden(),
+    };
+    comparison.report(&ReportOptions { engines: Some(vec![engine]), ..ReportOptions::default() })
 }
 
 pub fn end_of(matrix: &Matrix) -> ExitStatus {

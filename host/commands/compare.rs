@@ -1,0 +1,241 @@
+//! `node compare`.
+
+mod paths;
+mod guests;
+
+use std::io::{BufWriter, Read as _, Write as _};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use clap::Args;
+
+use crate::engines::{Engines, parse_engines};
+use crate::{ExitStatus, guest, print, print_error};
+use compute_base::process::cores;
+use compute_base::quantity::{counts, duration};
+use compute_batch::job_inputs::JobInputArgs;
+use compute_batch::{FileLists, NewFiles, Session, Spool};
+use compute_compare::{
+    Aspect, Comparison, ComparisonReport, ExpectedResults, JUNIT_START, ReportOptions,
+};
+use compute_interface::terminal::progress_bar;
+use compute_slices::defaults::JOBS_MAX;
+use compute_slices::modules::ModuleName;
+use compute_slices::verdict::Verdict;
+
+const BAR: &str = "{bar:30} {pos}/{len} {msg}, {elapsed}";
+const BAR_INTERVAL: Duration = Duration::from_millis(250);
+
+#[derive(Args)]
+#[command(after_help = COMPARE_EXAMPLES)]
+pub struct CompareArgs {
+    /// The guests (.wasm, .wat, .py, .js, stored modules or built-in workloads), and then the
+    /// inputs: files, directories, or `-` for standard input
+    #[arg(value_name = "GUEST|INPUT", required_unless_present = "guests")]
+    paths: Vec<PathBuf>,
+    /// A guest; may be repeated. All paths are then inputs, also if they look like programs
+    #[arg(long = "guest", value_name = "GUEST")]
+    #[arg(aliases = ["module", "workload", "python", "javascript"])]
+    guests: Vec<PathBuf>,
+    #[command(flatten)]
+    lists: FileLists,
+    /// Also compare with the results in this directory, such as those of `run --out`; for one
+    /// input, also a file
+    #[arg(long, value_name = "DIR|FILE")]
+    expected: Option<PathBuf>,
+    /// Compare only these, separated by commas [default: all]
+    #[arg(long, value_name = "ASPECTS", value_delimiter = ',')]
+    only: Vec<Aspect>,
+    /// The number of differences that are explained and shrunk
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = counts::<usize>(1..=10_000))]
+    explain: usize,
+    /// Write a small input for each explained difference, to DIR or else to `shrunk`
+    #[arg(long, value_name = "DIR", num_args = 0..=1, require_equals = true)]
+    #[arg(default_missing_value = "shrunk", conflicts_with = "expected")]
+    shrink: Option<PathBuf>,
+    /// The time for shrinking one input
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration)]
+    #[arg(requires = "shrink")]
+    shrink_budget: Duration,
+    /// Fail if a guest needs so much more gas than the first one, such as 5%
+    #[arg(long, value_name = "PERCENT", value_parser = parse_percent)]
+    gas_increase_max: Option<f64>,
+    /// Fail if a result depends on the seed or the time
+    #[arg(long)]
+    strict: bool,
+    /// The engines: all, or some of cranelift, winch, pulley and wasmi. The first runs all inputs,
+    /// and the others a sample [default: all that are quick enough]
+    #[arg(long, value_name = "ENGINES", value_parser = parse_engines)]
+    engines: Option<Engines>,
+    /// The number of inputs that each guest runs again [default: 8 with other seeds and times, 3 on
+    /// other engines]
+    #[arg(long, value_name = "N", value_parser = counts::<usize>(1..=1_000_000))]
+    sample: Option<usize>,
+    /// The number of runs in parallel [default: the number of cores]
+    #[arg(long, value_name = "N", env = "NODE_JOBS")]
+    #[arg(value_parser = counts::<usize>(1..=JOBS_MAX as u64))]
+    jobs: Option<usize>,
+    /// Also write the report to FILE as JUnit XML
+    #[arg(long, value_name = "FILE")]
+    junit: Option<PathBuf>,
+    /// Print JSON instead
+    #[arg(long)]
+    json: bool,
+    /// The runtime of Python scripts [default: as for `run`]
+    #[arg(long, value_name = "NAME", conflicts_with = "root")]
+    runtime: Option<ModuleName>,
+    /// Call this function of each component; an input has its arguments as JSON
+    #[arg(long, value_name = "FUNCTION")]
+    invoke: Option<String>,
+    #[command(flatten)]
+    job: JobInputArgs,
+}
+
+const COMPARE_EXAMPLES: &str = "\
+Examples:
+  node compare old.wasm new.wasm inputs/ --shrink
+  node compare reference.py port.wasm inputs/*.csv --junit report.xml
+  node compare new.wasm inputs/ --expected results/ --gas-increase-max 5%
+  node compare --guest old.wasm --guest new.wasm scripts/*.js
+  node compare guest.wasm data.txt --strict
+
+All guests get the same time and seed, which is 0 by default. A run that a limit has stopped decides
+nothing, nor does a comparison in which no guest succeeds.
+
+Exit codes: 0 agree, 1 disagree, 2 not comparable, unverifiable, or an error.";
+
+fn parse_percent(text: &str) -> Result<f64, &'static str> {
+    // Without the sign, 0.05 could mean 5%.
+    let number = if text == "0" { Some(text) } else { text.strip_suffix('%') };
+    match number.map(|number| number.trim().parse::<f64>()) {
+        Some(Ok(percent)) if percent.is_finite() && percent >= 0.0 => Ok(percent),
+        _ => Err("a percentage is expected, such as 5% or 0.5%"),
+    }
+}
+
+pub fn compare(mut args: CompareArgs, session: &Session) -> anyhow::Result<ExitStatus> {
+    args.take_guests(session)?;
+    ensure!(
+        args.guests.len() > 1 || args.shrink.is_none(),
+        "--shrink needs two guests that differ; name another"
+    );
+    let mut spool = Spool::default();
+    let inputs = args.inputs(session, &mut spool)?;
+    let expected = args.expected_results(inputs.len(), &mut spool)?;
+    let verifier = &guest::verifier(session).on_all_cores();
+    let mut aspects = Aspect::ALL.to_vec();
+    aspects.retain(|aspect| args.only.is_empty() || args.only.contains(aspect));
+    let comparison = Comparison {
+        verifier,
+        expected,
+        guests: args.compared_guests(&inputs, verifier, session, &mut spool)?,
+        inputs,
+        aspects,
+        threads: args.jobs.unwrap_or_else(cores),
+        bar: progress_bar(0, BAR),
+    };
+    comparison.bar.enable_steady_tick(BAR_INTERVAL);
+    let mut report = comparison.report(&ReportOptions {
+        engines: args.engines.clone().map(|engines| engines.0),
+        sample: args.sample,
+        explained: args.explain,
+        shrink_budget: args.shrink.is_some().then_some(args.shrink_budget),
+        gas_increase_percent_max: args.gas_increase_max,
+        is_strict: args.strict,
+    });
+    comparison.bar.finish_and_clear();
+    // A file that cannot be written must not cost the report.
+    let written = [
+        args.write_shrunk(&mut report, &comparison, session),
+        args.write_junit(&report, &comparison, session),
+    ];
+    if args.json {
+        let mut stdout = BufWriter::new(std::io::stdout().lock());
+        serde_json::to_writer(&mut stdout, &report).map_err(std::io::Error::from)?;
+        writeln!(stdout).and_then(|()| stdout.flush())?;
+    } else {
+        print(report.text().as_bytes())?;
+    }
+    let mut status = match report.verdict {
+        Verdict::Agree => ExitStatus::Done,
+        Verdict::Disagree(_) => ExitStatus::No,
+        Verdict::NotComparable(_) | Verdict::Unverifiable(_) => ExitStatus::Error,
+    };
+    for error in written.into_iter().filter_map(Result::err) {
+        print_error("error", &format_args!("{error:#}"));
+        status = ExitStatus::Error;
+    }
+    Ok(status)
+}
+
+impl CompareArgs {
+    fn expected_results(
+        &self,
+        inputs: usize,
+        spool: &mut Spool,
+    ) -> anyhow::Result<Option<ExpectedResults>> {
+        let Some(path) = &self.expected else { return Ok(None) };
+        let copy = spool.copy_of(path, u64::MAX)?;
+        let expected = ExpectedResults::open(copy.as_ref().unwrap_or(path))?;
+        ensure!(
+            path.is_dir() || inputs == 1,
+            "--expected `{}` is one file, and there are {inputs} inputs; name a directory",
+            path.display()
+        );
+        Ok(Some(expected))
+    }
+
+    /// Returns a writer that replaces nothing that the comparison has read.
+    fn new_files(&self, of: &Comparison<'_>, session: &Session, remedy: &'static str) -> NewFiles {
+        let mut read: Vec<&Path> = of.inputs.iter().map(|input| &*input.name).collect();
+        read.extend(self.guests.iter().map(PathBuf::as_path));
+        read.extend(self.job.assets().map(|(_, path)| path));
+        read.extend(of.expected.iter().flat_map(ExpectedResults::files));
+        NewFiles::new(session.made_files(), read, remedy)
+    }
+
+    fn write_shrunk(
+        &self,
+        report: &mut ComparisonReport,
+        comparison: &Comparison<'_>,
+        session: &Session,
+    ) -> anyhow::Result<()> {
+        let Some(directory) = &self.shrink else { return Ok(()) };
+        // The data directory records the files, so that the next comparison may replace them.
+        session.node.create()?;
+        let new_files =
+            self.new_files(comparison, session, "choose another place with --shrink=DIR");
+        for shrunk in report.differences.iter_mut().filter_map(|it| it.shrunk.as_mut()) {
+            let path = directory.join(&shrunk.name);
+            create_parent(&path)?;
+            new_files.write(&path, &shrunk.bytes)?;
+            shrunk.path = Some(path.display().to_string());
+        }
+        Ok(())
+    }
+
+    fn write_junit(
+        &self,
+        report: &ComparisonReport,
+        comparison: &Comparison<'_>,
+        session: &Session,
+    ) -> anyhow::Result<()> {
+        let Some(path) = &self.junit else { return Ok(()) };
+        let new_files = self.new_files(comparison, session, "name another file");
+        let new_files = new_files.replace_only("a report of `compare`", |there| {
+            let mut start = Vec::new();
+            let file = std::fs::File::open(there.path);
+            let read =
+                file.and_then(|it| it.take(JUNIT_START.len() as u64).read_to_end(&mut start));
+            read.is_ok() && (start.is_empty() || start == JUNIT_START.as_bytes())
+        });
+        create_parent(path)?;
+        new_files.write(path, report.junit().as_bytes())
+    }
+}
+
+fn create_parent(file: &Path) -> anyhow::Result<()> {
+    let created = file.parent().map_or(Ok(()), std::fs::create_dir_all);
+    created.with_context(|| format!("cannot make the directory of `{}`", file.display()))
+}

@@ -1,0 +1,144 @@
+//! The guests of `node compare`, each with the job that `run` would give it.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::ensure;
+
+use super::CompareArgs;
+use crate::program::ProgramLanguage;
+use crate::step::{JobStep, runtime_for};
+use crate::{guest, runtime};
+use compute_agents::Runtimes;
+use compute_agents::known::{PYTHON, QUICKJS};
+use compute_batch::job_inputs::JobInputArgs;
+use compute_batch::{Session, Spool};
+use compute_compare::{ComparedGuest, ComparedInput};
+use compute_rerun::{GuestReader, NamedGuest, Verifier};
+use compute_sandbox::{OutputSource, ROOT_TREE, WorldSettings, is_file_name};
+use compute_slices::job::{Allowance, JobSpec, RunSettings, Workload, built_in};
+
+impl CompareArgs {
+    pub(super) fn compared_guests(
+        &self,
+        inputs: &[ComparedInput],
+        verifier: &Verifier,
+        session: &Session,
+        spool: &mut Spool,
+    ) -> anyhow::Result<Vec<ComparedGuest>> {
+        let is_python = |path: &PathBuf| ProgramLanguage::of(path) == Some(ProgramLanguage::Python);
+        ensure!(
+            self.runtime.is_none() || self.guests.iter().any(is_python),
+            "--runtime needs a Python script among the guests"
+        );
+        let mut job = self.job.clone();
+        job.spool_assets(spool)?;
+        let steps = self.guests.iter().map(|path| self.step(path, job.clone(), session));
+        let steps = steps.collect::<anyhow::Result<Vec<_>>>()?;
+        let mut given = self.job.clone();
+        if steps.iter().any(|step| step.runtime.is_some()) {
+            given.world.input_name.get_or_insert_with(|| input_name(inputs));
+        }
+        let reader = guest::caching_reader(session)?;
+        let mut guests = Vec::new();
+        for (path, mut step) in self.guests.iter().zip(steps) {
+            step.inputs.world.input_name.clone_from(&given.world.input_name);
+            let (option, admitted) = admit(path, &step, &reader)?;
+            let guest = NamedGuest { name: self.name_of(path), ..admitted };
+            let mut options = vec![(option, OsString::from(path))];
+            if let (Some(function), None) = (&self.invoke, &step.script) {
+                guest::check_has_functions(guest.wasm(), &guest.name, function)?;
+                step.inputs.prepend_arg(function);
+                options.push(("--invoke", function.into()));
+            }
+            if let (Some(name), Some(_)) = (&self.runtime, &step.runtime) {
+                options.push(("--runtime", name.to_string().into()));
+            }
+            options.extend(given.options());
+            if std::env::args_os().any(|arg| arg.as_encoded_bytes().starts_with(b"--data-dir")) {
+                options.push(("--data-dir", session.data_dir().into()));
+            }
+            let (settings, timeout_ms) = job_of(&step, &guest, session)?;
+            let engine = match &self.engines {
+                Some(engines) => engines.0[0],
+                None => verifier.engine_for(&guest),
+            };
+            let timeout_ms = Some(timeout_ms);
+            guests.push(ComparedGuest { guest, settings, timeout_ms, engine, options });
+        }
+        Ok(guests)
+    }
+
+    fn step(&self, path: &Path, job: JobInputArgs, session: &Session) -> anyhow::Result<JobStep> {
+        Ok(match ProgramLanguage::of(path) {
+            Some(ProgramLanguage::Python) => {
+                match runtime_for(path, &job, self.runtime.as_ref(), session)? {
+                    Some(runtime) => JobStep::of_runtime(runtime, path, job, OutputSource::Tree),
+                    None => JobStep::of_script(PYTHON, path, job),
+                }
+            }
+            Some(ProgramLanguage::JavaScript) => JobStep::of_script(QUICKJS, path, job),
+            _ => JobStep::of_module(Some(path.into()), job),
+        })
+    }
+
+    /// Returns the file's name, or its path if another guest has that name.
+    fn name_of(&self, path: &Path) -> String {
+        let namesakes = self.guests.iter().filter(|it| it.file_name() == path.file_name());
+        match (path.file_name(), namesakes.count()) {
+            (Some(name), 1) => name.display().to_string(),
+            _ => path.display().to_string(),
+        }
+    }
+}
+
+/// Returns the name under which `run` shows the inputs to a runtime: that of the only file.
+fn input_name(inputs: &[ComparedInput]) -> String {
+    if let [only] = inputs
+        && only.name.is_file()
+        && let Some(name) = only.name.file_name().and_then(|name| name.to_str())
+        && is_file_name(name)
+    {
+        return name.to_owned();
+    }
+    WorldSettings::default().input_name
+}
+
+/// Returns the option of `run` that names the guest, and its module.
+fn admit(
+    path: &Path,
+    step: &JobStep,
+    reader: &GuestReader,
+) -> anyhow::Result<(&'static str, NamedGuest)> {
+    let module = step.module.as_deref().unwrap_or_default();
+    if let Some(workload) = module.to_str().and_then(Workload::named)
+        && guest::find(module, reader.stored()).is_err()
+    {
+        return Ok(("--workload", reader.guest_of_workload(&workload)?));
+    }
+    let language = ProgramLanguage::of(path).unwrap_or(ProgramLanguage::WebAssembly);
+    Ok((language.option(), guest::admit(reader, module)?))
+}
+
+/// Returns the settings and the timeout of a guest.
+fn job_of(
+    step: &JobStep,
+    guest: &NamedGuest,
+    session: &Session,
+) -> anyhow::Result<(RunSettings, u64)> {
+    let config = session.node.config()?;
+    let default = match built_in(&guest.digest) {
+        Some(_) => config.of_built_in,
+        None => Allowance { limits: config.limits, timeout_ms: config.timeout_ms },
+    };
+    let mut settings = step.inputs.settings(default.limits)?;
+    if let Some(runtime) = &step.runtime {
+        settings.limits = runtime::limits(step.inputs.limits, session)?.limits_or(default.limits);
+        settings.assets.push(Runtimes::in_state(&session.state).root_of(runtime)?);
+        Arc::make_mut(&mut settings.world).asset_names.push(ROOT_TREE.to_owned());
+    }
+    settings.check()?;
+    let job = JobSpec { workload: Workload::Stored(guest.digest), settings }.completed();
+    Ok((job.settings, step.inputs.limits.or(default).timeout_ms))
+}

@@ -1,0 +1,109 @@
+//! The paths of `node compare`: guests first, and then inputs.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, bail, ensure};
+
+use super::CompareArgs;
+use crate::print_error;
+use crate::program::{self, ProgramLanguage};
+use compute_agents::known::KnownProgram;
+use compute_base::node_files::NodeFiles;
+use compute_batch::{Session, Spool, files};
+use compute_compare::ComparedInput;
+use compute_rerun::SliceSource;
+use compute_slices::job::Workload;
+
+const REMEDY: &str = "name each guest with --guest, and all paths are inputs";
+
+impl CompareArgs {
+    /// Moves the leading programs to `guests`, unless the options have named these.
+    pub(super) fn take_guests(&mut self, session: &Session) -> anyhow::Result<()> {
+        let is_program = |path: &&PathBuf| is_program(path, session);
+        if !self.guests.is_empty() {
+            if let ([_], Some(first)) = (&self.guests[..], self.paths.iter().find(is_program)) {
+                let first = first.display();
+                print_error("note", &format_args!("`{first}` is an input; a guest needs --guest"));
+            }
+            return Ok(());
+        }
+        let leading = self.paths.iter().take_while(is_program).count();
+        let (guests, inputs) = self.paths.split_at(leading);
+        if let ([], [first, ..]) = (guests, inputs) {
+            let first = first.display();
+            bail!("`{first}` is neither a program nor a stored module; name the guests first");
+        }
+        ensure!(
+            !inputs.is_empty() || self.lists.is_given(),
+            "all paths are programs; add an input, such as an empty file, or {REMEDY}"
+        );
+        // A stored module `new`, and a file of that name.
+        let has_namesake = |path: &&PathBuf| {
+            let key = path.to_str().and_then(|name| name.parse().ok());
+            inputs.len() > 1 && key.is_some_and(|key| program::is_stored(&key, session))
+        };
+        let unclear = inputs.iter().find(is_program).or(inputs.iter().take(1).find(has_namesake));
+        if let Some(path) = unclear.or(like_an_input(guests, inputs)) {
+            bail!("`{}` could be a guest or an input; {REMEDY}", path.display());
+        }
+        for path in self.paths.drain(..leading) {
+            if let Some(key) = program::module_key(&path)
+                && KnownProgram::named(&key.to_string()).is_some()
+            {
+                bail!("`{key}` is an interpreter; name only the script, or {REMEDY}");
+            }
+            self.guests.push(program::as_module(path, session));
+        }
+        Ok(())
+    }
+
+    pub(super) fn inputs(
+        &self,
+        session: &Session,
+        spool: &mut Spool,
+    ) -> anyhow::Result<Vec<ComparedInput>> {
+        let named = self.lists.named(&self.paths)?;
+        let mut names = files::expand_or_all(&named, files::SLICES)?;
+        ensure!(!names.is_empty(), "no input is named; add a file or a directory");
+        if let Some(expected) = &self.expected {
+            files::skip_results(&mut names, &named, expected)?;
+        }
+        let bytes_max = session.node.config()?.slice_bytes_max;
+        let node_files = NodeFiles::default();
+        let mut inputs = Vec::new();
+        for name in names {
+            let file = match spool.copy_of(&name, bytes_max)? {
+                Some(copy) => copy,
+                None if name == Path::new("/dev/null") => spool.empty()?,
+                None => {
+                    let checked = name.metadata().and_then(|_| node_files.check_path(&name));
+                    checked.with_context(|| format!("cannot open input `{}`", name.display()))?;
+                    name.clone()
+                }
+            };
+            inputs.push(ComparedInput { name, slice: SliceSource::File(file) });
+        }
+        Ok(inputs)
+    }
+}
+
+fn is_program(path: &Path, session: &Session) -> bool {
+    ProgramLanguage::of(path).is_some()
+        || program::module_key(path).is_some_and(|key| {
+            program::is_stored(&key, session) || Workload::named(&key.to_string()).is_some()
+        })
+}
+
+/// Returns the last of the leading programs, if it may be the first file of a pattern of inputs.
+fn like_an_input<'a>(guests: &'a [PathBuf], inputs: &[PathBuf]) -> Option<&'a PathBuf> {
+    let ([first, middle @ .., last], [input, ..]) = (guests, inputs) else { return None };
+    let directory = last.parent().filter(|it| !it.as_os_str().is_empty());
+    // `lint.wasm src/a.py src/b.txt`
+    let is_among_inputs =
+        directory.is_some() && directory == input.parent() && directory != first.parent();
+    // `old.wasm new.wasm a.py b.txt`
+    let is_script =
+        |path| ProgramLanguage::of(path).is_some_and(|it| it != ProgramLanguage::WebAssembly);
+    let follows_modules = !middle.is_empty() && !is_script(first) && is_script(last);
+    (!input.is_dir() && (is_among_inputs || follows_modules)).then_some(last)
+}

@@ -1,0 +1,158 @@
+//! `Comparison`: guests and inputs, and the runs of all guests on any of these.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use compute_rerun::{EngineJob, SliceSource, Verifier};
+use compute_sandbox::digest::Digest;
+use indicatif::ProgressBar;
+
+use crate::expected::ExpectedResults;
+use crate::guest::{ComparedGuest, DEFAULT_SEED, HiddenInputs, run_jobs};
+use crate::judgement::Judgement;
+use crate::result::{Aspect, GuestResult, ResultHash, SideResult, WorldUse};
+use crate::schedule::in_chunks;
+
+/// Bytes of a module from which it is compiled beforehand, and not by each thread.
+const PRECOMPILED_BYTES_MIN: usize = 256 << 10;
+
+pub struct ComparedInput {
+    /// The path as its user wrote it.
+    pub name: PathBuf,
+    pub slice: SliceSource,
+}
+
+pub struct Comparison<'a> {
+    pub verifier: &'a Verifier,
+    /// The first side, if there is one.
+    pub expected: Option<ExpectedResults>,
+    /// At least one. All get the seed and the time of the first.
+    pub guests: Vec<ComparedGuest>,
+    pub inputs: Vec<ComparedInput>,
+    pub aspects: Vec<Aspect>,
+    pub threads: usize,
+    pub bar: ProgressBar,
+}
+
+/// One input, by its index, with a seed and a time.
+#[derive(Clone, Copy)]
+pub struct Trial {
+    pub input: usize,
+    pub hidden: HiddenInputs,
+}
+
+/// The part of a result that stays in memory.
+#[derive(Clone, Copy)]
+pub struct ResultSummary {
+    pub fingerprint: Digest,
+    pub is_done: bool,
+    pub gas: Option<u64>,
+    pub world: WorldUse,
+}
+
+pub struct TrialRecord {
+    pub trial: Trial,
+    /// `None` for a side that has no result.
+    pub sides: Vec<Option<ResultSummary>>,
+    pub judgement: Judgement,
+    /// Whether a guest has produced a file or a hash of which the expected result knows nothing.
+    pub exceeds_expected: bool,
+}
+
+impl Comparison<'_> {
+    pub(crate) fn side_names(&self) -> Vec<String> {
+        let expected = self.expected.iter().map(|expected| expected.path.display().to_string());
+        expected.chain(self.guests.iter().map(|guest| guest.guest.name.clone())).collect()
+    }
+
+    /// Returns each guest with the index of its side.
+    pub(crate) fn guest_sides(&self) -> impl Iterator<Item = (usize, &ComparedGuest)> {
+        (usize::from(self.expected.is_some())..).zip(&self.guests)
+    }
+
+    pub(crate) fn guest_of(&self, side: usize) -> Option<&ComparedGuest> {
+        self.guests.get(side.checked_sub(usize::from(self.expected.is_some()))?)
+    }
+
+    pub(crate) fn hidden(&self) -> HiddenInputs {
+        let world = &self.guests[0].settings.world;
+        HiddenInputs { seed: world.seed.unwrap_or(DEFAULT_SEED), time_unix_ms: world.time_unix_ms }
+    }
+
+    pub(crate) fn job(&self, guest: &ComparedGuest, trial: Trial) -> EngineJob {
+        guest.job(self.inputs[trial.input].slice.clone(), trial.hidden)
+    }
+
+    pub(crate) fn begin_phase(&self, name: &'static str, steps: usize) {
+        self.bar.set_message(name);
+        self.bar.set_length(steps as u64);
+        self.bar.set_position(0);
+    }
+
+    /// Runs all guests on all inputs.
+    pub(crate) fn run_inputs(&self) -> Vec<TrialRecord> {
+        let hidden = self.hidden();
+        self.begin_phase("guests compiled", self.guests.len());
+        for guest in &self.guests {
+            if guest.guest.wasm().len() >= PRECOMPILED_BYTES_MIN && self.inputs.len() > 1 {
+                let job = guest.job(SliceSource::Bytes([].into()), hidden);
+                self.verifier.run(&EngineJob { runs: 0, ..job });
+            }
+            self.bar.inc(1);
+        }
+        let trials: Vec<_> = (0..self.inputs.len()).map(|input| Trial { input, hidden }).collect();
+        self.run_trials("inputs", &trials)
+    }
+
+    pub(crate) fn run_trials(&self, phase: &'static str, trials: &[Trial]) -> Vec<TrialRecord> {
+        self.begin_phase(phase, trials.len());
+        in_chunks(trials, self.threads, |chunk| {
+            let mut trial_time = Duration::ZERO;
+            let mut of_guests = Vec::new();
+            for guest in &self.guests {
+                let jobs: Vec<_> = chunk.iter().map(|trial| self.job(guest, *trial)).collect();
+                let series = run_jobs(self.verifier, &jobs);
+                trial_time += series.run_time;
+                of_guests.push(series.results.into_iter());
+            }
+            let mut records = Vec::new();
+            for trial in chunk {
+                let mut results = Vec::from_iter(self.expected_of(*trial));
+                results.extend(of_guests.iter_mut().filter_map(Iterator::next));
+                records.push(self.record(*trial, &results));
+            }
+            self.bar.inc(chunk.len() as u64);
+            (records, trial_time)
+        })
+    }
+
+    pub(crate) fn expected_of(&self, trial: Trial) -> Option<SideResult> {
+        let expected = self.expected.as_ref()?;
+        if trial.hidden != self.hidden() {
+            return Some(Err("it is of another seed or time".to_owned()));
+        }
+        let result = expected.read(&self.inputs[trial.input].name, &self.aspects);
+        Some(result.map_err(|error| format!("{error:#}")))
+    }
+
+    fn record(&self, trial: Trial, results: &[SideResult]) -> TrialRecord {
+        let summary = |result: &GuestResult| ResultSummary {
+            fingerprint: result.fingerprint(&self.aspects),
+            is_done: result.outcome.is_done(),
+            gas: result.gas,
+            world: result.world,
+        };
+        let is_exceeded = |first: &GuestResult| {
+            results.iter().flatten().any(|result| {
+                result.files.keys().any(|path| !first.known_files.includes(path))
+                    || result.hash.is_committed() && first.hash == ResultHash::Unknown
+            })
+        };
+        TrialRecord {
+            trial,
+            sides: results.iter().map(|result| result.as_ref().ok().map(summary)).collect(),
+            judgement: Judgement::of(results, &self.aspects),
+            exceeds_expected: results[0].as_ref().is_ok_and(is_exceeded),
+        }
+    }
+}

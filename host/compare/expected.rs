@@ -1,0 +1,173 @@
+//! `ExpectedResults`: files that stand in for a guest, such as those of `run --out`.
+
+use std::collections::{BTreeMap, HashMap};
+use std::path::{Component, Path, PathBuf};
+
+use anyhow::{Context as _, bail, ensure};
+use compute_batch::{files, tree};
+use compute_proof::{JSON_BYTES_MAX, SliceProof};
+use compute_rerun::{ChangedFile, FileChange};
+use compute_sandbox::limits::Limits;
+use compute_sandbox::{ArchiveContent, Outcome, OutputSource, read_archive, remark_on};
+
+use crate::result::{Aspect, GuestResult, KnownFiles, ResultHash, WorldUse, take_printed, written};
+
+/// No run has a longer output than a guest's whole memory.
+const OUTPUT_BYTES_MAX: u64 = Limits::MEMORY_BYTES_MAX;
+
+pub struct ExpectedResults {
+    /// A directory, or the result of the only input.
+    pub path: PathBuf,
+    /// The files of the directory, by their path without its extension.
+    by_stem: HashMap<PathBuf, Vec<PathBuf>>,
+}
+
+impl ExpectedResults {
+    pub fn open(path: &Path) -> anyhow::Result<Self> {
+        path.metadata().with_context(|| format!("cannot open --expected `{}`", path.display()))?;
+        let mut by_stem: HashMap<_, Vec<_>> = HashMap::new();
+        for file in files::expand(&[path.to_owned()], files::ANY)? {
+            by_stem.entry(file.with_extension("")).or_default().push(file);
+        }
+        Ok(Self { path: path.to_owned(), by_stem })
+    }
+
+    pub fn files(&self) -> impl Iterator<Item = &Path> {
+        self.by_stem.values().flatten().map(PathBuf::as_path)
+    }
+
+    /// Returns the path of the output for `input`. An empty output with a proof has no file.
+    fn find(&self, input: &Path) -> anyhow::Result<PathBuf> {
+        if !self.path.is_dir() {
+            let is_proof = self.path.extension() == Some("proof".as_ref());
+            return Ok(if is_proof {
+                self.path.with_extension("output")
+            } else {
+                self.path.clone()
+            });
+        }
+        let itself = input.canonicalize().ok();
+        let is_other = |path: &&PathBuf| path.exists() && path.canonicalize().ok() != itself;
+        let names: Vec<_> =
+            input.components().filter(|name| matches!(name, Component::Normal(_))).collect();
+        // For `in/a/x.csv`, the results may be in `in/a`, in `a`, or at the top.
+        for skipped in 0..names.len() {
+            let path = self.path.join(names[skipped..].iter().collect::<PathBuf>());
+            let output = path.with_added_extension("output");
+            if output.exists() || path.with_added_extension("proof").exists() {
+                return Ok(output);
+            }
+            let with_stem = |stem: &Path| self.by_stem.get(stem).map_or(&[][..], Vec::as_slice);
+            // `x.csv.out`, `x.csv` and `x.out`.
+            let same_name = std::slice::from_ref(&path);
+            for found in [with_stem(&path), same_name, with_stem(&path.with_extension(""))] {
+                match found.iter().filter(is_other).collect::<Vec<_>>()[..] {
+                    [] => {}
+                    [only] => return Ok(only.clone()),
+                    [one, other, ..] => bail!(
+                        "both `{}` and `{}` could be the result; rename one to `{}`",
+                        one.display(),
+                        other.display(),
+                        output.display()
+                    ),
+                }
+            }
+        }
+        bail!("there is no result with this input's name; `node run --out` writes one")
+    }
+
+    /// Reads the result for `input`. Without a proof, it is that of a guest that has succeeded.
+    pub(crate) fn read(&self, input: &Path, compared: &[Aspect]) -> anyhow::Result<GuestResult> {
+        let path = self.find(input)?;
+        let proof = proof_beside(&path)?;
+        let mut result = GuestResult {
+            input: None,
+            gas: None,
+            outcome: Outcome::Done,
+            output: written(Vec::new()),
+            files: BTreeMap::new(),
+            known_files: KnownFiles::None,
+            hash: ResultHash::Unknown,
+            log: format!("read from `{}`", path.display()).into_bytes(),
+            world: WorldUse::default(),
+        };
+        if path.is_dir() {
+            result.files = files_below(&path)?;
+            result.output = take_printed(&mut result.files);
+            result.known_files = KnownFiles::OutputTree;
+        } else if path.exists() || proof.as_ref().is_none_or(|proof| proof.output().bytes > 0) {
+            let bytes = files::read_up_to(&path, OUTPUT_BYTES_MAX);
+            result.output = written(bytes.with_context(|| unreadable(&path))?);
+        }
+        if let Some(proof) = &proof {
+            add_claim(&mut result, proof)?;
+        }
+        let is_known = |aspect: &Aspect| match aspect {
+            Aspect::Files => result.known_files != KnownFiles::None,
+            Aspect::Hash => proof.is_some(),
+            _ => true,
+        };
+        let wanted = Aspect::list(compared);
+        ensure!(compared.iter().any(is_known), "it does not record the {wanted}; change --only");
+        Ok(result)
+    }
+}
+
+fn unreadable(path: &Path) -> String {
+    format!("cannot read `{}`", path.display())
+}
+
+fn proof_beside(output: &Path) -> anyhow::Result<Option<SliceProof>> {
+    let path = output.with_extension("proof");
+    if !path.exists() {
+        return Ok(None);
+    }
+    let read = || anyhow::Ok(SliceProof::read(&files::read_up_to(&path, JSON_BYTES_MAX as u64)?)?);
+    read().map(Some).with_context(|| unreadable(&path))
+}
+
+fn add_claim(result: &mut GuestResult, proof: &SliceProof) -> anyhow::Result<()> {
+    let outcome = proof.outcome();
+    let is_stopped = remark_on(outcome, &Limits::DEFAULT).is_some();
+    ensure!(!is_stopped, "{outcome}; repeat that run with a higher limit");
+    result.outcome = outcome;
+    result.input = Some(proof.job().input.blake3);
+    result.gas = Some(proof.claim().gas());
+    result.hash = match proof.proof() {
+        Some(digest) if digest == proof.output().blake3 => ResultHash::OfOutput(digest),
+        Some(digest) => ResultHash::Committed(digest),
+        None => ResultHash::Absent,
+    };
+    let source = &proof.job().world.output;
+    if *source != OutputSource::Stdout.to_string() {
+        result.log.extend(format!("\nits job had `--output-from {source}`").bytes());
+    }
+    Ok(())
+}
+
+/// Returns the files and empty directories of an output tree, by their paths in a guest.
+fn files_below(directory: &Path) -> anyhow::Result<BTreeMap<String, ChangedFile>> {
+    let archive = tree::read(directory, None)?.into_bytes();
+    let in_guest =
+        |path: &[u8]| format!("/out/{}", String::from_utf8_lossy(path).trim_end_matches('/'));
+    let mut files = BTreeMap::new();
+    read_archive(&archive, |entry| {
+        let file = match entry.content {
+            ArchiveContent::File(range) => written(archive[range].to_vec()),
+            ArchiveContent::Directory => {
+                ChangedFile { change: FileChange::Directory, ..written(Vec::new()) }
+            }
+            ArchiveContent::Link(to) => ChangedFile { change: FileChange::Link, ..written(to) },
+            ArchiveContent::SameFile(first) => {
+                files.get(&in_guest(&first)).cloned().context("a hard link has no target")?
+            }
+        };
+        let path = in_guest(&entry.path);
+        if let Some((parent, _)) = path.rsplit_once('/') {
+            files.remove(parent);
+        }
+        files.insert(path, file);
+        anyhow::Ok(())
+    })?;
+    Ok(files)
+}

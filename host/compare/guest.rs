@@ -1,0 +1,117 @@
+//! `ComparedGuest`: a guest with its job, and the commands that repeat its runs.
+
+use std::ffi::{OsStr, OsString};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use compute_base::program;
+use compute_base::text::printable;
+use compute_rerun::{
+    Detail, EngineJob, EngineResult, JobInputs, NamedGuest, SliceSource, Verifier,
+};
+use compute_sandbox::EngineKind;
+use compute_slices::job::RunSettings;
+
+use crate::result::{GuestResult, SideResult};
+
+/// Without a seed, random bytes derive from the job, and so differ between guests.
+pub const DEFAULT_SEED: u64 = 0;
+
+/// The inputs that a guest gets from its world.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct HiddenInputs {
+    pub seed: u64,
+    pub time_unix_ms: u64,
+}
+
+impl HiddenInputs {
+    /// Returns the time as `--time` takes it.
+    pub fn time(self) -> String {
+        let time = UNIX_EPOCH + Duration::from_millis(self.time_unix_ms);
+        humantime::format_rfc3339(time).to_string()
+    }
+}
+
+pub struct ComparedGuest {
+    pub guest: NamedGuest,
+    pub settings: RunSettings,
+    pub timeout_ms: Option<u64>,
+    /// The engine of all inputs.
+    pub engine: EngineKind,
+    /// The options of `run` for this job, with their values, but for the seed and the time.
+    pub options: Vec<(&'static str, OsString)>,
+}
+
+impl ComparedGuest {
+    pub(crate) fn job(&self, slice: SliceSource, hidden: HiddenInputs) -> EngineJob {
+        let mut settings = self.settings.clone();
+        let world = Arc::make_mut(&mut settings.world);
+        world.seed = Some(hidden.seed);
+        world.time_unix_ms = hidden.time_unix_ms;
+        let inputs = JobInputs { slice, settings, timeout_ms: self.timeout_ms };
+        let job = EngineJob::new(self.engine, &self.guest.module, &inputs, 1);
+        EngineJob { window: None, observes: Some(Detail::Digests), ..job }
+    }
+
+    /// Returns a command line for this job, in pieces between which a line may break.
+    pub(crate) fn command(
+        &self,
+        subcommand: &str,
+        input: &Path,
+        hidden: HiddenInputs,
+        more: &[(&'static str, OsString)],
+    ) -> Vec<String> {
+        let is_like_option = matches!(input.as_os_str().as_encoded_bytes(), [b'-', _, ..]);
+        let input = Path::new(if is_like_option { "." } else { "" }).join(input);
+        let mut pieces = vec![format!("{} {subcommand}", program::name()), quoted(input.as_ref())];
+        let hidden = [("--seed", hidden.seed.to_string().into()), ("--time", hidden.time().into())];
+        for (option, value) in self.options.iter().chain(&hidden).chain(more) {
+            pieces.push(format!("{option} {}", quoted(value)));
+        }
+        pieces
+    }
+}
+
+/// Quotes a word for a shell, so that it cannot control a terminal either.
+fn quoted(word: &OsStr) -> String {
+    if let Some(text) = word.to_str()
+        && printable(text) == text
+        && let Ok(quoted) = shlex::try_quote(text)
+    {
+        return quoted.into_owned();
+    }
+    format!("$'{}'", word.as_encoded_bytes().escape_ascii())
+}
+
+/// The results of jobs, and the median time of their runs.
+pub struct SeriesResults {
+    pub results: Vec<SideResult>,
+    pub run_time: Duration,
+}
+
+/// Runs jobs of one guest and engine.
+pub fn run_jobs(verifier: &Verifier, jobs: &[EngineJob]) -> SeriesResults {
+    let mut answers = verifier.run_series(jobs);
+    if answers.len() < jobs.len() {
+        // A job that ends the process must not hide the results of the others.
+        answers = jobs.iter().flat_map(|job| verifier.run(job)).collect();
+    }
+    let mut durations_us = Vec::new();
+    let mut results = Vec::new();
+    for (job, (answer, _)) in jobs.iter().zip(answers) {
+        results.push(match answer {
+            EngineResult::Found(run) => {
+                durations_us.push(run.duration_us);
+                GuestResult::of(*run, &job.inputs.settings)
+            }
+            EngineResult::Failed { message, .. } => Err(message),
+            EngineResult::Beyond(_) | EngineResult::OtherSlice(_) => {
+                Err("the engine sent a result that is not for its job".to_owned())
+            }
+        });
+    }
+    durations_us.sort_unstable();
+    let median_us = durations_us.get(durations_us.len().saturating_sub(1) / 2);
+    SeriesResults { results, run_time: Duration::from_micros(median_us.copied().unwrap_or(0)) }
+}

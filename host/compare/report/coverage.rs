@@ -1,0 +1,127 @@
+//! `Coverage`: all that a comparison has examined, and all that it has not.
+
+use compute_interface::figures::counted;
+use compute_sandbox::{OutputSource, SCRIPT_ASSET};
+use serde::Serialize;
+
+use crate::comparison::{Comparison, TrialRecord};
+use crate::engines::EngineSample;
+use crate::guest::ComparedGuest;
+use crate::hidden::{HiddenInput, Variations};
+use crate::result::Aspect;
+
+#[derive(Serialize)]
+pub struct Coverage {
+    pub compared: Vec<Aspect>,
+    pub not_compared: Vec<String>,
+    pub seed: u64,
+    pub time: String,
+    pub varied: Vec<VariedInputs>,
+    pub guests: Vec<GuestEngines>,
+}
+
+#[derive(Serialize)]
+pub struct VariedInputs {
+    pub name: HiddenInput,
+    pub inputs: usize,
+}
+
+#[derive(Serialize)]
+pub struct GuestEngines {
+    pub guest: String,
+    /// The first one has run all inputs.
+    pub engines: Vec<EngineInputs>,
+}
+
+#[derive(PartialEq, Eq, Serialize)]
+pub struct EngineInputs {
+    pub engine: &'static str,
+    pub inputs: usize,
+}
+
+impl Coverage {
+    pub fn of(
+        comparison: &Comparison<'_>,
+        records: &[TrialRecord],
+        variations: &Variations,
+        samples: &[EngineSample],
+    ) -> Self {
+        let varied = variations.sampled.iter().map(|&(name, inputs)| VariedInputs { name, inputs });
+        let mut coverage = Self {
+            compared: comparison.aspects.clone(),
+            not_compared: omissions(comparison, records),
+            seed: comparison.hidden().seed,
+            time: comparison.hidden().time(),
+            varied: varied.collect(),
+            guests: Vec::new(),
+        };
+        for (side, guest) in comparison.guest_sides() {
+            coverage.add_guest(guest, records.len(), samples.iter().filter(|it| it.side == side));
+            let is_lost = |varied: &&TrialRecord| {
+                varied.sides[side].is_none() && records[varied.trial.input].sides[side].is_some()
+            };
+            if let lost @ 1.. = variations.records.iter().filter(is_lost).count() {
+                let runs = counted(lost as u64, "run");
+                coverage.not_compared.push(format!(
+                    "{runs} of {} with another seed or time, which met a limit",
+                    guest.guest.name
+                ));
+            }
+        }
+        coverage
+    }
+
+    fn add_guest<'a>(
+        &mut self,
+        guest: &ComparedGuest,
+        inputs: usize,
+        samples: impl Iterator<Item = &'a EngineSample>,
+    ) {
+        let name = &guest.guest.name;
+        let mut engines = vec![EngineInputs { engine: guest.engine.name(), inputs }];
+        let mut too_slow = Vec::new();
+        for sample in samples {
+            let engine = sample.engine.name();
+            match (&sample.failure, sample.inputs.len()) {
+                (Some(why), _) => self.not_compared.push(format!("{name} on {engine}: {why}")),
+                (None, 0) => too_slow.push(engine),
+                (None, inputs) => engines.push(EngineInputs { engine, inputs }),
+            }
+        }
+        if !too_slow.is_empty() {
+            let engines = too_slow.join(", ");
+            self.not_compared.push(format!("{name} on {engines} (slow; add `--engines all`)"));
+        }
+        self.guests.push(GuestEngines { guest: name.clone(), engines });
+    }
+}
+
+/// Returns the products of the guests that were not compared.
+fn omissions(comparison: &Comparison<'_>, records: &[TrialRecord]) -> Vec<String> {
+    let mut omissions = vec!["logs (standard error)".to_owned()];
+    let mut excluded = Aspect::ALL.to_vec();
+    excluded.retain(|aspect| !comparison.aspects.contains(aspect));
+    if !excluded.is_empty() {
+        omissions.push(format!("{} (--only)", Aspect::list(&excluded)));
+    }
+    let prints_to_log = |guest: &ComparedGuest| {
+        let world = &guest.settings.world;
+        match world.output {
+            OutputSource::Stdout => false,
+            OutputSource::File(_) => true,
+            OutputSource::Tree => !world.asset_names.iter().any(|name| name == SCRIPT_ASSET),
+        }
+    };
+    if comparison.guests.iter().any(prints_to_log) {
+        omissions.push("standard output, which --output-from sends to the log".to_owned());
+    }
+    if records.iter().flat_map(|it| &it.sides).flatten().any(|it| it.world.has_scratch_files) {
+        omissions.push("files in /tmp".to_owned());
+    }
+    if records.iter().any(|record| record.exceeds_expected) {
+        let unknown = "written files or hashes that the expected results do not record \
+                       (`run --output-from tree` keeps the files in /out)";
+        omissions.push(unknown.to_owned());
+    }
+    omissions
+}

@@ -1,0 +1,51 @@
+//! The report as JUnit XML: a test case for each input, and one for a verdict that no input has.
+
+use std::mem::discriminant;
+
+use compute_base::text::printable;
+use compute_slices::verdict::Verdict;
+use maud::{Markup, html};
+
+use super::ComparisonReport;
+use super::text::explanation_text;
+
+/// The first bytes of each report.
+pub const JUNIT_START: &str =
+    "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites><testsuite name=\"compare\"";
+
+fn test_case(name: &str, verdict: &Verdict, details: &str) -> Markup {
+    let message = printable(verdict.why().unwrap_or_default());
+    html! {
+        testcase classname="compare" name=(printable(name)) {
+            @match verdict {
+                Verdict::Agree => {},
+                Verdict::Disagree(_) => failure type=(verdict.word()) message=(message) { (details) },
+                _ => error type=(verdict.word()) message=(message) { (details) },
+            }
+        }
+        "\n"
+    }
+}
+
+impl ComparisonReport {
+    pub fn junit(&self) -> String {
+        let mut cases: Vec<_> = self.inputs.iter().map(|it| (&*it.input, &it.verdict)).collect();
+        if !cases.iter().any(|(_, verdict)| discriminant(*verdict) == discriminant(&self.verdict)) {
+            cases.push(("all inputs", &self.verdict));
+        }
+        let tests = cases.len();
+        let failures = cases.iter().filter(|(_, it)| matches!(it, Verdict::Disagree(_))).count();
+        let errors = cases.iter().filter(|(_, it)| **it != Verdict::Agree).count() - failures;
+        let mut xml = format!(
+            "{JUNIT_START} tests=\"{tests}\" failures=\"{failures}\" errors=\"{errors}\">\n"
+        );
+        for (index, (name, verdict)) in cases.into_iter().enumerate() {
+            let explained = self.differences.iter().filter(|it| it.index == index);
+            let details: String = explained.map(explanation_text).collect();
+            xml += &test_case(name, verdict, &details).into_string();
+        }
+        xml += &html! { system-out { (self.summary()) } }.into_string();
+        // XML forbids these two, like the control characters that are escaped already.
+        xml.replace(['\u{fffe}', '\u{ffff}'], "\u{fffd}") + "</testsuite></testsuites>\n"
+    }
+}

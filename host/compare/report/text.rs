@@ -1,0 +1,203 @@
+//! The report for a terminal: the differences first, and the verdict last.
+
+use std::collections::HashSet;
+
+use compute_base::program;
+use compute_base::text::printable;
+use compute_interface::figures::{count, counted};
+use compute_slices::verdict::Verdict;
+use textwrap::{Options, WordSplitter};
+
+use super::{ComparisonReport, InputCounts};
+use crate::explanation::Explanation;
+use crate::result::Aspect;
+
+const COLUMNS: usize = 100;
+
+/// Limits on the inputs without an explanation: reasons, and names for each reason.
+const REASONS_MAX: usize = 5;
+const NAMES_MAX: usize = 8;
+
+/// Longest shrunk input that is quoted.
+const QUOTED_BYTES_MAX: usize = 60;
+
+/// Appends text after a label. Further lines are indented by `indent` columns.
+fn wrap(to: &mut String, label: &str, indent: usize, text: &str) {
+    let indent = " ".repeat(indent);
+    let options = Options::new(COLUMNS).word_splitter(WordSplitter::NoHyphenation);
+    let options = options.initial_indent(label).subsequent_indent(&indent);
+    *to += &textwrap::fill(&printable(text), options);
+    to.push('\n');
+}
+
+fn paragraph(to: &mut String, label: &str, text: &str) {
+    wrap(to, &format!("{label}: "), 2, &program::named(text));
+}
+
+/// Appends a part of the summary, with its label before the first line.
+fn rows(to: &mut String, mut label: &str, lines: impl IntoIterator<Item = String>) {
+    for line in lines {
+        wrap(to, &format!("{:14}", std::mem::take(&mut label)), 16, &line);
+    }
+}
+
+/// Appends a command line, which breaks only where a shell can continue it.
+fn command(to: &mut String, pieces: &[String]) {
+    let mut line = String::from("   ");
+    for piece in pieces {
+        if line.len() + piece.len() + " ".len() + " \\".len() > COLUMNS {
+            *to += &format!("{line} \\\n");
+            line = String::from("     ");
+        }
+        line += &format!(" {piece}");
+    }
+    *to += &format!("{line}\n");
+}
+
+pub fn explanation_text(explanation: &Explanation) -> String {
+    let mut text = String::new();
+    wrap(&mut text, "", 4, &format!("{}: {}", explanation.input, explanation.why));
+    for (index, side) in explanation.sides.iter().enumerate() {
+        let sign = if index == 0 || explanation.diff.is_empty() { "  - " } else { "  + " };
+        wrap(&mut text, sign, 6, &format!("{}: {}", side.name, side.outcome));
+        for line in &side.log {
+            text += &format!("      | {line}\n");
+        }
+    }
+    for line in &explanation.diff {
+        wrap(&mut text, "  ", 4, line);
+    }
+    text += "  to repeat:\n";
+    for side in explanation.sides.iter().filter(|side| !side.command.is_empty()) {
+        command(&mut text, &side.command);
+    }
+    if let Some(shrunk) = &explanation.shrunk {
+        let mut line = format!("shrunk to {}", counted(shrunk.bytes.len() as u64, "byte"));
+        if let Some(path) = &shrunk.path {
+            line += &format!(" in `{path}`");
+        }
+        if !shrunk.is_minimal {
+            line += ", when --shrink-budget ended";
+        }
+        if shrunk.bytes.len() <= QUOTED_BYTES_MAX {
+            line += &format!(": \"{}\"", shrunk.bytes.escape_ascii());
+        }
+        wrap(&mut text, "  ", 4, &line);
+        for line in &shrunk.diff {
+            wrap(&mut text, "    ", 6, line);
+        }
+    }
+    text
+}
+
+impl ComparisonReport {
+    pub fn text(&self) -> String {
+        let mut sections: Vec<_> = self.differences.iter().map(explanation_text).collect();
+        sections.extend([self.other_inputs(), self.summary()]);
+        sections.retain(|section| !section.is_empty());
+        sections.join("\n")
+    }
+
+    /// Lists the inputs that neither agree nor have an explanation, by their reasons.
+    fn other_inputs(&self) -> String {
+        let explained: HashSet<_> = self.differences.iter().map(|it| it.index).collect();
+        let mut groups: Vec<(&Verdict, Vec<&str>)> = Vec::new();
+        let mut unlisted = 0;
+        for (index, input) in self.inputs.iter().enumerate() {
+            if input.verdict == Verdict::Agree || explained.contains(&index) {
+                continue;
+            }
+            match groups.iter().position(|(verdict, _)| **verdict == input.verdict) {
+                Some(group) => groups[group].1.push(&input.input),
+                None if groups.len() < REASONS_MAX => {
+                    groups.push((&input.verdict, vec![&input.input]));
+                }
+                None => unlisted += 1,
+            }
+        }
+        let mut text = String::new();
+        for (verdict, names) in groups {
+            let differs = matches!(verdict, Verdict::Disagree(_));
+            let label = if differs { "differs" } else { "undecided" };
+            paragraph(&mut text, label, verdict.why().unwrap_or_default());
+            let mut list = names[..names.len().min(NAMES_MAX)].join(", ");
+            if names.len() > NAMES_MAX {
+                list += &format!(" and {} more, which --json names", names.len() - NAMES_MAX);
+            }
+            wrap(&mut text, "  for ", 6, &list);
+        }
+        if unlisted > 0 {
+            text += &format!("--json has the reasons for {}\n", counted(unlisted, "more input"));
+        }
+        text
+    }
+
+    pub(super) fn summary(&self) -> String {
+        let coverage = &self.coverage;
+        let mut text = String::new();
+        rows(&mut text, "inputs", [self.counts.line()]);
+        rows(&mut text, "compared", [Aspect::list(&coverage.compared)]);
+        rows(&mut text, "not compared", coverage.not_compared.clone());
+        let mut world = format!("--seed {} --time {}", coverage.seed, coverage.time);
+        for varied in &coverage.varied {
+            world += &format!("; {} with another {}", varied.inputs, varied.name.name());
+        }
+        rows(&mut text, "world", [world]);
+        rows(&mut text, "engines", self.engine_lines());
+        rows(&mut text, "gas", self.gas_lines());
+        for warning in &self.warnings {
+            paragraph(&mut text, "warning", warning);
+        }
+        match self.verdict.why() {
+            Some(why) => paragraph(&mut text, self.verdict.word(), why),
+            None if self.dependences.is_empty() => text += "agree\n",
+            None => text += "agree: but only with the same seed and time; --strict refuses that\n",
+        }
+        text
+    }
+
+    fn engine_lines(&self) -> Vec<String> {
+        let guests = &self.coverage.guests;
+        let mut lines = Vec::new();
+        for guest in guests {
+            let engines = guest.engines.iter().map(|it| format!("{} on {}", it.inputs, it.engine));
+            let engines = engines.collect::<Vec<_>>().join(", ");
+            if guests.iter().all(|other| other.engines == guest.engines) {
+                return vec![engines];
+            }
+            lines.push(format!("{}: {engines}", guest.guest));
+        }
+        lines
+    }
+
+    fn gas_lines(&self) -> Vec<String> {
+        let width = self.gas.guests.iter().map(|total| count(total.gas).len()).max().unwrap_or(0);
+        let mut lines = Vec::new();
+        for total in &self.gas.guests {
+            let mut line = format!("{:>width$} {}", count(total.gas), total.guest);
+            if !lines.is_empty() {
+                line += &format!(" ({:+.1}%)", total.increase_percent);
+            } else if self.gas.inputs < self.counts.inputs {
+                line +=
+                    &format!(" (for {} on which all succeed)", counted(self.gas.inputs, "input"));
+            }
+            lines.push(line);
+        }
+        lines
+    }
+}
+
+impl InputCounts {
+    fn line(&self) -> String {
+        let mut line = format!("{} equal", self.agree);
+        if self.rejected > 0 {
+            line += &format!(" ({} rejected by all in the same way)", self.rejected);
+        }
+        for (number, state) in [(self.disagree, "different"), (self.undecided, "undecided")] {
+            if number > 0 {
+                line += &format!(", {number} {state}");
+            }
+        }
+        line
+    }
+}

@@ -1,0 +1,216 @@
+//! `GuestResult`: all that a guest has produced, in a form that does not depend on its language.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use clap::ValueEnum;
+use compute_rerun::{ChangedFile, EngineRun, FileChange};
+use compute_sandbox::digest::Digest;
+use compute_sandbox::{Outcome, OutputSource, SCRIPT_ASSET, remark_on};
+use compute_slices::job::RunSettings;
+use serde::Serialize;
+
+/// The file of a tree in which a runtime saves standard output.
+const PRINTED: &str = "/out/stdout.txt";
+
+/// The directory of files that are no result.
+const SCRATCH: &str = "/tmp/";
+
+/// A property of a result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+pub enum Aspect {
+    Outcome,
+    ExitCode,
+    Output,
+    Files,
+    Hash,
+}
+
+impl Aspect {
+    pub const ALL: [Self; 5] =
+        [Self::Outcome, Self::ExitCode, Self::Output, Self::Files, Self::Hash];
+
+    /// Returns the aspects as a part of a sentence: `outcome, output`.
+    pub fn list(aspects: &[Self]) -> String {
+        let noun = |aspect: &Self| match aspect {
+            Self::Outcome => "outcome",
+            Self::ExitCode => "exit code",
+            Self::Output => "output",
+            Self::Files => "written files",
+            Self::Hash => "committed hash",
+        };
+        aspects.iter().map(noun).collect::<Vec<_>>().join(", ")
+    }
+}
+
+/// The hash that a proof of the result would have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ResultHash {
+    Committed(Digest),
+    OfOutput(Digest),
+    /// The guest has failed.
+    Absent,
+    /// An expected result has no proof.
+    Unknown,
+}
+
+impl ResultHash {
+    pub const fn digest(self) -> Option<Digest> {
+        match self {
+            Self::Committed(digest) | Self::OfOutput(digest) => Some(digest),
+            Self::Absent | Self::Unknown => None,
+        }
+    }
+
+    pub const fn is_committed(self) -> bool {
+        matches!(self, Self::Committed(_))
+    }
+}
+
+/// The written files of which a result knows, from the fewest to the most.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum KnownFiles {
+    None,
+    OutputTree,
+    All,
+}
+
+impl KnownFiles {
+    pub fn includes(self, path: &str) -> bool {
+        self == Self::All || self == Self::OutputTree && path.starts_with("/out/")
+    }
+}
+
+/// The use that a run has made of its world.
+#[derive(Clone, Copy, Default)]
+pub struct WorldUse {
+    pub has_world: bool,
+    pub random_bytes: u64,
+    pub elapsed_ns: u64,
+    pub has_scratch_files: bool,
+}
+
+/// Outputs, files and the log have their bytes only if the run was asked for its contents.
+pub struct GuestResult {
+    /// Digest of the input. Like the gas, it is unknown for an expected result without a proof.
+    pub input: Option<Digest>,
+    pub gas: Option<u64>,
+    pub outcome: Outcome,
+    pub output: ChangedFile,
+    pub files: BTreeMap<String, ChangedFile>,
+    pub known_files: KnownFiles,
+    pub hash: ResultHash,
+    pub log: Vec<u8>,
+    pub world: WorldUse,
+}
+
+/// A result, or the reason why a run decides nothing.
+pub type SideResult = Result<GuestResult, String>;
+
+impl GuestResult {
+    pub fn of(run: EngineRun, settings: &RunSettings) -> SideResult {
+        let outcome = run.outcome().ok_or("the engine sent an invalid outcome")?;
+        let seen = run.observation;
+        if let Some(remark) = remark_on(outcome, &settings.limits) {
+            return Err(remark.trim_start_matches("the node: ").trim_end().to_owned());
+        }
+        if seen.has_met_limit && !outcome.is_done() {
+            return Err("it failed at a limit on its memory, tables or files; `--memory` raises \
+                        the first"
+                .to_owned());
+        }
+        let mut files = seen.files;
+        if settings.world.asset_names.iter().any(|name| name == SCRIPT_ASSET) {
+            // A runtime links the input and its working directory, and has caches in /usr.
+            files
+                .retain(|path, file| file.change != FileChange::Link && !path.starts_with("/usr/"));
+        }
+        let scratch_files = files.extract_if(.., |path, _| path.starts_with(SCRATCH)).count();
+        let output = match settings.world.output {
+            // The archive has the time of the job, so its files stand for it.
+            OutputSource::Tree => take_printed(&mut files),
+            _ => ChangedFile {
+                change: FileChange::Written,
+                digest: run.output.blake3,
+                bytes: seen.output,
+            },
+        };
+        let hash = match run.proof {
+            Some(digest) if seen.committed.is_some() => ResultHash::Committed(digest),
+            Some(digest) => ResultHash::OfOutput(digest),
+            None => ResultHash::Absent,
+        };
+        Ok(Self {
+            input: Some(run.input.blake3),
+            gas: Some(run.gas),
+            outcome,
+            output,
+            files,
+            known_files: KnownFiles::All,
+            hash,
+            log: seen.log,
+            world: WorldUse {
+                has_world: seen.has_world,
+                random_bytes: seen.random_bytes,
+                elapsed_ns: seen.elapsed_ns,
+                has_scratch_files: scratch_files > 0,
+            },
+        })
+    }
+
+    /// Returns the aspects among `compared` in which two results differ.
+    pub fn differences(&self, other: &Self, compared: &[Aspect]) -> Vec<Aspect> {
+        let differs = |aspect: &Aspect| match aspect {
+            Aspect::Outcome => self.outcome.code().0 != other.outcome.code().0,
+            Aspect::ExitCode => self.exit_code() != other.exit_code(),
+            Aspect::Output => self.output.digest != other.output.digest,
+            Aspect::Files => !self.differing_files(other).is_empty(),
+            Aspect::Hash => {
+                ![self.hash, other.hash].contains(&ResultHash::Unknown)
+                    && (self.hash_counts(compared) || other.hash_counts(compared))
+                    && self.hash.digest() != other.hash.digest()
+            }
+        };
+        compared.iter().copied().filter(differs).collect()
+    }
+
+    pub fn differing_files<'a>(&'a self, other: &'a Self) -> BTreeSet<&'a String> {
+        let known = self.known_files.min(other.known_files);
+        let state = |of: &Self, path| of.files.get(path).map(|file| (file.change, file.digest));
+        let paths = self.files.keys().chain(other.files.keys());
+        paths.filter(|it| known.includes(it) && state(self, *it) != state(other, *it)).collect()
+    }
+
+    /// Returns a digest of the compared aspects, by which runs of one guest are compared.
+    pub fn fingerprint(&self, compared: &[Aspect]) -> Digest {
+        let file =
+            |(path, file): (_, &ChangedFile)| format!("{:?}", (path, file.change, file.digest));
+        let text = |aspect: &Aspect| match aspect {
+            Aspect::Outcome => self.outcome.code().0.to_owned(),
+            Aspect::ExitCode => format!("{:?}", self.exit_code()),
+            Aspect::Output => self.output.digest.to_string(),
+            Aspect::Files => self.files.iter().map(file).collect(),
+            Aspect::Hash if self.hash_counts(compared) => format!("{:?}", self.hash.digest()),
+            Aspect::Hash => String::new(),
+        };
+        Digest::of(compared.iter().map(text).collect::<Vec<_>>().join("\n").as_bytes())
+    }
+
+    fn exit_code(&self) -> Option<i32> {
+        if self.outcome.is_done() { Some(0) } else { self.outcome.code().1 }
+    }
+
+    /// The hash of an output adds nothing to a comparison of that output.
+    fn hash_counts(&self, compared: &[Aspect]) -> bool {
+        self.hash.is_committed() || !compared.contains(&Aspect::Output)
+    }
+}
+
+pub fn written(bytes: Vec<u8>) -> ChangedFile {
+    ChangedFile { change: FileChange::Written, digest: Digest::of(&bytes), bytes }
+}
+
+/// Removes standard output from the files of a tree.
+pub fn take_printed(files: &mut BTreeMap<String, ChangedFile>) -> ChangedFile {
+    files.remove(PRINTED).unwrap_or_else(|| written(Vec::new()))
+}

@@ -1,0 +1,48 @@
+//! `compare --expected`.
+
+use super::{COPY, FAIL, SAVE, SAY, guest, if_long, says, workplace};
+
+#[test]
+fn the_results_of_run_stand_in_for_a_guest() {
+    let here = workplace();
+    guest(&here, "old", "", &if_long(FAIL));
+    assert_eq!(here.run("run old.wat in --out in/results").code, 1);
+    let compare = |line: &str| here.run(&format!("compare {line} in --expected in/results"));
+    says(&compare("old.wat --gas-increase-max 0%"), 0, &["3 equal (1 rejected", "(+0.0%)"]);
+    says(&compare("copy.wat"), 1, &["in/long.txt:", "failed with code 1", "+3000000000"]);
+    says(&compare("old.wat --only files"), 2, &["does not record the written files"]);
+    here.file("in/a.txt", "changed");
+    here.file("in/c.txt", "new");
+    std::fs::remove_file(here.path("in/results/b.txt.output")).unwrap();
+    let reasons = ["not comparable", "of other bytes", "there is no result", "b.txt.output"];
+    says(&compare("old.wat"), 2, &reasons);
+}
+
+#[test]
+fn plain_files_are_found_by_name_and_never_the_input() {
+    let here = workplace();
+    here.file("want/a.txt", "1\n");
+    here.file("want/b.out", "2\n");
+    here.file("want/long.txt.expected", "3000000000\n");
+    says(&here.run("compare copy.wat in --expected want"), 0, &["3 equal"]);
+    says(&here.run("compare copy.wat in/a.txt --expected want/b.out"), 1, &["-2 +1"]);
+    says(&here.run("compare copy.wat in --expected in"), 2, &["3 undecided"]);
+    says(&here.run("compare copy.wat in --expected want --gas-increase-max 1%"), 2, &["proofs"]);
+    guest(&here, "new", "", &format!("{COPY} {SAVE}"));
+    says(&here.run("compare new.wat in --expected want"), 0, &["results do not record"]);
+    says(&here.run("compare copy.wat new.wat in --expected want"), 1, &["/out/report.txt"]);
+    here.file("want/b.err", "");
+    says(&here.run("compare copy.wat in --expected want"), 2, &["both `want/b.err` and"]);
+}
+
+#[test]
+fn an_expected_tree_is_compared_file_by_file() {
+    let here = workplace();
+    guest(&here, "old", "total 10", &format!("{SAY} {SAVE}"));
+    guest(&here, "new", "total 99", SAVE);
+    assert_eq!(here.run("run old.wat in --output-from tree --out want").code, 0);
+    let same = here.run("compare old.wat in --expected want --output-from tree");
+    says(&same, 0, &["standard output, which"]);
+    let other = here.run("compare new.wat in --expected want");
+    says(&other, 1, &["`/out/report.txt` differs at line 1, column 7: -total 10 +total 99"]);
+}

@@ -1,0 +1,28 @@
+#!/usr/bin/env python3
+"""Follows the port in docs/compare.md, and finds each excerpt in the output. Usage: port.py NODE"""
+
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
+from harness import ROOT, node_under_test
+
+if __name__ == "__main__":
+    steps = re.findall(r"```sh\n(.*?)```\n\n```text\n(.*?)```", (ROOT / "docs/compare.md").read_text(), re.DOTALL)
+    with node_under_test() as node:
+        (node.work / "target").mkdir()
+        for name in ("examples", "rust-toolchain.toml"):
+            (node.work / name).symlink_to(ROOT / name)
+        script = 'node() { "$0" "$@"; }\n' + "".join(commands for commands, _ in steps)
+        # A busy machine must not end the budget.
+        script = script.replace("--shrink=", "--shrink-budget 1h --shrink=")
+        printed = subprocess.check_output(["bash", "-c", script, node.program], cwd=node.work, env=node.env, text=True)
+        assert len(steps) == 3
+        rest = printed
+        for _, shown in steps:
+            for excerpt in shown.split("...\n"):
+                _, found, rest = rest.partition(excerpt)
+                assert found, f"{excerpt}\nis not in\n{printed}"
+        print("the port of the guide ends in agreement")
