@@ -3,6 +3,7 @@
 use std::io;
 use std::path::Path;
 
+use crate::commands::{SEARCH_COMMAND, serve_search};
 use crate::sandbox;
 use crate::verify::{VERIFY_COMMAND, serve_one_job};
 
@@ -10,5 +11,6 @@ use crate::verify::{VERIFY_COMMAND, serve_one_job};
 /// [`sandbox::serve_if_child`], which documents the result.
 pub fn serve_if_child() -> io::Result<&'static Path> {
     sandbox::serve_subcommand(VERIFY_COMMAND, serve_one_job);
+    sandbox::serve_subcommand(SEARCH_COMMAND, serve_search);
     sandbox::serve_if_child()
 }

@@ -34,7 +34,7 @@ use compute_media::{CONVERT_EXAMPLES, ConvertArgs};
 use compute_models::{INFER_EXAMPLES, InferArgs, MODEL_EXAMPLES, ModelCommand};
 use compute_remote::OnRemote;
 use compute_slices::runs::RetryRun;
-pub use compute_verifier::nodejs;
+pub use compute_verifier::{SEARCH_COMMAND, nodejs, serve_search};
 
 use self::compare::CompareArgs;
 use self::mcp::{MCP_EXAMPLES, McpArgs};

@@ -16,6 +16,7 @@ use clap::Args;
 pub use self::diff::diff;
 pub use self::doctor::{DOCTOR_EXAMPLES, DoctorArgs, doctor};
 pub use self::sample::SampleArgs;
+pub use self::show::{exit_status, print_verdict_text};
 use super::ExitStatus;
 use super::engines::{Engines, parse_engines, parse_proof_engines};
 use super::proof_args::{JobArgs, ProofArgs};
@@ -145,7 +146,7 @@ pub fn verify(mut args: VerifyArgs, session: &Session) -> anyhow::Result<ExitSta
     let files = args.proof.held_files(&args.paths, session, &mut spool)?;
     let kind = PathKind::of(&files.proof);
     ensure!(
-        kind != PathKind::Other || !contains_proof(&files.proof),
+        kind != PathKind::Other || !contains_proof(&files.proof)?,
         "`{}` is no slice: it has a pack or a proof that was archived again or damaged; extract \
         it and verify its contents, or get the original file",
         args.paths[0].display()

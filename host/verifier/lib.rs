@@ -32,7 +32,7 @@ pub use self::evidence::{Evidence, EvidenceKind, HeldFiles, OutsideChange};
 pub use self::files::stem_of;
 pub use self::job_parts::{COMPARE_WITH_RESULTS, GivenParts, JobParts};
 pub use self::kinds::unused_modules;
-pub use self::repacked::contains_proof;
+pub use self::repacked::{SEARCH_COMMAND, contains_proof, serve_search};
 pub use self::report::{CheckedPart, PartRole, PartStatus, VerifyReport};
 pub use self::rerun::{ProofEngines, Rerunner};
 pub use self::signers::{Signers, describe_owner};

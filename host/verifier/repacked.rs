@@ -1,10 +1,12 @@
 //! Recognises a pack, a page or a proof that was archived again or damaged. As a slice, it would
-//! get `agree` whatever its output is. This search extracts nothing and confirms nothing.
+//! get `agree` whatever its output is. The search runs in a confined process, and confirms nothing.
 
 use std::cell::Cell;
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, BufRead, BufReader, Read, Write as _};
+use std::os::fd::{AsFd as _, OwnedFd};
 use std::path::Path;
 
+use anyhow::Context as _;
 use flate2::bufread::{DeflateDecoder, MultiGzDecoder};
 use lzma_rust2::{Lzma2Reader, LzmaReader, XzReader};
 use memchr::memmem;
@@ -14,6 +16,9 @@ use crate::files::has_extension;
 use crate::sniff::{HEAD_BYTES, PROOF_MAGICS, is_json_proof, names_manifest};
 use compute_base::private_file::open_regular;
 use compute_base::text;
+use compute_sandbox::THIS_PROGRAM;
+use compute_sandbox::mapped::{receive_file, send_file};
+use compute_sandbox::worker::{self, Bounds, IDLE_MAX, ProcessPurpose};
 
 /// Bytes that may precede a ZIP file, or the files of a page.
 const PREFIX_BYTES_MAX: u64 = 4 << 20;
@@ -32,17 +37,49 @@ const DICTIONARY_BYTES_MAX: u32 = 128 << 20;
 /// Signature of a local file header (APPNOTE.TXT, 4.3.7).
 const ZIP_ENTRY: &[u8] = b"PK\x03\x04";
 
+/// Hidden subcommand of the process that searches.
+pub const SEARCH_COMMAND: &str = "search-for-proof";
+
+/// The memory has room for a decoder on each level.
+const BOUNDS: Bounds = Bounds { cpu_seconds: 3_600, memory_bytes: 2 << 30 };
+
 /// Returns whether the file has a proof or the remains of a pack, in any common archive format.
-pub fn contains_proof(path: &Path) -> bool {
-    let Ok(mut file) = open_regular(path) else { return false };
-    let bytes = file.metadata().map_or(0, |metadata| metadata.len());
-    let bytes_left = Cell::new(bytes.saturating_mul(EXPANSION_MAX).saturating_add(SPARE_BYTES));
+pub fn contains_proof(path: &Path) -> anyhow::Result<bool> {
+    let Ok(file) = open_regular(path) else { return Ok(false) };
     // `a.proof.tar.br`, and a second download: `a.proof (1).zip`.
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    name.contains(".proof.tar")
-        || name.contains(".proof.zip")
-        || name.contains(".proof (")
-        || ProofSearch { bytes_left: &bytes_left, depth: 0 }.in_file(&mut file)
+    if [".proof.tar", ".proof.zip", ".proof ("].iter().any(|mark| name.contains(mark)) {
+        return Ok(true);
+    }
+    let child = worker::start_with_socket(THIS_PROGRAM.as_ref(), &[SEARCH_COMMAND])?;
+    let (found, exit) = worker::supervise(child, IDLE_MAX, |input, mut output| {
+        send_file(&OwnedFd::from(input).into(), Some(file.as_fd()))?;
+        let mut answer = [0];
+        output.read_exact(&mut answer).map(|()| answer != [0])
+    })?;
+    found.with_context(|| {
+        format!(
+            "cannot tell whether `{}` has a proof ({}); if it is a slice, use `node compare`",
+            path.display(),
+            exit.status
+        )
+    })
+}
+
+/// Searches the file that arrives on standard input. The process is unusable afterwards.
+pub fn serve_search() -> io::Result<()> {
+    worker::enter()?;
+    let socket = io::stdin().as_fd().try_clone_to_owned()?.into();
+    let mut file = receive_file(&socket)?.ok_or(io::ErrorKind::InvalidInput)?;
+    let bytes = file.metadata()?.len();
+    // Like a compiler, the search only reads, computes and writes.
+    worker::confine(BOUNDS, ProcessPurpose::Compile)?;
+    let bytes_left = Cell::new(bytes.saturating_mul(EXPANSION_MAX).saturating_add(SPARE_BYTES));
+    let is_found = ProofSearch { bytes_left: &bytes_left, depth: 0 }.in_file(&mut file);
+    io::stdout().write_all(&[is_found.into()])?;
+    io::stdout().flush()?;
+    // A confined process cannot close its files.
+    std::process::exit(0)
 }
 
 #[derive(Clone, Copy)]

@@ -6,9 +6,10 @@ use std::path::Path;
 use anyhow::{Context as _, ensure};
 use indicatif::ProgressBar;
 
+use super::show::print_verdict_text;
 use super::{BAR, VerifyArgs};
 use crate::proof_args::{JobArgs, ProofArgs};
-use crate::{ExitStatus, guest, matrix, print, print_error};
+use crate::{ExitStatus, guest, matrix, print_error};
 use compute_batch::{Session, Spool};
 use compute_compare::{
     Aspect, Cell, ComparedGuest, ComparedInput, Comparison, ComparisonReport, Matrix,
@@ -75,9 +76,9 @@ pub fn compare(
     if args.json {
         let mut object = matrix::json(&found, engines);
         object["warnings"] = warnings.into();
-        print(format!("{object:#}\n").as_bytes())?;
+        print_verdict_text(&format!("{object:#}\n"))?;
     } else {
-        print(matrix::text(&found, engines).as_bytes())?;
+        print_verdict_text(&matrix::text(&found, engines))?;
         print_refusals(&found);
         if found.agrees() {
             let why =
@@ -96,9 +97,10 @@ pub fn compare(
             ExitStatus::No => "disagree",
             _ => "unverifiable",
         };
-        print(
-            format!("{verdict}: {} runs and {jobs} at once on {engines}\n", args.runs).as_bytes(),
-        )?;
+        print_verdict_text(&format!(
+            "{verdict}: {} runs and {jobs} at once on {engines}\n",
+            args.runs
+        ))?;
     }
     Ok(end_of(&found))
 }

@@ -4,7 +4,8 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use crate::{ExitStatus, print_error, print_one};
+use crate::{ExitStatus, print, print_error, printable};
+use compute_interface::terminal::is_broken_pipe;
 use compute_slices::verdict::Verdict;
 use compute_verifier::pack::UnpackedFiles;
 use compute_verifier::{
@@ -70,12 +71,9 @@ impl VerdictPrinter<'_> {
         }
         let line: Vec<_> =
             [file, Some(word.into()), why.or(summary)].into_iter().flatten().collect();
-        print_one(self.json, &object, &line.join(": "))?;
-        Ok(match verdict {
-            Verdict::Agree => ExitStatus::Done,
-            Verdict::Disagree(_) => ExitStatus::No,
-            Verdict::NotComparable(_) | Verdict::Unverifiable(_) => ExitStatus::Error,
-        })
+        let line = if self.json { object.to_string() } else { printable(&line.join(": ")) };
+        print_verdict_text(&format!("{line}\n"))?;
+        Ok(exit_status(verdict))
     }
 
     pub fn print_parts(&self, parts: &[CheckedPart]) {
@@ -168,5 +166,21 @@ fn outside_summary(changes: &[OutsideChange]) -> String {
         0 => String::new(),
         1..=NAMED_MAX => format!("; changed from outside: {shown}"),
         all => format!("; changed from outside: {shown}, and {} more", all - NAMED_MAX),
+    }
+}
+
+pub const fn exit_status(verdict: &Verdict) -> ExitStatus {
+    match verdict {
+        Verdict::Agree => ExitStatus::Done,
+        Verdict::Disagree(_) => ExitStatus::No,
+        Verdict::NotComparable(_) | Verdict::Unverifiable(_) => ExitStatus::Error,
+    }
+}
+
+/// Prints to standard output. A reader that has left must not end the command with exit code 0.
+pub fn print_verdict_text(text: &str) -> anyhow::Result<()> {
+    match print(text.as_bytes()) {
+        Err(error) if is_broken_pipe(&error) => Ok(()),
+        printed => printed,
     }
 }

@@ -72,7 +72,7 @@ fn a_repacked_or_damaged_pack_is_no_slice() {
         forms.push(fs::read(file.unwrap().path()).unwrap());
     }
     for (index, bytes) in forms.iter().enumerate() {
-        here.file(&format!("form-{index}"), bytes);
+        here.file(format!("form-{index}"), bytes);
         here.run(&format!("verify g.wat form-{index} {ONCE}")).is_error("is no slice");
     }
     for line in ["form-0", "form-0 data", "form-0 --module g.wat --json", "g.wat g.wat form-0"] {
