@@ -3,7 +3,7 @@
 mod paths;
 mod guests;
 
-use std::io::{BufWriter, Read as _, Write as _};
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -11,18 +11,19 @@ use anyhow::{Context as _, ensure};
 use clap::Args;
 
 use crate::engines::{Engines, parse_engines};
-use crate::{ExitStatus, guest, print, print_error};
+use crate::verify::{exit_status, print_verdict_text};
+use crate::{ExitStatus, guest, print_error};
 use compute_base::process::cores;
 use compute_base::quantity::{counts, duration};
 use compute_batch::job_inputs::JobInputArgs;
 use compute_batch::{FileLists, NewFiles, Session, Spool};
 use compute_compare::{
-    Aspect, Comparison, ComparisonReport, ExpectedResults, JUNIT_START, ReportOptions,
+    Aspect, ComparedInput, Comparison, ComparisonReport, ExpectedResults, JUNIT_START,
+    ReportOptions,
 };
 use compute_interface::terminal::progress_bar;
 use compute_slices::defaults::JOBS_MAX;
 use compute_slices::modules::ModuleName;
-use compute_slices::verdict::Verdict;
 
 const BAR: &str = "{bar:30} {pos}/{len} {msg}, {elapsed}";
 const BAR_INTERVAL: Duration = Duration::from_millis(250);
@@ -52,7 +53,7 @@ pub struct CompareArgs {
     explain: usize,
     /// Write a small input for each explained difference, to DIR or else to `shrunk`
     #[arg(long, value_name = "DIR", num_args = 0..=1, require_equals = true)]
-    #[arg(default_missing_value = "shrunk", conflicts_with = "expected")]
+    #[arg(default_missing_value = "shrunk")]
     shrink: Option<PathBuf>,
     /// The time for shrinking one input
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration)]
@@ -122,7 +123,7 @@ pub fn compare(mut args: CompareArgs, session: &Session) -> anyhow::Result<ExitS
     );
     let mut spool = Spool::default();
     let inputs = args.inputs(session, &mut spool)?;
-    let expected = args.expected_results(inputs.len(), &mut spool)?;
+    let expected = args.expected_results(&inputs, &mut spool)?;
     let verifier = &guest::verifier(session).on_all_cores();
     let mut aspects = Aspect::ALL.to_vec();
     aspects.retain(|aspect| args.only.is_empty() || args.only.contains(aspect));
@@ -150,18 +151,9 @@ pub fn compare(mut args: CompareArgs, session: &Session) -> anyhow::Result<ExitS
         args.write_shrunk(&mut report, &comparison, session),
         args.write_junit(&report, &comparison, session),
     ];
-    if args.json {
-        let mut stdout = BufWriter::new(std::io::stdout().lock());
-        serde_json::to_writer(&mut stdout, &report).map_err(std::io::Error::from)?;
-        writeln!(stdout).and_then(|()| stdout.flush())?;
-    } else {
-        print(report.text().as_bytes())?;
-    }
-    let mut status = match report.verdict {
-        Verdict::Agree => ExitStatus::Done,
-        Verdict::Disagree(_) => ExitStatus::No,
-        Verdict::NotComparable(_) | Verdict::Unverifiable(_) => ExitStatus::Error,
-    };
+    let text = if args.json { serde_json::to_string(&report)? + "\n" } else { report.text() };
+    print_verdict_text(&text)?;
+    let mut status = exit_status(&report.verdict);
     for error in written.into_iter().filter_map(Result::err) {
         print_error("error", &format_args!("{error:#}"));
         status = ExitStatus::Error;
@@ -172,18 +164,13 @@ pub fn compare(mut args: CompareArgs, session: &Session) -> anyhow::Result<ExitS
 impl CompareArgs {
     fn expected_results(
         &self,
-        inputs: usize,
+        inputs: &[ComparedInput],
         spool: &mut Spool,
     ) -> anyhow::Result<Option<ExpectedResults>> {
         let Some(path) = &self.expected else { return Ok(None) };
         let copy = spool.copy_of(path, u64::MAX)?;
-        let expected = ExpectedResults::open(copy.as_ref().unwrap_or(path))?;
-        ensure!(
-            path.is_dir() || inputs == 1,
-            "--expected `{}` is one file, and there are {inputs} inputs; name a directory",
-            path.display()
-        );
-        Ok(Some(expected))
+        let inputs = inputs.iter().map(|input| &*input.name).collect();
+        ExpectedResults::open(path, copy.as_ref().unwrap_or(path), inputs).map(Some)
     }
 
     /// Returns a writer that replaces nothing that the comparison has read.

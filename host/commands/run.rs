@@ -19,7 +19,6 @@ use clap::builder::{PossibleValue, PossibleValuesParser};
 use self::backtraces::BacktraceScope;
 use self::output::OutputPrinter;
 use self::reporter::RunReporter;
-use self::result_files::skip_results;
 use self::split::SplitArgs;
 use super::guest::{self, NamedModule};
 use super::step::{self, JobStep};
@@ -205,7 +204,7 @@ pub fn run(mut args: RunArgs, session: &Session) -> anyhow::Result<ExitStatus> {
         files::expand(&named, files::SLICES)?
     };
     if let Some(out) = &args.out {
-        skip_results(&mut files, &named, out)?;
+        files::skip_results(&mut files, &named, out)?;
     }
     ensure!(!(files.len() > 1 && args.printer.is_for_stdout() && args.asks_for_tree()), ONE_TREE);
     if args.id.is_some() && files.len() != 1 {

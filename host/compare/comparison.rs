@@ -10,7 +10,7 @@ use indicatif::ProgressBar;
 use crate::expected::ExpectedResults;
 use crate::guest::{ComparedGuest, DEFAULT_SEED, HiddenInputs, run_jobs};
 use crate::judgement::Judgement;
-use crate::result::{Aspect, GuestResult, ResultHash, SideResult, WorldUse};
+use crate::result::{Aspect, GuestResult, KnownFiles, SideResult, WorldUse};
 use crate::schedule::in_chunks;
 
 /// Bytes of a module from which it is compiled beforehand, and not by each thread.
@@ -46,6 +46,7 @@ pub struct Trial {
 pub struct ResultSummary {
     pub fingerprint: Digest,
     pub is_done: bool,
+    pub is_edited: bool,
     pub gas: Option<u64>,
     pub world: WorldUse,
 }
@@ -55,13 +56,14 @@ pub struct TrialRecord {
     /// `None` for a side that has no result.
     pub sides: Vec<Option<ResultSummary>>,
     pub judgement: Judgement,
-    /// Whether a guest has produced a file or a hash of which the expected result knows nothing.
-    pub exceeds_expected: bool,
+    /// The aspects that the expected result does not record, and the files that it does.
+    pub unrecorded: Vec<Aspect>,
+    pub known_files: KnownFiles,
 }
 
 impl Comparison<'_> {
     pub(crate) fn side_names(&self) -> Vec<String> {
-        let expected = self.expected.iter().map(|expected| expected.path.display().to_string());
+        let expected = self.expected.iter().map(|expected| expected.name.clone());
         expected.chain(self.guests.iter().map(|guest| guest.guest.name.clone())).collect()
     }
 
@@ -84,9 +86,9 @@ impl Comparison<'_> {
     }
 
     pub(crate) fn begin_phase(&self, name: &'static str, steps: usize) {
+        self.bar.set_position(0);
         self.bar.set_message(name);
         self.bar.set_length(steps as u64);
-        self.bar.set_position(0);
     }
 
     /// Runs all guests on all inputs.
@@ -131,7 +133,8 @@ impl Comparison<'_> {
         if trial.hidden != self.hidden() {
             return Some(Err("it is of another seed or time".to_owned()));
         }
-        let result = expected.read(&self.inputs[trial.input].name, &self.aspects);
+        let result =
+            expected.read(&self.inputs[trial.input].name, &self.guests[0].settings, &self.aspects);
         Some(result.map_err(|error| format!("{error:#}")))
     }
 
@@ -139,20 +142,18 @@ impl Comparison<'_> {
         let summary = |result: &GuestResult| ResultSummary {
             fingerprint: result.fingerprint(&self.aspects),
             is_done: result.outcome.is_done(),
+            is_edited: result.is_edited,
             gas: result.gas,
             world: result.world,
         };
-        let is_exceeded = |first: &GuestResult| {
-            results.iter().flatten().any(|result| {
-                result.files.keys().any(|path| !first.known_files.includes(path))
-                    || result.hash.is_committed() && first.hash == ResultHash::Unknown
-            })
-        };
+        let first = results[0].as_ref();
+        let is_unrecorded = |aspect: &Aspect| first.is_ok_and(|first| !first.records(*aspect));
         TrialRecord {
             trial,
             sides: results.iter().map(|result| result.as_ref().ok().map(summary)).collect(),
             judgement: Judgement::of(results, &self.aspects),
-            exceeds_expected: results[0].as_ref().is_ok_and(is_exceeded),
+            unrecorded: self.aspects.iter().copied().filter(is_unrecorded).collect(),
+            known_files: first.map_or(KnownFiles::All, |first| first.known_files),
         }
     }
 }

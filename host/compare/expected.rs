@@ -1,35 +1,56 @@
 //! `ExpectedResults`: files that stand in for a guest, such as those of `run --out`.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
 use compute_batch::{files, tree};
-use compute_proof::{JSON_BYTES_MAX, SliceProof};
+use compute_proof::{JSON_BYTES_MAX, Job, SliceProof};
 use compute_rerun::{ChangedFile, FileChange};
+use compute_sandbox::digest::Digest;
 use compute_sandbox::limits::Limits;
-use compute_sandbox::{ArchiveContent, Outcome, OutputSource, read_archive, remark_on};
+use compute_sandbox::{
+    ArchiveContent, Outcome, OutputSource, SCRIPT_ASSET, read_archive, remark_on,
+};
+use compute_slices::job::RunSettings;
 
-use crate::result::{Aspect, GuestResult, KnownFiles, ResultHash, WorldUse, take_printed, written};
+use crate::guest::DEFAULT_SEED;
+use crate::result::{Aspect, GuestResult, KnownFiles, PRINTED, ResultHash, WorldUse, written};
 
 /// No run has a longer output than a guest's whole memory.
 const OUTPUT_BYTES_MAX: u64 = Limits::MEMORY_BYTES_MAX;
 
 pub struct ExpectedResults {
+    pub(crate) name: String,
     /// A directory, or the result of the only input.
-    pub path: PathBuf,
+    path: PathBuf,
     /// The files of the directory, by their path without its extension.
     by_stem: HashMap<PathBuf, Vec<PathBuf>>,
+    /// Paths without an extension that several inputs have, such as `a` for `a.csv` and `a.json`.
+    shared_stems: HashSet<PathBuf>,
 }
 
 impl ExpectedResults {
-    pub fn open(path: &Path) -> anyhow::Result<Self> {
-        path.metadata().with_context(|| format!("cannot open --expected `{}`", path.display()))?;
+    /// `path` is `name`, or the copy of a pipe.
+    pub fn open(name: &Path, path: &Path, inputs: HashSet<&Path>) -> anyhow::Result<Self> {
+        let name = name.display().to_string();
+        path.metadata().with_context(|| format!("cannot open --expected `{name}`"))?;
+        let is_empty = path.read_dir().is_ok_and(|mut entries| entries.next().is_none());
+        ensure!(!is_empty, "--expected `{name}` is empty; `node run --out` writes results");
+        ensure!(
+            path.is_dir() || inputs.len() == 1,
+            "--expected `{name}` is one file, and there are several inputs; name a directory"
+        );
         let mut by_stem: HashMap<_, Vec<_>> = HashMap::new();
         for file in files::expand(&[path.to_owned()], files::ANY)? {
             by_stem.entry(file.with_extension("")).or_default().push(file);
         }
-        Ok(Self { path: path.to_owned(), by_stem })
+        let mut stems = HashSet::new();
+        let mut shared_stems = HashSet::new();
+        for input in inputs {
+            shared_stems.extend(stems.replace(input.with_extension("")));
+        }
+        Ok(Self { name, path: path.to_owned(), by_stem, shared_stems })
     }
 
     pub fn files(&self) -> impl Iterator<Item = &Path> {
@@ -60,7 +81,9 @@ impl ExpectedResults {
             let with_stem = |stem: &Path| self.by_stem.get(stem).map_or(&[][..], Vec::as_slice);
             // `x.csv.out`, `x.csv` and `x.out`.
             let same_name = std::slice::from_ref(&path);
-            for found in [with_stem(&path), same_name, with_stem(&path.with_extension(""))] {
+            let is_shared = self.shared_stems.contains(&input.with_extension(""));
+            let same_stem = if is_shared { &[] } else { with_stem(&path.with_extension("")) };
+            for found in [with_stem(&path), same_name, same_stem] {
                 match found.iter().filter(is_other).collect::<Vec<_>>()[..] {
                     [] => {}
                     [only] => return Ok(only.clone()),
@@ -73,40 +96,50 @@ impl ExpectedResults {
                 }
             }
         }
-        bail!("there is no result with this input's name; `node run --out` writes one")
+        bail!(
+            "there is no result for this input alone; add `NAME.output`, as `node run --out` does"
+        )
     }
 
     /// Reads the result for `input`. Without a proof, it is that of a guest that has succeeded.
-    pub(crate) fn read(&self, input: &Path, compared: &[Aspect]) -> anyhow::Result<GuestResult> {
+    pub(crate) fn read(
+        &self,
+        input: &Path,
+        job: &RunSettings,
+        compared: &[Aspect],
+    ) -> anyhow::Result<GuestResult> {
         let path = self.find(input)?;
         let proof = proof_beside(&path)?;
         let mut result = GuestResult {
             input: None,
             gas: None,
             outcome: Outcome::Done,
-            output: written(Vec::new()),
+            output: Some(written(Vec::new())),
             files: BTreeMap::new(),
             known_files: KnownFiles::None,
             hash: ResultHash::Unknown,
             log: format!("read from `{}`", path.display()).into_bytes(),
+            is_edited: false,
             world: WorldUse::default(),
         };
         if path.is_dir() {
             result.files = files_below(&path)?;
-            result.output = take_printed(&mut result.files);
+            result.output = result.files.remove(PRINTED);
             result.known_files = KnownFiles::OutputTree;
         } else if path.exists() || proof.as_ref().is_none_or(|proof| proof.output().bytes > 0) {
             let bytes = files::read_up_to(&path, OUTPUT_BYTES_MAX);
-            result.output = written(bytes.with_context(|| unreadable(&path))?);
+            result.output = Some(written(bytes.with_context(|| unreadable(&path))?));
         }
         if let Some(proof) = &proof {
             add_claim(&mut result, proof)?;
+            add_job(&mut result, proof.job(), job)?;
+            if !is_proven(&path, &result, proof)? {
+                result.is_edited = true;
+                result.hash = ResultHash::Unknown;
+                result.gas = None;
+            }
         }
-        let is_known = |aspect: &Aspect| match aspect {
-            Aspect::Files => result.known_files != KnownFiles::None,
-            Aspect::Hash => proof.is_some(),
-            _ => true,
-        };
+        let is_known = |aspect: &Aspect| result.records(*aspect);
         let wanted = Aspect::list(compared);
         ensure!(compared.iter().any(is_known), "it does not record the {wanted}; change --only");
         Ok(result)
@@ -126,6 +159,16 @@ fn proof_beside(output: &Path) -> anyhow::Result<Option<SliceProof>> {
     read().map(Some).with_context(|| unreadable(&path))
 }
 
+fn is_proven(path: &Path, result: &GuestResult, proof: &SliceProof) -> anyhow::Result<bool> {
+    let proven = proof.output().blake3;
+    if !path.is_dir() {
+        return Ok(result.output_digest() == Some(proven));
+    }
+    let time_s = proof.job().world.time_unix_ms / 1_000;
+    let digest = |skips| tree::digest_of_output(vec![(Vec::new(), path.to_owned())], time_s, skips);
+    Ok(digest(|_| false)? == proven || digest(files::is_of_system)? == proven)
+}
+
 fn add_claim(result: &mut GuestResult, proof: &SliceProof) -> anyhow::Result<()> {
     let outcome = proof.outcome();
     let is_stopped = remark_on(outcome, &Limits::DEFAULT).is_some();
@@ -138,9 +181,36 @@ fn add_claim(result: &mut GuestResult, proof: &SliceProof) -> anyhow::Result<()>
         Some(digest) => ResultHash::Committed(digest),
         None => ResultHash::Absent,
     };
-    let source = &proof.job().world.output;
-    if *source != OutputSource::Stdout.to_string() {
-        result.log.extend(format!("\nits job had `--output-from {source}`").bytes());
+    Ok(())
+}
+
+/// Notes the options in which the proof's job differs from the guests', because these may explain a
+/// difference.
+fn add_job(result: &mut GuestResult, proven: &Job, given: &RunSettings) -> anyhow::Result<()> {
+    let world = &proven.world;
+    // A runtime has standard output in its tree, if the script has printed anything.
+    let has_runtime = |names: &[String]| names.iter().any(|name| name == SCRIPT_ASSET);
+    if has_runtime(&world.asset_names) {
+        result.output.get_or_insert_with(|| written(Vec::new()));
+    }
+    let is_comparable = match world.output.parse()? {
+        OutputSource::Tree => true,
+        OutputSource::Stdout => {
+            given.world.output != OutputSource::Tree || has_runtime(&given.world.asset_names)
+        }
+        OutputSource::File(_) => matches!(given.world.output, OutputSource::File(_)),
+    };
+    ensure!(is_comparable, "its job had `--output-from {}`; use that option", world.output);
+    let seed = world.seed.map_or_else(|| "no --seed".to_owned(), |seed| format!("--seed {seed}"));
+    let options = [
+        (&*seed, world.seed != Some(given.world.seed.unwrap_or(DEFAULT_SEED))),
+        ("another --time", world.time_unix_ms != given.world.time_unix_ms),
+        ("other arguments", proven.args != Digest::of(&given.args)),
+    ];
+    for (option, differs) in options {
+        if differs {
+            result.log.extend(format!("\nits job had {option}").bytes());
+        }
     }
     Ok(())
 }

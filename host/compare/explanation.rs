@@ -175,7 +175,7 @@ impl Comparison<'_> {
 fn diff(old: &GuestResult, new: &GuestResult, differing: &[Aspect]) -> Vec<String> {
     let mut lines = Vec::new();
     if differing.contains(&Aspect::Output) {
-        lines.extend(diff_of("the output", Some(&old.output), Some(&new.output)));
+        lines.extend(diff_of("the output", old.output.as_ref(), new.output.as_ref()));
     }
     if differing.contains(&Aspect::Files) {
         let paths = old.differing_files(new);

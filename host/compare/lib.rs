@@ -12,8 +12,8 @@
 
 mod result;
 mod judgement;
-mod expected;
 mod guest;
+mod expected;
 mod schedule;
 mod comparison;
 mod hidden;

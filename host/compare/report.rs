@@ -100,7 +100,7 @@ impl Comparison<'_> {
             gas: GasTotals::of(&names, &records),
             coverage: Coverage::of(self, &records, &variations, &samples),
             dependences: Vec::new(),
-            warnings: Vec::new(),
+            warnings: Vec::from_iter(self.edit_warning(&records)),
             differences: Vec::new(),
             inputs: Vec::new(),
         };
@@ -168,6 +168,16 @@ impl Comparison<'_> {
             is_rejected: judgement.agrees() && record.sides.iter().flatten().all(|it| !it.is_done),
             verdict,
         }
+    }
+
+    fn edit_warning(&self, records: &[TrialRecord]) -> Option<String> {
+        let mut edited = records.iter().filter(|it| it.sides[0].is_some_and(|side| side.is_edited));
+        let first = self.inputs[edited.next()?.trial.input].name.display();
+        let inputs = counted(1 + edited.count() as u64, "input");
+        Some(format!(
+            "for {inputs}, such as `{first}`, the expected file is not the output of the proof \
+             beside it; the file counts, without that proof's hash and gas"
+        ))
     }
 
     fn add_dependence(&self, dependence: &Dependence, report: &mut ComparisonReport) {

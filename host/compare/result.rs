@@ -10,7 +10,7 @@ use compute_slices::job::RunSettings;
 use serde::Serialize;
 
 /// The file of a tree in which a runtime saves standard output.
-const PRINTED: &str = "/out/stdout.txt";
+pub const PRINTED: &str = "/out/stdout.txt";
 
 /// The directory of files that are no result.
 const SCRATCH: &str = "/tmp/";
@@ -96,11 +96,14 @@ pub struct GuestResult {
     pub input: Option<Digest>,
     pub gas: Option<u64>,
     pub outcome: Outcome,
-    pub output: ChangedFile,
+    /// `None` for an expected tree, which does not record standard output.
+    pub output: Option<ChangedFile>,
     pub files: BTreeMap<String, ChangedFile>,
     pub known_files: KnownFiles,
     pub hash: ResultHash,
     pub log: Vec<u8>,
+    /// Whether an expected output is not that of its proof.
+    pub is_edited: bool,
     pub world: WorldUse,
 }
 
@@ -128,7 +131,7 @@ impl GuestResult {
         let scratch_files = files.extract_if(.., |path, _| path.starts_with(SCRATCH)).count();
         let output = match settings.world.output {
             // The archive has the time of the job, so its files stand for it.
-            OutputSource::Tree => take_printed(&mut files),
+            OutputSource::Tree => files.remove(PRINTED).unwrap_or_else(|| written(Vec::new())),
             _ => ChangedFile {
                 change: FileChange::Written,
                 digest: run.output.blake3,
@@ -144,11 +147,12 @@ impl GuestResult {
             input: Some(run.input.blake3),
             gas: Some(run.gas),
             outcome,
-            output,
+            output: Some(output),
             files,
             known_files: KnownFiles::All,
             hash,
             log: seen.log,
+            is_edited: false,
             world: WorldUse {
                 has_world: seen.has_world,
                 random_bytes: seen.random_bytes,
@@ -163,15 +167,25 @@ impl GuestResult {
         let differs = |aspect: &Aspect| match aspect {
             Aspect::Outcome => self.outcome.code().0 != other.outcome.code().0,
             Aspect::ExitCode => self.exit_code() != other.exit_code(),
-            Aspect::Output => self.output.digest != other.output.digest,
+            Aspect::Output => self.output_digest() != other.output_digest(),
             Aspect::Files => !self.differing_files(other).is_empty(),
             Aspect::Hash => {
-                ![self.hash, other.hash].contains(&ResultHash::Unknown)
-                    && (self.hash_counts(compared) || other.hash_counts(compared))
+                (self.hash_counts(compared) || other.hash_counts(compared))
                     && self.hash.digest() != other.hash.digest()
             }
         };
-        compared.iter().copied().filter(differs).collect()
+        let is_known = |aspect: &Aspect| self.records(*aspect) && other.records(*aspect);
+        compared.iter().copied().filter(is_known).filter(differs).collect()
+    }
+
+    /// Returns whether this result knows of an aspect. That of a run knows of all.
+    pub fn records(&self, aspect: Aspect) -> bool {
+        match aspect {
+            Aspect::Outcome | Aspect::ExitCode => true,
+            Aspect::Output => self.output.is_some(),
+            Aspect::Files => self.known_files != KnownFiles::None,
+            Aspect::Hash => self.hash != ResultHash::Unknown,
+        }
     }
 
     pub fn differing_files<'a>(&'a self, other: &'a Self) -> BTreeSet<&'a String> {
@@ -188,12 +202,16 @@ impl GuestResult {
         let text = |aspect: &Aspect| match aspect {
             Aspect::Outcome => self.outcome.code().0.to_owned(),
             Aspect::ExitCode => format!("{:?}", self.exit_code()),
-            Aspect::Output => self.output.digest.to_string(),
+            Aspect::Output => format!("{:?}", self.output_digest()),
             Aspect::Files => self.files.iter().map(file).collect(),
             Aspect::Hash if self.hash_counts(compared) => format!("{:?}", self.hash.digest()),
             Aspect::Hash => String::new(),
         };
         Digest::of(compared.iter().map(text).collect::<Vec<_>>().join("\n").as_bytes())
+    }
+
+    pub fn output_digest(&self) -> Option<Digest> {
+        self.output.as_ref().map(|output| output.digest)
     }
 
     fn exit_code(&self) -> Option<i32> {
@@ -208,9 +226,4 @@ impl GuestResult {
 
 pub fn written(bytes: Vec<u8>) -> ChangedFile {
     ChangedFile { change: FileChange::Written, digest: Digest::of(&bytes), bytes }
-}
-
-/// Removes standard output from the files of a tree.
-pub fn take_printed(files: &mut BTreeMap<String, ChangedFile>) -> ChangedFile {
-    files.remove(PRINTED).unwrap_or_else(|| written(Vec::new()))
 }

@@ -33,17 +33,8 @@ pub fn is_backtrace_quick(wasm: &[u8], gas: u64) -> bool {
     gas <= QUICK_GAS_MAX && SectionBytes::of(wasm).code <= QUICK_CODE_BYTES_MAX
 }
 
-/// Runs `guest`, and returns the calls in which it ended, the last one first, as lines for a
-/// terminal. A guest that returned has none. `Err` says why there is no result.
-pub fn backtrace(
-    verifier: &Verifier,
-    guest: &NamedGuest,
-    inputs: &JobInputs,
-) -> Result<Vec<String>, String> {
-    run(verifier, job_of(guest, inputs)).map(|run| lines_of(&run))
-}
-
-/// Does the same for the run of a proof, with its random bytes and at most its gas.
+/// Repeats the run of a proof, and returns the calls in which it ended, the last one first, as
+/// lines for a terminal. A guest that returned has none. `Err` says why there is no result.
 pub fn backtrace_of_proof(
     verifier: &Verifier,
     proof: &SliceProof,

@@ -117,7 +117,7 @@ fn verify_compares_the_guests_of_a_shell_pattern() {
     for form in ["* data.txt", "data.txt *", "data.txt --module *", "--module * data.txt"] {
         let ran = here.run(&format!("verify {} {ONCE}", form.replace('*', "a/g.wat b/g.wat")));
         let differs = "differs: a/g.wat and b/g.wat differ in the proof\n";
-        assert_eq!((ran.code, &*ran.stderr), (1, differs), "{form}");
+        assert!(ran.code == 1 && ran.stderr.starts_with(differs), "{form}: {ran:?}");
     }
     here.run("verify a/g.wat b/g.wat").is_error("also name a slice");
 }

@@ -76,9 +76,9 @@ impl CompareArgs {
                 Some(copy) => copy,
                 None if name == Path::new("/dev/null") => spool.empty()?,
                 None => {
-                    let checked = name.metadata().and_then(|_| node_files.check_path(&name));
-                    checked.with_context(|| format!("cannot open input `{}`", name.display()))?;
-                    name.clone()
+                    // A path such as `/dev/stdin` means another file in the guest's process.
+                    let file = node_files.check_path(&name).and_then(|()| name.canonicalize());
+                    file.with_context(|| format!("cannot open input `{}`", name.display()))?
                 }
             };
             inputs.push(ComparedInput { name, slice: SliceSource::File(file) });

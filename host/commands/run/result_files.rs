@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use super::output::is_tree;
 use super::{RunArgs, new_files};
 use crate::step::JobStep;
-pub use compute_batch::files::skip_results;
 use compute_batch::{NewContent, NewFiles, Session, files};
 use compute_media::format_of;
 use compute_sandbox::WorldSettings;

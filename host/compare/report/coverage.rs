@@ -8,7 +8,7 @@ use crate::comparison::{Comparison, TrialRecord};
 use crate::engines::EngineSample;
 use crate::guest::ComparedGuest;
 use crate::hidden::{HiddenInput, Variations};
-use crate::result::Aspect;
+use crate::result::{Aspect, KnownFiles};
 
 #[derive(Serialize)]
 pub struct Coverage {
@@ -55,6 +55,15 @@ impl Coverage {
             varied: varied.collect(),
             guests: Vec::new(),
         };
+        let mut unrecorded = comparison.aspects.clone();
+        unrecorded.retain(|aspect| records.iter().any(|record| record.unrecorded.contains(aspect)));
+        if !unrecorded.is_empty() {
+            let aspects = Aspect::list(&unrecorded);
+            coverage
+                .not_compared
+                .push(format!("{aspects}, which the expected results do not record"));
+            coverage.compared.retain(|aspect| !unrecorded.contains(aspect));
+        }
         for (side, guest) in comparison.guest_sides() {
             coverage.add_guest(guest, records.len(), samples.iter().filter(|it| it.side == side));
             let is_lost = |varied: &&TrialRecord| {
@@ -118,10 +127,8 @@ fn omissions(comparison: &Comparison<'_>, records: &[TrialRecord]) -> Vec<String
     if records.iter().flat_map(|it| &it.sides).flatten().any(|it| it.world.has_scratch_files) {
         omissions.push("files in /tmp".to_owned());
     }
-    if records.iter().any(|record| record.exceeds_expected) {
-        let unknown = "written files or hashes that the expected results do not record \
-                       (`run --output-from tree` keeps the files in /out)";
-        omissions.push(unknown.to_owned());
+    if records.iter().any(|record| record.known_files == KnownFiles::OutputTree) {
+        omissions.push("files outside /out, which the expected results do not record".to_owned());
     }
     omissions
 }

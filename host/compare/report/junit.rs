@@ -15,12 +15,13 @@ pub const JUNIT_START: &str =
 
 fn test_case(name: &str, verdict: &Verdict, details: &str) -> Markup {
     let message = printable(verdict.why().unwrap_or_default());
+    let kind = verdict.word();
     html! {
         testcase classname="compare" name=(printable(name)) {
             @match verdict {
                 Verdict::Agree => {},
-                Verdict::Disagree(_) => failure type=(verdict.word()) message=(message) { (details) },
-                _ => error type=(verdict.word()) message=(message) { (details) },
+                Verdict::Disagree(_) => failure type=(kind) message=(message) { (details) },
+                _ => error type=(kind) message=(message) { (details) },
             }
         }
         "\n"

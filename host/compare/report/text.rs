@@ -58,7 +58,7 @@ pub fn explanation_text(explanation: &Explanation) -> String {
     let mut text = String::new();
     wrap(&mut text, "", 4, &format!("{}: {}", explanation.input, explanation.why));
     for (index, side) in explanation.sides.iter().enumerate() {
-        let sign = if index == 0 || explanation.diff.is_empty() { "  - " } else { "  + " };
+        let sign = if index == 0 || explanation.aspects.is_empty() { "  - " } else { "  + " };
         wrap(&mut text, sign, 6, &format!("{}: {}", side.name, side.outcome));
         for line in &side.log {
             text += &format!("      | {line}\n");

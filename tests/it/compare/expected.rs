@@ -11,6 +11,8 @@ fn the_results_of_run_stand_in_for_a_guest() {
     says(&compare("old.wat --gas-increase-max 0%"), 0, &["3 equal (1 rejected", "(+0.0%)"]);
     says(&compare("copy.wat"), 1, &["in/long.txt:", "failed with code 1", "+3000000000"]);
     says(&compare("old.wat --only files"), 2, &["does not record the written files"]);
+    here.file("in/results/b.txt.output", "edited");
+    says(&compare("old.wat"), 1, &["not the output of the proof", "-edited"]);
     here.file("in/a.txt", "changed");
     here.file("in/c.txt", "new");
     std::fs::remove_file(here.path("in/results/b.txt.output")).unwrap();
@@ -24,15 +26,19 @@ fn plain_files_are_found_by_name_and_never_the_input() {
     here.file("want/a.txt", "1\n");
     here.file("want/b.out", "2\n");
     here.file("want/long.txt.expected", "3000000000\n");
-    says(&here.run("compare copy.wat in --expected want"), 0, &["3 equal"]);
+    says(
+        &here.run("compare copy.wat in --expected want"),
+        0,
+        &["3 equal", "exit code, output not compared", "written files, committed hash, which"],
+    );
     says(&here.run("compare copy.wat in/a.txt --expected want/b.out"), 1, &["-2 +1"]);
     says(&here.run("compare copy.wat in --expected in"), 2, &["3 undecided"]);
     says(&here.run("compare copy.wat in --expected want --gas-increase-max 1%"), 2, &["proofs"]);
     guest(&here, "new", "", &format!("{COPY} {SAVE}"));
-    says(&here.run("compare new.wat in --expected want"), 0, &["results do not record"]);
     says(&here.run("compare copy.wat new.wat in --expected want"), 1, &["/out/report.txt"]);
     here.file("want/b.err", "");
     says(&here.run("compare copy.wat in --expected want"), 2, &["both `want/b.err` and"]);
+    says(&here.run("compare copy.wat want/b.out want/b.err --expected want"), 2, &["2 undecided"]);
 }
 
 #[test]
@@ -43,6 +49,24 @@ fn an_expected_tree_is_compared_file_by_file() {
     assert_eq!(here.run("run old.wat in --output-from tree --out want").code, 0);
     let same = here.run("compare old.wat in --expected want --output-from tree");
     says(&same, 0, &["standard output, which"]);
+    assert!(!same.stdout.contains("warning"), "{same:?}");
     let other = here.run("compare new.wat in --expected want");
     says(&other, 1, &["`/out/report.txt` differs at line 1, column 7: -total 10 +total 99"]);
+    says(&here.run("compare old.wat in --expected want"), 0, &["output, which the expected"]);
+    here.file("want/a.txt.output/report.txt", "total 99\n");
+    says(
+        &here.run("compare new.wat in/a.txt --expected want"),
+        0,
+        &["not the output of the proof"],
+    );
+}
+
+#[test]
+fn other_options_of_an_expected_result_are_named() {
+    let here = workplace();
+    guest(&here, "old", "1", SAVE);
+    assert_eq!(here.run("run old.wat in --output-from file:report.txt --out file").code, 0);
+    says(&here.run("compare copy.wat in/a.txt --expected file"), 2, &["file:report.txt"]);
+    here.run("run copy.wat in --seed 5 --arg x --out want").output();
+    says(&here.run("compare old.wat in --expected want"), 1, &["had --seed 5", "other arguments"]);
 }

@@ -77,3 +77,21 @@ fn no_file_of_the_user_is_replaced() {
         assert_eq!(std::fs::read(here.path(file)).unwrap(), b"3000000000\n");
     }
 }
+
+#[test]
+fn a_closed_pipe_keeps_the_exit_code() {
+    let here = workplace();
+    guest(&here, "new", "other", SAY);
+    here.run("run copy.wat in --out forged").output();
+    here.file("forged/long.txt.output", "other");
+    for line in [
+        "compare copy.wat new.wat in",
+        "verify copy.wat new.wat in/a.txt",
+        "verify copy.wat forged in",
+    ] {
+        let (_, writer) = std::io::pipe().unwrap();
+        let mut command = here.command(line.split(' '));
+        command.stdout(writer);
+        assert_eq!(Ran::of(command).code, 1, "{line}");
+    }
+}

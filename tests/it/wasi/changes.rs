@@ -5,7 +5,7 @@ use compute_host::job::RunSettings;
 use compute_host::sandbox::{Asset, EngineKind, ROOT_TREE, WorldSettings, meter};
 use compute_rerun::FileChange::{Directory, Link, Removed, Written};
 use compute_rerun::{
-    Detail, EngineJob, EngineResult, GuestModule, JobInputs, Observation, SliceSource, Verifier,
+    Detail, EngineJob, EngineResult, GuestModule, JobInputs, RunObservation, SliceSource, Verifier,
 };
 
 use super::trees::archive;
@@ -27,7 +27,7 @@ fn observed_job(engine: EngineKind, wat: &str, settings: RunSettings) -> EngineJ
     EngineJob { window: None, observes: Some(Detail::Contents), ..job }
 }
 
-fn observe(jobs: &[EngineJob]) -> Vec<Result<Observation, String>> {
+fn observe(jobs: &[EngineJob]) -> Vec<Result<RunObservation, String>> {
     let results = Verifier::new(plain_node(), None).run_series(jobs);
     let observations = results.into_iter().map(|(result, _)| match result {
         EngineResult::Found(run) => Ok(run.observation),
