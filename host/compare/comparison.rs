@@ -10,7 +10,7 @@ use indicatif::ProgressBar;
 use crate::expected::ExpectedResults;
 use crate::guest::{ComparedGuest, DEFAULT_SEED, HiddenInputs, run_jobs};
 use crate::judgement::Judgement;
-use crate::result::{Aspect, GuestResult, KnownFiles, SideResult, WorldUse};
+use crate::result::{Aspect, GuestResult, KnownFiles, NoResult, SideResult, WorldUse};
 use crate::schedule::in_chunks;
 
 /// Bytes of a module from which it is compiled beforehand, and not by each thread.
@@ -131,11 +131,11 @@ impl Comparison<'_> {
     pub(crate) fn expected_of(&self, trial: Trial) -> Option<SideResult> {
         let expected = self.expected.as_ref()?;
         if trial.hidden != self.hidden() {
-            return Some(Err("it is of another seed or time".to_owned()));
+            return Some(Err(NoResult::Failed("it is of another seed or time".to_owned())));
         }
         let result =
             expected.read(&self.inputs[trial.input].name, &self.guests[0].settings, &self.aspects);
-        Some(result.map_err(|error| format!("{error:#}")))
+        Some(result.map_err(|error| NoResult::Failed(format!("{error:#}"))))
     }
 
     fn record(&self, trial: Trial, results: &[SideResult]) -> TrialRecord {

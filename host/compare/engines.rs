@@ -10,6 +10,7 @@ use compute_sandbox::digest::Digest;
 
 use crate::comparison::{Comparison, TrialRecord};
 use crate::guest::{ComparedGuest, run_jobs};
+use crate::result::NoResult;
 use crate::schedule::{CHUNK_ITEMS_MAX, in_chunks, spread};
 
 /// Estimated time that one engine may take to compile a guest, and to run it.
@@ -119,13 +120,16 @@ impl Comparison<'_> {
         let mut votes: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for (sample, results) in samples.iter_mut().zip(results) {
             for (input, result) in sample.inputs.iter().zip(results) {
-                match result {
-                    Ok(result) => {
-                        let vote = (result.fingerprint(&self.aspects), result.gas);
-                        votes.entry((*input, sample.side)).or_default().push((vote, sample.engine));
+                let vote = match result {
+                    Ok(result) => (result.fingerprint(&self.aspects), result.gas),
+                    // The first engine has met no limit.
+                    Err(NoResult::AtLimit(why)) => (Digest::of(why.as_bytes()), None),
+                    Err(NoResult::Failed(why)) => {
+                        sample.failure = Some(why);
+                        continue;
                     }
-                    Err(why) => sample.failure = Some(why),
-                }
+                };
+                votes.entry((*input, sample.side)).or_default().push((vote, sample.engine));
             }
         }
         let mut faults = Vec::new();

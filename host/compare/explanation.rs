@@ -101,7 +101,7 @@ impl Comparison<'_> {
         for (side, result) in sides.iter().zip(&results) {
             let (outcome, log) = match result {
                 Ok(result) => (result.outcome.to_string(), end_of_log(&result.log)),
-                Err(why) => (why.clone(), Vec::new()),
+                Err(why) => (why.to_string(), Vec::new()),
             };
             let command = self.guest_of(*side).map_or_else(Vec::new, |guest| {
                 let output = match (&guest.settings.world.output, file) {

@@ -13,7 +13,7 @@ use compute_rerun::{
 use compute_sandbox::EngineKind;
 use compute_slices::job::RunSettings;
 
-use crate::result::{GuestResult, SideResult};
+use crate::result::{GuestResult, NoResult, SideResult};
 
 /// Without a seed, random bytes derive from the job, and so differ between guests.
 pub const DEFAULT_SEED: u64 = 0;
@@ -105,9 +105,9 @@ pub fn run_jobs(verifier: &Verifier, jobs: &[EngineJob]) -> SeriesResults {
                 durations_us.push(run.duration_us);
                 GuestResult::of(*run, &job.inputs.settings)
             }
-            EngineResult::Failed { message, .. } => Err(message),
+            EngineResult::Failed { message, .. } => Err(NoResult::Failed(message)),
             EngineResult::Beyond(_) | EngineResult::OtherSlice(_) => {
-                Err("the engine sent a result that is not for its job".to_owned())
+                Err(NoResult::Failed("the engine sent a result of another job".to_owned()))
             }
         });
     }

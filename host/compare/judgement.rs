@@ -42,7 +42,7 @@ impl Judgement {
         let input = results.iter().flatten().filter_map(|result| result.input).next_back();
         for (side, result) in results.iter().enumerate() {
             match result {
-                Err(why) => judgement.undecided.push((side, why.clone())),
+                Err(why) => judgement.undecided.push((side, why.to_string())),
                 Ok(result) if result.input.is_some() && result.input != input => {
                     let why = "its result is of other bytes than the input has now; run it again";
                     judgement.undecided.push((side, why.to_owned()));

@@ -107,20 +107,32 @@ pub struct GuestResult {
     pub world: WorldUse,
 }
 
-/// A result, or the reason why a run decides nothing.
-pub type SideResult = Result<GuestResult, String>;
+/// The reason why a side decides nothing.
+#[derive(Debug, thiserror::Error)]
+pub enum NoResult {
+    /// A limit of the job has stopped the guest, as it would on each engine.
+    #[error("{0}")]
+    AtLimit(String),
+    /// The host has failed, the time has run out, or an expected result is missing.
+    #[error("{0}")]
+    Failed(String),
+}
+
+pub type SideResult = Result<GuestResult, NoResult>;
 
 impl GuestResult {
     pub fn of(run: EngineRun, settings: &RunSettings) -> SideResult {
-        let outcome = run.outcome().ok_or("the engine sent an invalid outcome")?;
+        let Some(outcome) = run.outcome() else {
+            return Err(NoResult::Failed("the engine sent an invalid outcome".to_owned()));
+        };
         let seen = run.observation;
         if let Some(remark) = remark_on(outcome, &settings.limits) {
-            return Err(remark.trim_start_matches("the node: ").trim_end().to_owned());
+            let why = remark.trim_start_matches("the node: ").trim_end();
+            return Err(NoResult::AtLimit(why.to_owned()));
         }
         if seen.has_met_limit && !outcome.is_done() {
-            return Err("it failed at a limit on its memory, tables or files; `--memory` raises \
-                        the first"
-                .to_owned());
+            let why = "it failed at the limit of `--memory`, or at one on its tables or files";
+            return Err(NoResult::AtLimit(why.to_owned()));
         }
         let mut files = seen.files;
         if settings.world.asset_names.iter().any(|name| name == SCRIPT_ASSET) {
