@@ -13,8 +13,8 @@ use crate::judgement::Judgement;
 use crate::result::{Aspect, GuestResult, KnownFiles, NoResult, SideResult, WorldUse};
 use crate::schedule::in_chunks;
 
-/// Bytes of a module from which it is compiled beforehand, and not by each thread.
-const PRECOMPILED_BYTES_MIN: usize = 256 << 10;
+/// Bytes of code from which a guest is compiled beforehand, and not by each thread.
+const PRECOMPILED_BYTES_MIN: u64 = 256 << 10;
 
 pub struct ComparedInput {
     /// The path as its user wrote it.
@@ -96,7 +96,7 @@ impl Comparison<'_> {
         let hidden = self.hidden();
         self.begin_phase("guests compiled", self.guests.len());
         for guest in &self.guests {
-            if guest.guest.wasm().len() >= PRECOMPILED_BYTES_MIN && self.inputs.len() > 1 {
+            if guest.code_bytes() >= PRECOMPILED_BYTES_MIN && self.inputs.len() > 1 {
                 let job = guest.job(SliceSource::Bytes([].into()), hidden);
                 self.verifier.run(&EngineJob { runs: 0, ..job });
             }

@@ -153,7 +153,7 @@ impl Comparison<'_> {
             share_ms = share_ms.max(ONLY_GUEST_BUDGET_MS);
         }
         let speed = speed_of(engine);
-        let compile_ms = guest.guest.wasm().len() as u64 / speed.compiled_bytes_per_ms;
+        let compile_ms = guest.code_bytes() / speed.compiled_bytes_per_ms;
         if compile_ms > share_ms.max(COMPILE_BUDGET_MS) {
             return 0;
         }

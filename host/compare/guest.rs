@@ -11,6 +11,7 @@ use compute_rerun::{
     Detail, EngineJob, EngineResult, JobInputs, NamedGuest, SliceSource, Verifier,
 };
 use compute_sandbox::EngineKind;
+use compute_sandbox::examine::SectionBytes;
 use compute_slices::job::RunSettings;
 
 use crate::result::{GuestResult, NoResult, SideResult};
@@ -44,6 +45,11 @@ pub struct ComparedGuest {
 }
 
 impl ComparedGuest {
+    /// Returns the size of the code. Most of a module can be debug information or data.
+    pub(crate) fn code_bytes(&self) -> u64 {
+        SectionBytes::of(self.guest.wasm()).code
+    }
+
     pub(crate) fn job(&self, slice: SliceSource, hidden: HiddenInputs) -> EngineJob {
         let mut settings = self.settings.clone();
         let world = Arc::make_mut(&mut settings.world);

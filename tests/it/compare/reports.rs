@@ -95,3 +95,18 @@ fn a_closed_pipe_keeps_the_exit_code() {
         assert_eq!(Ran::of(command).code, 1, "{line}");
     }
 }
+
+#[test]
+fn an_engine_beyond_the_budget_is_named() {
+    let here = workplace();
+    let count = "(local.tee $n (i32.add (local.get $n) (i32.const 1)))";
+    let busy = format!("(loop (br_if 0 (i32.ne {count} (i32.const 5000000)))) {COPY}");
+    guest(&here, "busy", "", &busy);
+    let line = "compare copy.wat busy.wat in/a.txt";
+    says(&here.run(line), 0, &["busy.wat on pulley, wasmi (slow; add `--engines all`)"]);
+    says(
+        &here.run(&format!("{line} --engines winch,wasmi")),
+        0,
+        &["engines 1 on winch, 1 on wasmi"],
+    );
+}
