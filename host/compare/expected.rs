@@ -132,12 +132,12 @@ impl ExpectedResults {
         }
         if let Some(proof) = &proof {
             add_claim(&mut result, proof)?;
-            add_job(&mut result, proof.job(), job)?;
             if !is_proven(&path, &result, proof)? {
                 result.is_edited = true;
                 result.hash = ResultHash::Unknown;
                 result.gas = None;
             }
+            add_job(&mut result, proof.job(), job)?;
         }
         let is_known = |aspect: &Aspect| result.records(*aspect);
         let wanted = Aspect::list(compared);
@@ -193,8 +193,17 @@ fn add_job(result: &mut GuestResult, proven: &Job, given: &RunSettings) -> anyho
     if has_runtime(&world.asset_names) {
         result.output.get_or_insert_with(|| written(Vec::new()));
     }
-    let is_comparable = match world.output.parse()? {
-        OutputSource::Tree => true,
+    let source: OutputSource = world.output.parse()?;
+    if source != OutputSource::Stdout
+        && !matches!(result.outcome, Outcome::Done | Outcome::Failed(_))
+    {
+        // A guest that traps delivers no file.
+        result.output = None;
+    }
+    let is_comparable = match source {
+        OutputSource::Tree => {
+            given.world.output == OutputSource::Tree || has_runtime(&world.asset_names)
+        }
         OutputSource::Stdout => {
             given.world.output != OutputSource::Tree || has_runtime(&given.world.asset_names)
         }

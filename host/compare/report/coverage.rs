@@ -59,10 +59,13 @@ impl Coverage {
         unrecorded.retain(|aspect| records.iter().any(|record| record.unrecorded.contains(aspect)));
         if !unrecorded.is_empty() {
             let aspects = Aspect::list(&unrecorded);
-            coverage
-                .not_compared
-                .push(format!("{aspects}, which the expected results do not record"));
-            coverage.compared.retain(|aspect| !unrecorded.contains(aspect));
+            let lacking = records.iter().filter(|record| !record.unrecorded.is_empty());
+            let inputs = counted(lacking.count() as u64, "input");
+            let omission = format!("{aspects}, which the expected results lack for {inputs}");
+            coverage.not_compared.push(omission);
+            coverage.compared.retain(|aspect| {
+                records.iter().any(|it| it.sides[0].is_some() && !it.unrecorded.contains(aspect))
+            });
         }
         for (side, guest) in comparison.guest_sides() {
             coverage.add_guest(guest, records.len(), samples.iter().filter(|it| it.side == side));

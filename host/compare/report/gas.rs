@@ -25,7 +25,12 @@ pub struct GasTotal {
 impl GasTotals {
     pub fn of(names: &[String], records: &[TrialRecord]) -> Self {
         let is_done = |side: &Option<ResultSummary>| side.is_some_and(|side| side.is_done);
-        let done: Vec<_> = records.iter().filter(|it| it.sides.iter().all(is_done)).collect();
+        let mut done: Vec<_> = records.iter().filter(|it| it.sides.iter().all(is_done)).collect();
+        // Some expected results may lack a proof.
+        let has_gas = |record: &&TrialRecord| record.sides[0].is_some_and(|it| it.gas.is_some());
+        if done.iter().any(has_gas) {
+            done.retain(has_gas);
+        }
         let mut guests: Vec<GasTotal> = Vec::new();
         for (side, name) in names.iter().enumerate() {
             let add = |sum: u64, record: &&TrialRecord| sum.checked_add(record.sides[side]?.gas?);

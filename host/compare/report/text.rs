@@ -178,8 +178,10 @@ impl ComparisonReport {
             if !lines.is_empty() {
                 line += &format!(" ({:+.1}%)", total.increase_percent);
             } else if self.gas.inputs < self.counts.inputs {
-                line +=
-                    &format!(" (for {} on which all succeed)", counted(self.gas.inputs, "input"));
+                line += &format!(
+                    " (for {} that all finish, with known gas)",
+                    counted(self.gas.inputs, "input")
+                );
             }
             lines.push(line);
         }

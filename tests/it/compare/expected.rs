@@ -47,18 +47,16 @@ fn an_expected_tree_is_compared_file_by_file() {
     guest(&here, "old", "total 10", &format!("{SAY} {SAVE}"));
     guest(&here, "new", "total 99", SAVE);
     assert_eq!(here.run("run old.wat in --output-from tree --out want").code, 0);
-    let same = here.run("compare old.wat in --expected want --output-from tree");
-    says(&same, 0, &["standard output, which"]);
+    let compare =
+        |line: &str| here.run(&format!("compare {line} --expected want --output-from tree"));
+    let same = compare("old.wat in --gas-increase-max 0%");
+    says(&same, 0, &["standard output, which", "(+0.0%)"]);
     assert!(!same.stdout.contains("warning"), "{same:?}");
-    let other = here.run("compare new.wat in --expected want");
-    says(&other, 1, &["`/out/report.txt` differs at line 1, column 7: -total 10 +total 99"]);
-    says(&here.run("compare old.wat in --expected want"), 0, &["output, which the expected"]);
+    says(&compare("new.wat in"), 1, &["`/out/report.txt` differs at line 1, column 7: -total 10"]);
+    says(&here.run("compare old.wat in --expected want"), 2, &["had `--output-from tree`"]);
     here.file("want/a.txt.output/report.txt", "total 99\n");
-    says(
-        &here.run("compare new.wat in/a.txt --expected want"),
-        0,
-        &["not the output of the proof"],
-    );
+    says(&compare("new.wat in/a.txt"), 0, &["not the output of the proof"]);
+    says(&compare("old.wat in"), 1, &["want (for 2 inputs", "(+0.0%)"]);
 }
 
 #[test]
