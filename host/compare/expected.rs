@@ -76,6 +76,12 @@ impl ExpectedResults {
             let path = self.path.join(names[skipped..].iter().collect::<PathBuf>());
             let output = path.with_added_extension("output");
             if output.exists() || path.with_added_extension("proof").exists() {
+                let plain = path.with_added_extension("expected");
+                ensure!(
+                    !plain.exists(),
+                    "both `{}` and the files of `run` beside it could be the result; remove one",
+                    plain.display()
+                );
                 return Ok(output);
             }
             let with_stem = |stem: &Path| self.by_stem.get(stem).map_or(&[][..], Vec::as_slice);

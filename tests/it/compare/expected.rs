@@ -13,6 +13,9 @@ fn the_results_of_run_stand_in_for_a_guest() {
     says(&compare("old.wat --only files"), 2, &["does not record the written files"]);
     here.file("in/results/b.txt.output", "edited");
     says(&compare("old.wat"), 1, &["not the output of the proof", "-edited"]);
+    here.file("in/results/long.txt.expected", "other");
+    let twice = here.run("compare old.wat in/long.txt --expected in/results");
+    says(&twice, 2, &["both `in/results/long.txt.expected` and"]);
     here.file("in/a.txt", "changed");
     here.file("in/c.txt", "new");
     std::fs::remove_file(here.path("in/results/b.txt.output")).unwrap();
