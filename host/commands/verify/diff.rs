@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::DiffArgs;
 use super::guests::guests;
+use super::show::print_verdict_text;
 use crate::{ExitStatus, guest, print};
 use compute_batch::{NewFiles, Session, Spool, files};
 use compute_rerun::{DiffSide, TraceFile};
@@ -62,7 +63,7 @@ pub fn diff(args: &DiffArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     } else {
         difference_text(difference.as_ref())
     };
-    print(shown.as_bytes())?;
+    print_verdict_text(&shown)?;
     Ok(if difference.is_some() { ExitStatus::No } else { ExitStatus::Done })
 }
 
