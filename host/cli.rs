@@ -9,9 +9,10 @@ mod cache;
 mod health;
 mod key;
 mod reload;
+mod token;
+mod courier_url;
 mod serve;
 mod work;
-mod token;
 mod remote;
 mod price;
 #[cfg(test)]
@@ -227,7 +228,7 @@ fn compute(command: ComputeCommand, data_dir: &DataDir) -> anyhow::Result<ExitSt
             let state = data_dir.state();
             let cache = data_dir.cache();
             let settings = || Ok(data_dir.config()?.courier);
-            let url = || token::own_url(data_dir);
+            let url = || courier_url::for_invitation(data_dir);
             let node = CourierNode { state, cache, settings: &settings, url: &url, open: &open };
             courier::main(command, json, &node)
         }

@@ -31,9 +31,10 @@ use tokio::sync::watch;
 
 use crate::base::time::system_clock;
 use crate::cluster::{ClusterService, Coordinator};
-use crate::courier::{Courier, CourierService};
+use crate::courier::{Courier, CourierService, carrier_routes};
 use crate::digest::Digest;
 use crate::interface::auth::{Authenticator, auth_layer, owner_layer};
+use crate::interface::body::drain_on_drop;
 use crate::interface::client::OWNERS_BODY_BYTES_MAX;
 use crate::interface::disk::check_free_space;
 use crate::interface::forwarded::relative_links;
@@ -178,6 +179,22 @@ pub fn network_routes(state: AppState, authenticator: Arc<Authenticator>) -> Rou
         .layer(from_fn(interim_layer))
 }
 
+/// Returns the routes for the courier's listener. They check signatures themselves. No layer makes
+/// a `Caller` here, so no request counts as that of a token or of the owner.
+pub(crate) fn courier_listener_routes(state: &AppState) -> Router {
+    let detail = "this is the courier's listener, which only receives bundles from peers";
+    let disk = (state.reserve.clone(), state.slices.upload_bytes_max);
+    carrier_routes(state.courier.clone())
+        .fallback(async move || HttpProblem::new(404, "not_found", detail))
+        .method_not_allowed_fallback(method_not_allowed)
+        .layer(from_fn_with_state(disk, check_free_space))
+        .layer(from_fn(check_codings))
+        .layer(map_response(nosniff))
+        .layer(from_fn_with_state(state.stopping(), answer_before_the_end))
+        .layer(map_request(async |request: Request| drain_on_drop(request)))
+        .layer(from_fn_with_state(state.metrics.http.clone(), trace_request))
+}
+
 /// Returns the routes for the local socket, where every request is the owner's.
 pub fn local_routes(state: AppState) -> Router {
     let (metrics, slices) = (state.metrics.http.clone(), state.slices.clone());
@@ -219,14 +236,16 @@ fn routes(state: AppState) -> Router {
         .merge(market.routes())
         .merge(disputes.routes())
         .fallback(async || HttpProblem::new(404, "not_found", "this node has no such path"))
-        .method_not_allowed_fallback(async || {
-            let detail = "this path does not support the method of the request";
-            HttpProblem::new(405, "method_not_allowed", detail)
-        })
+        .method_not_allowed_fallback(method_not_allowed)
         .layer(from_fn_with_state((reserve, bytes_max), check_free_space))
         .layer(from_fn_with_state(pools, reserve_response))
         .layer(from_fn(check_codings));
     aliases::with_aliases(routes).layer(map_response(nosniff))
+}
+
+async fn method_not_allowed() -> HttpProblem {
+    let detail = "this path does not support the method of the request";
+    HttpProblem::new(405, "method_not_allowed", detail)
 }
 
 /// Responds to a request that the node has not finished when it stops, while there is still time.

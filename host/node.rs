@@ -403,7 +403,12 @@ fn open_courier(
     signer: Arc<Signer>,
     config: &Config,
 ) -> Result<Courier, NodeError> {
-    Ok(Courier::open(&directory.state(), signer, config.courier.clone(), system_clock)?)
+    let state = directory.state();
+    let mut courier = Courier::open(&state, signer, config.courier.clone(), system_clock)?;
+    if let Some(inbox) = &config.courier.inbox {
+        courier.set_inbox(directory.path().join(inbox), state, config.store.reserve_bytes);
+    }
+    Ok(courier)
 }
 
 fn open_prices(directory: &DataDir, config: &Config, notify: &impl Fn(OpenNotice)) -> SharedBoard {

@@ -9,7 +9,7 @@ use axum::Router;
 use tokio::net::{TcpListener, UnixListener};
 use tokio::task::{JoinError, JoinSet};
 
-use crate::http::{AppState, local_routes, network_routes};
+use crate::http::{AppState, courier_listener_routes, local_routes, network_routes};
 use crate::interface::access::Permission;
 use crate::interface::auth::Authenticator;
 use crate::interface::serve::{DRAIN, ListenerConfig, serve_local, serve_network};
@@ -37,15 +37,23 @@ pub struct Listeners {
     pub network: Vec<TcpListener>,
     pub config: ListenerConfig,
     pub authenticator: Arc<Authenticator>,
+    pub courier: Option<CourierListener>,
     /// The owner's socket.
     pub socket: UnixListener,
-    /// The route by which a command reloads the tokens.
+    /// The routes by which a command reloads the tokens, and finds the courier's listener.
     pub reload: Router,
+}
+
+/// The listener that has only the routes of carriers, and a limit on connections of its own.
+#[doc(hidden)]
+pub struct CourierListener {
+    pub network: Vec<TcpListener>,
+    pub config: ListenerConfig,
 }
 
 /// Serves until `state.stopping` is true, and then ends all parts.
 pub async fn serve(state: AppState, listeners: Listeners) -> Result<(), ServiceError> {
-    let Listeners { network, config, authenticator, socket, reload } = listeners;
+    let Listeners { network, config, authenticator, courier, socket, reload } = listeners;
     let flush = tokio::spawn(state.courier.clone().work(state.stopping()));
     let save = tokio::spawn(save_prices(state.clone()));
     let reopen = tokio::spawn(reopen_stores(state.clone()));
@@ -56,6 +64,12 @@ pub async fn serve(state: AppState, listeners: Listeners) -> Result<(), ServiceE
     let network_routes = network_routes(state.clone(), authenticator);
     tokio::join!(
         serve_network(network, config, network_routes, stopping(&state)),
+        async {
+            if let Some(CourierListener { network, config }) = courier {
+                let routes = courier_listener_routes(&state);
+                serve_network(network, config, routes, stopping(&state)).await;
+            }
+        },
         serve_local(socket, local_routes(state.clone()).merge(reload), stopping(&state)),
         end_tasks(tasks, stopping(&state)),
         async {

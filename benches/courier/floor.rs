@@ -142,11 +142,13 @@ pub fn measure(bundles: u64) {
             delivery: delivery.clone(),
             signature,
             name: None,
+            version: None,
             content,
         };
-        let Ok(ForwardOutcome::Acknowledged(bytes)) = http.forward(parcel).await else {
+        let Ok(ForwardOutcome::Acknowledged(reply)) = http.forward(parcel).await else {
             panic!("it is acknowledged")
         };
+        let bytes = reply.acknowledgement;
         assert!(Acknowledgement::from_bytes(&bytes).unwrap().answers(&delivery));
         log.append(&[&bytes]).await;
         began.elapsed().as_secs_f64() * 1000.0

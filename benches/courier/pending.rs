@@ -95,6 +95,7 @@ fn make(store: &Path, receipts: u64) {
                         due_ms: now_ms + number % 1_000,
                         last_error: None,
                         name: None,
+                        version: None,
                     };
                     store.submit(bundle, &receipt).unwrap();
                 }
@@ -110,7 +111,7 @@ struct LocalDestination(NodeKey);
 impl Forwarder for LocalDestination {
     async fn forward(&self, parcel: OutboundBundle) -> Result<ForwardOutcome, ForwardError> {
         Ok(ForwardOutcome::Acknowledged(
-            Acknowledgement::sign(parcel.delivery, system_clock(), &self.0).to_bytes(),
+            Acknowledgement::sign(parcel.delivery, system_clock(), &self.0).to_bytes().into(),
         ))
     }
 }

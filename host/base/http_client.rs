@@ -16,22 +16,27 @@ const REDIRECTS_MAX: usize = 10;
 /// request to a machine that nobody has named. It never retries. Reads the system's root
 /// certificates once; without any, `https` addresses cannot be reached.
 pub fn builder() -> Result<ClientBuilder, rustls::Error> {
-    Ok(plain()?.redirect(reqwest::redirect::Policy::none()).no_proxy())
+    Ok(builder_with(tls()?))
+}
+
+/// Returns a client as [`builder`] does, which trusts only the servers that `tls` accepts.
+pub fn builder_with(tls: rustls::ClientConfig) -> ClientBuilder {
+    plain(tls).redirect(reqwest::redirect::Policy::none()).no_proxy()
 }
 
 /// Returns a client for public files. It follows redirects, and uses the proxy that the user's
 /// environment names.
 pub fn downloads() -> Result<ClientBuilder, rustls::Error> {
-    Ok(plain()?.redirect(reqwest::redirect::Policy::limited(REDIRECTS_MAX)))
+    Ok(plain(tls()?).redirect(reqwest::redirect::Policy::limited(REDIRECTS_MAX)))
 }
 
-fn plain() -> Result<ClientBuilder, rustls::Error> {
-    Ok(ClientBuilder::new()
-        .tls_backend_preconfigured(tls()?)
+fn plain(tls: rustls::ClientConfig) -> ClientBuilder {
+    ClientBuilder::new()
+        .tls_backend_preconfigured(tls)
         .retry(reqwest::retry::never())
         .http1_only()
         .tcp_nodelay(true)
-        .connect_timeout(CONNECT_TIMEOUT))
+        .connect_timeout(CONNECT_TIMEOUT)
 }
 
 /// Returns the TLS configuration. The crypto provider is explicit: no process-wide default is read

@@ -21,7 +21,7 @@ use std::sync::Arc;
 pub use self::database::{Batch, Database, Epoch, KeyValue, unused_path};
 pub use self::group_commit::{AsyncGroupCommit, GroupCommit};
 pub use self::journal::{JournalState, StoreJournal, is_behind};
-pub use self::record::{NotARecord, decode, default_at_end, encode, encode_extended};
+pub use self::record::{NotARecord, decode, default_at_end, encode, encode_as};
 pub use self::record_log::{LogRecord, RecordIter, RecordLog};
 pub use self::reserve::{Reserve, is_no_space};
 pub use self::retention::{Amount, Evicted, Eviction, Retention};

@@ -5,6 +5,7 @@ pub mod signals;
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,8 +16,8 @@ use tokio::sync::watch;
 
 use self::log::{Log, LogFormat};
 use self::signals::{SignalEffect, Signals};
-use super::ExitStatus;
 use super::reload::{AccessSettings, Reload};
+use super::{ExitStatus, courier_url};
 use crate::access::Exposure;
 use crate::base::process;
 use crate::base::time::system_clock;
@@ -24,6 +25,7 @@ use crate::cluster::{ClusterAccess, Coordinator, CoordinatorParts, Referee, Stor
 use crate::commands::guest::{caching_reader, verifier};
 use crate::commands::mcp::users_lock;
 use crate::config::GuestPriority;
+use crate::courier::tls::server_config;
 use crate::http::AppState;
 use crate::interface::addresses::Addresses;
 use crate::interface::auth::Authenticator;
@@ -36,7 +38,7 @@ use crate::modules::Recompile;
 use crate::node::DataDir;
 use crate::runner::Capacity;
 use crate::sandbox::prioritise_server;
-use crate::service::{self, Listeners};
+use crate::service::{self, CourierListener, Listeners};
 
 /// Longest wait for threads that are still busy when everything else has ended.
 const LAST_THREADS: Duration = Duration::from_secs(1);
@@ -45,14 +47,32 @@ const LAST_THREADS: Duration = Duration::from_secs(1);
 /// in progress, each with up to a mebibyte in memory.
 const REMOTE_JOBS: usize = 256;
 
+/// Connections of the courier's listener: enough for 32 peers at their default concurrency.
+const COURIER_CONNECTIONS_MAX: u64 = 1_024;
+
+/// Limits on open connections. They are separate, so that the clients of one listener cannot use up
+/// the file descriptors of the other.
+#[derive(Clone, Copy)]
+struct ConnectionLimits {
+    main: u64,
+    courier: u64,
+}
+
 #[derive(clap::Args)]
 pub struct ServeArgs {
     /// Address to listen on; a name means all its addresses [default: `serve.listen` in the config]
     #[arg(long, value_name = "ADDRESS:PORT")]
     listen: Option<ListenAddress>,
+    /// Also listen here, only for the courier's peers; needs no token and no certificate [default:
+    /// `courier.listen` in the config]
+    #[arg(long, value_name = "ADDRESS:PORT")]
+    courier_listen: Option<ListenAddress>,
     /// Accept clients from the network through a proxy that does TLS
     #[arg(long)]
     behind_proxy: bool,
+    /// Write the files that peers send to DIR/PEER/NAME [default: `courier.inbox` in the config]
+    #[arg(long, value_name = "DIR")]
+    inbox: Option<PathBuf>,
     /// Give slices to the members of a cluster (`node work`): a file of `node cluster init`, or the
     /// address of a NATS server on this machine
     #[arg(long, value_name = "FILE|ADDRESS")]
@@ -74,7 +94,7 @@ Examples:
 
 The node accepts modules, slices and bundles over HTTP, forwards pending bundles, and serves its
 metrics at /metrics. To listen beyond this machine, it needs tokens (`node token new`), and TLS or
-a proxy that does TLS.
+a proxy that does TLS. To receive files from peers, --courier-listen 0.0.0.0:7701 is enough.
 SIGTERM or Ctrl-C starts a graceful shutdown; a second one ends the node at once. SIGHUP reloads the
 tokens, the prices and the certificate.";
 
@@ -92,9 +112,14 @@ pub fn serve(args: &ServeArgs, data_dir: &DataDir) -> anyhow::Result<ExitStatus>
     if args.for_command {
         stop_without_users(data_dir).context("cannot wait for the users of the node")?;
     }
-    let connections_max = connections_max(config.serve.connections_max, files_max);
-    let end = connections_max
-        .and_then(|connections_max| serve_and_log(args, data_dir, connections_max, &log));
+    let courier = args.courier_listen.as_ref().or(config.courier.listen.as_ref());
+    let courier = if args.for_command { None } else { courier };
+    let wanted = ConnectionLimits {
+        main: config.serve.connections_max,
+        courier: if courier.is_some() { COURIER_CONNECTIONS_MAX } else { 0 },
+    };
+    let end = connection_limits(wanted, files_max)
+        .and_then(|limits| serve_and_log(args, data_dir, courier, limits, &log));
     log.finish();
     end
 }
@@ -143,7 +168,8 @@ fn coordinator_parts(
 fn serve_and_log(
     args: &ServeArgs,
     data_dir: &DataDir,
-    connections_max: u64,
+    courier: Option<&ListenAddress>,
+    limits: ConnectionLimits,
     log: &Log,
 ) -> anyhow::Result<ExitStatus> {
     let runtime =
@@ -158,7 +184,14 @@ fn serve_and_log(
     let locked = data_dir.lock(&log::notice)?;
     let recompile =
         if args.for_command { locked.recompile_for_later() } else { Recompile::WhenIdle };
-    let services = locked.open_services(cluster_jobs, recompile, log::notice)?;
+    let mut services = locked.open_services(cluster_jobs, recompile, log::notice)?;
+    if let Some(inbox) = args.inbox.clone() {
+        let reserve_bytes = services.node.config.store.reserve_bytes;
+        services.courier.set_inbox(inbox, data_dir.state(), reserve_bytes);
+    }
+    if !args.for_command {
+        services.courier.create_inbox()?;
+    }
     let settings = services.node.config.serve.clone();
     let listen = args.listen.as_ref().unwrap_or(&settings.listen);
     let addresses = if args.for_command { Ok(Vec::new()) } else { listen.resolve() };
@@ -173,7 +206,7 @@ fn serve_and_log(
     let signer = services.node.signer.clone();
     let mut state = AppState::new(services, stopping);
     if let Some(access) = &cluster {
-        let parts = coordinator_parts(&state, signer, data_dir)?;
+        let parts = coordinator_parts(&state, signer.clone(), data_dir)?;
         let cluster = runtime.block_on(Coordinator::connect(access, parts))?;
         state.slices.runner.set_cluster(cluster.clone());
         state.cluster = Some(cluster);
@@ -184,12 +217,19 @@ fn serve_and_log(
     }
     let end = runtime.block_on(async {
         let network = listen_at(&addresses)?;
+        let courier = courier.map(|at| listen_for_courier(at, &state, signer, limits.courier));
+        let courier = courier.transpose().context("cannot open the courier's listener")?;
         let socket = bind_socket(&data_dir.state()).context("cannot create the node's socket")?;
         // Handlers first: a process that reads the line `listening` may send a signal at once.
         let signals = Signals::listen()?;
         let scheme = if tls.is_some() { "https" } else { "http" };
         let bound = network.iter().map(TcpListener::local_addr).collect::<Result<Vec<_>, _>>()?;
         bound.iter().for_each(|address| tracing::info!("listening on {scheme}://{address}"));
+        let for_peers = courier.iter().flat_map(|courier| &courier.network);
+        let for_peers = for_peers.map(TcpListener::local_addr).collect::<Result<Vec<_>, _>>()?;
+        for address in &for_peers {
+            tracing::info!("receiving bundles on courier://{address}");
+        }
         let modules = state.slices.runner.modules().clone();
         tokio::task::spawn_blocking(move || log::confinement(&modules));
         let reload = Arc::new(Reload {
@@ -204,6 +244,7 @@ fn serve_and_log(
         #[cfg(feature = "jemalloc")]
         crate::allocator::free_in_background();
         tokio::spawn(handle_signals(signals, stop, reload.clone()));
+        let connections_max = limits.main;
         let addresses = exposure
             .identifies_by_address()
             .then(|| Addresses::new(connections_max, state.metrics.http.clone()));
@@ -212,8 +253,9 @@ fn serve_and_log(
         tell_manager(&[NotifyState::Ready]);
         let inviting = reload.clone();
         state.invite = Some(Arc::new(move |name| inviting.invite(name)));
-        let reload = reload.route();
-        service::serve(state, Listeners { network, config, authenticator, socket, reload }).await?;
+        let reload = reload.route().merge(courier_url::route(for_peers));
+        let listeners = Listeners { network, config, authenticator, courier, socket, reload };
+        service::serve(state, listeners).await?;
         tracing::info!("stopped");
         Ok(ExitStatus::Done)
     });
@@ -227,6 +269,21 @@ fn tell_manager(states: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(states) {
         tracing::warn!("cannot tell the service manager the node's state: {error}");
     }
+}
+
+fn listen_for_courier(
+    at: &ListenAddress,
+    state: &AppState,
+    signer: Arc<Signer>,
+    connections_max: u64,
+) -> anyhow::Result<CourierListener> {
+    let addresses = at.resolve().with_context(|| format!("cannot resolve the address `{at}`"))?;
+    let config = ListenerConfig {
+        tls: Some(Arc::new(server_config(signer, state.keys.keyring.clone())?).into()),
+        connections_max,
+        addresses: Some(Addresses::new(connections_max, state.metrics.http.clone())),
+    };
+    Ok(CourierListener { network: listen_at(&addresses)?, config })
 }
 
 /// Listens at each address of a family that this machine supports. With port 0, all listeners get
@@ -257,16 +314,19 @@ fn listen_at(addresses: &[SocketAddr]) -> anyhow::Result<Vec<TcpListener>> {
     }
 }
 
-/// Returns the configured limit on connections, reduced to what the limit of open files allows.
-fn connections_max(wanted: u64, files_max: u64) -> anyhow::Result<u64> {
-    let there = process::connections_max(files_max)?;
+/// Returns the wanted limits on connections, reduced to what the limit of open files allows.
+fn connection_limits(wanted: ConnectionLimits, files_max: u64) -> anyhow::Result<ConnectionLimits> {
+    let total = process::connections_max(files_max)?;
+    let courier = wanted.courier.min(total / 2);
+    let there = total - courier;
+    let wanted = wanted.main;
     if there < wanted {
         tracing::warn!(
             "connections are limited to {there}, not `serve.connections_max` ({wanted}): this \
             process may have {files_max} files open; raise the limit (`ulimit -Hn`)"
         );
     }
-    Ok(wanted.min(there))
+    Ok(ConnectionLimits { main: wanted.min(there), courier })
 }
 
 /// Handles signals, until the second one that ends the node.

@@ -42,6 +42,8 @@ const KEYS: &[(&str, &[&str])] = &[
         "courier",
         &[
             "destination",
+            "listen",
+            "inbox",
             "bundle_bytes_max",
             "pending_max",
             "pending_bytes_max",

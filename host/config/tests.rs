@@ -36,7 +36,12 @@ fn the_commented_file_shows_the_defaults() {
                 payment = 'Bank transfer.'"
             )
             .unwrap(),
-            courier: Settings { destination: "bob".parse().ok(), ..Settings::default() },
+            courier: Settings {
+                destination: "bob".parse().ok(),
+                listen: "0.0.0.0:7701".parse().ok(),
+                inbox: Some("inbox".into()),
+                ..Settings::default()
+            },
             cluster: ClusterConfig {
                 price_max: Some(100),
                 quorum: NonZeroU8::new(2),

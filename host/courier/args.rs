@@ -4,12 +4,13 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::Subcommand;
+use clap::{Args, Subcommand};
 use compute_interface::remote::RemoteName;
 use serde::{Deserialize, Serialize};
 
 use crate::base::quantity::duration;
 use crate::key::KeyName;
+use crate::send::SentFile;
 use crate::wire::{BundleName, IdPrefix, Sender};
 
 #[derive(Subcommand, Serialize, Deserialize)]
@@ -19,40 +20,18 @@ pub enum CourierCommand {
     Invite {
         /// The name that the other node gets here; an earlier invitation for it is withdrawn
         name: KeyName,
-        /// The address at which it reaches this node [default: that of the running node]
+        /// The address at which it reaches this node: courier://HOST:PORT for `serve
+        /// --courier-listen`, or the URL of the main listener [default: that of the running node]
         #[arg(long)]
         url: Option<String>,
         /// How long the invitation is valid
         #[arg(long, value_name = "TIME", default_value = "7d", value_parser = duration)]
         expires: Duration,
     },
-    /// Accept a bundle for a peer, and print the id of its receipt when both are on disk
-    Send {
-        /// The file or folder to send, or `-` for standard input
-        #[serde(skip)]
-        file: PathBuf,
-        /// The sender of the bundle [default: this node, by the short form of its key]; --to names
-        /// the peer that receives it
-        sender: Option<Sender>,
-        /// The peer that receives it [default: the default destination]
-        #[arg(long, value_name = "PEER")]
-        to: Option<KeyName>,
-        /// How long to try to deliver it, such as 12h or 7d [default: `courier.expires_ms` in the
-        /// config]
-        #[arg(long, value_name = "TIME", value_parser = duration)]
-        expires: Option<Duration>,
-        /// Name under which the peer gets the file or folder [default: its own name]
-        #[arg(long)]
-        name: Option<BundleName>,
-        /// Encrypt the file and its name for this peer alone [default: the one of --to]
-        #[arg(long, value_name = "PEER", num_args = 0..=1, require_equals = true)]
-        #[serde(skip)]
-        seal: Option<Option<KeyName>>,
-        /// Let this remote carry it to its peer of --to, with the token as the sender
-        #[arg(long, value_name = "REMOTE", requires = "to", conflicts_with = "sender")]
-        #[serde(skip)]
-        on: Option<RemoteName>,
-    },
+    /// Accept files for a peer, and print the id of each receipt when both are on disk
+    // A running node that knows no versions must refuse the request, and not ignore its `file`.
+    #[serde(rename = "SendFile", alias = "Send")]
+    Send(Box<SendArguments>),
     /// Write a received bundle to a directory, under the name of its file or folder
     Save {
         /// The id that `list --received` shows; its first digits are enough
@@ -135,11 +114,59 @@ pub enum CourierCommand {
     Fsck,
 }
 
+#[derive(Args, Clone, Serialize, Deserialize)]
+pub struct SendArguments {
+    /// The files or folders to send, or `-` for standard input; of exactly two words, the second is
+    /// the sender, unless --files, --sender or --on is given
+    #[arg(value_name = "FILE", required = true)]
+    #[serde(skip)]
+    pub paths: Vec<PathBuf>,
+    /// Take every word as a file, also the second of two; use it with patterns such as *.txt
+    #[arg(long)]
+    #[serde(skip)]
+    pub files: bool,
+    /// The sender of the bundles [default: this node, by the short form of its key]
+    #[arg(long, value_name = "NAME")]
+    pub sender: Option<Sender>,
+    /// The peer that receives them [default: the default destination]
+    #[arg(long, value_name = "PEER")]
+    pub to: Option<KeyName>,
+    /// How long to try to deliver them, such as 12h or 7d [default: `courier.expires_ms` in the
+    /// config]
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    pub expires: Option<Duration>,
+    /// Name under which the peer gets a single file or folder [default: its own name]
+    #[arg(long)]
+    pub name: Option<BundleName>,
+    /// Leave out the files and the entries of folders that match, as in .gitignore; can be repeated
+    #[arg(long, value_name = "PATTERN")]
+    #[serde(skip)]
+    pub exclude: Vec<String>,
+    /// Deliver a file even if the peer has got it as the newest version
+    #[arg(long)]
+    #[serde(skip)]
+    pub again: bool,
+    /// Encrypt each file and its name for this peer alone [default: the one of --to]
+    #[arg(long, value_name = "PEER", num_args = 0..=1, require_equals = true)]
+    #[serde(skip)]
+    pub seal: Option<Option<KeyName>>,
+    /// Let this remote carry them to its peer of --to, with the token as the sender
+    #[arg(long, value_name = "REMOTE", requires = "to", conflicts_with = "sender")]
+    #[serde(skip)]
+    pub on: Option<RemoteName>,
+    /// The one file that follows a request to the node.
+    #[arg(skip)]
+    #[serde(default)]
+    pub file: SentFile,
+}
+
 const COURIER_EXAMPLES: &str = "\
 Examples:
   node courier invite anna                       on bob's node: print an invitation
   node courier peer add bob INVITATION --default
   node courier send Documents                    print the id of the receipt
+  node courier send --files *.txt                send any number of files
+  node courier send site --exclude '*.log'       leave out entries of a folder
   node courier send bundle.bin alice --to bob    name another sender
   node courier flush                             forward all pending bundles
   node courier list --dead                       list dead bundles, and why
@@ -159,8 +186,8 @@ pub enum PeerCommand {
         /// input)
         #[arg(value_name = "INVITATION_OR_KEY")]
         key: String,
-        /// The peer's address [default: that of the invitation]; without one, the peer is reached
-        /// through directories only
+        /// The peer's address: courier://HOST:PORT, or an HTTP or HTTPS URL [default: that of the
+        /// invitation]; without one, the peer is reached through directories only
         address: Option<String>,
         /// Make it the default destination
         #[arg(long)]

@@ -10,10 +10,12 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use super::circuit_breaker::{BreakerFailure, CircuitBreaker, FailureScope};
-use super::forward::{BundleContent, ForwardError, ForwardOutcome, Forwarder, OutboundBundle};
+use super::forward::{
+    BundleContent, ForwardError, ForwardOutcome, Forwarder, OutboundBundle, SignedReply,
+};
 use super::sealed::{SEALED_NAME, SealedHeader};
-use super::store::FailedAttempt;
-use super::wire::{Acknowledgement, Delivery, Receipt, ReceiptId, SignedRefusal};
+use super::store::{BreakerRecord, FailedAttempt, VerifiedReply};
+use super::wire::{Acknowledgement, BundleVersion, Delivery, Receipt, ReceiptId, SignedRefusal};
 use super::{Courier, CourierError, Peer, backoff};
 use crate::base::blocking::blocking;
 use crate::base::time::{millis, timestamp};
@@ -43,10 +45,17 @@ pub enum AttemptOutcome {
     /// No result: the owner dropped the receipt meanwhile, or it was acknowledged by another
     /// transport.
     ReceiptRemoved,
-    /// No attempt: the receipt had no destination, and another one has its bundle for this peer.
+    /// No attempt: the receipt was not sent to this peer's key, and repeats one that was.
     Merged { into: ReceiptId },
     /// No result: the flush ended before the destination replied. The receipt stays pending.
     Abandoned,
+}
+
+/// The carrier's signed statements for one attempt.
+struct CarrierStatements {
+    signature: Signature,
+    name: Option<Vec<u8>>,
+    version: Option<Vec<u8>>,
 }
 
 /// Reason why an attempt failed, and its consequence for the destination.
@@ -139,24 +148,28 @@ impl Courier {
         breaker: Arc<Mutex<CircuitBreaker>>,
         abandoned: impl Future<Output = ()>,
     ) -> Result<EndedAttempt, CourierError> {
-        if receipt.destination.is_none() {
-            let into = receipt.id_for(Some(&to.name));
-            let courier = self.clone();
-            if blocking(move || courier.store.merge(&receipt.id, &into)).await?? {
+        let is_redirected = receipt.version.is_some_and(|it| it.key != Some(to.public_key));
+        if receipt.destination.is_none() || is_redirected {
+            let (courier, receipt, to) = (self.clone(), receipt.clone(), to.clone());
+            if let Some(into) = blocking(move || courier.merge(&receipt, &to)).await?? {
                 let outcome = AttemptOutcome::Merged { into };
                 return Ok(EndedAttempt { outcome, took: Duration::ZERO });
             }
         }
         let failures_before = breaker.lock().failures();
         let began = Instant::now();
-        let (delivery, signature, name) = {
+        let version = self.stated_version(&receipt, to.public_key)?;
+        let (delivery, signed) = {
             let key = self.signer.key();
             let delivery = Delivery::of(&receipt, to.public_key, key.public());
-            let signature = delivery.sign(&key);
-            let name = receipt.name.as_ref().map(|name| name.sign(&delivery, &key));
-            (delivery, signature, name)
+            let signed = CarrierStatements {
+                signature: delivery.sign(&key),
+                name: receipt.name.as_ref().map(|name| name.sign(&delivery, &key)),
+                version: version.as_ref().map(|version| version.sign(&delivery, &key)),
+            };
+            (delivery, signed)
         };
-        let sending = self.send_bundle(&*forwarder, &receipt, &to, &delivery, signature, name);
+        let sending = self.send_bundle(&*forwarder, &receipt, &to, &delivery, signed);
         let sent = tokio::select! {
             biased;
             sent = sending => sent?,
@@ -170,11 +183,12 @@ impl Courier {
             Ok(ForwardOutcome::Exported) => {
                 return Ok(EndedAttempt { outcome: AttemptOutcome::Exported, took });
             }
-            Ok(ForwardOutcome::Acknowledged(bytes)) => verify(&bytes, &delivery, &to),
+            Ok(ForwardOutcome::Acknowledged(reply)) => verify(&reply, &delivery, version.as_ref())
+                .map_err(|reason| AttemptFailure::invalid(&to, &reason)),
             Err(failure) => Err(failure),
         };
         let outcome = match acknowledged {
-            Ok(acknowledgement) => self.record_success(acknowledgement, &to, &breaker).await?,
+            Ok(reply) => self.record_success(receipt, reply, &to, &breaker).await?,
             Err(failure) => {
                 self.record_failure(&receipt, &to, failure, &breaker, failures_before).await?
             }
@@ -188,8 +202,7 @@ impl Courier {
         receipt: &Receipt,
         to: &Peer,
         delivery: &Delivery,
-        signature: Signature,
-        name: Option<Vec<u8>>,
+        CarrierStatements { signature, name, version }: CarrierStatements,
     ) -> Result<Result<ForwardOutcome, AttemptFailure>, CourierError> {
         let bundle = receipt.bundle;
         let courier = self.clone();
@@ -200,8 +213,8 @@ impl Courier {
             };
             if let Some(key) = courier.lost_recipient(&of, &file) {
                 return Ok(Err(format!(
-                    "the bundle is sealed for the key {key}, which no peer has any more; send the \
-                    file again"
+                    "the bundle is sealed for the key {key}, which no peer has any more; drop the \
+                    receipt, and send the file again"
                 )));
             }
             if bundle.bytes > IN_MEMORY_BYTES_MAX {
@@ -218,8 +231,14 @@ impl Courier {
             Ok(content) => content,
             Err(error) => return Ok(Err(AttemptFailure::of_receipt(error))),
         };
-        let outbound =
-            OutboundBundle { to: to.clone(), delivery: delivery.clone(), signature, name, content };
+        let outbound = OutboundBundle {
+            to: to.clone(),
+            delivery: delivery.clone(),
+            signature,
+            name,
+            version,
+            content,
+        };
         match forwarder.forward(outbound).await {
             Err(error @ ForwardError::Damaged { .. }) => {
                 let courier = self.clone();
@@ -245,12 +264,11 @@ impl Courier {
 
     async fn record_success(
         self: &Arc<Self>,
-        acknowledgement: Acknowledgement,
+        receipt: Receipt,
+        reply: VerifiedReply,
         to: &Peer,
         breaker: &Mutex<CircuitBreaker>,
     ) -> Result<AttemptOutcome, CourierError> {
-        let delivery = acknowledgement.delivery();
-        let credit = self.settings.credit(&delivery.bundle, delivery.hops);
         let (record, had_failed) = {
             let mut breaker = breaker.lock();
             let had_failed = breaker.failures() > 0;
@@ -260,14 +278,25 @@ impl Courier {
         if had_failed {
             tracing::info!(destination = %to.name, "a destination accepts bundles again");
         }
-        let courier = self.clone();
-        let acknowledge = move || {
-            courier.store.acknowledge(&acknowledgement, credit, courier.now_ms(), Some(&record))
-        };
-        match blocking(acknowledge).await?? {
-            true => Ok(AttemptOutcome::Forwarded { credit }),
-            false => Ok(AttemptOutcome::ReceiptRemoved),
+        let (courier, to) = (self.clone(), to.clone());
+        match blocking(move || courier.settle(&receipt, &reply, &to, Some(&record))).await?? {
+            Some(credit) => Ok(AttemptOutcome::Forwarded { credit }),
+            None => Ok(AttemptOutcome::ReceiptRemoved),
         }
+    }
+
+    /// Replaces a receipt with its credit. Returns `None` if the receipt is gone.
+    pub(crate) fn settle(
+        &self,
+        receipt: &Receipt,
+        reply: &VerifiedReply,
+        to: &Peer,
+        breaker: Option<&BreakerRecord>,
+    ) -> Result<Option<u64>, CourierError> {
+        let credit = self.settings.credit(&receipt.bundle, reply.acknowledgement.delivery().hops);
+        let credited = self.store.acknowledge(reply, credit, self.now_ms(), breaker)?;
+        self.bind_earlier(receipt, to)?;
+        Ok(credited)
     }
 
     async fn record_failure(
@@ -359,19 +388,27 @@ fn effect_of(signed: &[u8], sent: &Delivery) -> RefusalEffect {
     }
 }
 
-/// Returns the acknowledgement in a reply, if it is valid, matches the delivery, and is signed by
-/// the pinned key.
-fn verify(bytes: &[u8], sent: &Delivery, to: &Peer) -> Result<Acknowledgement, AttemptFailure> {
-    let acknowledgement = Acknowledgement::from_bytes(bytes)
-        .map_err(|error| AttemptFailure::invalid(to, &format!("in its reply, {error}")))?;
-    if acknowledgement.delivery().destination != to.public_key {
-        return Err(AttemptFailure::invalid(
-            to,
-            "its reply is signed with a key that is not the pinned one",
-        ));
+/// Checks that a reply matches what was sent, and is signed by the pinned key, which `sent` names.
+pub fn verify(
+    reply: &SignedReply,
+    sent: &Delivery,
+    version: Option<&BundleVersion>,
+) -> Result<VerifiedReply, String> {
+    let acknowledgement = Acknowledgement::from_bytes(&reply.acknowledgement)
+        .map_err(|error| format!("in its reply, {error}"))?;
+    if acknowledgement.delivery().destination != sent.destination {
+        return Err("its reply is signed with a key that is not the pinned one".to_owned());
     }
     if !acknowledgement.answers(sent) {
-        return Err(AttemptFailure::invalid(to, "its reply acknowledges a different delivery"));
+        return Err("its reply acknowledges a different delivery".to_owned());
     }
-    Ok(acknowledgement)
+    let (Some(version), Some(confirmation)) = (version, &reply.confirmation) else {
+        return Ok(acknowledgement.into());
+    };
+    let newest = version.read_confirmation(confirmation, sent)?;
+    Ok(VerifiedReply {
+        acknowledgement,
+        newest: Some(newest),
+        is_as_stated: newest == version.newest,
+    })
 }

@@ -1,43 +1,38 @@
 //! `node courier`: commands for the courier.
 
 mod mounts;
+mod changes;
+mod exclude;
 mod folder;
 mod source;
 mod seal;
 mod remote;
 mod show;
 mod screen;
+mod send;
 mod save;
 
-use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use compute_interface::client::{BlockingClient, NodeClient};
-use compute_interface::event_stream::FollowingFile;
-use compute_interface::terminal::{ExitStatus, interrupted, print, print_error, print_one};
+use compute_interface::terminal::{ExitStatus, interrupted, print, print_one};
 use indicatif::HumanCount;
 use serde_json::json;
 use tokio::sync::Notify;
 
 use self::save::{SaveOptions, save};
 use self::screen::Screen;
-use self::seal::Seal;
-use self::source::BundleSource;
 pub use crate::args::CourierCommand;
 use crate::args::{AckCommand, PeerCommand};
 use crate::base::binary::Binary;
-use crate::base::node_files::NodeFiles;
 use crate::base::text::decoded;
-use crate::base::time::millis;
 use crate::base::{private_file, process};
 use crate::commands::INTERRUPTED;
 use crate::events::CourierEvent;
 use crate::key::{KeyName, Keyring, read_rotation};
-use crate::routes::outbox::OutboxQuery;
-use crate::sealed::SEALED_NAME;
-use crate::wire::{ACKNOWLEDGEMENT_BYTES_MAX, Acknowledgement, Sender};
+use crate::wire::{ACKNOWLEDGEMENT_BYTES_MAX, Acknowledgement};
 use crate::{CourierError, DefaultPeer, Peers, Settings};
 
 /// Longest invitation on standard input. Its address has at most 512 bytes.
@@ -79,23 +74,10 @@ pub fn main(
     json: bool,
     node: &CourierNode<'_>,
 ) -> anyhow::Result<ExitStatus> {
-    let mut session = CourierSession { node, json, bundle: None, seal: None };
+    let mut session = CourierSession { node, json };
     match &mut command {
         CourierCommand::Invite { url: url @ None, .. } => *url = Some((node.url)()?),
-        CourierCommand::Send { file, sender, to, name, seal, .. } => {
-            let source = BundleSource::open(file, name.take(), node)
-                .with_context(|| format!("cannot read the bundle `{}`", file.display()))?;
-            session.bundle = source.file;
-            if let (Some(sender), None) = (&sender, &to) {
-                note_peer_as_sender(sender, node)?;
-            }
-            *name = source.name;
-            if let Some(recipient) = seal.take() {
-                let recipient = recipient.or_else(|| to.clone());
-                session.seal = Some(Seal::new(recipient, name.take(), node)?);
-                *name = SEALED_NAME.parse().ok();
-            }
-        }
+        CourierCommand::Send(arguments) => return send::send(*arguments.clone(), json, node),
         CourierCommand::Save { directory, force, key, .. } => {
             let options =
                 SaveOptions { directory: directory.take(), replaces_file: *force, key: key.take() };
@@ -127,17 +109,6 @@ pub fn main(
     session.execute(command)
 }
 
-/// Prints how to send a bundle to the peer whose name is given as that of the sender.
-fn note_peer_as_sender(sender: &Sender, node: &CourierNode<'_>) -> anyhow::Result<()> {
-    let Ok(name) = sender.to_string().parse::<KeyName>() else { return Ok(()) };
-    let is_destination = node.default_destination()?.as_ref() == Some(&name);
-    if !is_destination && node.peers()?.named(&name).is_some() {
-        let note = "is a peer, and is named as the sender here; to send the bundle to this peer";
-        print_error("note", &format_args!("`{name}` {note}, add `--to {name}`"));
-    }
-    Ok(())
-}
-
 fn absolute(path: &Path) -> anyhow::Result<PathBuf> {
     path.canonicalize().with_context(|| format!("cannot use the directory `{}`", path.display()))
 }
@@ -145,10 +116,6 @@ fn absolute(path: &Path) -> anyhow::Result<PathBuf> {
 struct CourierSession<'a> {
     node: &'a CourierNode<'a>,
     json: bool,
-    /// The bundle to send; `None` means standard input.
-    bundle: Option<File>,
-    /// `None` if the bundle is sent as it is.
-    seal: Option<Seal>,
 }
 
 impl CourierSession<'_> {
@@ -184,13 +151,7 @@ impl CourierSession<'_> {
         mut on_event: impl FnMut(CourierEvent),
         unwanted: impl Future<Output = ()>,
     ) -> anyhow::Result<()> {
-        let bundle = self.following_bundle(&request)?;
-        if let CourierCommand::Send { on: Some(on), to: Some(to), name, expires, .. } = request {
-            let api = BlockingClient::remote(&self.node.state, &on)?;
-            let expires_in_ms = expires.map(millis);
-            on_event(remote::send(api, &OutboxQuery { to, name, expires_in_ms }, bundle)?);
-            return Ok(());
-        }
+        let bundle = tokio::io::empty();
         let BlockingClient { runtime, client } = (self.node.open)()?;
         let is_interrupted = runtime.block_on(async {
             tokio::select! {
@@ -200,31 +161,12 @@ impl CourierSession<'_> {
                 () = unwanted => Ok(false),
             }
         });
-        // A blocking read from a pipe cannot be cancelled.
+        // Blocking work cannot be cancelled.
         process::end_runtime(runtime);
         if is_interrupted? {
             on_event(CourierEvent::Problem { what: INTERRUPTED.to_owned() });
         }
         Ok(())
-    }
-
-    /// Returns the bundle that follows the request; it is empty unless the request sends one.
-    fn following_bundle(&mut self, request: &CourierCommand) -> anyhow::Result<FollowingFile> {
-        if !matches!(request, CourierCommand::Send { .. }) {
-            return Ok(Box::new(tokio::io::empty()));
-        }
-        let bundle: FollowingFile = match self.bundle.take() {
-            Some(file) => Box::new(tokio::fs::File::from_std(file)),
-            None => {
-                let allowed = NodeFiles::default().check(io::stdin());
-                allowed.context("cannot read the bundle from standard input")?;
-                Box::new(tokio::io::stdin())
-            }
-        };
-        match self.seal.take() {
-            Some(seal) => seal.around(bundle),
-            None => Ok(bundle),
-        }
     }
 }
 

@@ -13,8 +13,10 @@ use anyhow::{Context as _, anyhow, bail};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 use self::list::{LIST_PAGE, ListFilter, list};
-use super::args::{AckCommand, CourierCommand};
-use super::events::{CourierEvent, SendStatus, acknowledged, received_bundle, rewards};
+use super::args::{AckCommand, CourierCommand, SendArguments};
+use super::events::{
+    CourierEvent, SendStatus, acknowledged, received_bundle, report_notices, rewards,
+};
 use super::find::{FindError, MatchedItem, find, find_if};
 use super::send::{BundleUpload, SentBundle};
 use super::store::{FsckReport, SubmitResult};
@@ -44,12 +46,13 @@ pub async fn execute(
         CourierCommand::Invite { name, url, expires } => {
             reply(peers::invite(courier, name, &url.unwrap_or_default(), expires)?);
         }
-        CourierCommand::Send { sender, to, expires, name, .. } => {
+        CourierCommand::Send(arguments) => {
+            let SendArguments { sender, to, expires, name, file, .. } = *arguments;
             let sender = sender.unwrap_or_else(|| Sender::of_node(&courier.public_key()));
             let upload = courier.begin_send(sender, to, expires.map(millis))?.with_name(name);
-            reply(receive_bundle(upload, bundle).await?);
+            reply(receive_bundle(upload.with_file(file), bundle).await?);
         }
-        CourierCommand::Onward { id, to } => reply(relay(courier, id, to).await?),
+        CourierCommand::Onward { id, to } => relay(courier, id, to, reply).await?,
         CourierCommand::Save { id, .. } => reply(find_received(courier, id)?),
         CourierCommand::Flush { retry_for } => {
             flush(courier, retry_for, reply, interrupted).await?;
@@ -97,8 +100,13 @@ pub async fn execute(
 }
 
 /// Sends a received bundle on to another peer.
-async fn relay(courier: &Arc<Courier>, id: IdPrefix, to: KeyName) -> anyhow::Result<CourierEvent> {
-    let Some(MatchedItem::Received(_, id, received)) =
+async fn relay(
+    courier: &Arc<Courier>,
+    id: IdPrefix,
+    to: KeyName,
+    mut reply: impl FnMut(CourierEvent),
+) -> anyhow::Result<()> {
+    let Some(MatchedItem::Received(carrier, id, received)) =
         find_if(courier, &id, MatchedItem::is_received)?
     else {
         return Err(not_received(&id));
@@ -108,7 +116,12 @@ async fn relay(courier: &Arc<Courier>, id: IdPrefix, to: KeyName) -> anyhow::Res
     let bundle = bundle.with_context(|| {
         format!("the file of the received bundle {id} is missing; `node courier fsck` checks all")
     })?;
-    receive_bundle(upload, tokio::fs::File::from_std(bundle)).await
+    reply(receive_bundle(upload, tokio::fs::File::from_std(bundle)).await?);
+    if !courier.store.is_newest(&carrier, &id, &received)? {
+        let what = format!("{id} is superseded here, and becomes the newest version there");
+        reply(CourierEvent::Warning { what });
+    }
+    Ok(())
 }
 
 fn find_received(courier: &Courier, id: IdPrefix) -> anyhow::Result<CourierEvent> {
@@ -118,7 +131,7 @@ fn find_received(courier: &Courier, id: IdPrefix) -> anyhow::Result<CourierEvent
     };
     match find_if(courier, &id, is_stored)? {
         Some(MatchedItem::Received(carrier, id, received)) => {
-            Ok(CourierEvent::Received(received_bundle(courier, carrier, id, received)))
+            Ok(CourierEvent::Received(received_bundle(courier, carrier, id, received)?))
         }
         _ => Err(not_received(&id)),
     }
@@ -142,6 +155,7 @@ async fn flush(
     let route = |destination: Option<&KeyName>| courier.peer_over_http(destination).map(Some);
     let on_event = |event| reply(CourierEvent::Flush(event));
     let summary = courier.flush(forwarder, mode, route, on_event, interrupted).await?;
+    report_notices(courier, &mut reply)?;
     reply(CourierEvent::Flushed(summary));
     Ok(())
 }
@@ -151,7 +165,7 @@ fn show(courier: &Courier, id: &IdPrefix) -> anyhow::Result<CourierEvent> {
         MatchedItem::Receipt(receipt) => CourierEvent::Receipt(receipt),
         MatchedItem::Acknowledged(entry) => CourierEvent::Acknowledged(acknowledged(&entry)),
         MatchedItem::Received(carrier, id, received) => {
-            CourierEvent::Received(received_bundle(courier, carrier, id, received))
+            CourierEvent::Received(received_bundle(courier, carrier, id, received)?)
         }
     })
 }
@@ -166,7 +180,8 @@ fn remove(courier: &Courier, id: IdPrefix) -> anyhow::Result<ReceiptId> {
             let removed = courier.store.drop_received(&carrier, &id)?;
             Ok(removed.map(|received| received.bundle.bytes))
         })?,
-        _ => drop(courier.store.drop_receipt(&id)?),
+        MatchedItem::Receipt(receipt) => courier.withdraw(&receipt)?,
+        MatchedItem::Acknowledged(_) => {}
     }
     Ok(id)
 }
@@ -211,14 +226,14 @@ async fn receive_bundle(
 
 impl From<SentBundle> for CourierEvent {
     fn from(sent: SentBundle) -> Self {
-        let SentBundle { id, bytes, sender, to, submitted, former_name, replaces } = sent;
+        let SentBundle { id, bytes, sender, to, submitted, replaces } = sent;
         let was = match submitted {
             SubmitResult::New => SendStatus::New,
             SubmitResult::Known(receipt) if receipt.state == ReceiptState::Dead => SendStatus::Dead,
             SubmitResult::Known(_) => SendStatus::Pending,
             SubmitResult::Credited(_) => SendStatus::Acknowledged,
         };
-        Self::Sent { id, bytes, was, sender, to, former_name, replaces }
+        Self::Sent { id, bytes, was, sender, to, replaces }
     }
 }
 

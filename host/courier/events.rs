@@ -5,8 +5,10 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use super::store::{ArchivedAck, CourierStoreError, CreditTotals, FsckReport, Received};
-use super::wire::{BundleName, Receipt, ReceiptId, Sender};
+use super::store::{
+    ArchivedAck, CourierStoreError, CreditTotals, DeliveryNotice, FsckReport, Received,
+};
+use super::wire::{BundleName, FileAttributes, Receipt, ReceiptId, Sender};
 use super::{Courier, FlushEvent, Peer, Summary};
 use crate::base::binary::Binary;
 use crate::key::{KeyName, PublicKey};
@@ -23,9 +25,6 @@ pub enum CourierEvent {
         sender: Sender,
         /// Peer that gets the bundle. `None` if no destination is set.
         to: Option<KeyName>,
-        /// Name that the receipt keeps, because the bundle was sent before under another one.
-        #[serde(skip_serializing_if = "Option::is_none")]
-        former_name: Option<BundleName>,
         /// Receipt of the same bundle that waited for a destination, and is removed.
         #[serde(skip_serializing_if = "Option::is_none")]
         replaces: Option<ReceiptId>,
@@ -54,6 +53,10 @@ pub enum CourierEvent {
         credit: u64,
     },
     Problem {
+        what: String,
+    },
+    /// Unlike a problem, it does not change the exit code.
+    Warning {
         what: String,
     },
     AcknowledgementBytes {
@@ -116,6 +119,12 @@ pub struct ReceivedBundle {
     /// Name of the file that the bundle was made from.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<BundleName>,
+    /// False if a later version of the file has arrived from the same carrier.
+    pub is_newest: bool,
+    pub attributes: FileAttributes,
+    /// Reason why a bundle that is meant for the inbox is not there.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub inbox_problem: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -181,9 +190,11 @@ pub(super) fn received_bundle(
     carrier: PublicKey,
     id: ReceiptId,
     received: Received,
-) -> ReceivedBundle {
+) -> Result<ReceivedBundle, CourierStoreError> {
+    let is_newest = courier.store.is_newest(&carrier, &id, &received)?;
+    let attributes = received.attributes();
     let Received { bundle, sender, hops, expires_ms, stored_ms, is_stored, name, .. } = received;
-    ReceivedBundle {
+    Ok(ReceivedBundle {
         id,
         carrier: carrier.to_string(),
         carrier_name: courier.peers().of_key(&carrier).map(|peer| peer.name.clone()),
@@ -195,7 +206,39 @@ pub(super) fn received_bundle(
         expires_ms,
         is_stored,
         name,
+        is_newest,
+        attributes,
+        inbox_problem: courier.inbox_problem(&carrier, &id)?,
+    })
+}
+
+/// Reports the deliveries since the last report that fall short of the promise.
+pub(super) fn report_notices(
+    courier: &Courier,
+    reply: &mut impl FnMut(CourierEvent),
+) -> Result<(), CourierStoreError> {
+    let peers = courier.peers();
+    let peer = |key| peers.of_key(&key).map_or(key.short(), |peer| peer.name.to_string());
+    for notice in courier.take_notices()? {
+        reply(match notice {
+            DeliveryNotice::Unconfirmed { destination } => CourierEvent::Warning {
+                what: format!(
+                    "`{}` has the bytes, but has not confirmed names, order, times and modes: a \
+                    node before 0.5.0 orders versions by arrival, and keeps no file private; have \
+                    it updated",
+                    peer(destination)
+                ),
+            },
+            DeliveryNotice::Outdated { destination, name, .. } => CourierEvent::Problem {
+                what: format!(
+                    "the newest version of `{name}` on `{}` is not the one that was sent last; \
+                    send it again",
+                    peer(destination)
+                ),
+            },
+        });
     }
+    Ok(())
 }
 
 pub(super) fn peer_line(courier: &Courier, peer: &Peer) -> PeerLine {

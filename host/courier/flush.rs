@@ -261,9 +261,11 @@ impl<F: Forwarder> FlushRun<F> {
             _ => return Ok(false),
         };
         let Some(receipt) = self.next_receipt(at, on_event).await? else { return Ok(false) };
-        self.probes += usize::from(kind == AttemptKind::Probe);
         let queue = &mut self.queues[at];
-        queue.in_flight.insert(receipt.id, kind);
+        if !queue.begin(&receipt, kind) {
+            return Ok(false);
+        }
+        self.probes += usize::from(kind == AttemptKind::Probe);
         let (courier, forwarder) = (self.courier.clone(), self.forwarder.clone());
         let (to, breaker) = (queue.to.clone(), queue.breaker.clone());
         let mut abandon = self.abandon.subscribe();
@@ -385,11 +387,9 @@ impl<F: Forwarder> FlushRun<F> {
         on_event: &mut impl FnMut(FlushEvent),
     ) {
         let queue = &mut self.queues[at];
-        if queue.in_flight.remove(&receipt.id) == Some(AttemptKind::Probe) {
+        if queue.end(receipt) == Some(AttemptKind::Probe) {
             self.probes -= 1;
         }
-        // Check again for receipts that were postponed.
-        queue.check_at_ms = 0;
         let id = receipt.id;
         let to = queue.to.name.clone();
         let bytes = receipt.bundle.bytes;

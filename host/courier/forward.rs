@@ -36,6 +36,8 @@ pub struct OutboundBundle {
     pub signature: Signature,
     /// The name of the bundle's file, signed by the carrier ([`super::wire::BundleName::sign`]).
     pub name: Option<Vec<u8>>,
+    /// Its version, signed by the carrier ([`super::wire::BundleVersion::sign`]).
+    pub version: Option<Vec<u8>>,
     /// Bytes of `delivery.bundle`. They are verified while they are read, so the caller need not do
     /// that.
     pub content: BundleContent,
@@ -53,10 +55,23 @@ pub enum BundleContent {
 /// Result of a successful attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ForwardOutcome {
-    /// Reply of the peer, not verified yet: at most `ACKNOWLEDGEMENT_BYTES_MAX` bytes.
-    Acknowledged(Vec<u8>),
+    Acknowledged(SignedReply),
     /// Exported. The acknowledgement returns by the same transport, and a later attempt finds it.
     Exported,
+}
+
+/// The statements of a destination that has stored a bundle. Its carrier must verify them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SignedReply {
+    pub acknowledgement: Vec<u8>,
+    /// `None` if the bundle has no version, or the destination knows no versions.
+    pub confirmation: Option<Vec<u8>>,
+}
+
+impl From<Vec<u8>> for SignedReply {
+    fn from(acknowledgement: Vec<u8>) -> Self {
+        Self { acknowledgement, confirmation: None }
+    }
 }
 
 /// Reason why an attempt did not deliver the bundle.

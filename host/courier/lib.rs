@@ -2,27 +2,37 @@
 //!
 //! A `Courier` belongs to one node. `wire` has the signed statements that nodes exchange, and
 //! `sealed` encrypts a bundle for one node. `store` has the records of one node, and `peers` lists
-//! the nodes that it knows, to which `invitations` adds. `send` accepts a bundle.
+//! the nodes that it knows, to which `invitations` adds. `send` accepts a bundle, and `identity`
+//! tells a repeat from a new version of its file, which `versions` states and confirms.
 //! A `flush` attempts all pending deliveries: `attempt` makes one attempt for one receipt through a
 //! `Forwarder`, and `circuit_breaker` and `backoff` limit their rate. `receive` is the receiving
 //! side, and `parts` resumes an interrupted bundle there. `removable_media` moves bundles
 //! between nodes without a network. `rewards` copies credit to the market's ledger. `work` is the
 //! loop of a serving node.
+//! `tls` ties the certificate of the courier's listener to the node's key.
+//! `extract` and `unpack` turn a received bundle into files, which `inbox` publishes.
 //! `args` has the owner's commands, and `events` the replies. `command_line` sends a command,
 //! `routes` receives it, and `commands` executes it.
 
 pub mod wire;
 pub mod sealed;
+pub mod tls;
 pub mod store;
 mod settings;
 mod peers;
 mod invitations;
+mod identity;
+mod versions;
 mod backoff;
 mod forward;
 mod circuit_breaker;
 mod attempt;
 mod rewards;
 mod flush;
+mod file_tree;
+mod unpack;
+mod extract;
+mod inbox;
 mod quotas;
 mod receive;
 mod parts;
@@ -46,14 +56,16 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use compute_market::Market;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::watch;
 
 pub use self::flush::{FlushEvent, FlushMode, Summary};
 use self::forward::HttpSetupError;
 pub use self::forward::{
     BundleContent, ForwardError, ForwardOutcome, Forwarder, HttpForwarder, OutboundBundle,
+    SignedReply,
 };
+use self::inbox::CourierInbox;
 use self::invitations::IssuedInvitations;
 use self::metrics::AttemptTimes;
 pub use self::metrics::TABLE as METRICS;
@@ -64,8 +76,11 @@ use self::quotas::CarrierQuotas;
 use self::receive::{Admission, DeliveryRefusal, IncomingBundle};
 pub use self::routes::{ClosedCourier, CourierService, carrier_routes};
 use self::send::SendError;
+pub use self::send::SentFile;
 pub use self::settings::Settings;
 use self::store::{CourierStore, CourierStoreError, CourierTally};
+use self::versions::FileStatement;
+use self::wire::CourierFileId;
 use crate::base::line_file::{LineFile, LineFileError};
 use crate::base::time::Clock;
 use crate::key::{KeyName, PublicKey, Signer};
@@ -112,11 +127,14 @@ pub struct Courier {
     clock: Clock,
     http: OnceLock<Arc<HttpForwarder>>,
     quotas: CarrierQuotas,
+    inbox: Option<CourierInbox>,
     partial_leases: PartialLeases,
     /// Failures of the store that prevented a bundle from being received or forwarded, in this
     /// process.
     storage_failures: AtomicU64,
     attempts: AttemptTimes,
+    /// Locks for decisions about the versions of a file, by the first byte of its id.
+    files: [Mutex<()>; 256],
     /// Locked during a flush.
     flushing: tokio::sync::Mutex<()>,
     /// Number of callers that wait to flush all pending receipts. A flush of due receipts gives way
@@ -137,6 +155,7 @@ impl Courier {
         clock: Clock,
     ) -> Result<Self, CourierError> {
         let store = CourierStore::open(&directory_in(state))?;
+        store.reindex()?;
         let peers_file = Peers::file_in(state);
         let peers = RwLock::new(Arc::new(peers_file.read()?));
         let default_file = DefaultPeer::file_in(state);
@@ -154,9 +173,11 @@ impl Courier {
             clock,
             http: OnceLock::new(),
             quotas,
+            inbox: None,
             partial_leases: PartialLeases::default(),
             storage_failures: AtomicU64::new(0),
             attempts: AttemptTimes::default(),
+            files: [const { Mutex::new(()) }; 256],
             flushing: tokio::sync::Mutex::new(()),
             waiting: watch::Sender::new(0),
             new_work: watch::Sender::new(()),
@@ -258,6 +279,10 @@ impl Courier {
 
     pub fn now_ms(&self) -> u64 {
         (self.clock)()
+    }
+
+    fn lock_file(&self, file: &CourierFileId) -> MutexGuard<'_, ()> {
+        self.files[usize::from(file.as_bytes()[0])].lock()
     }
 
     /// Returns a random number for delays that should differ between nodes.

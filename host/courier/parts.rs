@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use super::quotas::{DeliveryReservation, QuotaError, RECEIVING_MAX};
 use super::store::{CourierStoreError, PartialBundle, PartialFile, PartialId};
-use super::wire::{BundleName, Delivery, NotASignedName};
-use super::{Courier, CourierError, DeliveryRefusal};
+use super::wire::Delivery;
+use super::{Courier, CourierError, DeliveryRefusal, FileStatement};
 use crate::key::{PublicKey, Signature};
 
 pub use self::lease::{PartialLease, PartialLeases};
@@ -32,7 +32,7 @@ pub struct IncomingPart {
     delivery: Delivery,
     file: PartialFile,
     reservation: DeliveryReservation,
-    name: Option<BundleName>,
+    statement: FileStatement,
     /// Dropped last: then the next request may continue.
     lease: PartialLease,
 }
@@ -85,7 +85,14 @@ impl Courier {
             Ok((reservation, self.store.partial().open(lease.id())?))
         };
         let (reservation, file) = self.count_failure(open())?;
-        Ok(IncomingPart { courier: self.clone(), delivery, file, reservation, name: None, lease })
+        Ok(IncomingPart {
+            courier: self.clone(),
+            delivery,
+            file,
+            reservation,
+            statement: FileStatement::None,
+            lease,
+        })
     }
 
     /// Reserves space for a bundle, of which `partial_bytes` are on disk. If the carrier's share is
@@ -155,11 +162,9 @@ impl Courier {
 }
 
 impl IncomingPart {
-    /// Sets the name of the bundle's file, as
-    /// [`IncomingBundle::set_name`](super::IncomingBundle::set_name) does. The last part decides.
-    pub fn set_name(&mut self, signed: &[u8]) -> Result<(), NotASignedName> {
-        self.name = Some(BundleName::read_signed(signed, &self.delivery)?);
-        Ok(())
+    /// The last part decides.
+    pub(crate) fn set_statement(&mut self, statement: FileStatement) {
+        self.statement = statement;
     }
 
     /// Completes when another request wants to continue with this bundle.
@@ -183,7 +188,7 @@ impl IncomingPart {
     /// [`IncomingBundle::finish`](super::IncomingBundle::finish) does. If the complete bundle does
     /// not match its digest, it is removed, and the next request begins with its first byte.
     pub fn finish(self) -> Result<ReceivedPart, DeliveryRefusal> {
-        let Self { courier, delivery, file, mut reservation, name, lease } = self;
+        let Self { courier, delivery, file, mut reservation, statement, lease } = self;
         let finish = || {
             let bytes = file.bytes();
             if bytes < delivery.bundle.bytes {
@@ -192,7 +197,7 @@ impl IncomingPart {
             }
             reservation.keep_partial(0);
             let (acknowledgement, is_new) =
-                courier.store_received(delivery, name, file.finish()?, reservation)?;
+                courier.store_received(delivery, statement, file.finish()?, reservation)?;
             Ok(ReceivedPart::Stored { acknowledgement, is_new })
         };
         let finished = finish();

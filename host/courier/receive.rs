@@ -1,14 +1,13 @@
-//! Receiving side: a delivery is checked, stored, and acknowledged, in this order.
+//! Receiving side: a delivery is checked, stored, published in the inbox, and acknowledged.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::Courier;
+use super::inbox::InboxPass;
 use super::quotas::{DeliveryReservation, QuotaError};
 use super::store::{CourierStoreError, Received, blob_of};
-use super::wire::{
-    Acknowledgement, BundleName, CLOCK_SET_MS, Delivery, NotASignedName, SignedRefusal,
-};
+use super::wire::{Acknowledgement, CLOCK_SET_MS, Delivery, SignedRefusal};
+use super::{Courier, FileStatement};
 use crate::base::time::timestamp;
 use crate::key::Signature;
 use crate::storage::{StagedFile, StorageError, WrittenFile};
@@ -22,7 +21,8 @@ const FULL_RETRY: Duration = Duration::from_secs(60);
 pub enum DeliveryRefusal {
     #[error(
         "the carrier is not a peer of this node; this node's owner can add its key with `node \
-        courier peer add NAME KEY`"
+        courier peer add NAME KEY`, or follow a rotation of its key with `node courier peer \
+        follow FILE`"
     )]
     UnknownCarrier,
     #[error("the delivery is not signed by its carrier")]
@@ -130,7 +130,7 @@ pub struct IncomingBundle {
     delivery: Delivery,
     staged: StagedFile,
     reservation: DeliveryReservation,
-    name: Option<BundleName>,
+    statement: FileStatement,
 }
 
 impl Courier {
@@ -159,7 +159,7 @@ impl Courier {
             delivery,
             staged,
             reservation,
-            name: None,
+            statement: FileStatement::None,
         })))
     }
 
@@ -257,11 +257,8 @@ impl Courier {
 }
 
 impl IncomingBundle {
-    /// Sets the name of the bundle's file, which the carrier must have signed. After an error the
-    /// bundle has no name.
-    pub fn set_name(&mut self, signed: &[u8]) -> Result<(), NotASignedName> {
-        self.name = Some(BundleName::read_signed(signed, &self.delivery)?);
-        Ok(())
+    pub(crate) fn set_statement(&mut self, statement: FileStatement) {
+        self.statement = statement;
     }
 
     /// Appends bytes to the bundle. Writes to disk.
@@ -284,12 +281,12 @@ impl IncomingBundle {
     }
 
     fn store(self) -> Result<(Vec<u8>, bool), DeliveryRefusal> {
-        let Self { courier, delivery, staged, reservation, name } = self;
+        let Self { courier, delivery, staged, reservation, statement } = self;
         let (found, expected) = (staged.bytes(), delivery.bundle.bytes);
         if found != expected {
             return Err(DeliveryRefusal::WrongLength { expected, found });
         }
-        courier.store_received(delivery, name, staged.finish()?, reservation)
+        courier.store_received(delivery, statement, staged.finish()?, reservation)
     }
 }
 
@@ -299,7 +296,7 @@ impl Courier {
     pub(super) fn store_received(
         &self,
         delivery: Delivery,
-        name: Option<BundleName>,
+        statement: FileStatement,
         written: WrittenFile,
         reservation: DeliveryReservation,
     ) -> Result<(Vec<u8>, bool), DeliveryRefusal> {
@@ -308,11 +305,16 @@ impl Courier {
         }
         // The store has the acknowledgement on disk before anybody gets it.
         let acknowledgement = self.acknowledge(delivery)?;
-        let (received, is_new) = self.store.receive(written, name, &acknowledgement)?;
+        let (name, version) = self.received_version(statement, &written);
+        let delivery = acknowledgement.delivery();
+        let unpublished = self.inbox_record(&delivery.carrier);
+        let (received, is_new) =
+            self.store.receive(written, name, version, unpublished, &acknowledgement)?;
+        // The reservation's slot limits the threads that one carrier keeps busy here.
+        self.publish(&delivery.carrier, &delivery.receipt, InboxPass::Temporary);
         if is_new {
             reservation.commit();
         }
-        let delivery = acknowledgement.delivery();
         if (received.bundle, &received.sender) != (delivery.bundle, &delivery.sender) {
             return Err(DeliveryRefusal::Conflict);
         }

@@ -7,13 +7,17 @@ use std::sync::Arc;
 
 use tokio::task::JoinError;
 
-use super::events::CourierEvent;
+use super::attempt::verify;
+use super::events::{CourierEvent, report_notices};
 use super::forward::{
     DirectoryError, DirectoryForwarder, ExportName, ExportedBundle, acknowledgements, clear,
     deliveries, write_acknowledgement,
 };
+use super::inbox::InboxPass;
 use super::wire::{Acknowledgement, Delivery};
-use super::{Admission, Courier, CourierError, DeliveryRefusal, FlushMode};
+use super::{
+    Admission, Courier, CourierError, DeliveryRefusal, FileStatement, FlushMode, SignedReply,
+};
 use crate::base::blocking::blocking;
 use crate::key::KeyName;
 
@@ -57,6 +61,7 @@ pub async fn export(
             interrupted,
         )
         .await?;
+    report_notices(courier, reply).map_err(CourierError::from)?;
     reply(CourierEvent::Flushed(summary));
     Ok(())
 }
@@ -71,14 +76,17 @@ pub async fn import(
     // Acknowledgements come first: a credited delivery need not be examined.
     for found in acknowledgements(directory)? {
         match found {
-            Ok((name, bytes)) => {
+            Ok((name, signed)) => {
                 let (courier, directory) = (courier.clone(), directory.to_owned());
-                let credit = move || credit_acknowledgement(&courier, &directory, &name, &bytes);
+                let credit = move || credit_acknowledgement(&courier, &directory, &name, &signed);
                 blocking(credit).await??.into_iter().for_each(&mut *reply);
             }
             Err(error) => reply(problem(&error)),
         }
     }
+    report_notices(courier, reply).map_err(CourierError::from)?;
+    let publisher = courier.clone();
+    blocking(move || publisher.publish_waiting(InboxPass::Temporary, || false)).await?;
     for found in deliveries(directory)? {
         match found {
             Ok(exported) if exported.delivery.destination == courier.public_key() => {
@@ -106,25 +114,36 @@ fn import_one(
     let delivery = &exported.delivery;
     let id = delivery.receipt;
     let mut events = Vec::new();
-    let (acknowledgement, is_new) = match store(courier, exported, &mut events) {
+    let stored = store(courier, exported, &mut events).and_then(|(acknowledgement, is_new)| {
+        let confirmation = courier.confirm(delivery).map_err(|error| error.to_string())?;
+        Ok((SignedReply { acknowledgement, confirmation }, is_new))
+    });
+    let (signed, is_new) = match stored {
         Ok(stored) => stored,
         Err(reason) => {
             let reason = format!("cannot import the bundle of the receipt {id}: {reason}");
             return vec![problem(&reason)];
         }
     };
-    events.push(match write_acknowledgement(directory, &exported.name, &acknowledgement) {
+    events.push(match write_acknowledgement(directory, &exported.name, &signed) {
         Ok(()) => {
             let (sender, bytes) = (delivery.sender.clone(), delivery.bundle.bytes);
             CourierEvent::Imported { id, sender, bytes, is_new }
         }
         Err(error) => problem(&error),
     });
+    match courier.inbox_problem(&delivery.carrier, &id) {
+        Ok(None) => {}
+        Ok(Some(reason)) => {
+            let what = format!("the bundle {id} is stored, but not in the inbox: {reason}");
+            events.push(CourierEvent::Warning { what });
+        }
+        Err(error) => events.push(problem(&error)),
+    }
     events
 }
 
-/// Stores a bundle, without an invalid name. Returns its acknowledgement, and whether the bundle is
-/// new.
+/// Stores a bundle. Returns its acknowledgement, and whether the bundle is new.
 fn store(
     courier: &Arc<Courier>,
     exported: &ExportedBundle,
@@ -136,15 +155,7 @@ fn store(
             Admission::Already(acknowledgement) => return Ok((acknowledgement, false)),
             Admission::Open(incoming) => incoming,
         };
-    let named = exported.signed_name().map_err(|error| error.to_string()).and_then(|signed| {
-        let set_name = |signed: Vec<u8>| incoming.set_name(&signed);
-        signed.map_or(Ok(()), set_name).map_err(|error| error.to_string())
-    });
-    if let Err(reason) = named {
-        let id = exported.delivery.receipt;
-        let text = format!("the bundle of the receipt {id} is imported without a name: {reason}");
-        events.push(problem(&text));
-    }
+    incoming.set_statement(file_statement(exported, events)?);
     let mut file = exported.open_bundle().map_err(|error| error.to_string())?;
     loop {
         let mut chunk = Vec::with_capacity(CHUNK_BYTES);
@@ -157,14 +168,39 @@ fn store(
     }
 }
 
+/// Reads what the carrier says about a bundle's file. An invalid name is only reported.
+fn file_statement(
+    exported: &ExportedBundle,
+    events: &mut Vec<CourierEvent>,
+) -> Result<FileStatement, String> {
+    let delivery = &exported.delivery;
+    if let Some(signed) = exported.signed_version().map_err(|error| error.to_string())? {
+        return FileStatement::of_version(&signed, delivery).map_err(|error| {
+            format!("its version is invalid: {error}; export it again on its carrier")
+        });
+    }
+    let reason = match exported.signed_name() {
+        Ok(None) => return Ok(FileStatement::None),
+        Ok(Some(signed)) => match FileStatement::of_name(&signed, delivery) {
+            Ok(statement) => return Ok(statement),
+            Err(error) => error.to_string(),
+        },
+        Err(error) => error.to_string(),
+    };
+    let id = delivery.receipt;
+    let text = format!("the bundle of the receipt {id} is imported without a name: {reason}");
+    events.push(problem(&text));
+    Ok(FileStatement::None)
+}
+
 /// Credits an acknowledgement. Returns `None` if it is for another node, or has no effect.
 fn credit_acknowledgement(
     courier: &Courier,
     directory: &Path,
     name: &ExportName,
-    bytes: &[u8],
+    signed: &SignedReply,
 ) -> Result<Option<CourierEvent>, MediaError> {
-    let acknowledgement = match Acknowledgement::from_bytes(bytes) {
+    let acknowledgement = match Acknowledgement::from_bytes(&signed.acknowledgement) {
         Ok(acknowledgement) => acknowledgement,
         Err(error) => {
             return Ok(Some(problem(&format!("the acknowledgement `{name}` is invalid: {error}"))));
@@ -180,10 +216,11 @@ fn credit_acknowledgement(
         clear(directory, name)?;
         return Ok(None);
     };
-    let exported = match courier.peer_for(receipt.destination.as_ref()) {
-        Ok(peer) => Delivery::of(&receipt, peer.public_key, courier.public_key()),
+    let peer = match courier.peer_for(receipt.destination.as_ref()) {
+        Ok(peer) => peer,
         Err(reason) => return Ok(Some(problem(&reason))),
     };
+    let exported = Delivery::of(&receipt, peer.public_key, courier.public_key());
     if ExportName::of(delivery) != *name || !acknowledgement.answers(&exported) {
         let reason = format!(
             "the acknowledgement `{name}` belongs to a different delivery, or was signed with a \
@@ -191,10 +228,18 @@ fn credit_acknowledgement(
         );
         return Ok(Some(problem(&reason)));
     }
-    let credit = courier.settings().credit(&receipt.bundle, delivery.hops);
-    let credited = courier.store().acknowledge(&acknowledgement, credit, courier.now_ms(), None);
-    let is_credited = credited.map_err(CourierError::from)?;
+    let version = courier.stated_version(&receipt, exported.destination);
+    let reply = match verify(signed, &exported, version.map_err(CourierError::from)?.as_ref()) {
+        Ok(reply) => reply,
+        Err(reason) => {
+            return Ok(Some(problem(&format!(
+                "the acknowledgement `{name}` is invalid: {reason}; import the directory again on \
+                its destination"
+            ))));
+        }
+    };
+    let credit = courier.settle(&receipt, &reply, &peer, None)?;
     while courier.archive().map_err(CourierError::from)? > 0 {}
     clear(directory, name)?;
-    Ok(is_credited.then_some(CourierEvent::Credited { id: receipt.id, credit }))
+    Ok(credit.map(|credit| CourierEvent::Credited { id: receipt.id, credit }))
 }

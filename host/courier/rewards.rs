@@ -72,7 +72,7 @@ fn credited(archived: ArchivedAck, end: ArchiveOffset) -> CreditedBundle {
     CreditedBundle {
         receipt: delivery.receipt.to_string(),
         sender: (delivery.hops == 1).then(|| delivery.sender.as_str().to_owned()),
-        bytes: delivery.bundle.bytes,
+        bytes: archived.credited_bytes(),
         credit: archived.credit,
         end: cursor_at(end),
     }

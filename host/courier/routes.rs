@@ -31,8 +31,8 @@ use tokio::sync::watch;
 use utoipa::{OpenApi, ToSchema};
 
 use super::sealed::{ACCEPTS_HEADER, SEALED_NAME};
-use super::wire::{Delivery, JoinRequest, NotASignedName, Receipt};
-use super::{Admission, Courier, DeliveryRefusal, IncomingBundle};
+use super::wire::{Delivery, JoinRequest, Receipt, statement_in};
+use super::{Admission, Courier, DeliveryRefusal, FileStatement, IncomingBundle};
 use crate::base::blocking::blocking;
 use crate::base::pace::Pace;
 use crate::digest::Digest;
@@ -106,6 +106,9 @@ const ACKNOWLEDGEMENT: &str = "application/vnd.compute-host.acknowledgement";
             description = "Signature of all these values by the carrier: 128 hexadecimal digits."),
         ("Courier-Name" = Option<String>, Header, nullable = false,
             description = "Name of the bundle's file, signed by the carrier, in base64."),
+        ("Courier-Version" = Option<String>, Header, nullable = false,
+            description = "Name, order, time and mode of the file, signed by the carrier, in \
+                base64. The response then has this node's signed `Courier-Confirmation`."),
     ),
     request_body(content = BinarySchema, content_type = "application/octet-stream"),
     responses(
@@ -131,34 +134,27 @@ const ACKNOWLEDGEMENT: &str = "application/vnd.compute-host.acknowledgement";
             node cannot store the bundle; retry after the seconds in `Retry-After`."),
     ),
 )]
-pub async fn receive(State(courier): State<Arc<Courier>>, request: Request<Body>) -> Response {
+pub async fn receive(
+    State(courier): State<Arc<Courier>>,
+    request: Request<Body>,
+) -> Result<Response, HttpProblem> {
     let (Parts { headers, .. }, body) = request.into_parts();
-    match receive_bundle(courier, &headers, BodyPieces::at(Pace::DELIVERY, body)).await {
-        Ok((bytes, status)) => (status, [(CONTENT_TYPE, ACKNOWLEDGEMENT)], bytes).into_response(),
-        Err(problem) => problem.into_response(),
-    }
-}
-
-/// Returns the acknowledgement, and the status of the response.
-async fn receive_bundle(
-    courier: Arc<Courier>,
-    headers: &HeaderMap,
-    pieces: BodyPieces,
-) -> Result<(Vec<u8>, StatusCode), HttpProblem> {
+    let pieces = BodyPieces::at(Pace::DELIVERY, body);
     if !headers.contains_key(CONTENT_LENGTH) {
         let detail = "the request must have the header `Content-Length`";
         return Err(HttpProblem::new(411, "length_required", detail));
     }
-    let (delivery, signature) = parse(headers, "content-length")?;
+    let (delivery, signature) = parse(&headers, "content-length")?;
     let refuse = refusal_of(&courier, &delivery);
-    let admitted = blocking(move || courier.admit(delivery, &signature)).await?;
-    let mut incoming = match admitted.map_err(&refuse)? {
-        Admission::Already(acknowledgement) => return Ok((acknowledgement, StatusCode::OK)),
+    let (admitting, admitted) = (courier.clone(), delivery.clone());
+    let admission = blocking(move || admitting.admit(admitted, &signature)).await?;
+    let mut incoming = match admission.map_err(&refuse)? {
+        Admission::Already(acknowledgement) => {
+            return acknowledged(courier, delivery, acknowledgement, StatusCode::OK).await;
+        }
         Admission::Open(incoming) => incoming,
     };
-    if let Some(signed) = signed_name(headers) {
-        note_name(incoming.set_name(&signed));
-    }
+    incoming.set_statement(file_statement(&headers, &delivery)?);
     // The courier limits the number of concurrent deliveries, and each holds at most one chunk in
     // memory.
     let mut memory = RequestMemory::default();
@@ -167,7 +163,21 @@ async fn receive_bundle(
     let (acknowledgement, is_new) = UploadSource::Body(pieces)
         .write_to(Vec::new(), &mut memory, incoming, write, finish)
         .await?;
-    Ok((acknowledgement, if is_new { StatusCode::CREATED } else { StatusCode::OK }))
+    let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
+    acknowledged(courier, delivery, acknowledgement, status).await
+}
+
+/// Returns the response for a bundle that is stored.
+async fn acknowledged(
+    courier: Arc<Courier>,
+    delivery: Delivery,
+    acknowledgement: Vec<u8>,
+    status: StatusCode,
+) -> Result<Response, HttpProblem> {
+    let confirmed = blocking(move || courier.confirm(&delivery)).await?;
+    let confirmation = confirmed.map_err(DeliveryRefusal::from)?;
+    let header = confirmation.map(|bytes| [("courier-confirmation", BASE64.encode(&bytes))]);
+    Ok((status, [(CONTENT_TYPE, ACKNOWLEDGEMENT)], header, acknowledgement).into_response())
 }
 
 /// Returns a function that turns a refusal of `delivery` into a response.
@@ -283,19 +293,21 @@ fn parse(headers: &HeaderMap, length: &'static str) -> Result<(Delivery, Signatu
     Ok((delivery, parsed(headers, "courier-signature", "a signature")?))
 }
 
-/// Returns the statement of the name of the bundle's file, if there is one. Other text than base64
-/// gives no bytes, which are not a valid statement.
-fn signed_name(headers: &HeaderMap) -> Option<Vec<u8>> {
-    let base64 = headers.get("courier-name")?.as_bytes();
-    Some(BASE64.decode(base64).unwrap_or_default())
-}
-
-/// Logs that a name is invalid. The bundle is stored without it, because a refusal would keep the
-/// bundle from arriving.
-fn note_name(named: Result<(), NotASignedName>) {
-    if let Err(error) = named {
-        tracing::warn!("a bundle is received without the name of its file: {error}");
+/// Reads what the carrier says about the bundle's file. An invalid name of a former carrier is only
+/// logged, because a refusal would keep the bundle from arriving.
+fn file_statement(headers: &HeaderMap, delivery: &Delivery) -> Result<FileStatement, HttpProblem> {
+    if let Some(signed) = statement_in(headers, "courier-version") {
+        return FileStatement::of_version(&signed, delivery).map_err(|error| {
+            HttpProblem::malformed(format!("the header `courier-version` is invalid: {error}"))
+        });
     }
+    let Some(signed) = statement_in(headers, "courier-name") else {
+        return Ok(FileStatement::None);
+    };
+    Ok(FileStatement::of_name(&signed, delivery).unwrap_or_else(|error| {
+        tracing::warn!("a bundle is received without the name of its file: {error}");
+        FileStatement::None
+    }))
 }
 
 /// Returns the only value of a header. `format` describes valid values, for the error.

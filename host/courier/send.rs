@@ -3,9 +3,15 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use super::Courier;
 use super::store::{CourierStoreError, Received, SubmitResult, blob_of};
-use super::wire::{BundleName, CLOCK_SET_MS, Receipt, ReceiptId, ReceiptState, Sender};
+use super::wire::{
+    BundleName, CLOCK_SET_MS, CourierFileId, FileAttributes, Receipt, ReceiptId, ReceiptState,
+    Sender, SentVersion,
+};
+use crate::digest::Digest;
 use crate::key::KeyName;
 use crate::storage::{StagedFile, StorageError};
 
@@ -54,7 +60,20 @@ pub struct BundleUpload {
     hops: u8,
     expires_ms: u64,
     name: Option<BundleName>,
+    file: SentFile,
     quota_percent: u64,
+}
+
+/// Facts about a file, besides its name and its bundle.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct SentFile {
+    pub attributes: FileAttributes,
+    /// Digest of a folder without its times. It replaces that of the bundle in the identity.
+    pub content: Option<Digest>,
+    /// The name inside a bundle that is sealed for its destination. It does not leave this node.
+    pub sealed_name: Option<BundleName>,
+    /// True if even a repeat is to be delivered.
+    pub again: bool,
 }
 
 /// The receipt of an accepted bundle, and its state before.
@@ -66,8 +85,6 @@ pub struct SentBundle {
     /// Peer that gets the bundle, if a destination is set.
     pub to: Option<KeyName>,
     pub submitted: SubmitResult,
-    /// Name that the receipt keeps, because the bundle was sent before under another one.
-    pub former_name: Option<BundleName>,
     /// Receipt of the same bundle that waited for a destination, and is removed.
     pub replaces: Option<ReceiptId>,
 }
@@ -100,7 +117,8 @@ impl Courier {
             expires_ms => expires_ms,
         };
         let upload = self.begin(received.sender.clone(), Some(to), received.hops, expires_ms)?;
-        Ok(upload.with_name(received.name.clone()))
+        let file = SentFile { attributes: received.attributes(), ..SentFile::default() };
+        Ok(upload.with_name(received.name.clone()).with_file(file))
     }
 
     fn begin(
@@ -125,6 +143,7 @@ impl Courier {
             hops,
             expires_ms,
             name: None,
+            file: SentFile::default(),
             quota_percent: 100,
         })
     }
@@ -143,33 +162,10 @@ impl Courier {
         Ok(())
     }
 
-    /// Returns the receipt's id. A bundle that was sent without a destination keeps its id if it
-    /// goes or went to the same peer, so it is not sent again.
-    fn id_of(&self, receipt: &Receipt) -> Result<ReceiptId, CourierStoreError> {
-        let unnamed = receipt.id_for(None);
-        let Some(name) = &receipt.destination else { return Ok(unnamed) };
-        let is_same = if self.store.receipt(&unnamed)?.is_some() {
-            receipt.destination == self.default_destination()
-        } else if self.store.credit(&unnamed)?.is_some() {
-            let key = self.peers().named(name).map(|peer| peer.public_key);
-            let acknowledged = self.store.acknowledged_named(&unnamed.into(), 1)?;
-            acknowledged.iter().any(|it| Some(it.acknowledgement.delivery().destination) == key)
-        } else {
-            false
-        };
-        Ok(if is_same { unnamed } else { receipt.id_for(Some(name)) })
-    }
-
     /// Removes the receipt that waits for a destination, if `receipt` gives its bundle one.
     fn replace_waiting(&self, receipt: &Receipt) -> Result<Option<ReceiptId>, CourierStoreError> {
-        let unnamed = receipt.id_for(None);
-        let is_waiting = receipt.id != unnamed
-            && self.default_destination().is_none()
-            && self.store.receipt(&unnamed)?.is_some();
-        if !is_waiting {
-            return Ok(None);
-        }
-        Ok(self.store.drop_receipt(&unnamed)?.map(|dropped| dropped.id))
+        let Some(waiting) = self.waiting_twin(receipt)? else { return Ok(None) };
+        Ok(self.store.drop_receipt(&waiting)?.map(|dropped| dropped.id))
     }
 }
 
@@ -177,6 +173,10 @@ impl BundleUpload {
     /// Sets the name of the bundle's file.
     pub fn with_name(self, name: Option<BundleName>) -> Self {
         Self { name, ..self }
+    }
+
+    pub fn with_file(self, file: SentFile) -> Self {
+        Self { file, ..self }
     }
 
     /// Applies the lower quota of tokens.
@@ -195,7 +195,8 @@ impl BundleUpload {
 
     /// Returns when the bundle and its receipt are on disk.
     pub fn finish(self) -> Result<SentBundle, SendError> {
-        let Self { courier, staged, sender, to, hops, expires_ms, name, quota_percent } = self;
+        let Self { courier, staged, sender, to, hops, expires_ms, name, file, quota_percent } =
+            self;
         courier.check_quota(staged.bytes(), quota_percent)?;
         let finished = staged.finish()?;
         let (bundle, now_ms) = (blob_of(&finished), courier.now_ms());
@@ -214,28 +215,35 @@ impl BundleUpload {
             due_ms: now_ms,
             last_error: None,
             name,
+            version: None,
         };
-        receipt.id = courier.id_of(&receipt)?;
-        let submitted = courier.store.submit(finished, &receipt)?;
-        // Neither a token nor a relay decides where the owner's bundle goes.
         let is_of_owner = hops == 0 && quota_percent != TOKENS_QUOTA_PERCENT;
+        let key = courier.key_for(&receipt);
+        receipt.version = receipt.name.as_ref().map(|name| SentVersion {
+            file: match &file.sealed_name {
+                Some(name) => CourierFileId::of_name(name),
+                None => courier.file_id(name, &finished, key),
+            },
+            order: now_ms,
+            content: file.attributes.content_of(&file.content.unwrap_or(bundle.blake3)),
+            // A token could state the same content for all its bundles, and pay for one.
+            credits_content: is_of_owner && file.content.is_some(),
+            attributes: file.attributes,
+            key,
+        });
+        let _one_at_a_time = receipt.version.map(|version| courier.lock_file(&version.file));
+        courier.identify(&mut receipt, file.again)?;
+        let submitted = courier.store.submit(finished, &receipt)?;
+        // A receipt for the default destination must not follow a later default now.
+        if let (SubmitResult::Known(known), Some(name), Some(key)) =
+            (&submitted, &receipt.destination, receipt.key())
+        {
+            courier.store.readdress(known, name, key)?;
+        }
+        // Neither a token nor a relay decides where the owner's bundle goes.
         let replaces = if is_of_owner { courier.replace_waiting(&receipt)? } else { None };
         courier.new_work.send_replace(());
-        let Receipt { id, sender, destination, name, .. } = receipt;
-        let former_name = match &submitted {
-            SubmitResult::Known(known) => {
-                known.name.clone().filter(|known| Some(known) != name.as_ref())
-            }
-            SubmitResult::New | SubmitResult::Credited(_) => None,
-        };
-        Ok(SentBundle {
-            id,
-            bytes: bundle.bytes,
-            sender,
-            to: destination,
-            submitted,
-            former_name,
-            replaces,
-        })
+        let Receipt { id, sender, destination, .. } = receipt;
+        Ok(SentBundle { id, bytes: bundle.bytes, sender, to: destination, submitted, replaces })
     }
 }

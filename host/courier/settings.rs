@@ -1,5 +1,8 @@
 //! Settings of the courier, from the node's owner.
 
+use compute_interface::settings::ListenAddress;
+use std::path::PathBuf;
+
 use serde::Deserialize;
 
 use crate::key::KeyName;
@@ -10,13 +13,17 @@ use crate::proof::Blob;
 pub struct Settings {
     /// Default destination: the name of a peer.
     pub destination: Option<KeyName>,
+    /// Address of the courier's own listener, if it has one.
+    pub listen: Option<ListenAddress>,
+    /// Directory in which received bundles appear, relative to the data directory.
+    pub inbox: Option<PathBuf>,
     /// Largest bundle that is sent or received, in bytes.
     pub bundle_bytes_max: u64,
     /// Limits on pending and dead receipts, and on their bundles' bytes. A bundle counts once for
     /// each receipt.
     pub pending_max: u64,
     pub pending_bytes_max: u64,
-    /// Limits on stored received bundles, and on their bytes.
+    /// Limits on stored received bundles, and on their bytes. The inbox may hold as much again.
     pub received_max: u64,
     pub received_bytes_max: u64,
     /// Time after which a receipt expires, unless its sender gives another.
@@ -51,6 +58,8 @@ impl Default for Settings {
     fn default() -> Self {
         Self {
             destination: None,
+            inbox: None,
+            listen: None,
             bundle_bytes_max: 1 << 30,
             pending_max: 10_000_000,
             pending_bytes_max: 64 << 30,

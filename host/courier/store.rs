@@ -1,31 +1,38 @@
 //! Store of the courier: receipts to be forwarded, received bundles, and the ledger of credit. All
 //! files are in one directory:
 //!
-//! | name        |                                                                      |
-//! |-------------|----------------------------------------------------------------------|
-//! | `queue/`    | the database; `keys` lists its contents                              |
-//! | `journal`   | the tally, written after each flush, to detect silently lost changes |
-//! | `bundles/`  | the bundles to be forwarded, with a sidecar each                     |
-//! | `received/` | the received bundles, with a sidecar each                            |
-//! | `partial/`  | what has arrived of bundles whose delivery was interrupted           |
-//! | `archive/`  | acknowledgements                                                     |
+//! | name         |                                                                      |
+//! |--------------|----------------------------------------------------------------------|
+//! | `queue/`     | the database; `keys` lists its contents                              |
+//! | `journal`    | the tally, written after each flush, to detect silently lost changes |
+//! | `bundles/`   | the bundles to be forwarded, with a sidecar each                     |
+//! | `received/`  | the received bundles, with a sidecar each                            |
+//! | `partial/`   | what has arrived of bundles whose delivery was interrupted           |
+//! | `withdrawn/` | the orders of dropped versions                                       |
+//! | `archive/`   | acknowledgements                                                     |
 //!
 //! A change is one batch: all of it is applied or none, together with the tally. A change is on
 //! disk before it is reported.
 
 mod bundles;
+mod records;
 mod archive;
 mod keys;
-mod records;
 mod tally;
+mod newest;
+mod withdrawn;
+mod notices;
 mod outbox;
 mod clock;
 mod ledger;
+mod unpublished;
 mod inbox;
 mod partial;
+mod reindex;
 mod check;
 mod fsck;
 
+use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -40,12 +47,14 @@ pub use self::bundles::blob_of;
 pub(crate) use self::check::FsckReport;
 pub(crate) use self::keys::DestinationTag;
 pub(crate) use self::ledger::{ARCHIVED_AT_ONCE, Credit, CreditTotals};
+pub(crate) use self::notices::DeliveryNotice;
 pub(crate) use self::outbox::{BreakerRecord, FailedAttempt, SubmitResult};
 pub(crate) use self::partial::{PartialBundle, PartialBundles, PartialFile, PartialId};
 use self::records::NamedRecord;
-pub(crate) use self::records::Received;
+pub(crate) use self::records::{Received, ReceivedVersion, VerifiedReply};
 pub(crate) use self::tally::CourierTally;
 use self::tally::{LatestTally, ScrubCursor};
+pub(crate) use self::unpublished::UnpublishedBundle;
 use crate::base::private_file;
 use crate::storage::{
     self, Batch, Database, NotARecord, Reserve, StagedFile, StorageError, StoreJournal,
@@ -248,6 +257,7 @@ impl CourierStore {
                 batch: Batch::default(),
                 tally,
                 scrub,
+                current: HashMap::new(),
                 is_empty: true,
             };
             let result = edit(&mut change)?;
@@ -324,6 +334,8 @@ struct CourierChange<'a> {
     batch: Batch,
     tally: CourierTally,
     scrub: Option<ScrubCursor>,
+    /// The exception: what [`CourierChange::put_current`] has written.
+    current: HashMap<Vec<u8>, Vec<u8>>,
     is_empty: bool,
 }
 
@@ -334,6 +346,20 @@ impl CourierChange<'_> {
 
     fn put(&mut self, key: Vec<u8>, value: &impl Serialize) {
         self.put_bytes(key, storage::encode(value));
+    }
+
+    fn get_current<T: DeserializeOwned>(&self, key: &[u8]) -> Result<Option<T>, CourierStoreError> {
+        match self.current.get(key) {
+            Some(value) => decode(self.database, value).map(Some),
+            None => self.get(key),
+        }
+    }
+
+    /// Writes a record that [`CourierChange::get_current`] reads back in the same change.
+    fn put_current(&mut self, key: Vec<u8>, value: &impl Serialize) {
+        let value = storage::encode(value);
+        self.current.insert(key.clone(), value.clone());
+        self.put_bytes(key, value);
     }
 
     fn put_bytes(&mut self, key: Vec<u8>, value: Vec<u8>) {
@@ -379,4 +405,4 @@ impl CourierChange<'_> {
 #[cfg(test)]
 mod formats;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

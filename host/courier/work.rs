@@ -1,4 +1,4 @@
-//! Work of a serving node: it forwards bundles as they become due.
+//! Work of a serving node: it forwards bundles as they become due, and retries the inbox.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,8 +14,15 @@ const FLUSH_RETRY: Duration = Duration::from_secs(5);
 const FLUSH_EVERY: Duration = Duration::from_secs(60);
 
 impl Courier {
-    /// Forwards bundles as they become due, until `stopping` is true.
-    pub async fn work(self: Arc<Self>, mut stopping: watch::Receiver<bool>) {
+    /// Works until `stopping` is true.
+    pub async fn work(self: Arc<Self>, stopping: watch::Receiver<bool>) {
+        tokio::select! {
+            () = self.clone().retry_inbox(stopping.clone()) => {}
+            () = self.forward_due(stopping) => {}
+        }
+    }
+
+    async fn forward_due(self: Arc<Self>, mut stopping: watch::Receiver<bool>) {
         let mut new_work = self.new_work.subscribe();
         loop {
             new_work.mark_unchanged();

@@ -263,7 +263,8 @@ pub enum Exposure {
 pub enum ExposureError {
     #[error(
         "{0} can be reached from other machines, but no token is configured; create one with `node \
-        token new`, or listen on 127.0.0.1"
+        token new`, or listen on 127.0.0.1; to receive only the courier's files, use \
+        --courier-listen instead"
     )]
     NoTokens(SocketAddr),
     #[error(
@@ -274,7 +275,7 @@ pub enum ExposureError {
     #[error(
         "{0} can be reached from other machines, and tokens would be sent without encryption; set \
         `serve.tls_certificate` and `serve.tls_key`, add --behind-proxy if a proxy does TLS, or \
-        listen on 127.0.0.1"
+        listen on 127.0.0.1; to receive only the courier's files, use --courier-listen instead"
     )]
     NoTls(SocketAddr),
 }

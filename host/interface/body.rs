@@ -11,7 +11,7 @@ use axum::http::header::CONTENT_LENGTH;
 use futures_util::StreamExt as _;
 use tokio::time::{Instant, timeout};
 
-pub(crate) use self::drain::drain_on_drop;
+pub use self::drain::drain_on_drop;
 pub use self::form::{FormReader, is_form};
 pub use self::form_writer::FormWriter;
 use super::pools::RequestMemory;

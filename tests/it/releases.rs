@@ -407,3 +407,17 @@ fn packs_and_proofs_of_ae8376b4_are_verified() {
         assert!(verdict.starts_with("agree") || verdict.contains(": agree"), "{line}: {verdict}");
     }
 }
+
+#[test]
+fn a_former_receipt_keeps_its_id_and_precedes_new_versions() {
+    let here = written_by("ae8376b4");
+    let list = || here.run("courier list --json").json();
+    let former = list().remove(0);
+    let send = |bytes: &[u8]| {
+        here.file("transcode-1.slice", bytes);
+        here.run("courier send transcode-1.slice alice --to bob --json").json().remove(0)
+    };
+    assert_eq!(send(&[b'1'; 777])["id"], former["id"]);
+    assert_eq!(send(b"edited")["was"], "new");
+    assert_eq!(send(&[b'1'; 777])["was"], "new");
+}

@@ -12,9 +12,9 @@ use crate::digest::Digest;
 /// Version of most records.
 const VERSION: u8 = 1;
 
-/// Version of records with more fields at their end than version 1 has. [`default_at_end`] reads
-/// both.
-const EXTENDED_VERSION: u8 = 2;
+/// Latest version. Each has more fields at its end than the one before. [`default_at_end`] reads
+/// them all.
+const VERSION_MAX: u8 = 3;
 
 const DOMAIN: &str = "compute-host store record v1";
 const CHECKSUM_BYTES: usize = 8;
@@ -47,13 +47,9 @@ pub fn encode(value: &impl Serialize) -> Vec<u8> {
     encode_as(VERSION, value)
 }
 
-/// Encodes a value with fields that version 1 lacks, as [`encode`] does. Older programs refuse the
-/// record as that of a newer one.
-pub fn encode_extended(value: &impl Serialize) -> Vec<u8> {
-    encode_as(EXTENDED_VERSION, value)
-}
-
-fn encode_as(version: u8, value: &impl Serialize) -> Vec<u8> {
+/// Encodes a value with the fields of a later version, as [`encode`] does. Older programs refuse
+/// the record as that of a newer one.
+pub fn encode_as(version: u8, value: &impl Serialize) -> Vec<u8> {
     let mut bytes = vec![0; CHECKSUM_BYTES];
     bytes.push(version);
     options()
@@ -70,10 +66,10 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, NotARecord> {
         return Err(NotARecord::Damaged);
     }
     match rest.split_first() {
-        Some((&(VERSION | EXTENDED_VERSION), payload)) => {
+        Some((&(VERSION..=VERSION_MAX), payload)) => {
             options().deserialize(payload).map_err(|_| NotARecord::Damaged)
         }
-        Some((&newer, _)) if newer > EXTENDED_VERSION => Err(NotARecord::Newer(newer)),
+        Some((&newer, _)) if newer > VERSION_MAX => Err(NotARecord::Newer(newer)),
         _ => Err(NotARecord::Damaged),
     }
 }
@@ -131,9 +127,9 @@ mod tests {
     #[test]
     fn a_record_of_a_newer_version_is_refused() {
         let mut bytes = encode(&7_u64);
-        bytes[CHECKSUM_BYTES] = EXTENDED_VERSION + 1;
+        bytes[CHECKSUM_BYTES] = VERSION_MAX + 1;
         let checksum = checksum(&bytes[CHECKSUM_BYTES..]);
         bytes[..CHECKSUM_BYTES].copy_from_slice(&checksum);
-        assert_eq!(decode::<u64>(&bytes), Err(NotARecord::Newer(EXTENDED_VERSION + 1)));
+        assert_eq!(decode::<u64>(&bytes), Err(NotARecord::Newer(VERSION_MAX + 1)));
     }
 }

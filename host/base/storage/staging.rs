@@ -117,6 +117,10 @@ impl StagedFile {
 }
 
 impl WrittenFile {
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
     /// Takes over a private file that was written elsewhere on the same disk. Reads all of it for
     /// its digest. Also after an error, the file is removed.
     pub fn adopt(path: PathBuf) -> Result<Self, StorageError> {

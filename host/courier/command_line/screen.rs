@@ -1,5 +1,6 @@
 //! Output of events as they arrive.
 
+use std::collections::HashSet;
 use std::io::{self, Write as _};
 
 use compute_interface::terminal::{ExitStatus, print, print_error, progress_bar};
@@ -10,7 +11,11 @@ use crate::FlushEvent;
 use crate::args::CourierCommand;
 use crate::commands::INTERRUPTED;
 use crate::events::CourierEvent;
+use crate::key::KeyName;
 use crate::wire::ReceiptState;
+
+/// Causes of failures that are remembered. A peer chooses a part of their text.
+const CAUSES_MAX: usize = 4_096;
 
 /// Shows events.
 pub struct Screen {
@@ -20,15 +25,24 @@ pub struct Screen {
     /// True if dead receipts are only notes, beside the pending ones on standard output.
     notes_dead: bool,
     bar: Option<ProgressBar>,
+    /// Causes of failures that were shown, each with its peer.
+    causes: HashSet<(Option<KeyName>, String)>,
     /// Exit status of the command, from the events so far.
     pub end: anyhow::Result<ExitStatus>,
 }
 
 impl Screen {
-    pub const fn new(json: bool, request: &CourierCommand) -> Self {
+    pub fn new(json: bool, request: &CourierCommand) -> Self {
         let counts_dead = matches!(request, CourierCommand::Flush { .. });
         let notes_dead = matches!(request, CourierCommand::List { dead: false, .. });
-        Self { json, counts_dead, notes_dead, bar: None, end: Ok(ExitStatus::Done) }
+        Self {
+            json,
+            counts_dead,
+            notes_dead,
+            bar: None,
+            causes: HashSet::new(),
+            end: Ok(ExitStatus::Done),
+        }
     }
 
     pub fn show(&mut self, event: CourierEvent) {
@@ -40,7 +54,7 @@ impl Screen {
             CourierEvent::Flush(FlushEvent::Forwarded { .. } | FlushEvent::Exported { .. }) => {
                 self.bar.iter().for_each(|bar| bar.inc(1));
             }
-            CourierEvent::Flushed(summary) if self.end.is_ok() => {
+            CourierEvent::Flushed(summary) if matches!(self.end, Ok(ExitStatus::Done)) => {
                 self.end = Ok(match summary {
                     summary if summary.interrupted => ExitStatus::Interrupted,
                     // Exported bundles stay pending until their acknowledgement is imported.
@@ -56,6 +70,9 @@ impl Screen {
             }
             CourierEvent::Problem { .. } if self.end.is_ok() => self.end = Ok(ExitStatus::No),
             _ => {}
+        }
+        if !self.json && self.repeats_cause(&event) {
+            return;
         }
         let shown = if self.json { show::json(&event) } else { show::text(&event) };
         let is_dead = matches!(
@@ -81,6 +98,23 @@ impl Screen {
         if let Err(error) = written {
             self.end = Err(error);
         }
+    }
+
+    /// Returns whether an earlier failure had the same cause. The summary counts them all.
+    fn repeats_cause(&mut self, event: &CourierEvent) -> bool {
+        let (id, to, error) = match event {
+            CourierEvent::Flush(FlushEvent::Failed { id, to, error, .. }) => (id, Some(to), error),
+            CourierEvent::Flush(FlushEvent::DeadLettered { id, to, error, .. }) => {
+                (id, to.as_ref(), error)
+            }
+            _ => return false,
+        };
+        // Times and sizes differ between the receipts that fail for one cause.
+        let text = error.replace(&id.to_string(), "").replace(|c: char| c.is_ascii_digit(), "");
+        if self.causes.len() >= CAUSES_MAX {
+            self.causes.clear();
+        }
+        !self.causes.insert((to.cloned(), text))
     }
 
     fn aside<T>(&self, write: impl FnOnce() -> T) -> T {

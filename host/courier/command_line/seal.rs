@@ -8,26 +8,28 @@ use compute_interface::event_stream::FollowingFile;
 use compute_interface::terminal::print_error;
 
 use super::CourierNode;
-use crate::key::{KeyName, PublicKey};
-use crate::sealed::seal;
-use crate::wire::BundleName;
+use crate::args::SendArguments;
+use crate::key::PublicKey;
+use crate::sealed::{SEALED_NAME, seal};
 use crate::{HttpForwarder, SendError};
 
-/// The recipient of a sealed bundle, and the name of its file.
+/// The recipient of sealed bundles.
 pub struct Seal {
     to: PublicKey,
-    name: Option<BundleName>,
+    /// False if the destination only carries them on.
+    is_destination: bool,
 }
 
 impl Seal {
     /// Finds the peer, or else the default destination. It is an error if its node cannot open
     /// sealed bundles. If that cannot be asked, a note says so.
-    pub fn new(
-        peer: Option<KeyName>,
-        name: Option<BundleName>,
-        node: &CourierNode<'_>,
-    ) -> anyhow::Result<Self> {
-        let peer = peer.map_or_else(|| node.default_destination(), |peer| Ok(Some(peer)))?;
+    pub fn of(arguments: &SendArguments, node: &CourierNode<'_>) -> anyhow::Result<Option<Self>> {
+        let Some(peer) = arguments.seal.clone() else { return Ok(None) };
+        let destination = match &arguments.to {
+            Some(to) => Some(to.clone()),
+            None => node.default_destination()?,
+        };
+        let peer = peer.or_else(|| destination.clone());
         let peer = peer.context("a bundle is sealed for one peer; name it with --to")?;
         let peers = node.peers()?;
         let peer = peers.named(&peer).ok_or(SendError::UnknownPeer(peer))?;
@@ -45,10 +47,24 @@ impl Seal {
                 print_error("note", &format_args!("the node of `{whom}` {note}"));
             }
         }
-        Ok(Self { to: peer.public_key, name })
+        let is_destination = destination.as_ref() == Some(whom);
+        Ok(Some(Self { to: peer.public_key, is_destination }))
     }
 
-    pub fn around(&self, file: FollowingFile) -> anyhow::Result<FollowingFile> {
-        Ok(Box::new(seal(file, self.name.as_ref(), &self.to)?))
+    /// Seals a file, and moves its name from the request into the bundle.
+    pub fn around(
+        &self,
+        file: FollowingFile,
+        request: &mut SendArguments,
+    ) -> anyhow::Result<FollowingFile> {
+        let name = std::mem::replace(&mut request.name, SEALED_NAME.parse().ok());
+        let sealed = seal(file, name.as_ref(), &self.to)?;
+        // With the digest, a carrier could confirm a guess of the content, and a sealed folder
+        // would be a repeat of the unsealed one.
+        request.file.content = None;
+        if self.is_destination {
+            request.file.sealed_name = name;
+        }
+        Ok(Box::new(sealed))
     }
 }

@@ -25,14 +25,17 @@ pub enum Table {
     Nothing,
 }
 
-/// Formats an event as one line of JSON.
+/// Formats an event as one line of JSON. A warning stays text, on standard error.
 pub fn json(event: &CourierEvent) -> Table {
+    if let CourierEvent::Warning { .. } = event {
+        return text(event);
+    }
     serde_json::to_string(event).map_or(Table::Nothing, Table::Line)
 }
 
 pub fn text(event: &CourierEvent) -> Table {
     let line = match event {
-        CourierEvent::Sent { id, was, sender, to, former_name, replaces, .. } => {
+        CourierEvent::Sent { id, was, sender, to, replaces, .. } => {
             // Standard output has the id alone, for scripts.
             let destination = match to {
                 Some(to) => format!("the bundle of `{sender}` is for the peer `{to}`"),
@@ -47,23 +50,21 @@ pub fn text(event: &CourierEvent) -> Table {
                     format!("; it was dead; `node courier retry {id}` tries it again")
                 }
                 SendStatus::Acknowledged => {
-                    "; it was acknowledged before, and is not sent again under any name; \
-                    to repeat it, give another sender after the path"
-                        .to_owned()
+                    "; it was acknowledged before; --again repeats it".to_owned()
                 }
             };
-            let named = former_name.as_ref().map_or_else(String::new, |name| {
-                format!("; it keeps the name `{name}`, under which it was sent before")
-            });
             let replaced = replaces.map_or_else(String::new, |waiting| {
                 format!("; it replaces the receipt {waiting}, which had no destination")
             });
-            return Table::Noted(id.to_string(), destination + &before + &named + &replaced);
+            return Table::Noted(id.to_string(), destination + &before + &replaced);
         }
         CourierEvent::Flush(event) => return flush(event),
         CourierEvent::Flushed(summary) => summed_up(summary),
         CourierEvent::Receipt(receipt) => receipt_line(receipt),
         CourierEvent::Acknowledged(acknowledged) => acknowledged_line(acknowledged),
+        CourierEvent::Received(received @ ReceivedBundle { inbox_problem: Some(problem), .. }) => {
+            format!("{}  (not in the inbox: {})", received_line(received), printable(problem))
+        }
         CourierEvent::Received(received) => received_line(received),
         CourierEvent::Revived { id, expires_ms } => {
             format!("{id}  to be tried until {}", timestamp(*expires_ms))
@@ -75,6 +76,7 @@ pub fn text(event: &CourierEvent) -> Table {
         }
         CourierEvent::Credited { id, credit } => format!("{id}  acknowledged, {credit} credited"),
         CourierEvent::Problem { what } => return Table::Aside("error", what.clone()),
+        CourierEvent::Warning { what } => return Table::Aside("warning", what.clone()),
         CourierEvent::Rewards(rewards) => rewards_lines(rewards),
         CourierEvent::Checked(report) => fsck_lines(report),
         CourierEvent::Peer(peer) => peer_line(peer),
@@ -209,13 +211,15 @@ fn received_line(received: &ReceivedBundle) -> String {
         is_stored,
         path,
         name,
+        is_newest,
         ..
     } = received;
     let by = carrier_name.as_ref().map_or(carrier.as_str(), |name| name.as_str());
     let place = if *is_stored { path.display().to_string() } else { "dropped".to_owned() };
     let (stored, bytes) = (timestamp(*stored_ms), HumanBytes(bundle.bytes));
     let name = column(name.as_ref());
-    printable(&format!("{id}  {bytes}  {sender} by {by}  {stored}  {name}{place}"))
+    let age = if *is_newest { "" } else { "(superseded)  " };
+    printable(&format!("{id}  {bytes}  {sender} by {by}  {stored}  {name}{age}{place}"))
 }
 
 fn rewards_lines(rewards: &Rewards) -> String {

@@ -1,69 +1,162 @@
-//! The bundle that `courier send` reads: a file, a folder or standard input.
+//! The bundles that `courier send` reads: files, folders or standard input.
 
-use std::fs::File;
-use std::path::Path;
+use std::collections::HashMap;
+use std::fs::{self, File};
+use std::io::{self, Seek as _};
+use std::os::fd::AsFd as _;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
+use compute_interface::event_stream::FollowingFile;
 use compute_interface::terminal::print_error;
 
-use super::{CourierNode, folder};
+use super::CourierNode;
+use super::changes::{ReadFailureSlot, SteadyFile};
+use super::exclude::ExcludePatterns;
+use super::folder::FolderToPack;
 use crate::base::node_files::NodeFiles;
 use crate::base::private_file;
-use crate::base::text::printable;
-use crate::wire::BundleName;
+use crate::send::SentFile;
+use crate::wire::{BundleName, FileAttributes};
 
+/// An argument that can be sent. It holds no open file, because there may be thousands.
 pub struct BundleSource {
-    /// `None` for standard input.
-    pub file: Option<File>,
+    pub path: PathBuf,
     pub name: Option<BundleName>,
+    kind: BundleSourceKind,
+}
+
+enum BundleSourceKind {
+    File,
+    Folder,
+    /// Standard input that is a regular file, from this offset.
+    Redirected(u64),
+    /// Standard input that can be read only once.
+    Pipe,
+}
+
+/// One reading of a source.
+pub struct SourceReading {
+    pub bundle: FollowingFile,
+    pub file: SentFile,
+    pub failure: ReadFailureSlot,
+    /// Number of excluded entries of a folder.
+    pub excluded: u64,
+}
+
+pub fn is_stdin(path: &Path) -> bool {
+    path.as_os_str() == "-"
+}
+
+/// Returns the context of an error of a source.
+pub fn cannot_read(path: &Path) -> String {
+    if is_stdin(path) {
+        return "cannot read the bundle from standard input".to_owned();
+    }
+    format!("cannot read the bundle `{}`", path.display())
+}
+
+/// Refuses different files with one name: the peer would take them as versions of each other.
+pub fn check_names(sources: &[BundleSource]) -> anyhow::Result<()> {
+    let mut paths = HashMap::new();
+    for BundleSource { path, name, .. } in sources {
+        if let Some(name) = name.as_ref().map(BundleName::file_name)
+            && let Some(other) = paths.insert(name, path)
+            && other.canonicalize()? != path.canonicalize()?
+        {
+            bail!(
+                "`{}` and `{}` would both arrive as `{name}`; send a folder that has both, or send \
+                one of them alone with --name",
+                other.display(),
+                path.display()
+            );
+        }
+    }
+    Ok(())
 }
 
 impl BundleSource {
-    /// Opens the file at `path`, or packs the folder there into a temporary file. `name` replaces
-    /// its name.
-    pub fn open(
-        path: &Path,
-        name: Option<BundleName>,
-        node: &CourierNode<'_>,
-    ) -> anyhow::Result<Self> {
-        let is_folder = path != Path::new("-") && path.is_dir();
+    /// Checks that `path` can be read. `name` replaces its name.
+    pub fn new(path: &Path, name: Option<BundleName>, nodes: &NodeFiles) -> anyhow::Result<Self> {
+        let is_folder = !is_stdin(path) && path.is_dir();
         ensure!(
             is_folder || !name.as_ref().is_some_and(BundleName::is_folder),
             "it is no folder; the name of a file does not end with `/`"
         );
-        if path == Path::new("-") {
-            return Ok(Self { file: None, name });
-        }
-        if is_folder {
-            let (file, name) = pack(path, name, node)?;
-            return Ok(Self { file: Some(file), name: Some(name) });
-        }
-        let file = File::open(path)?;
-        let is_file = file.metadata()?.is_file();
-        NodeFiles::default().check(&file)?;
-        if !is_file {
-            bail!("it is neither a regular file nor a folder");
-        }
-        Ok(Self { file: Some(file), name: name.or_else(|| name_of(path)) })
+        let (kind, name) = if is_stdin(path) {
+            let mut file = stdin()?;
+            nodes.check(&file)?;
+            if file.metadata()?.is_file() {
+                (BundleSourceKind::Redirected(file.stream_position()?), name)
+            } else {
+                (BundleSourceKind::Pipe, name)
+            }
+        } else if is_folder {
+            nodes.check(File::open(path)?)?;
+            (BundleSourceKind::Folder, Some(name_of_folder(path, name)?))
+        } else {
+            open(path, nodes)?;
+            (BundleSourceKind::File, name.or_else(|| name_of(path)))
+        };
+        Ok(Self { path: path.to_owned(), name, kind })
+    }
+
+    /// Opens the file, or packs the folder into a temporary file.
+    pub fn read(
+        &self,
+        patterns: &ExcludePatterns,
+        nodes: &NodeFiles,
+        node: &CourierNode<'_>,
+    ) -> anyhow::Result<SourceReading> {
+        let (mut sent, failure) = (SentFile::default(), ReadFailureSlot::default());
+        let mut excluded = 0;
+        let bundle: FollowingFile = match self.kind {
+            BundleSourceKind::Pipe => Box::new(tokio::io::stdin()),
+            BundleSourceKind::Redirected(start) => {
+                let file = stdin()?;
+                let metadata = file.metadata()?;
+                SteadyFile::new(file, start, &metadata)?.into_bundle(failure.clone())
+            }
+            BundleSourceKind::File => {
+                let file = open(&self.path, nodes)?;
+                let metadata = file.metadata()?;
+                sent.attributes = FileAttributes::of(&metadata);
+                SteadyFile::new(file, 0, &metadata)?.into_bundle(failure.clone())
+            }
+            BundleSourceKind::Folder => {
+                let name = self.name.as_ref().map_or("", BundleName::file_name);
+                let bytes_max = (node.settings)()?.bundle_bytes_max;
+                let folder = FolderToPack { path: &self.path, name, bytes_max, patterns, nodes };
+                let mut archive = private_file::temporary_in(&node.cache, "folder-")?.into_file();
+                let packed = folder.pack(&archive)?;
+                archive.rewind()?;
+                sent.content = Some(packed.content);
+                excluded = packed.excluded;
+                Box::new(tokio::fs::File::from_std(archive))
+            }
+        };
+        Ok(SourceReading { bundle, file: sent, failure, excluded })
     }
 }
 
-fn pack(
-    folder: &Path,
-    name: Option<BundleName>,
-    node: &CourierNode<'_>,
-) -> anyhow::Result<(File, BundleName)> {
-    // A path such as `.` has no name.
-    let whole = folder.canonicalize()?;
+fn stdin() -> io::Result<File> {
+    io::stdin().as_fd().try_clone_to_owned().map(File::from)
+}
+
+fn open(path: &Path, nodes: &NodeFiles) -> anyhow::Result<File> {
+    // Opening a pipe would wait for a writer.
+    ensure!(fs::metadata(path)?.is_file(), "it is neither a regular file nor a folder");
+    let file = File::open(path)?;
+    nodes.check(&file)?;
+    Ok(file)
+}
+
+fn name_of_folder(path: &Path, name: Option<BundleName>) -> anyhow::Result<BundleName> {
+    // A link has its own name, and a path such as `.` has none.
+    let whole = if path.is_symlink() { path.to_owned() } else { path.canonicalize()? };
     let own_name = || whole.file_name()?.to_str()?.parse().ok();
     let name = name.or_else(own_name).and_then(|name: BundleName| name.of_folder().ok());
-    let name = name.context("a bundle cannot have its name; add `--name NAME`")?;
-    let bytes_max = (node.settings)()?.bundle_bytes_max;
-    let archive = private_file::temporary_in(&node.cache, "folder-")?.into_file();
-    let archive = folder::pack(folder, name.file_name(), bytes_max, archive)?;
-    let note = "is sent as a tar archive, which nodes of the first release do not unpack";
-    print_error("note", &format_args!("`{}` {note}", printable(name.as_str())));
-    Ok((archive, name))
+    name.context("a bundle cannot have its name; add `--name NAME`")
 }
 
 /// Returns the name of a file. Prints a note if a bundle cannot have it.
@@ -71,10 +164,9 @@ fn name_of(path: &Path) -> Option<BundleName> {
     let name = path.file_name()?;
     let named = name.to_str().and_then(|name| name.parse().ok());
     if named.is_none() {
-        let name = printable(&name.to_string_lossy());
         let note = "is sent without its name, which has control characters or is not UTF-8; to \
                     name it, add `--name NAME`";
-        print_error("note", &format_args!("`{name}` {note}"));
+        print_error("note", &format_args!("`{}` {note}", name.display()));
     }
     named
 }

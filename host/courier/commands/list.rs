@@ -73,7 +73,7 @@ pub async fn list(
                 let Some((carrier, id, received)) = page.last() else { break };
                 last = Some((received.stored_ms, *carrier, *id));
                 for (carrier, id, received) in page {
-                    reply(CourierEvent::Received(received_bundle(courier, carrier, id, received)));
+                    reply(CourierEvent::Received(received_bundle(courier, carrier, id, received)?));
                 }
             }
         }

@@ -10,6 +10,7 @@ use crate::args::PeerCommand;
 use crate::base::time::millis;
 use crate::events::{CourierEvent, peer_line};
 use crate::key::{KeyName, PublicKey, Rotation};
+use crate::store::DestinationTag;
 use crate::wire::invitation_key;
 use crate::{Address, Courier, ForwardError, Peer, Peers, PeersError};
 
@@ -42,7 +43,16 @@ pub async fn execute(
             reply(line(&courier.change_peers(|peers| peers.follow(&rotation))?));
         }
         PeerCommand::List => courier.peers().list().iter().map(line).for_each(reply),
-        PeerCommand::Remove { name } => reply(remove(courier, name)?),
+        PeerCommand::Remove { name } => {
+            reply(remove(courier, name.clone())?);
+            if !courier.store.page(DestinationTag::of(Some(&name)), None, u64::MAX, 1)?.is_empty() {
+                let what = format!(
+                    "bundles wait for `{name}`, and go to the next peer with its key or its name; \
+                    `node courier list` shows them, and `drop` deletes them"
+                );
+                reply(CourierEvent::Warning { what });
+            }
+        }
     }
     Ok(())
 }
@@ -91,6 +101,7 @@ async fn add(
         })?;
     }
     courier.change_peers(|peers| peers.add(peer.clone()))?;
+    courier.follow_rename(&peer)?;
     Ok(peer)
 }
 

@@ -74,7 +74,9 @@ mod tests {
             let receipt = courier.store.receipt(&id).unwrap().unwrap();
             let delivery = Delivery::of(&receipt, other.public(), courier.public_key());
             let acknowledgement = Acknowledgement::sign(delivery, 1, &other);
-            assert!(courier.store.acknowledge(&acknowledgement, 1, 1, None).unwrap());
+            assert!(
+                courier.store.acknowledge(&acknowledgement.into(), 1, 1, None).unwrap().is_some()
+            );
         };
         let mut archiving = PendingArchive::default();
         for (bundle, bytes, has_begun) in

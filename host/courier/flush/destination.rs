@@ -1,6 +1,6 @@
 //! Queue of one destination during a flush: its pending receipts, and its attempts in progress.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -9,7 +9,7 @@ use super::FlushMode;
 use crate::Peer;
 use crate::circuit_breaker::{AttemptKind, CircuitBreaker};
 use crate::store::{BreakerRecord, DestinationTag};
-use crate::wire::{Receipt, ReceiptId};
+use crate::wire::{CourierFileId, Receipt, ReceiptId};
 
 pub(super) struct DestinationQueue {
     pub(super) tag: DestinationTag,
@@ -20,6 +20,9 @@ pub(super) struct DestinationQueue {
     pub(super) cursor: Option<Option<(u64, ReceiptId)>>,
     pub(super) page: VecDeque<Receipt>,
     pub(super) in_flight: HashMap<ReceiptId, AttemptKind>,
+    /// The files of these attempts. Their versions go one by one, because a former node orders them
+    /// by arrival.
+    files: HashSet<CourierFileId>,
     /// Time of the next check for receipts; 0 means at once, and `u64::MAX` never.
     pub(super) check_at_ms: u64,
 }
@@ -42,8 +45,29 @@ impl DestinationQueue {
             cursor,
             page: VecDeque::new(),
             in_flight: HashMap::new(),
+            files: HashSet::new(),
             check_at_ms: 0,
         }
+    }
+
+    /// Records the start of an attempt, or returns false if the receipt must wait for another one.
+    pub(super) fn begin(&mut self, receipt: &Receipt, kind: AttemptKind) -> bool {
+        if receipt.version.is_some_and(|version| !self.files.insert(version.file)) {
+            self.page.push_front(receipt.clone());
+            return false;
+        }
+        self.in_flight.insert(receipt.id, kind);
+        true
+    }
+
+    /// Records the end of an attempt, and returns its kind.
+    pub(super) fn end(&mut self, receipt: &Receipt) -> Option<AttemptKind> {
+        if let Some(version) = receipt.version {
+            self.files.remove(&version.file);
+        }
+        // Check again for receipts that were postponed.
+        self.check_at_ms = 0;
+        self.in_flight.remove(&receipt.id)
     }
 
     /// Returns the kind of an attempt that may start now, if any.

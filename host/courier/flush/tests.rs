@@ -35,7 +35,7 @@ impl Forwarder for FakeDestination {
         self.replied.notify_one();
         if self.is_reachable.load(Ordering::SeqCst) {
             return Ok(ForwardOutcome::Acknowledged(
-                Acknowledgement::sign(outbound.delivery, 1, &Self::key()).to_bytes(),
+                Acknowledgement::sign(outbound.delivery, 1, &Self::key()).to_bytes().into(),
             ));
         }
         Err(ForwardError::Unreachable { message: Message::new("cannot be reached") })
@@ -54,7 +54,7 @@ impl Forwarder for BreakingLine {
             return Err(ForwardError::Interrupted { message: Message::new("a part has arrived") });
         }
         let acknowledgement = Acknowledgement::sign(outbound.delivery, 1, &FakeDestination::key());
-        Ok(ForwardOutcome::Acknowledged(acknowledgement.to_bytes()))
+        Ok(ForwardOutcome::Acknowledged(acknowledgement.to_bytes().into()))
     }
 }
 

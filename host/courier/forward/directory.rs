@@ -6,7 +6,9 @@
 //! |---------------------------|------------------------------------------------------------------|
 //! | `<carrier>-<id>.bundle`   | the bundle's bytes                                               |
 //! | `<carrier>-<id>.name`     | the signed name of the bundle's file, if it has one              |
+//! | `<carrier>-<id>.version`  | the signed version of that file                                  |
 //! | `<carrier>-<id>.delivery` | the signed delivery (`label.rs`); written last                   |
+//! | `<carrier>-<id>.confirm`  | the confirmation of the version, written by the destination      |
 //! | `<carrier>-<id>.ack`      | the acknowledgement's bytes, written by the destination          |
 //!
 //! Each file is written under a temporary name, with `.part` behind its own, flushed, and renamed;
@@ -28,16 +30,23 @@ use std::path::{Path, PathBuf};
 
 pub use self::label::ExportName;
 use super::checked::{CheckedPieces, ReadFault};
-use super::{BundleContent, ForwardError, ForwardOutcome, Forwarder, Message, OutboundBundle};
+use super::{
+    BundleContent, ForwardError, ForwardOutcome, Forwarder, Message, OutboundBundle, SignedReply,
+};
 use crate::base::blocking::blocking;
 use crate::base::private_file;
 use crate::key::Signature;
 use crate::proof::Blob;
 use crate::storage::if_exists;
-use crate::wire::{ACKNOWLEDGEMENT_BYTES_MAX, Acknowledgement, Delivery, SIGNED_NAME_BYTES_MAX};
+use crate::wire::{
+    ACKNOWLEDGEMENT_BYTES_MAX, Acknowledgement, CONFIRMATION_BYTES_MAX, Delivery,
+    SIGNED_NAME_BYTES_MAX, SIGNED_VERSION_BYTES_MAX,
+};
 
 const BUNDLE: &str = "bundle";
 const NAME: &str = "name";
+const VERSION: &str = "version";
+const CONFIRMATION: &str = "confirm";
 const DELIVERY: &str = "delivery";
 const ACKNOWLEDGEMENT: &str = "ack";
 
@@ -90,22 +99,22 @@ impl Forwarder for DirectoryForwarder {
 }
 
 fn export(directory: &Path, outbound: OutboundBundle) -> Result<ForwardOutcome, ReadFault> {
-    let OutboundBundle { delivery, signature, name: signed_name, content, .. } = outbound;
+    let OutboundBundle { delivery, signature, name: signed_name, version, content, .. } = outbound;
     let name = ExportName::of(&delivery);
     // An invalid acknowledgement is ignored, because anybody can write to the directory.
-    if let Ok(bytes) = read(&name.path(directory, ACKNOWLEDGEMENT), ACKNOWLEDGEMENT_BYTES_MAX)
-        && Acknowledgement::from_bytes(&bytes)
+    if let Ok(reply) = read_reply(&name.path(directory, ACKNOWLEDGEMENT))
+        && Acknowledgement::from_bytes(&reply.acknowledgement)
             .is_ok_and(|acknowledgement| acknowledgement.answers(&delivery))
     {
-        return Ok(ForwardOutcome::Acknowledged(bytes));
+        return Ok(ForwardOutcome::Acknowledged(reply));
     }
     let bundle = name.path(directory, BUNDLE);
     if !is_whole(&bundle, delivery.bundle) {
         copy(&bundle, content, delivery.bundle)?;
     }
     let label = label::to_bytes(&delivery, &signature);
-    let files = signed_name.map(|signed| (NAME, signed)).into_iter().chain([(DELIVERY, label)]);
-    for (extension, bytes) in files {
+    for (extension, bytes) in [(NAME, signed_name), (VERSION, version), (DELIVERY, Some(label))] {
+        let Some(bytes) = bytes else { continue };
         let path = name.path(directory, extension);
         if read(&path, bytes.len()).ok().as_ref() != Some(&bytes) {
             write(&path, &bytes).map_err(ReadFault::Io)?;
@@ -225,6 +234,23 @@ fn read(path: &Path, bytes_max: usize) -> Result<Vec<u8>, DirectoryError> {
     Ok(bytes)
 }
 
+fn read_optional(path: &Path, bytes_max: usize) -> Result<Option<Vec<u8>>, DirectoryError> {
+    match read(path, bytes_max) {
+        Err(DirectoryError::Io { cause, .. }) if cause.kind() == io::ErrorKind::NotFound => {
+            Ok(None)
+        }
+        read => read.map(Some),
+    }
+}
+
+/// Reads the acknowledgement at `path`, and the confirmation beside it.
+fn read_reply(path: &Path) -> Result<SignedReply, DirectoryError> {
+    Ok(SignedReply {
+        acknowledgement: read(path, ACKNOWLEDGEMENT_BYTES_MAX)?,
+        confirmation: read_optional(&path.with_extension(CONFIRMATION), CONFIRMATION_BYTES_MAX)?,
+    })
+}
+
 /// A delivery in a directory. The receiving side must check that its carrier is known and has
 /// signed it, and that it is for this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -249,12 +275,12 @@ impl ExportedBundle {
 
     /// Returns the statement of the name of the bundle's file, not verified yet, if there is one.
     pub fn signed_name(&self) -> Result<Option<Vec<u8>>, DirectoryError> {
-        match read(&self.bundle.with_extension(NAME), SIGNED_NAME_BYTES_MAX) {
-            Err(DirectoryError::Io { cause, .. }) if cause.kind() == io::ErrorKind::NotFound => {
-                Ok(None)
-            }
-            read => read.map(Some),
-        }
+        read_optional(&self.bundle.with_extension(NAME), SIGNED_NAME_BYTES_MAX)
+    }
+
+    /// Returns the statement of its version likewise.
+    pub fn signed_version(&self) -> Result<Option<Vec<u8>>, DirectoryError> {
+        read_optional(&self.bundle.with_extension(VERSION), SIGNED_VERSION_BYTES_MAX)
     }
 }
 
@@ -279,10 +305,10 @@ pub fn deliveries(
 /// Iterates over the acknowledgements in a directory, not verified yet, as [`deliveries`] does.
 pub fn acknowledgements(
     directory: &Path,
-) -> Result<impl Iterator<Item = Result<(ExportName, Vec<u8>), DirectoryError>>, DirectoryError> {
-    let bytes =
-        |(name, path): (ExportName, PathBuf)| Ok((name, read(&path, ACKNOWLEDGEMENT_BYTES_MAX)?));
-    Ok(named(directory, ACKNOWLEDGEMENT)?.map(move |found| found.and_then(bytes)))
+) -> Result<impl Iterator<Item = Result<(ExportName, SignedReply), DirectoryError>>, DirectoryError>
+{
+    let reply = |(name, path): (ExportName, PathBuf)| Ok((name, read_reply(&path)?));
+    Ok(named(directory, ACKNOWLEDGEMENT)?.map(move |found| found.and_then(reply)))
 }
 
 /// Iterates over the entries that are named by a [`ExportName`] with this extension, and their
@@ -310,17 +336,23 @@ fn named(
 pub fn write_acknowledgement(
     directory: &Path,
     name: &ExportName,
-    bytes: &[u8],
+    reply: &SignedReply,
 ) -> Result<(), DirectoryError> {
-    let path = name.path(directory, ACKNOWLEDGEMENT);
-    write(&path, bytes).map_err(|cause| io_at(&path, cause))
+    let write = |extension: &str, bytes: &[u8]| {
+        let path = name.path(directory, extension);
+        write(&path, bytes).map_err(|cause| io_at(&path, cause))
+    };
+    if let Some(confirmation) = &reply.confirmation {
+        write(CONFIRMATION, confirmation)?;
+    }
+    write(ACKNOWLEDGEMENT, &reply.acknowledgement)
 }
 
 /// Removes all files of a delivery after its carrier has the acknowledgement. The delivery is
 /// removed first, because an import would read it. The acknowledgement is removed last, so that the
 /// rest is found again after a crash. Missing files are no error.
 pub fn clear(directory: &Path, name: &ExportName) -> Result<(), DirectoryError> {
-    for extension in [DELIVERY, NAME, BUNDLE, ACKNOWLEDGEMENT] {
+    for extension in [DELIVERY, NAME, VERSION, BUNDLE, CONFIRMATION, ACKNOWLEDGEMENT] {
         let path = name.path(directory, extension);
         for path in [&part_of(&path), &path] {
             if_exists(std::fs::remove_file(path)).map_err(|cause| io_at(path, cause))?;

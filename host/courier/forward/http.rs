@@ -7,6 +7,7 @@
 //! moves for the time that [`Pace::sender_wait`] gives. The attempt reads at most an
 //! acknowledgement or [`PROBLEM_BYTES_MAX`](response::PROBLEM_BYTES_MAX) of a reply.
 
+mod clients;
 mod response;
 mod offline;
 mod intermediary;
@@ -23,40 +24,26 @@ use data_encoding::BASE64;
 use reqwest::{Client, Method, RequestBuilder};
 
 use self::body::BodyProgress;
+pub use self::clients::HttpSetupError;
+use self::clients::PeerClients;
 use self::parts::{KnownOffsets, WHOLE_BYTES_MAX};
 use self::peer::{PeerName, PeerReply};
 use super::super::Peer;
 use super::checked::CheckedPieces;
 use super::{BundleContent, ForwardError, ForwardOutcome, Forwarder, Message, OutboundBundle};
-use crate::base::http_client;
 use crate::base::pace::Pace;
 use crate::key::{NodeKey, PublicKey, Signature};
 use crate::sealed::{ACCEPTS_HEADER, SEALED_NAME};
 use crate::wire::{Delivery, JoinRequest};
 
-/// Idle connections that stay open for each peer: their number and their maximum age. More
-/// connections than concurrent attempts are useless, and the peer has closed older ones.
-const IDLE_PER_PEER_MAX: usize = 32;
-const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
-
-/// Time limit to connect. TCP and TLS need three round trips, which take seconds over a satellite.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
-
 /// Time limit to ask a peer what it accepts. The caller can continue without a response.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Failure to set up HTTP.
-#[derive(Debug, thiserror::Error)]
-#[error("cannot set up HTTP to other nodes: {cause}")]
-pub struct HttpSetupError {
-    cause: Box<dyn std::error::Error + Send + Sync>,
-}
 
 /// Forwarder for peers that have an address. It reuses connections for a while, so share one
 /// instance.
 #[derive(Clone, Debug)]
 pub struct HttpForwarder {
-    client: Client,
+    clients: Arc<PeerClients>,
     timeout: Duration,
     offsets: Arc<KnownOffsets>,
 }
@@ -66,17 +53,7 @@ impl HttpForwarder {
     /// bytes in flight take at the rate of [`Pace::DELIVERY`]. Reads the system's root certificates
     /// once; without any, `https` addresses cannot be reached.
     pub fn new(timeout: Duration) -> Result<Self, HttpSetupError> {
-        let builder = http_client::builder();
-        let client = builder
-            .map_err(|cause| HttpSetupError { cause: cause.into() })?
-            .pool_max_idle_per_host(IDLE_PER_PEER_MAX)
-            .pool_idle_timeout(IDLE_TIMEOUT)
-            .connect_timeout(CONNECT_TIMEOUT)
-            // The receiver gives up after the same time without a byte.
-            .tcp_user_timeout(Pace::DELIVERY.pause_max)
-            .build()
-            .map_err(|cause| HttpSetupError { cause: cause.into() })?;
-        Ok(Self { client, timeout, offsets: Arc::default() })
+        Ok(Self { clients: Arc::new(PeerClients::new()?), timeout, offsets: Arc::default() })
     }
 
     /// Redeems an invitation of `to` for `carrier`. The pinned key must confirm it.
@@ -91,8 +68,9 @@ impl HttpForwarder {
         let join =
             JoinRequest { invitation: invitation.public(), destination: to.public_key, carrier };
         let request = self
-            .client
-            .post(format!("{address}{}", JoinRequest::PATH))
+            .clients
+            .of(to)?
+            .post(address.url_of(JoinRequest::PATH))
             .header("content-length", 0)
             .header("courier-invitation", join.invitation.to_string())
             .header("courier-destination", join.destination.to_string())
@@ -115,7 +93,8 @@ impl HttpForwarder {
     /// Asks a peer whether it can open sealed bundles. Returns `None` if there is no response.
     pub(crate) async fn opens_sealed(&self, peer: &Peer) -> Option<bool> {
         let address = peer.address.as_ref()?;
-        let request = self.client.request(Method::OPTIONS, address.bundles_url().clone());
+        let client = self.clients.of(peer).ok()?;
+        let request = client.request(Method::OPTIONS, address.bundles_url().clone());
         let response = request.timeout(PROBE_TIMEOUT).send().await.ok()?;
         if response.headers().get(ACCEPTS_HEADER).is_some_and(|accepted| accepted == SEALED_NAME) {
             return Some(true);
@@ -132,10 +111,12 @@ impl HttpForwarder {
 
 impl Forwarder for HttpForwarder {
     async fn forward(&self, outbound: OutboundBundle) -> Result<ForwardOutcome, ForwardError> {
-        let OutboundBundle { to, delivery, signature, name, content } = outbound;
+        let OutboundBundle { to, delivery, signature, name, version, content } = outbound;
         let Some(address) = &to.address else { return Err(no_address(&to)) };
         let peer = PeerName { name: to.name.to_string(), address };
-        let exchange = Exchange { forwarder: self, peer, delivery, signature, name };
+        let client = self.clients.of(&to)?;
+        let exchange =
+            Exchange { forwarder: self, client, peer, delivery, signature, name, version };
         match content {
             BundleContent::File(file) if exchange.delivery.bundle.bytes > WHOLE_BYTES_MAX => {
                 exchange.send_long(file).await
@@ -148,10 +129,12 @@ impl Forwarder for HttpForwarder {
 /// A delivery to a peer, by one or more requests.
 struct Exchange<'a> {
     forwarder: &'a HttpForwarder,
+    client: Client,
     peer: PeerName<'a>,
     delivery: Delivery,
     signature: Signature,
     name: Option<Vec<u8>>,
+    version: Option<Vec<u8>>,
 }
 
 impl Exchange<'_> {
@@ -173,8 +156,7 @@ impl Exchange<'_> {
         let Delivery { receipt, bundle, sender, destination, carrier, hops, expires_ms } =
             &self.delivery;
         let digest = format!("blake3=:{}:", BASE64.encode(bundle.blake3.as_bytes()));
-        let request = self
-            .forwarder
+        let mut request = self
             .client
             .request(method, self.peer.address.bundles_url().clone())
             .header("idempotency-key", receipt.to_string())
@@ -185,10 +167,12 @@ impl Exchange<'_> {
             .header("courier-hops", u64::from(*hops))
             .header("courier-expires", *expires_ms)
             .header("courier-signature", self.signature.to_string());
-        match &self.name {
-            Some(name) => request.header("courier-name", BASE64.encode(name)),
-            None => request,
+        for (header, signed) in [("courier-name", &self.name), ("courier-version", &self.version)] {
+            if let Some(signed) = signed {
+                request = request.header(header, BASE64.encode(signed));
+            }
         }
+        request
     }
 
     /// Sends a request with a body of `bytes` bytes, and reads the reply.

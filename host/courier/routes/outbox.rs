@@ -1,7 +1,10 @@
 //! `/v1/courier/outbox`: bundles that tokens send through this node, which is their carrier.
 
+use std::str::FromStr;
+
 use axum::Json;
 use axum::extract::{Request, State};
+use axum::http::HeaderMap;
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::body::{BodyPieces, UploadSource};
@@ -17,12 +20,22 @@ use utoipa::{IntoParams, ToSchema};
 use super::CourierService;
 use crate::base::shares::Share;
 use crate::base::tenant::Tenant;
+use crate::digest::Digest;
 use crate::events::CourierEvent;
 use crate::key::KeyName;
-use crate::send::{BundleUpload, SendError};
-use crate::wire::{BundleName, Sender};
+use crate::send::{BundleUpload, SendError, SentFile};
+use crate::wire::{BundleName, FileAttributes, Sender};
 
 pub const OUTBOX_PATH: &str = "/v1/courier/outbox";
+
+// Headers, because earlier releases refuse a query with an unknown parameter.
+const MODIFIED_HEADER: &str = "Courier-Modified-Ns";
+const EXECUTABLE_HEADER: &str = "Courier-Executable";
+const PRIVATE_HEADER: &str = "Courier-Private";
+const CONTENT_HEADER: &str = "Courier-Content";
+const AGAIN_HEADER: &str = "Courier-Again";
+
+const CLAIM_DOMAIN: &str = "compute-host courier claimed content v1";
 
 #[derive(Deserialize, Serialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -38,6 +51,24 @@ pub struct OutboxQuery {
     pub expires_in_ms: Option<u64>,
 }
 
+/// The response of a carrier of any release.
+#[derive(Serialize, Deserialize)]
+pub struct OutboxReply {
+    #[serde(flatten)]
+    pub sent: CourierEvent,
+    #[serde(default)]
+    pub keeps_versions: bool,
+    /// The name under which a carrier without versions has these bytes, and delivers them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub former_name: Option<BundleName>,
+}
+
+impl From<CourierEvent> for OutboxReply {
+    fn from(sent: CourierEvent) -> Self {
+        Self { sent, keeps_versions: true, former_name: None }
+    }
+}
+
 /// The receipt of a bundle.
 #[derive(Serialize, ToSchema)]
 #[schema(as = SentBundle)]
@@ -48,6 +79,9 @@ struct SentBundleSchema {
     was: String,
     sender: String,
     to: String,
+    /// True. Earlier releases omit it: they ignore the `Courier-` headers, and deliver equal bytes
+    /// once, whatever their names.
+    keeps_versions: bool,
 }
 
 /// An upload, and the disk space that it holds until it has a receipt.
@@ -61,11 +95,25 @@ struct TokenUpload {
 
 /// Accepts a bundle, and carries it to a peer.
 ///
-/// The sender is the token's account, or else `token:NAME`. The same bundle of a sender for the
-/// same peer has the same receipt.
+/// The sender is the token's account, or else `token:NAME`. A repeat has the same receipt: it has
+/// the sender, bytes and mode of the newest version under its name for that peer. Time and mode
+/// travel only with a name.
 #[utoipa::path(
     post, path = "/v1/courier/outbox", operation_id = "sendBundle", tag = "courier",
-    params(OutboxQuery),
+    params(
+        OutboxQuery,
+        ("Courier-Modified-Ns" = Option<i64>, Header, nullable = false,
+            description = "Modification time of the file, in nanoseconds since 1970-01-01 UTC."),
+        ("Courier-Executable" = Option<bool>, Header, nullable = false,
+            description = "The file has the execute bit."),
+        ("Courier-Private" = Option<bool>, Header, nullable = false,
+            description = "Only its owner may read the file."),
+        ("Courier-Content" = Option<String>, Header, nullable = false, pattern = "^[0-9a-f]{64}$",
+            description = "Digest of a folder without its times. It replaces the bytes in the \
+                comparison with this token's earlier bundles."),
+        ("Courier-Again" = Option<bool>, Header, nullable = false,
+            description = "Deliver even a repeat."),
+    ),
     request_body(content = BinarySchema, content_type = "application/octet-stream"),
     responses(
         (status = 200, body = SentBundleSchema,
@@ -87,7 +135,7 @@ pub async fn send(
     caller: Caller,
     Parameters(OutboxQuery { to, name, expires_in_ms }): Parameters<OutboxQuery>,
     request: Request,
-) -> Result<Json<CourierEvent>, HttpProblem> {
+) -> Result<Json<OutboxReply>, HttpProblem> {
     caller.require(Permission::Send)?;
     let (tenant, longest_ms) = (caller.tenant, courier.settings().expires_ms);
     if expires_in_ms.is_some_and(|wanted| wanted > longest_ms) {
@@ -100,19 +148,54 @@ pub async fn send(
         _ => format!("token:{}", tenant.token().unwrap_or(Tenant::LOCAL)),
     };
     let sender = sender.parse::<Sender>().map_err(|it| HttpProblem::malformed(it.to_string()))?;
+    let file = file_of(request.headers(), &tenant)?;
     let (_request, mut memory) = (pools.runs.reserve(&tenant, 1)?, pools.memory_of(&tenant)?);
     let (order, settings) = (market.order_of(&tenant), courier.settings().clone());
     let begin = move || courier.begin_send(sender, Some(to), expires_in_ms);
-    let upload = pools.on_disk(&tenant, begin).await??.with_name(name).of_token();
+    let upload = pools.on_disk(&tenant, begin).await??.with_name(name).with_file(file).of_token();
     let upload = TokenUpload { upload, pools, tenant, bytes: 0, shares: Vec::new() };
     let finish = move |staged: TokenUpload| {
         let credit = settings.credit_of_length(staged.bytes, 1);
         let covered = order.map_or(Ok(()), |order| order.check_reward(credit));
         covered.map_err(|error| HttpProblem::from(&error))?;
-        Ok(Json(CourierEvent::from(staged.upload.finish()?)))
+        Ok(Json(CourierEvent::from(staged.upload.finish()?).into()))
     };
     let mut source = UploadSource::Body(BodyPieces::new(request.into_body()));
     source.write_to(Vec::new(), &mut memory, upload, TokenUpload::write, finish).await
+}
+
+/// Returns the headers that describe a file. The name in a sealed bundle is not among them.
+pub fn headers_of(file: &SentFile) -> Vec<(&'static str, String)> {
+    let mut headers = vec![
+        (EXECUTABLE_HEADER, file.attributes.is_executable.to_string()),
+        (PRIVATE_HEADER, file.attributes.is_private.to_string()),
+        (AGAIN_HEADER, file.again.to_string()),
+    ];
+    headers.extend(file.attributes.modified_ns.map(|ns| (MODIFIED_HEADER, ns.to_string())));
+    headers.extend(file.content.map(|digest| (CONTENT_HEADER, digest.to_string())));
+    headers
+}
+
+fn file_of(headers: &HeaderMap, tenant: &Tenant) -> Result<SentFile, HttpProblem> {
+    let flag = |name| header(headers, name, "`true` or `false`").map(|it| it == Some(true));
+    let attributes = FileAttributes {
+        modified_ns: header(headers, MODIFIED_HEADER, "a signed integer of 64 bits")?,
+        is_executable: flag(EXECUTABLE_HEADER)?,
+        is_private: flag(PRIVATE_HEADER)?,
+    };
+    // The digest is only a claim. Bound to its token, it makes no bundle of another one a repeat.
+    let token = tenant.token().unwrap_or(Tenant::LOCAL).as_bytes();
+    let content = header::<Digest>(headers, CONTENT_HEADER, "64 hexadecimal digits")?
+        .map(|claim| Digest::in_domain(CLAIM_DOMAIN, &[&claim.as_bytes()[..], token].concat()));
+    Ok(SentFile { attributes, content, sealed_name: None, again: flag(AGAIN_HEADER)? })
+}
+
+fn header<T: FromStr>(all: &HeaderMap, name: &str, rule: &str) -> Result<Option<T>, HttpProblem> {
+    let Some(value) = all.get(name) else { return Ok(None) };
+    match value.to_str().map(str::parse) {
+        Ok(Ok(value)) => Ok(Some(value)),
+        _ => Err(HttpProblem::malformed(format!("the header `{name}` must be {rule}"))),
+    }
 }
 
 impl TokenUpload {

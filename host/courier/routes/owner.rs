@@ -1,12 +1,12 @@
 //! The route of the owner's commands, in a running node and in the process of a command.
 
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use axum::Router;
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::Request;
+use axum::http::{Extensions, Request};
 use axum::response::Response;
 use axum::routing::post;
 use compute_interface::event_stream::{self, Failure, LongOperation};
@@ -20,7 +20,7 @@ use super::super::args::CourierCommand;
 use super::super::commands::execute;
 use super::super::events::CourierEvent;
 use super::super::store::CourierStore;
-use super::super::{Courier, directory_in};
+use super::super::{Courier, SendError, directory_in};
 use super::CourierService;
 use crate::base::blocking::blocking;
 
@@ -55,13 +55,21 @@ async fn execute_in_node(
                 _ = stopping.wait_for(|stopping| *stopping) => {}
             }
         };
-        execute(&courier, request, bundle, reply, interrupted).await.map_err(failure)
+        execute(&courier, request, bundle, reply, interrupted).await.map_err(command_failure)
     };
     event_stream::respond(request, work).await
 }
 
 fn failure(error: impl std::fmt::Display) -> Failure {
     Failure::new("courier", &error)
+}
+
+/// `send` goes on with its other files after one that is too large.
+fn command_failure(error: anyhow::Error) -> Failure {
+    match error.downcast_ref() {
+        Some(SendError::TooLarge { .. }) => Failure::new("too_large", &error),
+        _ => failure(error),
+    }
 }
 
 /// The courier of a node that does not run. Each command opens and closes it.
@@ -77,11 +85,25 @@ pub struct ClosedCourier {
 impl ClosedCourier {
     /// Returns the route of the owner's commands. They end early by the signals of this process.
     pub fn owner_routes(self) -> Router {
-        Router::new().at(CourierCommand::PATH, post(execute_here)).with_state(self)
+        let kept = Arc::new(OnceLock::new());
+        let execute = move |request| execute_here(self.clone(), kept.clone(), request);
+        Router::new().at(CourierCommand::PATH, post(execute))
     }
 }
 
-async fn execute_here(State(closed): State<ClosedCourier>, request: Request<Body>) -> Response {
+/// The courier stays open between the requests of `send`, which makes one for each file.
+struct KeptCourier {
+    courier: Arc<Courier>,
+    /// The lock of the data directory is among them, and must be dropped after the store.
+    _extensions: Extensions,
+}
+
+async fn execute_here(
+    closed: ClosedCourier,
+    kept: Arc<OnceLock<KeptCourier>>,
+    request: Request<Body>,
+) -> Response {
+    let extensions = request.extensions().clone();
     let work = |request, bundle, events: mpsc::Sender<CourierEvent>| async move {
         let reply = |event| block_in_place(|| drop(events.blocking_send(event)));
         if matches!(request, CourierCommand::Fsck) {
@@ -104,9 +126,17 @@ async fn execute_here(State(closed): State<ClosedCourier>, request: Request<Body
             }
             anyhow::Ok(courier)
         };
-        let opened = blocking(open).await.map_err(failure);
-        let opened = opened?.map_err(|error| Failure::new("courier", &format_args!("{error:#}")));
-        execute(&Arc::new(opened?), request, bundle, reply, interrupted()).await.map_err(failure)
+        let courier = match kept.get() {
+            Some(kept) => kept.courier.clone(),
+            None => {
+                let opened = blocking(open).await.map_err(failure)?;
+                Arc::new(opened.map_err(|error| failure(format_args!("{error:#}")))?)
+            }
+        };
+        if matches!(request, CourierCommand::Send(_)) {
+            kept.get_or_init(|| KeptCourier { courier: courier.clone(), _extensions: extensions });
+        }
+        execute(&courier, request, bundle, reply, interrupted()).await.map_err(command_failure)
     };
     event_stream::respond(request, work).await
 }

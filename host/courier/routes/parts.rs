@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName};
+use axum::http::header::{CACHE_CONTROL, HeaderName};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Request, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -14,7 +14,7 @@ use compute_interface::problem::HttpProblem;
 use compute_interface::schema::BinarySchema;
 use tracing::{Instrument as _, Span};
 
-use super::{ACKNOWLEDGEMENT, note_name, number, parse, refusal_of, signed_name};
+use super::{acknowledged, file_statement, number, parse, refusal_of};
 use crate::base::blocking::blocking;
 use crate::base::pace::Pace;
 use crate::key::Signature;
@@ -120,17 +120,18 @@ pub async fn append(
     let offset = number(&headers, "upload-offset")?;
     let lease = match find(&courier, &delivery, signature).await? {
         InterruptedDelivery::Received(acknowledgement) => {
-            return Ok(acknowledged(StatusCode::OK, acknowledgement));
+            return acknowledged(courier, delivery, acknowledgement, StatusCode::OK).await;
         }
         InterruptedDelivery::Open(lease) => lease,
     };
     let refuse = refusal_of(&courier, &delivery);
-    let refuse_begin = refuse.clone();
-    let begin = move || courier.begin_part(delivery, offset, lease).map_err(refuse_begin);
+    let statement = file_statement(&headers, &delivery)?;
+    let begin = {
+        let (courier, delivery, refuse) = (courier.clone(), delivery.clone(), refuse.clone());
+        move || courier.begin_part(delivery, offset, lease).map_err(refuse)
+    };
     let mut incoming = blocking(begin).await??;
-    if let Some(signed) = signed_name(&headers) {
-        note_name(incoming.set_name(&signed));
-    }
+    incoming.set_statement(statement);
     // A task of its own, because the server drops this function when the connection breaks. The
     // task then writes what has arrived.
     let receive = async move {
@@ -141,7 +142,7 @@ pub async fn append(
         ReceivedPart::Partial { bytes } => partial(bytes),
         ReceivedPart::Stored { acknowledgement, is_new } => {
             let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
-            acknowledged(status, acknowledgement)
+            acknowledged(courier, delivery, acknowledgement, status).await?
         }
     })
 }
@@ -201,8 +202,4 @@ async fn write_all(
 fn partial(bytes: u64) -> Response {
     (StatusCode::NO_CONTENT, [(OFFSET, bytes.to_string()), (CACHE_CONTROL, "no-store".to_owned())])
         .into_response()
-}
-
-fn acknowledged(status: StatusCode, acknowledgement: Vec<u8>) -> Response {
-    (status, [(CONTENT_TYPE, ACKNOWLEDGEMENT)], acknowledgement).into_response()
 }

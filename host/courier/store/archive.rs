@@ -1,5 +1,5 @@
 //! Archive of credited acknowledgements. They move from the database to append-only segments, so
-//! that the database stays as large as the pending work.
+//! that the database keeps only an index of them.
 //!
 //! | file                  |                                                                      |
 //! |-----------------------|----------------------------------------------------------------------|

@@ -270,6 +270,7 @@ impl CourierStore {
 fn receipt_index_keys(receipt: &Receipt) -> (Vec<Vec<u8>>, Digest) {
     let tag = DestinationTag::of(receipt.destination.as_ref());
     let mut keys = vec![keys::needs(&receipt.bundle.blake3, &receipt.id)];
+    keys.extend(keys::version(receipt));
     match receipt.state {
         ReceiptState::Pending => {
             keys.push(keys::created(keys::PENDING, receipt));

@@ -5,13 +5,18 @@ use data_encoding::HEXLOWER;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::records::{NamedRecord, SidecarRecord};
+use super::records::{
+    AckDetails, AcknowledgedVersion, NamedRecord, ReceivedVersion, SidecarRecord,
+};
 use super::tally::CourierTally;
 use super::{BreakerRecord, Credit, CreditTotals, Received, storage};
 use crate::digest::Digest;
 use crate::key::NodeKey;
 use crate::proof::Blob;
-use crate::wire::{Acknowledgement, BundleName, Delivery, Receipt, ReceiptState};
+use crate::wire::{
+    Acknowledgement, BundleName, BundleVersion, CourierFileId, Delivery, FileAttributes, Receipt,
+    ReceiptState, SentVersion,
+};
 
 const VECTORS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/vectors/courier-records-");
 
@@ -30,6 +35,7 @@ fn receipt(state: ReceiptState) -> Receipt {
         due_ms: 7,
         last_error: (state == ReceiptState::Dead).then(|| "no".to_owned()),
         name: None,
+        version: None,
     }
 }
 
@@ -51,6 +57,7 @@ fn received() -> Received {
         acknowledgement,
         is_stored: true,
         name: None,
+        version: None,
     }
 }
 
@@ -136,4 +143,45 @@ fn records_with_a_name_have_version_2() {
     ]
     .concat();
     compare("v2", &written);
+}
+
+#[test]
+fn versions_of_files_keep_their_bytes() {
+    let (carrier, destination) = (NodeKey::from_secret([1; 32]), NodeKey::from_secret([2; 32]));
+    let name: BundleName = "photo.jpg".parse().unwrap();
+    let (file, order, newest) = (CourierFileId::of_name(&name), 3, 4);
+    let attributes =
+        FileAttributes { modified_ns: Some(5), is_executable: true, is_private: false };
+    let content = attributes.content_of(&Digest::of(b"bundle"));
+    let receipt = Receipt {
+        name: Some(name.clone()),
+        version: Some(SentVersion {
+            file,
+            order,
+            content,
+            credits_content: true,
+            attributes,
+            key: Some(destination.public()),
+        }),
+        ..receipt(ReceiptState::Pending)
+    };
+    let version = Some(ReceivedVersion { file, order, newest, attributes });
+    let received = Received { name: Some(name.clone()), version, ..received() };
+    let version = Some(AcknowledgedVersion {
+        file,
+        order,
+        content,
+        credits_content: true,
+        newest: Some(newest),
+    });
+    let delivery = Delivery::of(&receipt, destination.public(), carrier.public());
+    let stated = BundleVersion { name, order, newest, attributes };
+    let written = [
+        named_line("receipt", &receipt),
+        named_line("received", &received),
+        line("details", &AckDetails { is_repeat: true, version }),
+        format!("statement {}\n", HEXLOWER.encode(&stated.sign(&delivery, &carrier))),
+        format!("confirmation {}\n", HEXLOWER.encode(&stated.confirm(delivery, 9, &destination))),
+    ];
+    compare("v3", &written.concat());
 }

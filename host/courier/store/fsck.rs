@@ -97,6 +97,10 @@ impl CourierStore {
         report.done.push(format!(
             "rebuilt the database: {receipts} receipts, {received} received bundles"
         ));
+        if received > 0 {
+            let lost = "forgot which bundles wait for an inbox; `node courier save` writes them";
+            report.done.push(lost.to_owned());
+        }
         drop(store);
         std::fs::rename(&unfinished, &finished)
             .and_then(|()| private_file::sync_directory_of(&finished))
@@ -118,8 +122,9 @@ impl CourierStore {
             }
             self.change(|change| {
                 let mut totals: HashMap<Vec<u8>, CreditTotals> = HashMap::new();
-                for (position, ArchivedAck { acknowledgement, credit, credited_ms }) in some {
-                    let delivery = acknowledgement.delivery();
+                for (position, entry) in some {
+                    let ArchivedAck { credit, credited_ms, .. } = entry;
+                    let delivery = entry.acknowledgement.delivery();
                     if position.segment == current {
                         let credit = Credit { credit, credited_ms, position: Some(position) };
                         change.put(keys::ledger(&delivery.receipt), &credit);
@@ -127,8 +132,8 @@ impl CourierStore {
                     let key = keys::totals(&delivery.destination);
                     let before = change.get(&key)?.unwrap_or_default();
                     let total = totals.entry(key).or_insert(before);
-                    total.add(delivery.bundle.bytes, credit);
-                    change.tally.add_credit(delivery.bundle.bytes, credit);
+                    total.add(entry.credited_bytes(), credit);
+                    change.tally.add_credit(entry.credited_bytes(), credit);
                 }
                 totals.into_iter().for_each(|(key, total)| change.put(key, &total));
                 Ok(())

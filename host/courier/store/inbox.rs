@@ -1,10 +1,11 @@
-//! Inbox: bundles received for this node, stored until its owner drops them. Each bundle's
+//! Bundles received for this node, stored until its owner drops them. Each bundle's
 //! acknowledgement is stored for as long as its carrier may ask again.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use super::records::{NamedRecord as _, Received, SidecarRecord};
+use super::records::{NamedRecord as _, Received, ReceivedVersion, SidecarRecord};
+use super::unpublished::UnpublishedBundle;
 use super::{CourierChange, CourierStore, CourierStoreError, decode, keys, received_in};
 use crate::key::PublicKey;
 use crate::proof::Blob;
@@ -50,6 +51,8 @@ impl CourierStore {
         &self,
         bundle: WrittenFile,
         name: Option<BundleName>,
+        version: Option<ReceivedVersion>,
+        unpublished: Option<UnpublishedBundle>,
         acknowledgement: &Acknowledgement,
     ) -> Result<(Received, bool), CourierStoreError> {
         let delivery = acknowledgement.delivery();
@@ -62,6 +65,7 @@ impl CourierStore {
             acknowledgement: acknowledgement.to_bytes(),
             is_stored: true,
             name,
+            version,
         };
         let (carrier, id) = (&delivery.carrier, &delivery.receipt);
         let key = keys::received(carrier, id);
@@ -76,8 +80,12 @@ impl CourierStore {
             if let Some(first) = change.get(&key)? {
                 return Ok((first, false));
             }
+            change.add_received(carrier, id, &received)?;
             change.remove_expired(received.stored_ms)?;
             change.put_received(carrier, id, &received);
+            if let Some(unpublished) = &unpublished {
+                change.put(keys::unpublished(carrier, id), unpublished);
+            }
             Ok((received, true))
         })
     }
@@ -198,6 +206,7 @@ impl CourierChange<'_> {
         self.put_live(keys::received(carrier, id), &dropped, Some(former));
         self.remove(keys::delivered(&former.bundle.blake3, carrier, id));
         self.remove(keys::stored(former.stored_ms, carrier, id));
+        self.remove(keys::unpublished(carrier, id));
         self.mark(keys::dropped(former.wanted_until_ms(), carrier, id));
         self.tally.received = self.tally.received.saturating_sub(1);
         self.tally.received_bytes = self.tally.received_bytes.saturating_sub(former.bundle.bytes);
@@ -213,6 +222,7 @@ impl CourierChange<'_> {
             let Some((carrier, id)) = keys::carrier_and_id_in(&pair.0) else { continue };
             let key = keys::received(&carrier, &id);
             if let Some(received) = self.get::<Received>(&key)? {
+                self.forget_received(&carrier, &id, &received)?;
                 self.remove_live(key, &received);
             }
             self.remove(pair.0.to_vec());

@@ -17,13 +17,20 @@
 //! | `j` stored, carrier, id  | received, oldest first                                         |
 //! | `c` digest, carrier, id  | carriers that delivered a bundle which is still stored         |
 //! | `k` expires, carrier, id | received and dropped: the record is not needed after that time |
+//! | `p` carrier, id          | `UnpublishedBundle`: not in the inbox directory yet            |
+//! | `f` file, order, id      | pending and dead versions of a file                            |
+//! | `g` hash                 | the receipt that credited a bundle, sender and destination     |
+//! | `h` hash                 | `DeliveredFile`: newest version of a file on a destination     |
+//! | `w` hash                 | `VersionRank`: newest version of a file from a carrier         |
+//! | `y` hash                 | `DeliveryNotice`: about a destination, or a file on it         |
+//! | `z`                      | present if `g`, `h` and `w` are complete                       |
 //! | `t`                      | `CourierTally`                                                 |
 //!
 //! A tag is a [`DestinationTag`].
 
 use crate::digest::Digest;
 use crate::key::{KeyName, PublicKey};
-use crate::wire::{Receipt, ReceiptId};
+use crate::wire::{CourierFileId, Receipt, ReceiptId, Sender};
 
 pub const RECEIPT: u8 = b'r';
 pub const QUEUE: u8 = b'q';
@@ -39,6 +46,13 @@ pub const RECEIVED: u8 = b'i';
 pub const STORED: u8 = b'j';
 pub const DELIVERED: u8 = b'c';
 pub const DROPPED: u8 = b'k';
+pub const UNPUBLISHED: u8 = b'p';
+pub const VERSIONS: u8 = b'f';
+pub const CREDITED: u8 = b'g';
+pub const DELIVERED_FILE: u8 = b'h';
+pub const RECEIVED_FILE: u8 = b'w';
+pub const NOTICE: u8 = b'y';
+pub const INDEXED: &[u8] = b"z";
 pub const TALLY: &[u8] = b"t";
 
 /// Returns the first key after those that begin with `prefix`.
@@ -47,6 +61,7 @@ pub fn after(prefix: u8) -> Vec<u8> {
 }
 
 const TAG_DOMAIN: &str = "compute-host courier lane v1";
+const HASH_DOMAIN: &str = "compute-host courier key v1";
 
 /// Fixed-length tag for a destination's name in keys, or for the default destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -132,6 +147,10 @@ pub fn received(carrier: &PublicKey, id: &ReceiptId) -> Vec<u8> {
     key(RECEIVED, &[carrier.as_bytes(), id.as_bytes()])
 }
 
+pub fn unpublished(carrier: &PublicKey, id: &ReceiptId) -> Vec<u8> {
+    key(UNPUBLISHED, &[carrier.as_bytes(), id.as_bytes()])
+}
+
 pub fn stored(stored_ms: u64, carrier: &PublicKey, id: &ReceiptId) -> Vec<u8> {
     key(STORED, &[&stored_ms.to_be_bytes(), carrier.as_bytes(), id.as_bytes()])
 }
@@ -147,6 +166,44 @@ pub fn deliveries_of(digest: &Digest) -> Vec<u8> {
 
 pub fn dropped(expires_ms: u64, carrier: &PublicKey, id: &ReceiptId) -> Vec<u8> {
     key(DROPPED, &[&expires_ms.to_be_bytes(), carrier.as_bytes(), id.as_bytes()])
+}
+
+/// Returns the key of a receipt among the versions of its file, if it has a version.
+pub fn version(receipt: &Receipt) -> Option<Vec<u8>> {
+    let version = receipt.version?;
+    let order = version.order.to_be_bytes();
+    Some(key(VERSIONS, &[version.file.as_bytes(), &order, receipt.id.as_bytes()]))
+}
+
+pub fn versions_of(file: &CourierFileId) -> Vec<u8> {
+    key(VERSIONS, &[file.as_bytes()])
+}
+
+/// Returns a key behind the versions of a file up to this order.
+pub fn versions_end(file: &CourierFileId, order: u64) -> Vec<u8> {
+    key(VERSIONS, &[file.as_bytes(), &order.to_be_bytes(), &[0xff; ReceiptId::BYTES + 1]])
+}
+
+pub fn credited(destination: &PublicKey, content: &Digest, sender: &Sender) -> Vec<u8> {
+    hashed(CREDITED, &[destination.as_bytes(), content.as_bytes(), sender.as_str().as_bytes()])
+}
+
+pub fn delivered_file(destination: &PublicKey, file: &CourierFileId) -> Vec<u8> {
+    hashed(DELIVERED_FILE, &[destination.as_bytes(), file.as_bytes()])
+}
+
+pub fn received_file(carrier: &PublicKey, file: &CourierFileId) -> Vec<u8> {
+    hashed(RECEIVED_FILE, &[carrier.as_bytes(), file.as_bytes()])
+}
+
+pub fn notice(destination: &PublicKey, file: Option<&CourierFileId>) -> Vec<u8> {
+    hashed(NOTICE, &[destination.as_bytes(), file.map_or(&[], |file| file.as_bytes())])
+}
+
+/// Returns a short key for records that outlive their receipts. Only the last part may vary in
+/// length.
+fn hashed(prefix: u8, parts: &[&[u8]]) -> Vec<u8> {
+    key(prefix, &[&Digest::in_domain(HASH_DOMAIN, &parts.concat()).as_bytes()[..20]])
 }
 
 /// Returns the id at the end of a key.

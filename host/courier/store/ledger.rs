@@ -1,16 +1,18 @@
 //! Ledger of credit. The change that removes an acknowledged receipt from the queue also credits
-//! it, so it is credited once. Later, batches move the acknowledgements to the archive, so that the
-//! database stays as large as the pending work.
+//! it, so it is credited once. Bytes earn credit once for each sender and destination key. Later,
+//! batches move the acknowledgements to the archive.
 
 use serde::{Deserialize, Serialize};
 
 use super::archive::{Archive, ArchiveOffset, ArchivedAck};
+use super::records::{AckDetails, AcknowledgedVersion, VerifiedReply};
 use super::{
     BreakerRecord, CourierChange, CourierStore, CourierStoreError, DestinationTag, decode, keys,
 };
 use crate::digest::Digest;
 use crate::key::PublicKey;
-use crate::wire::{Acknowledgement, IdPrefix, Receipt, ReceiptId};
+use crate::storage::{default_at_end, encode_as};
+use crate::wire::{Acknowledgement, Delivery, IdPrefix, Receipt, ReceiptId, SentVersion};
 
 /// Acknowledgements per archive batch. Each batch needs one write to disk.
 pub const ARCHIVED_AT_ONCE: usize = 256;
@@ -46,23 +48,23 @@ struct UnarchivedAck {
     acknowledgement: Vec<u8>,
     credit: u64,
     credited_ms: u64,
+    /// Records before version 3 end before it.
+    #[serde(deserialize_with = "default_at_end")]
+    details: AckDetails,
 }
 
 impl CourierStore {
     /// Removes the acknowledged receipt from the queue, credits `credit` for it, and records the
     /// destination's circuit breaker. All of this is one change, on disk on return. If `breaker` is
-    /// given, the call also counts an attempt. Returns `false` if the receipt does not exist (any
-    /// more); then nothing is credited.
-    ///
-    /// The caller must have checked that the acknowledgement matches what was sent, and that the
-    /// destination signed it.
+    /// given, the call also counts an attempt. Returns the credit, which is 0 for bytes that were
+    /// credited before; `None` if the receipt does not exist (any more).
     pub(crate) fn acknowledge(
         &self,
-        acknowledgement: &Acknowledgement,
+        reply: &VerifiedReply,
         credit: u64,
         now_ms: u64,
         breaker: Option<&BreakerRecord>,
-    ) -> Result<bool, CourierStoreError> {
+    ) -> Result<Option<u64>, CourierStoreError> {
         self.change(|change| {
             if let Some(breaker) = breaker {
                 change.tally.attempts += 1;
@@ -71,14 +73,23 @@ impl CourierStore {
                     change.put(key, breaker);
                 }
             }
-            let id = acknowledgement.delivery().receipt;
+            let id = reply.acknowledgement.delivery().receipt;
             let Some(receipt) = change.get::<Receipt>(&keys::receipt(&id))? else {
-                return Ok(false);
+                return Ok(None);
             };
             change.remove_receipt(&receipt);
-            change.credit(acknowledgement, credit, now_ms)?;
-            Ok(true)
+            let version = change.record_version(&receipt, reply)?;
+            change.credit(&reply.acknowledgement, version, credit, now_ms).map(Some)
         })
+    }
+
+    /// Returns the receipt that has credited the same bundle and sender for `destination`.
+    pub(crate) fn credited_as(
+        &self,
+        destination: &PublicKey,
+        receipt: &Receipt,
+    ) -> Result<Option<ReceiptId>, CourierStoreError> {
+        self.get(&keys::credited(destination, &receipt.bundle.blake3, &receipt.sender))
     }
 
     /// Moves acknowledgements to the archive, and removes bundles that are no longer needed.
@@ -91,14 +102,14 @@ impl CourierStore {
         for pair in self.database.prefixed(&[keys::UNARCHIVED]).take(ARCHIVED_AT_ONCE) {
             let (key, value) = pair?;
             let unarchived: UnarchivedAck = decode(&self.database, &value)?;
-            let UnarchivedAck { acknowledgement, credit, credited_ms } = unarchived;
+            let UnarchivedAck { acknowledgement, credit, credited_ms, details } = unarchived;
             let acknowledgement = Acknowledgement::from_stored_bytes(&acknowledgement);
             let acknowledgement = acknowledgement.map_err(|error| CourierStoreError::Damaged {
                 path: self.database.path().to_owned(),
                 message: error.to_string(),
             })?;
             ids.extend(keys::id_in(&key));
-            entries.push(ArchivedAck { acknowledgement, credit, credited_ms });
+            entries.push(ArchivedAck { acknowledgement, credit, credited_ms, details });
         }
         if entries.is_empty() {
             return Ok(0);
@@ -253,6 +264,7 @@ impl CourierStore {
             acknowledgement,
             credit: unarchived.credit,
             credited_ms: unarchived.credited_ms,
+            details: unarchived.details,
         }))
     }
 
@@ -293,26 +305,64 @@ impl CourierStore {
 }
 
 impl CourierChange<'_> {
+    fn record_version(
+        &mut self,
+        receipt: &Receipt,
+        reply: &VerifiedReply,
+    ) -> Result<Option<AcknowledgedVersion>, CourierStoreError> {
+        let Some(SentVersion { file, order, content, credits_content, .. }) = receipt.version
+        else {
+            return Ok(None);
+        };
+        let version =
+            AcknowledgedVersion { file, order, content, credits_content, newest: reply.newest };
+        let delivered = self.add_delivered(&reply.acknowledgement, &version)?;
+        self.update_notices(receipt, reply, &delivered);
+        Ok(Some(version))
+    }
+
     fn credit(
         &mut self,
         acknowledgement: &Acknowledgement,
+        version: Option<AcknowledgedVersion>,
         credit: u64,
         now_ms: u64,
-    ) -> Result<(), CourierStoreError> {
+    ) -> Result<u64, CourierStoreError> {
         let delivery = acknowledgement.delivery();
         let id = delivery.receipt;
+        let credited = credit_keys(delivery, version);
+        let mut is_repeat = false;
+        for key in &credited {
+            is_repeat |= self.database.get(key)?.is_some();
+        }
+        let (bytes, credit) = if is_repeat { (0, 0) } else { (delivery.bundle.bytes, credit) };
+        if !is_repeat {
+            credited.into_iter().for_each(|key| self.put(key, &id));
+        }
         self.put(keys::ledger(&id), &Credit { credit, credited_ms: now_ms, position: None });
-        let acknowledgement = acknowledgement.to_bytes();
-        self.put(
-            keys::unarchived(&id),
-            &UnarchivedAck { acknowledgement, credit, credited_ms: now_ms },
-        );
+        let unarchived = UnarchivedAck {
+            acknowledgement: acknowledgement.to_bytes(),
+            credit,
+            credited_ms: now_ms,
+            details: AckDetails { is_repeat, version },
+        };
+        self.put_bytes(keys::unarchived(&id), encode_as(3, &unarchived));
         let key = keys::totals(&delivery.destination);
         let mut totals: CreditTotals = self.get(&key)?.unwrap_or_default();
-        totals.add(delivery.bundle.bytes, credit);
+        totals.add(bytes, credit);
         self.put(key, &totals);
-        self.tally.add_credit(delivery.bundle.bytes, credit);
+        self.tally.add_credit(bytes, credit);
         self.tally.unarchived += 1;
-        Ok(())
+        Ok(credit)
     }
+}
+
+/// Returns the keys that record a delivery's credit. If one exists, the delivery earns nothing.
+pub(super) fn credit_keys(
+    delivery: &Delivery,
+    version: Option<AcknowledgedVersion>,
+) -> Vec<Vec<u8>> {
+    let content = version.filter(|it| it.credits_content).map(|it| it.content);
+    let digests = std::iter::once(delivery.bundle.blake3).chain(content);
+    digests.map(|it| keys::credited(&delivery.destination, &it, &delivery.sender)).collect()
 }

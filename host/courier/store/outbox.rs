@@ -6,10 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use super::records::{NamedRecord as _, SidecarRecord};
 use super::{CourierChange, CourierStore, CourierStoreError, Credit, DestinationTag, decode, keys};
-use crate::key::KeyName;
+use crate::key::{KeyName, PublicKey};
 use crate::proof::Blob;
 use crate::storage::{KeyValue, StorageError, WrittenFile, encode};
-use crate::wire::{IdPrefix, Receipt, ReceiptId, ReceiptState};
+use crate::wire::{IdPrefix, Receipt, ReceiptId, ReceiptState, SentVersion};
 
 /// Stored part of a destination's circuit breaker. So a destination that failed does not count as
 /// working after a restart.
@@ -76,14 +76,24 @@ impl CourierStore {
         })
     }
 
-    /// Removes the receipt `id` if the receipt `into` exists or was credited. Returns whether it
-    /// did.
-    pub(crate) fn merge(
+    /// Binds a receipt to the peer with this name and key. Its id stays.
+    pub(crate) fn readdress(
         &self,
-        id: &ReceiptId,
-        into: &ReceiptId,
-    ) -> Result<bool, CourierStoreError> {
-        Ok(self.known(into)?.is_some() && self.drop_receipt(id)?.is_some())
+        receipt: &Receipt,
+        name: &KeyName,
+        key: PublicKey,
+    ) -> Result<(), CourierStoreError> {
+        if receipt.destination.as_ref() == Some(name) && receipt.key() == Some(key) {
+            return Ok(());
+        }
+        let _no_gc = self.bundle_gc.read();
+        let bound = self.update(&receipt.id, |receipt| {
+            receipt.destination = Some(name.clone());
+            receipt.version = receipt.version.map(|it| SentVersion { key: Some(key), ..it });
+        })?;
+        let Some(bound) = bound else { return Ok(()) };
+        let record = SidecarRecord::Submitted(bound).to_record();
+        self.bundles.append_record(&receipt.bundle.blake3, &record)
     }
 
     fn known(&self, id: &ReceiptId) -> Result<Option<SubmitResult>, CourierStoreError> {
@@ -277,6 +287,7 @@ impl CourierStore {
             let mut receipt = former.clone();
             update(&mut receipt);
             change.put_receipt(&receipt, Some(&former));
+            change.put_breaker_of(&receipt)?;
             Ok(Some(receipt))
         })
     }
@@ -336,6 +347,9 @@ impl CourierChange<'_> {
         }
         self.put_live(keys::receipt(&receipt.id), receipt, former);
         self.mark(keys::created(in_state(receipt.state), receipt));
+        if let Some(key) = keys::version(receipt) {
+            self.mark(key);
+        }
         let bytes = receipt.bundle.bytes;
         match receipt.state {
             ReceiptState::Pending => {
@@ -373,6 +387,9 @@ impl CourierChange<'_> {
 
     fn remove_indices(&mut self, receipt: &Receipt) {
         self.remove(keys::created(in_state(receipt.state), receipt));
+        if let Some(key) = keys::version(receipt) {
+            self.remove(key);
+        }
         let bytes = receipt.bundle.bytes;
         match receipt.state {
             ReceiptState::Pending => {

@@ -1,10 +1,14 @@
-//! Records of bundles that are stored both in the database and beside the bundle.
+//! Records of bundles that are stored both in the database and in files beside it.
 
 use serde::{Deserialize, Serialize};
 
+use crate::digest::Digest;
 use crate::proof::Blob;
+use crate::sealed::SEALED_NAME;
 use crate::storage::{self, default_at_end};
-use crate::wire::{BundleName, Receipt, ReceiptId, Sender};
+use crate::wire::{
+    Acknowledgement, BundleName, CourierFileId, FileAttributes, Receipt, ReceiptId, Sender,
+};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Received {
@@ -20,6 +24,68 @@ pub struct Received {
     /// Name of the bundle's file. Records of version 1 end before it.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "default_at_end")]
     pub name: Option<BundleName>,
+    /// Only a bundle with a name has a version. Records of version 2 end before it.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "default_at_end")]
+    pub version: Option<ReceivedVersion>,
+}
+
+impl Received {
+    /// Returns the file of which the bundle is a version, if that is known.
+    pub(crate) fn file(&self) -> Option<CourierFileId> {
+        match (&self.name, self.version) {
+            (_, Some(version)) => Some(version.file),
+            (Some(name), None) if name.as_str() != SEALED_NAME => {
+                Some(CourierFileId::of_name(name))
+            }
+            _ => None,
+        }
+    }
+
+    pub fn attributes(&self) -> FileAttributes {
+        self.version.map(|version| version.attributes).unwrap_or_default()
+    }
+}
+
+/// The stored fields of a [`BundleVersion`](crate::wire::BundleVersion).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReceivedVersion {
+    pub file: CourierFileId,
+    pub order: u64,
+    pub newest: u64,
+    pub attributes: FileAttributes,
+}
+
+/// A reply that matches what was sent, and that the destination has signed.
+pub struct VerifiedReply {
+    pub acknowledgement: Acknowledgement,
+    /// Order of the file's newest version there, if the destination has confirmed it.
+    pub newest: Option<u64>,
+    /// True if that is the order which the carrier has stated.
+    pub is_as_stated: bool,
+}
+
+impl From<Acknowledgement> for VerifiedReply {
+    fn from(acknowledgement: Acknowledgement) -> Self {
+        Self { acknowledgement, newest: None, is_as_stated: false }
+    }
+}
+
+/// A carrier's record beside an acknowledgement. Earlier releases have only the default.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AckDetails {
+    /// True if these bytes were credited before, for this sender and destination.
+    pub is_repeat: bool,
+    pub version: Option<AcknowledgedVersion>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AcknowledgedVersion {
+    pub file: CourierFileId,
+    pub order: u64,
+    pub content: Digest,
+    pub credits_content: bool,
+    /// Order of the newest version, as the destination has confirmed it.
+    pub newest: Option<u64>,
 }
 
 /// Record of a bundle's sidecar. A later record of a receipt overrides an earlier one.
@@ -34,34 +100,35 @@ pub enum SidecarRecord {
     ReceivedDropped([u8; 32], ReceiptId),
 }
 
-/// A record that may end with the name of a bundle's file.
+/// A record that may end with the name of a bundle's file, and its version.
 pub trait NamedRecord: Serialize + Sized {
-    fn has_name(&self) -> bool;
+    /// Returns how many of these two fields it has.
+    fn added_fields(&self) -> u8;
 
-    /// Encodes the record. One without a name keeps the bytes of version 1.
+    /// Encodes the record, in the first format that has its fields.
     fn to_record(&self) -> Vec<u8> {
-        if self.has_name() { storage::encode_extended(self) } else { storage::encode(self) }
+        storage::encode_as(1 + self.added_fields(), self)
     }
 }
 
 impl NamedRecord for Receipt {
-    fn has_name(&self) -> bool {
-        self.name.is_some()
+    fn added_fields(&self) -> u8 {
+        u8::from(self.name.is_some()) + u8::from(self.version.is_some())
     }
 }
 
 impl NamedRecord for Received {
-    fn has_name(&self) -> bool {
-        self.name.is_some()
+    fn added_fields(&self) -> u8 {
+        u8::from(self.name.is_some()) + u8::from(self.version.is_some())
     }
 }
 
 impl NamedRecord for SidecarRecord {
-    fn has_name(&self) -> bool {
+    fn added_fields(&self) -> u8 {
         match self {
-            Self::Submitted(receipt) => receipt.has_name(),
-            Self::Received(received) => received.has_name(),
-            Self::ReceiptDropped(_) | Self::ReceivedDropped(..) => false,
+            Self::Submitted(receipt) => receipt.added_fields(),
+            Self::Received(received) => received.added_fields(),
+            Self::ReceiptDropped(_) | Self::ReceivedDropped(..) => 0,
         }
     }
 }

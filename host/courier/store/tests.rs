@@ -11,23 +11,24 @@ use crate::digest::Digest;
 use crate::key::{KeyName, NodeKey};
 use crate::proof::Blob;
 use crate::storage::WrittenFile;
-use crate::wire::{Acknowledgement, Delivery, Receipt, ReceiptId, ReceiptState};
+use crate::wire::{Acknowledgement, Delivery, Receipt, ReceiptId, ReceiptState, Sender};
 
 /// Expected content of the store.
 #[derive(Default)]
 struct StoreModel {
     receipts: BTreeMap<ReceiptId, Receipt>,
     credited: BTreeMap<ReceiptId, u64>,
+    paid: BTreeSet<(Digest, Sender)>,
     received: BTreeSet<ReceiptId>,
     attempts: u64,
     failures: u64,
 }
 
 /// Random numbers, reproducible by their seed (xorshift64*, Vigna 2014).
-struct Random(u64);
+pub struct Random(pub u64);
 
 impl Random {
-    fn below(&mut self, n: u64) -> u64 {
+    pub fn below(&mut self, n: u64) -> u64 {
         self.0 ^= self.0 >> 12;
         self.0 ^= self.0 << 25;
         self.0 ^= self.0 >> 27;
@@ -58,6 +59,7 @@ fn receipt(bundle: &[u8], sender: u64, now_ms: u64) -> Receipt {
         due_ms: now_ms,
         last_error: None,
         name: None,
+        version: None,
     }
 }
 
@@ -123,18 +125,20 @@ impl StoreModel {
                     destination: receipt.destination.clone(),
                     ..BreakerRecord::default()
                 };
-                for expected in [true, false] {
-                    let is_credited = store.acknowledge(
-                        &acknowledgement(&receipt),
+                let is_first = self.paid.insert((receipt.bundle.blake3, receipt.sender.clone()));
+                let earned = if is_first { credit } else { 0 };
+                for expected in [Some(earned), None] {
+                    let credited = store.acknowledge(
+                        &acknowledgement(&receipt).into(),
                         credit,
                         now_ms,
                         Some(&breaker),
                     );
-                    assert_eq!(is_credited.unwrap(), expected);
+                    assert_eq!(credited.unwrap(), expected);
                 }
                 self.attempts += 2;
                 self.receipts.remove(&receipt.id);
-                self.credited.insert(receipt.id, credit);
+                self.credited.insert(receipt.id, earned);
             }
             (_, Some(receipt)) => {
                 if random.below(2) == 0 {
@@ -166,7 +170,8 @@ impl StoreModel {
         let bundle = std::fs::read(store.bundles.path(&receipt.bundle.blake3)).unwrap();
         let mut staged = store.stage_received().unwrap();
         staged.write(&bundle).unwrap();
-        let (_, is_new) = store.receive(staged.finish().unwrap(), None, &acknowledgement).unwrap();
+        let (_, is_new) =
+            store.receive(staged.finish().unwrap(), None, None, None, &acknowledgement).unwrap();
         assert_eq!(is_new, self.received.insert(receipt.id));
     }
 
@@ -265,10 +270,14 @@ fn a_bundle_is_removed_with_the_last_receipt_that_needs_it() {
     let path = store.bundles.path(&receipts[0].bundle.blake3);
     store.drop_receipt(&receipts[0].id).unwrap();
     assert!(path.exists());
-    assert!(store.acknowledge(&acknowledgement(&receipts[1]), 1, 2_000, None).unwrap());
+    assert!(
+        store.acknowledge(&acknowledgement(&receipts[1]).into(), 1, 2_000, None).unwrap().is_some()
+    );
     assert_eq!(store.archive().unwrap(), 1);
     assert!(path.exists());
-    assert!(store.acknowledge(&acknowledgement(&receipts[2]), 1, 2_000, None).unwrap());
+    assert!(
+        store.acknowledge(&acknowledgement(&receipts[2]).into(), 1, 2_000, None).unwrap().is_some()
+    );
     assert!(path.exists(), "a bundle stays until its acknowledgement is archived");
     assert_eq!((store.archive().unwrap(), store.archive().unwrap()), (1, 0));
     assert!(!path.exists());
@@ -285,7 +294,9 @@ fn a_receipt_in_a_sealed_segment_is_credited_once() {
     let store = CourierStore::open(directory.path()).unwrap();
     let credited = receipt(b"bundle", 1, 1_000);
     store.submit(staged(&store, b"bundle"), &credited).unwrap();
-    assert!(store.acknowledge(&acknowledgement(&credited), 5, 2_000, None).unwrap());
+    assert!(
+        store.acknowledge(&acknowledgement(&credited).into(), 5, 2_000, None).unwrap().is_some()
+    );
     store.archive().unwrap();
     {
         let mut archive = store.archive.lock();
@@ -303,7 +314,9 @@ fn a_receipt_in_a_sealed_segment_is_credited_once() {
             ..
         })
     ));
-    assert!(!store.acknowledge(&acknowledgement(&credited), 5, 2_000, None).unwrap());
+    assert!(
+        store.acknowledge(&acknowledgement(&credited).into(), 5, 2_000, None).unwrap().is_none()
+    );
     drop(store);
     let store = CourierStore::open(directory.path()).unwrap();
     assert_eq!(store.acknowledged_named(&credited.id.into(), 2).unwrap().len(), 1);

@@ -38,21 +38,10 @@ impl Acknowledgement {
         self.at_ms()
     }
 
-    /// Returns whether this acknowledgement answers `sent`: the same bundle, from the same carrier,
-    /// to the same destination. Their expiry times may differ, because the owner can extend the
-    /// receipt's time between two attempts.
-    pub fn answers(&self, sent: &Delivery) -> bool {
-        let Delivery {
-            expires_ms: _,
-            ref receipt,
-            bundle,
-            ref sender,
-            ref destination,
-            ref carrier,
-            hops,
-        } = *sent;
-        let stored = self.delivery();
-        (&stored.receipt, stored.bundle, &stored.sender) == (receipt, bundle, sender)
-            && (&stored.destination, &stored.carrier, stored.hops) == (destination, carrier, hops)
+    /// Splits stored bytes behind the acknowledgement at their start.
+    pub(crate) fn split(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+        let fields = bytes.get(StoredStatement::MAGIC.len() + 2..)?;
+        let (_, rest) = Delivery::read(fields)?;
+        bytes.split_at_checked(FRAME_BYTES + fields.len() - rest.len())
     }
 }

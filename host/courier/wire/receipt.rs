@@ -7,6 +7,7 @@ use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 
 use super::name::BundleName;
+use super::version::SentVersion;
 use crate::base::text::name_type;
 use crate::digest::{Digest, byte_id};
 use crate::key::{KeyName, PublicKey};
@@ -14,6 +15,7 @@ use crate::proof::Blob;
 use crate::storage::default_at_end;
 
 const ID_DOMAIN: &str = "compute-host courier receipt id v1";
+const VERSION_ID_DOMAIN: &str = "compute-host courier receipt id v2";
 
 /// 2025-01-01T00:00:00Z. No node ran before that. An earlier time comes from a clock that was never
 /// set.
@@ -50,8 +52,7 @@ impl FromStr for Sender {
     }
 }
 
-/// Id of a receipt. The same bundle, sender and destination always give the same id, whenever the
-/// bundle is sent. Another carrier may use the id too, so it is unique only together with the
+/// Id of a receipt. Another carrier may use the id too, so it is unique only together with the
 /// carrier's key. Shown as 32 hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReceiptId([u8; ReceiptId::BYTES]);
@@ -64,7 +65,7 @@ pub struct NotAReceiptId;
 impl ReceiptId {
     pub const BYTES: usize = 16;
 
-    /// Computes the id. `destination` is `None` for the default destination.
+    /// Computes the id of a bundle without a name. `destination` is `None` for the default one.
     pub fn of(bundle: &Blob, sender: &Sender, destination: Option<&KeyName>) -> Self {
         let mut bytes = bundle.blake3.as_bytes().to_vec();
         bytes.extend(bundle.bytes.to_le_bytes());
@@ -72,7 +73,27 @@ impl ReceiptId {
         bytes.extend(sender.as_str().as_bytes());
         bytes.push(0);
         bytes.extend(destination.map(KeyName::as_str).unwrap_or_default().as_bytes());
-        let digest = Digest::in_domain(ID_DOMAIN, &bytes);
+        Self::in_domain(ID_DOMAIN, &bytes)
+    }
+
+    /// Computes the id of a version of a file. Its modification time has no part in it.
+    pub(crate) fn of_version(bundle: &Blob, sender: &Sender, version: &SentVersion) -> Self {
+        let mut bytes = bundle.blake3.as_bytes().to_vec();
+        bytes.extend(version.file.as_bytes());
+        bytes.extend(version.content.as_bytes());
+        bytes.extend(version.order.to_le_bytes());
+        bytes.extend(version.key.map(|key| *key.as_bytes()).unwrap_or_default());
+        bytes.extend(sender.as_str().as_bytes());
+        Self::in_domain(VERSION_ID_DOMAIN, &bytes)
+    }
+
+    /// Returns the id to use if this one is taken.
+    pub(crate) fn successor(self) -> Self {
+        Self::in_domain(ID_DOMAIN, &self.0)
+    }
+
+    fn in_domain(domain: &'static str, bytes: &[u8]) -> Self {
+        let digest = Digest::in_domain(domain, bytes);
         Self(*digest.as_bytes().first_chunk().expect("a digest has 32 bytes"))
     }
 
@@ -164,6 +185,9 @@ pub struct Receipt {
     /// Name of the bundle's file. Records of version 1 end before it.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "default_at_end")]
     pub name: Option<BundleName>,
+    /// Only a bundle with a name has a version. Records of version 2 end before it.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "default_at_end")]
+    pub version: Option<SentVersion>,
 }
 
 impl Receipt {
@@ -176,7 +200,12 @@ impl Receipt {
     /// Longest wait for the next attempt: the day that a destination may request, plus an hour.
     pub(crate) const WAIT_MS_MAX: u64 = 25 * 60 * 60 * 1_000;
 
-    /// Returns the id that the same bundle and sender have with this destination.
+    /// Returns the key that the destination had at the time of sending, if it is recorded.
+    pub(crate) fn key(&self) -> Option<PublicKey> {
+        self.version?.key
+    }
+
+    /// Returns the id that the same bundle and sender have with this destination, without a name.
     pub(crate) fn id_for(&self, destination: Option<&KeyName>) -> ReceiptId {
         ReceiptId::of(&self.bundle, &self.sender, destination)
     }
@@ -265,6 +294,7 @@ mod tests {
             due_ms,
             last_error: None,
             name: None,
+            version: None,
         };
         let times = |receipt: &Receipt| {
             (receipt.created_ms, receipt.expires_ms, receipt.attempted_ms, receipt.due_ms)

@@ -60,9 +60,9 @@ fn statement(name: &str, delivery: &Delivery, key: &NodeKey) -> Vec<u8> {
     bytes
 }
 
-fn signed_bytes(name: &[u8], delivery: &Delivery) -> Vec<u8> {
+pub(super) fn signed_bytes(fields: &[u8], delivery: &Delivery) -> Vec<u8> {
     let mut bytes = Delivery { expires_ms: 0, ..delivery.clone() }.to_bytes();
-    bytes.extend(name);
+    bytes.extend(fields);
     bytes
 }
 

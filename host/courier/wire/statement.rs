@@ -68,6 +68,12 @@ impl<T: StatementFields> Statement<T> {
         &self.delivery
     }
 
+    /// Returns whether this statement answers `sent`. Their expiry times may differ, because the
+    /// owner can extend the receipt's time between two attempts.
+    pub fn answers(&self, sent: &Delivery) -> bool {
+        self.delivery == Delivery { expires_ms: self.delivery.expires_ms, ..sent.clone() }
+    }
+
     pub(super) const fn at_ms(&self) -> u64 {
         self.at_ms
     }

@@ -142,21 +142,25 @@ fn a_received_bundle_can_be_forwarded_to_a_third_node() {
     );
     wait_until("the credit", || second.credit() == (2, 1));
     assert_eq!(first.credit(), (1, 1));
-    // A node can have received and sent a bundle under the same id: each command acts on the one
-    // that it can apply to.
-    second.add_peer("bob", &Side::new().key(), "");
-    second.here.file("bundle.bin", b"a bundle for carol");
-    assert_eq!(second.run("send bundle.bin alice --to bob").output().trim_end(), id);
     assert_eq!(second.run(&format!("onward {id} --to carol")).stdout.trim_end(), onward);
-    second.run(&format!("drop {id}")).output();
-    assert_eq!(
-        (second.ids("--pending").len(), second.received().len()),
-        (0, 1),
-        "the receipt is dropped first"
-    );
-    second.run(&format!("drop {id}")).output();
-    assert_eq!(second.received().len(), 0);
     let ran = second.run(&format!("onward {onward} --to carol"));
     assert_eq!(ran.code, 2, "only a received bundle can be forwarded: {ran:?}");
     assert!(ran.stderr.contains("no received bundle has an id"), "{ran:?}");
+}
+
+#[test]
+fn a_receipt_is_dropped_before_a_received_bundle_of_its_id() {
+    let (first, second, _node) = super::pair();
+    second.add_peer("bob", &Side::new().key(), "");
+    // Only a bundle without a name has the same id on each carrier.
+    let [id, same] = [&first, &second].map(|side| {
+        side.here.file("no\nname", "a bundle");
+        side.here.node(["courier", "send", "no\nname", "alice", "--to", "bob"]).stdout
+    });
+    assert_eq!(id, same);
+    first.run("flush").output();
+    for received in [1, 0] {
+        second.run(&format!("drop {id}")).output();
+        assert_eq!((second.ids("--pending").len(), second.received().len()), (0, received));
+    }
 }

@@ -28,10 +28,10 @@ fn a_bundle_that_is_sent_again_with_to_is_credited_once() {
 fn a_flush_merges_two_receipts_for_one_destination() {
     let anna = Side::new();
     let bob = peer_of(&anna, "bob");
-    anna.send(b"credited", "alice --to bob");
+    anna.send(b"credited", "--name other alice --to bob");
     anna.run("flush").output();
     anna.send(b"pending", "alice --to bob");
-    anna.send(b"credited", "alice");
+    anna.send(b"credited", "--name other alice");
     anna.send(b"pending", "alice");
     anna.run("peer default bob").output();
     let ran = anna.run("flush");

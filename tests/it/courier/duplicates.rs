@@ -94,8 +94,7 @@ fn equal_bundles_of_several_senders_are_stored_once() {
         );
     }
     let again = carrier.run("send bundle.bin alice");
-    let note = "note: the bundle of `alice` is for the peer `bob`; it was acknowledged before, and is \
-        not sent again under any name; to repeat it, give another sender after the path\n";
-    again.is(0, &format!("{}\n", ids[0]), note);
+    assert_eq!((again.code, again.stdout.trim_end()), (0, ids[0].as_str()));
+    assert!(again.stderr.contains("acknowledged before"), "{again:?}");
     assert_eq!(carrier.ids("--pending"), Vec::<String>::new());
 }

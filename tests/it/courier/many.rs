@@ -153,7 +153,7 @@ struct LocalDestination(NodeKey);
 impl Forwarder for LocalDestination {
     async fn forward(&self, parcel: OutboundBundle) -> Result<ForwardOutcome, ForwardError> {
         Ok(ForwardOutcome::Acknowledged(
-            Acknowledgement::sign(parcel.delivery, 1, &self.0).to_bytes(),
+            Acknowledgement::sign(parcel.delivery, 1, &self.0).to_bytes().into(),
         ))
     }
 }

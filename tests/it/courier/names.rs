@@ -63,8 +63,8 @@ fn a_name_that_is_no_file_name_is_left_out() {
     }
     send(&side, "c", &["--name", "d e.txt"]).output();
     assert_eq!(names(&side, ""), ["", "d e.txt"]);
-    let ran = send(&side, "c", &[]);
-    assert!(ran.code == 0 && ran.stderr.contains("keeps the name `d e.txt`"), "{ran:?}");
+    send(&side, "c", &[]).output();
+    assert_eq!(names(&side, ""), ["", "d e.txt", "c"]);
 }
 
 /// Starts a node that knows one carrier, and returns the carrier's key.
@@ -123,13 +123,20 @@ fn names_travel_on_removable_media() {
             path.extension().is_some_and(|extension| extension == "name")
                 && std::fs::read(path).unwrap().windows(3).any(|part| part == b"one")
         });
-    std::fs::write(damaged.unwrap(), "damaged").unwrap();
+    let damaged = damaged.unwrap();
+    std::fs::write(damaged.with_extension("version"), "damaged").unwrap();
+    let ran = destination.run(&format!("import {}", stick.display()));
+    assert!(ran.code == 1 && ran.stderr.contains("export it again"), "{ran:?}");
+    assert_eq!(names(&destination, "--received"), ["two.txt"]);
+    // A former carrier writes only the name.
+    std::fs::remove_file(damaged.with_extension("version")).unwrap();
+    std::fs::write(damaged, "damaged").unwrap();
     let ran = destination.run(&format!("import {}", stick.display()));
     assert!(ran.code == 1 && ran.stderr.contains("without a name"), "{ran:?}");
     let mut received = names(&destination, "--received");
     received.sort();
     assert_eq!(received, ["", "two.txt"]);
-    carrier.run("import stick").output();
+    assert_eq!(carrier.run("import stick").code, 0);
     assert_eq!(std::fs::read_dir(&stick).unwrap().count(), 0, "nothing stays on the stick");
 }
 

@@ -14,7 +14,7 @@ use crate::support::noise;
 
 /// Delivers a file or folder, and returns the id of its bundle.
 #[track_caller]
-fn deliver(carrier: &Side, file: &str) -> String {
+pub fn deliver(carrier: &Side, file: &str) -> String {
     let sent = carrier.run(&format!("send {file} alice"));
     assert_eq!(sent.code, 0, "{sent:?}");
     assert_eq!(carrier.run("flush").code, 0);
@@ -22,7 +22,7 @@ fn deliver(carrier: &Side, file: &str) -> String {
 }
 
 /// Returns the names in a directory, without the node's data.
-fn names(directory: &Path) -> Vec<String> {
+pub fn names(directory: &Path) -> Vec<String> {
     let entries = fs::read_dir(directory).unwrap();
     let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
     let mut names: Vec<String> = names.filter(|name| name != "node-data").collect();
@@ -39,6 +39,7 @@ fn a_received_bundle_is_saved_under_its_name() {
     let saved = destination.run(&format!("save {}", &id[..8])).output();
     assert_eq!(saved, "photo.jpg\n");
     assert!(fs::read(destination.here.path("photo.jpg")).unwrap() == photo);
+    assert_eq!(destination.run(&format!("save {id}")).output(), saved);
 
     destination.here.file("photo.jpg", "mine");
     let ran = destination.run(&format!("save {id}"));
@@ -112,6 +113,8 @@ fn a_folder_arrives_as_a_folder() {
     let modified = |path| fs::metadata(path).unwrap().modified().unwrap();
     let sent = modified(carrier.here.path("photos/run.sh"));
     assert!(sent.duration_since(modified(saved("run.sh"))).unwrap().as_secs() < 1);
+    assert_eq!(destination.run(&format!("save {id}")).output(), "photos\n");
+    fs::write(saved("run.sh"), "mine").unwrap();
     for options in ["", "--force"] {
         let ran = destination.run(&format!("save {id} {options}"));
         ran.is_error("`photos` exists");
@@ -166,7 +169,7 @@ fn a_folder_that_cannot_arrive_whole_is_not_sent() {
 /// An entry of an archive: its type, its path, and its target or content.
 type TarLine<'a> = (u8, &'a str, &'a str);
 
-fn archive(entries: &[TarLine<'_>]) -> Vec<u8> {
+pub fn archive(entries: &[TarLine<'_>]) -> Vec<u8> {
     let mut archive = Vec::new();
     for (kind, path, text) in entries {
         let mut header = [0; 512];

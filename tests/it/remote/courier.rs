@@ -1,6 +1,13 @@
 //! `courier send --on`.
 
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
+
+use serde_json::json;
+
+use super::relay::response;
 use super::{Trade, charging};
+use crate::courier::sending::{accepted_until_refused, mapped_writer, mode_and_time, set};
 use crate::support::{TestNode, noise, wait_until};
 
 const LIMITS: &str = "[courier]\npending_bytes_max = 1000000\nbundle_bytes_max = 700000\n";
@@ -46,4 +53,69 @@ fn a_remote_carries_the_bundle_of_a_token() {
     let large = buyer.file("large", noise(2, 600_000));
     send("large --to bob").is_error("has no room");
     assert_eq!(seller.run(&format!("compute courier send {} --to bob", large.display())).code, 0);
+}
+
+#[test]
+fn a_remote_carries_the_versions_of_files() {
+    let trade = Trade::new("");
+    let (buyer, seller, bob) = (&trade.buyer, &trade.node.here, TestNode::start());
+    bob.here.run(&format!("courier peer add studio {}", seller.public_key()));
+    seller.run(&format!("courier peer add bob {} {}", bob.here.public_key(), bob.url()));
+    seller.run(&format!("courier peer add away {}", buyer.public_key()));
+    let token = |name| seller.run(&format!("token new {name} --account firm --right send --save"));
+    buyer.file("studio.token", token("till").stdout);
+    trade.add("studio", &trade.node.url(), &seller.public_key());
+    let send = |words: &str| buyer.run(&format!("courier send --on studio {words}"));
+    let writer = mapped_writer(&buyer.sparse("db", 1 << 20));
+    let accepted = accepted_until_refused(writer, || send("db --to away --again"));
+    assert_eq!(seller.run("courier list --json").json().len(), accepted);
+
+    set(&buyer.path("copy.wat"), 0o700, 1_000);
+    let ids = send("copy.wat in --to bob").stdout;
+    let save = format!("courier save {}", ids.lines().next().unwrap());
+    wait_until("the bundle to arrive", || bob.here.run(&save).code == 0);
+    assert_eq!(mode_and_time(&bob.here.path("copy.wat")), (0o700, 1_000));
+    let touched = std::fs::File::open(buyer.path("in/0")).unwrap();
+    touched.set_modified(std::time::UNIX_EPOCH).unwrap();
+    assert_eq!(send("copy.wat in --to bob").stdout, ids);
+    assert_eq!(send("in --to bob --again --json").json()[0]["was"], "new");
+
+    let post = |name, digest: &str| {
+        let bearer = format!("Bearer {}", token(name).stdout.trim());
+        let headers = [("authorization", &*bearer), ("courier-content", digest)];
+        trade.node.request("POST /v1/courier/outbox?to=away&name=a/", &headers, name.as_bytes())
+    };
+    for name in ["first", "second"] {
+        assert_eq!(post(name, &"0".repeat(64)).json()["was"], "new");
+    }
+    assert_eq!(post("third", "0").status(), 422);
+}
+
+#[test]
+fn a_remote_without_versions_drops_no_file_silently() {
+    let (trade, old) = (Trade::new(""), TcpListener::bind("127.0.0.1:0").unwrap());
+    let url = format!("http://{}", old.local_addr().unwrap());
+    trade.add("studio", &url, &trade.node.here.public_key());
+    for (was, former_name, option, code, message) in [
+        ("new", None, "", 0, "warning: the remote has an earlier version"),
+        ("pending", Some("monday"), "", 1, "has these bytes as `monday`"),
+        ("pending", None, "--again", 1, "does not deliver them again"),
+        ("acknowledged", None, "--json", 1, "perhaps under another name"),
+    ] {
+        let reply = json!({
+            "answer": "sent", "id": "0".repeat(32), "bytes": 6, "was": was, "sender": "shop",
+            "to": "bob", "former_name": former_name,
+        });
+        let old = old.try_clone().unwrap();
+        let server = std::thread::spawn(move || {
+            let (mut client, _) = old.accept().unwrap();
+            let lines = BufReader::new(&client).lines().map(Result::unwrap);
+            let request: Vec<_> = lines.take_while(|line| line != "0").collect();
+            client.write_all(response(&reply.to_string()).as_bytes()).unwrap();
+            request
+        });
+        let ran = trade.buyer.run(&format!("courier send in/1 --on studio --to bob {option}"));
+        assert!(ran.code == code && ran.stderr.contains(message), "{ran:?}");
+        assert_eq!(server.join().unwrap()[0], "POST /v1/courier/outbox?to=bob&name=1 HTTP/1.1");
+    }
 }

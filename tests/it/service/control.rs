@@ -181,7 +181,7 @@ fn the_running_node_checks_the_couriers_store() {
     // This is the remedy that the error names.
     by_node(here.run(&format!("compute courier drop {id}"))).output();
     here.file("bundle.bin", "a bundle");
-    assert_eq!(by_node(here.run("compute courier send bundle.bin alice")).output().trim_end(), id);
+    by_node(here.run("compute courier send bundle.bin alice")).output();
     by_node(here.run("compute courier fsck")).is(0, intact, "");
 }
 

@@ -35,6 +35,7 @@ fn outbound(bundle: &[u8], content: &[u8]) -> OutboundBundle {
         delivery,
         signature,
         name: None,
+        version: None,
         content: BundleContent::Bytes(content.to_vec().into()),
     }
 }
@@ -76,12 +77,12 @@ fn a_bundle_is_exported_and_its_acknowledgement_returns() {
     assert!(exported.delivery.is_signed(&exported.signature));
     assert_eq!(io::read_to_string(exported.open_bundle().unwrap()).unwrap(), "bundle");
     let acknowledgement = Acknowledgement::sign(exported.delivery, 5, &destination()).to_bytes();
-    write_acknowledgement(medium.path(), &name, &acknowledgement).unwrap();
+    write_acknowledgement(medium.path(), &name, &acknowledgement.clone().into()).unwrap();
 
     let back: Vec<_> = acknowledgements(medium.path()).unwrap().map(Result::unwrap).collect();
-    assert_eq!(back, [(name.clone(), acknowledgement.clone())]);
+    assert_eq!(back, [(name.clone(), acknowledgement.clone().into())]);
     let again = forward(medium.path(), outbound(b"bundle", b"bundle"));
-    assert_eq!(again, Ok(ForwardOutcome::Acknowledged(acknowledgement)));
+    assert_eq!(again, Ok(ForwardOutcome::Acknowledged(acknowledgement.into())));
     for _ in 0..2 {
         clear(medium.path(), &name).unwrap();
         assert!(files(medium.path()).is_empty());
@@ -174,7 +175,7 @@ fn symbolic_links_are_never_followed() {
     );
     clear(medium.path(), &name).unwrap();
     assert_eq!(std::fs::read(&target).unwrap(), b"target");
-    write_acknowledgement(medium.path(), &name, b"acknowledged").unwrap();
+    write_acknowledgement(medium.path(), &name, &b"acknowledged".to_vec().into()).unwrap();
     assert_eq!(std::fs::read(at(ACKNOWLEDGEMENT)).unwrap(), b"acknowledged");
     std::fs::remove_file(at(ACKNOWLEDGEMENT)).unwrap();
 
@@ -271,13 +272,14 @@ fn an_invalid_acknowledgement_is_ignored_and_replaced() {
     for invalid in
         [&[0; ACKNOWLEDGEMENT_BYTES_MAX + 1][..], &[0; ACKNOWLEDGEMENT_BYTES_MAX], b"", &other]
     {
-        write_acknowledgement(medium.path(), &name, invalid).unwrap();
+        write_acknowledgement(medium.path(), &name, &invalid.to_vec().into()).unwrap();
         assert_eq!(
             forward(medium.path(), outbound(b"bundle", b"bundle")),
             Ok(ForwardOutcome::Exported)
         );
     }
-    write_acknowledgement(medium.path(), &name, &[0; ACKNOWLEDGEMENT_BYTES_MAX + 1]).unwrap();
+    write_acknowledgement(medium.path(), &name, &vec![0; ACKNOWLEDGEMENT_BYTES_MAX + 1].into())
+        .unwrap();
     assert!(
         acknowledgements(medium.path()).unwrap().all(|acknowledgement| acknowledgement.is_err())
     );

@@ -2,13 +2,15 @@
 
 use compute_interface::retry_after;
 use reqwest::{Response, StatusCode};
+use rustls::{CertificateError, InvalidMessage};
 
 use super::super::checked::ReadFault;
-use super::super::{ForwardError, ForwardOutcome, Message, printable};
+use super::super::{ForwardError, ForwardOutcome, Message, SignedReply, printable};
 use super::response::{self, PROBLEM_BYTES_MAX};
 use super::{intermediary, offline};
 use crate::Address;
-use crate::wire::{ACKNOWLEDGEMENT_BYTES_MAX, Delivery};
+use crate::tls::NOT_VOUCHED;
+use crate::wire::{ACKNOWLEDGEMENT_BYTES_MAX, Delivery, statement_in};
 
 /// Maximum length of a peer's address in a message, so that the peer's reply fits, too.
 const ADDRESS_SHOWN_BYTES_MAX: usize = 128;
@@ -22,8 +24,7 @@ pub struct PeerName<'a> {
 /// Reply of a peer that has refused nothing.
 #[derive(Debug)]
 pub enum PeerReply {
-    /// The bytes of an acknowledgement, not verified yet.
-    Acknowledgement(Vec<u8>),
+    Acknowledgement(SignedReply),
     /// So many bytes of the bundle are on the peer's disk.
     Arrived(u64),
 }
@@ -64,6 +65,7 @@ impl PeerName<'_> {
                 message: self.message(&format!("cannot be reached without a network: {cause}")),
             };
         }
+        let cause = explain_tls(cause);
         let what = if error.is_connect() { "cannot be reached" } else { "closed the connection" };
         ForwardError::Unreachable { message: self.message(&format!("{what}: {cause}")) }
     }
@@ -71,7 +73,7 @@ impl PeerName<'_> {
     /// Returns the outcome of a delivery whose last byte was sent.
     pub fn outcome(&self, reply: PeerReply) -> Result<ForwardOutcome, ForwardError> {
         match reply {
-            PeerReply::Acknowledgement(bytes) => Ok(ForwardOutcome::Acknowledged(bytes)),
+            PeerReply::Acknowledgement(reply) => Ok(ForwardOutcome::Acknowledged(reply)),
             PeerReply::Arrived(bytes) => {
                 let text = format!("has {bytes} bytes of the bundle, and got another number");
                 Err(ForwardError::InvalidResponse { message: self.message(&text) })
@@ -99,7 +101,10 @@ impl PeerName<'_> {
         match bytes.len() {
             _ if is_page => Err(invalid(intermediary::PAGE)),
             0 => Err(invalid("without an acknowledgement")),
-            1..=ACKNOWLEDGEMENT_BYTES_MAX => Ok(PeerReply::Acknowledgement(bytes)),
+            1..=ACKNOWLEDGEMENT_BYTES_MAX => Ok(PeerReply::Acknowledgement(SignedReply {
+                acknowledgement: bytes,
+                confirmation: statement_in(response.headers(), "courier-confirmation"),
+            })),
             _ => Err(invalid("with more bytes than an acknowledgement has")),
         }
     }
@@ -127,6 +132,22 @@ impl PeerName<'_> {
             signed,
             retry_after,
         }
+    }
+}
+
+/// Adds the remedy to a failure of TLS. The layers above rustls pass on only its text.
+fn explain_tls(cause: String) -> String {
+    let is = |error: rustls::Error| cause == error.to_string();
+    if is(NOT_VOUCHED) {
+        "the peer's pinned key does not vouch for the certificate there; check that the address is \
+        that of its --courier-listen, and compare `node courier peer list` with its `node key show`"
+            .to_owned()
+    } else if is(CertificateError::UnknownIssuer.into()) {
+        format!("{cause}; if this is the peer's --courier-listen, its address needs `courier://`")
+    } else if is(InvalidMessage::InvalidContentType.into()) {
+        format!("{cause}; the server there has no TLS, so check the address and its port")
+    } else {
+        cause
     }
 }
 

@@ -90,7 +90,7 @@ fn outbound(
     let address = Some(format!("http://{to}").parse().unwrap());
     let to = Peer { name: "bob".parse().unwrap(), address, public_key: delivery.destination };
     let signature = delivery.sign(&NodeKey::from_secret([1; 32]));
-    OutboundBundle { to, delivery, signature, name: None, content }
+    OutboundBundle { to, delivery, signature, name: None, version: None, content }
 }
 
 fn in_memory(to: impl std::fmt::Display, bundle: &'static [u8]) -> OutboundBundle {
@@ -132,7 +132,7 @@ fn a_request_has_each_header_once() {
     let (address, requests) =
         server_with_reply("HTTP/1.1 201 Created\r\ncontent-length: 3\r\n\r\nack");
     let result = forward(in_memory(format!("{address}/of/bob/"), b"bundle"));
-    assert_eq!(result, Ok(ForwardOutcome::Acknowledged(b"ack".to_vec())));
+    assert_eq!(result, Ok(ForwardOutcome::Acknowledged(b"ack".to_vec().into())));
     let ReceivedRequest { mut head, body } = requests.recv().unwrap();
     assert_eq!(body, b"bundle");
     assert_eq!(head.remove(0), "POST /of/bob/v1/courier/bundles HTTP/1.1");
@@ -169,7 +169,11 @@ fn a_bundle_in_a_file_is_streamed_with_its_length() {
             stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\nack").unwrap();
         });
         let result = forward(outbound(address, delivery(&bundle), file(&bundle)));
-        assert_eq!(result, Ok(ForwardOutcome::Acknowledged(b"ack".to_vec())), "{length} bytes");
+        assert_eq!(
+            result,
+            Ok(ForwardOutcome::Acknowledged(b"ack".to_vec().into())),
+            "{length} bytes"
+        );
         let ReceivedRequest { head, body } = requests.recv().unwrap();
         assert!(
             head.contains(&format!("content-length: {length}")) && body == bundle,
@@ -220,7 +224,7 @@ fn a_reply_before_the_end_of_the_bundle_is_read() {
         });
         let result = forward(outbound(address, delivery(&bundle), file(&bundle)));
         assert_eq!(
-            result == Ok(ForwardOutcome::Acknowledged(b"ack".to_vec())),
+            result == Ok(ForwardOutcome::Acknowledged(b"ack".to_vec().into())),
             !is_refusal,
             "{result:?}"
         );

@@ -6,6 +6,7 @@
 //! | credit          | u64  | credit for the acknowledgement                           |
 //! | credited        | u64  | time of the credit, in milliseconds since 1970-01-01 UTC |
 //! | acknowledgement |      | canonical bytes (`wire/acknowledgement.rs`)              |
+//! | details         |      | a record of `AckDetails`, unless they are the default    |
 
 use std::fmt::Display;
 use std::fs::{File, OpenOptions};
@@ -17,8 +18,9 @@ use serde::{Deserialize, Serialize};
 
 use super::Damage;
 use crate::base::private_file;
-use crate::storage::{LogRecord, RecordIter, RecordLog};
+use crate::storage::{LogRecord, RecordIter, RecordLog, decode, encode};
 use crate::store::CourierStoreError;
+use crate::store::records::AckDetails;
 use crate::wire::{ACKNOWLEDGEMENT_BYTES_MAX, Acknowledgement, NotAStatement, ReceiptId};
 
 const MAGIC: &[u8; 8] = b"COURARCH";
@@ -28,7 +30,8 @@ const DOMAIN: &str = "compute-host courier archive v1";
 /// Offset of a segment's first record.
 pub(super) const HEAD_BYTES: u64 = 10;
 
-const PAYLOAD_BYTES_MAX: usize = 16 + ACKNOWLEDGEMENT_BYTES_MAX;
+const DETAILS_BYTES_MAX: usize = 93;
+const PAYLOAD_BYTES_MAX: usize = 16 + ACKNOWLEDGEMENT_BYTES_MAX + DETAILS_BYTES_MAX;
 
 /// Size of the longest record.
 pub(super) const ENTRY_BYTES_MAX: u64 = RecordLog::bytes(PAYLOAD_BYTES_MAX) as u64;
@@ -39,6 +42,7 @@ pub struct ArchivedAck {
     pub acknowledgement: Acknowledgement,
     pub credit: u64,
     pub credited_ms: u64,
+    pub details: AckDetails,
 }
 
 /// Position of an existing or future entry. Segments count from 1. The default position is before
@@ -57,10 +61,17 @@ impl ArchivedAck {
         self.acknowledgement.delivery().receipt
     }
 
+    pub const fn credited_bytes(&self) -> u64 {
+        if self.details.is_repeat { 0 } else { self.acknowledgement.delivery().bundle.bytes }
+    }
+
     pub(super) fn write(&self, at: ArchiveOffset, bytes: &mut Vec<u8>) {
         let mut payload = self.credit.to_le_bytes().to_vec();
         payload.extend(self.credited_ms.to_le_bytes());
         payload.extend(self.acknowledgement.to_bytes());
+        if self.details != AckDetails::default() {
+            payload.extend(encode(&self.details));
+        }
         framing(at.segment).write(at.offset, &payload, bytes);
     }
 
@@ -71,7 +82,13 @@ impl ArchivedAck {
             Some((u64::from_le_bytes(*credit), u64::from_le_bytes(*credited_ms), rest))
         };
         let (credit, credited_ms, rest) = read().ok_or(NotAStatement::Damaged)?;
-        Ok(Self { acknowledgement: Acknowledgement::from_stored_bytes(rest)?, credit, credited_ms })
+        let (bytes, details) = Acknowledgement::split(rest).unwrap_or((rest, &[]));
+        let acknowledgement = Acknowledgement::from_stored_bytes(bytes)?;
+        let details = match details {
+            [] => AckDetails::default(),
+            record => decode(record).map_err(|_| NotAStatement::Damaged)?,
+        };
+        Ok(Self { acknowledgement, credit, credited_ms, details })
     }
 }
 

@@ -24,7 +24,12 @@ fn entry(n: u32) -> ArchivedAck {
         expires_ms: 2_000_000_000_000,
     };
     let acknowledgement = Acknowledgement::sign(delivery, 1_700_000_000_000, &destination);
-    ArchivedAck { acknowledgement, credit: u64::from(n), credited_ms: 1_700_000_000_001 }
+    ArchivedAck {
+        acknowledgement,
+        credit: u64::from(n),
+        credited_ms: 1_700_000_000_001,
+        details: Default::default(),
+    }
 }
 
 fn entries(numbers: std::ops::Range<u32>) -> Vec<ArchivedAck> {

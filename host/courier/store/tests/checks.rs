@@ -115,7 +115,10 @@ fn a_check_during_changes_finds_only_real_losses() {
                     match number % 3 {
                         0 => drop(store.drop_receipt(&receipt.id).unwrap()),
                         1 => drop(
-                            store.acknowledge(&acknowledgement(&receipt), 1, 2_000, None).unwrap(),
+                            store
+                                .acknowledge(&acknowledgement(&receipt).into(), 1, 2_000, None)
+                                .unwrap()
+                                .is_some(),
                         ),
                         _ => store.give_up(&receipt.id, "error").unwrap(),
                     }

@@ -21,7 +21,7 @@ fn a_store_continues_after_a_disk_failure() {
     };
     (0..4).for_each(|sender| assert_eq!(submit(sender).unwrap(), SubmitResult::New));
     failing(&|| submit(4).is_ok());
-    failing(&|| store.acknowledge(&acknowledgement(&new(0)), 1, 2_000, None).is_ok());
+    failing(&|| store.acknowledge(&acknowledgement(&new(0)).into(), 1, 2_000, None).is_ok());
     failing(&|| store.give_up(&new(1).id, "error").is_ok());
     // Each acknowledgement is in the archive once, whether or not the database recorded it as
     // archived.

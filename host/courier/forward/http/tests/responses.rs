@@ -136,6 +136,6 @@ fn a_success_without_an_acknowledgement_is_an_error() {
     let longest = "x".repeat(ACKNOWLEDGEMENT_BYTES_MAX);
     assert_eq!(
         forwarded("200 OK", &longest),
-        Ok(ForwardOutcome::Acknowledged(longest.clone().into()))
+        Ok(ForwardOutcome::Acknowledged(longest.clone().into_bytes().into()))
     );
 }

@@ -1,0 +1,140 @@
+//! Extracts the file or folder of a received bundle, for `courier save` and for the inbox.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, BufReader, Cursor, Read};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use anyhow::{Context as _, ensure};
+use tempfile::TempDir;
+
+use crate::base::private_file;
+use crate::digest::{Digest, Hasher};
+use crate::file_tree::PinnedDirectory;
+use crate::key::{NodeKey, PublicKey};
+use crate::proof::Blob;
+use crate::sealed::SealedHeader;
+use crate::unpack::{create_file, unpack};
+use crate::wire::{BundleName, FileAttributes, ReceiptId};
+
+/// Beginning of the names of temporary directories.
+pub const TEMPORARY: &str = ".node-";
+
+/// Bytes per read of a bundle.
+const CHUNK_BYTES: usize = 256 << 10;
+
+/// The file or folder in a received bundle.
+pub struct BundledFile {
+    name: Option<BundleName>,
+    content: Box<dyn Read>,
+    bundle: PathBuf,
+    bundle_bytes: u64,
+}
+
+/// A complete copy on disk, in a private directory. Dropping it removes that directory.
+pub struct ExtractedFile<'a> {
+    pub path: PathBuf,
+    _guard: TempDir,
+    /// The path and the guard lead through these.
+    _directory: PinnedDirectory,
+    _above: &'a PinnedDirectory,
+}
+
+impl BundledFile {
+    pub fn open(
+        path: PathBuf,
+        bundle: Blob,
+        name: Option<BundleName>,
+        is_interrupted: Arc<AtomicBool>,
+    ) -> anyhow::Result<Self> {
+        let file = private_file::open(&path, OpenOptions::new().read(true));
+        let stored = StoredBundle {
+            file: file.with_context(|| format!("cannot read `{}`", path.display()))?,
+            path: path.clone(),
+            hasher: Hasher::default(),
+            digest: bundle.blake3,
+            is_interrupted,
+        };
+        Ok(Self { name, content: Box::new(stored), bundle: path, bundle_bytes: bundle.bytes })
+    }
+
+    /// Decrypts the bundle if it is sealed. `key_of` returns the secret key of its recipient.
+    pub fn unseal(
+        mut self,
+        key_of: impl FnOnce(&PublicKey) -> anyhow::Result<NodeKey>,
+    ) -> anyhow::Result<Self> {
+        let mut start = Vec::new();
+        self.content.by_ref().take(SealedHeader::BYTES as u64).read_to_end(&mut start)?;
+        let Some(header) = SealedHeader::read(&start)? else {
+            return Ok(Self { content: Box::new(Cursor::new(start).chain(self.content)), ..self });
+        };
+        let opened = header.open(&key_of(header.recipient())?, self.content)?;
+        Ok(Self { name: opened.name().cloned(), content: Box::new(opened), ..self })
+    }
+
+    /// Returns the name of a copy: the bundle's, or else its id.
+    pub fn file_name(&self, id: &ReceiptId) -> String {
+        self.name.as_ref().map_or_else(|| id.to_string(), |name| name.file_name().to_owned())
+    }
+
+    pub fn is_folder(&self) -> bool {
+        self.name.as_ref().is_some_and(BundleName::is_folder)
+    }
+
+    /// Writes a copy below `above`. Calls `reserve` before each file, folder and link, with its
+    /// bytes. A folder has its attributes in its archive.
+    pub fn extract(
+        self,
+        above: &PinnedDirectory,
+        attributes: FileAttributes,
+        mut reserve: impl FnMut(u64) -> anyhow::Result<()>,
+    ) -> anyhow::Result<ExtractedFile<'_>> {
+        let created = above.create_unique(TEMPORARY);
+        let (guard, directory) = created.context("cannot write to the directory")?;
+        let path = directory.join(self.name.as_ref().map_or("file", BundleName::file_name));
+        let mut content = BufReader::with_capacity(CHUNK_BYTES, self.content);
+        if let Some(name) = self.name.filter(BundleName::is_folder) {
+            let reserve = |bytes| {
+                ensure!(bytes <= self.bundle_bytes, "the archive ends within it");
+                reserve(bytes)
+            };
+            unpack(&mut content, name.file_name(), &directory, reserve).with_context(|| {
+                format!("its folder cannot be unpacked; the bundle is `{}`", self.bundle.display())
+            })?;
+            // The end of the bundle is behind that of the archive.
+            io::copy(&mut content, &mut io::sink())?;
+            rustix::fs::syncfs(&directory.0).map_err(io::Error::from)?;
+        } else {
+            reserve(self.bundle_bytes)?;
+            create_file(&path, &mut content, attributes)?.sync_all()?;
+        }
+        Ok(ExtractedFile { path, _guard: guard, _directory: directory, _above: above })
+    }
+}
+
+/// The bytes of a received bundle. The last read checks their digest.
+struct StoredBundle {
+    path: PathBuf,
+    file: File,
+    hasher: Hasher,
+    digest: Digest,
+    is_interrupted: Arc<AtomicBool>,
+}
+
+impl Read for StoredBundle {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.is_interrupted.load(Ordering::Relaxed) {
+            return Err(io::Error::other("interrupted"));
+        }
+        let count = self.file.read(buffer)?;
+        self.hasher.update(&buffer[..count]);
+        if count == 0 && !buffer.is_empty() && self.hasher.finish() != self.digest {
+            let file = self.path.display();
+            return Err(io::Error::other(format!(
+                "its file `{file}` is damaged; `node courier fsck` checks all"
+            )));
+        }
+        Ok(count)
+    }
+}

@@ -1,0 +1,283 @@
+//! Inbox directory: the node publishes each bundle that arrives, as `PEER/NAME`.
+//!
+//! 1. The store records a bundle as unpublished, in the change that stores it.
+//! 2. Before the reply to its carrier, the bundle is extracted within the quotas of `space`.
+//! 3. `directory` gives it its name, and the record is removed.
+//! 4. After a failure or a crash, [`Courier::publish_waiting`] finds the record.
+
+mod space;
+mod directory;
+
+use std::collections::HashSet;
+use std::io::{self, ErrorKind};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, ensure};
+use parking_lot::{Condvar, Mutex};
+use tokio::sync::{Notify, watch};
+
+use self::directory::InboxDirectory;
+use self::space::{InboxShortage, InboxSpace};
+use super::Courier;
+use super::extract::BundledFile;
+use super::sealed::SEALED_NAME;
+use super::store::{CourierStoreError, Received, UnpublishedBundle};
+use super::wire::{CourierFileId, ReceiptId};
+use crate::base::blocking::blocking;
+use crate::base::text::printable;
+use crate::key::{KeyName, NodeKey, PublicKey};
+
+/// Directories of replaced and of unfinished files. No peer's name begins with a dot.
+const KEPT: &str = ".kept";
+const STAGING: &str = ".staging";
+
+/// Delays between retries, which double while a bundle waits.
+const RETRY_MIN: Duration = Duration::from_millis(250);
+const RETRY_MAX: Duration = Duration::from_secs(60);
+
+/// A retry or a count is followed by a rest of this many times its duration. So a peer with a full
+/// share cannot keep the disk busy.
+const REST_TO_WORK: u32 = 10;
+
+/// Longest part of a recorded problem. The paths in an archive are a peer's choice.
+const CAUSE_CHARS_MAX: usize = 400;
+
+pub struct CourierInbox {
+    path: PathBuf,
+    state: PathBuf,
+    space: InboxSpace,
+    /// Files that are being published: at most one for each delivery slot and each retry.
+    busy: Mutex<HashSet<(KeyName, CourierFileId)>>,
+    released: Condvar,
+    /// Notified when a bundle needs a retry.
+    failed: Notify,
+}
+
+/// The unpublished bundles that a pass tries.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum InboxPass {
+    /// At a start: a repaired store or another inbox may have removed even a final cause.
+    All,
+    Temporary,
+}
+
+/// Exclusive right to publish a version of one file.
+struct InboxTurn<'a> {
+    inbox: &'a CourierInbox,
+    file: (KeyName, CourierFileId),
+}
+
+/// Marks an error whose cause is in the bundle.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+struct UnusableBundle(anyhow::Error);
+
+impl Courier {
+    /// Publishes the bundles that arrive from now on in `path`, and leaves `reserve_bytes` free on
+    /// its disk. `state` is the node's state directory.
+    pub fn set_inbox(&mut self, path: PathBuf, state: PathBuf, reserve_bytes: u64) {
+        self.inbox = Some(CourierInbox {
+            space: InboxSpace::new(&path, &self.settings, reserve_bytes),
+            path,
+            state,
+            busy: Mutex::default(),
+            released: Condvar::new(),
+            failed: Notify::new(),
+        });
+    }
+
+    /// Creates the inbox if one is named, or tells why it cannot be used.
+    pub fn create_inbox(&self) -> anyhow::Result<()> {
+        let Some(inbox) = &self.inbox else { return Ok(()) };
+        InboxDirectory::open(&inbox.path, &inbox.state).map(drop)
+    }
+
+    /// Returns the record to store with a new bundle, if there is an inbox.
+    pub(crate) fn inbox_record(&self, carrier: &PublicKey) -> Option<UnpublishedBundle> {
+        self.inbox.as_ref()?;
+        let peer = self.peers().of_key(carrier)?.name.clone();
+        Some(UnpublishedBundle { peer, problem: None, is_final: false })
+    }
+
+    /// Returns the reason why a bundle that is meant for the inbox is not there.
+    pub(crate) fn inbox_problem(
+        &self,
+        carrier: &PublicKey,
+        id: &ReceiptId,
+    ) -> Result<Option<String>, CourierStoreError> {
+        let waiting = || "it is being written, or waits for the node's next start".to_owned();
+        let record = self.store.unpublished(carrier, id)?;
+        Ok(record.map(|record| record.problem.unwrap_or_else(waiting)))
+    }
+
+    /// Completes what an earlier process has left, and then retries failed bundles. Never returns.
+    pub(crate) async fn retry_inbox(self: Arc<Self>, stopping: watch::Receiver<bool>) {
+        let Some(inbox) = &self.inbox else { return std::future::pending().await };
+        let mut pass = InboxPass::All;
+        let mut delay = RETRY_MIN;
+        loop {
+            let began = Instant::now();
+            let (courier, stopping) = (self.clone(), stopping.clone());
+            let publish = move || courier.publish_waiting(pass, || *stopping.borrow());
+            if let Err(error) = blocking(publish).await {
+                tracing::error!("cannot write to the inbox: {error}");
+            }
+            pass = InboxPass::Temporary;
+            tokio::time::sleep(delay.max(began.elapsed() * REST_TO_WORK)).await;
+            let idle = Instant::now();
+            inbox.failed.notified().await;
+            delay = if idle.elapsed() > RETRY_MIN { RETRY_MIN } else { RETRY_MAX.min(delay * 2) };
+        }
+    }
+
+    pub(crate) fn publish_waiting(&self, pass: InboxPass, is_stopping: impl Fn() -> bool) {
+        let Some(inbox) = &self.inbox else { return };
+        let mut last = None;
+        while !is_stopping() {
+            match self.store.next_unpublished(last) {
+                Ok(next) => last = next,
+                Err(error) => return inbox.note_store_failure(&error),
+            }
+            let Some((carrier, id)) = &last else { return };
+            self.publish(carrier, id, pass);
+        }
+    }
+
+    /// Publishes a bundle that waits for it. A failure is recorded and logged.
+    pub(crate) fn publish(&self, carrier: &PublicKey, id: &ReceiptId, pass: InboxPass) {
+        if let Some(inbox) = &self.inbox
+            && let Err(error) = self.publish_and_record(inbox, carrier, id, pass)
+        {
+            inbox.note_store_failure(&error);
+        }
+    }
+
+    fn publish_and_record(
+        &self,
+        inbox: &CourierInbox,
+        carrier: &PublicKey,
+        id: &ReceiptId,
+        pass: InboxPass,
+    ) -> Result<(), CourierStoreError> {
+        let Some(record) = self.store.unpublished(carrier, id)? else { return Ok(()) };
+        if record.is_final && pass == InboxPass::Temporary {
+            return Ok(());
+        }
+        let Some(received) = self.store.received(carrier, id)?.filter(|it| it.is_stored) else {
+            return self.store.update_unpublished(carrier, id, None);
+        };
+        let peer = self.peers().of_key(carrier).map_or(record.peer, |peer| peer.name.clone());
+        let file = received.file().unwrap_or(CourierFileId::of_sealed(&received.bundle));
+        let _turn = inbox.wait_for_turn((peer.clone(), file));
+        // Another thread may have published it meanwhile.
+        let Some(former) = self.store.unpublished(carrier, id)? else { return Ok(()) };
+        let has_successor = match self.peers().named(&peer) {
+            Some(now) if now.public_key != *carrier => {
+                self.store.newest_received(&now.public_key, &file)?.is_some()
+            }
+            _ => false,
+        };
+        if has_successor || !self.store.is_newest(carrier, id, &received)? {
+            return self.store.update_unpublished(carrier, id, None);
+        }
+        let Err(error) = self.write_to_inbox(inbox, &peer, id, &received) else {
+            return self.store.update_unpublished(carrier, id, None);
+        };
+        let is_final = error.is::<UnusableBundle>();
+        if !is_final {
+            inbox.failed.notify_one();
+        }
+        let causes = error.chain().map(|cause| format!("{:.CAUSE_CHARS_MAX$}", cause.to_string()));
+        let problem = printable(&causes.collect::<Vec<_>>().join(": "));
+        if former.problem.as_ref() == Some(&problem) {
+            return Ok(());
+        }
+        tracing::warn!(%peer, "the bundle {id} is stored, but not in the inbox: {problem}");
+        let record = UnpublishedBundle { peer, problem: Some(problem), is_final };
+        self.store.update_unpublished(carrier, id, Some(&record))
+    }
+
+    fn write_to_inbox(
+        &self,
+        inbox: &CourierInbox,
+        peer: &KeyName,
+        id: &ReceiptId,
+        received: &Received,
+    ) -> anyhow::Result<()> {
+        let peers = self.peers();
+        peers.named(peer).context("its carrier is no longer a peer; use `node courier save`")?;
+        let file = self.open_received(received).map_err(classify)?;
+        let name = file.file_name(id);
+        let directory = InboxDirectory::open(&inbox.path, &inbox.state)?;
+        let place = directory.place(peer, &name)?;
+        let mut reservation = inbox.space.begin(&directory.root, &peers, peer)?;
+        let reserve = |bytes| Ok(reservation.add_entry(bytes)?);
+        let new = file.extract(&directory.staging, received.attributes(), reserve);
+        let new = new.map_err(classify)?;
+        place.fill(&new.path, reservation, self.now_ms())
+    }
+
+    fn open_received(&self, received: &Received) -> anyhow::Result<BundledFile> {
+        let path = self.store.received_path(&received.bundle);
+        let file = BundledFile::open(path, received.bundle, received.name.clone(), Arc::default())?;
+        // A file that was sent under its own name arrives as it is, whatever its first bytes are.
+        if received.name.as_ref().is_some_and(|name| name.as_str() != SEALED_NAME) {
+            return Ok(file);
+        }
+        file.unseal(|recipient| {
+            let key = self.signer.key();
+            ensure!(
+                key.public() == *recipient,
+                "it is sealed for the key {recipient}; pass it on with `node courier onward`, or \
+                save it with --key-file if this node had that key"
+            );
+            Ok(NodeKey::from_secret(*key.secret()))
+        })
+    }
+}
+
+impl CourierInbox {
+    fn wait_for_turn(&self, file: (KeyName, CourierFileId)) -> InboxTurn<'_> {
+        let mut busy = self.busy.lock();
+        while !busy.insert(file.clone()) {
+            self.released.wait(&mut busy);
+        }
+        InboxTurn { inbox: self, file }
+    }
+
+    fn note_store_failure(&self, error: &CourierStoreError) {
+        tracing::error!("cannot write to the inbox: {error}");
+        self.failed.notify_one();
+    }
+}
+
+impl Drop for InboxTurn<'_> {
+    fn drop(&mut self) {
+        self.inbox.busy.lock().remove(&self.file);
+        self.inbox.released.notify_all();
+    }
+}
+
+/// Marks an error of extraction as [`UnusableBundle`], unless its cause is in this machine.
+fn classify(error: anyhow::Error) -> anyhow::Error {
+    // The entry at which the space ran out does not matter, and differs between attempts.
+    let error = match error.downcast::<InboxShortage>() {
+        Ok(shortage) => return shortage.into(),
+        Err(error) => error,
+    };
+    match error.downcast_ref::<io::Error>().map(io::Error::kind) {
+        // The system reports no `Other`. The rest are repeated and impossible names.
+        None
+        | Some(
+            ErrorKind::Other
+            | ErrorKind::UnexpectedEof
+            | ErrorKind::AlreadyExists
+            | ErrorKind::NotADirectory
+            | ErrorKind::InvalidInput
+            | ErrorKind::InvalidFilename,
+        ) => UnusableBundle(error).into(),
+        Some(_) => error,
+    }
+}

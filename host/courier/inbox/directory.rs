@@ -1,0 +1,149 @@
+//! Changes of the inbox's files: a bundle takes its name, and what had that name is kept.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, bail, ensure};
+use rustix::fs::{CWD, RenameFlags, renameat_with};
+
+use super::space::InboxReservation;
+use super::{KEPT, STAGING};
+use crate::base::node_files::NodeFiles;
+use crate::base::time::timestamp;
+use crate::extract::TEMPORARY;
+use crate::file_tree::{PRIVATE, PinnedDirectory, SHARED, TreeLikeness, rename_new, walk};
+use crate::key::KeyName;
+use crate::storage::if_exists;
+
+/// The inbox while one bundle is published. The owner may remove or replace it between two.
+pub struct InboxDirectory {
+    pub root: PinnedDirectory,
+    pub staging: PinnedDirectory,
+    /// Absolute path of the node's state directory.
+    state: PathBuf,
+    nodes: NodeFiles,
+}
+
+/// The place of a bundle: `PEER/NAME`.
+pub struct InboxPlace<'a> {
+    inbox: &'a InboxDirectory,
+    directory: PinnedDirectory,
+    peer: &'a str,
+    name: &'a str,
+}
+
+impl InboxDirectory {
+    pub fn open(path: &Path, state: &Path) -> anyhow::Result<Self> {
+        Self::create(path, state)
+            .with_context(|| format!("cannot use `{}` as the inbox", path.display()))
+    }
+
+    fn create(path: &Path, state: &Path) -> anyhow::Result<Self> {
+        let is_new = !path.exists();
+        let root = PinnedDirectory::create_all(path)?;
+        let nodes = NodeFiles::default();
+        if is_of_node(&root, &nodes) {
+            if is_new {
+                fs::remove_dir(path)?;
+            }
+            bail!("it belongs to a node's data; name another directory");
+        }
+        let staging = subdirectory(&root, STAGING, PRIVATE)?;
+        // Each writer has a shared lock, so these are leftovers of a crash.
+        if staging.0.try_lock().is_ok() {
+            for entry in fs::read_dir(staging.join(""))? {
+                let entry = entry?;
+                if entry.file_name().to_string_lossy().starts_with(TEMPORARY) {
+                    fs::remove_dir_all(entry.path())?;
+                }
+            }
+        }
+        // On a file system without locks, nobody gets the exclusive one either.
+        let _ = staging.0.lock_shared();
+        Ok(Self { root, staging, state: std::path::absolute(state)?, nodes })
+    }
+
+    /// Returns the place of a bundle, unless it would create or replace a file of a node there.
+    pub fn place<'a>(&'a self, peer: &'a KeyName, name: &'a str) -> anyhow::Result<InboxPlace<'a>> {
+        let peer = peer.as_str();
+        let directory = subdirectory(&self.root, peer, SHARED)?;
+        let real = directory.join("").canonicalize()?;
+        // The way to the node's data may also lead through a link in this directory.
+        let is_here = |above: &Path| above.canonicalize().is_ok_and(|it| it.starts_with(&real));
+        ensure!(
+            !is_of_node(&directory, &self.nodes) && !self.state.ancestors().any(is_here),
+            "`{peer}` in the inbox has the data of a node; name another inbox"
+        );
+        let mut check = |path: &Path, metadata: &fs::Metadata| {
+            if (metadata.is_file() || metadata.is_dir()) && self.nodes.has(path) {
+                return Err(io::Error::other("it has the data or a secret of a node; move it"));
+            }
+            Ok(())
+        };
+        walk(&directory.join(name), &mut check)
+            .with_context(|| format!("cannot replace `{peer}/{name}`"))?;
+        Ok(InboxPlace { inbox: self, directory, peer, name })
+    }
+}
+
+impl InboxPlace<'_> {
+    /// Moves `new` here, and returns when its name is on disk.
+    pub fn fill(
+        &self,
+        new: &Path,
+        mut reservation: InboxReservation<'_>,
+        now_ms: u64,
+    ) -> anyhow::Result<()> {
+        let path = self.directory.join(self.name);
+        let context = || format!("cannot create `{}/{}`", self.peer, self.name);
+        if if_exists(fs::symlink_metadata(&path))?.is_none() {
+            rename_new(new, &path).with_context(context)?;
+            reservation.commit();
+        } else if TreeLikeness::of(new, &path) != TreeLikeness::Identical {
+            reservation.add_entry(0)?;
+            let all = subdirectory(&self.inbox.root, KEPT, PRIVATE)?;
+            let copies = subdirectory(&all, self.peer, PRIVATE).context(KEPT)?;
+            // FAT and SMB allow no colon.
+            let prefix = format!("{}-", timestamp(now_ms)).replace(':', "");
+            let (guard, kept) = copies.create_unique(&prefix).with_context(context)?;
+            copies.flush()?;
+            let kept_path = guard.keep();
+            if let Err(error) = replace(new, &path, &kept.join(self.name)) {
+                // This removes only an empty directory.
+                let _ = fs::remove_dir(kept_path);
+                return Err(error).with_context(context);
+            }
+            reservation.commit();
+            kept.flush()?;
+        }
+        Ok(self.directory.flush()?)
+    }
+}
+
+/// Moves `path` to `kept`, and `new` to `path`. The former file is never among the temporary ones,
+/// which are removed after a crash.
+fn replace(new: &Path, path: &Path, kept: &Path) -> io::Result<()> {
+    fs::rename(new, kept)?;
+    if renameat_with(CWD, kept, CWD, path, RenameFlags::EXCHANGE).is_ok() {
+        return Ok(());
+    }
+    // On a file system that cannot exchange, the name is missing for a moment.
+    fs::rename(kept, new)?;
+    fs::rename(path, kept)?;
+    rename_new(new, path)
+}
+
+fn subdirectory(above: &PinnedDirectory, name: &str, mode: u32) -> anyhow::Result<PinnedDirectory> {
+    match above.open_or_create(name, mode) {
+        Err(error) if error.kind() == io::ErrorKind::NotADirectory => {
+            bail!("`{name}` in the inbox is a link or a file, and must be a directory; move it")
+        }
+        opened => opened.with_context(|| format!("cannot open `{name}` in the inbox")),
+    }
+}
+
+/// Returns whether a directory is a data directory, or among the node's files in one.
+fn is_of_node(directory: &PinnedDirectory, nodes: &NodeFiles) -> bool {
+    nodes.has(&directory.join("")) || nodes.has(&directory.join("state"))
+}

@@ -1,0 +1,121 @@
+//! Exchange of versions: the carrier states which version of which file a bundle is, and the
+//! destination stores and confirms that.
+
+use std::fs::File;
+use std::io::Read as _;
+use std::path::Path;
+
+use super::Courier;
+use super::sealed::{SEALED_NAME, SealedHeader};
+use super::store::{CourierStoreError, ReceivedVersion, blob_of};
+use super::wire::{BundleName, BundleVersion, CourierFileId, Delivery, NotASignedName, Receipt};
+use crate::key::PublicKey;
+use crate::storage::WrittenFile;
+
+/// A carrier's signed statement about the file in a bundle.
+pub enum FileStatement {
+    None,
+    /// From a carrier that knows no versions.
+    Name(BundleName),
+    Version(BundleVersion),
+}
+
+impl FileStatement {
+    pub fn of_name(signed: &[u8], delivery: &Delivery) -> Result<Self, NotASignedName> {
+        BundleName::read_signed(signed, delivery).map(Self::Name)
+    }
+
+    pub fn of_version(signed: &[u8], delivery: &Delivery) -> Result<Self, NotASignedName> {
+        BundleVersion::read_signed(signed, delivery).map(Self::Version)
+    }
+}
+
+impl Courier {
+    /// Returns what this node states about a receipt that goes to the key `to`.
+    pub(crate) fn stated_version(
+        &self,
+        receipt: &Receipt,
+        to: PublicKey,
+    ) -> Result<Option<BundleVersion>, CourierStoreError> {
+        let (Some(name), Some(sent)) = (receipt.name.clone(), receipt.version) else {
+            return Ok(None);
+        };
+        let mut newest = sent.order;
+        // The two keys differ after a rotation.
+        for key in [to, sent.key.unwrap_or(to)] {
+            if sent.file != CourierFileId::unknown()
+                && let Some(delivered) = self.store.delivered_file(&key, &sent.file)?
+            {
+                newest = newest.max(delivered.rank.order);
+            }
+        }
+        Ok(Some(BundleVersion { name, order: sent.order, newest, attributes: sent.attributes }))
+    }
+
+    /// Returns the name and the version under which a bundle is stored.
+    pub(crate) fn received_version(
+        &self,
+        statement: FileStatement,
+        bundle: &WrittenFile,
+    ) -> (Option<BundleName>, Option<ReceivedVersion>) {
+        match statement {
+            FileStatement::None => (None, None),
+            FileStatement::Name(name) => (Some(name), None),
+            FileStatement::Version(BundleVersion { name, order, newest, attributes }) => {
+                let file = self.file_id(&name, bundle, None);
+                (Some(name), Some(ReceivedVersion { file, order, newest, attributes }))
+            }
+        }
+    }
+
+    /// Returns the id of a bundle's file. That of a sealed one depends on the name inside. `to` is
+    /// the next destination, if there is one.
+    pub(crate) fn file_id(
+        &self,
+        name: &BundleName,
+        bundle: &WrittenFile,
+        to: Option<PublicKey>,
+    ) -> CourierFileId {
+        let sealed = if name.as_str() == SEALED_NAME { open_sealed(bundle.path()) } else { None };
+        let Some((header, rest)) = sealed else { return CourierFileId::of_name(name) };
+        if Some(*header.recipient()) == to {
+            return CourierFileId::unknown();
+        }
+        let key = self.signer.key();
+        if to.is_none()
+            && *header.recipient() == key.public()
+            && let Ok(opened) = header.open(&key, rest)
+            && let Some(name) = opened.name()
+        {
+            return CourierFileId::of_name(name);
+        }
+        CourierFileId::of_sealed(&blob_of(bundle))
+    }
+
+    /// Signs the confirmation of an acknowledged delivery, if it came with a version.
+    pub(crate) fn confirm(
+        &self,
+        delivery: &Delivery,
+    ) -> Result<Option<Vec<u8>>, CourierStoreError> {
+        let received = self.store.received(&delivery.carrier, &delivery.receipt)?;
+        let Some((name, version)) = received.and_then(|it| it.name.zip(it.version)) else {
+            return Ok(None);
+        };
+        let ReceivedVersion { file, order, mut newest, attributes } = version;
+        if let Some(rank) = self.store.newest_received(&delivery.carrier, &file)? {
+            newest = newest.max(rank.order);
+        }
+        let key = self.signer.key();
+        if delivery.destination != key.public() {
+            return Ok(None);
+        }
+        let version = BundleVersion { name, order, newest, attributes };
+        Ok(Some(version.confirm(delivery.clone(), self.now_ms(), &key)))
+    }
+}
+
+fn open_sealed(path: &Path) -> Option<(SealedHeader, File)> {
+    let (mut file, mut start) = (File::open(path).ok()?, [0; SealedHeader::BYTES]);
+    file.read_exact(&mut start).ok()?;
+    Some((SealedHeader::read(&start).ok()??, file))
+}

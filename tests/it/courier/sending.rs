@@ -1,0 +1,211 @@
+//! `courier send`: several files, exclusions, attributes, and files that change.
+
+use std::fs::{self, File, Permissions};
+use std::io::{Seek as _, SeekFrom};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
+use std::os::unix::net::UnixListener;
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, UNIX_EPOCH};
+
+use rustix::mm::{MapFlags, ProtFlags, mmap};
+
+use super::{Side, pair};
+use crate::support::{Ran, wait_until};
+
+pub fn set(path: &Path, mode: u32, seconds: u64) {
+    File::open(path).unwrap().set_modified(UNIX_EPOCH + Duration::from_secs(seconds)).unwrap();
+    fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
+}
+
+pub fn mode_and_time(path: &Path) -> (u32, i64) {
+    let metadata = path.metadata().unwrap();
+    (metadata.mode() & 0o777, metadata.mtime())
+}
+
+/// Returns a function that writes to a file through a memory map, which changes no metadata.
+pub fn mapped_writer(path: &Path) -> impl Fn(u64) + Copy + use<> {
+    let file = File::options().read(true).write(true).open(path).unwrap();
+    let access = ProtFlags::READ | ProtFlags::WRITE;
+    // SAFETY: the map is aligned, is never removed, and has no other reference.
+    let word: &'static AtomicU64 = unsafe {
+        &*mmap(std::ptr::null_mut(), 8, access, MapFlags::SHARED, file, 0).unwrap().cast()
+    };
+    move |number| word.store(number, Ordering::Relaxed)
+}
+
+/// Sends during changes until that is refused. Returns how often it was accepted before, because
+/// the writer had no processor.
+pub fn accepted_until_refused(change: impl Fn(u64), send: impl Fn() -> Ran + Sync) -> usize {
+    let mut accepted = 0;
+    std::thread::scope(|scope| {
+        let sender = scope.spawn(|| {
+            wait_until("a refusal", || {
+                let ran = send();
+                match ran.code {
+                    0 => accepted += 1,
+                    _ => ran.is_error("changed while it was read"),
+                }
+                ran.code != 0
+            });
+        });
+        for number in (0..).take_while(|_| !sender.is_finished()) {
+            change(number);
+            std::thread::sleep(Duration::from_micros(20));
+        }
+    });
+    accepted
+}
+
+/// Returns a key of each printed object, separated by spaces.
+fn column(ran: &Ran, key: &str) -> String {
+    ran.json().iter().map(|it| it[key].as_str().unwrap()).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn only_the_second_of_two_words_is_a_sender() {
+    let side = Side::new();
+    for name in ["p", "q", "ä"] {
+        side.here.file(name, "equal");
+    }
+    let ran = side.run("send p q --json");
+    assert_eq!([column(&ran, "file"), column(&ran, "sender")], ["p", "q"]);
+    assert!(ran.stderr.contains("send --files p q` sends both"), "{ran:?}");
+    for (options, files) in
+        [("--files", "p q"), ("--sender q", "p q"), ("", "p ä"), ("", "q p ä ./p")]
+    {
+        let ran = side.run(&format!("send {options} {files} --json"));
+        assert_eq!((ran.code, &*column(&ran, "file"), &*ran.stderr), (0, files, ""));
+    }
+}
+
+#[test]
+fn a_wrong_argument_is_refused_before_anything_is_sent() {
+    let side = Side::new();
+    for name in ["a", "b", "in/a", "in/b/c"] {
+        side.here.file(name, name);
+    }
+    for (words, reason) in [
+        ("missing", "`missing`"),
+        ("in/a", "both arrive as `a`"),
+        ("in/b", "both arrive as `b`"),
+        ("--name c", "--name names one file"),
+        ("-", "sent alone"),
+        ("--exclude [z-a]", "cannot use `--exclude"),
+        ("--exclude #a", "a comment"),
+        ("--exclude *", "leaves no file"),
+        ("--to nobody", "sent 0 of 2 files"),
+    ] {
+        side.run(&format!("send --files a b {words}")).is_error(reason);
+    }
+    assert_eq!(side.ids("").len(), 0);
+}
+
+#[test]
+fn a_failed_file_is_named_and_the_others_are_sent() {
+    let side = Side::with("bundle_bytes_max = 1000");
+    let names: Vec<_> = (0..80).map(|number| number.to_string()).collect();
+    names.iter().for_each(|name| drop(side.here.file(name, "equal")));
+    side.here.sparse("1", 8 << 20);
+    let send = || {
+        let words = ["courier", "send"].into_iter().chain(names.iter().map(String::as_str));
+        let ran = Ran::of(side.here.command_after("ulimit -n 64", words));
+        ran.is_error("cannot send `1`: the bundle has more than 1000 bytes");
+        ran.is_error("sent 79 of 80 files; not sent: `1`\n");
+        ran.is_error("`5` and 74 more: the bundle of");
+        assert_eq!((ran.stdout.lines().count(), side.ids("").len()), (79, 79));
+        ran.stdout
+    };
+    let ids = send();
+    let _node = side.serve();
+    assert_eq!(send(), ids);
+}
+
+#[test]
+fn files_arrive_with_their_modes_and_without_exclusions() {
+    let (carrier, destination, _node) = pair();
+    let (here, there) = (&carrier.here, &destination.here);
+    for name in ["run", "x.log", "in/a.log", "in/keep.log", "in/out/a", "in/own/out", "secret"] {
+        set(&here.file(name, name), if name == "run" { 0o750 } else { 0o640 }, 1_000);
+    }
+    set(&here.path("in/own"), 0o750, 1_000);
+    UnixListener::bind(here.path("in/socket.log")).unwrap();
+    symlink("../run", here.path("in/link.log")).unwrap();
+    symlink("in", here.path("site")).unwrap();
+    let patterns = "--exclude *.log --exclude !keep.log --exclude /out --exclude *.bak";
+    let ran = carrier.run(&format!("send run x.log site {patterns}"));
+    assert!(ran.code == 0 && ran.stderr.contains("excluded 5 files"), "{ran:?}");
+    assert!(ran.stderr.contains("*.bak` matches") && ran.stderr.matches("warning").count() == 1);
+    let ids = ran.stdout + carrier.run("send secret --seal").output().as_str();
+    carrier.run("flush").output();
+    ids.lines().for_each(|id| drop(destination.run(&format!("save {id}")).output()));
+    for name in ["secret", "site/keep.log", "site/own/out"] {
+        assert_eq!(mode_and_time(&there.path(name)), (0o600, 1_000), "{name}");
+    }
+    assert_eq!(mode_and_time(&there.path("run")), (0o700, 1_000));
+    assert_eq!(mode_and_time(&there.path("site/own")).0, 0o700);
+    assert_eq!((ids.lines().count(), there.path("site").read_dir().unwrap().count()), (3, 2));
+
+    // The sealed file is a version of its name, so the unsealed one after it is no repeat.
+    carrier.run("send run --seal").output();
+    assert_eq!(carrier.json("send run")[0]["was"], "new");
+}
+
+#[test]
+fn a_folder_with_other_times_is_a_repeat() {
+    let side = Side::new();
+    let was = |option: &str| column(&side.run(&format!("send in --json {option}")), "was");
+    let (file, link) = (side.here.file("in/a", "one"), side.here.path("in/link"));
+    set(&file, 0o644, 1_000);
+    assert_eq!(was(""), "new");
+    set(&file, 0o644, 2_000);
+    assert_eq!([was(""), was("--again")], ["pending", "new"]);
+    let changes: [&dyn Fn(); 5] = [
+        &|| set(&file, 0o600, 2_000),
+        &|| fs::write(&file, "two").unwrap(),
+        &|| fs::rename(&file, side.here.path("in/b")).unwrap(),
+        &|| symlink("a", &link).unwrap(),
+        &|| fs::remove_file(&link).and_then(|()| symlink("b", &link)).unwrap(),
+    ];
+    for change in changes {
+        change();
+        assert_eq!(was(""), "new");
+    }
+    side.run("fsck").output();
+}
+
+#[test]
+fn a_file_that_changes_gets_no_receipt() {
+    let side = Side::with("destination = \"bob\"");
+    side.add_peer("bob", &Side::new().key(), "");
+    let file = side.here.file("in/db", vec![0; 1 << 20]);
+    let send = |words: &str| {
+        let words = ["courier", "send", "--again"].into_iter().chain(words.split(' '));
+        let mut command = side.here.command(words);
+        command.stdin(File::open(&file).unwrap());
+        Ran::of(command)
+    };
+    let (writer, mut accepted) = (mapped_writer(&file), 0);
+    for words in ["in/db", "in", "in/db --seal", "- --name db"] {
+        accepted += accepted_until_refused(writer, || send(words));
+    }
+    let entry = |number: u64| side.here.path(format!("in/{number}"));
+    fs::write(entry(0), "").unwrap();
+    let rename = |number| fs::rename(entry(number), entry(number + 1)).unwrap();
+    accepted += accepted_until_refused(rename, || send("in"));
+    let _node = side.serve();
+    accepted += accepted_until_refused(writer, || send("in/db"));
+    wait_until("the upload to be discarded", || side.staged().is_empty());
+    assert_eq!(side.ids("").len(), accepted);
+}
+
+#[test]
+fn redirected_input_is_sent_from_its_offset() {
+    let side = Side::new();
+    let mut stdin = File::open(side.here.file("table", "head\nrows")).unwrap();
+    stdin.seek(SeekFrom::Start(5)).unwrap();
+    let mut command = side.here.command(["courier", "send", "-"]);
+    command.stdin(stdin);
+    Ran::of(command).output();
+    assert_eq!(fs::read(&side.files("bundles", "bundle")[0]).unwrap(), b"rows");
+}
