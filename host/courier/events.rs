@@ -223,9 +223,9 @@ pub(super) fn report_notices(
         reply(match notice {
             DeliveryNotice::Unconfirmed { destination } => CourierEvent::Warning {
                 what: format!(
-                    "`{}` has the bytes, but has not confirmed names, order, times and modes: a \
-                    node before 0.5.0 orders versions by arrival, and keeps no file private; have \
-                    it updated",
+                    "`{}` has the bytes, but has not confirmed names, order, times and modes, so \
+                    no file is private there; its node is older than 0.5.0, or a proxy removes \
+                    headers; after that is fixed, `send --again` repeats a file",
                     peer(destination)
                 ),
             },
