@@ -10,8 +10,10 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tempfile::TempDir;
 
+use crate::agent::SessionAgent;
 use crate::session::PythonSession;
 use crate::workspace::Workspace;
+use compute_base::digest::Digest;
 use compute_base::shares::{Pool, Share};
 use compute_base::tenant::Tenant;
 use compute_interface::pools::ServicePools;
@@ -22,6 +24,9 @@ const IDLE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Most sessions of all tokens.
 const SESSIONS_MAX: u64 = 1_024;
+
+/// Most clients that a session remembers. A forgotten one counts as new.
+const AGENTS_MAX: usize = 64;
 
 /// Disk space of each file besides its content.
 const ENTRY_BYTES: u64 = 4 << 10;
@@ -35,6 +40,8 @@ pub struct HostedSessions {
 
 pub struct HostedSession {
     pub session: PythonSession,
+    /// The least recently used one is first.
+    agents: Mutex<Vec<(Digest, SessionAgent)>>,
     directory: TempDir,
     disk: Mutex<Share<Tenant>>,
     _slot: Share<Tenant>,
@@ -73,6 +80,7 @@ impl HostedSessions {
             directory.and_then(|()| TempDir::new_in(&pools.directory)).map_err(of_disk)?;
         let session = Arc::new(HostedSession {
             session: PythonSession::of(Workspace::hosted(directory.path()).map_err(of_disk)?),
+            agents: Mutex::default(),
             directory,
             disk: Mutex::new(pools.spool.reserve(&key.0, 0)?),
             _slot: slot,
@@ -86,6 +94,17 @@ impl HostedSessions {
 }
 
 impl HostedSession {
+    pub fn agent(&self, client: Digest) -> SessionAgent {
+        let mut agents = self.agents.lock();
+        let known = agents.iter().position(|(id, _)| *id == client);
+        let agent = known.map(|index| agents.remove(index).1).unwrap_or_default();
+        if agents.len() == AGENTS_MAX {
+            agents.remove(0);
+        }
+        agents.push((client, agent.clone()));
+        agent
+    }
+
     /// Counts the files, and `more` bytes, towards the token's share of the spool. So a token can
     /// exceed its share by the files of one step.
     pub fn reserve(&self, more: u64) -> anyhow::Result<()> {

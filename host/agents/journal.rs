@@ -6,13 +6,15 @@
 
 mod output;
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
 
 use anyhow::{Context as _, ensure};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use tempfile::NamedTempFile;
 
 use crate::step::{FILES_BYTES_MAX, StateLayer, StepFile, StepHead, StepOutput};
@@ -22,7 +24,16 @@ use compute_base::storage::{digest_of, if_exists};
 use compute_proof::{Blob, SliceProof};
 
 const FILES: &str = "files";
+const GITIGNORE: &str = ".gitignore";
 const LAST: &str = "last";
+const PENDING: &str = "pending";
+
+/// Extensions of the applied plan of a step, and of the paths that were restored after it.
+pub const CHANGES: &str = "changes";
+const RESTORED: &str = "restored";
+
+/// The content that each path got; `None` if it was removed.
+pub type RestoredPaths = BTreeMap<String, Option<Digest>>;
 
 /// Longest file of a journal: the highest output limit that a step can use.
 const FILE_BYTES_MAX: u64 = 1 << 30;
@@ -69,13 +80,22 @@ impl Journal {
             // The journal has copies of files that only the user may read.
             private_file::make_directory(directory)?;
         }
+        if !self.is_ignored_by_git() {
+            write_file(&self.directory.join(GITIGNORE), b"*\n")?;
+            private_file::sync_directory(&self.directory)?;
+        }
         Ok(())
+    }
+
+    fn is_ignored_by_git(&self) -> bool {
+        let rules = self.directory.join(GITIGNORE).symlink_metadata();
+        rules.is_ok_and(|it| it.is_file() && it.len() > 0)
     }
 
     /// Waits until no other process runs a step in this directory.
     pub(crate) fn lock(&self) -> anyhow::Result<File> {
         // The user may have moved the journal away, to begin a new one.
-        if !self.directory.join(FILES).is_dir() {
+        if !self.directory.join(FILES).is_dir() || !self.is_ignored_by_git() {
             self.make_directories().context("cannot create `.session` again")?;
         }
         let directory = File::open(&self.directory)?;
@@ -101,7 +121,39 @@ impl Journal {
     }
 
     pub(crate) fn mark_applied(&self, number: u64) -> io::Result<()> {
-        write_file(&self.count_path(), format!("{number}\n").as_bytes(), None)
+        write_file(&self.count_path(), format!("{number}\n").as_bytes())
+    }
+
+    /// Returns the file with the plan of a write-back that has not ended.
+    pub(crate) fn pending_path(&self) -> PathBuf {
+        self.directory.join(PENDING)
+    }
+
+    /// Returns the file that lists the paths which were restored after a step.
+    pub fn restored_path(&self, number: u64) -> PathBuf {
+        self.path(number, RESTORED)
+    }
+
+    pub fn restored_after(&self, number: u64) -> anyhow::Result<RestoredPaths> {
+        Ok(Self::read_record(&self.restored_path(number))?.unwrap_or_default())
+    }
+
+    /// Returns whether the directory may have only a part of a step's or a restore's changes.
+    pub fn is_interrupted(&self) -> anyhow::Result<bool> {
+        let last = self.steps()?;
+        let is_restoring = self.pending_path().exists() && self.restored_path(last).exists();
+        Ok(self.applied_steps()? < last || is_restoring)
+    }
+
+    pub(crate) fn read_record<T: DeserializeOwned>(path: &Path) -> anyhow::Result<Option<T>> {
+        let bytes = if_exists(private_file::read_shared(path, FILE_BYTES_MAX))?;
+        let record = bytes.map(|bytes| serde_json::from_slice(&bytes)).transpose();
+        record.with_context(|| format!("`{}` is damaged; remove it", path.display()))
+    }
+
+    pub(crate) fn write_record(path: &Path, record: &impl Serialize) -> io::Result<()> {
+        write_file(path, &serde_json::to_vec(record)?)?;
+        private_file::sync_directory_of(path)
     }
 
     pub fn path(&self, number: u64, extension: &str) -> PathBuf {
@@ -112,9 +164,13 @@ impl Journal {
         Ok(SliceProof::read(&self.read_part(number, "proof")?)?)
     }
 
+    pub(crate) fn head(&self, number: u64) -> anyhow::Result<StepHead> {
+        StepHead::read(&self.read_part(number, "json")?)
+    }
+
     pub fn step(&self, number: u64) -> anyhow::Result<RecordedStep> {
         let proof = self.proof(number)?;
-        let head = StepHead::read(&self.read_part(number, "json")?)?;
+        let head = self.head(number)?;
         let stored = self.read_part(number, "output")?;
         let (archive, contents) = match head.version {
             1 => (stored, Vec::new()),
@@ -166,11 +222,11 @@ impl Journal {
         proof: &SliceProof,
         output: &[u8],
     ) -> io::Result<()> {
-        write_file(&self.path(number, "json"), &head.line()?, None)?;
-        write_file(&self.path(number, "output"), &output::split(output, self)?, None)?;
+        write_file(&self.path(number, "json"), &head.line()?)?;
+        write_file(&self.path(number, "output"), &output::split(output, self)?)?;
         private_file::sync_directory(&self.directory.join(FILES))?;
         private_file::sync_directory(&self.directory)?;
-        write_file(&self.path(number, "proof"), &proof.to_bytes(), None)?;
+        write_file(&self.path(number, "proof"), &proof.to_bytes())?;
         private_file::sync_directory(&self.directory)
     }
 
@@ -231,17 +287,12 @@ fn temporary_beside(path: &Path) -> io::Result<NamedTempFile> {
 }
 
 /// Replaces a file completely or not at all, and follows no link. A former file keeps its mode.
-pub(crate) fn write_file(
-    path: &Path,
-    content: &[u8],
-    modified: Option<SystemTime>,
-) -> io::Result<()> {
+pub(crate) fn write_file(path: &Path, content: &[u8]) -> io::Result<()> {
     let mut file = temporary_beside(path)?;
     if let Some(former) = path.symlink_metadata().ok().filter(fs::Metadata::is_file) {
         file.as_file().set_permissions(former.permissions())?;
     }
     file.write_all(content)?;
-    modified.map_or(Ok(()), |time| file.as_file().set_modified(time))?;
     file.as_file().sync_all()?;
     file.persist(path)?;
     Ok(())

@@ -9,6 +9,7 @@ use std::path::Path;
 
 use ignore::gitignore::Gitignore;
 
+use crate::file_rules::{FileRules, from_top, is_ignored_by};
 use crate::step::{FILES_BYTES_MAX, FILES_MAX};
 use compute_base::time::unix_ms;
 
@@ -26,6 +27,7 @@ pub struct FileListing {
     pub unusable: BTreeMap<String, String>,
     /// The paths for which there is no room.
     pub surplus: BTreeSet<String>,
+    pub rules: FileRules,
 }
 
 #[derive(Clone, Copy)]
@@ -37,6 +39,7 @@ pub struct ListedEntry {
 pub struct Lister<'a> {
     pub top: &'a Path,
     pub is_of_node: &'a dyn Fn(&Path) -> bool,
+    pub rules: &'a FileRules,
 }
 
 type NamedEntry = (String, ListedEntry);
@@ -44,6 +47,10 @@ type NamedEntry = (String, ListedEntry);
 impl Lister<'_> {
     /// Lists the visible files and directories, without following a link.
     pub fn list(&self) -> io::Result<FileListing> {
+        Ok(FileListing { rules: self.rules.clone(), ..self.list_within_limits()? })
+    }
+
+    fn list_within_limits(&self) -> io::Result<FileListing> {
         let mut listing = self.walk("", FILES_MAX, None)?;
         if listing.surplus.is_empty() && listing.bytes() <= FILES_BYTES_MAX {
             return Ok(listing);
@@ -98,7 +105,8 @@ impl Lister<'_> {
             let is_whole = entries.len() < read_max;
             let file = self.top.join(&directory).join(".gitignore");
             rules.extend((ignored.is_some() && file.is_file()).then(|| Gitignore::new(file).0));
-            let is_ignored = |(path, _): &mut NamedEntry| self.is_ignored(path, &rules);
+            let is_ignored =
+                |(path, _): &mut NamedEntry| is_ignored_by(rules.iter(), self.top, path);
             let skipped: Vec<_> = entries.extract_if(.., is_ignored).collect();
             if !directory.is_empty() && (entries.len() > room || !is_whole) {
                 listing.entries.remove(&directory);
@@ -116,13 +124,6 @@ impl Lister<'_> {
         Ok(listing)
     }
 
-    /// The rules of the deepest directory decide.
-    fn is_ignored(&self, path: &str, rules: &[Gitignore]) -> bool {
-        let whole = self.top.join(path.trim_end_matches('/'));
-        let mut matches = rules.iter().rev().map(|it| it.matched(&whole, path.ends_with('/')));
-        matches.find(|found| !found.is_none()).is_some_and(|found| found.is_ignore())
-    }
-
     /// Returns up to `entries_max` usable entries of a directory, by name.
     fn read(
         &self,
@@ -138,6 +139,10 @@ impl Lister<'_> {
                 continue;
             }
             let path = format!("{directory}{}", name.to_string_lossy());
+            let slash = if entry.file_type().is_ok_and(|it| it.is_dir()) { "/" } else { "" };
+            if self.rules.excludes(&format!("{path}{slash}")) {
+                continue;
+            }
             match self.describe(&entry, &path) {
                 Ok(entry) => entries.push(entry),
                 Err(why) => listing.leave_out(&path, &why),
@@ -190,8 +195,12 @@ impl FileListing {
 
     /// Returns whether a path, or a directory above it, is left out.
     pub fn hides(&self, path: &str) -> bool {
-        let mut above = path.match_indices('/').map(|(at, _)| &path[..=at]).chain([path]);
-        above.any(|path| self.surplus.contains(path) || self.unusable.contains_key(path))
+        from_top(path).any(|path| self.surplus.contains(path) || self.unusable.contains_key(path))
+    }
+
+    /// Returns why the options forbid creating, changing or removing a path.
+    pub fn forbids(&self, path: &str) -> Option<String> {
+        self.rules.forbids(path)
     }
 
     pub fn surplus_note(&self) -> Option<String> {
@@ -224,7 +233,9 @@ mod tests {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::File::create(path).unwrap().set_len(bytes).unwrap();
         }
-        Lister { top: top.path(), is_of_node: &|_| false }.list().unwrap()
+        Lister { top: top.path(), is_of_node: &|_| false, rules: &FileRules::default() }
+            .list()
+            .unwrap()
     }
 
     fn named(files: &[(&str, u64)]) -> Vec<(String, u64)> {

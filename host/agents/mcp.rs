@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::component::ComponentTool;
 pub use self::python::PythonTool;
+use crate::agent::SessionAgent;
 use crate::session::{RUN_PYTHON, StepLimits};
 use compute_base::blocking::blocking;
 use compute_batch::BatchClient;
@@ -38,6 +39,7 @@ pub struct ToolServer {
     client: BatchClient,
     limits: StepLimits,
     python: Option<PythonTool>,
+    agent: SessionAgent,
     components: Arc<[ComponentTool]>,
     /// Makes sure that the client's node runs. May block.
     prepare: Arc<dyn Fn() -> anyhow::Result<()> + Send + Sync>,
@@ -58,6 +60,7 @@ impl ToolServer {
             client,
             limits,
             python,
+            agent: SessionAgent::default(),
             components: ComponentTool::with_distinct_names(components, RUN_PYTHON).into(),
             prepare: Arc::new(|| Ok(())),
             order: None,
@@ -72,6 +75,11 @@ impl ToolServer {
         prepare: impl Fn() -> anyhow::Result<()> + Send + Sync + 'static,
     ) -> Self {
         Self { prepare: Arc::new(prepare), ..self }
+    }
+
+    /// Serves an agent that earlier HTTP requests may have served.
+    pub(crate) fn for_agent(self, agent: SessionAgent) -> Self {
+        Self { agent, ..self }
     }
 
     /// Serves the current HTTP request, whose order pays for the runs.
@@ -91,7 +99,7 @@ impl ToolServer {
         let prepare = self.prepare.clone();
         blocking(move || prepare()).await??;
         if let Some(python) = self.python.as_ref().filter(|_| name == RUN_PYTHON) {
-            return python.call(&self.client, self.limits, arguments).await;
+            return python.call(&self.client, self.limits, &self.agent, arguments).await;
         }
         let tool = self.components.iter().find(|tool| tool.name() == name);
         let tool = tool.with_context(|| format!("there is no tool `{name}`"))?;

@@ -5,16 +5,19 @@ use data_encoding::BASE64;
 use imagesize::ImageType;
 use serde_json::{Value, json};
 
+use crate::history::OutsideChange;
 use crate::journal::{Journal, RecordedStep};
 use compute_base::time::timestamp;
 
-/// Returns a notebook with a cell for each step.
-pub fn notebook_of(journal: &Journal) -> anyhow::Result<Value> {
+/// Returns a notebook with a cell for each step, and a warning where computed files were changed.
+pub fn notebook_of(journal: &Journal, changes: &[OutsideChange]) -> anyhow::Result<Value> {
     let mut cells = Vec::new();
     for number in 1..=journal.steps()? {
         let step = journal.step(number).with_context(|| format!("step {number}"))?;
+        cells.extend(warning(changes, Some(number)));
         cells.extend([heading(number, &step), code_cell(number, &step)]);
     }
+    cells.extend(warning(changes, None));
     let kernel = json!({ "name": "python3", "display_name": "Python 3", "language": "python" });
     Ok(json!({
         "nbformat": 4,
@@ -22,6 +25,26 @@ pub fn notebook_of(journal: &Journal) -> anyhow::Result<Value> {
         "metadata": { "kernelspec": kernel, "language_info": { "name": "python" } },
         "cells": cells,
     }))
+}
+
+fn warning(changes: &[OutsideChange], step: Option<u64>) -> Option<Value> {
+    let line =
+        |it: &OutsideChange| Some(format!("\n- {} {}.", code_span(&it.path), it.description()?));
+    let lines: String = changes.iter().filter(|it| it.step == step).filter_map(line).collect();
+    let id = step.map_or_else(|| "changes-last".to_owned(), |step| format!("changes-{step}"));
+    let text =
+        format!("**Warning: computed files were changed here, and not by the code.**\n{lines}");
+    (!lines.is_empty())
+        .then(|| json!({ "cell_type": "markdown", "id": id, "metadata": {}, "source": text }))
+}
+
+/// Quotes a name, so that Markdown shows it as text.
+fn code_span(name: &str) -> String {
+    let shown = |it: char| match it == '`' || it.is_control() || it.is_whitespace() && it != ' ' {
+        true => it.escape_unicode().to_string(),
+        false => it.to_string(),
+    };
+    format!("`{}`", name.chars().map(shown).collect::<String>())
 }
 
 /// Viewers show no metadata.
@@ -69,5 +92,13 @@ pub fn media_type_of(image: &[u8]) -> Option<&'static str> {
         ImageType::Png => Some("image/png"),
         ImageType::Jpeg => Some("image/jpeg"),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_name_cannot_leave_its_code_span() {
+        assert_eq!(super::code_span("é`\n<!--"), r"`é\u{60}\u{a}<!--`");
     }
 }

@@ -11,12 +11,13 @@ use axum::{Json, Router};
 use serde::Deserialize;
 use utoipa::{IntoParams, OpenApi};
 
-use crate::exchange::{McpExchange, RunningCalls};
+use crate::exchange::{McpExchange, RunningCalls, client_of};
 use crate::hosted::{HostedSession, HostedSessions, of_disk};
 use crate::mcp::{ComponentTool, MESSAGE_BYTES_MAX, PythonTool, ToolServer};
 use crate::runtimes::{Runtimes, StoredRuntime};
 use crate::session::StepLimits;
 use crate::step::FILES_BYTES_MAX;
+use compute_base::digest::Digest;
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::client::NodeClient;
@@ -102,7 +103,12 @@ impl AgentService {
         self.sessions.open(key, &self.slices.pools)
     }
 
-    fn server(&self, caller: &Caller, query: &McpQuery) -> Result<ToolServer, HttpProblem> {
+    fn server(
+        &self,
+        caller: &Caller,
+        query: &McpQuery,
+        client: Digest,
+    ) -> Result<ToolServer, HttpProblem> {
         if query.tool.len() > COMPONENTS_MAX {
             return Err(HttpProblem::malformed(format!("`tool` may occur {COMPONENTS_MAX} times")));
         }
@@ -132,12 +138,15 @@ impl AgentService {
         }
         let hosted = self.open(caller, query.session())?;
         let python = PythonTool {
+            watch: None,
             session: hosted.session.clone(),
             runtimes: self.runtimes.clone(),
             runtime: parse_name(runtime)?,
             program: compute_base::program::name().to_owned(),
         };
-        Ok(server(Some(python)).preparing(move || hosted.reserve(0)))
+        Ok(server(Some(python))
+            .for_agent(hosted.agent(client))
+            .preparing(move || hosted.reserve(0)))
     }
 }
 
@@ -160,7 +169,9 @@ async fn mcp(
     request: Request,
 ) -> Result<Response, HttpProblem> {
     let session = query.session().to_owned();
-    let server = service.on_disk(&caller, move |it, caller| it.server(caller, &query)).await?;
+    let client = client_of(request.headers());
+    let server =
+        service.on_disk(&caller, move |it, caller| it.server(caller, &query, client)).await?;
     let pools = &service.slices.pools;
     let run = pools.runs.reserve(&caller.tenant, 1)?;
     let mut memory = pools.memory_of(&caller.tenant)?;
@@ -282,8 +293,8 @@ async fn upload(
         hosted
             .reserve(content.len() as u64)
             .map_err(|it| HttpProblem::new(413, "too_large", it.to_string()))?;
-        let written = state.workspace.write(&file, &content, None);
+        let written = state.workspace.write(&file, &content);
         written.map_err(|error| HttpProblem::malformed(format!("cannot write the file: {error}")))
     };
-    service.on_disk(&caller, write).await.map(|_| StatusCode::NO_CONTENT)
+    service.on_disk(&caller, write).await.map(|()| StatusCode::NO_CONTENT)
 }

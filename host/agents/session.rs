@@ -9,10 +9,13 @@ use anyhow::{Context as _, ensure};
 use tempfile::NamedTempFile;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
+use crate::agent::SessionAgent;
+use crate::leaks::LeakWatch;
 use crate::listing::FileListing;
 use crate::runtimes::{Runtimes, StoredRuntime};
 use crate::step::{CODE_BYTES_MAX, STEP_VERSION, StateLayer, StepHead, StepOutput};
 use crate::workspace::Workspace;
+use crate::write_back::ProposedStep;
 use compute_base::binary::Binary;
 use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
@@ -46,6 +49,7 @@ pub struct StepCall {
     pub code: String,
     /// Whether to begin without variables.
     pub reset: bool,
+    pub agent: SessionAgent,
 }
 
 /// A clone is the same session.
@@ -63,6 +67,8 @@ pub struct SessionState {
 /// The result of a step.
 #[derive(Default)]
 pub struct StepReport {
+    /// The reasons why the call has changed nothing, and is no step.
+    pub refusal: Option<String>,
     pub stdout: Vec<u8>,
     pub images: Vec<Vec<u8>>,
     pub notes: Vec<String>,
@@ -90,6 +96,14 @@ impl PythonSession {
 
     pub(crate) fn of(workspace: Workspace) -> Self {
         Self(Arc::new(Mutex::new(SessionState { workspace, reported: HashSet::new(), last: None })))
+    }
+
+    /// Applies the options of `node mcp` to all later steps. Blocks the thread.
+    pub fn watch(&self, watch: &Arc<LeakWatch>) -> anyhow::Result<()> {
+        let workspace = &mut self.0.blocking_lock().workspace;
+        workspace.watch = Some(watch.clone());
+        watch.announce(&workspace.list()?);
+        Ok(())
     }
 
     /// Waits until no step runs.
@@ -141,7 +155,7 @@ pub async fn warm_up(
 ) -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let session = PythonSession::of(Workspace::hosted(directory.path())?);
-    let call = StepCall { code: String::new(), reset: false };
+    let call = StepCall { code: String::new(), reset: false, agent: SessionAgent::default() };
     let report = session.run(client, runtimes, runtime, limits, call).await?;
     ensure!(!report.failed, "{}", report.notes.join("; "));
     Ok(())
@@ -163,17 +177,6 @@ pub async fn run_on(
 }
 
 impl SessionState {
-    /// Writes the files that an interrupted step has not written yet, and returns a note on that.
-    fn resume(&self, number: u64) -> anyhow::Result<Option<String>> {
-        let step = self.workspace.journal.step(number)?;
-        let resume = |output| self.workspace.resume(&step.head.digests(), output).len();
-        let files = step.output().map_or(0, resume);
-        self.workspace.journal.mark_applied(number)?;
-        let note =
-            format!("step {number} was interrupted; {files} of its files are written only now");
-        Ok((files > 0).then_some(note))
-    }
-
     /// Returns the state after a step.
     fn state_after(&self, number: u64, proof: &SliceProof) -> anyhow::Result<Vec<StateLayer>> {
         if let Some((_, state)) = self.last.as_ref().filter(|it| it.0 == proof.claim_digest()) {
@@ -192,7 +195,7 @@ impl PreparedStep {
         session: OwnedMutexGuard<SessionState>,
         runtime: &StoredRuntime,
         limits: StepLimits,
-        StepCall { code, mut reset }: StepCall,
+        StepCall { code, mut reset, agent }: StepCall,
     ) -> anyhow::Result<Self> {
         let workspace = &session.workspace;
         let lock = workspace.journal.lock()?;
@@ -202,9 +205,8 @@ impl PreparedStep {
 
         let mut notes: Vec<_> =
             runtime.update_hint().filter(|_| session.last.is_none()).into_iter().collect();
-        if workspace.journal.applied_steps()? < last {
-            notes.extend(session.resume(last).context(DAMAGED)?);
-        }
+        notes.extend(workspace.recover().context(DAMAGED)?);
+        notes.extend(workspace.restore_note(last)?);
         let mut state = Vec::new();
         if let Some(proof) = previous.as_ref().filter(|_| !reset) {
             state = session.state_after(last, proof)?;
@@ -232,6 +234,7 @@ impl PreparedStep {
                 .unwrap_or(Limits::DEFAULT.output_bytes),
             directory: workspace.users_path(),
         };
+        agent.begin(&workspace.journal, last + 1, &head);
         let slice = workspace.journal.slice_of(&head)?;
         Ok(Self { session, _lock: lock, number: last + 1, head, slice, listing, notes })
     }
@@ -242,28 +245,30 @@ impl PreparedStep {
         Ok(self)
     }
 
-    /// Records the step, and then applies its changes.
+    /// Records the step and applies its changes, or does neither.
     fn finish(mut self, result: &RunResult) -> anyhow::Result<StepReport> {
         let (head, listing) = (&self.head, &self.listing);
         let SessionState { workspace, reported, last } = &mut *self.session;
         let archive = result.output.as_deref().unwrap_or_default();
         ensure!(Digest::of(archive) == result.proof.output().blake3, "the node sent no output");
-        workspace.journal.append(self.number, head, &result.proof, archive)?;
+        let number = self.number;
+        let commit = || workspace.journal.append(number, head, &result.proof, archive);
         let output = match result.outcome {
             Outcome::Done => StepOutput::read(archive).map_err(|error| format!("{error:#}")),
             outcome => Err(advice_on(outcome)),
         };
         let claim = result.proof.claim_digest();
-        *last = output.as_ref().ok().map(|output| (claim, output.state_after(&head.state)));
+        let nothing = StepOutput::default();
+        let step =
+            ProposedStep { number, head, output: output.as_ref().unwrap_or(&nothing), listing };
+        let written = workspace.write_back(&step, commit)?;
+        if written.is_ok() {
+            *last = Some((claim, step.output.state_after(&head.state)));
+        }
         let mut report = match output {
             Ok(output) => StepReport {
                 stdout: output.stdout.to_vec(),
                 images: output.images().map(<[u8]>::to_vec).collect(),
-                notes: [
-                    workspace.conflicts(&head.digests(), &output, listing),
-                    workspace.apply(&output, listing),
-                ]
-                .concat(),
                 failed: output.failed,
                 ..StepReport::default()
             },
@@ -274,13 +279,25 @@ impl PreparedStep {
                 ..StepReport::default()
             },
         };
-        workspace.journal.mark_applied(self.number)?;
+        match written {
+            Ok(notes) => {
+                report.notes.extend(notes);
+                report.proof = format!("step {number}, proof {claim}");
+            }
+            Err(refusal) => {
+                report.refusal = Some(format!(
+                    "No file was changed, and no variable, because the call is refused:{refusal}\n\
+                    If an object of an earlier call keeps making these changes, use `reset`."
+                ));
+                report.failed = true;
+                report.proof = "no step, and no proof".into();
+            }
+        }
         // These come first, because a long list of notes is cut.
         report.notes.splice(..0, self.notes.into_iter().chain(listing.surplus_note()));
         let unusable = listing.unusable.iter();
         let unusable = unusable.map(|(path, why)| format!("`{path}` is not in the sandbox: {why}"));
         report.notes.extend(unusable.filter(|note| reported.insert(note.clone())));
-        report.proof = format!("step {}, proof {claim}", self.number);
         Ok(report)
     }
 }

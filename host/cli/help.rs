@@ -7,12 +7,12 @@ const MAIN: [&str; 5] = ["convert", "infer", "run", "verify", "compare"];
 
 /// All other commands. A test checks that none is missing.
 const GROUPS: &str = "  \
-  list, logs, cancel, retry            Follow runs and queued tasks
-  module, model, runtime, mcp          Store programs, and serve them to agents
-  proof, key, diff, doctor, cache      Inspect proofs, keys, engines and cache
-  serve, health, token, work, cluster  Serve over HTTP, or work in a cluster
-  remote, account, price, courier      Buy and sell runs, and deliver files
-  help, completions, man               Show the options of each command";
+  list, logs, cancel, retry             Follow runs and queued tasks
+  module, model, runtime, mcp, session  Store programs, and serve them to agents
+  proof, key, diff, doctor, cache       Inspect proofs, keys, engines and cache
+  serve, health, token, work, cluster   Serve over HTTP, or work in a cluster
+  remote, account, price, courier       Buy and sell runs, and deliver files
+  help, completions, man                Show the options of each command";
 
 const EXAMPLES: &str = "\
 Examples:

@@ -14,6 +14,7 @@ mod runtime;
 mod module;
 /// `node mcp`, and the lock of the node that it starts.
 pub mod mcp;
+mod session;
 mod proof_args;
 mod proof;
 mod runs;
@@ -44,6 +45,7 @@ use self::proof::{PROOF_EXAMPLES, ProofCommand};
 use self::run::RunArgs;
 use self::runs::{CancelArgs, LIST_EXAMPLES, ListArgs, LogsArgs};
 use self::runtime::{RUNTIME_EXAMPLES, RuntimeCommand};
+use self::session::{SESSION_EXAMPLES, SessionCommand};
 use self::verify::{
     DIFF_EXAMPLES, DOCTOR_EXAMPLES, DiffArgs, DoctorArgs, VERIFY_EXAMPLES, VerifyArgs,
 };
@@ -92,6 +94,9 @@ pub enum SliceCommand {
     /// Offer Python and components as tools to an agent, over standard input and output
     #[command(after_help = MCP_EXAMPLES)]
     Mcp(Deferred<Placed<McpArgs>>),
+    /// Undo the changes that an agent's Python has made to a directory
+    #[command(after_help = SESSION_EXAMPLES)]
+    Session(Deferred<WithJson<SessionCommand>>),
     /// Keep a node running, for `Node.local` of the Python client
     #[command(hide = true)]
     KeepNode,
@@ -138,6 +143,7 @@ pub fn main(command: SliceCommand, session: Session) -> anyhow::Result<ExitStatu
             runtime::main(command, json, &session)
         }
         SliceCommand::Mcp(Deferred(args)) => args.execute(session, mcp::serve),
+        SliceCommand::Session(Deferred(WithJson { command, json })) => session::main(command, json),
         SliceCommand::KeepNode => mcp::keep_node(&session),
         SliceCommand::Proof(Deferred(command)) => proof::main(command, &session),
     }

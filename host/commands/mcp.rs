@@ -12,8 +12,11 @@ use anyhow::{Context as _, bail};
 use clap::Args;
 use parking_lot::Mutex;
 
-use super::{ExitStatus, guest, print, runtime};
-use compute_agents::{ComponentTool, PythonSession, PythonTool, Runtimes, ToolServer, python_data};
+use super::{ExitStatus, guest, print, print_error, runtime};
+use compute_agents::{
+    ComponentTool, FileRules, LeakWatch, PythonSession, PythonTool, Runtimes, StepPlace,
+    ToolServer, python_data,
+};
 use compute_base::{private_file, program};
 use compute_batch::{BatchClient, Session, with_step_client};
 use compute_interface::client::{BlockingClient, NodeClient};
@@ -28,6 +31,13 @@ pub struct McpArgs {
     /// The directory of the session, whose visible files `run_python` reads and changes
     #[arg(long, value_name = "DIR", required_unless_present = "tools")]
     dir: Option<PathBuf>,
+    /// Files that code can neither see nor create, in gitignore syntax; may be repeated
+    #[arg(long, value_name = "PATTERN", requires = "dir")]
+    exclude: Vec<String>,
+    /// Files that code cannot create, change or remove; all without a pattern; may be repeated
+    #[arg(long, value_name = "PATTERN", requires = "dir")]
+    #[arg(num_args = 0..=1, default_missing_value = FileRules::ALL)]
+    read_only: Vec<String>,
     /// The runtime of `run_python`
     #[arg(long, value_name = "NAME", default_value = python_data::NAME, requires = "dir")]
     runtime: ModuleName,
@@ -41,6 +51,7 @@ pub struct McpArgs {
 pub const MCP_EXAMPLES: &str = "\
 Examples:
   node mcp --dir work
+  node mcp --dir work --exclude '*.pem' --read-only data/
   node mcp --dir work --tool geo --timeout 2m
   node mcp --dir work --on studio --cost-max 2
   node verify work
@@ -56,14 +67,7 @@ pub fn serve(args: McpArgs, session: &Session) -> anyhow::Result<ExitStatus> {
         let digest = stored.find(key).map_err(|error| guest::not_found(error, &stored))?;
         components.extend(ComponentTool::all_of(&key.to_string(), digest, &stored.read(&digest)?)?);
     }
-    let data_dir = std::path::absolute(session.data_dir())?;
-    let python =
-        args.dir.as_deref().map(PythonSession::open).transpose()?.map(|opened| PythonTool {
-            session: opened,
-            runtimes: Arc::new(Runtimes::in_state(&session.state)),
-            runtime: args.runtime,
-            program: format!("{} --data-dir {:?}", program::name(), data_dir.to_string_lossy()),
-        });
+    let python = args.dir.as_deref().map(|it| python_tool(it, &args, session)).transpose()?;
     let limits = runtime::step_limits(args.limits, session)?;
     let work = async |client: BatchClient| {
         let is_local = matches!(client, NodeClient::Socket(_));
@@ -75,6 +79,23 @@ pub fn serve(args: McpArgs, session: &Session) -> anyhow::Result<ExitStatus> {
         server.serve_stdio().await
     };
     Ok(with_step_client(session, work)?.map_or(ExitStatus::Interrupted, |()| ExitStatus::Done))
+}
+
+fn python_tool(directory: &Path, args: &McpArgs, session: &Session) -> anyhow::Result<PythonTool> {
+    let data_dir = std::path::absolute(session.data_dir())?;
+    let rules = FileRules::new(directory, &args.exclude, &args.read_only)?;
+    let opened = PythonSession::open(directory)?;
+    let place = if session.remote.is_some() { StepPlace::Remote } else { StepPlace::Local };
+    let warn = |warning: &str| print_error("warning", &warning);
+    let watch = Arc::new(LeakWatch::start(directory, &rules, place, warn)?);
+    opened.watch(&watch)?;
+    Ok(PythonTool {
+        session: opened,
+        watch: Some(watch),
+        runtimes: Arc::new(Runtimes::in_state(&session.state)),
+        runtime: args.runtime.clone(),
+        program: format!("{} --data-dir {:?}", program::name(), data_dir.to_string_lossy()),
+    })
 }
 
 /// Keeps a node running until standard input ends, and prints the directory of its socket.

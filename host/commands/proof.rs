@@ -15,14 +15,15 @@ use self::pack::{PACK_EXAMPLES, PackArgs};
 use self::page::{PAGE_EXAMPLES, PageArgs};
 use super::{ExitStatus, print, print_error, print_one, printable};
 use crate::proof_args::ProofArgs;
-use compute_agents::{Journal, notebook_of};
+use compute_agents::{Journal, OutsideChange, notebook_of};
 use compute_base::key::KeyOwner;
 use compute_base::time::timestamp;
 use compute_batch::Session;
 use compute_proof::{Claim, SliceProof};
 use compute_slices::verdict::Verdict;
 use compute_verifier::{
-    AnyProof, CheckDepth, Evidence, HeldFiles, NotValid, PartStatus, ProofFile, Signers,
+    AnyProof, CheckDepth, Evidence, EvidenceKind, HeldFiles, NotValid, PartStatus, ProofFile,
+    Signers,
 };
 
 #[derive(Subcommand)]
@@ -104,20 +105,27 @@ fn show_notebook(directory: &Path, session: &Session) -> anyhow::Result<ExitStat
     let name = directory.display();
     let journal = Journal::of(directory)
         .with_context(|| format!("--ipynb needs a session, and `{name}` has no `.session`"))?;
-    let notebook = compare_journal(directory, session).and_then(|()| notebook_of(&journal));
+    let notebook = compare_journal(directory, session).and_then(|it| notebook_of(&journal, &it));
     let notebook = notebook.with_context(|| format!("cannot show session `{name}`"))?;
     print(format!("{notebook:#}\n").as_bytes())?;
     Ok(ExitStatus::Done)
 }
 
 /// Fails unless the steps of a session are those of its proofs. Its present files do not count.
-fn compare_journal(directory: &Path, session: &Session) -> anyhow::Result<()> {
+/// Returns the changes from outside.
+fn compare_journal(directory: &Path, session: &Session) -> anyhow::Result<Vec<OutsideChange>> {
     let files = HeldFiles { proof: directory.to_owned(), ..HeldFiles::default() };
     let evidence = Evidence::read(files, &ProofArgs::default().job_parts(session)?)?;
     let signers = Signers::new(session, None)?;
     let mut report = compute_verifier::check(&evidence, &signers, CheckDepth::Files);
     report.parts.retain(|part| part.file.is_none());
-    report.objection().as_ref().and_then(Verdict::why).map_or(Ok(()), |why| bail!("{why}"))
+    if let Some(why) = report.objection().as_ref().and_then(Verdict::why) {
+        bail!("{why}");
+    }
+    Ok(match evidence.kind {
+        EvidenceKind::Session { from_outside, .. } => from_outside,
+        _ => Vec::new(),
+    })
 }
 
 fn show(file: &Path, json: bool) -> anyhow::Result<ExitStatus> {

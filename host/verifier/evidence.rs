@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use tempfile::{NamedTempFile, TempPath};
 
 use crate::report::{CheckedPart, PartRole};
+use compute_agents::OutsideChange;
 use compute_base::digest::Digest;
 use compute_base::key::PublicKey;
 use compute_proof::SliceProof;
@@ -59,14 +60,6 @@ pub enum EvidenceKind {
         steps: u64,
         from_outside: Vec<OutsideChange>,
     },
-}
-
-/// A file of a session that is not as the previous step left it.
-pub struct OutsideChange {
-    /// The step that has found it; none after the last one.
-    pub step: Option<u64>,
-    pub path: String,
-    pub was_computed: bool,
 }
 
 pub struct ClaimedJob {

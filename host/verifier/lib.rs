@@ -28,7 +28,7 @@ pub use self::any_proof::{AnyProof, NotValid, ProofFile};
 pub use self::check::{CheckDepth, check};
 pub use self::describe::{StepSummary, describe_run};
 pub use self::directory::ProofDirectory;
-pub use self::evidence::{Evidence, EvidenceKind, HeldFiles, OutsideChange};
+pub use self::evidence::{Evidence, EvidenceKind, HeldFiles};
 pub use self::files::stem_of;
 pub use self::job_parts::{COMPARE_WITH_RESULTS, GivenParts, JobParts};
 pub use self::kinds::unused_modules;

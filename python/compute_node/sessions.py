@@ -174,7 +174,8 @@ class Session:
     def save(self, directory: FileName) -> None:
         """Writes the files and the proofs to a new directory, for `node verify DIRECTORY`."""
         Path(directory).mkdir(parents=True)
-        journal = {**self._journal, "last": b"%d\n" % self._steps}
+        Path(directory, ".session").mkdir(mode=0o700)
+        journal = {".gitignore": b"*\n", **self._journal, "last": b"%d\n" % self._steps}
         files = {path: data for path, data in self.files.items() if is_visible(path)}
         files.update({f".session/{name}": data for name, data in journal.items()})
         for path, data in files.items():

@@ -283,6 +283,7 @@ class LieTest(NodeTest):
         call()
         session.save(self.out / "saved")
         self.assertEqual((self.out / "saved/.session/last").read_text(), "1\n")
+        self.assertEqual((self.out / "saved/.session/.gitignore").read_text(), "*\n")
 
     def test_a_list_ends_whatever_cursors_the_node_sends(self) -> None:
         run = {"state": "done", "module": "a", "input_bytes": 1, "started_unix_ms": 1}

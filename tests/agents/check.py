@@ -23,6 +23,7 @@ import scripts
 import serving
 import sessions
 import variables
+import write_back
 from harness import ROOT, Node, node_under_test
 
 
@@ -69,7 +70,7 @@ if __name__ == "__main__":
                 comparison.compare_docstrings(node)
             engines.check(node)
         else:
-            sessions.check(node, Path(npm), habits.check, variables.check, released.check)
+            sessions.check(node, Path(npm), habits.check, variables.check, released.check, write_back.check)
             with node.serving():
                 scripts.check(node)
                 comparison.compare(node, every=8)

@@ -108,7 +108,7 @@ async def places(node: Node, client: Client) -> None:
     assert "not kept" in text and "`/tmp/four`" in text and "`/five`" in text, text
     with (work / "huge").open("w") as huge:
         huge.truncate(300 << 20)
-    text, _ = await run(client, "open('huge', 'a').write('x')")
+    text, _ = await run(client, "open('huge', 'a').write('x')", fails=True)
     assert "not in the sandbox, which holds" in text and (work / "huge").stat().st_size == 300 << 20, text
     (work / "huge").unlink()
 

@@ -84,7 +84,9 @@ def python_client(node: Node, url: str, buyer: str) -> None:
 async def on_a_remote(node: Node) -> None:
     async with connect(node, "--dir", "bought", "--on", "seller", "--cost-max", "2.5") as client:
         await run(client, "x = 6")
-        assert (await run(client, "x * 7"))[0].startswith("42")
+        (node.work / "bought/late.pem").touch(0o600)
+        text, _ = await run(client, "x * 7")
+        assert text.startswith("42") and "private files (`late.pem`)" in text, text
         refusal, _ = await run(client, "1", fails=True)
         assert "--cost-max" in refusal and "no file was changed" in refusal, refusal
 

@@ -111,12 +111,12 @@ async def files(node: Node, client: Client) -> None:
     (work / "link").symlink_to(node.work / "report")
     code = """import os
 print(sorted(os.listdir()))
-open('mine.txt', 'r+').write('F'); os.remove('gone.txt'); os.makedirs('empty/below'); os.mkdir('link')
-for name in 'link/planted', '.env', '../planted': open(name, 'w').write('x')"""
+open('mine.txt', 'r+').write('F'); os.remove('gone.txt'); os.makedirs('empty/below')"""
+    plant = "\nos.mkdir('link')\nfor name in 'link/planted', '.env', '../planted': open(name, 'w').write('x')"
+    text, _ = await run(client, code + plant, fails=True)
+    assert "is a link" in text and "`.env`" in text and (work / "mine.txt").read_text() == "former", text
     text, _ = await run(client, code)
-    assert text.startswith("['gone.txt', 'mine.txt']"), text
-    kept = {(work / part).read_text() for part in text.split("`") if part.startswith(".session/")}
-    assert kept == {"former", "gone"} and (work / "mine.txt").read_text() == "Former", text
+    assert text.startswith("['gone.txt', 'mine.txt']") and (work / "mine.txt").read_text() == "Former", text
     assert not list(node.work.rglob("planted")) and (work / ".env").read_text() == "secret"
     assert not (work / "gone.txt").exists() and (work / "empty/below").is_dir()
 
@@ -172,6 +172,7 @@ def changed_sessions(node: Node) -> None:
     assert verdict["steps"] == 3 and changes == [(2, "b"), (None, "a"), (None, "b")], verdict
     summary = node.output("verify", "short", "--step", "3")
     assert "only step 3 again; changed from outside: `a` (after the last step), `b` (step 2)" in summary, summary
+    assert "`a` was computed by step 1 and removed" in summary, summary
     assert "the last step is 3" in node.run("verify", "short", "--step", "4").stderr
 
     def replace(path: Path, old: bytes, new: bytes) -> None:
@@ -225,6 +226,26 @@ def changed_sessions(node: Node) -> None:
         assert ran.returncode == 1 and reason in ran.stdout, (reason, ran)
 
 
+async def protected_files(node: Node) -> None:
+    work = node.work / "protected"
+    subprocess.run(["git", "init", "-q", work], check=True)
+    (work / "data").mkdir()
+    for name in ".gitignore", "ignored", "private", "data/a":
+        (work / name).write_text("ignored")
+    (work / "private").chmod(0o600)
+    async with connect(node, "--dir", "protected") as client:
+        await run(client, "import os; os.remove('private'); open('result', 'w').close()")
+    subprocess.run(["git", "add", "-f", ".session"], cwd=work, check=True)
+    async with connect(node, "--dir", "protected", "--read-only", "--exclude", "./result") as client:
+        assert "All files are read-only" in (await client.list_tools()).tools[0].description
+        text, _ = await run(client, "sorted(os.listdir())")
+        assert "['data', 'ignored']" in text and "excluded (`result`)" in text and "git rm" in text, text
+        assert "--read-only" in (await run(client, "os.remove('data/a')", fails=True))[0]
+    packed = node.run("proof", "pack", "protected", "--json")
+    [named] = json.loads(packed.stdout)["sensitive"]
+    assert named["ignored"] == ["ignored"] and "private" in named["private"] and "`ignored`" in packed.stderr
+
+
 async def check_all(node: Node, npm: Path, more: list[Callable[[Node], Awaitable[None]]]) -> None:
     node.output("module", "add", HERE / "add.wat", "--name", "adder")
     # The first server starts the node, which the others use too.
@@ -238,6 +259,7 @@ async def check_all(node: Node, npm: Path, more: list[Callable[[Node], Awaitable
             await files(node, limited)
         for each in more:
             await each(node)
+        await protected_files(node)
         await large_file(node)
         await cancelled_call(node)
         script = shutil.copy(HERE / "client.mjs", npm / "mcp-client.mjs")

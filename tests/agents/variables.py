@@ -91,6 +91,18 @@ async def interrupted_step(node: Node) -> None:
         assert "interrupted" not in (await run(client, "1"))[0]
 
 
+async def two_agents_and_an_edit(node: Node) -> None:
+    async with connect(node, "--dir", "two") as first, connect(node, "--dir", "two") as second:
+        await run(first, "with open('total', 'w') as file: file.write('3')")
+        (node.work / "two/total").write_text("300")
+        assert "inherits the variables of step 1" in (await run(second, "x = 2"))[0]
+        assert (await run(first, "x"))[0].startswith("Warning: another agent has run step 2")
+    (node.work / "two/total").write_text("400")
+    edit = "`total` was computed by step 1 and edited outside the session"
+    cells = nbformat.reads(node.output("proof", "show", "two", "--ipynb"), 4).cells
+    assert f"{edit} before step 2" in cells[2].source and f"{edit} after the last" in cells[-1].source
+
+
 async def sizes(node: Node) -> None:
     async with connect(node, "--dir", "sizes") as client:
         await run(client, "import numpy as np; table = np.arange(3e6); (table * 2).sum(); zeros = np.zeros(10**7)")
@@ -130,5 +142,6 @@ async def released_session(node: Node) -> None:
 async def check(node: Node) -> None:
     await all_kinds(node)
     await interrupted_step(node)
+    await two_agents_and_an_edit(node)
     await sizes(node)
     print("passed: variables", flush=True)

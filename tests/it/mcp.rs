@@ -60,11 +60,19 @@ fn message(method: &str, params: &Value) -> Value {
 
 /// Begins an endless call with the id 7, and returns the lines of its event stream.
 fn endless_call(node: &TestNode, meta: &Value) -> impl Iterator<Item = String> + use<> {
+    endless_call_with(node, meta, &HEADERS)
+}
+
+fn endless_call_with(
+    node: &TestNode,
+    meta: &Value,
+    headers: &[(&str, &str)],
+) -> impl Iterator<Item = String> + use<> {
     let mut call = message("tools/call", &json!({ "name": "endless", "_meta": meta }));
     call["id"] = 7.into();
     let body = call.to_string();
     let mut stream: TcpStream = raw_http::connect(node.address);
-    stream.write_all(&raw_http::head("POST /mcp?tool=tools", &HEADERS, body.len())).unwrap();
+    stream.write_all(&raw_http::head("POST /mcp?tool=tools", headers, body.len())).unwrap();
     stream.write_all(body.as_bytes()).unwrap();
     let head = Message::read_head(&mut stream).unwrap();
     assert_eq!(head.headers["content-type"], "text/event-stream");
@@ -99,4 +107,30 @@ fn a_call_reports_progress_and_outlasts_other_cancellations() {
     }
     cancel(&node, "", 7);
     assert!(events.any(|event| event.contains("was cancelled")));
+}
+
+#[test]
+fn a_cancellation_ends_no_call_of_another_client() {
+    let node = node_with_tools();
+    let about = json!({ "name": "test", "version": "1" });
+    let hello = json!({ "protocolVersion": "2025-06-18", "capabilities": {}, "clientInfo": about });
+    let mut hello = message("initialize", &hello);
+    hello["id"] = 0.into();
+    let post = |headers: &[(&str, &str)], body: &Value| {
+        node.request("POST /mcp?tool=tools", headers, body.to_string().as_bytes())
+    };
+    let ids = [(); 2].map(|()| post(&HEADERS, &hello).headers["mcp-session-id"].clone());
+    assert_ne!(ids[0], ids[1]);
+    let named = [&HEADERS[..], &[("mcp-session-id", &ids[0])]].concat();
+    for line in ["GET /mcp", "DELETE /mcp"] {
+        assert_eq!(node.request(line, &named, b"").status(), 405);
+    }
+    let mut own = endless_call_with(&node, &json!({}), &named);
+    let others = [(); 2].map(|()| endless_call(&node, &json!({ "progressToken": 1 })));
+    cancel(&node, "", 7);
+    post(&named, &message("notifications/cancelled", &json!({ "requestId": 7 })));
+    assert!(own.next().unwrap().contains("was cancelled"));
+    for event in others.into_iter().flat_map(|events| events.take(2)) {
+        assert!(event.contains("notifications/progress"), "{event}");
+    }
 }

@@ -45,7 +45,7 @@ pub fn split(archive: &[u8], journal: &Journal) -> io::Result<Vec<u8>> {
         let content = &archive[part.clone()];
         let blake3 = Digest::of(content);
         if !journal.has(&blake3, content.len() as u64) {
-            write_file(&journal.copy_path(&blake3), content, None)?;
+            write_file(&journal.copy_path(&blake3), content)?;
         }
         contents.push(CutContent { offset: part.start, bytes: content.len() as u64, blake3 });
         rest.extend(&archive[end..part.start]);

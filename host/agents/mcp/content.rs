@@ -19,7 +19,7 @@ const IMAGE_BYTES_MAX: usize = 3 << 20;
 const SIDE_PIXELS_MAX: usize = 8_000;
 
 pub fn of_step(report: StepReport) -> CallToolResult {
-    let StepReport { stdout, images, mut notes, failed, proof } = report;
+    let StepReport { refusal, stdout, images, mut notes, failed, proof } = report;
     if notes.len() > NOTES_MAX {
         let more = notes.split_off(NOTES_MAX).len();
         notes.push(format!("[{more} more notes on files]"));
@@ -36,7 +36,8 @@ pub fn of_step(report: StepReport) -> CallToolResult {
     }
     notes.push(proof);
     let printed = (!stdout.is_empty()).then(|| text(&stdout));
-    let content = printed.into_iter().chain(shown).chain([text(notes.join("\n").as_bytes())]);
+    let first = refusal.map(ContentBlock::text).into_iter().chain(printed);
+    let content = first.chain(shown).chain([text(notes.join("\n").as_bytes())]);
     result(content.collect(), failed)
 }
 

@@ -8,6 +8,8 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::content;
+use crate::agent::{SessionAgent, SharingNotice};
+use crate::leaks::LeakWatch;
 use crate::runtimes::{Runtimes, StoredRuntime};
 use crate::session::{PythonSession, RUN_PYTHON, StepCall, StepLimits};
 use compute_base::blocking::blocking;
@@ -17,6 +19,7 @@ use compute_slices::modules::ModuleName;
 #[derive(Clone)]
 pub struct PythonTool {
     pub session: PythonSession,
+    pub watch: Option<Arc<LeakWatch>>,
     pub runtimes: Arc<Runtimes>,
     /// The runtime is looked up for each call, so the user can fetch it meanwhile.
     pub runtime: ModuleName,
@@ -47,10 +50,11 @@ impl PythonTool {
         let text = format!(
             "Runs Python in a sandbox, and returns what it prints, the value of its last \
             expression, a traceback, figures as images, and the names of changed files. The working \
-            directory has the user's files; only files there persist between calls. There is no \
+            directory has the user's files, which persist between calls. There is no \
             network, no pip, no subprocess and no thread. Each call has a proof by which it can be \
             run again. {facts}"
         );
+        let text = self.watch.iter().fold(text, |text, it| text + &it.rules.description());
         let reset = "Forget all variables and imports first; files stay.";
         let schema = json!({
             "type": "object",
@@ -69,6 +73,7 @@ impl PythonTool {
         &self,
         client: &BatchClient,
         limits: StepLimits,
+        agent: &SessionAgent,
         arguments: JsonObject,
     ) -> anyhow::Result<CallToolResult> {
         let usage = || format!("`{RUN_PYTHON}` takes the string `code`, and the boolean `reset`");
@@ -77,16 +82,34 @@ impl PythonTool {
         let reset = reset.unwrap_or(false);
         let code = code.or(reset.then(String::new)).with_context(usage)?;
         let runtime = self.runtime().await?;
-        let step =
-            self.session.run(client, &self.runtimes, runtime, limits, StepCall { code, reset });
-        Ok(content::of_step(step.await?))
+        let call = StepCall { code, reset, agent: agent.clone() };
+        let report = self.session.run(client, &self.runtimes, runtime, limits, call).await;
+        // A call that fails may have sent the files too.
+        let leaks: Vec<_> = self.watch.iter().flat_map(|it| it.take_notes()).collect();
+        let with_leaks = |error| leaks.iter().fold(error, |error, it| anyhow!("{error:#}\n{it}"));
+        let mut report = report.map_err(with_leaks)?;
+        report.notes.splice(..0, leaks);
+        let mut warning = None;
+        match agent.take_notice() {
+            Some(SharingNotice::Inherited(note)) => report.notes.insert(0, note),
+            Some(SharingNotice::Interleaved(text)) => {
+                warning = Some(content::text(text.as_bytes()))
+            }
+            None => {}
+        }
+        let mut result = content::of_step(report);
+        result.content.splice(..0, warning);
+        Ok(result)
     }
 }
 
 fn facts_of(runtime: &StoredRuntime) -> String {
     let version = runtime.version();
     let state = match version.is_some_and(|version| version.keeps_state) {
-        true => "As in a notebook, variables and imports persist between calls.",
+        true => {
+            "As in a notebook, variables and imports persist too. All clients of this session \
+            share them: a gap in the step numbers of your results means that another one has run."
+        }
         false => "Each call begins without variables and imports.",
     };
     let packages = match runtime.packages.join(", ").as_str() {

@@ -1,16 +1,18 @@
 //! `node proof pack`: writes one file with which a stranger verifies a proof.
 
+use std::collections::BTreeSet;
 use std::io::{BufWriter, Write as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use clap::Args;
 use indicatif::HumanBytes;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::proof_args::ProofArgs;
 use crate::waiting::while_showing;
 use crate::{ExitStatus, print, print_error, print_one, printable};
+use compute_agents::{Journal, LISTED_MAX, SensitiveFiles};
 use compute_base::storage::digest_of;
 use compute_batch::{NewFiles, Session, Spool};
 use compute_slices::export::{OmittedKind, OmittedPart};
@@ -83,13 +85,38 @@ pub fn write(args: &PackArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let new_files = new_files.replace_only("a pack that this node has made", |there| {
         there.is_made && PathKind::of(there.path) == PathKind::Pack
     });
+    let sensitive = warn_of_sensitive_files(&contents).with_context(context)?;
     let file = new_files.begin(&out)?;
     let written = while_showing("packing", || contents.write(BufWriter::new(file.as_file())));
     written.with_context(context)?.flush()?;
     file.as_file().sync_all()?;
     let digest = digest_of(&mut file.reopen()?)?;
     new_files.place(file, &out, &digest)?;
-    list(&contents, &out, args.json)
+    list(&contents, &out, &sensitive, args.json)
+}
+
+/// Names the ignored and private files of each session, and returns all of them for `--json`.
+fn warn_of_sensitive_files(contents: &PackContents) -> anyhow::Result<Vec<Value>> {
+    let directories = files_of(contents).filter_map(Path::parent);
+    let journals: BTreeSet<_> = directories.filter(|it| it.ends_with(Journal::DIRECTORY)).collect();
+    let mut all = Vec::new();
+    for directory in journals.into_iter().filter_map(Path::parent) {
+        let files = SensitiveFiles::of_session(&Path::new(".").join(directory))?;
+        if files.is_empty() {
+            continue;
+        }
+        let session = directory.to_string_lossy();
+        let warning = format!(
+            "the pack of `{session}` has {}; --json lists all. If one is secret, do not send the \
+            pack: remove `.session`, and repeat the steps with `node mcp --exclude PATTERN`",
+            files.describe(LISTED_MAX)
+        );
+        print_error("warning", &warning);
+        let ignored = Vec::from_iter(files.ignored.keys());
+        let private = Vec::from_iter(files.private.keys());
+        all.push(json!({ "session": session, "ignored": ignored, "private": private }));
+    }
+    Ok(all)
 }
 
 /// Returns the files that a pack or a page copies.
@@ -100,7 +127,12 @@ pub fn files_of<'a>(contents: &'a PackContents) -> impl Iterator<Item = &'a Path
     })
 }
 
-fn list(contents: &PackContents, out: &Path, json: bool) -> anyhow::Result<ExitStatus> {
+fn list(
+    contents: &PackContents,
+    out: &Path,
+    sensitive: &[Value],
+    json: bool,
+) -> anyhow::Result<ExitStatus> {
     for part in &contents.uncovered {
         print_error("note", &format_args!("left out: {}", part.detail));
     }
@@ -111,7 +143,11 @@ fn list(contents: &PackContents, out: &Path, json: bool) -> anyhow::Result<ExitS
         let files: Vec<_> =
             files.map(|(name, it)| json!({ "name": name, "bytes": it.bytes })).collect();
         let file = out.to_string_lossy();
-        let object = json!({ "file": file, "bytes": bytes, "entries": files, "omitted": omitted });
+        let mut object =
+            json!({ "file": file, "bytes": bytes, "entries": files, "omitted": omitted });
+        if !sensitive.is_empty() {
+            object["sensitive"] = sensitive.into();
+        }
         return print_one(true, &object, "");
     }
     let mut lines: Vec<String> = files

@@ -5,12 +5,12 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use crate::{ExitStatus, print, print_error, printable};
+use compute_agents::{OutsideChange, OutsideChangeKind};
 use compute_interface::terminal::is_broken_pipe;
 use compute_slices::verdict::Verdict;
 use compute_verifier::pack::UnpackedFiles;
 use compute_verifier::{
-    CheckedPart, Evidence, EvidenceKind, JobParts, OutsideChange, PartRole, PartStatus,
-    StepSummary, VerifyReport,
+    CheckedPart, Evidence, EvidenceKind, JobParts, PartRole, PartStatus, StepSummary, VerifyReport,
 };
 
 /// Most files of a session in the verdict's line, and most parts of one kind on standard error.
@@ -41,6 +41,12 @@ impl VerdictPrinter<'_> {
         if !self.json {
             steps.iter().for_each(|step| print_error("claim", &self.named(&step.line)));
             self.print_parts(&report.parts);
+            if let EvidenceKind::Session { from_outside, .. } = &evidence.kind {
+                let edits = from_outside.iter().filter(|it| it.kind == OutsideChangeKind::Edited);
+                edits
+                    .filter_map(of_computed)
+                    .for_each(|edit| print_error("warning", &printable(&edit)));
+            }
         }
         let (mut fields, summary) = self.of_kind(evidence, report);
         let check = |CheckedPart { role, status, file, detail }: &CheckedPart| {
@@ -121,7 +127,12 @@ impl VerdictPrinter<'_> {
                 format!("the parts cover the input; ran {ran} of {parts}{reduce} again{absent}")
             }
             EvidenceKind::Session { steps, from_outside } => {
-                let change = |it: &OutsideChange| json!({ "step": it.step, "path": it.path });
+                let change = |it: &OutsideChange| {
+                    json!({
+                        "step": it.step, "path": it.path, "change": it.kind.word(),
+                        "computed_by": it.computed_by,
+                    })
+                };
                 (fields["steps"], fields["claim"]) = (json!(steps), json!(claim));
                 fields["from_outside"] = from_outside.iter().map(change).collect();
                 let (claim, changes) = (claim.unwrap_or_default(), outside_summary(from_outside));
@@ -153,10 +164,18 @@ fn video_summary(has_audio: bool, segments: usize, sample: &[usize]) -> String {
     }
 }
 
+fn of_computed(change: &OutsideChange) -> Option<String> {
+    Some(format!("`{}` {}", change.path, change.description()?))
+}
+
 fn outside_summary(changes: &[OutsideChange]) -> String {
     // Many inputs must not hide a changed result.
     let mut sorted: Vec<_> = changes.iter().collect();
-    sorted.sort_by_key(|it| (!it.was_computed, it.step == Some(1)));
+    sorted.sort_by_key(|it| {
+        (it.computed_by.is_none(), it.computed_by.map(|_| it.kind), it.step == Some(1))
+    });
+    let computed = sorted.iter().take(NAMED_MAX).filter_map(|it| of_computed(it));
+    let computed: String = computed.flat_map(|it| ["; ".to_owned(), it]).collect();
     let shown = sorted.into_iter().map(|OutsideChange { step, path, .. }| match step {
         Some(step) => format!("`{path}` (step {step})"),
         None => format!("`{path}` (after the last step)"),
@@ -164,8 +183,8 @@ fn outside_summary(changes: &[OutsideChange]) -> String {
     let shown = shown.take(NAMED_MAX).collect::<Vec<_>>().join(", ");
     match changes.len() {
         0 => String::new(),
-        1..=NAMED_MAX => format!("; changed from outside: {shown}"),
-        all => format!("; changed from outside: {shown}, and {} more", all - NAMED_MAX),
+        1..=NAMED_MAX => format!("; changed from outside: {shown}{computed}"),
+        all => format!("; changed from outside: {shown}, and {} more{computed}", all - NAMED_MAX),
     }
 }
 

@@ -1,19 +1,17 @@
 //! A session: each step names the one before it, and reads the files and the state that the
 //! earlier ones left.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::HashSet;
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::ensure;
 
-use crate::evidence::{
-    ClaimedJob, Evidence, EvidenceKind, HeldFiles, HeldSlice, OutsideChange, StepKind,
-};
+use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, HeldFiles, HeldSlice, StepKind};
 use crate::files::{blob_at, has_digest, walk};
 use crate::report::{CheckedPart, PartRole, PartStatus, fault};
-use compute_agents::{FileDigests, Journal, StateLayer, StepHead};
+use compute_agents::{FileHistory, Journal, OutsideChangeKind, StateLayer, StepHead};
 use compute_base::digest::Digest;
 use compute_proof::{Blob, Job};
 use compute_sandbox::{OutputSource, ROOT_TREE};
@@ -23,11 +21,8 @@ use compute_slices::verdict::Verdict;
 #[derive(Default)]
 struct StepChain {
     jobs: Vec<ClaimedJob>,
-    files: FileDigests,
+    history: FileHistory,
     state: Vec<StateLayer>,
-    /// Files whose content is that of a step's output.
-    computed: BTreeSet<String>,
-    from_outside: Vec<OutsideChange>,
     /// The journal's copies of files that have been compared.
     kept: HashSet<(Digest, u64)>,
     /// The journal's files that belong to the chain.
@@ -44,13 +39,24 @@ pub fn read(journal: &Journal, held: HeldFiles) -> anyhow::Result<Evidence> {
     let steps = journal.steps()?;
     ensure!(steps > 0, "the session in `{}` has no step yet", directory.display());
     let mut chain = StepChain::default();
-    let add =
-        |number| chain.add(journal, number).map_err(|it| it.context(format!("step {number}")));
+    let add = |number| {
+        chain.add(journal, number).map_err(|it| it.context(format!("step {number}")))?;
+        let next = (number < steps).then_some(number + 1);
+        chain.history.restore(next, journal.restored_after(number)?);
+        chain.records.extend(Some(journal.restored_path(number)).filter(|path| path.exists()));
+        Ok(())
+    };
     let links = match (1..=steps).try_for_each(add) {
+        Ok(()) if journal.is_interrupted()? => {
+            let why = "the session was interrupted while it wrote its files; its next call \
+                writes the rest";
+            vec![CheckedPart::of(PartRole::Link, Verdict::Unverifiable(why.into()), "")]
+        }
         Ok(()) => chain.compare(directory),
         Err(error) => vec![CheckedPart::of(PartRole::Link, verdict_of(error), "")],
     };
-    let StepChain { jobs, from_outside, mut records, .. } = chain;
+    let StepChain { jobs, history, mut records, .. } = chain;
+    let from_outside = history.changes;
     records.extend(Some(journal.count_path()).filter(|path| path.exists()));
     let mut signers: Vec<_> = jobs.iter().rev().map(|job| job.proof.signer()).collect();
     signers.dedup();
@@ -88,18 +94,10 @@ impl StepChain {
         }
         let slice = Some(self.slice_of(journal, number, head)?);
 
-        let files = head.digests();
-        let paths: BTreeSet<&String> = files.keys().chain(self.files.keys()).collect();
-        for path in paths.into_iter().filter(|path| files.get(*path) != self.files.get(*path)) {
-            let was_computed = self.computed.remove(path);
-            let change = OutsideChange { step: Some(number), path: path.clone(), was_computed };
-            self.from_outside.extend((!path.ends_with('/')).then_some(change));
-        }
-        self.files = files;
-        if let Some(output) = step.output() {
+        let output = step.output();
+        self.history.add(number, head.digests(), output.as_ref());
+        if let Some(output) = output {
             self.state = output.state_after(&head.state);
-            output.apply_to(&mut self.files);
-            self.computed.extend(output.files.into_iter().map(|(path, _)| path));
         }
         self.records.extend(["json", "output", "proof"].map(|it| journal.path(number, it)));
         let job = ClaimedJob::new(&proof, StepKind::OfSession, format!("step {number}"));
@@ -171,28 +169,18 @@ impl StepChain {
             CheckedPart::of(PartRole::Link, Verdict::Agree, "each step follows the one before it"),
             CheckedPart::of(PartRole::Output, Verdict::Agree, "that of each step, in the journal"),
         ];
-        for (name, digest) in self.files.iter().filter(|(name, _)| !name.ends_with('/')) {
-            let (path, was_computed) = (directory.join(name), self.computed.contains(name));
-            let found = path.symlink_metadata();
-            let is_file = found.as_ref().is_ok_and(|it| it.is_file());
-            let verdict = match if is_file { has_digest(&path, *digest) } else { Ok(false) } {
-                Ok(true) => Verdict::Agree,
-                Err(error) => fault(error),
-                Ok(false) if was_computed && found.is_ok() => Verdict::Disagree(format!(
-                    "`{}` is not what the session has computed",
-                    path.display()
-                )),
-                Ok(false) => {
-                    let change = OutsideChange { step: None, path: name.clone(), was_computed };
-                    self.from_outside.push(change);
-                    let why = format!("`{}` has been removed", path.display());
-                    let removed = CheckedPart::new(PartRole::Output, PartStatus::Skipped, why);
-                    parts.extend(was_computed.then_some(removed));
-                    continue;
-                }
-            };
-            let role = if was_computed { PartRole::Output } else { PartRole::Input };
-            parts.push(CheckedPart::of_file(role, &path, verdict));
+        let mut computed = self.history.computed_digests();
+        for (name, digest) in self.history.files.clone() {
+            if !name.ends_with('/') {
+                parts.extend(self.compare_file(directory, &name, digest, computed.remove(&name)));
+            }
+        }
+        // The last step did not get these files, and they may be back.
+        for (name, digest) in computed {
+            let path = directory.join(&name);
+            if path.is_file() && matches!(is_file_with(&path, digest), Ok(false)) {
+                self.history.record(None, &name, OutsideChangeKind::Edited);
+            }
         }
         let compared: HashSet<PathBuf> = parts.iter().filter_map(|it| it.file.clone()).collect();
         for (name, kind) in walk(directory).unwrap_or_default() {
@@ -204,4 +192,50 @@ impl StepChain {
         }
         parts
     }
+
+    /// Compares a file with the `digest` after the last step. An earlier one wrote `computed`.
+    fn compare_file(
+        &mut self,
+        directory: &Path,
+        name: &str,
+        digest: Digest,
+        computed: Option<Digest>,
+    ) -> Option<CheckedPart> {
+        let path = directory.join(name);
+        let is_output = self.history.is_output(name);
+        let verdict = match is_file_with(&path, digest) {
+            Ok(true) => Verdict::Agree,
+            Err(error) => fault(error),
+            Ok(false) if path.symlink_metadata().is_err() => {
+                self.history.record(None, name, OutsideChangeKind::Removed);
+                let why = format!("`{}` has been removed", path.display());
+                return is_output
+                    .then(|| CheckedPart::new(PartRole::Output, PartStatus::Skipped, why));
+            }
+            Ok(false) => {
+                let kind = match computed.map(|digest| is_file_with(&path, digest)) {
+                    Some(Ok(true)) => OutsideChangeKind::PutBack,
+                    _ => OutsideChangeKind::Edited,
+                };
+                self.history.record(None, name, kind);
+                if !is_output {
+                    return None;
+                }
+                Verdict::Disagree(format!(
+                    "`{}` is not what the session has computed",
+                    path.display()
+                ))
+            }
+        };
+        let role = if is_output { PartRole::Output } else { PartRole::Input };
+        let mut part = CheckedPart::of_file(role, &path, verdict);
+        if computed.is_some_and(|computed| computed != digest) {
+            part.detail += " (as edited, not as computed)";
+        }
+        Some(part)
+    }
+}
+
+fn is_file_with(path: &Path, digest: Digest) -> anyhow::Result<bool> {
+    Ok(path.symlink_metadata().is_ok_and(|it| it.is_file()) && has_digest(path, digest)?)
 }

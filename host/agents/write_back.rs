@@ -1,0 +1,194 @@
+//! The write-back: changes of the user's directory as one transaction.
+//!
+//! 1. A `WritePlan` lists the changes, with their modes.
+//! 2. `prepare` checks all of them, and stages each new content on its file system.
+//! 3. The caller commits; a step does so by its proof.
+//! 4. `complete` renames and removes. After a kill, `recover` repeats that, or discards the plan.
+
+mod plan;
+mod modes;
+mod open_files;
+mod refusal;
+mod check;
+mod apply;
+mod restore;
+#[cfg(test)]
+mod tests;
+
+use std::fs;
+
+use anyhow::Context as _;
+
+use self::apply::kill_point;
+use self::plan::{NewContents, PlanPurpose, WritePlan};
+pub use self::refusal::WriteRefusal;
+pub use self::restore::{RestoreReport, RestoredFile, restore_files};
+use crate::journal::{CHANGES, Journal};
+use crate::listing::FileListing;
+use crate::step::{StepHead, StepOutput};
+use crate::workspace::Workspace;
+use compute_base::private_file::sync_directory_of;
+use compute_base::program;
+use compute_base::storage::if_exists;
+
+const OTHERS_READ: u32 = 0o004;
+
+/// A step that has run, and is not in the journal yet.
+pub struct ProposedStep<'a> {
+    pub number: u64,
+    pub head: &'a StepHead,
+    pub output: &'a StepOutput<'a>,
+    pub listing: &'a FileListing,
+}
+
+impl Workspace {
+    /// Applies all changes of a step after `commit`, and returns notes on them; or refuses all.
+    pub fn write_back(
+        &self,
+        step: &ProposedStep<'_>,
+        commit: impl FnOnce() -> std::io::Result<()>,
+    ) -> anyhow::Result<Result<Vec<String>, WriteRefusal>> {
+        let contents = NewContents::of(step.output);
+        let mut plan = WritePlan::of_step(step.number, step.head, step.output);
+        self.choose_modes(&mut plan, &step.head.files, &contents);
+        let prepared = match check::check_driver_notes(&plan, step.output.stdout) {
+            Ok(()) => self.prepare(&mut plan, step.listing, &contents),
+            Err(refusal) => Err(refusal.with(self.check(&plan, step.listing).err())),
+        };
+        if let Err(refusal) = prepared {
+            return Ok(Err(refusal));
+        }
+        if let Err(error) = commit() {
+            // If the proof is there nevertheless, the next call completes the step.
+            if self.journal.steps()? < step.number {
+                self.discard(&plan);
+                return Ok(Err(WriteRefusal::of_error(Journal::DIRECTORY, &error)));
+            }
+            return Err(error).context("cannot flush the journal; call again");
+        }
+        let mut notes = self.complete(&mut plan, &contents)?;
+        // The sandbox accepts the call, and its output has no trace of it.
+        if step.head.code.contains("chmod(") {
+            notes.push("`chmod` has no effect on the user's files; ask the user for it".into());
+        }
+        notes.extend(self.notes_on(&plan, step.number, &contents));
+        Ok(Ok(notes))
+    }
+
+    fn prepare(
+        &self,
+        plan: &mut WritePlan,
+        listing: &FileListing,
+        contents: &NewContents<'_>,
+    ) -> Result<(), WriteRefusal> {
+        self.drop_refused_touches(plan, listing);
+        if plan.changes.is_empty() {
+            return Ok(());
+        }
+        self.check(plan, listing)?;
+        // Staging takes time, in which another program can open or change a file.
+        let staged = self.stage_all(plan, contents).and_then(|()| self.check(plan, listing));
+        staged.inspect_err(|_| self.discard(plan))
+    }
+
+    /// Applies a committed plan, and leaves in it the changes that are made now. Returns a note on
+    /// each that is no longer possible.
+    fn complete(
+        &self,
+        plan: &mut WritePlan,
+        contents: &NewContents<'_>,
+    ) -> anyhow::Result<Vec<String>> {
+        let journal = &self.journal;
+        if let PlanPurpose::Restore { after_step } = plan.purpose {
+            let mut restored = journal.restored_after(after_step)?;
+            restored.extend(plan.changes.iter().map(|(path, it)| (path.clone(), it.after)));
+            Journal::write_record(&journal.restored_path(after_step), &restored)?;
+        }
+        let notes = self.apply(plan, contents);
+        kill_point();
+        self.retire(plan)?;
+        Ok(notes)
+    }
+
+    /// Marks a plan as applied. That of a step stays, because it has the former modes.
+    fn retire(&self, plan: &WritePlan) -> std::io::Result<()> {
+        let pending = self.journal.pending_path();
+        let retired = match plan.purpose {
+            PlanPurpose::Step(number) => {
+                self.journal.mark_applied(number)?;
+                kill_point();
+                fs::rename(&pending, self.journal.path(number, CHANGES))
+            }
+            _ => fs::remove_file(&pending),
+        };
+        if_exists(retired)?.map_or(Ok(()), |()| sync_directory_of(&pending))
+    }
+
+    /// Completes or discards an interrupted write-back, and returns notes on that.
+    pub fn recover(&self) -> anyhow::Result<Vec<String>> {
+        let last = self.journal.steps()?;
+        if self.journal.applied_steps()? == last {
+            return self.recover_with(last, None);
+        }
+        let step = self.journal.step(last)?;
+        self.recover_with(last, Some((&step.head, &step.output().unwrap_or_default())))
+    }
+
+    fn recover_with(
+        &self,
+        last: u64,
+        interrupted: Option<(&StepHead, &StepOutput<'_>)>,
+    ) -> anyhow::Result<Vec<String>> {
+        let mut pending: Option<WritePlan> = Journal::read_record(&self.journal.pending_path())?;
+        let committed = [PlanPurpose::Step(last), PlanPurpose::Restore { after_step: last }];
+        if let Some(plan) = pending.take_if(|plan| !committed.contains(&plan.purpose)) {
+            self.discard(&plan);
+        }
+        let Some((head, output)) = interrupted else {
+            let Some(mut plan) = pending else { return Ok(Vec::new()) };
+            if plan.purpose == PlanPurpose::Step(last) {
+                return Ok(self.retire(&plan).map(|()| Vec::new())?);
+            }
+            return self.complete(&mut plan, &NewContents::default());
+        };
+        let contents = NewContents::of(output);
+        let recorded = pending.or(Journal::read_record(&self.journal.path(last, CHANGES))?);
+        // Earlier releases wrote no plan.
+        let mut plan = recorded.unwrap_or_else(|| {
+            let mut plan = WritePlan::of_step(last, head, output);
+            self.choose_modes(&mut plan, &head.files, &contents);
+            plan
+        });
+        let mut notes = self.complete(&mut plan, &contents)?;
+        let files = plan.changed_files().count();
+        if files + notes.len() > 0 {
+            let written = format!("{files} of its files are written only now");
+            notes.insert(0, format!("step {last} was interrupted; {written}"));
+        }
+        Ok(notes)
+    }
+
+    fn notes_on(&self, plan: &WritePlan, number: u64, contents: &NewContents<'_>) -> Vec<String> {
+        let formers = plan.changed_files().filter(|(_, it)| it.before.is_some()).count();
+        let mut notes = Vec::new();
+        if let Some(directory) = self.users_path().filter(|_| formers > 0) {
+            let directory = directory.replace('\'', r"'\''");
+            let command = format!("{} session restore '{directory}'", program::name());
+            notes.push(format!("the user can undo this with `{command} --step {number}`"));
+        }
+        for (path, change) in plan.changed_files() {
+            let copy = change.former_copy().filter(|_| formers == 1);
+            let copy = copy.map(|it| format!("; the user has a copy in `{it}`"));
+            let copy = copy.unwrap_or_default();
+            notes.push(match (change.before, change.after.map(|it| contents.bytes(&it))) {
+                (_, None) => format!("removed `{path}`{copy}"),
+                (None, Some(bytes)) if change.withheld & OTHERS_READ != 0 => {
+                    format!("new file `{path}` ({bytes} bytes), private like a possible source")
+                }
+                (None, Some(bytes)) => format!("new file `{path}` ({bytes} bytes)"),
+                (Some(_), Some(bytes)) => format!("replaced `{path}` ({bytes} bytes){copy}"),
+            });
+        }
+        notes
+    }
+}

@@ -1,0 +1,217 @@
+//! Modes of moved files. A driver reports a move as a removal and a new file, so the source is
+//! inferred. Of several possible sources, a file gets only the permissions that all have.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::io::Read as _;
+
+use super::plan::{FileAccess, NewContents, PathChange, WritePlan, name_of, parents};
+use crate::step::StepFile;
+use crate::workspace::Workspace;
+use compute_base::digest::Digest;
+
+/// Permissions of the group and of others.
+pub const SHARED_BITS: u32 = 0o077;
+
+/// Bytes at the start of a file by which it is recognised after an edit.
+const PREFIX_BYTES: u64 = 64;
+
+/// Evidence that a file is the source of another.
+#[derive(PartialEq, Eq, Hash)]
+enum MoveClue<'a> {
+    ContentTimeAndName(Digest, Option<u64>, &'a str),
+    ContentAndTime(Digest, Option<u64>),
+    Content(Digest),
+    Name(&'a str),
+    Prefix(Vec<u8>),
+}
+
+/// The paths that share a clue, with their common permissions.
+#[derive(Default)]
+struct MoveSources<'a> {
+    paths: Vec<&'a str>,
+    access: Option<FileAccess>,
+    withheld: u32,
+}
+
+impl<'a> MoveSources<'a> {
+    fn add(&mut self, path: &'a str, access: Option<FileAccess>) {
+        self.paths.push(path);
+        // A source that is gone may have been private.
+        let mode = access.map_or(0o700, |it| it.mode);
+        self.access = self.access.or(access).map(|it| FileAccess { mode: it.mode & mode, ..it });
+        self.withheld |= !mode & SHARED_BITS;
+    }
+
+    fn pass_to(&self, change: &mut PathChange) {
+        change.access = self.access.or(change.access);
+        change.withheld = self.withheld;
+    }
+
+    /// Does the same on weak evidence, which gives an existing file no new permission.
+    fn suggest_to(&self, change: &mut PathChange) {
+        change.access = change.access.or(self.access);
+        change.withheld = self.withheld;
+    }
+}
+
+/// Pairs of a source and its destination.
+type PathMoves = BTreeSet<(String, String)>;
+
+impl Workspace {
+    /// Chooses the mode and the owner of each new content. `files` are those before the plan.
+    pub(super) fn choose_modes(
+        &self,
+        plan: &mut WritePlan,
+        files: &[StepFile],
+        contents: &NewContents<'_>,
+    ) {
+        for (path, change) in plan.changes.iter_mut().filter(|(_, it)| it.before.is_some()) {
+            change.former_access = self.access_of(path);
+            change.access = change.former_access;
+        }
+        let mut moves = follow_moves(plan, files);
+        self.follow_edits(plan, contents, &mut moves);
+        self.follow_copies(plan, files);
+        self.follow_directories(plan, files, &moves);
+    }
+
+    fn access_of(&self, path: &str) -> Option<FileAccess> {
+        let found = self.metadata(path).filter(|it| it.is_dir() == path.ends_with('/'));
+        found.as_ref().map(FileAccess::of)
+    }
+
+    /// Treats each removed file whose content is gone as possibly moved and edited.
+    fn follow_edits(&self, plan: &mut WritePlan, new: &NewContents<'_>, moves: &mut PathMoves) {
+        let prefix_of = |digest: Option<Digest>| {
+            let mut prefix = Vec::new();
+            let content = new.open(&digest?, &self.journal).ok()?;
+            content.take(PREFIX_BYTES).read_to_end(&mut prefix).ok().map(|_| prefix)
+        };
+        let files: Vec<_> = plan.changed_files().map(|(a, b)| (a.clone(), b.clone())).collect();
+        let mut all = MoveSources::default();
+        let mut sources: HashMap<_, MoveSources<'_>> = HashMap::new();
+        for (path, change) in &files {
+            if change.before.is_some()
+                && !change.is_source
+                && (change.after.is_none() || change.is_destination)
+            {
+                all.add(path, change.former_access);
+                let prefix = prefix_of(change.before).unwrap_or_default();
+                for clue in [MoveClue::Name(name_of(path)), MoveClue::Prefix(prefix)] {
+                    sources.entry(clue).or_default().add(path, change.former_access);
+                }
+            }
+        }
+        for (path, _) in files.iter().filter(|(_, it)| it.after.is_some() && !it.is_destination) {
+            let Some(change) = plan.changes.get_mut(path) else { continue };
+            let prefix = prefix_of(change.after).unwrap_or_default();
+            let prefixes = (1..=prefix.len()).rev().map(|it| MoveClue::Prefix(prefix[..it].into()));
+            match prefixes.chain([MoveClue::Name(name_of(path))]).find_map(|it| sources.get(&it)) {
+                Some(found) => {
+                    found.suggest_to(change);
+                    moves.insert((found.paths[0].to_owned(), path.clone()));
+                }
+                None if change.before.is_none() => change.withheld = all.withheld,
+                None => {}
+            }
+        }
+    }
+
+    /// Keeps a new copy as private as its original, as `shutil.copy` does.
+    fn follow_copies(&self, plan: &mut WritePlan, files: &[StepFile]) {
+        let mut withheld: HashMap<_, u32> = plan.changes.values().map(|it| (it.after, 0)).collect();
+        for file in files.iter().filter(|it| it.bytes > 0) {
+            if let Some(bits) = withheld.get_mut(&Some(file.blake3)) {
+                *bits |= self.access_of(&file.path).map_or(0, |it| !it.mode & SHARED_BITS);
+            }
+        }
+        // The original may have been edited first.
+        for change in plan.changes.values().filter(|it| it.after != Some(Digest::of(b""))) {
+            let bits = change.former_access.map_or(0, |it| !it.mode & SHARED_BITS);
+            *withheld.entry(change.after).or_default() |= bits;
+        }
+        for change in plan.changes.values_mut().filter(|it| it.before.is_none()) {
+            change.withheld |= if change.is_destination { 0 } else { withheld[&change.after] };
+        }
+    }
+
+    /// A directory has moved if all its files have left it.
+    fn follow_directories(&self, plan: &mut WritePlan, files: &[StepFile], moves: &PathMoves) {
+        let stays =
+            |it: &&StepFile| !it.path.ends_with('/') && !plan.changes.contains_key(&it.path);
+        let kept: HashSet<_> =
+            files.iter().filter(stays).flat_map(|it| parents(&it.path)).collect();
+        let pairs = moves.iter().flat_map(|(from, to)| parents(from).zip(parents(to)));
+        let pairs: BTreeSet<_> = pairs.filter(|it| it.0 != it.1 && !kept.contains(it.0)).collect();
+        let mut sources: HashMap<_, MoveSources<'_>> = HashMap::new();
+        for &(from, to) in &pairs {
+            if plan.creates(to) || pairs.contains(&(to, from)) {
+                sources.entry(to).or_default().add(from, self.access_of(from));
+            }
+        }
+        // An empty directory leaves no evidence.
+        let moved: HashSet<_> = sources.values().flat_map(|it| it.paths.iter().copied()).collect();
+        let mut others = MoveSources::default();
+        for StepFile { path, .. } in files {
+            if path.ends_with('/') && plan.removes(path) && !moved.contains(path.as_str()) {
+                others.add(path, self.access_of(path));
+            }
+        }
+        for (path, change) in &mut plan.changes {
+            if path.ends_with('/') && change.before.is_none() {
+                change.withheld = others.withheld;
+            }
+        }
+        for (path, found) in sources {
+            let swapped = || PathChange {
+                before: Some(Digest::of(b"")),
+                after: Some(Digest::of(b"")),
+                former_access: self.access_of(path),
+                ..PathChange::default()
+            };
+            found.pass_to(plan.changes.entry(path.to_owned()).or_insert_with(swapped));
+        }
+    }
+}
+
+/// Finds the files that have moved with their content. A rename also keeps the time.
+fn follow_moves(plan: &mut WritePlan, files: &[StepFile]) -> PathMoves {
+    let clues = |digest, time, path| {
+        let named = MoveClue::ContentTimeAndName(digest, time, name_of(path));
+        [named, MoveClue::ContentAndTime(digest, time), MoveClue::Content(digest)]
+    };
+    let paths: Vec<_> = plan.changes.keys().filter(|it| !it.ends_with('/')).cloned().collect();
+    let mut sources: HashMap<_, MoveSources<'_>> = HashMap::new();
+    for file in files.iter().filter(|it| !it.path.ends_with('/')) {
+        let Some(change) = plan.changes.get(&file.path) else { continue };
+        for clue in clues(file.blake3, Some(file.modified_unix_ms), file.path.as_str()) {
+            sources.entry(clue).or_default().add(&file.path, change.former_access);
+        }
+    }
+    let mut moves = PathMoves::new();
+    let mut used = HashSet::new();
+    for path in &paths {
+        let Some(change) = plan.changes.get_mut(path) else { continue };
+        let Some(after) = change.after else { continue };
+        let clues = clues(after, change.modified_unix_ms, path.as_str());
+        let mut found = clues.iter().filter_map(|clue| sources.get_key_value(clue));
+        let Some((clue, found)) = found.find(|(_, it)| it.paths != [path]) else { continue };
+        match clue {
+            // Code often writes the same bytes again, or none.
+            MoveClue::Content(_) if change.before == Some(after) || after == Digest::of(b"") => {
+                continue;
+            }
+            MoveClue::Content(_) => found.suggest_to(change),
+            _ => found.pass_to(change),
+        }
+        change.is_destination = true;
+        if let [source] = found.paths[..] {
+            moves.insert((source.to_owned(), path.clone()));
+        }
+        used.insert(clue);
+    }
+    for path in used.into_iter().flat_map(|clue| &sources[clue].paths) {
+        plan.changes.entry((*path).to_owned()).and_modify(|it| it.is_source = true);
+    }
+    moves
+}
