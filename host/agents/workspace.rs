@@ -114,7 +114,7 @@ impl Workspace {
     pub fn resolve(&self, path: &str) -> anyhow::Result<PathBuf> {
         ensure!(
             is_visible_path(path),
-            "each name must have 1 to 255 bytes, and not begin with a dot; use another name"
+            "each name must have 1 to 255 bytes, and not begin with a dot; rename or skip it"
         );
         let nodes = NodeFiles::default();
         let mut target = self.directory.clone();
