@@ -72,7 +72,7 @@ export async function gunzip(/** @type {Uint8Array[]} */ parts, /** @type {numbe
     chunks.push(value);
     length += value.length;
   }
-  throw new FormatError(`${name} has more than ${bytesMax} bytes`);
+  throw new FormatError(`${name} has more than ${bytesMax} bytes`, { cause: 'length' });
 }
 
 /** Opens the file of a proof of many jobs. */

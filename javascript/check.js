@@ -4,14 +4,14 @@
 
 import { FormatError } from './bytes.js';
 import { environmentOf } from './jobs.js';
-import { compareNamed } from './outputs.js';
-import { checkPack } from './pack.js';
+import { Layout } from './layout.js';
+import { checkPack, isZip } from './pack.js';
+import { LooseFiles } from './result.js';
 import { isSplitProof } from './split.js';
 import { checkVideo, isVideoProof } from './video.js';
-import { isZip } from './zip.js';
 
 /** Numbers of the kinds of files, as `FileKind` in src/files.rs has them. */
-const KINDS = { proof: 0, module: 1, slice: 2, args: 3, environment: 4, asset: 5, any: 6, traps: 7 };
+const KINDS = { proof: 0, module: 1, slice: 2, args: 3, environment: 4, asset: 5, any: 6, traps: 7, request: 8 };
 
 /**
  * The outcomes that an engine's message for a trap can stand for. The first match applies. V8,
@@ -39,6 +39,7 @@ class RunEnded extends Error {}
  * @typedef {import('./index.js').Files} Files
  * @typedef {import('./index.js').Verdict} Verdict
  * @typedef {import('./jobs.js').JobChecker} JobChecker
+ * @typedef {Awaited<ReturnType<typeof instantiate>>} Instance
  */
 
 /**
@@ -75,8 +76,14 @@ async function checkAnyKind(files, checker, onProgress, onRead) {
   if (isSplitProof(files.proof)) {
     return { verdict: 'unverifiable', why: 'a split job is checked here only as a pack, which `node proof pack` writes' };
   }
-  const found = isVideoProof(files.proof) ? checkVideo(files, checker, onProgress, onRead) : checker.run(files, onProgress, onRead);
-  return compareNamed(await found, files, checker);
+  const loose = await LooseFiles.read(files, checker);
+  let about = {};
+  const onPlaced = (/** @type {Partial<Verdict>} */ read) => {
+    about = loose.describe(read);
+    onRead({ ...read, ...about });
+  };
+  const found = isVideoProof(files.proof) ? checkVideo(files, checker, onProgress, onPlaced) : checker.run(files, onProgress, onPlaced);
+  return { ...loose.compareNames(await found), ...about };
 }
 
 /** Instantiates `verify.wasm`. `guest` has its imports. */
@@ -101,18 +108,29 @@ const quoteNumber = (/** @type {string} */ token, /** @type {string | undefined}
 
 /** @returns {Promise<JobChecker>} */
 async function jobChecker(/** @type {WebAssembly.Module} */ code) {
-  // This instance runs no guest, so it calls no import.
-  const imports = WebAssembly.Module.imports(code).map(({ name }) => [name, () => 0]);
-  const { host, send, response, ask } = await instantiate(code, Object.fromEntries(imports));
-  const digests = new WeakMap();
-  return {
-    digest(bytes) {
-      if (!digests.has(bytes)) {
-        send('slice', bytes);
-        digests.set(bytes, ask(host.digest));
-      }
-      return digests.get(bytes);
+  // This instance runs no guest. It reads from a pack, and writes to the content of an entry.
+  const instance = await instantiate(code, {
+    ...Object.fromEntries(WebAssembly.Module.imports(code).map(({ name }) => [name, () => 0])),
+    read(/** @type {number} */ from, /** @type {number} */ to, /** @type {number} */ length) {
+      own(to, length).set(layout.pack.subarray(from, from + length));
     },
+    write(/** @type {number} */ to, /** @type {number} */ from, /** @type {number} */ length) {
+      layout.content.set(own(from, length), to);
+    },
+  });
+  const { host, own, send, response, ask } = instance;
+  const digests = new WeakMap();
+  const digest = (/** @type {Uint8Array} */ bytes) => {
+    if (!digests.has(bytes)) {
+      send('slice', bytes);
+      digests.set(bytes, ask(host.digest));
+    }
+    return digests.get(bytes);
+  };
+  const layout = new Layout(instance, digest);
+  return {
+    layout,
+    digest,
     read(proof) {
       send('proof', proof);
       const read = ask(host.read_proof);

@@ -45,10 +45,12 @@ function* report(/** @type {import('./index.js').Verdict} */ found, /** @type {s
   for (const [index, place] of places.entries()) yield `${paths[index]}: ${place ? `the ${place} of this proof` : 'no part of this proof'}`;
   for (const { part, status, detail } of parts ?? []) yield `${status}: ${part}: ${detail}`;
   if (verdict !== 'agree') return;
+  for (const claim of found.claims ?? []) yield `claim: ${claim}`;
   for (const key of (found.video ?? found.split)?.signers ?? []) {
     if (key !== proof?.signer) yield `some jobs are signed by ${key}`;
   }
-  if (found.video) yield 'not checked: whether the modules are the built-in ones; `node verify` checks that';
+  // The user has chosen the module of any other proof.
+  if (found.unknown_program && (parts || found.video)) yield `not checked: program: ${found.unknown_program}`;
   if (proof?.outcome.code !== 'done') yield `the run has failed, as claimed: ${proof?.outcome.code}`;
   if (parts || !proof?.output.bytes || places.some((place) => /^output(,|$)/.test(place ?? ''))) return;
   const outputs = found.tree?.filter(({ blake3 }) => blake3).map(({ path }) => `output \`${path}\``) ?? ['output'];
@@ -85,6 +87,13 @@ async function main() {
   for (const line of report(found, positionals.slice(1))) console.log(printable(line));
   return EXIT_CODES[verdict] ?? 2;
 }
+
+// A reader such as `head` closes the pipe early, which changes no verdict.
+process.stdout.on('error', (error) => {
+  if (error.code === 'EPIPE') return;
+  console.error(`error: cannot write the verdict: ${error.message}`);
+  process.exit(2);
+});
 
 try {
   process.exitCode = await main();

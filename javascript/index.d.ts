@@ -21,9 +21,12 @@ export interface Files {
   files?: Uint8Array[];
   /**
    * The names of `proof` and of each of `files`. For `NAME.proof`, the file `NAME.output` must then be
-   * the output, and `NAME.output/PATH` that file of its tree. With `is_whole_tree`, none may be missing.
+   * the output, and `NAME.output/PATH` that file of its tree. With `is_whole_tree`, none may be missing,
+   * and no module or asset may have the name of another.
    */
   names?: { proof: string; files: string[]; is_whole_tree?: boolean };
+  /** Asks for `sources` in the verdict. */
+  with_sources?: boolean;
 }
 
 /** A part of a job that is not in its pack. */
@@ -49,6 +52,12 @@ export interface Verdict {
   why?: string | null;
   /** The proof, as `node proof show --json` prints it. Trust its signer only if you know the key. */
   proof?: Proof;
+  /** What has run, in the words of `node verify`: one text for each program or step. */
+  claims?: string[];
+  /** A warning, unless each program is built in or a known interpreter. Check it even after `agree`. */
+  unknown_program?: string;
+  /** The scripts and the first five inputs in a pack or in `files`. Above 32 MiB, `bytes` are the first of `size`. */
+  sources?: { role: 'script' | 'input'; name: string; bytes: Uint8Array; size: number }[];
   /** Who signed the certificate, and whose members agreed. */
   certificate?: { signer: string; short: string; owners: { owner: string; signer: string }[] } | null;
   /**
@@ -69,8 +78,8 @@ export interface Verdict {
   /** The first 16 digits of the signer's key id. */
   short?: string;
   /**
-   * What each of `files` is: `output`, `slice`, `module`, an asset, or a file of an output that is
-   * several; `null` for a file that is no part of the proof.
+   * What each of `files` is: `output`, `slice`, `module`, `arguments`, `environment`, an asset, or
+   * a file of an output that is several; `null` for a file that is no part of the proof.
    */
   places?: (string | null)[];
   /** Whether the output is several files, which only a run tells apart. */

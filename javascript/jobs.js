@@ -7,6 +7,7 @@
  * @typedef {{ proof: import('./index.js').Proof, module_is_included: boolean, settings: string }} SignedJob
  *   `settings` is equal for jobs that differ only in their inputs
  * @typedef {object} JobChecker checks of single jobs
+ * @property {import('./layout.js').Layout} layout
  * @property {(bytes: Uint8Array) => string} digest
  * @property {(proof: Uint8Array) => SignedJob} read throws a `FormatError` unless the signature is valid
  * @property {(files: JobFiles, onProgress: (share: number) => void, onRead?: (read: any) => void) => Promise<any>} run

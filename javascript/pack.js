@@ -4,10 +4,9 @@
 
 import { assemble, FormatError, startsWith } from './bytes.js';
 import { environmentOf, missing, runAll, signersOf } from './jobs.js';
-import { compareTree, convertedName, refute, SYSTEM_FILE, stemOf } from './outputs.js';
+import { compareTree, describe, refute, videoJobs } from './result.js';
 import { isSplitProof, SplitProof } from './split.js';
 import { checkVideo, isVideoProof, parseVideo } from './video.js';
-import { listZip } from './zip.js';
 
 /** Most bytes of all entries. A check has up to four copies of them in memory. */
 const PACK_BYTES_MAX = 1 << 30;
@@ -15,57 +14,20 @@ const PACK_BYTES_MAX = 1 << 30;
 /** Most entries: a split job can have 200,000 input files. */
 const PACK_ENTRIES_MAX = 250_000;
 
-/** Bytes beyond the proofs' that are still read, so that a small forgery is refuted by name. */
-const SPARE_BYTES = 1 << 20;
-
-/** Longest manifest, with the names of so many files. */
-const MANIFEST_BYTES_MAX = 64 << 20;
+/** Longest ZIP file: `verify.wasm` passes its offsets as signed 32-bit integers. */
+const ZIP_BYTES_MAX = 2 ** 31 - 1;
 
 /**
- * @typedef {import('./outputs.js').NamedFile} NamedFile
+ * @typedef {import('./layout.js').NamedFile} NamedFile
  * @typedef {import('./jobs.js').JobChecker} JobChecker
  * @typedef {import('./jobs.js').SignedJob} SignedJob
- * @typedef {import('./zip.js').ZipEntry} ZipEntry
+ * @typedef {import('./layout.js').Manifest} Manifest
  * @typedef {(share: number) => void} Progress
- * @typedef {object} Manifest its names begin with `top`
- * @property {string} top the directory that has all entries, or nothing
- * @property {string} proof
- * @property {string[]} inputs
- * @property {import('./index.js').OmittedPart[]} omitted
  */
 
 const unverifiable = (/** @type {string} */ why) => ({ verdict: 'unverifiable', why });
 
-/** @returns {Promise<Manifest>} */
-async function readManifest(/** @type {ZipEntry[]} */ entries) {
-  const entry = entries.find(({ name }) => name === 'pack.json') ?? entries.find(({ name }) => /^[^/]+\/pack\.json$/.test(name));
-  if (!entry) throw new FormatError('the ZIP file has no `pack.json`; `node proof pack` writes a pack');
-  if (entry.size > MANIFEST_BYTES_MAX) throw new FormatError(`\`pack.json\` has more than ${MANIFEST_BYTES_MAX} bytes`);
-  const json = await new Response(/** @type {any} */ (await entry.read())).json().catch(() => null);
-  const { version, proof, inputs, omitted, ...unknown } = json ?? {};
-  if (json && version !== 1) throw new FormatError('`pack.json` has an unknown version; use a newer verifier');
-  const areLists = Array.isArray(inputs) && Array.isArray(omitted);
-  const texts = areLists ? [proof, ...inputs, ...omitted.flatMap((part) => [part?.blake3, part?.kind, part?.source])] : [];
-  if (!areLists || texts.some((text) => typeof text !== 'string') || Object.keys(unknown).length) {
-    throw new FormatError('`pack.json` is damaged');
-  }
-  const stray = [proof].find((name) => !/^result(\/|$)/.test(name)) ?? inputs.find((name) => !/^input(\/|$)/.test(name));
-  if (stray !== undefined) throw new FormatError(`\`${stray}\` is misplaced: a proof is in \`result/\`, and an input in \`input/\``);
-  const top = entry.name.slice(0, -'pack.json'.length);
-  return { top, proof: top + proof, inputs: inputs.map((name) => top + name), omitted };
-}
-
-/** Refuses inputs and outputs with far more bytes than the proofs name. */
-function checkSizes(/** @type {ZipEntry[]} */ entries, /** @type {Manifest} */ manifest, /** @type {SignedJob[]} */ jobs) {
-  const named = jobs.reduce((sum, { proof }) => sum + proof.job.input.bytes + proof.output.bytes, 0);
-  const inputs = new Set(manifest.inputs);
-  const isOutput = (/** @type {string} */ name) =>
-    name.startsWith(`${manifest.top}result/`) && name !== manifest.proof && !SYSTEM_FILE.test(name);
-  const bytes = sizeOf(entries.filter(({ name }) => inputs.has(name) || isOutput(name)));
-  if (bytes > 2 * named + SPARE_BYTES) throw new FormatError(`its inputs and outputs have ${bytes} bytes, and its proofs name ${named}`);
-}
-
-const sizeOf = (/** @type {ZipEntry[]} */ entries) => entries.reduce((sum, entry) => sum + entry.size, 0);
+export const isZip = (/** @type {Uint8Array} */ bytes) => startsWith(bytes, 'PK\x03\x04');
 
 /**
  * @param {import('./index.js').Files} given the pack, and the parts that it omits
@@ -74,29 +36,32 @@ const sizeOf = (/** @type {ZipEntry[]} */ entries) => entries.reduce((sum, entry
  * @param {(read: any) => void} onRead
  */
 export async function checkPack(given, checker, onProgress, onRead) {
-  const entries = listZip(given.proof, PACK_ENTRIES_MAX);
-  if (!entries || sizeOf(entries) > PACK_BYTES_MAX) {
+  const { layout } = checker;
+  const listed = given.proof.length <= ZIP_BYTES_MAX && layout.openPack(given.proof, PACK_ENTRIES_MAX);
+  if (!listed || listed.entries.reduce((sum, entry) => sum + entry.size, 0) > PACK_BYTES_MAX) {
     const limits = `${PACK_BYTES_MAX >> 20} MiB in ${PACK_ENTRIES_MAX} entries`;
     return unverifiable(`the pack is too large for a browser or Node.js, which take ${limits}; use \`node verify\``);
   }
-  const manifest = await readManifest(entries);
-  const proof = await entries.find(({ name }) => name === manifest.proof)?.read();
-  const isDirectory = entries.some(({ name }) => name.startsWith(manifest.proof.replace(/\/?$/, '/')));
+  const { manifest, entries, outside } = listed;
+  const [proof] = entries.flatMap(({ name, size }, index) => (name === manifest.proof ? [layout.readEntry(index, size)] : []));
+  const isDirectory = entries.some(({ name }) => name.startsWith(`${manifest.proof}/`));
   if (isDirectory) return unverifiable('the pack has a session or a directory of proofs, which only `node verify` checks');
   if (!proof) throw new FormatError(`it lacks its proof \`${manifest.proof}\``);
   if (startsWith(proof, 'HTTP/')) return unverifiable("the pack has a handler's response, which only `node verify` checks");
 
   const split = isSplitProof(proof) ? await SplitProof.read(proof, checker) : undefined;
   const video = isVideoProof(proof) ? await parseVideo(proof) : undefined;
-  const jobs = split?.jobs ?? (video?.steps ?? [{ proof }]).map((step) => checker.read(step.proof));
-  checkSizes(entries, manifest, jobs);
-  const files = [];
-  for (const { name, read } of entries) {
-    if (name === manifest.proof) files.push({ name, bytes: proof, place: 'proof' });
-    else if (name !== `${manifest.top}pack.json`) files.push({ name, bytes: await read() });
-  }
-  const pack = new PackCheck(manifest, files, jobs, checker);
+  const proofs = split?.proofs ?? video?.steps.map((step) => step.proof) ?? [proof];
+  const jobs = split?.jobs ?? proofs.map(checker.read);
+  layout.checkPackSize(jobs.reduce((sum, { proof }) => sum + proof.job.input.bytes + proof.output.bytes, 0));
+  const files = entries.map(({ size, ...entry }, index) =>
+    entry.name === manifest.proof ? { ...entry, bytes: proof, place: 'proof' } : { ...entry, bytes: layout.readEntry(index, size) },
+  );
+  const pack = new PackCheck(manifest, files, { jobs, proofs }, checker);
   const places = pack.findJobParts(given, split?.texts ?? []);
+  /** @type {import('./result.js').LabelledJob[]} */
+  const distinct = video ? videoJobs(video.steps, jobs) : [pack.knownJob(0, split && `Part 1 of ${split.parts.length}`)];
+  if (split?.reduce) distinct.push(pack.knownJob(jobs.length - 1, 'Reduce step'));
   const said = {
     ...jobs.at(-1),
     split: split && { parts: split.parts.length, is_reduced: Boolean(split.reduce), signers: signersOf(jobs) },
@@ -106,11 +71,16 @@ export async function checkPack(given, checker, onProgress, onRead) {
     if (split) return pack.checkSplit(split, onProgress);
     return video ? pack.checkVideo(proof, onProgress) : pack.checkJob(proof, onProgress);
   };
-  const found = pack.otherJob(given, video?.to) ?? (await checkKind());
+  const found = pack.otherJob(given, video?.to) ?? layout.misnamedFile(distinct, pack.jobFiles) ?? (await checkKind());
+  // A script can also be among the caller's files, or in the proof of a split job.
+  const added = (given.files ?? []).map((bytes, index) => ({ bytes, name: given.names?.files[index] ?? `files[${index}]` }));
+  const jobFiles = [...pack.jobFiles, ...added, ...(split?.texts ?? []).map((bytes) => ({ bytes, name: '(in the proof)' }))];
+  const inputs = pack.inputs.filter((file) => file.place);
+  const { about, scriptParts } = describe({ jobs: distinct, jobFiles, inputs, isVideo: Boolean(video) }, given, checker);
   // The caller may add its own copy of an input or an output.
   const placeOf = (/** @type {Uint8Array} */ bytes) =>
     places.get(checker.digest(bytes)) ?? pack.files.find((it) => it.place && checker.digest(it.bytes) === checker.digest(bytes))?.place;
-  return { ...said, ...pack.conclude(found), places: (given.files ?? []).map((bytes) => placeOf(bytes) ?? null) };
+  return { ...said, ...about, ...pack.conclude(found, outside, scriptParts), places: (given.files ?? []).map((bytes) => placeOf(bytes) ?? null) };
 }
 
 class PackCheck {
@@ -119,27 +89,43 @@ class PackCheck {
    * @type {Map<string, Uint8Array>}
    */
   jobParts = new Map();
+  /** @type {NamedFile[] | undefined} */
+  #outputs;
 
   /**
    * @param {Manifest} manifest
    * @param {NamedFile[]} files
-   * @param {SignedJob[]} jobs
+   * @param {{ jobs: SignedJob[], proofs: Uint8Array[] }} steps
    * @param {JobChecker} checker
    */
-  constructor(manifest, files, jobs, checker) {
+  constructor(manifest, files, { jobs, proofs }, checker) {
     this.manifest = manifest;
     this.files = files;
     this.jobs = jobs;
     this.checker = checker;
-    this.stem = stemOf(manifest.proof);
+    this.proofs = proofs;
+    this.jobFiles = files.filter(({ name }) => name.startsWith('job/') && !name.endsWith('/'));
     this.named = new Map(files.map((file) => [file.name, file]));
     this.inputs = manifest.inputs.map((name) => {
       const file = this.named.get(name);
       if (!file) throw new FormatError(`it lacks its input \`${name}\``);
       return file;
     });
-    /** The files in the places of an output that is one file. */
-    this.outputs = files.filter(({ name }) => name !== manifest.proof && [this.stem, `${this.stem}.output`].includes(name));
+  }
+
+  knownJob(/** @type {number} */ index, label = '') {
+    const { args, world } = this.jobs[index].proof.job;
+    return { label, proof: this.proofs[index], args: this.jobParts.get(args), environment: this.jobParts.get(world.environment) };
+  }
+
+  names(/** @type {import('./layout.js').OutputTree} */ tree = []) {
+    return this.checker.layout.resultNames(this.manifest.proof, this.knownJob(this.jobs.length - 1), tree);
+  }
+
+  /** The files in the places of an output that is one file. */
+  get outputs() {
+    this.#outputs ??= [...new Set(this.names().places)].flatMap((name) => (name !== this.manifest.proof && this.named.get(name)) || []);
+    return this.#outputs;
   }
 
   /** Collects the parts of the jobs. Returns the place of each digest that the jobs name. */
@@ -151,10 +137,9 @@ class PackCheck {
       places.set(job.module, 'module').set(job.args, 'arguments').set(job.world.environment, 'environment');
       for (const [index, asset] of job.assets.entries()) places.set(asset, `asset \`${job.world.asset_names[index] ?? index}\``);
     }
-    const packed = this.files.filter(({ name }) => name.startsWith(`${this.manifest.top}job/`));
-    for (const file of packed) file.place ??= places.get(digest(file.bytes));
+    for (const file of this.jobFiles) file.place ??= places.get(digest(file.bytes));
     const typed = ['', args.join('\0'), environmentOf(given.env)].map((text) => new TextEncoder().encode(text));
-    for (const bytes of [...packed.map((file) => file.bytes), ...texts, ...typed, ...files, ...modules, ...assets, given.module]) {
+    for (const bytes of [...this.jobFiles.map((file) => file.bytes), ...texts, ...typed, ...files, ...modules, ...assets, given.module]) {
       if (bytes) this.jobParts.set(digest(bytes), bytes);
     }
     return places;
@@ -248,16 +233,17 @@ class PackCheck {
   /** Compares the files that the last job has written, if its run agrees. */
   compareFiles(/** @type {any} */ ran) {
     if (ran.verdict !== 'agree') return ran;
-    const { stem, checker } = this;
+    const { checker } = this;
     const { output, outcome } = this.jobs[this.jobs.length - 1].proof;
-    /** @type {import('./outputs.js').OutputTree} */
+    /** @type {import('./layout.js').OutputTree} */
     const tree = ran.tree ?? [];
-    const below = this.files.filter(({ name }) => name.startsWith(`${stem}.output/`));
+    const names = this.names(tree);
+    const below = this.files.filter(({ name }) => name.startsWith(names.directory));
     if (below.length && (ran.tree || !output.bytes)) {
-      return { ...ran, ...compareTree(tree, (path) => `${stem}.output/${path}`, below, checker) };
+      return { ...ran, ...compareTree(tree, names.in_directory, below.filter(({ name }) => name !== names.directory), checker) };
     }
-    const converted = tree.flatMap(({ path }) => this.named.get(convertedName(stem, path)) ?? []);
-    if (converted.length) return { ...ran, ...compareTree(tree, (path) => convertedName(stem, path), converted, checker) };
+    const converted = names.converted.flatMap((name) => this.named.get(name) ?? []);
+    if (converted.length) return { ...ran, ...compareTree(tree, names.converted, converted, checker) };
     const hasOutput = outcome.code === 'done' && (ran.tree ? tree.length : output.bytes) > 0;
     return hasOutput ? { ...ran, ...this.lackingOutput() } : ran;
   }
@@ -281,10 +267,12 @@ class PackCheck {
     if (contradiction) return { verdict: 'disagree', why: `the proof contradicts itself: ${contradiction}` };
     const slices = await split.cut(this.inputs);
     if (typeof slices === 'string') return { verdict: 'not comparable', why: slices };
+    if ('verdict' in slices) return slices;
     for (const file of this.inputs) file.place = 'input';
     if (split.reduce) {
-      const joined = this.named.get(`${this.stem}.parts`);
-      if (!joined) return unverifiable(`the pack lacks \`${this.stem}.parts\`, which has the outputs that were reduced`);
+      const name = this.names().part_outputs;
+      const joined = this.named.get(name);
+      if (!joined) return unverifiable(`the pack lacks \`${name}\`, which has the outputs that were reduced`);
       if (!split.isJoined(joined.bytes)) return refute(joined, 'is not what the parts have written and the reduce step has read');
       joined.place = 'input of the reduce step';
       slices.push([joined.bytes]);
@@ -305,19 +293,14 @@ class PackCheck {
   }
 
   /** Adds the status of each entry to the verdict on the jobs. */
-  conclude(/** @type {any} */ found) {
-    const agrees = found.verdict === 'agree';
+  conclude(/** @type {any} */ found, /** @type {string[]} */ outside, /** @type {import('./layout.js').Parts} */ scriptParts) {
     const files = this.files.filter(({ name, fault }) => fault || !name.endsWith('/'));
-    const parts = files.map(({ name: part, place, fault }) => {
-      if (fault) return { part, status: 'refuted', detail: `it ${fault}` };
-      if (!agrees) return { part, status: 'not checked', detail: place ? `signed as the ${place}` : 'the check has ended early' };
-      return place ? { part, status: 'confirmed', detail: `the ${place}` } : { part, status: 'not checked', detail: 'no proof covers it' };
-    });
-    if (!agrees) return { ...found, parts };
-    const uncovered = files.find(({ name, place }) => !place && !SYSTEM_FILE.test(name));
-    if (uncovered) return { ...found, parts, verdict: 'not comparable', why: `no proof covers \`${uncovered.name}\` in the pack` };
-    // A view of a stored entry would take the whole pack to the caller's thread.
-    const outputs = files.filter(({ place }) => place?.startsWith('output')).map(({ name, bytes }) => ({ name, bytes: bytes.slice() }));
+    const [listed, objection] = this.checker.layout.reportFiles([...files, ...outside.map((name) => ({ name }))], found.verdict);
+    if (found.verdict !== 'agree') return { ...found, parts: listed };
+    if (objection) return { ...found, parts: listed, ...objection };
+    const scripts = new Map(scriptParts.map((it) => [it.part, it]));
+    const parts = listed.map((it) => scripts.get(it.part) ?? it);
+    const outputs = files.filter(({ place }) => place?.startsWith('output')).map(({ name, bytes }) => ({ name, bytes }));
     return { ...found, parts, outputs };
   }
 }

@@ -17,7 +17,7 @@ const QUOTE = 0x22;
 const BACKSLASH = 0x5c;
 const UNDERSCORE = 0x5f;
 
-/** @typedef {{ format: string, headerLines?: number }} RecordRule */
+/** @typedef {{ format: string, recordLines?: number, headerLines?: number }} RecordRule */
 
 /** The rule does not apply to a file. */
 export class CutError extends Error {}
@@ -62,6 +62,7 @@ export class RecordFile {
   headerEnd = 0;
   /** Empty if quotes have no meaning. */
   delimiter = '';
+  recordLines = 1;
 
   constructor(/** @type {Uint8Array} */ file, /** @type {RecordRule} */ rule) {
     this.file = file;
@@ -80,12 +81,13 @@ export class RecordFile {
     if (head.includes('\0')) throw new CutError('it is not text');
     this.lineEnd = head.includes('\r') && !head.includes('\n') ? '\r' : '\n';
     if (rule.format === 'escaped') this.units = maskEscaped(this.units);
-    const isTable = rule.format !== 'lines';
+    const isTable = !['lines', 'record_lines'].includes(rule.format);
     // The last line of a table's header is a record, which may have quotes.
     for (let line = Number(isTable); line < (rule.headerLines ?? 0); line++) {
       start = this.endOfRecords(start, 0);
       this.headerEnd = start;
     }
+    this.recordLines = rule.recordLines ?? 1;
     if (!isTable) return;
     start += this.readDialect(this.head(start), rule);
     if (rule.headerLines !== 0) this.headerEnd = this.endOfRecords(start, 0);
@@ -124,13 +126,14 @@ export class RecordFile {
     let isQuoted = false;
     // Whether a quote begins a quoted field here, or continues the one that a quote has just ended.
     let mayOpen = true;
+    let lines = 0;
     let end;
     for (let at = start; at < units.length && (at < limit || end === undefined); at++) {
       if (units[at] === QUOTE && this.delimiter) {
         isQuoted = mayOpen && !isQuoted;
       } else if (!isQuoted) {
         mayOpen = units[at] === delimiter || units[at] === lineEnd;
-        if (units[at] === lineEnd) end = at + 1;
+        if (units[at] === lineEnd && ++lines % this.recordLines === 0) end = at + 1;
       }
     }
     return end ?? units.length;

@@ -6,11 +6,11 @@ import { assemble, FormatError, gunzip, openContainer, startsWith } from './byte
 import { CutError, RecordFile } from './records.js';
 
 const SPLIT_MAGIC = 'SPLPROF1';
-const RECORD_FORMATS = ['lines', 'csv', 'tsv', 'escaped'];
+const RECORD_FORMATS = ['lines', 'csv', 'tsv', 'escaped', 'record_lines'];
 
-/** Most parts of a job, and most lines of a header, as in the node. */
+/** Most parts of a job, and most lines of a header or a record, as in the node. */
 const PARTS_MAX = 200_000;
-const HEADER_LINES_MAX = 0xffff;
+const LINES_MAX = 0xffff;
 
 /** Most bytes that the compressed inputs of a job may have in memory. */
 const CONTENT_BYTES_MAX = 1 << 30;
@@ -22,9 +22,12 @@ export const isSplitProof = (/** @type {Uint8Array} */ bytes) => startsWith(byte
 /** @returns {import('./records.js').RecordRule} */
 function readRule(/** @type {import('./bytes.js').Postcard} */ stored) {
   const format = RECORD_FORMATS[stored.number()];
+  const recordLines = format === 'record_lines' ? stored.number() : 1;
   const headerLines = stored.option(() => stored.number());
-  if (!format || (headerLines ?? 0) > HEADER_LINES_MAX) throw new FormatError('the proof has an unknown rule for records');
-  return { format, headerLines };
+  if (!format || !recordLines || Math.max(recordLines, headerLines ?? 0) > LINES_MAX) {
+    throw new FormatError('the proof has an unknown rule for records');
+  }
+  return { format, recordLines, headerLines };
 }
 
 /** Returns the content of a gzip file, and any other file as it is. */
@@ -74,8 +77,9 @@ export class SplitProof {
   }
 
   /**
-   * Cuts the inputs as the proof says. Returns the pieces of each part, or why they are not the signed ones.
-   * @returns {Promise<Uint8Array[][] | string>}
+   * Cuts the inputs as the proof says. Returns the pieces of each part, or why they are not the signed ones,
+   * or a verdict if an input may be the true one but cannot be read here.
+   * @returns {Promise<Uint8Array[][] | string | { verdict: 'unverifiable', why: string }>}
    */
   async cut(/** @type {{ name: string, bytes: Uint8Array }[]} */ inputs) {
     const { rules, parts } = this;
@@ -96,8 +100,9 @@ export class SplitProof {
         }
       } catch (error) {
         if (error instanceof CutError) return `cannot split \`${name}\`: ${error.message}`;
-        if (error instanceof FormatError) return `cannot split \`${name}\` here: ${error.message}; use \`node verify\``;
-        throw error;
+        if (!(error instanceof FormatError)) throw error;
+        if (error.cause === 'length' && named <= CONTENT_BYTES_MAX) return `the content of \`${name}\` is longer than the parts`;
+        return { verdict: 'unverifiable', why: `cannot split \`${name}\` here: ${error.message}; use \`node verify\`` };
       }
     }
     return slices.length === parts.length ? slices : `the number of parts is ${slices.length}, and ${parts.length} in the proof`;

@@ -17,6 +17,10 @@ const VIDEO_MAGIC = 'FLMPROF1';
 
 export const isVideoProof = (/** @type {Uint8Array} */ bytes) => startsWith(bytes, VIDEO_MAGIC);
 
+/** Returns whether the built-in workloads for videos have run all jobs. The first job makes the plan. */
+export const areVideoPrograms = (/** @type {(string | null)[]} */ programs) =>
+  programs[0] === 'mux' && programs.every((name) => ['mux', 'video', 'audio'].includes(name ?? ''));
+
 /** @returns {Promise<VideoProof>} */
 export async function parseVideo(/** @type {Uint8Array} */ bytes) {
   const stored = await openContainer(bytes, VIDEO_MAGIC);

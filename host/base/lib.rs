@@ -22,7 +22,6 @@ pub mod semaphore;
 pub mod process;
 pub mod private_file;
 pub mod node_files;
-pub mod system_files;
 pub mod random;
 pub mod line_file;
 pub mod storage;

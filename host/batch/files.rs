@@ -10,8 +10,9 @@ use anyhow::{Context as _, bail, ensure};
 use super::left_out::LeftOut;
 use compute_base::node_files::NodeFiles;
 pub use compute_base::node_files::{read_input, read_up_to};
-pub use compute_base::system_files::is_of_system;
 use compute_interface::terminal::print_error;
+use compute_layout::ResultLayout;
+pub use compute_layout::paths::is_of_system;
 use compute_slices::job::{Asset, COPIED_BYTES_MAX};
 
 /// Extensions of the audio files in a directory, for `convert` and for speech recognition.
@@ -135,13 +136,6 @@ fn has_extension(path: &Path, extensions: &[&str]) -> bool {
     extensions.iter().any(|extension| own.eq_ignore_ascii_case(extension))
 }
 
-/// Returns the path in `out` that has the name of `file` followed by `suffix`.
-pub fn path_beside(out: &Path, file: &Path, suffix: &str) -> PathBuf {
-    let mut name = file.file_name().unwrap_or_default().to_owned();
-    name.push(suffix);
-    out.join(name)
-}
-
 /// Returns true if `directory` distinguishes names that differ only in case.
 pub fn is_case_sensitive(directory: &Path) -> anyhow::Result<bool> {
     let context = || format!("cannot write to the directory `{}`", directory.display());
@@ -184,7 +178,7 @@ pub fn check_distinct(files: &[PathBuf], is_case_sensitive: bool) -> anyhow::Res
                 "`{}` and `{}` would both write their proof to `{}`; run them with different --out",
                 other.display(),
                 file.display(),
-                path_beside(Path::new(""), file, ".proof").display()
+                ResultLayout::of_input(Path::new(""), file).proof().display()
             );
         }
     }

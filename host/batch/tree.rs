@@ -7,7 +7,6 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
-use flate2::bufread::GzDecoder;
 
 use super::files;
 use super::left_out::LeftOut;
@@ -18,6 +17,7 @@ use compute_sandbox::{
     ArchiveContent, ArchiveEntry, ArchiveWriter, NotAModule, TarTree, format_of, is_file_name,
     read_archive,
 };
+use compute_slices::gzip::GzipReader;
 use compute_slices::job::COPIED_BYTES_MAX;
 
 /// First bytes of data that gzip has compressed.
@@ -95,24 +95,17 @@ fn plain(bytes: Vec<u8>, left_out: &mut LeftOut) -> anyhow::Result<PackedTree> {
     Ok(if is_compressed { PackedTree::Made(archive) } else { PackedTree::AsFound(archive) })
 }
 
-/// Decompresses data of gzip, which may have several members and zeros at its end.
-fn decompress(mut compressed: &[u8]) -> anyhow::Result<Vec<u8>> {
+fn decompress(compressed: &[u8]) -> anyhow::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    while compressed.iter().any(|byte| *byte != 0) {
-        let mut decoder = GzDecoder::new(compressed);
-        let left = COPIED_BYTES_MAX + 1 - bytes.len() as u64;
-        decoder
-            .by_ref()
-            .take(left)
-            .read_to_end(&mut bytes)
-            .context("it is compressed with gzip, and damaged; make or download it again")?;
-        if bytes.len() as u64 > COPIED_BYTES_MAX {
-            bail!(
-                "it is compressed with gzip, and has more than the {COPIED_BYTES_MAX} bytes that \
-                a tree may have; leave some files out"
-            );
-        }
-        compressed = decoder.into_inner();
+    GzipReader::new(compressed)
+        .take(COPIED_BYTES_MAX + 1)
+        .read_to_end(&mut bytes)
+        .context("it is compressed with gzip, and damaged; make or download it again")?;
+    if bytes.len() as u64 > COPIED_BYTES_MAX {
+        bail!(
+            "it is compressed with gzip, and has more than the {COPIED_BYTES_MAX} bytes that a \
+            tree may have; leave some files out"
+        );
     }
     Ok(bytes)
 }

@@ -8,6 +8,7 @@ mod external_data;
 
 use std::io::Read as _;
 
+use compute_layout::workload_name;
 use compute_primitives::digest::Digest;
 use flate2::bufread::GzDecoder;
 
@@ -18,8 +19,6 @@ pub struct BuiltInModule {
     /// Name of the workload in the first release that had it. It stays an alias, and JSON has it.
     pub released_name: &'static str,
     pub conventions: Conventions,
-    /// Digests of its modules in earlier releases, if a verifier must recognise them.
-    released_digests: &'static [&'static str],
     gzip: &'static [u8],
     digest: &'static [u8; 32],
     len: &'static [u8; 8],
@@ -64,7 +63,6 @@ macro_rules! module {
             name: $name,
             released_name: $name,
             conventions: Conventions::NONE,
-            released_digests: &[],
             gzip: include_bytes!(concat!(env!("OUT_DIR"), "/", $name, ".gz")),
             digest: include_bytes!(concat!(env!("OUT_DIR"), "/", $name, ".blake3")),
             len: include_bytes!(concat!(env!("OUT_DIR"), "/", $name, ".len")),
@@ -76,10 +74,6 @@ macro_rules! module {
 pub static IMAGE: BuiltInModule = BuiltInModule {
     released_name: "media",
     conventions: Conventions { file_per_argument: true, ..Conventions::NONE },
-    released_digests: &[
-        "8f38d5cd67e68f3874802e79332f6c3863427cc3dbdbeea1f7ceb777935c74fa",
-        "0c492dc04a83d0a6a6f172212de298df79916a31108e9144b87c0466b81b75ee",
-    ],
     ..module!("image")
 };
 
@@ -87,34 +81,14 @@ pub static IMAGE: BuiltInModule = BuiltInModule {
 pub static AUDIO: BuiltInModule = BuiltInModule {
     released_name: "sound",
     conventions: Conventions { file_per_argument: true, ..Conventions::NONE },
-    released_digests: &[
-        "8c21c2a4669a760dcbec49810565b6e7a43317d634986a48028d0473b3da4d6d",
-        "d2fa70d460bfd2813abbb5450696302d6eda1c6dc5bc4db7e32512203bd25f30",
-        "81dc69d6670d8c726055105faa4d147b610f08eb8d60b01816448203f698268d",
-    ],
     ..module!("audio")
 };
 
 /// Transcodes a segment of a video.
-pub static VIDEO: BuiltInModule = BuiltInModule {
-    released_digests: &[
-        "392345fc9c28aa662e1a9f138e466b34143032a2f28e81346de0bcbe905e55c0",
-        "7b0e5fff0a1c4b0dcf24de9d3e978f8ffcaf6696ace8f2a2aa66b02768a67157",
-        "2940a7dfba155262427a49ab6ae76b78806982daccbc009fa8a2f6077503c109",
-    ],
-    ..module!("video")
-};
+pub static VIDEO: BuiltInModule = module!("video");
 
 /// Splits a video into segments, and concatenates the transcoded ones.
-pub static MUX: BuiltInModule = BuiltInModule {
-    released_name: "film",
-    released_digests: &[
-        "b11b77690fc6fc8faa5c9a493336027d08044b288bc406bedd0494c6c4077df6",
-        "b327b8066dfd45dc134dcfa828d4d2a7d2cc37e34f45b92cd84be10d6a055a39",
-        "dacc37ed8c5e476f269517fdc7fd25274ca95f307456bdd18bf754f4b20bf0ee",
-    ],
-    ..module!("mux")
-};
+pub static MUX: BuiltInModule = BuiltInModule { released_name: "film", ..module!("mux") };
 
 /// Runs ONNX models.
 pub static ONNX: BuiltInModule = BuiltInModule {
@@ -129,12 +103,6 @@ pub static ONNX: BuiltInModule = BuiltInModule {
 /// Runs Transformers models of text and speech.
 pub static LANGUAGE: BuiltInModule = BuiltInModule {
     conventions: Conventions { fixed_seed: true, completes_prompts: true, ..Conventions::NONE },
-    released_digests: &[
-        "f5900a44fa00b1bf7084f3a111010ae64b5d81e530daa1bb8e1048be52ebebf7",
-        "3f34dfe0f79a84c117bbb8a97637680d67633859f0e7b6f5c516ea18f7fa7611",
-        "42f871f32b8565f9dc52e46fcee2fbfd4026d05e0cbe3f427ed1fb42ea3fadf7",
-        "98bf6f001abc5a1d4003b905d9d8838fe8f45e8413d1f13e966116a49c0149da",
-    ],
     ..module!("language")
 };
 
@@ -151,7 +119,7 @@ impl BuiltInModule {
 
     /// Returns whether `digest` is this workload's module, in this program or an earlier release.
     pub fn has_version(&self, digest: &Digest) -> bool {
-        *digest == self.digest() || self.released_digests.contains(&&*digest.to_string())
+        *digest == self.digest() || workload_name(digest) == Some(self.name)
     }
 
     /// Returns the length of the module.
@@ -192,6 +160,15 @@ mod tests {
         for module in BUILT_IN {
             let wasm = module.wasm();
             assert_eq!((Digest::of(&wasm), wasm.len() as u64), (module.digest(), module.bytes()));
+        }
+    }
+
+    #[test]
+    fn the_verifiers_know_each_built_in_module() {
+        for module in BUILT_IN {
+            let digest = module.digest();
+            let remedy = format!("add {digest} to host/layout/programs.rs, and build verify.wasm");
+            assert_eq!(workload_name(&digest), Some(module.name), "{remedy}");
         }
     }
 }

@@ -11,7 +11,8 @@ use anyhow::{Context as _, ensure};
 use clap::Args;
 
 use crate::engines::{Engines, parse_engines};
-use crate::verify::{exit_status, print_verdict_text};
+use crate::verdict::exit_status;
+use crate::verify::print_verdict_text;
 use crate::{ExitStatus, guest, print_error};
 use compute_base::process::cores;
 use compute_base::quantity::{counts, duration};

@@ -15,6 +15,7 @@ mod module;
 /// `node mcp`, and the lock of the node that it starts.
 pub mod mcp;
 mod session;
+mod verdict;
 mod proof_args;
 mod proof;
 mod runs;

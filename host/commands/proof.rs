@@ -1,18 +1,20 @@
 //! `node proof`.
 
+mod read;
 mod check;
 mod pack;
 mod page;
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, anyhow, bail, ensure};
+use anyhow::{Context as _, anyhow, bail};
 use clap::Subcommand;
 use serde_json::{Value, json};
 
 use self::check::{CHECK_EXAMPLES, CheckArgs};
 use self::pack::{PACK_EXAMPLES, PackArgs};
 use self::page::{PAGE_EXAMPLES, PageArgs};
+use self::read::{ReadResult, SignedResult, read_each, report};
 use super::{ExitStatus, print, print_error, print_one, printable};
 use crate::proof_args::ProofArgs;
 use compute_agents::{Journal, OutsideChange, notebook_of};
@@ -22,8 +24,8 @@ use compute_batch::Session;
 use compute_proof::{Claim, SliceProof};
 use compute_slices::verdict::Verdict;
 use compute_verifier::{
-    AnyProof, CheckDepth, Evidence, EvidenceKind, HeldFiles, NotValid, PartStatus, ProofFile,
-    Signers,
+    AnyProof, CheckDepth, Evidence, EvidenceKind, HeldFiles, NotValid, OpenedResult, PartStatus,
+    ProofFile, Signers,
 };
 
 #[derive(Subcommand)]
@@ -36,8 +38,7 @@ pub enum ProofCommand {
         node proof show --json lake.webp.proof > PROOF.json\n  \
         node proof show work --ipynb > work.ipynb")]
     Show {
-        /// A proof in binary or JSON format, a certificate, or the proof of a video or a split job;
-        /// with --ipynb, the directory of a session
+        /// A proof of any kind, a certificate, a pack, a page, a session, or a directory of them
         #[arg(value_name = "FILE")]
         file: PathBuf,
         /// Print the proof as JSON
@@ -57,7 +58,7 @@ pub enum ProofCommand {
     /// is run
     #[command(after_help = VALIDATE_EXAMPLES)]
     Validate {
-        /// A proof in binary or JSON format, a certificate, or the proof of a video or a split job
+        /// A proof of any kind, a certificate, a pack, a page, a session, or a directory of them
         #[arg(required = true, value_name = "FILE")]
         files: Vec<PathBuf>,
         /// The required signer: a public key, the name of a trusted key, or `self` for this node
@@ -83,8 +84,8 @@ Examples:
   node proof validate --signer self lake.webp.proof
   node proof validate --signer studio-b --json PROOF.json
 
-A valid proof is exactly what its signer signed. To check that its claim is true, run the job again
-with `node verify`.
+A valid proof is exactly what its signer signed, and has no false output beside it. To check that
+its claim is true, run the job again with `node verify`.
 
 Exit codes: 0 all valid, 1 some are not, 2 an error.";
 
@@ -92,7 +93,9 @@ pub fn main(command: ProofCommand, session: &Session) -> anyhow::Result<ExitStat
     match command {
         ProofCommand::Check(args) => check::check(&args, session),
         ProofCommand::Show { file, ipynb: true, .. } => show_notebook(&file, session),
-        ProofCommand::Show { file, json, .. } => show(&file, json),
+        ProofCommand::Show { file, json, .. } => {
+            read_each(&file, None, session, |read| show(read, json))
+        }
         ProofCommand::Pack(args) => pack::write(&args, session),
         ProofCommand::Page(args) => page::write(&args, session),
         ProofCommand::Validate { files, signer, json } => {
@@ -103,9 +106,11 @@ pub fn main(command: ProofCommand, session: &Session) -> anyhow::Result<ExitStat
 
 fn show_notebook(directory: &Path, session: &Session) -> anyhow::Result<ExitStatus> {
     let name = directory.display();
-    let journal = Journal::of(directory)
+    let files = HeldFiles { proof: directory.to_owned(), ..HeldFiles::default() };
+    let source = OpenedResult::open(files, ProofArgs::default().job_parts(session)?)?;
+    let journal = Journal::of(&source.files.proof)
         .with_context(|| format!("--ipynb needs a session, and `{name}` has no `.session`"))?;
-    let notebook = compare_journal(directory, session).and_then(|it| notebook_of(&journal, &it));
+    let notebook = compare_journal(&source, session).and_then(|it| notebook_of(&journal, &it));
     let notebook = notebook.with_context(|| format!("cannot show session `{name}`"))?;
     print(format!("{notebook:#}\n").as_bytes())?;
     Ok(ExitStatus::Done)
@@ -113,14 +118,13 @@ fn show_notebook(directory: &Path, session: &Session) -> anyhow::Result<ExitStat
 
 /// Fails unless the steps of a session are those of its proofs. Its present files do not count.
 /// Returns the changes from outside.
-fn compare_journal(directory: &Path, session: &Session) -> anyhow::Result<Vec<OutsideChange>> {
-    let files = HeldFiles { proof: directory.to_owned(), ..HeldFiles::default() };
-    let evidence = Evidence::read(files, &ProofArgs::default().job_parts(session)?)?;
+fn compare_journal(source: &OpenedResult, session: &Session) -> anyhow::Result<Vec<OutsideChange>> {
+    let evidence = Evidence::read(source.files.clone(), &source.parts)?;
     let signers = Signers::new(session, None)?;
     let mut report = compute_verifier::check(&evidence, &signers, CheckDepth::Files);
     report.parts.retain(|part| part.file.is_none());
     if let Some(why) = report.objection().as_ref().and_then(Verdict::why) {
-        bail!("{why}");
+        bail!(source.with_names(why));
     }
     Ok(match evidence.kind {
         EvidenceKind::Session { from_outside, .. } => from_outside,
@@ -128,12 +132,36 @@ fn compare_journal(directory: &Path, session: &Session) -> anyhow::Result<Vec<Ou
     })
 }
 
-fn show(file: &Path, json: bool) -> anyhow::Result<ExitStatus> {
-    ensure!(Journal::of(file).is_none(), "`{}` is a session; add --ipynb", file.display());
-    let content = AnyProof::read(file).map_err(anyhow::Error::from);
-    let content = content.and_then(|content| content.map_err(|error| anyhow!(error.why)));
-    let content = content.with_context(|| format!("cannot read proof `{}`", file.display()))?;
-    let shown = match (&content, json) {
+fn show(read: ReadResult, json: bool) -> anyhow::Result<ExitStatus> {
+    let ReadResult { name, is_one_of_many, signed } = read;
+    let signed = match signed.map_err(|it| it.to_string()).and_then(|it| it.map_err(|it| it.why)) {
+        Ok(signed) => signed,
+        Err(why) => {
+            print_error("error", &format_args!("cannot read proof `{name}`: {why}"));
+            return Ok(ExitStatus::Error);
+        }
+    };
+    let shown = describe_all(&signed, json);
+    let shown = match (is_one_of_many, json) {
+        (false, _) => shown,
+        (true, false) => format!("file      {}\n{shown}\n", printable(name)),
+        (true, true) => format!("{}\n", json!({ "file": name, "proof": shown.parse::<Value>()? })),
+    };
+    print(shown.as_bytes())?;
+    Ok(report(name, signed.objection.as_ref()))
+}
+
+fn describe_all(SignedResult { content, checked, .. }: &SignedResult, json: bool) -> String {
+    let is_session = matches!(checked.evidence.kind, EvidenceKind::Session { .. });
+    let steps = checked.evidence.jobs.iter().map(|job| &job.proof);
+    match (content, json) {
+        (_, false) if is_session => {
+            let step = |(proof, number)| format!("step      {number}\n{}", describe(proof));
+            steps.zip(1..).map(step).collect::<Vec<_>>().join("\n")
+        }
+        (_, true) if is_session => {
+            format!("{:#}\n", json!({ "steps": Vec::from_iter(steps.map(SliceProof::to_json)) }))
+        }
         (AnyProof::Job(ProofFile::Proof(proof)), false) => describe(proof),
         (AnyProof::Job(ProofFile::Proof(proof)), true) => format!("{:#}\n", proof.to_json()),
         (AnyProof::Job(ProofFile::Certificate(certificate)), false) => {
@@ -175,9 +203,7 @@ fn show(file: &Path, json: bool) -> anyhow::Result<ExitStatus> {
             });
             format!("{shown:#}\n")
         }
-    };
-    print(shown.as_bytes())?;
-    Ok(ExitStatus::Done)
+    }
 }
 
 /// Returns the claims of all jobs in a proof file.
@@ -194,11 +220,17 @@ fn validate(
 ) -> anyhow::Result<ExitStatus> {
     let signers = Signers::new(session, signer)?;
     let mut end = ExitStatus::Done;
-    for path in files {
-        let file = path.to_string_lossy();
-        let checked = AnyProof::read(path).map(|proof| valid(&file, &proof?, &signers));
+    let mut each = |ReadResult { name: file, signed, .. }: ReadResult| {
+        let objection = signed.iter().flatten().find_map(|signed| signed.objection.clone());
+        let checked = signed.map(|signed| valid(file, &signed?, &signers));
         let (object, line) = match checked {
-            Ok(Ok(valid)) => valid,
+            Ok(Ok((mut object, line))) => {
+                if let Some(verdict) = &objection {
+                    object["message"] = json!(verdict.why());
+                }
+                end = end.max(report(file, objection.as_ref()));
+                (object, line)
+            }
             Ok(Err(NotValid { code, why })) => {
                 end = end.max(ExitStatus::No);
                 let object = json!({ "file": file, "valid": false, "code": code, "message": why });
@@ -214,16 +246,34 @@ fn validate(
         if json || !line.is_empty() {
             print_one(json, &object, &format!("{file}: {line}"))?;
         }
+        Ok(end)
+    };
+    let mut worst = ExitStatus::Done;
+    for path in files {
+        let status = read_each(path, None, session, &mut each).or_else(|error| {
+            let signed = Err(std::io::Error::other(format!("{error:#}")));
+            each(ReadResult { name: &path.to_string_lossy(), is_one_of_many: false, signed })
+        });
+        worst = worst.max(status?);
     }
-    Ok(end)
+    Ok(worst.max(end))
 }
 
 /// Describes a valid proof for programs and for people, if it has the required signer.
-fn valid(file: &str, proof: &AnyProof, signers: &Signers) -> Result<(Value, String), NotValid> {
-    let keys = proof.signers();
-    let signature = signers.check(&keys);
+fn valid(
+    file: &str,
+    signed: &SignedResult,
+    signers: &Signers,
+) -> Result<(Value, String), NotValid> {
+    let (proof, keys) = (&signed.content, &signed.checked.evidence.signers);
+    let signature = signers.check(keys);
     if signature.status != PartStatus::Confirmed {
         return Err(NotValid { code: "other_signer", why: signature.detail });
+    }
+    if let (Some(Verdict::Disagree(why)), _) | (Some(Verdict::NotComparable(why)), Some(_)) =
+        (&signed.objection, signed.checked.unpacked)
+    {
+        return Err(NotValid { code: "false_file", why: why.clone() });
     }
     let (owner, name) = match signers.owners.of(&keys[0]) {
         KeyOwner::ThisNode => ("this_node", None),

@@ -2,6 +2,7 @@
 
 mod programs;
 mod show;
+mod many;
 mod proofs;
 mod guests;
 mod sample;
@@ -16,7 +17,7 @@ use clap::Args;
 pub use self::diff::diff;
 pub use self::doctor::{DOCTOR_EXAMPLES, DoctorArgs, doctor};
 pub use self::sample::SampleArgs;
-pub use self::show::{exit_status, print_verdict_text};
+pub use self::show::print_verdict_text;
 use super::ExitStatus;
 use super::engines::{Engines, parse_engines, parse_proof_engines};
 use super::proof_args::{JobArgs, ProofArgs};
@@ -24,10 +25,12 @@ use compute_base::program;
 use compute_base::quantity::counts;
 use compute_batch::{Session, Spool};
 use compute_remote::SampleSize;
-use compute_verifier::{PathKind, ProofEngines, contains_proof};
+use compute_verifier::{PathKind, ProofEngines, contains_proof, may_be_pack};
 
 /// Template of the progress bar.
 const BAR: &str = "{bar:30} {pos}/{len} {elapsed}";
+
+const EXTRACT_NEEDS_PACK: &str = "--extract needs exactly one pack or page";
 
 #[derive(Args, Default)]
 #[command(override_usage = usage())]
@@ -55,10 +58,16 @@ pub struct VerifyArgs {
     /// [default: all]
     #[arg(long, value_name = "SHARE")]
     sample: Option<SampleSize>,
+    /// Fail unless each file of INPUT_DIR has a successful result, and all are of the same job
+    #[arg(long)]
+    require_all: bool,
     /// Run only this step of a session again; the others are compared with their proofs
     #[arg(long, value_name = "N", value_parser = counts::<usize>(1..=u32::MAX as u64))]
     #[arg(conflicts_with_all = ["sample", "segments", "answer"])]
     step: Option<usize>,
+    /// If the pack agrees, write its confirmed files to this directory. Replaces no other file
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["sample", "segments", "step"])]
+    extract: Option<PathBuf>,
     /// Number of runs of each guest on each engine, one after another
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = counts::<u32>(1..=1000))]
     runs: u32,
@@ -96,7 +105,7 @@ fn usage() -> String {
     let forms = [
         "<PACK|PAGE> [INPUT]...",
         "<PROOF> [INPUT]...",
-        "<PROOF_DIR> [INPUT_DIR]",
+        "<PROOF_DIR|PACK...> [INPUT_DIR]",
         "<HTTP_RESPONSE> [REQUEST_BODY]",
         "<SESSION_DIR>",
         "[GUEST]... <SLICE>",
@@ -106,9 +115,10 @@ fn usage() -> String {
 
 pub const VERIFY_EXAMPLES: &str = "\
 Examples:
-  node verify sales.csv.proof.zip --key studio
+  node verify sales.csv.proof.zip --key studio --extract sales
   node verify lake.webp.proof lake.jpg
   node verify web/ photos/ --sample 5%
+  node verify inbox/ orders/ --require-all
   node verify result/trips.csv.proof trips.csv --sample 5%
   node verify report/sales.csv.proof sales.csv --python report.py
   node verify work --step 3
@@ -146,13 +156,19 @@ pub fn verify(mut args: VerifyArgs, session: &Session) -> anyhow::Result<ExitSta
     let files = args.proof.held_files(&args.paths, session, &mut spool)?;
     let kind = PathKind::of(&files.proof);
     ensure!(
-        kind != PathKind::Other || !contains_proof(&files.proof)?,
+        kind != PathKind::Other
+            || files.inputs.iter().any(|it| may_be_pack(it))
+            || !contains_proof(&files.proof)?,
         "`{}` is no slice: it has a pack or a proof that was archived again or damaged; extract \
         it and verify its contents, or get the original file",
         args.paths[0].display()
     );
+    let is_packed = matches!(kind, PathKind::Pack | PathKind::Page);
+    ensure!(is_packed || args.extract.is_none(), EXTRACT_NEEDS_PACK);
     match kind {
-        PathKind::Other if files.inputs.is_empty() => guests::compare(args, &files, session),
+        PathKind::Other if files.inputs.is_empty() && !args.require_all => {
+            guests::compare(args, &files, session)
+        }
         _ => proofs::verify(args, files, None, session),
     }
 }

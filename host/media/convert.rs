@@ -15,9 +15,9 @@ use indicatif::HumanBytes;
 use serde_json::{Value, json};
 
 use self::kind::{MediaKind, is_video_file};
+pub use self::names::of as output_names;
 use self::targets::{NewFile, Source, Sources};
 use self::videos::NewVideo;
-use crate::options::format_of;
 use compute_base::digest::Digest;
 use compute_batch::files::make_output_directory;
 use compute_batch::{
@@ -25,6 +25,7 @@ use compute_batch::{
     NewFiles, Session, Spool,
 };
 use compute_interface::terminal::{ExitStatus, is_broken_pipe, print, print_error};
+use compute_layout::{ResultLayout, format_of};
 use compute_slices::batch::{BatchRequest, SliceReport};
 use compute_slices::job::{IMAGE, LimitsChoice};
 use compute_slices::runner::{CacheSource, RunAnswer};
@@ -216,7 +217,7 @@ impl<'a> ConvertReporter<'a> {
         let proof = self.sources.proof_path(source);
         // An earlier conversion may have written one of several files alone, with its own proof.
         for (_, target) in self.sources.targets(source).filter(|_| !was_there) {
-            let earlier = target.with_added_extension("proof");
+            let earlier = ResultLayout::named(target).proof();
             if earlier != proof {
                 // Another node's proof stays.
                 let _ = self.new_files.remove(&earlier);

@@ -14,9 +14,8 @@ mod metrics;
 pub mod page;
 mod convert;
 
-pub use self::convert::{CONVERT_EXAMPLES, ConvertArgs, convert};
+pub use self::convert::{CONVERT_EXAMPLES, ConvertArgs, convert, output_names};
 pub use self::metrics::{TABLE as METRICS, read_metrics};
-pub use self::options::format_of;
 pub use self::queue::{VideoQueue, VideoWork};
 pub use self::routes::{VideoService, no_such_video};
 pub use self::video::plan::PlannedStep;

@@ -9,6 +9,8 @@ use request::check;
 use request::conversion::{Request, Target};
 use runtime::Failure;
 
+use compute_layout::format_of;
+
 /// The options of an image that apply to some formats only. The workload ignores them for others.
 const LIMITED: [(&str, &[&str]); 4] = [
     ("quality", &["jpg", "jpeg", "webp", "avif"]),
@@ -18,12 +20,6 @@ const LIMITED: [(&str, &[&str]); 4] = [
 ];
 
 const IMAGE_SIZES: &str = "800 for the width, x600 for the height, or 800x600, from 1 to 65535";
-
-/// Returns the format of the output that `to` describes, which is also its extension.
-pub fn format_of(to: &str) -> String {
-    let name = to.split_whitespace().next().unwrap_or_default();
-    name.rsplit('.').next().unwrap_or_default().to_lowercase()
-}
 
 /// Checks the outputs of one image, and returns the names that the workload gives them.
 pub fn check_images(all: &[String]) -> Result<Vec<String>, Failure> {

@@ -2,7 +2,9 @@
 
 mod page;
 mod pack;
+mod builder;
 
+pub use self::builder::{EntrySource, JobFileSupply, PackBuilder};
 pub use self::pack::{OmittedKind, OmittedPart, PackManifest, PackWriter};
 pub use self::page::{
     CHECKER, JAVASCRIPT_PACKAGE, PACKED_BYTES_MAX, Packed, PackedFile, extension_of, page,

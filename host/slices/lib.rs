@@ -8,6 +8,8 @@ use compute_base::{self as base, key, storage};
 use compute_proof as proof;
 use compute_sandbox::{self as sandbox, digest, limits};
 
+#[doc(hidden)]
+pub mod gzip;
 /// Job: `Workload`, `Slice`, and everything else that decides a result; and options of a run.
 pub mod job;
 /// Compiled modules, in memory and as files.

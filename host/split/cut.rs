@@ -7,7 +7,6 @@ use std::path::PathBuf;
 use std::time::SystemTime;
 
 use anyhow::{Context as _, ensure};
-use tempfile::NamedTempFile;
 
 use crate::recipe::{Piece, Recipe};
 use crate::records::{RecordFile, RecordRule};
@@ -16,9 +15,6 @@ use compute_base::private_file::open_regular;
 
 /// Most parts of a job. Each has a proof of about 1 KB in memory.
 pub const PARTS_MAX: usize = 200_000;
-
-/// Bytes of the first part of a sample: a thirtieth of the input, within these bounds.
-const SAMPLE_BYTES: Range<u64> = (1 << 10)..(16 << 10);
 
 #[derive(Clone)]
 pub struct SplitInput {
@@ -48,13 +44,6 @@ pub struct CutInputs {
     pub parts: Vec<InputPart>,
     /// The length and the time of each file before it was cut.
     stamps: Vec<(u64, SystemTime)>,
-}
-
-/// The start of an input, whole and in two parts. They are unequal, to expose a mean of means.
-pub struct CutSample {
-    pub input: usize,
-    pub whole: NamedTempFile,
-    pub parts: [NamedTempFile; 2],
 }
 
 impl CutInputs {
@@ -96,28 +85,6 @@ impl CutInputs {
         })
     }
 
-    /// Returns a sample of the longest input; `None` if that has no rule, or only one record.
-    pub fn sample(&self) -> anyhow::Result<Option<CutSample>> {
-        let Some(last) = self.parts.iter().max_by_key(|it| it.records.end) else { return Ok(None) };
-        let SplitInput { path, rule: Some(rule), .. } = &self.inputs[last.input] else {
-            return Ok(None);
-        };
-        let file = File::open(path)?;
-        let text = RecordFile::open(&file, *rule)?;
-        let header = text.header_bytes();
-        let length = last.records.end;
-        let bytes = (length / 30).clamp(SAMPLE_BYTES.start, SAMPLE_BYTES.end);
-        let bytes = bytes.min(length.saturating_sub(header) / 4).min(self.part_bytes);
-        let Some(cut) = text.end_of_part(header, header + bytes)? else { return Ok(None) };
-        let end = text.end_of_part(cut, header + (cut - header) * 5 / 2)?.unwrap_or(length);
-        let write = |records| {
-            let mut slice = NamedTempFile::new()?;
-            recipe_of(header, &records).write(&file, &mut slice).map(|_| slice)
-        };
-        let parts = [write(header..cut)?, write(cut..end)?];
-        Ok(Some(CutSample { input: last.input, whole: write(header..end)?, parts }))
-    }
-
     /// Writes the slice of a part, and returns its digest.
     pub fn write(&self, index: usize, to: &mut impl Write) -> io::Result<Digest> {
         let part = &self.parts[index];
@@ -140,7 +107,7 @@ fn stamp_of(file: &File) -> io::Result<(u64, SystemTime)> {
     file.metadata().and_then(|metadata| Ok((metadata.len(), metadata.modified()?)))
 }
 
-fn recipe_of(header: u64, records: &Range<u64>) -> Recipe {
+pub fn recipe_of(header: u64, records: &Range<u64>) -> Recipe {
     let bytes = records.end.saturating_sub(records.start);
     let records = Piece::Range { offset: records.start, bytes };
     Recipe(vec![Piece::Range { offset: 0, bytes: header }, records])

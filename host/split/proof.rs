@@ -13,6 +13,7 @@ use crate::cut::PARTS_MAX;
 use crate::records::RecordRule;
 use compute_base::digest::Digest;
 use compute_base::private_file::open_regular;
+use compute_layout::ResultLayout;
 use compute_proof::{Job, SliceProof};
 use compute_sandbox::OutputSource;
 use compute_slices::verdict::Verdict;
@@ -121,6 +122,7 @@ impl SplitProof {
 
     /// Returns the file beside a proof that has the outputs of the parts.
     pub fn joined_beside(&self, proof: &Path) -> PathBuf {
-        proof.with_extension(if self.reduce.is_some() { "parts" } else { "output" })
+        let layout = ResultLayout::of_proof(proof);
+        if self.reduce.is_some() { layout.part_outputs() } else { layout.output() }
     }
 }

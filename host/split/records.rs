@@ -4,6 +4,7 @@
 use std::fmt;
 use std::fs::File;
 use std::io;
+use std::num::NonZeroU16;
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
@@ -12,10 +13,14 @@ use anyhow::ensure;
 use clap::ValueEnum;
 use memchr::{memchr, memchr_iter, memrchr};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::openapi::{ObjectBuilder, RefOr, Schema, Type};
+use utoipa::{PartialSchema, ToSchema};
 
 /// Code units that are read at once. The first of them decide how a file is read.
 const WINDOW_UNITS: u64 = 64 << 10;
+
+/// Code units of the first read for a single record.
+const RECORD_UNITS: u64 = 256;
 
 /// Records of a table that are compared with its header.
 const COMPARED_RECORDS: usize = 10;
@@ -23,7 +28,7 @@ const COMPARED_RECORDS: usize = 10;
 /// Delimiters of CSV. Among equally frequent ones, the last is taken.
 const DELIMITERS: [u8; 4] = *b"|\t;,";
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum RecordFormat {
     /// Each line is a record, as in JSON Lines
@@ -34,9 +39,33 @@ pub enum RecordFormat {
     Tsv,
     /// Like csv, and a backslash escapes the next character, as in Spark and MySQL
     Escaped,
+    /// Each record has this number of lines. Users state it by an option of its own.
+    #[value(skip)]
+    #[serde(rename = "record_lines")]
+    LineGroups(NonZeroU16),
 }
 
+impl PartialSchema for RecordFormat {
+    fn schema() -> RefOr<Schema> {
+        let names = Self::value_variants().iter().map(Self::to_string);
+        ObjectBuilder::new().schema_type(Type::String).enum_values(Some(names)).into()
+    }
+}
+
+impl ToSchema for RecordFormat {}
+
 impl RecordFormat {
+    pub const FASTQ: Self = Self::LineGroups(NonZeroU16::new(4).unwrap());
+
+    pub const fn is_table(self) -> bool {
+        matches!(self, Self::Csv | Self::Tsv | Self::Escaped)
+    }
+
+    /// Returns the number of line ends outside quotes that a record has.
+    pub fn record_lines(self) -> u64 {
+        if let Self::LineGroups(lines) = self { lines.get().into() } else { 1 }
+    }
+
     /// Returns the format that the name of a file suggests.
     pub fn of(file: &Path) -> Self {
         let name = file.to_string_lossy().to_ascii_lowercase();
@@ -44,6 +73,7 @@ impl RecordFormat {
         match name.extension().and_then(|extension| extension.to_str()) {
             Some("csv") => Self::Csv,
             Some("tsv") => Self::Tsv,
+            Some("fastq" | "fq") => Self::FASTQ,
             _ => Self::Lines,
         }
     }
@@ -51,7 +81,10 @@ impl RecordFormat {
 
 impl fmt::Display for RecordFormat {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.to_possible_value().map_or(Ok(()), |value| to.write_str(value.get_name()))
+        match self.to_possible_value() {
+            Some(value) => to.write_str(value.get_name()),
+            None => write!(to, "records of {} lines", self.record_lines()),
+        }
     }
 }
 
@@ -95,6 +128,7 @@ pub struct RecordFile<'a> {
     /// `None` if quotes have no meaning.
     delimiter: Option<u8>,
     is_escaped: bool,
+    record_lines: u64,
     /// The end of what each part repeats.
     header_end: u64,
 }
@@ -120,6 +154,7 @@ impl<'a> RecordFile<'a> {
             line_end,
             delimiter: None,
             is_escaped: rule.format == RecordFormat::Escaped,
+            record_lines: 1,
             header_end: 0,
         };
         match text.window(0)?[..] {
@@ -137,7 +172,7 @@ impl<'a> RecordFile<'a> {
             "it is not text in UTF-8, in an 8-bit encoding, or in UTF-16 with a byte order mark; \
             decompress or convert it first"
         );
-        let is_table = rule.format != RecordFormat::Lines;
+        let is_table = rule.format.is_table();
         if head.contains(&b'\r') && !head.contains(&b'\n') {
             text.line_end = b'\r';
         }
@@ -159,6 +194,7 @@ impl<'a> RecordFile<'a> {
                 text.header_end = text.end_of_records(start, 0)?;
             }
         }
+        text.record_lines = rule.format.record_lines();
         Ok(text)
     }
 
@@ -213,12 +249,21 @@ impl<'a> RecordFile<'a> {
 
     /// Returns the number of the line that has this byte, from 1.
     pub fn line_at(&self, byte: u64) -> io::Result<u64> {
-        let mut line = 1;
-        for start in (0..byte).step_by(WINDOW_UNITS as usize) {
-            let text = self.read(start..byte.min(start + WINDOW_UNITS))?;
-            line += memchr_iter(self.line_end, &text).count() as u64;
+        Ok(self.line_ends_in(0..byte)? + 1)
+    }
+
+    /// Returns the number of lines in these bytes. The last one needs no line end.
+    pub fn lines_in(&self, bytes: Range<u64>) -> io::Result<u64> {
+        Ok(self.line_ends_in(bytes.start..bytes.end.saturating_sub(self.unit_bytes()))? + 1)
+    }
+
+    fn line_ends_in(&self, bytes: Range<u64>) -> io::Result<u64> {
+        let mut ends = 0;
+        for start in bytes.clone().step_by(WINDOW_UNITS as usize) {
+            let text = self.read(start..bytes.end.min(start + WINDOW_UNITS))?;
+            ends += memchr_iter(self.line_end, &text).count() as u64;
         }
-        Ok(line)
+        Ok(ends)
     }
 
     /// Returns the byte at which the last of the records in these bytes begins.
@@ -247,18 +292,23 @@ impl<'a> RecordFile<'a> {
         }
         let (mut at, mut quoting, mut last_end) = (start, Quoting::MayOpen, None);
         let mut follows_backslash = false;
+        let mut lines = 0_u64;
         while at < self.units && (at < limit || last_end.is_none()) {
-            let (mut window, is_beyond) = (self.window(at)?, at >= limit);
-            if !is_beyond {
-                window.truncate(usize::try_from(limit - at).unwrap_or(usize::MAX));
-            }
+            let is_beyond = at >= limit;
+            let units = if is_beyond { RECORD_UNITS + at - limit } else { limit - at };
+            let mut window = self.units_at(at, units.min(WINDOW_UNITS))?;
             if self.is_escaped {
                 mask_escaped(&mut window, &mut follows_backslash);
             }
             self.each_unquoted(&window, &mut quoting, |offset, text| {
+                let mut ends = memchr_iter(self.line_end, text).filter(|_| {
+                    lines += 1;
+                    lines.is_multiple_of(self.record_lines)
+                });
                 let end = match is_beyond {
-                    true => memchr(self.line_end, text).filter(|_| last_end.is_none()),
-                    false => memrchr(self.line_end, text),
+                    true => ends.next().filter(|_| last_end.is_none()),
+                    false if self.record_lines == 1 => memrchr(self.line_end, text),
+                    false => ends.max(),
                 };
                 last_end = end.map(|end| at + (offset + end + 1) as u64).or(last_end);
             });

@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tempfile::NamedTempFile;
 
 use crate::cut::{CutInputs, SplitInput};
 use crate::driver::PartEvent;
-use crate::gzip::gunzip;
+use crate::gzip::{GzipContent, gunzip};
 use crate::job::{PartSteps, SplitJob, SplitResult};
 use crate::part_files::PartFiles;
 use crate::proof::LENGTHS_ASSET;
 use crate::records::RuleChoice;
+use crate::sample::NO_SAMPLE;
 use crate::tasks::NOTES_BYTES_MAX;
 use crate::warnings::output_warnings;
 use compute_base::blocking::blocking;
@@ -44,7 +44,7 @@ pub struct CutChoice {
 pub struct CutUpload {
     cut: Arc<CutInputs>,
     /// The content of a compressed input.
-    _content: Option<NamedTempFile>,
+    _content: Option<GzipContent>,
     summary: Option<String>,
     warnings: Vec<String>,
 }
@@ -65,7 +65,7 @@ pub struct FinishedSplit {
     pub result: SplitResult,
     /// Reasons why the result may differ from that of one run.
     pub warnings: Vec<String>,
-    /// A line on the cut, and the first lines that the steps have logged.
+    /// Notes on the cut, and the first lines that the steps have logged.
     pub log: Vec<String>,
 }
 
@@ -94,12 +94,13 @@ impl CutChoice {
                 check_content(bytes, bytes_max)?;
                 Ok(check_bytes(bytes)?)
             })?;
-            let path = content.as_ref().map_or(source, NamedTempFile::path).to_owned();
+            let path = content.as_ref().map_or(source, |it| it.file.path()).to_owned();
             let rule = Some(self.rule.by_name(INPUT_NAME));
             let input = SplitInput { name: INPUT_NAME.to_owned(), path, rule };
             let cut = CutInputs::of(vec![input], self.part_bytes)?;
             let summary = cut.summary(0)?;
-            let warnings = cut.warnings(self.rule)?;
+            let mut warnings = cut.warnings(self.rule)?;
+            warnings.extend(content.as_ref().and_then(|it| it.warning(INPUT_NAME)));
             anyhow::Ok(CutUpload { cut: cut.into(), _content: content, summary, warnings })
         };
         cut().map_err(|error| {
@@ -144,7 +145,9 @@ impl SplitOrder {
         let steps = OrderSteps { order: self, place, log: Mutex::default() };
         let ran = job.run(&steps).await;
         let texts = self.steps().map(|step| step.settings.args.to_vec()).collect();
-        let log = summary.into_iter().chain(steps.log.lock().lines().map(str::to_owned)).collect();
+        let mut log = Vec::from_iter(summary);
+        log.extend(notes_of_request(job.cut.parts.len() as u64));
+        log.extend(steps.log.lock().lines().map(str::to_owned));
         let finish = move || {
             let mut result = ran.map_err(|error| with_lines(error, &job.cut))?;
             result.proof.texts = texts;
@@ -153,6 +156,12 @@ impl SplitOrder {
         };
         blocking(finish).await?
     }
+}
+
+/// Returns the notes of a client's job with this number of parts.
+pub fn notes_of_request(parts: u64) -> Vec<String> {
+    let why = "a request runs none; try a small input with `node run --split`";
+    Vec::from_iter((parts > 1).then(|| format!("{NO_SAMPLE}: {why}")))
 }
 
 /// Adds its lines to the failure of a part. Reads the input.

@@ -1,6 +1,7 @@
 //! `/v1/splits`: runs a job of many parts on the body of a request, now or as a task.
 
 use std::fs::File;
+use std::num::NonZeroU16;
 use std::path::Path;
 use std::sync::LazyLock;
 
@@ -20,7 +21,9 @@ use crate::job::SplitResult;
 use crate::part_files::PartFiles;
 use crate::queue::{StoredSplit, write_result};
 use crate::records::{RecordFormat, RuleChoice};
-use crate::request::{CutChoice, FinishedSplit, SplitError, SplitOrder, SplitPlace};
+use crate::request::{
+    CutChoice, FinishedSplit, SplitError, SplitOrder, SplitPlace, notes_of_request,
+};
 use crate::status::{self, SplitService, SplitTaskBody};
 use compute_base::digest::Digest;
 use compute_base::random::random_bytes;
@@ -74,6 +77,9 @@ struct StepsQuery {
     split_bytes: u64,
     /// How the input is cut; by default into lines.
     records: Option<RecordFormat>,
+    /// Lines of each record, such as 4 for FASTQ; instead of `records`.
+    #[param(value_type = Option<u16>, minimum = 1, maximum = 65_535)]
+    record_lines: Option<NonZeroU16>,
     /// Lines at the start that each part repeats; by default the header of a table.
     #[param(minimum = 0, maximum = 65_535)]
     header_lines: Option<u16>,
@@ -113,6 +119,8 @@ struct SplitBody {
     proof: String,
     /// Reasons why the result may differ from that of one run.
     warnings: Vec<String>,
+    /// Checks that the job has not had, such as a run on a sample.
+    notes: Vec<String>,
 }
 
 /// The part of a request that is known before its body.
@@ -132,7 +140,11 @@ impl SplitHead {
         let args = steps.reduce_arg.into_iter().map(String::into_bytes).collect();
         let reduce = steps.reduce.map(|module| RequestHead::of_module(service, caller, module));
         let reduce = reduce.transpose()?.map(|head| head.with_body(args, Vec::new()).0);
-        let rule = RuleChoice { records: steps.records, header_lines: steps.header_lines };
+        if steps.records.is_some() && steps.record_lines.is_some() {
+            return Err(HttpProblem::malformed("give either `records` or `record_lines`"));
+        }
+        let records = steps.record_lines.map(RecordFormat::LineGroups).or(steps.records);
+        let rule = RuleChoice { records, header_lines: steps.header_lines };
         Ok(Self { cut: CutChoice { part_bytes: steps.split_bytes, rule }, map, reduce })
     }
 
@@ -310,7 +322,8 @@ fn body_of(FinishedSplit { result, warnings, .. }: FinishedSplit) -> std::io::Re
     };
     let (parts, gas) = (proof.parts.len(), proof.gas());
     let proof = BASE64.encode(&proof.to_bytes()?);
-    Ok(SplitBody { parts, gas, output, part_outputs, proof, warnings })
+    let notes = notes_of_request(parts as u64);
+    Ok(SplitBody { parts, gas, output, part_outputs, proof, warnings, notes })
 }
 
 /// Returns the response to a job without a result.

@@ -10,6 +10,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::queue::{SplitKind, SplitQueue, WARNING};
+use crate::request::notes_of_request;
 use crate::tasks::{PartsOutcome, PartsResult};
 use compute_interface::auth::Caller;
 use compute_interface::problem::HttpProblem;
@@ -89,6 +90,10 @@ pub struct SplitTaskBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     warnings: Option<Vec<String>>,
+    /// `done`: checks that the job has not had, such as a run on a sample.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    notes: Option<Vec<String>>,
     /// `failed`: why there is no result.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -123,6 +128,7 @@ impl From<TaskStatus<SplitKind>> for SplitTaskBody {
                     part_outputs: part_outputs.map(|_| format!("/v1/splits/{id}/parts")),
                     proof: Some(format!("/v1/runs/{id}/proof")),
                     warnings: Some(warnings.map(str::to_owned).collect()),
+                    notes: Some(notes_of_request(units)),
                     ..body
                 }
             }

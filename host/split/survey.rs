@@ -9,7 +9,7 @@ use crate::records::{RecordFile, RecordFormat, RecordRule, RuleChoice};
 use compute_base::private_file::open_regular;
 
 /// Code units that are surveyed: enough for long comments above a table, as in VCF.
-const HEAD_UNITS: u64 = 1 << 20;
+pub const HEAD_UNITS: u64 = 1 << 20;
 
 pub struct TextSurvey {
     pub rule: RecordRule,
@@ -45,6 +45,7 @@ impl RuleChoice {
             _ if rule != named || self.records.is_some() || self.header_lines.is_some() => {
                 return Ok(named);
             }
+            _ if rule.format.record_lines() > 1 => None,
             HeaderGuess::Present => None,
             HeaderGuess::Absent => Some(1),
             HeaderGuess::Doubtful | HeaderGuess::Unknown => Some(0),
@@ -58,11 +59,17 @@ impl TextSurvey {
     pub fn of(file: &File, assumed: RecordRule) -> anyhow::Result<Self> {
         let text = RecordFile::open(file, RecordRule::LINES)?;
         let head = text.head(HEAD_UNITS)?;
+        let is_grouped = matches!(assumed.format, RecordFormat::LineGroups(_));
+        if is_grouped || !assumed.format.is_table() && is_fastq(&head) {
+            let format = if is_grouped { assumed.format } else { RecordFormat::FASTQ };
+            let rule = RecordRule { format, ..assumed };
+            return Ok(Self { rule, header: HeaderGuess::Absent, table: None });
+        }
         let comments = LeadingComments::of(&head, text.line_end());
         let body = &head[comments.units..];
         let table = TableHead::guess(body);
         let (first, mut header) = find_header(&table);
-        let is_named = assumed.format != RecordFormat::Lines;
+        let is_named = assumed.format.is_table();
         let is_aligned = table.dialect.delimiter == b' ';
         let is_delimited = table.is_regular() && !is_aligned;
         if is_json(body) || !(is_named || is_delimited || header == HeaderGuess::Present) {
@@ -135,6 +142,20 @@ fn find_header(table: &TableHead) -> (usize, HeaderGuess) {
         _ if guess(0) == HeaderGuess::Absent => (0, HeaderGuess::Absent),
         _ => (0, HeaderGuess::Doubtful),
     }
+}
+
+/// Returns whether a text begins with a FASTQ record of four lines (doi:10.1093/nar/gkp1137).
+fn is_fastq(text: &[u8]) -> bool {
+    let lines: Vec<_> = text.split(|unit| *unit == b'\n').take(4).collect();
+    matches!(lines[..], [[b'@', ..], bases, [b'+', ..], scores] if bases.len() == scores.len())
+}
+
+/// Returns the first character of each record, if a text begins like FASTA or FASTQ.
+pub fn sequence_mark(text: &[u8]) -> Option<u8> {
+    let mark = text.first().filter(|mark| b">@".contains(mark))?;
+    let letters = text.split(|unit| *unit == b'\n').nth(1)?.trim_ascii_end();
+    let is_letter = |unit: &u8| unit.is_ascii_alphabetic() || b"*-".contains(unit);
+    (!letters.is_empty() && letters.iter().all(is_letter)).then_some(*mark)
 }
 
 fn is_json(text: &[u8]) -> bool {

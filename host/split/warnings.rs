@@ -11,7 +11,7 @@ use crate::dialect::{Dialect, TableHead, TableRow, has_unpaired};
 use crate::header::HeaderGuess;
 use crate::proof::{LENGTHS_ASSET, SplitProof};
 use crate::records::{RecordFile, RecordFormat, RecordRule, RuleChoice};
-use crate::survey::TextSurvey;
+use crate::survey::{HEAD_UNITS, TextSurvey, sequence_mark};
 
 /// Longest record whose fields are counted.
 const RECORD_BYTES_MAX: u64 = 1 << 20;
@@ -19,7 +19,8 @@ const RECORD_BYTES_MAX: u64 = 1 << 20;
 /// Bytes at each end of an output that are inspected.
 const EDGE_BYTES: u64 = 4 << 10;
 
-const OPTIONS: &str = "--records and --header-lines (`records` and `header_lines` in a request)";
+const OPTIONS: &str = "--records or --record-lines, and --header-lines (`records`, \
+    `record_lines` and `header_lines` in a request)";
 
 impl CutInputs {
     /// Returns one line on how an input is cut; `None` if it has no rule.
@@ -37,13 +38,18 @@ impl CutInputs {
         }
         for parts in self.parts.chunk_by(|one, next| one.input == next.input) {
             let input = &self.inputs[parts[0].input];
-            let Some(rule) = input.rule.filter(|_| parts.len() > 1) else { continue };
+            let Some(rule) = input.rule else { continue };
             let file = File::open(&input.path)?;
-            let survey = TextSurvey::of(&file, choice.by_name(&input.name))?;
-            let of_rule = rule_warning(&file, &input.name, rule, choice, &survey)?;
-            let of_cuts = survey.table.map(|table| cut_warning(&file, rule, parts, &table));
-            let found = of_rule.into_iter().chain(of_cuts.transpose()?.flatten());
-            warnings.extend(found.map(|warning| format!("`{}`: {warning}", input.name)));
+            let mut found = Vec::from_iter(end_warning(&file, rule, &parts[parts.len() - 1])?);
+            if parts.len() > 1 {
+                let survey = TextSurvey::of(&file, choice.by_name(&input.name))?;
+                found.extend(rule_warning(&file, &input.name, rule, choice, &survey)?);
+                found.extend(sequence_warning(&file, rule, parts)?);
+                if let Some(table) = &survey.table {
+                    found.extend(cut_warning(&file, rule, parts, table)?);
+                }
+            }
+            warnings.extend(found.iter().map(|warning| format!("`{}`: {warning}", input.name)));
         }
         Ok(warnings)
     }
@@ -57,7 +63,11 @@ fn describe(file: &File, rule: RecordRule) -> anyhow::Result<String> {
         1 => "a header of 1 line".to_owned(),
         lines => format!("a header of {lines} lines"),
     };
-    Ok(format!("`{}`,{} with {header}", rule.format, delimiter.unwrap_or_default()))
+    let format = match rule.format {
+        RecordFormat::LineGroups(_) => rule.format.to_string(),
+        named => format!("`{named}`"),
+    };
+    Ok(format!("{format},{} with {header}", delimiter.unwrap_or_default()))
 }
 
 fn rule_warning(
@@ -87,6 +97,46 @@ fn rule_warning(
     Ok(Some(format!("{why}; state the cut by {OPTIONS}")))
 }
 
+/// Counts the lines of the last record. Empty lines may follow a whole one.
+fn end_warning(file: &File, rule: RecordRule, last: &InputPart) -> anyhow::Result<Option<String>> {
+    let wanted = rule.format.record_lines();
+    if wanted == 1 {
+        return Ok(None);
+    }
+    let text = RecordFile::open(file, rule)?;
+    let Range { start, end } = text.start_of_last_record(&last.records)?..last.records.end;
+    let is_blank = text.read(start..end.min(start + RECORD_BYTES_MAX))?.trim_ascii().is_empty();
+    let lines = text.lines_in(start..end)?;
+    Ok((lines < wanted && !is_blank).then(|| {
+        format!(
+            "it ends within a record, after {lines} of {wanted} lines; if it is not truncated, \
+            state the cut by {OPTIONS}"
+        )
+    }))
+}
+
+/// Checks that each part of FASTA or FASTQ begins with a record, which can exceed any sample.
+fn sequence_warning(
+    file: &File,
+    rule: RecordRule,
+    parts: &[InputPart],
+) -> anyhow::Result<Option<String>> {
+    let text = RecordFile::open(file, rule)?;
+    let Some(mark) = sequence_mark(&text.head(HEAD_UNITS)?) else { return Ok(None) };
+    for cut in parts[1..].iter().map(|part| part.records.start) {
+        if text.read(cut..cut + EDGE_BYTES)?.trim_ascii().first().is_some_and(|it| *it != mark) {
+            return Ok(Some(format!(
+                "the cut before line {} is inside a record that begins with `{}`; give all \
+                records the same number of lines, and state it by --record-lines (`record_lines` \
+                in a request)",
+                text.line_at(cut)?,
+                char::from(mark)
+            )));
+        }
+    }
+    Ok(None)
+}
+
 /// Compares the records on both sides of each cut with those at the start of the table.
 fn cut_warning(
     file: &File,
@@ -101,7 +151,7 @@ fn cut_warning(
         Ok(if is_short { dialect.rows(&text.read(record)?).pop() } else { None })
     };
     // The lines of a log only resemble records.
-    let counts_fields = rule.format != RecordFormat::Lines;
+    let counts_fields = rule.format.is_table();
     let first_width = table.rows.first().map_or(0, |row| row.fields.len());
     let width = if table.is_regular() { table.width } else { first_width };
     let is_uneven = |row: &&TableRow| row.fields.len() != width && !row.text.starts_with('#');

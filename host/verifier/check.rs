@@ -5,15 +5,17 @@ use std::path::Path;
 
 use anyhow::Context as _;
 
-use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, HeldSlice, StepKind};
-use crate::files::{blob_at, stem_of};
-use crate::outputs::{OutputCheck, is_tree};
+use crate::evidence::{ClaimedJob, Evidence, HeldSlice, StepKind};
+use crate::files::blob_at;
+use crate::output_check::OutputCheck;
+use crate::outputs::FoundOutputs;
 use crate::report::PartRole::{Input, Output, Program, Run};
 use crate::report::{CheckedPart, PartStatus, VerifyReport, fault};
 use crate::rerun::{Rerunner, try_in_parallel};
 use crate::signers::Signers;
 use compute_base::node_files::NodeFiles;
 use compute_batch::tree::HashWriter;
+use compute_layout::SENDERS_PROGRAM;
 use compute_slices::verdict::Verdict;
 
 /// The work of a check beyond signatures, links and files.
@@ -48,19 +50,13 @@ pub fn check(evidence: &Evidence, signers: &Signers, depth: CheckDepth) -> Verif
     }
 
     let is_true = report.has(Run, PartStatus::Confirmed);
-    if let EvidenceKind::Job { looks_beside } = evidence.kind {
-        let (proof, mut files) = (&evidence.jobs[0].proof, evidence.files.clone());
-        if let CheckDepth::Scored(answer, Verdict::Agree) = depth {
-            files.outputs.push(answer.to_owned());
-            files.outputs.dedup();
-        }
-        report.parts.extend(OutputCheck::run(proof, &files, looks_beside, is_true, tree));
-    } else if let Some(ClaimedJob { step: StepKind::Reduce, proof, .. }) = evidence.jobs.last()
-        && is_tree(proof)
-    {
-        let files = &evidence.files;
-        let looks_beside = files.outputs == [stem_of(&files.proof).with_added_extension("output")];
-        report.parts.extend(OutputCheck::run(proof, files, looks_beside, is_true, tree));
+    let mut files = evidence.files.clone();
+    if let CheckDepth::Scored(answer, Verdict::Agree) = depth {
+        files.outputs.push(answer.to_owned());
+        files.outputs.dedup();
+    }
+    if let Some(found) = FoundOutputs::of(evidence, &files, tree) {
+        report.parts.extend(OutputCheck::run(&found, &report));
     }
     if !is_true && !matches!(depth, CheckDepth::Files) {
         let outputs = report.parts.iter_mut().filter(|part| part.role == Output);
@@ -133,13 +129,29 @@ fn compare_slice(job: &ClaimedJob) -> Result<(), Verdict> {
     }
 }
 
-fn check_program(evidence: &Evidence, rerunner: &Rerunner) -> Option<CheckedPart> {
-    if let Err(verdict) = rerunner.parts.compare(evidence) {
-        return Some(CheckedPart::of(Program, verdict, ""));
+fn check_program(evidence: &Evidence, rerunner: &Rerunner) -> Vec<CheckedPart> {
+    let parts = rerunner.parts;
+    if let Err(verdict) = parts.compare(evidence) {
+        return vec![CheckedPart::of(Program, verdict, "")];
     }
-    let why = "it came with the proof, and could compute anything; name the one that you expect by \
-        --module, and its files by --root";
-    let is_senders = |job: &ClaimedJob| rerunner.parts.is_senders_program(job.proof.job());
-    let is_any = !rerunner.parts.packed.is_empty() && evidence.jobs.iter().any(is_senders);
-    is_any.then(|| CheckedPart::new(Program, PartStatus::Skipped, why))
+    let mut checked = Vec::new();
+    let is_senders = |job: &ClaimedJob| parts.is_senders_program(job.proof.job());
+    if !parts.packed.is_empty() && evidence.jobs.iter().any(is_senders) {
+        let remedy = "name the one that you expect by --module, and its files by --root";
+        let why = format!("{SENDERS_PROGRAM}; {remedy}");
+        checked.push(CheckedPart::new(Program, PartStatus::Skipped, why));
+    }
+    for jobs in evidence.jobs.chunk_by(|one, other| one.step == other.step) {
+        let job = &jobs[0];
+        if job.proof.job().assets.is_empty() {
+            continue;
+        }
+        for mut part in parts.wording(evidence, job).script_parts() {
+            if job.step == StepKind::Reduce {
+                part.detail = format!("{}: {}", job.name, part.detail);
+            }
+            checked.push(part);
+        }
+    }
+    checked
 }

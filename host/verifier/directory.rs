@@ -12,25 +12,29 @@ use crate::evidence::{Evidence, HeldFiles};
 use crate::files::{FileIndex, has_extension, stem_of};
 use crate::job_parts::JobParts;
 use crate::kinds::{is_response, proof_of_response, request_body_of};
-use crate::outputs::may_be_input;
+use crate::outputs::{is_tree, may_be_input};
 use crate::report::{CheckedPart, PartStatus, VerifyReport};
 use crate::rerun::Rerunner;
 use crate::signers::Signers;
 use compute_agents::Journal;
 use compute_batch::files;
-use compute_remote::SampleSize;
 use compute_slices::verdict::Verdict;
 
 /// Most completions that one process checks, with one prefix cache.
 const ANSWERS_MAX: usize = 64;
 
-type CheckedProof = anyhow::Result<(Evidence, VerifyReport)>;
+pub type CheckedProof = anyhow::Result<(Evidence, VerifyReport)>;
 
+#[derive(Default)]
 pub struct ProofDirectory {
     /// Files of proofs and responses, and directories of sessions.
     pub proofs: Vec<PathBuf>,
+    /// The packs, and other results that are opened one at a time.
+    pub(crate) separate: Vec<PathBuf>,
+    /// The files of the only proof, which replace the search for its input.
+    pub(crate) only: Option<HeldFiles>,
     /// The other files, until a proof covers them.
-    others: HashSet<PathBuf>,
+    pub(crate) others: HashSet<PathBuf>,
     /// The names of all proofs.
     names: HashSet<OsString>,
     pub(crate) inputs: PathBuf,
@@ -40,6 +44,16 @@ pub struct ProofDirectory {
 impl ProofDirectory {
     /// Finds the proofs below `held.proof`.
     pub fn of(held: &HeldFiles) -> anyhow::Result<Self> {
+        Self::search(held)?.unless_empty(&held.proof)
+    }
+
+    pub(crate) fn unless_empty(self, top: &Path) -> anyhow::Result<Self> {
+        let is_empty = self.proofs.is_empty() && self.separate.is_empty();
+        ensure!(!is_empty, "no file below `{}` is a `.proof` or a response", top.display());
+        Ok(self)
+    }
+
+    pub(crate) fn search(held: &HeldFiles) -> anyhow::Result<Self> {
         let top = &held.proof;
         ensure!(
             held.inputs.len() <= 1 && held.outputs.is_empty(),
@@ -47,14 +61,14 @@ impl ProofDirectory {
             top.display()
         );
         let tops = std::slice::from_ref(top);
-        let (mut found, mut others) = match files::expand_with_others(tops, &["proof"]) {
+        let (mut found, mut others) = match files::expand_with_others(tops, &["proof", "zip"]) {
             Ok((found, others)) => (found, others.into_iter().map(PathBuf::from).collect()),
             // A directory of responses has no such file.
             Err(error) => (Vec::new(), files::expand(tops, files::ANY).or(Err(error))?),
         };
+        others.extend(found.extract_if(.., |file| has_extension(file, "zip")));
         let is_signed = |file: &mut PathBuf| is_response(file) && proof_of_response(file).is_some();
         found.extend(others.extract_if(.., is_signed));
-        ensure!(!found.is_empty(), "no file below `{}` is a `.proof` or a response", top.display());
         let mut others = HashSet::from_iter(others);
         let mut proofs = Vec::new();
         for file in found {
@@ -75,11 +89,44 @@ impl ProofDirectory {
     pub fn of_proofs(proofs: Vec<PathBuf>, inputs: &Path) -> anyhow::Result<Self> {
         let stems: Vec<PathBuf> = proofs.iter().map(|proof| stem_of(proof)).collect();
         let names = stems.iter().flat_map(|stem| names_of(stem)).map(OsStr::to_owned).collect();
-        let (others, index) = (HashSet::new(), index_of(inputs)?);
-        Ok(Self { proofs, others, names, inputs: inputs.to_owned(), index })
+        let index = index_of(inputs)?;
+        Ok(Self { proofs, names, inputs: inputs.to_owned(), index, ..Self::default() })
+    }
+
+    /// Takes the paths of a command line. Without `inputs`, each proof has its input beside it.
+    pub fn of_results(mut separate: Vec<PathBuf>, inputs: Option<&Path>) -> anyhow::Result<Self> {
+        let Some(inputs) = inputs else { return Ok(Self { separate, ..Self::default() }) };
+        let is_loose =
+            |path: &mut PathBuf| is_response(path) || AnyProof::read_signed(path).is_ok();
+        let proofs = separate.extract_if(.., is_loose).collect();
+        Ok(Self { separate, ..Self::of_proofs(proofs, inputs)? })
+    }
+
+    pub(crate) fn of_one(files: HeldFiles) -> Self {
+        Self { proofs: vec![files.proof.clone()], only: Some(files), ..Self::default() }
+    }
+
+    /// Reads a proof with its outputs, and searches its input only if that could be taken for one.
+    pub(crate) fn read_outputs(
+        &mut self,
+        path: &Path,
+        parts: &JobParts,
+    ) -> anyhow::Result<Evidence> {
+        let Ok(proof) = AnyProof::read_signed(path) else { return self.read(path, parts) };
+        let alone = || HeldFiles { proof: path.to_owned(), ..HeldFiles::default() };
+        let (files, stem) = (self.only.clone().unwrap_or_else(alone), stem_of(path));
+        let is_ambiguous = is_tree(proof.proof())
+            || stem.metadata().is_ok_and(|it| it.len() == proof.proof().job().input.bytes);
+        match is_ambiguous && !stem.with_added_extension("output").exists() {
+            true => Evidence::with_files_beside(&proof, files, parts),
+            false => Evidence::with_outputs_beside(&proof, files, parts),
+        }
     }
 
     pub(crate) fn read(&mut self, path: &Path, parts: &JobParts) -> anyhow::Result<Evidence> {
+        if let Some(files) = &self.only {
+            return Evidence::read(files.clone(), parts);
+        }
         let mut files = HeldFiles { proof: path.to_owned(), ..HeldFiles::default() };
         if path.is_dir() || is_response(path) {
             files.inputs.extend(request_body_of(path, &self.index));
@@ -112,16 +159,14 @@ impl ProofDirectory {
 
     /// Checks the files of all proofs, and the jobs of a sample. `answers` is a directory of
     /// completions. `each` gets each proof, and whether it is in the sample.
-    pub fn check(
+    pub(crate) fn check(
         &mut self,
         signers: &Signers,
         rerunner: Rerunner,
-        sample: Option<SampleSize>,
+        is_chosen: impl Fn(usize) -> bool,
         answers: Option<&Path>,
         mut each: impl FnMut(&Path, bool, CheckedProof) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
-        let sample = sample.map(|size| size.choose(self.proofs.len()));
-        let is_chosen = |index| sample.as_ref().is_none_or(|sample| sample.contains(&index));
         let proofs: Vec<_> = self.proofs.clone().into_iter().zip((0..).map(is_chosen)).collect();
         let mut answers = answers.map(index_of).transpose()?;
         for batch in proofs.chunks(if answers.is_some() { ANSWERS_MAX } else { 1 }) {
@@ -183,6 +228,6 @@ fn index_of(directory: &Path) -> anyhow::Result<FileIndex> {
 }
 
 /// Returns the name of a file, with and without its extension.
-fn names_of(file: &Path) -> impl Iterator<Item = &OsStr> {
+pub fn names_of(file: &Path) -> impl Iterator<Item = &OsStr> {
     file.file_name().into_iter().chain(file.file_stem())
 }

@@ -6,12 +6,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
-use unicode_normalization::UnicodeNormalization as _;
 
 use compute_base::digest::Digest;
 use compute_base::private_file::open_regular;
 use compute_base::storage::digest_of;
 use compute_batch::files::is_of_system;
+use compute_layout::ResultLayout;
 use compute_proof::Blob;
 
 /// Most entries below a directory, or in a pack.
@@ -49,30 +49,9 @@ pub fn has_extension(path: &Path, extension: &str) -> bool {
     path.extension().is_some_and(|own| own.eq_ignore_ascii_case(extension))
 }
 
-/// Returns a path with composed accents (NFC), and with decomposed ones (NFD), as macOS writes it.
-pub fn normal_forms(path: &Path) -> [PathBuf; 2] {
-    let text = path.to_string_lossy();
-    [text.nfc().collect::<String>().into(), text.nfd().collect::<String>().into()]
-}
-
-/// Explains that a file is present only under another of its [`normal_forms`].
-pub fn changed_accents(path: &Path) -> String {
-    format!(
-        "the accents in the name `{}` were decomposed or composed (Unicode NFD, NFC), as macOS \
-        does; verify the original pack, or restore the name",
-        path.display()
-    )
-}
-
 /// Returns `NAME` for the proof `NAME.proof`, `NAME.certificate` or `NAME.proof.json`.
 pub fn stem_of(proof: &Path) -> PathBuf {
-    let mut stem = proof.to_owned();
-    for extension in ["json", "certificate", "proof"] {
-        if has_extension(&stem, extension) {
-            stem.set_extension("");
-        }
-    }
-    stem
+    ResultLayout::of_proof(proof).stem().to_owned()
 }
 
 /// Returns the entries of the directory that has `file`.

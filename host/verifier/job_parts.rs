@@ -16,6 +16,7 @@ use compute_agents::{Runtimes, StoredRuntime, python_data};
 use compute_base::digest::Digest;
 use compute_batch::job_inputs::JobInputArgs;
 use compute_batch::{Session, files, tree};
+use compute_layout::{JobWording, assets_of, program_name};
 use compute_models::{HubName, Model, Models};
 use compute_proof::{Job, likely_args};
 use compute_rerun::{GuestReader, NamedGuest};
@@ -153,20 +154,46 @@ impl JobParts {
 
     /// Returns whether only the sender vouches for the module, or for the files of an interpreter.
     pub(crate) fn is_senders_program(&self, job: &Job) -> bool {
-        let is_known = self.program_name(job).is_some()
-            || self.given.modules.iter().any(|guest| guest.digest == job.module)
-            || self.reader.stored().contains(&job.module);
-        let is_packed_root =
-            |(name, digest)| name == ROOT_TREE && self.packed.contains_key(&digest);
-        let is_root_known = self.given.inputs.has_root() || self.runtime_of(job).is_some();
-        !is_known && self.packed.contains_key(&job.module)
-            || !is_root_known && assets_of(job).any(is_packed_root)
+        let is_senders = |digest: &Digest| {
+            let is_own = match *digest == job.module {
+                true => {
+                    self.given.modules.iter().any(|guest| guest.digest == *digest)
+                        || self.reader.stored().contains(digest)
+                }
+                false => self.given.inputs.has_root(),
+            };
+            !is_own && self.packed.contains_key(digest)
+        };
+        self.with_runtime(job, None).is_senders_program(is_senders)
     }
 
     pub(crate) fn program_name(&self, job: &Job) -> Option<&str> {
-        let runtime = self.runtime_of(job).map(|(name, _)| name.as_str());
-        let known = KnownProgram::of_digest(&job.module).map(|known| known.name);
-        runtime.or(known).or_else(|| Some(workload_of(job)?.name))
+        self.runtime_of(job).map(|(name, _)| name.as_str()).or_else(|| program_name(&job.module))
+    }
+
+    /// Returns all that is known here for the description of a job.
+    pub(crate) fn wording<'a>(&'a self, evidence: &Evidence, of: &'a ClaimedJob) -> JobWording<'a> {
+        let job = of.proof.job();
+        let mut wording = self.with_runtime(job, self.args(evidence, of).ok().as_deref());
+        wording.environment = self.world(evidence, job).environment;
+        if let Some(script) = &self.given.script
+            && let Some(asset) = self.opened.lock().get(script)
+        {
+            wording.files.push((script.display().to_string(), asset.digest()));
+        }
+        for digest in &job.assets {
+            let name = self.packed.get(digest).map(|path| path.display().to_string());
+            wording.files.extend(name.map(|name| (name, *digest)));
+        }
+        wording
+    }
+
+    /// Adds this node's runtimes to those that every verifier knows.
+    fn with_runtime<'a>(&'a self, job: &'a Job, args: Option<&[u8]>) -> JobWording<'a> {
+        let mut wording = JobWording::new(job, args);
+        wording.program = self.program_name(job);
+        wording.runtime_args = self.runtime_of(job).map(|(_, runtime)| runtime.args.clone());
+        wording
     }
 
     fn runtime_of(&self, job: &Job) -> Option<&(String, StoredRuntime)> {
@@ -365,12 +392,6 @@ impl JobParts {
         let guest = guest.map_err(fault)?;
         Ok(guests.entry(guest.digest).or_insert(guest).clone())
     }
-}
-
-/// Returns the name and the digest of each asset. The name may be empty.
-pub fn assets_of(job: &Job) -> impl Iterator<Item = (&str, Digest)> {
-    let names = job.world.asset_names.iter().map(String::as_str).chain(std::iter::repeat(""));
-    names.zip(job.assets.iter().copied())
 }
 
 /// Returns the built-in workload that a job has run, in any release.

@@ -12,11 +12,12 @@ use anyhow::{Context as _, bail, ensure};
 pub use self::response::{begins_as_response, is_response, proof_of_response, request_body_of};
 use crate::any_proof::AnyProof;
 use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, HeldFiles, HeldSlice, StepKind};
-use crate::files::{FileIndex, is_same_path, siblings, stem_of};
+use crate::files::{FileIndex, has_digest, is_same_path, siblings, stem_of};
 use crate::job_parts::JobParts;
 use crate::outputs;
 use crate::report::{CheckedPart, PartRole, PartStatus};
 use compute_agents::Journal;
+use compute_layout::ResultLayout;
 use compute_proof::SliceProof;
 
 impl Evidence {
@@ -42,34 +43,51 @@ impl Evidence {
         mut files: HeldFiles,
         parts: &JobParts,
     ) -> anyhow::Result<Self> {
-        let name = stem_of(&files.proof);
-        let present = |path: &Path| (path.exists() && path != files.proof).then(|| path.to_owned());
         if files.inputs.is_empty() {
             let input = proof.proofs()[0].job().input;
             let near = siblings(&files.proof)
                 .filter(|file| outputs::may_be_input(proof.proof(), &files.proof, file));
             files.inputs.extend(match proof {
-                AnyProof::Split(_) => present(&name),
+                AnyProof::Split(_) => {
+                    let name = stem_of(&files.proof);
+                    (name.exists() && name != files.proof).then_some(name)
+                }
                 _ if input.bytes == 0 => None,
                 _ => FileIndex::of(near).find(input).iter().min().cloned(),
             });
         }
+        Self::with_outputs_beside(proof, files, parts)
+    }
+
+    pub(crate) fn with_outputs_beside(
+        proof: &AnyProof,
+        mut files: HeldFiles,
+        parts: &JobParts,
+    ) -> anyhow::Result<Self> {
+        let layout = ResultLayout::of_proof(&files.proof);
+        let name = layout.stem();
+        let present = |path: &Path| (path.exists() && path != files.proof).then(|| path.to_owned());
         let looks_beside = files.outputs.is_empty();
         files.outputs.extend(match proof {
-            AnyProof::Video(_) if looks_beside => present(&name),
-            AnyProof::Split(_) if looks_beside => present(&name.with_added_extension("output")),
+            AnyProof::Video(_) if looks_beside => present(name),
+            AnyProof::Split(_) if looks_beside => present(&layout.output()),
             _ => None,
         });
         let mut evidence = Self::of(proof, files)?;
-        if let (AnyProof::Job(file), true) = (proof, looks_beside) {
+        if let AnyProof::Job(file) = proof {
             let args = parts.args(&evidence, &evidence.jobs[0]).unwrap_or_default();
-            evidence.files.outputs = outputs::beside(file.proof(), &evidence.files, &args);
-            evidence.kind = EvidenceKind::Job { looks_beside };
+            if looks_beside {
+                evidence.files.outputs = outputs::beside(file.proof(), &evidence.files, &args);
+                evidence.kind = EvidenceKind::Job { looks_beside };
+            }
+            // The arguments of a conversion name its files.
+            evidence.add_text(args);
+            evidence.links.extend(exchanged_input(file.proof(), &evidence.files));
         }
         let HeldFiles { proof, inputs, outputs } = &evidence.files;
-        let is_held = inputs.iter().chain(outputs).chain([proof]).any(|it| is_same_path(it, &name));
+        let is_held = inputs.iter().chain(outputs).chain([proof]).any(|it| is_same_path(it, name));
         if name.is_file() && !is_held {
-            evidence.links.push(CheckedPart::uncovered(&name, PartStatus::Skipped));
+            evidence.links.push(CheckedPart::uncovered(name, PartStatus::Skipped));
         }
         Ok(evidence)
     }
@@ -124,6 +142,20 @@ pub fn unused_modules(paths: &[PathBuf], parts: &JobParts) -> Vec<CheckedPart> {
         CheckedPart::new(PartRole::Program, PartStatus::NotComparable, why)
     };
     unused.into_iter().map(objection).collect()
+}
+
+/// Objects if the input of one result of `run` has the name of another's, and its own name holds
+/// another file.
+fn exchanged_input(proof: &SliceProof, held: &HeldFiles) -> Option<CheckedPart> {
+    let (input, layout) = (held.inputs.first()?, ResultLayout::of_proof(&held.proof));
+    let expected = input.with_file_name(layout.stem().file_name()?);
+    let other = ResultLayout::of_input(held.proof.parent()?, input);
+    let is_input = |file: &Path| has_digest(file, proof.job().input.blake3).ok();
+    let are_of_run = expected != *input && layout.output().exists() && other.proof().exists();
+    (are_of_run && !is_input(&expected)? && is_input(input)?).then(|| {
+        let why = format!("it is the proof for `{}`, under another name", input.display());
+        CheckedPart::new(PartRole::Input, PartStatus::NotComparable, why)
+    })
 }
 
 fn of_job(proof: &SliceProof, files: HeldFiles) -> anyhow::Result<Evidence> {

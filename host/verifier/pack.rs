@@ -9,9 +9,7 @@ use std::path::Path;
 
 use anyhow::anyhow;
 
-pub(crate) use self::archive::has_manifest;
 pub use self::contents::{EntryContent, PackContents, PackEntry, PackOptions};
-pub(crate) use self::page::is_page;
 pub use self::unpacked::UnpackedFiles;
 use crate::job_parts::JobParts;
 

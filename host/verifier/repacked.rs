@@ -7,7 +7,7 @@ use std::os::fd::{AsFd as _, OwnedFd};
 use std::path::Path;
 
 use anyhow::Context as _;
-use flate2::bufread::{DeflateDecoder, MultiGzDecoder};
+use flate2::bufread::DeflateDecoder;
 use lzma_rust2::{Lzma2Reader, LzmaReader, XzReader};
 use memchr::memmem;
 use ruzstd::decoding::StreamingDecoder;
@@ -16,6 +16,8 @@ use crate::files::has_extension;
 use crate::sniff::{HEAD_BYTES, PROOF_MAGICS, is_json_proof, names_manifest};
 use compute_base::private_file::open_regular;
 use compute_base::text;
+use compute_layout::pack::ZipHeader;
+use compute_layout::paths::normal_name;
 use compute_sandbox::THIS_PROGRAM;
 use compute_sandbox::mapped::{receive_file, send_file};
 use compute_sandbox::worker::{self, Bounds, IDLE_MAX, ProcessPurpose};
@@ -33,9 +35,6 @@ const SPARE_BYTES: u64 = 256 << 20;
 
 /// Most memory of an LZMA decoder: twice the dictionary of `xz -9`.
 const DICTIONARY_BYTES_MAX: u32 = 128 << 20;
-
-/// Signature of a local file header (APPNOTE.TXT, 4.3.7).
-const ZIP_ENTRY: &[u8] = b"PK\x03\x04";
 
 /// Hidden subcommand of the process that searches.
 pub const SEARCH_COMMAND: &str = "search-for-proof";
@@ -111,7 +110,7 @@ impl ProofSearch<'_> {
 
     fn in_archive(self, head: &[u8], file: &mut dyn BufRead) -> io::Result<bool> {
         Ok(match head {
-            [0x1f, 0x8b, ..] => self.in_file(&mut MultiGzDecoder::new(file)),
+            [0x1f, 0x8b, ..] => self.in_file(&mut compute_slices::gzip::GzipReader::new(file)),
             [b'B', b'Z', b'h', ..] => self.in_file(&mut bzip2_rs::DecoderReader::new(file)),
             [0xfd, b'7', b'z', b'X', b'Z', ..] => {
                 self.in_file(&mut XzReader::new_mem_limit(file, true, DICTIONARY_BYTES_MAX >> 10))
@@ -129,7 +128,7 @@ impl ProofSearch<'_> {
             _ if head.get(257..262) == Some(b"ustar") => self.in_tar(file)?,
             // A disk image, or a tar archive that has lost its alignment.
             _ if has(head, "\0\0\0\0SLCPROOF") && has(head, ".proof") => true,
-            _ => has(head, ZIP_ENTRY) && self.in_zip(file)?,
+            _ => has(head, ZipHeader::LOCAL_SIGNATURE) && self.in_zip(file)?,
         })
     }
 
@@ -146,21 +145,13 @@ impl ProofSearch<'_> {
 
     /// Uses the local headers, because the central directory may be cut off.
     fn in_zip(self, file: &mut dyn BufRead) -> io::Result<bool> {
-        const DEFLATED: u16 = 8;
-        while skip_past(file, ZIP_ENTRY)? {
-            let mut header = [0; 26];
-            file.read_exact(&mut header)?;
-            let field = |at: usize| u16::from_le_bytes([header[at], header[at + 1]]);
-            let [method, name_bytes, extra_bytes] = [4, 22, 24].map(field);
-            let stored_bytes = u64::from(field(14)) | u64::from(field(16)) << 16;
-            let mut name = vec![0; name_bytes.into()];
-            file.read_exact(&mut name)?;
-            io::copy(&mut file.take(extra_bytes.into()), &mut io::sink())?;
-            let has_proof = match method {
-                DEFLATED => self.in_file(&mut DeflateDecoder::new(&mut *file)),
-                _ => self.in_file(&mut file.take(stored_bytes)),
+        while skip_past(file, ZipHeader::LOCAL_SIGNATURE)? {
+            let header = ZipHeader::read_local(file)?;
+            let has_proof = match header.is_deflated() {
+                true => self.in_file(&mut DeflateDecoder::new(&mut *file)),
+                false => self.in_file(&mut file.take(header.stored_bytes)),
             };
-            if has_proof || is_pack_entry(&name) {
+            if has_proof || is_pack_entry(&header.name) {
                 return Ok(true);
             }
         }
@@ -225,7 +216,7 @@ fn is_evidence(head: &[u8]) -> bool {
 
 /// Recognises an entry whose content is encrypted, damaged or cut off.
 fn is_pack_entry(name: &[u8]) -> bool {
-    let name = String::from_utf8_lossy(name).replace('\\', "/");
+    let name = normal_name(&String::from_utf8_lossy(name));
     let path = Path::new(&name);
     path.ends_with("job/program.wasm")
         || name.ends_with(".proof.zip")

@@ -5,11 +5,10 @@ use std::io::Read as _;
 use std::path::Path;
 
 use crate::files::has_extension;
-use crate::pack::{has_manifest, is_page};
 use compute_agents::Journal;
 use compute_base::private_file::open_regular;
 use compute_base::text;
-use compute_slices::export::PackManifest;
+use compute_layout::pack::{PackManifest, has_manifest, is_page};
 
 /// Bytes by which a file is recognised.
 pub const HEAD_BYTES: u64 = 4096;
@@ -45,7 +44,11 @@ impl PathKind {
             || has_extension(path, "proof")
             || has_extension(&path.with_extension(""), "proof");
         let has_magic = PROOF_MAGICS.iter().any(|magic| head.starts_with(magic));
-        let is_pack = || is_named || names_manifest(head.as_bytes()) || has_manifest(path);
+        let is_pack = || {
+            is_named
+                || names_manifest(head.as_bytes())
+                || open_regular(path).is_ok_and(has_manifest)
+        };
         if has_magic || head.starts_with("HTTP/") || is_json_proof(&head) {
             Self::Proof
         } else if head.starts_with("PK") && is_pack() {

@@ -19,10 +19,12 @@ enum FileKind {
     Any,
     /// The codes of the outcomes that a trap can stand for, with a space between two.
     Traps,
+    /// JSON for a function of `layout.rs`.
+    Request,
 }
 
 impl FileKind {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
         Self::Proof,
         Self::Module,
         Self::Slice,
@@ -31,6 +33,7 @@ impl FileKind {
         Self::Asset,
         Self::Any,
         Self::Traps,
+        Self::Request,
     ];
 }
 
@@ -45,6 +48,7 @@ pub struct Files {
     pub assets: Vec<Vec<u8>>,
     pub any: Vec<Vec<u8>>,
     pub traps: Vec<u8>,
+    pub request: Vec<u8>,
 }
 
 /// A file whose role in the job its digest tells.
@@ -69,6 +73,7 @@ impl Files {
             FileKind::Args => &mut self.args,
             FileKind::Environment => &mut self.environment,
             FileKind::Traps => &mut self.traps,
+            FileKind::Request => &mut self.request,
             FileKind::Asset => pushed(&mut self.assets),
             FileKind::Any => pushed(&mut self.any),
         };
@@ -101,6 +106,19 @@ impl Files {
                 names.push("module".to_owned());
                 self.module = Some(module.into_owned());
             }
+            // An extracted pack has these as files.
+            for (name, named, text) in [
+                ("arguments", job.args, &mut self.args),
+                ("environment", job.world.environment, &mut self.environment),
+            ] {
+                let has_place = !names.is_empty() || digest == job.input.blake3;
+                if digest == named && !file.is_empty() && !has_place {
+                    names.push(name.to_owned());
+                    if text.is_empty() {
+                        text.clone_from(&file);
+                    }
+                }
+            }
             // The slice can be long, so it is not copied.
             if digest == job.input.blake3 {
                 names.push("slice".to_owned());
@@ -127,8 +145,10 @@ pub fn place_in_tree(placed: &mut [Placed], archive: &[u8]) -> Vec<Value> {
             ArchiveContent::File(part) => Some(Digest::of(&archive[part])),
             _ => None,
         };
-        for file in placed.iter_mut().filter(|it| it.place.is_none() && Some(it.digest) == digest) {
-            file.place = Some(format!("output `{path}`"));
+        for file in placed.iter_mut().filter(|it| Some(it.digest) == digest) {
+            if matches!(file.place.as_deref(), None | Some("arguments" | "environment")) {
+                file.place = Some(format!("output `{path}`"));
+            }
         }
         entries.push(json!({ "path": path, "blake3": digest }));
         Ok(())

@@ -10,9 +10,9 @@ unsafe extern "C" {
     /// Returns the size of the guest's memory. 4 GiB do not fit a `u32`.
     safe fn memory_bytes() -> f64;
     /// Copies bytes of the guest to `to` in this memory.
-    fn read(from: u32, to: *mut u8, len: usize);
+    pub fn read(from: u32, to: *mut u8, len: usize);
     /// Copies bytes of this memory to the guest.
-    fn write(to: u32, from: *const u8, len: usize);
+    pub fn write(to: u32, from: *const u8, len: usize);
 }
 
 /// Copies of the parts that a host call has used last.

@@ -21,6 +21,10 @@ mod files;
 mod session;
 // Host functions for the guest.
 mod imports;
+// The reader of packs.
+mod pack;
+// Names of files, and the wording of claims and verdicts.
+mod layout;
 
 use std::cell::RefCell;
 
@@ -35,8 +39,11 @@ thread_local! {
 
 /// Runs `step`, and responds with its result as JSON.
 fn respond_with(step: impl FnOnce(&mut Session) -> Value) {
-    let json = SESSION.with_borrow_mut(step);
-    RESPONSE.set(json.to_string().into_bytes());
+    respond(&SESSION.with_borrow_mut(step));
+}
+
+fn respond(response: &impl serde::Serialize) {
+    RESPONSE.set(serde_json::to_vec(response).expect("all keys and paths are strings"));
 }
 
 /// Reserves memory for a file of `len` bytes, which the caller then writes. `kind` is a

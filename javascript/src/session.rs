@@ -3,6 +3,7 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use compute_layout::Verdict::{self, Agree, Disagree, NotComparable, Unverifiable};
 use compute_meter::{ATOMIC_TRAP, EXCEPTION, STARTS, start_gas};
 use compute_proof::{
     Blob, Certificate, Claim, FoundResult, Job, SliceProof, likely_args, world_of,
@@ -36,7 +37,7 @@ const REFERENCE_GUESTS: [(&str, &[u8]); 2] = [
 /// The state of a check.
 #[derive(Default)]
 pub struct Session {
-    files: Files,
+    pub files: Files,
     claim: Option<Claim>,
     placed: Vec<Placed>,
     invocation: Option<Invocation>,
@@ -50,8 +51,13 @@ pub struct Session {
 }
 
 /// The response of a step that ends the check.
-fn verdict(word: &str, why: impl Into<Option<String>>) -> Value {
-    json!({ "verdict": word, "why": why.into() })
+pub fn response_of(verdict: Verdict) -> Value {
+    json!({ "verdict": verdict.word(), "why": verdict.why() })
+}
+
+/// The response for a file that is no signed proof.
+fn invalid(why: String) -> Value {
+    json!({ "verdict": "invalid", "why": why })
 }
 
 impl Session {
@@ -66,21 +72,7 @@ impl Session {
 
     /// Reads a proof or a certificate, and responds with what it says.
     pub fn read_proof(&mut self) -> Value {
-        let bytes = &self.files.proof;
-        let (proof, certificate) = match Certificate::from_bytes(bytes) {
-            Ok(certificate) => {
-                let owners: Vec<Value> = certificate
-                    .proofs()
-                    .iter()
-                    .map(|it| json!({ "owner": it.owner, "signer": it.proof.signer() }))
-                    .collect();
-                let signer = certificate.signer();
-                let said = json!({ "signer": signer, "short": signer.short(), "owners": owners });
-                (Ok(certificate.proofs()[0].proof.clone()), said)
-            }
-            Err(error) if bytes.starts_with(b"SLCCERT") => (Err(error), Value::Null),
-            Err(_) => (SliceProof::read(bytes), Value::Null),
-        };
+        let (proof, certificate) = read_signed(&self.files.proof);
         match proof {
             Ok(proof) => {
                 self.claim = Some(proof.claim().clone());
@@ -93,7 +85,7 @@ impl Session {
                     "module_is_included": is_included,
                 })
             }
-            Err(error) => verdict("invalid", error.to_string()),
+            Err(error) => invalid(error.to_string()),
         }
     }
 
@@ -101,7 +93,7 @@ impl Session {
     /// (`places`), which need no run; but if the output is several files, a run tells them apart.
     pub fn place(&mut self) -> Value {
         let Some(claim) = &self.claim else {
-            return verdict("invalid", "there is no proof".to_owned());
+            return invalid("there is no proof".to_owned());
         };
         self.placed = self.files.place(claim);
         json!({ "places": self.places(), "is_tree": is_tree(claim) })
@@ -115,7 +107,7 @@ impl Session {
     /// with a verdict.
     pub fn prepare(&mut self) -> Value {
         let Some(claim) = self.claim.clone() else {
-            return verdict("invalid", "there is no proof".to_owned());
+            return invalid("there is no proof".to_owned());
         };
         let files = std::mem::take(&mut self.files);
         self.try_prepare(&claim, files).unwrap_or_else(|verdict| verdict)
@@ -149,17 +141,17 @@ impl Session {
             ..job.clone()
         };
         if let Some(difference) = job.difference(&has) {
-            return Err(verdict("not comparable", difference));
+            return Err(response_of(NotComparable(difference)));
         }
         let Some(version) = world_of(&job.profile) else {
             let why = format!(
                 "the proof names the execution profile {}, which this program does not know",
                 job.profile
             );
-            return Err(verdict("not comparable", why));
+            return Err(response_of(NotComparable(why)));
         };
         let settings = WorldSettings { version, ..settings };
-        let unverifiable = |why: String| verdict("unverifiable", why);
+        let unverifiable = |why: String| response_of(Unverifiable(why));
         let admitted = Admitted::new(wasm).map_err(|refusal| unverifiable(refusal.to_string()))?;
         let metered = admitted.metered().map_err(|error| unverifiable(error.to_string()))?;
         let limits = Limits {
@@ -235,11 +227,11 @@ impl Session {
         let claimed = self.claim.as_ref().map(Claim::outcome);
         let likely = traps.iter().copied().find(|trap| Some(*trap) == claimed);
         let Some(trap) = likely.or(traps.first().copied()) else {
-            return verdict("unverifiable", format!("this engine ended the run: {names}"));
+            return response_of(Unverifiable(format!("this engine ended the run: {names}")));
         };
         let is_certain = traps.len() == 1 || run.interrupt.is_some() || likely.is_none();
         let response = self.judge(Some(run.conclude(Err(RunFailure::Trap(trap)))));
-        if is_certain || response["verdict"] != "agree" {
+        if is_certain || response["verdict"] != Agree.word() {
             return response;
         }
         let others: Vec<String> = traps
@@ -247,20 +239,17 @@ impl Session {
             .filter(|it| **it != trap)
             .map(|other| format!("`{}`", other.code().0))
             .collect();
-        verdict(
-            "unverifiable",
-            format!(
-                "gas and output are as claimed, but this engine cannot tell the outcome `{}` from {}",
-                trap.code().0,
-                others.join(" and ")
-            ),
-        )
+        response_of(Unverifiable(format!(
+            "gas and output are as claimed, but this engine cannot tell the outcome `{}` from {}",
+            trap.code().0,
+            others.join(" and ")
+        )))
     }
 
     /// Compares the end of a run with the claim.
     fn judge(&mut self, ended: Option<Result<GuestEnd, HostFailure>>) -> Value {
         let (Some(ended), Some(claim)) = (ended, &self.claim) else {
-            return verdict("unverifiable", "the run has not begun".to_owned());
+            return response_of(Unverifiable("the run has not begun".to_owned()));
         };
         let execution = match ended {
             Ok(end) => end.into_execution(),
@@ -279,11 +268,12 @@ impl Session {
         let (code, failure) = execution.outcome.code();
         let tree = (difference.is_none() && is_tree(claim))
             .then(|| place_in_tree(&mut self.placed, &execution.output));
+        let verdict = difference.map_or(Agree, Disagree);
         let response = json!({
             "tree": tree,
             "places": self.places(),
-            "verdict": if difference.is_some() { "disagree" } else { "agree" },
-            "why": difference,
+            "verdict": verdict.word(),
+            "why": verdict.why(),
             "outcome": { "code": code, "failure": failure, "text": execution.outcome.to_string() },
             "gas": execution.usage.gas,
             "log": String::from_utf8_lossy(&execution.log),
@@ -297,6 +287,31 @@ impl Session {
     }
 }
 
+/// Reads a proof, or the first proof of a certificate with what the certificate says.
+pub fn read_signed(bytes: &[u8]) -> (Result<SliceProof, impl std::error::Error + use<>>, Value) {
+    match Certificate::from_bytes(bytes) {
+        Ok(certificate) => {
+            let owners: Vec<Value> = certificate
+                .proofs()
+                .iter()
+                .map(|it| json!({ "owner": it.owner, "signer": it.proof.signer() }))
+                .collect();
+            let signer = certificate.signer();
+            let said = json!({ "signer": signer, "short": signer.short(), "owners": owners });
+            (Ok(certificate.proofs()[0].proof.clone()), said)
+        }
+        Err(error) if bytes.starts_with(b"SLCCERT") => (Err(error), Value::Null),
+        Err(_) => (SliceProof::read(bytes), Value::Null),
+    }
+}
+
+/// Returns whether a job has both the name and the module of a reference workload.
+pub fn is_reference(job: &Job) -> bool {
+    REFERENCE_GUESTS
+        .iter()
+        .any(|(name, wasm)| *name == job.workload && Digest::of(wasm) == job.module)
+}
+
 /// Returns whether the output is an archive of several files.
 fn is_tree(claim: &Claim) -> bool {
     claim.job().world.output == OutputSource::Tree.to_string()
@@ -304,14 +319,14 @@ fn is_tree(claim: &Claim) -> bool {
 
 /// The verdict on a proof whose files are not all there.
 fn missing(what: String) -> Value {
-    let mut response = verdict("unverifiable", format!("a file is missing: {what}"));
+    let mut response = response_of(Unverifiable(format!("a file is missing: {what}")));
     response["is_missing"] = true.into();
     response
 }
 
 /// Returns the module that the proof names, in binary format.
 fn module_of(job: &Job, file: Option<Vec<u8>>) -> Result<Vec<u8>, Value> {
-    let unverifiable = |why: String| verdict("unverifiable", why);
+    let unverifiable = |why: String| response_of(Unverifiable(why));
     let Some(file) = file else {
         let guest = REFERENCE_GUESTS.iter().find(|(name, _)| *name == job.workload);
         return guest
@@ -334,20 +349,19 @@ fn module_of(job: &Job, file: Option<Vec<u8>>) -> Result<Vec<u8>, Value> {
 fn judge_failure(failure: HostFailure, claim: &Claim) -> Value {
     let why = match failure {
         HostFailure::BeyondClaim(ClaimedAmount::Gas) => {
-            return verdict("disagree", format!("this run has more gas than {}", claim.gas()));
+            return response_of(Disagree(format!("this run has more gas than {}", claim.gas())));
         }
         HostFailure::BeyondClaim(ClaimedAmount::Output) => {
             let claimed = claim.output().bytes;
-            return verdict(
-                "disagree",
-                format!("this run has an output of more than {claimed} bytes"),
-            );
+            return response_of(Disagree(format!(
+                "this run has an output of more than {claimed} bytes"
+            )));
         }
         HostFailure::HostMemory => "this engine has too little memory for the job".to_owned(),
         HostFailure::Engine(message) => message,
         other => format!("{other:?}"),
     };
-    verdict("unverifiable", why)
+    response_of(Unverifiable(why))
 }
 
 /// The slice, in memory.

@@ -10,7 +10,7 @@ import struct
 from collections.abc import Iterator
 from typing import IO, NamedTuple
 
-FORMATS = ("lines", "csv", "tsv", "escaped")
+FORMATS = ("lines", "csv", "tsv", "escaped", "record_lines")
 # Code units at the start that decide how a text is read.
 WINDOW_UNITS = 64 << 10
 # Among equally frequent delimiters, the first is taken.
@@ -24,6 +24,7 @@ ESCAPE = re.compile(rb"\\.", re.DOTALL)
 class RecordRule(NamedTuple):
     format: str
     header_lines: int | None
+    record_lines: int = 1
 
 
 class Records:
@@ -43,8 +44,9 @@ class Records:
         self.line_end = b"\r" if b"\r" in head and b"\n" not in head else b"\n"
         self.quoted: re.Pattern[bytes] | None = None
         self.is_escaped = rule.format == "escaped"
+        self.record_lines = 1
 
-        is_table = rule.format != "lines"
+        is_table = rule.format not in ("lines", "record_lines")
         start = self.text_start
         # The last line of a table's header is a record, which may have quotes.
         for _ in range((rule.header_lines or 0) - is_table):
@@ -53,6 +55,7 @@ class Records:
             start += self.read_dialect(self.masked(start, WINDOW_UNITS), rule.format)
             if rule.header_lines != 0:
                 self.header_end = self.end_of_records(start, 0)
+        self.record_lines = rule.record_lines
 
     def parts(self, part_bytes: int) -> Iterator[list[range]]:
         """Yields the byte ranges of each part: the header, and its records."""
@@ -83,10 +86,14 @@ class Records:
         """Returns the end of the last record within `units_max`, or else of the first one."""
         if start + units_max >= self.units:
             return self.units
-        length = self.unquoted(start, units_max).rfind(self.line_end) + 1
+        text = self.unquoted(start, units_max)
+        records, extra_lines = divmod(text.count(self.line_end), self.record_lines)
+        length = len(text.rsplit(self.line_end, extra_lines + 1)[0]) + 1 if records else 0
         while not length and start + units_max < self.units:
             units_max = 2 * units_max + 1
-            length = self.unquoted(start, units_max).find(self.line_end) + 1
+            text = self.unquoted(start, units_max)
+            *lines, rest = text.split(self.line_end, self.record_lines)
+            length = len(text) - len(rest) if len(lines) == self.record_lines else 0
         return start + length if length else self.units
 
     def unquoted(self, start: int, units: int) -> bytes:

@@ -174,6 +174,7 @@ class Node:
         part_bytes: int,
         *,
         records: str | None = None,
+        record_lines: int | None = None,
         header_lines: int | None = None,
         reduce: str | None = None,
         reduce_args: str | Sequence[str] = (),
@@ -181,10 +182,11 @@ class Node:
     ) -> SplitResult:
         """Cuts data into parts, runs a guest on each, and joins or reduces their outputs.
 
-        `records` is a format such as `csv`, by default as the name of a file says; docs/split.md
-        has the rules. `reduce` is a stored module. A guest that fails raises `GuestFailed`.
+        `records` is a format such as `csv`, or `record_lines` the number of lines of a record. By
+        default the name of a file decides; docs/split.md has the rules. `reduce` is a stored
+        module. A guest that fails raises `GuestFailed`.
         """
-        steps = SplitSteps(part_bytes, records, header_lines, reduce, reduce_args)
+        steps = SplitSteps(part_bytes, records, record_lines, header_lines, reduce, reduce_args)
         return SplitRequest(self._peer, guest, data, steps, given(job)).run(self._peer)
 
     def submit_split(
@@ -194,13 +196,14 @@ class Node:
         part_bytes: int,
         *,
         records: str | None = None,
+        record_lines: int | None = None,
         header_lines: int | None = None,
         reduce: str | None = None,
         reduce_args: str | Sequence[str] = (),
         **job: Unpack[Job],
     ) -> SplitTask:
         """Queues the job of `split`, and returns as soon as the data is on the node's disk."""
-        steps = SplitSteps(part_bytes, records, header_lines, reduce, reduce_args)
+        steps = SplitSteps(part_bytes, records, record_lines, header_lines, reduce, reduce_args)
         return SplitRequest(self._peer, guest, data, steps, given(job)).submit(self._peer)
 
     def split_task(self, id: str) -> SplitTask:

@@ -95,6 +95,8 @@ def gunzip(file: IO[bytes], to: IO[bytes], bytes_max: int) -> bool:
 
 def read_rule(stored: Postcard) -> RecordRule:
     format = stored.number()
+    require(format < len(FORMATS), "its cut is unknown")
+    record_lines = stored.number() if FORMATS[format] == "record_lines" else 1
     header_lines = stored.optional(stored.number)
-    require(format < len(FORMATS) and (header_lines or 0) < 1 << 16, "its cut is unknown")
-    return RecordRule(FORMATS[format], header_lines)
+    require(0 < record_lines < 1 << 16 and (header_lines or 0) < 1 << 16, "its cut is unknown")
+    return RecordRule(FORMATS[format], header_lines, record_lines)

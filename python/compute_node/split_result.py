@@ -34,6 +34,8 @@ class SplitResult:
     """The proof of all steps, for `node verify`."""
     warnings: Sequence[str] = field(default=(), repr=False)
     """Reasons why the result may differ from that of one run."""
+    notes: Sequence[str] = field(default=(), compare=False)
+    """Checks that the job has not had, such as a run on a sample."""
     output: bytes = computed(lambda self: content_of(self._output))
     """The output of the reduce step, or else the outputs of the parts in their order."""
     part_outputs: bytes | None = computed(lambda self: content_of(self._part_outputs))
@@ -49,6 +51,7 @@ class SplitResult:
         _part_outputs: bytes | Path | None = UNSET,
         proof: bytes = UNSET,
         warnings: Sequence[str] = (),
+        notes: Sequence[str] = (),
         *,
         output: bytes = UNSET,
         part_outputs: bytes | None = UNSET,
@@ -56,7 +59,7 @@ class SplitResult:
     ) -> None:
         # A frozen class refuses assignments.
         values = vars(self)
-        values.update(parts=parts, gas=gas, proof=proof, warnings=warnings)
+        values.update(parts=parts, gas=gas, proof=proof, warnings=warnings, notes=notes)
         values.update(_output=_output, _part_outputs=_part_outputs)
         original = _original or self
         if output is not UNSET and output != original.output:

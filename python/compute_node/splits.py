@@ -38,6 +38,7 @@ class SplitSteps:
 
     part_bytes: int
     records: str | None
+    record_lines: int | None
     header_lines: int | None
     reduce: str | None
     reduce_args: str | Sequence[str]
@@ -50,10 +51,15 @@ class SplitRequest:
         name = data if isinstance(data, (str, os.PathLike)) else getattr(data, "name", "")
         suffix = Path(str(name).lower().removesuffix(".gz")).suffix
         self.steps = steps
-        self.records = steps.records or {".csv": "csv", ".tsv": "tsv"}.get(suffix)
+        self.records = steps.records
+        self.record_lines = steps.record_lines
+        if not self.records and self.record_lines is None:
+            self.records = {".csv": "csv", ".tsv": "tsv"}.get(suffix)
+            self.record_lines = {".fastq": 4, ".fq": 4}.get(suffix)
         args = [steps.reduce_args] if isinstance(steps.reduce_args, str) else steps.reduce_args
         self.params = [*query(guest, job), ("split_bytes", steps.part_bytes)]
         self.params += [("records", self.records)] if self.records else []
+        self.params += [] if self.record_lines is None else [("record_lines", self.record_lines)]
         self.params += [] if steps.header_lines is None else [("header_lines", steps.header_lines)]
         self.params += [("reduce", steps.reduce)] if steps.reduce else []
         self.params += [("reduce_arg", arg) for arg in args]
@@ -69,6 +75,8 @@ class SplitRequest:
         header_lines = self.steps.header_lines
         lines = None if header_lines is None else number("header_lines", header_lines)
         rule = RecordRule(self.records or "lines", lines)
+        if self.record_lines is not None:
+            rule = RecordRule("record_lines", lines, number("record_lines", self.record_lines))
         check_unsigned(proof, number("bytes", self.steps.part_bytes), rule)
         part = self.map.having({"job.assets": self.body.sent()["job.assets"]})
         last = [self.reduce.having(inherited(proof))] if self.reduce else []
@@ -86,8 +94,8 @@ class SplitRequest:
             proof = SplitProof(signed, part_outputs)
         cost = response.headers.get("Slice-Cost")
         accept(peer, proof, self.orders(proof), output, source=self.source, cost=cost)
-        notes = warn(found.get("warnings", ()))
-        return SplitResult(len(proof.parts), gas_of(proof), output, part_outputs, signed, notes)
+        said = warn(found.get("warnings", ())), tuple(found.get("notes", ()))
+        return SplitResult(len(proof.parts), gas_of(proof), output, part_outputs, signed, *said)
 
     def submit(self, peer: Peer) -> SplitTask:
         status = peer.connection.read(
@@ -129,7 +137,8 @@ class SplitTask(PartsTask):
             files = {it.name: it.replace(f"{name}.{it.name}") for it in Path(directory).iterdir()}
         output = files["output"]
         parts = files.get("parts")
-        return SplitResult(result.parts, result.gas, output, parts, result.proof, result.warnings)
+        said = result.warnings, result.notes
+        return SplitResult(result.parts, result.gas, output, parts, result.proof, *said)
 
     def retry(self, *, gas: int | None = None, timeout: float | None = None) -> SplitTask:
         """Submits a failed job once more, also with other limits, and returns the new one."""
@@ -153,8 +162,8 @@ class SplitTask(PartsTask):
             length = proof.reduce["output"]["bytes"]
         output = self._fetch(f"/v1/runs/{self.id}/output", length, directory)
         accept(self._peer, proof, orders, output, source=source, cost=status.get("cost"))
-        notes = warn(status.get("warnings", ()))
-        return SplitResult(len(proof.parts), gas_of(proof), output, parts, signed, notes)
+        said = warn(status.get("warnings", ())), tuple(status.get("notes", ()))
+        return SplitResult(len(proof.parts), gas_of(proof), output, parts, signed, *said)
 
     def _fetch(self, route: str, length: int, directory: Path | None) -> bytes | Path:
         """Downloads a file, into `directory` if one is given. The caller checks it."""

@@ -62,6 +62,19 @@ class SplitTest(NodeTest):
             queued = self.node.submit_split("echo", table, 64).wait()
         self.assertEqual((queued.output, queued.warnings), (table, result.warnings))
 
+    def test_fastq_is_cut_between_its_records(self) -> None:
+        reads = self.here / "reads.fq"
+        reads.write_text("".join(f"@{name}\nACGT\n+\nFFFF\n" for name in "abc"))
+        queued = self.node.submit_split("echo", reads, 29).wait(out=self.here / "reads")
+        for result in self.node.split("echo", reads, 29), queued:
+            self.assertEqual((result.parts, result.warnings), (3, ()))
+            self.assertIn("not tested on a sample", result.notes[0])
+        with self.assertWarnsRegex(UserWarning, "ends within a record"):
+            self.node.split("echo", b"one\ntwo\nthree\n", 8, record_lines=2)
+        for rule in {"record_lines": 0}, {"record_lines": 2, "records": "csv"}:
+            with self.assertRaisesRegex(NodeError, "record_lines"):
+                self.node.split("echo", reads, 29, **rule)
+
     def test_a_split_proof_fits_only_its_files(self) -> None:
         text = b"first\nsecond\n"
         result = self.node.split("echo", text, 8, reduce="word-count")
@@ -92,6 +105,8 @@ class SplitTest(NodeTest):
                 "records": pick.choice(["lines", "csv", "csv", "tsv", "escaped"]),
                 "header_lines": pick.choice([None, 0, 1, 2]),
             }
+            if pick.random() < 0.3:
+                rule.update(records=None, record_lines=pick.randrange(1, 5))
             try:
                 parts += self.node.split("transcode", data, size, **rule).parts
             except NodeError as error:

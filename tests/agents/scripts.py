@@ -60,7 +60,8 @@ def other_machine(node: Node) -> None:
     assert node.run(*proof, "--python", "alone.py").stdout.startswith("not comparable")
     listed = node.output("proof", "pack", *proof[1:], "--python", "report.py")
     assert "job/main.py" in listed and "the runtime python-data@2" in listed, listed
-    assert node.output("verify", "sales.csv.proof.zip") == "agree\n"
+    ran = node.run("verify", "sales.csv.proof.zip")
+    assert ran.stdout == "agree\n" and "`python-data@2`, given the script `job/main.py`, read" in ran.stderr, ran
     assert "module get python-data" in node.run("--data-dir", "new", "verify", "sales.csv.proof.zip").stdout
 
 

@@ -65,7 +65,7 @@ CLAIMS = [
     Claim("verify", "page", WITH_PAGE, PAGE),
     Claim("answer", "loose", ["completion"], RERUN),
     Claim("check", "loose", WITH_PROOF_FILE, DIGESTS),
-    Claim("validate", "loose", WITH_PROOF_FILE, SIGNATURE),
+    Claim("validate", "loose", WITH_PROOF_FILE, SIGNATURE | {Flaw.FALSE_OUTPUT: REJECTED}),
     Claim("python", "loose", WITH_PROOF_FILE, DIGESTS),
     Claim("client", "loose", ["bytes", "no-output"], ORDER),
     Claim("example", "loose", PLAIN_JOBS, RERUN),

@@ -3,6 +3,7 @@
 mod buyers;
 mod forged;
 mod json;
+mod many;
 mod named_guests;
 mod packs;
 mod repacked;

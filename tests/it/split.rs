@@ -2,6 +2,7 @@
 
 mod dialects;
 mod guards;
+mod records;
 
 use std::io::Write as _;
 

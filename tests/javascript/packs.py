@@ -9,6 +9,7 @@ import json
 import random
 import struct
 import subprocess
+import unicodedata
 import warnings
 import zipfile
 from pathlib import Path
@@ -21,6 +22,8 @@ Entries = dict[str | zipfile.ZipInfo, bytes]
 TREE = "result/text.output"
 # Offsets in an entry's header in the central directory.
 STORED_SIZE, SIZE, NAME = 20, 24, 46
+# A local header lacks 14 of the bytes between the sizes and the name.
+LOCAL_NAME = NAME - 14
 
 
 def zipped(entries: Entries) -> bytes:
@@ -36,10 +39,11 @@ def unzipped(file: Path) -> Entries:
         return {name: pack.read(name) for name in pack.namelist()}
 
 
-def declaring(entries: Entries, field: int, value: int) -> bytes:
-    """Returns a pack with a false number in the header of its manifest."""
-    pack = bytearray(zipped(entries))
-    struct.pack_into("<I", pack, pack.rindex(b"pack.json") - NAME + field, value)
+def declaring(entries: Entries, field: int, value: int, headers: int = 2) -> bytes:
+    """Returns a pack with a false number in the headers of its module, or only in the central one."""
+    pack, name = bytearray(zipped(entries)), b"job/program.wasm"
+    for start in [pack.rindex(name) - NAME, pack.index(name) - LOCAL_NAME][:headers]:
+        struct.pack_into("<I", pack, start + field, value)
     return bytes(pack)
 
 
@@ -54,7 +58,8 @@ def run_and_pack(node: Node, source: str, module: str, *options: str) -> Entries
     pack = node.work / f"{source}.proof.zip"
     pack.unlink(missing_ok=True)
     node.output("run", "--module", module, "--out", f"out-{module}", *options, source)
-    node.output("proof", "pack", f"out-{module}/{source}.proof", source, "--module", module, "--without-env")
+    assets = [option for option in options if option.startswith("--asset=")]
+    node.output("proof", "pack", f"out-{module}/{source}.proof", source, "--module", module, "--without-env", *assets)
     return unzipped(pack)
 
 
@@ -66,6 +71,7 @@ class PackChecks:
 
     def all(self) -> None:
         self.hostile_archives()
+        self.names_and_claims()
         self.omitted_environment()
         self.cuts()
         self.web_ui()
@@ -82,7 +88,7 @@ class PackChecks:
             self.expect(true, "agree", f"confirmed: {TREE}/files/digest")
         folder = {f"top/{name}": data for name, data in true.items()}
         self.expect(folder | {f"top/{TREE}/.DS_Store": b"x", "__MACOSX/._top": b"x"}, "agree", "not checked: __MACOSX")
-        self.expect(true | {"job/a\nagree": b"x"}, "not comparable", "not checked: job/a\\u{a}agree")
+        self.expect(true | {"result/a\nagree": b"x"}, "not comparable", "not checked: result/a\\u{a}agree")
         self.expect(true | {f"{TREE}/stdout": true[f"{TREE}/result.json"]}, "disagree", f"refuted: {TREE}/stdout")
         self.expect(declaring(true, SIZE, 2 << 30), "unverifiable", "too large")
         manifest = json.loads(true["pack.json"])
@@ -95,13 +101,28 @@ class PackChecks:
             (true | {zipfile.ZipInfo(f"{TREE}/stdout"): b"x"}, "two entries"),
             (true | {link: b"text"}, "is a link"),
             *((true | {name: b""}, "component") for name in ("/a", "a//b", "./a", "a/../b", "..\\a")),
-            (true | {f"{TREE}/stdout": bytes(2 << 20)}, "its proofs name"),
-            (declaring(true, STORED_SIZE, 300), "overlaps"),
-            (declaring(true | {"pack.json": bytes(1 << 20)}, SIZE, 9), "more than 9 bytes"),
-            (zipped(true).replace(b"/stdout", b"/stderr", 1), "second name"),
+            (true | {f"{TREE}/stdout": bytes(2 << 20)}, "are allowed"),
+            (declaring(true, STORED_SIZE, 300), "differently"),
+            (declaring(true, SIZE, 9), "more than 9 bytes"),
+            (declaring(true, SIZE, 9, headers=1), "the two headers"),
+            (zipped(true).replace(b"/stdout", b"/stderr", 1), "differently"),
             (zipped(true)[:-30], "cut off"),
         ]:
             self.expect(pack, "invalid", reason)
+
+    def names_and_claims(self) -> None:
+        (self.node.work / "café").write_text("input")
+        true = run_and_pack(self.node, "café", "echo.wasm", "--asset=rates=text", "--asset=draft=tree.wasm", "--arg=x")
+        self.expect(true | {"job/rates": true["job/draft"], "job/draft": true["job/rates"]}, "not comparable", "holds")
+        saved_again = {unicodedata.normalize("NFD", name).replace("/", "\\"): data for name, data in true.items()}
+        self.expect(saved_again | {"result/._a": b"x"}, "agree", "not checked: program: it came with the proof")
+        report = self.node.run("verify", "checked.zip").stderr
+        self.expect(true, "agree", report[report.index("claim: ") :].splitlines()[0])
+
+        command = ["node", self.cli, self.node.work / "checked.zip"]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as unread:
+            unread.stdout.close()
+            assert (unread.stderr.read(), unread.wait()) == (b"", 0)
 
     def omitted_environment(self) -> None:
         pack = run_and_pack(self.node, "text", "echo.wasm", "--env=KEY=secret")
@@ -122,9 +143,15 @@ class PackChecks:
             text = choose(["", end, f"sep={delimiter}{end}"]) + end.join(rows) + choose(["", end])
             mark, encoding = choose([("", "utf-8"), *(("\ufeff", it) for it in ("utf-8", "utf-16-le", "utf-16-be"))])
             (tables / f"{number}.{choose(['csv', 'csv', 'tsv', 'txt'])}").write_bytes((mark + text).encode(encoding))
-        for header in [], ["--header-lines=0"], ["--header-lines=2"], ["--header-lines=1", "--records=escaped"]:
+        stated = [["--header-lines=1", rule] for rule in ("--records=escaped", "--record-lines=3")]
+        for header in [], ["--header-lines=0"], ["--header-lines=2"], *stated:
             pack = run_and_pack(self.node, "tables", "echo.wasm", "--split=70", "--reduce=echo.wasm", *header)
             self.expect(pack, "agree")
+
+        (self.node.work / "members.gz").write_bytes(gzip.compress(b"a\nb\n") + gzip.compress(b"c\n"))
+        pack = run_and_pack(self.node, "members.gz", "echo.wasm", "--split=4")
+        self.expect(pack, "unverifiable", "node verify")
+        self.expect(pack | {"input/members.gz": gzip.compress(b"a\n" * 9)}, "not comparable", "longer")
 
         (self.node.work / "quoted").write_text('a,"b\nc"\n')
         pack = run_and_pack(self.node, "quoted", "echo.wasm", "--split=5", "--records=lines", "--header-lines=0")

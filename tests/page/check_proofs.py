@@ -8,6 +8,7 @@ Requirements: the Debian packages chromium, chromium-driver and firefox-esr, and
 
 import argparse
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -47,6 +48,8 @@ BOMB = """(module (import "compute" "output_write" (func $write (param i32 i32))
             (br_if $again (i32.lt_u (local.tee $turn (i32.add (local.get $turn) (i32.const 1))) (i32.const 5))))
         (i32.const 0)))"""
 BOMB_BYTES = 5 << 26
+FAILED = "The run failed"
+SENDERS = "The program is the sender's own"
 MARKUP = '{"<img src=x onerror=document.title=1>": "<b>text</b>"}'
 
 
@@ -71,8 +74,13 @@ class Page:
         return self.verdict()
 
     def verdict(self) -> str:
-        title: str = self.browser.until("a verdict", lambda: self.browser.text("#verdict h2"))
-        return title
+        """The first heading that is no caveat."""
+        return next(title for title in self.headings() if not title.startswith((FAILED, SENDERS)))
+
+    def headings(self) -> list[str]:
+        script = "return [...verdict.querySelectorAll('h2, h3')].map((it) => it.textContent)"
+        titles: list[str] = self.browser.until("a verdict", lambda: self.browser.js(script))
+        return titles
 
     def expect(self, title: str, *texts: str) -> None:
         shown = self.browser.text("main")
@@ -110,11 +118,15 @@ def check(node: Path, browser: Browser, address: str, work: Path) -> None:
     page.expect("Signed; not run yet", "Signed by")
     page.drop(text)
     page.expect("Agrees", "Signed by", "the slice of this proof")
+    assert page.headings() == ["Agrees"]
     other = slices / "other"
     other.write_text("other")
     page = Page(browser, address)
     page.drop(proof, other)
     page.expect("This is another text", "Signed; not run yet", "no part of this proof")
+    browser.until("the button", lambda: "Remove “other”" in browser.text("#actions"))
+    browser.find("#actions button").click()
+    page.expect("Signed; not run yet")
 
     # A proof with a changed byte, and a file that is none.
     damaged = work / "damaged.proof"
@@ -206,7 +218,7 @@ def buyer(node: Path, browser: Browser, address: str, work: Path) -> None:
         browser.find("#args").send_keys("small.png 64\npng 128")
         page.check_again()
         browser.until("the run", lambda: "Agrees" in browser.text("#verdict"))
-        page.expect("This is the image of the proof", "the output `small.png` of this proof")
+        page.expect("This is the image of the proof", "the output small.png of this proof")
 
 
 def packed(node: Path, browser: Browser, work: Path) -> None:
@@ -243,9 +255,9 @@ def packs(program: Path, browser: Browser, work: Path) -> None:
     page, file = Page(browser, (work / "verify.html").as_uri()), node.work / "sent.zip"
     tree = run_and_pack(node, "text", "tree.wasm", "--output-from=tree")
     for entries, title, text in [
-        (tree, "Agrees", "the output `files/digest`"),
+        (tree, "Agrees", "the output files/digest"),
         (tree | {f"{TREE}/stdout": b"fake"}, "Disagrees", "refuted"),
-        (tree | {"result/bonus": b"1"}, "These files are not those of the proof", "no proof covers it"),
+        (tree | {"result/bonus": b"1"}, "These files are not those of the proof", "no proof covers result/bonus"),
         (run_and_pack(node, "text", "echo.wasm", "--split=6"), "Agrees", "3 parts"),
         ({name: data for name, data in tree.items() if ".wasm" not in name}, "Signed; not run yet", "omits the module"),
     ]:
@@ -267,6 +279,63 @@ def packs(program: Path, browser: Browser, work: Path) -> None:
     assert page.drop(one) == "Disagrees"
 
 
+def caveats(program: Path, browser: Browser, work: Path) -> None:
+    """A true proof need not be what its reader has ordered: the page shows what has run, and who has signed."""
+    node = harness.Node(program, Path(tempfile.mkdtemp(dir=work)))
+    write_guests(node)
+    page, file = Page(browser, (work / "verify.html").as_uri()), node.work / "sent.zip"
+    (node.work / "text").write_text(MARKUP * 9)
+    (node.work / "script").write_text(f"GIF8 = {MARKUP} # comment\rhidden()")
+    pack = run_and_pack(node, "text", "echo.wasm", "--asset=__main__=script")
+    file.write_bytes(zipped({name.replace("program.wasm", "image.wasm"): data for name, data in pack.items()}))
+    page.drop(file)
+    assert page.headings() == [SENDERS, "Agrees"]
+    assert MARKUP in browser.text(".input pre")
+    assert browser.js("return document.querySelector('.script pre').textContent").endswith("comment\nhidden()")
+    assert not browser.js("return document.querySelector('main img, main b')") and "`" not in browser.text("main")
+    browser.width(320)
+    browser.look_over("phone")
+    assert browser.is_as_wide_as_the_screen(), "the page scrolls to the side"
+    browser.width(None)
+
+    key = re.findall("[0-9a-f]{64}", node.output("key", "show"))[0]
+    for typed, headings in [
+        (key[:16], ["The expected key is not valid"]),
+        (key[::-1], ["Signed by another key"]),
+        (f" {key.upper()}", [SENDERS, "Agrees"]),
+    ]:
+        browser.find("#key").clear()
+        browser.find("#key").send_keys(typed)
+        assert page.headings() == headings
+
+    # The web UI gets a verdict only on the files that it has passed.
+    ask = """const pack = new File([new Uint8Array(arguments[0])], 'true.proof.zip');
+        const asked = verifyFiles([pack]);
+        if (arguments[1]) files.onchange({ target: { files: [pack] } });
+        return asked.then(({ agrees }) => agrees);"""
+    assert not browser.js(ask, list(file.read_bytes()), "with another drop")
+    page.verdict()
+    assert browser.js(ask, list(file.read_bytes()))
+
+    extracted = node.work / "extracted"
+    file.write_bytes(zipped(run_and_pack(node, "text", "echo.wasm", "--arg=unusual")))
+    shutil.unpack_archive(file, extracted)
+    page = Page(browser, page.address)
+    assert page.drop(extracted / "pack.json") == "This is only the manifest of a pack"
+    page.drop(*(path for path in extracted.rglob("*") if path.is_file()))
+    browser.until("the run", lambda: page.headings()[-1] == "Agrees")
+
+    failed = Path(tempfile.mkdtemp(dir=work))
+    echo = node.work / "echo.wasm"
+    for guest, modules, heading in [
+        ("--workload=transcode", [], FAILED),
+        (f"--module={echo}", [echo], f"{FAILED}, and {SENDERS.lower()}"),
+    ]:
+        run(program, failed, guest, "--gas=10", node.work / "text")
+        page.drop(failed / "text.proof", node.work / "text", *modules)
+        assert page.headings() == [heading, "Agrees"]
+
+
 def video(node: Path, browser: Browser, url: str, work: Path) -> None:
     """Opens the page of a video, and drops its files on the page of a node."""
     source, new, one = work / "lake.mp4", work / "videos/lake.webm", work / "video.html"
@@ -277,7 +346,8 @@ def video(node: Path, browser: Browser, url: str, work: Path) -> None:
     subprocess.run([*owner, "proof", "page", proof, one, "--input", source], check=True, capture_output=True)
     page = Page(browser, one.as_uri())
     browser.until("the run", lambda: "Agrees" in browser.text("#verdict"), TIMEOUT_S)
-    page.expect("This is the video of the proof", "webm 64 to=1s, in 4 jobs")
+    page.expect("This is the video of the proof", "webm 64 to=1s, in 4 jobs", "The program mux")
+    assert SENDERS not in page.headings()
     browser.until("the video", lambda: browser.js("return document.querySelector('video')?.videoHeight === 64"))
 
     # The node has the modules.
@@ -319,7 +389,8 @@ def try_page(node: Path, browser: Browser, url: str, work: Path) -> None:
     run(node, work, "--workload", "image", "--arg", "webp 640", IMAGE)
     served = Page(browser, f"{url}/verify")
     served.drop(work / "lake.jpg.proof", IMAGE)
-    served.expect("Agrees", "the slice of this proof")
+    served.expect("Agrees", "the slice of this proof", "The program image, given webp 640", "Input: lake.jpg")
+    assert served.headings() == ["Agrees"]
     browser.until("the image", lambda: browser.js("return document.querySelector('img')?.naturalWidth === 640"))
     browser.look_over("verdict")
     browser.width(320)
@@ -329,6 +400,7 @@ def try_page(node: Path, browser: Browser, url: str, work: Path) -> None:
 
     packed(node, browser, work)
     packs(node, browser, work)
+    caveats(node, browser, work)
     video(node, browser, url, work)
 
     served = Page(browser, f"{url}/verify")

@@ -4,12 +4,14 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
-use anyhow::Context as _;
+use anyhow::ensure;
 use clap::Args;
 use indicatif::{HumanBytes, HumanCount};
 use serde_json::json;
 
-use crate::{ExitStatus, print, printable};
+use super::read::{ReadResult, SignedResult, read_each, report};
+use crate::verdict::worst;
+use crate::{ExitStatus, print, print_error, print_one, printable};
 use compute_base::key::KeyOwner;
 use compute_base::program;
 use compute_base::time::timestamp;
@@ -19,8 +21,8 @@ use compute_proof::{SliceProof, likely_args};
 use compute_slices::routes::slices::media::media_type;
 use compute_split::SplitProof;
 use compute_verifier::{
-    AnyProof, CheckDepth, Evidence, HeldFiles, NotValid, PartRole, PartStatus, Signers,
-    describe_owner, describe_run,
+    AnyProof, CheckDepth, Evidence, EvidenceKind, HeldFiles, NotValid, PartRole, PartStatus,
+    Signers, StepSummary, describe_owner, describe_run,
 };
 
 /// Bytes by which an image or an audio file is recognised.
@@ -28,10 +30,10 @@ const HEAD_BYTES: u64 = 16;
 
 #[derive(Args)]
 pub struct CheckArgs {
-    /// A proof in binary or JSON format, a certificate, or the proof of a video or a split job
+    /// A proof of any kind, a certificate, a pack, a page, a session, or a directory of them
     #[arg(value_name = "PROOF")]
     proof: PathBuf,
-    /// The input file to compare with the proof
+    /// The input file to compare with the proof; for many proofs, the directory of their inputs
     #[arg(long, value_name = "FILE")]
     input: Option<PathBuf>,
     /// An output file to compare with the proof; repeat it for several
@@ -60,27 +62,50 @@ struct OwnFile<'a> {
 }
 
 pub fn check(args: &CheckArgs, session: &Session) -> anyhow::Result<ExitStatus> {
-    let name = args.proof.display();
-    let content =
-        AnyProof::read(&args.proof).with_context(|| format!("cannot read proof `{name}`"))?;
-    let content = match content {
-        Ok(content) => content,
-        Err(NotValid { code, why }) => {
-            let said = if args.json {
-                json!({ "valid": false, "code": code, "message": why }).to_string()
-            } else {
-                printable(&format!("`{name}` proves nothing: {why}."))
-            };
-            print(format!("{said}\n").as_bytes())?;
-            return Ok(ExitStatus::No);
+    let mut spool = Spool::default();
+    let (inputs, outputs) = (spool.files(args.input.as_slice())?, spool.files(&args.outputs)?);
+    let held = HeldFiles { proof: args.proof.clone(), inputs, outputs };
+    let (signers, input) = (Signers::new(session, None)?, held.inputs.first().map(AsRef::as_ref));
+    read_each(&args.proof, input, session, |ReadResult { name, is_one_of_many, signed }| {
+        ensure!(!is_one_of_many || args.outputs.is_empty(), "--output needs one proof; name it");
+        match signed {
+            Ok(Ok(signed)) if is_one_of_many => {
+                if !args.json {
+                    print(format!("{}:\n", printable(name)).as_bytes())?;
+                }
+                explain(args, name, &signed, &[], &signers, session)
+            }
+            Ok(Ok(signed)) => {
+                let files = own_files(args, held.clone(), &signed, &signers)?;
+                explain(args, name, &signed, &files, &signers, session)
+            }
+            Ok(Err(NotValid { code, why })) => {
+                let object = json!({ "file": name, "valid": false, "code": code, "message": why });
+                print_one(args.json, &object, &format!("`{name}` proves nothing: {why}."))?;
+                Ok(ExitStatus::No)
+            }
+            Err(error) => {
+                print_error("error", &format_args!("cannot read proof `{name}`: {error}"));
+                Ok(ExitStatus::Error)
+            }
         }
-    };
-    let signers = Signers::new(session, None)?;
-    let (proof, files) = (content.proof(), own_files(args, &content, &signers)?);
-    let (owners, others) = (&signers.owners, &content.signers()[1..]);
+    })
+}
+
+fn explain(
+    args: &CheckArgs,
+    name: &str,
+    SignedResult { content, checked, objection }: &SignedResult,
+    files: &[OwnFile],
+    signers: &Signers,
+    session: &Session,
+) -> anyhow::Result<ExitStatus> {
+    let (proof, evidence) = (content.proof(), &checked.evidence);
+    let (owners, others) = (&signers.owners, &evidence.signers[1..]);
     let owner = owners.of(&proof.signer());
     let said = if args.json {
         let mut said = json!({
+            "file": name,
             "valid": true,
             "signer": proof.signer(),
             "owner": describe_owner(&owner),
@@ -88,6 +113,12 @@ pub fn check(args: &CheckArgs, session: &Session) -> anyhow::Result<ExitStatus> 
             "input": all_fit(files.iter().filter(|own| own.did == "read")),
             "output": all_fit(files.iter().filter(|own| own.did == "wrote")),
         });
+        if checked.report.has(PartRole::Output, PartStatus::Refuted) {
+            said["output"] = json!(false);
+        }
+        if let Some(verdict) = objection {
+            said["message"] = json!(verdict.why());
+        }
         if !others.is_empty() {
             said["other_signers"] = json!(others);
         }
@@ -101,7 +132,14 @@ pub fn check(args: &CheckArgs, session: &Session) -> anyhow::Result<ExitStatus> 
         }));
         let input = args.input.as_deref().map_or("INPUT".into(), Path::to_string_lossy);
         let program = program::name();
-        let needs = if let AnyProof::Video(video) = &content {
+        let has_files = checked.unpacked.is_some() || evidence.files.proof.is_dir();
+        let needs = if has_files {
+            let steps = StepSummary::all(evidence, checked.parts).into_iter();
+            let named =
+                |line: String| checked.unpacked.map_or(line.clone(), |it| it.with_names(&line));
+            lines.extend(steps.map(|step| named(step.line)));
+            ""
+        } else if let AnyProof::Video(video) = &content {
             lines.push(conversion(video));
             ", with the new video beside its proof"
         } else if let AnyProof::Split(split) = &content {
@@ -118,29 +156,39 @@ pub fn check(args: &CheckArgs, session: &Session) -> anyhow::Result<ExitStatus> 
                 (None, false) => ", with the arguments and assets of the run",
             }
         };
-        lines.push(format!(
-            "To verify the claim, run it again: {program} verify {name} \
-            {input}{needs}"
-        ));
+        let paths = match has_files {
+            true => args.proof.display().to_string(),
+            false => format!("{name} {input}{needs}"),
+        };
+        lines.push(format!("To verify the claim, run it again: {program} verify {paths}"));
         lines.iter().map(|line| printable(line) + "\n").collect()
     };
     print(said.as_bytes())?;
-    Ok(match all_fit(files.iter()) {
+    let end = match all_fit(files.iter()) {
         Some(false) => ExitStatus::No,
         None if !files.is_empty() => ExitStatus::Error,
         _ => ExitStatus::Done,
-    })
+    };
+    Ok(worst(end, report(name, objection.as_ref())))
 }
 
 /// Compares the files that the user names with the proof: the outputs, then the input.
 fn own_files<'a>(
     args: &'a CheckArgs,
-    content: &AnyProof,
+    mut held: HeldFiles,
+    SignedResult { content, checked, .. }: &SignedResult,
     signers: &Signers,
 ) -> anyhow::Result<Vec<OwnFile<'a>>> {
-    let mut spool = Spool::default();
-    let (inputs, outputs) = (spool.files(args.input.as_slice())?, spool.files(&args.outputs)?);
-    let evidence = Evidence::of(content, HeldFiles { proof: args.proof.clone(), inputs, outputs })?;
+    if held.inputs.is_empty() && held.outputs.is_empty() {
+        return Ok(Vec::new());
+    }
+    held.proof.clone_from(&checked.evidence.files.proof);
+    let evidence = match checked.evidence.kind {
+        EvidenceKind::Session { .. } | EvidenceKind::Response => {
+            Evidence::read(held, checked.parts)?
+        }
+        _ => Evidence::of(content, held)?,
+    };
     let report = compute_verifier::check(&evidence, signers, CheckDepth::Files);
     let fit = |role, file: Option<&PathBuf>| {
         let parts = report.parts.iter().filter(|part| part.role == role);

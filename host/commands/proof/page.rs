@@ -5,23 +5,27 @@ use std::fs;
 use std::io::Cursor;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::Args;
 use indicatif::HumanBytes;
 
 use super::pack::files_of;
+use super::read::{ReadResult, read_each};
 use crate::proof_args::{JobArgs, ProofArgs};
 use crate::{ExitStatus, print, print_error, printable};
 use compute_base::digest::Digest;
 use compute_batch::job_inputs::JobInputArgs;
 use compute_batch::{NewFiles, Session, Spool, files};
 use compute_slices::export::{PACKED_BYTES_MAX, Packed, PackedFile, page};
+use compute_slices::verdict::Verdict;
 use compute_verifier::pack::{EntryContent, PackContents, PackEntry, PackOptions};
-use compute_verifier::{AnyProof, Evidence, HeldFiles, PartRole, PathKind, Signers, stem_of};
+use compute_verifier::{
+    AnyProof, Evidence, EvidenceKind, HeldFiles, OpenedResult, PartRole, PathKind, Signers, stem_of,
+};
 
 #[derive(Args)]
 pub struct PageArgs {
-    /// A proof to embed in the page with all its files; or the path of an empty page for any proof
+    /// A proof or a pack to embed with all its files; or the path of an empty page for any proof
     #[arg(default_value = "verify.html", value_name = "PROOF|PAGE")]
     file: PathBuf,
     /// The page to write; `-` for standard output [default: beside the proof]
@@ -48,6 +52,7 @@ pub const PAGE_EXAMPLES: &str = "\
 Examples:
   node proof page lake.webp.proof --input lake.jpg
   node proof page answer.proof mail.html --input photo.jpg --asset model.onnx
+  node proof page sales.csv.proof.zip
   node proof page verify.html
 
 With a proof, the page embeds all that a buyer needs: the proof, the files, the arguments and the
@@ -56,20 +61,17 @@ files on it.";
 
 pub fn write(args: &PageArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let kind = PathKind::of(&args.file);
-    ensure!(
-        kind != PathKind::Pack && args.file.extension().is_none_or(|it| it != "zip"),
-        "`{}` names a pack, and this command takes a proof; to check a pack in a browser, run \
-        `node proof page verify.html`, and drop the pack on that page",
-        args.file.display()
-    );
-    if args.page.is_none() && args.input.is_none() && kind != PathKind::Proof {
+    let is_result = !matches!(kind, PathKind::Page | PathKind::Other)
+        || args.file.extension().is_some_and(|it| it == "zip");
+    if args.page.is_none() && args.input.is_none() && !is_result {
         let remedy = "name another file for the page, or embed a result with \
             `node proof page PROOF --input FILE`";
         let new_files = NewFiles::new(session.made_files(), [], remedy);
         let new_files = new_files.replace_only("an empty page", |it| embeds_only(it.path, &[]));
         return put(&args.file, page(), &new_files);
     }
-    let mut read = args.assets.clone();
+    read_each(&args.file, None, session, check_result)?;
+    let mut read = [&args.assets[..], std::slice::from_ref(&args.file)].concat();
     let html = collect(args, session, &mut read)?.page();
     let files = embedded_files(&html);
     let read = read.iter().chain(&args.input).chain(&args.outputs).map(PathBuf::as_path);
@@ -79,8 +81,25 @@ pub fn write(args: &PageArgs, session: &Session) -> anyhow::Result<ExitStatus> {
         let is_own_page = there.is_made && PathKind::of(there.path) == PathKind::Page;
         is_own_page || embeds_only(there.path, &files)
     });
-    let beside = || PathBuf::from(format!("{}.html", stem_of(&args.file).display()));
+    let is_archive = kind == PathKind::Pack && args.file.is_file();
+    let name = if is_archive { args.file.with_extension("") } else { args.file.iter().collect() };
+    let beside = || PathBuf::from(format!("{}.html", stem_of(&name).display()));
     put(&args.page.clone().unwrap_or_else(beside), &html, &new_files)
+}
+
+/// Refuses a result that a browser cannot verify, or that has a false file.
+fn check_result(read: ReadResult) -> anyhow::Result<ExitStatus> {
+    let ReadResult { name, is_one_of_many, signed } = read;
+    let remedy = "send a pack of it (`node proof pack`), which `node verify` checks";
+    ensure!(!is_one_of_many, "a page has one proof, not a directory; name one, or {remedy}");
+    let signed = signed.map_err(Into::into).and_then(|it| it.map_err(|it| anyhow!(it.why)));
+    let signed = signed.with_context(|| format!("cannot read proof `{name}`"))?;
+    match (&signed.checked.evidence.kind, &signed.objection) {
+        (EvidenceKind::Session { .. }, _) => bail!("a browser cannot verify a session; {remedy}"),
+        (EvidenceKind::Response, _) => bail!("a browser cannot verify a response; {remedy}"),
+        (_, Some(Verdict::Disagree(why) | Verdict::NotComparable(why))) => bail!("{why}"),
+        _ => Ok(ExitStatus::Done),
+    }
 }
 
 /// Returns whether `path` is a page of any version with no other files than these.
@@ -118,11 +137,14 @@ fn collect(
     session: &Session,
     read: &mut Vec<PathBuf>,
 ) -> anyhow::Result<Packed<'static>> {
-    let proof = AnyProof::read_signed(&args.file)?;
     let inputs = JobInputArgs::default().with_args(args.args.clone());
     let job =
         JobArgs { modules: Vec::from_iter(args.module.clone()), inputs, ..JobArgs::default() };
-    let mut parts = ProofArgs { job, ..ProofArgs::default() }.job_parts(session)?;
+    let parts = ProofArgs { job, ..ProofArgs::default() }.job_parts(session)?;
+    let held = HeldFiles { proof: args.file.clone(), ..HeldFiles::default() };
+    let OpenedResult { files: mut held, mut parts, unpacked, .. } =
+        OpenedResult::open(held, parts)?;
+    let proof = AnyProof::read_signed(&held.proof)?;
     for path in &args.assets {
         let digest = files::open_asset("of the run", path)?.digest();
         let is_asset = proof.proofs().iter().any(|proof| proof.job().assets.contains(&digest));
@@ -130,14 +152,27 @@ fn collect(
         parts.packed.insert(digest, path.clone());
     }
     let mut spool = Spool::default();
-    let (inputs, outputs) = (spool.files(args.input.as_slice())?, spool.files(&args.outputs)?);
-    let evidence = Evidence::read(HeldFiles { proof: args.file.clone(), inputs, outputs }, &parts)?;
-    let options = PackOptions { is_complete: true, with_environment: Some(true) };
+    for (named, files) in
+        [(args.input.as_slice(), &mut held.inputs), (&args.outputs, &mut held.outputs)]
+    {
+        if !named.is_empty() {
+            *files = spool.files(named)?;
+        }
+    }
+    let stem = stem_of(&held.proof);
+    let evidence = Evidence::read(held, &parts)?;
+    // This node may have the variables that a pack has left out as secrets.
+    let environment = proof.proofs()[0].job().world.environment;
+    let with_environment = Some(unpacked.is_none() || parts.packed.contains_key(&environment));
+    let options = PackOptions { is_complete: true, with_environment };
     let contents =
         PackContents::of_proof(&evidence, &Signers::new(session, None)?, &parts, options)?;
     read.extend(files_of(&contents).map(Path::to_owned));
+    if !contents.manifest.omitted.is_empty() {
+        note_missing("the pack omits the environment variables");
+    }
 
-    let title = stem_of(&args.file).file_name().unwrap_or_default().to_string_lossy().into_owned();
+    let title = stem.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let mut packed = Packed { title, ..Packed::default() };
     let is_split = matches!(proof, AnyProof::Split(_));
     let needed = contents.entries.values().filter(|it| is_split || it.role != PartRole::Program);

@@ -13,7 +13,8 @@ use super::{RunArgs, output, request};
 use crate::step::{self, JobStep};
 use crate::{ExitStatus, print, print_error};
 use compute_base::binary::Binary;
-use compute_batch::{BatchProgress, BatchReporter, Session, WorkBar, files};
+use compute_batch::{BatchProgress, BatchReporter, Session, WorkBar};
+use compute_layout::ResultLayout;
 use compute_slices::batch::{BatchRequest, Failure, SliceReport};
 use compute_slices::runner::{RunAnswer, RunResult};
 
@@ -99,7 +100,7 @@ impl<'a> RunReporter<'a> {
         let printer = &self.args.printer;
         match &self.args.out {
             _ if self.total > 1 => {}
-            Some(out) => printer.preview_written(&files::path_beside(out, file, ".output")),
+            Some(out) => printer.preview_written(&ResultLayout::of_input(out, file).output()),
             None => printer.preview(&answer.result),
         }
     }

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use super::output::is_tree;
 use super::{RunArgs, new_files};
 use crate::step::JobStep;
-use compute_batch::{NewContent, NewFiles, Session, files};
-use compute_media::format_of;
+use compute_batch::{NewContent, NewFiles, Session};
+use compute_layout::ResultLayout;
 use compute_sandbox::WorldSettings;
 use compute_slices::job::built_in_named;
 use compute_slices::runner::RunAnswer;
@@ -15,8 +15,8 @@ use compute_slices::runner::RunAnswer;
 pub struct ResultFiles<'a> {
     out: &'a Path,
     new_files: NewFiles,
-    /// Extension of the output files, if the guest is one of the converters.
-    format: Option<String>,
+    /// The arguments, if the user has named a built-in workload.
+    workload_args: Vec<u8>,
 }
 
 impl<'a> ResultFiles<'a> {
@@ -30,15 +30,9 @@ impl<'a> ResultFiles<'a> {
         let new_files = new_files(slices, [step], session);
         let world = args.inputs.world.or(WorldSettings::default());
         let new_files = new_files.with_time(world.time_unix_ms / 1_000);
-        let is_converter = args
-            .workload
-            .as_deref()
-            .and_then(built_in_named)
-            .is_some_and(|module| module.conventions.file_per_argument);
-        let format =
-            is_converter.then(|| format_of(&String::from_utf8_lossy(&args.inputs.joined())));
-        let format = format.filter(|format| !format.is_empty());
-        Self { out, new_files, format }
+        let workload = args.workload.as_deref().and_then(built_in_named);
+        let workload_args = workload.map(|_| args.inputs.joined()).unwrap_or_default();
+        Self { out, new_files, workload_args }
     }
 
     /// Writes the proof and the output, each atomically, so that no reader sees half a file. The
@@ -57,23 +51,22 @@ impl<'a> ResultFiles<'a> {
             true => NewContent::Tree(output),
             false => NewContent::File(output),
         });
+        let layout = ResultLayout::of_input(self.out, file);
         // The output is first, because it fails most often. The former proof then stays.
-        for (suffix, content) in [
-            (".output", content),
-            (".certificate", certificate.map(NewContent::File)),
-            (".proof", Some(NewContent::File(&proof))),
+        for (path, content) in [
+            (layout.output(), content),
+            (layout.certificate(), certificate.map(NewContent::File)),
+            (layout.proof(), Some(NewContent::File(&proof))),
         ] {
-            let path = files::path_beside(self.out, file, suffix);
             match content {
                 Some(content) => self.new_files.put(&path, content)?,
                 None => self.new_files.remove(&path)?,
             }
         }
         // Viewers recognize an image by its extension, and other programs read `.output`.
-        if let (Some(format), Some(output), false) = (&self.format, output, is_tree) {
-            let [first, named] = [".output", &format!(".{format}")]
-                .map(|suffix| files::path_beside(self.out, file, suffix));
-            self.new_files.link(&first, &named, output)?;
+        let named = layout.with_format(&result.proof, &self.workload_args);
+        if let Some((named, output)) = named.zip(output) {
+            self.new_files.link(&layout.output(), &named, output)?;
         }
         Ok(())
     }

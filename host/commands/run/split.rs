@@ -8,6 +8,7 @@ mod trial;
 use std::ffi::OsString;
 use std::fs::File;
 use std::io;
+use std::num::NonZeroU16;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -31,12 +32,13 @@ use compute_base::quantity::sizes;
 use compute_batch::{BatchClient, NewContent, NewFiles, Session, WorkSample, files, with_client};
 use compute_interface::client::NodeClient;
 use compute_interface::terminal::is_broken_pipe;
+use compute_layout::ResultLayout;
 use compute_sandbox::{OutputSource, is_file_name};
 use compute_slices::batch::{BatchRequest, Failure, GuestSource};
 use compute_slices::job::built_in;
 use compute_split::checks::digest_of_file;
 use compute_split::{
-    CutInputs, GuestFailure, PartFiles, RecordFormat, RuleChoice, SplitJob, SplitResult,
+    CutInputs, GuestFailure, NO_SAMPLE, PartFiles, RecordFormat, RuleChoice, SplitJob, SplitResult,
     output_warnings,
 };
 
@@ -59,6 +61,10 @@ pub struct SplitArgs {
     /// How --split finds record ends [default: by the content and the extension]
     #[arg(help_heading = HEADING, long, value_name = "FORMAT", requires = "split")]
     records: Option<RecordFormat>,
+    /// Each record has this number of lines [default: 4 for FASTQ]
+    #[arg(help_heading = HEADING, long, value_name = "N", requires = "split")]
+    #[arg(conflicts_with = "records", value_parser = clap::value_parser!(u16).range(1..))]
+    record_lines: Option<u16>,
     /// Lines at the start of a file that each part repeats; 0 for none [default: the header of CSV]
     #[arg(help_heading = HEADING, long, value_name = "N", requires = "split")]
     header_lines: Option<u16>,
@@ -77,8 +83,9 @@ impl SplitArgs {
         self.split.is_some() || self.reduce.is_some()
     }
 
-    const fn choice(&self) -> RuleChoice {
-        RuleChoice { records: self.records, header_lines: self.header_lines }
+    fn choice(&self) -> RuleChoice {
+        let groups = self.record_lines.and_then(NonZeroU16::new).map(RecordFormat::LineGroups);
+        RuleChoice { records: groups.or(self.records), header_lines: self.header_lines }
     }
 }
 
@@ -129,6 +136,7 @@ pub(super) fn run(
     }
     let mut copies = InputCopies::default();
     let jobs = while_showing("splitting", || copies.cut(&args.split, named, &paths, out))?;
+    copies.warnings.iter().for_each(|it| print_error("warning", it));
     let time_s = requests.map.world.time_unix_ms / 1_000;
     let new_files = new_files(&paths, steps(), session).with_time(time_s);
     let backtraces = BacktracePrinter::new(args.backtrace_scope(), session)?;
@@ -253,7 +261,7 @@ impl SplitCommand<'_> {
         requests: &StepRequests,
         samples: &mut SampleRuns<'_>,
     ) -> anyhow::Result<ExitStatus> {
-        let path = |suffix| files::path_beside(self.out, &job.name, suffix);
+        let layout = ResultLayout::of_input(self.out, &job.name);
         let id = Digest::of(job.name.file_name().unwrap_or_default().as_encoded_bytes());
         let _lock = PartFiles::lock(self.out, &id)?;
         let (cut, finding) = self.try_cut(&job.cut, requests, samples).await?;
@@ -269,7 +277,7 @@ impl SplitCommand<'_> {
             cut: cut.clone(),
             files: PartFiles::open(self.out, &id)?,
             parts_ahead: self.parts_ahead(&cut, steps.client),
-            former: Some(path(".proof")),
+            former: Some(layout.proof()),
         };
         let SplitResult { mut proof, joined, reduced } = steps.showing(split.run(steps)).await?;
         let is_tree = proof.has_tree();
@@ -277,16 +285,16 @@ impl SplitCommand<'_> {
         let ran = [&requests.map].into_iter().chain(reduce.or(requests.reduce.as_ref()));
         proof.texts = ran.map(|step| step.args.0.clone()).chain(self.scripts.clone()).collect();
         output_warnings(&proof, &joined)?.iter().for_each(|it| print_error("warning", it));
-        let mut digest = self.copy(&joined, &proof.joined_beside(&path(".proof")))?;
+        let mut digest = self.copy(&joined, &proof.joined_beside(&layout.proof()))?;
         match reduced {
             Some(output) => {
                 digest = Digest::of(&output);
                 let content = if is_tree { NewContent::Tree } else { NewContent::File };
-                self.new_files.put(&path(".output"), content(&output))?;
+                self.new_files.put(&layout.output(), content(&output))?;
             }
-            None => self.new_files.remove(&path(".parts"))?,
+            None => self.new_files.remove(&layout.part_outputs())?,
         }
-        self.new_files.write(&path(".proof"), &proof.to_bytes()?)?;
+        self.new_files.write(&layout.proof(), &proof.to_bytes()?)?;
         split.files.remove();
 
         let (parts, known) = (proof.parts.len(), steps.known_parts());
@@ -300,7 +308,7 @@ impl SplitCommand<'_> {
         }
         print_error("note", &format_args!("parts: {parts}, of which known: {known}"));
         let line = hash_line(&digest.to_string(), &job.name);
-        self.args.printer.show_written(&job.name, &path(".output"), &line)
+        self.args.printer.show_written(&job.name, &layout.output(), &line)
     }
 
     /// Tries a cut on a sample. A second guess replaces it if only that gives the result of one
@@ -311,19 +319,12 @@ impl SplitCommand<'_> {
         requests: &StepRequests,
         samples: &mut SampleRuns<'_>,
     ) -> anyhow::Result<(Arc<CutInputs>, SampleFinding)> {
-        if matches!(samples.client, NodeClient::Remote(_)) {
-            if requests.reduce.is_some() && cut.parts.len() > 1 {
-                let why = "a remote may charge for it; try a small input without --on";
-                return Ok((cut.clone(), SampleFinding::Failed(why.to_owned())));
-            }
-            return Ok((cut.clone(), SampleFinding::NotRun));
-        }
         let finding = samples.compare(requests, cut).await?;
-        if let SampleFinding::Different(_) = finding
+        if let SampleFinding::Different { difference, .. } = &finding
             && let Some(other) = inputs::second_cut(cut, self.args.split.choice())
             && let SampleFinding::Alike = samples.compare(requests, &other).await?
         {
-            return Ok((other.into(), SampleFinding::Alike));
+            return Ok((other.into(), SampleFinding::SecondGuess(difference.clone())));
         }
         Ok((cut.clone(), finding))
     }
@@ -336,19 +337,25 @@ impl SplitCommand<'_> {
         }
         cut.warnings(self.args.split.choice())?.iter().for_each(|it| print_error("warning", it));
         match finding {
-            SampleFinding::Different(warning) if self.args.split.reduce.is_some() => {
-                print_error("warning", &warning);
+            // Joined outputs, such as a count for each part, may be meant to differ for every cut.
+            SampleFinding::Different { alike_cuts: 0, .. } if self.args.split.reduce.is_none() => {
+                let note = "on a sample, the joined outputs differ from the output of one run; \
+                    --reduce can combine them, and --record-lines keeps several lines together";
+                print_error("note", &note);
             }
-            // Joined outputs, such as a count for each part, may be meant to depend on the cut.
-            SampleFinding::Different(_) => print_error(
-                "note",
-                &"on a sample, the joined outputs differ from the output of one run; --reduce can \
-                combine them",
-            ),
-            SampleFinding::Failed(why) => {
-                print_error("note", &format_args!("the steps are not tested on a sample: {why}"));
+            SampleFinding::Different { difference, .. } => {
+                let remedy = "if a record has several lines, state them by --record-lines; check \
+                    that the guest expects the header that each part has, and that the outputs \
+                    can be combined: sums and counts can, but means cannot";
+                print_error("warning", &format_args!("{difference}; {remedy}"));
             }
-            SampleFinding::Alike | SampleFinding::NotRun => {}
+            SampleFinding::SecondGuess(difference) => {
+                let remedy = "the job uses a second guess, which passes on the sample; state the \
+                    cut by --records or --record-lines, and --header-lines";
+                print_error("warning", &format_args!("as first guessed, {difference}; {remedy}"));
+            }
+            SampleFinding::NotRun(why) => print_error("note", &format_args!("{NO_SAMPLE}: {why}")),
+            SampleFinding::Alike => {}
         }
         Ok(())
     }

@@ -1,9 +1,9 @@
 //! Prints the verdict on a proof to standard output, and its report to standard error.
 
-use std::path::Path;
-
 use serde_json::{Value, json};
 
+use super::VerifyArgs;
+use crate::verdict::exit_status;
 use crate::{ExitStatus, print, print_error, printable};
 use compute_agents::{OutsideChange, OutsideChangeKind};
 use compute_interface::terminal::is_broken_pipe;
@@ -20,34 +20,62 @@ const NAMED_MAX: usize = 10;
 const ONE_PASS: &str = "the model generates this completion; it was verified in one forward pass, \
                         without repeating the run";
 
+/// A verdict for programs and for people.
+pub struct VerdictLine {
+    pub object: Value,
+    pub text: String,
+    pub end: ExitStatus,
+}
+
+impl VerdictLine {
+    pub fn of(file: &str, verdict: &Verdict) -> Self {
+        Self::new(Some(file), verdict, verdict.why())
+    }
+
+    fn new(file: Option<&str>, verdict: &Verdict, why: Option<&str>) -> Self {
+        let mut object = json!({ "verdict": verdict.word(), "why": why });
+        if let Some(file) = file {
+            object["file"] = json!(file);
+        }
+        let words: Vec<_> = [file, Some(verdict.word()), why].into_iter().flatten().collect();
+        Self { object, text: words.join(": "), end: exit_status(verdict) }
+    }
+
+    pub fn print(&self, args: &VerifyArgs) -> anyhow::Result<ExitStatus> {
+        let line = if args.json { self.object.to_string() } else { printable(&self.text) };
+        print_verdict_text(&format!("{line}\n")).map(|()| self.end)
+    }
+}
+
 pub struct VerdictPrinter<'a> {
     pub parts: &'a JobParts,
-    pub json: bool,
     /// Whether `--answer` has replaced the reruns.
     pub is_scored: bool,
     /// The pack or page that has the files.
-    pub unpacked: Option<UnpackedFiles>,
+    pub unpacked: Option<&'a UnpackedFiles>,
 }
 
 impl VerdictPrinter<'_> {
+    pub fn print_report(&self, evidence: &Evidence, report: &VerifyReport) {
+        let steps = StepSummary::all(evidence, self.parts);
+        steps.iter().for_each(|step| print_error("claim", &self.named(&step.line)));
+        print_parts(&report.parts, |text| self.named(text));
+        if let EvidenceKind::Session { from_outside, .. } = &evidence.kind {
+            let edits = from_outside.iter().filter(|it| it.kind == OutsideChangeKind::Edited);
+            edits
+                .filter_map(of_computed)
+                .for_each(|edit| print_error("warning", &printable(&edit)));
+        }
+    }
+
     /// `file` names one of many proofs.
-    pub fn print(
+    pub fn line(
         &self,
-        file: Option<&Path>,
+        file: Option<&str>,
         evidence: &Evidence,
         report: &VerifyReport,
-    ) -> anyhow::Result<ExitStatus> {
+    ) -> VerdictLine {
         let steps = StepSummary::all(evidence, self.parts);
-        if !self.json {
-            steps.iter().for_each(|step| print_error("claim", &self.named(&step.line)));
-            self.print_parts(&report.parts);
-            if let EvidenceKind::Session { from_outside, .. } = &evidence.kind {
-                let edits = from_outside.iter().filter(|it| it.kind == OutsideChangeKind::Edited);
-                edits
-                    .filter_map(of_computed)
-                    .for_each(|edit| print_error("warning", &printable(&edit)));
-            }
-        }
         let (mut fields, summary) = self.of_kind(evidence, report);
         let check = |CheckedPart { role, status, file, detail }: &CheckedPart| {
             let file = file.as_ref().map(|file| self.named(&file.to_string_lossy()));
@@ -57,42 +85,14 @@ impl VerdictPrinter<'_> {
         fields["signers"] = json!(evidence.signers);
         fields["claims"] = steps.into_iter().map(|step| step.object).collect();
         fields["checks"] = report.parts.iter().map(check).collect();
-        self.print_verdict(file, &report.verdict(), fields, summary)
-    }
-
-    /// `summary` follows the word `agree`.
-    pub fn print_verdict(
-        &self,
-        file: Option<&Path>,
-        verdict: &Verdict,
-        fields: Value,
-        summary: Option<String>,
-    ) -> anyhow::Result<ExitStatus> {
-        let (word, why) = (verdict.word(), verdict.why().map(|why| self.named(why)));
-        let file = file.map(|file| self.named(&file.to_string_lossy()));
-        let mut object = json!({ "verdict": word, "why": why });
-        let fields = fields.as_object().cloned().into_iter().flatten();
-        for (name, value) in fields.chain(file.iter().map(|file| ("file".into(), json!(file)))) {
-            object[name] = value;
+        let verdict = report.verdict();
+        let why = verdict.why().map(|why| self.named(why));
+        let mut line = VerdictLine::new(file, &verdict, why.as_deref());
+        for (name, value) in fields.as_object().cloned().into_iter().flatten() {
+            line.object[name] = value;
         }
-        let line: Vec<_> =
-            [file, Some(word.into()), why.or(summary)].into_iter().flatten().collect();
-        let line = if self.json { object.to_string() } else { printable(&line.join(": ")) };
-        print_verdict_text(&format!("{line}\n"))?;
-        Ok(exit_status(verdict))
-    }
-
-    pub fn print_parts(&self, parts: &[CheckedPart]) {
-        let key = |part: &CheckedPart| (part.role, part.status);
-        for alike in parts.chunk_by(|one, other| key(one) == key(other)) {
-            let (status, role) = (alike[0].status.word(), alike[0].role.name());
-            for part in alike.iter().take(NAMED_MAX) {
-                print_error(status, &format_args!("{role}: {}", self.named(&part.detail)));
-            }
-            if alike.len() > NAMED_MAX {
-                print_error(status, &format_args!("{role}: {} more", alike.len() - NAMED_MAX));
-            }
-        }
+        line.text.extend(summary.filter(|_| why.is_none()).map(|summary| format!(": {summary}")));
+        line
     }
 
     fn named(&self, text: &str) -> String {
@@ -149,6 +149,19 @@ impl VerdictPrinter<'_> {
     }
 }
 
+pub fn print_parts(parts: &[CheckedPart], named: impl Fn(&str) -> String) {
+    let key = |part: &CheckedPart| (part.role, part.status);
+    for alike in parts.chunk_by(|one, other| key(one) == key(other)) {
+        let (status, role) = (alike[0].status.word(), alike[0].role.name());
+        for part in alike.iter().take(NAMED_MAX) {
+            print_error(status, &format_args!("{role}: {}", named(&part.detail)));
+        }
+        if alike.len() > NAMED_MAX {
+            print_error(status, &format_args!("{role}: {} more", alike.len() - NAMED_MAX));
+        }
+    }
+}
+
 fn video_summary(has_audio: bool, segments: usize, sample: &[usize]) -> String {
     let steps = if has_audio { "split, audio" } else { "split" };
     match segments {
@@ -185,14 +198,6 @@ fn outside_summary(changes: &[OutsideChange]) -> String {
         0 => String::new(),
         1..=NAMED_MAX => format!("; changed from outside: {shown}{computed}"),
         all => format!("; changed from outside: {shown}, and {} more{computed}", all - NAMED_MAX),
-    }
-}
-
-pub const fn exit_status(verdict: &Verdict) -> ExitStatus {
-    match verdict {
-        Verdict::Agree => ExitStatus::Done,
-        Verdict::Disagree(_) => ExitStatus::No,
-        Verdict::NotComparable(_) | Verdict::Unverifiable(_) => ExitStatus::Error,
     }
 }
 

@@ -16,10 +16,10 @@ use super::changes::{ChangedWhileRead, stamp_of};
 use super::exclude::ExcludePatterns;
 use crate::base::node_files::NodeFiles;
 use crate::base::private_file;
-use crate::base::system_files::is_of_system;
 use crate::digest::{Digest, Hasher};
 use crate::unpack::{FolderTally, check_target};
 use crate::wire::FileAttributes;
+use compute_layout::paths::is_of_system;
 
 const CONTENT_DOMAIN: &str = "compute-host courier folder v1";
 

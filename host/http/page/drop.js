@@ -30,38 +30,39 @@
     const kindOf = ({ name, type }) =>
         KINDS.find(([, names]) => names.test(name))?.[0] ?? /^(image|audio|video|text)/u.exec(type)?.[0] ?? "other";
 
-    // Lets the verifier page run a proof again, in a new tab. Returns whether that run agrees.
+    // Lets the verifier page run a proof again, in a new tab. Returns whether the run of these
+    // very files `agrees`, and any `caveat`.
     async function verify(readFiles) {
         // Browsers open a tab only directly after a click.
         const tab = window.open(at("/verify"));
         if (!tab) {
             throw new Error("the browser blocks a new tab; allow pop-ups for this page");
         }
-        const find = (selector) => tab.document.querySelector(selector);
         const until = async (isTrue) => {
             while (!tab.closed && !isTrue()) {
                 await wait(0.1);
             }
             return !tab.closed;
         };
-        const transfer = new DataTransfer();
         const files = await readFiles().catch((error) => {
             tab.close();
             throw error;
         });
-        files.forEach((file) => transfer.items.add(file));
-        if (await until(() => find("#files")?.onchange)) {
-            find("#files").files = transfer.files;
-            find("#files").dispatchEvent(new Event("change"));
+        let verdict;
+        if (await until(() => tab.verifyFiles)) {
+            const { verifyFiles } = tab;
+            verifyFiles(files).then((found) => {
+                verdict = { ...found };
+            });
+            // A reload of the tab ends its check.
+            await until(() => verdict || tab.verifyFiles !== verifyFiles);
         }
-        const hasEnded = await until(() => find("#running").hidden && find("#verdict h2"));
-        const headings = hasEnded ? [...tab.document.querySelectorAll("#verdict .good")] : [];
-        return headings.some(({ textContent }) => textContent === "Agrees");
+        return verdict ?? { agrees: false };
     }
 
     // Verifies a result, and changes its badge.
     async function verifyBadge(badge, readFiles) {
-        if (!(await verify(readFiles))) {
+        if (!(await verify(readFiles)).agrees) {
             return "The result is not verified; the other tab has the reason.";
         }
         badge.textContent = "verified";
@@ -204,10 +205,12 @@
     }
 
     offers.proof = {
-        all: async (files) =>
-            (await verify(async () => files))
-                ? "The proof is verified: this browser ran the job again."
-                : "The proof is not verified; the other tab has the reason.",
+        all: async (files) => {
+            const { agrees, caveat } = await verify(async () => files);
+            return agrees
+                ? `${caveat ? `${caveat}. ` : ""}The proof is verified: this browser ran the job again.`
+                : "The proof is not verified; the other tab has the reason.";
+        },
     };
 
     const [drop, input] = [byId("drop"), byId("files")];

@@ -107,9 +107,9 @@ fn respond(
                 .take(1)
                 .chain(&split.reduce)
                 .try_for_each(|it| pack.add_job(it.job()))?;
-            let stem = pack.add_result(proof.bytes, Some(output.bytes))?;
+            let layout = pack.add_result(proof.bytes, Some(output.bytes))?;
             if let Some(outputs) = state.splits.queue.kind().open_part_outputs(&task.id)? {
-                pack.add_file(format!("{stem}.parts"), outputs.bytes);
+                pack.add_file(layout.part_outputs(), outputs.bytes);
             }
             return pack.respond();
         }

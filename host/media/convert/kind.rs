@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::bail;
 
-use crate::options::format_of;
 use compute_batch::files::AUDIO_EXTENSIONS;
+use compute_layout::{MediaConverter, format_of};
 use compute_slices::job::{AUDIO, BuiltInModule, IMAGE, MUX};
 
 pub struct MediaKind {
@@ -13,8 +13,7 @@ pub struct MediaKind {
     /// The noun for one file, and for several.
     pub noun: &'static str,
     pub plural: &'static str,
-    /// Name that the guest gives to a new file if its argument names only a format.
-    pub stem: &'static str,
+    pub converter: MediaConverter,
     /// Keys of the new files in `--json`: the standard one, and its released alias.
     pub json_keys: [&'static str; 2],
     /// Extensions of its files in a directory.
@@ -25,7 +24,7 @@ static IMAGES: MediaKind = MediaKind {
     module: &IMAGE,
     noun: "image",
     plural: "images",
-    stem: "picture",
+    converter: MediaConverter::Image,
     json_keys: ["images", "pictures"],
     extensions: &[
         "jpg", "jpeg", "png", "webp", "gif", "bmp", "qoi", "tif", "tiff", "jfif", "jpe", "heic",
@@ -37,7 +36,7 @@ static AUDIO_FILES: MediaKind = MediaKind {
     module: &AUDIO,
     noun: "audio file",
     plural: "audio files",
-    stem: "sound",
+    converter: MediaConverter::Audio,
     json_keys: ["audio", "sounds"],
     extensions: AUDIO_EXTENSIONS,
 };
@@ -46,17 +45,13 @@ pub static VIDEOS: MediaKind = MediaKind {
     module: &MUX,
     noun: "video",
     plural: "videos",
-    stem: "film",
+    converter: MediaConverter::Video,
     json_keys: ["videos", "films"],
     extensions: &[
         "mp4", "m4v", "mov", "qt", "mkv", "webm", "3gp", "3g2", "ts", "mts", "m2ts", "mpg", "mpeg",
         "vob", "avi", "flv", "wmv", "asf", "ogv", "mxf", "dv", "gif",
     ],
 };
-
-const VIDEO_FORMATS: [&str; 2] = ["webm", "mp4"];
-const AUDIO_FORMATS: [&str; 4] = ["wav", "flac", "opus", "aac"];
-const IMAGE_FORMATS: [&str; 5] = ["jpg", "jpeg", "png", "webp", "avif"];
 
 /// The largest video that the workload `audio` reads whole. `mux` extracts from larger ones.
 const WHOLE_BYTES_MAX: u64 = 1 << 30;
@@ -69,14 +64,16 @@ impl MediaKind {
 
     /// Returns the kind that makes all new files of `paths`.
     pub fn of(to: &[String], paths: &[PathBuf]) -> anyhow::Result<&'static Self> {
-        let is_video = |to: &String| VIDEO_FORMATS.contains(&&*format_of(to));
+        let is_video = |to: &String| MediaConverter::Video.formats().contains(&&*format_of(to));
         // A frame of a video has a time, and an animation has a range.
         let has = |to: &String, key| to.split_whitespace().any(|word| word.starts_with(key));
         let has_range =
             |to| ["from=", "to=", "start=", "length="].into_iter().any(|key| has(to, key));
         let is_frame = |to| has(to, "at=") || format_of(to) == "webp" && has_range(to);
-        let is_audio = |to: &&String| AUDIO_FORMATS.contains(&&*format_of(to));
-        let is_known = |to: &&String| is_audio(to) || IMAGE_FORMATS.contains(&&*format_of(to));
+        let is_audio = |to: &&String| MediaConverter::Audio.formats().contains(&&*format_of(to));
+        let is_known = |to: &&String| {
+            is_audio(to) || MediaConverter::Image.formats().contains(&&*format_of(to))
+        };
         if let Some(to) = to.iter().find(|to| !is_known(to) && !is_video(to)) {
             bail!(
                 "`{to}` names no output format: images become jpg, png, webp or avif, \

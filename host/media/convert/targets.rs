@@ -15,6 +15,7 @@ use compute_base::digest::Digest;
 use compute_base::storage::digest_of;
 use compute_batch::left_out::count_by_extension;
 use compute_batch::{NewFiles, files, tree};
+use compute_layout::ResultLayout;
 use compute_sandbox::{ArchiveContent, ArchiveEntry, is_file_name, read_archive};
 
 /// An image or an audio file to convert.
@@ -94,13 +95,14 @@ impl Sources {
                 let below = directory.strip_prefix(path).unwrap_or(Path::new(""));
                 let directory = out.map_or_else(|| directory.clone(), |out| out.join(below));
                 let stem = match file.file_stem().unwrap_or_default() {
-                    stem if stem == "-" => kind.stem.into(),
+                    stem if stem == "-" => kind.converter.default_stem().into(),
                     stem => stem.to_owned(),
                 };
                 sources.push(Source { file, directory, stem });
             }
         }
-        let names = names::of(to, kind);
+        let names = names::of(to, kind.converter);
+        check_names(&names, kind)?;
         let results = results(&sources, &names, kind);
         unreadable.retain(|file| {
             let file = Path::new(file);
@@ -173,11 +175,10 @@ impl Sources {
 
     /// Returns the path of the proof of all new files of a source.
     pub fn proof_path(&self, source: &Source) -> PathBuf {
-        let beside = match &self.names[..] {
-            [name] => source.target(name, self.kind),
-            _ => source.directory.join(&source.stem),
-        };
-        files::path_beside(&source.directory, &beside, ".proof")
+        match &self.names[..] {
+            [name] => ResultLayout::named(source.target(name, self.kind)).proof(),
+            _ => source.layout().proof(),
+        }
     }
 
     /// Writes the output of a conversion: a file, or an archive of several.
@@ -225,13 +226,26 @@ impl Sources {
 impl Source {
     /// Returns the path of the new file that the guest calls `name`.
     fn target(&self, name: &str, kind: &MediaKind) -> PathBuf {
-        let mut path = self.stem.clone();
-        match name.strip_prefix(kind.stem) {
-            Some(rest) => path.push(rest),
-            None => path.push(format!("-{name}")),
-        }
-        self.directory.join(path)
+        self.layout().converted(kind.converter, name)
     }
+
+    fn layout(&self) -> ResultLayout {
+        ResultLayout::named(self.directory.join(&self.stem))
+    }
+}
+
+/// Refuses outputs such as `picture-a.jpg` and `a.jpg`, which would replace each other.
+fn check_names(names: &[String], kind: &MediaKind) -> anyhow::Result<()> {
+    let mut seen = HashMap::new();
+    for name in names {
+        let path = ResultLayout::named("NAME").converted(kind.converter, name);
+        if let Some(other) = seen.insert(path.clone(), name)
+            && other != name
+        {
+            bail!("`{other}` and `{name}` would both become `{}`; rename one", path.display());
+        }
+    }
+    Ok(())
 }
 
 /// Refuses the rest of a new file that was written without quotes, as in `--to webp 400`.
@@ -371,6 +385,8 @@ mod tests {
         };
         let error = find(&["small.webp 200", "webp 800"], "-");
         assert!(error.contains("would both become"), "{error}");
+        let error = find(&["webp 8", "webp 9", "8.webp"], "-");
+        assert!(error.contains("both become `NAME-8.webp`"), "{error}");
         let error = find(&["webp"], "400");
         assert!(error.contains("write --to 'webp 400'"), "{error}");
     }

@@ -25,6 +25,7 @@ use compute_base::storage::digest_of;
 use compute_batch::{BatchClient, NewFiles, Session, WorkSample, with_client};
 use compute_interface::client::NodeClient;
 use compute_interface::terminal::{ExitStatus, print, print_error};
+use compute_layout::ResultLayout;
 use compute_split::GuestFailure;
 
 /// A video to make.
@@ -170,7 +171,7 @@ impl VideoCommand<'_> {
         drop(to);
         // A video that stays keeps its proof.
         self.new_files.check_place(&video.path, &digest)?;
-        let proof_path = with_suffix(&video.path, ".proof");
+        let proof_path = ResultLayout::named(&video.path).proof();
         if self.args.proof {
             self.new_files.write(&proof_path, &concatenated.proof()?.to_bytes()?)?;
         } else if there != Some(digest) {
@@ -203,7 +204,7 @@ impl VideoCommand<'_> {
             "`{}` exists, and is another video; choose another directory with --out",
             video.path.display()
         );
-        let has_proof = || VideoProof::is_at(&with_suffix(&video.path, ".proof"));
+        let has_proof = || VideoProof::is_at(&ResultLayout::named(&video.path).proof());
         let is_enough = is_same && !self.args.batch.no_cache && (!self.args.proof || has_proof());
         let bytes = video.path.metadata()?.len();
         let notes = BTreeSet::new();
@@ -215,10 +216,4 @@ async fn digest_at(path: &Path) -> anyhow::Result<Digest> {
     let (name, path) = (path.display().to_string(), path.to_owned());
     let digest = blocking(move || File::open(path).and_then(|mut file| digest_of(&mut file)));
     digest.await?.with_context(|| format!("cannot read `{name}`"))
-}
-
-fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
-    let mut path = path.as_os_str().to_owned();
-    path.push(suffix);
-    path.into()
 }

@@ -13,8 +13,9 @@ use super::{InferArgs, NOTES_MAX};
 use crate::model::Model;
 use crate::notes;
 use compute_base::digest::Digest;
-use compute_batch::{BatchProgress, BatchReporter, FileEnd, FilesSummary, NewFiles, files};
+use compute_batch::{BatchProgress, BatchReporter, FileEnd, FilesSummary, NewFiles};
 use compute_interface::terminal::{ExitStatus, print};
+use compute_layout::ResultLayout;
 use compute_slices::batch::SliceReport;
 use compute_slices::runner::{CacheSource, RunAnswer};
 
@@ -111,7 +112,7 @@ impl<'a> InferReporter<'a> {
             }
         };
         if self.args.proof {
-            let proof = files::path_beside(out, &path, ".proof");
+            let proof = ResultLayout::named(&path).proof();
             self.new_files.write(&proof, &run.result.proof.to_bytes())?;
         }
         Ok((path, claimed.bytes, was_there))

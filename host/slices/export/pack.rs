@@ -3,48 +3,14 @@
 
 use std::io::{self, Read, Seek, Write};
 
-use serde::{Deserialize, Serialize};
 use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, ZipWriter};
 
-use crate::digest::Digest;
+pub use compute_layout::pack::{OmittedKind, OmittedPart, PackManifest};
 
 /// Longest entry that is compressed. Longer ones are mostly videos and weights, where deflate
 /// would take minutes for nothing.
 const DEFLATED_BYTES_MAX: u64 = 256 << 20;
-
-#[derive(Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct PackManifest {
-    pub version: u32,
-    /// The entry of the proof, or the directory of a session or of many proofs.
-    pub proof: String,
-    pub inputs: Vec<String>,
-    pub omitted: Vec<OmittedPart>,
-}
-
-impl PackManifest {
-    pub const NAME: &str = "pack.json";
-    pub const VERSION: u32 = 1;
-}
-
-/// A part of a job that the recipient of a pack supplies.
-#[derive(Clone, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct OmittedPart {
-    pub blake3: Digest,
-    pub kind: OmittedKind,
-    /// The name for `node module get` or `--model`.
-    pub source: String,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum OmittedKind {
-    Runtime,
-    Model,
-    Environment,
-}
 
 pub struct PackWriter<W: Write + Seek>(ZipWriter<W>);
 

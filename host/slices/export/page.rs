@@ -96,40 +96,50 @@ pub const JAVASCRIPT_PACKAGE: [(&str, &str); 13] = [
     ("worker.js", include_str!("../../../javascript/worker.js")),
     ("bytes.js", include_str!("../../../javascript/bytes.js")),
     ("jobs.js", include_str!("../../../javascript/jobs.js")),
-    ("zip.js", include_str!("../../../javascript/zip.js")),
+    ("layout.js", include_str!("../../../javascript/layout.js")),
     ("records.js", include_str!("../../../javascript/records.js")),
     ("split.js", include_str!("../../../javascript/split.js")),
     ("video.js", include_str!("../../../javascript/video.js")),
-    ("outputs.js", include_str!("../../../javascript/outputs.js")),
+    ("result.js", include_str!("../../../javascript/result.js")),
     ("pack.js", include_str!("../../../javascript/pack.js")),
     ("check.js", include_str!("../../../javascript/check.js")),
 ];
 
-/// Returns the modules of the worker as one plain script, which neither imports nor exports. A page
-/// on a disk can have no module as a worker.
-fn worker() -> String {
-    let modules = JAVASCRIPT_PACKAGE.iter().skip_while(|(name, _)| *name != "worker.js").skip(1);
-    let lines = modules.flat_map(|(_, text)| text.split_inclusive('\n'));
+/// The modules of the page, each after those that it imports.
+const PAGE_MODULES: [&str; 3] = [
+    include_str!("../../../javascript/page/elements.js"),
+    include_str!("../../../javascript/page/report.js"),
+    include_str!("../../../javascript/page/page.js"),
+];
+
+/// Returns modules as one script, which neither imports nor exports.
+fn concatenate(modules: impl IntoIterator<Item = &'static str>) -> String {
+    let lines = modules.into_iter().flat_map(|text| text.split_inclusive('\n'));
     lines
         .filter(|line| !line.starts_with("import "))
         .map(|line| line.trim_start_matches("export "))
-        .chain(["serve(self);\n"])
         .collect()
+}
+
+/// Returns the worker as a plain script. A page on a disk can have no module as a worker.
+fn worker() -> String {
+    let modules = JAVASCRIPT_PACKAGE.iter().skip_while(|(name, _)| *name != "worker.js").skip(1);
+    concatenate(modules.map(|(_, text)| *text)) + "serve(self);\n"
 }
 
 /// Returns the page as HTML, without any files.
 pub fn page() -> &'static str {
     static PAGE: LazyLock<String> = LazyLock::new(|| {
-        let script = include_str!("../../../javascript/page/page.js");
+        let script = concatenate(PAGE_MODULES);
         // From the last placeholder to the first, so that inserted content is never searched.
         let parts = [
-            ("{script}", script.to_owned()),
+            ("{script}", script.clone()),
             ("{code}", BASE64.encode(CHECKER)),
             ("{worker}", worker()),
             ("{notices}", html! { (include_str!("../../../NOTICES")) }.into_string()),
             ("{version}", env!("CARGO_PKG_VERSION").to_owned()),
             ("{style}", include_str!("../../../javascript/page/page.css").to_owned()),
-            ("{policy}", policy(script)),
+            ("{policy}", policy(&script)),
         ];
         let page = include_str!("../../../javascript/page/page.html").to_owned();
         parts.iter().fold(page, |page, (place, part)| page.replacen(place, part, 1))

@@ -1,8 +1,8 @@
 //! A run as a pack, from what the node has kept and the files that the browser sends.
 
-use std::collections::HashSet;
 use std::fs::File;
-use std::io::{self, Read as _, Seek as _};
+use std::io::{self, Read, Seek as _};
+use std::path::Path;
 
 use axum::body::Bytes;
 use axum::http::HeaderMap;
@@ -12,18 +12,19 @@ use flate2::read::GzDecoder;
 use super::buyer::{kept_module, kept_text, media_name};
 use crate::base::{private_file, program};
 use crate::digest::Digest;
-use crate::export::{OmittedKind, OmittedPart, PackManifest, PackWriter};
+use crate::export::{EntrySource, JobFileSupply, OmittedKind, OmittedPart, PackBuilder};
 use crate::job::{Asset, Tenant};
 use crate::proof::{Blob, Job, SliceProof, likely_args};
 use crate::routes::slices::output::EndedRun;
 use crate::routes::slices::upload::FormAsset;
-use crate::sandbox::{ArchiveContent, OutputSource, is_file_name, read_archive};
+use crate::sandbox::{ArchiveContent, is_file_name, read_archive};
 use crate::service::SliceService;
 use crate::storage::digest_of;
 use compute_interface::disk::refused;
 use compute_interface::pools::RequestMemory;
 use compute_interface::problem::HttpProblem;
 use compute_interface::response::{ContentLocation, ImmutableContent, with_reservation};
+use compute_layout::{JobFile, JobFileRole, ResultLayout, is_tree};
 
 /// First bytes of an output that tell its media type.
 const HEAD_BYTES: usize = 16;
@@ -46,23 +47,13 @@ pub struct RunPack<'a> {
     service: &'a SliceService,
     tenant: &'a Tenant,
     request: PackRequest,
-    manifest: PackManifest,
-    /// The name of a directory ends with a slash.
-    entries: Vec<(String, ContentLocation)>,
-    job_parts: HashSet<Digest>,
-    missing: Vec<String>,
+    /// A directory has no content.
+    pack: PackBuilder<Option<ContentLocation>>,
 }
 
 impl<'a> RunPack<'a> {
     pub fn new(service: &'a SliceService, tenant: &'a Tenant, request: PackRequest) -> Self {
-        let manifest = PackManifest {
-            version: PackManifest::VERSION,
-            proof: String::new(),
-            inputs: Vec::new(),
-            omitted: Vec::new(),
-        };
-        let job_parts = HashSet::from([Digest::of(b"")]);
-        Self { service, tenant, request, manifest, entries: vec![], job_parts, missing: vec![] }
+        Self { service, tenant, request, pack: PackBuilder::new(String::new()) }
     }
 
     /// Adds the proof of a single job with all its files.
@@ -75,29 +66,16 @@ impl<'a> RunPack<'a> {
 
     /// Leaves out a part of a job that its proof contains.
     pub fn skip(&mut self, part: &[u8]) {
-        self.job_parts.insert(Digest::of(part));
+        self.pack.skip(part);
     }
 
     /// Adds all of a job but its input.
     pub fn add_job(&mut self, job: &Job) -> Result<(), HttpProblem> {
-        self.add_module(job)?;
-        self.add_job_part(job.args, "arguments", |_| Ok(likely_args(job).map(Bytes::from)))?;
-        let blake3 = job.world.environment;
-        if !self.request.has_environment {
-            let kind = OmittedKind::Environment;
-            self.request.omissible.push(OmittedPart { blake3, kind, source: String::new() });
-        }
-        self.add_job_part(blake3, "environment", |_| Ok(None))?;
-        for (index, digest) in job.assets.iter().enumerate() {
-            let name = job.world.asset_names.get(index).filter(|name| is_entry_name(name));
-            let name = name.map_or_else(String::new, |name| format!("-{name}"));
-            self.add_job_part(*digest, &format!("asset-{index}{name}"), |_| Ok(None))?;
-        }
-        Ok(())
+        self.add_job_files(job, |_| true)
     }
 
-    pub fn add_file(&mut self, name: String, content: ContentLocation) {
-        self.entries.push((name, content));
+    pub fn add_file(&mut self, name: impl AsRef<Path>, content: ContentLocation) {
+        self.pack.entries.insert(name.as_ref().display().to_string(), Some(content));
     }
 
     pub fn add_input(&mut self, blob: Blob) -> Result<(), HttpProblem> {
@@ -105,45 +83,36 @@ impl<'a> RunPack<'a> {
             return Ok(());
         }
         let Some(input) = self.find(blob.blake3)? else {
-            self.missing.push(format!("the input ({} bytes)", blob.bytes));
+            self.pack.missing.push(format!("the input ({} bytes)", blob.bytes));
             return Ok(());
         };
         let name = self.sent(blob.blake3).and_then(|file| file.file_name.as_deref());
         let name = format!("input/{}", name.filter(|it| is_entry_name(it)).unwrap_or("input"));
-        self.manifest.inputs.push(name.clone());
-        self.entries.push((name, ContentLocation::Memory(input)));
+        self.pack.manifest.inputs.push(name.clone());
+        self.add_file(name, ContentLocation::Memory(input));
         Ok(())
     }
 
     pub fn add_module(&mut self, job: &Job) -> Result<(), HttpProblem> {
-        // Each verifier has the reference workloads.
-        if job.workload != "module" {
-            return Ok(());
-        }
-        let name = format!("module-{:.16}.wasm", job.module.to_string());
-        self.add_job_part(job.module, &name, |pack| {
-            let Some(module) = kept_module(pack.service, job)? else { return Ok(None) };
-            let mut wasm = Vec::new();
-            GzDecoder::new(&*module.bytes).read_to_end(&mut wasm).map_err(of_disk)?;
-            pack.request.memory.hold(wasm.len())?;
-            Ok(Some(wasm.into()))
-        })
+        self.add_job_files(job, |file| file.role == JobFileRole::Module)
     }
 
-    /// Adds a proof, and its output if that is one file. Returns the proof's name without `.proof`.
+    /// Adds a proof, and its output if that is one file.
     pub fn add_result(
         &mut self,
         proof: ContentLocation,
         output: Option<ContentLocation>,
-    ) -> Result<String, HttpProblem> {
+    ) -> Result<ResultLayout, HttpProblem> {
         let head = output.as_ref().map(|output| output.first(HEAD_BYTES));
         let media = head.transpose().map_err(of_disk)?.and_then(|head| media_name(&head));
-        let stem = format!("result/{}", media.as_deref().unwrap_or("run"));
-        self.manifest.proof = format!("{stem}.proof");
-        self.entries.push((self.manifest.proof.clone(), proof));
-        let name = if media.is_some() { stem.clone() } else { format!("{stem}.output") };
-        self.entries.extend(output.map(|output| (name, output)));
-        Ok(stem)
+        let layout = ResultLayout::named(format!("result/{}", media.as_deref().unwrap_or("run")));
+        self.pack.manifest.proof = layout.proof().display().to_string();
+        self.add_file(layout.proof(), proof);
+        if let Some(output) = output {
+            let name = if media.is_some() { layout.stem().to_owned() } else { layout.output() };
+            self.add_file(name, output);
+        }
+        Ok(layout)
     }
 
     fn add_output(&mut self, run: &EndedRun, proof: &SliceProof) -> Result<(), HttpProblem> {
@@ -156,10 +125,10 @@ impl<'a> RunPack<'a> {
             run.read(self.service, self.tenant).ok().filter(|_| run.output == proof.output());
         let sent = self.find(proof.output().blake3)?.map(ContentLocation::Memory);
         let Some(output) = kept.or(sent) else {
-            self.missing.push(format!("the output ({} bytes)", proof.output().bytes));
+            self.pack.missing.push(format!("the output ({} bytes)", proof.output().bytes));
             return Ok(());
         };
-        if proof.job().world.output != OutputSource::Tree.to_string() {
+        if !is_tree(proof) {
             return self.add_result(signed, Some(output)).map(drop);
         }
         let bytes = proof.output().bytes as usize;
@@ -167,32 +136,50 @@ impl<'a> RunPack<'a> {
         let Some(files) = files_of(&output.first(bytes).map_err(of_disk)?.into()) else {
             return self.add_result(signed, Some(output)).map(drop);
         };
-        let stem = self.add_result(signed, None)?;
+        let top = self.add_result(signed, None)?.output();
         for (path, file) in files {
-            self.entries.push((format!("{stem}.output/{path}"), ContentLocation::Memory(file)));
+            let name = format!("{}/{path}", top.display());
+            let content = (!name.ends_with('/')).then_some(ContentLocation::Memory(file));
+            self.pack.entries.insert(name, content);
         }
         Ok(())
     }
 
-    /// Includes a part, or names it as omitted or as missing. `fallback` is the last place to look.
-    fn add_job_part(
+    fn add_job_files(
         &mut self,
-        digest: Digest,
-        name: &str,
-        fallback: impl FnOnce(&mut Self) -> Result<Option<Bytes>, HttpProblem>,
+        job: &Job,
+        is_wanted: fn(&JobFile) -> bool,
     ) -> Result<(), HttpProblem> {
-        if !self.job_parts.insert(digest) {
-            return Ok(());
-        }
-        if let Some(part) = self.request.omissible.iter().find(|part| part.blake3 == digest) {
-            self.manifest.omitted.push(part.clone());
-            return Ok(());
-        }
-        match self.find(digest)?.map_or_else(|| fallback(self), |found| Ok(Some(found)))? {
-            Some(part) => self.entries.push((format!("job/{name}"), ContentLocation::Memory(part))),
-            None => self.missing.push(format!("the job's `{name}`")),
+        for file in self.pack.new_files(job, is_wanted) {
+            let name = file.numbered_name();
+            let omissible = self.request.omissible.iter().find(|it| it.blake3 == file.digest);
+            let is_secret = file.digest == job.world.environment && !self.request.has_environment;
+            let supply = if let Some(OmittedPart { kind, source, .. }) = omissible.cloned() {
+                JobFileSupply::Omitted { kind, source }
+            } else if is_secret {
+                JobFileSupply::Omitted { kind: OmittedKind::Environment, source: String::new() }
+            } else if let Some(bytes) = self.find_job_file(job, file)? {
+                JobFileSupply::Included { name, content: Some(ContentLocation::Memory(bytes)) }
+            } else {
+                JobFileSupply::Missing(format!("the job's `{name}`"))
+            };
+            self.pack.add_job_file(file, supply);
         }
         Ok(())
+    }
+
+    fn find_job_file(&mut self, job: &Job, file: JobFile) -> Result<Option<Bytes>, HttpProblem> {
+        match (self.find(file.digest)?, file.role) {
+            (None, JobFileRole::Arguments) => Ok(likely_args(job).map(Bytes::from)),
+            (None, JobFileRole::Module) => {
+                let Some(module) = kept_module(self.service, job)? else { return Ok(None) };
+                let mut wasm = Vec::new();
+                GzDecoder::new(&*module.bytes).read_to_end(&mut wasm).map_err(of_disk)?;
+                self.request.memory.hold(wasm.len())?;
+                Ok(Some(wasm.into()))
+            }
+            (found, _) => Ok(found),
+        }
     }
 
     fn sent(&self, digest: Digest) -> Option<&FormAsset> {
@@ -213,17 +200,18 @@ impl<'a> RunPack<'a> {
 
     /// Returns the pack if it is complete. Its file counts as the tenant's until it is sent.
     pub fn respond(self) -> Result<Response, HttpProblem> {
-        if !self.missing.is_empty() {
+        if !self.pack.missing.is_empty() {
             let detail = format!(
                 "the pack would lack {}, which this node does not keep; choose the files on the \
                 page of the run, or use `{} proof pack` where they are",
-                self.missing.join(" and "),
+                self.pack.missing.join(" and "),
                 program::name()
             );
             return Err(HttpProblem::new(410, "input_gone", detail));
         }
         let pools = &self.service.pools;
-        let sizes = self.entries.iter().map(|(name, file)| 2 * name.len() as u64 + file.size());
+        let sizes =
+            self.pack.entries.iter().map(|(name, file)| 2 * name.len() as u64 + file.bytes());
         let bytes = sizes.map(|bytes| HEADER_BYTES + bytes).sum();
         pools.check_spool(self.tenant, bytes)?;
         let share = pools.spool.reserve(self.tenant, bytes)?;
@@ -234,22 +222,29 @@ impl<'a> RunPack<'a> {
     }
 
     fn write(self, file: File) -> io::Result<ImmutableContent> {
-        let mut pack = PackWriter::new(file, &self.manifest)?;
-        for (name, content) in self.entries {
-            match content {
-                _ if name.ends_with('/') => pack.add_directory(&name)?,
-                ContentLocation::Memory(all) => pack.add_file(&name, all.len() as u64, &*all)?,
-                ContentLocation::File { mut file, bytes } => {
-                    file.rewind()?;
-                    pack.add_file(&name, bytes, file.take(bytes))?;
-                }
-            }
-        }
-        let mut file = pack.finish()?;
+        let mut file = self.pack.write(file)?;
         file.rewind()?;
         let digest = digest_of(&mut file)?;
         let bytes = ContentLocation::File { bytes: file.metadata()?.len(), file };
         Ok(ImmutableContent { media_type: "application/zip", digest, bytes })
+    }
+}
+
+impl EntrySource for Option<ContentLocation> {
+    fn bytes(&self) -> u64 {
+        self.as_ref().map_or(0, ContentLocation::size)
+    }
+
+    fn open(&self) -> io::Result<Option<Box<dyn Read + '_>>> {
+        Ok(match self {
+            None => None,
+            Some(ContentLocation::Memory(all)) => Some(Box::new(&all[..])),
+            Some(ContentLocation::File { file, bytes }) => {
+                let mut file: &File = file;
+                file.rewind()?;
+                Some(Box::new(file.take(*bytes)))
+            }
+        })
     }
 }
 

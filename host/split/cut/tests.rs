@@ -7,6 +7,7 @@ use crate::records::RecordFormat;
 const LINES: RecordRule = RecordRule { format: RecordFormat::Lines, header_lines: None };
 const CSV: RecordRule = RecordRule { format: RecordFormat::Csv, ..LINES };
 const TSV: RecordRule = RecordRule { format: RecordFormat::Tsv, ..LINES };
+const FASTQ: RecordRule = RecordRule { format: RecordFormat::FASTQ, ..LINES };
 const ESCAPED: RecordRule = RecordRule { format: RecordFormat::Escaped, ..LINES };
 
 const fn with_header(rule: RecordRule, lines: u16) -> RecordRule {
@@ -33,6 +34,8 @@ fn files_in_odd_forms_are_cut_at_record_ends() {
         (LINES, 5, "", &["a\r\n", "b\rc\r\n", "d\r\n"]),
         (LINES, 4, "", &["a\rb\r", "c\r"]),
         (LINES, 4, "", &[""]),
+        (FASTQ, 14, "", &["a\n\"\nc\nd\n\n\n\n\n", "\nlonger than a part\n\n\n", "e\nf"]),
+        (with_header(FASTQ, 1), 1, "h\r", &["a\rb\rc\rd\r", "e\rf\rg\rh\r"]),
         (CSV, 4, "only,header\n", &[""]),
         (CSV, 4, "no line end", &[""]),
         (CSV, 12, "a,b\n", &["1,2\n3,4\n", "5,\"x\n\"\"\ny\"\n", "6,7"]),

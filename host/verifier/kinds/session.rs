@@ -10,6 +10,7 @@ use anyhow::ensure;
 
 use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, HeldFiles, HeldSlice, StepKind};
 use crate::files::{blob_at, has_digest, walk};
+use crate::outputs::held_path;
 use crate::report::{CheckedPart, PartRole, PartStatus, fault};
 use compute_agents::{FileHistory, Journal, OutsideChangeKind, StateLayer, StepHead};
 use compute_base::digest::Digest;
@@ -47,12 +48,17 @@ pub fn read(journal: &Journal, held: HeldFiles) -> anyhow::Result<Evidence> {
         Ok(())
     };
     let links = match (1..=steps).try_for_each(add) {
-        Ok(()) if journal.is_interrupted()? => {
-            let why = "the session was interrupted while it wrote its files; its next call \
-                writes the rest";
-            vec![CheckedPart::of(PartRole::Link, Verdict::Unverifiable(why.into()), "")]
+        Ok(()) => {
+            let links = chain.compare(directory);
+            let differs = chain.history.changes.iter().any(|change| change.step.is_none());
+            if differs && journal.is_interrupted()? {
+                let why = "the session was interrupted while it wrote its files; its next call \
+                    writes the rest";
+                vec![CheckedPart::of(PartRole::Link, Verdict::Unverifiable(why.into()), "")]
+            } else {
+                links
+            }
         }
-        Ok(()) => chain.compare(directory),
         Err(error) => vec![CheckedPart::of(PartRole::Link, verdict_of(error), "")],
     };
     let StepChain { jobs, history, mut records, .. } = chain;
@@ -177,7 +183,7 @@ impl StepChain {
         }
         // The last step did not get these files, and they may be back.
         for (name, digest) in computed {
-            let path = directory.join(&name);
+            let path = held_path(directory, name.as_ref());
             if path.is_file() && matches!(is_file_with(&path, digest), Ok(false)) {
                 self.history.record(None, &name, OutsideChangeKind::Edited);
             }
@@ -201,7 +207,7 @@ impl StepChain {
         digest: Digest,
         computed: Option<Digest>,
     ) -> Option<CheckedPart> {
-        let path = directory.join(name);
+        let path = held_path(directory, name.as_ref());
         let is_output = self.history.is_output(name);
         let verdict = match is_file_with(&path, digest) {
             Ok(true) => Verdict::Agree,

@@ -7,12 +7,13 @@ use std::sync::Arc;
 use anyhow::ensure;
 
 use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, HeldFiles, HeldSlice, StepKind};
-use crate::files::{has_digest, stem_of};
-use crate::outputs::none_held;
+use crate::files::has_digest;
+use crate::output_check::none_held;
 use crate::report::{CheckedPart, PartRole, PartStatus, fault};
 use compute_batch::files;
+use compute_layout::ResultLayout;
 use compute_slices::verdict::Verdict;
-use compute_split::{CutInputs, SplitInput, SplitProof, gunzip};
+use compute_split::{CutInputs, GzipContent, SplitInput, SplitProof, gunzip};
 
 pub fn read(split: &SplitProof, mut held: HeldFiles) -> anyhow::Result<Evidence> {
     held.inputs = files::expand_or_all(&held.inputs, files::SLICES)?;
@@ -29,7 +30,7 @@ pub fn read(split: &SplitProof, mut held: HeldFiles) -> anyhow::Result<Evidence>
     }
 
     if let Some(reduce) = &split.reduce {
-        let joined = stem_of(&held.proof).with_added_extension("parts");
+        let joined = ResultLayout::of_proof(&held.proof).part_outputs();
         let verdict = match joined.is_file() {
             true => split.check_joined(&joined).unwrap_or_else(fault),
             false => Verdict::Unverifiable(format!(
@@ -78,7 +79,7 @@ fn cut_inputs(split: &SplitProof, evidence: &mut Evidence) -> anyhow::Result<Res
         let path = match rule.map_or(Ok(None), |_| gunzip(path, &std::env::temp_dir(), fits)) {
             Err(error) => return Ok(Err(format!("cannot split `{name}`: {error:#}"))),
             Ok(None) => path.clone(),
-            Ok(Some(content)) => {
+            Ok(Some(GzipContent { file: content, .. })) => {
                 bytes_left = bytes_left.saturating_sub(content.as_file().metadata()?.len());
                 let path = content.path().to_owned();
                 evidence.temporary.push(content.into_temp_path());

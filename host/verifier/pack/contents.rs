@@ -1,8 +1,9 @@
 //! `PackContents`: the files that a stranger needs to verify a proof, under their names in a pack.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 use std::fs::File;
-use std::io::{self, Seek, Write};
+use std::io::{self, Read, Seek, Write};
+use std::ops::Deref;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
@@ -10,19 +11,19 @@ use anyhow::{Context as _, bail, ensure};
 use crate::check::{CheckDepth, check};
 use crate::directory::ProofDirectory;
 use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, HeldFiles};
-use crate::files::{absolute, stem_of, walk};
-use crate::job_parts::{JobParts, assets_of};
+use crate::files::{absolute, walk};
+use crate::job_parts::JobParts;
 use crate::kinds::unused_modules;
 use crate::outputs::is_tree;
 use crate::report::{CheckedPart, PartRole, PartStatus, VerifyReport};
 use crate::signers::Signers;
 use compute_agents::known::KnownProgram;
 use compute_agents::python_data;
-use compute_base::digest::Digest;
+use compute_layout::{JobFile, JobFileRole, ResultLayout};
 use compute_models::HubName;
-use compute_sandbox::{ROOT_TREE, SCRIPT_ASSET};
-use compute_slices::export::{OmittedKind, OmittedPart, PackManifest, PackWriter};
-use compute_slices::job::{Asset, Workload};
+use compute_proof::Job;
+use compute_slices::export::{EntrySource, JobFileSupply, OmittedKind, PackBuilder};
+use compute_slices::job::Asset;
 use compute_slices::verdict::Verdict;
 
 #[derive(Clone, Copy)]
@@ -49,29 +50,21 @@ pub enum EntryContent {
 }
 
 pub struct PackContents<'a> {
-    pub manifest: PackManifest,
-    pub entries: BTreeMap<String, PackEntry>,
-    /// The reason for each part that is needed and not here.
-    pub missing: Vec<String>,
+    pack: PackBuilder<PackEntry>,
     /// Files near the proofs that none of them covers, and named modules that none uses.
     pub uncovered: Vec<CheckedPart>,
     /// Whether the user has named single files of a tree, which have no place in a pack.
     has_loose_outputs: bool,
     parts: &'a JobParts,
     options: PackOptions,
-    /// The parts of jobs that have been looked for.
-    seen: HashSet<Digest>,
 }
 
 impl<'a> PackContents<'a> {
     fn new(proof: &Path, parts: &'a JobParts, options: PackOptions) -> anyhow::Result<Self> {
-        let (inputs, omitted, entries, missing, uncovered, has_loose_outputs) = Default::default();
         // `.` has no name.
         let named = if proof.is_dir() { &proof.canonicalize()? } else { proof };
-        let proof = format!("result/{}", name_of(named));
-        let manifest = PackManifest { version: PackManifest::VERSION, proof, inputs, omitted };
-        let seen = [Digest::of(b"")].into();
-        Ok(Self { manifest, entries, missing, uncovered, has_loose_outputs, parts, options, seen })
+        let pack = PackBuilder::new(format!("result/{}", name_of(named)));
+        Ok(Self { pack, uncovered: Vec::new(), has_loose_outputs: false, parts, options })
     }
 
     /// Collects the files of one proof. It is an error if one of them does not match it.
@@ -85,15 +78,16 @@ impl<'a> PackContents<'a> {
         let mut contents = Self::new(proof, parts, options)?;
         let has_outputs_beside =
             !proof.is_dir() && !matches!(evidence.kind, EvidenceKind::Response);
-        if has_outputs_beside && stem_of(proof) == *proof {
-            contents.manifest.proof += ".proof";
+        if has_outputs_beside && ResultLayout::of_proof(proof).stem() == proof {
+            contents.pack.manifest.proof += ".proof";
         }
-        let packed = PathBuf::from(&contents.manifest.proof);
+        let packed = PathBuf::from(&contents.pack.manifest.proof);
+        let layout = ResultLayout::of_proof(&packed);
         // Where the user has named an output, the pack has it in its usual place.
         let usual = match evidence.kind {
             EvidenceKind::Job { looks_beside: true } => None,
-            EvidenceKind::Video { .. } => Some(stem_of(&packed)),
-            _ => Some(stem_of(&packed).with_added_extension("output")),
+            EvidenceKind::Video { .. } => Some(layout.stem().to_owned()),
+            _ => Some(layout.output()),
         };
         let is_of_tree = evidence.jobs.iter().any(|job| is_tree(&job.proof));
         let is_whole = matches!(&outputs[..], [only] if only.is_dir() || !is_of_tree);
@@ -109,7 +103,7 @@ impl<'a> PackContents<'a> {
         let top = above.find(|top| inputs.iter().all(|input| input.starts_with(top)));
         for input in &inputs {
             let name = contents.add_input(input, top.unwrap_or(input))?;
-            contents.manifest.inputs.push(name);
+            contents.pack.manifest.inputs.push(name);
         }
         let report = contents.add(evidence, signers, &places)?;
         contents.uncovered.extend(report.parts.into_iter().filter(|it| it.role == PartRole::File));
@@ -126,13 +120,13 @@ impl<'a> PackContents<'a> {
     ) -> anyhow::Result<Self> {
         let mut directory = ProofDirectory::of(held)?;
         let mut contents = Self::new(&held.proof, parts, options)?;
-        let places = [(held.proof.clone(), PathBuf::from(&contents.manifest.proof))];
+        let places = [(held.proof.clone(), PathBuf::from(&contents.pack.manifest.proof))];
         for proof in directory.proofs.clone() {
             let mut add = || {
                 let evidence = directory.read(&proof, parts)?;
                 for input in &evidence.files.inputs {
                     contents.add_input(input, &directory.inputs)?;
-                    contents.manifest.inputs = vec!["input".to_owned()];
+                    contents.pack.manifest.inputs = vec!["input".to_owned()];
                 }
                 directory.cover(&evidence, &contents.add(&evidence, signers, &places)?);
                 anyhow::Ok(())
@@ -156,7 +150,7 @@ impl<'a> PackContents<'a> {
             metadata if metadata.is_dir() => (0, EntryContent::Directory),
             metadata => (metadata.len(), EntryContent::File(file.to_owned())),
         };
-        self.entries.insert(name, PackEntry { role, bytes, content });
+        self.pack.entries.insert(name, PackEntry { role, bytes, content });
         Ok(())
     }
 
@@ -175,7 +169,7 @@ impl<'a> PackContents<'a> {
             match (status, file) {
                 (PartStatus::Refuted | PartStatus::NotComparable, _) => bail!("{detail}"),
                 (PartStatus::Unverifiable | PartStatus::Absent, _) => {
-                    self.missing.push(detail.clone())
+                    self.pack.missing.push(detail.clone())
                 }
                 (PartStatus::Confirmed, Some(file))
                     if *role == PartRole::Output || !inputs.contains(file) =>
@@ -206,118 +200,129 @@ impl<'a> PackContents<'a> {
     }
 
     fn add_job(&mut self, evidence: &Evidence, claimed: &ClaimedJob) -> anyhow::Result<()> {
-        let (parts, job) = (self.parts, claimed.proof.job());
-        let may_omit = !self.options.is_complete;
-        // Every verifier has the reference workloads.
-        if Workload::named(&job.workload).is_none() && self.seen.insert(job.module) {
-            let name = format!("{}.wasm", parts.program_name(job).unwrap_or("program"));
-            match KnownProgram::of_digest(&job.module).filter(|_| may_omit) {
-                Some(known) => self.omit(job.module, OmittedKind::Runtime, known.name),
-                None => {
-                    let module = parts.module(&job.module).map(Asset::new);
-                    self.add_part(&name, EntryContent::Module, module);
-                }
-            }
-        }
+        let job = claimed.proof.job();
         // The arguments of a video's jobs are in its plan.
-        if claimed.workload.is_none() && self.seen.insert(job.args) {
-            let args = parts.args(evidence, claimed).map(Asset::new);
-            self.add_part("arguments", EntryContent::Arguments, args);
-        }
-        let digest = job.world.environment;
-        if self.seen.insert(digest) {
-            let found = Some(Asset::new(parts.world(evidence, job).environment));
-            let why = "the job's environment is not here; name its variables by --env";
-            let found = found.filter(|it| it.digest() == digest);
-            let found = found.ok_or_else(|| Verdict::NotComparable(why.into()));
-            match self.options.with_environment {
-                Some(true) => self.add_part("environment", EntryContent::Environment, found),
-                Some(false) => self.omit(digest, OmittedKind::Environment, ""),
-                None => bail!(
-                    "the job has environment variables, which may be secrets; add --with-env to \
-                    include them, or --without-env if the recipient will name them by --env"
-                ),
-            }
-        }
-        let model =
-            parts.given.model.as_deref().filter(|model| may_omit && HubName::of(model).is_some());
-        for (name, digest) in assets_of(job) {
-            if !self.seen.insert(digest) {
-                continue;
-            }
-            let version = python_data::VERSIONS.iter().find(|version| version.root() == digest);
-            if let Some(version) = version.filter(|_| may_omit) {
-                self.omit(digest, OmittedKind::Runtime, version.name);
-            } else if let Some(model) = model
-                && parts.model_assets(model, job)?.iter().any(|(_, own)| *own == digest)
-            {
-                self.omit(digest, OmittedKind::Model, &model.to_string_lossy());
-            } else {
-                let found = parts.find(evidence, &digest);
-                let found = found.ok_or_else(|| parts.missing_asset(job, name));
-                self.add_part(file_name_of(name), EntryContent::Asset, found);
-            }
+        let is_wanted =
+            |file: &JobFile| file.role != JobFileRole::Arguments || claimed.workload.is_none();
+        for file in self.pack.new_files(job, is_wanted) {
+            let supply = match self.omission(job, file)? {
+                Some(omitted) => omitted,
+                None => self.include(evidence, claimed, file).unwrap_or_else(|verdict| {
+                    JobFileSupply::Missing(verdict.why().unwrap_or_default().to_owned())
+                }),
+            };
+            self.pack.add_job_file(file, supply);
         }
         Ok(())
     }
 
-    fn omit(&mut self, blake3: Digest, kind: OmittedKind, source: &str) {
-        self.manifest.omitted.push(OmittedPart { blake3, kind, source: source.to_owned() });
+    /// Returns the note that takes the place of a file, if the recipient is to supply it.
+    fn omission(
+        &self,
+        job: &Job,
+        file: JobFile,
+    ) -> anyhow::Result<Option<JobFileSupply<PackEntry>>> {
+        let omit = |kind, source: &str| JobFileSupply::Omitted { kind, source: source.to_owned() };
+        Ok(match file.role {
+            JobFileRole::Environment => {
+                let is_included = self.options.with_environment.context(
+                    "the job has environment variables, which may be secrets; add --with-env to \
+                    include them, or --without-env if the recipient will name them by --env",
+                )?;
+                (!is_included).then(|| omit(OmittedKind::Environment, ""))
+            }
+            _ if self.options.is_complete => None,
+            JobFileRole::Arguments => None,
+            JobFileRole::Module => {
+                KnownProgram::of_digest(&file.digest).map(|it| omit(OmittedKind::Runtime, it.name))
+            }
+            JobFileRole::Asset { .. } => {
+                let version = python_data::VERSIONS.iter().find(|it| it.root() == file.digest);
+                if let Some(version) = version {
+                    Some(omit(OmittedKind::Runtime, version.name))
+                } else if let Some(model) = &self.parts.given.model
+                    && HubName::of(model).is_some()
+                    && self.parts.model_assets(model, job)?.iter().any(|it| it.1 == file.digest)
+                {
+                    Some(omit(OmittedKind::Model, &model.to_string_lossy()))
+                } else {
+                    None
+                }
+            }
+        })
     }
 
-    fn add_part(
-        &mut self,
-        name: &str,
-        content: fn(Asset) -> EntryContent,
-        found: Result<Asset, Verdict>,
-    ) {
-        let part = match found {
-            Ok(part) => part,
-            Err(verdict) => return self.missing.extend(verdict.why().map(str::to_owned)),
+    fn include(
+        &self,
+        evidence: &Evidence,
+        claimed: &ClaimedJob,
+        file: JobFile,
+    ) -> Result<JobFileSupply<PackEntry>, Verdict> {
+        let (parts, job) = (self.parts, claimed.proof.job());
+        let mut name = file.name();
+        let entry = |content: fn(Asset) -> EntryContent, found: Asset| {
+            let bytes = found.bytes().len() as u64;
+            PackEntry { role: PartRole::Program, bytes, content: content(found) }
         };
-        let mut path = format!("job/{name}");
-        if self.entries.contains_key(&path) {
-            path = format!("job/{:.16}/{name}", part.digest().to_string());
-        }
-        let bytes = part.bytes().len() as u64;
-        let entry = PackEntry { role: PartRole::Program, bytes, content: content(part) };
-        self.entries.insert(path, entry);
+        let content = match file.role {
+            JobFileRole::Module => {
+                name = JobFile::module_name(parts.program_name(job));
+                entry(EntryContent::Module, Asset::new(parts.module(&job.module)?))
+            }
+            JobFileRole::Arguments => {
+                entry(EntryContent::Arguments, Asset::new(parts.args(evidence, claimed)?))
+            }
+            JobFileRole::Environment => {
+                let found = Asset::new(parts.world(evidence, job).environment);
+                if found.digest() != file.digest {
+                    let why = "the job's environment is not here; name its variables by --env";
+                    return Err(Verdict::NotComparable(why.into()));
+                }
+                entry(EntryContent::Environment, found)
+            }
+            JobFileRole::Asset { name, .. } => {
+                let found = parts.find(evidence, &file.digest);
+                entry(EntryContent::Asset, found.ok_or_else(|| parts.missing_asset(job, name))?)
+            }
+        };
+        Ok(JobFileSupply::Included { name, content })
     }
 
     /// Writes the ZIP file, unless it would be incomplete.
     pub fn write<W: Write + Seek>(&self, destination: W) -> anyhow::Result<W> {
-        if let Some(why) = self.missing.first() {
-            bail!("the pack would be incomplete: {why}");
-        }
         ensure!(
-            !self.has_loose_outputs,
+            !self.has_loose_outputs || !self.pack.missing.is_empty(),
             "put the outputs beside the proof, or name their directory"
         );
-        let mut pack = PackWriter::new(destination, &self.manifest)?;
-        for (name, PackEntry { bytes, content, .. }) in &self.entries {
-            let added = match content {
-                EntryContent::File(path) => pack.add_file(name, *bytes, File::open(path)?),
-                EntryContent::Directory => pack.add_directory(name),
-                EntryContent::Module(part)
-                | EntryContent::Arguments(part)
-                | EntryContent::Environment(part)
-                | EntryContent::Asset(part) => pack.add_file(name, *bytes, &part.bytes()[..]),
-            };
-            added.with_context(|| format!("cannot add `{name}`"))?;
-        }
-        Ok(pack.finish()?)
+        Ok(self.pack.write(destination)?)
+    }
+}
+
+impl Deref for PackContents<'_> {
+    type Target = PackBuilder<PackEntry>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.pack
+    }
+}
+
+impl EntrySource for PackEntry {
+    fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    fn open(&self) -> io::Result<Option<Box<dyn Read + '_>>> {
+        Ok(match &self.content {
+            EntryContent::Directory => None,
+            EntryContent::File(path) => Some(Box::new(File::open(path)?)),
+            EntryContent::Module(part)
+            | EntryContent::Arguments(part)
+            | EntryContent::Environment(part)
+            | EntryContent::Asset(part) => Some(Box::new(&part.bytes()[..])),
+        })
     }
 }
 
 fn name_of(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
-}
-
-fn file_name_of(asset: &str) -> &str {
-    match asset {
-        ROOT_TREE => "root.tar",
-        SCRIPT_ASSET => "main.py",
-        "" => "asset",
-        name => name,
-    }
 }

@@ -1,12 +1,12 @@
-//! Reads the files that `node proof page` has embedded in a page.
+//! Extracts the files that `node proof page` has embedded in a page.
 
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use anyhow::Context as _;
-use data_encoding::BASE64;
+use anyhow::{Context as _, ensure};
 use flate2::read::GzDecoder;
 
-use super::unpacked::{UnpackedFiles, named_parts};
+use super::unpacked::{UnpackedFiles, check_part_names, named_parts};
 use crate::any_proof::AnyProof;
 use crate::files::{blob_at, has_extension};
 use crate::job_parts::{JobParts, workload_of};
@@ -14,39 +14,30 @@ use crate::outputs::is_tree;
 use compute_base::digest::Digest;
 use compute_base::private_file::read_shared;
 use compute_base::text;
+use compute_layout::pack::{EmbeddedFile, read_page};
 use compute_slices::export::PACKED_BYTES_MAX;
 
 /// Longest page, and most bytes of its files after decompression.
 const PAGE_BYTES_MAX: u64 = 2 * PACKED_BYTES_MAX;
 
-/// Recognises a page by its first bytes.
-pub fn is_page(head: &str) -> bool {
-    head.contains("<!DOCTYPE html>") && head.contains("Check a proof</title>")
-}
-
 impl UnpackedFiles {
     /// Extracts a page, and adds the parts of its job to `parts`.
     pub(super) fn read_page(&mut self, path: &Path, parts: &mut JobParts) -> anyhow::Result<()> {
         let html = String::from_utf8(text::plain(read_shared(path, PAGE_BYTES_MAX)?))?;
-        let (mut files, mut left) = (Vec::new(), PAGE_BYTES_MAX);
-        for element in html.split("<script").skip(1) {
-            let (element, _) = element.split_once("</script>").context("it is cut off")?;
-            let (tag, content) = element.split_once('>').context("it is damaged")?;
-            if let Some(args) = attribute(tag, "data-args") {
-                let args = serde_json::from_str::<Vec<String>>(&args)?.join("\0");
-                let variables = attribute(tag, "data-env").unwrap_or_default().replace('\n', "\0");
-                for (name, text) in [("job/arguments", args), ("job/environment", variables)] {
-                    let path = self.extract(name, text.as_bytes(), text.len() as u64)?;
-                    self.uncovered.extend((!text.is_empty()).then(|| path.clone()));
-                    parts.packed.insert(Digest::of(text.as_bytes()), path);
-                }
+        let job = read_page(&html)?;
+        for (name, text) in [("job/arguments", job.args), ("job/environment", job.environment)] {
+            // The pack in a page has files of these names.
+            if !text.is_empty() {
+                let path = self.extract(name, text.as_bytes(), text.len() as u64)?;
+                self.uncovered.insert(path.clone());
+                parts.packed.insert(Digest::of(text.as_bytes()), path);
             }
-            let Some(name) = attribute(tag, "data-name") else { continue };
-            let bytes = BASE64.decode(content.trim().as_bytes());
-            let bytes = bytes.with_context(|| format!("`{name}` is damaged"))?;
+        }
+        let (mut files, mut left) = (Vec::new(), PAGE_BYTES_MAX);
+        for EmbeddedFile { name, bytes, is_gzip } in job.files {
             // An input and its output can have the same name.
             let name = format!("file {}/{name}", files.len() + 1);
-            let path = match tag.trim_end_matches("=\"\"").ends_with(" data-gzip") {
+            let path = match is_gzip {
                 true => self.extract(&name, GzDecoder::new(&*bytes), left)?,
                 false => self.extract(&name, &*bytes, left.min(bytes.len() as u64))?,
             };
@@ -64,6 +55,14 @@ impl UnpackedFiles {
         }
     }
 
+    fn extract(&self, name: &str, content: impl Read, bytes_max: u64) -> anyhow::Result<PathBuf> {
+        self.create(name, bytes_max, |file| {
+            let bytes = io::copy(&mut content.take(bytes_max + 1), file)?;
+            ensure!(bytes <= bytes_max, "it has more than {bytes_max} bytes");
+            Ok(())
+        })
+    }
+
     /// A page has no manifest. Its files are known by their digests, and false outputs by name.
     fn assign_roles(
         &mut self,
@@ -74,6 +73,7 @@ impl UnpackedFiles {
         let proof = AnyProof::read_signed(proof_file)?;
         let (input, named) = (proof.proofs()[0].job().input, named_parts(proof.proofs()));
         let (mut outputs, mut unknown) = (Vec::new(), Vec::new());
+        let mut of_job = Vec::new();
         for file in files {
             let blob = blob_at(file)?;
             let is_output = file.ancestors().any(|path| has_extension(path, "output"));
@@ -83,6 +83,9 @@ impl UnpackedFiles {
                 outputs.push(file.clone());
             } else if !is_input && !named.contains(&blob.blake3) {
                 unknown.push(file.clone());
+            } else if !is_input {
+                let name = file.file_name().unwrap_or_default().to_string_lossy();
+                of_job.push((name.into_owned(), blob.blake3));
             }
             parts.packed.insert(blob.blake3, file.clone());
         }
@@ -102,14 +105,11 @@ impl UnpackedFiles {
         }
         self.files.outputs = outputs;
         parts.packed.retain(|digest, _| named.contains(digest));
-        self.uncovered.retain(|file| parts.packed.values().all(|part| part != file));
+        self.uncovered.insert(proof_file.to_owned());
+        for file in parts.packed.values().map(PathBuf::as_path).chain([proof_file]) {
+            self.tick_off(file);
+        }
         self.files.proof = proof_file.to_owned();
-        Ok(())
+        check_part_names(proof.proofs(), &of_job)
     }
-}
-
-fn attribute(tag: &str, name: &str) -> Option<String> {
-    let (value, _) = tag.split_once(&format!(" {name}=\""))?.1.split_once('"')?;
-    let escapes = [("&quot;", "\""), ("&lt;", "<"), ("&gt;", ">"), ("&amp;", "&")];
-    Some(escapes.iter().fold(value.to_owned(), |text, (escape, plain)| text.replace(escape, plain)))
 }

@@ -3,24 +3,27 @@
 
 use std::collections::{BTreeSet, HashSet};
 use std::fs::{self, File, Permissions};
-use std::io::{self, Read};
+use std::io;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
+use parking_lot::Mutex;
 use tempfile::TempDir;
 
 use crate::check::{CheckDepth, check};
 use crate::evidence::{Evidence, HeldFiles};
-use crate::files::is_system_path;
+use crate::files::{blob_at, is_system_path, walk};
 use crate::job_parts::JobParts;
 use crate::report::{CheckedPart, PartRole, PartStatus, VerifyReport};
 use crate::signers::Signers;
 use compute_base::digest::Digest;
+use compute_batch::NewFiles;
 use compute_interface::client;
 use compute_interface::terminal::{ExitStatus, interrupted};
+use compute_layout::check_job_names;
+use compute_layout::pack::check_path;
 use compute_proof::SliceProof;
-use compute_sandbox::is_file_name;
 
 pub struct UnpackedFiles {
     pub files: HeldFiles,
@@ -29,11 +32,14 @@ pub struct UnpackedFiles {
     temporary: Option<TempDir>,
     /// The entries that no proof has covered so far.
     pub(super) uncovered: BTreeSet<PathBuf>,
+    /// The files, and the directories of trees, that are confirmed if all proofs agree.
+    covered: BTreeSet<PathBuf>,
 }
 
 impl UnpackedFiles {
     pub(super) fn at(top: PathBuf, temporary: Option<TempDir>) -> Self {
-        Self { files: HeldFiles::default(), top, temporary, uncovered: BTreeSet::new() }
+        let (files, uncovered, covered) = Default::default();
+        Self { files, top, temporary, uncovered, covered }
     }
 
     pub(super) fn new() -> anyhow::Result<Self> {
@@ -47,17 +53,16 @@ impl UnpackedFiles {
 
     /// Returns the place of an entry. The directory gets no links, so that place is inside it.
     pub(super) fn path_of(&self, name: &str) -> anyhow::Result<PathBuf> {
-        let is_inside = name.split('/').all(is_file_name);
-        ensure!(is_inside, "the path `{name}` is not a plain path inside it");
+        check_path(name)?;
         Ok(self.top.join(name))
     }
 
     /// Writes an entry of at most `bytes_max` bytes.
-    pub(super) fn extract(
+    pub(super) fn create(
         &self,
         name: &str,
-        content: impl Read,
         bytes_max: u64,
+        fill: impl FnOnce(&mut File) -> anyhow::Result<()>,
     ) -> anyhow::Result<PathBuf> {
         let path = self.path_of(name)?;
         let space = rustix::fs::statvfs(&self.top)?;
@@ -67,18 +72,26 @@ impl UnpackedFiles {
         );
         let write = || {
             fs::create_dir_all(path.parent().unwrap_or(&path))?;
-            io::copy(&mut content.take(bytes_max.saturating_add(1)), &mut File::create_new(&path)?)
+            fill(&mut File::create_new(&path)?)
         };
-        let bytes = write().with_context(|| format!("cannot extract `{name}`"))?;
-        ensure!(bytes <= bytes_max, "`{name}` has more than {bytes_max} bytes");
+        write().with_context(|| format!("cannot extract `{name}`"))?;
         Ok(path)
+    }
+
+    pub(super) fn tick_off(&mut self, file: &Path) {
+        self.covered.extend(self.uncovered.take(file));
     }
 
     /// Ticks off the entries that a proof covers. A pack must have all its outputs.
     pub fn cover(&mut self, evidence: &Evidence, report: &mut VerifyReport) {
         let records = evidence.records.iter().chain(&evidence.files.inputs);
         for file in report.covered().chain(records.map(PathBuf::as_path)) {
-            self.uncovered.remove(file);
+            self.tick_off(file);
+        }
+        for tree in &evidence.files.outputs {
+            let entries = walk(tree).into_iter().flatten();
+            let directories = entries.filter(|(name, kind)| kind.is_dir() && !is_system_path(name));
+            self.covered.extend(directories.map(|(name, _)| tree.join(name)));
         }
         report
             .parts
@@ -95,6 +108,29 @@ impl UnpackedFiles {
                 false => CheckedPart::uncovered(file, PartStatus::NotComparable),
             };
         self.uncovered.iter().map(part).collect()
+    }
+
+    /// Copies the covered files to `directory`, and returns their number. Writes none if a file is
+    /// in the way. All proofs must have agreed.
+    pub fn save_confirmed(&self, directory: &Path, new_files: &NewFiles) -> anyhow::Result<usize> {
+        let place = |path: &Path| path.strip_prefix(&self.top).map(|name| directory.join(name));
+        let mut files = Vec::new();
+        for file in self.covered.iter().filter(|path| !path.is_dir()) {
+            let digest = blob_at(file)?.blake3;
+            new_files.check_place(&place(file)?, &digest)?;
+            files.push((file, digest));
+        }
+        let context = || format!("cannot write to `{}`", directory.display());
+        for inner in self.covered.iter().filter(|path| path.is_dir()) {
+            fs::create_dir_all(place(inner)?).with_context(context)?;
+        }
+        for (file, digest) in &files {
+            let path = place(file)?;
+            let mut copy = new_files.begin(&path)?;
+            io::copy(&mut File::open(file)?, copy.as_file_mut()).with_context(context)?;
+            new_files.place(copy, &path, digest)?;
+        }
+        Ok(files.len())
     }
 
     /// Compares the user's own inputs and outputs with the proof, in the place of the packed ones.
@@ -134,15 +170,33 @@ impl UnpackedFiles {
 
 /// Without this, Ctrl-C would leave gigabytes behind.
 fn remove_on_interrupt(directory: PathBuf) -> anyhow::Result<()> {
+    // One thread serves any number of packs.
+    static DIRECTORIES: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
+    let mut directories = DIRECTORIES.lock();
+    let is_watched = !directories.is_empty();
+    directories.retain(|earlier| earlier.exists());
+    directories.push(directory);
+    if is_watched {
+        return Ok(());
+    }
     let runtime = client::runtime()?;
     std::thread::Builder::new().spawn(move || {
         runtime.block_on(interrupted());
         // No verdict may be printed on files that are being removed.
         let _streams = (io::stdout().lock(), io::stderr().lock());
-        drop(fs::remove_dir_all(directory));
+        let directories = DIRECTORIES.lock();
+        directories.iter().for_each(|directory| drop(fs::remove_dir_all(directory)));
         std::process::exit(ExitStatus::Interrupted as i32);
     })?;
     Ok(())
+}
+
+/// Refuses a file with the name of one part of a job, and the content of another.
+pub(super) fn check_part_names<'a>(
+    proofs: impl IntoIterator<Item = &'a SliceProof>,
+    files: &[(String, Digest)],
+) -> anyhow::Result<()> {
+    check_job_names(proofs.into_iter().map(SliceProof::job), files).map_err(anyhow::Error::msg)
 }
 
 /// Returns the digests of the modules, arguments, environments and assets of some jobs.

@@ -62,7 +62,12 @@ fn no_command_replaces_a_file_of_another_kind() {
     let mut failures = Vec::new();
     for (command, own) in WRITERS {
         for path in WRITERS.map(|(_, path)| path).into_iter().chain(OTHERS) {
-            let is_right = [(EMPTY_PAGE, "out/data.proof"), (PAGE, "empty.html"), (command, own)];
+            let is_right = [
+                (EMPTY_PAGE, "out/data.proof"),
+                (EMPTY_PAGE, "pack.zip"),
+                (PAGE, "empty.html"),
+                (command, own),
+            ];
             if is_right.contains(&(command, path)) {
                 continue;
             }
@@ -76,9 +81,7 @@ fn no_command_replaces_a_file_of_another_kind() {
         }
     }
     assert!(failures.is_empty(), "{failures:#?}");
-    for pack in ["pack.zip", "mistyped.zip"] {
-        here.run(&format!("proof page {pack}")).is_error("`node proof page verify.html`");
-    }
+    here.run("proof page mistyped.zip").is_error("cannot read proof `mistyped.zip`");
     here.run("proof page out/data.proof data").is_error("--input");
 }
 

@@ -79,6 +79,51 @@ fn a_pack_lists_its_files_and_needs_no_option() {
 }
 
 #[test]
+fn the_files_of_a_job_cannot_exchange_their_names() {
+    let assets = "--asset main.py=table --asset __main__=data";
+    let here = after_run(assets);
+    let listed = here.run(&format!("{PACK} {assets}")).output();
+    let ran = verify(&here, "data.proof.zip");
+    for text in ["given the script `job/main.py` and `x`", "`job/main.py` is the script"] {
+        assert!(ran.code == 0 && ran.stderr.contains(text), "{ran:?}");
+    }
+    let exchange = |one: &str, other: &str| {
+        let rename = |name: &str| {
+            let pair = [(one, other), (other, one)].into_iter().find(|(old, _)| *old == name);
+            Some(pair.map_or(name, |(_, new)| new).to_owned())
+        };
+        repack(&here, rename, |_| {});
+        verify(&here, "changed.zip")
+    };
+    let ran = exchange("job/main.py", "job/arguments");
+    let mut pack = ZipArchive::new(File::open(here.path("changed.zip")).unwrap()).unwrap();
+    pack.extract(here.path("extracted")).unwrap();
+    let asset = listed.split_whitespace().find(|name| name.matches('/').count() == 2).unwrap();
+    for ran in [ran, verify(&here, "extracted"), exchange("job/main.py", asset)] {
+        ran.is_error("has the name of");
+    }
+    let ran = exchange("job/main.py", "job/sum.py");
+    assert!(ran.code == 0 && ran.stderr.contains("`job/sum.py` is the script"), "{ran:?}");
+}
+
+#[test]
+fn the_inputs_of_two_proofs_cannot_exchange_their_names() {
+    let here = after_run("");
+    here.file("data.old", "another slice");
+    here.run("run data.old --module echo.wat --arg x --out out").output();
+    assert_eq!(here.run("proof pack out . --module echo.wat --out data.proof.zip").code, 0);
+    assert_eq!(verify(&here, "data.proof.zip").code, 0);
+    let exchange = |name: &str| match name {
+        "input/data" => Some("input/data.old".to_owned()),
+        "input/data.old" => Some("input/data".to_owned()),
+        _ => Some(name.to_owned()),
+    };
+    repack(&here, exchange, |_| {});
+    let ran = verify(&here, "changed.zip");
+    assert!(ran.code == 2 && ran.stdout.contains("under another name"), "{ran:?}");
+}
+
+#[test]
 fn a_false_or_incomplete_pack_is_not_written() {
     let here = after_run("");
     here.run("proof pack out/data.proof data").is_error("--module");
@@ -166,6 +211,30 @@ fn an_extracted_pack_is_a_pack() {
     verify(&here, "sent").is(2, "not comparable: no proof covers `sent/job/more`\n", "");
     here.file("sent/result/data.output", "forged");
     assert_eq!(verify(&here, "sent").code, 1);
+}
+
+#[test]
+fn extract_writes_only_confirmed_files_and_replaces_none() {
+    let here = after_run("");
+    here.run(PACK).output();
+    for (name, code) in [("result/data.output", 1), ("result/more", 2), ("result/.DS_Store", 0)] {
+        repack(&here, |own| (own != name).then(|| own.to_owned()), file(name, b"forged"));
+        assert_eq!(verify(&here, "changed.zip --extract got").code, code);
+        assert_eq!(here.path("got").exists(), code == 0);
+    }
+    assert!(!here.path("got/result/.DS_Store").exists());
+    let read = |name| fs::read(here.path(name)).unwrap();
+    assert_eq!(read("got/result/data.output"), read("out/data.output"));
+    assert_eq!(verify(&here, "data.proof.zip --extract got").code, 0);
+
+    here.file("got/result/data.output", "mine");
+    fs::remove_file(here.path("got/input/data")).unwrap();
+    let ran = verify(&here, "data.proof.zip --extract got");
+    assert!(ran.code == 2 && ran.stderr.contains("name another directory"), "{ran:?}");
+    assert!(read("got/result/data.output") == b"mine" && !here.path("got/input/data").exists());
+    for other in ["out/data.proof data", "data", "data.proof.zip changed.zip"] {
+        verify(&here, &format!("{other} --extract more")).is_error("exactly one pack");
+    }
 }
 
 #[test]

@@ -95,7 +95,7 @@ fn an_ordinary_archive_is_a_slice() {
 }
 
 #[test]
-fn the_message_names_backslashes_and_decomposed_accents() {
+fn a_pack_with_backslashes_or_decomposed_accents_agrees() {
     let here = Workplace::new();
     let guest = r#"(data (i32.const 64) "out/\c3\bc")
         (func (export "_start")
@@ -109,13 +109,12 @@ fn the_message_names_backslashes_and_decomposed_accents() {
     verify(zip(&entries, str::to_owned)).is(0, "agree\n", "");
     for top in ["", "sent/"] {
         let pack = zip(&entries, |name| format!("{top}{name}").replace('/', "\\"));
-        verify(pack).is_error("backslashes");
+        verify(pack).is(0, "agree\n", "");
     }
-    verify(zip(&entries, |name| name.replace('é', "e\u{301}"))).is_error("decomposed");
+    verify(zip(&entries, |name| name.replace('é', "e\u{301}"))).is(0, "agree\n", "");
 
     let decomposed = |name: &str| name.replace('ü', "u\u{308}");
-    let ran = verify(zip(&entries, decomposed));
-    assert!(ran.code == 2 && ran.stdout.contains("decomposed"), "{ran:?}");
+    verify(zip(&entries, decomposed)).is(0, "agree\n", "");
     entries.iter_mut().find(|(name, _)| name.ends_with('ü')).unwrap().1 = b"forged".to_vec();
     assert_eq!(verify(zip(&entries, decomposed)).code, 1);
 }

@@ -111,7 +111,8 @@ fn the_worst_file_decides_the_exit_code() {
         (&lines[1]["error"]["code"], &lines[2]["valid"]),
         (&json!("proof_unreadable"), &json!(true))
     );
-    assert_eq!(run(&["."]).0, 2, "a directory instead of a proof");
+    here.file("none/text", "text");
+    assert_eq!(run(&["none"]).0, 2, "a directory without a proof");
 }
 
 /// Validation needs no data directory.

@@ -147,6 +147,7 @@ fn the_log_of_a_split_job_has_its_warnings_and_steps() {
     let log = |status: &Value| node.here.run(&format!("logs {}", text(status, "task"))).output();
     let done = log(&finished(&node, "module=stuck&split_bytes=4", b"one\ntwo\n"));
     assert!(done.contains("is cut as") && done.contains("the input, part 2: two\n"), "{done}");
+    assert!(done.contains("not tested on a sample"), "{done}");
     let failed = finished(&node, "module=failing&split_bytes=8", TEXT);
     assert_eq!(failed["error"]["message"], "the input, part 1: no such column (lines 1 to 2)");
     assert_eq!(log(&failed), "no such column\n");
@@ -161,6 +162,7 @@ fn the_log_of_a_split_job_has_its_warnings_and_steps() {
     assert!(log(&warned).starts_with("warning: "), "{warned}");
     let at_once = node.post("/v1/splits?module=copy&split_bytes=64", table.as_bytes()).json();
     assert_eq!(at_once["warnings"], warned["warnings"]);
+    assert!(warned["notes"][0].is_string() && at_once["notes"] == warned["notes"], "{warned}");
 }
 
 #[test]

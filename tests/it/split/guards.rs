@@ -60,7 +60,7 @@ fn a_gzip_file_is_cut_and_verified_by_its_content() {
 fn a_sample_shows_that_the_result_depends_on_the_cut() {
     let here = workplace();
     let ran = split(&here, "--module copy --reduce copy t.csv");
-    ends(ran, 0, r#"2,bbbbbbbb` in one part, and `a,b\n1,"x\ny"\na,b\n2,bbbbbbbb` in two"#);
+    ends(ran, 0, r#"4,d` in one part, and `a,b\n1,"x\ny"\na,b\n2,bbbbbbbb\n3,"#);
     let ran = split(&here, "--module copy --reduce copy --header-lines 0 t.csv");
     assert!(ran.code == 0 && !ran.stderr.contains("warning"), "{ran:?}");
 }
@@ -69,7 +69,9 @@ fn a_sample_shows_that_the_result_depends_on_the_cut() {
 fn a_guest_that_reads_lines_gets_no_repeated_header() {
     let here = workplace();
     here.file("t.txt", TABLE);
-    ends(split(&here, "--module copy t.txt"), 0, "is cut as `lines`");
+    let ran = split(&here, "--module copy t.txt");
+    assert!(ran.stderr.contains("as first guessed, the result depends on the cut"), "{ran:?}");
+    ends(ran, 0, "is cut as `lines`");
     assert_eq!(read(&here, "out/t.txt.output"), TABLE);
 }
 

@@ -26,6 +26,7 @@ pub struct NamedCut {
 pub struct InputCopies {
     spool: Spool,
     decompressed: Vec<TempPath>,
+    pub warnings: Vec<String>,
 }
 
 impl InputCopies {
@@ -80,8 +81,9 @@ impl InputCopies {
         let reserve = Reserve::new(vec![directory.clone()], FREE_BYTES_MIN);
         let has_space = |_| reserve.check(0).context("its content needs more space in `TMPDIR`");
         if let Some(content) = gunzip(&input.path, &directory, has_space)? {
-            input.path = content.path().to_owned();
-            self.decompressed.push(content.into_temp_path());
+            self.warnings.extend(content.warning(&input.name));
+            input.path = content.file.path().to_owned();
+            self.decompressed.push(content.file.into_temp_path());
         }
         input.rule = Some(choice.by_content(&input.name, &input.path)?);
         Ok(())

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use std::io::Write as _;
 use std::path::Path;
 
+use futures_util::future::join_all;
 use tempfile::NamedTempFile;
 
 use super::compare::{are_alike, excerpt};
@@ -12,10 +13,11 @@ use super::steps::{STDOUT_FILE, StepRequests, files_in, run_on, with_lengths};
 use crate::print_error;
 use compute_base::digest::Digest;
 use compute_batch::BatchClient;
+use compute_interface::client::NodeClient;
 use compute_sandbox::{OutputSource, is_file_name};
 use compute_slices::batch::BatchRequest;
 use compute_slices::job::PolicyChoice;
-use compute_slices::runner::CacheSource;
+use compute_slices::runner::{CacheSource, RunAnswer};
 use compute_split::{CutInputs, GuestFailure, is_text};
 
 /// The files of a tree that are compared. Other formats have random ids, or unrounded numbers.
@@ -27,15 +29,16 @@ pub struct SampleRuns<'a> {
     pub new_slices: HashSet<Digest>,
 }
 
-/// The comparison of a sample that ran whole and in two parts.
+/// The comparison of a sample that ran whole and in several cuts.
 pub enum SampleFinding {
+    /// All cuts give the result of one run, or the job has one part.
     Alike,
-    /// The warning, with both results.
-    Different(String),
-    /// The reason why the whole sample has no result.
-    Failed(String),
-    /// The job has one part, or no input can be cut.
-    NotRun,
+    /// `difference` has both results for the first cut that differs.
+    Different { difference: String, alike_cuts: usize },
+    /// The difference under the first guess of the rule. The second one has none.
+    SecondGuess(String),
+    /// The reason why nothing was compared.
+    NotRun(String),
 }
 
 impl<'a> SampleRuns<'a> {
@@ -48,23 +51,43 @@ impl<'a> SampleRuns<'a> {
         requests: &StepRequests,
         cut: &CutInputs,
     ) -> anyhow::Result<SampleFinding> {
-        let sample = if cut.parts.len() > 1 { cut.sample()? } else { None };
-        let Some(sample) = sample else { return Ok(SampleFinding::NotRun) };
-        let whole = match self.result_of(requests, &[sample.whole]).await {
+        if cut.parts.len() == 1 {
+            return Ok(SampleFinding::Alike);
+        }
+        let not_run = |why: &str| Ok(SampleFinding::NotRun(why.to_owned()));
+        if matches!(self.client, NodeClient::Remote(_)) {
+            return not_run("a remote may charge for it; try a small input without --on");
+        }
+        let Some(sample) = cut.sample()? else { return not_run("each part is a whole file") };
+        let name = &cut.inputs[sample.input].name;
+        let whole = match self.result_of(requests, &[sample.whole()?]).await {
             Ok(whole) => whole,
-            Err(error) => return Ok(SampleFinding::Failed(format!("{error:#}"))),
+            Err(error) => {
+                return not_run(&format!("they fail on the start of `{name}`: {error:#}"));
+            }
         };
-        let (whole, in_parts) = match self.result_of(requests, &sample.parts).await {
-            Ok(in_parts) if are_alike(&whole, &in_parts) => return Ok(SampleFinding::Alike),
-            Ok(in_parts) => (excerpt(&whole, &in_parts), excerpt(&in_parts, &whole)),
-            Err(error) => (excerpt(&whole, ""), format!("a failure ({error:#})")),
-        };
-        Ok(SampleFinding::Different(format!(
-            "the result depends on the cut: the start of `{}` gives {whole} in one part, and \
-            {in_parts} in two; check that the guest expects the header that each part has, and \
-            that the outputs can be combined: sums and counts can, but means cannot",
-            cut.inputs[sample.input].name
-        )))
+        let mut difference = None;
+        let mut alike_cuts = 0;
+        for parts in sample.cuts() {
+            let parts = parts?;
+            let (whole, in_parts) = match self.result_of(requests, &parts).await {
+                Ok(in_parts) if are_alike(&whole, &in_parts) => {
+                    alike_cuts += 1;
+                    continue;
+                }
+                Ok(in_parts) => (excerpt(&whole, &in_parts), excerpt(&in_parts, &whole)),
+                Err(error) => (excerpt(&whole, ""), format!("a failure ({error:#})")),
+            };
+            difference.get_or_insert_with(|| {
+                format!(
+                    "the result depends on the cut: the start of `{name}` gives {whole} in one \
+                    part, and {in_parts} in {} parts",
+                    parts.len()
+                )
+            });
+        }
+        let different = |difference| SampleFinding::Different { difference, alike_cuts };
+        Ok(difference.map_or(SampleFinding::Alike, different))
     }
 
     /// Runs the map step with a tree as its output. Returns the file that must be the output of a
@@ -74,8 +97,8 @@ impl<'a> SampleRuns<'a> {
         as_tree: &BatchRequest,
         cut: &CutInputs,
     ) -> anyhow::Result<Option<OutputSource>> {
-        let sample = cut.sample()?;
-        let slice = sample.as_ref().map_or(&*cut.inputs[0].path, |it| it.whole.path());
+        let sample = cut.sample()?.map(|it| it.whole()).transpose()?;
+        let slice = sample.as_ref().map_or(&*cut.inputs[0].path, NamedTempFile::path);
         // The job itself reports a failure.
         let Ok(tree) = self.output_of(as_tree.clone(), slice).await else { return Ok(None) };
         let mut files = files_in(&tree)?;
@@ -104,8 +127,12 @@ impl<'a> SampleRuns<'a> {
     ) -> anyhow::Result<String> {
         let mut joined = NamedTempFile::new()?;
         let mut lengths = Vec::new();
-        for part in parts {
-            let output = self.output_of(requests.map.clone(), part.path()).await?;
+        let runs = parts.iter().map(|part| self.run(requests.map.clone(), part.path()));
+        let answers = join_all(runs).await;
+        // All answers are recorded, also those after a failure.
+        let outputs: Vec<_> = answers.into_iter().map(|answer| self.record(&answer?)).collect();
+        for output in outputs {
+            let output = output?;
             joined.write_all(&output)?;
             writeln!(lengths, "{}", output.len())?;
         }
@@ -124,8 +151,17 @@ impl<'a> SampleRuns<'a> {
     }
 
     async fn output_of(&mut self, request: BatchRequest, slice: &Path) -> anyhow::Result<Vec<u8>> {
+        let answer = self.run(request, slice).await?;
+        self.record(&answer)
+    }
+
+    async fn run(&self, request: BatchRequest, slice: &Path) -> anyhow::Result<RunAnswer> {
         let request = BatchRequest { policy: PolicyChoice::default(), ..request };
-        let answer = run_on(self.client, request, "the sample", slice, None).await?;
+        run_on(self.client, request, "the sample", slice, None).await
+    }
+
+    /// Records the slice of a new run, and returns the output.
+    fn record(&mut self, answer: &RunAnswer) -> anyhow::Result<Vec<u8>> {
         if answer.source == CacheSource::Run {
             self.new_slices.insert(answer.result.proof.job().input.blake3);
         }

@@ -1,0 +1,90 @@
+//! `OwnInputs`: the files for which a buyer expects results.
+
+use std::collections::{BTreeMap, HashSet};
+use std::ffi::{OsStr, OsString};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, ensure};
+
+use crate::directory::names_of;
+use crate::evidence::{Evidence, EvidenceKind};
+use crate::files::{FileIndex, absolute, blob_at, stem_of};
+use compute_batch::files;
+use compute_proof::Blob;
+
+pub struct OwnInputs {
+    pub(crate) top: PathBuf,
+    pub(crate) index: FileIndex,
+    names: HashSet<OsString>,
+    /// The files without a result, by their absolute paths.
+    waiting: BTreeMap<PathBuf, PathBuf>,
+}
+
+impl OwnInputs {
+    pub fn below(top: &Path) -> anyhow::Result<Self> {
+        top.metadata().with_context(|| format!("cannot read the inputs `{}`", top.display()))?;
+        let files = files::expand(&[top.to_owned()], files::ANY)?;
+        let names = files.iter().filter_map(|file| file.file_name()).map(OsStr::to_owned).collect();
+        let waiting = files.iter().map(|file| Ok((absolute(file)?, file.clone())));
+        let waiting = waiting.collect::<anyhow::Result<_>>()?;
+        Ok(Self { top: top.to_owned(), index: FileIndex::of(files), names, waiting })
+    }
+
+    pub fn without_result(&self) -> impl Iterator<Item = &PathBuf> {
+        self.waiting.values()
+    }
+
+    /// Stops expecting a result for a file, or for those below a directory.
+    pub(crate) fn remove(&mut self, path: &Path) {
+        let Ok(path) = absolute(path) else { return };
+        let below = self.waiting.range(path.clone()..).map(|(file, _)| file.clone());
+        for file in below.take_while(|file| file.starts_with(&path)).collect::<Vec<_>>() {
+            self.waiting.remove(&file);
+        }
+    }
+
+    /// Removes the inputs of a confirmed result, and returns whether all of them are the buyer's.
+    /// Fails if a pack names one of the buyer's files, and has other bytes.
+    pub(crate) fn add_result(
+        &mut self,
+        evidence: &Evidence,
+        pack: Option<&Path>,
+    ) -> anyhow::Result<bool> {
+        let (inputs, stem) = (&evidence.files.inputs, stem_of(&evidence.files.proof));
+        let read: Vec<(&PathBuf, Blob)> = match (&evidence.kind, evidence.jobs.first()) {
+            (EvidenceKind::Job { .. } | EvidenceKind::Video { .. }, Some(first)) => {
+                vec![(inputs.first().unwrap_or(&stem), first.proof.job().input)]
+            }
+            _ => inputs.iter().map(|it| Ok((it, blob_at(it)?))).collect::<anyhow::Result<_>>()?,
+        };
+        let pack = pack.map(|pack| stem_of(&pack.with_extension("")));
+        let mut is_own = true;
+        for (input, blob) in &read {
+            let found = self.index.find(*blob).to_vec();
+            let of_result = [&stem].into_iter().chain(&pack).filter(|_| read.len() == 1);
+            let labels: Vec<&PathBuf> = of_result.chain([*input]).collect();
+            let like = |label: &Path| {
+                found.iter().find(|file| names_of(file).any(|it| names_of(label).any(|l| l == it)))
+            };
+            for label in labels.iter().filter(|_| pack.is_some()) {
+                let name = label.file_name().unwrap_or_default();
+                ensure!(
+                    !self.names.contains(name) || like(label).is_some(),
+                    "it is named after your input `{}`, and has read another file",
+                    name.display()
+                );
+            }
+            // Of several files with the same bytes, each needs its own result.
+            let rank = |file: &&PathBuf| {
+                let exact = labels.iter().position(|label| label.file_name() == file.file_name());
+                let is_waiting = absolute(file).is_ok_and(|it| self.waiting.contains_key(&it));
+                (exact.unwrap_or(labels.len()), !is_waiting)
+            };
+            match found.iter().min_by_key(rank) {
+                Some(file) => self.remove(file),
+                None => is_own = false,
+            }
+        }
+        Ok(is_own)
+    }
+}
