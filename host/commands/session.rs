@@ -7,6 +7,7 @@ use clap::Subcommand;
 
 use super::{ExitStatus, print_error, print_one};
 use compute_agents::{RestoredFile, restore_files};
+use compute_base::quantity::count;
 
 #[derive(Subcommand)]
 pub enum SessionCommand {
@@ -16,7 +17,7 @@ pub enum SessionCommand {
         #[arg(value_name = "DIR")]
         directory: PathBuf,
         /// Undo this step and all later ones [default: the last step that changed files]
-        #[arg(long, value_name = "N")]
+        #[arg(long, value_name = "N", value_parser = count)]
         step: Option<u64>,
     },
 }

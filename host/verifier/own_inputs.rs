@@ -1,6 +1,6 @@
 //! `OwnInputs`: the files for which a buyer expects results.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 
@@ -16,6 +16,8 @@ pub struct OwnInputs {
     pub(crate) top: PathBuf,
     pub(crate) index: FileIndex,
     names: HashSet<OsString>,
+    /// The files by their paths below `top`, in lower case.
+    places: HashMap<PathBuf, PathBuf>,
     /// The files without a result, by their absolute paths.
     waiting: BTreeMap<PathBuf, PathBuf>,
 }
@@ -25,9 +27,11 @@ impl OwnInputs {
         top.metadata().with_context(|| format!("cannot read the inputs `{}`", top.display()))?;
         let files = files::expand(&[top.to_owned()], files::ANY)?;
         let names = files.iter().filter_map(|file| file.file_name()).map(OsStr::to_owned).collect();
+        let place = |file: &PathBuf| Some((lower_case(file.strip_prefix(top).ok()?), file.clone()));
+        let places = files.iter().filter_map(place).collect();
         let waiting = files.iter().map(|file| Ok((absolute(file)?, file.clone())));
         let waiting = waiting.collect::<anyhow::Result<_>>()?;
-        Ok(Self { top: top.to_owned(), index: FileIndex::of(files), names, waiting })
+        Ok(Self { top: top.to_owned(), index: FileIndex::of(files), names, places, waiting })
     }
 
     pub fn without_result(&self) -> impl Iterator<Item = &PathBuf> {
@@ -74,6 +78,7 @@ impl OwnInputs {
                     name.display()
                 );
             }
+            labels.iter().try_for_each(|label| self.check_place(label, &found))?;
             // Of several files with the same bytes, each needs its own result.
             let rank = |file: &&PathBuf| {
                 let exact = labels.iter().position(|label| label.file_name() == file.file_name());
@@ -87,4 +92,31 @@ impl OwnInputs {
         }
         Ok(is_own)
     }
+
+    /// Fails if a result such as `out/jan/a` has read other inputs than `jan/a`, which exists.
+    fn check_place(&self, label: &Path, read: &[PathBuf]) -> anyhow::Result<()> {
+        // Among the inputs, an output would be taken for one.
+        if read.is_empty() || absolute(label)?.starts_with(absolute(&self.top)?) {
+            return Ok(());
+        }
+        let label = lower_case(label);
+        let mut ends =
+            (0..label.iter().count()).map(|at| PathBuf::from_iter(label.iter().skip(at)));
+        let Some((place, namesake)) = ends.find_map(|end| self.places.get_key_value(&end)) else {
+            return Ok(());
+        };
+        // A conversion changes the extension.
+        let stem = place.with_extension("");
+        ensure!(
+            read.iter().any(|file| lower_case(file).with_extension("").ends_with(&stem)),
+            "it is named after your input `{}`, and has read `{}`",
+            namesake.display(),
+            read[0].display()
+        );
+        Ok(())
+    }
+}
+
+fn lower_case(path: &Path) -> PathBuf {
+    path.to_string_lossy().to_lowercase().into()
 }

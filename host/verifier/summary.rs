@@ -100,7 +100,8 @@ impl VerifySummary {
             self.signers.add(key.to_string(), name, describe);
         }
         let skipped = report.parts.iter().filter(|part| part.status == PartStatus::Skipped);
-        for part in skipped.filter(|part| part.file.is_none() && result.is_sampled) {
+        let of_job = skipped.filter(|part| part.file.is_none() || part.role == PartRole::Program);
+        for part in of_job.filter(|_| result.is_sampled) {
             let text = format!("{}: {}", part.role.name(), part.detail);
             let object = json!({ "part": part.role.name(), "detail": part.detail });
             self.unchecked.add(text.clone(), name, || (text, object));

@@ -94,6 +94,9 @@ EXCEPTIONS = {
     "* response: header added": PARTLY,
     # The count of steps has no signature, and the chain is true without it.
     "* result/.session/last missing": CONFIRMED | UNDECIDED,
+    # These serve only git and `session restore`. They are no evidence, and no pack has them.
+    "verify loose session: result/.session/.gitignore *": CONFIRMED,
+    "verify loose session: result/.session/*.changes *": CONFIRMED,
     # A recipient may get only some files of a conversion. The others are listed as not checked.
     "verify loose conversion: result/data.??g missing": PARTLY,
     # A browser confirms by name those that a page has.

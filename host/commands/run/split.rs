@@ -28,7 +28,7 @@ use crate::{ExitStatus, guest, print, print_error};
 use compute_agents::known::QUICKJS;
 use compute_base::digest::Digest;
 use compute_base::process::cores;
-use compute_base::quantity::sizes;
+use compute_base::quantity::{counts, sizes};
 use compute_batch::{BatchClient, NewContent, NewFiles, Session, WorkSample, files, with_client};
 use compute_interface::client::NodeClient;
 use compute_interface::terminal::is_broken_pipe;
@@ -63,7 +63,7 @@ pub struct SplitArgs {
     records: Option<RecordFormat>,
     /// Each record has this number of lines [default: 4 for FASTQ]
     #[arg(help_heading = HEADING, long, value_name = "N", requires = "split")]
-    #[arg(conflicts_with = "records", value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(conflicts_with = "records", value_parser = counts::<u16>(1..=u16::MAX as u64))]
     record_lines: Option<u16>,
     /// Lines at the start of a file that each part repeats; 0 for none [default: the header of CSV]
     #[arg(help_heading = HEADING, long, value_name = "N", requires = "split")]

@@ -144,3 +144,15 @@ fn all_readers_take_packs_and_refuse_a_false_output() {
         ends(&here, &format!("proof page {path}"), 2, "a.output`");
     }
 }
+
+#[test]
+fn a_result_in_the_place_of_another_input_is_refused() {
+    let here = delivered();
+    for (month, other) in [("jan", "feb"), ("feb", "JAN")] {
+        here.file(format!("months/{month}/sales"), month);
+        here.run(&format!("run copy months/{month} --out true/{month}")).output();
+        here.run(&format!("run copy months/{month} --out exchanged/{other}")).output();
+    }
+    ends(&here, "verify true months --require-all", 0, "2 agree");
+    ends(&here, "verify exchanged months", 2, "named after your input `months/jan/sales`");
+}
