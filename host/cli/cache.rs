@@ -36,7 +36,7 @@ enum CacheCommand {
     Size,
     /// Remove the code that no stored or built-in module uses, and code above the budget
     Prune,
-    /// Remove all compiled code and all snapshots, or the code of some modules
+    /// Remove all compiled code, snapshots and fetched content, or the code of some modules
     Clean {
         /// A stored or built-in module
         #[arg(value_name = "NAME|DIGEST")]
@@ -127,6 +127,7 @@ fn show(
             "bytes_max": bytes_max,
             "unused_bytes": unused,
             "snapshot_bytes": contents.snapshot_bytes(),
+            "fetched_bytes": contents.fetched_bytes(),
             "modules": modules,
             "stored_bytes": BTreeMap::from(STORES.map(|(store, _)| (store, store_bytes(store)))),
         });
@@ -140,6 +141,9 @@ fn show(
     }
     if contents.snapshot_bytes() > 0 {
         text += &line(contents.snapshot_bytes(), "snapshots (`node cache clean`)");
+    }
+    if contents.fetched_bytes() > 0 {
+        text += &line(contents.fetched_bytes(), "fetched modules and assets (`node cache clean`)");
     }
     for (store, command) in STORES {
         text += &line(store_bytes(store), &format!("stored {store} (`node {command} list`)"));

@@ -43,8 +43,8 @@ use crate::service::{self, CourierListener, Listeners};
 /// Longest wait for threads that are still busy when everything else has ended.
 const LAST_THREADS: Duration = Duration::from_secs(1);
 
-/// Guests of this node that the members of a cluster run at once. The queue has twice as many tasks
-/// in progress, each with up to a mebibyte in memory.
+/// Guests that a cluster of any size gets at once, so that short ones fill batches. The queue has
+/// twice as many tasks in progress, and more for each core, each with up to a mebibyte in memory.
 const REMOTE_JOBS: usize = 256;
 
 /// Connections of the courier's listener: enough for 32 peers at their default concurrency.
@@ -288,7 +288,7 @@ fn listen_for_courier(
 
 /// Listens at each address of a family that this machine supports. With port 0, all listeners get
 /// the same free port.
-fn listen_at(addresses: &[SocketAddr]) -> anyhow::Result<Vec<TcpListener>> {
+pub(super) fn listen_at(addresses: &[SocketAddr]) -> anyhow::Result<Vec<TcpListener>> {
     let mut listeners: Vec<TcpListener> = Vec::new();
     let mut without = None;
     for address in addresses {

@@ -1,21 +1,29 @@
 //! `node work`.
 
 use anyhow::Context as _;
+use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use super::ExitStatus;
+use super::serve::listen_at;
 use super::serve::log::{self, Log, LogFormat};
 use super::serve::signals::{self, SignalEffect, Signals};
 use crate::base::process;
 use crate::base::quantity::{count, counts};
 use crate::cluster::{ClusterAccess, Member, MemberOffer};
 use crate::config::GuestPriority;
+use crate::interface::serve::{ListenerConfig, serve_network};
+use crate::interface::settings::ListenAddress;
+use crate::modules::ContentFiles;
 use crate::node::DataDir;
 use crate::sandbox::prioritise_server;
 use crate::slices::defaults::JOBS_MAX;
 
 /// Threads that carry messages. The guests have threads of their own.
 const RUNTIME_THREADS: usize = 2;
+
+/// Connections of probes and scrapers. The guests need the other file descriptors.
+const CONNECTIONS_MAX: u64 = 64;
 
 #[derive(clap::Args)]
 pub struct WorkArgs {
@@ -31,6 +39,9 @@ pub struct WorkArgs {
     /// Price for 10^9 gas, in units that you have agreed on with the node's owner
     #[arg(long, value_name = "N", default_value = "0", value_parser = count)]
     price: u64,
+    /// Serve /healthz, /readyz and /metrics here, without a token and without TLS
+    #[arg(long, value_name = "ADDRESS:PORT")]
+    listen: Option<ListenAddress>,
     /// Format of the log [default: `human` on a terminal, or else `json`]
     #[arg(long, value_name = "FORMAT", value_enum)]
     log_format: Option<LogFormat>,
@@ -43,7 +54,7 @@ Examples:
   node --data-dir member work --join nats://127.0.0.1:4222  run them
   node work --join anna.access                              join a cluster of machines
 
-The command needs a data directory of its own. It accepts no requests over HTTP.
+The command needs a data directory of its own. It accepts no slices over HTTP.
 SIGTERM or Ctrl-C ends it when its slices have ended; a second one ends it at once.";
 
 pub fn work(args: &WorkArgs, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
@@ -100,10 +111,31 @@ fn work_and_log(
         });
         let offer = MemberOffer { jobs, price: args.price };
         let directory = data_dir.cache().join("fetched");
-        let member = Member::join(&access, node.runner.clone(), offer, directory).await?;
+        let bytes_max = node.config.modules.code_bytes_max;
+        let files = ContentFiles::open(data_dir.cache(), bytes_max, node.reserve.clone());
+        let listeners = args.listen.as_ref().map(listen).transpose()?.unwrap_or_default();
+        let member = Member::join(&access, node.runner.clone(), offer, directory, files).await?;
+        let routes = member.clone().routes();
+        let config =
+            ListenerConfig { tls: None, connections_max: CONNECTIONS_MAX, addresses: None };
         tracing::info!("running slices for the nodes at {}", access.servers);
-        member.work(async move { drop(stopping.wait_for(|stopping| *stopping).await) }).await?;
+        let stop = async move { drop(stopping.wait_for(|stopping| *stopping).await) };
+        tokio::select! {
+            ended = member.work(stop) => ended?,
+            // The probes respond until the last slice has ended.
+            () = serve_network(listeners, config, routes, std::future::pending()) => {}
+        }
         tracing::info!("stopped");
         Ok(ExitStatus::Done)
     })
+}
+
+fn listen(at: &ListenAddress) -> anyhow::Result<Vec<TcpListener>> {
+    let addresses = at.resolve().with_context(|| format!("cannot resolve the address `{at}`"))?;
+    let listeners = listen_at(&addresses)?;
+    for listener in &listeners {
+        let address = listener.local_addr()?;
+        tracing::info!("listening on http://{address}");
+    }
+    Ok(listeners)
 }

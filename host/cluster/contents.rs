@@ -1,15 +1,16 @@
 //! Contents that a member needs for its runs: modules, arguments, assets and slices. It asks the
-//! node that sent the batch for them, piece by piece, and keeps some for later batches.
+//! node that sent the batch for them, piece by piece.
 
 use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use tokio::fs::OpenOptions;
+use tokio::fs::File;
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::Mutex;
 
@@ -17,11 +18,13 @@ use super::connection::{Connection, NoReply};
 use super::message::{self, BatchId, MemberId, NatsReply, NodeId, PIECE_BYTES, Report};
 use super::store::StoreReader;
 use super::window::Window;
+use crate::base::blocking::blocking;
 use crate::digest::Digest;
 use crate::job::{Asset, COPIED_BYTES_MAX, HELD_BYTES_MAX, Slice, SliceError};
+use crate::sandbox::SharedBytes;
 
-/// Bytes of contents that are kept for later batches.
-const KEPT_BYTES_MAX: u64 = 256 << 20;
+/// Longest slice that is held in memory if the disk does not take it: a usual part of a split job.
+const UNWRITTEN_BYTES_MAX: u64 = 64 << 20;
 
 /// Pieces of one content that are asked for at once.
 const PIECES_AT_ONCE: usize = 4;
@@ -29,9 +32,6 @@ const PIECE_WAIT: Duration = Duration::from_secs(15);
 /// Times that a piece is asked for. The server promises no delivery: a request or its reply may
 /// be lost when a connection breaks, or when too many wait.
 const ATTEMPTS: usize = 3;
-
-/// A fetch that was interrupted by a kill resumes from there, within this time.
-const PART_EXPIRES_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 
 #[derive(Debug, thiserror::Error)]
 pub enum FetchError {
@@ -59,7 +59,7 @@ pub struct Contents {
     member: MemberId,
     /// Directory of long slices.
     directory: PathBuf,
-    kept: moka::sync::Cache<Digest, Asset>,
+    fetched_bytes: AtomicU64,
     store: StoreReader,
     /// The pieces that were asked for, for all batches.
     window: Window,
@@ -84,7 +84,7 @@ pub struct FetchedSlice {
 }
 
 impl Contents {
-    /// Uses `directory` for long slices. Removes old ones that were never finished.
+    /// Uses `directory` for long slices. Removes those that a killed process has left.
     pub fn new(
         connection: Connection,
         member: MemberId,
@@ -92,23 +92,29 @@ impl Contents {
         store: StoreReader,
     ) -> io::Result<Self> {
         std::fs::create_dir_all(&directory)?;
-        remove_old(&directory)?;
-        let weight = |_: &Digest, asset: &Asset| {
-            u32::try_from(asset.bytes().len()).unwrap_or(u32::MAX).max(1024)
-        };
-        // No owner: whatever is missing is fetched again.
-        let kept = moka::sync::Cache::builder().max_capacity(KEPT_BYTES_MAX).weigher(weight);
-        let (kept, window, files) = (kept.build(), Window::default(), Mutex::default());
-        Ok(Self { connection, member, directory, kept, store, window, files })
+        for entry in std::fs::read_dir(&directory)? {
+            std::fs::remove_file(entry?.path())?;
+        }
+        Ok(Self {
+            connection,
+            member,
+            directory,
+            fetched_bytes: AtomicU64::new(0),
+            store,
+            window: Window::default(),
+            files: Mutex::default(),
+        })
     }
 
-    /// Returns a content in memory.
+    /// Returns the bytes that were fetched so far, from nodes and from the store.
+    pub fn fetched_bytes(&self) -> u64 {
+        self.fetched_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Fetches a content into memory.
     pub async fn get(&self, from: ContentSource<'_>, digest: Digest) -> Result<Asset, FetchError> {
         if let Some(bytes) = from.inline.get(&digest) {
-            return Ok(Asset::new(&**bytes));
-        }
-        if let Some(known) = self.kept.get(&digest) {
-            return Ok(known);
+            return checked(bytes.to_vec(), digest).await;
         }
         let (bytes, first) = match self.request(from, digest, 0, false).await? {
             (NatsReply::Piece { bytes }, piece) => (bytes, piece),
@@ -129,19 +135,16 @@ impl Contents {
         self.rest(from, digest, bytes, first).await
     }
 
-    /// Reads a content from a store, and keeps it.
+    /// Reads a content from a store.
     async fn stored(
         &self,
         address: &str,
         bytes: u64,
         digest: Digest,
     ) -> Result<Asset, Box<dyn std::error::Error + Send + Sync>> {
-        let content = Asset::new(self.store.read(address, bytes).await?);
-        if content.digest() != digest {
-            return Err(FetchError::Changed(digest).into());
-        }
-        self.kept.insert(digest, content.clone());
-        Ok(content)
+        let content = self.store.read(address, bytes).await?;
+        self.fetched_bytes.fetch_add(bytes, Ordering::Relaxed);
+        Ok(checked(content, digest).await?)
     }
 
     /// Returns a slice: in memory, or as a file if it is long.
@@ -154,18 +157,32 @@ impl Contents {
             return Ok(FetchedSlice { slice: Slice::from_bytes(&**bytes), file: None });
         }
         let (bytes, first) = self.piece(from, digest, 0).await?;
-        if bytes <= HELD_BYTES_MAX {
-            let content = self.rest(from, digest, bytes, first).await?;
-            let slice = Slice::from_bytes(&content.bytes()[..]);
-            return Ok(FetchedSlice { slice, file: None });
+        if bytes > HELD_BYTES_MAX {
+            match self.long_slice(from, digest, bytes, &first).await {
+                Err(error @ FetchError::File { .. }) if bytes <= UNWRITTEN_BYTES_MAX => {
+                    tracing::warn!("a slice stays in memory: {error}");
+                }
+                written => return written,
+            }
         }
+        let content = self.rest(from, digest, bytes, first).await?;
+        Ok(FetchedSlice { slice: Slice::from_bytes(&content.bytes()[..]), file: None })
+    }
+
+    async fn long_slice(
+        &self,
+        from: ContentSource<'_>,
+        digest: Digest,
+        bytes: u64,
+        first: &[u8],
+    ) -> Result<FetchedSlice, FetchError> {
         let mut files = self.files.lock().await;
         files.retain(|_, file| file.strong_count() > 0);
         let file = match files.get(&digest).and_then(Weak::upgrade) {
             Some(file) => file,
             None => {
                 let file = Arc::new(FetchedFile(self.directory.join(digest.to_string())));
-                self.write(from, digest, bytes, &file.0).await?;
+                self.write(from, digest, bytes, first, &file.0).await?;
                 files.insert(digest, Arc::downgrade(&file));
                 file
             }
@@ -204,7 +221,10 @@ impl Contents {
                 Err(NoReply::TimedOut) => {}
                 Err(_) => break,
                 Ok(reply) => {
-                    return message::decode(reply).map_err(|_| FetchError::Missing(content));
+                    let (head, piece) =
+                        message::decode(reply).map_err(|_| FetchError::Missing(content))?;
+                    self.fetched_bytes.fetch_add(piece.len() as u64, Ordering::Relaxed);
+                    return Ok((head, piece));
                 }
             }
         }
@@ -224,7 +244,7 @@ impl Contents {
         offsets.map(piece).buffered(PIECES_AT_ONCE)
     }
 
-    /// Fetches the rest of a content that has `bytes` bytes, and keeps it.
+    /// Fetches the rest of a content that has `bytes` bytes.
     async fn rest(
         &self,
         from: ContentSource<'_>,
@@ -238,27 +258,22 @@ impl Contents {
         while let Some(piece) = pieces.try_next().await? {
             content.extend_from_slice(&piece);
         }
-        let content = Asset::new(content);
-        if content.digest() != digest {
-            return Err(FetchError::Changed(digest));
-        }
-        self.kept.insert(digest, content.clone());
-        Ok(content)
+        checked(content, digest).await
     }
 
-    /// Writes a content to a file, after what is already there.
+    /// Writes the first piece of a content to a file, and fetches the rest into it.
     async fn write(
         &self,
         from: ContentSource<'_>,
         digest: Digest,
         bytes: u64,
+        first: &[u8],
         path: &Path,
     ) -> Result<(), FetchError> {
         let failed = |cause| FetchError::File { path: path.to_owned(), cause };
-        let file = OpenOptions::new().create(true).append(true).open(path).await;
-        let mut file = file.map_err(failed)?;
-        let there = file.metadata().await.map_err(failed)?.len();
-        let mut pieces = std::pin::pin!(self.pieces(from, digest, there, bytes));
+        let mut file = File::create(path).await.map_err(failed)?;
+        file.write_all(first).await.map_err(failed)?;
+        let mut pieces = std::pin::pin!(self.pieces(from, digest, first.len() as u64, bytes));
         while let Some(piece) = pieces.try_next().await? {
             file.write_all(&piece).await.map_err(failed)?;
         }
@@ -266,15 +281,16 @@ impl Contents {
     }
 }
 
-/// Removes the files that nobody has written to for a long time.
-fn remove_old(directory: &Path) -> io::Result<()> {
-    for entry in std::fs::read_dir(directory)? {
-        let entry = entry?;
-        let written = entry.metadata()?.modified()?;
-        let age = SystemTime::now().duration_since(written).unwrap_or_default();
-        if age > PART_EXPIRES_AFTER {
-            std::fs::remove_file(entry.path())?;
-        }
+/// Returns the bytes if they have this digest. Hashes long ones where they delay no heartbeat.
+async fn checked(bytes: Vec<u8>, digest: Digest) -> Result<Asset, FetchError> {
+    let is_short = bytes.len() <= PIECE_BYTES;
+    let check = move || match Digest::of(&bytes) == digest {
+        true => Ok(Asset::known(SharedBytes::of(bytes), digest)),
+        false => Err(FetchError::Changed(digest)),
+    };
+    if is_short {
+        check()
+    } else {
+        blocking(check).await.map_err(|_| FetchError::Missing(digest))?
     }
-    Ok(())
 }

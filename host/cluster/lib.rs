@@ -19,6 +19,7 @@ mod status;
 mod store;
 mod active_owners;
 mod coordinator;
+mod content_cache;
 mod contents;
 mod reporter;
 mod member;

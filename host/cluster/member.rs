@@ -1,5 +1,7 @@
 //! Member: runs guests for other nodes of a cluster, and reports the results to them.
 
+mod probes;
+
 use std::collections::HashMap;
 use std::path::PathBuf;
 use std::pin::pin;
@@ -10,11 +12,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use parking_lot::Mutex;
+use prometheus::IntCounterVec;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::AbortHandle;
 
 use super::access::ClusterAccess;
 use super::connection::{Connection, ConnectionError, IncomingMessage};
+use super::content_cache::{ContentCache, HeldContent, KeptIn};
 use super::contents::{ContentSource, Contents, FetchError};
 use super::message::{
     self, BatchHead, BatchId, BatchSlice, DISCOVER, Heartbeat, MemberId, MemberMessage, NatsReply,
@@ -28,12 +32,13 @@ use crate::base::random::random_bytes;
 use crate::digest::Digest;
 use crate::job::{
     JobSpec, NotASliceId, NotATokenName, Reuse, RunOptions, RunRequest, RunSettings, Tenant,
-    Workload,
+    Workload, built_in,
 };
 use crate::limits::Limits;
-use crate::modules::ModulesError;
+use crate::modules::{ContentFiles, ModulesError};
 use crate::proof::{BATCH_MAX, profile};
 use crate::runner::{RunError, WorkloadRunner};
+use crate::sandbox::mapped::read_whole;
 use crate::sandbox::{SandboxError, WorldSettings};
 
 /// Interval at which a member says that it is there. Without work, it says so in every third one.
@@ -54,6 +59,9 @@ pub struct Member {
     jobs: u64,
     price: u64,
     contents: Contents,
+    cache: ContentCache,
+    /// The runs that have ended, by their result.
+    runs: IntCounterVec,
     /// The results in flight.
     results: Window,
     modules: moka::sync::Cache<Digest, Workload>,
@@ -88,6 +96,8 @@ enum WorkError {
     Tenant(#[from] NotATokenName),
     #[error(transparent)]
     SliceId(#[from] NotASliceId),
+    #[error("cannot read the module: {0}")]
+    Unreadable(#[from] std::io::Error),
     #[error("the member is stopping")]
     Stopping,
 }
@@ -96,16 +106,18 @@ enum WorkError {
 struct SharedJob {
     spec: JobSpec,
     options: RunOptions,
+    _assets: Vec<HeldContent>,
 }
 
 impl Member {
     /// Joins the cluster, now or as soon as its server can be reached. Long slices are kept in
-    /// `directory` while they are in use.
+    /// `directory` while they are in use, and modules and assets in `files`.
     pub async fn join(
         access: &ClusterAccess,
         runner: WorkloadRunner,
         MemberOffer { jobs, price }: MemberOffer,
         directory: PathBuf,
+        files: ContentFiles,
     ) -> Result<Arc<Self>, ConnectionError> {
         let failed = |error: std::io::Error| ConnectionError(error.to_string());
         let id = NodeId::new(random_bytes().map_err(failed)?);
@@ -122,8 +134,11 @@ impl Member {
             jobs: jobs as u64,
             price,
             contents,
+            // No owner: only its files, which outlast its memory, are evicted by tenant.
+            cache: ContentCache::new(files),
+            runs: probes::run_counter(),
             results: Window::default(),
-            // No owner: a module that is missing is fetched again, and its code is on disk.
+            // No owner: a module that is missing is on disk, with its code.
             modules: moka::sync::Cache::new(MODULES_MAX),
             batches: Mutex::default(),
             is_leaving: AtomicBool::new(false),
@@ -146,6 +161,7 @@ impl Member {
             tokio::select! {
                 () = &mut stop, if !self.is_leaving.load(Ordering::Relaxed) => {
                     self.is_leaving.store(true, Ordering::Relaxed);
+                    tracing::info!("stopping when the accepted slices have ended");
                     self.heartbeat().await;
                 }
                 Some(message) = work.next() => self.clone().take(message).await,
@@ -155,6 +171,7 @@ impl Member {
                     self.heartbeat().await;
                 }
                 _ = heartbeat.tick() => {
+                    self.cache.close_removed();
                     is_open &= self.connection.is_open();
                     if let Some(refusal) = self.connection.refusal() {
                         return Err(refusal);
@@ -167,6 +184,10 @@ impl Member {
                 }
                 () = self.ended.notified() => {}
             }
+        }
+        if self.connection.is_open() {
+            // The nodes must get the heartbeat which says that this member leaves.
+            self.connection.flush().await;
         }
         Ok(())
     }
@@ -251,6 +272,7 @@ impl Member {
                     Ok(shared) => self.run_slice(shared, slice, from).await,
                     Err(error) => Ended::failed("batch", error),
                 };
+                self.count_run(&end);
                 // The reporter is gone if nobody wants the results.
                 let _ = results.send((number, end)).await;
             };
@@ -270,16 +292,17 @@ impl Member {
         let workload = match Workload::named(&head.workload) {
             Some(workload) if workload.digest() == head.module => workload,
             Some(_) => return Err(WorkError::OtherGuest(head.workload.clone())),
+            None if built_in(&head.module).is_some() => Workload::Stored(head.module),
             None => self.module(head.module, &tenant, from).await?,
         };
-        let environment = self.contents.get(from, head.environment).await?.bytes().to_vec();
+        let environment = self.setting(from, head.environment).await?;
         let mut assets = Vec::new();
         for asset in &head.assets {
-            assets.push(self.contents.get(from, *asset).await?);
+            assets.push(self.content(from, *asset, KeptIn::Disk(&tenant)).await?);
         }
         let settings = RunSettings {
-            args: self.contents.get(from, head.args).await?.bytes()[..].into(),
-            assets,
+            args: self.setting(from, head.args).await?.into(),
+            assets: assets.iter().map(|held| held.asset.clone()).collect(),
             limits: Limits {
                 log_bytes: head.log_bytes.unwrap_or(head.limits.log_bytes),
                 ..head.limits
@@ -289,7 +312,24 @@ impl Member {
         let spec = JobSpec { workload, settings };
         let timeout = head.timeout_ms.map(Duration::from_millis);
         let options = RunOptions { tenant, timeout, ..RunOptions::default() };
-        Ok(SharedJob { spec, options })
+        Ok(SharedJob { spec, options, _assets: assets })
+    }
+
+    async fn content(
+        &self,
+        from: ContentSource<'_>,
+        digest: Digest,
+        place: KeptIn<'_>,
+    ) -> Result<HeldContent, FetchError> {
+        self.cache.get(digest, place, Box::pin(self.contents.get(from, digest))).await
+    }
+
+    /// Gets the arguments or the environment.
+    async fn setting(&self, from: ContentSource<'_>, digest: Digest) -> Result<Vec<u8>, WorkError> {
+        Ok(match from.inline.get(&digest) {
+            Some(bytes) => bytes.to_vec(),
+            None => self.content(from, digest, KeptIn::Memory).await?.asset.bytes().to_vec(),
+        })
     }
 
     /// Gets and compiles a module, unless it is known.
@@ -302,10 +342,11 @@ impl Member {
         if let Some(known) = self.modules.get(&digest) {
             return Ok(known);
         }
-        let bytes: Arc<[u8]> = self.contents.get(from, digest).await?.bytes()[..].into();
+        let held = self.content(from, digest, KeptIn::Disk(tenant)).await?;
         let permit = self.runner.modules().compiler_permit(tenant).await.map_err(Arc::new)?;
         let modules = self.runner.modules().clone();
-        let admitted = blocking(move || modules.prepare_with(&permit, bytes)).await;
+        let prepare = move || Ok(modules.prepare_with(&permit, read_whole(&held.asset)?)?);
+        let admitted: Result<Result<_, WorkError>, _> = blocking(prepare).await;
         let workload = Workload::Module(admitted.map_err(|_| WorkError::Stopping)??);
         self.modules.insert(digest, workload.clone());
         Ok(workload)

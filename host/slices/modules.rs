@@ -26,6 +26,8 @@ pub use self::cache::{CacheContents, RemovedCode};
 #[doc(hidden)]
 pub use self::cache::{settings_of, verifier_code_name};
 pub use self::code::CompiledCode;
+#[doc(hidden)]
+pub use self::code::contents::ContentFiles;
 pub use self::error::ModulesError;
 use self::failures::KnownFailures;
 pub use self::later::{LATER_COMMAND, LaterCompiler};

@@ -7,17 +7,17 @@ use std::process::Command;
 use serde_json::Value;
 
 use crate::data_directory::as_user;
-use crate::support::{Ran, TestNode, Workplace, require, root};
+use crate::support::{Ran, TestNode, Workplace, require, reserve_port, root};
 
 fn packaged(name: &str) -> String {
     fs::read_to_string(root().join("packaging").join(name)).unwrap()
 }
 
-/// Returns the objects of the manifest.
-fn manifest() -> Vec<Value> {
+/// Returns the objects of a manifest.
+fn manifest(name: &str) -> Vec<Value> {
     let script = "import json, sys, yaml; print(json.dumps(list(yaml.safe_load_all(sys.stdin))))";
     let mut python = Command::new("python3");
-    let file = fs::File::open(root().join("packaging/kubernetes.yaml")).unwrap();
+    let file = fs::File::open(root().join("packaging").join(name)).unwrap();
     let ran = Ran::from(python.args(["-c", script]).stdin(file).output().unwrap());
     assert_eq!(ran.code, 0, "{ran:?}");
     serde_json::from_str(&ran.stdout).unwrap()
@@ -29,7 +29,7 @@ fn the_pod_of_the_manifest_starts_and_is_replaced() {
     if !require("root") || !require("pyyaml") {
         return;
     }
-    let objects = manifest();
+    let objects = manifest("kubernetes.yaml");
     let pod = &objects[0]["spec"]["template"]["spec"];
     let container = &pod["containers"][0];
     let id = |name: &str| pod["securityContext"][name].as_u64().unwrap() as u32;
@@ -81,6 +81,48 @@ fn the_pod_of_the_manifest_starts_and_is_replaced() {
         keys.push(Ran::of(as_user(&here, user, group, ["key", "show"])).output());
     }
     assert_eq!(keys[0], keys[1], "the new pod is the same node");
+}
+
+/// The server is away. `tests/cluster` checks that a connected member is ready.
+#[test]
+fn the_pod_of_a_member_starts_and_answers_its_probes() {
+    if !require("root") || !require("pyyaml") {
+        return;
+    }
+    let objects = manifest("kubernetes-members.yaml");
+    let pod = &objects[0]["spec"]["template"]["spec"];
+    let container = &pod["containers"][0];
+    let user = pod["securityContext"]["runAsUser"].as_u64().unwrap() as u32;
+    let group = pod["securityContext"]["fsGroup"].as_u64().unwrap() as u32;
+    let place = |at: usize| container["volumeMounts"][at]["mountPath"].as_str().unwrap();
+    assert!(packaged("Dockerfile").contains(&format!("ENV NODE_DATA_DIR={}\n", place(0))));
+
+    let here = Workplace::new();
+    let init = format!("cluster init lab --server nats://127.0.0.1:{}", reserve_port());
+    for line in [&*init, "cluster invite lab anna"] {
+        assert_eq!(here.run(&format!("--data-dir front {line}")).code, 0);
+    }
+    let access = here.file("secret/access", fs::read(here.path("lab/anna.access")).unwrap());
+    let mode = pod["volumes"][0]["secret"]["defaultMode"].as_u64().unwrap() as u32;
+    fs::create_dir_all(here.path("node-data")).unwrap();
+    for (path, mode) in [(access, mode), (here.path("node-data"), 0o2775)] {
+        chown(&path, Some(0), Some(group)).unwrap();
+        fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
+    }
+    let address = format!("0.0.0.0:{}", container["ports"][0]["containerPort"]);
+    let words = container["args"].as_array().unwrap().iter().map(|word| word.as_str().unwrap());
+    let words = words.map(|word| word.replace(&address, "127.0.0.1:0").replace(place(1), "secret"));
+    let member = TestNode::spawn(&here, as_user(&here, user, group, words));
+    assert!(member.address.ip().is_loopback(), "the member listens at the container's port");
+    let probe = |name: &str| member.get(container[name]["httpGet"]["path"].as_str().unwrap());
+    assert_eq!(probe("livenessProbe").status(), 200);
+    probe("readinessProbe").is_error(503, "not_ready");
+    assert_eq!(member.stop(), 0);
+
+    let scaler = &objects[1]["spec"];
+    assert_eq!(scaler["scaleTargetRef"]["name"], objects[0]["metadata"]["name"]);
+    let metric = &scaler["metrics"][0]["external"]["metric"]["name"];
+    assert!(compute_host::metrics::TABLE.iter().any(|family| metric == family.name), "{metric}");
 }
 
 /// The unit allows each namespace that the workers enter.

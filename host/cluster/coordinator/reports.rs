@@ -13,6 +13,7 @@ use crate::digest::Digest;
 use crate::job::OwnerName;
 use crate::message::{self, BatchId, MemberId, NatsReply, Report, SliceResult};
 use crate::proof::CheckedSignatures;
+use crate::sandbox::mapped::read_at;
 use crate::sent_run::{MemberEnd, ReceivedEnd, Terms};
 
 /// Reports of one owner that are dealt with at once. Each keeps up to a mebibyte in memory until
@@ -113,6 +114,18 @@ impl Coordinator {
             return Some((NatsReply::Piece { bytes }, run.contents.slice_piece(offset)?));
         }
         let first = runs.first()?;
+        let store = self.store.as_ref().filter(|_| !is_direct);
+        let mut assets = first.contents.request.job.settings.assets.iter();
+        if let Some(asset) = assets.find(|asset| asset.digest() == *digest)
+            && store.is_none()
+        {
+            // Members ask for several assets in turn, so a piece must not cost a copy of the whole.
+            let offset = usize::try_from(offset).ok()?;
+            let bytes = asset.bytes().len();
+            let mut piece = vec![0; bytes.checked_sub(offset)?.min(message::PIECE_BYTES)];
+            read_at(asset, offset, &mut piece).ok()?;
+            return Some((NatsReply::Piece { bytes: bytes as u64 }, piece));
+        }
         let is_shared = *digest == first.contents.job.module
             || *digest == first.contents.job.args
             || *digest == first.contents.job.world.environment
@@ -127,7 +140,7 @@ impl Coordinator {
             }
         };
         let length = bytes.len() as u64;
-        if let Some(store) = self.store.as_ref().filter(|_| !is_direct)
+        if let Some(store) = store
             && let Some(address) = store.address_of(digest, &bytes)
         {
             return Some((NatsReply::Stored { bytes: length, address }, Vec::new()));

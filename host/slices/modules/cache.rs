@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::code_files::{self, CachedCode, SNAPSHOTS, VERIFIER, bytes_of, path_in};
+use super::code_files::{self, CONTENTS, CachedCode, SNAPSHOTS, VERIFIER, bytes_of, path_in};
 use super::{Modules, code_name};
 use crate::digest::Digest;
 use crate::job::{built_in, is_reference};
@@ -77,6 +77,7 @@ pub struct CacheContents<'a> {
     /// The module of each file that is not unused.
     modules: HashMap<PathBuf, Digest>,
     snapshots: Vec<CachedCode>,
+    fetched: Vec<CachedCode>,
 }
 
 /// Result of a removal, in bytes.
@@ -103,7 +104,9 @@ impl<'a> CacheContents<'a> {
                 modules.remove(&path);
             }
         }
-        Ok(Self { paths, files, modules, snapshots: code_files::list(&cache.join(SNAPSHOTS))? })
+        let snapshots = code_files::list(&cache.join(SNAPSHOTS))?;
+        let fetched = code_files::list(&cache.join(CONTENTS))?;
+        Ok(Self { paths, files, modules, snapshots, fetched })
     }
 
     /// Returns the bytes of all code.
@@ -114,6 +117,11 @@ impl<'a> CacheContents<'a> {
     /// Returns the bytes of all stored snapshots.
     pub fn snapshot_bytes(&self) -> u64 {
         bytes_of(&self.snapshots)
+    }
+
+    /// Returns the bytes of the modules and assets that a member has fetched.
+    pub fn fetched_bytes(&self) -> u64 {
+        bytes_of(&self.fetched)
     }
 
     /// Returns the bytes of each known module that has code.
@@ -128,13 +136,14 @@ impl<'a> CacheContents<'a> {
         bytes
     }
 
-    /// Removes unused code, and then evicts code, and snapshots, above `bytes_max`.
+    /// Removes unused code, and then evicts contents and code, and snapshots, above `bytes_max`.
     pub fn prune(self, bytes_max: u64) -> io::Result<RemovedCode> {
         let (used, unused): (Vec<_>, Vec<_>) =
             self.files.into_iter().partition(|code| self.modules.contains_key(&code.path));
+        let used = [self.fetched, used].concat();
         let surplus = [&used, &self.snapshots].map(|files| code_files::surplus(files, bytes_max));
         let mut removed = remove(unused.iter().chain(surplus.into_iter().flatten()))?;
-        for directory in ["", VERIFIER, SNAPSHOTS] {
+        for directory in ["", VERIFIER, SNAPSHOTS, CONTENTS] {
             removed.freed_bytes += code_files::remove_abandoned(&self.paths.cache.join(directory));
         }
         Ok(removed)

@@ -14,6 +14,7 @@
 //! that another token's modules run on. The code of verifiers gets what runs leave of the budget.
 
 mod users;
+pub mod contents;
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write as _};
@@ -25,7 +26,7 @@ use std::time::{Duration, SystemTime};
 use parking_lot::Mutex;
 
 use self::users::CodeUsers;
-use super::code_files::{self, COST, SEAL, SNAPSHOTS, TEMPORARY, VERIFIER, path_in};
+use super::code_files::{self, CONTENTS, COST, SEAL, SNAPSHOTS, TEMPORARY, VERIFIER, path_in};
 use crate::base::digest::MacVerifier;
 use crate::base::private_file;
 use crate::digest::{Digest, MacKey};
@@ -162,14 +163,15 @@ impl CompiledCode {
         let users = self.users.get_or_init(|| Mutex::new(self.scan()));
         if self.write(name, code).is_ok() {
             self.record_use(&mut users.lock(), tenant, name, code.len() as u64 + MAC_BYTES as u64);
-            let _ = self.evict_for_verifiers();
+            let _ = self.evict_beside_runs();
         }
     }
 
-    /// Evicts the code of verifiers that does not fit beside the code of runs. Other processes
-    /// write both, so only the directories tell their sizes.
-    fn evict_for_verifiers(&self) -> io::Result<()> {
-        let files = code_files::list(&self.cache().join(VERIFIER))?;
+    /// Evicts the code of verifiers, and then fetched contents, that do not fit beside the code of
+    /// runs. Other processes write them too, so only the directories tell their sizes.
+    fn evict_beside_runs(&self) -> io::Result<()> {
+        let mut files = code_files::list(&self.cache().join(VERIFIER))?;
+        files.extend(code_files::list(&self.cache().join(CONTENTS))?);
         if files.is_empty() {
             return Ok(());
         }

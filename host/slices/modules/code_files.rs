@@ -16,6 +16,9 @@ pub const VERIFIER: &str = "verifier";
 /// Subdirectory with stored snapshots, whose files are like those of code.
 pub const SNAPSHOTS: &str = "snapshots";
 
+/// Subdirectory with the modules and assets that a member has fetched, in files named like code.
+pub const CONTENTS: &str = "contents";
+
 /// Extensions of code, of its seal, and of the gas that baseline code has used.
 pub const CODE: &str = "code";
 pub const SEAL: &str = "seal";
