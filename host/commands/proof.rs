@@ -4,6 +4,7 @@ mod read;
 mod check;
 mod pack;
 mod page;
+mod member;
 
 use std::path::{Path, PathBuf};
 
@@ -12,6 +13,7 @@ use clap::Subcommand;
 use serde_json::{Value, json};
 
 use self::check::{CHECK_EXAMPLES, CheckArgs};
+use self::member::{MEMBER_EXAMPLES, MemberProofArgs};
 use self::pack::{PACK_EXAMPLES, PackArgs};
 use self::page::{PAGE_EXAMPLES, PageArgs};
 use self::read::{ReadResult, SignedResult, read_each, report};
@@ -54,6 +56,9 @@ pub enum ProofCommand {
     /// Write a page that checks a proof in a browser, for a buyer without a node
     #[command(after_help = PAGE_EXAMPLES)]
     Page(PageArgs),
+    /// Print the proof of the cluster member that ran a job, as JSON
+    #[command(after_help = MEMBER_EXAMPLES)]
+    Member(MemberProofArgs),
     /// Check that proofs and certificates are well formed and signed, and show the signer; no slice
     /// is run
     #[command(after_help = VALIDATE_EXAMPLES)]
@@ -98,6 +103,7 @@ pub fn main(command: ProofCommand, session: &Session) -> anyhow::Result<ExitStat
         }
         ProofCommand::Pack(args) => pack::write(&args, session),
         ProofCommand::Page(args) => page::write(&args, session),
+        ProofCommand::Member(args) => member::fetch(&args, session),
         ProofCommand::Validate { files, signer, json } => {
             validate(&files, signer.as_deref(), json, session)
         }

@@ -1,16 +1,17 @@
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use axum::body::{Body, Bytes};
 use axum::http::header::ACCEPT;
 use axum::http::{HeaderMap, Request, Response};
-use compute_interface::client::ApiError;
-use compute_interface::negotiate::{BYTES, CERTIFICATE, JSON};
+use compute_interface::client::{ApiError, NodeClient};
+use compute_interface::negotiate::{BYTES, CERTIFICATE, JSON, PROOF};
 use compute_market::{COST_MAX, Money, SLICE_COST, ShowAccount};
-use compute_proof::{CERTIFICATE_BYTES_MAX, SliceProof};
+use compute_proof::{CERTIFICATE_BYTES_MAX, PROOF_BYTES_MAX, SliceProof};
 use compute_slices::job::built_in;
 use compute_slices::modules::StoredModules;
+use compute_slices::policy_warning::PolicyWarning;
 use compute_slices::runner::CacheSource;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
@@ -232,6 +233,7 @@ impl SellerSession {
             request.headers_mut().extend(headers);
             let response = node.send(request).await.map_err(ApiError::from)?;
             cost = cost_of(&response);
+            PolicyWarning::from_headers(response.headers()).iter().for_each(PolicyWarning::print);
             anyhow::Ok(api.bytes(api.accepted(response).await?, bytes_max).await?)
         };
         let mut sent = send.await;
@@ -274,4 +276,20 @@ fn cost_of(response: &Response<Body>) -> Option<Money> {
 
 fn encoded_id(proof: &SliceProof) -> String {
     utf8_percent_encode(proof.slice_id().as_str(), NON_ALPHANUMERIC).to_string()
+}
+
+/// Fetches the proof of the member that ran the job of `proof`; `None` if the node ran it.
+pub async fn member_proof(
+    api: &NodeClient,
+    proof: &SliceProof,
+) -> anyhow::Result<Option<SliceProof>> {
+    let path = format!("/v1/proofs/{}?member=true", encoded_id(proof));
+    let request = Request::get(path).header(ACCEPT, PROOF).body(Body::empty())?;
+    let response = match api.send(request).await {
+        Err(ApiError::Refused(problem)) if problem.code == "no_member_proof" => return Ok(None),
+        response => response?,
+    };
+    let found = SliceProof::from_bytes(&api.bytes(response, PROOF_BYTES_MAX).await?)?;
+    ensure!(found.claim() == proof.claim(), "the node has another result under this slice id");
+    Ok(Some(found))
 }

@@ -37,6 +37,7 @@ pub use compute_prices::PriceBoard;
 
 pub use self::board::paid_prices;
 pub use self::estimate::{EstimatedWork, WorkSample};
+pub use self::exchange::member_proof;
 pub use self::local::LocalParts;
 pub use self::options::{OnRemote, RemoteOptions};
 pub use self::order::RemoteOrder;

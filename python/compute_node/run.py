@@ -18,7 +18,7 @@ import httpx
 
 from .checking import JobProof
 from .connection import Connection, error_of
-from .errors import FalseResponse, GuestFailed, reading_response
+from .errors import FalseResponse, GuestFailed, NodeError, reading_response
 from .job import Job, RunBody, query
 from .order import Order, accept
 from .peer import Guest, Peer
@@ -59,6 +59,23 @@ class Result:
         """The end of the guest's log, as the node has stored it; it is fetched at the first use."""
         path = f"/v1/slices/{quote(self._slice_id, safe='')}/log"
         return self._connection.read("GET", path).decode()
+
+    def member_proof(self) -> bytes | None:
+        """Fetches the proof of the cluster member that ran the job; `None` if the node ran it."""
+        path = f"/v1/proofs/{quote(self._slice_id, safe='')}"
+        try:
+            proof = self._connection.read(
+                "GET", path, params=[("member", "true")], headers={"Accept": PROOF}
+            )
+        except NodeError as error:
+            if error.code == "no_member_proof":
+                return None
+            raise
+        with reading_response():
+            claim = read_proof(proof)["claim"]
+        if claim != read_proof(self.proof)["claim"]:
+            raise FalseResponse("the member's proof makes another claim")
+        return proof
 
 
 def run_slice(

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use crate::fake::{FakeMember, GivenBatch, message};
 use crate::server::{Member, NatsServer, serve, status, wait_for_members};
+use crate::signatures::machine_of;
 use crate::support::{Workplace, blake3, noise, reserve_port, wait_until};
 
 /// A lie, or none, for the control.
@@ -106,7 +107,7 @@ async fn a_member_that_lies_changes_no_result() {
             wait_for_members(&node, 1);
             let answer = node.transcode(SLICE);
             assert_eq!(
-                (&answer["proof"], &answer["signer"]),
+                (&answer["proof"], &machine_of(&node, &answer)),
                 (&blake3(SLICE).into(), &signer.into()),
                 "{lie:?}"
             );
@@ -177,7 +178,7 @@ async fn an_owner_cannot_crowd_out_the_reports_of_others() {
         for number in 1..=20 {
             let path = "/v1/slices?workload=transcode&owners=anna";
             let answer = node.post(path, &noise(number, 100)).json();
-            assert_eq!(answer["signer"], anna.public_key());
+            assert_eq!(machine_of(&node, &answer), anna.public_key());
         }
         // The node and its member must outlive the flood.
         (node, anna)
@@ -235,7 +236,7 @@ async fn an_owner_reaches_only_its_own_subjects() {
     let member = Member::join(&here.path("lab/anna.access").display().to_string());
     tokio::task::block_in_place(|| {
         wait_for_members(&node, 1);
-        assert_eq!(node.transcode(SLICE)["signer"], member.public_key());
+        assert_eq!(machine_of(&node, &node.transcode(SLICE)), member.public_key());
     });
     let listen = [
         ">",

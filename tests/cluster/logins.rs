@@ -9,6 +9,7 @@ use std::time::{Duration, SystemTime};
 use compute_host::cluster::{ClusterAccess, invite};
 
 use crate::server::{Member, NatsServer, serve, wait_for_members};
+use crate::signatures::machine_of;
 use crate::support::{Workplace, reserve_port, wait_until};
 
 /// Starts a server with credentials, and writes its files to `lab`.
@@ -46,7 +47,7 @@ fn an_expired_access_is_named_and_renewed_without_a_restart() {
     wait_until("the refusal", || member.has_logged("trying again: the access expired at "));
     here.run("cluster invite lab anna").output();
     wait_for_members(&node, 1);
-    assert_eq!(node.transcode(b"a slice")["signer"], member.public_key());
+    assert_eq!(machine_of(&node, &node.transcode(b"a slice")), member.public_key());
 }
 
 #[test]

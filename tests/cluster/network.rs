@@ -2,6 +2,7 @@
 
 use crate::line::Line;
 use crate::server::{Member, NatsServer, serve, wait_for_members};
+use crate::signatures::machine_of;
 use crate::support::{Workplace, noise, reserve_port, wait_until};
 
 #[test]
@@ -11,12 +12,12 @@ fn the_slices_of_a_member_that_is_cut_off_go_to_others() {
     let line = Line::to(server.address());
     let member = Member::join(&line.url());
     wait_for_members(&node, 1);
-    assert_eq!(node.transcode(b"before")["signer"], member.public_key());
+    assert_eq!(machine_of(&node, &node.transcode(b"before")), member.public_key());
     line.cut(true);
     let other = Member::join(&server.url());
     wait_for_members(&node, 2);
     for number in 0..10 {
-        let signer = &node.transcode(&noise(number, 50))["signer"];
+        let signer = &machine_of(&node, &node.transcode(&noise(number, 50)));
         assert_eq!(signer, &other.public_key(), "the node notices that nobody answers");
     }
     wait_for_members(&node, 1);
@@ -24,7 +25,8 @@ fn the_slices_of_a_member_that_is_cut_off_go_to_others() {
     line.cut(false);
     let mut slices = 100..;
     wait_until("the member", || {
-        node.transcode(&noise(slices.next().unwrap(), 50))["signer"] == member.public_key()
+        machine_of(&node, &node.transcode(&noise(slices.next().unwrap(), 50)))
+            == member.public_key()
     });
 }
 
@@ -61,7 +63,8 @@ fn of_three_servers_any_one_can_fail() {
     let (mut slices, mut restarted) = (0.., Vec::new());
     for server in running {
         wait_until("the member", || {
-            node.transcode(&noise(slices.next().unwrap(), 50))["signer"] == member.public_key()
+            machine_of(&node, &node.transcode(&noise(slices.next().unwrap(), 50)))
+                == member.public_key()
         });
         restarted.push(server.kill_and_restart());
     }

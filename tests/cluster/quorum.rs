@@ -2,10 +2,12 @@
 
 use std::num::NonZeroU8;
 
+use compute_host::proof::SliceProof;
 use serde_json::Value;
 
 use crate::fake::FakeMember;
 use crate::server::{Member, NatsServer, serve, status, wait_for_members};
+use crate::signatures::machine_of;
 use crate::support::seller::{Seller, money};
 use crate::support::{TestNode, Workplace, blake3, noise, wait_until};
 
@@ -72,7 +74,7 @@ fn a_slice_goes_only_to_the_owners_that_its_client_names() {
     wait_for_members(&node, 3);
     let signer = |query: &str, number| {
         let path = format!("/v1/slices?workload=transcode&{query}");
-        node.post(&path, &noise(number, 50)).json()["signer"].clone()
+        machine_of(&node, &node.post(&path, &noise(number, 50)).json())
     };
     for number in 0..10 {
         assert_eq!(signer("owners=bob", number), members[1].public_key());
@@ -144,7 +146,9 @@ async fn a_dispute_takes_back_the_pay_and_expels_the_owner() {
         here.config(config + "[cluster]\naudit_one_in = 0\n");
         serve(here, &server.url())
     });
-    let lies = tokio::spawn(FakeMember::join(&server, "mallory").await.lie());
+    let member = FakeMember::join(&server, "mallory").await;
+    let key = member.key.public();
+    let lies = tokio::spawn(member.lie());
     tokio::task::block_in_place(|| {
         wait_for_members(&seller.node, 1);
         seller.deposit("1000000", "enough for the gas limit");
@@ -158,7 +162,10 @@ async fn a_dispute_takes_back_the_pay_and_expels_the_owner() {
         assert_eq!([balances["owner:mallory"], balances["house"]], [money("0"); 2]);
         let evidence =
             format!("node-data/state/expelled/mallory/{}.proof", false_proof.claim_digest());
-        assert_eq!(std::fs::read(seller.node.here.path(evidence)).unwrap(), false_proof.to_bytes());
+        let evidence = std::fs::read(seller.node.here.path(evidence)).unwrap();
+        let evidence = SliceProof::from_bytes(&evidence).unwrap();
+        assert_eq!((evidence.claim(), evidence.signer()), (false_proof.claim(), key));
+        assert_eq!(false_proof.signer().to_string(), seller.node.here.public_key());
         assert_eq!(run().proof().unwrap().to_string(), blake3("data"));
     });
     lies.abort();
@@ -191,8 +198,8 @@ fn an_expelled_owner_gets_no_slice_until_it_is_readmitted() {
     assert_eq!(node.stop(), 0);
     let node = serve(&here, &server.url());
     assert_eq!(status(&node)["expelled"]["anna"], "late");
-    assert_eq!(run(&node, b"one", None).1["signer"], node.here.public_key());
+    assert_eq!(machine_of(&node, &run(&node, b"one", None).1), node.here.public_key());
     node.here.run("cluster readmit anna").is(0, "", "");
     wait_for_members(&node, 1);
-    assert_eq!(run(&node, b"two", None).1["signer"], member.public_key());
+    assert_eq!(machine_of(&node, &run(&node, b"two", None).1), member.public_key());
 }

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use rustix::process::Signal;
 
 use crate::server::{Member, NatsServer, cluster, serve, status, wait_for_members};
+use crate::signatures::machine_of;
 use crate::support::{Workplace, reserve_port, wait_until};
 
 /// A server on loopback that speaks as much of the protocol of NATS as a client needs to connect.
@@ -78,7 +79,7 @@ fn a_server_that_lets_the_network_in_gets_no_work() {
     wait_until("the refusal", || node.has_logged("`nats-server -a 127.0.0.1`"));
     let status = node.here.run("cluster status").output();
     assert!(status.contains("not used") && status.contains("`0.0.0.0`"), "{status}");
-    assert_eq!(node.transcode(b"a slice")["signer"], node.here.public_key());
+    assert_eq!(machine_of(&node, &node.transcode(b"a slice")), node.here.public_key());
     assert_eq!((open.count("PUB"), open.count("CONNECT")), (0, 2), "it gets no message at all");
 }
 

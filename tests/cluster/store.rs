@@ -5,6 +5,7 @@ use std::process::{Child, Command, Stdio};
 
 use crate::line::Line;
 use crate::server::{Member, NatsServer, status};
+use crate::signatures::machine_of;
 use crate::support::node::SERVE;
 use crate::support::{TestNode, Workplace, blake3, noise, require, reserve_port, wait_until};
 
@@ -12,7 +13,7 @@ const KEY: [(&str, &str); 2] =
     [("AWS_ACCESS_KEY_ID", "the-key"), ("AWS_SECRET_ACCESS_KEY", "the-secret")];
 
 /// Outputs the last 4 bytes of its first asset.
-const LAST: &str = r#"(module
+pub const LAST: &str = r#"(module
     (import "compute" "asset_len" (func $asset_len (param i32) (result i64)))
     (import "compute" "asset_read" (func $asset_read (param i32 i32 i64 i32) (result i32)))
     (import "compute" "output_write" (func $output_write (param i32 i32)))
@@ -83,7 +84,7 @@ fn members_read_long_assets_from_the_store() {
         );
         let proof = here.run("compute proof show --json out/slice.proof").output();
         let proof: serde_json::Value = serde_json::from_str(&proof).unwrap();
-        proof["signer"].as_str().unwrap().to_owned()
+        machine_of(&node, &proof).as_str().unwrap().to_owned()
     };
     let anna = Member::of("anna", &server);
     assert_eq!(run("anna"), anna.public_key());

@@ -10,7 +10,7 @@ use crate::base::shares::ShareRefused;
 use crate::digest::HashThreads;
 use crate::job::{RunSettings, Slice, Tenant};
 use crate::modules::StoredError;
-use crate::proof::{Blob, SliceProof};
+use crate::proof::{Blob, Certificate, SliceProof};
 use crate::sandbox::Input as _;
 use crate::{Finding, GuestError, GuestReader, JobInputs, Scrutiny, SliceSource, Verifier, judge};
 use compute_slices::runner::WorkloadRunner;
@@ -114,11 +114,14 @@ impl DisputedJob {
     fn blame(&self, dispute: &Dispute, why: &str, runner: &WorkloadRunner) {
         let claim = self.proof.claim();
         tracing::error!(claim = %claim.digest(), "a dispute has refuted a proof: {why}");
-        // Anybody can sign a claim, so the stored proof is better evidence than the buyer's.
-        let stored = runner.proof(&self.tenant, claim.slice_id()).unwrap_or_default();
-        let evidence = stored.as_ref().filter(|it| it.claim() == claim).unwrap_or(&self.proof);
+        // The buyer's proof has the node's signature, which is no evidence against an owner.
+        let stored = runner.member_proof(&self.tenant, claim.slice_id()).unwrap_or_default();
+        let certificate = runner.certificate(&self.tenant, claim.slice_id()).unwrap_or_default();
         for owner in dispute.authors().iter().filter_map(|owner| owner.parse().ok()) {
-            runner.blame(&owner, evidence, why);
+            let mut certified = certificate.iter().flat_map(Certificate::proofs);
+            let own = certified.find(|it| it.owner == owner).map(|it| &it.proof);
+            let evidence = own.or(stored.as_ref()).filter(|it| it.claim() == claim);
+            runner.blame(&owner, evidence.unwrap_or(&self.proof), why);
         }
     }
 }

@@ -12,7 +12,6 @@ use super::earnings::Pay;
 use super::threads::ThreadsError;
 use crate::digest::Digest;
 use crate::job::{JobError, Placement, Policy, SliceError, SliceId};
-use crate::key::NodeKey;
 use crate::limits::Limits;
 use crate::modules::ModulesError;
 use crate::proof::{
@@ -40,7 +39,7 @@ impl CacheSource {
 }
 
 /// The result of a finished run.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct RunResult {
     pub outcome: Outcome,
     pub proof: SliceProof,
@@ -51,6 +50,9 @@ pub struct RunResult {
     pub agreement: Option<Agreement>,
     /// Pay of the owners whose machines ran the slice; empty if this node did.
     pub pay: Vec<Pay>,
+    /// The proof of the member that ran the slice, once this node has signed `proof`.
+    #[doc(hidden)]
+    pub member_proof: Option<Box<SliceProof>>,
     /// Digest of the job: of everything that decides the result.
     pub(super) job: Digest,
 }
@@ -162,6 +164,7 @@ impl RunResult {
             log: remark_on(proof.outcome(), &limits).unwrap_or_default().into(),
             agreement: None,
             pay: Vec::new(),
+            member_proof: None,
             job: proof.job().digest(),
             proof,
         }
@@ -186,7 +189,8 @@ impl RunResult {
     /// Returns its approximate size in memory, in bytes.
     pub(super) fn bytes(&self) -> u64 {
         const RECORD: usize = 1024;
-        (RECORD + self.output.as_ref().map_or(0, Vec::len) + self.log.len()) as u64
+        let records = 1 + usize::from(self.member_proof.is_some());
+        (records * RECORD + self.output.as_ref().map_or(0, Vec::len) + self.log.len()) as u64
     }
 }
 
@@ -215,23 +219,20 @@ impl UnsignedResult {
         self.proof.claim()
     }
 
-    /// Signs results with one signature.
-    pub(super) fn sign_all(results: Vec<Self>, key: &NodeKey) -> Vec<RunResult> {
-        let (mut unsigned, mut rest) = (Vec::new(), Vec::new());
-        for Self { proof, output, log, job } in results {
-            unsigned.push(proof);
-            rest.push((output, log, job));
-        }
-        let signed = SliceProof::sign_all(unsigned, key).into_iter().zip(rest);
-        let result = |(proof, (output, log, job)): (SliceProof, _)| RunResult {
+    pub(super) fn unsigned_proof(&self) -> UnsignedProof {
+        self.proof.clone()
+    }
+
+    pub(super) fn with_proof(self, proof: SliceProof) -> RunResult {
+        RunResult {
             outcome: proof.outcome(),
-            output: Some(output),
+            output: Some(self.output),
             proof,
-            log,
+            log: self.log,
             agreement: None,
             pay: Vec::new(),
-            job,
-        };
-        signed.map(result).collect()
+            member_proof: None,
+            job: self.job,
+        }
     }
 }

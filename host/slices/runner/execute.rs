@@ -8,6 +8,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use super::active_runs::RunProgress;
 use super::answer::{CacheSource, RunAnswer, RunError, RunResult, UnsignedResult};
+use super::proof_store::ProofRecord;
 use super::{ResultKey, RunnerCore};
 use crate::digest::Digest;
 use crate::job::{
@@ -64,13 +65,14 @@ impl RunnerCore {
         digest: Digest,
     ) -> Result<Option<RunAnswer>, RunError> {
         let (tenant, id) = key;
-        let in_memory = self.results.get(key);
+        let in_memory = self.in_memory(key);
         let known = match (in_memory, &self.store) {
             (Some(result), _) => Some(RunAnswer { result, source: CacheSource::Memory }),
-            (None, Some(store)) => match store.result(tenant, id)? {
-                Some((proof, agreement)) => {
+            (None, Some(store)) => match self.stored(tenant, id)? {
+                Some(ProofRecord { proof, member_proof, agreement }) => {
                     let log = store.log(tenant, &proof)?;
-                    let result = RunResult { agreement, log, ..RunResult::from_proof(proof) };
+                    let result =
+                        RunResult { log, agreement, member_proof, ..RunResult::from_proof(proof) };
                     Some(RunAnswer { result: Arc::new(result), source: CacheSource::Store })
                 }
                 None => None,

@@ -6,6 +6,7 @@
 
 mod names;
 mod recent;
+mod record;
 mod table;
 
 use std::collections::{BTreeMap, HashSet};
@@ -18,6 +19,7 @@ use parking_lot::Mutex;
 
 use self::names::{KnownNames, NameList, name, tenant_in};
 use self::recent::{RecentProof, RecentProofs};
+pub(super) use self::record::{NewRecord, ProofRecord};
 use self::table::{ProofTable, stored_part};
 use super::earnings::Earnings;
 use crate::digest::Digest;
@@ -31,7 +33,7 @@ use crate::storage::StorageError;
 pub struct NewProof<'a> {
     pub tenant: &'a Tenant,
     pub proof: &'a SliceProof,
-    /// Proofs of several owners, `proof` among them.
+    /// Proofs of several owners, which make the claim of `proof`.
     pub agreement: Option<&'a Agreement>,
     /// Log of the run, whose end is stored.
     pub log: &'a [u8],
@@ -207,9 +209,17 @@ impl ProofStore {
         tenant: &Tenant,
         id: &SliceId,
     ) -> Result<Option<(SliceProof, Option<Agreement>)>, StorageError> {
+        Ok(self.record(tenant, id)?.map(|record| (record.proof, record.agreement)))
+    }
+
+    pub(super) fn record(
+        &self,
+        tenant: &Tenant,
+        id: &SliceId,
+    ) -> Result<Option<ProofRecord>, StorageError> {
         match self.beside_table(&name(tenant, id)) {
-            Some(recent) => Ok(recent.map(|recent| (recent.proof, None))),
-            None => self.table()?.result(tenant, id),
+            Some(recent) => Ok(recent.map(|recent| recent.proof.into())),
+            None => self.table()?.record(tenant, id),
         }
     }
 
@@ -262,6 +272,10 @@ impl ProofStore {
         &self,
         proofs: &[P],
     ) -> Result<(), StorageError> {
+        self.insert_records(&proofs.iter().copied().map(NewRecord::from).collect::<Vec<_>>())
+    }
+
+    pub(super) fn insert_records(&self, proofs: &[NewRecord<'_>]) -> Result<(), StorageError> {
         if self.insert_beside(proofs)? {
             return Ok(());
         }
@@ -271,16 +285,13 @@ impl ProofStore {
     }
 
     /// Stores proofs without the table. Returns `false` if that is impossible.
-    fn insert_beside<'a, P: Into<NewProof<'a>> + Copy>(
-        &self,
-        proofs: &[P],
-    ) -> Result<bool, StorageError> {
+    fn insert_beside(&self, proofs: &[NewRecord<'_>]) -> Result<bool, StorageError> {
         let beside = &mut *self.beside.lock();
         let Some(names) = &beside.names else { return Ok(false) };
-        let recent = proofs.iter().map(|proof| {
-            let NewProof { tenant, proof, agreement, log } = (*proof).into();
+        let recent = proofs.iter().map(|NewRecord { new, member_proof }| {
+            let NewProof { tenant, proof, agreement, log } = *new;
             let name = name(tenant, proof.slice_id());
-            let is_plain = agreement.is_none() && !names.may_have(&name);
+            let is_plain = member_proof.is_none() && agreement.is_none() && !names.may_have(&name);
             let log = stored_part(proof.outcome(), log).into_owned();
             is_plain.then(|| RecentProof { name, proof: proof.clone(), log })
         });

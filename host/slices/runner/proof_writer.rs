@@ -11,12 +11,14 @@ use tokio::sync::oneshot;
 use super::answer::{CacheSource, RunAnswer, RunError, RunResult, UnsignedResult};
 use super::billing::Billing;
 use super::earnings;
+use super::proof_store::NewRecord;
+use super::signed_proofs::without_signature;
 use super::single_flight::Leader;
 use super::{NewProof, ResultKey, RunStep, RunnerCore};
 use crate::base::round_robin::RoundRobin;
 use crate::digest::Digest;
 use crate::job::Tenant;
-use crate::proof::{BATCH_MAX, Claim};
+use crate::proof::{BATCH_MAX, Claim, SliceProof, UnsignedProof};
 use crate::storage::StorageError;
 
 /// Time for which a runner that gathers results waits for more of them. A signature takes 20 us,
@@ -53,7 +55,7 @@ impl PendingReply {
         let _ = reply.send(RunStep::Done(result));
     }
 
-    /// Signs a result, unless another machine has done so, makes its proof durable, then sends it.
+    /// Signs a result, also that of another machine, makes its proof durable, then sends it.
     /// If there already is a proof, the new one must make the same claim. A result that `bill`
     /// does not cover is discarded, because a stored one could be read for free.
     pub fn persist_and_send(
@@ -69,10 +71,8 @@ impl PendingReply {
         if let Some(Err(error)) = bill.map(|bill| bill.cover(result.claim())) {
             return self.send(Err(error.into()));
         }
-        // The proof of another machine may add an agreement of owners.
-        let is_stored = known.is_some() && matches!(result, FinishedResult::Own(_));
         let writer = self.core.writer.clone();
-        writer.add(FinishedRun { reply: self, result, is_stored });
+        writer.add(FinishedRun { reply: self, result, is_known: known.is_some() });
     }
 }
 
@@ -103,14 +103,43 @@ impl FinishedResult {
             Self::Cluster(result) => result.proof.claim(),
         }
     }
+
+    fn unsigned_proof(&self) -> UnsignedProof {
+        match self {
+            Self::Own(result) => result.unsigned_proof(),
+            Self::Cluster(result) => without_signature(&result.proof),
+        }
+    }
+
+    fn with_proof(self, proof: SliceProof) -> RunResult {
+        match self {
+            Self::Own(result) => result.with_proof(proof),
+            Self::Cluster(result) => {
+                RunResult { proof, member_proof: Some(result.proof.into()), ..result }
+            }
+        }
+    }
 }
 
 /// A run whose proof is not stored yet.
 struct FinishedRun {
     reply: PendingReply,
     result: FinishedResult,
-    /// Whether the store already has a proof of this claim.
-    is_stored: bool,
+    /// Whether there already is a proof of this claim.
+    is_known: bool,
+}
+
+impl FinishedRun {
+    /// Returns whether the stored proofs stay. A repeated run replaces them only to add an
+    /// agreement, or the first proof of a member.
+    fn is_stored(&self) -> bool {
+        let FinishedResult::Cluster(result) = &self.result else { return self.is_known };
+        let (tenant, id) = self.reply.leader.key();
+        let stored = || self.reply.core.stored(tenant, id).ok().flatten();
+        self.is_known
+            && result.agreement.is_none()
+            && stored().is_some_and(|stored| stored.member_proof.is_some())
+    }
 }
 
 /// Signs and stores new proofs together. While one thread works on a batch, further results
@@ -210,29 +239,27 @@ impl WriterGuard {
 /// Signs, stores and sends the results of one runner.
 fn finish(finished: Vec<FinishedRun>) {
     let Some(core) = finished.first().map(|run| run.reply.core.clone()) else { return };
-    let (mut replies, mut own, mut cluster) = (Vec::new(), Vec::new(), Vec::new());
-    for FinishedRun { reply, result, is_stored } in finished {
-        replies.push((reply, is_stored));
-        match result {
-            FinishedResult::Own(result) => {
-                own.push(result);
-                cluster.push(None);
-            }
-            FinishedResult::Cluster(result) => cluster.push(Some(result)),
-        }
+    let unsigned = finished.iter().map(|run| run.result.unsigned_proof()).collect();
+    let proofs = SliceProof::sign_all(unsigned, &core.signer.key());
+    let mut replies = Vec::new();
+    let mut signed = Vec::new();
+    for (run, proof) in finished.into_iter().zip(proofs) {
+        let is_stored = run.is_stored();
+        replies.push((run.reply, is_stored));
+        signed.push(Arc::new(run.result.with_proof(proof)));
     }
-    let mut own = UnsignedResult::sign_all(own, &core.signer.key()).into_iter();
-    let signed = cluster.into_iter().filter_map(|result| result.or_else(|| own.next()));
-    let signed: Vec<Arc<RunResult>> = signed.map(Arc::new).collect();
-    let new: Vec<NewProof<'_>> = replies
+    let new: Vec<NewRecord<'_>> = replies
         .iter()
         .zip(&signed)
         .filter(|((_, is_stored), _)| !is_stored)
-        .map(|((reply, _), result)| NewProof {
-            tenant: &reply.leader.key().0,
-            proof: &result.proof,
-            agreement: result.agreement.as_ref(),
-            log: &result.log,
+        .map(|((reply, _), result)| NewRecord {
+            new: NewProof {
+                tenant: &reply.leader.key().0,
+                proof: &result.proof,
+                agreement: result.agreement.as_ref(),
+                log: &result.log,
+            },
+            member_proof: result.member_proof.as_deref(),
         })
         .collect();
     // The earnings come first: after a crash between both writes, a slice runs and earns again.
@@ -244,7 +271,7 @@ fn finish(finished: Vec<FinishedRun>) {
         earnings::record(market, pay)
     });
     let stored = earned.and_then(|()| match &core.store {
-        Some(store) if !new.is_empty() => store.insert(&new),
+        Some(store) if !new.is_empty() => store.insert_records(&new),
         _ => Ok(()),
     });
     let stored = stored.map_err(Arc::new);

@@ -12,6 +12,7 @@ use super::summary::{RunState, RunSummary};
 use crate::digest::Digest;
 use crate::job::{LimitsChoice, SliceId, Tenant, Workload};
 use crate::queue::{Queue, RetryError, TaskId, TaskKind, TaskPhase, TaskStoreError};
+use crate::runner::WorkloadRunner;
 use crate::sandbox::Outcome;
 use crate::tasks::{SliceKind, Task, TaskOutcome};
 
@@ -28,6 +29,7 @@ pub trait ListedKind: TaskKind {
     /// Opens a file of a task that has ended as [`ListedEnd::Files`].
     fn open(
         &self,
+        _runner: &WorkloadRunner,
         _id: &TaskId,
         _outcome: &Self::Outcome,
         _file: TaskFile,
@@ -165,7 +167,7 @@ impl<K: ListedKind> AnyQueue for Queue<K> {
         file: TaskFile,
     ) -> Result<Option<ImmutableContent>, HttpProblem> {
         let outcome = self.kind().read(tenant, id)?.and_then(|known| known.ending);
-        outcome.and_then(|outcome| self.kind().open(id, &outcome, file)).transpose()
+        outcome.and_then(|outcome| self.kind().open(self.runner(), id, &outcome, file)).transpose()
     }
 
     fn retry(

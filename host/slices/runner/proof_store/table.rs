@@ -12,9 +12,9 @@ use parking_lot::Mutex;
 pub use self::logs::stored_part;
 use super::super::earnings::Earnings;
 use super::names::{id_in, name, tenant_in};
-use super::{MovedAside, NewProof, NumberedProofs};
+use super::{MovedAside, NewProof, NewRecord, NumberedProofs, ProofRecord};
 use crate::job::{OwnerName, SliceId, Tenant};
-use crate::proof::{Agreement, SliceProof};
+use crate::proof::SliceProof;
 use crate::storage::{Batch, Database, Evicted, Retention, StorageError, decode, unused_path};
 
 /// Version of the record formats below.
@@ -104,30 +104,22 @@ impl ProofTable {
     }
 
     fn proof(&self, tenant: &Tenant, id: &SliceId) -> Result<Option<SliceProof>, StorageError> {
-        Ok(self.result(tenant, id)?.map(|(proof, _)| proof))
+        Ok(self.record(tenant, id)?.map(|record| record.proof))
     }
 
-    /// Returns the proof under `id` in `tenant`, and the agreement if several owners have proved
-    /// the result. A proof that is damaged, or not on disk, counts as missing.
-    pub fn result(
+    /// Returns the record under `id` in `tenant`. One that is damaged, or not on disk, counts as
+    /// missing.
+    pub fn record(
         &self,
         tenant: &Tenant,
         id: &SliceId,
-    ) -> Result<Option<(SliceProof, Option<Agreement>)>, StorageError> {
+    ) -> Result<Option<ProofRecord>, StorageError> {
         let value = self.database.get(&proof_key(&name(tenant, id)))?;
         let durable = |value: &&[u8]| {
             value.get(..8).is_some_and(|sequence| self.database.is_flushed(number(sequence)))
         };
         let bytes = value.as_deref().filter(durable).and_then(|value| value.get(8..));
-        let read = |bytes: &[u8]| {
-            if Agreement::is_begun_by(bytes) {
-                let agreement = Agreement::from_stored_bytes(bytes).ok()?;
-                Some((agreement.proofs()[0].proof.clone(), Some(agreement)))
-            } else {
-                Some((SliceProof::from_stored_bytes(bytes).ok()?, None))
-            }
-        };
-        Ok(bytes.and_then(read).filter(|(proof, _)| proof.slice_id() == id))
+        Ok(bytes.and_then(ProofRecord::read).filter(|record| record.proof.slice_id() == id))
     }
 
     /// Returns the log of the run that a stored proof is about; an empty one if it was evicted.
@@ -187,7 +179,7 @@ impl ProofTable {
 
     /// Stores proofs, each in its tenant, and returns when they are durable. After an error, each
     /// proof may or may not be stored. Among several proofs with one name, the last one wins.
-    pub fn insert<'a, P: Into<NewProof<'a>> + Copy>(
+    pub fn insert<'a, P: Into<NewRecord<'a>> + Copy>(
         &self,
         proofs: &[P],
     ) -> Result<(), StorageError> {
@@ -204,7 +196,7 @@ impl ProofTable {
 
     /// Writes the proofs and evicts what exceeds the limit, in one batch. Returns the last proof's
     /// sequence number.
-    fn insert_batch<'a, P: Into<NewProof<'a>> + Copy>(
+    fn insert_batch<'a, P: Into<NewRecord<'a>> + Copy>(
         &self,
         proofs: &[P],
     ) -> Result<u64, StorageError> {
@@ -217,11 +209,12 @@ impl ProofTable {
         // Changes in the batch that the database does not show yet.
         let (mut written, mut names) = (HashMap::new(), HashMap::new());
         for new in proofs {
-            let NewProof { tenant, proof, agreement, log } = (*new).into();
+            let record: NewRecord<'_> = (*new).into();
+            let NewProof { tenant, proof, log, .. } = record.new;
             let name = name(tenant, proof.slice_id());
             let key = proof_key(&name);
             let mut value = sequence.to_be_bytes().to_vec();
-            value.extend(agreement.map_or_else(|| proof.to_bytes(), Agreement::to_bytes));
+            record.write(&mut value);
             let older = match written.insert(name.clone(), sequence) {
                 Some(older) => Some(older),
                 None => self.database.get(&key)?.map(|it| number(it.get(..8).unwrap_or_default())),
