@@ -22,10 +22,12 @@ use tokio_util::sync::CancellationToken;
 pub use self::component::ComponentTool;
 pub use self::python::PythonTool;
 use crate::agent::SessionAgent;
-use crate::session::{RUN_PYTHON, StepLimits};
+use crate::session::{RUN_PYTHON, StepLimits, ToolClient};
 use compute_base::blocking::blocking;
 use compute_batch::BatchClient;
 use compute_market::{Order, within};
+use compute_slices::job::PolicyChoice;
+use compute_slices::policy_warning::PolicyWarning;
 
 /// Interval at which a client that asks for progress hears of a running call.
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);
@@ -36,7 +38,9 @@ pub const MESSAGE_BYTES_MAX: usize = 8 << 20;
 /// A clone serves the same session.
 #[derive(Clone)]
 pub struct ToolServer {
-    client: BatchClient,
+    client: ToolClient,
+    /// The warning of an HTTP request. A command learns of one with each run.
+    pub(crate) warning: Option<PolicyWarning>,
     limits: StepLimits,
     python: Option<PythonTool>,
     agent: SessionAgent,
@@ -52,12 +56,14 @@ pub struct ToolServer {
 impl ToolServer {
     pub fn new(
         client: BatchClient,
+        policy: PolicyChoice,
         limits: StepLimits,
         python: Option<PythonTool>,
         components: Vec<ComponentTool>,
     ) -> Self {
         Self {
-            client,
+            client: ToolClient { client, policy: Some(policy) },
+            warning: None,
             limits,
             python,
             agent: SessionAgent::default(),
@@ -157,6 +163,10 @@ impl ServerHandler for ToolServer {
         let result = called.unwrap_or_else(|| Err(anyhow!("the call was cancelled")));
         // A model can act on the result of a tool, but sees no error of the protocol.
         let failed = |error| CallToolResult::error(vec![ContentBlock::text(format!("{error:#}"))]);
-        Ok(result.unwrap_or_else(failed).into())
+        let mut result = result.unwrap_or_else(failed);
+        if let Some(warning) = self.warning.clone().or_else(PolicyWarning::take_printed) {
+            result.content.push(ContentBlock::text(format!("Warning: {}", warning.text())));
+        }
+        Ok(result.into())
     }
 }

@@ -30,6 +30,8 @@ use compute_python_data::NAME;
 use compute_sandbox::{ArchiveWriter, Priority};
 use compute_slices::batch::BatchRunner;
 use compute_slices::modules::{ModuleKey, ModuleName};
+use compute_slices::policy_warning::PolicyWarning;
+use compute_slices::routes::policy::PolicyQuery;
 use compute_slices::service::SliceService;
 
 /// Most components that one request names as tools. Each is read from the disk.
@@ -106,7 +108,7 @@ impl AgentService {
     fn server(
         &self,
         caller: &Caller,
-        query: &McpQuery,
+        PolicyQuery { query, policy }: PolicyQuery<McpQuery>,
         client: Digest,
     ) -> Result<ToolServer, HttpProblem> {
         if query.tool.len() > COMPONENTS_MAX {
@@ -127,8 +129,9 @@ impl AgentService {
         let tenant = caller.tenant.clone();
         let node =
             BatchRunner { runner, stored_assets, defaults, tenant, priority: Priority::Background };
-        let server =
-            |python| ToolServer::new(NodeClient::InProcess(node), limits, python, components);
+        let server = |python| {
+            ToolServer::new(NodeClient::InProcess(node), policy, limits, python, components)
+        };
         let runtime = query.runtime.as_deref().unwrap_or(NAME);
         match self.runtime(runtime) {
             Err(problem) if query.runtime.is_some() => return Err(problem),
@@ -165,13 +168,18 @@ fn no_session() -> HttpProblem {
 async fn mcp(
     State(service): State<AgentService>,
     caller: Caller,
-    Parameters(query): Parameters<McpQuery>,
+    Parameters(query): Parameters<PolicyQuery<McpQuery>>,
     request: Request,
 ) -> Result<Response, HttpProblem> {
-    let session = query.session().to_owned();
+    caller.require(Permission::Run)?;
+    let SliceService { defaults, runner, .. } = &service.slices;
+    defaults.policy(&caller.tenant, &query.policy, runner)?;
+    let warning = PolicyWarning::of_job(defaults, &caller.tenant, &query.policy, runner);
+    let session = query.query.session().to_owned();
     let client = client_of(request.headers());
-    let server =
-        service.on_disk(&caller, move |it, caller| it.server(caller, &query, client)).await?;
+    let mut server =
+        service.on_disk(&caller, move |it, caller| it.server(caller, query, client)).await?;
+    server.warning.clone_from(&warning);
     let pools = &service.slices.pools;
     let run = pools.runs.reserve(&caller.tenant, 1)?;
     let mut memory = pools.memory_of(&caller.tenant)?;
@@ -179,7 +187,7 @@ async fn mcp(
     let spool = BodySpool { pools, owner: &caller.tenant, bytes_max: MESSAGE_BYTES_MAX as u64 };
     let body = spool.collect(Request::from_parts(head.clone(), body), &mut memory).await?;
     let exchange = McpExchange { calls: service.calls, tenant: caller.tenant, session, server };
-    Ok(exchange.respond(head, body.into(), (run, memory)).await)
+    Ok((warning, exchange.respond(head, body.into(), (run, memory)).await).into_response())
 }
 
 /// Shows a runtime. A job can name its root tree in a part `asset_digest`.

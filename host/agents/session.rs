@@ -25,7 +25,7 @@ use compute_proof::SliceProof;
 use compute_sandbox::limits::Limits;
 use compute_sandbox::{Outcome, OutputSource, WorldSettings};
 use compute_slices::batch::{BatchFile, BatchRequest};
-use compute_slices::job::LimitsChoice;
+use compute_slices::job::{LimitsChoice, PolicyChoice};
 use compute_slices::runner::{RunAnswer, RunResult};
 
 pub const RUN_PYTHON: &str = "run_python";
@@ -43,6 +43,14 @@ pub struct StepLimits {
     pub choice: LimitsChoice,
     /// `None` if a remote decides it.
     pub output_bytes: Option<u64>,
+}
+
+/// The client that runs all calls of tools.
+#[derive(Clone)]
+pub struct ToolClient {
+    pub client: BatchClient,
+    /// `None` keeps the runs on the node.
+    pub policy: Option<PolicyChoice>,
 }
 
 pub struct StepCall {
@@ -114,7 +122,7 @@ impl PythonSession {
     /// Runs one step. A step that is cancelled changes nothing.
     pub(crate) async fn run(
         &self,
-        client: &BatchClient,
+        client: &ToolClient,
         runtimes: &Runtimes,
         runtime: StoredRuntime,
         limits: StepLimits,
@@ -156,14 +164,15 @@ pub async fn warm_up(
     let directory = tempfile::tempdir()?;
     let session = PythonSession::of(Workspace::hosted(directory.path())?);
     let call = StepCall { code: String::new(), reset: false, agent: SessionAgent::default() };
-    let report = session.run(client, runtimes, runtime, limits, call).await?;
+    let client = ToolClient { client: client.clone(), policy: None };
+    let report = session.run(&client, runtimes, runtime, limits, call).await?;
     ensure!(!report.failed, "{}", report.notes.join("; "));
     Ok(())
 }
 
 /// Runs the job of a call of `tool` on a temporary file.
 pub async fn run_on(
-    client: &BatchClient,
+    ToolClient { client, policy }: &ToolClient,
     tool: &str,
     request: BatchRequest,
     slice: &Path,
@@ -173,6 +182,7 @@ pub async fn run_on(
     }
     let copy = Some(Binary::of_path(std::path::absolute(slice)?));
     let file = BatchFile { path: Binary::of_path(tool.into()), copy, known_output: None };
+    let request = policy.iter().fold(request, BatchRequest::with_policy);
     run_one(client, BatchRequest { files: vec![file], ..request }).await
 }
 

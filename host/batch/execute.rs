@@ -58,6 +58,8 @@ pub struct BatchArgs {
     /// Print one JSON object per file instead
     #[arg(long)]
     pub json: bool,
+    #[command(flatten)]
+    pub policy: PolicyChoice,
 }
 
 /// Shows a batch to the user of a command.
@@ -87,7 +89,8 @@ pub fn of_workload(
     BatchRequest { files, guest, args, ..of_module(workload.digest(), workload.name) }
 }
 
-/// Returns the request to run a stored module, without files and with all defaults.
+/// Returns the request to run a stored module, without files and with all defaults. It stays on
+/// the node until [`BatchRequest::with_policy`] gives it the policy of its job.
 pub fn of_module(module: Digest, name: &str) -> BatchRequest {
     BatchRequest {
         files: Vec::new(),
@@ -100,9 +103,10 @@ pub fn of_module(module: Digest, name: &str) -> BatchRequest {
         world: WorldSettings::default(),
         id: None,
         no_cache: false,
-        policy: PolicyChoice::default(),
+        policy: PolicyChoice::HERE,
         with_output: true,
         with_compiling: true,
+        with_warning: false,
         is_streamed: false,
     }
 }
@@ -130,10 +134,11 @@ pub fn assets<'a>(
 pub fn execute(
     session: &Session,
     args: &BatchArgs,
-    mut request: BatchRequest,
+    request: BatchRequest,
     spool: &mut Spool,
     reporter: &mut impl BatchReporter,
 ) -> anyhow::Result<ExitStatus> {
+    let mut request = request.with_policy(&args.policy);
     let files = request.files.iter().map(|file| file.path.clone().into_path()).collect();
     let runtime = runtime()?;
     let jobs = args.jobs.map(|jobs| jobs as usize);
@@ -189,8 +194,8 @@ fn sample(
     let mut claims = Vec::new();
     for index in 0..count {
         let files = vec![files[(2 * index + 1) * files.len() / (2 * count)].1.clone()];
-        let policy = PolicyChoice::default();
-        let one = BatchRequest { files, policy, id: None, with_output: false, ..request.clone() };
+        let one =
+            BatchRequest { files, id: None, with_output: false, ..request.clone().kept_here() };
         let answer = runtime.block_on(run_one(&client, one)).context("cannot estimate the cost")?;
         claims.push(answer.result.proof.claim().clone());
     }

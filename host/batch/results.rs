@@ -16,11 +16,12 @@ use compute_base::blocking::blocking;
 use compute_base::process;
 use compute_interface::client::NodeClient;
 use compute_interface::terminal::print_error;
-use compute_sandbox::Confinement;
+use compute_sandbox::{Confinement, Priority};
 use compute_slices::batch::{
     AssetSource, Batch, BatchEvent, BatchPart, BatchRequest, BatchRunner, EventReader, GuestSource,
 };
 use compute_slices::job::built_in_named;
+use compute_slices::policy_warning::PolicyWarning;
 use compute_slices::runner::{RunAnswer, RunProgress};
 
 pub const ENDED_EARLY: &str = "the running node has ended before all slices were done";
@@ -79,7 +80,10 @@ pub async fn run_one_logged(
     let parts = match client.clone() {
         // The queue needs the type of an error, to decide on another attempt.
         NodeClient::InProcess(node) => {
+            // A server warns in its response.
+            request.with_warning &= node.priority == Priority::Command;
             let batch = blocking(move || Batch::open(request, &node)).await??;
+            batch.warning.iter().for_each(PolicyWarning::print);
             let progress = RunProgress::default();
             let ran = batch.run_first(&progress).await?;
             *timeout_log = progress.timeout_log();
@@ -143,6 +147,7 @@ fn results_here(
             process::check_threads(process::THREADS_RESERVED)?;
         }
         let batch = Batch::open(request, &node)?;
+        batch.warning.iter().for_each(PolicyWarning::print);
         if is_of_others {
             let confinement = node.runner.modules().confinement();
             let missing = confinement.map(Confinement::missing).unwrap_or_default();
@@ -168,6 +173,9 @@ fn results_of_node(
         let mut reader = EventReader::default();
         let sent = node.follow(&request, tokio::io::empty(), |event| {
             is_compiling.store(event == BatchEvent::Compiling, Ordering::Relaxed);
+            if let BatchEvent::Warning(warning) = &event {
+                warning.print();
+            }
             if let Some(part) = reader.read(event).transpose() {
                 drop(results.send(part.map_err(|message| anyhow::anyhow!(message))));
             }

@@ -63,6 +63,7 @@ pub struct SliceConfig {
     pub slice_bytes_max: u64,
     pub gate: GateLimits,
     pub models_bytes_max: u64,
+    pub has_quorum: bool,
 }
 
 /// The routes that a command needs. This process opens only their stores.

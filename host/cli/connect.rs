@@ -68,6 +68,7 @@ impl LocalNode for DataDir {
             slice_bytes_max: config.compute.slice_bytes_max,
             gate: config.gate,
             models_bytes_max: config.models.bytes_max,
+            has_quorum: config.cluster.quorum.is_some(),
         })
     }
 

@@ -21,7 +21,7 @@ use compute_base::{private_file, program};
 use compute_batch::{BatchClient, Session, with_step_client};
 use compute_interface::client::{BlockingClient, NodeClient};
 use compute_sandbox::THIS_PROGRAM;
-use compute_slices::job::LimitsChoice;
+use compute_slices::job::{LimitsChoice, PolicyChoice};
 use compute_slices::modules::{ModuleKey, ModuleName};
 
 const POLL_EVERY: Duration = Duration::from_millis(20);
@@ -46,6 +46,8 @@ pub struct McpArgs {
     tools: Vec<ModuleKey>,
     #[command(flatten)]
     limits: LimitsChoice,
+    #[command(flatten)]
+    policy: PolicyChoice,
 }
 
 pub const MCP_EXAMPLES: &str = "\
@@ -61,6 +63,7 @@ DIR/.session, which also has a copy of each file that a step has replaced. Limit
 call, and --cost-max to all.";
 
 pub fn serve(args: McpArgs, session: &Session) -> anyhow::Result<ExitStatus> {
+    args.policy.check()?;
     let stored = session.node.modules()?;
     let mut components = Vec::new();
     for key in &args.tools {
@@ -71,7 +74,7 @@ pub fn serve(args: McpArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let limits = runtime::step_limits(args.limits, session)?;
     let work = async |client: BatchClient| {
         let is_local = matches!(client, NodeClient::Socket(_));
-        let mut server = ToolServer::new(client, limits, python, components);
+        let mut server = ToolServer::new(client, args.policy, limits, python, components);
         if is_local {
             let keeper = NodeKeeper::new(session)?;
             server = server.preparing(move || keeper.ensure_node());

@@ -30,7 +30,7 @@ use compute_batch::job_inputs::JobInputArgs;
 use compute_batch::{self as batch, BatchArgs, FileLists, NewFiles, Session, Spool, files};
 use compute_sandbox::{OutputSource, WorldSettings, is_file_name};
 use compute_slices::batch::{BatchFile, BatchRequest, GuestSource};
-use compute_slices::job::{PolicyChoice, SliceId, USER_NAMES, built_in_named};
+use compute_slices::job::{SliceId, USER_NAMES, built_in_named};
 use compute_slices::modules::ModuleName;
 
 #[derive(Args)]
@@ -75,8 +75,6 @@ pub struct RunArgs {
     /// The id of the (single) slice [default: derived from its content]
     #[arg(long, value_name = "ID")]
     id: Option<SliceId>,
-    #[command(flatten)]
-    policy: PolicyChoice,
     /// Write each proof to DIR as the slice's name followed by `.proof`, and the guest's output
     /// with `.output`; an image or audio file also gets the extension of its format. A slice with
     /// an error leaves existing files unchanged. `-` prints only the outputs
@@ -280,7 +278,8 @@ fn request(args: &RunArgs, step: &JobStep, session: &Session) -> anyhow::Result<
         world: inputs.world.or(WorldSettings::default()),
         id: args.id.as_ref().map(ToString::to_string),
         no_cache: args.batch.no_cache,
-        policy: args.policy.clone(),
+        policy: args.batch.policy.clone(),
+        with_warning: true,
         with_output: args.out.is_some() || args.printer.is_for_stdout(),
         with_compiling: true,
         is_streamed: false,

@@ -2,17 +2,22 @@
 
 use std::ffi::OsStr;
 use std::io;
+use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::video::converter::{VideoConverter, VideoOrder};
+use crate::video::proof::VideoProof;
 use compute_base::digest::Digest;
+use compute_base::private_file;
+use compute_base::storage::{StorageError, if_exists};
 use compute_interface::client::NodeClient;
 use compute_sandbox::Priority;
 use compute_slices::batch::BatchRunner;
 use compute_slices::defaults::RunDefaults;
-use compute_slices::job::{LimitsChoice, VIDEO, Workload};
-use compute_slices::queue::{Queue, RetryError, TaskId, TaskStatus};
+use compute_slices::job::{LimitsChoice, PolicyChoice, VIDEO, Workload};
+use compute_slices::queue::{Queue, QueueError, RetryError, TaskId, TaskStatus, TaskStoreError};
 use compute_slices::routes::slices::media::media_type;
+use compute_slices::runner::WorkloadRunner;
 use compute_split::driver::PartEvent;
 use compute_split::tasks::{
     PartsAttempt, PartsKind, PartsOutcome, PartsResult, PartsWork, TaskDirectory, bounded_notes,
@@ -26,8 +31,33 @@ pub type VideoKind = PartsKind<VideoWork>;
 pub type VideoQueue = Queue<VideoKind>;
 pub type VideoStatus = TaskStatus<VideoKind>;
 
+/// File with the policy of a task as JSON, unless that is empty.
+const POLICY_FILE: &str = "policy";
+
+/// Longest such file: far more than the names of all owners of a policy.
+const POLICY_BYTES_MAX: u64 = 64 << 10;
+
+pub struct VideoTaskJob {
+    /// Output format and options.
+    pub to: String,
+    pub policy: PolicyChoice,
+}
+
+impl VideoTaskJob {
+    fn policy_json(&self) -> Option<String> {
+        (self.policy != PolicyChoice::default()).then(|| serde_json::json!(self.policy).to_string())
+    }
+}
+
+fn read_policy(files: &TaskDirectory) -> io::Result<PolicyChoice> {
+    match if_exists(private_file::read(&files.job().join(POLICY_FILE), POLICY_BYTES_MAX))? {
+        Some(json) => Ok(serde_json::from_slice(&json)?),
+        None => Ok(PolicyChoice::default()),
+    }
+}
+
 pub struct VideoWork {
-    node: BatchRunner,
+    pub(crate) node: BatchRunner,
     /// Frames converted since the start.
     pub(crate) frames: AtomicU64,
 }
@@ -50,21 +80,38 @@ impl PartsWork for VideoWork {
     const TOO_LARGE: &str = "film_too_large";
     const OUTPUT_NAME: &str = "film";
 
-    /// Output format and options.
-    type Job = String;
+    type Job = VideoTaskJob;
     type Request = String;
 
-    fn save(to: String, _: Digest, _: &TaskDirectory) -> io::Result<String> {
-        Ok(to)
+    fn admit(job: &VideoTaskJob) -> Result<u64, QueueError> {
+        Ok(job.policy_json().map_or(0, |json| json.len() as u64))
+    }
+
+    fn save(job: VideoTaskJob, _: Digest, files: &TaskDirectory) -> io::Result<String> {
+        if let Some(json) = job.policy_json() {
+            private_file::make_directory(&files.job())?;
+            private_file::replace(&files.job().join(POLICY_FILE), json.as_bytes())?;
+        }
+        Ok(job.to)
     }
 
     fn restore(
         _: &TaskId,
         to: String,
-        _: &TaskDirectory,
+        files: &TaskDirectory,
         limits: LimitsChoice,
-    ) -> Result<String, RetryError> {
-        (limits == LimitsChoice::default()).then_some(to).ok_or(RetryError::FixedLimits(Self::NAME))
+    ) -> Result<VideoTaskJob, RetryError> {
+        if limits != LimitsChoice::default() {
+            return Err(RetryError::FixedLimits(Self::NAME));
+        }
+        let policy = read_policy(files).map_err(StorageError::at(&files.job()));
+        Ok(VideoTaskJob { to, policy: policy.map_err(TaskStoreError::from)? })
+    }
+
+    fn signed_for_members(path: &Path, runner: &WorkloadRunner) -> Option<Vec<u8>> {
+        let mut proof = VideoProof::read(path).ok()?;
+        let jobs = proof.jobs.iter_mut().chain([&mut proof.split, &mut proof.last]);
+        runner.sign_for_members(jobs).then(|| proof.to_bytes().ok())?
     }
 
     fn workload(_: &String) -> Workload {
@@ -81,6 +128,7 @@ impl PartsWork for VideoWork {
         let converter =
             VideoConverter::new(client, LimitsChoice::default(), false, attempt.parts_ahead);
         let files = &attempt.files;
+        let converter = converter.with_policy(tokio::task::block_in_place(|| read_policy(files))?);
         let order = VideoOrder {
             source: &files.source(),
             is_upload: true,

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use utoipa::{IntoParams, OpenApi};
 
 use super::options::check_conversion;
-use super::queue::{OPTIONS_BYTES_MAX, VideoKind, VideoQueue, VideoStatus};
+use super::queue::{OPTIONS_BYTES_MAX, VideoKind, VideoQueue, VideoStatus, VideoTaskJob};
 use super::schema::{Collection, VideoBody, VideoFormSchema, VideoPageBody};
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
@@ -22,7 +22,11 @@ use compute_interface::pools::{RequestMemory, ServicePools};
 use compute_interface::problem::HttpProblem;
 use compute_interface::query::Parameters;
 use compute_interface::schema::{BinarySchema, TaskIdSchema};
+use compute_slices::batch::BatchRunner;
+use compute_slices::job::PolicyChoice;
+use compute_slices::policy_warning::PolicyWarning;
 use compute_slices::queue::TaskUpload;
+use compute_slices::routes::policy::PolicyQuery;
 use compute_slices::routes::slices::upload::SliceSink as _;
 
 /// Number of videos in one page of a list, if the request has none.
@@ -53,7 +57,6 @@ impl VideoService {
 }
 
 #[derive(Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct NewVideoQuery {
     /// Output format, size and options, such as `webm 720`. A form may have them instead.
@@ -62,7 +65,8 @@ pub struct NewVideoQuery {
 
 /// Accepts a video, and converts it.
 #[utoipa::path(
-    post, path = "/v1/videos", operation_id = "convertVideo", tag = "videos", params(NewVideoQuery),
+    post, path = "/v1/videos", operation_id = "convertVideo", tag = "videos",
+    params(NewVideoQuery, PolicyChoice),
     request_body(content(
         (BinarySchema = "application/octet-stream"), (BinarySchema = "video/*"),
         (VideoFormSchema = "multipart/form-data"),
@@ -83,11 +87,17 @@ pub async fn convert(
     State(service): State<VideoService>,
     caller: Caller,
     collection: Collection,
-    Parameters(NewVideoQuery { to }): Parameters<NewVideoQuery>,
+    Parameters(parameters): Parameters<PolicyQuery<NewVideoQuery>>,
     request: Request,
 ) -> Result<Response, HttpProblem> {
     caller.require(Permission::Run)?;
     let tenant = &caller.tenant;
+    let PolicyQuery { query: NewVideoQuery { to }, policy: choice } = parameters;
+    let BatchRunner { defaults, runner, .. } = &service.queue.kind().work.node;
+    let warning = PolicyWarning::of_job(defaults, tenant, &choice, runner);
+    // The task keeps the policy of its token, even if that is removed.
+    let mut policy = PolicyChoice::from(defaults.policy(tenant, &choice, runner)?);
+    policy.here = policy.here.or(choice.here);
     to.as_deref().map_or(Ok(()), check_options)?;
     let upload = service.queue.begin(tenant)?;
     let mut memory = service.pools.memory_of(tenant)?;
@@ -95,12 +105,13 @@ pub async fn convert(
     if upload.is_empty() {
         return Err(HttpProblem::malformed("the video is missing: send its bytes as the body"));
     }
-    let id = service.pools.on_disk(tenant, move || upload.finish(to)).await??;
+    let job = VideoTaskJob { to, policy };
+    let id = service.pools.on_disk(tenant, move || upload.finish(job)).await??;
     tracing::debug!(task = %id, "accepted a video");
     // A quick client may have deleted it.
     let body = collection.body(&service.queue.status(tenant, &id)?.ok_or_else(no_such_video)?);
     let location = HeaderValue::try_from(&body.status)?;
-    Ok((StatusCode::ACCEPTED, [(LOCATION, location)], Json(body)).into_response())
+    Ok((StatusCode::ACCEPTED, [(LOCATION, location)], warning, Json(body)).into_response())
 }
 
 /// Receives the video, and the output options unless the query has them.

@@ -26,6 +26,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use axum::Router;
 use axum::extract::Request;
 use axum::http::header::{HeaderMap, HeaderValue, LINK};
+use axum::middleware::from_fn_with_state;
 use axum::routing::{get, post};
 use compute_interface::log::Routes as _;
 use compute_market::Repeatable;
@@ -84,6 +85,7 @@ impl ModelService {
             .at("/v1/rerank", post(rerank::rerank))
             .at("/v1/audio/transcriptions", post(transcriptions::transcribe))
             .at("/v1/audio/translations", post(transcriptions::translate))
+            .route_layer(from_fn_with_state(self.clone(), job::warn_of_policy))
             .at("/v1/models", get(list::list))
             .at("/v1/models/{*model}", get(list::show))
             .with_state(self)

@@ -3,7 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::job::{Allowance, Policy, PolicyChoice, PolicyError, Tenant, Workload, built_in};
+use crate::job::{
+    Allowance, Placement, Policy, PolicyChoice, PolicyError, Tenant, Workload, built_in,
+};
 use crate::runner::WorkloadRunner;
 
 /// Limit on `compute.jobs`. Each job is a thread and reserves 4 GiB of address space, of which a
@@ -33,7 +35,8 @@ impl RunDefaults {
         }
     }
 
-    /// Returns the policy of a run. Defaults only matter in a cluster.
+    /// Returns the policy of a run. It is kept without a cluster too, because a task can outlast a
+    /// restart into one.
     pub fn policy(
         &self,
         tenant: &Tenant,
@@ -41,11 +44,26 @@ impl RunDefaults {
         runner: &WorkloadRunner,
     ) -> Result<Policy, PolicyError> {
         choice.check()?;
-        match (runner.has_cluster(), choice.quorum) {
-            (true, _) => Ok(choice.or(self.policy_of(tenant))),
-            (false, Some(_)) => Err(PolicyError::NoCluster),
-            (false, None) => Ok(Policy::default()),
+        let mut policy = self.merged(tenant, choice);
+        if !runner.has_cluster() && policy.quorum().is_some() {
+            if choice.quorum.is_some() {
+                return Err(PolicyError::NoCluster);
+            }
+            policy.placement = Placement::Here;
         }
+        // A quorum and its owners can come from different sources.
+        PolicyChoice::from(policy.clone()).check()?;
+        Ok(policy)
+    }
+
+    /// Merges the policies of a request, its token and the config.
+    pub(crate) fn merged(&self, tenant: &Tenant, choice: &PolicyChoice) -> Policy {
+        let mut policy = choice.or(self.policy_of(tenant));
+        if policy.placement == Placement::Anywhere && self.policy.quorum().is_some() {
+            // `here=false` has lifted the token's `here`, which hid the config's quorum.
+            policy.placement = self.policy.placement;
+        }
+        policy
     }
 
     /// Returns the policy for the slices of `tenant`, as far as a request leaves it open.

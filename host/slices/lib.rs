@@ -22,6 +22,8 @@ pub mod queue;
 pub mod tasks;
 /// Limits, policies and other decisions of the node's owner about all runs.
 pub mod defaults;
+#[doc(hidden)]
+pub mod policy_warning;
 /// Batches: the slices of a command, run by the running node or by the command itself.
 pub mod batch;
 /// Runs: lists of tasks and of runs that have ended, with the reason of each failure.

@@ -5,6 +5,8 @@
 
 pub mod schema;
 pub mod remedy;
+#[doc(hidden)]
+pub mod policy;
 mod modules;
 mod runs;
 pub mod slices;
@@ -23,6 +25,7 @@ use self::schema::{ReferenceWorkloadSchema, TaskBody};
 use self::slices::{events, handler, output, tasks};
 use crate::batch::BatchRequest;
 use crate::modules as stored;
+use crate::runner::ReportBacklog;
 use crate::runs::{CancelRun, ListRuns, RetryRun, ShowRun};
 use crate::service::SliceService;
 
@@ -85,6 +88,10 @@ impl SliceService {
     /// Returns the routes for the commands of the node's owner.
     pub fn owner_routes(self) -> Router {
         let modules = stored::commands::owner_routes(self.runner.modules().clone());
-        Router::new().at(BatchRequest::PATH, post(batch::execute)).with_state(self).merge(modules)
+        Router::new()
+            .at(BatchRequest::PATH, post(batch::execute))
+            .at(ReportBacklog::PATH, post(batch::note_backlog))
+            .with_state(self)
+            .merge(modules)
     }
 }

@@ -7,10 +7,10 @@ use rmcp::model::{CallToolResult, ContentBlock, JsonObject, Tool, ToolAnnotation
 use tempfile::NamedTempFile;
 
 use super::{content, schema};
-use crate::session::run_on;
+use crate::session::{ToolClient, run_on};
 use compute_base::binary::Binary;
 use compute_base::digest::Digest;
-use compute_batch::{BatchClient, of_module};
+use compute_batch::of_module;
 use compute_sandbox::ComponentSummary;
 use compute_slices::batch::BatchRequest;
 use compute_slices::job::LimitsChoice;
@@ -79,7 +79,7 @@ impl ComponentTool {
 
     pub(super) async fn call(
         &self,
-        client: &BatchClient,
+        client: &ToolClient,
         limits: LimitsChoice,
         arguments: JsonObject,
     ) -> anyhow::Result<CallToolResult> {

@@ -11,9 +11,8 @@ use super::content;
 use crate::agent::{SessionAgent, SharingNotice};
 use crate::leaks::LeakWatch;
 use crate::runtimes::{Runtimes, StoredRuntime};
-use crate::session::{PythonSession, RUN_PYTHON, StepCall, StepLimits};
+use crate::session::{PythonSession, RUN_PYTHON, StepCall, StepLimits, ToolClient};
 use compute_base::blocking::blocking;
-use compute_batch::BatchClient;
 use compute_slices::modules::ModuleName;
 
 #[derive(Clone)]
@@ -71,7 +70,7 @@ impl PythonTool {
 
     pub(super) async fn call(
         &self,
-        client: &BatchClient,
+        client: &ToolClient,
         limits: StepLimits,
         agent: &SessionAgent,
         arguments: JsonObject,

@@ -18,12 +18,13 @@ const ERRORS: [(&str, &str); 5] = [
     ("504", "The time limit passed before the job ended."),
 ];
 
-const PROOF_HEADERS: [(&str, &str); 2] = [
+const HEADERS: [(&str, &str); 3] = [
+    ("Policy-Warning", "The parts of a cluster policy without which the job runs on the node."),
     ("Slice-Id", "Slice id of the proof, if the response comes from a single job."),
     ("Link", "Path of this proof, with `rel=\"describedby\"`."),
 ];
 
-/// Adds the limits, the headers of the proof and the errors to each `POST` route.
+/// Adds the limits, the headers and the errors to each `POST` route.
 pub struct ModelRouteParts;
 
 impl Modify for ModelRouteParts {
@@ -37,7 +38,7 @@ fn complete(operation: &mut Operation) {
     operation.parameters = Some(limits.into_iter().map(Into::into).collect());
     let responses = &mut operation.responses.responses;
     if let Some(RefOr::T(success)) = responses.get_mut("200") {
-        for (name, description) in PROOF_HEADERS {
+        for (name, description) in HEADERS {
             let mut header = Header::new(Object::with_type(Type::String));
             header.description = Some(description.to_owned());
             success.headers.insert(name.to_owned(), header.into());

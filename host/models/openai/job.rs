@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::Request;
+use axum::extract::{Request, State};
+use axum::middleware::Next;
+use axum::response::{IntoResponse as _, Response};
 use serde::de::DeserializeOwned;
 
 use super::REQUEST_BYTES_MAX;
@@ -14,12 +16,14 @@ use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::pools::RequestMemory;
 use compute_interface::problem::HttpProblem;
+use compute_interface::query::KnownParameters;
 use compute_interface::spool::BodySpool;
 use compute_sandbox::WorldSettings;
 use compute_slices::job::{
-    Allowance, JobSpec, LimitsChoice, Placement, Policy, RunOptions, RunRequest, RunSettings,
-    Slice, Workload,
+    Allowance, JobSpec, LimitsChoice, Placement, Policy, PolicyChoice, RunOptions, RunRequest,
+    RunSettings, Slice, Workload,
 };
+use compute_slices::policy_warning::PolicyWarning;
 use compute_slices::routes::remedy::Remedies;
 use compute_slices::routes::slices::{guest_failed, of_run};
 use compute_slices::runner::{RunAnswer, RunError};
@@ -39,6 +43,21 @@ pub async fn read<T: DeserializeOwned>(
     };
     let body = spool.collect(request, memory).await?;
     fields::parse(&body)
+}
+
+/// Middleware that warns if a policy asks for members, because a [`ModelJob`] stays on the node.
+pub async fn warn_of_policy(
+    State(service): State<ModelService>,
+    caller: Caller,
+    KnownParameters(choice): KnownParameters<PolicyChoice>,
+    request: Request,
+    next: Next,
+) -> Result<Response, HttpProblem> {
+    choice.check()?;
+    let reason = "this route uses no members; `/v1/slices` and `node infer` do";
+    let defaults = &service.slices.defaults;
+    let warning = PolicyWarning::of_local_job(defaults, &caller.tenant, &choice, reason);
+    Ok((warning, next.run(request).await).into_response())
 }
 
 /// A stored model that is ready to run.

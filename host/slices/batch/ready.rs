@@ -9,8 +9,8 @@ use crate::base::binary::Binary;
 use crate::base::node_files::NodeFiles;
 use crate::digest::Digest;
 use crate::job::{
-    Allowance, Asset, JobSpec, Reuse, RunOptions, RunRequest, RunSettings, Slice, SliceError,
-    SliceId, USER_NAMES, Workload, open_asset,
+    Allowance, Asset, JobSpec, PolicyChoice, Reuse, RunOptions, RunRequest, RunSettings, Slice,
+    SliceError, SliceId, USER_NAMES, Workload, open_asset,
 };
 use crate::runner::RunError;
 use crate::sandbox::WorldSettings;
@@ -23,6 +23,18 @@ pub struct ReadySlice {
 }
 
 impl BatchRequest {
+    /// Makes the request a part of a job with this policy.
+    #[must_use]
+    pub fn with_policy(self, policy: &PolicyChoice) -> Self {
+        Self { policy: policy.clone(), with_warning: true, ..self }
+    }
+
+    /// Keeps a run on the node that is a part of no job, such as an estimate for a remote.
+    #[must_use]
+    pub fn kept_here(self) -> Self {
+        Self { policy: PolicyChoice::HERE, with_warning: false, ..self }
+    }
+
     /// Reads the assets, and returns a request for each file of at most `bytes_max` bytes. Without
     /// `workload`, the name of each file selects one.
     pub fn slices(

@@ -36,6 +36,15 @@ pub struct Policy {
 }
 
 impl Policy {
+    /// Returns the number of owners that must agree.
+    #[doc(hidden)]
+    pub const fn quorum(&self) -> Option<NonZeroU8> {
+        match self.placement {
+            Placement::Quorum(owners) => Some(owners),
+            Placement::Anywhere | Placement::Here => None,
+        }
+    }
+
     /// Returns whether the machines of `owner` may get the slice.
     pub fn allows(&self, owner: &OwnerName) -> bool {
         self.owners.is_empty() || self.owners.contains(owner)
@@ -106,7 +115,27 @@ impl PolicyError {
     }
 }
 
+impl From<Policy> for PolicyChoice {
+    fn from(policy: Policy) -> Self {
+        if policy.placement == Placement::Here {
+            return Self::HERE;
+        }
+        Self {
+            here: None,
+            quorum: policy.quorum(),
+            owners: Some(policy.owners).filter(|owners| !owners.is_empty()),
+            audit_one_in: policy.audit_one_in,
+            price_max: policy.price_max,
+        }
+    }
+}
+
 impl PolicyChoice {
+    /// The choice of `--here`.
+    #[doc(hidden)]
+    pub const HERE: Self =
+        Self { here: Some(true), quorum: None, owners: None, audit_one_in: None, price_max: None };
+
     /// Checks that a cluster can follow the policy.
     pub fn check(&self) -> Result<(), PolicyError> {
         let named = self.owners.as_ref().map(Vec::len);
@@ -131,14 +160,14 @@ impl PolicyChoice {
         let placement = match (self.quorum, self.here) {
             (Some(owners), _) => Placement::Quorum(owners),
             (None, Some(true)) => Placement::Here,
-            (None, Some(false)) => Placement::Anywhere,
-            (None, None) => defaults.placement,
+            (None, Some(false)) if defaults.placement == Placement::Here => Placement::Anywhere,
+            (None, _) => defaults.placement,
         };
         let owners = self.owners.clone().unwrap_or(defaults.owners);
         Policy {
             placement,
             owners,
-            audit_one_in: self.audit_one_in.or(defaults.audit_one_in),
+            audit_one_in: self.audit_one_in.into_iter().chain(defaults.audit_one_in).min(),
             price_max: self.price_max.or(defaults.price_max),
         }
     }
@@ -159,7 +188,7 @@ mod tests {
         assert_eq!(choice("").or(defaults.clone()), defaults);
         for (text, placement) in [
             (r#""here": true"#, Placement::Here),
-            (r#""here": false"#, Placement::Anywhere),
+            (r#""here": false"#, defaults.placement),
             (r#""quorum": 1"#, Placement::Quorum(NonZeroU8::MIN)),
             (r#""audit_one_in": 9"#, defaults.placement),
         ] {

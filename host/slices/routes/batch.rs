@@ -3,8 +3,9 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use axum::Json;
 use axum::body::Body;
-use axum::extract::State;
+use axum::extract::{Query, State};
 use axum::http::Request;
 use axum::response::Response;
 use futures_util::StreamExt as _;
@@ -15,6 +16,7 @@ use crate::base::binary::Binary;
 use crate::batch::{
     Batch, BatchEvent, BatchPart, BatchRequest, BatchRunner, Failure, SliceReport, send_answer,
 };
+use crate::runner::ReportBacklog;
 use crate::service::SliceService;
 use compute_interface::event_stream;
 
@@ -25,6 +27,14 @@ const COMPILING_AFTER: Duration = Duration::from_secs(1);
 pub async fn execute(State(service): State<SliceService>, request: Request<Body>) -> Response {
     let work = |request, _, events| async move { run(&service, request, &events).await };
     event_stream::respond(request, work).await
+}
+
+/// `POST /v1/local/backlog`
+pub async fn note_backlog(
+    State(service): State<SliceService>,
+    Query(report): Query<ReportBacklog>,
+) -> Json<usize> {
+    Json(service.runner.note_backlog(&report))
 }
 
 async fn run(
@@ -50,6 +60,9 @@ async fn run(
     }
     let batch = batch.map_err(|error| Failure::new(error.code(), &error))?;
     let send_all = async {
+        if let Some(warning) = batch.warning.clone() {
+            let _ = events.send(BatchEvent::Warning(warning)).await;
+        }
         let mut parts = pin!(batch.run());
         while let Some(part) = parts.next().await {
             let sent = match part {

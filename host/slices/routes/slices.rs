@@ -109,12 +109,14 @@ pub async fn run(
 ) -> Result<Response, HttpProblem> {
     caller.require(Permission::Run)?;
     let head = RequestHead::read(&service, &caller, request.uri())?;
-    if negotiate::prefers_async(request.headers()) {
+    let warning = head.warning.clone();
+    let response = if negotiate::prefers_async(request.headers()) {
         enqueue(&service, head, request).await
     } else {
         let remedies = head.remedies(&caller);
         run_now(&service, head, request, &remedies).await
-    }
+    };
+    Ok((warning, response?).into_response())
 }
 
 async fn run_now(
@@ -339,6 +341,8 @@ pub struct TenantQuery {
     /// caller's own.
     #[param(value_type = Option<NameSchema>)]
     token: Option<String>,
+    /// Whether to return the proof of the cluster member that ran the slice, and not the node's.
+    member: Option<bool>,
 }
 
 /// Shows the proof of a slice.
@@ -371,7 +375,7 @@ pub async fn proof(
     State(service): State<SliceService>,
     caller: Caller,
     Path(id): Path<String>,
-    Parameters(TenantQuery { token }): Parameters<TenantQuery>,
+    Parameters(TenantQuery { token, member }): Parameters<TenantQuery>,
     headers: HeaderMap,
 ) -> Result<Response, HttpProblem> {
     caller.require(Permission::Run)?;
@@ -383,7 +387,9 @@ pub async fn proof(
         }
     };
     let formats = [ResponseFormat::Json, ResponseFormat::Proof, ResponseFormat::Certificate];
-    let format = negotiate::negotiate(&headers, &formats)?;
+    let is_of_member = member == Some(true);
+    let format =
+        negotiate::negotiate(&headers, if is_of_member { &formats[..2] } else { &formats })?;
     let id: Result<SliceId, NotASliceId> = id.parse();
     let id = id.map_err(|error| HttpProblem::malformed(error.to_string()))?;
     let runner = service.runner.clone();
@@ -396,10 +402,15 @@ pub async fn proof(
         })?;
         return Ok(([(CONTENT_TYPE, negotiate::CERTIFICATE)], found.to_bytes()).into_response());
     }
-    let proof = service.pools.on_disk(&caller.tenant, move || runner.proof(&tenant, &id)).await??;
-    let proof = proof.ok_or_else(|| {
-        HttpProblem::new(404, "no_such_proof", "this node has no proof for this slice id")
-    })?;
+    let find = move || match runner.proof(&tenant, &id)? {
+        Some(_) if is_of_member => runner.member_proof(&tenant, &id)?.ok_or_else(|| {
+            HttpProblem::new(404, "no_member_proof", "the node has run this slice itself")
+        }),
+        proof => proof.ok_or_else(|| {
+            HttpProblem::new(404, "no_such_proof", "this node has no proof for this slice id")
+        }),
+    };
+    let proof = service.pools.on_disk(&caller.tenant, find).await??;
     Ok(proof_response(&proof, format))
 }
 

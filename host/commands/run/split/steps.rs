@@ -17,8 +17,7 @@ use compute_batch::{
 };
 use compute_sandbox::{ArchiveContent, ArchiveError, read_archive};
 use compute_slices::batch::{AssetSource, BatchFile, BatchRequest};
-use compute_slices::job::PolicyChoice;
-use compute_slices::runner::{CacheSource, RunAnswer};
+use compute_slices::runner::{CacheSource, JobBacklog, RunAnswer};
 use compute_split::{CutInputs, LENGTHS_ASSET, PartSteps};
 
 const SHOW_EVERY: Duration = Duration::from_millis(500);
@@ -44,7 +43,7 @@ impl StepRequests {
     ) -> anyhow::Result<Vec<EstimatedWork>> {
         let (index, slice) = (cut.parts.len() / 2, NamedTempFile::new()?);
         cut.write(index, &mut slice.as_file())?;
-        let request = BatchRequest { policy: PolicyChoice::default(), ..self.map.clone() };
+        let request = self.map.clone().kept_here();
         let answer = run_on(client, request, &cut.name_of(index), slice.path(), None).await?;
         let parts = cut.parts.iter().chain(self.reduce.as_ref().map(|_| &cut.parts[index]));
         let (runs, bytes) = (parts.clone().count(), parts.map(|part| part.bytes).sum());
@@ -155,6 +154,10 @@ impl<'a> CommandSteps<'a> {
 }
 
 impl PartSteps for CommandSteps<'_> {
+    fn backlog(&self) -> JobBacklog {
+        JobBacklog::at(self.client)
+    }
+
     async fn map(
         &self,
         name: &str,

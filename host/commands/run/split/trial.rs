@@ -16,7 +16,6 @@ use compute_batch::BatchClient;
 use compute_interface::client::NodeClient;
 use compute_sandbox::{OutputSource, is_file_name};
 use compute_slices::batch::BatchRequest;
-use compute_slices::job::PolicyChoice;
 use compute_slices::runner::{CacheSource, RunAnswer};
 use compute_split::{CutInputs, GuestFailure, is_text};
 
@@ -156,7 +155,6 @@ impl<'a> SampleRuns<'a> {
     }
 
     async fn run(&self, request: BatchRequest, slice: &Path) -> anyhow::Result<RunAnswer> {
-        let request = BatchRequest { policy: PolicyChoice::default(), ..request };
         run_on(self.client, request, "the sample", slice, None).await
     }
 

@@ -53,6 +53,7 @@ pub async fn call(
     memory.hold(slice_head.len())?;
     slice.splice(..0, slice_head.iter().copied());
 
+    let warning = head.warning.clone();
     let (mut job, options) = head.with_body(Vec::new(), Vec::new());
     let (module, now_ms) = (job.workload.digest(), service.now_ms());
     block_in_place(|| service.handlers.apply(&module, &mut job.settings, now_ms))
@@ -79,5 +80,5 @@ pub async fn call(
             response.headers_mut().insert(name, HeaderValue::try_from(value)?);
         }
     }
-    Ok(response)
+    Ok((warning, response).into_response())
 }

@@ -14,9 +14,10 @@ use super::super::remedy::Remedies;
 use super::super::schema::ReferenceWorkloadSchema;
 use super::upload::FormAsset;
 use crate::job::{
-    Allowance, COPIED_BYTES_MAX, JobSpec, LimitsChoice, PolicyChoice, PolicyError, Reuse,
-    RunOptions, RunSettings, SliceId, USER_NAMES, Workload, WorldChoice,
+    Allowance, COPIED_BYTES_MAX, JobSpec, LimitsChoice, PolicyChoice, Reuse, RunOptions,
+    RunSettings, SliceId, USER_NAMES, Workload, WorldChoice,
 };
+use crate::policy_warning::PolicyWarning;
 use crate::proof::{self, world_of};
 use crate::runs::check_limits;
 use crate::sandbox::{Priority, WorldSettings};
@@ -91,6 +92,7 @@ pub struct RequestHead {
     /// The job without its arguments and assets.
     job: JobSpec,
     pub options: RunOptions,
+    pub warning: Option<PolicyWarning>,
     /// Arguments of the query. Arguments of the body follow them.
     args: Vec<Vec<u8>>,
     /// Whether the failure of the guest is an error.
@@ -112,16 +114,14 @@ impl SliceQuery {
         check_limits(caller, &limits, &allowance)?;
         let Allowance { limits, timeout_ms } = limits.or(allowance);
         let id = guest.id.map(|id| id.parse::<SliceId>()).transpose();
-        let policy = service.defaults.policy(&caller.tenant, &policy, &service.runner);
+        let SliceService { defaults, runner, .. } = service;
+        let warning = PolicyWarning::of_job(defaults, &caller.tenant, &policy, runner);
         let options = RunOptions {
             tenant: caller.tenant.clone(),
             id: id.map_err(|error| HttpProblem::malformed(format!("`id`: {error}")))?,
             reuse: if guest.no_cache == Some(true) { Reuse::Never } else { Reuse::Allowed },
             timeout: Some(Duration::from_millis(timeout_ms)),
-            policy: policy.map_err(|error| match error {
-                PolicyError::NoCluster => HttpProblem::new(422, error.code(), error.to_string()),
-                _ => HttpProblem::malformed(error.to_string()),
-            })?,
+            policy: defaults.policy(&caller.tenant, &policy, runner)?,
             priority: Priority::Background,
         };
         let asset_names = guest.asset_names;
@@ -129,7 +129,8 @@ impl SliceQuery {
         let args = guest.args.into_iter().map(String::into_bytes).collect();
         let settings = RunSettings { limits, world: world.into(), ..RunSettings::default() };
         let job = JobSpec { workload, settings };
-        Ok(RequestHead { job, options, args, must_succeed: guest.fail == Some(true), allowance })
+        let must_succeed = guest.fail == Some(true);
+        Ok(RequestHead { job, options, warning, args, must_succeed, allowance })
     }
 }
 
