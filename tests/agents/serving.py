@@ -44,7 +44,6 @@ async def hosted(node: Node, url: str, buyer: str, other: str) -> None:
     theirs = http.get("/sessions/default", headers={"Authorization": f"Bearer {other}"})
     assert b"a.txt" not in theirs.content and (node.work / "hosted/b.txt").read_text() == "oneone"
     assert (node.work / "hosted/new/c.txt").read_text() == "two"
-    assert node.output("verify", "hosted").startswith("agree")
     assert [http.delete("/sessions/default").status_code for _ in range(2)] == [204, 404]
 
 

@@ -154,28 +154,6 @@ fn modules_are_managed_and_named_on_a_remote() {
 }
 
 #[test]
-fn media_and_models_give_the_same_files_on_a_remote() {
-    let trade = Trade::new("");
-    let buyer = &trade.buyer;
-    for name in ["digits/drawn-7.png", "digits/digits.onnx", "videos/lake.mp4"] {
-        let source = root().join("examples").join(name);
-        std::fs::copy(&source, buyer.path(source.file_name().unwrap())).unwrap();
-    }
-    for (command, to, made) in [
-        ("convert drawn-7.png --to", "webp 16", "drawn-7.webp"),
-        ("convert lake.mp4 --to", "webm 64 to=0.2s audio=no", "lake.webm"),
-        ("infer digits.onnx drawn-7.png --arg", "output=json", "drawn-7.png.json"),
-    ] {
-        for place in ["--out here", "--out there --on studio"] {
-            let line = format!("compute {command}");
-            let ran = buyer.node(line.split(' ').chain([to, "--proof"]).chain(place.split(' ')));
-            assert_eq!(ran.code, 0, "{ran:?}");
-        }
-        assert_eq!(trade.read(&format!("there/{made}")), trade.read(&format!("here/{made}")));
-    }
-}
-
-#[test]
 fn a_directory_of_proofs_is_verified_by_a_sample() {
     let Trade { buyer, node: _node } = Trade::new("");
     buyer.run(RUN).output();

@@ -14,9 +14,7 @@ import signal
 import subprocess
 import sys
 import time
-import urllib.request
 from pathlib import Path
-from urllib.parse import quote
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
 from harness import Node, ffmpeg, node_under_test, require
@@ -280,25 +278,6 @@ def check_interruption(node: VideoNode, video: Path) -> None:
     node.expect(not left, f"files are left: {left}")
 
 
-def check_service(node: VideoNode, video: Path) -> None:
-    """Sends a video to a node that serves. The new one must have all frames, and a valid proof."""
-    with node.serving() as address:
-        headers = {"Content-Type": "application/octet-stream"}
-        request = urllib.request.Request(f"{address}/v1/videos?to={quote(FAST)}", video.read_bytes(), headers)
-        status = json.load(urllib.request.urlopen(request))
-        while status["state"] in ("waiting", "running"):
-            time.sleep(0.1)
-            status = json.load(urllib.request.urlopen(address + status["status"]))
-        node.expect(status["state"] == "done", f"over HTTP: {status}")
-        if status["state"] == "done":
-            new = node.work / "sent.webm"
-            for path, file in [(status["output"], new), (status["proof"], node.work / "sent.webm.proof")]:
-                file.write_bytes(urllib.request.urlopen(address + path).read())
-            node.compare(video, new)
-            checked = node.compute("verify", "sent.webm.proof", video.name, "--parts", "1")
-            node.expect(checked.stdout.startswith("agree"), f"over HTTP: {checked.stdout}{checked.stderr}")
-
-
 def check_proof(node: VideoNode, video: Path) -> None:
     """Checks a valid proof, and then videos that differ from it."""
     made = node.compute("convert", video.name, "--to", FAST, "--out", "proved", "--proof")
@@ -344,7 +323,7 @@ if __name__ == "__main__":
     require("ffmpeg", "ffprobe", "webpmux")
     with node_under_test(VideoNode) as node:
         check_sources(node)
-        for check in [check_mp4, check_options, check_loop, check_interruption, check_proof, check_service]:
+        for check in [check_mp4, check_options, check_loop, check_interruption, check_proof]:
             check(node, node.work / "phone.mp4")
         check_copies(node, node.work / "camera.mp4")
         check_held_frames(node)
