@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use super::access::ClusterAccess;
 use super::active_owners::ActiveOwners;
@@ -74,6 +74,8 @@ pub struct Coordinator {
     last_content: Mutex<Option<(Digest, Arc<[u8]>)>>,
     /// Wakes the loop when a run can perhaps be sent.
     changed: Notify,
+    /// The jobs of all members that can be reached.
+    cores: watch::Sender<usize>,
 }
 
 /// Gets the price of a member that is new, or has changed its price.
@@ -129,6 +131,7 @@ impl Coordinator {
             expelled,
             last_content: Mutex::default(),
             changed: Notify::new(),
+            cores: watch::Sender::new(0),
         }))
     }
 
@@ -232,6 +235,7 @@ impl Coordinator {
         };
         if let Some(price) = price {
             (self.on_ask)(&owner, price);
+            self.cores.send_replace(self.reachable_cores());
         }
         if let Some(why) = refusal {
             let notice = message::encode(&MemberMessage::NoWork(why), &[]);
@@ -239,13 +243,19 @@ impl Coordinator {
         }
     }
 
+    fn reachable_cores(&self) -> usize {
+        if self.connection.is_open() { self.fleet.lock().cores() } else { 0 }
+    }
+
     async fn check(&self, owners: &mut ActiveOwners) {
         let unwanted = {
             let mut fleet = self.fleet.lock();
             fleet.expire(Instant::now());
             owners.check(|owner| fleet.members_of(owner).next().is_some());
-            fleet.take_unwanted()
+            [fleet.take_unwanted(), fleet.recall(Instant::now())].concat()
         };
+        let cores = self.reachable_cores();
+        self.cores.send_if_modified(|known| std::mem::replace(known, cores) != cores);
         for (batch, member) in unwanted {
             let stop = message::encode(&MemberMessage::Stop(self.id.clone(), batch), &[]);
             self.connection.publish(member.work_subject(), stop).await;

@@ -8,6 +8,8 @@
 mod assign;
 mod shares;
 mod location;
+mod recall;
+mod member_contents;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -15,6 +17,7 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 
 pub use self::location::WaitingSlices;
+use self::member_contents::MemberContents;
 use self::shares::OwnerShares;
 use super::message::{BYTES_PER_SECOND_MIN, BatchId, Heartbeat, MemberId, NodeId};
 use crate::digest::Digest;
@@ -70,6 +73,10 @@ pub struct WaitingRun<R> {
     pub run: R,
     pub tenant: Tenant,
     pub module: Digest,
+    /// The module and the assets that a member has to fetch.
+    pub contents: Vec<Digest>,
+    /// Whether the run has held up a batch. It then goes alone.
+    pub is_long: bool,
     /// Runs that agree in this digest can be in one batch.
     pub group: Digest,
     /// Bytes that the run adds to a message.
@@ -91,6 +98,9 @@ struct FleetMember {
     seen: Instant,
     /// Whether it has refused a batch, or not replied, since its last heartbeat.
     is_busy: bool,
+    /// Whether a result or an output has come since the last [`FleetState::recall`].
+    has_reported: bool,
+    contents: MemberContents,
 }
 
 impl<R> WaitingRun<R> {
@@ -226,9 +236,13 @@ impl<R: Wanted + Clone> FleetState<R> {
             self.fail_batch(&batch, &id);
         }
         heartbeat.batches = Vec::new();
-        let price = heartbeat.price;
-        let former = self.members.insert(id, FleetMember { heartbeat, seen: now, is_busy: false });
-        former.is_none_or(|former| former.heartbeat.price != price)
+        let former = self.members.remove(&id);
+        let is_new = former.as_ref().is_none_or(|it| it.heartbeat.price != heartbeat.price);
+        let has_reported = former.as_ref().is_some_and(|it| it.has_reported);
+        let contents = former.map(|it| it.contents).unwrap_or_default();
+        let member = FleetMember { heartbeat, seen: now, is_busy: false, has_reported, contents };
+        self.members.insert(id, member);
+        is_new
     }
 
     /// Removes the members that have fallen silent, and takes back the batches that a member keeps
@@ -258,8 +272,11 @@ impl<R: Wanted + Clone> FleetState<R> {
 
     /// Removes a member that cannot be reached. Its runs wait again.
     pub fn remove_member(&mut self, id: &MemberId) {
-        self.members.remove(id);
         let batches = self.sent.iter().filter(|(_, sent)| sent.member == *id);
+        let slices: u64 = batches.clone().map(|(_, sent)| sent.left).sum();
+        if self.members.remove(id).is_some_and(|it| !it.heartbeat.is_leaving || slices > 0) {
+            tracing::warn!(member = %id, slices, "lost a member; its slices wait again");
+        }
         for batch in batches.map(|(batch, _)| *batch).collect::<Vec<_>>() {
             self.fail_batch(&batch, id);
         }
@@ -289,6 +306,7 @@ impl<R: Wanted + Clone> FleetState<R> {
         slice: usize,
     ) -> Option<&mut Vec<u8>> {
         self.run(batch, member, slice)?;
+        self.members.get_mut(member)?.has_reported = true;
         let output = &mut self.sent.get_mut(batch)?.output;
         if output.0 != slice {
             *output = (slice, Vec::new());
@@ -312,6 +330,10 @@ impl<R: Wanted + Clone> FleetState<R> {
         duration_us: u64,
     ) -> Option<R> {
         let run = self.take(batch, member, slice)?;
+        if let Some(member) = self.members.get_mut(member) {
+            member.has_reported = true;
+            member.contents.note_used(&run.contents);
+        }
         let known = self.costs.get(&run.module).copied();
         let took_us = duration_us.min(COST_US_MAX) + OVERHEAD_US;
         if known.is_some() || self.costs.len() < GUESTS_MAX {
@@ -380,6 +402,8 @@ impl<R: Wanted + Clone> FleetState<R> {
     /// Removes the members of an owner, and accepts none until the owner is readmitted.
     pub fn expel(&mut self, owner: OwnerName, reason: String) {
         for member in self.members_of(&owner).cloned().collect::<Vec<_>>() {
+            // The member is not logged as lost.
+            self.members.remove(&member);
             self.remove_member(&member);
         }
         self.expelled.insert(owner, reason);
@@ -404,32 +428,6 @@ impl<R: Wanted + Clone> FleetState<R> {
     /// Returns the runs that the node must do itself.
     pub fn take_given_up(&mut self) -> Vec<R> {
         std::mem::take(&mut self.given_up)
-    }
-
-    /// Removes the batches whose results nobody wants any more, and returns them with their
-    /// members.
-    pub fn take_unwanted(&mut self) -> Vec<(BatchId, MemberId)> {
-        let is_unwanted =
-            |sent: &SentBatch<R>| sent.runs.iter().flatten().all(|run| !run.run.is_wanted());
-        let unwanted = self.sent.iter().filter(|(_, sent)| is_unwanted(sent));
-        let unwanted: Vec<_> = unwanted.map(|(id, sent)| (*id, sent.member.clone())).collect();
-        unwanted.iter().for_each(|(batch, _)| drop(self.sent.remove(batch)));
-        unwanted
-    }
-
-    /// Returns the members, each with the number of its runs.
-    pub fn members(&self) -> Vec<MemberStatus> {
-        let runs = |id: &MemberId| {
-            let sent = self.sent.values().filter(|sent| sent.member == *id);
-            sent.map(|sent| sent.left).sum()
-        };
-        let status = |(id, member): (&MemberId, &FleetMember)| {
-            let Heartbeat { key, jobs, price, is_leaving, .. } = member.heartbeat;
-            let version = member.heartbeat.version.clone();
-            let (id, slices) = (id.clone(), runs(id));
-            MemberStatus { id, key, version, jobs, price, is_leaving, slices }
-        };
-        self.members.iter().map(status).collect()
     }
 }
 

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use super::fleet::Wanted;
 use super::message::{MemberId, NotAMessage, PIECE_BYTES, SliceEnd, take};
 use crate::digest::Digest;
-use crate::job::{OpenSlice, OwnerName, RunRequest, SliceId, WorkloadGuest};
+use crate::job::{OpenSlice, OwnerName, RunRequest, SliceId, Workload, WorkloadGuest};
 use crate::key::PublicKey;
 use crate::modules::StoredModules;
 use crate::proof::{Blob, CheckedSignatures, Job, SliceProof};
@@ -51,6 +51,13 @@ impl RunContents {
         shared.extend(timeout_us.to_le_bytes());
         shared.extend(log_bytes.to_le_bytes());
         Digest::of(&shared)
+    }
+
+    /// Returns the digests of the assets, and of the module unless each member has it.
+    pub fn fetched_digests(&self) -> Vec<Digest> {
+        let is_built_in = Workload::named(self.request.job.workload.name()).is_some();
+        let module = (!is_built_in).then_some(self.job.module);
+        self.job.assets.iter().copied().chain(module).collect()
     }
 
     /// Returns the slice, if it has at most `bytes_max` bytes.

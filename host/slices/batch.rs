@@ -2,16 +2,18 @@
 //! does. A batch is one command, and its results come in the order of the files.
 
 mod ready;
+mod in_order;
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use futures_util::future::Either;
-use futures_util::{Stream, StreamExt as _, stream};
+use futures_util::{Stream, stream};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc::{self, error::SendError};
 
+use self::in_order::in_order;
 pub use self::ready::ReadySlice;
 use self::ready::slice_failure;
 use crate::base::binary::Binary;
@@ -22,6 +24,7 @@ use crate::job::{
     Workload,
 };
 use crate::modules::ModulesError;
+use crate::policy_warning::PolicyWarning;
 use crate::runner::{
     CacheSource, RunAnswer, RunError, RunPart, RunProgress, RunResult, StreamingRun, WorkloadRunner,
 };
@@ -31,10 +34,6 @@ use compute_interface::event_stream::LongOperation;
 
 /// Size of one piece of an output in the events.
 const PIECE_BYTES: usize = 32 << 10;
-
-/// Slices that run or wait for earlier results. Enough for the proofs of many small slices to share
-/// one write to disk. Each costs one handle.
-const AHEAD: usize = 256;
 
 /// The files to run, and the parameters that they share. Paths must be absolute if another process
 /// reads them.
@@ -60,6 +59,9 @@ pub struct BatchRequest {
     /// Whether the command understands [`BatchEvent::Compiling`].
     #[serde(default)]
     pub with_compiling: bool,
+    /// Whether the command wants [`BatchEvent::Warning`].
+    #[serde(default)]
+    pub with_warning: bool,
     /// Whether the output of a single slice is streamed while its guest writes it. The field keeps
     /// its released name, because the running node may be of another release.
     #[serde(default, rename = "is_heard")]
@@ -88,6 +90,8 @@ pub enum BatchEvent {
     },
     /// The node has begun to compile the module of the slices, which takes some time.
     Compiling,
+    /// The slices run without a part of their policy.
+    Warning(PolicyWarning),
     /// Output of the only slice, whose guest still runs. Its `Ran` repeats it.
     Written { piece: Binary },
     /// The next slice has no result.
@@ -230,8 +234,15 @@ impl BatchRunner {
     }
 }
 
+impl AsRef<WorkloadRunner> for BatchRunner {
+    fn as_ref(&self) -> &WorkloadRunner {
+        &self.runner
+    }
+}
+
 /// A batch that is ready to run.
 pub struct Batch {
+    pub warning: Option<PolicyWarning>,
     runner: WorkloadRunner,
     slices: Vec<ReadySlice>,
     with_output: bool,
@@ -245,6 +256,7 @@ impl Batch {
     }
 
     fn open_now(mut request: BatchRequest, node: &BatchRunner) -> Result<Self, BatchError> {
+        let policy = node.defaults.policy(&node.tenant, &request.policy, &node.runner)?;
         let workload = match std::mem::replace(&mut request.guest, GuestSource::FromFileName) {
             GuestSource::FromFileName => None,
             GuestSource::Named(name) => Workload::named(&name),
@@ -266,16 +278,18 @@ impl Batch {
             .map_or(defaults.of_strangers, |workload| defaults.allowance(workload));
         let options = RunOptions {
             tenant: node.tenant.clone(),
-            policy: defaults.policy(&node.tenant, &request.policy, &node.runner)?,
+            policy,
             priority: node.priority,
             ..RunOptions::default()
         };
+        let warning = PolicyWarning::of_job(defaults, &node.tenant, &request.policy, &node.runner);
+        let warning = warning.filter(|_| request.with_warning);
         let with_output = request.with_output;
         let is_streamed = request.is_streamed && request.files.len() == 1;
         let assets = &*node.stored_assets;
         let slices =
             request.slices(workload, allowance, options, assets, defaults.slice_bytes_max)?;
-        Ok(Self { runner: node.runner.clone(), slices, with_output, is_streamed })
+        Ok(Self { warning, runner: node.runner.clone(), slices, with_output, is_streamed })
     }
 
     /// Returns the total bytes of all slices.
@@ -299,28 +313,27 @@ impl Batch {
 
     /// Runs the slices, several at once, and returns the results in the order of the files.
     pub fn run(self) -> impl Stream<Item = BatchPart> {
-        let Self { runner, mut slices, with_output, is_streamed } = self;
+        let Self { runner, mut slices, with_output, is_streamed, .. } = self;
         if is_streamed
             && let Some(ReadySlice { file, request: Ok(request), .. }) =
                 slices.pop_if(|slice| slice.request.is_ok())
         {
             return Either::Left(streamed(runner.run_streaming(request), file, runner));
         }
-        let answers = stream::iter(slices)
-            .map(move |ReadySlice { file, request, known_output }| {
-                let runner = runner.clone();
-                async move {
-                    let request = match request {
-                        Ok(request) => request,
-                        Err(failure) => return BatchPart::Ended(failure.into()),
-                    };
-                    let progress = RunProgress::default();
-                    let ran = run_slice(&runner, request, with_output, known_output, &progress);
-                    ended(ran.await, &file, &runner, &progress)
-                }
-            })
-            .buffered(AHEAD);
-        Either::Right(answers)
+        let backlog = runner.backlog();
+        let runs = slices.into_iter().map(move |ReadySlice { file, request, known_output }| {
+            let runner = runner.clone();
+            async move {
+                let request = match request {
+                    Ok(request) => request,
+                    Err(failure) => return BatchPart::Ended(failure.into()),
+                };
+                let progress = RunProgress::default();
+                let ran = run_slice(&runner, request, with_output, known_output, &progress);
+                ended(ran.await, &file, &runner, &progress)
+            }
+        });
+        Either::Right(in_order(runs, backlog))
     }
 }
 
@@ -409,7 +422,7 @@ impl EventReader {
                 Some(BatchPart::Ended(SliceReport { timeout_log, ..failure.into() }))
             }
             BatchEvent::Written { piece } => Some(BatchPart::Written(piece.0)),
-            BatchEvent::Compiling => None,
+            BatchEvent::Compiling | BatchEvent::Warning(_) => None,
         })
     }
 }

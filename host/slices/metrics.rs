@@ -36,6 +36,8 @@ compute_interface::metrics! {
     CACHE_MISSES: Counter "node_cache_misses_total" [], "results for which a guest was run";
     GUESTS_RUNNING: Gauge "node_guests_running" [], "running guests";
     GUESTS_WAITING: Gauge "node_guests_waiting" [], "requests that wait to run";
+    WAITING_JOBS: Gauge "node_waiting_jobs" [],
+        "jobs that have no machine yet: requests, tasks, and the slices and parts not yet started";
     WORKERS: Gauge "node_workers" ["state"],
         "worker processes, by state: `running` or `idle`";
     WORKER_DEATHS: Counter "node_worker_deaths_total" [],
@@ -179,6 +181,7 @@ impl SliceMetrics {
         for (family, value) in [
             (GUESTS_RUNNING, runner.running().len() as u64),
             (GUESTS_WAITING, runner.waiting()),
+            (WAITING_JOBS, runner.waiting_jobs()),
             (QUEUE_WAITING, depth.waiting),
             (QUEUE_RUNNING, depth.running),
             (QUEUE_BYTES, depth.bytes),

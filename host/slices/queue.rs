@@ -48,6 +48,8 @@ pub struct QueueCapacity {
     pub active_max: usize,
     /// Additional ones, each for a tenant that runs none.
     pub spare: usize,
+    /// Most additional ones for the cores of a cluster.
+    pub cluster_max: usize,
 }
 
 pub struct Queue<K: TaskKind> {
@@ -63,6 +65,8 @@ pub struct Queue<K: TaskKind> {
     state: Mutex<QueueState<K::Progress, K::Outcome>>,
     /// Permits for active tasks.
     permits: FairSemaphore<Tenant>,
+    /// Further permits, which are used as far as the cluster has cores.
+    cluster_permits: FairSemaphore<Tenant>,
     /// Wakes the worker loop when a new task can run.
     new_work: Notify,
     /// Locks of the ids that are being accepted, by their first byte.
@@ -123,6 +127,7 @@ impl<K: TaskKind> Queue<K> {
             state: Mutex::new(state),
             // No wait list (0 places): waiting tasks have their own fair queue.
             permits: FairSemaphore::new(capacity.active_max, capacity.spare, 0),
+            cluster_permits: FairSemaphore::new(capacity.cluster_max, 0, 0),
             new_work: Notify::new(),
             accepting: Default::default(),
         })
@@ -192,7 +197,7 @@ impl<K: TaskKind> Queue<K> {
         let output_bytes = self.kind.held_bytes();
         let state = self.state.lock();
         QueueStats {
-            waiting: state.tasks.len() as u64 - state.running,
+            waiting: state.waiting() as u64,
             running: state.running,
             bytes: self.bytes.reserved(),
             output_bytes,

@@ -15,8 +15,10 @@ mod active_runs;
 mod billing;
 mod observation;
 mod proof_store;
+mod signed_proofs;
 mod proof_writer;
 mod cluster;
+mod backlog;
 mod execute;
 mod attempt;
 mod streaming_run;
@@ -31,15 +33,18 @@ use compute_market::Market;
 use self::active_runs::ActiveRuns;
 pub use self::active_runs::{ActiveRun, RunProgress};
 pub use self::answer::{CacheSource, RunAnswer, RunError, RunResult, reason_of};
+use self::backlog::Backlogs;
+#[doc(hidden)]
+pub use self::backlog::{JobBacklog, ReportBacklog};
 use self::billing::{Billing, DefaultTimeout, OpenBill};
 pub use self::capacity::Capacity;
-use self::cluster::ClusterStep;
 pub use self::cluster::{ClusterAnswer, ClusterAnswerFuture, ClusterRun, ClusterRunner};
 #[doc(hidden)]
 pub use self::cluster::{
     ClusterAnswer as RemoteAnswer, ClusterAnswerFuture as RemoteAnswerFuture,
     ClusterRun as RemoteRun, ClusterRunner as RemoteRunner,
 };
+use self::cluster::{ClusterStep, DispatchThreads};
 pub use self::earnings::{Earnings, Pay};
 use self::observation::{AnswerCounts, UsageGuard};
 pub use self::observation::{Observation, RequestUsage, SourceCounts};
@@ -55,7 +60,7 @@ use crate::base::process::cores;
 use crate::base::semaphore::FairSemaphore;
 use crate::digest::{Digest, HashThreads};
 use crate::job::{RunRequest, SliceId, Tenant};
-use crate::key::{PublicKey, Signer, random_key};
+use crate::key::{Keyring, PublicKey, Signer, random_key};
 use crate::modules::Modules;
 use crate::proof::{Agreement, Certificate, SliceProof};
 use crate::sandbox::isolation::{Isolation, WorkerPool};
@@ -77,6 +82,8 @@ struct RunnerCore {
     sandbox: Arc<Sandbox>,
     modules: Arc<Modules>,
     signer: Arc<Signer>,
+    /// Has the node's former keys.
+    keyring: OnceLock<Keyring>,
     store: Option<ProofStore>,
     results: moka::sync::Cache<ResultKey, Arc<RunResult>>,
     flights: SingleFlight<ResultKey, RunAnswer>,
@@ -86,6 +93,9 @@ struct RunnerCore {
     /// Fair queue in front of the threads.
     permits: FairSemaphore<Tenant>,
     threads: SliceThreads,
+    capacity: Capacity,
+    dispatch: OnceLock<DispatchThreads>,
+    backlogs: Backlogs,
     counts: AnswerCounts,
     /// Other machines that run guests for this node.
     cluster: OnceLock<Arc<dyn ClusterRunner>>,
@@ -123,6 +133,7 @@ impl WorkloadRunner {
             sandbox,
             modules: modules.into(),
             signer,
+            keyring: OnceLock::new(),
             store,
             results,
             flights: SingleFlight::default(),
@@ -131,6 +142,9 @@ impl WorkloadRunner {
             active: ActiveRuns::default(),
             permits: FairSemaphore::new(jobs, capacity.spare_jobs, WAITING_MAX),
             threads: SliceThreads::start(capacity.guests())?,
+            capacity,
+            dispatch: OnceLock::new(),
+            backlogs: Backlogs::default(),
             counts: AnswerCounts::default(),
             cluster: OnceLock::new(),
             billing: OnceLock::new(),
@@ -171,6 +185,10 @@ impl WorkloadRunner {
 
     /// Lets `cluster` run guests as long as it is ready. Only the first one counts.
     pub fn set_cluster(&self, cluster: Arc<dyn ClusterRunner>) {
+        match DispatchThreads::start(self.0.capacity) {
+            Ok(threads) => drop(self.0.dispatch.set(threads)),
+            Err(error) => tracing::warn!("jobs for members will wait for local guests: {error}"),
+        }
         // An earlier one stays.
         let _ = self.0.cluster.set(cluster);
     }
@@ -230,7 +248,7 @@ impl WorkloadRunner {
 
     /// Returns the number of requests that wait for a thread.
     pub fn waiting(&self) -> u64 {
-        self.0.permits.waiting()
+        self.0.permits.waiting() + self.0.dispatch.get().map_or(0, |it| it.permits.waiting())
     }
 
     /// Returns the public key that verifies the proofs made here.
@@ -242,7 +260,7 @@ impl WorkloadRunner {
     pub fn proof(&self, tenant: &Tenant, id: &SliceId) -> Result<Option<SliceProof>, StorageError> {
         match self.cached(tenant, id) {
             Some(result) => Ok(Some(result.proof.clone())),
-            None => self.0.store.as_ref().map_or(Ok(None), |store| store.proof(tenant, id)),
+            None => Ok(self.0.stored(tenant, id)?.map(|record| record.proof)),
         }
     }
 
@@ -257,7 +275,7 @@ impl WorkloadRunner {
             return Ok(Some((result.proof.clone(), result.log.clone())));
         }
         let Some(store) = &self.0.store else { return Ok(None) };
-        let Some(proof) = store.proof(tenant, id)? else { return Ok(None) };
+        let Some(proof) = self.proof(tenant, id)? else { return Ok(None) };
         let log = store.log(tenant, &proof)?;
         Ok(Some((proof, log)))
     }
@@ -289,7 +307,7 @@ impl WorkloadRunner {
 
     /// Returns the result under `id` if it is in memory.
     pub fn cached(&self, tenant: &Tenant, id: &SliceId) -> Option<Arc<RunResult>> {
-        self.0.results.get(&(tenant.clone(), id.clone()))
+        self.0.in_memory(&(tenant.clone(), id.clone()))
     }
 
     /// Runs like [`WorkloadRunner::run`], and includes the guest's output. If only the proof is

@@ -53,6 +53,8 @@ impl SliceQueue {
             bytes_max: settings.quota.bytes_max,
             active_max: settings.jobs.max(1).saturating_mul(ACTIVE_PER_JOB),
             spare: settings.spare_jobs,
+            // `JobBacklog::cluster_jobs` is the limit.
+            cluster_max: usize::MAX,
         };
         let kind = SliceKind {
             store,

@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
 use tokio::sync::Semaphore;
 
 use crate::part_files::PartFiles;
@@ -15,11 +16,14 @@ use crate::recipe::Recipe;
 use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
 use compute_proof::SliceProof;
-use compute_slices::runner::{CacheSource, RunAnswer};
+use compute_slices::runner::{CacheSource, JobBacklog, RunAnswer};
 
 /// The parts of a job, and the way to run one.
 pub trait PartPlan: Sync {
     fn count(&self) -> usize;
+
+    /// Returns an empty backlog at the node that runs the parts.
+    fn backlog(&self) -> JobBacklog;
 
     fn part(&self, index: usize) -> PlannedPart<'_>;
 
@@ -67,9 +71,9 @@ pub struct PartDriver<'a> {
     /// The outputs so far, from which an interrupted job resumes.
     pub files: &'a PartFiles,
     pub former: Arc<FormerOutputs>,
-    /// Parts that run or wait at once. Each has its slice on disk.
+    /// Parts that run or wait at once, besides those for a cluster. Each has its slice on disk.
     pub parts_ahead: usize,
-    /// A limit on such parts that several jobs share.
+    /// A limit on such parts that several jobs share, while there are no members.
     pub permits: Option<&'a Semaphore>,
     /// Most bytes of all outputs.
     pub bytes_max: u64,
@@ -90,24 +94,55 @@ impl PartDriver<'_> {
         let count = plan.count();
         let units = (0..count).map(|index| plan.part(index).units).sum();
         (self.report)(PartEvent::Planned { units });
-        let mut bytes_left = self.bytes_max;
-        let runs = stream::iter(0..count).map(|index| self.run_part(plan, index));
-        let proofs = runs.buffered(self.parts_ahead).map(|proof| {
-            let proof = proof?;
-            let left = bytes_left.checked_sub(proof.output().bytes);
-            bytes_left = left.ok_or(ResultTooLarge(self.bytes_max))?;
-            anyhow::Ok(proof)
-        });
-        let proofs = proofs.try_collect().await?;
+        let proofs = self.run_parts(plan).await?;
         let files = self.files.clone();
         Ok((proofs, blocking(move || files.concatenate(count)).await??))
     }
 
+    /// Starts a part whenever any other has ended. Of several failures, returns the first part's.
+    async fn run_parts(&self, plan: &impl PartPlan) -> anyhow::Result<Vec<SliceProof>> {
+        let mut backlog = plan.backlog();
+        let mut waiting = 0..plan.count();
+        // No owner: the parts of one job.
+        let mut started = FuturesUnordered::new();
+        let mut ended = HashMap::new();
+        let mut proofs = Vec::new();
+        let mut bytes_left = self.bytes_max;
+        while proofs.len() < plan.count() {
+            backlog.set(waiting.len());
+            let cluster_jobs = backlog.cluster_jobs();
+            let may_start = !waiting.is_empty() && started.len() < self.parts_ahead + cluster_jobs;
+            let permits = self.permits.filter(|_| cluster_jobs == 0);
+            tokio::select! {
+                biased;
+                Some((index, result)) = started.next() => {
+                    let result: anyhow::Result<SliceProof> = result;
+                    if let Ok(proof) = &result {
+                        let left = bytes_left.checked_sub(proof.output().bytes);
+                        bytes_left = left.ok_or(ResultTooLarge(self.bytes_max))?;
+                    } else {
+                        waiting.end = waiting.start;
+                    }
+                    ended.insert(index, result);
+                    while let Some(result) = ended.remove(&proofs.len()) {
+                        proofs.push(result?);
+                    }
+                }
+                permit = async { permits?.acquire().await.ok() }, if may_start => {
+                    let index = waiting.start;
+                    waiting.start += 1;
+                    started.push(self.run_part(plan, index).map(move |result| {
+                        drop(permit);
+                        (index, result)
+                    }));
+                }
+                () = backlog.resized() => {}
+            }
+        }
+        Ok(proofs)
+    }
+
     async fn run_part(&self, plan: &impl PartPlan, index: usize) -> anyhow::Result<SliceProof> {
-        let _permit = match self.permits {
-            Some(permits) => Some(permits.acquire().await?),
-            None => None,
-        };
         let part = plan.part(index);
         let ready = self.prepare(index, &part).await?;
         (self.report)(PartEvent::Stored { bytes: self.files.bytes() });

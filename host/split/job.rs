@@ -11,7 +11,7 @@ use crate::part_files::PartFiles;
 use crate::proof::SplitProof;
 use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
-use compute_slices::runner::RunAnswer;
+use compute_slices::runner::{JobBacklog, RunAnswer};
 
 /// The reason why a step has failed, as its guest says it.
 #[derive(Debug, thiserror::Error)]
@@ -20,6 +20,9 @@ pub struct GuestFailure(pub String);
 
 /// Runs the steps of a job.
 pub trait PartSteps: Sync {
+    /// Returns an empty backlog at the node that runs the steps.
+    fn backlog(&self) -> JobBacklog;
+
     /// Runs the map step on the file `slice`. If its output is `known`, the result may lack it.
     fn map(
         &self,
@@ -101,6 +104,10 @@ impl SplitJob {
 }
 
 impl<S: PartSteps> PartPlan for MapPlan<'_, S> {
+    fn backlog(&self) -> JobBacklog {
+        self.steps.backlog()
+    }
+
     fn count(&self) -> usize {
         self.cut.parts.len()
     }

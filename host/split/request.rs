@@ -21,7 +21,7 @@ use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
 use compute_interface::problem::HttpProblem;
 use compute_slices::job::{Asset, JobSpec, Reuse, RunOptions, RunRequest, RunSettings, Slice};
-use compute_slices::runner::{RunAnswer, RunError, RunResult, WorkloadRunner};
+use compute_slices::runner::{JobBacklog, RunAnswer, RunError, RunResult, WorkloadRunner};
 
 /// Name of the body of a request in messages.
 const INPUT_NAME: &str = "the input";
@@ -211,6 +211,10 @@ impl OrderSteps<'_> {
 }
 
 impl PartSteps for OrderSteps<'_> {
+    fn backlog(&self) -> JobBacklog {
+        self.place.runner.backlog()
+    }
+
     async fn map(
         &self,
         name: &str,

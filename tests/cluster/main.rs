@@ -10,10 +10,14 @@ mod kills;
 #[allow(dead_code, reason = "a bench uses the rest")]
 mod line;
 mod logins;
+mod members;
 mod network;
+mod placement;
+mod policy;
 mod quorum;
 mod runs;
 mod servers;
+mod signatures;
 mod store;
 mod windows;
 

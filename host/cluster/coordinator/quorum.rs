@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use futures_util::future::join_all;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
 use super::Coordinator;
 use crate::base::random::random_below;
 use crate::fleet::{SliceCopy, WaitingRun};
-use crate::job::{OwnerName, Placement};
+use crate::job::{OwnerName, Placement, RunRequest};
 use crate::proof::{Agreement, OwnersProof, SliceProof};
 use crate::runner::{
     ClusterAnswer, ClusterAnswerFuture, ClusterRun, ClusterRunner, Pay, RunResult,
@@ -98,6 +98,8 @@ impl Coordinator {
         let run = WaitingRun {
             tenant: contents.request.options.tenant.clone(),
             module: contents.job.module,
+            contents: contents.fetched_digests(),
+            is_long: false,
             group: contents.group(),
             inline_bytes: if bytes <= SHORT_BYTES { bytes } else { 0 },
             fetched_bytes: if bytes <= SHORT_BYTES { 0 } else { bytes },
@@ -170,6 +172,20 @@ impl Coordinator {
 impl ClusterRunner for Coordinator {
     fn is_ready(&self) -> bool {
         self.connection.is_open() && self.fleet.lock().has_members()
+    }
+
+    fn is_ready_for(&self, request: &RunRequest) -> bool {
+        let policy = &request.options.policy;
+        let price_max = policy.price_max.unwrap_or(u64::MAX);
+        self.connection.is_open() && self.fleet.lock().has_member_for(&policy.owners, price_max)
+    }
+
+    fn cores(&self) -> Option<watch::Receiver<usize>> {
+        Some(self.cores.subscribe())
+    }
+
+    fn waiting(&self) -> u64 {
+        self.fleet.lock().waiting_jobs()
     }
 
     fn run(&self, run: ClusterRun) -> ClusterAnswerFuture<'_> {

@@ -1,24 +1,26 @@
 //! Assignment: chooses which runs go next, how many at once, and to which member.
+//!
+//! A member with a free core comes first. Only if there is none, runs that are known to be short go
+//! to a busy member, and so do the runs of a tenant that other tenants would keep out.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::Instant;
 
 use super::{Assignment, FleetMember, FleetState, QueueKey, SentBatch, WaitingRun, Wanted};
-use crate::digest::Digest;
 use crate::job::{OwnerName, Tenant};
 use crate::message::{BatchId, Heartbeat, MemberId};
 
 /// Work that one core of a member may have ahead, in microseconds. So a new tenant waits no longer
 /// than this behind others, and a member does not run out of work while a message travels.
-const AHEAD_US: u64 = 50_000;
+pub const AHEAD_US: u64 = 50_000;
 /// Batches that a member has at once, one of which travels. It gets more only if its cores would be
 /// idle: the fewer batches there are, the more slices each of them has. One batch of 32 at a time
 /// would halve the wait during a flood of another tenant, and the slices a second too
 /// (`cargo bench -p compute-benches --bench cluster -- flood`).
 const BATCHES_AT_ONCE: u64 = 2;
 
-/// Assumed time of a slice for a guest that has not run yet, in microseconds.
-const UNKNOWN_US: u64 = AHEAD_US / 4;
+/// Runs with other policies that are tried when the first run of a queue finds no member.
+const OVERTAKERS_MAX: usize = 16;
 /// Maximum slices of a batch, as many as share a signature.
 const SLICES_MAX: usize = crate::proof::BATCH_MAX;
 /// Bytes of slices in a message. Longer slices are fetched by the member.
@@ -40,15 +42,25 @@ struct MemberLoad {
     slices: u64,
     /// Expected time of the runs, in microseconds.
     us: u64,
-    /// Whether some of it is for the tenant whose turn it is.
-    has_tenant: bool,
+    /// Slices of the tenant whose turn it is.
+    of_tenant: u64,
+}
+
+type MemberLoads<'a> = HashMap<&'a MemberId, MemberLoad>;
+
+/// A member that can get a run now.
+struct FreeMember<'a> {
+    id: &'a MemberId,
+    free_cores: usize,
+    /// Number of the run's contents that it has.
+    contents: usize,
 }
 
 impl FleetMember {
     /// Returns whether the member can get one more batch. A tenant that has nothing there finds
     /// capacity although others fill the member.
     const fn has_capacity(&self, load: &MemberLoad) -> bool {
-        let factor = if load.has_tenant { 1 } else { 2 };
+        let factor = if load.of_tenant > 0 { 1 } else { 2 };
         let jobs = self.heartbeat.jobs * factor;
         let is_idle = load.batches < BATCHES_AT_ONCE * factor || load.slices < jobs;
         !self.is_busy && is_idle && load.us < jobs * AHEAD_US
@@ -78,26 +90,26 @@ impl<R: Wanted + Clone> FleetState<R> {
                 self.keep_waiting(key, queue);
                 continue;
             }
-            let loads = self.loads(&key.0);
-            let has_capacity = |(id, member): &(&MemberId, &FleetMember)| {
-                member.has_capacity(&loads.get(id).copied().unwrap_or_default())
-            };
-            let mut free: Vec<_> = self.able_members(first).filter(has_capacity).collect();
-            if first.copy.is_some() {
-                let owners = owners_of(self.able_members(first)).len();
-                free.retain(|(id, _)| self.shares.has_capacity(&id.owner, owners));
-            }
-            if free.is_empty() {
+            let Some(mut free) = self.members_for_next(&mut queue) else {
                 self.keep_waiting(key, queue);
                 queues_left -= 1;
                 continue;
-            }
+            };
+            let all_cores: usize = free.iter().map(|it| it.free_cores.max(1)).sum();
             // An owner with many members is as likely as one with few.
-            let owners = owners_of(free.iter().copied());
-            let owner = owners[choose(owners.len())].clone();
-            free.retain(|(id, _)| id.owner == owner);
-            let member = free[choose(free.len())].0.clone();
-            let (runs, cost_us) = self.batch_for(&member, &mut queue);
+            let owners = owners_of(free.iter().map(|it| it.id));
+            let owner = owners[choose(owners.len())];
+            free.retain(|it| it.id.owner == *owner);
+            let most = free.iter().map(|it| it.contents).max();
+            free.retain(|it| Some(it.contents) == most);
+            let chosen = &free[choose(free.len())];
+            // The other free cores get their share of the queue.
+            let share = (queue.len() * chosen.free_cores.max(1)).div_ceil(all_cores);
+            let member = chosen.id.clone();
+            let (runs, cost_us) = self.batch_for(&member, &mut queue, share);
+            if let (Some(first), Some(chosen)) = (runs.first(), self.members.get_mut(&member)) {
+                chosen.contents.note_sent(&first.contents);
+            }
             let tenant = key.0.clone();
             self.keep_waiting(key, queue);
             for run in &runs {
@@ -126,6 +138,58 @@ impl<R: Wanted + Clone> FleetState<R> {
         None
     }
 
+    /// Returns the members for the first run of a queue. If there is none, a run that other members
+    /// may get becomes the first.
+    fn members_for_next(&self, queue: &mut VecDeque<WaitingRun<R>>) -> Option<Vec<FreeMember<'_>>> {
+        let first = queue.front()?;
+        let loads = self.loads(&first.tenant);
+        let free = self.free_members(first, &loads);
+        if !free.is_empty() {
+            return Some(free);
+        }
+        if self.able_members(first).count() == self.members.len() {
+            return None;
+        }
+        let others = queue.iter().enumerate().filter(|(_, run)| {
+            let is_alike = run.owners == first.owners
+                && run.price_max == first.price_max
+                && run.copy.is_some() == first.copy.is_some()
+                && run.failed_at == first.failed_at;
+            !is_alike && run.failed_at.len() < FAILURES_MAX && run.run.is_wanted()
+        });
+        let (position, free) = others
+            .take(OVERTAKERS_MAX)
+            .map(|(position, run)| (position, self.free_members(run, &loads)))
+            .find(|(_, free)| !free.is_empty())?;
+        let next = queue.remove(position)?;
+        queue.push_front(next);
+        Some(free)
+    }
+
+    fn free_members(&self, run: &WaitingRun<R>, loads: &MemberLoads<'_>) -> Vec<FreeMember<'_>> {
+        let mut free = Vec::new();
+        let able: Vec<_> = self.able_members(run).collect();
+        for &(id, member) in &able {
+            let load = loads.get(id).copied().unwrap_or_default();
+            let jobs = member.heartbeat.jobs;
+            if member.has_capacity(&load)
+                && (load.of_tenant < jobs || self.cost_at(member, run) < AHEAD_US)
+            {
+                let free_cores = jobs.saturating_sub(load.slices) as usize;
+                let contents = member.contents.count(&run.contents);
+                free.push(FreeMember { id, free_cores, contents });
+            }
+        }
+        if run.copy.is_some() {
+            let owners = owners_of(able.iter().map(|(id, _)| *id)).len();
+            free.retain(|it| self.shares.has_capacity(&it.id.owner, owners));
+        }
+        if free.iter().any(|it| it.free_cores > 0) {
+            free.retain(|it| it.free_cores > 0);
+        }
+        free
+    }
+
     fn keep_waiting(&mut self, key: QueueKey, queue: VecDeque<WaitingRun<R>>) {
         if !queue.is_empty() {
             self.round_robin.push_back(key.clone());
@@ -133,26 +197,32 @@ impl<R: Wanted + Clone> FleetState<R> {
         }
     }
 
-    fn loads(&self, tenant: &Tenant) -> HashMap<&MemberId, MemberLoad> {
-        let mut loads = HashMap::<&MemberId, MemberLoad>::new();
+    fn loads(&self, tenant: &Tenant) -> MemberLoads<'_> {
+        let mut loads = MemberLoads::new();
         for sent in self.sent.values() {
             let load = loads.entry(&sent.member).or_default();
             load.batches += 1;
             load.slices += sent.left;
             load.us += sent.left * sent.cost_us;
-            load.has_tenant |= sent.tenant == *tenant;
+            if sent.tenant == *tenant {
+                load.of_tenant += sent.left;
+            }
         }
         loads
     }
 
-    fn cost_of(&self, module: &Digest) -> u64 {
-        self.costs.get(module).copied().unwrap_or(UNKNOWN_US)
+    /// Returns the expected time of a run in microseconds, at most `AHEAD_US`: a long run occupies
+    /// one core, however long it is. A run of unknown time counts as long.
+    fn cost_at(&self, member: &FleetMember, run: &WaitingRun<R>) -> u64 {
+        let is_usual = !run.is_long && member.contents.are_ready(&run.contents);
+        let usual = self.costs.get(&run.module).filter(|_| is_usual);
+        usual.map_or(AHEAD_US, |usual| AHEAD_US.min(*usual))
     }
 
     /// Returns the members that can get a run, whether they have capacity or not.
     pub(super) fn able_members<'a>(
         &'a self,
-        run: &'a WaitingRun<R>,
+        run: &WaitingRun<R>,
     ) -> impl Iterator<Item = (&'a MemberId, &'a FleetMember)> {
         let is_able = |(id, member): &(&_, &_)| {
             self.accepts(member) && self.is_allowed(run, id, &member.heartbeat)
@@ -181,20 +251,25 @@ impl<R: Wanted + Clone> FleetState<R> {
         &self,
         member: &MemberId,
         queue: &mut VecDeque<WaitingRun<R>>,
+        share: usize,
     ) -> (Vec<WaitingRun<R>>, u64) {
         let mut runs: Vec<WaitingRun<R>> = queue.pop_front().into_iter().collect();
-        let (Some(first), Some(heartbeat)) = (runs.first(), self.member(member)) else {
+        let (Some(first), Some(chosen)) = (runs.first(), self.members.get(member)) else {
             return (runs, 0);
         };
-        let (group, module, failures) = (first.group, first.module, first.failed_at.len());
-        // A long run occupies one core, however long it is.
-        let cost_us = self.cost_of(&module).min(AHEAD_US);
+        let heartbeat = &chosen.heartbeat;
+        let (group, failures) = (first.group, first.failed_at.len());
+        let cost_us = self.cost_at(chosen, first);
+        if cost_us == AHEAD_US {
+            return (runs, cost_us);
+        }
         let by_time = (heartbeat.jobs * AHEAD_US / cost_us) as usize;
         let slices_max = SLICES_MAX / SMALLER_BY.pow(failures as u32);
         let (mut bytes, mut fetched) = (first.inline_bytes, first.fetched_bytes);
-        while runs.len() < slices_max.min(by_time)
+        while runs.len() < slices_max.min(by_time).min(share)
             && let Some(next) = queue.front()
             && next.group == group
+            && !next.is_long
             && next.failed_at.len() == failures
             && bytes + next.inline_bytes <= INLINE_BYTES_MAX
             && fetched + next.fetched_bytes <= FETCHED_BYTES_MAX
@@ -209,10 +284,8 @@ impl<R: Wanted + Clone> FleetState<R> {
 }
 
 /// Returns the owners of some members, which are in the order of their owners.
-fn owners_of<'a>(
-    members: impl Iterator<Item = (&'a MemberId, &'a FleetMember)>,
-) -> Vec<&'a OwnerName> {
-    let mut owners: Vec<_> = members.map(|(id, _)| &id.owner).collect();
+fn owners_of<'a>(members: impl Iterator<Item = &'a MemberId>) -> Vec<&'a OwnerName> {
+    let mut owners: Vec<_> = members.map(|id| &id.owner).collect();
     owners.dedup();
     owners
 }

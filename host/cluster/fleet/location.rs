@@ -1,13 +1,14 @@
 //! Location: where the runs of a slice are at this moment.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::fmt;
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 
-use super::{FleetState, Wanted};
-use crate::message::MemberId;
+use super::{FleetMember, FleetState, MemberStatus, Wanted};
+use crate::job::OwnerName;
+use crate::message::{Heartbeat, MemberId};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RunLocation {
@@ -51,6 +52,42 @@ pub struct WaitingSlices {
 }
 
 impl<R: Wanted + Clone> FleetState<R> {
+    /// Returns the members, each with the number of its runs.
+    pub fn members(&self) -> Vec<MemberStatus> {
+        let runs = |id: &MemberId| {
+            let sent = self.sent.values().filter(|sent| sent.member == *id);
+            sent.map(|sent| sent.left).sum()
+        };
+        let status = |(id, member): (&MemberId, &FleetMember)| {
+            let Heartbeat { key, jobs, price, is_leaving, .. } = member.heartbeat;
+            let version = member.heartbeat.version.clone();
+            let (id, slices) = (id.clone(), runs(id));
+            MemberStatus { id, key, version, jobs, price, is_leaving, slices }
+        };
+        self.members.iter().map(status).collect()
+    }
+
+    /// Returns the jobs of all members that accept work.
+    pub fn cores(&self) -> usize {
+        let members = self.members.values().filter(|member| self.accepts(member));
+        members.map(|member| member.heartbeat.jobs as usize).sum()
+    }
+
+    /// Returns whether a member accepts work at this price. Empty `owners` allow all owners.
+    pub fn has_member_for(&self, owners: &[OwnerName], price_max: u64) -> bool {
+        self.members.iter().any(|(id, member)| {
+            let is_named = owners.is_empty() || owners.contains(&id.owner);
+            is_named && self.accepts(member) && member.heartbeat.price <= price_max
+        })
+    }
+
+    /// Returns the number of wanted jobs that wait. The copies of a slice count once.
+    pub fn waiting_jobs(&self) -> u64 {
+        let mut slices = HashSet::new();
+        let wanted = self.waiting.values().flatten().filter(|run| run.run.is_wanted());
+        wanted.filter(|run| run.copy.is_none_or(|copy| slices.insert(copy.slice))).count() as u64
+    }
+
     /// Returns the waiting slices of each token.
     pub fn queues(&self) -> Vec<WaitingSlices> {
         let mut queues = BTreeMap::<Option<String>, WaitingSlices>::new();

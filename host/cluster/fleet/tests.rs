@@ -1,4 +1,5 @@
 mod late;
+mod placement;
 
 use proptest::prelude::*;
 
@@ -38,6 +39,8 @@ fn run(run: u32, tenant: &str, group: &[u8]) -> WaitingRun<u32> {
         run,
         tenant: tenant.parse().unwrap(),
         module: Digest::of(b"module"),
+        contents: Vec::new(),
+        is_long: false,
         group: Digest::of(group),
         inline_bytes: 1,
         fetched_bytes: 0,
@@ -52,6 +55,7 @@ fn run(run: u32, tenant: &str, group: &[u8]) -> WaitingRun<u32> {
 /// A fleet with members 1 to `members`, of one job each, and the time of their heartbeats.
 fn fleet(members: u8) -> (FleetState<u32>, Instant) {
     let (mut fleet, now) = (FleetState::new(BTreeMap::new(), Some(5)), Instant::now());
+    fleet.costs.insert(Digest::of(b"module"), 12_500);
     for member in 1..=members {
         fleet.note_heartbeat(id(member), heartbeat(1, &[]), &NODE(), now);
     }
@@ -76,7 +80,7 @@ fn tenants_take_turns_and_share_no_batch() {
         fleet.add(run(number, "flood", b""));
     }
     fleet.add(run(11, "other", b""));
-    // By the time of an unknown guest, one core has capacity for four of them.
+    // By the time of the guest, one core has capacity for four of them.
     let expected = [(id(1), vec![1, 2, 3, 4]), (id(1), vec![11])];
     assert_eq!(assigned(&mut fleet, now), expected);
     assert_eq!(waiting(&fleet), 6);
@@ -138,11 +142,12 @@ fn a_member_that_forgets_a_batch_has_failed_with_it() {
 /// One slice that breaks each member takes down 255 others with it only once.
 #[test]
 fn runs_that_failed_come_in_ever_smaller_batches() {
-    let (mut fleet, now) = fleet(5);
+    let (mut fleet, now) = fleet(0);
     fleet.costs.insert(Digest::of(b"module"), 1);
     (1..=256).for_each(|number| fleet.add(run(number, "a", b"")));
     let mut sizes = Vec::new();
     for member in 1..=3 {
+        fleet.note_heartbeat(id(member), heartbeat(1, &[]), &NODE(), now);
         let batch = fleet.assign(now, |_| 0).unwrap();
         assert!(batch.runs.contains(&1) && batch.member == id(member));
         sizes.push(batch.runs.len());
@@ -164,7 +169,7 @@ fn the_copies_of_a_slice_go_to_different_owners() {
             fleet.add(WaitingRun { copy, ..run(slice as u32, "a", b"") });
         }
     }
-    let expected = [(id(1), vec![1, 2]), (other.clone(), vec![1, 2])];
+    let expected = [(id(1), vec![1]), (other.clone(), vec![1, 2]), (id(2), vec![2])];
     assert_eq!(assigned(&mut fleet, now), expected);
     fleet.fail(&BatchId(1), &other, 0);
     assert_eq!(assigned(&mut fleet, now), [], "no third owner is there");
@@ -183,7 +188,7 @@ fn a_run_goes_only_to_the_owners_that_it_names() {
     fleet.add(only(1, "anna"));
     fleet.add(only(2, "bob"));
     fleet.add(run(3, "a", b""));
-    assert_eq!(assigned(&mut fleet, now), [(anna.clone(), vec![1]), (anna, vec![3])]);
+    assert_eq!(assigned(&mut fleet, now), [(anna, vec![1]), (id(1), vec![3])]);
     assert_eq!(fleet.take_given_up(), [2], "bob has no member");
 }
 

@@ -47,7 +47,7 @@ const HEADING: &str = "Options of a job of many parts";
 /// Bytes of a part for which it gets the gas and the time of one run. Python reads 40 MB of CSV.
 const BYTES_PER_RUN: u64 = 8 << 20;
 
-/// Most parts that run or wait, and most bytes of their slices: enough for a cluster.
+/// Most parts that run or wait, and most bytes of their slices, besides those for a cluster.
 const PARTS_AHEAD_MAX: u64 = 64;
 const BYTES_AHEAD_MAX: u64 = 1 << 30;
 

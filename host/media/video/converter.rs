@@ -19,8 +19,8 @@ use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
 use compute_batch::{BatchClient, of_workload, run_one};
 use compute_slices::batch::{BatchFile, BatchRequest};
-use compute_slices::job::{LimitsChoice, MUX};
-use compute_slices::runner::RunAnswer;
+use compute_slices::job::{LimitsChoice, MUX, PolicyChoice};
+use compute_slices::runner::{JobBacklog, RunAnswer};
 use compute_split::driver::{PartDriver, PartEvent, PartPlan, PlannedPart, ReadyPart};
 use compute_split::recipe::Recipe;
 use compute_split::{GuestFailure, PartFiles};
@@ -29,7 +29,7 @@ use compute_split::{GuestFailure, PartFiles};
 /// all cores busy.
 pub const VIDEOS_AT_ONCE: usize = 2;
 
-/// Segments that run or wait: enough for the machines of a cluster. Each has its slice on disk,
+/// Segments that run or wait, besides those for a cluster's cores. Each has its slice on disk,
 /// some megabytes.
 pub const SEGMENTS_AHEAD: usize = 64;
 
@@ -53,6 +53,8 @@ pub struct VideoOrder<'a> {
 /// Converts videos, whose segments share its limit.
 pub struct VideoConverter {
     client: BatchClient,
+    /// Policy of each step; `None` keeps them on the node.
+    policy: Option<PolicyChoice>,
     /// Limits of each step.
     limits: LimitsChoice,
     /// Whether known results and finished segments are computed again.
@@ -92,7 +94,12 @@ impl VideoConverter {
         segments_ahead: usize,
     ) -> Self {
         // No owner: the videos of a converter belong to one.
-        Self { client, limits, no_cache, segments: Semaphore::new(segments_ahead) }
+        Self { client, policy: None, limits, no_cache, segments: Semaphore::new(segments_ahead) }
+    }
+
+    #[must_use]
+    pub fn with_policy(self, policy: PolicyChoice) -> Self {
+        Self { policy: Some(policy), ..self }
     }
 
     /// Converts a video, and tells `report` how many frames are done.
@@ -166,6 +173,7 @@ impl VideoConverter {
             with_compiling: false,
             ..of_workload(step.module()?, vec![file], &step.args)
         };
+        let request = self.policy.iter().fold(request, BatchRequest::with_policy);
         let answer = run_one(&self.client, request).await?;
         match answer.result.outcome.is_done() {
             true => Ok(answer),
@@ -175,6 +183,10 @@ impl VideoConverter {
 }
 
 impl PartPlan for SegmentPlan<'_> {
+    fn backlog(&self) -> JobBacklog {
+        JobBacklog::at(&self.converter.client)
+    }
+
     fn count(&self) -> usize {
         self.plan.jobs.len()
     }

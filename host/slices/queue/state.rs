@@ -139,6 +139,11 @@ impl<P: Clone + Default, O> QueueState<P, O> {
         Some((waiting, running, permit))
     }
 
+    /// Returns the number of tasks that do not run.
+    pub fn waiting(&self) -> usize {
+        self.tasks.len() - self.running as usize
+    }
+
     /// Takes a waiting task out of the queue, for its cancellation.
     pub fn dequeue(&mut self, tenant: &Tenant, id: &TaskId) -> Option<Dequeued<P, O>> {
         let task = self.tasks.get_mut(id).filter(|task| task.waiting.tenant == *tenant)?;

@@ -45,9 +45,14 @@ impl<K: TaskKind> Queue<K> {
         // No owner: each task holds a permit, which has an owner.
         let mut active = JoinSet::new();
         let mut stop = pin!(stop);
+        let mut backlog = self.runner.backlog();
         loop {
             loop {
-                let permit = |tenant: &_| self.permits.try_acquire(tenant);
+                let has_cores = self.cluster_permits.in_use() < backlog.cluster_jobs();
+                let further = has_cores.then_some(&self.cluster_permits);
+                let permit = |tenant: &_| {
+                    self.permits.try_acquire(tenant).or_else(|| further?.try_acquire(tenant))
+                };
                 let next = self.state.lock().take(Instant::now(), permit);
                 let Some((waiting, running, permit)) = next else { break };
                 let task = DequeuedTask { queue: self.clone(), waiting };
@@ -56,11 +61,13 @@ impl<K: TaskKind> Queue<K> {
                     drop(permit);
                 });
             }
+            backlog.set(self.state.lock().waiting());
             let due = self.state.lock().delayed.first_key_value().map(|((due, _), _)| *due);
             tokio::select! {
                 () = &mut stop => break,
                 () = self.new_work.notified() => {}
                 Some(_) = active.join_next() => {}
+                () = backlog.resized() => {}
                 () = until(due) => {}
             }
         }

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 
 use super::active_runs::{ActiveRunGuard, RunProgress};
 use super::answer::{CacheSource, RunAnswer, RunError};
-use super::cluster::{ClusterRun, RunPlace};
+use super::cluster::{ClusterRun, DispatchThreads, RunPlace};
 use super::execute::CallerLink;
 use super::proof_writer::PendingReply;
 use super::single_flight::FlightRole;
@@ -32,11 +32,16 @@ impl WorkloadRunner {
         let runtime = Handle::current();
         let (placement, mut was_declined) = (placement_of(&request)?, false);
         loop {
-            let cluster = self.0.cluster.get().filter(|cluster| cluster.is_ready());
+            let cluster = self.0.cluster.get();
             // Another machine reports its gas only at the end, too late to stop an unpaid run.
-            let may_leave = placement != Placement::Anywhere
-                || bill.as_ref().is_none_or(|bill| bill.could_pay(request.job.settings.limits.gas));
-            let place = RunPlace::of(placement, cluster.is_some() && !was_declined && may_leave);
+            let is_paid = |bill: &Arc<Bill>| bill.could_pay(request.job.settings.limits.gas);
+            let can_leave = || {
+                placement != Placement::Here
+                    && !was_declined
+                    && cluster.is_some_and(|cluster| cluster.is_ready_for(&request))
+                    && (placement != Placement::Anywhere || bill.as_ref().is_none_or(is_paid))
+            };
+            let place = RunPlace::of(placement, can_leave());
             let (reply, step) = oneshot::channel();
             let (core, attempt, runtime) = (self.0.clone(), request.clone(), runtime.clone());
             let control = RunControl {
@@ -47,11 +52,19 @@ impl WorkloadRunner {
             };
             let plan = AttemptPlan { place, control, bill: bill.clone() };
             let watched = progress.clone();
+            // The attempt is claimed once: by a thread, or for a member that has joined meanwhile.
+            let claim = Arc::new(AtomicBool::new(false));
+            let thread_claim = claim.clone();
+            let permits = self.0.dispatch_for(place).map_or(&self.0.permits, |it| &it.permits);
             // A free thread starts at once. Otherwise the next thread that becomes free takes this
             // job itself.
-            let queued = self.0.permits.acquire_then(&request.options.tenant, move |permit| {
+            let queued = permits.acquire_then(&request.options.tenant, move |permit| {
                 let shared = core.clone();
-                shared.threads.submit(move || {
+                let threads = shared.dispatch_for(place).map_or(&shared.threads, |it| &it.threads);
+                threads.submit(move || {
+                    if thread_claim.swap(true, Ordering::Relaxed) {
+                        return;
+                    }
                     let _runtime = runtime.enter();
                     let active = core.active.begin(&attempt, &watched);
                     run_step(core, &attempt, plan, active, reply);
@@ -59,7 +72,14 @@ impl WorkloadRunner {
                 });
             });
             let queued = queued.map_err(|_| RunError::Busy)?;
-            let step = step.await.map_err(|_| RunError::Lost)?;
+            let moved = async {
+                cluster?.cores()?.wait_for(|_| can_leave()).await.ok()?;
+                (!claim.swap(true, Ordering::Relaxed)).then_some(())
+            };
+            let step = tokio::select! {
+                step = step => step.map_err(|_| RunError::Lost)?,
+                Some(()) = moved, if place == RunPlace::Here => continue,
+            };
             drop(queued);
             match step {
                 RunStep::Done(result) => return result,
@@ -67,7 +87,8 @@ impl WorkloadRunner {
                     let Some(cluster) = cluster else { continue };
                     match step.finish(self.0.clone(), &**cluster, progress, bill.as_deref()).await {
                         Some(result) => return result,
-                        None => was_declined = true,
+                        // A run that has only lost its members may go to later ones.
+                        None => was_declined = cluster.is_ready_for(&request),
                     }
                 }
                 RunStep::JoinedAnother { id, job, mut follower } => {
@@ -83,6 +104,13 @@ impl WorkloadRunner {
                 }
             }
         }
+    }
+}
+
+impl RunnerCore {
+    /// Returns the threads for an attempt that runs no guest here.
+    fn dispatch_for(&self, place: RunPlace) -> Option<&DispatchThreads> {
+        self.dispatch.get().filter(|_| place != RunPlace::Here)
     }
 }
 

@@ -6,15 +6,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use compute_market::Bill;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
 use super::active_runs::RunProgress;
 use super::answer::{RunAnswer, RunError, RunResult};
 use super::proof_writer::PendingReply;
 use super::single_flight::Leader;
-use super::{Capacity, ResultKey, RunStep, RunnerCore, ThreadsError, WorkloadRunner};
+use super::threads::SliceThreads;
+use super::{Capacity, ResultKey, RunStep, RunnerCore, ThreadsError, WAITING_MAX, WorkloadRunner};
+use crate::base::semaphore::FairSemaphore;
 use crate::digest::Digest;
-use crate::job::{OpenSlice, OwnerName, Placement, RunRequest, SliceId};
+use crate::job::{OpenSlice, OwnerName, Placement, RunRequest, SliceId, Tenant};
 use crate::proof::{Job, SliceProof};
 use crate::sandbox::SandboxError;
 
@@ -45,11 +47,42 @@ pub trait ClusterRunner: Send + Sync {
     /// Returns whether a machine is there to run something.
     fn is_ready(&self) -> bool;
 
+    /// Returns whether a machine is there that the policy of `request` allows.
+    #[doc(hidden)]
+    fn is_ready_for(&self, _request: &RunRequest) -> bool {
+        self.is_ready()
+    }
+
+    /// Watches the number of guests that the machines run at once. Each new machine is a change.
+    #[doc(hidden)]
+    fn cores(&self) -> Option<watch::Receiver<usize>> {
+        None
+    }
+
+    /// Returns the number of runs that wait for a machine.
+    #[doc(hidden)]
+    fn waiting(&self) -> u64 {
+        0
+    }
+
     /// Runs a guest elsewhere. A caller that drops the future cancels the run.
     fn run(&self, run: ClusterRun) -> ClusterAnswerFuture<'_>;
 
     /// Gives no more work to the machines of an owner, because one has signed a false proof.
     fn blame(&self, _owner: &OwnerName, _proof: &SliceProof, _why: &str) {}
+}
+
+/// Threads that open the slices for other machines, so that these wait for no guest of this one.
+pub struct DispatchThreads {
+    pub permits: FairSemaphore<Tenant>,
+    pub threads: SliceThreads,
+}
+
+impl DispatchThreads {
+    pub fn start(capacity: Capacity) -> Result<Self, ThreadsError> {
+        let permits = FairSemaphore::new(capacity.jobs.max(1), capacity.spare_jobs, WAITING_MAX);
+        Ok(Self { permits, threads: SliceThreads::start(capacity.guests())? })
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

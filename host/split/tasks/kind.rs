@@ -38,11 +38,13 @@ use compute_slices::runs::{ListedEnd, ListedKind, TaskFile};
 /// busy. Each spare one is for a token that has none running.
 const TASKS_AT_ONCE: usize = 2;
 const TASKS_SPARE: usize = 8;
+/// Most further tasks in a cluster. They are few, because each may have parts for all its cores.
+const CLUSTER_TASKS_MAX: usize = 6;
 
 /// Parts of a task that run or wait for each job at once, so that no core waits for the next slice.
 const PARTS_FOR_JOB: usize = 2;
 
-/// Most such parts: enough for the machines of a cluster. Each has its slice on disk.
+/// Most such parts, besides those for the cores of a cluster. Each has its slice on disk.
 const PARTS_AHEAD_MAX: usize = 64;
 
 /// Bytes by which the media type of an output is recognised.
@@ -83,6 +85,12 @@ pub trait PartsWork: Send + Sync + 'static {
 
     /// Returns the media type of a result by its first bytes, if the node knows what it is.
     fn media_type(_head: &[u8]) -> Option<&'static str> {
+        None
+    }
+
+    /// Returns a stored proof with the node's signature in place of those of members, which
+    /// releases up to 0.4.0 stored. Returns `None` if it has none, or is unreadable.
+    fn signed_for_members(_path: &Path, _runner: &WorkloadRunner) -> Option<Vec<u8>> {
         None
     }
 
@@ -139,6 +147,7 @@ impl<W: PartsWork> PartsKind<W> {
             bytes_max: quota.bytes_max,
             active_max: TASKS_AT_ONCE,
             spare: TASKS_SPARE,
+            cluster_max: CLUSTER_TASKS_MAX,
         };
         let parts_ahead = jobs.saturating_mul(PARTS_FOR_JOB).min(PARTS_AHEAD_MAX);
         Ok(Queue::new(Self { work, store, parts_ahead }, waiting, capacity, runner, system_clock))
@@ -311,6 +320,7 @@ impl<W: PartsWork> ListedKind for PartsKind<W> {
 
     fn open(
         &self,
+        runner: &WorkloadRunner,
         id: &TaskId,
         outcome: &PartsOutcome,
         which: TaskFile,
@@ -319,7 +329,14 @@ impl<W: PartsWork> ListedKind for PartsKind<W> {
         let files = self.store.files(id);
         Some(match which {
             TaskFile::Output => open_content::<W>(&files.output(), result.output),
-            TaskFile::Proof => open_content::<W>(&files.proof(), result.proof),
+            TaskFile::Proof => match W::signed_for_members(&files.proof(), runner) {
+                Some(proof) => Ok(ImmutableContent {
+                    media_type: BYTES,
+                    digest: Digest::of(&proof),
+                    bytes: ContentLocation::Memory(proof.into()),
+                }),
+                None => open_content::<W>(&files.proof(), result.proof),
+            },
         })
     }
 }
