@@ -251,6 +251,7 @@ impl LockedDataDir {
             None => (None, Some(lock)),
         };
         let runner = WorkloadRunner::new(sandbox, modules, signer.clone(), proofs, capacity)?;
+        runner.set_keyring(directory.keyring());
         let handlers = Arc::new(HandlerStore::in_state(&directory.state()));
         let runtimes = Arc::new(Runtimes::in_state(&directory.state()));
         Ok(Node {

@@ -82,7 +82,7 @@ struct RunnerCore {
     sandbox: Arc<Sandbox>,
     modules: Arc<Modules>,
     signer: Arc<Signer>,
-    /// Has the node's former keys.
+    /// Source of the node's former keys.
     keyring: OnceLock<Keyring>,
     store: Option<ProofStore>,
     results: moka::sync::Cache<ResultKey, Arc<RunResult>>,

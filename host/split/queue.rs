@@ -12,6 +12,7 @@ use crate::checks::digest_of_file;
 use crate::driver::PartEvent;
 use crate::job::SplitResult;
 use crate::part_files::PartFiles;
+use crate::proof::SplitProof;
 use crate::recipe::{Piece, Recipe};
 use crate::request::{CutChoice, FinishedSplit, SplitError, SplitOrder, SplitPlace};
 use crate::tasks::{
@@ -106,6 +107,12 @@ impl PartsWork for SplitWork {
             reduce.settings.limits.gas = reduce.settings.limits.gas.max(limits.gas.unwrap_or(0));
         }
         Ok(order)
+    }
+
+    fn signed_for_members(path: &Path, runner: &WorkloadRunner) -> Option<Vec<u8>> {
+        let mut proof = SplitProof::read(path).ok()?;
+        let jobs = proof.parts.iter_mut().chain(&mut proof.reduce);
+        runner.sign_for_members(jobs).then(|| proof.to_bytes().ok())?
     }
 
     fn workload(stored: &StoredSplit) -> Workload {

@@ -201,10 +201,12 @@ async fn run(
 ) -> Result<Response, HttpProblem> {
     caller.require(Permission::Run)?;
     let head = SplitHead::read(&service.slices, &caller, request.uri().query().unwrap_or(""))?;
-    match prefers_async(request.headers()) {
+    let warning = head.map.warning.clone();
+    let response = match prefers_async(request.headers()) {
         true => enqueue(&service, &caller, head, request).await,
         false => run_now(&service, &caller, head, request).await,
-    }
+    };
+    Ok((warning, response?).into_response())
 }
 
 async fn enqueue(

@@ -8,6 +8,7 @@ import ssl
 import threading
 import time
 import uuid
+import warnings
 import weakref
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -129,6 +130,8 @@ class Connection:
                 self.was_reached = True
                 if (cost := response.headers.get("Slice-Cost")) is not None:
                     check_cap(cost, self.client.headers.get("Cost-Max"), response.status_code)
+                if warning := response.headers.get("Policy-Warning"):
+                    warnings.warn(warning, stacklevel=1)
                 if not response.is_success:
                     response.read()
                     is_cut = is_order and response.status_code in OF_PROXIES

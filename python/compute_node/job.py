@@ -23,7 +23,17 @@ WORKLOADS = ("transcode", "inference", "media", "sound", "onnx")
 Argument = Union[str, bytes, "os.PathLike[str]"]
 
 
-class Job(TypedDict, total=False):
+class Policy(TypedDict, total=False):
+    """Where a job may run. docs/cluster.md describes the options."""
+
+    quorum: int
+    here: bool
+    owners: str | Sequence[str]
+    audit_one_in: int
+    price_max: int
+
+
+class Job(Policy, total=False):
     """Options of a run. docs/service.md describes them."""
 
     args: Argument | Sequence[Argument]
@@ -42,11 +52,6 @@ class Job(TypedDict, total=False):
     memory_bytes: int
     timeout_ms: int
     no_cache: bool
-    quorum: int
-    here: bool
-    owners: str | Sequence[str]
-    audit_one_in: int
-    price_max: int
 
 
 def given(job: Job) -> Job:
@@ -100,8 +105,11 @@ def environment(job: Job) -> list[str]:
 
 def query(guest: str, job: Job) -> Params:
     """Returns the query of a request to run. Arguments and assets are in its body."""
-    found: Params = [("workload" if guest in WORKLOADS else "module", guest)]
-    found += [("asset_name", name) for name in asset_names(job)]
+    return [("workload" if guest in WORKLOADS else "module", guest), *parameters(job)]
+
+
+def parameters(job: Job) -> Params:
+    found: Params = [("asset_name", name) for name in asset_names(job)]
     found += [("env", variable) for variable in environment(job)]
     for name, value in job.items():
         if name == "owners":

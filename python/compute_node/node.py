@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from .connection import Connection, Params
 from .errors import FalseResponse, NodeError
-from .job import Job, RunBody, given, query
+from .job import Job, Policy, RunBody, given, query
 from .local import LocalNode
 from .mapping import OUTPUT, run_files
 from .order import Order
@@ -264,13 +264,14 @@ class Node:
         """Returns the task with this id. Only the signer and the output can be checked."""
         return Task(self._peer, id)
 
-    def convert_video(self, video: Source, to: str) -> Video:
+    def convert_video(self, video: Source, to: str, **policy: Unpack[Policy]) -> Video:
         """Lets the node convert a video, and returns as soon as the video is on its disk.
 
         `to` has the format of the output and its options, as docs/video.md lists them: `webm 720`,
         `mp4 filesize=25MB fps=30`, `jpg 640 at=3s` or `opus`. Invalid options raise `NodeError`.
+        `here`, `quorum` and the other options of a cluster's policy are those of `run`.
         """
-        return convert(self._peer, video, to)
+        return convert(self._peer, video, to, policy)
 
     def video(self, id: str) -> Video:
         """Returns the video with this id. Only the signer and the output can be checked."""

@@ -7,10 +7,12 @@ import weakref
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import cast
 
 from .aliases import UNSET, peer_of, require
 from .connection import Connection
 from .errors import reading_response
+from .job import Job, Policy, given, parameters
 from .order import Order, accept
 from .parts_task import PartsTask, unchanged
 from .peer import Guest, Peer
@@ -52,13 +54,14 @@ class VideoOrder:
         return [self.split, *planned]
 
 
-def convert(peer: Peer, source: Source, to: str) -> Video:
+def convert(peer: Peer, source: Source, to: str, policy: Policy | None = None) -> Video:
+    params = [("to", to), *parameters(given(cast(Job, policy or {})))]
     with ExitStack() as copies:
         kept = copies.enter_context(rereadable(source))
         split = Order.of(peer, Guest("mux", is_workload=True), {"args": ["cut", to]})
         upload = Upload(kept)
         status = peer.connection.read(
-            "POST", "/v1/videos", params=[("to", to)], body=upload.open, can_repeat=False
+            "POST", "/v1/videos", params=params, body=upload.open, can_repeat=False
         )
         order = VideoOrder(split.having({"job.input": upload.digest()}), kept)
         video = Video(peer, json.loads(status)["video"], order)

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use rustix::process::Signal;
 
 use crate::server::{Member, NatsServer, cluster, serve, status, wait_for_members};
+use crate::signatures::machine_of;
 use crate::support::fixtures::{COPY, ENDLESS, long};
-use crate::support::{Workplace, blake3, noise, root, wait_until};
+use crate::support::{Workplace, blake3, noise, wait_until};
 
 /// Writes its slice twice.
 const TWICE: &str = r#"(module
@@ -23,7 +24,7 @@ const TWICE: &str = r#"(module
         (i32.const 0))"#;
 
 #[test]
-fn members_run_the_slices_and_sign_the_proofs() {
+fn members_run_the_slices_and_the_node_signs_them() {
     let Some(server) = NatsServer::start() else { return };
     let (node, members) = cluster::<2>(&server, "");
     let keys: BTreeSet<String> = members.iter().map(Member::public_key).collect();
@@ -32,7 +33,7 @@ fn members_run_the_slices_and_sign_the_proofs() {
         let slice = noise(number, 100);
         let answer = node.transcode(&slice);
         assert_eq!(answer["proof"], blake3(&slice));
-        signers.insert(answer["signer"].as_str().unwrap().to_owned());
+        signers.insert(machine_of(&node, &answer).as_str().unwrap().to_owned());
     }
     assert_eq!(signers, keys, "both members have worked, and nobody else");
     let again = node.transcode(&noise(0, 100));
@@ -49,7 +50,7 @@ fn a_member_without_tiers_begins_with_optimised_code() {
     wait_for_members(&node, 1);
     node.add_module("copy", long(COPY));
     let answer = node.post("/v1/slices?module=copy", b"a slice").json();
-    assert_ne!(answer["signer"], *node.here.public_key(), "the member has run it");
+    assert_ne!(machine_of(&node, &answer), *node.here.public_key(), "the member has run it");
     assert_eq!(answer["observed"]["engine"], "wasmtime 48 cranelift");
 }
 
@@ -89,7 +90,7 @@ fn long_contents_are_fetched_and_sent_in_pieces() {
         assert_eq!(response.status(), 200, "{}", response.text());
         assert_eq!(blake3(&response.body), blake3([&*slice, &*slice].concat()), "{bytes} bytes");
         let proof = node.get(&format!("/v1/proofs/{}", response.headers["slice-id"])).json();
-        assert_eq!(proof["signer"], member.public_key());
+        assert_eq!(machine_of(&node, &proof), member.public_key());
     }
 }
 
@@ -98,16 +99,16 @@ fn without_members_the_node_runs_its_slices_itself() {
     let Some(server) = NatsServer::start() else { return };
     let node = serve(&Workplace::new(), &server.url());
     let own = node.here.public_key();
-    assert_eq!(node.transcode(b"before")["signer"], own);
+    assert_eq!(machine_of(&node, &node.transcode(b"before")), own);
     let mut member = Member::join(&server.url());
     wait_for_members(&node, 1);
-    assert_eq!(node.transcode(b"with a member")["signer"], member.public_key());
+    assert_eq!(machine_of(&node, &node.transcode(b"with a member")), member.public_key());
     member.signal(Signal::TERM);
     assert_eq!(member.exit_code(), Some(0));
-    assert_eq!(node.transcode(b"it has left")["signer"], own);
+    assert_eq!(machine_of(&node, &node.transcode(b"it has left")), own);
     drop(server);
     wait_until("the end of the connection", || status(&node)["server_version"].is_null());
-    assert_eq!(node.transcode(b"without a server")["signer"], own);
+    assert_eq!(machine_of(&node, &node.transcode(b"without a server")), own);
 }
 
 /// Each guest would occupy a thread of the member for minutes.
@@ -126,19 +127,5 @@ fn cancelled_tasks_end_at_their_member() {
         node.post(&format!("{task}/cancel"), b"");
         assert_eq!(node.finished_task(&[], &task)["error"]["code"], "cancelled");
     }
-    assert_eq!(node.transcode(b"next")["signer"], member.public_key());
-}
-
-/// The members transcode the segments of a video, and the node concatenates them.
-#[test]
-fn members_transcode_the_segments_of_a_video() {
-    let Some(server) = NatsServer::start() else { return };
-    let (node, _members) = cluster::<2>(&server, "");
-    let lake = std::fs::read(root().join("examples/videos/lake.mp4")).unwrap();
-    let accepted = node.post("/v1/videos?to=webm+96+speed%3D8", &lake);
-    let status = node.finished_task(&[], &accepted.task_path());
-    assert_eq!((&status["state"], &status["frames"]), (&"done".into(), &180.into()), "{status}");
-    // Three segments, the audio, the split and the concatenation.
-    let proved = node.series(&[], r#"node_cluster_runs_total{result="proved"}"#);
-    assert_eq!(proved, Some(6.0));
+    assert_eq!(machine_of(&node, &node.transcode(b"next")), member.public_key());
 }

@@ -12,6 +12,7 @@ use serde_json::json;
 
 use crate::fake::{message, parts};
 use crate::server::{Member, NatsServer, cluster};
+use crate::signatures::machine_of;
 use crate::support::noise;
 
 /// Longest pause between messages that a member sends one after another.
@@ -92,7 +93,7 @@ fn a_member_sends_all_of_a_long_log() {
     node.add_module("log", LOG);
     for number in 0..3 {
         let answer = node.post("/v1/slices?module=log", &noise(number, 9)).json();
-        assert_eq!(answer["signer"], member.public_key());
+        assert_eq!(machine_of(&node, &answer), member.public_key());
         let log = answer["log"].as_str().unwrap().trim_end();
         assert_eq!((log.len(), log.trim_matches('x')), (1_000_000, ""));
     }

@@ -50,6 +50,8 @@ struct VideoCommand<'a> {
     args: &'a ConvertArgs,
     new_files: &'a NewFiles,
     known: KnownVideos,
+    /// Whether a known video needs its jobs too. Only they tell whether a quorum has agreed.
+    no_cache: bool,
     bar: FrameBar,
 }
 
@@ -71,8 +73,12 @@ pub fn convert(
         };
         let converter =
             VideoConverter::new(client, args.limits, args.batch.no_cache, segments_ahead);
+        let converter = converter.with_policy(args.batch.policy.clone());
+        let has_quorum = args.batch.policy.quorum.is_some() || session.node.config()?.has_quorum;
+        let no_cache = args.batch.no_cache || has_quorum;
         let known = KnownVideos::of(session);
-        let command = VideoCommand { converter, args, new_files, known, bar: bar.clone() };
+        let command =
+            VideoCommand { converter, args, new_files, known, no_cache, bar: bar.clone() };
         let command = &command;
         let mut ended = stream::iter(videos)
             .map(|video| async move { (video, command.convert(video).await) })
@@ -205,7 +211,7 @@ impl VideoCommand<'_> {
             video.path.display()
         );
         let has_proof = || VideoProof::is_at(&ResultLayout::named(&video.path).proof());
-        let is_enough = is_same && !self.args.batch.no_cache && (!self.args.proof || has_proof());
+        let is_enough = is_same && !self.no_cache && (!self.args.proof || has_proof());
         let bytes = video.path.metadata()?.len();
         let notes = BTreeSet::new();
         Ok(is_enough.then_some(Converted { bytes, frames: 0, was_there: true, notes }))
