@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import socket
 import ssl
@@ -12,12 +13,16 @@ import warnings
 import weakref
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from copy import copy
 from decimal import Decimal
+from pathlib import Path
 from typing import Any, Callable, TypeVar, Union
 
 import httpx
 
 from .errors import FalseResponse, GuestFailed, NodeError
+from .local import LocalNode
+from .processes import PerProcess
 from .sources import Body, FileName
 
 T = TypeVar("T")
@@ -33,8 +38,10 @@ KEEP_ALIVE_SECONDS = 60
 CONNECTING = ("connection.connect_tcp", "connection.connect_unix_socket", "connection.start_tls")
 
 
-class Connection:
-    """Connections to one node. Several threads may use them."""
+class Connection(PerProcess):
+    """Connections to one node. Several threads may use them; each process opens its own."""
+
+    _OWN = ("stopped", "lock", "sockets", "_client")
 
     def __init__(
         self,
@@ -42,37 +49,69 @@ class Connection:
         headers: dict[str, str],
         certificate: FileName | None,
         patience: float,
-        unix_socket: str | None = None,
+        local: LocalNode | None = None,
     ) -> None:
-        self.settings = (url, headers, certificate, patience, unix_socket)
+        super().__init__()
         self.url, self.patience = url, patience
+        self._headers = headers
+        self._local = local
+        # A copy may be on a machine without the file. An empty text would select all authorities.
+        self._pem = None
+        if certificate and httpx.URL(url).scheme == "https":
+            self._pem = Path(certificate).read_text("ascii", "ignore") + "\n"
         self.was_reached = False
+        self._client: httpx.Client | None = self._new_client()
+
+    def _reset(self) -> None:
         self.stopped = threading.Event()
         self.lock = threading.Lock()
         self.sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()
+        self._client = None
+
+    def _disown(self) -> None:
+        for inherited in list(self.sockets):
+            with suppress(OSError):
+                inherited.close()
+
+    @property
+    def client(self) -> httpx.Client:
+        with self.lock:
+            self._client = self._client or self._new_client()
+            return self._client
+
+    def close(self) -> None:
+        if self._client:
+            self._client.close()
+
+    def _new_client(self) -> httpx.Client:
+        url = self.url
         # Authorities take a quarter of a second to load.
         verify: Any = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         if httpx.URL(url).scheme == "https":
-            verify = ssl.create_default_context(cafile=certificate) if certificate else True
+            verify = ssl.create_default_context(cadata=self._pem) if self._pem else True
         # A proxy cannot reach the node of this machine.
         is_local = httpx.URL(url).host in ("localhost", "127.0.0.1", "::1")
         limits = httpx.Limits(max_connections=None)
+        unix_socket = self._local.socket() if self._local else None
         local = unix_socket and httpx.HTTPTransport(verify, uds=unix_socket, limits=limits)
-        self.client = httpx.Client(
+        client = httpx.Client(
             base_url=url,
-            headers={"Accept-Encoding": "identity", "User-Agent": "compute_node", **headers},
+            headers={"Accept-Encoding": "identity", "User-Agent": "compute_node", **self._headers},
             timeout=httpx.Timeout(None, connect=CONNECT_SECONDS),
             verify=verify,
             trust_env=not is_local,
             limits=limits,
             transport=local or None,
         )
+        # The copy of a result has no `close`. In a forked process, this client may be locked.
+        owner = os.getpid()
+        closer = weakref.finalize(self, lambda: client.close() if os.getpid() == owner else None)
+        closer.atexit = False
+        return client
 
     def another(self) -> Connection:
         """Returns a connection to the same node that can be aborted alone."""
-        other = Connection(*self.settings)
-        other.was_reached = self.was_reached
-        return other
+        return copy(self)
 
     def abort(self) -> None:
         """Ends the requests of all threads with an error."""

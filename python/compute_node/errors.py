@@ -13,6 +13,14 @@ from .proof import InvalidProof
 class ComputeError(Exception):
     """Base of all errors of this package, but for those of files and proofs."""
 
+    def __reduce__(self) -> tuple[Any, ...]:
+        return restore, (type(self), self.args), vars(self)
+
+
+def restore(kind: type[ComputeError], args: tuple[object, ...]) -> ComputeError:
+    """Creates an error without its constructor, whose parameters differ from `args`."""
+    return kind.__new__(kind, *args)
+
 
 class GuestFailed(ComputeError):
     """The guest ended in another way than `done`.

@@ -135,6 +135,10 @@ class RunBody:
         form = f"multipart/form-data; boundary={self._boundary}"
         self.headers = {"Content-Type": form if self._parts else "application/octet-stream"}
 
+    def __getstate__(self) -> dict[str, object]:
+        """A copy can tell what was sent, but cannot send it."""
+        return {**vars(self), "_parts": None}
+
     def open(self) -> Body:
         """Opens the body for one attempt to send it."""
         if not self._parts:

@@ -18,7 +18,7 @@ from .order import CONVERTERS, Order, accept
 from .peer import Guest, Peer
 from .proof import PROOF_BYTES_MAX, InvalidProof, read_proof
 from .run import Result, fetch_proof, replace_file, run_slice
-from .sources import FileName, digest_of
+from .sources import FileName, digest_of, refuse_url
 
 # Errors of a file or its run. Any other one, such as a wrong token, concerns all files.
 STATUSES_OF_ONE = (408, 409, 413, 422, 504)
@@ -46,6 +46,8 @@ def run_files(
     jobs: int,
     job: Job,
 ) -> list[Result]:
+    refuse_url(files)
+    refuse_url(out)
     listed = list_files(files, out)
     if out is None:
         items = [Item(file) for _, file in listed]

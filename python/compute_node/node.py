@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from copy import deepcopy
 from decimal import Decimal
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -97,9 +98,13 @@ class Node:
         """
         node = cls.__new__(cls)
         node._local = LocalNode(data_dir, program)
-        node._connection = Connection("http://localhost", {}, None, 60, node._local.socket)
+        node._connection = Connection("http://localhost", {}, None, 60, node._local)
         node._peer = Peer(node._connection, None)
         return node
+
+    def __copy__(self) -> Node:
+        """Returns a client of the same node that can be closed alone."""
+        return deepcopy(self)
 
     def __enter__(self) -> Node:
         return self
@@ -109,7 +114,7 @@ class Node:
 
     def close(self) -> None:
         """Closes the connections to the node. A local node ends with its last user."""
-        self._connection.client.close()
+        self._connection.close()
         if self._local:
             self._local.close()
 

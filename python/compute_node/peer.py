@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import threading
 import time
 from collections.abc import Sequence
 from copy import copy
@@ -14,6 +13,7 @@ from urllib.parse import quote
 from .connection import Connection
 from .errors import FalseResponse, NodeError, reading_response
 from .job import WORKLOADS
+from .processes import ProcessLock
 from .proof import Fields
 from .signed import PRICE_LIST, read_rotation, signer_of
 
@@ -52,7 +52,7 @@ class Peer:
         self._stated: dict[Guest, str | None] = {}
         self._prices: Fields | None = None
         self._prices_until = float("-inf")
-        self._lock = threading.Lock()
+        self._lock = ProcessLock()
 
     def another(self) -> Peer:
         """Returns the same node, on a connection that can be aborted alone."""

@@ -9,7 +9,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from decimal import Decimal
-from functools import cached_property
 from pathlib import Path
 from typing import IO, Callable
 from urllib.parse import quote
@@ -23,7 +22,7 @@ from .job import Job, RunBody, query
 from .order import Order, accept
 from .peer import Guest, Peer
 from .proof import read_proof
-from .sources import FileName, Source
+from .sources import FileName, Source, refuse_url
 
 PROOF = "application/vnd.compute-host.proof"
 
@@ -54,15 +53,19 @@ class Result:
         """The output of the guest."""
         return self._content if self.path is None else self.path.read_bytes()
 
-    @cached_property
+    @property
     def log(self) -> str:
         """The end of the guest's log, as the node has stored it; it is fetched at the first use."""
-        path = f"/v1/slices/{quote(self._slice_id, safe='')}/log"
-        return self._connection.read("GET", path).decode()
+        # Before Python 3.12, `cached_property` has a lock, which a `fork` can leave held.
+        if "log" not in vars(self):
+            path = f"/v1/slices/{quote(self._slice_id, safe='')}/log"
+            vars(self)["log"] = self._connection.read("GET", path).decode()
+        return str(vars(self)["log"])
 
     def member_proof(self) -> bytes | None:
         """Fetches the proof of the cluster member that ran the job; `None` if the node ran it."""
-        path = f"/v1/proofs/{quote(self._slice_id, safe='')}"
+        own = read_proof(self.proof)
+        path = f"/v1/proofs/{quote(own['slice_id'], safe='')}"
         try:
             proof = self._connection.read(
                 "GET", path, params=[("member", "true")], headers={"Accept": PROOF}
@@ -72,9 +75,16 @@ class Result:
                 return None
             raise
         with reading_response():
-            claim = read_proof(proof)["claim"]
-        if claim != read_proof(self.proof)["claim"]:
+            found = read_proof(proof)
+            # The node may have rotated its key since it signed the result.
+            current = read_proof(fetch_proof(self._connection, own["slice_id"]))
+        if found["claim"] != own["claim"]:
             raise FalseResponse("the member's proof makes another claim")
+        if found["signer"] in (own["signer"], current["signer"]):
+            raise FalseResponse(
+                "the member's proof has the same signer as the result; upgrade the node, or let "
+                "its proxy pass on `member=true`"
+            )
         return proof
 
 
@@ -88,6 +98,7 @@ def run_slice(
     root: str | None = None,
 ) -> Result:
     """Runs a guest, and receives its output and its proof. `root` names a stored root tree."""
+    refuse_url(out)
     connection = peer.connection
     params = [*query(guest, job), *([("asset_name", "/")] if root else [])]
     body = RunBody(slice, job, [root] if root else [])

@@ -8,6 +8,7 @@ import os
 import tarfile
 import time
 from collections.abc import Iterable, Mapping
+from copy import deepcopy
 from dataclasses import dataclass, field
 from decimal import Decimal
 from pathlib import Path
@@ -20,7 +21,7 @@ from .job import Job
 from .peer import Peer
 from .proof import claim_digest, digest, read_proof
 from .run import Result, run_slice
-from .sources import FileName, Source, opener
+from .sources import FileName, Source, opener, refuse_url
 
 IMAGES = (".png", ".jpg", ".jpeg")
 FILES_MAX = 10_000
@@ -84,6 +85,10 @@ class Session:
         self._layers: list[bytes] = []
         self._steps = 0
         self._previous: str | None = None
+
+    def __copy__(self) -> Session:
+        """Returns a session that continues from here, independently of this one."""
+        return deepcopy(self, {id(self._peer): self._peer})
 
     def run_python(self, code: str, *, reset: bool = False) -> PythonResult:
         """Runs code, with `reset` without the variables of earlier calls.
@@ -173,6 +178,7 @@ class Session:
 
     def save(self, directory: FileName) -> None:
         """Writes the files and the proofs to a new directory, for `node verify DIRECTORY`."""
+        refuse_url(directory)
         Path(directory).mkdir(parents=True)
         Path(directory, ".session").mkdir(mode=0o700)
         journal = {".gitignore": b"*\n", **self._journal, "last": b"%d\n" % self._steps}

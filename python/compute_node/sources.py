@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 import json
 import os
+import re
 import tempfile
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
@@ -18,6 +19,7 @@ FileName = Union[str, "os.PathLike[str]"]
 
 # Longer data is sent in pieces of this length.
 PIECE_BYTES = 256 << 10
+SCHEME = "[A-Za-z][A-Za-z0-9+.:-]*"
 
 
 class Body(NamedTuple):
@@ -27,12 +29,27 @@ class Body(NamedTuple):
     pieces: Iterable[bytes]
 
 
+def refuse_url(name: object) -> None:
+    """Raises `ValueError` for a URL, which the system would take for a directory such as `s3:`."""
+    if not isinstance(name, (str, os.PathLike)):
+        return
+    text = os.fsdecode(name)
+    # `Path` reduces `s3://` to `s3:/`. A single letter is a drive.
+    reduced = None if isinstance(name, str) else re.match(f"(?!.:){SCHEME}:/", text)
+    if re.match(f"(?!.:){SCHEME}://", text) or (reduced and not os.path.isdir(reduced[0])):
+        raise ValueError(
+            f"`{text}` is a URL, and a local path is expected; copy the data, or see "
+            "docs/cluster.md#dask for files in a bucket"
+        )
+
+
 def opener(source: Source) -> Callable[[], Body]:
     """Returns a function that opens the data from its start, for each attempt to send it."""
     if isinstance(source, (bytes, bytearray, memoryview)):
         data = bytes(source)
         return lambda: Body(len(data), [data])
     if isinstance(source, (str, os.PathLike)):
+        refuse_url(source)
         return lambda: open_file(source)
     if isinstance(source, io.TextIOBase):
         raise TypeError("the file is open as text; open it with mode 'rb'")
@@ -62,6 +79,10 @@ class Upload:
         self._open = opener(source)
         self._sent: dict[str, object] | None = None
 
+    def __getstate__(self) -> dict[str, object]:
+        """A copy has only the digest."""
+        return {"_sent": self.digest()}
+
     def open(self) -> Body:
         length, pieces = self._open()
         return Body(length, self._hashed(pieces))
@@ -87,13 +108,15 @@ def rereadable(source: Source) -> Iterator[bytes | str]:
     elif isinstance(source, (str, os.PathLike)) and has_length(source):
         yield str(Path(source).absolute())
     else:
+        owner = os.getpid()
         descriptor, path = tempfile.mkstemp(prefix="compute_node-")
         try:
             with open(descriptor, "wb") as file:
                 file.writelines(opener(source)().pieces)
             yield path
         finally:
-            os.unlink(path)
+            if os.getpid() == owner:
+                os.unlink(path)
 
 
 def has_length(name: FileName) -> bool:

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from .aliases import UNSET, require
-from .sources import FileName
+from .sources import FileName, refuse_url
 
 
 def computed(getter: Callable[[SplitResult], object]) -> Any:  # noqa: ANN401
@@ -75,6 +75,7 @@ class SplitResult:
 
     def save(self, path: FileName) -> None:
         """Writes the files that `node verify` needs: `PATH.output`, `.parts` and `.proof`."""
+        refuse_url(path)
         Path(path).parent.mkdir(parents=True, exist_ok=True)
         files = {".output": self._output, ".parts": self._part_outputs, ".proof": self.proof}
         for suffix, content in files.items():

@@ -23,7 +23,7 @@ from .parts_task import PartsTask, unchanged
 from .peer import Guest, Peer
 from .proof import Fields, digest
 from .run import receive
-from .sources import FileName, Source, rereadable
+from .sources import FileName, Source, refuse_url, rereadable
 from .split_proof import SplitProof
 from .split_result import SplitResult
 from .tasks import resubmit, retried
@@ -126,6 +126,7 @@ class SplitTask(PartsTask):
         With `out`, the result goes to `OUT.output`, `.parts` and `.proof` instead of memory, once
         it has passed all checks.
         """
+        refuse_url(out)
         status = self._done()
         if out is None:
             return self._receive(status, None)

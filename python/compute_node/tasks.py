@@ -15,7 +15,7 @@ from .errors import GuestFailed, NodeError, reading_response
 from .order import Order
 from .peer import Peer
 from .run import Result, Stated, fetch_proof, receive_result
-from .sources import FileName
+from .sources import FileName, refuse_url
 
 ENDED = ("done", "failed")
 POLL_SECONDS_MIN, POLL_SECONDS_MAX = 0.01, 1.0
@@ -110,6 +110,7 @@ class Task:
 
         Raises `TimeoutError` after `timeout` seconds. The task then goes on.
         """
+        refuse_url(out)
         deadline, pause = time.monotonic() + (timeout or 0), POLL_SECONDS_MIN
         while (status := self.status())["state"] not in ENDED:
             left = pause if timeout is None else deadline - time.monotonic()

@@ -17,7 +17,7 @@ from .order import Order, accept
 from .parts_task import PartsTask, unchanged
 from .peer import Guest, Peer
 from .run import receive, replace_file
-from .sources import FileName, Source, Upload, rereadable
+from .sources import FileName, Source, Upload, refuse_url, rereadable
 from .video_proof import VideoProof
 
 
@@ -65,7 +65,7 @@ def convert(peer: Peer, source: Source, to: str, policy: Policy | None = None) -
         )
         order = VideoOrder(split.having({"job.input": upload.digest()}), kept)
         video = Video(peer, json.loads(status)["video"], order)
-        weakref.finalize(video, copies.pop_all().close)
+        weakref.finalize(order, copies.pop_all().close)
         return video
 
 
@@ -96,6 +96,7 @@ class Video(PartsTask):
         it: that of `new.webm` to `new.webm.proof`. A video that cannot be converted raises
         `NodeError`.
         """
+        refuse_url(out)
         status = self._done()
         signed = self._connection.read("GET", f"/v1/videos/{self.id}/proof")
         with reading_response():

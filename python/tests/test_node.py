@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import gzip
 import io
 import json
@@ -292,6 +293,8 @@ class AccessTest(NodeTest):
             with Node() as node:
                 self.assertEqual(node.run("transcode", b"").outcome, "done")
         with Node(url, token_file=self.here / "token", certificate=certificate) as node:
+            with copy.copy(node) as other:
+                self.assertEqual(list(other.runs()), list(node.runs()))
             self.assertEqual(node.run("transcode", b"").outcome, "done")
         with self.assertRaises(NodeError) as raised:
             with Node(url, token="other", certificate=certificate) as node:
