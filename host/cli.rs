@@ -3,6 +3,7 @@
 mod nodejs;
 mod help;
 mod suggestion;
+mod url_paths;
 mod called;
 mod connect;
 mod cache;

@@ -8,8 +8,9 @@ use std::path::PathBuf;
 use clap::builder::StyledStr;
 use clap::{Arg, Command, CommandFactory as _, FromArgMatches as _};
 
-use super::{Cli, help, nodejs, suggestion};
+use super::{Cli, help, nodejs, suggestion, url_paths};
 use crate::base::program::{self, NODE, named};
+use crate::interface::terminal::{ExitStatus, print_error};
 use compute_batch::deferred::deferring;
 
 /// Data directory of `node`, below the current one.
@@ -25,6 +26,10 @@ const HOME_HELP: &str = "Directory of the node's config, state and cache [defaul
 pub fn parse() -> Cli {
     program::called_as(&env::args_os().next().unwrap_or_default());
     let matches = deferring(completed, || without_empty_settings(command()).try_get_matches());
+    if let Ok(Err(error)) = matches.as_ref().map(|matches| url_paths::refuse(NODE, matches)) {
+        print_error("error", &error);
+        std::process::exit(ExitStatus::Error as i32);
+    }
     let parsed = matches.and_then(|matches| Cli::from_arg_matches(&matches));
     parsed.unwrap_or_else(|mut error| {
         nodejs::hand_over(&error);
