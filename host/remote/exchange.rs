@@ -283,13 +283,23 @@ pub async fn member_proof(
     api: &NodeClient,
     proof: &SliceProof,
 ) -> anyhow::Result<Option<SliceProof>> {
-    let path = format!("/v1/proofs/{}?member=true", encoded_id(proof));
-    let request = Request::get(path).header(ACCEPT, PROOF).body(Body::empty())?;
-    let response = match api.send(request).await {
+    let request = |query: &str| {
+        let path = format!("/v1/proofs/{}{query}", encoded_id(proof));
+        Request::get(path).header(ACCEPT, PROOF).body(Body::empty())
+    };
+    let response = match api.send(request("?member=true")?).await {
         Err(ApiError::Refused(problem)) if problem.code == "no_member_proof" => return Ok(None),
         response => response?,
     };
     let found = SliceProof::from_bytes(&api.bytes(response, PROOF_BYTES_MAX).await?)?;
     ensure!(found.claim() == proof.claim(), "the node has another result under this slice id");
+    // The node may have rotated its key since it signed `proof`.
+    let response = api.send(request("")?).await?;
+    let current = SliceProof::from_bytes(&api.bytes(response, PROOF_BYTES_MAX).await?)?;
+    ensure!(
+        ![proof.signer(), current.signer()].contains(&found.signer()),
+        "the answer has the same signer as the result; upgrade the node, or let its proxy pass on \
+        `member=true`"
+    );
     Ok(Some(found))
 }

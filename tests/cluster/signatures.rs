@@ -9,7 +9,8 @@ use serde_json::Value;
 
 use crate::server::{Member, NatsServer, serve, wait_for_members};
 use crate::support::fixtures::COPY;
-use crate::support::{TestNode, Workplace, require, root};
+use crate::support::seller::{Seller, add_to_config};
+use crate::support::{TestNode, Workplace, require, root, wait_until};
 
 /// Returns the key of the machine that ran the job of a proof, which the node must have signed.
 pub fn machine_of(node: &TestNode, proof: &Value) -> Value {
@@ -45,8 +46,16 @@ fn a_buyer_accepts_results_after_a_rotation_and_a_restart() {
             buyer.run(&format!("run --on lab {policy} --out . {name}")).output();
             let member = buyer.run(&format!("proof member --on lab {name}.proof")).json();
             assert_eq!(member[0]["signer"], anna.public_key());
+            buyer.file("member.json", member[0].to_string());
+            buyer.run("proof member --on lab member.json").is_error("the same signer");
         }
         assert_eq!(buyer.run("verify .").code, 0);
+        buyer.file("transcode-own", "a line\n".repeat(500));
+        buyer.file("copy.wat", COPY);
+        for options in ["", "--module copy.wat --split 2048"] {
+            let ran = buyer.run(&format!("run --on lab --here {options} transcode-own"));
+            assert_eq!(ran.code, 0, "{ran:?}");
+        }
         std::fs::read(buyer.path("transcode-b.proof")).unwrap()
     };
     buy(&node);
@@ -71,6 +80,21 @@ fn a_repeated_run_leaves_the_stored_proofs_as_they_are() {
     let node = node.kill_and_restart();
     assert_eq!(node.get(&path_of(&first)).json()["signature"], first["signature"]);
     assert_eq!(machine_of(&node, &first), anna.public_key());
+}
+
+#[test]
+fn the_log_says_why_a_paid_run_stays_on_the_node() {
+    let Some(server) = NatsServer::start() else { return };
+    let seller = Seller::started_by(|here| {
+        add_to_config(here, "[cluster]\naudit_one_in = 0");
+        serve(here, &server.url())
+    });
+    let _member = Member::of("anna", &server);
+    wait_for_members(&seller.node, 1);
+    seller.deposit("0.1", "too little for the gas limit");
+    seller.proof_for(&seller.bearer, "workload=transcode", "data");
+    wait_until("the warning", || seller.node.has_logged("to use members, lower `--gas`"));
+    assert!(!seller.balances().contains_key("owner:anna"));
 }
 
 /// Release 0.4.0 stored a member's proof as it stored those of the node.
@@ -98,10 +122,10 @@ fn a_stored_proof_of_a_member_is_signed_on_reading() {
 }
 
 const CLIENT: &str = r#"
-import sys
+import sys, unittest
 package, url, key, member = sys.argv[1:]
 sys.path.insert(0, package)
-from compute_node import Node, check
+from compute_node import FalseResponse, Node, check
 with Node(url, key=key) as node:
     data = package.encode()
     assert node.run("copy", data + b"1").output == data + b"1"
@@ -110,6 +134,11 @@ with Node(url, key=key) as node:
     if member:
         assert check(result.member_proof()).signer == member
         assert node.run("copy", b"own", here=True).member_proof() is None
+        task = node.submit("copy", b"task", owners="anna")
+        assert check(task.wait().member_proof()).signer == member
+        read = result._connection.read
+        result._connection.read = lambda *args, params=(), **rest: read(*args, **rest)
+        unittest.TestCase().assertRaisesRegex(FalseResponse, "same signer", result.member_proof)
 "#;
 
 #[test]

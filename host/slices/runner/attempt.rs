@@ -34,7 +34,9 @@ impl WorkloadRunner {
         loop {
             let cluster = self.0.cluster.get();
             // Another machine reports its gas only at the end, too late to stop an unpaid run.
-            let is_paid = |bill: &Arc<Bill>| bill.could_pay(request.job.settings.limits.gas);
+            let is_paid = |bill: &Arc<Bill>| {
+                self.0.billing.get().is_none_or(|billing| billing.allows_members(bill, &request))
+            };
             let can_leave = || {
                 placement != Placement::Here
                     && !was_declined
@@ -188,6 +190,7 @@ fn run_step(
     let known = match reply.core.known(&key, &job, job_digest) {
         Ok(Some(answer)) if *reuse == Reuse::Allowed && answer.result.is_enough_for(policy) => {
             drop(active);
+            let answer = reply.core.for_clients(answer);
             return reply.send(Ok(answer));
         }
         Ok(known) => known.filter(|known| known.result.job == job_digest),

@@ -1,9 +1,10 @@
 //! Billing of a request: opens its `Bill`, extends the hold while the guest runs, and charges.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use compute_market::{Bill, Market, PaymentError};
+use parking_lot::Mutex;
 
 use super::active_runs::RunProgress;
 use super::answer::{RunAnswer, RunError};
@@ -18,10 +19,39 @@ const EXTEND_EVERY: Duration = Duration::from_millis(20);
 
 pub type DefaultTimeout = Box<dyn Fn(&Workload) -> Duration + Send + Sync>;
 
+/// Shortest time between two warnings about paid runs that members cannot get.
+const WARNING_INTERVAL: Duration = Duration::from_mins(1);
+
 /// The market of a node, and the timeouts that its owner has set.
 pub struct Billing {
     pub market: Arc<Market>,
     pub timeout_of: DefaultTimeout,
+    warned_at: Mutex<Option<Instant>>,
+}
+
+impl Billing {
+    pub fn new(market: Arc<Market>, timeout_of: DefaultTimeout) -> Self {
+        Self { market, timeout_of, warned_at: Mutex::default() }
+    }
+
+    /// Returns whether `bill` covers the gas limit of `request`, and warns if it does not.
+    pub fn allows_members(&self, bill: &Bill, request: &RunRequest) -> bool {
+        let gas_limit = request.job.settings.limits.gas;
+        if bill.could_pay(gas_limit) {
+            return true;
+        }
+        let mut warned_at = self.warned_at.lock();
+        if warned_at.is_none_or(|time| time.elapsed() >= WARNING_INTERVAL) {
+            *warned_at = Some(Instant::now());
+            tracing::warn!(
+                token = request.options.tenant.token(),
+                gas_limit,
+                "a paid run stays on the node, because its cap or funds do not cover its gas \
+                limit; to use members, lower `--gas`, or raise `--cost-max` or the balance"
+            );
+        }
+        false
+    }
 }
 
 /// The bill of an active request. If the caller leaves, it pays for the gas so far.
@@ -35,7 +65,7 @@ pub struct OpenBill<'a> {
 impl<'a> OpenBill<'a> {
     /// Returns `None` if the request is free. A repeat first waits for the earlier request.
     pub async fn of(
-        Billing { market, timeout_of }: &Billing,
+        Billing { market, timeout_of, .. }: &Billing,
         request: &mut RunRequest,
         progress: &'a RunProgress,
     ) -> Result<Option<Self>, PaymentError> {

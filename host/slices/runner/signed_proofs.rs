@@ -2,12 +2,12 @@
 //!
 //! Such a result always leaves with the current key, which also signs its certificate. If it has
 //! another signature, it is signed on reading, and the store stays as it is. The proof of a run on
-//! the node itself keeps its signature after a key rotation.
+//! the node itself keeps its signature after a key rotation, until a client repeats the run.
 
 use std::sync::Arc;
 
 use super::proof_store::ProofRecord;
-use super::{ResultKey, RunResult, RunnerCore, WorkloadRunner};
+use super::{ResultKey, RunAnswer, RunResult, RunnerCore, WorkloadRunner};
 use crate::job::{SliceId, Tenant};
 use crate::key::Keyring;
 use crate::proof::{SliceProof, UnsignedProof};
@@ -42,6 +42,15 @@ impl RunnerCore {
             self.sign_again(&mut record.proof);
         }
         Ok(Some(record))
+    }
+
+    /// In a node that serves, signs a known result with the current key, which clients have pinned.
+    pub fn for_clients(&self, mut answer: RunAnswer) -> RunAnswer {
+        let is_serving = self.billing.get().is_some();
+        if is_serving && !self.has_current_key(&answer.result.proof) {
+            self.sign_again(&mut Arc::make_mut(&mut answer.result).proof);
+        }
+        answer
     }
 
     fn has_current_key(&self, proof: &SliceProof) -> bool {
