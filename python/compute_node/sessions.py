@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import json
+import logging
 import os
 import tarfile
 import time
@@ -11,6 +12,7 @@ from collections.abc import Iterable, Mapping
 from copy import deepcopy
 from dataclasses import dataclass, field
 from decimal import Decimal
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -22,12 +24,17 @@ from .peer import Peer
 from .proof import claim_digest, digest, read_proof
 from .run import Result, run_slice
 from .sources import FileName, Source, opener, refuse_url
+from .time_zone import local_zone
 
 IMAGES = (".png", ".jpg", ".jpeg")
 FILES_MAX = 10_000
 FILES_BYTES_MAX = 200 << 20
 # A node's default. Only a proof tells another limit.
 OUTPUT_BYTES = 64 << 20
+OUTDATED_MODULES = {
+    "c9d9e9e45602101970d72d2a61d51f95235ffe92a64a86ed51fb33f51e42a768": "python-data@1",
+    "8c499ad9ef85dbc381109f905d555c9682401586018ba91696e723405903683b": "python-data@2",
+}
 
 
 @dataclass(frozen=True)
@@ -101,7 +108,7 @@ class Session:
         for path, data in files:
             if path not in self._modified or self._modified[path][0] != data:
                 self._modified[path] = data, now
-        head = {
+        head: dict[str, object] = {
             "version": 2,
             "previous": self._previous,
             "time_unix_ms": now,
@@ -113,7 +120,11 @@ class Session:
             "state": [blob(layer) for layer in layers],
             "reset": reset,
         }
+        if self._runtime.get("step_version", 2) > 2:
+            head.update(version=3, time_zone=local_zone())
         module, root = self._runtime["module"], self._runtime["root"]
+        if module in OUTDATED_MODULES:
+            warn_once(OUTDATED_MODULES[module])
         while True:
             assumed = self._output_bytes
             line = json.dumps({**head, "output_bytes": assumed}).encode() + b"\n"
@@ -192,6 +203,15 @@ class Session:
             content, modified = self._modified.get(path, (None, 0))
             if content == data:
                 os.utime(target, ns=(modified * 1_000_000,) * 2)
+
+
+@cache
+def warn_once(version: str) -> None:
+    logging.getLogger(__package__).warning(
+        "in %s, ranks and Spearman correlations of 65,536 rows or more can be wrong; after "
+        "`compute-node module get python-data` on the node, new sessions use the newest version",
+        version,
+    )
 
 
 def blob(data: bytes) -> dict[str, object]:
