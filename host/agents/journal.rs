@@ -5,6 +5,7 @@
 //! has the number of applied steps, so that a missing or an interrupted last one is found.
 
 mod output;
+mod slice;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -17,11 +18,13 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tempfile::NamedTempFile;
 
-use crate::step::{FILES_BYTES_MAX, StateLayer, StepFile, StepHead, StepOutput};
+use crate::step::{FILES_BYTES_MAX, StepHead, StepOutput};
 use compute_base::digest::Digest;
-use compute_base::private_file::{self, open_regular};
+use compute_base::private_file;
 use compute_base::storage::{digest_of, if_exists};
 use compute_proof::{Blob, SliceProof};
+use compute_sandbox::digest::HashThreads;
+use compute_slices::job::digest_of_prefix;
 
 const FILES: &str = "files";
 const GITIGNORE: &str = ".gitignore";
@@ -37,6 +40,9 @@ pub type RestoredPaths = BTreeMap<String, Option<Digest>>;
 
 /// Longest file of a journal: the highest output limit that a step can use.
 const FILE_BYTES_MAX: u64 = 1 << 30;
+
+/// Threads that hash the long files of all sessions. They are few, because each `mcp` has its own.
+static HASH_THREADS: HashThreads = HashThreads::new(4);
 
 #[derive(Clone)]
 pub struct Journal {
@@ -190,30 +196,6 @@ impl Journal {
         self.directory.join(kept(digest))
     }
 
-    /// Writes a slice: the layers, the line of the head, and the kept content of each file.
-    pub(crate) fn slice_of(&self, head: &StepHead) -> anyhow::Result<NamedTempFile> {
-        let mut slice = NamedTempFile::new()?;
-        for StateLayer { bytes, blake3 } in &head.state {
-            let copied = self.copy_to(slice.as_file_mut(), *bytes, blake3);
-            copied.context("cannot read the variables; `reset` begins without them")?;
-        }
-        slice.write_all(&head.line()?)?;
-        for StepFile { path, bytes, blake3, .. } in head.files.iter().filter(|it| it.bytes > 0) {
-            self.copy_to(slice.as_file_mut(), *bytes, blake3).with_context(|| {
-                format!("cannot read the copy of `{path}`; if it is damaged, remove it")
-            })?;
-        }
-        Ok(slice)
-    }
-
-    fn copy_to(&self, slice: &mut File, bytes: u64, digest: &Digest) -> anyhow::Result<()> {
-        let place = Self::place_of(digest);
-        let content = open_regular(&self.copy_path(digest)).context(format!("`{place}`"))?;
-        let copied = append(content.take(bytes + 1), slice)?;
-        ensure!(copied == (bytes, *digest), "`{place}` is changed");
-        Ok(())
-    }
-
     /// Appends a step durably.
     pub(crate) fn append(
         &self,
@@ -231,24 +213,25 @@ impl Journal {
     }
 
     /// Keeps the content of a file durably, and returns its length and its digest.
-    pub(crate) fn keep(&self, mut file: File) -> anyhow::Result<(u64, Digest)> {
+    pub(crate) fn keep(&self, file: File) -> anyhow::Result<(u64, Digest)> {
         let bytes = file.metadata()?.len();
         ensure!(bytes <= FILES_BYTES_MAX, "it has more than {} MiB", FILES_BYTES_MAX >> 20);
         if bytes == 0 {
             return Ok((0, Digest::of(b"")));
         }
-        let digest = digest_of(&mut file)?;
-        if self.has(&digest, bytes) {
+        // A file that shrinks meanwhile is copied. So is an unreadable one, which fails there.
+        if let Ok(digest) = digest_of_prefix(&file, bytes, &HASH_THREADS)
+            && self.has(&digest, bytes)
+        {
             return Ok((bytes, digest));
         }
-        let path = self.copy_path(&digest);
         // The file may change meanwhile, so the copy is named by its own digest.
-        let mut copy = temporary_beside(&path)?;
-        file.rewind()?;
+        let directory = self.directory.join(FILES);
+        let mut copy = temporary_in(&directory)?;
         let (bytes, digest) = append(file, copy.as_file_mut())?;
         copy.as_file().sync_all()?;
         copy.persist(self.copy_path(&digest))?;
-        private_file::sync_directory_of(&path)?;
+        private_file::sync_directory(&directory)?;
         Ok((bytes, digest))
     }
 
@@ -280,15 +263,15 @@ fn append(mut content: impl Read, file: &mut File) -> io::Result<(u64, Digest)> 
     Ok((bytes, digest_of(file)?))
 }
 
-fn temporary_beside(path: &Path) -> io::Result<NamedTempFile> {
+fn temporary_in(directory: &Path) -> io::Result<NamedTempFile> {
     let mut builder = tempfile::Builder::new();
     builder.prefix(".node-").permissions(fs::Permissions::from_mode(0o666));
-    builder.tempfile_in(path.parent().unwrap_or(path))
+    builder.tempfile_in(directory)
 }
 
 /// Replaces a file completely or not at all, and follows no link. A former file keeps its mode.
 pub(crate) fn write_file(path: &Path, content: &[u8]) -> io::Result<()> {
-    let mut file = temporary_beside(path)?;
+    let mut file = temporary_in(path.parent().unwrap_or(path))?;
     if let Some(former) = path.symlink_metadata().ok().filter(fs::Metadata::is_file) {
         file.as_file().set_permissions(former.permissions())?;
     }

@@ -107,6 +107,7 @@ pub fn of_module(module: Digest, name: &str) -> BatchRequest {
         with_output: true,
         with_compiling: true,
         with_warning: false,
+        with_raw_output: true,
         is_streamed: false,
     }
 }

@@ -56,7 +56,12 @@ impl Spool {
     pub fn batch(&mut self, files: &[PathBuf], bytes_max: u64) -> anyhow::Result<Vec<BatchFile>> {
         let file = |file: &PathBuf| {
             let copy = self.copy_of(file, bytes_max)?.map(Binary::of_path);
-            Ok(BatchFile { path: Binary::of_path(file.clone()), copy, known_output: None })
+            Ok(BatchFile {
+                path: Binary::of_path(file.clone()),
+                copy,
+                known_output: None,
+                parts: Vec::new(),
+            })
         };
         files.iter().map(file).collect()
     }

@@ -185,7 +185,12 @@ pub fn run(mut args: RunArgs, session: &Session) -> anyhow::Result<ExitStatus> {
         ensure!(!args.split.is_given(), "--split and --reduce need an input file");
         let mut spool = Spool::default();
         let copy = Some(Binary::of_path(spool.empty()?));
-        let slice = BatchFile { path: Binary::of_path(program.clone()), copy, known_output: None };
+        let slice = BatchFile {
+            path: Binary::of_path(program.clone()),
+            copy,
+            known_output: None,
+            parts: Vec::new(),
+        };
         return run_slices(&args, step, &[program], vec![slice], spool, session);
     }
     if args.split.is_given() {
@@ -282,6 +287,7 @@ fn request(args: &RunArgs, step: &JobStep, session: &Session) -> anyhow::Result<
         with_warning: true,
         with_output: args.out.is_some() || args.printer.is_for_stdout(),
         with_compiling: true,
+        with_raw_output: true,
         is_streamed: false,
     })
 }

@@ -1,5 +1,5 @@
 //! Event streams: requests of the node's owner that take long, or send a file. The response has one
-//! line of JSON for each event. The last line can be a failure.
+//! line of JSON for each event. The last line can be a failure. [`RawBytes`] follow their line.
 //!
 //! A body has the length of the request as a `u32`, little-endian, that many bytes of JSON, and
 //! then the bytes of the file, if the request sends one.
@@ -13,7 +13,7 @@ use axum::response::{IntoResponse, Response};
 use futures_util::{StreamExt as _, stream};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncRead, AsyncReadExt as _};
+use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::io::{ReaderStream, StreamReader};
 use tracing::Instrument as _;
@@ -38,6 +38,29 @@ pub trait LongOperation: Serialize + DeserializeOwned {
 
     /// Capacity of the channel of events to one client.
     const EVENTS_MAX: usize;
+
+    /// Returns the part of an event that follows its line.
+    fn raw_bytes(_event: &mut Self::Event) -> Option<&mut RawBytes> {
+        None
+    }
+}
+
+/// Bytes of an event that need no encoding. Its JSON has only their length.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RawBytes {
+    bytes: usize,
+    #[serde(skip)]
+    content: Vec<u8>,
+}
+
+impl RawBytes {
+    pub const fn new(content: Vec<u8>) -> Self {
+        Self { bytes: content.len(), content }
+    }
+
+    pub fn content(&self) -> &[u8] {
+        &self.content
+    }
 }
 
 /// The reason why a request or a part of it failed: a stable code for programs, and a sentence. The
@@ -87,8 +110,13 @@ where
     tokio::spawn(work.in_current_span());
     let events = stream::unfold(sent, |mut sent| async { Some((Ok(sent.recv().await?), sent)) });
     let failure = stream::once(failed).filter_map(async |failure| failure.ok().map(Err));
-    let lines = events.chain(failure).map(|event: Result<O::Event, Failure>| {
-        serde_json::to_string(&event).map(|line| line + "\n").map_err(io::Error::other)
+    let lines = events.chain(failure).map(|mut event: Result<O::Event, Failure>| {
+        let mut line = serde_json::to_vec(&event)?;
+        line.push(b'\n');
+        if let Some(raw) = event.as_mut().ok().and_then(O::raw_bytes) {
+            line.append(&mut raw.content);
+        }
+        io::Result::Ok(line)
     });
     (StatusCode::OK, [(CONTENT_TYPE, "application/x-ndjson")], Body::from_stream(lines))
         .into_response()
@@ -120,25 +148,30 @@ impl NodeClient {
             stream::once(async { Ok(head) }).chain(ReaderStream::with_capacity(file, PIECE_BYTES));
         let request = Request::post(O::PATH).body(Body::from_stream(pieces));
         let request = request.map_err(|error| broken(io::Error::other(error)))?;
-        let mut pieces = self.send(request).await?.into_body().into_data_stream();
+        let pieces = self.send(request).await?.into_body().into_data_stream();
+        let mut body = StreamReader::new(pieces.map(|piece| piece.map_err(io::Error::other)));
         let mut line = Vec::new();
-        while let Some(piece) = pieces.next().await {
-            let piece = piece.map_err(|error| broken(io::Error::other(error)))?;
-            // `read_until` searches with `memchr`, and a line can have megabytes.
-            let mut rest = &piece[..];
-            while io::BufRead::read_until(&mut rest, b'\n', &mut line).map_err(broken)? > 0 {
-                if line.len() > EVENT_BYTES_MAX {
+        loop {
+            line.clear();
+            let mut bounded = (&mut body).take(EVENT_BYTES_MAX as u64 + 1);
+            if bounded.read_until(b'\n', &mut line).await.map_err(broken)? > EVENT_BYTES_MAX {
+                return Err(ApiError::NotUnderstood);
+            }
+            if !line.ends_with(b"\n") {
+                return Ok(());
+            }
+            let event: Result<O::Event, Failure> =
+                serde_json::from_slice(&line).map_err(|_| ApiError::NotUnderstood)?;
+            let failed = |Failure { code, message }| ApiError::Failed { code, message };
+            let mut event = event.map_err(failed)?;
+            if let Some(raw) = O::raw_bytes(&mut event) {
+                if raw.bytes > EVENT_BYTES_MAX {
                     return Err(ApiError::NotUnderstood);
                 }
-                if line.ends_with(b"\n") {
-                    let event: Result<O::Event, Failure> =
-                        serde_json::from_slice(&line).map_err(|_| ApiError::NotUnderstood)?;
-                    let failed = |Failure { code, message }| ApiError::Failed { code, message };
-                    on_event(event.map_err(failed)?);
-                    line.clear();
-                }
+                raw.content = vec![0; raw.bytes];
+                body.read_exact(&mut raw.content).await.map_err(broken)?;
             }
+            on_event(event);
         }
-        Ok(())
     }
 }

@@ -20,8 +20,8 @@ use crate::base::binary::Binary;
 use crate::defaults::RunDefaults;
 use crate::digest::Digest;
 use crate::job::{
-    Asset, LimitsChoice, NotASliceId, PolicyChoice, PolicyError, RunOptions, RunRequest, Tenant,
-    Workload,
+    Asset, LimitsChoice, NotASliceId, PolicyChoice, PolicyError, RunOptions, RunRequest, SlicePart,
+    Tenant, Workload,
 };
 use crate::modules::ModulesError;
 use crate::policy_warning::PolicyWarning;
@@ -30,7 +30,7 @@ use crate::runner::{
 };
 use crate::sandbox::{Priority, WorldSettings};
 pub use compute_interface::event_stream::Failure;
-use compute_interface::event_stream::LongOperation;
+use compute_interface::event_stream::{LongOperation, RawBytes};
 
 /// Size of one piece of an output in the events.
 const PIECE_BYTES: usize = 32 << 10;
@@ -62,6 +62,9 @@ pub struct BatchRequest {
     /// Whether the command wants [`BatchEvent::Warning`].
     #[serde(default)]
     pub with_warning: bool,
+    /// Whether the command understands [`BatchEvent::RawOutput`].
+    #[serde(default)]
+    pub with_raw_output: bool,
     /// Whether the output of a single slice is streamed while its guest writes it. The field keeps
     /// its released name, because the running node may be of another release.
     #[serde(default, rename = "is_heard")]
@@ -72,6 +75,10 @@ impl LongOperation for BatchRequest {
     type Event = BatchEvent;
     const PATH: &str = "/v1/local/run";
     const EVENTS_MAX: usize = 16;
+
+    fn raw_bytes(event: &mut BatchEvent) -> Option<&mut RawBytes> {
+        if let BatchEvent::RawOutput(piece) = event { Some(piece) } else { None }
+    }
 }
 
 /// One event of a batch.
@@ -80,6 +87,8 @@ impl LongOperation for BatchRequest {
 pub enum BatchEvent {
     /// A piece of the output of the slice that the next `Ran` reports.
     Output { piece: Binary },
+    /// The same without base64.
+    RawOutput(RawBytes),
     /// Result of the next slice, in the order of the files.
     Ran {
         proof: Binary,
@@ -133,6 +142,9 @@ pub struct BatchFile {
     pub copy: Option<Binary>,
     /// Digest of an output that the command has already. If this is the result, it is not sent.
     pub known_output: Option<Digest>,
+    /// Files whose concatenation replaces `copy`. Not for a remote; a node of 0.4.0 ignores them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub parts: Vec<SlicePart>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -382,11 +394,12 @@ fn ended(
 pub async fn send_answer(
     answer: RunAnswer,
     certificate: Option<Vec<u8>>,
+    event_of: fn(Vec<u8>) -> BatchEvent,
     events: &mpsc::Sender<BatchEvent>,
 ) -> Result<(), SendError<BatchEvent>> {
     let RunAnswer { result, source } = answer;
     for piece in result.output.as_deref().unwrap_or_default().chunks(PIECE_BYTES) {
-        events.send(BatchEvent::Output { piece: Binary(piece.to_vec()) }).await?;
+        events.send(event_of(piece.to_vec())).await?;
     }
     let has_output = result.output.is_some();
     let (proof, log) = (Binary(result.proof.to_bytes()), Binary(result.log.clone()));
@@ -407,6 +420,10 @@ impl EventReader {
         Ok(match event {
             BatchEvent::Output { piece } => {
                 self.output.extend(piece.0);
+                None
+            }
+            BatchEvent::RawOutput(piece) => {
+                self.output.extend_from_slice(piece.content());
                 None
             }
             BatchEvent::Ran { proof, source, log, has_output, certificate } => {

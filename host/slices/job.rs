@@ -16,6 +16,8 @@ pub use self::allowance::{AMPLE, Allowance, LimitsChoice, limits_of};
 use self::asset_file::bytes_of;
 pub use self::asset_file::{ASSETS_BYTES_MAX, COPIED_BYTES_MAX, MappedTrees, open_asset};
 pub use self::policy::{Placement, Policy, PolicyChoice, PolicyError};
+#[doc(hidden)]
+pub use self::slice::parts::{SlicePart, digest_of_prefix};
 pub use self::slice::{OpenSlice, Slice, SliceError};
 pub use self::workload::{
     ModuleError, USER_NAMES, Workload, WorkloadGuest, is_reference, transcode_streaming,

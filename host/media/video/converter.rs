@@ -166,7 +166,12 @@ impl VideoConverter {
     ) -> anyhow::Result<RunAnswer> {
         let copy = slice.or(video.is_upload.then_some(video.source));
         let copy = copy.map(std::path::absolute).transpose()?.map(Binary::of_path);
-        let file = BatchFile { path: Binary::of_path(video.source.to_owned()), copy, known_output };
+        let file = BatchFile {
+            path: Binary::of_path(video.source.to_owned()),
+            copy,
+            known_output,
+            parts: Vec::new(),
+        };
         let request = BatchRequest {
             limits: self.limits,
             no_cache: self.no_cache,

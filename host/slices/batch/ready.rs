@@ -58,7 +58,7 @@ impl BatchRequest {
             timeout: Some(Duration::from_millis(timeout_ms)),
             ..options
         };
-        let slices = self.files.into_iter().map(|BatchFile { path, copy, known_output }| {
+        let slices = self.files.into_iter().map(|BatchFile { path, copy, known_output, parts }| {
             let name = path.into_path();
             // The command has made a copy itself.
             let allowed = if copy.is_some() { Ok(()) } else { nodes.check_path(&name) };
@@ -66,7 +66,10 @@ impl BatchRequest {
             let open = || {
                 let slice = allowed
                     .map_err(|cause| SliceError::Open { path: content.clone(), cause })
-                    .and_then(|()| Slice::from_file(content, bytes_max))
+                    .and_then(|()| match parts.is_empty() {
+                        true => Slice::from_file(content, bytes_max),
+                        false => Slice::from_parts(parts, bytes_max),
+                    })
                     .map_err(|error| slice_failure(&name, &error.into()))?;
                 let workload = workload.clone().or_else(|| Workload::of_file(&name));
                 let workload = workload.ok_or_else(|| unknown_workload(&name))?;

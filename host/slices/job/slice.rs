@@ -1,8 +1,10 @@
-//! `Slice`: a blob of input, in memory or in a file.
+//! `Slice`: a blob of input, in memory or in files.
 //!
 //! A waiting slice is only a handle; it is opened when it runs. A file is read with `pread` and
 //! never mapped, because a mapped file that shrinks kills the process. The bytes that a guest reads
 //! are checked against the digest in its proof.
+
+pub mod parts;
 
 use std::fs::{File, Metadata, OpenOptions};
 use std::io;
@@ -11,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use self::parts::{PartList, SlicePart};
 use crate::digest::{Digest, GROUP_BYTES, HashThreads, Tree};
 use crate::sandbox::{HELD_BYTES_MAX, Input, InputError};
 
@@ -60,6 +63,7 @@ pub struct Slice(ByteSource);
 enum ByteSource {
     Held { bytes: Arc<[u8]>, digest: Digest, is_confidential: bool },
     File { path: PathBuf, bytes: u64, bytes_max: u64, expected: Option<Digest> },
+    Parts(Arc<PartList>),
 }
 
 impl Slice {
@@ -89,6 +93,10 @@ impl Slice {
         Ok(Self(ByteSource::File { path, bytes, bytes_max, expected: None }))
     }
 
+    pub(crate) fn from_parts(parts: Vec<SlicePart>, bytes_max: u64) -> Result<Self, SliceError> {
+        Ok(Self(ByteSource::Parts(Arc::new(PartList::new(parts, bytes_max)?))))
+    }
+
     /// Sets the expected digest of a file. If its bytes differ, opening it returns
     /// [`SliceError::Changed`].
     pub fn expecting(mut self, digest: Digest) -> Self {
@@ -103,12 +111,13 @@ impl Slice {
         match &self.0 {
             ByteSource::Held { bytes, .. } => bytes.len() as u64,
             ByteSource::File { bytes, .. } => *bytes,
+            ByteSource::Parts(parts) => parts.bytes(),
         }
     }
 
     pub fn path(&self) -> Option<&Path> {
         match &self.0 {
-            ByteSource::Held { .. } => None,
+            ByteSource::Held { .. } | ByteSource::Parts(_) => None,
             ByteSource::File { path, .. } => Some(path),
         }
     }
@@ -124,6 +133,10 @@ impl Slice {
             ByteSource::Held { bytes, digest, .. } => {
                 progress.fetch_add(bytes.len() as u64, Ordering::Relaxed);
                 Ok(OpenSlice::new(*digest, SliceContent::Held(bytes.clone())))
+            }
+            ByteSource::Parts(parts) => {
+                let content = parts.hash(threads, progress)?;
+                Ok(content.into_slice(BackingFiles::Parts(parts.clone()), parts.bytes()))
             }
             ByteSource::File { path, bytes_max, expected, .. } => {
                 let slice = open_file(path, *bytes_max, threads, progress)?;
@@ -183,13 +196,7 @@ fn open_file(
         progress.fetch_add(buffer.len() as u64, Ordering::Relaxed);
         Ok(())
     };
-    let content = if bytes <= HELD_BYTES_MAX {
-        let mut content = vec![0; bytes as usize];
-        read(0, &mut content)?;
-        FirstRead::Held(content.into())
-    } else {
-        FirstRead::Tree(Tree::build(bytes, threads, read)?)
-    };
+    let content = FirstRead::of(bytes, threads, read)?;
     let after = metadata(&file)?;
     let beyond = file.read_at(&mut [0], bytes).map_err(|cause| SliceError::reading(path, cause))?;
     if beyond > 0 && bytes == 0 && before.len() == after.len() {
@@ -200,19 +207,7 @@ fn open_file(
     if beyond > 0 || !unchanged {
         return Err(SliceError::Changed { path: path.to_owned() });
     }
-    Ok(match content {
-        FirstRead::Held(bytes) => OpenSlice::new(Digest::of(&bytes), SliceContent::Held(bytes)),
-        FirstRead::Tree(tree) => OpenSlice::new(
-            tree.root(),
-            SliceContent::File(FileContent {
-                file,
-                bytes,
-                tree,
-                group: Vec::new(),
-                group_index: None,
-            }),
-        ),
-    })
+    Ok(content.into_slice(BackingFiles::One(file), bytes))
 }
 
 /// Kind of the files in procfs and sysfs.
@@ -222,6 +217,31 @@ const UNTRUE_LENGTH: &str = "a file that does not report its length";
 enum FirstRead {
     Held(Arc<[u8]>),
     Tree(Tree),
+}
+
+impl FirstRead {
+    fn of(
+        bytes: u64,
+        threads: &HashThreads,
+        read: impl Fn(u64, &mut [u8]) -> Result<(), SliceError> + Sync,
+    ) -> Result<Self, SliceError> {
+        if bytes > HELD_BYTES_MAX {
+            return Tree::build(bytes, threads, read).map(Self::Tree);
+        }
+        let mut content = vec![0; bytes as usize];
+        read(0, &mut content)?;
+        Ok(Self::Held(content.into()))
+    }
+
+    fn into_slice(self, files: BackingFiles, bytes: u64) -> OpenSlice {
+        match self {
+            Self::Held(bytes) => OpenSlice::new(Digest::of(&bytes), SliceContent::Held(bytes)),
+            Self::Tree(tree) => {
+                let long = FileContent { files, bytes, tree, group: Vec::new(), group_index: None };
+                OpenSlice::new(long.tree.root(), SliceContent::File(long))
+            }
+        }
+    }
 }
 
 /// A slice whose digest is known.
@@ -241,9 +261,14 @@ enum SliceContent {
     File(FileContent),
 }
 
-/// A long file. Later reads are checked one group at a time.
+enum BackingFiles {
+    One(File),
+    Parts(Arc<PartList>),
+}
+
+/// A long slice on disk. Later reads are checked one group at a time.
 struct FileContent {
-    file: File,
+    files: BackingFiles,
     bytes: u64,
     tree: Tree,
     group: Vec<u8>,
@@ -293,7 +318,13 @@ impl FileContent {
         if self.group_index != Some(index) {
             self.group_index = None;
             self.group.resize(self.tree.group_len(index), 0);
-            self.file.read_exact_at(&mut self.group, index * GROUP_BYTES as u64)?;
+            let offset = index * GROUP_BYTES as u64;
+            match &self.files {
+                BackingFiles::One(file) => file.read_exact_at(&mut self.group, offset)?,
+                BackingFiles::Parts(parts) => {
+                    parts.read(offset, &mut self.group).map_err(io::Error::other)?;
+                }
+            }
             if !self.tree.holds(index, &self.group) {
                 return Err(InputError::Changed);
             }

@@ -18,7 +18,7 @@ use crate::batch::{
 };
 use crate::runner::ReportBacklog;
 use crate::service::SliceService;
-use compute_interface::event_stream;
+use compute_interface::event_stream::{self, RawBytes};
 
 /// Duration of a compilation before the client is told.
 const COMPILING_AFTER: Duration = Duration::from_secs(1);
@@ -51,6 +51,10 @@ async fn run(
             }
         })
     });
+    let event_of: fn(Vec<u8>) -> BatchEvent = match request.with_raw_output {
+        true => |piece| BatchEvent::RawOutput(RawBytes::new(piece)),
+        false => |piece| BatchEvent::Output { piece: Binary(piece) },
+    };
     let SliceService { runner, stored_assets, defaults, .. } = service.clone();
     let node = BatchRunner::of_owner(runner, stored_assets, defaults);
     // Reading assets and compiling block on the disk.
@@ -70,7 +74,7 @@ async fn run(
                     events.send(BatchEvent::Written { piece: Binary(piece) }).await
                 }
                 BatchPart::Ended(SliceReport { result: Ok(answer), certificate, .. }) => {
-                    send_answer(answer, certificate, events).await
+                    send_answer(answer, certificate, event_of, events).await
                 }
                 BatchPart::Ended(SliceReport { result: Err(failure), timeout_log, .. }) => {
                     events.send(BatchEvent::NotRun { failure, timeout_log }).await

@@ -88,7 +88,12 @@ fn on_slice(
     known_output: Option<Digest>,
 ) -> anyhow::Result<BatchRequest> {
     let copy = Some(Binary::of_path(std::path::absolute(slice)?));
-    let files = vec![BatchFile { path: Binary::of_path(name.into()), copy, known_output }];
+    let files = vec![BatchFile {
+        path: Binary::of_path(name.into()),
+        copy,
+        known_output,
+        parts: Vec::new(),
+    }];
     Ok(BatchRequest { files, ..request })
 }
 
