@@ -76,7 +76,10 @@ class Bench:
 
     def optimised_node(self, *arguments: object) -> Node:
         """Returns a node with the optimised code for `compute ARGUMENTS`, as frequent use leaves it."""
-        node = self.node()
+        return self.optimise(self.node(), *arguments)
+
+    @staticmethod
+    def optimise(node: Node, *arguments: object) -> Node:
         node.configure("[modules]\ntiering = false")
         compute(node, *arguments)
         (node.data / "config.toml").unlink()

@@ -7,6 +7,8 @@ set size of the node, its workers and each `node mcp`, after one call in each se
 
 import json
 import os
+import random
+import shutil
 import subprocess
 import sys
 import time
@@ -14,7 +16,9 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
+from typing import Any
 
+from analysis import ANALYSIS, SALES
 from harness import ROOT, Node, wait_until
 from measuring import Bench, Row, children, compute, timed
 
@@ -22,8 +26,10 @@ CHART = (ROOT / "examples/agents/report.py").read_text().replace("sys.stdin", "'
 GROUPBY = "import pandas as pd; print(pd.read_csv('large.csv').groupby('zone').cents.mean().sum())"
 IMPORTS = "import pandas, matplotlib.pyplot"
 T_TEST = "from scipy import stats; print(stats.ttest_ind([1, 2, 3, 4], [2, 4, 6, 9]).pvalue)"
-LOOP = "def f():\n    total = 0\n    for i in range(3_000_000): total += i * i % 7\n    return total\nprint(f())"
+LOOP = "def f():\n    total = 0\n    for i in range({}): total += i * i % 7\n    return total\nprint(f())"
 TABLE = "import numpy, pandas; df = pandas.DataFrame(numpy.random.rand({}, 10))"
+MATRIX = "import numpy; B = numpy.random.rand({0}, {0})"
+PRODUCTS = "for _ in range({}): print((B @ B)[0, 0])"
 KERNEL = """import json, sys
 for line in sys.stdin: exec(json.loads(line)); print(file=sys.stderr)"""
 ROWS = "".join(f"{number % 97},{number % 5_000},{number / 7:.4f},note {number % 50}\n" for number in range(40_000))
@@ -124,16 +130,66 @@ def cells(bench: Bench, node: Node) -> Iterator[Row]:
         ("`len(df)` of 100 MB", {}, TABLE.format(bench.count(1_250_000)), "len(df)", 9, (None, 500)),
         ("a small CSV file to a PNG chart", {"sales.csv": sales}, CHART, CHART, 9, (None, None)),
         ("`read_csv` and `groupby` on 100 MB", {"large.csv": table}, IMPORTS, GROUPBY, 3, (2, None)),
-        ("a Python loop", {}, "0", LOOP, 5, (3, None)),
     ]:
         directory = bench.directory()
         for name, text in files.items():
             (directory / name).write_text(text)
-        with session(node, directory) as client, kernel(directory) as native_ms:
-            client.run_ms(first)
-            native_ms(first)
-            ours, theirs = bench.medians(rounds, partial(client.run_ms, code), partial(native_ms, code))
+        ours, theirs = cell_ms(bench, node, directory, [first, code], rounds)
         yield Row(case, "ms", ours, theirs, "native kernel", *aims)
+
+
+def cell_ms(bench: Bench, node: Node, directory: Path, codes: list[str], rounds: int) -> list[float]:
+    """Runs the first of two cells once, and returns the medians of the second: ours, and the native one."""
+    first, code = codes
+    with session(node, directory) as client, kernel(directory) as native_ms:
+        client.run_ms(first)
+        native_ms(first)
+        return bench.medians(rounds, partial(client.run_ms, code), partial(native_ms, code))
+
+
+def proof_of_print(bench: Bench, node: Node) -> dict[str, Any]:
+    directory = bench.directory()
+    with session(node, directory) as client:
+        client.run_ms("print(1)")
+    proof = shutil.copy(directory / ".session/000002.proof", directory)
+    return dict(json.loads(node.output("proof", "show", "--json", proof)))
+
+
+def journal(bench: Bench, node: Node) -> Row:
+    directory = bench.directory()
+    with session(node, directory) as client:
+        for code in [SALES, *ANALYSIS * 5][: bench.count(111, quick=2)]:
+            client.run_ms(code)
+    stored = sum(file.stat().st_size for file in directory.glob(".session/**/*"))
+    data = (directory / "sales.csv").stat().st_size
+    return Row("the journal of 111 cells", "MiB", stored / 2**20, data / 2**20, "their data", ours_max=50)
+
+
+def unused_file(bench: Bench, node: Node) -> Row:
+    directory = bench.directory()
+    (directory / "unused").write_bytes(random.Random(1).randbytes(bench.count(10**8, quick=10**6)))
+    with session(node, directory) as beside, session(node, bench.directory()) as alone, kernel(directory) as native_ms:
+        steps = [partial(client.run_ms, "print(1)") for client in (beside, alone)]
+        beside_ms, alone_ms, read_ms = bench.medians(15, *steps, partial(native_ms, "open('unused', 'rb').read()"))
+    case = "added to `print(1)` by an unused file of 100 MB"
+    return Row(case, "ms", beside_ms - alone_ms, read_ms, "a native read of it", ours_max=200)
+
+
+def runtime_rows(bench: Bench, node: Node) -> Iterator[Row]:
+    """All cells have the default limits. Ten products outweigh the fixed cost of a step."""
+    proof = proof_of_print(bench, node)
+    limit = proof["job"]["limits"]["gas"]
+    yield Row("gas of `print(1)`", "billion", proof["gas"] / 1e9, limit / 1e9, "the limit", ours_max=0.6)
+    yield journal(bench, node)
+    large, small = (MATRIX.format(bench.count(order, quick=64)) for order in (2048, 1000))
+    for case, codes, ratio_max in [
+        ("a product of 2048 x 2048 matrices", [large, PRODUCTS.format(1)], None),
+        ("ten products of 1000 x 1000 matrices", [small, PRODUCTS.format(10)], 3),
+        ("a Python loop", ["0", LOOP.format(bench.count(3_000_000))], 3),
+    ]:
+        ours, theirs = cell_ms(bench, node, bench.directory(), codes, rounds=5)
+        yield Row(case, "ms", ours, theirs, "native kernel", ratio_max)
+    yield unused_file(bench, node)
 
 
 def rows(bench: Bench) -> Iterator[Row]:
@@ -147,3 +203,4 @@ def rows(bench: Bench) -> Iterator[Row]:
             sessions.enter_context(session(node, bench.directory()))
         yield Row("memory of ten sessions", "MB", memory_mb(), one, "of one", ratio_max=2)
         yield from cells(bench, node)
+        yield from runtime_rows(bench, node)

@@ -1,6 +1,6 @@
 """Time of the first `verify` of a result, beside the command that computed it. The program has the
 code of the built-in workloads, as in the packages, and `python-data` has its baseline code. The
-steps of a session share a snapshot of Python's imports, which `verify` repeats for each step.
+steps of a session share a snapshot, whereas `verify` loads Python's memory image for each step.
 """
 
 import shutil
@@ -31,11 +31,11 @@ def run_ms(node: Node, out: Path, *arguments: object) -> float:
     return compute(node, *arguments, "--no-cache", "--out", out).wall_ms
 
 
-def session_ms(node: Node, out: Path) -> float:
+def session_ms(node: Node, out: Path, steps: int) -> float:
     reset(node, out)
     began = time.perf_counter()
     with session(node, out) as client:
-        for number in range(3):
+        for number in range(1, steps):
             client.run_ms(f"print({number})")
         return 1000 * (time.perf_counter() - began)
 
@@ -43,6 +43,13 @@ def session_ms(node: Node, out: Path) -> float:
 def first_verify_ms(node: Node, *arguments: object) -> float:
     shutil.rmtree(node.data / "cache/verifier", ignore_errors=True)
     return compute(node, "verify", *arguments).wall_ms
+
+
+def small_steps(bench: Bench, node: Node) -> Row:
+    out = bench.directory()
+    run = partial(session_ms, node, out, bench.count(30, quick=2))
+    ran, verified = bench.medians(3, run, partial(first_verify_ms, node, out))
+    return Row("`verify` of 30 small steps", "ms", verified, ran, "`mcp`", ratio_max=3)
 
 
 def rows(bench: Bench) -> Iterator[Row]:
@@ -66,5 +73,4 @@ def rows(bench: Bench) -> Iterator[Row]:
     ran, verified = bench.medians(3, script, partial(verify, out / "sales.csv.proof", sales))
     yield Row("a Python script that draws a chart", "ms", verified, ran, "`run`", RATIO_MAX)
 
-    ran, verified = bench.medians(3, partial(session_ms, node, out), partial(verify, out))
-    yield Row("a session of four steps", "ms", verified, ran, "`mcp`", RATIO_MAX)
+    yield small_steps(bench, node)
