@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
 """Builds the packages of the program: a Debian package, a Python wheel, an archive, and the sources.
 
-    packaging/build.py deb wheel tarball source
+    packaging/build.py deb wheel tarball source runtimes
 
-Publish `source` with the others: FFmpeg's licence requires that.
+Publish `source` with the others: FFmpeg's licence requires that. `runtimes` has the third parties'
+wheels that `module get` needs, which their owners can delete from PyPI.
 
 The packages go to target/packages, and SHA256SUMS there has the digest of each. The wheel needs
 maturin (`pip install maturin`), the Debian package `dpkg-deb`, and all need binutils.
@@ -46,6 +47,9 @@ COMPLETIONS = {
     "zsh": f"zsh/site-functions/_{NAME}",
 }
 DEBIAN_ZSH = f"zsh/vendor-completions/_{NAME}"
+
+# The sources that pin the wheels of `module get`.
+WHEEL_PINS = ["host/python_data/version.rs", "host/agents/known.rs"]
 
 # PyPI's default limit for a file.
 WHEEL_BYTES_MAX = 100 * 10**6
@@ -239,7 +243,26 @@ def wheel(built: Build, scratch: Path) -> Path:
     return package
 
 
-FORMS = {"deb": deb, "tarball": tarball, "wheel": wheel, "source": source}
+def runtimes(built: Build, scratch: Path) -> Path:
+    """Packs the wheels of all interpreters, for `module get --from`. pip checks their digests."""
+    text = "".join((ROOT / file).read_text() for file in WHEEL_PINS)
+    pins = dict(re.findall(r'file: "(.+\.whl)",\s+sha256: "(\w+)"', text))
+    if len(pins) != text.count('.whl"'):
+        sys.exit(f"cannot find the SHA-256 of each wheel in {' and '.join(WHEEL_PINS)}")
+    package = built.out / f"{NAME}-{built.version}-wheels.zip"
+    requirement = scratch / "requirement.txt"
+    options = ["-q", "--no-deps", "--only-binary=:all:", "--ignore-requires-python"]
+    # One call for each, because two runtimes may pin two versions of a package.
+    for file, digest in pins.items():
+        requirement.write_text(f"{'=='.join(file.split('-')[:2])} --hash=sha256:{digest}")
+        run(sys.executable, "-m", "pip", "download", *options, "--dest", scratch, "-r", requirement)
+    with zipfile.ZipFile(package, "w") as archive:
+        for file in sorted(pins):
+            archive.writestr(zipfile.ZipInfo(file), (scratch / file).read_bytes())
+    return package
+
+
+FORMS = {"deb": deb, "tarball": tarball, "wheel": wheel, "source": source, "runtimes": runtimes}
 
 
 def main() -> None:

@@ -1,10 +1,10 @@
 //! Third-party programs that commands know by name, fetch, and check against their digest.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 
-use crate::pypi;
+use crate::pypi::WheelSet;
 use compute_base::digest::Digest;
 use compute_python_data::{BuiltRuntime, Version, Wheel, read_zip};
 
@@ -54,13 +54,44 @@ impl KnownProgram {
 
     /// Fetches the wheels of the program that are not `given`.
     pub fn fetch(&self, given: &[PathBuf]) -> anyhow::Result<FetchedProgram> {
+        self.build(&self.wheels().fetch(given)?)
+    }
+
+    /// Builds the program from a directory or a ZIP file that has all its wheels.
+    pub fn read_wheels(&self, path: &Path) -> anyhow::Result<FetchedProgram> {
+        self.build(&self.wheels().read_from(path)?)
+    }
+
+    /// Reads the finished parts of the program, and checks them against their pinned digests.
+    pub fn assemble(
+        &self,
+        read_module: impl FnOnce(&Digest) -> anyhow::Result<Vec<u8>>,
+        read_root: impl FnOnce(&Version) -> anyhow::Result<Vec<u8>>,
+    ) -> anyhow::Result<FetchedProgram> {
+        let checked = |name: &str, content: Vec<u8>, pinned: Digest| {
+            let digest = Digest::of(&content);
+            ensure!(digest == pinned, "its {name} has the digest {digest}, and not {pinned}");
+            Ok(content)
+        };
+        let module = || checked("module", read_module(&self.module)?, self.module);
+        let Some(version) = Version::named(self.name) else {
+            return module().map(FetchedProgram::Module);
+        };
+        let tree = checked("root tree", read_root(version)?, version.root())?;
+        Ok(FetchedProgram::Runtime(version, BuiltRuntime { module: module()?, tree }))
+    }
+
+    fn wheels(&self) -> WheelSet {
+        WheelSet::new(Version::named(self.name).map_or(&[INTERPRETERS], |version| version.wheels))
+    }
+
+    fn build(&self, wheels: &[Vec<u8>]) -> anyhow::Result<FetchedProgram> {
         if let Some(version) = Version::named(self.name) {
-            let wheels = pypi::fetch(version.wheels, given)?;
-            return Ok(FetchedProgram::Runtime(version, version.build(&wheels)?));
+            return Ok(FetchedProgram::Runtime(version, version.build(wheels)?));
         }
         let file = format!("bin/{}.wasm", self.name);
         let mut module = None;
-        read_zip(&pypi::fetch(&[INTERPRETERS], given)?[0], |path, content| {
+        read_zip(&wheels[0], |path, content| {
             if path == file {
                 module = Some(content.to_vec());
             }

@@ -1,115 +1,138 @@
-//! Fetches pinned wheels. `pip` does it if it is installed, because it knows the user's mirrors.
+//! Gets pinned wheels from files, or from the user's package index.
 
-use std::env;
+mod settings;
+mod index;
+mod tools;
+
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use data_encoding::HEXLOWER;
-use reqwest::{Client, Url};
 use sha2::{Digest as _, Sha256};
-use tempfile::TempDir;
+use zip::ZipArchive;
 
-use compute_base::http_client;
+use self::settings::{IndexSettings, variable};
+use self::tools::{PackageTool, UnknownIndex};
+use compute_base::private_file::{open_regular, read_up_to};
 use compute_batch::files;
-use compute_interface::client;
 use compute_python_data::Wheel;
-
-const INDEX: &str = "https://pypi.org/simple";
-const INDEX_VARIABLES: [&str; 3] = ["PIP_INDEX_URL", "UV_DEFAULT_INDEX", "UV_INDEX_URL"];
 
 /// Longest wheel, and longest page of an index.
 const BYTES_MAX: u64 = 256 << 20;
 
-/// Read timeout. Some mirrors are slow at the first request for a file.
-const PAUSE_MAX: Duration = Duration::from_secs(120);
+const OTHER_SOURCES: &str = "Without an index, add --from with the archive of wheels of a release \
+    (compute-node-VERSION-wheels.zip), a pack from `node proof pack --complete`, or a remote that \
+    has the program; or name the files by --wheel";
 
-/// Returns the checked content of each wheel. Those among the `given` files are not fetched.
-pub fn fetch(wheels: &[Wheel], given: &[PathBuf]) -> anyhow::Result<Vec<Vec<u8>>> {
-    let mut contents = vec![None; wheels.len()];
-    for path in given {
+/// The wheels of a program, with the checked contents of those that are here.
+pub struct WheelSet(Vec<(&'static Wheel, Option<Vec<u8>>)>);
+
+impl WheelSet {
+    pub fn new(wheels: &'static [Wheel]) -> Self {
+        Self(wheels.iter().map(|wheel| (wheel, None)).collect())
+    }
+
+    /// Returns the contents of all wheels, from a directory or a ZIP file.
+    pub fn read_from(mut self, path: &Path) -> anyhow::Result<Vec<Vec<u8>>> {
+        self.add_collection(path)?;
+        ensure!(self.missing().is_empty(), "it is no pack, and lacks {}", names(self.missing()));
+        Ok(self.into_contents())
+    }
+
+    /// Returns the contents of all wheels. Those among the `given` files are not fetched.
+    pub fn fetch(mut self, given: &[PathBuf]) -> anyhow::Result<Vec<Vec<u8>>> {
+        for path in given {
+            self.add_given(path)?;
+        }
+        let failures = self.add_from_indexes();
+        ensure!(
+            self.missing().is_empty(),
+            "cannot fetch {}: {}. {OTHER_SOURCES}",
+            names(self.missing()),
+            failures.iter().map(|error| format!("{error:#}")).collect::<Vec<_>>().join("; ")
+        );
+        Ok(self.into_contents())
+    }
+
+    /// Tries each way until no wheel is missing, and returns the failures.
+    fn add_from_indexes(&mut self) -> Vec<anyhow::Error> {
+        let mut failures = Vec::new();
+        for directory in variable("PIP_FIND_LINKS").unwrap_or_default().split_whitespace() {
+            failures.extend(self.add_directory(directory.as_ref()).err());
+        }
+        let pip = IndexSettings::of_pip();
+        let uv = IndexSettings::of_uv();
+        let mut tools = [(PackageTool::Pip, &pip, &uv), (PackageTool::Uv, &uv, &pip)];
+        // The tool that names an index also knows its certificates and credentials.
+        tools.sort_by_key(|(_, own, _)| own.is_empty());
+        for (tool, own, other) in tools {
+            failures.extend(tool.fetch(self, own, other).err());
+            if failures.iter().any(anyhow::Error::is::<UnknownIndex>) {
+                return failures;
+            }
+        }
+        failures.extend(self.add_each(|wheel| index::download(wheel, [&pip, &uv]).map(Some)).err());
+        failures
+    }
+
+    fn add_given(&mut self, path: &Path) -> anyhow::Result<()> {
+        if path.extension().is_some_and(|it| it == "zip") {
+            let before = self.missing().len();
+            self.add_collection(path)
+                .with_context(|| format!("cannot use `{}`", path.display()))?;
+            if self.missing().len() < before {
+                return Ok(());
+            }
+        }
         let content = read(path)?;
         let digest = sha256(&content);
-        let Some(index) = wheels.iter().position(|wheel| wheel.sha256 == digest) else {
-            bail!("`{}` is none of {}: its SHA-256 is {digest}", path.display(), names(wheels));
+        let Some((_, place)) = self.0.iter_mut().find(|(wheel, _)| wheel.sha256 == digest) else {
+            let all = names(self.0.iter().map(|(wheel, _)| *wheel));
+            bail!("`{}` is none of {all}: its SHA-256 is {digest}", path.display());
         };
-        contents[index] = Some(content);
+        *place = Some(content);
+        Ok(())
     }
-    let is_missing = |(wheel, content): (_, &Option<_>)| content.is_none().then_some(wheel);
-    let missing: Vec<&Wheel> = wheels.iter().zip(&contents).filter_map(is_missing).collect();
-    let fetched = fetch_all(&missing).with_context(|| {
-        format!("cannot fetch {}; without a network, name the files by --wheel", names(missing))
-    });
-    let mut fetched = fetched?.into_iter();
-    Ok(contents.into_iter().filter_map(|content| content.or_else(|| fetched.next())).collect())
-}
 
-fn fetch_all(wheels: &[&Wheel]) -> anyhow::Result<Vec<Vec<u8>>> {
-    let links = env::var("PIP_FIND_LINKS").unwrap_or_default();
-    let downloads = TempDir::new().context("cannot make a temporary directory")?;
-    let directories = links.split_whitespace().map(Path::new).chain([downloads.path()]);
-    let find = |wheel: &Wheel| {
-        directories.clone().map(|directory| directory.join(wheel.file)).find(|path| path.is_file())
-    };
-    let absent: Vec<&Wheel> = wheels.iter().copied().filter(|it| find(it).is_none()).collect();
-    if !absent.is_empty() {
-        try_pip(&absent, downloads.path())?;
+    fn add_collection(&mut self, path: &Path) -> anyhow::Result<()> {
+        if path.is_dir() {
+            return self.add_directory(path);
+        }
+        let mut archive = ZipArchive::new(open_regular(path)?).context("it is no ZIP file")?;
+        self.add_each(|wheel| {
+            let Some(index) = archive.index_for_name(wheel.file) else { return Ok(None) };
+            Ok(Some(read_up_to(archive.by_index(index)?, BYTES_MAX)?))
+        })
     }
-    let checked = |wheel: &&Wheel| {
-        let content = match find(wheel) {
-            Some(path) => read(&path)?,
-            None => client::runtime()?.block_on(download(wheel))?,
-        };
-        let digest = sha256(&content);
-        ensure!(digest == wheel.sha256, "`{}` has the unexpected SHA-256 {digest}", wheel.file);
-        Ok(content)
-    };
-    wheels.iter().map(checked).collect()
-}
 
-/// Downloads wheels into a directory. Does nothing if there is no `pip`.
-fn try_pip(wheels: &[&Wheel], directory: &Path) -> anyhow::Result<()> {
-    let mut pip = Command::new("python3");
-    pip.args(["-m", "pip", "download", "--dest"]).arg(directory);
-    // A wheel runs no code when it is fetched, as the build of a source archive would.
-    pip.args(["--quiet", "--no-deps", "--only-binary=:all:", "--disable-pip-version-check"]);
-    // Nothing is installed, so neither the version nor the environment of this Python matters.
-    pip.arg("--ignore-requires-python").env("PIP_REQUIRE_VIRTUALENV", "0");
-    for (package, version) in wheels.iter().map(|wheel| wheel.release()) {
-        pip.arg(format!("{package}=={version}"));
+    fn add_directory(&mut self, directory: &Path) -> anyhow::Result<()> {
+        self.add_each(|wheel| {
+            let path = directory.join(wheel.file);
+            path.is_file().then(|| read(&path)).transpose()
+        })
     }
-    let Ok(output) = pip.stdin(Stdio::null()).output() else { return Ok(()) };
-    let said = String::from_utf8_lossy(&output.stderr);
-    let last = said.lines().rfind(|line| !line.trim().is_empty()).unwrap_or_default();
-    ensure!(output.status.success() || last.ends_with("No module named pip"), "pip says: {last}");
-    Ok(())
-}
 
-/// Finds a wheel on its package's page of a simple index (PEP 503).
-async fn download(wheel: &Wheel) -> anyhow::Result<Vec<u8>> {
-    let variable = |name| env::var(name).ok().filter(|value| !value.is_empty());
-    ensure!(variable("PIP_NO_INDEX").is_none(), "PIP_NO_INDEX is set");
-    let index = INDEX_VARIABLES.into_iter().find_map(variable).unwrap_or_else(|| INDEX.to_owned());
-    let page = Url::parse(&format!("{}/{}/", index.trim_end_matches('/'), wheel.release().0));
-    let page = page.context("the address of the package index is no URL")?;
-    let client = http_client::downloads()?.read_timeout(PAUSE_MAX).build()?;
-    let links = String::from_utf8_lossy(&get(&client, page.clone()).await?).into_owned();
-    let is_wheel =
-        |link: &&str| link.split(['#', '?']).next().is_some_and(|it| it.ends_with(wheel.file));
-    let link = links.split(['"', '\'']).find(is_wheel);
-    let link = link.with_context(|| format!("the package index has no `{}`", wheel.file))?;
-    get(&client, page.join(&link.replace("&amp;", "&"))?).await
-}
-
-async fn get(client: &Client, url: Url) -> anyhow::Result<Vec<u8>> {
-    let mut response = client.get(url).send().await?.error_for_status()?;
-    let mut body = Vec::new();
-    while let Some(piece) = response.chunk().await? {
-        body.extend(piece);
-        ensure!(body.len() as u64 <= BYTES_MAX, "the package index sends over {BYTES_MAX} bytes");
+    /// Checks and adds each missing wheel that `find` returns.
+    fn add_each(
+        &mut self,
+        mut find: impl FnMut(&Wheel) -> anyhow::Result<Option<Vec<u8>>>,
+    ) -> anyhow::Result<()> {
+        for (wheel, place) in self.0.iter_mut().filter(|(_, content)| content.is_none()) {
+            let Some(content) = find(wheel)? else { continue };
+            let digest = sha256(&content);
+            ensure!(digest == wheel.sha256, "`{}` has the unexpected SHA-256 {digest}", wheel.file);
+            *place = Some(content);
+        }
+        Ok(())
     }
-    Ok(body)
+
+    fn missing(&self) -> Vec<&'static Wheel> {
+        self.0.iter().filter(|(_, content)| content.is_none()).map(|(wheel, _)| *wheel).collect()
+    }
+
+    fn into_contents(self) -> Vec<Vec<u8>> {
+        self.0.into_iter().filter_map(|(_, content)| content).collect()
+    }
 }
 
 fn read(path: &Path) -> anyhow::Result<Vec<u8>> {

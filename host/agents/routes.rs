@@ -1,10 +1,11 @@
 //! `/mcp`, the files of its sessions, and the records of runtimes.
 
+use std::fs::File;
 use std::sync::Arc;
 
 use axum::extract::{Path, Request, State};
-use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post, put};
 use axum::{Json, Router};
@@ -18,15 +19,17 @@ use crate::runtimes::{Runtimes, StoredRuntime};
 use crate::session::StepLimits;
 use crate::step::FILES_BYTES_MAX;
 use compute_base::digest::Digest;
+use compute_base::storage::if_exists;
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::client::NodeClient;
 use compute_interface::log::Routes as _;
 use compute_interface::problem::HttpProblem;
 use compute_interface::query::Parameters;
+use compute_interface::response::{ContentLocation, ImmutableContent};
 use compute_interface::schema::{BinarySchema, NameSchema};
 use compute_interface::spool::BodySpool;
-use compute_python_data::NAME;
+use compute_python_data::{NAME, Version};
 use compute_sandbox::{ArchiveWriter, Priority};
 use compute_slices::batch::BatchRunner;
 use compute_slices::modules::{ModuleKey, ModuleName};
@@ -39,7 +42,7 @@ const COMPONENTS_MAX: usize = 16;
 
 /// The routes for agents. Their description is its `OpenApi`.
 #[derive(Clone, OpenApi)]
-#[openapi(paths(runtime, download, remove, upload))]
+#[openapi(paths(runtime, root, download, remove, upload))]
 pub struct AgentService {
     slices: SliceService,
     runtimes: Arc<Runtimes>,
@@ -56,6 +59,8 @@ struct McpQuery {
     /// The runtime of `run_python`; by default `python-data`.
     #[param(value_type = Option<NameSchema>)]
     runtime: Option<String>,
+    /// The time zone of `run_python` from `python-data@3` on, such as `Asia/Tokyo`; by default UTC.
+    time_zone: Option<String>,
     /// A stored component whose functions are tools too; may be repeated.
     #[serde(default)]
     #[param(style = Form, explode, required = false)]
@@ -77,6 +82,7 @@ impl AgentService {
         Router::new()
             .at("/mcp", post(mcp))
             .at("/v1/runtimes/{runtime}", get(runtime))
+            .at("/v1/runtimes/{runtime}/root", get(root))
             .at("/v1/sessions/{session}", get(download).delete(remove))
             .at("/v1/sessions/{session}/files/{file}", put(upload))
             .with_state(self)
@@ -145,6 +151,7 @@ impl AgentService {
             session: hosted.session.clone(),
             runtimes: self.runtimes.clone(),
             runtime: parse_name(runtime)?,
+            time_zone: query.time_zone.clone(),
             program: compute_base::program::name().to_owned(),
         };
         Ok(server(Some(python))
@@ -206,6 +213,42 @@ async fn runtime(
     Path(name): Path<String>,
 ) -> Result<Json<StoredRuntime>, HttpProblem> {
     service.on_disk(&caller, move |it, _| it.runtime(&name).map(Json)).await
+}
+
+/// Returns the pinned root tree of a version of `python-data`. The files of other runtimes, and
+/// added packages, stay private.
+#[utoipa::path(
+    get, path = "/v1/runtimes/{runtime}/root", operation_id = "downloadRuntimeRoot", tag = "agents",
+    params(("runtime" = String, Path, description = "A version, such as `python-data@3`.")),
+    responses(
+        (status = 200, description = "The tar archive.",
+            content((BinarySchema = "application/x-tar"))),
+        (status = 206, description = "The bytes that `Range` selects.",
+            content((BinarySchema = "application/x-tar"))),
+        (status = 304, description = "The bytes are unchanged: `If-None-Match` has their `ETag`."),
+        (status = 404, description = "The name is not that of a stored version."),
+        (status = 416, description = "The range begins after the last byte."),
+    ),
+)]
+async fn root(
+    State(service): State<AgentService>,
+    caller: Caller,
+    Path(name): Path<String>,
+    headers: HeaderMap,
+) -> Result<Response, HttpProblem> {
+    let open = move |service: &AgentService, _: &Caller| {
+        let absent = |detail| HttpProblem::new(404, "no_such_runtime", detail);
+        let version = Version::named(&name)
+            .ok_or_else(|| absent(format!("only the versions of {NAME} can be downloaded")))?;
+        let digest = version.root();
+        let file = if_exists(File::open(service.runtimes.tree_path(&digest))).map_err(of_disk)?;
+        let file = file.ok_or_else(|| {
+            absent(format!("`{}` is not stored, or only with added packages", version.name))
+        })?;
+        let bytes = ContentLocation::File { bytes: file.metadata().map_err(of_disk)?.len(), file };
+        ImmutableContent { media_type: "application/x-tar", digest, bytes }.respond(&headers)
+    };
+    service.on_disk(&caller, open).await
 }
 
 /// Returns the files and the proofs of a session as a tar archive, for `node verify`.

@@ -1,5 +1,7 @@
 //! `node module`.
 
+mod image;
+mod source;
 mod get;
 
 use std::ffi::{OsStr, OsString};
@@ -47,7 +49,7 @@ pub enum ModuleCommand {
         #[arg(long)]
         name: Option<ModuleName>,
     },
-    /// Fetch a well-known program from PyPI, and store it under its name
+    /// Fetch a well-known program from PyPI, a pack or a remote, and store it under its name
     Get(GetArgs),
     /// Print a line for each stored module, by digest: digest, bytes, names
     List,
@@ -115,6 +117,7 @@ Examples:
   node module add guest.wasm --name word-count
   wat2wasm guest.wat --output=- | node module add -
   node module get python-data
+  node module get python-data@2 --from complete.proof.zip
   node module configure site --root public/ --env MODE=live --request-time
   node module export word-count copy.wasm
   node module export --metered guest.wasm metered.wasm

@@ -20,6 +20,9 @@ use crate::pages::PageCursors;
 /// Limit on a list of modules, as JSON: 100,000 modules with a few names each.
 const LIST_BYTES_MAX: usize = 64 << 20;
 
+/// Limit on a root tree: twice that of `python-data@3`.
+const ROOT_BYTES_MAX: usize = 512 << 20;
+
 /// A module that a remote has stored.
 #[derive(Serialize, Deserialize)]
 pub struct RemoteModule {
@@ -134,4 +137,10 @@ pub async fn download(api: &NodeClient, digest: &Digest) -> anyhow::Result<Vec<u
     let wasm = api.bytes(response, FILE_BYTES_MAX as usize).await?;
     ensure!(Digest::of(&wasm) == *digest, "the remote sent other bytes for the module {digest}");
     Ok(wasm.into())
+}
+
+/// Returns the root tree of a version of `python-data`. The caller checks its digest.
+pub async fn download_root(api: &NodeClient, version: &str) -> anyhow::Result<Vec<u8>> {
+    let request = Request::get(format!("/v1/runtimes/{version}/root")).body(Body::empty())?;
+    Ok(api.bytes(api.send(request).await?, ROOT_BYTES_MAX).await?.into())
 }

@@ -1,6 +1,7 @@
 //! `node module get`.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
@@ -25,15 +26,27 @@ pub struct GetArgs {
     /// Wheels of the program that are here already, and need no download
     #[arg(long = "wheel", value_name = "FILE", num_args = 1..)]
     wheels: Vec<PathBuf>,
+    /// Ask no package index: take the program from a remote, a complete pack, or a ZIP file or
+    /// directory of wheels
+    #[arg(long = "from", value_name = "REMOTE|PATH", conflicts_with = "wheels")]
+    source: Option<PathBuf>,
 }
 
 pub fn get(args: &GetArgs, json: bool, session: &Session) -> anyhow::Result<ExitStatus> {
-    let GetArgs { program, wheels } = args;
+    let GetArgs { program, wheels, source } = args;
     if Version::named(program).is_some() && session.remote.is_some() {
-        bail!("only a node's owner stores runtimes; omit --on, and runs upload what they need");
+        bail!(
+            "only a node's owner stores runtimes; omit --on, and runs upload what they need. \
+            To take the runtime of a remote, use --from"
+        );
     }
     let known = KnownProgram::named(program).context("clap admits only known programs")?;
-    match while_showing("fetching", || known.fetch(wheels))? {
+    let fetch = || match source {
+        Some(source) => super::source::read(known, source, session)
+            .with_context(|| format!("cannot get `{program}` from `{}`", source.display())),
+        None => known.fetch(wheels),
+    };
+    match while_showing("fetching", fetch)? {
         FetchedProgram::Module(wasm) => {
             add_read(Path::new(program), wasm, Some(&program.parse()?), json, session)
         }
@@ -55,8 +68,12 @@ fn add_runtime(
     if end != ExitStatus::Done {
         return Ok(end);
     }
+    let tree = super::image::complete(version, tree, session)?;
+    session.node.create()?.check(tree.len() as u64)?;
     let runtime = StoredRuntime::of(version);
-    Runtimes::in_state(&session.state).add(&name.parse()?, &runtime, &tree)?;
+    if let Some(note) = Runtimes::in_state(&session.state).add(&name.parse()?, &runtime, &tree)? {
+        print_error("note", &note);
+    }
     drop(tree);
     if version.is_newest()
         && LaterCompiler::is_eager()
@@ -70,10 +87,10 @@ fn add_runtime(
 /// Stores the snapshot of steps, and lets the optimising compiler work in the background.
 fn prepare(runtime: StoredRuntime, session: &Session) -> anyhow::Result<()> {
     let wasm = session.node.modules()?.read(&runtime.module)?;
-    let runtimes = Runtimes::in_state(&session.state);
+    let runtimes = Arc::new(Runtimes::in_state(&session.state));
     let limits = runtime::step_limits(LimitsChoice::default(), session)?;
     let run = async |client| warm_up(&client, &runtimes, runtime, limits).await;
-    while_showing("importing the packages", || with_local_client(session, None, run))?
+    while_showing("taking a snapshot", || with_local_client(session, None, run))?
         .context("it was interrupted")?;
     let compiler =
         LaterCompiler { program: THIS_PROGRAM.into(), data_dir: session.data_dir().into() };
