@@ -301,6 +301,7 @@ pub fn guest(code: &str, times: usize, context: Context, iterations: u32) -> Str
         (import "compute" "blake3_update" (func $blake3_update (param i32 i32)))
         (import "compute" "blake3_finish" (func $blake3_finish (param i32)))
         (import "compute" "matmul_tile_f32" (func $matmul (param i32 i32 i32 i32 i32 i32)))
+        (import "compute" "matmul_f64" (func $matmul_f64 (param i32 i32 i32 i32 i32 i32 i32 i64)))
         (import "compute" "matmul_i8" (func $matmul_i8 (param i32 i32 i32 i32 i32 i32 i32 i32)))
         (import "compute" "conv_f32" (func $conv (param i32)))
         (import "compute" "input_read" (func $input_read (param i32 i64 i32) (result i32)))

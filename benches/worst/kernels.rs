@@ -74,11 +74,31 @@ pub fn kernels() -> Vec<Kernel> {
         .chain(moves)
         .chain(hashes)
         .chain(products)
+        .chain(double_products())
         .chain(integer_products())
         .chain(convolutions())
         .chain(cold)
         .chain(others)
         .collect()
+}
+
+/// Products of doubles, also of factors whose products are denormal.
+fn double_products() -> impl Iterator<Item = Kernel> {
+    let shapes = [[1, 1, 1], [1, 128, 7], [128, 1, 8], [32, 32, 32]];
+    shapes.into_iter().flat_map(|[k, rows, columns]: [u32; 3]| {
+        // Eight equal bytes are about 5e-04 or 9e-159.
+        [("", 0x3f), (", denormal", 0x1f)].map(|(kind, byte)| Kernel {
+            name: format!("matmul_f64 of {k}, {rows}, {columns}{kind}"),
+            code: format!(
+                "i32.const 4096 i32.const {byte} i32.const {} memory.fill
+                 i32.const {k} i32.const 4096 i32.const {rows} i32.const 4096 i32.const {columns}
+                 i32.const 32768 i32.const {columns} f64.const 0.7 i64.reinterpret_f64
+                 call $matmul_f64",
+                8 * k * rows.max(columns)
+            ),
+            is_cold: false,
+        })
+    })
 }
 
 /// Products of integers, also with denormal scales.

@@ -152,6 +152,32 @@ class Run:
             result += b"\0\0\xc0\x7f" if isnan(total) else pack("<f", total)
         self.memory.write(self.store, result, c)
 
+    def matmul_f64(self, k: int, *rest: int) -> None:
+        a, rows, b, columns, c, stride, alpha_bits = rest
+        self.charge(64 + (2 * k + 8) * rows * ((columns + 7) // 8 * 8))
+        if not all(1 <= size <= 128 for size in (k, rows, columns)) or stride < columns:
+            raise Ended("trap_unreachable")
+
+        def vectors(ptr: int, count: int) -> list[list[float]]:
+            numbers = array("d", self.load(ptr, 8 * k * count)).tolist()
+            pairs = [numbers[at : at + 2 * k] for at in range(0, k * count, 2 * k)]
+            return [pair[at :: len(pair) // k] for pair in pairs for at in range(len(pair) // k)]
+
+        left = vectors(a, rows)
+        right = vectors(b, columns)
+        self.checked(c, 8 * ((rows - 1) * stride + columns))
+        (alpha,) = unpack("<d", pack("<Q", alpha_bits))
+        for row in range(rows):
+            start = c + 8 * row * stride
+            result = b""
+            for column, former in enumerate(array("d", self.load(start, 8 * columns))):
+                total = 0.0
+                for one, other in zip(left[row], right[column]):
+                    total += one * other
+                total = former + alpha * total
+                result += pack("<Q", 0x7FF8 << 48) if isnan(total) else pack("<d", total)
+            self.memory.write(self.store, result, start)
+
     def matmul_i8(self, groups: int, *rest: int) -> None:
         weights, scales, rows, vectors, vector_scales, count, products = rest
         self.charge(64 + (groups + 1) * ((rows + 15) // 16 * 16) * (8 + 4 * count))
@@ -289,6 +315,7 @@ ABI: dict[str, tuple[list[Callable], list[Callable]]] = {
     "blake3_update": ([I, I], []),
     "blake3_finish": ([I], []),
     "matmul_tile_f32": ([I, I, I, I, I, I], []),
+    "matmul_f64": ([I, I, I, I, I, I, I, L], []),
     "matmul_i8": ([I, I, I, I, I, I, I, I], []),
     "conv_f32": ([I], []),
     "decoder_forward": ([I, I, I, I, I, I], [I]),

@@ -211,9 +211,10 @@ def run(check: Check) -> None:
             job = ["--module", work / "decoder.wasm", "--asset", f"weights={file}"]
             if check.guest(job[1], small, outcome, *job[2:], limits=["--memory", "8MiB"]):
                 check.on_all_engines(work / "small.proof", small, *job)
-    (work / "conv.wasm").write_bytes(wasmtime.wat2wasm(convolution_guest.guest()))
-    if check.guest(work / "conv.wasm", small, "done"):
-        check.on_all_engines(work / "small.proof", small, "--module", work / "conv.wasm")
+    for name, text in [("conv.wasm", convolution_guest.guest()), ("doubles.wasm", (HERE / "doubles.wat").read_text())]:
+        (work / name).write_bytes(wasmtime.wat2wasm(text))
+        if check.guest(work / name, small, "done"):
+            check.on_all_engines(work / "small.proof", small, "--module", work / name)
     for name, body in [("wrong-side", guests.WRONG_SIDE), ("wrong-count", guests.WRONG_COUNT)]:
         check.guest(check.small_guest(name, body), small, "trap_unreachable")
     wrong = check.small_guest("wrong-buffer", guests.WRONG_BUFFER)

@@ -8,6 +8,8 @@ pub mod packages;
 mod pypi;
 /// Interpreters that commands know by name.
 pub mod known;
+mod upgrade;
+mod time_zone;
 mod step;
 mod journal;
 mod history;

@@ -51,7 +51,9 @@ fn code_span(name: &str) -> String {
 fn heading(number: u64, RecordedStep { proof, head, .. }: &RecordedStep) -> Value {
     let anew = if number > 1 && head.state.is_empty() { ", without earlier variables" } else { "" };
     let time = timestamp(head.time_unix_ms);
-    let text = format!("Step {number} at {time}{anew}; proof `{}`", proof.claim_digest());
+    let zone = head.time_zone.as_ref().map(|it| format!(", time zone {}", code_span(&it.name)));
+    let zone = zone.unwrap_or_default();
+    let text = format!("Step {number} at {time}{zone}{anew}; proof `{}`", proof.claim_digest());
     json!({ "cell_type": "markdown", "id": format!("proof-{number}"), "metadata": {}, "source": text })
 }
 

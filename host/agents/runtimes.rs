@@ -39,6 +39,9 @@ pub struct StoredRuntime {
     pub args: Vec<String>,
     /// The packages, as a model is told.
     pub packages: Vec<String>,
+    /// The version of the heads of its steps; 2 if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub step_version: Option<u32>,
 }
 
 impl StoredRuntime {
@@ -48,6 +51,7 @@ impl StoredRuntime {
             root: version.root(),
             args: vec![ARGUMENT.to_owned()],
             packages: version.packages.iter().map(|name| (*name).to_owned()).collect(),
+            step_version: version.step_version,
         }
     }
 
@@ -58,10 +62,15 @@ impl StoredRuntime {
 
     /// Returns the advice to update, if there is a newer version.
     pub fn update_hint(&self) -> Option<String> {
-        let older = self.version().filter(|version| !version.is_newest())?.name;
+        let version = self.version()?;
+        let wheels = match self.root == version.root() {
+            true => "",
+            false => ", to which `node runtime add` must add your wheels again",
+        };
         Some(format!(
-            "this runtime has the interpreter of {older}, whose integers can overflow silently; \
-            `node module get {NAME}` fetches the newest"
+            "this runtime has the interpreter of {}, where {}; `node module get {NAME}` fetches \
+            the newest{wheels}",
+            version.name, version.defect?
         ))
     }
 
@@ -94,18 +103,39 @@ impl Runtimes {
     }
 
     /// Stores a runtime durably. `tree` is the archive with the digest of its root.
-    pub fn add(&self, name: &ModuleName, runtime: &StoredRuntime, tree: &[u8]) -> io::Result<()> {
+    ///
+    /// Returns a note for the user if it replaces an older version with added packages.
+    pub fn add(
+        &self,
+        name: &ModuleName,
+        runtime: &StoredRuntime,
+        tree: &[u8],
+    ) -> io::Result<Option<String>> {
         let former = self.read(name).ok().flatten();
         private_file::make_directory(&self.directory)?;
-        // The proofs of a version that an update replaces still need its files.
-        if let Some(former) = former.as_ref().filter(|it| name.as_str() == NAME && *it != runtime)
-            && let Some(version) = former.version().filter(|it| *former == StoredRuntime::of(it))
+        let mut note = None;
+        // The proofs and the sessions of a version that an update replaces still need its files.
+        if let Some(former) = former.as_ref().filter(|it| *it != runtime)
+            && let Some(version) = former.version()
         {
-            private_file::replace(&self.path_of(version.name), &serde_json::to_vec(former)?)?;
+            let record = serde_json::to_vec(former)?;
+            let is_update = runtime.version().is_some_and(|new| version.precedes(new));
+            if *former == StoredRuntime::of(version) && (is_update || name.as_str() == NAME) {
+                private_file::replace(&self.path_of(version.name), &record)?;
+            } else if is_update {
+                let root = former.root.to_string();
+                let kept = format!("{}-{root:.8}", version.name.replace('@', "-"));
+                private_file::replace(&self.path_of(&kept), &record)?;
+                note = Some(format!(
+                    "the former `{name}` stays as `{kept}` for its sessions and proofs; the new \
+                    one has only the wheels that you add to it with `node runtime add`"
+                ));
+            }
         }
         private_file::replace(&self.tree_path(&runtime.root), tree)?;
         private_file::replace(&self.record_path(name)?, &serde_json::to_vec(runtime)?)?;
-        former.map_or(Ok(()), |former| self.release(&former.root))
+        former.map_or(Ok(()), |former| self.release(&former.root))?;
+        Ok(note)
     }
 
     /// Removes a runtime, and its tree unless another one has it too.
@@ -193,7 +223,7 @@ impl Runtimes {
         self.directory.join(format!("{name}.json"))
     }
 
-    fn tree_path(&self, root: &Digest) -> PathBuf {
+    pub(crate) fn tree_path(&self, root: &Digest) -> PathBuf {
         self.directory.join(format!("{root}.tar"))
     }
 }
@@ -218,16 +248,34 @@ mod tests {
     fn an_update_keeps_the_former_version_under_its_name() {
         let state = tempfile::tempdir().unwrap();
         let runtimes = Runtimes::in_state(state.path());
-        let [old, new] = [0, 1].map(|index| StoredRuntime::of(&VERSIONS[index]));
+        let [old, new] = [1, 2].map(|index| StoredRuntime::of(&VERSIONS[index]));
         let get = |name: &str| runtimes.get(&name.parse().unwrap()).unwrap();
         runtimes.add(&NAME.parse().unwrap(), &old, b"old").unwrap();
-        assert_eq!([get("python-data@1"), get("python-data@2")], [Some(old.clone()), None]);
+        assert_eq!([get("python-data@2"), get("python-data@3")], [Some(old.clone()), None]);
         assert!(old.update_hint().is_some() && new.update_hint().is_none());
 
         runtimes.add(&NAME.parse().unwrap(), &new, b"new").unwrap();
-        assert_eq!([get(NAME), get("python-data@2")], [Some(new.clone()), Some(new)]);
+        assert_eq!([get(NAME), get("python-data@3")], [Some(new.clone()), Some(new)]);
         assert_eq!(fs::read(runtimes.tree_path(&old.root)).unwrap(), b"old");
         runtimes.remove(&NAME.parse().unwrap()).unwrap();
-        assert_eq!([get(NAME), get("python-data@1")], [Some(old.clone()), Some(old)]);
+        assert_eq!([get(NAME), get("python-data@2")], [Some(old.clone()), Some(old)]);
+    }
+
+    #[test]
+    fn an_update_keeps_a_runtime_with_added_wheels() {
+        for name in [NAME, "mine"] {
+            let state = tempfile::tempdir().unwrap();
+            let runtimes = Runtimes::in_state(state.path());
+            let add = |index: usize, tree: &[u8]| {
+                let plain = StoredRuntime::of(&VERSIONS[index]);
+                let runtime = StoredRuntime { root: Digest::of(tree), ..plain };
+                runtimes.add(&name.parse().unwrap(), &runtime, tree).unwrap()
+            };
+            assert_eq!([add(1, b"replaced"), add(1, b"kept")], [None, None]);
+            let note = add(2, b"new").unwrap();
+            let kept = runtimes.find(&note.split('`').nth(3).unwrap().parse().unwrap()).unwrap();
+            assert_eq!(fs::read(runtimes.tree_path(&kept.root)).unwrap(), b"kept");
+            assert_eq!(runtimes.list().unwrap().len(), 2);
+        }
     }
 }

@@ -2,18 +2,22 @@
 
 use std::collections::HashSet;
 use std::fs::File;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, ensure};
-use tempfile::NamedTempFile;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use crate::agent::SessionAgent;
+use crate::journal::Journal;
 use crate::leaks::LeakWatch;
 use crate::listing::FileListing;
 use crate::runtimes::{Runtimes, StoredRuntime};
-use crate::step::{CODE_BYTES_MAX, STEP_VERSION, StateLayer, StepHead, StepOutput};
+use crate::step::{
+    CODE_BYTES_MAX, STEP_VERSION, STEP_VERSION_DEFAULT, StateLayer, StepHead, StepOutput,
+};
+use crate::time_zone::StepTimeZone;
+use crate::upgrade::StepRuntime;
 use crate::workspace::Workspace;
 use crate::write_back::ProposedStep;
 use compute_base::binary::Binary;
@@ -24,9 +28,9 @@ use compute_batch::{BatchClient, of_module, run_one};
 use compute_proof::SliceProof;
 use compute_sandbox::limits::Limits;
 use compute_sandbox::{Outcome, OutputSource, WorldSettings};
-use compute_slices::batch::{BatchFile, BatchRequest};
+use compute_slices::batch::{BatchFile, BatchRequest, Failure};
 use compute_slices::job::{LimitsChoice, PolicyChoice};
-use compute_slices::runner::{RunAnswer, RunResult};
+use compute_slices::runner::{RunAnswer, RunError, RunResult};
 
 pub const RUN_PYTHON: &str = "run_python";
 
@@ -53,11 +57,16 @@ pub struct ToolClient {
     pub policy: Option<PolicyChoice>,
 }
 
+#[derive(Default)]
 pub struct StepCall {
     pub code: String,
     /// Whether to begin without variables.
     pub reset: bool,
     pub agent: SessionAgent,
+    /// Whether the user has named a version, which then runs even if that ends the variables.
+    pub names_version: bool,
+    /// The time zone of a hosted session's client.
+    pub time_zone: Option<String>,
 }
 
 /// A clone is the same session.
@@ -90,8 +99,8 @@ struct PreparedStep {
     session: OwnedMutexGuard<SessionState>,
     _lock: File,
     number: u64,
+    chosen: StepRuntime,
     head: StepHead,
-    slice: NamedTempFile,
     listing: FileListing,
     notes: Vec<String>,
 }
@@ -123,32 +132,31 @@ impl PythonSession {
     pub(crate) async fn run(
         &self,
         client: &ToolClient,
-        runtimes: &Runtimes,
+        runtimes: &Arc<Runtimes>,
         runtime: StoredRuntime,
         limits: StepLimits,
         call: StepCall,
     ) -> anyhow::Result<StepReport> {
         ensure!(call.code.len() <= CODE_BYTES_MAX, "the code has more than {CODE_BYTES_MAX} bytes");
+        let session = self.lock().await;
+        let stored = runtimes.clone();
+        let mut step =
+            blocking(move || PreparedStep::new(session, &stored, runtime, limits, call)).await??;
+        let runtime = &step.chosen.runtime;
         let request = BatchRequest {
             args: Binary(runtime.step_args()),
-            assets: vec![runtimes.root_source(&runtime)],
+            assets: vec![runtimes.root_source(runtime)],
             limits: limits.choice,
             output_bytes: limits.output_bytes,
             world: WorldSettings { output: OutputSource::Tree, ..WorldSettings::default() },
             ..of_module(runtime.module, "the runtime")
         };
-        let session = self.lock().await;
-        let mut step =
-            blocking(move || PreparedStep::new(session, &runtime, limits, call)).await??;
-        let mut answer = run_on(client, RUN_PYTHON, request.clone(), step.slice.path())
-            .await
-            .context(UNCHANGED)?;
+        let mut answer = step.run(client, request.clone()).await?;
         // Only a proof tells the limit of a remote. The state must not cost the step its files.
         let output_bytes = answer.result.proof.job().limits.output_bytes;
         if answer.result.outcome == Outcome::OutputLimit && output_bytes < step.head.output_bytes {
-            step = blocking(move || step.with_output_bytes(output_bytes)).await??;
-            answer =
-                run_on(client, RUN_PYTHON, request, step.slice.path()).await.context(UNCHANGED)?;
+            step.head.output_bytes = output_bytes;
+            answer = step.run(client, request).await?;
         }
         blocking(move || step.finish(&answer.result)).await?
     }
@@ -157,13 +165,13 @@ impl PythonSession {
 /// Runs an empty step, so that the node stores the snapshot from which all steps begin.
 pub async fn warm_up(
     client: &BatchClient,
-    runtimes: &Runtimes,
+    runtimes: &Arc<Runtimes>,
     runtime: StoredRuntime,
     limits: StepLimits,
 ) -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let session = PythonSession::of(Workspace::hosted(directory.path())?);
-    let call = StepCall { code: String::new(), reset: false, agent: SessionAgent::default() };
+    let call = StepCall::default();
     let client = ToolClient { client: client.clone(), policy: None };
     let report = session.run(&client, runtimes, runtime, limits, call).await?;
     ensure!(!report.failed, "{}", report.notes.join("; "));
@@ -172,16 +180,34 @@ pub async fn warm_up(
 
 /// Runs the job of a call of `tool` on a temporary file.
 pub async fn run_on(
-    ToolClient { client, policy }: &ToolClient,
+    client: &ToolClient,
     tool: &str,
     request: BatchRequest,
     slice: &Path,
 ) -> anyhow::Result<RunAnswer> {
+    run_file(client, request, file_of(tool, std::path::absolute(slice)?)).await
+}
+
+fn file_of(tool: &str, copy: PathBuf) -> BatchFile {
+    let copy = Some(Binary::of_path(copy));
+    BatchFile { path: Binary::of_path(tool.into()), copy, known_output: None, parts: Vec::new() }
+}
+
+/// Returns whether a job has failed because the node could not open its slice.
+fn is_of_slice(error: &anyhow::Error) -> bool {
+    let code = error.downcast_ref::<Failure>().map(|failure| failure.code.as_str());
+    let code = code.or_else(|| error.downcast_ref().map(RunError::code));
+    matches!(code, Some("slice_unreadable" | "slice_changed"))
+}
+
+async fn run_file(
+    ToolClient { client, policy }: &ToolClient,
+    request: BatchRequest,
+    file: BatchFile,
+) -> anyhow::Result<RunAnswer> {
     if let BatchClient::Remote(seller) = client {
         seller.resume()?;
     }
-    let copy = Some(Binary::of_path(std::path::absolute(slice)?));
-    let file = BatchFile { path: Binary::of_path(tool.into()), copy, known_output: None };
     let request = policy.iter().fold(request, BatchRequest::with_policy);
     run_one(client, BatchRequest { files: vec![file], ..request }).await
 }
@@ -203,9 +229,10 @@ impl SessionState {
 impl PreparedStep {
     fn new(
         session: OwnedMutexGuard<SessionState>,
-        runtime: &StoredRuntime,
+        runtimes: &Runtimes,
+        requested: StoredRuntime,
         limits: StepLimits,
-        StepCall { code, mut reset, agent }: StepCall,
+        StepCall { code, mut reset, agent, names_version, time_zone }: StepCall,
     ) -> anyhow::Result<Self> {
         let workspace = &session.workspace;
         let lock = workspace.journal.lock()?;
@@ -213,25 +240,33 @@ impl PreparedStep {
         let previous = (last > 0).then(|| workspace.journal.proof(last)).transpose();
         let previous = previous.context(DAMAGED)?;
 
-        let mut notes: Vec<_> =
-            runtime.update_hint().filter(|_| session.last.is_none()).into_iter().collect();
+        let mut notes = Vec::new();
         notes.extend(workspace.recover().context(DAMAGED)?);
         notes.extend(workspace.restore_note(last)?);
         let mut state = Vec::new();
         if let Some(proof) = previous.as_ref().filter(|_| !reset) {
             state = session.state_after(last, proof)?;
-            if !state.is_empty() && !runtime.is_of_step(proof.job()) {
-                notes
-                    .push("the earlier variables are gone, because the runtime has changed".into());
-                state.clear();
-                reset = true;
-            }
         }
+        let former = previous.as_ref().map(SliceProof::job);
+        let chosen = match former.filter(|_| !state.is_empty() && !names_version) {
+            Some(former) => StepRuntime::keeping_variables(requested, former, runtimes)?,
+            None => StepRuntime::requested(requested, former),
+        };
+        if !state.is_empty() && former.is_some_and(|job| !chosen.runtime.is_of_step(job)) {
+            notes.push("the earlier variables are gone, because the runtime has changed".into());
+            state.clear();
+            reset = true;
+        }
+        let version = chosen.runtime.step_version.unwrap_or(STEP_VERSION_DEFAULT).min(STEP_VERSION);
+        let time_zone = match workspace.is_users {
+            true => StepTimeZone::of_process(),
+            false => time_zone.map(StepTimeZone::named),
+        };
 
         let mut listing = workspace.list()?;
         let former_limit = previous.as_ref().map(|proof| proof.job().limits.output_bytes);
         let head = StepHead {
-            version: STEP_VERSION,
+            version,
             previous: previous.map(|proof| proof.claim_digest()),
             time_unix_ms: system_clock(),
             code,
@@ -243,16 +278,35 @@ impl PreparedStep {
                 .or(former_limit)
                 .unwrap_or(Limits::DEFAULT.output_bytes),
             directory: workspace.users_path(),
+            time_zone: time_zone.filter(|_| version > STEP_VERSION_DEFAULT),
         };
         agent.begin(&workspace.journal, last + 1, &head);
-        let slice = workspace.journal.slice_of(&head)?;
-        Ok(Self { session, _lock: lock, number: last + 1, head, slice, listing, notes })
+        Ok(Self { session, _lock: lock, number: last + 1, chosen, head, listing, notes })
     }
 
-    fn with_output_bytes(mut self, output_bytes: u64) -> anyhow::Result<Self> {
-        self.head.output_bytes = output_bytes;
-        self.slice = self.session.workspace.journal.slice_of(&self.head)?;
-        Ok(self)
+    /// Runs the job on the journal's files, or else on a copy of them.
+    async fn run(&self, client: &ToolClient, request: BatchRequest) -> anyhow::Result<RunAnswer> {
+        let is_remote = matches!(client.client, BatchClient::Remote(_));
+        if !is_remote && let Some(slice) = self.slice(Journal::list_slice).await? {
+            // A node of 0.4.0 ignores the parts, and cannot read this directory as a slice.
+            let file = BatchFile { parts: slice.parts.clone(), ..file_of(RUN_PYTHON, "/".into()) };
+            match run_file(client, request.clone(), file).await {
+                // If a part is damaged, the copy fails too, and names the file and the remedy.
+                Err(error) if is_of_slice(&error) => {}
+                answer => return answer.context(UNCHANGED),
+            }
+        }
+        let slice = self.slice(Journal::copy_slice).await?;
+        run_on(client, RUN_PYTHON, request, slice.path()).await.context(UNCHANGED)
+    }
+
+    async fn slice<T: Send + 'static>(
+        &self,
+        make: fn(&Journal, &StepHead) -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
+        let journal = self.session.workspace.journal.clone();
+        let head = self.head.clone();
+        blocking(move || make(&journal, &head)).await?
     }
 
     /// Records the step and applies its changes, or does neither.
@@ -305,6 +359,8 @@ impl PreparedStep {
         }
         // These come first, because a long list of notes is cut.
         report.notes.splice(..0, self.notes.into_iter().chain(listing.surplus_note()));
+        let warning = self.chosen.warning.filter(|it| reported.insert(it.clone()));
+        report.notes.splice(..0, warning.map(|it| format!("Tell the user: {it}.")));
         let unusable = listing.unusable.iter();
         let unusable = unusable.map(|(path, why)| format!("`{path}` is not in the sandbox: {why}"));
         report.notes.extend(unusable.filter(|note| reported.insert(note.clone())));

@@ -6,10 +6,13 @@ use std::io;
 use anyhow::{Context as _, bail, ensure};
 use serde::{Deserialize, Serialize};
 
+use crate::time_zone::StepTimeZone;
 use compute_base::digest::Digest;
 use compute_sandbox::{ArchiveContent, is_file_name, read_archive};
 
-pub const STEP_VERSION: u32 = 2;
+pub const STEP_VERSION: u32 = 3;
+/// The version for a runtime that names none. Its heads have no time zone.
+pub const STEP_VERSION_DEFAULT: u32 = 2;
 
 /// Most files and directories of a step, and the most bytes of all. The world has room for them,
 /// and for some new ones.
@@ -29,7 +32,7 @@ const IMAGE_EXTENSIONS: [&str; 3] = [".png", ".jpg", ".jpeg"];
 pub type FileDigests = BTreeMap<String, Digest>;
 
 /// A line of a step's slice. The layers precede it, and the contents of the files follow it.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StepHead {
     pub version: u32,
@@ -50,6 +53,15 @@ pub struct StepHead {
     /// The host's path of the files.
     #[serde(default)]
     pub directory: Option<String>,
+    /// The zone of local times, from version 3 on; UTC if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_zone: Option<StepTimeZone>,
+}
+
+/// The part of a head that later versions keep, whatever fields they add.
+#[derive(Deserialize)]
+struct HeadVersion {
+    version: u32,
 }
 
 /// Bytes that a step has written for later ones. Only its driver understands them.
@@ -60,7 +72,7 @@ pub struct StateLayer {
     pub blake3: Digest,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StepFile {
     pub path: String,
@@ -75,11 +87,14 @@ impl StepHead {
     pub fn read(line: &[u8]) -> anyhow::Result<Self> {
         let text = line.strip_suffix(b"\n").filter(|text| !text.contains(&b'\n'));
         let text = text.context("its head is not one line")?;
-        let head: Self = serde_json::from_slice(text).context("its head is damaged")?;
-        if !(1..=STEP_VERSION).contains(&head.version) {
-            let why = format!("it is of version {}; update the node", head.version);
+        let damaged = "its head is damaged";
+        let HeadVersion { version } = serde_json::from_slice(text).context(damaged)?;
+        if !(1..=STEP_VERSION).contains(&version) {
+            let why = format!("it is of version {version}; update the node");
             bail!(io::Error::new(io::ErrorKind::Unsupported, why));
         }
+        let head: Self = serde_json::from_slice(text).context(damaged)?;
+        ensure!(version > STEP_VERSION_DEFAULT || head.time_zone.is_none(), damaged);
         let bytes = head.files.iter().fold(0_u64, |sum, file| sum.saturating_add(file.bytes));
         ensure!(head.files.len() <= FILES_MAX && bytes <= FILES_BYTES_MAX, "it has too many files");
         ensure!(is_within_limits(&head.state), "it has too much state");
@@ -218,6 +233,17 @@ mod tests {
             ..StepHead::default()
         };
         head.line().unwrap()
+    }
+
+    #[test]
+    fn a_head_has_only_the_fields_of_its_version() {
+        let old = StepHead { version: 2, ..StepHead::default() };
+        assert!(old.line().unwrap().ends_with(b"\"directory\":null}\n"));
+        let zoned = StepHead { time_zone: Some(StepTimeZone::named("Japan".into())), ..old };
+        assert!(StepHead::read(&zoned.line().unwrap()).is_err());
+        assert!(StepHead::read(&StepHead { version: 3, ..zoned }.line().unwrap()).is_ok());
+        let later = StepHead::read(b"{\"version\":4,\"new\":1}\n").err().unwrap();
+        assert!(later.to_string().contains("update the node"));
     }
 
     #[test]

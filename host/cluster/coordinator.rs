@@ -5,6 +5,7 @@
 //! No member learns the result of another one, because nothing is revealed before all have reported
 //! and each owner reads only its own subjects. So an owner cannot copy a result.
 
+mod revisions;
 mod quorum;
 mod reports;
 mod reasons;
@@ -22,6 +23,7 @@ use data_encoding::HEXLOWER;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
+use self::revisions::ModuleRevisions;
 use super::access::ClusterAccess;
 use super::active_owners::ActiveOwners;
 use super::connection::{ClusterAddress, Connection, ConnectionError, IncomingMessage, NoReply};
@@ -60,6 +62,7 @@ pub struct Coordinator {
     connection: Connection,
     servers: ClusterAddress,
     modules: Arc<Modules>,
+    revisions: ModuleRevisions,
     store: Option<Arc<ContentStore>>,
     signer: Arc<Signer>,
     referee: Arc<Referee>,
@@ -119,6 +122,7 @@ impl Coordinator {
             id: NodeId::new(random_bytes().map_err(failed)?),
             connection: access.connect("node serve").await?,
             servers: access.servers.clone(),
+            revisions: ModuleRevisions::new(modules.clone()),
             modules,
             store: store.map(Arc::new),
             signer,

@@ -73,6 +73,8 @@ pub struct WaitingRun<R> {
     pub run: R,
     pub tenant: Tenant,
     pub module: Digest,
+    /// Revision of the ABI that the module needs.
+    pub abi_revision: u32,
     /// The module and the assets that a member has to fetch.
     pub contents: Vec<Digest>,
     /// Whether the run has held up a batch. It then goes alone.

@@ -118,6 +118,9 @@ pub struct Heartbeat {
     pub jobs: u64,
     /// Digest of the execution profile. Members with another one are of no use.
     pub profile: Digest,
+    /// Revision of the ABI. The member gets no module that imports a later function.
+    #[serde(default)]
+    pub abi_revision: u32,
     /// Version of the program.
     pub version: String,
     /// The batches that it has, with the nodes that sent them.

@@ -97,6 +97,7 @@ fn python_tool(directory: &Path, args: &McpArgs, session: &Session) -> anyhow::R
         watch: Some(watch),
         runtimes: Arc::new(Runtimes::in_state(&session.state)),
         runtime: args.runtime.clone(),
+        time_zone: None,
         program: format!("{} --data-dir {:?}", program::name(), data_dir.to_string_lossy()),
     })
 }

@@ -78,7 +78,7 @@ pub fn step_limits(given: LimitsChoice, session: &Session) -> anyhow::Result<Ste
 pub fn main(command: RuntimeCommand, json: bool, session: &Session) -> anyhow::Result<ExitStatus> {
     let runtimes = Runtimes::in_state(&session.state);
     let print = |name: &ModuleName, runtime: &StoredRuntime| {
-        let StoredRuntime { module, root, args, packages } = runtime;
+        let StoredRuntime { module, root, args, packages, .. } = runtime;
         let object = json!({ "name": name, "module": module, "root": root, "args": args, "packages": packages });
         print_one(json, &object, &format!("{module}  {root}  {name}"))
     };
@@ -127,7 +127,10 @@ fn add(
     }
     runtime.root = Digest::of(&root);
     session.node.create()?.check(root.len() as u64)?;
-    runtimes.add(&args.name, &runtime, &root).context("cannot store the runtime")?;
+    let added = runtimes.add(&args.name, &runtime, &root);
+    if let Some(note) = added.context("cannot store the runtime")? {
+        print_error("note", &note);
+    }
     Ok(runtime)
 }
 
@@ -152,6 +155,7 @@ fn base(
         root: Digest::of(&root),
         args: args.args.clone(),
         packages: Vec::new(),
+        step_version: None,
     };
     Ok((runtime, root))
 }

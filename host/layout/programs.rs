@@ -23,7 +23,7 @@ const WORKLOADS: &[(&str, &str)] = &[
 ];
 
 /// The interpreters that `node module get` fetches.
-pub static INTERPRETERS: [KnownInterpreter; 4] = [
+pub static INTERPRETERS: [KnownInterpreter; 5] = [
     KnownInterpreter {
         name: "python",
         module: "8a08d95f3e35e0a5a638fa038ed3e61def9cd1c47df9af517450d79252b12c26",
@@ -46,6 +46,12 @@ pub static INTERPRETERS: [KnownInterpreter; 4] = [
         name: "python-data@2",
         module: "8c499ad9ef85dbc381109f905d555c9682401586018ba91696e723405903683b",
         root: Some("1cad81c605104b7afadd8726733f7511997640065ba669ec4e3af80d9ea656af"),
+        args: &["/runtime/main.py"],
+    },
+    KnownInterpreter {
+        name: "python-data@3",
+        module: "6de11a42ba5e1ca0f0185253e32a67ba0c1d059f3a24cbd7502aaa3e36eb937b",
+        root: Some("4eb526bf968c98851da7041caef547848ce7255c14d6c274a36f78931b8fec3c"),
         args: &["/runtime/main.py"],
     },
 ];

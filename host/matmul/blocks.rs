@@ -118,20 +118,117 @@ macro_rules! kernels_by_blocks {
             VECTORS * $lanes
         }
 
+        super::blocks::block_steps! {
+            feature: $feature, vector: [$vector; $lanes], element: Element as f32,
+            load: $load, store: $store, splat: $splat, multiply: $multiply, add: $add,
+        }
+    };
+}
+pub(super) use kernels_by_blocks;
+
+/// Defines the module `doubles` for one instruction set, like that of [`scalar`](super::scalar).
+/// `pairs` are the heights of blocks in pairs of rows, the largest first.
+macro_rules! doubles_by_blocks {
+    (
+        feature: $feature:literal, vector: [$vector:ident; $lanes:literal],
+        pairs: [$($pairs:literal),*], architecture: $architecture:ident,
+        load: $load:ident, store: $store:ident, splat: $splat:ident,
+        multiply: $multiply:ident, add: $add:ident $(,)?
+    ) => {
+        pub mod doubles {
+            use std::arch::$architecture::{$add, $load, $multiply, $splat, $store, $vector};
+
+            use $crate::pairs::{Double, PanelFactors};
+
+            /// Writes the product of the factors to the start of each row of `sums`.
+            #[target_feature(enable = $feature)]
+            pub fn multiply(factors: PanelFactors<'_>, sums: &mut [Double]) {
+                let mut row = 0;
+                while row < factors.rows {
+                    row += match (factors.rows - row) / 2 {
+                        $($pairs.. => multiply_rows::<$pairs, 2>(factors, row, sums),)*
+                        0 => multiply_rows::<1, 1>(factors, row, sums),
+                    };
+                }
+            }
+
+            #[target_feature(enable = $feature)]
+            pub fn scale_and_add(sums: &mut [Double], alpha: f64, terms: &[Double]) {
+                $crate::scalar::doubles::scale_and_add(sums, alpha, terms);
+            }
+
+            /// Computes `GROUPS` groups of `ROWS` interleaved rows, and returns how many rows.
+            #[target_feature(enable = $feature)]
+            fn multiply_rows<const GROUPS: usize, const ROWS: usize>(
+                factors: PanelFactors<'_>,
+                row: usize,
+                sums: &mut [Double],
+            ) -> usize {
+                for column in (0..factors.columns).step_by(2 * $lanes) {
+                    if factors.columns - column > $lanes {
+                        multiply_block::<GROUPS, ROWS, 2>(factors, row, column, sums);
+                    } else {
+                        multiply_block::<GROUPS, ROWS, 1>(factors, row, column, sums);
+                    }
+                }
+                GROUPS * ROWS
+            }
+
+            #[inline]
+            #[target_feature(enable = $feature)]
+            fn multiply_block<const GROUPS: usize, const ROWS: usize, const VECTORS: usize>(
+                factors: PanelFactors<'_>,
+                row: usize,
+                column: usize,
+                sums: &mut [Double],
+            ) {
+                let mut groups: [&[[Double; ROWS]]; GROUPS] = [&[]; GROUPS];
+                for (index, group) in groups.iter_mut().enumerate() {
+                    *group = factors.group(row + index * ROWS);
+                }
+                let mut blocks = [[[$splat(0.0); VECTORS]; ROWS]; GROUPS];
+                for (step, b) in factors.b.iter().enumerate() {
+                    for (block, a) in blocks.iter_mut().zip(&groups) {
+                        add_step(block, &a[step], &b.0[column..]);
+                    }
+                }
+                for (index, block) in blocks.iter().enumerate() {
+                    let start = (row + index * ROWS) * factors.stride + column;
+                    store_block(block, &mut sums[start..], factors.stride);
+                }
+            }
+
+            $crate::blocks::block_steps! {
+                feature: $feature, vector: [$vector; $lanes], element: Double as f64,
+                load: $load, store: $store, splat: $splat, multiply: $multiply, add: $add,
+            }
+        }
+    };
+}
+pub(super) use doubles_by_blocks;
+
+/// Defines the operations on a block, for one type of element.
+macro_rules! block_steps {
+    (
+        feature: $feature:literal, vector: [$vector:ident; $lanes:literal],
+        element: $element:ident as $float:ident,
+        load: $load:ident, store: $store:ident, splat: $splat:ident,
+        multiply: $multiply:ident, add: $add:ident $(,)?
+    ) => {
         /// Adds the products of the first elements of a column of A and of a row of B.
         #[inline]
         #[target_feature(enable = $feature)]
         fn add_step<const ROWS: usize, const VECTORS: usize>(
             block: &mut [[$vector; VECTORS]; ROWS],
-            a: &[Element],
-            b: &[Element],
+            a: &[$element],
+            b: &[$element],
         ) {
             let mut vectors = [$splat(0.0); VECTORS];
             for (vector, b) in vectors.iter_mut().zip(b[..VECTORS * $lanes].as_chunks().0) {
                 *vector = load(b);
             }
             for (block, a) in block.iter_mut().zip(&a[..ROWS]) {
-                let a = $splat(f32::from_le_bytes(*a));
+                let a = $splat($float::from_le_bytes(*a));
                 for (sum, b) in block.iter_mut().zip(vectors) {
                     *sum = $add(*sum, $multiply(a, b));
                 }
@@ -143,7 +240,7 @@ macro_rules! kernels_by_blocks {
         #[target_feature(enable = $feature)]
         fn store_block<const ROWS: usize, const VECTORS: usize>(
             block: &[[$vector; VECTORS]; ROWS],
-            sums: &mut [Element],
+            sums: &mut [$element],
             stride: usize,
         ) {
             for (row, block) in block.iter().enumerate() {
@@ -156,17 +253,17 @@ macro_rules! kernels_by_blocks {
 
         #[inline]
         #[target_feature(enable = $feature)]
-        fn load(elements: &[Element; $lanes]) -> $vector {
+        fn load(elements: &[$element; $lanes]) -> $vector {
             // SAFETY: the array has all bytes of the vector, and the address need not be aligned.
             unsafe { $load(elements.as_ptr().cast()) }
         }
 
         #[inline]
         #[target_feature(enable = $feature)]
-        fn store(elements: &mut [Element; $lanes], vector: $vector) {
+        fn store(elements: &mut [$element; $lanes], vector: $vector) {
             // SAFETY: the array has all bytes of the vector, and the address need not be aligned.
             unsafe { $store(elements.as_mut_ptr().cast(), vector) }
         }
     };
 }
-pub(super) use kernels_by_blocks;
+pub(super) use block_steps;

@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 
 use super::factors::{Element, Factors};
+use super::pairs::{Double, PanelFactors};
 use super::taps::Taps;
 
 /// An implementation of matrix multiplication, for an instruction set that this CPU has. All have
@@ -13,6 +14,8 @@ pub struct Kernel {
     /// The caller must know that the CPU has the instruction set.
     add_product: unsafe fn(Factors<'_>, &mut [Element]),
     convolve: unsafe fn(Taps<'_>, &mut [Element]),
+    multiply_doubles: unsafe fn(PanelFactors<'_>, &mut [Double]),
+    scale_and_add: unsafe fn(&mut [Double], f64, &[Double]),
 }
 
 /// Returns the kernel in a module of this crate.
@@ -22,6 +25,8 @@ macro_rules! kernel {
             name: $name,
             add_product: crate::$module::add_product,
             convolve: crate::$module::convolve,
+            multiply_doubles: crate::$module::doubles::multiply,
+            scale_and_add: crate::$module::doubles::scale_and_add,
         }
     };
 }
@@ -69,5 +74,17 @@ impl Kernel {
     pub(super) fn convolve(self, taps: Taps<'_>, sums: &mut [Element]) {
         // SAFETY: as above.
         unsafe { (self.convolve)(taps, sums) }
+    }
+
+    /// Writes the product of the factors to the start of each row of `sums`.
+    pub(super) fn multiply_doubles(self, factors: PanelFactors<'_>, sums: &mut [Double]) {
+        // SAFETY: as above.
+        unsafe { (self.multiply_doubles)(factors, sums) }
+    }
+
+    /// Replaces each sum by `term + alpha * sum`, with canonical NaNs.
+    pub(super) fn scale_and_add(self, sums: &mut [Double], alpha: f64, terms: &[Double]) {
+        // SAFETY: as above.
+        unsafe { (self.scale_and_add)(sums, alpha, terms) }
     }
 }

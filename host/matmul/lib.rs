@@ -1,4 +1,4 @@
-//! Matrix multiplication that is bit-identical on every CPU: of small `f32` matrices, of
+//! Matrix multiplication that is bit-identical on every CPU: of small `f32` and `f64` matrices, of
 //! quantized [`integers`], and as a [`convolution`].
 //!
 //! [`Tile`] is a matrix C of up to [`DIMENSION_MAX`] rows and columns. Products A * B are added to
@@ -24,6 +24,8 @@ mod exp;
 mod activation;
 // The operands of a convolution.
 mod taps;
+// The factors of a product of doubles.
+mod pairs;
 // The scalar loop, for any CPU.
 mod scalar;
 // The loop over blocks, for SIMD instruction sets.
@@ -45,6 +47,9 @@ mod kernel;
 mod tile;
 // Convolution with a fused activation.
 pub mod convolution;
+// Matrix multiplication of doubles.
+#[doc(hidden)]
+pub mod doubles;
 // Quantized matrix multiplication.
 pub mod integers;
 #[cfg(test)]

@@ -134,6 +134,8 @@ pub use self::names::{
     counter_names, global_names,
 };
 pub use self::nan::NAN_RULE_VERSION;
+#[doc(hidden)]
+pub use self::schedule::matmul_f64_gas;
 pub use self::schedule::{
     HASH_END_BYTES, QUANTUM, SCHEDULE_VERSION, conv_gas, costs, hash_gas, host_call_gas,
     matmul_gas, matmul_i8_gas, output_gas,

@@ -78,6 +78,18 @@ pub const fn matmul_gas(steps: u32, rows: u32, columns: u32) -> u64 {
     HOST_CALL.saturating_add(sums.saturating_mul(steps as u64 + 1))
 }
 
+/// Returns the price of a host call that computes `rows` * `columns` sums of `f64`, in `steps`
+/// steps each. A register has half as many lanes as for [`matmul_gas`], so a step costs twice as
+/// much.
+///
+/// This price is not in [`table`](crate::table) either, for the reason that [`matmul_gas`] has.
+#[inline]
+pub const fn matmul_f64_gas(steps: u32, rows: u32, columns: u32) -> u64 {
+    let columns = (columns as u64).next_multiple_of(MATMUL_LANES / 2);
+    let sums = (rows as u64).saturating_mul(columns);
+    HOST_CALL.saturating_add(sums.saturating_mul(DOUBLE_STEP * steps as u64 + DOUBLE_RESULT))
+}
+
 /// Returns the price of a host call that multiplies `rows` rows of integers with some vectors. All
 /// have `groups` groups of 64 numbers. A group of weights is read from memory, which takes as long
 /// as moving its bytes, and multiplied with each vector. The scaling of the sums costs as much as
@@ -110,6 +122,10 @@ pub const OUTPUT_BYTES_PER_UNIT: u64 = 2;
 
 /// Columns of a product that are charged together: the lanes of the widest SIMD register.
 pub const MATMUL_LANES: u64 = 16;
+
+/// Cost of a step of a sum of `f64`, and of scaling the sum and adding it to its element.
+pub const DOUBLE_STEP: u64 = 2;
+pub const DOUBLE_RESULT: u64 = 8;
 
 /// Cost of the bias and the activation of a sum, and of writing the result.
 pub const ACTIVATION: u64 = 8;
@@ -346,6 +362,8 @@ mod tests {
         for ((groups, rows, vectors), gas) in integers {
             assert_eq!(matmul_i8_gas(groups, rows, vectors), gas, "{message}");
         }
+        assert_eq!(matmul_f64_gas(100, 3, 17), 64 + 208 * 3 * 24, "{message}");
+        assert_eq!(matmul_f64_gas(u32::MAX, u32::MAX, u32::MAX), u64::MAX, "{message}");
         assert_eq!(conv_gas(8, 27, 48, 1_001), 8 * 48 * 35 + 500, "{message}");
     }
 }

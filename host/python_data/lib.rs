@@ -2,14 +2,19 @@
 //! party's wheel. Nothing of a wheel runs outside the sandbox.
 //!
 //! Proofs name the digests of a version, so after its release no byte of it may change: `v1/` is
-//! the driver of version 1, and `node_runtime/` that of version 2.
+//! the driver of version 1, and `node_runtime/` that of version 2. `v3/` has the files that
+//! version 3 changes or adds.
 
 mod wheel;
 mod patch;
 mod integers;
+mod counters;
+mod free_lists;
+mod products;
 mod module;
 mod tree;
 mod version;
 
+pub use self::tree::IMAGE_PATH;
 pub use self::version::{ARGUMENT, BuiltRuntime, NAME, NEWEST, VERSIONS, Version};
 pub use self::wheel::{Wheel, read_zip};

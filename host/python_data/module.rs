@@ -1,7 +1,10 @@
 //! The module of each version, made from that of the wheel.
 
+use crate::counters;
+use crate::free_lists;
 use crate::integers;
 use crate::patch::ModulePatch;
+use crate::products;
 
 /// The code that the interpreter runs when it starts, and our replacement.
 const IMPORTS: &str = "import encodings, io, os, sys, json, csv, re, _colorize";
@@ -22,7 +25,33 @@ pub fn version_2(wasm: &[u8]) -> anyhow::Result<Vec<u8>> {
     integers::widen(&mut patch)?;
 
     patch.link(include_str!("state.wat"))?;
-    start_early(&mut patch, "call $hash_base")?;
+    connect_driver(&mut patch)?;
+    patch.finish()
+}
+
+pub fn version_3(wasm: &[u8]) -> anyhow::Result<Vec<u8>> {
+    let mut patch = ModulePatch::of(wasm)?;
+    integers::widen(&mut patch)?;
+    counters::widen(&mut patch)?;
+    free_lists::add(&mut patch)?;
+    products::multiply_in_host(&mut patch)?;
+    patch.link(include_str!("v3/time_zone.wat"))?;
+    let arguments = "local.get 0 local.get 1 local.get 2 local.get 3 local.get 4 local.get 5";
+    patch.prepend("__secs_to_zone", &format!("{arguments} call $find_zone br_if 0"))?;
+
+    patch.link(include_str!("v3/image.wat"))?;
+    patch.link(include_str!("state.wat"))?;
+    patch.link(include_str!("v3/delta.wat"))?;
+    patch.link(include_str!("v3/state.wat"))?;
+    connect_driver(&mut patch)?;
+    patch.prepend("_initialize", "call $load_image br_if 0")?;
+    patch.prepend("run", "call $write_image_if_asked")?;
+    patch.finish()
+}
+
+/// Adds the calls of a linked `state.wat`, and the other changes that `node_runtime` needs.
+fn connect_driver(patch: &mut ModulePatch<'_>) -> anyhow::Result<()> {
+    start_early(patch, "call $hash_base")?;
     patch.prepend("run", "call $run_if_step")?;
     let open = "call $__imported_wasi_snapshot_preview1_path_open";
     patch.replace("__wasi_path_open", 1, open, "call $open_and_record")?;
@@ -36,8 +65,7 @@ pub fn version_2(wasm: &[u8]) -> anyhow::Result<Vec<u8>> {
     let stack = "i32.const 0xc00000 local.set 1 i32.const 0x400000 local.set 2";
     patch.prepend("PyUnstable_ThreadState_SetStackProtection", stack)?;
     // The meter knows the frame of this body. That of version 1 must keep its charge.
-    patch.prepend("_PyEval_EvalFrameDefault", "nop")?;
-    patch.finish()
+    patch.prepend("_PyEval_EvalFrameDefault", "nop")
 }
 
 /// Lets `_initialize` start the interpreter, run a file of the root tree, and then run `more`.

@@ -22,6 +22,8 @@ pub struct ModulePatch<'a> {
     functions: ModuleFunctions,
     /// A text among the data, and its replacement of the same length.
     texts: Vec<(&'static str, String)>,
+    /// The name and the type of a function of the `compute` ABI that replaces the first import.
+    first_import: Option<(&'static str, u32)>,
 }
 
 #[derive(Default)]
@@ -37,7 +39,12 @@ struct ModuleFunctions {
 
 impl<'a> ModulePatch<'a> {
     pub fn of(wasm: &'a [u8]) -> anyhow::Result<Self> {
-        Ok(Self { wasm, functions: ModuleFunctions::of(wasm)?, texts: Vec::new() })
+        Ok(Self {
+            wasm,
+            functions: ModuleFunctions::of(wasm)?,
+            texts: Vec::new(),
+            first_import: None,
+        })
     }
 
     /// Returns the names of all functions, in no order.
@@ -66,6 +73,14 @@ impl<'a> ModulePatch<'a> {
         own.indices
             .extend(added.indices.into_iter().map(|(name, at)| (name, indices.0[at as usize])));
         Ok(())
+    }
+
+    /// Replaces the first import, which nothing may call, by a function of the `compute` ABI. So
+    /// no function's index changes.
+    pub fn import_first(&mut self, name: &'static str, ty: FuncType) {
+        self.first_import = Some((name, self.functions.types.len() as u32));
+        self.functions.types.push(ty);
+        self.functions.indices.insert(name.to_owned(), 0);
     }
 
     /// Replaces all code of a function.
@@ -145,7 +160,9 @@ impl<'a> ModulePatch<'a> {
             match payload {
                 Payload::CustomSection(_) => continue,
                 Payload::TypeSection(_) => module.section(&self.functions.type_section()?),
-                Payload::ImportSection(imports) => module.section(&only_wasi(imports)?),
+                Payload::ImportSection(imports) => {
+                    module.section(&known_imports(imports, self.first_import)?)
+                }
                 Payload::FunctionSection(_) => module.section(&self.functions.function_section()),
                 Payload::CodeSectionStart { .. } => module.section(&self.functions.code_section()),
                 Payload::DataSection(_) => {
@@ -275,10 +292,16 @@ fn operators_of(body: &[u8]) -> wasmparser::Result<(Vec<Operator<'_>>, Vec<usize
     body_of(body).get_operators_reader()?.into_iter_with_offsets().collect()
 }
 
-/// Replaces the only foreign import, which nothing calls, by a WASI function of the same type.
-fn only_wasi(imports: wasmparser::ImportSectionReader<'_>) -> anyhow::Result<ImportSection> {
+/// Replaces the only foreign import by `first`, or else by a WASI function of the same type.
+fn known_imports(
+    imports: wasmparser::ImportSectionReader<'_>,
+    first: Option<(&str, u32)>,
+) -> anyhow::Result<ImportSection> {
     let mut section = ImportSection::new();
-    for import in imports.into_imports() {
+    if let Some((name, ty)) = first {
+        section.import("compute", name, EntityType::Function(ty));
+    }
+    for import in imports.into_imports().skip(section.len() as usize) {
         let import = import?;
         let TypeRef::Func(ty) = import.ty else { bail!("an import is no function") };
         let name = if import.module == WASI { import.name } else { "fd_read" };

@@ -7,6 +7,15 @@ use compute_sandbox::ArchiveWriter;
 /// open their data files.
 const LIBRARY: &str = "usr/local/lib/python315.zip";
 
+/// The memory after the imports; see `v3/image.wat`.
+pub const IMAGE_PATH: &str = "usr/memory.image";
+
+/// The directory that the imports create.
+const MATPLOTLIB_CONFIG: &str = "usr/matplotlib";
+
+/// Bytes of the zeros that end a tar archive.
+const END_BYTES: usize = 1024;
+
 /// The files of a driver, by their paths in `/runtime`.
 pub type Driver = &'static [(&'static str, &'static str)];
 
@@ -41,7 +50,32 @@ pub const DRIVER_2: Driver = &[
     source!("node_runtime/preload.py"),
 ];
 
-pub fn root_tree(library: &[u8], wheels: &[Vec<u8>], driver: Driver) -> anyhow::Result<Vec<u8>> {
+macro_rules! changed {
+    ($name:literal) => {
+        (concat!("node_runtime/", $name), include_str!(concat!("v3/node_runtime/", $name)))
+    };
+}
+
+pub const CHANGES_3: Driver = &[
+    (
+        "main.py",
+        "from node_runtime import image, script, time_zone\n\
+        image.resume()\ntime_zone.tzset()\nscript.main()\n",
+    ),
+    changed!("image.py"),
+    changed!("counters.py"),
+    changed!("time_zone.py"),
+    changed!("reloading.py"),
+    changed!("step.py"),
+    changed!("preload.py"),
+];
+
+/// A file of one of the `drivers` replaces that of an earlier one.
+pub fn root_tree(
+    library: &[u8],
+    wheels: &[Vec<u8>],
+    drivers: &[Driver],
+) -> anyhow::Result<Vec<u8>> {
     let mut tree = ArchiveWriter::new(Vec::new(), 0);
     let mut add = |path: String, content: &[u8]| Ok(tree.file(path.as_bytes(), content)?);
     read_zip(library, |path, content| match path {
@@ -55,9 +89,22 @@ pub fn root_tree(library: &[u8], wheels: &[Vec<u8>], driver: Driver) -> anyhow::
     for wheel in wheels {
         read_zip(wheel, |path, content| add(format!("{LIBRARY}/{path}"), content))?;
     }
-    for (path, text) in driver {
-        add(format!("runtime/{path}"), text.as_bytes())?;
+    let files = drivers.concat();
+    for (index, (path, text)) in files.iter().enumerate() {
+        if files[index + 1..].iter().all(|(later, _)| later != path) {
+            add(format!("runtime/{path}"), text.as_bytes())?;
+        }
     }
+    tree.end()?;
+    Ok(std::mem::take(tree.destination()))
+}
+
+/// Appends the results of the imports to a tree of [`root_tree`].
+pub fn append_image(mut tree: Vec<u8>, image: &[u8]) -> anyhow::Result<Vec<u8>> {
+    tree.truncate(tree.len().saturating_sub(END_BYTES));
+    let mut tree = ArchiveWriter::new(tree, 0);
+    tree.directory(MATPLOTLIB_CONFIG.as_bytes())?;
+    tree.file(IMAGE_PATH.as_bytes(), image)?;
     tree.end()?;
     Ok(std::mem::take(tree.destination()))
 }

@@ -116,6 +116,8 @@ pub use compute_world::gate::{
     Position, ProgramKind, Refusal, Rule,
 };
 pub use compute_world::input::Input;
+#[doc(hidden)]
+pub use compute_world::interface::{ABI_REVISION, abi_revision_of};
 pub use compute_world::interrupt::{ClaimedAmount, InputError};
 pub use compute_world::invocation::Invocation;
 pub use compute_world::limits::HELD_BYTES_MAX;

@@ -235,6 +235,7 @@ impl Snapshot {
             met,
             hasher,
             convolution: _,
+            double_sums: _,
             decoder,
             knows_script,
         } = run;

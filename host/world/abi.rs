@@ -11,6 +11,7 @@ use std::sync::Arc;
 use super::asset::Asset;
 use super::decoder_run::DecoderRun;
 use super::gas_meter::GasMeter;
+pub use super::host_return::HostReturn;
 use super::input::ChargedInput;
 use super::interrupt::{ClaimedAmount, HostInterrupt};
 use super::invocation::Invocation;
@@ -22,6 +23,7 @@ use super::world::{OutputSource, SCRIPT_ASSET, World, WorldStart};
 use crate::digest::{Digest, Hasher};
 use crate::limits::Limits;
 use compute_matmul::convolution::ConvolutionOutputs;
+use compute_matmul::doubles::DoubleSums;
 use compute_meter::{HASH_END_BYTES, MeterState, hash_gas, host_call_gas, output_gas};
 
 /// The result of a host call, or the reason why it ends the run.
@@ -44,6 +46,7 @@ pub struct HostState {
     pub met: MetLimits,
     pub hasher: Option<Box<Hasher>>,
     pub convolution: ConvolutionOutputs,
+    pub double_sums: DoubleSums,
     pub decoder: Option<Box<DecoderRun>>,
     /// Whether the guest has read the asset [`SCRIPT_ASSET`], or its length.
     pub knows_script: bool,
@@ -70,6 +73,7 @@ impl HostState {
             met: MetLimits::default(),
             hasher: None,
             convolution: ConvolutionOutputs::default(),
+            double_sums: DoubleSums::default(),
             decoder: None,
             knows_script: false,
         }
@@ -185,46 +189,6 @@ impl HostState {
         }
     }
 }
-
-/// The return value of a host call: nothing, or a number.
-pub trait HostReturn {
-    /// The results of the imported function: the value, if there is one, and the meter's state.
-    type WithState;
-
-    fn with_state(self, state: i64) -> Self::WithState;
-
-    /// Returns the number for the trace.
-    fn number(&self) -> Option<u64>;
-}
-
-impl HostReturn for () {
-    type WithState = i64;
-
-    fn with_state(self, state: i64) -> i64 {
-        state
-    }
-
-    fn number(&self) -> Option<u64> {
-        None
-    }
-}
-
-macro_rules! return_numbers {
-    ($($number:ty: $bits:expr),*) => {$(
-        impl HostReturn for $number {
-            type WithState = (Self, i64);
-
-            fn with_state(self, state: i64) -> (Self, i64) {
-                (self, state)
-            }
-
-            fn number(&self) -> Option<u64> {
-                Some($bits(*self))
-            }
-        }
-    )*};
-}
-return_numbers!(u32: u64::from, u64: u64::from, i64: i64::cast_unsigned);
 
 /// One host call: the guest's memory, its run, and the meter's state.
 pub struct HostCall<'a, M: GuestMemory + ?Sized = [u8]> {

@@ -2,7 +2,7 @@
 //! entry point. A guest may import the functions of the `compute` ABI, version 1, and of WASI
 //! preview 1.
 
-use wasmparser::ValType;
+use wasmparser::{Parser, Payload, ValType};
 
 /// The module name of a guest's imports, and of the meter's own.
 pub const ABI_MODULE: &str = compute_meter::IMPORT_MODULE;
@@ -22,6 +22,9 @@ macro_rules! with_compute_functions {
             blake3_update(ptr: u32, len: u32) -> ()
             blake3_finish(dst: u32) -> ()
             matmul_tile_f32(k: u32, a: u32, mr: u32, b: u32, nr: u32, c: u32) -> ()
+            matmul_f64(
+                k: u32, a: u32, rows: u32, b: u32, columns: u32, c: u32, stride: u32, alpha: u64
+            ) -> ()
             matmul_i8(
                 groups: u32, weights: u32, scales: u32, rows: u32, vectors: u32,
                 vector_scales: u32, count: u32, products: u32
@@ -45,6 +48,28 @@ macro_rules! with_compute_functions {
             log(ptr: u32, len: u32) -> ()
         }
     };
+}
+
+/// The functions that version 0.4.0 lacks, the oldest first. They are no part of the execution
+/// profile: a host without a function refuses each module that imports it.
+const ADDED_FUNCTIONS: &[&str] = &["matmul_f64"];
+
+/// The revision of the ABI that this host has. Each added function raises it by one.
+pub const ABI_REVISION: u32 = ADDED_FUNCTIONS.len() as u32;
+
+/// Returns the first revision of the ABI that has all imports of a module which passed the gate.
+pub fn abi_revision_of(wasm: &[u8]) -> u32 {
+    let mut revision = 0;
+    for payload in Parser::new(0).parse_all(wasm).map_while(Result::ok) {
+        let Payload::ImportSection(imports) = payload else { continue };
+        for import in imports.into_imports().map_while(Result::ok) {
+            if let Some(index) = ADDED_FUNCTIONS.iter().position(|name| *name == import.name) {
+                revision = revision.max(index as u32 + 1);
+            }
+        }
+        break;
+    }
+    revision
 }
 
 /// The module name of the functions that C declares and does not define.

@@ -45,6 +45,8 @@ pub mod remedies;
 pub mod remarks;
 // Everything that a host gives to a run.
 pub mod invocation;
+// Results of host functions.
+mod host_return;
 // The host functions.
 pub mod abi;
 // Matrix multiplication, as a host function.

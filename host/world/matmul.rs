@@ -1,9 +1,10 @@
 //! Matrix multiplication, as a host function. Inference spends most of its time in it, and the host
 //! has wider SIMD registers than WebAssembly.
 
+use compute_matmul::doubles::DoubleShape;
 use compute_matmul::integers::{GROUP, IntegerKernel, IntegerProducts};
 use compute_matmul::{Kernel, Tile};
-use compute_meter::{matmul_gas, matmul_i8_gas};
+use compute_meter::{matmul_f64_gas, matmul_gas, matmul_i8_gas};
 
 use super::abi::{HostCall, HostResult};
 use super::memory::GuestMemory;
@@ -64,6 +65,45 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         tile.write(memory.overwrite(c));
         Ok(())
     }
+
+    /// Adds alpha * A * B to C, as `docs/design/abi.md` defines it; `alpha` has the bits of an
+    /// `f64`. A and B are read before C is written, so they may overlap it. The limits keep a call
+    /// short, so only its charge checks the deadline.
+    ///
+    /// Dimensions beyond the limits end the run as if the guest had checked them: `unreachable`.
+    pub fn matmul_f64(
+        &mut self,
+        k: u32,
+        a: u32,
+        rows: u32,
+        b: u32,
+        columns: u32,
+        c: u32,
+        stride: u32,
+        alpha: u64,
+    ) -> HostResult<()> {
+        self.charge_gas(matmul_f64_gas(k, rows, columns))?;
+        let shape = DoubleShape::new(k, rows, columns).filter(|_| stride >= columns);
+        let shape = shape.ok_or(Outcome::Trap(Trap::Unreachable))?;
+        let Self { memory, run, .. } = self;
+        let bytes = |elements: u32| u64::from(elements) * size_of::<f64>() as u64;
+        let a = memory.part(a, bytes(k * rows))?;
+        let b = memory.part(b, bytes(k * columns))?;
+        let c = memory.part(c, u64::from(rows - 1) * bytes(stride) + bytes(columns))?;
+        let kernel = Kernel::fastest();
+        let alpha = f64::from_bits(alpha);
+        let [a, b] = memory.read_all([a, b]);
+        run.double_sums.multiply(kernel, shape, a, b);
+        for row in 0..rows {
+            let start = c.start + u64::from(row) * bytes(stride);
+            let part = start..start + bytes(columns);
+            let former = memory.read(part.clone());
+            let results = run.double_sums.finish_row(kernel, row as usize, alpha, former);
+            memory.overwrite(part).copy_from_slice(results);
+        }
+        Ok(())
+    }
+
     /// Multiplies rows of integers with vectors, as [`compute_matmul::integers`] defines it. Each
     /// of the `rows` rows has `groups` groups of weights, and each of the `count` vectors as many
     /// activations. All is read before the products are written, so the parts may overlap.

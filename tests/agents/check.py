@@ -16,12 +16,18 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
 import comparison
+import copies
+import edits
 import engines
 import habits
+import image
+import large_tables
+import layers
 import released
 import scripts
 import serving
 import sessions
+import time_zones
 import variables
 import write_back
 from harness import ROOT, Node, node_under_test
@@ -59,6 +65,8 @@ if __name__ == "__main__":
     with node_under_test() as node:
         npm, wheels, *more = sys.argv[2:]
         node.env |= {"PIP_FIND_LINKS": wheels, "NODE_NO_EAGER_COMPILE": "1"}
+        if more:
+            asyncio.run(released.check(node))
         follow_the_manual(node)
         if more:
             get_released_runtime(node)
@@ -66,12 +74,17 @@ if __name__ == "__main__":
             verify_released_proofs(node)
             with node.serving():
                 scripts.check_runtimes(node)
+                time_zones.check_script(node)
                 comparison.compare(node, every=1)
+                large_tables.check_all(node)
                 comparison.compare_docstrings(node)
             engines.check(node)
         else:
-            sessions.check(node, Path(npm), habits.check, variables.check, released.check, write_back.check)
+            checks = habits.check, variables.check, layers.check, edits.check, time_zones.check, write_back.check
+            sessions.check(node, Path(npm), copies.check, *checks)
             with node.serving():
                 scripts.check(node)
                 comparison.compare(node, every=8)
+                large_tables.check_known(node)
+            image.check(node)
             serving.check(node)

@@ -67,7 +67,7 @@ def printed(result: dict) -> list[str]:
 
 
 def compare_docstrings(node: Node) -> None:
-    """Whatever the patches of version 2 have changed must be what the native packages print."""
+    """Whatever the patches since version 1 have changed must be what the native packages print."""
     with ThreadPoolExecutor() as pool:
         runtimes = "python-data@1", "python-data"
         old, new = pool.map(lambda runtime: run_docstrings(node, runtime, [1, *DOCUMENTED]), runtimes)

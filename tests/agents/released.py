@@ -1,20 +1,56 @@
-"""The packs and the session of the release ae8376b4, which need the runtime python-data@2."""
+"""The packs and the session of the release ae8376b4, which need python-data@2, before and after an update."""
 
+import json
 import shutil
+import zipfile
 
 from harness import ROOT, Node
 from sessions import connect, run
 
+SESSION = "ae8376b4/result/session"
 
-async def check(node: Node) -> None:
+
+async def goes_on(node: Node, session: str, code: str, value: str, remedy: str) -> None:
+    async with connect(node, "--dir", session) as client:
+        text, _ = await run(client, code)
+        assert text.startswith(value) and "ranks" in text and remedy in text, text
+        assert "ranks" not in (await run(client, "1"))[0]
+    head = json.loads(max((node.work / session / ".session").glob("*.json")).read_text())
+    assert head["version"] == 2 and "time_zone" not in head, head
+
+
+async def before_the_update(node: Node) -> None:
     release = node.work / "ae8376b4"
     shutil.unpack_archive(ROOT / "tests/releases/ae8376b4-proofs.tar.gz", release)
     shutil.unpack_archive(release / "packs/session.zip", release)
-    session = release / "result/session"
-    async with connect(node, "--dir", str(session), "--runtime", "python-data@2") as client:
-        text, _ = await run(client, "total + len(sales)")
-        assert "12680000012" in text, text
-    for evidence in release / "packs/script.zip", release / "packs/session.zip", session:
-        verdict = node.output("verify", evidence)
+    await goes_on(node, SESSION, "print(total + len(sales))", "12680000012", "module get python-data")
+    with zipfile.ZipFile(node.work / "added.whl", "w") as wheel:
+        wheel.writestr("added.py", "ANSWER = 42")
+        wheel.writestr("added-1.0.dist-info/WHEEL", "")
+    node.output("runtime", "add", "python-data", "--from", "python-data", "--wheel", "added.whl")
+    await goes_on(node, "added", "import added; added.ANSWER", "42", "your wheels")
+
+
+async def update(node: Node) -> None:
+    updated = node.run("module", "get", "python-data")
+    assert updated.returncode == 0 and "stays as `python-data-2-" in updated.stderr, updated
+    await goes_on(node, SESSION, "print(total + len(sales))", "12680000012", "`reset` moves it to python-data@3")
+    await goes_on(node, "added", "added.ANSWER", "42", "`reset` moves it")
+    async with connect(node, "--dir", SESSION) as client:
+        assert "the earlier steps ran on python-data@2" in (await run(client, "import time", reset=True))[0]
+        assert "ranks" not in (await run(client, "time.tzset()"))[0]
+
+
+def verify(node: Node) -> None:
+    for evidence in ["ae8376b4/packs/script.zip"], ["ae8376b4/packs/session.zip"], [SESSION], ["added", "--step=3"]:
+        verdict = node.output("verify", *evidence)
         assert verdict.startswith("agree"), verdict
+
+
+async def check(node: Node) -> None:
+    """Begins with no runtime, and ends with the newest one."""
+    node.output("module", "get", "python-data@2")
+    await before_the_update(node)
+    await update(node)
+    verify(node)
     print("passed: released", flush=True)

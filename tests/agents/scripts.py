@@ -12,6 +12,7 @@ def check(node: Node) -> None:
     output_as_input(node)
     other_machine(node)
     split_and_reduce(node)
+    matrix_products(node)
     print("passed: scripts", flush=True)
 
 
@@ -59,10 +60,15 @@ def other_machine(node: Node) -> None:
     assert "--python" in node.run(*proof).stdout
     assert node.run(*proof, "--python", "alone.py").stdout.startswith("not comparable")
     listed = node.output("proof", "pack", *proof[1:], "--python", "report.py")
-    assert "job/main.py" in listed and "the runtime python-data@2" in listed, listed
+    assert "job/main.py" in listed and "the runtime python-data@3" in listed, listed
     ran = node.run("verify", "sales.csv.proof.zip")
-    assert ran.stdout == "agree\n" and "`python-data@2`, given the script `job/main.py`, read" in ran.stderr, ran
+    assert ran.stdout == "agree\n" and "`python-data@3`, given the script `job/main.py`, read" in ran.stderr, ran
     assert "module get python-data" in node.run("--data-dir", "new", "verify", "sales.csv.proof.zip").stdout
+
+
+def matrix_products(node: Node) -> None:
+    node.output("run", "--python", ROOT / "tests/agents/products.py", "--out", "out")
+    assert (node.work / "out/products.py.output/stdout.txt").read_text() == "exact\n"
 
 
 def split_and_reduce(node: Node) -> None:
@@ -74,6 +80,7 @@ def split_and_reduce(node: Node) -> None:
 
 
 def wheels(node: Node) -> None:
+    stored = set((node.data / "state/runtimes").iterdir())
     for name, file in ("pure_python", "pure/__init__.py"), ("native", "native/_fast.so"), ("lxml", "lxml/etree.so"):
         with zipfile.ZipFile(node.work / f"{name}.whl", "w", zipfile.ZIP_DEFLATED) as wheel:
             wheel.writestr(file, "ANSWER = 42")
@@ -87,7 +94,7 @@ def wheels(node: Node) -> None:
     node.output("run", "--python", "uses.py", "--runtime", "mine", "--output-from", "stdout", "--out", ".", "sales.csv")
     assert (node.work / "sales.csv.output").read_text() == "42 month,region,revenue\n"
     node.output("runtime", "remove", "mine")
-    assert len(list((node.data / "state/runtimes").iterdir())) == 4
+    assert set((node.data / "state/runtimes").iterdir()) == stored
 
 
 def plain_python(node: Node) -> None:

@@ -19,10 +19,12 @@ from sessions import connect, run
 sys.path.append(str(ROOT / "python"))
 import compute_node
 
+IN_TOKYO = "import time; assert time.localtime().tm_zone == 'JST'"
+
 
 def over_http(url: str, token: str, **headers: str) -> Client:
     http = create_mcp_http_client({"Authorization": f"Bearer {token}", **headers})
-    return Client(streamable_http_client(f"{url}/mcp?tool=adder", http_client=http))
+    return Client(streamable_http_client(f"{url}/mcp?tool=adder&time_zone=Asia/Tokyo", http_client=http))
 
 
 async def hosted(node: Node, url: str, buyer: str, other: str) -> None:
@@ -33,7 +35,7 @@ async def hosted(node: Node, url: str, buyer: str, other: str) -> None:
     for name in "..%2Fa", ".session%2Flast", "directory%2F":
         assert http.put(f"/sessions/default/files/{name}", content=b"x").status_code == 422
     async with over_http(url, buyer) as client:
-        await run(client, "open('b.txt', 'w').write(open('a.txt').read() * 2)")
+        await run(client, f"{IN_TOKYO}; open('b.txt', 'w').write(open('a.txt').read() * 2)")
         assert (await client.call_tool("add", {"a": 1, "b": 2})).content[0].text.strip() == "3"
     async with over_http(url, buyer, **{"Cost-Max": "0.5"}) as client:
         await run(client, "1", fails=True)
@@ -70,8 +72,9 @@ def python_client(node: Node, url: str, buyer: str) -> None:
     archive = client.run_python("import zipfile; unclosed = zipfile.ZipFile('a.zip', 'w')").files["a.zip"]
     assert archive.startswith(b"PK"), "a single call ends as a script does"
     session = client.session()
-    session.run_python("x = 6")
-    result = session.run_python("x = 7; large = b'1' * (80 << 20); print('shown')")
+    with mock.patch.dict(os.environ, TZ="Asia/Tokyo"):
+        assert not session.run_python(f"{IN_TOKYO}; x = 6").failed
+    result = session.run_python("import os; x = 7; large = os.urandom(1 << 20) * 80; print('shown')")
     assert result.stdout.startswith("shown\n[the variables are as they were") and not result.failed, result
     assert session.run_python("x * 7").stdout == "42\n" and session.run_python("x", reset=True).failed
     with TestCase().assertRaisesRegex(ValueError, "a session holds"):
@@ -82,7 +85,7 @@ def python_client(node: Node, url: str, buyer: str) -> None:
 
 async def on_a_remote(node: Node) -> None:
     async with connect(node, "--dir", "bought", "--on", "seller", "--cost-max", "2.5") as client:
-        await run(client, "x = 6")
+        await run(client, f"{IN_TOKYO}; x = 6")
         (node.work / "bought/late.pem").touch(0o600)
         text, _ = await run(client, "x * 7")
         assert text.startswith("42") and "private files (`late.pem`)" in text, text
@@ -103,5 +106,6 @@ def check(node: Node) -> None:
         (node.work / "token").chmod(0o600)
         key = node.output("key", "show").split()[1]
         node.output("remote", "add", "seller", url, "--key", key, "--token-file", "token")
-        asyncio.run(on_a_remote(node))
+        with mock.patch.dict(node.env, TZ="Asia/Tokyo"):
+            asyncio.run(on_a_remote(node))
     print("passed: serving", flush=True)

@@ -254,7 +254,7 @@ async def check_all(node: Node, npm: Path, more: list[Callable[[Node], Awaitable
         await figures(node, client)
         await idioms(client)
         await databases(node, client)
-        async with connect(node, "--dir", "limits", "--gas", "12G", "--memory", "512MiB") as limited:
+        async with connect(node, "--dir", "limits", "--gas", "4G", "--memory", "512MiB") as limited:
             await limits(node, limited)
             await files(node, limited)
         for each in more:

@@ -2,9 +2,11 @@
 
 use std::process::{Child, Stdio};
 
-use crate::server::{Member, NatsServer, cluster, status};
+use crate::fake::FakeMember;
+use crate::server::{Member, NatsServer, cluster, status, wait_for_members};
+use crate::signatures::machine_of;
 use crate::support::fixtures::{COPY, ENDLESS};
-use crate::support::{TestNode, noise, wait_until};
+use crate::support::{TestNode, blake3, noise, wait_until};
 
 const ONE_JOB: &str =
     "[compute]\njobs = 1\n[cluster]\naudit_one_in = 0\n[limits]\ngas = 1000000000000000\n";
@@ -68,4 +70,34 @@ fn a_lost_member_is_logged() {
     drop(member);
     node.transcode(b"a slice");
     wait_until("the log line", || node.has_logged("lost a member"));
+}
+
+#[test]
+fn a_member_gets_no_job_whose_host_function_it_lacks() {
+    let Some(server) = NatsServer::start() else { return };
+    let (node, []) = cluster(&server, "");
+    node.add_module("doubles", include_str!("../../examples/verifier/doubles.wat"));
+    node.add_module("copy", COPY);
+    let machine = |slice: &[u8]| {
+        let answer = node.post("/v1/slices?module=doubles", slice).json();
+        machine_of(&node, &answer)
+    };
+    // The heartbeat of this member is that of version 0.4.0.
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let old = runtime.block_on(FakeMember::join(&server, "old"));
+    wait_until("the old member", || {
+        runtime.block_on(old.beat());
+        status(&node)["members"][0].is_object()
+    });
+    assert_eq!(machine(b"first"), *node.here.public_key());
+
+    let new = Member::join(&server.url());
+    runtime.block_on(old.beat());
+    wait_for_members(&node, 2);
+    assert_eq!(machine(b"second"), *new.public_key());
+
+    runtime.block_on(old.beat());
+    node.submit(&[], "module=copy&owners=old", b"third");
+    assert_eq!(runtime.block_on(old.next()).head["slices"][0]["input"], blake3(b"third"));
+    assert_eq!(node.metric("node_cluster_expelled") as u64, 0);
 }

@@ -152,6 +152,7 @@ fn shape(memory: &str) -> String {
             (import "compute" "blake3_update" (func (param i32 i32)))
             (import "compute" "blake3_finish" (func (param i32)))
             (import "compute" "matmul_tile_f32" (func (param i32 i32 i32 i32 i32 i32)))
+            (import "compute" "matmul_f64" (func (param i32 i32 i32 i32 i32 i32 i32 i64)))
             (import "compute" "matmul_i8" (func (param i32 i32 i32 i32 i32 i32 i32 i32)))
             (import "compute" "args_len" (func (result i64)))
             (import "compute" "args_read" (func (param i32 i64 i32) (result i32)))

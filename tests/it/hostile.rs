@@ -9,6 +9,7 @@ mod atomics;
 mod proposals;
 mod host_calls;
 mod matmul;
+mod doubles;
 mod convolution;
 mod interface;
 mod memory;
@@ -41,6 +42,7 @@ const PRELUDE: &str = r#"
     (import "compute" "blake3_update" (func $blake3_update (param i32 i32)))
     (import "compute" "blake3_finish" (func $blake3_finish (param i32)))
     (import "compute" "matmul_tile_f32" (func $matmul (param i32 i32 i32 i32 i32 i32)))
+    (import "compute" "matmul_f64" (func $matmul_f64 (param i32 i32 i32 i32 i32 i32 i32 i64)))
     (import "compute" "matmul_i8" (func $matmul_i8 (param i32 i32 i32 i32 i32 i32 i32 i32)))
     (import "compute" "conv_f32" (func $conv (param i32)))
     (import "compute" "args_len" (func $args_len (result i64)))

@@ -173,9 +173,9 @@ class JavaScriptCheck(verifier.Check):
         return EXIT_CODES.get(verdict["verdict"], 2), f"{verdict['verdict']}: {why}"
 
     def battery(self) -> None:
-        """Runs the modules with which `node doctor` compares engines."""
+        """Runs the modules with which `node doctor` compares engines, and one that multiplies doubles."""
         binaries = []
-        for module in (ROOT / "host/compare/battery").glob("*.wat"):
+        for module in [*(ROOT / "host/compare/battery").glob("*.wat"), ROOT / "examples/verifier/doubles.wat"]:
             binaries.append(self.work / f"{module.stem}.wasm")
             self.run_node("module", "add", module, "--name", module.stem)
             self.run_node("module", "export", module.stem, binaries[-1])

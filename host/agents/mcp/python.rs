@@ -22,6 +22,8 @@ pub struct PythonTool {
     pub runtimes: Arc<Runtimes>,
     /// The runtime is looked up for each call, so the user can fetch it meanwhile.
     pub runtime: ModuleName,
+    /// The time zone of a hosted session's client.
+    pub time_zone: Option<String>,
     /// The words that begin a command for this data directory.
     pub program: String,
 }
@@ -81,7 +83,13 @@ impl PythonTool {
         let reset = reset.unwrap_or(false);
         let code = code.or(reset.then(String::new)).with_context(usage)?;
         let runtime = self.runtime().await?;
-        let call = StepCall { code, reset, agent: agent.clone() };
+        let call = StepCall {
+            code,
+            reset,
+            agent: agent.clone(),
+            names_version: self.runtime.token().is_some(),
+            time_zone: self.time_zone.clone(),
+        };
         let report = self.session.run(client, &self.runtimes, runtime, limits, call).await;
         // A call that fails may have sent the files too.
         let leaks: Vec<_> = self.watch.iter().flat_map(|it| it.take_notes()).collect();
@@ -115,6 +123,6 @@ fn facts_of(runtime: &StoredRuntime) -> String {
         "" => "Only the standard library exists.".to_owned(),
         packages => format!("These packages exist beside the standard library: {packages}."),
     };
-    let facts = [state, &packages].into_iter().chain(version.map(|version| version.facts));
-    facts.collect::<Vec<_>>().join(" ")
+    let facts = version.map(|version| version.facts).unwrap_or_default();
+    [[state, packages.as_str()].as_slice(), facts].concat().join(" ")
 }

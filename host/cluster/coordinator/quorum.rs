@@ -98,6 +98,7 @@ impl Coordinator {
         let run = WaitingRun {
             tenant: contents.request.options.tenant.clone(),
             module: contents.job.module,
+            abi_revision: self.revisions.needed_by(&contents).await,
             contents: contents.fetched_digests(),
             is_long: false,
             group: contents.group(),

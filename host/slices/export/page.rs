@@ -19,8 +19,8 @@ use crate::proof::Job;
 pub use compute_built_in::VERIFIER_GZIP as CHECKER;
 
 /// Most bytes of the files in a page. Browsers have a limit on the length of a text, which is
-/// 512 MiB in Chromium.
-pub const PACKED_BYTES_MAX: u64 = 256 << 20;
+/// 512 MiB in Chromium, and base64 adds a third. `python-data@3` has 306 MiB.
+pub const PACKED_BYTES_MAX: u64 = 328 << 20;
 
 /// Name of a module in a page, if it has none.
 const MODULE_NAME: &str = "program.wasm";

@@ -26,6 +26,14 @@ pub fn wrapper(pass: &Enliven, import: u32) -> Function {
     for (at, ty) in pass.signature(import).params().iter().enumerate() {
         sink.local_get(at as u32);
         match (ty, stands_for, at) {
+            (_, "matmul_f64", 0 | 2 | 4) => {
+                sink.i32_const(SHORT_MASK).i32_and().i32_const(1).i32_or()
+            }
+            // The stride is at least the number of columns, and alpha has any bits.
+            (_, "matmul_f64", 6) => {
+                sink.i32_const(DIMENSION_MASK).i32_and().i32_const(SHORT_MASK).i32_or()
+            }
+            (_, "matmul_f64", 7) => &mut sink,
             (ValType::I64, ..) => sink.i64_const(OFFSET_MASK).i64_and(),
             (_, "asset_len" | "asset_read", 0) => sink.i32_const(0).i32_and(),
             (_, "output_write" | "log", 1) => sink.i32_const(SHORT_MASK).i32_and(),

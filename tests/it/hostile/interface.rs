@@ -42,6 +42,7 @@ fn imports_with_another_signature_are_refused() {
         ("blake3_update", "(param i32 i32)"),
         ("blake3_finish", "(param i32)"),
         ("matmul_tile_f32", "(param i32 i32 i32 i32 i32 i32)"),
+        ("matmul_f64", "(param i32 i32 i32 i32 i32 i32 i32 i64)"),
         ("matmul_i8", "(param i32 i32 i32 i32 i32 i32 i32 i32)"),
         ("conv_f32", "(param i32)"),
         ("decoder_forward", "(param i32 i32 i32 i32 i32 i32) (result i32)"),

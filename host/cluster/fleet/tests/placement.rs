@@ -109,3 +109,15 @@ fn a_run_for_a_busy_owner_holds_up_no_other_run() {
     fleet.add(run(3, "a", b""));
     assert_eq!(assigned(&mut fleet, now), [(anna, vec![1]), (id(1), vec![3])]);
 }
+
+#[test]
+fn a_run_for_a_newer_member_holds_up_no_other_run() {
+    let (mut fleet, now) = fleet(1);
+    fleet.costs.clear();
+    fleet.note_heartbeat(id(2), Heartbeat { abi_revision: 1, ..heartbeat(1, &[]) }, &NODE(), now);
+    for number in 1..=2 {
+        fleet.add(WaitingRun { abi_revision: 1, ..run(number, "a", b"") });
+    }
+    fleet.add(run(3, "a", b""));
+    assert_eq!(assigned(&mut fleet, now), [(id(2), vec![1]), (id(1), vec![3])]);
+}
