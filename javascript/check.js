@@ -9,6 +9,7 @@ import { checkPack, isZip } from './pack.js';
 import { LooseFiles } from './result.js';
 import { isSplitProof } from './split.js';
 import { checkVideo, isVideoProof } from './video.js';
+import { withView } from './view.js';
 
 /** Numbers of the kinds of files, as `FileKind` in src/files.rs has them. */
 const KINDS = { proof: 0, module: 1, slice: 2, args: 3, environment: 4, asset: 5, any: 6, traps: 7, request: 8 };
@@ -51,10 +52,13 @@ class RunEnded extends Error {}
  * @returns {Promise<Verdict>}
  */
 export async function check(code, files, onProgress = () => {}, onRead = () => {}) {
-  const { settings: _, ...found } = await checkAnyKind(files, await jobChecker(code), onProgress, onRead).catch((error) => {
+  const checker = await jobChecker(code);
+  const onViewed = (/** @type {Partial<Verdict>} */ read) => onRead(withView(read, files, checker));
+  const { settings: _, ...checked } = await checkAnyKind(files, checker, onProgress, onViewed).catch((error) => {
     if (!(error instanceof FormatError)) throw error;
     return { verdict: 'invalid', why: `the ${isZip(files.proof) ? 'pack is refused' : 'proof is damaged'}: ${error.message}` };
   });
+  const found = withView(checked, files, checker);
   // Only a run tells the files of a tree apart.
   const is_placed = !found.is_tree || found.outcome;
   const unmatched = is_placed ? (found.places ?? []).indexOf(null) : -1;

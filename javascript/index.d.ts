@@ -27,6 +27,20 @@ export interface Files {
   names?: { proof: string; files: string[]; is_whole_tree?: boolean };
   /** Asks for `sources` in the verdict. */
   with_sources?: boolean;
+  /** Asks for `view` in the verdict. */
+  with_view?: boolean;
+}
+
+/** A job or a session as the verifier page shows it. Its fields and markup may change in any release. */
+export interface View {
+  /** Each `src` and `href` is `#` and an index of `files`. */
+  html: string;
+  files: ({ type: string | null; bytes: Uint8Array } | null)[];
+  /** For each given file: `image`, `audio`, `video`, `text` or `file`. */
+  kinds?: string[];
+  /** The names of the known programs that have run. */
+  programs?: string[];
+  session?: { signers: string[]; cells: number; failed: number };
 }
 
 /** A part of a job that is not in its pack. */
@@ -58,6 +72,8 @@ export interface Verdict {
   unknown_program?: string;
   /** The scripts and the first five inputs in a pack or in `files`. Above 32 MiB, `bytes` are the first of `size`. */
   sources?: { role: 'script' | 'input'; name: string; bytes: Uint8Array; size: number }[];
+  /** The signed files, also if the job has not run again. */
+  view?: View;
   /** Who signed the certificate, and whose members agreed. */
   certificate?: { signer: string; short: string; owners: { owner: string; signer: string }[] } | null;
   /**

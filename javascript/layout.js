@@ -51,7 +51,7 @@ export class Layout {
 
   /** @returns {{ name: string, is_system: boolean }[]} */
   normalNames(/** @type {string[]} */ paths) {
-    return this.#request('normal_names', { paths });
+    return this.request('normal_names', { paths });
   }
 
   /**
@@ -60,31 +60,31 @@ export class Layout {
    * @returns {{ stem: string, places: string[], part_outputs: string, directory: string, in_directory: string[], converted: string[] }}
    */
   resultNames(/** @type {string} */ proof_name, /** @type {KnownJob} */ job, /** @type {OutputTree} */ tree = []) {
-    return this.#request('result_names', { proof_name, paths: tree.map(({ path }) => path) }, [job]);
+    return this.request('result_names', { proof_name, paths: tree.map(({ path }) => path) }, [job]);
   }
 
   /** Returns a verdict if a file has the name of another file of these jobs. */
   misnamedFile(/** @type {KnownJob[]} */ jobs, /** @type {NamedFile[]} */ files) {
-    const why = this.#request('misnamed_file', this.#digests(files), jobs);
+    const why = this.request('misnamed_file', this.#digests(files), jobs);
     return why ? { verdict: 'not comparable', why } : undefined;
   }
 
   /** @returns {{ claim: string, program: string | null, is_senders: boolean, doubt: string, script: string | null, parts: Parts }} */
   describeJob(/** @type {KnownJob} */ job, /** @type {NamedFile[]} */ files) {
-    return this.#request('describe_job', this.#digests(files), [job]);
+    return this.request('describe_job', this.#digests(files), [job]);
   }
 
   /** @returns {[parts: Parts, objection: { verdict: string, why: string } | null]} */
   reportFiles(/** @type {Omit<NamedFile, 'bytes'>[]} */ files, /** @type {string} */ verdict) {
     const compared = files.map(({ name, place, fault }) => [name, place, fault]);
-    return this.#request('report_files', { compared, jobs_agree: verdict === 'agree' });
+    return this.request('report_files', { compared, jobs_agree: verdict === 'agree' });
   }
 
   #digests(/** @type {NamedFile[]} */ files) {
     return { job_files: files.map(({ name, bytes }) => [name, this.digest(bytes)]) };
   }
 
-  #request(/** @type {string} */ name, /** @type {object} */ request, /** @type {KnownJob[]} */ jobs = []) {
+  request(/** @type {string} */ name, /** @type {object} */ request, /** @type {KnownJob[]} */ jobs = []) {
     const { send } = this.instance;
     for (const { proof } of jobs) send('any', proof);
     send('args', jobs[0]?.args);

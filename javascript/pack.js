@@ -7,6 +7,7 @@ import { environmentOf, missing, runAll, signersOf } from './jobs.js';
 import { compareTree, describe, refute, videoJobs } from './result.js';
 import { isSplitProof, SplitProof } from './split.js';
 import { checkVideo, isVideoProof, parseVideo } from './video.js';
+import { isSignedTree, viewSession } from './view.js';
 
 /** Most bytes of all entries. A check has up to four copies of them in memory. */
 const PACK_BYTES_MAX = 1 << 30;
@@ -45,6 +46,8 @@ export async function checkPack(given, checker, onProgress, onRead) {
   const { manifest, entries, outside } = listed;
   const [proof] = entries.flatMap(({ name, size }, index) => (name === manifest.proof ? [layout.readEntry(index, size)] : []));
   const isDirectory = entries.some(({ name }) => name.startsWith(`${manifest.proof}/`));
+  const isSession = entries.some(({ name }) => name.startsWith(`${manifest.proof}/.session/`));
+  if (isSession && given.with_view) return readSession(`${manifest.proof}/`, entries, checker);
   if (isDirectory) return unverifiable('the pack has a session or a directory of proofs, which only `node verify` checks');
   if (!proof) throw new FormatError(`it lacks its proof \`${manifest.proof}\``);
   if (startsWith(proof, 'HTTP/')) return unverifiable("the pack has a handler's response, which only `node verify` checks");
@@ -80,7 +83,27 @@ export async function checkPack(given, checker, onProgress, onRead) {
   // The caller may add its own copy of an input or an output.
   const placeOf = (/** @type {Uint8Array} */ bytes) =>
     places.get(checker.digest(bytes)) ?? pack.files.find((it) => it.place && checker.digest(it.bytes) === checker.digest(bytes))?.place;
-  return { ...said, ...about, ...pack.conclude(found, outside, scriptParts), places: (given.files ?? []).map((bytes) => placeOf(bytes) ?? null) };
+  const signedOutputs = given.with_view && pack.signedOutputs(found.verdict);
+  return { ...said, ...about, ...pack.conclude(found, outside, scriptParts), signedOutputs, places: (given.files ?? []).map((bytes) => placeOf(bytes) ?? null) };
+}
+
+/**
+ * Compares a session with its proofs, and renders it. No cell runs.
+ * @param {string} directory
+ * @param {import('./layout.js').PackEntry[]} entries
+ * @param {JobChecker} checker
+ */
+function readSession(directory, entries, checker) {
+  const { layout } = checker;
+  const files = entries.flatMap(({ name, size, is_system }, index) => {
+    if (is_system || !name.startsWith(directory) || name.endsWith('/')) return [];
+    return { name: name.slice(directory.length), bytes: layout.readEntry(index, size) };
+  });
+  const view = viewSession(files, checker);
+  const proofs = files.filter(({ name }) => /^\.session\/\d+\.proof$/.test(name)).map(({ bytes }) => bytes);
+  const last = proofs.map(checker.read).at(-1);
+  const unknown = proofs.map((proof) => layout.describeJob({ proof }, [])).find((job) => job.is_senders);
+  return { ...last, ...unverifiable('a browser reruns no session'), unknown_program: unknown?.doubt, view };
 }
 
 class PackCheck {
@@ -290,6 +313,17 @@ class PackCheck {
       this.lackingParts() ??
       (await runAll(this.jobs, onProgress, runStep));
     return isTree && ran.verdict === 'agree' ? this.compareFiles({ ...ran, ...last }) : ran;
+  }
+
+  /** Returns the outputs that match the proof. Without a run, a tree matches only as a whole. */
+  signedOutputs(/** @type {string} */ verdict) {
+    const { directory } = this.names();
+    const relative = (/** @type {NamedFile} */ { name, bytes }) => ({ name: name.startsWith(directory) ? name.slice(directory.length) : name, bytes });
+    const tree = this.files.filter(({ name, is_system }) => name.startsWith(directory) && name !== directory && !is_system);
+    if (verdict === 'unverifiable' && isSignedTree(tree.map(relative), this.knownJob(this.jobs.length - 1), this.checker)) {
+      for (const file of tree) file.place = `output \`${relative(file).name}\``;
+    }
+    return this.files.filter(({ name, place }) => place?.startsWith('output') && !name.endsWith('/')).map(relative);
   }
 
   /** Adds the status of each entry to the verdict on the jobs. */

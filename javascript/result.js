@@ -76,6 +76,7 @@ export function describe({ jobs, jobFiles, inputs, isVideo }, given, checker) {
     claims: worded.map(({ claim }, index) => (jobs[index].label ? `${jobs[index].label}: ${claim}` : claim)),
     ...(isUnknown && { unknown_program: worded[0].doubt }),
     ...(given.with_sources && { sources }),
+    subject: { job: jobs[0], sources, programs: worded.flatMap(({ program }) => program ?? []) },
   };
   return { about, scriptParts: worded.flatMap((job) => job.parts) };
 }

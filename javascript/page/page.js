@@ -30,6 +30,11 @@ const modules = new Map();
  * @type {{ text: string, args: string[] }}
  */
 let known = { text: '', args: [] };
+/**
+ * The name of the page that each file came in.
+ * @type {Map<string, string>}
+ */
+const pageNames = new Map();
 /** Ends the current check when the files change, so that its verdict is never shown for others. */
 let current = new AbortController();
 /** @type {Promise<WebAssembly.Module>} */
@@ -130,7 +135,7 @@ async function update() {
     names: { proof: proofs[0][0], files: others.map(([name]) => name), is_whole_tree: true },
     args: typed === known.text ? known.args : lines(typed),
     env: Object.fromEntries(variables),
-    with_sources: true,
+    with_view: true,
   };
   const onRead = (/** @type {any} */ read) => show({ ...read, is_running: true }, others);
   const withModules = () => ({ ...job, module: [...modules.values()][0], modules: [...modules.values()] });
@@ -141,7 +146,7 @@ async function update() {
   }
   if (signal.aborted) return undefined;
   find('running').hidden = true;
-  show(result, others);
+  show({ ...result, file: pageNames.get(proofs[0][0]) ?? proofs[0][0] }, others);
   return result;
 }
 
@@ -154,6 +159,24 @@ async function fetchModule(/** @type {string} */ digest, /** @type {string} */ r
   const response = await fetch(route + digest, { headers: { accept: 'application/wasm' } }).catch(() => undefined);
   if (response?.ok) modules.set(digest, new Uint8Array(await response.arrayBuffer()));
   return Boolean(response?.ok);
+}
+
+/** Gets the root tree of each known runtime that a pack omits, and returns whether that worked. */
+async function fetchRoots(/** @type {any} */ result) {
+  const { signal } = current;
+  for (const name of omittedRuntimes(result)) {
+    const response = await fetch(`v1/runtimes/${name}/root`, { signal }).catch(() => undefined);
+    const root = response?.ok && (await response.arrayBuffer().catch(() => undefined));
+    if (!root) return false;
+    files.set(`${name}.tar`, new Uint8Array(root));
+  }
+  return true;
+}
+
+/** @returns {string[]} */
+function omittedRuntimes(/** @type {import('../index.js').Verdict} */ { omitted, proof, view, unknown_program }) {
+  const root = proof?.job.assets[proof.job.world.asset_names.indexOf('/')];
+  return (!unknown_program && omitted?.some(({ blake3 }) => blake3 === root) && view?.programs?.filter((name) => name.includes('@'))) || [];
 }
 
 const expectedKey = () => find('key').value.trim().toLowerCase();
@@ -172,18 +195,21 @@ function show(/** @type {any} */ result, /** @type {[string, Uint8Array][]} */ o
   if (!result.proof) return;
   const { job } = result.proof;
   if (result.args && !find('args').value) know(result.args);
-  find('settings').hidden = Boolean(result.video) || (job.args === NOTHING && job.world.environment === NOTHING);
+  find('settings').hidden = Boolean(result.video ?? result.view?.session) || (job.args === NOTHING && job.world.environment === NOTHING);
   if (result.parts && !result.omitted && result.verdict !== 'not comparable') find('settings').hidden = true;
   find('environment').hidden = job.world.environment === NOTHING;
 }
 
 function* actionsFor(/** @type {any} */ result, /** @type {[string, Uint8Array][]} */ others) {
   if (result.is_running) return;
-  if (lacksModule(result) && location.protocol !== 'file:') {
+  const lacksRuntime = omittedRuntimes(result).length > 0;
+  if ((lacksModule(result) || lacksRuntime) && location.protocol !== 'file:') {
     // The node may ask for a token, so it is not asked without a click.
     const get = button('Get the module from this node', async () => {
-      if (await fetchModule(result.proof.job.module, 'v1/modules/')) await update();
-      else get.replaceWith('This node does not have the module, or does not give it to you.');
+      const hasModule = !lacksModule(result) || (await fetchModule(result.proof.job.module, 'v1/modules/'));
+      if (!get.isConnected) return;
+      if (hasModule && (await fetchRoots(result))) await update();
+      else get.replaceWith(`This node does not have the ${hasModule ? "runtime's files" : 'module'}, or refuses your request.`);
     });
     yield get;
   }
@@ -213,8 +239,9 @@ function know(/** @type {string[]} */ args) {
 }
 
 /** Returns the files in a page that `proof page` has written, and its arguments. */
-async function packedIn(/** @type {Document} */ page) {
+async function packedIn(/** @type {Document} */ page, /** @type {string} */ name) {
   const parts = [.../** @type {NodeListOf<HTMLElement>} */ (page.querySelectorAll('script[data-name]'))];
+  for (const { dataset } of parts) pageNames.set(dataset.name ?? '', name);
   const unpack = async (/** @type {HTMLElement} */ { dataset, textContent }) =>
     new File([await unpacked(textContent ?? '', 'gzip' in dataset)], dataset.name ?? '');
   const { args = '[]', env = '' } = page.getElementById('job')?.dataset ?? {};
@@ -224,7 +251,7 @@ async function packedIn(/** @type {Document} */ page) {
 /** Returns the files in a page that was dropped here; `undefined` for any other file. */
 async function repacked(/** @type {File} */ file) {
   if (!/\.html?$/i.test(file.name)) return undefined;
-  const packed = await packedIn(new DOMParser().parseFromString(await file.text(), 'text/html'));
+  const packed = await packedIn(new DOMParser().parseFromString(await file.text(), 'text/html'), file.name);
   return packed.files.length ? packed : undefined;
 }
 
@@ -272,6 +299,7 @@ async function add(list, pages = []) {
   const loose = [];
   try {
     for (const file of list) {
+      pageNames.delete(file.name);
       // Another page says what its author wants; this one checks the files in it.
       const packed = await repacked(file);
       if (packed) pages.push(packed);
@@ -301,7 +329,7 @@ async function verifyFiles(/** @type {File[]} */ list) {
   startOver();
   const result = await add(list);
   const agrees = result?.verdict === 'agree' && !(expectedKey() && otherSigner(result, expectedKey()));
-  return { agrees, caveat: agrees ? caveatsOf(result)[0]?.[1] : undefined };
+  return { agrees, claim: result?.proof?.claim, caveat: agrees ? caveatsOf(result)[0]?.[1] : undefined };
 }
 
 find('files').onchange = (/** @type {any} */ event) => {
@@ -322,7 +350,7 @@ document.ondrop = (event) => {
   add([...(event.dataTransfer?.files ?? [])]);
 };
 
-const own = await packedIn(document);
+const own = await packedIn(document, (location.protocol === 'file:' && location.pathname.split('/').pop()) || '');
 if (own.files.length) {
   // The recipient of this page wants a verdict, and has no files to drop.
   find('details').after(find('settings'), find('intro'));

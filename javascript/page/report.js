@@ -1,19 +1,20 @@
 // @ts-check
 // Shows the result of a check: its headings, the most important one first, then its files and its proof.
 
-import { clearDetails, element, find, kindOf, preview, printable, prose, textBlock } from './elements.js';
+import { clearDetails, element, elementsOf, find, printable, prose } from './elements.js';
 
 /**
  * @typedef {import('../index.js').Verdict} Verdict
  * @typedef {[kind: string, title: string, text: string]} Finding `kind` is `good`, `caution`, `bad` or empty
  */
 
-/** Most files of a pack that are listed, and most outputs that are shown. */
+/** Most files of a pack that are listed. */
 const LISTED_MAX = 500;
-const SHOWN_MAX = 50;
 
 /** The verdict on the claim alone, whatever files are here. */
 export const ranAs = (/** @type {any} */ result) => result.run ?? result;
+
+const jobSigners = (/** @type {Verdict} */ result) => (result.video ?? result.split ?? result.view?.session)?.signers ?? [];
 
 export function say(/** @type {Finding[]} */ ...findings) {
   const shown = findings.flatMap(([className, title, text], index) => [element(index ? 'h3' : 'h2', title, { className }), prose('p', text)]);
@@ -48,11 +49,11 @@ export function findingsOf(result, files, key) {
  * Returns why even a true proof may not be what its reader has ordered, under one heading.
  * @returns {Finding[]}
  */
-export function caveatsOf(/** @type {Verdict} */ { proof, unknown_program }) {
+export function caveatsOf(/** @type {Verdict} */ { proof, unknown_program, view }) {
   if (!proof) return [];
   const failure = `The proof says that the run ended with \`${proof.outcome.code}\`, so any output may be incomplete.`;
   const doubt = `The program is not checked: ${unknown_program}.`;
-  if (proof.outcome.code === 'done') return unknown_program ? [['caution', "The program is the sender's own", doubt]] : [];
+  if (proof.outcome.code === 'done' || view?.session) return unknown_program ? [['caution', "The program is the sender's own", doubt]] : [];
   if (!unknown_program) return [['bad', 'The run failed', failure]];
   return [['bad', "The run failed, and the program is the sender's own", `${failure} ${doubt}`]];
 }
@@ -62,7 +63,7 @@ export function otherSigner(/** @type {Verdict} */ result, /** @type {string} */
   if (!/^[0-9a-f]{64}$/.test(key)) {
     return ['bad', 'The expected key is not valid', 'A public key has 64 hexadecimal digits. Its owner gets it from `node key show`.'];
   }
-  const signers = [(result.certificate ?? result.proof)?.signer, ...((result.video ?? result.split)?.signers ?? [])];
+  const signers = [(result.certificate ?? result.proof)?.signer, ...jobSigners(result)];
   const index = signers.findIndex((signer) => signer !== key);
   if (index < 0) return undefined;
   return ['bad', 'Signed by another key', `${index ? 'One of the jobs' : 'The proof'} is signed by \`${signers[index]}\`, not by the key that you expect.`];
@@ -74,7 +75,8 @@ export function otherSigner(/** @type {Verdict} */ result, /** @type {string} */
  * @returns {Finding | undefined}
  */
 function fileVerdict(/** @type {any} */ result, /** @type {[string, Uint8Array][]} */ files) {
-  const placed = files.map(([name, bytes], index) => ({ name, kind: kindOf(bytes), place: result.places?.[index] }));
+  const kindOf = (/** @type {number} */ index) => result.view?.kinds?.[index].replace('audio', 'audio file') ?? 'file';
+  const placed = files.map(([name], index) => ({ name, kind: kindOf(index), place: result.places?.[index] }));
   const isUndecided = result.is_tree && !result.outcome;
   const unmatched = isUndecided ? [] : placed.filter(({ place }) => place === null);
   const outputs = placed.filter(({ place }) => place?.startsWith('output'));
@@ -90,6 +92,9 @@ function fileVerdict(/** @type {any} */ result, /** @type {[string, Uint8Array][
   return ['good', title, `${named(outputs)} ${is}, to the last bit, what the signer says that the program made.`];
 }
 
+/** The reader may paste a command into a shell, so a stranger's name is a part of it only if it is plain. */
+const shellWord = (name = '') => (/^\w[\w.-]*$/.test(name) ? name : 'FILE');
+
 /** @returns {Finding} what the run has shown */
 function runOf(/** @type {any} */ result) {
   const { verdict, why } = ranAs(result);
@@ -102,6 +107,10 @@ function runOf(/** @type {any} */ result) {
   }
   if (verdict === 'disagree') return ['bad', 'Disagrees', `${reason} So this result is false.`];
   if (verdict === 'invalid') return ['bad', 'Not a valid proof', reason];
+  if (result.view?.session) {
+    const shown = 'The cells below match their signed proofs; this does not cover other files.';
+    return ['', 'Signed; not run again', `${shown} ${reason} To run each cell again, use \`node verify ${shellWord(result.file)}\`.`];
+  }
   if (result.omitted) {
     const remedy = 'Drop the files here, too, or type the environment. The sender can include all with `node proof pack --complete --with-env`.';
     return ['', 'Signed; not run yet', `${reason} ${remedy}`];
@@ -115,16 +124,8 @@ export function showDetails(/** @type {any} */ result, /** @type {[string, Uint8
   clearDetails();
   if (!result.proof) return;
   const details = find('details');
+  if (result.view) details.append(elementsOf(result.view));
   if (result.claims) details.append(element('h2', 'The claim'), ...result.claims.map((/** @type {string} */ it) => prose('p', it)));
-  const outputs = files.filter((_, index) => result.places?.[index]?.startsWith('output')).map(([name, bytes]) => ({ name, bytes }));
-  for (const output of result.outputs ?? []) outputs.push(output);
-  if (!outputs.length && result.output?.length) outputs.push({ name: '', bytes: result.output });
-  const columns = details.appendChild(element('div', '', { className: 'columns' }));
-  for (const column of [outputs.slice(0, SHOWN_MAX).map((file) => ({ ...file, role: 'output' })), result.sources ?? []]) {
-    if (column.length) columns.appendChild(element('div')).append(...column.map(preview));
-  }
-  if (outputs.length > SHOWN_MAX) details.append(element('p', `${outputs.length - SHOWN_MAX} more outputs are not shown.`));
-  if (result.log) details.append(element('h2', 'Log of this run'), textBlock('Log', result.log));
   const doubts = result.unknown_program ? [{ part: 'program', status: 'not checked', detail: result.unknown_program }] : [];
   if (result.parts?.length) details.append(element('h2', 'Files in the pack'), listOfParts([...doubts, ...result.parts]));
   details.append(element('h2', 'The proof'), listOfFacts(result, files));
@@ -132,13 +133,13 @@ export function showDetails(/** @type {any} */ result, /** @type {[string, Uint8
 
 function listOfFacts(/** @type {any} */ result, /** @type {[string, Uint8Array][]} */ files) {
   const { job, output, gas, outcome } = result.proof;
-  const rows = element('dl');
+  const rows = element('dl', '', { className: 'rows' });
   const row = (/** @type {string} */ name, /** @type {string} */ text) =>
     rows.append(element('dt', name), prose('dd', text));
   const signer = result.certificate ?? { signer: result.proof.signer, short: result.short };
   row('Signed by', `${signer.short} (key ${signer.signer})`);
   for (const { owner, signer } of result.certificate?.owners ?? []) row(`Agreed: ${owner}`, `key ${signer}`);
-  for (const key of (result.video ?? result.split)?.signers ?? []) {
+  for (const key of jobSigners(result)) {
     if (key !== signer.signer) row('Some jobs signed by', `key ${key}`);
   }
   const isUndecided = result.is_tree && !result.outcome;
@@ -150,11 +151,12 @@ function listOfFacts(/** @type {any} */ result, /** @type {[string, Uint8Array][
   }
   if (result.video) {
     row('Claimed conversion', `${printable(result.video.to)}, in ${result.video.jobs} jobs`);
+  } else if (result.view?.session) {
+    row('Cells', `${result.view.session.cells}, of which ${result.view.session.failed} failed`);
   } else if (result.split) {
     row('Claimed job', `${result.split.parts} parts${result.split.is_reduced ? ' and a reduce step' : ''}`);
   } else {
     row('Module', `BLAKE3 ${job.module}`);
-    if (result.parts && result.args?.length) rows.append(element('dt', 'Arguments'), element('dd', printable(result.args.join(' '))));
     row('Claimed outcome', outcome.code);
     row('Claimed output', `${output.bytes} bytes, BLAKE3 ${output.blake3}`);
     row('Claimed gas', String(gas));
@@ -167,7 +169,7 @@ function listOfFacts(/** @type {any} */ result, /** @type {[string, Uint8Array][
 function listOfParts(/** @type {NonNullable<Verdict['parts']>} */ parts) {
   const classes = { refuted: 'bad', 'not checked': '', confirmed: 'good' };
   const sorted = Object.keys(classes).flatMap((status) => parts.filter((part) => part.status === status));
-  const list = element('dl', '', { id: 'parts' });
+  const list = element('dl', '', { id: 'parts', className: 'rows' });
   for (const { part, status, detail } of sorted.slice(0, LISTED_MAX)) {
     const description = prose('dd', detail);
     description.prepend(`${printable(part)}: `);

@@ -19,7 +19,7 @@ enum FileKind {
     Any,
     /// The codes of the outcomes that a trap can stand for, with a space between two.
     Traps,
-    /// JSON for a function of `layout.rs`.
+    /// JSON for a function of `layout.rs` or `view.rs`.
     Request,
 }
 

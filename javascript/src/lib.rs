@@ -25,6 +25,8 @@ mod imports;
 mod pack;
 // Names of files, and the wording of claims and verdicts.
 mod layout;
+// Jobs and sessions as HTML.
+mod view;
 
 use std::cell::RefCell;
 

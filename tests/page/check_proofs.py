@@ -16,7 +16,7 @@ import tempfile
 from contextlib import ExitStack
 from pathlib import Path
 
-from click_through import Browser, Node
+from browser import Browser, Node
 from firefox import Firefox
 
 sys.path.extend(str(Path(__file__).resolve().parents[1] / name) for name in ("support", "javascript"))
@@ -174,7 +174,7 @@ def check(node: Path, browser: Browser, address: str, work: Path) -> None:
     run(node, work, "--module", guest, text)
     page = Page(browser, address)
     page.drop(proof, text, guest)
-    page.expect("Agrees", f"({BOMB_BYTES} bytes)", "Its first 262144 bytes", "aaaa")
+    page.expect("Agrees", f"({BOMB_BYTES} bytes)", "Truncated: the first 262144 of", "aaaa")
 
 
 def buyer(node: Path, browser: Browser, address: str, work: Path) -> None:
@@ -291,7 +291,7 @@ def caveats(program: Path, browser: Browser, work: Path) -> None:
     page.drop(file)
     assert page.headings() == [SENDERS, "Agrees"]
     assert MARKUP in browser.text(".input pre")
-    assert browser.js("return document.querySelector('.script pre').textContent").endswith("comment\nhidden()")
+    assert browser.js("return document.querySelector('.script pre').textContent").endswith("comment\\r\nhidden()")
     assert not browser.js("return document.querySelector('main img, main b')") and "`" not in browser.text("main")
     browser.width(320)
     browser.look_over("phone")

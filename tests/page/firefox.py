@@ -8,7 +8,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from click_through import PATIENCE_S, Browser
+from browser import PATIENCE_S, Browser
 from websocket import create_connection
 
 

@@ -89,7 +89,7 @@ const FILES: &str = "<!-- files -->";
 
 /// The names and texts of the JavaScript package's files, without `verify.wasm`. The modules of
 /// the worker follow `worker.js`, each after those that it imports.
-pub const JAVASCRIPT_PACKAGE: [(&str, &str); 13] = [
+pub const JAVASCRIPT_PACKAGE: [(&str, &str); 14] = [
     ("package.json", include_str!("../../../javascript/package.json")),
     ("cli.js", include_str!("../../../javascript/cli.js")),
     ("index.js", include_str!("../../../javascript/index.js")),
@@ -100,6 +100,7 @@ pub const JAVASCRIPT_PACKAGE: [(&str, &str); 13] = [
     ("records.js", include_str!("../../../javascript/records.js")),
     ("split.js", include_str!("../../../javascript/split.js")),
     ("video.js", include_str!("../../../javascript/video.js")),
+    ("view.js", include_str!("../../../javascript/view.js")),
     ("result.js", include_str!("../../../javascript/result.js")),
     ("pack.js", include_str!("../../../javascript/pack.js")),
     ("check.js", include_str!("../../../javascript/check.js")),
@@ -111,6 +112,11 @@ const PAGE_MODULES: [&str; 3] = [
     include_str!("../../../javascript/page/report.js"),
     include_str!("../../../javascript/page/page.js"),
 ];
+
+const STYLE: &str = concat!(
+    include_str!("../../../javascript/page/shared.css"),
+    include_str!("../../../javascript/page/page.css"),
+);
 
 /// Returns modules as one script, which neither imports nor exports.
 fn concatenate(modules: impl IntoIterator<Item = &'static str>) -> String {
@@ -138,7 +144,7 @@ pub fn page() -> &'static str {
             ("{worker}", worker()),
             ("{notices}", html! { (include_str!("../../../NOTICES")) }.into_string()),
             ("{version}", env!("CARGO_PKG_VERSION").to_owned()),
-            ("{style}", include_str!("../../../javascript/page/page.css").to_owned()),
+            ("{style}", STYLE.to_owned()),
             ("{policy}", policy(&script)),
         ];
         let page = include_str!("../../../javascript/page/page.html").to_owned();
