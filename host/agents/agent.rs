@@ -5,8 +5,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use crate::journal::Journal;
-use crate::step::StepHead;
 use compute_base::digest::Digest;
+use compute_view::session::StepHead;
 
 const REMEDY: &str = "assign each variable in the call that uses it, or ask the user for a \
     session of your own (a separate `--dir`, or `?session=NAME` at `/mcp`)";
@@ -115,7 +115,8 @@ mod tests {
         ];
         for (time_unix_ms, (agent, number, expected)) in (0..).zip(calls) {
             let previous = (number > 1).then(|| Digest::of(&u64::to_le_bytes(number)));
-            let layer = previous.map(|blake3| crate::step::StateLayer { bytes: 1, blake3 });
+            let layer =
+                previous.map(|blake3| compute_view::session::StateLayer { bytes: 1, blake3 });
             let state = layer.into_iter().collect();
             let head =
                 StepHead { version: 2, previous, time_unix_ms, state, ..StepHead::default() };

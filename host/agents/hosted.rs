@@ -11,6 +11,8 @@ use parking_lot::Mutex;
 use tempfile::TempDir;
 
 use crate::agent::SessionAgent;
+use crate::catalog::ListedSession;
+use crate::journal::Journal;
 use crate::session::PythonSession;
 use crate::workspace::Workspace;
 use compute_base::digest::Digest;
@@ -86,6 +88,19 @@ impl HostedSessions {
             _slot: slot,
         });
         Ok(self.sessions.lock().entry(key).or_insert((session, Instant::now())).0.clone())
+    }
+
+    /// Returns the sessions of some tokens. That does not count as a use.
+    pub fn list(&self, is_wanted: impl Fn(&Tenant) -> bool) -> Vec<ListedSession> {
+        let sessions = self.sessions.lock();
+        let wanted = sessions.iter().filter(|((tenant, _), _)| is_wanted(tenant));
+        let listed = wanted.map(|((tenant, name), (hosted, _))| ListedSession {
+            tenant: tenant.clone(),
+            id: name.clone(),
+            directory: None,
+            journal: Journal::at(hosted.path()),
+        });
+        listed.collect()
     }
 
     pub fn remove(&self, key: &SessionKey) -> Option<Arc<HostedSession>> {

@@ -7,7 +7,6 @@
 mod output;
 mod slice;
 
-use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
@@ -18,13 +17,14 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tempfile::NamedTempFile;
 
-use crate::step::{FILES_BYTES_MAX, StepHead, StepOutput};
 use compute_base::digest::Digest;
 use compute_base::private_file;
 use compute_base::storage::{digest_of, if_exists};
 use compute_proof::{Blob, SliceProof};
 use compute_sandbox::digest::HashThreads;
 use compute_slices::job::digest_of_prefix;
+pub use compute_view::session::RestoredPaths;
+use compute_view::session::{FILE_BYTES_MAX, FILES_BYTES_MAX, StepHead, StepOutput};
 
 const FILES: &str = "files";
 const GITIGNORE: &str = ".gitignore";
@@ -34,12 +34,6 @@ const PENDING: &str = "pending";
 /// Extensions of the applied plan of a step, and of the paths that were restored after it.
 pub const CHANGES: &str = "changes";
 const RESTORED: &str = "restored";
-
-/// The content that each path got; `None` if it was removed.
-pub type RestoredPaths = BTreeMap<String, Option<Digest>>;
-
-/// Longest file of a journal: the highest output limit that a step can use.
-const FILE_BYTES_MAX: u64 = 1 << 30;
 
 /// Threads that hash the long files of all sessions. They are few, because each `mcp` has its own.
 static HASH_THREADS: HashThreads = HashThreads::new(4);
@@ -53,7 +47,7 @@ pub struct Journal {
 pub struct RecordedStep {
     pub proof: SliceProof,
     pub head: StepHead,
-    archive: Vec<u8>,
+    pub archive: Vec<u8>,
     /// The parts of the output that are in `files/`.
     pub contents: Vec<Blob>,
 }
@@ -74,9 +68,35 @@ impl Journal {
         directory.is_dir().then_some(Self { directory })
     }
 
+    pub(crate) fn at(session: &Path) -> Self {
+        Self { directory: session.join(Self::DIRECTORY) }
+    }
+
+    /// Returns the journal and the number of the step whose proof is this file.
+    pub fn of_proof(file: &Path) -> Option<(Self, u64)> {
+        let file = file.canonicalize().ok()?;
+        let number = file.file_stem()?.to_str()?.parse().ok()?;
+        let journal = Self::at(file.parent()?.parent()?);
+        (journal.path(number, "proof") == file).then_some((journal, number))
+    }
+
+    /// Reads the file with this path below `.session`, if there is one.
+    pub fn file(&self, path: &str) -> io::Result<Option<Vec<u8>>> {
+        if_exists(private_file::read_shared(&self.directory.join(path), FILE_BYTES_MAX))
+    }
+
+    /// Returns whether a step has the claim of this proof.
+    pub fn has_claim(&self, number: u64, proof: &SliceProof) -> bool {
+        let bytes = self.read_part(number, "proof").unwrap_or_default();
+        let input = proof.job().input.blake3.as_bytes();
+        // The search is much faster than the check of a signature.
+        bytes.windows(input.len()).any(|part| part == input)
+            && SliceProof::read(&bytes).is_ok_and(|it| it.claim_digest() == proof.claim_digest())
+    }
+
     pub(crate) fn create(session: &Path) -> anyhow::Result<Self> {
         fs::create_dir_all(session)?;
-        let journal = Self { directory: session.join(Self::DIRECTORY) };
+        let journal = Self::at(session);
         journal.make_directories().map(|()| journal)
     }
 

@@ -10,9 +10,7 @@ mod pypi;
 pub mod known;
 mod upgrade;
 mod time_zone;
-mod step;
 mod journal;
-mod history;
 mod agent;
 mod notebook;
 mod file_rules;
@@ -24,12 +22,13 @@ mod workspace;
 mod write_back;
 mod session;
 mod mcp;
+mod catalog;
 mod hosted;
 mod exchange;
 mod routes;
 
+pub use self::catalog::{ListedSession, SessionDirectories};
 pub use self::file_rules::FileRules;
-pub use self::history::{FileHistory, OutsideChange, OutsideChangeKind};
 pub use self::journal::{Journal, RecordedStep};
 pub use self::leaks::{LeakWatch, StepPlace};
 pub use self::mcp::{ComponentTool, PythonTool, ToolServer};
@@ -38,6 +37,9 @@ pub use self::routes::AgentService;
 pub use self::runtimes::{Runtimes, StoredRuntime};
 pub use self::sensitive::{LISTED_MAX, SensitiveFiles};
 pub use self::session::{PythonSession, StepLimits, warm_up};
-pub use self::step::{FileDigests, StateLayer, StepHead, StepOutput};
 pub use self::write_back::{RestoreReport, RestoredFile, restore_files};
 pub use compute_python_data as python_data;
+pub use compute_view::session::{
+    FileDigests, FileHistory, OTHER_INPUT, OutsideChange, OutsideChangeKind, StateLayer, StepHead,
+    StepLinks, StepOutput,
+};

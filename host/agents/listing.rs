@@ -10,8 +10,8 @@ use std::path::Path;
 use ignore::gitignore::Gitignore;
 
 use crate::file_rules::{FileRules, from_top, is_ignored_by};
-use crate::step::{FILES_BYTES_MAX, FILES_MAX};
 use compute_base::time::unix_ms;
+use compute_view::session::{FILES_BYTES_MAX, FILES_MAX};
 
 /// Most entries of an ignored directory that a step still gets, such as `data/`.
 const IGNORED_ENTRIES_MAX: usize = 1_000;

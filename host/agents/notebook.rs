@@ -5,9 +5,9 @@ use data_encoding::BASE64;
 use imagesize::ImageType;
 use serde_json::{Value, json};
 
-use crate::history::OutsideChange;
 use crate::journal::{Journal, RecordedStep};
 use compute_base::time::timestamp;
+use compute_view::session::OutsideChange;
 
 /// Returns a notebook with a cell for each step, and a warning where computed files were changed.
 pub fn notebook_of(journal: &Journal, changes: &[OutsideChange]) -> anyhow::Result<Value> {

@@ -1,5 +1,6 @@
 //! `/mcp`, the files of its sessions, and the records of runtimes.
 
+use std::cmp::Reverse;
 use std::fs::File;
 use std::sync::Arc;
 
@@ -12,12 +13,12 @@ use axum::{Json, Router};
 use serde::Deserialize;
 use utoipa::{IntoParams, OpenApi};
 
+use crate::catalog::{ListedSession, SessionDirectories};
 use crate::exchange::{McpExchange, RunningCalls, client_of};
 use crate::hosted::{HostedSession, HostedSessions, of_disk};
 use crate::mcp::{ComponentTool, MESSAGE_BYTES_MAX, PythonTool, ToolServer};
 use crate::runtimes::{Runtimes, StoredRuntime};
 use crate::session::StepLimits;
-use crate::step::FILES_BYTES_MAX;
 use compute_base::digest::Digest;
 use compute_base::storage::if_exists;
 use compute_interface::access::Permission;
@@ -36,6 +37,7 @@ use compute_slices::modules::{ModuleKey, ModuleName};
 use compute_slices::policy_warning::PolicyWarning;
 use compute_slices::routes::policy::PolicyQuery;
 use compute_slices::service::SliceService;
+use compute_view::session::FILES_BYTES_MAX;
 
 /// Most components that one request names as tools. Each is read from the disk.
 const COMPONENTS_MAX: usize = 16;
@@ -86,6 +88,18 @@ impl AgentService {
             .at("/v1/sessions/{session}", get(download).delete(remove))
             .at("/v1/sessions/{session}/files/{file}", put(upload))
             .with_state(self)
+    }
+
+    /// Returns the caller's sessions, the newest first; for an admin, all. Reads the disk.
+    pub fn sessions_for(&self, caller: &Caller) -> Result<Vec<ListedSession>, HttpProblem> {
+        let is_admin = caller.may(Permission::Admin);
+        let mut sessions = self.sessions.list(|tenant| is_admin || *tenant == caller.tenant);
+        if is_admin {
+            let directories = SessionDirectories::in_state(self.runtimes.state());
+            sessions.extend(directories.list().map_err(of_disk)?);
+        }
+        sessions.sort_by_cached_key(|it| (Reverse(it.changed_unix_ms()), it.id.clone()));
+        Ok(sessions)
     }
 
     /// Calls `work`, which may wait for the disk, for a caller with the permission `run`.

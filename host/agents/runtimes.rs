@@ -102,6 +102,10 @@ impl Runtimes {
         Self { directory: state.join("runtimes"), trees: MappedTrees::default() }
     }
 
+    pub(crate) fn state(&self) -> &Path {
+        self.directory.parent().expect("it is below the state directory")
+    }
+
     /// Stores a runtime durably. `tree` is the archive with the digest of its root.
     ///
     /// Returns a note for the user if it replaces an older version with added packages.

@@ -13,10 +13,7 @@ use crate::journal::Journal;
 use crate::leaks::LeakWatch;
 use crate::listing::FileListing;
 use crate::runtimes::{Runtimes, StoredRuntime};
-use crate::step::{
-    CODE_BYTES_MAX, STEP_VERSION, STEP_VERSION_DEFAULT, StateLayer, StepHead, StepOutput,
-};
-use crate::time_zone::StepTimeZone;
+use crate::time_zone;
 use crate::upgrade::StepRuntime;
 use crate::workspace::Workspace;
 use crate::write_back::ProposedStep;
@@ -31,6 +28,10 @@ use compute_sandbox::{Outcome, OutputSource, WorldSettings};
 use compute_slices::batch::{BatchFile, BatchRequest, Failure};
 use compute_slices::job::{LimitsChoice, PolicyChoice};
 use compute_slices::runner::{RunAnswer, RunError, RunResult};
+use compute_view::session::{
+    CODE_BYTES_MAX, STEP_VERSION, STEP_VERSION_DEFAULT, StateLayer, StepHead, StepOutput,
+    StepTimeZone,
+};
 
 pub const RUN_PYTHON: &str = "run_python";
 
@@ -259,7 +260,7 @@ impl PreparedStep {
         }
         let version = chosen.runtime.step_version.unwrap_or(STEP_VERSION_DEFAULT).min(STEP_VERSION);
         let time_zone = match workspace.is_users {
-            true => StepTimeZone::of_process(),
+            true => time_zone::of_process(),
             false => time_zone.map(StepTimeZone::named),
         };
 

@@ -1,4 +1,4 @@
-//! `StepRuntime`: the runtime of a session's next step, which an update must not cost its variables.
+//! `StepRuntime`: the runtime of a session's next step. An update must keep the variables.
 
 use std::io;
 

@@ -9,11 +9,11 @@ use anyhow::{Context as _, ensure};
 use crate::journal::{Journal, write_file};
 use crate::leaks::LeakWatch;
 use crate::listing::{FileListing, Lister};
-use crate::step::{FILES_BYTES_MAX, StepFile, is_visible_path};
 use compute_base::digest::Digest;
 use compute_base::node_files::NodeFiles;
 use compute_base::private_file::open_regular;
 use compute_base::storage::digest_of;
+use compute_view::session::{FILES_BYTES_MAX, StepFile, is_visible_path};
 
 pub struct Workspace {
     pub directory: PathBuf,

@@ -25,11 +25,11 @@ pub use self::refusal::WriteRefusal;
 pub use self::restore::{RestoreReport, RestoredFile, restore_files};
 use crate::journal::{CHANGES, Journal};
 use crate::listing::FileListing;
-use crate::step::{StepHead, StepOutput};
 use crate::workspace::Workspace;
 use compute_base::private_file::sync_directory_of;
 use compute_base::program;
 use compute_base::storage::if_exists;
+use compute_view::session::{StepHead, StepOutput};
 
 const OTHERS_READ: u32 = 0o004;
 

@@ -14,8 +14,8 @@ use parking_lot::Mutex;
 
 use super::{ExitStatus, guest, print, print_error, runtime};
 use compute_agents::{
-    ComponentTool, FileRules, LeakWatch, PythonSession, PythonTool, Runtimes, StepPlace,
-    ToolServer, python_data,
+    ComponentTool, FileRules, LeakWatch, PythonSession, PythonTool, Runtimes, SessionDirectories,
+    StepPlace, ToolServer, python_data,
 };
 use compute_base::{private_file, program};
 use compute_batch::{BatchClient, Session, with_step_client};
@@ -92,6 +92,12 @@ fn python_tool(directory: &Path, args: &McpArgs, session: &Session) -> anyhow::R
     let warn = |warning: &str| print_error("warning", &warning);
     let watch = Arc::new(LeakWatch::start(directory, &rules, place, warn)?);
     opened.watch(&watch)?;
+    if place == StepPlace::Local {
+        session.node.create()?;
+    }
+    if let Err(error) = SessionDirectories::in_state(&session.state).remember(directory) {
+        warn(&format!("the web UI will not list this session: `state/sessions`: {error}"));
+    }
     Ok(PythonTool {
         session: opened,
         watch: Some(watch),

@@ -24,6 +24,7 @@
 //! | `state/film-tasks/`             | videos of clients (`media`)                     |
 //! | `state/split-tasks/`            | split jobs of clients (`split`)                 |
 //! | `state/node.sock`               | the owner's socket (`interface::client`)     |
+//! | `state/sessions/`               | paths of the sessions of `mcp` (`agents`)       |
 //! | `state/users.lock`              | the users of an agent's node (`commands::mcp`)  |
 //! | `state/lock`, `state/cache.key` | the lock, and the secret of `cache/`            |
 

@@ -67,6 +67,9 @@ impl Evidence {
         let layout = ResultLayout::of_proof(&files.proof);
         let name = layout.stem();
         let present = |path: &Path| (path.exists() && path != files.proof).then(|| path.to_owned());
+        let joined =
+            if files.outputs.is_empty() { session::whole_output(&files.proof)? } else { None };
+        files.outputs.extend(joined.as_deref().map(Path::to_owned));
         let looks_beside = files.outputs.is_empty();
         files.outputs.extend(match proof {
             AnyProof::Video(_) if looks_beside => present(name),
@@ -74,6 +77,7 @@ impl Evidence {
             _ => None,
         });
         let mut evidence = Self::of(proof, files)?;
+        evidence.temporary.extend(joined);
         if let AnyProof::Job(file) = proof {
             let args = parts.args(&evidence, &evidence.jobs[0]).unwrap_or_default();
             if looks_beside {

@@ -3,28 +3,18 @@
 
 use std::io::{self, Read as _};
 
-use anyhow::{Context as _, ensure};
-use serde::{Deserialize, Serialize};
+use anyhow::Context as _;
 
-use super::{FILE_BYTES_MAX, Journal, write_file};
+use super::{Journal, write_file};
 use compute_base::digest::Digest;
 use compute_base::private_file::open_regular;
 use compute_proof::Blob;
 use compute_sandbox::{ArchiveContent, ArchiveError, read_archive};
-
-pub const OTHER: &str = "its output is not that of its proof";
+pub use compute_view::session::OTHER_OUTPUT as OTHER;
+use compute_view::session::{CutContent, join_output};
 
 /// A shorter content takes less room in the output than in a file of its own.
 const CONTENT_BYTES_MIN: usize = 4096;
-
-#[derive(Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct CutContent {
-    /// Its place in the archive.
-    offset: usize,
-    bytes: u64,
-    blake3: Digest,
-}
 
 /// Keeps the long contents and the layer of an archive, and returns the rest.
 pub fn split(archive: &[u8], journal: &Journal) -> io::Result<Vec<u8>> {
@@ -56,20 +46,10 @@ pub fn split(archive: &[u8], journal: &Journal) -> io::Result<Vec<u8>> {
 
 /// Returns the archive of a stranger's stored output, and the kept contents that it has.
 pub fn join(stored: &[u8], journal: &Journal) -> anyhow::Result<(Vec<u8>, Vec<Blob>)> {
-    let line_bytes = stored.iter().position(|byte| *byte == b'\n').context(OTHER)?;
-    let contents: Vec<CutContent> = serde_json::from_slice(&stored[..line_bytes]).context(OTHER)?;
-    let mut rest = &stored[line_bytes + 1..];
-    let mut archive = Vec::new();
-    let mut blobs = Vec::new();
-    for CutContent { offset, bytes, blake3 } in contents {
-        let before = offset.checked_sub(archive.len()).and_then(|bytes| rest.split_off(..bytes));
-        archive.extend(before.context(OTHER)?);
-        ensure!(bytes.saturating_add(offset as u64) <= FILE_BYTES_MAX, OTHER);
+    join_output(stored, |Blob { blake3, bytes }, archive| {
         let path = journal.copy_path(&blake3);
-        let read = open_regular(&path).and_then(|it| it.take(bytes).read_to_end(&mut archive));
+        let read = open_regular(&path).and_then(|it| it.take(bytes).read_to_end(archive));
         read.with_context(|| format!("cannot read `{}`", path.display()))?;
-        blobs.push(Blob { blake3, bytes });
-    }
-    archive.extend(rest);
-    Ok((archive, blobs))
+        Ok(())
+    })
 }

@@ -8,11 +8,11 @@ use anyhow::{Context as _, ensure};
 use tempfile::NamedTempFile;
 
 use super::{Journal, append};
-use crate::step::{StateLayer, StepFile, StepHead};
 use compute_base::binary::Binary;
 use compute_base::digest::Digest;
 use compute_base::private_file::open_regular;
 use compute_slices::job::SlicePart;
+use compute_view::session::{StateLayer, StepFile, StepHead};
 
 /// Least mean length of parts. The node opens each several times, so shorter ones are copied.
 const PART_BYTES_MIN: u64 = 32 << 10;

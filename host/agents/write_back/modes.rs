@@ -5,9 +5,9 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::io::Read as _;
 
 use super::plan::{FileAccess, NewContents, PathChange, WritePlan, name_of, parents};
-use crate::step::StepFile;
 use crate::workspace::Workspace;
 use compute_base::digest::Digest;
+use compute_view::session::StepFile;
 
 /// Permissions of the group and of others.
 pub const SHARED_BITS: u32 = 0o077;

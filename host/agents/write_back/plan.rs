@@ -8,9 +8,9 @@ use std::os::unix::fs::MetadataExt as _;
 use serde::{Deserialize, Serialize};
 
 use crate::journal::Journal;
-use crate::step::{StepHead, StepOutput};
 use compute_base::digest::Digest;
 use compute_base::private_file::open_regular;
+use compute_view::session::{StepHead, StepOutput};
 
 #[derive(Serialize, Deserialize)]
 pub struct WritePlan {

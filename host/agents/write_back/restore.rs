@@ -11,11 +11,11 @@ use super::plan::{NewContents, PathChange, PlanPurpose, WritePlan, as_other_kind
 use super::refusal::{WriteRefusal, first_of};
 use crate::journal::{CHANGES, Journal};
 use crate::listing::FileListing;
-use crate::step::{StepFile, StepHead, is_visible_path};
 use crate::workspace::Workspace;
 use compute_base::digest::Digest;
 use compute_base::private_file::open_regular;
 use compute_base::time::unix_ms;
+use compute_view::session::{StepFile, StepHead, is_visible_path};
 
 #[derive(Serialize)]
 pub struct RestoreReport {

@@ -85,7 +85,7 @@ pub fn write(args: &PackArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let new_files = new_files.replace_only("a pack that this node has made", |there| {
         there.is_made && PathKind::of(there.path) == PathKind::Pack
     });
-    let sensitive = warn_of_sensitive_files(&contents).with_context(context)?;
+    let sensitive = warn_of_sensitive_files(&contents, "pack", "--json").with_context(context)?;
     let file = new_files.begin(&out)?;
     let written = while_showing("packing", || contents.write(BufWriter::new(file.as_file())));
     written.with_context(context)?.flush()?;
@@ -96,7 +96,11 @@ pub fn write(args: &PackArgs, session: &Session) -> anyhow::Result<ExitStatus> {
 }
 
 /// Names the ignored and private files of each session, and returns all of them for `--json`.
-fn warn_of_sensitive_files(contents: &PackContents) -> anyhow::Result<Vec<Value>> {
+pub fn warn_of_sensitive_files(
+    contents: &PackContents,
+    noun: &str,
+    lister: &str,
+) -> anyhow::Result<Vec<Value>> {
     let directories = files_of(contents).filter_map(Path::parent);
     let journals: BTreeSet<_> = directories.filter(|it| it.ends_with(Journal::DIRECTORY)).collect();
     let mut all = Vec::new();
@@ -107,8 +111,8 @@ fn warn_of_sensitive_files(contents: &PackContents) -> anyhow::Result<Vec<Value>
         }
         let session = directory.to_string_lossy();
         let warning = format!(
-            "the pack of `{session}` has {}; --json lists all. If one is secret, do not send the \
-            pack: remove `.session`, and repeat the steps with `node mcp --exclude PATTERN`",
+            "the {noun} of `{session}` has {}; {lister} lists all. If one is secret, do not send \
+            the {noun}: remove `.session`, and repeat the steps with `node mcp --exclude PATTERN`",
             files.describe(LISTED_MAX)
         );
         print_error("warning", &warning);

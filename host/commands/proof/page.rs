@@ -9,10 +9,11 @@ use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::Args;
 use indicatif::HumanBytes;
 
-use super::pack::files_of;
+use super::pack::{files_of, warn_of_sensitive_files};
 use super::read::{ReadResult, read_each};
 use crate::proof_args::{JobArgs, ProofArgs};
 use crate::{ExitStatus, print, print_error, printable};
+use compute_agents::Journal;
 use compute_base::digest::Digest;
 use compute_batch::job_inputs::JobInputArgs;
 use compute_batch::{NewFiles, Session, Spool, files};
@@ -20,12 +21,19 @@ use compute_slices::export::{PACKED_BYTES_MAX, Packed, PackedFile, page};
 use compute_slices::verdict::Verdict;
 use compute_verifier::pack::{EntryContent, PackContents, PackEntry, PackOptions};
 use compute_verifier::{
-    AnyProof, Evidence, EvidenceKind, HeldFiles, OpenedResult, PartRole, PathKind, Signers, stem_of,
+    AnyProof, Evidence, EvidenceKind, HeldFiles, JobParts, OpenedResult, PartRole, PathKind,
+    Signers, stem_of,
 };
+
+/// Longest file of a runtime in the page of a session. A browser does not run it.
+const RUNTIME_BYTES_MAX: u64 = 4 << 20;
+
+/// Longest pack whose page fits into a mail of 25 MB. The page and the mail each add a third.
+const MAILED_BYTES_MAX: u64 = 12 << 20;
 
 #[derive(Args)]
 pub struct PageArgs {
-    /// A proof or a pack to embed with all its files; or the path of an empty page for any proof
+    /// A proof, a pack or a session to embed with all its files; or the path of an empty page
     #[arg(default_value = "verify.html", value_name = "PROOF|PAGE")]
     file: PathBuf,
     /// The page to write; `-` for standard output [default: beside the proof]
@@ -53,11 +61,12 @@ Examples:
   node proof page lake.webp.proof --input lake.jpg
   node proof page answer.proof mail.html --input photo.jpg --asset model.onnx
   node proof page sales.csv.proof.zip
+  node proof page work
   node proof page verify.html
 
 With a proof, the page embeds all that a buyer needs: the proof, the files, the arguments and the
 program. It runs the program again in the browser, offline. Without a proof, the buyer drops the
-files on it.";
+files on it. The page of a session is a notebook, which only `node verify PAGE` runs again.";
 
 pub fn write(args: &PageArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let kind = PathKind::of(&args.file);
@@ -72,7 +81,8 @@ pub fn write(args: &PageArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     }
     read_each(&args.file, None, session, check_result)?;
     let mut read = [&args.assets[..], std::slice::from_ref(&args.file)].concat();
-    let html = collect(args, session, &mut read)?.page();
+    let packed = collect(args, session, &mut read)?;
+    let html = packed.page();
     let files = embedded_files(&html);
     let read = read.iter().chain(&args.input).chain(&args.outputs).map(PathBuf::as_path);
     let remedy = "name another file for the page; the input goes after --input";
@@ -83,6 +93,8 @@ pub fn write(args: &PageArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     });
     let is_archive = kind == PathKind::Pack && args.file.is_file();
     let name = if is_archive { args.file.with_extension("") } else { args.file.iter().collect() };
+    // `.` has no name.
+    let name = if name.file_name().is_some() { name } else { packed.title.into() };
     let beside = || PathBuf::from(format!("{}.html", stem_of(&name).display()));
     put(&args.page.clone().unwrap_or_else(beside), &html, &new_files)
 }
@@ -95,7 +107,6 @@ fn check_result(read: ReadResult) -> anyhow::Result<ExitStatus> {
     let signed = signed.map_err(Into::into).and_then(|it| it.map_err(|it| anyhow!(it.why)));
     let signed = signed.with_context(|| format!("cannot read proof `{name}`"))?;
     match (&signed.checked.evidence.kind, &signed.objection) {
-        (EvidenceKind::Session { .. }, _) => bail!("a browser cannot verify a session; {remedy}"),
         (EvidenceKind::Response, _) => bail!("a browser cannot verify a response; {remedy}"),
         (_, Some(Verdict::Disagree(why) | Verdict::NotComparable(why))) => bail!("{why}"),
         _ => Ok(ExitStatus::Done),
@@ -144,6 +155,19 @@ fn collect(
     let held = HeldFiles { proof: args.file.clone(), ..HeldFiles::default() };
     let OpenedResult { files: mut held, mut parts, unpacked, .. } =
         OpenedResult::open(held, parts)?;
+    if Journal::of(&held.proof).is_some() {
+        ensure!(
+            args.input.is_none() && args.outputs.is_empty() && args.assets.is_empty(),
+            "a session has all its files; remove --input, --output and --asset"
+        );
+        let contents = session_contents(held, &parts, session)?;
+        read.extend(files_of(&contents).map(Path::to_owned));
+        // A pack has neither the modes of its files, nor the rules of git.
+        if unpacked.is_none() {
+            warn_of_sensitive_files(&contents, "page", "`node proof pack --json`")?;
+        }
+        return embed_session(&contents);
+    }
     let proof = AnyProof::read_signed(&held.proof)?;
     for path in &args.assets {
         let digest = files::open_asset("of the run", path)?.digest();
@@ -201,6 +225,44 @@ fn collect(
     }
     contents.missing.iter().for_each(|why| note_missing(why));
     Ok(packed)
+}
+
+fn session_contents<'a>(
+    held: HeldFiles,
+    parts: &'a JobParts,
+    session: &Session,
+) -> anyhow::Result<PackContents<'a>> {
+    let evidence = Evidence::read(held, parts)?;
+    let options = PackOptions { is_complete: false, with_environment: None };
+    let signers = Signers::new(session, None)?;
+    let mut contents = PackContents::of_proof(&evidence, &signers, parts, options)?;
+    if contents.omit_programs_above(RUNTIME_BYTES_MAX) {
+        note_missing("`node verify` also needs your runtime, which `node proof pack` includes");
+    }
+    for part in &contents.uncovered {
+        print_error("note", &format_args!("left out: {}", part.detail));
+    }
+    Ok(contents)
+}
+
+/// Embeds the whole pack, because a proof signs a cell's code only with its files and variables.
+fn embed_session(contents: &PackContents) -> anyhow::Result<Packed<'static>> {
+    let smaller = "`node proof show --ipynb` writes only the cells, without proofs";
+    let bytes: u64 = contents.entries.values().map(|entry| entry.bytes).sum();
+    ensure!(
+        bytes <= PACKED_BYTES_MAX,
+        "the session has {}, and a page can have {}; `node proof pack` has no limit, and {smaller}",
+        HumanBytes(bytes),
+        HumanBytes(PACKED_BYTES_MAX)
+    );
+    let pack = contents.write(Cursor::new(Vec::new()))?.into_inner();
+    print_error("note", &"the page has every file and variable of the steps, also those not shown");
+    if pack.len() as u64 > MAILED_BYTES_MAX {
+        print_error("note", &format_args!("the page may be too large for a mail; {smaller}"));
+    }
+    let title = contents.manifest.proof.rsplit('/').next().unwrap_or_default().to_owned();
+    let files = vec![plain(&format!("{title}.proof.zip"), pack)];
+    Ok(Packed { title, files, ..Packed::default() })
 }
 
 fn embed(packed: &mut Packed, name: &str, entry: &PackEntry) -> anyhow::Result<()> {

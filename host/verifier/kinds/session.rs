@@ -7,15 +7,17 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::ensure;
+use tempfile::{NamedTempFile, TempPath};
 
 use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, HeldFiles, HeldSlice, StepKind};
 use crate::files::{blob_at, has_digest, walk};
 use crate::outputs::held_path;
 use crate::report::{CheckedPart, PartRole, PartStatus, fault};
-use compute_agents::{FileHistory, Journal, OutsideChangeKind, StateLayer, StepHead};
+use compute_agents::{
+    FileHistory, Journal, OTHER_INPUT, OutsideChangeKind, StateLayer, StepHead, StepLinks,
+};
 use compute_base::digest::Digest;
-use compute_proof::{Blob, Job};
-use compute_sandbox::{OutputSource, ROOT_TREE};
+use compute_proof::Blob;
 use compute_slices::verdict::Verdict;
 
 /// The state of a session after the steps that are read so far.
@@ -23,7 +25,7 @@ use compute_slices::verdict::Verdict;
 struct StepChain {
     jobs: Vec<ClaimedJob>,
     history: FileHistory,
-    state: Vec<StateLayer>,
+    links: StepLinks,
     /// The journal's copies of files that have been compared.
     kept: HashSet<(Digest, u64)>,
     /// The journal's files that belong to the chain.
@@ -70,6 +72,16 @@ pub fn read(journal: &Journal, held: HeldFiles) -> anyhow::Result<Evidence> {
     Ok(Evidence { jobs, signers, links, records, ..evidence })
 }
 
+/// Joins the output of a step, which its journal has in parts. Returns `None` for another proof,
+/// and for a damaged step, whose `.output` then differs from its proof.
+pub fn whole_output(proof: &Path) -> io::Result<Option<TempPath>> {
+    let Some((journal, number)) = Journal::of_proof(proof) else { return Ok(None) };
+    let Ok(step) = journal.step(number) else { return Ok(None) };
+    let mut file = NamedTempFile::with_prefix(format!("output-of-step-{number}-"))?;
+    file.write_all(&step.archive)?;
+    Ok(Some(file.into_temp_path()))
+}
+
 /// A record that is missing or wrong refutes a session. One that cannot be read here does not.
 fn verdict_of(error: anyhow::Error) -> Verdict {
     match error.downcast_ref::<io::Error>() {
@@ -81,51 +93,20 @@ fn verdict_of(error: anyhow::Error) -> Verdict {
 impl StepChain {
     fn add(&mut self, journal: &Journal, number: u64) -> anyhow::Result<()> {
         let proof = journal.proof(number)?;
-        let world = &proof.job().world;
-        ensure!(
-            world.asset_names == [ROOT_TREE] && world.output == OutputSource::Tree.to_string(),
-            "its proof is of another kind of job, which need not have run its code"
-        );
-        ensure!(
-            world.environment == Digest::of(b""),
-            "its job has environment variables, which can change what its code does"
-        );
+        StepLinks::check_job(proof.job())?;
         let step = journal.step(number)?;
         let head = &step.head;
-        let previous = self.jobs.last().map(|job| job.proof.claim_digest());
-        ensure!(head.previous == previous, "it does not follow the step before it");
-        self.follow_state(head, proof.job())?;
+        let output = step.output();
+        self.links.follow(&proof, head, output.as_ref())?;
         for content in &step.contents {
             self.kept_copy(journal, *content, "output")?;
         }
         let slice = Some(self.slice_of(journal, number, head)?);
 
-        let output = step.output();
         self.history.add(number, head.digests(), output.as_ref());
-        if let Some(output) = output {
-            self.state = output.state_after(&head.state);
-        }
         self.records.extend(["json", "output", "proof"].map(|it| journal.path(number, it)));
         let job = ClaimedJob::new(&proof, StepKind::OfSession, format!("step {number}"));
         self.jobs.push(ClaimedJob { slice, ..job });
-        Ok(())
-    }
-
-    /// A layer can redefine anything, even `print`. So unlike a file, none may come from outside.
-    fn follow_state(&mut self, head: &StepHead, job: &Job) -> anyhow::Result<()> {
-        if head.begins_anew() {
-            self.state.clear();
-        }
-        ensure!(
-            head.state == self.state,
-            "its variables are not those that the earlier steps left"
-        );
-        let runtime_of = |job: &Job| (job.module, job.assets.clone(), job.args);
-        let former = self.jobs.last().map(|former| runtime_of(former.proof.job()));
-        ensure!(
-            self.state.is_empty() || former == Some(runtime_of(job)),
-            "its variables are those of another runtime"
-        );
         Ok(())
     }
 
@@ -165,8 +146,7 @@ impl StepChain {
         let write = move |to: &mut dyn Write| {
             pieces.iter().try_for_each(|piece| io::copy(&mut File::open(piece)?, to).map(drop))
         };
-        let other = "its code or its list of files is not that of its proof";
-        Ok(HeldSlice::Made(Box::new(write), Verdict::Disagree(other.into())))
+        Ok(HeldSlice::Made(Box::new(write), Verdict::Disagree(OTHER_INPUT.into())))
     }
 
     /// Compares the directory with the state after the last step.

@@ -288,6 +288,13 @@ impl<'a> PackContents<'a> {
         Ok(JobFileSupply::Included { name, content })
     }
 
+    /// Leaves out the longer files of the programs, and returns whether there were any.
+    pub fn omit_programs_above(&mut self, bytes_max: u64) -> bool {
+        let count = self.pack.entries.len();
+        self.pack.entries.retain(|_, it| it.role != PartRole::Program || it.bytes <= bytes_max);
+        self.pack.entries.len() < count
+    }
+
     /// Writes the ZIP file, unless it would be incomplete.
     pub fn write<W: Write + Seek>(&self, destination: W) -> anyhow::Result<W> {
         ensure!(
