@@ -29,6 +29,7 @@ use compute_agents::{AgentService, Runtimes};
 use compute_market::{MarketService, order_layer};
 use tokio::sync::watch;
 
+pub(crate) use self::page::TokenRegistry;
 use crate::base::time::system_clock;
 use crate::cluster::{ClusterService, Coordinator};
 use crate::courier::{Courier, CourierService, carrier_routes};
@@ -83,6 +84,10 @@ pub struct AppState {
     usage: page::UsageCache,
     /// Adds a customer to the config, and returns the secret; `None` unless the node serves.
     pub invite: Option<Arc<InviteCustomer>>,
+    /// `None` unless the node serves.
+    pub(crate) tokens: Option<Arc<dyn TokenRegistry>>,
+    /// Locked during a flush that the web UI has started.
+    page_flush: Arc<tokio::sync::Mutex<()>>,
     started: Instant,
 }
 
@@ -140,6 +145,8 @@ impl AppState {
             pools,
             usage: page::UsageCache::default(),
             invite: None,
+            tokens: None,
+            page_flush: Arc::default(),
             started: Instant::now(),
         }
     }

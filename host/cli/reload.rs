@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use anyhow::Context as _;
 use axum::http::Method;
 use axum::routing::post;
 use axum::{Json, Router};
@@ -10,14 +11,18 @@ use compute_market::Market;
 use serde::{Deserialize, Serialize};
 
 use crate::base::blocking::blocking;
-use crate::config::{Config, ConfigFile};
+use crate::config::{Config, ConfigFile, TokenEntry, token_hashes};
 use crate::digest::Digest;
+use crate::http::TokenRegistry;
 use crate::interface::access::{Expiry, Exposure, Token, Tokens};
 use crate::interface::auth::Authenticator;
 use crate::interface::operation::{FieldLocation, Operation};
 use crate::interface::problem::HttpProblem;
 use crate::interface::tls::{ServerCertificate, Tls};
 use crate::node::DataDir;
+
+// No owner: a slow reload must not overwrite a later one, or a revocation.
+static ONE_AT_A_TIME: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
 
 /// Access settings, read from the config.
 pub struct AccessSettings {
@@ -115,8 +120,6 @@ impl Reload {
     /// Replaces the tokens, the prices and the certificate, all or none; but a revocation always
     /// takes effect. Returns the number of tokens.
     fn execute(&self) -> anyhow::Result<usize> {
-        // No owner: a slow reload must not overwrite a later one.
-        static ONE_AT_A_TIME: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
         let _turn = ONE_AT_A_TIME.lock();
         self.replace_all().inspect_err(|_| self.apply_revocations())
     }
@@ -156,5 +159,20 @@ impl Reload {
             tls.replace(certificate);
         }
         Ok(count)
+    }
+}
+
+impl TokenRegistry for Reload {
+    fn list(&self) -> anyhow::Result<Vec<(String, TokenEntry)>> {
+        Ok(self.data_dir.read_config()?.tokens.into_iter().collect())
+    }
+
+    fn revoke(&self, name: &str) -> anyhow::Result<()> {
+        let _turn = ONE_AT_A_TIME.lock();
+        let mut hashes = self.authenticator.revoke(|token| token.name.token() == Some(name));
+        hashes.extend(token_hashes(&self.data_dir.config_file(), name));
+        anyhow::ensure!(!hashes.is_empty(), "there is no token `{name}`");
+        let recorded = hashes.iter().try_for_each(|hash| self.data_dir.record_revocation(hash));
+        recorded.context("the token works again after the next reload or start")
     }
 }

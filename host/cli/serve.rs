@@ -251,6 +251,7 @@ fn serve_and_log(
         let config =
             ListenerConfig { tls: tls.map(|tls| tls.acceptor), connections_max, addresses };
         tell_manager(&[NotifyState::Ready]);
+        state.tokens = Some(reload.clone());
         let inviting = reload.clone();
         state.invite = Some(Arc::new(move |name| inviting.invite(name)));
         let reload = reload.route().merge(courier_url::route(for_peers));

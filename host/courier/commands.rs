@@ -237,7 +237,7 @@ impl From<SentBundle> for CourierEvent {
     }
 }
 
-fn retry(
+pub fn retry(
     courier: &Courier,
     ids: &[IdPrefix],
     all_dead: bool,

@@ -27,7 +27,7 @@ const CHUNK_BYTES: usize = 256 << 10;
 /// The file or folder in a received bundle.
 pub struct BundledFile {
     name: Option<BundleName>,
-    content: Box<dyn Read>,
+    pub content: Box<dyn Read>,
     bundle: PathBuf,
     bundle_bytes: u64,
 }

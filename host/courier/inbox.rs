@@ -219,7 +219,7 @@ impl Courier {
         place.fill(&new.path, reservation, self.now_ms())
     }
 
-    fn open_received(&self, received: &Received) -> anyhow::Result<BundledFile> {
+    pub(crate) fn open_received(&self, received: &Received) -> anyhow::Result<BundledFile> {
         let path = self.store.received_path(&received.bundle);
         let file = BundledFile::open(path, received.bundle, received.name.clone(), Arc::default())?;
         // A file that was sent under its own name arrives as it is, whatever its first bytes are.

@@ -43,7 +43,7 @@ mod find;
 mod args;
 mod commands;
 mod metrics;
-mod page;
+mod listing;
 mod work;
 mod routes;
 pub mod command_line;
@@ -67,6 +67,7 @@ pub use self::forward::{
 };
 use self::inbox::CourierInbox;
 use self::invitations::IssuedInvitations;
+pub use self::listing::CourierListing;
 use self::metrics::AttemptTimes;
 pub use self::metrics::TABLE as METRICS;
 use self::parts::{IncomingPart, PartialLease, PartialLeases, ReceivedPart};

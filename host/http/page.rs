@@ -5,12 +5,21 @@
 //!
 //! [`printable`]: crate::base::text::printable
 
+mod runs;
+mod verify;
+mod form;
+mod modules;
 mod assets;
 mod navigation;
 mod money;
 mod frame;
+mod error;
 mod overview;
+mod courier;
+mod tokens;
 mod start;
+mod module;
+mod backtrace;
 mod accounts;
 mod usage;
 mod bill;
@@ -32,8 +41,11 @@ use self::assets::{ASSETS, asset};
 use self::frame::frame;
 pub use self::front_door::sign_in_layer;
 use self::navigation::UiPage;
+pub use self::tokens::TokenRegistry;
 pub use self::usage::UsageCache;
 use super::AppState;
+use crate::base::program;
+use crate::interface::access::Permission;
 use crate::interface::auth::Caller;
 use crate::interface::credentials::{SIGN_IN, SIGN_OUT};
 use crate::interface::log::Routes as _;
@@ -41,7 +53,6 @@ use crate::interface::page::{Document, empty, heading, live, respond};
 use crate::interface::problem::HttpProblem;
 use crate::interface::spool::BodySpool;
 use crate::models;
-use crate::slices::page::{modules, runs, slices};
 
 /// Longest answer of a model that is rendered.
 const MARKDOWN_BYTES_MAX: u64 = 256 << 10;
@@ -50,9 +61,17 @@ const MARKDOWN_BYTES_MAX: u64 = 256 << 10;
 pub fn routes(state: &AppState) -> Router<AppState> {
     let mut routes = Router::new()
         .at("/page/{part}", get(part))
+        .at("/modules/{module}", get(module::page))
+        .at("/page/module-name", get(module::name))
+        .at("/page/backtrace/{id}", post(backtrace::backtrace))
         .at("/page/markdown", post(markdown))
         .at("/page/invitation", post(seller::invite))
         .at("/runs/{id}/pack", post(pack::pack))
+        .at("/verify", get(verify::verify))
+        .at("/courier/flush", post(courier::actions::flush))
+        .at("/courier/retry", post(courier::actions::retry))
+        .at("/courier/received/{carrier}/{id}", get(courier::actions::save))
+        .at("/tokens/revoke", post(tokens::revoke))
         .at("/shop", get(front_door::shop))
         .at(SIGN_IN, get(front_door::sign_in_page).post(front_door::sign_in))
         .at(SIGN_OUT, post(front_door::sign_out));
@@ -61,9 +80,14 @@ pub fn routes(state: &AppState) -> Router<AppState> {
         routes = routes.at(page.path(), get(show));
     }
     let framed = state.clone();
+    let of_sessions = move |caller: &Caller, document: &Document| {
+        frame(&framed, caller, UiPage::Sessions, document)
+    };
+    let routes = routes.merge(runs::sessions::routes(Arc::new(of_sessions)));
+    let framed = state.clone();
     let frame =
         move |caller: &Caller, document: &Document| frame(&framed, caller, UiPage::Runs, document);
-    let routes = routes.merge(state.slices.clone().page_routes(Arc::new(frame)).with_state(()));
+    let routes = routes.merge(runs::routes(state, Arc::new(frame)));
     ASSETS.iter().fold(routes, |routes, file| routes.at(file.path, get(asset)))
 }
 
@@ -72,9 +96,13 @@ async fn show(page: UiPage, state: AppState, caller: Caller, query: Option<Strin
     let query = query.unwrap_or_default();
     let body = match page {
         UiPage::Account => buyer::account(&state, &caller, &query).await,
+        UiPage::Cluster if caller.may(Permission::Admin) && state.cluster.is_none() => {
+            let hint = "it runs all slices itself; `node cluster --help` shows how to add members";
+            let hint = error::sentence(&program::named(hint));
+            Ok(html! { (heading(page.title(), "")) (empty("This node is in no cluster", &hint)) })
+        }
         _ if !page.is_visible_to(&caller, &state) => {
-            let detail = "this token lacks the permission for this page, or this node lacks the \
-                feature; ask the node's owner";
+            let detail = "this token lacks the permission for this page; ask the node's owner";
             Err(HttpProblem::new(403, "forbidden", detail))
         }
         UiPage::Customers => seller::customers(&state, &caller).await,
@@ -120,15 +148,17 @@ fn render(
                 h2 { "Now" }
                 (live("slices", 2)?)
                 h2 { "History" }
-                (runs::list(&state.slices, caller, query)?)
+                (runs::list(state, caller, query)?)
             }
+            UiPage::Sessions => (runs::sessions::list(state, caller)?),
             UiPage::Modules => { (modules::actions(caller)) (live("modules", 15)?) }
             UiPage::Prices => {
                 (buyer::price_list(state, caller))
                 h2 { "Price board" }
                 (live("prices", 10)?)
             }
-            UiPage::Courier => (live("courier", 10)?),
+            UiPage::Courier => (courier::page(&state.courier, caller, query)?),
+            UiPage::Tokens => (tokens::render(state, caller)?),
             UiPage::Cluster => (live("cluster", 2)?),
             UiPage::Status => (live("overview", 10)?),
             UiPage::Account | UiPage::Customers | UiPage::Earnings => {}
@@ -141,11 +171,11 @@ fn render_part(name: &str, state: &AppState, caller: &Caller) -> Result<Markup, 
     let sees = |page: UiPage| page.is_visible_to(caller, state);
     match name {
         "overview" => Ok(overview::render(state, caller)),
-        "slices" if sees(UiPage::Runs) => slices::render(&state.slices, caller),
+        "slices" if sees(UiPage::Runs) => runs::active(&state.slices, caller),
         "runs" if sees(UiPage::Runs) => runs::newest(&state.slices, caller),
         "modules" if sees(UiPage::Modules) => modules::render(&state.slices, caller),
         "prices" if sees(UiPage::Prices) => Ok(state.prices.board.page(state.slices.now_ms())),
-        "courier" if sees(UiPage::Courier) => state.courier.page(),
+        "courier" if sees(UiPage::Courier) => courier::part(&state.courier, caller, ""),
         "cluster" if sees(UiPage::Cluster) => state.cluster_service().page(),
         _ => {
             let detail = "the web UI has no part with this name for this token";

@@ -196,6 +196,8 @@ fn a_full_disk_loses_no_acknowledged_work() {
     let tasks: Vec<String> = (0..8).map(submit).collect();
     node.fill();
     node.0.get("/readyz").is_error(503, "not_ready");
+    let status = node.0.get("/status").text();
+    assert!(status.contains("not ready") && status.contains("too little free space"), "{status}");
     let health = node.run("health");
     assert_eq!((health.code, &*health.stderr), (1, ""));
     assert!(

@@ -9,7 +9,7 @@ use super::unpublished::UnpublishedBundle;
 use super::{CourierChange, CourierStore, CourierStoreError, decode, keys, received_in};
 use crate::key::PublicKey;
 use crate::proof::Blob;
-use crate::storage::{StagedFile, WrittenFile, encode};
+use crate::storage::{KeyValue, StagedFile, StorageError, WrittenFile, encode};
 use crate::wire::{Acknowledgement, BundleName, CLOCK_SET_MS, IdPrefix, ReceiptId};
 
 /// Number of expired records that one new bundle removes.
@@ -103,8 +103,24 @@ impl CourierStore {
             }
             None => vec![keys::STORED],
         };
+        self.received_at(self.database.between(&from, &[keys::STORED + 1]).take(max))
+    }
+
+    /// Returns the last `max` received bundles, the newest first.
+    pub(crate) fn received_last(
+        &self,
+        max: usize,
+    ) -> Result<Vec<(PublicKey, ReceiptId, Received)>, CourierStoreError> {
+        let index = self.database.between(&[keys::STORED], &[keys::STORED + 1]);
+        self.received_at(index.rev().take(max))
+    }
+
+    fn received_at(
+        &self,
+        index: impl Iterator<Item = Result<KeyValue, StorageError>>,
+    ) -> Result<Vec<(PublicKey, ReceiptId, Received)>, CourierStoreError> {
         let mut found = Vec::new();
-        for pair in self.database.between(&from, &[keys::STORED + 1]).take(max) {
+        for pair in index {
             let Some((carrier, id)) = keys::carrier_and_id_in(&pair?.0) else { continue };
             found.extend(self.received(&carrier, &id)?.map(|received| (carrier, id, received)));
         }

@@ -138,7 +138,7 @@ impl CourierStore {
     }
 
     /// Returns the creation time of the oldest pending receipt.
-    pub(crate) fn oldest_pending_ms(&self) -> Result<Option<u64>, CourierStoreError> {
+    pub fn oldest_pending_ms(&self) -> Result<Option<u64>, CourierStoreError> {
         Ok(self
             .receipts_in(ReceiptState::Pending, None, 1)?
             .first()

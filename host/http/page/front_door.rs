@@ -11,6 +11,7 @@ use compute_market::{Market, Storefront};
 use maud::{Markup, html};
 
 use super::buyer::price_table;
+use super::error;
 use super::frame::public_frame;
 use super::money::{TYPICAL, money};
 use crate::base::program;
@@ -68,7 +69,7 @@ pub async fn sign_in_page(State(state): State<AppState>) -> Response {
     respond(StatusCode::OK, sign_in_form(&state.market.market, "./"))
 }
 
-/// Gives a browser the form in place of a page that needs a token.
+/// Gives a browser the form in place of a page that needs a token, and other errors as pages.
 pub async fn sign_in_layer(
     State(market): State<Arc<Market>>,
     request: Request,
@@ -78,9 +79,12 @@ pub async fn sign_in_layer(
         return next.run(request).await;
     }
     let depth = request.uri().path().matches('/').count();
+    let is_of_api = error::is_of_api(request.uri().path());
     let response = next.run(request).await;
-    let Some(challenge) = response.headers().get(WWW_AUTHENTICATE) else { return response };
     let root = format!("./{}", "../".repeat(depth.saturating_sub(1)));
+    let Some(challenge) = response.headers().get(WWW_AUTHENTICATE) else {
+        return if is_of_api { response } else { error::as_page(response, &root).await };
+    };
     let mut page = respond(response.status(), sign_in_form(&market, &root));
     page.headers_mut().insert(WWW_AUTHENTICATE, challenge.clone());
     *page.extensions_mut() = response.extensions().clone();

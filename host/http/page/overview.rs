@@ -2,10 +2,11 @@
 
 use maud::{Markup, html};
 
+use super::error::sentence;
 use crate::http::AppState;
 use crate::interface::access::Permission;
 use crate::interface::auth::Caller;
-use crate::interface::figures::{count, counted, long, span};
+use crate::interface::figures::{bytes, count, counted, long, span};
 
 pub fn render(state: &AppState, caller: &Caller) -> Markup {
     let runner = &state.slices.runner;
@@ -15,15 +16,37 @@ pub fn render(state: &AppState, caller: &Caller) -> Markup {
         .map(Permission::name)
         .collect();
     let is_admin = caller.may(Permission::Admin);
+    let failed = state.failed_stores();
     html! {
         dl .facts {
             div { dt { "Version" } dd { (env!("CARGO_PKG_VERSION")) } }
             div { dt { "Uptime" } dd { (span(state.started.elapsed())) } }
             div {
                 dt { "State" }
-                dd { @if *state.stopping().borrow() { "stopping" } @else { "ready" } }
+                dd {
+                    @if *state.stopping().borrow() { "stopping" }
+                    @else if failed.is_empty() { "ready" }
+                    @else { span .badge.bad { "not ready" } }
+                }
+            }
+            @for (store, cause) in &failed {
+                div .wide {
+                    dt { "Cause" }
+                    dd {
+                        @if cause.is_no_space() { "The disk has too little free space. " }
+                        @else { "The store " code { (store) } " cannot be written. " }
+                        // The cause has paths and sizes.
+                        @if is_admin { (sentence(&cause.to_string())) }
+                    }
+                }
             }
             @if is_admin {
+                @for disk in state.reserve.spaces() {
+                    div title=(disk.directory.display()) {
+                        dt { "Free disk space" }
+                        dd { (bytes(disk.free_bytes)) ", reserve " (bytes(disk.reserved_bytes)) }
+                    }
+                }
                 @let counts = runner.counts();
                 div {
                     dt { "Since the start" }
