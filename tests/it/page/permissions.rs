@@ -73,8 +73,16 @@ fn each_token_sees_the_pages_of_its_permissions() {
     assert_eq!(node.request("GET /", &basic, b"").status(), 200);
     let all = navigation(&page_as(&node, "dave", "/"));
     for (token, pages, offers) in [
-        ("alice", "chat runs modules prices status", "proof image audio video onnx run"),
-        ("bob", "chat runs modules prices status", "proof upload image audio video onnx run"),
+        (
+            "alice",
+            "chat runs sessions modules prices status",
+            "proof script image audio video onnx run",
+        ),
+        (
+            "bob",
+            "chat runs sessions modules prices status",
+            "proof upload script image audio video onnx run",
+        ),
         ("carol", "courier status", "proof"),
         ("erin", "modules status", "proof upload"),
         ("frank", "prices status", "proof"),
@@ -95,6 +103,38 @@ fn each_token_sees_the_pages_of_its_permissions() {
         assert_eq!(offered.collect::<Vec<_>>().join(" "), offers, "{token}");
     }
     assert_eq!(get_as(&node, "carol", "/proofs/any").status(), 403);
+}
+
+#[test]
+fn module_pages_and_backtraces_need_their_permissions() {
+    let author = "\"run\", \"upload\"";
+    let node = node_with_tokens(&[
+        ("alice", author),
+        ("bob", author),
+        ("carol", "\"run\""),
+        ("eve", "\"price\""),
+    ]);
+    let post = |token: &str, path: &str, body: &str| {
+        let token = format!("Bearer {token}");
+        node.request(&format!("POST {path}"), &[("authorization", &token)], body.as_bytes())
+    };
+    let traps = r#"(module (memory (export "memory") 1)
+        (func $culprit (export "run") (result i32) unreachable))"#;
+    assert_eq!(post("alice", "/v1/modules?name=traps", traps).status(), 201);
+    assert!(page_as(&node, "alice", "/modules/traps").text.contains("1 pages of 64 KiB"));
+    assert_eq!(get_as(&node, "alice", "/modules/none").status(), 404);
+    for token in ["bob", "carol", "eve"] {
+        let status = |path| get_as(&node, token, path).status();
+        assert_eq!(status("/modules/traps"), status("/v1/modules/traps"), "{token}");
+    }
+    assert_eq!(get_as(&node, "carol", "/page/module-name?file=a.wat").status(), 403);
+
+    post("alice", "/v1/slices?module=traps&id=hers&arg=a&arg=b", "slice");
+    let backtrace = |token, input| post(token, "/page/backtrace/hers?arg=a&arg=b", input);
+    assert!(backtrace("alice", "slice").text().contains("culprit"));
+    assert!(backtrace("alice", "other").text().contains("No backtrace"));
+    assert_eq!(backtrace("bob", "slice").status(), 404);
+    assert_eq!(backtrace("carol", "slice").status(), 403);
 }
 
 #[test]
