@@ -76,8 +76,7 @@ enum NodeCommand {
     /// The prefix that these commands had in earlier releases; they also work without it
     #[command(subcommand, hide = true, after_help = "Example:\n  node run --help")]
     Compute(Deferred<ComputeCommand>),
-    /// Accept modules, slices and bundles over HTTP and forward pending bundles, until stopped by a
-    /// signal
+    /// Serve the web UI and the HTTP API, and forward pending bundles, until stopped by a signal
     #[command(after_help = SERVE_EXAMPLES)]
     Serve(Deferred<ServeArgs>),
     /// Run slices for the nodes of a cluster, until stopped by a signal

@@ -10,7 +10,7 @@ const GROUPS: &str = "  \
   list, logs, cancel, retry             Follow runs and queued tasks
   module, model, runtime, mcp, session  Store programs, and serve them to agents
   proof, key, diff, doctor, cache       Inspect proofs, keys, engines and cache
-  serve, health, token, work, cluster   Serve over HTTP, or work in a cluster
+  serve, health, token, work, cluster   Serve the web UI and API; join a cluster
   remote, account, price, courier       Buy and sell runs, and deliver files
   help, completions, man                Show the options of each command";
 

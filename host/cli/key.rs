@@ -9,6 +9,8 @@ use serde_json::{Value, json};
 use super::{ExitStatus, connect, print, print_one, printable};
 use crate::base::time::timestamp;
 use crate::interface::keys::{ImportKey, RotateKey, RotatedKey};
+use crate::interface::table::Heading::Text;
+use crate::interface::table::ListWriter;
 use crate::key::{KeyName, Keyring, PublicKey, RetiredKey, read_rotation};
 use crate::node::DataDir;
 
@@ -168,11 +170,12 @@ fn trust(command: TrustCommand, json: bool, keyring: &Keyring) -> anyhow::Result
             print_one(json, &object, &format!("{key}  {name}"))
         }
         TrustCommand::List => {
+            let mut table = ListWriter::new(json, &[Text("key"), Text("name")]);
             for trusted in keyring.trusted()?.list() {
-                let object = json!(trusted);
-                print_one(json, &object, &format!("{}  {}", trusted.public_key, trusted.name))?;
+                let cells = vec![trusted.public_key.to_string(), trusted.name.to_string()];
+                table.add(&json!(trusted), &cells.join("  "), cells)?;
             }
-            Ok(ExitStatus::Done)
+            table.finish()
         }
         TrustCommand::Remove { name } => {
             let removed = keyring.change_trusted(|trusted| trusted.remove(&name))?;

@@ -4,13 +4,15 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 use clap::{Args, Subcommand};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{ExitStatus, print_one};
 use crate::base::text::decoded;
 use crate::interface::remote::{
     Invitation, Invitee, RemoteName, RemoteNode, RemoteRecord, Remotes,
 };
+use crate::interface::table::Heading::Text;
+use crate::interface::table::ListWriter;
 use crate::key::PublicKey;
 use crate::node::DataDir;
 use compute_batch::files::read_up_to;
@@ -66,13 +68,16 @@ pub fn main(command: RemoteCommand, json: bool, data_dir: &DataDir) -> anyhow::R
             let record = new.record()?;
             data_dir.create()?;
             remotes.add(&new.name, &record)?;
-            show(&new.name, &record, json)
+            let (object, cells) = entry(&new.name, &record);
+            print_one(json, &object, &cells.join("  "))
         }
         RemoteCommand::List => {
+            let mut table = ListWriter::new(json, &[Text("name"), Text("key"), Text("address")]);
             for name in remotes.names().context("cannot list the remotes")? {
-                show(&name, &remotes.record(&name)?, json)?;
+                let (object, cells) = entry(&name, &remotes.record(&name)?);
+                table.add(&object, &cells.join("  "), cells)?;
             }
-            Ok(ExitStatus::Done)
+            table.finish()
         }
         RemoteCommand::Remove { name } => {
             remotes.remove(&name)?;
@@ -135,8 +140,8 @@ fn read_text(file: &Path) -> anyhow::Result<String> {
     read().with_context(|| format!("cannot read `{}`", file.display()))
 }
 
-fn show(name: &RemoteName, record: &RemoteRecord, json: bool) -> anyhow::Result<ExitStatus> {
+fn entry(name: &RemoteName, record: &RemoteRecord) -> (Value, Vec<String>) {
     let RemoteRecord { url, key, .. } = record;
     let object = json!({ "name": name, "url": url, "key": key });
-    print_one(json, &object, &format!("{name}  {key}  {url}"))
+    (object, vec![name.to_string(), key.to_string(), url.clone()])
 }

@@ -7,13 +7,15 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 
 use super::reload::{ReloadAccess, RevokeToken};
-use super::{ExitStatus, print, print_error, print_one};
+use super::{ExitStatus, print, print_error};
 use crate::access::{Expiry, Permission, Secret};
 use crate::base::quantity::duration_ms;
 use crate::base::time::{system_clock, timestamp};
 use crate::config::{ConfigFile, TokenEntry, account_name, token_hashes};
 use crate::interface::client::BlockingClient;
 use crate::interface::remote::{Invitation, Invitee, RemoteRecord};
+use crate::interface::table::Heading::Text;
+use crate::interface::table::ListWriter;
 use crate::job::Tenant;
 use crate::node::DataDir;
 
@@ -154,18 +156,29 @@ fn invite(name: &str, url: Option<String>, data_dir: &DataDir) -> anyhow::Result
 }
 
 fn list(json: bool, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
+    let mut table = ListWriter::new(
+        json,
+        &[Text("name"), Text("permissions"), Text("account"), Text("validity")],
+    );
     for (name, entry) in &data_dir.config()?.tokens {
         let permissions: Vec<&str> = entry.permissions.iter().map(|one| one.name()).collect();
         let mut line = format!("{name:16}  {}", permissions.join(","));
         line.extend(entry.account.as_ref().map(|account| format!("  account {account}")));
-        line.extend(entry.expires.map(|expiry| match expiry.has_passed() {
-            true if expiry == TokenEntry::REVOKED => "  revoked".to_owned(),
-            true => format!("  expired {expiry}"),
-            false => format!("  expires {expiry}"),
-        }));
-        print_one(json, &object(name, entry), &line)?;
+        let validity = entry.expires.map(|expiry| match expiry.has_passed() {
+            true if expiry == TokenEntry::REVOKED => "revoked".to_owned(),
+            true => format!("expired {expiry}"),
+            false => format!("expires {expiry}"),
+        });
+        line.extend(validity.as_ref().map(|validity| format!("  {validity}")));
+        let cells = vec![
+            name.clone(),
+            permissions.join(","),
+            entry.account.as_ref().map(ToString::to_string).unwrap_or_default(),
+            validity.unwrap_or_else(|| "unlimited".to_owned()),
+        ];
+        table.add(&object(name, entry), &line, cells)?;
     }
-    Ok(ExitStatus::Done)
+    table.finish()
 }
 
 fn revoke(name: &str, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {

@@ -11,7 +11,7 @@ use anyhow::{Context as _, ensure};
 use clap::Args;
 
 use crate::engines::{Engines, parse_engines};
-use crate::verdict::exit_status;
+use crate::verdict::{colored, exit_status};
 use crate::verify::print_verdict_text;
 use crate::{ExitStatus, guest, print_error};
 use compute_base::process::cores;
@@ -152,7 +152,8 @@ pub fn compare(mut args: CompareArgs, session: &Session) -> anyhow::Result<ExitS
         args.write_shrunk(&mut report, &comparison, session),
         args.write_junit(&report, &comparison, session),
     ];
-    let text = if args.json { serde_json::to_string(&report)? + "\n" } else { report.text() };
+    let text =
+        if args.json { serde_json::to_string(&report)? + "\n" } else { colored_text(&report) };
     print_verdict_text(&text)?;
     let mut status = exit_status(&report.verdict);
     for error in written.into_iter().filter_map(Result::err) {
@@ -160,6 +161,14 @@ pub fn compare(mut args: CompareArgs, session: &Session) -> anyhow::Result<ExitS
         status = ExitStatus::Error;
     }
     Ok(status)
+}
+
+/// The verdict begins the last paragraph, whose further lines are indented.
+fn colored_text(report: &ComparisonReport) -> String {
+    let text = report.text();
+    let word = report.verdict.word();
+    let start = text.rfind(&format!("\n{word}")).map_or(0, |end| end + 1);
+    colored(&text, &text[..start], word).unwrap_or(text)
 }
 
 impl CompareArgs {

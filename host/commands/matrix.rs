@@ -4,38 +4,54 @@ use serde_json::{Value, json};
 
 use super::printable;
 use compute_compare::{Cell, Matrix};
+use compute_interface::table::Heading::{Number, Text};
+use compute_interface::table::{aligned, is_table};
 use compute_rerun::EngineResult;
 use compute_sandbox::EngineKind;
 
-/// Formats the matrix with one row for each guest and one column for each engine.
+/// Formats the matrix. In a pipe, it has one row for each guest and one column for each engine.
 pub fn text(matrix: &Matrix, engines: &[EngineKind]) -> String {
-    let mut rows = vec![
-        std::iter::once(String::new()).chain(engines.iter().map(ToString::to_string)).collect(),
-    ];
-    for (index, name) in matrix.guests.iter().enumerate() {
+    if is_table(false) {
+        return narrow_text(matrix, engines);
+    }
+    let names: Vec<String> = engines.iter().map(ToString::to_string).collect();
+    let headings: Vec<_> =
+        std::iter::once("").chain(names.iter().map(String::as_str)).map(Text).collect();
+    let rows = matrix.guests.iter().enumerate().map(|(index, name)| {
         let cells =
             engines.iter().map(|engine| matrix.cell(index, *engine).map_or_else(String::new, cell));
-        rows.push(std::iter::once(printable(name)).chain(cells).collect::<Vec<String>>());
+        std::iter::once(printable(name)).chain(cells).collect()
+    });
+    aligned(&headings, &rows.collect::<Vec<_>>())
+}
+
+/// Formats the matrix with one row for each cell.
+fn narrow_text(matrix: &Matrix, engines: &[EngineKind]) -> String {
+    let mut rows = Vec::new();
+    for (index, name) in matrix.guests.iter().enumerate() {
+        for cell in engines.iter().filter_map(|engine| matrix.cell(index, *engine)) {
+            let mut row = vec![name.clone(), cell.engine.to_string()];
+            row.extend(figures(cell).map_or_else(|| vec!["failed".to_owned()], Vec::from));
+            rows.push(row);
+        }
     }
-    let widths: Vec<usize> = (0..=engines.len())
-        .map(|column| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0))
-        .collect();
-    let line = |row: &Vec<String>| {
-        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}"));
-        format!("{}\n", cells.collect::<Vec<_>>().join("  ").trim_end())
-    };
-    rows.iter().map(line).collect()
+    aligned(&[Text("guest"), Text("engine"), Text("result"), Number("gas"), Number("time")], &rows)
+}
+
+pub fn cell(cell: &Cell) -> String {
+    let Some([came_to, gas, time]) = figures(cell) else { return "failed".to_owned() };
+    format!("{came_to} {gas} gas {time}")
 }
 
 /// Formats the result of a cell, its gas, and its median time.
-pub fn cell(cell: &Cell) -> String {
-    let Some(found) = cell.first() else { return "failed".to_owned() };
+pub fn figures(cell: &Cell) -> Option<[String; 3]> {
+    let found = cell.first()?;
     let came_to = match found.proof {
         Some(proof) => proof.to_string()[..8].to_owned(),
         None => found.outcome().map_or("?", |outcome| outcome.code().0).to_owned(),
     };
     let ms = cell.duration_us().unwrap_or(0) as f64 / 1000.0;
-    format!("{came_to} {} gas {ms:.1} ms", found.gas)
+    Some([came_to, found.gas.to_string(), format!("{ms:.1} ms")])
 }
 
 pub fn json(matrix: &Matrix, engines: &[EngineKind]) -> Value {

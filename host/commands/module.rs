@@ -22,6 +22,9 @@ use compute_base::time::timestamp;
 use compute_batch::job_inputs::JobInputArgs;
 use compute_batch::{ApiPart, ExistingFile, NewFiles, Session, Spool, warn_of_weak_confinement};
 use compute_interface::client::{ApiError, BlockingClient, ReceivedProblem};
+use compute_interface::figures;
+use compute_interface::table::Heading::{Number, Text};
+use compute_interface::table::ListWriter;
 use compute_remote::modules as remote;
 use compute_sandbox::{ComponentSummary, GateReport, MeterFor, ModuleFormat, format_of};
 use compute_slices::modules::commands::{
@@ -283,6 +286,7 @@ fn list(json: bool, session: &Session) -> anyhow::Result<ExitStatus> {
         Some(order) => Some(order.api()?),
         None => BlockingClient::running(&session.state)?,
     };
+    let mut table = ListWriter::new(json, &[Text("digest"), Number("size"), Text("names")]);
     loop {
         let page = ListStoredModules { after };
         let ModuleListing { modules, next } = match &node {
@@ -294,7 +298,9 @@ fn list(json: bool, session: &Session) -> anyhow::Result<ExitStatus> {
             match record {
                 Ok(record) => {
                     let line = format!("{digest}  {:>9}  {}", record.bytes, joined(&names));
-                    print_one(json, &object(&digest, &record, &names), line.trim_end())?;
+                    let cells =
+                        vec![digest.to_string(), figures::bytes(record.bytes), joined(&names)];
+                    table.add(&object(&digest, &record, &names), line.trim_end(), cells)?;
                 }
                 Err(error) => {
                     print_error("error", &error);
@@ -304,7 +310,7 @@ fn list(json: bool, session: &Session) -> anyhow::Result<ExitStatus> {
         }
         after = next;
         if after.is_none() {
-            return Ok(end);
+            return table.finish().and(Ok(end));
         }
     }
 }

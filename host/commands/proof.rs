@@ -19,6 +19,7 @@ use self::page::{PAGE_EXAMPLES, PageArgs};
 use self::read::{ReadResult, SignedResult, read_each, report};
 use super::{ExitStatus, print, print_error, print_one, printable};
 use crate::proof_args::ProofArgs;
+use crate::verdict::colored;
 use compute_agents::{Journal, OutsideChange, notebook_of};
 use compute_base::key::KeyOwner;
 use compute_base::time::timestamp;
@@ -249,8 +250,12 @@ fn validate(
                 (json!({ "file": file, "error": error }), String::new())
             }
         };
-        if json || !line.is_empty() {
-            print_one(json, &object, &format!("{file}: {line}"))?;
+        if json {
+            print_one(json, &object, "")?;
+        } else if !line.is_empty() {
+            let line = printable(&line);
+            let shown = ["valid", "not valid"].iter().find_map(|word| colored(&line, "", word));
+            print(format!("{}: {}\n", printable(file), shown.unwrap_or(line)).as_bytes())?;
         }
         Ok(end)
     };

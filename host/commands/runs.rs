@@ -12,6 +12,8 @@ use compute_base::text::printable;
 use compute_base::time::system_clock;
 use compute_batch::{ApiPart, Session};
 use compute_interface::client::ApiError;
+use compute_interface::table::Heading::{self, Number, Status, Text};
+use compute_interface::table::{ListWriter, is_table};
 use compute_remote::PageCursors;
 use compute_slices::job::built_in_named;
 use compute_slices::runs::{
@@ -23,6 +25,17 @@ use compute_verifier::ProofFile;
 
 /// Digits of a slice id and of a digest that identify them among others in a list.
 const SHORT: usize = 12;
+
+const HEADINGS: &[Heading<'_>] = &[
+    Text("id"),
+    Text("module"),
+    Status("outcome"),
+    Number("input"),
+    Number("time"),
+    Text("began"),
+    Text("file"),
+    Text("details"),
+];
 
 #[derive(Args)]
 pub struct ListArgs {
@@ -39,7 +52,7 @@ pub struct ListArgs {
 
 #[derive(Args)]
 pub struct LogsArgs {
-    /// The run: its slice id or a prefix of it, the id of a task, or a file with its proof
+    /// The run: its slice id, task id or proof id, a prefix of one, or a file with its proof
     #[arg(value_name = "SLICE|TASK|PROOF")]
     run: String,
     #[command(flatten)]
@@ -70,12 +83,13 @@ The end of each log is kept beside the proof.";
 pub fn list(args: ListArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let ListArgs { mut list, max, json } = args;
     let api = session.api(ApiPart::Runs)?;
-    let ListRuns { kind, state, failed, outcome, module, id, .. } = &list;
+    let ListRuns { kind, state, failed, outcome, module, id, search, .. } = &list;
     let has_filter = state.is_some()
         || failed.is_some()
-        || [kind, outcome, module, id].into_iter().any(Option::is_some);
+        || [kind, outcome, module, id, search].into_iter().any(Option::is_some);
     let mut cursors = PageCursors::default();
     let mut shown = 0;
+    let mut table = ListWriter::new(json, HEADINGS);
     loop {
         let wanted = max as usize - shown;
         list.max = Some(wanted.min(PAGE_RUNS_MAX));
@@ -88,16 +102,20 @@ pub fn list(args: ListArgs, session: &Session) -> anyhow::Result<ExitStatus> {
         let now_ms = system_clock();
         let mut text = String::new();
         for run in page.runs.iter().take(wanted) {
-            if !json && shown == 0 {
+            shown += 1;
+            if is_table(json) {
+                table.add_row(row(run, now_ms))?;
+                continue;
+            }
+            if !json && shown == 1 {
                 text += &columns(["id", "module", "outcome", "input", "time", "began"]);
                 text += "\n";
             }
             text += &if json { serde_json::to_string(run)? + "\n" } else { line(run, now_ms) };
-            shown += 1;
         }
         print(text.as_bytes())?;
         let Some(next) = page.next.filter(|_| page.runs.len() < wanted) else {
-            return Ok(ExitStatus::Done);
+            return table.finish();
         };
         if session.remote.is_some() {
             ensure!(
@@ -167,27 +185,36 @@ fn columns([slice, module, outcome, input, time, began]: [&str; 6]) -> String {
     format!("{slice:SHORT$}  {module:SHORT$}  {outcome:10}  {input:>10}  {time:>8}  {began}")
 }
 
-/// Formats a run: id, module, outcome, input, duration, age, and the reason of a failure.
 fn line(run: &RunSummary, now_ms: u64) -> String {
+    let mut parts = vec![columns(cells(run, now_ms).each_ref().map(String::as_str))];
+    parts.extend(details(run));
+    printable(&parts.join("  ")) + "\n"
+}
+
+fn row(run: &RunSummary, now_ms: u64) -> Vec<String> {
+    let file = run.file_name.clone().unwrap_or_default();
+    let details = details(run).collect::<Vec<_>>().join("  ");
+    cells(run, now_ms).into_iter().chain([file, details]).collect()
+}
+
+/// Formats a run: id, module, outcome, input, duration and age.
+fn cells(run: &RunSummary, now_ms: u64) -> [String; 6] {
     let age = Duration::from_millis(now_ms.saturating_sub(run.started_unix_ms));
     let module = run.module.get(..SHORT).filter(|_| run.module.len() == 64).unwrap_or(&run.module);
     let module = built_in_named(module).map_or(module, |workload| workload.name);
     let id: String = run.id().chars().take(SHORT).collect();
     let duration = run.duration_us.map(|duration_us| format!("{} ms", duration_us / 1000));
-    let mut line = columns([
-        &id,
-        module,
-        run.outcome.as_deref().unwrap_or_else(|| run.state.name()),
-        &HumanBytes(run.input_bytes).to_string(),
-        &duration.unwrap_or_default(),
-        &format!("{} ago", HumanDuration(age)),
-    ]);
-    if run.kind == SplitWork::NAME {
-        line += "  split job";
-    }
-    line.extend(run.cost.map(|cost| format!("  cost {cost}")));
-    if let Some(reason) = &run.reason {
-        line += &format!("  {reason}");
-    }
-    printable(&line) + "\n"
+    [
+        id,
+        module.to_owned(),
+        run.outcome.as_deref().unwrap_or_else(|| run.state.name()).to_owned(),
+        HumanBytes(run.input_bytes).to_string(),
+        duration.unwrap_or_default(),
+        format!("{} ago", HumanDuration(age)),
+    ]
+}
+
+fn details(run: &RunSummary) -> impl Iterator<Item = String> {
+    let kind = (run.kind == SplitWork::NAME).then(|| "split job".to_owned());
+    [kind, run.cost.map(|cost| format!("cost {cost}")), run.reason.clone()].into_iter().flatten()
 }

@@ -11,6 +11,8 @@ use compute_agents::packages::PackageTree;
 use compute_agents::{Runtimes, StepLimits, StoredRuntime};
 use compute_base::digest::Digest;
 use compute_batch::{Session, files, tree};
+use compute_interface::table::Heading::Text;
+use compute_interface::table::ListWriter;
 use compute_slices::job::{COPIED_BYTES_MAX, LimitsChoice};
 use compute_slices::modules::{ModuleKey, ModuleName};
 
@@ -77,10 +79,14 @@ pub fn step_limits(given: LimitsChoice, session: &Session) -> anyhow::Result<Ste
 
 pub fn main(command: RuntimeCommand, json: bool, session: &Session) -> anyhow::Result<ExitStatus> {
     let runtimes = Runtimes::in_state(&session.state);
-    let print = |name: &ModuleName, runtime: &StoredRuntime| {
+    let entry = |name: &ModuleName, runtime: &StoredRuntime| {
         let StoredRuntime { module, root, args, packages, .. } = runtime;
         let object = json!({ "name": name, "module": module, "root": root, "args": args, "packages": packages });
-        print_one(json, &object, &format!("{module}  {root}  {name}"))
+        (object, format!("{module}  {root}  {name}"))
+    };
+    let print = |name: &ModuleName, runtime: &StoredRuntime| {
+        let (object, line) = entry(name, runtime);
+        print_one(json, &object, &line)
     };
     match command {
         RuntimeCommand::Add(args) => print(&args.name, &add(&args, &runtimes, session)?),
@@ -95,11 +101,14 @@ pub fn main(command: RuntimeCommand, json: bool, session: &Session) -> anyhow::R
             print(&name, &runtime)
         }
         RuntimeCommand::List => {
-            runtimes
-                .list()?
-                .iter()
-                .try_for_each(|(name, runtime)| print(name, runtime).map(drop))?;
-            Ok(ExitStatus::Done)
+            let mut table = ListWriter::new(json, &[Text("name"), Text("module"), Text("root")]);
+            for (name, runtime) in runtimes.list()? {
+                let (object, line) = entry(&name, &runtime);
+                let cells =
+                    vec![name.to_string(), runtime.module.to_string(), runtime.root.to_string()];
+                table.add(&object, &line, cells)?;
+            }
+            table.finish()
         }
     }
 }

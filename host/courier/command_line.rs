@@ -8,6 +8,7 @@ mod source;
 mod seal;
 mod remote;
 mod show;
+mod rows;
 mod screen;
 mod send;
 mod save;

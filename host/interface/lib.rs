@@ -41,4 +41,6 @@ pub mod retry_after;
 pub mod remote;
 pub mod client;
 pub mod event_stream;
+pub mod color;
 pub mod terminal;
+pub mod table;

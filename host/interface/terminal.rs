@@ -11,6 +11,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::base::program;
 use crate::base::text::printable;
+use crate::color::{style_of, styled};
 
 /// Exit status of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,6 +33,7 @@ impl From<ExitStatus> for ExitCode {
 /// Prints a line to standard error; a failure to write it is ignored. Control characters are
 /// escaped, because a file's name could contain them.
 pub fn print_error(kind: &str, message: &dyn std::fmt::Display) {
+    let kind = styled(&io::stderr(), style_of(kind), kind);
     let _ = writeln!(io::stderr(), "{kind}: {}", printable(&program::named(&message.to_string())));
 }
 

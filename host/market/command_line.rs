@@ -15,6 +15,8 @@ use compute_base::text::printable;
 use compute_base::time::parse_timestamp;
 use compute_interface::client::{BlockingClient, NodeClient};
 use compute_interface::remote::RemoteName;
+use compute_interface::table::Heading::{self, Number, Text};
+use compute_interface::table::{aligned, is_table};
 use compute_interface::terminal::{ExitStatus, print, print_error, print_one};
 use serde_json::to_value;
 
@@ -252,7 +254,10 @@ fn bill(api: &BlockingClient, args: BillArgs, json: bool) -> anyhow::Result<Exit
     let rows = [row(["opening balance", "", "", ""], bill.opening)].into_iter().chain(lines);
     let rows = rows.chain([row(["closing balance", "", "", ""], bill.closing)]);
     let unit = format!("{:>12}", bill.unit);
-    table([bill.month.as_str(), "work", "token", "entries", &unit], rows)
+    table(
+        [Text(bill.month.as_str()), Text("work"), Text("token"), Number("entries"), Number(&unit)],
+        rows,
+    )
 }
 
 fn balances(accounts: &[AccountSummary], json: bool) -> anyhow::Result<ExitStatus> {
@@ -272,7 +277,7 @@ fn balances(accounts: &[AccountSummary], json: bool) -> anyhow::Result<ExitStatu
                 unit.clone(),
             ]
         });
-    table(["account", "balance", "held", "used", "unit"], rows)
+    table([Text("account"), Number("balance"), Number("held"), Number("used"), Text("unit")], rows)
 }
 
 fn prices(api: &BlockingClient, json: bool) -> anyhow::Result<ExitStatus> {
@@ -287,7 +292,10 @@ fn prices(api: &BlockingClient, json: bool) -> anyhow::Result<ExitStatus> {
         let [run, gas, bytes] = [run, gas, bytes].map(|price| price.money().to_string());
         [name.to_owned(), run, gas, bytes, list.unit.clone()]
     });
-    table(["lane", "per run", "per 10^9 gas", "per GiB", "unit"], rows)?;
+    table(
+        [Text("lane"), Number("per run"), Number("per 10^9 gas"), Number("per GiB"), Text("unit")],
+        rows,
+    )?;
     if let Some(price) = list.credit {
         let line = format!("a unit of the courier's credit costs {} {}", price.money(), list.unit);
         print(format!("{}\n", printable(&line)).as_bytes())?;
@@ -352,17 +360,15 @@ fn print_csv(
     Ok(ExitStatus::Done)
 }
 
-/// Prints aligned columns.
+/// Prints aligned columns. In a pipe, numbers are aligned to the left.
 fn table<const N: usize>(
-    header: [&str; N],
+    headings: [Heading<'_>; N],
     rows: impl Iterator<Item = [String; N]>,
 ) -> anyhow::Result<ExitStatus> {
-    let rows: Vec<[String; N]> = [header.map(str::to_owned)].into_iter().chain(rows).collect();
-    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max();
-    let widths: [usize; N] = std::array::from_fn(|column| width(column).unwrap_or(0));
-    for row in &rows {
-        let cells = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}  "));
-        print(format!("{}\n", printable(cells.collect::<String>().trim_end())).as_bytes())?;
-    }
+    let headings = headings.map(|heading| match heading {
+        Number(title) if !is_table(false) => Text(title),
+        other => other,
+    });
+    print(aligned(&headings, &rows.map(Vec::from).collect::<Vec<_>>()).as_bytes())?;
     Ok(ExitStatus::Done)
 }

@@ -14,6 +14,8 @@ use crate::transformers::ModelKind;
 use crate::trial;
 use compute_base::time::system_clock;
 use compute_batch::Session;
+use compute_interface::table::Heading::{Number, Text};
+use compute_interface::table::ListWriter;
 use compute_interface::terminal::{ExitStatus, print_one};
 
 #[derive(Subcommand)]
@@ -53,11 +55,13 @@ pub fn main(command: ModelCommand, json: bool, session: &Session) -> anyhow::Res
     match command {
         ModelCommand::Add { model, name } => add(session, &model, name, json),
         ModelCommand::List => {
+            let mut table = ListWriter::new(json, &[Number("size"), Text("name")]);
             for record in models.list()? {
                 let size = HumanBytes(bytes_of(&record)).to_string();
-                print_one(json, &object(&record), &format!("{size:>12}  {}", record.name))?;
+                let line = format!("{size:>12}  {}", record.name);
+                table.add(&object(&record), &line, vec![size, record.name.to_string()])?;
             }
-            Ok(ExitStatus::Done)
+            table.finish()
         }
         ModelCommand::Remove { name } => {
             let record = models.remove(&name)?;

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use clap::Subcommand;
 use compute_interface::client::BlockingClient;
+use compute_interface::table::is_table;
 use compute_interface::terminal::{ExitStatus, print, print_error};
 use serde::Serialize;
 
@@ -115,6 +116,9 @@ pub fn offer(
 }
 
 fn respond(responses: &[PriceResponse], json: bool) -> anyhow::Result<ExitStatus> {
+    if is_table(json) && matches!(responses, [PriceResponse::Offer(_), ..]) {
+        return print(show::history(responses).as_bytes()).map(|()| ExitStatus::Done);
+    }
     let shown: Result<Vec<String>, serde_json::Error> = if json {
         responses.iter().map(serde_json::to_string).collect()
     } else {

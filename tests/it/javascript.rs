@@ -57,7 +57,8 @@ fn v8_checks_proofs_for_the_command_line() {
     verify(&format!("{job} --engines v8")).is(
         2,
         "",
-        "error: the engine `v8` needs a proof, and `data` is none; name the proof first\n",
+        "error: the engine `v8` needs a proof, and `data` is none; to check it, name the proof \
+        beside it: `data.proof`\n",
     );
     let mut without = here.command(format!("compute verify data.proof {job}").split(' '));
     without.args(["--engines", "v8"]).env("PATH", here.path("."));

@@ -59,6 +59,7 @@ mod short_commands;
 mod split;
 mod startup;
 mod store;
+mod terminal;
 mod tutorial;
 mod interruptions;
 mod verify;

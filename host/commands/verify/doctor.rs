@@ -12,6 +12,8 @@ use compute_agents::{Runtimes, StoredRuntime};
 use compute_base::digest::Digest;
 use compute_batch::{Session, warn_of_weak_confinement};
 use compute_interface::figures::counted;
+use compute_interface::table::Heading::{Number, Status, Text};
+use compute_interface::table::ListWriter;
 use compute_interface::terminal::progress_bar;
 use compute_rerun::{GuestReader, Verifier};
 use compute_sandbox::isolation::{Isolation, WorkerPool};
@@ -73,12 +75,20 @@ pub fn doctor(args: &DoctorArgs, session: &Session) -> anyhow::Result<ExitStatus
         });
         print(format!("{object:#}\n").as_bytes())?;
     } else {
+        let mut table = ListWriter::new(
+            false,
+            &[Text("guest"), Status("verdict"), Text("result"), Number("gas"), Number("time")],
+        );
         for found in &diagnosis.matrices {
             let came_to = found.cells.first().map_or_else(String::new, matrix::cell);
             let verdict = if found.agrees() { "agree" } else { "disagree" };
-            print(format!("{:24} {verdict:8} {came_to}\n", found.guests.concat()).as_bytes())?;
+            let line = format!("{:24} {verdict:8} {came_to}", found.guests.concat());
+            let mut cells = vec![found.guests.concat(), verdict.to_owned()];
+            cells.extend(found.cells.first().and_then(matrix::figures).into_iter().flatten());
+            table.add(&Value::Null, &line, cells)?;
             print_refusals(found);
         }
+        table.finish()?;
         for (what, lacks) in [("compiler", &missing), ("guests", &guests_lack)] {
             let confined = match lacks.as_slice() {
                 [] => "confined".to_owned(),

@@ -6,6 +6,7 @@ use std::path::Path;
 use anyhow::{Context as _, ensure};
 use indicatif::ProgressBar;
 
+use super::programs::hint_at_proof;
 use super::show::print_verdict_text;
 use super::{BAR, VerifyArgs};
 use crate::proof_args::{JobArgs, ProofArgs};
@@ -15,6 +16,7 @@ use compute_compare::{
     Aspect, Cell, ComparedGuest, ComparedInput, Comparison, ComparisonReport, Matrix,
     ReportOptions, RunCount,
 };
+use compute_interface::color;
 use compute_interface::terminal::progress_bar;
 use compute_rerun::{GuestReader, JobInputs, NamedGuest, Verifier};
 use compute_sandbox::EngineKind;
@@ -28,6 +30,7 @@ pub fn compare(
     session: &Session,
 ) -> anyhow::Result<ExitStatus> {
     let (name, ProofArgs { job, model, python, key, .. }) = (&args.paths[0], &args.proof);
+    let hint = hint_at_proof(name);
     for (option, is_given) in [
         ("--model", model.is_some()),
         ("--answer", args.answer.is_some()),
@@ -39,9 +42,14 @@ pub fn compare(
         ("the engine `v8`", args.engines.as_ref().is_some_and(|given| given.v8)),
     ] {
         let name = name.display();
-        ensure!(!is_given, "{option} needs a proof, and `{name}` is none; name the proof first");
+        let remedy = hint.as_deref().unwrap_or("name the proof first");
+        ensure!(!is_given, "{option} needs a proof, and `{name}` is none; {remedy}");
     }
     slice.metadata().with_context(|| format!("cannot open slice `{}`", name.display()))?;
+    if let Some(hint) = hint.filter(|_| job.modules.is_empty()) {
+        ensure!(Workload::of_file(name).is_some(), "`{}` is no proof; {hint}", name.display());
+        print_error("note", &hint);
+    }
     let guests = guests(job, name, &guest::caching_reader(session)?)?;
     let verifier = &guest::verifier(session).on_all_cores();
     let config = session.node.config()?;
@@ -92,11 +100,11 @@ pub fn compare(
             );
         }
         let engines = engines.iter().map(|engine| engine.name()).collect::<Vec<_>>().join(", ");
-        let verdict = match end_of(&found) {
+        let verdict = color::verdict(match end_of(&found) {
             ExitStatus::Done => "agree",
             ExitStatus::No => "disagree",
             _ => "unverifiable",
-        };
+        });
         print_verdict_text(&format!(
             "{verdict}: {} runs and {jobs} at once on {engines}\n",
             args.runs

@@ -64,8 +64,11 @@ impl VerifyArgs {
         Ok(())
     }
 
-    /// Points to `compare` if the user has named a guest, and the first path is no proof.
+    /// Adds a remedy if the first path is no proof: the proof beside it, or `compare` for a guest.
     pub(super) fn without_proof(&self, error: anyhow::Error) -> anyhow::Error {
+        if let Some(hint) = hint_at_proof(&self.paths[0]) {
+            return anyhow!("{error:#}; {hint}");
+        }
         if self.proof.job.modules.is_empty() && self.proof.python.is_none() {
             return error;
         }
@@ -93,4 +96,14 @@ impl VerifyArgs {
 
 fn is_proof(path: &Path) -> bool {
     (path.is_file() || path.is_dir()) && PathKind::of(path) != PathKind::Other
+}
+
+/// Suggests the proof or the pack beside an output.
+pub fn hint_at_proof(output: &Path) -> Option<String> {
+    let name = output.to_str()?;
+    let stems = [Some(name), name.strip_suffix(".output")].into_iter().flatten();
+    let mut proofs =
+        stems.flat_map(|stem| [".proof", ".proof.zip"].map(|end| format!("{stem}{end}")));
+    let proof = proofs.find(|proof| Path::new(proof).is_file())?;
+    Some(format!("to check it, name the proof beside it: `{proof}`"))
 }

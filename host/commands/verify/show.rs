@@ -6,6 +6,7 @@ use super::VerifyArgs;
 use crate::verdict::exit_status;
 use crate::{ExitStatus, print, print_error, printable};
 use compute_agents::{OutsideChange, OutsideChangeKind};
+use compute_interface::color;
 use compute_interface::terminal::is_broken_pipe;
 use compute_slices::verdict::Verdict;
 use compute_verifier::pack::UnpackedFiles;
@@ -23,6 +24,9 @@ const ONE_PASS: &str = "the model generates this completion; it was verified in 
 /// A verdict for programs and for people.
 pub struct VerdictLine {
     pub object: Value,
+    /// The file and the verdict, escaped and in colour.
+    head: String,
+    /// The text after the verdict.
     pub text: String,
     pub end: ExitStatus,
 }
@@ -37,12 +41,18 @@ impl VerdictLine {
         if let Some(file) = file {
             object["file"] = json!(file);
         }
-        let words: Vec<_> = [file, Some(verdict.word()), why].into_iter().flatten().collect();
-        Self { object, text: words.join(": "), end: exit_status(verdict) }
+        let file = file.map(|file| printable(file) + ": ").unwrap_or_default();
+        let head = file + &color::verdict(verdict.word());
+        let text = why.map(|why| format!(": {why}")).unwrap_or_default();
+        Self { object, head, text, end: exit_status(verdict) }
     }
 
     pub fn print(&self, args: &VerifyArgs) -> anyhow::Result<ExitStatus> {
-        let line = if args.json { self.object.to_string() } else { printable(&self.text) };
+        let line = if args.json {
+            self.object.to_string()
+        } else {
+            self.head.clone() + &printable(&self.text)
+        };
         print_verdict_text(&format!("{line}\n")).map(|()| self.end)
     }
 }

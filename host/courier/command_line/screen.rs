@@ -2,11 +2,13 @@
 
 use std::collections::HashSet;
 use std::io::{self, Write as _};
+use std::mem::{Discriminant, discriminant};
 
+use compute_interface::table::{ListWriter, is_table};
 use compute_interface::terminal::{ExitStatus, print, print_error, progress_bar};
 use indicatif::ProgressBar;
 
-use super::show;
+use super::{rows, show};
 use crate::FlushEvent;
 use crate::args::CourierCommand;
 use crate::commands::INTERRUPTED;
@@ -25,6 +27,8 @@ pub struct Screen {
     /// True if dead receipts are only notes, beside the pending ones on standard output.
     notes_dead: bool,
     bar: Option<ProgressBar>,
+    /// The unfinished table on a terminal, and the kind of its events.
+    table: Option<(Discriminant<CourierEvent>, ListWriter)>,
     /// Causes of failures that were shown, each with its peer.
     causes: HashSet<(Option<KeyName>, String)>,
     /// Exit status of the command, from the events so far.
@@ -40,6 +44,7 @@ impl Screen {
             counts_dead,
             notes_dead,
             bar: None,
+            table: None,
             causes: HashSet::new(),
             end: Ok(ExitStatus::Done),
         }
@@ -72,6 +77,18 @@ impl Screen {
             _ => {}
         }
         if !self.json && self.repeats_cause(&event) {
+            return;
+        }
+        let kind = discriminant(&event);
+        if self.table.as_ref().is_some_and(|(open, _)| *open != kind) {
+            self.finish_table();
+        }
+        if let Some((headings, rows)) = is_table(self.json).then(|| rows::of(&event)).flatten() {
+            let (_, table) =
+                self.table.get_or_insert_with(|| (kind, ListWriter::new(false, headings)));
+            if let Err(error) = rows.into_iter().try_for_each(|row| table.add_row(row)) {
+                self.end = Err(error);
+            }
             return;
         }
         let shown = if self.json { show::json(&event) } else { show::text(&event) };
@@ -124,7 +141,14 @@ impl Screen {
         }
     }
 
-    pub fn finish(&self) {
+    fn finish_table(&mut self) {
+        if let Some(Err(error)) = self.table.take().map(|(_, table)| table.finish()) {
+            self.end = Err(error);
+        }
+    }
+
+    pub fn finish(&mut self) {
+        self.finish_table();
         self.bar.iter().for_each(ProgressBar::finish_and_clear);
         let _ = io::stdout().flush();
     }

@@ -14,6 +14,7 @@ use crate::key::{KeyOwner, KnownKeys, PublicKey};
 use crate::store::FsckReport;
 use crate::wire::{Acknowledgement, BundleName, Receipt, ReceiptState};
 use crate::{FlushEvent, Peers, Summary};
+use compute_interface::color;
 
 pub enum Table {
     /// A line on standard output.
@@ -160,7 +161,7 @@ fn summed_up(summary: &Summary) -> String {
 }
 
 /// Formats a time relative to now.
-fn from_now(unix_ms: u64) -> String {
+pub fn from_now(unix_ms: u64) -> String {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     match Duration::from_millis(unix_ms).checked_sub(now) {
         Some(wait) if wait >= Duration::from_secs(1) => {
@@ -302,7 +303,7 @@ pub fn verified(
     ];
     let lines: String =
         lines.iter().map(|(name, value)| format!("  {name:<11}{}\n", printable(value))).collect();
-    format!("{}: valid\n{lines}", printable(&name))
+    format!("{}: {}\n{lines}", printable(&name), color::verdict("valid"))
 }
 
 pub fn fsck(report: &FsckReport, json: bool) -> String {

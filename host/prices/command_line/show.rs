@@ -5,6 +5,8 @@ use std::time::Duration;
 use super::PriceResponse;
 use crate::base::time::timestamp;
 use crate::{Band, Bands, Quantile, RecordedOffer};
+use compute_interface::table::Heading::{Number, Text};
+use compute_interface::table::aligned;
 
 pub fn text(response: &PriceResponse) -> String {
     match response {
@@ -25,6 +27,15 @@ pub fn text(response: &PriceResponse) -> String {
             format!("{}  {:>16}  {}", timestamp(offer.time_ms), offer.price, offer.provider)
         }
     }
+}
+
+/// Formats offers for a terminal.
+pub fn history(responses: &[PriceResponse]) -> String {
+    let rows = responses.iter().filter_map(|response| {
+        let PriceResponse::Offer(offer) = response else { return None };
+        Some(vec![timestamp(offer.time_ms), offer.price.to_string(), offer.provider.to_string()])
+    });
+    aligned(&[Text("time"), Number("price"), Text("provider")], &rows.collect::<Vec<_>>())
 }
 
 fn table(bands: &Bands) -> String {
