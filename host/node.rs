@@ -29,7 +29,7 @@ use crate::interface::pools::ServicePools;
 use crate::job::Tenant;
 use crate::job::Workload;
 use crate::key::{KeyError, Keyring, Signer};
-use crate::models::{self, Models};
+use crate::models::Models;
 use crate::modules::{
     self, CompiledCode, LaterCompiler, Modules, ModulesError, Recompile, StoredModules,
 };
@@ -145,7 +145,6 @@ impl Node {
             upload_bytes_max,
             pools,
             stopping,
-            run_section: models::page::prompt_and_completion,
         }
     }
 }

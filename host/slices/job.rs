@@ -16,6 +16,7 @@ pub use self::allowance::{AMPLE, Allowance, LimitsChoice, limits_of};
 use self::asset_file::bytes_of;
 pub use self::asset_file::{ASSETS_BYTES_MAX, COPIED_BYTES_MAX, MappedTrees, open_asset};
 pub use self::policy::{Placement, Policy, PolicyChoice, PolicyError};
+pub(crate) use self::slice::FILE_NAME_BYTES_MAX;
 #[doc(hidden)]
 pub use self::slice::parts::{SlicePart, digest_of_prefix};
 pub use self::slice::{OpenSlice, Slice, SliceError};

@@ -1,8 +1,8 @@
 //! Slices: everything that runs a guest on a slice of data, and proves the result.
 //!
 //! `job` describes what to run, `modules` stores and compiles programs, `runner` computes each
-//! result once and signs it, and `queue` accepts tasks that outlive the process. `routes` and
-//! `page` serve all of it. The modules are in reading order, and each uses only those above it.
+//! result once and signs it, and `queue` accepts tasks that outlive the process. `routes`
+//! serves all of it. The modules are in reading order, and each uses only those above it.
 
 use compute_base::{self as base, key, storage};
 use compute_proof as proof;
@@ -39,10 +39,8 @@ pub mod export;
 /// Metrics of slices, tasks and modules.
 pub mod metrics;
 /// Errors as responses of the HTTP API.
-mod problems;
+pub mod problems;
 /// Log lines about guests that failed.
 pub mod incidents;
 /// Routes of the HTTP API.
 pub mod routes;
-/// Parts of the web UI, and its documents about runs.
-pub mod page;

@@ -261,6 +261,16 @@ impl Modules {
         Ok(Admitted::passed(&self.gate, bytes))
     }
 
+    /// Returns the gate's report on a module, and the limits that it applied.
+    #[doc(hidden)]
+    pub fn report(
+        &self,
+        _permit: &CompilerPermit,
+        wasm: &[u8],
+    ) -> Result<(crate::sandbox::GateReport, &GateLimits), ModulesError> {
+        Ok((self.compiler.report(&self.gate, wasm)?, &self.gate))
+    }
+
     /// Returns the program of `guest`. A compilation runs in the owner's tenant.
     pub fn program(&self, guest: WorkloadGuest<'_>) -> Result<Program, Arc<ModulesError>> {
         self.program_for(guest, &Tenant::OWNER)

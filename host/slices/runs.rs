@@ -7,6 +7,7 @@ mod position;
 mod operations;
 mod page;
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use compute_interface::auth::Caller;
@@ -16,15 +17,16 @@ pub use self::operations::{
     CancelRun, ListRuns, ListSlices, PAGE_RUNS_MAX, RetryRun, RunPage, ShowRun, ShownRun,
 };
 use self::position::NotAPosition;
-pub(crate) use self::position::RunPosition;
+pub use self::position::RunPosition;
 use self::queues::ListedTask;
 pub use self::queues::{AnyQueue, ListedEnd, ListedKind, TaskFile};
 pub use self::summary::{RunState, RunSummary};
 use crate::digest::Digest;
 use crate::job::{Allowance, LimitsChoice, SliceId, Tenant, Workload};
 use crate::modules::{ModuleKey, ModuleView, NotAName, StoredError};
+use crate::proof::SliceProof;
 use crate::queue::TaskStoreError;
-use crate::runner::WorkloadRunner;
+use crate::runner::{ProofStore, WorkloadRunner};
 use crate::storage::StorageError;
 use crate::tasks::SliceQueue;
 
@@ -75,8 +77,8 @@ impl NodeRuns {
         Self { slices, queues: std::iter::once(first).chain(others).collect() }
     }
 
-    /// Returns the task or run whose id is `id`, or the only one whose id begins with it. Reads the
-    /// disk.
+    /// Returns the task or run whose id is `id`, or the only one whose id or proof id begins with
+    /// it. Reads the disk.
     pub fn show(&self, tenant: &Tenant, id: &str) -> Result<ShownRun, RunsError> {
         if let Some(found) = self.show_exactly(tenant, id)? {
             return Ok(found);
@@ -115,11 +117,31 @@ impl NodeRuns {
         id: &SliceId,
         task: Option<String>,
     ) -> Result<Option<ShownRun>, StorageError> {
+        let Some((proof, log)) = self.slices.runner().logged(tenant, id)? else { return Ok(None) };
+        let summary = RunSummary { task, ..self.summary(tenant, &proof, &log)? };
+        Ok(Some(ShownRun { summary, log: Some(String::from_utf8_lossy(&log).into_owned()) }))
+    }
+
+    fn summary(
+        &self,
+        tenant: &Tenant,
+        proof: &SliceProof,
+        log: &[u8],
+    ) -> Result<RunSummary, StorageError> {
         let runner = self.slices.runner();
-        Ok(runner.logged(tenant, id)?.map(|(proof, log)| ShownRun {
-            summary: RunSummary { task, ..RunSummary::of_run(runner, &proof, &log) },
-            log: Some(String::from_utf8_lossy(&log).into_owned()),
-        }))
+        let file_name = runner.store().map(|store| store.file_name(tenant, proof.slice_id()));
+        Ok(RunSummary {
+            file_name: file_name.transpose()?.flatten(),
+            token: tenant.token().map(str::to_owned),
+            ..RunSummary::of_run(runner, proof, log)
+        })
+    }
+
+    /// Returns the tenants that have runs, or tasks that have not ended.
+    pub fn tenants(&self) -> Result<HashSet<Tenant>, StorageError> {
+        let stored = self.slices.runner().store().map(ProofStore::tenants).transpose()?;
+        let queued = self.queues.iter().flat_map(|queue| queue.tenants());
+        Ok(stored.into_iter().flatten().chain(queued).collect())
     }
 
     /// Returns the task of any kind whose id is `id`. Reads the disk.

@@ -6,7 +6,6 @@ use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::pools::ServicePools;
 use compute_interface::problem::HttpProblem;
-use maud::Markup;
 use tokio::sync::watch;
 
 use crate::assets::UploadedAssets;
@@ -16,12 +15,11 @@ use crate::defaults::RunDefaults;
 use crate::handlers::HandlerStore;
 use crate::job::Tenant;
 use crate::modules::{ModuleView, StoredError};
-use crate::proof::SliceProof;
 use crate::runner::WorkloadRunner;
 use crate::runs::NodeRuns;
 use crate::tasks::SliceQueue;
 
-/// The slices of a node. `routes` and `page` have its routes.
+/// The slices of a node.
 #[derive(Clone)]
 pub struct SliceService {
     pub runner: WorkloadRunner,
@@ -36,8 +34,6 @@ pub struct SliceService {
     pub pools: ServicePools,
     /// True when the node is to shut down.
     pub stopping: watch::Receiver<bool>,
-    /// Renders what another package adds to the page of a run, above its output.
-    pub run_section: fn(&Self, &Tenant, &SliceProof) -> Option<Markup>,
 }
 
 impl SliceService {

@@ -128,7 +128,11 @@ pub fn run(role: &QueueRole) {
                     let mut upload = queue.begin(&tenant(*number)).expect("the quota has space");
                     upload.write(&slice(*number)).expect("the quota has space");
                     let id = upload
-                        .finish(SliceJob { job: copy.clone(), options: RunOptions::default() })
+                        .finish(SliceJob {
+                            job: copy.clone(),
+                            options: RunOptions::default(),
+                            file_name: None,
+                        })
                         .expect("the quota has space");
                     report(&format!("task {id} {number}"), role.kill);
                 }

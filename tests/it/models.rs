@@ -166,7 +166,7 @@ fn a_stored_model_runs_by_its_name() {
 #[test]
 fn a_token_cannot_tell_that_another_stored_a_prompt() {
     let here = Workplace::new();
-    here.config(tokens(&[("alice", "'run'"), ("bob", "'run'")]));
+    here.config(tokens(&[("alice", "'run'"), ("bob", "'run'"), ("me", "'admin'")]));
     here.node(["compute", "model", "add", alphabet(&here).to_str().unwrap()]).output();
     let node = TestNode::start_in(&here);
     let shows_prompt = |token: &str, store: bool| {
@@ -174,6 +174,8 @@ fn a_token_cannot_tell_that_another_stored_a_prompt() {
         let body = json!({ "model": "alphabet", "messages": messages, "seed": 1, "store": store });
         let line = "POST /v1/chat/completions";
         let id = &request_as(&node, token, line, body.to_string().as_bytes()).headers["slice-id"];
+        let for_admin = get_as(&node, "me", &format!("/runs/{id}/output?token={token}"));
+        assert_eq!(for_admin.status(), if store { 200 } else { 410 });
         [format!("/v1/slices/{id}/input"), format!("/runs/{id}")]
             .map(|path| get_as(&node, token, &path).text().contains("A secret"))
     };

@@ -3,7 +3,9 @@
 
 mod markup;
 pub mod permissions;
+mod assets;
 mod market;
+mod runs;
 
 use std::fmt::Write as _;
 use std::net::TcpListener;
@@ -14,6 +16,9 @@ use serde_json::Value;
 use self::markup::{Element, Markup, unescape};
 use crate::support::fixtures::{FAILING, returning};
 use crate::support::{Message, TestNode, Workplace, root, wait_until};
+
+/// Number of scripts on each page.
+const SCRIPTS: usize = 14;
 
 const PARTS: [&str; 6] = ["overview", "slices", "runs", "modules", "prices", "courier"];
 
@@ -218,45 +223,15 @@ fn the_page_sends_no_request_to_other_servers() {
     }
     assets.sort();
     assets.dedup();
-    assert_eq!(assets.len(), 9);
+    assert_eq!(assets.len(), SCRIPTS + 1);
     for address in assets {
         let text = String::from_utf8(node.get(&address).body).unwrap();
+        let is_code = |line: &&str| !line.trim_start().starts_with(['/', '*']);
+        let text = text.lines().filter(is_code).collect::<Vec<_>>().join("\n");
+        let text = text.replace("http://www.w3.org/1999/xhtml", "a namespace");
+        assert!(!text.contains(".js';"), "{address} has an import without a digest");
         for reach in ["http:", "https:", "//\"", "@import", "url("] {
             assert!(!text.contains(reach), "{address} has {reach}");
-        }
-    }
-}
-
-#[test]
-fn style_and_script_are_cached_until_they_change() {
-    let node = TestNode::start();
-    let page = page_of(&node, &[], "/");
-    let addresses = page.elements.iter().filter_map(|element| match &*element.name {
-        "script" => element.attribute("src"),
-        "link" if element.is("rel", "stylesheet") => element.attribute("href"),
-        _ => None,
-    });
-    for address in addresses {
-        let response = node.get(address);
-        let (path, digest) = address.split_once('?').unwrap();
-        assert_eq!(response.headers["etag"], format!("\"{digest}\""));
-        assert_eq!(blake3::hash(&response.body).to_string(), digest);
-        assert!(response.headers["cache-control"].contains("immutable"), "{address}");
-        assert_eq!(response.headers["x-content-type-options"], "nosniff");
-        let kind = if path.ends_with(".css") {
-            "text/css; charset=utf-8"
-        } else {
-            "text/javascript; charset=utf-8"
-        };
-        assert_eq!(response.headers["content-type"], kind);
-        let known =
-            |tag: &str| node.request(&format!("GET {address}"), &[("if-none-match", tag)], b"");
-        let unchanged = known(&format!("\"other\", W/\"{digest}\""));
-        assert_eq!((unchanged.status(), unchanged.body.len()), (304, 0));
-        assert_eq!(unchanged.headers["etag"], format!("\"{digest}\""));
-        assert_eq!(known("\"other\"").status(), 200);
-        for stale in [path.to_owned(), format!("{path}?{}", "0".repeat(64))] {
-            assert_eq!(node.get(&stale).headers["cache-control"], "no-cache", "{stale}");
         }
     }
 }
@@ -285,7 +260,7 @@ fn untrusted_text_on_the_page_is_escaped() {
         .map(|element| &*element.name)
         .filter(|name| allowed.contains(name))
         .collect();
-    assert_eq!(found, ["script"; 8], "only the scripts of the page itself");
+    assert_eq!(found, ["script"; SCRIPTS], "only the scripts of the page itself");
     for name in names {
         let shown = page.titles_and_texts().any(|text| unescape(text) == name);
         assert!(shown, "{name}");
@@ -298,7 +273,7 @@ fn untrusted_text_on_the_page_is_escaped() {
         assert!(proof.titles_and_texts().any(|text| unescape(text) == name), "{name}");
         assert_eq!(
             proof.elements.iter().filter(|element| element.name == "script").count(),
-            8,
+            SCRIPTS,
             "{name}"
         );
     }
@@ -367,14 +342,15 @@ fn a_run_has_a_page_with_its_reason_and_its_output() {
     let task = node.submit(&[], "module=word-count&id=kept", b"three more words");
     node.finished_task(&[], &task);
     let good = page_of(&node, &[], "/runs/good").text;
-    assert!(good.contains("<td>2</td>"), "the output is a table: {good}");
+    assert!(unescape(&good).contains(node.get("/runs/good/output").text().trim()), "{good}");
     let output = node.get("/runs/good/output");
     assert_eq!(output.headers["content-disposition"], "attachment; filename=\"output\"");
     assert_eq!(output.headers["content-type"], "application/octet-stream");
     let node = node.restart();
     assert!(page_of(&node, &[], "/runs/good").text.contains("the output is no longer in memory"));
     let by_task = page_of(&node, &[], &task.replace("/v1/slices", "/runs")).text;
-    assert!(by_task.contains("<td>3</td>"), "a task's output is kept: {by_task}");
+    let kept = node.get("/runs/kept/output").text();
+    assert!(unescape(&by_task).contains(kept.trim()), "a task's output is kept: {by_task}");
     let found = page_of(&node, &[], "/runs?show=failed&module=failing&id=").text;
     assert!(found.contains("runs/bad") && !found.contains("runs/good"), "{found}");
 }
@@ -441,6 +417,6 @@ fn the_page_says_which_peer_gets_no_bundles_and_why() {
     node.here.run("compute courier send bundle alice --to bob").output();
     wait_until("the page to name the peer", || {
         let part = page_of(&node, &[], "/page/courier").text;
-        part.contains("<th scope=\"row\">bob</th>") && part.contains("data-label=\"Why\"")
+        part.contains("data-label=\"To\">bob</td>") && part.contains("data-label=\"Why\"")
     });
 }

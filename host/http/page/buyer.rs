@@ -9,6 +9,7 @@ use super::accounts::AccountReader;
 use super::bill::{monthly_bill, purpose};
 use super::money::{exact_control, money, tile};
 use super::navigation::UiPage;
+use super::runs;
 use crate::base::program;
 use crate::base::text::printable;
 use crate::base::time::timestamp;
@@ -20,7 +21,6 @@ use crate::interface::page::TableColumn::{Number, Text};
 use crate::interface::page::{empty, heading, table};
 use crate::interface::problem::HttpProblem;
 use crate::interface::query;
-use crate::slices::page::runs;
 
 /// Number of entries on a page.
 const AT_ONCE: u64 = 50;

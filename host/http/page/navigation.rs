@@ -46,7 +46,7 @@ impl UiPage {
         match self {
             Self::Start => ("/", "Start", "Each result comes with a signed proof."),
             Self::Chat => ("/chat", "Chat", "Talk to a model that runs on this node."),
-            Self::Runs => ("/runs", "Runs", "Your runs and tasks, with outputs, logs and proofs."),
+            Self::Runs => ("/runs", "Runs", "Runs and tasks, with outputs, logs and proofs."),
             Self::Sessions => ("/sessions", "Sessions", "The Python that agents have run here."),
             Self::Modules => ("/modules", "Modules", "The WebAssembly programs on this node."),
             Self::Account => ("/account", "Account", "The balance, and each entry that led to it."),

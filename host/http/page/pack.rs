@@ -1,5 +1,4 @@
-//! The route for the pack of a run. It adds what `slices` does not know: videos, split jobs,
-//! runtimes and models.
+//! The route for the pack of a run. It adds videos, split jobs, runtimes and models.
 
 use axum::extract::{Path, Request, State};
 use axum::response::Response;
@@ -7,10 +6,9 @@ use serde::Deserialize;
 use tempfile::NamedTempFile;
 use utoipa::IntoParams;
 
+use super::runs::{PackRequest, RunPack, RunScope};
 use crate::base::private_file;
 use crate::http::AppState;
-use crate::interface::access::Permission;
-use crate::interface::auth::Caller;
 use crate::interface::body::{FormReader, UploadSource, is_form};
 use crate::interface::pools::RequestMemory;
 use crate::interface::problem::HttpProblem;
@@ -20,8 +18,6 @@ use crate::job::{ASSETS_BYTES_MAX, ASSETS_MAX, Tenant};
 use crate::media::VideoProof;
 use crate::proof::{Blob, Job};
 use crate::runs::TaskFile;
-use crate::slices::page::pack::{PackRequest, RunPack};
-use crate::slices::routes::slices::output::EndedRun;
 use crate::slices::routes::slices::upload::{FormAsset, receive_asset};
 use crate::split::SplitProof;
 use crate::verify::{OmittedKind, OmittedPart};
@@ -34,24 +30,30 @@ const FILES_MAX: usize = ASSETS_MAX + 3;
 struct PackQuery {
     /// `true` includes the environment variables, which may be secrets.
     with_env: Option<bool>,
+    /// [`RunScope`] reads it.
+    #[serde(rename = "token")]
+    _token: Option<String>,
 }
 
 /// `POST /runs/{id}/pack`. The body is empty, or a form with the files that the node does not keep.
 pub async fn pack(
     State(state): State<AppState>,
-    caller: Caller,
+    scope: RunScope,
     Path(id): Path<String>,
     request: Request,
 ) -> Result<Response, HttpProblem> {
-    caller.require(Permission::Run)?;
+    let caller = &scope.caller;
     let query = request.uri().query().unwrap_or_default();
-    let PackQuery { with_env } = query::parse(query, &PackQuery::into_params(|| None))?;
+    let PackQuery { with_env, .. } = query::parse(query, &PackQuery::into_params(|| None))?;
     let mut memory = state.pools.memory_of(&caller.tenant)?;
     let files = receive_files(&state, &caller.tenant, request, &mut memory).await?;
     let has_environment = with_env == Some(true);
+    if has_environment && !scope.is_own() {
+        let detail = "only the run's own token gets its environment; leave out `with_env`";
+        return Err(HttpProblem::new(403, "forbidden", detail));
+    }
     let request = PackRequest { files, has_environment, omissible: Vec::new(), memory };
-    let slices = state.slices.clone();
-    slices.read_for(&caller, move |_, tenant| respond(&state, tenant, &id, request)).await?
+    scope.read(state, move |state, scope| respond(state, scope, &id, request)).await
 }
 
 async fn receive_files(
@@ -83,11 +85,12 @@ async fn receive_files(
 
 fn respond(
     state: &AppState,
-    tenant: &Tenant,
+    scope: &RunScope,
     id: &str,
     mut request: PackRequest,
 ) -> Result<Response, HttpProblem> {
     let service = &state.slices;
+    let tenant = &scope.tenant;
     let failed = |error: anyhow::Error| HttpProblem::of_host("store", &error);
     if let Some(task) = service.runs.task(tenant, id)?
         && let Some(proof) = task.queue.open(tenant, &task.id, TaskFile::Proof)?
@@ -120,7 +123,7 @@ fn respond(
         pack.add_result(proof.bytes, Some(output.bytes))?;
         return pack.respond();
     }
-    let run = EndedRun::find(service, tenant, id)?;
+    let run = scope.readable_run(service, id)?;
     request.omissible = stored_parts(state, run.proof(service, tenant)?.job()).map_err(failed)?;
     let mut pack = RunPack::new(service, tenant, request);
     pack.add_run(&run)?;

@@ -71,6 +71,8 @@ impl BatchRequest {
                         false => Slice::from_parts(parts, bytes_max),
                     })
                     .map_err(|error| slice_failure(&name, &error.into()))?;
+                let file_name = name.file_name().map(|name| name.to_string_lossy());
+                let slice = slice.with_file_name(file_name.as_deref());
                 let workload = workload.clone().or_else(|| Workload::of_file(&name));
                 let workload = workload.ok_or_else(|| unknown_workload(&name))?;
                 let job = JobSpec { workload, settings: settings.clone() }.completed();

@@ -17,6 +17,9 @@ use self::parts::{PartList, SlicePart};
 use crate::digest::{Digest, GROUP_BYTES, HashThreads, Tree};
 use crate::sandbox::{HELD_BYTES_MAX, Input, InputError};
 
+/// Longest file name of a slice.
+pub const FILE_NAME_BYTES_MAX: usize = 255;
+
 /// The reason why a slice cannot be used. The message names the file and, if there is one, the
 /// remedy.
 #[derive(Debug, thiserror::Error)]
@@ -57,7 +60,10 @@ impl SliceError {
 
 /// A handle to some input.
 #[derive(Clone)]
-pub struct Slice(ByteSource);
+pub struct Slice {
+    source: ByteSource,
+    file_name: Option<Arc<str>>,
+}
 
 #[derive(Clone)]
 enum ByteSource {
@@ -67,19 +73,37 @@ enum ByteSource {
 }
 
 impl Slice {
+    const fn unnamed(source: ByteSource) -> Self {
+        Self { source, file_name: None }
+    }
+
+    /// Sets the name that is stored beside the proof. It is no part of the job.
+    pub(crate) fn with_file_name(self, name: Option<&str>) -> Self {
+        let name = name.map(|name| &name[..name.floor_char_boundary(FILE_NAME_BYTES_MAX)]);
+        Self { file_name: name.map(Arc::from), ..self }
+    }
+
+    pub(crate) fn file_name(&self) -> Option<Arc<str>> {
+        self.file_name.clone()
+    }
+
     pub fn from_bytes(bytes: impl Into<Arc<[u8]>>) -> Self {
         let bytes = bytes.into();
-        Self(ByteSource::Held { digest: Digest::of(&bytes), bytes, is_confidential: false })
+        Self::unnamed(ByteSource::Held {
+            digest: Digest::of(&bytes),
+            bytes,
+            is_confidential: false,
+        })
     }
 
     /// Creates a slice that the node must not keep on its disk, nor its output.
     pub fn confidential(bytes: impl Into<Arc<[u8]>>) -> Self {
         let bytes = bytes.into();
-        Self(ByteSource::Held { digest: Digest::of(&bytes), bytes, is_confidential: true })
+        Self::unnamed(ByteSource::Held { digest: Digest::of(&bytes), bytes, is_confidential: true })
     }
 
     pub const fn is_confidential(&self) -> bool {
-        matches!(self.0, ByteSource::Held { is_confidential: true, .. })
+        matches!(self.source, ByteSource::Held { is_confidential: true, .. })
     }
 
     /// Creates a handle to a regular file of at most `bytes_max` bytes. The content is not read
@@ -90,17 +114,17 @@ impl Slice {
             Ok(metadata) => checked_len(&path, &metadata, bytes_max)?,
             Err(cause) => return Err(SliceError::Open { path, cause }),
         };
-        Ok(Self(ByteSource::File { path, bytes, bytes_max, expected: None }))
+        Ok(Self::unnamed(ByteSource::File { path, bytes, bytes_max, expected: None }))
     }
 
     pub(crate) fn from_parts(parts: Vec<SlicePart>, bytes_max: u64) -> Result<Self, SliceError> {
-        Ok(Self(ByteSource::Parts(Arc::new(PartList::new(parts, bytes_max)?))))
+        Ok(Self::unnamed(ByteSource::Parts(Arc::new(PartList::new(parts, bytes_max)?))))
     }
 
     /// Sets the expected digest of a file. If its bytes differ, opening it returns
     /// [`SliceError::Changed`].
     pub fn expecting(mut self, digest: Digest) -> Self {
-        if let ByteSource::File { expected, .. } = &mut self.0 {
+        if let ByteSource::File { expected, .. } = &mut self.source {
             *expected = Some(digest);
         }
         self
@@ -108,7 +132,7 @@ impl Slice {
 
     /// Returns the length in bytes at the time when the handle was created.
     pub fn bytes(&self) -> u64 {
-        match &self.0 {
+        match &self.source {
             ByteSource::Held { bytes, .. } => bytes.len() as u64,
             ByteSource::File { bytes, .. } => *bytes,
             ByteSource::Parts(parts) => parts.bytes(),
@@ -116,7 +140,7 @@ impl Slice {
     }
 
     pub fn path(&self) -> Option<&Path> {
-        match &self.0 {
+        match &self.source {
             ByteSource::Held { .. } | ByteSource::Parts(_) => None,
             ByteSource::File { path, .. } => Some(path),
         }
@@ -129,7 +153,7 @@ impl Slice {
         threads: &HashThreads,
         progress: &AtomicU64,
     ) -> Result<OpenSlice, SliceError> {
-        match &self.0 {
+        match &self.source {
             ByteSource::Held { bytes, digest, .. } => {
                 progress.fetch_add(bytes.len() as u64, Ordering::Relaxed);
                 Ok(OpenSlice::new(*digest, SliceContent::Held(bytes.clone())))

@@ -179,8 +179,9 @@ fn run_step(
     let key = (tenant.clone(), id.clone());
     active.identify(&id);
     let pins = core.keep_parts(request, &job);
+    let file_name = request.slice.file_name();
     let reply = match core.flights.join(&key) {
-        FlightRole::Lead(leader) => PendingReply { core, leader, reply, pins },
+        FlightRole::Lead(leader) => PendingReply { core, leader, reply, pins, file_name },
         FlightRole::Follow(follower) => {
             let step = RunStep::JoinedAnother { id, job: job_digest, follower };
             return drop(reply.send(step));

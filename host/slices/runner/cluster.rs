@@ -107,7 +107,7 @@ impl RunPlace {
 impl PendingReply {
     /// Leaves the run to another machine. The caller's task waits for it, without a thread.
     pub fn hand_over(self, run: ClusterRun, known: Option<RunAnswer>) {
-        let Self { core, leader, reply, pins } = self;
+        let Self { core, leader, reply, pins, .. } = self;
         drop(core);
         drop(reply.send(RunStep::Cluster(Box::new(ClusterStep { run, leader, known, pins }))));
     }
@@ -163,6 +163,7 @@ impl ClusterStep {
         bill: Option<&Bill>,
     ) -> Option<Result<RunAnswer, RunError>> {
         let Self { run, leader, known, pins } = self;
+        let file_name = run.request.slice.file_name();
         let result = match cluster.run(run).await {
             ClusterAnswer::Ran(result) => result,
             ClusterAnswer::Deadline => return Some(Err(SandboxError::Deadline.into())),
@@ -171,7 +172,8 @@ impl ClusterStep {
         };
         progress.gas_counter().store(result.proof.claim().gas(), Ordering::Relaxed);
         let (reply, step) = oneshot::channel();
-        PendingReply { core, leader, reply, pins }.persist_and_send(result.into(), known, bill);
+        let reply = PendingReply { core, leader, reply, pins, file_name };
+        reply.persist_and_send(result.into(), known, bill);
         match step.await {
             Ok(RunStep::Done(result)) => Some(result),
             _ => Some(Err(RunError::Lost)),

@@ -155,10 +155,11 @@ impl ProofStore {
             self.remove_list()?;
             let recent = beside.recent.proofs();
             let tenants: Vec<Tenant> = recent.iter().map(|one| tenant_in(&one.name)).collect();
-            let new =
-                recent.iter().zip(&tenants).map(|(RecentProof { proof, log, .. }, tenant)| {
-                    NewProof { log, ..(tenant, proof).into() }
-                });
+            let new = recent.iter().zip(&tenants).map(|(recent, tenant)| NewRecord {
+                new: NewProof { log: &recent.log, ..(tenant, &recent.proof).into() },
+                member_proof: None,
+                file_name: recent.file_name.as_deref(),
+            });
             table.insert(&new.collect::<Vec<_>>())?;
             beside.recent.remove().map_err(StorageError::at(&self.path))?;
         }
@@ -231,6 +232,23 @@ impl ProofStore {
         }
     }
 
+    /// Returns the name of the file whose run has made the proof under `id`.
+    pub(crate) fn file_name(
+        &self,
+        tenant: &Tenant,
+        id: &SliceId,
+    ) -> Result<Option<String>, StorageError> {
+        match self.beside_table(&name(tenant, id)) {
+            Some(recent) => Ok(recent.and_then(|recent| recent.file_name)),
+            None => self.table()?.file_name(tenant, id),
+        }
+    }
+
+    /// Returns the tenants that have had proofs since the store was opened.
+    pub(crate) fn tenants(&self) -> Result<HashSet<Tenant>, StorageError> {
+        self.table()?.tenants()
+    }
+
     /// Returns the earnings that releases without a ledger have recorded.
     pub fn earnings(&self) -> Result<BTreeMap<OwnerName, Earnings>, StorageError> {
         self.table()?.earnings()
@@ -288,12 +306,13 @@ impl ProofStore {
     fn insert_beside(&self, proofs: &[NewRecord<'_>]) -> Result<bool, StorageError> {
         let beside = &mut *self.beside.lock();
         let Some(names) = &beside.names else { return Ok(false) };
-        let recent = proofs.iter().map(|NewRecord { new, member_proof }| {
+        let recent = proofs.iter().map(|NewRecord { new, member_proof, file_name }| {
             let NewProof { tenant, proof, agreement, log } = *new;
             let name = name(tenant, proof.slice_id());
             let is_plain = member_proof.is_none() && agreement.is_none() && !names.may_have(&name);
             let log = stored_part(proof.outcome(), log).into_owned();
-            is_plain.then(|| RecentProof { name, proof: proof.clone(), log })
+            let file_name = file_name.map(str::to_owned);
+            is_plain.then(|| RecentProof { name, proof: proof.clone(), log, file_name })
         });
         match recent.collect::<Option<Vec<_>>>() {
             Some(recent) => beside.recent.add(recent).map_err(StorageError::at(&self.path)),

@@ -38,6 +38,7 @@ pub struct PendingReply {
     pub reply: oneshot::Sender<RunStep>,
     /// Keep the job's texts from eviction until its proof is stored.
     pub pins: Vec<Arc<Digest>>,
+    pub file_name: Option<Arc<str>>,
 }
 
 impl PendingReply {
@@ -77,6 +78,7 @@ impl PendingReply {
 }
 
 /// The result of a run.
+#[expect(clippy::large_enum_variant, reason = "both variants are large, and short-lived")]
 pub enum FinishedResult {
     /// A result of this node, not signed yet.
     Own(UnsignedResult),
@@ -260,6 +262,7 @@ fn finish(finished: Vec<FinishedRun>) {
                 log: &result.log,
             },
             member_proof: result.member_proof.as_deref(),
+            file_name: reply.file_name.as_deref(),
         })
         .collect();
     // The earnings come first: after a crash between both writes, a slice runs and earns again.

@@ -33,9 +33,12 @@ pub struct ListRuns {
     #[arg(long, value_name = "NAME|DIGEST")]
     #[param(value_type = Option<NameSchema>)]
     pub module: Option<String>,
-    /// Show only ids that begin so, of slices or of tasks
+    /// Show only ids that begin so, of slices or of tasks; from 8 digits on, also of proofs
     #[arg(long, value_name = "ID")]
     pub id: Option<String>,
+    /// Show only runs whose file name or arguments contain this text, in any case
+    #[arg(long, value_name = "TEXT")]
+    pub search: Option<String>,
     /// Earliest start, in milliseconds since 1970.
     #[arg(skip)]
     #[param(maximum = 9_223_372_036_854_775_807_u64)]

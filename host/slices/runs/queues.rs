@@ -24,6 +24,10 @@ pub trait ListedKind: TaskKind {
 
     fn workload(task: &Self::Task) -> Workload;
 
+    fn file_name(_task: &Self::Task) -> Option<String> {
+        None
+    }
+
     fn end(outcome: &Self::Outcome) -> ListedEnd<'_>;
 
     /// Opens a file of a task that has ended as [`ListedEnd::Files`].
@@ -80,6 +84,9 @@ pub struct ListedTask {
 pub trait AnyQueue: Send + Sync {
     fn name(&self) -> &'static str;
 
+    /// Returns the tenants of the tasks that have not ended.
+    fn tenants(&self) -> HashSet<Tenant>;
+
     /// Returns the numbers and ids of the tasks that have not ended, like [`ListedKind::ended`].
     fn unfinished(&self, tenant: &Tenant, before: u64) -> Vec<(u64, TaskId)>;
 
@@ -122,6 +129,10 @@ impl<K: ListedKind> AnyQueue for Queue<K> {
         K::NAME
     }
 
+    fn tenants(&self) -> HashSet<Tenant> {
+        self.live(|_| true).into_iter().map(|task| task.tenant).collect()
+    }
+
     fn unfinished(&self, tenant: &Tenant, before: u64) -> Vec<(u64, TaskId)> {
         let live = self.live(|owner| owner == tenant).into_iter();
         live.filter(|task| task.number < before).map(|task| (task.number, task.id)).collect()
@@ -143,6 +154,8 @@ impl<K: ListedKind> AnyQueue for Queue<K> {
             kind: K::NAME.to_owned(),
             task: Some(id.to_string()),
             module: self.runner().modules().name_of(&module, workload.name()),
+            file_name: K::file_name(&status.known.task),
+            token: tenant.token().map(str::to_owned),
             reason: status.shortfall,
             cost: status.cost,
             input_bytes: status.known.input_bytes,
@@ -225,6 +238,10 @@ impl ListedKind for SliceKind {
 
     fn workload(task: &Task) -> Workload {
         task.workload.into()
+    }
+
+    fn file_name(task: &Task) -> Option<String> {
+        task.file_name.clone()
     }
 
     fn end(outcome: &TaskOutcome) -> ListedEnd<'_> {

@@ -29,6 +29,13 @@ pub struct RunSummary {
     pub state: RunState,
     /// Name of the module, or its digest if it has none.
     pub module: String,
+    /// Name of the input's file. Equal files share one run, which has the name of the first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub file_name: Option<String>,
+    /// The token that has requested it; only the node itself knows.
+    #[serde(skip)]
+    pub token: Option<String>,
     /// Code of the outcome, or of the error if there was no run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -103,6 +110,8 @@ impl RunSummary {
             kind: slice_kind(),
             slice_id: Some(proof.slice_id().as_str().to_owned()),
             task: None,
+            file_name: None,
+            token: None,
             state: RunState::Done,
             module: runner.modules().name_of(&job.module, &job.workload),
             outcome: Some(outcome.code().0.to_owned()),

@@ -24,6 +24,7 @@ pub struct SliceKind {
 pub struct SliceJob {
     pub job: JobSpec,
     pub options: RunOptions,
+    pub file_name: Option<String>,
 }
 
 impl TaskKind for SliceKind {
@@ -59,7 +60,7 @@ impl TaskKind for SliceKind {
     fn accept(
         &self,
         new: &NewTask,
-        SliceJob { job, options }: SliceJob,
+        SliceJob { job, options, file_name }: SliceJob,
         slice: BlobWriter,
     ) -> Result<u64, TaskStoreError> {
         let task = Task {
@@ -68,6 +69,7 @@ impl TaskKind for SliceKind {
             limits: job.settings.limits,
             options: RunOptions { tenant: new.tenant.clone(), ..options },
             accepted_ms: new.accepted_ms,
+            file_name,
         };
         self.store.accept(&task, &job.settings, slice)
     }
@@ -144,7 +146,8 @@ impl TaskKind for SliceKind {
             reuse: Reuse::Never,
             ..options
         };
-        Ok((SliceJob { job, options }, slice))
+        let file_name = slice.file_name().as_deref().map(str::to_owned);
+        Ok((SliceJob { job, options, file_name }, slice))
     }
 
     fn held_bytes(&self) -> u64 {

@@ -210,9 +210,9 @@ impl TaskStore {
     pub fn request(&self, id: &TaskId) -> Result<RunRequest, TaskStoreError> {
         let known = self.task(id)?.ok_or(TaskStoreError::TaskDamaged { id: *id })?;
         let (settings, slice) = self.content(id)?;
-        let Task { workload, options, .. } = known.task;
+        let Task { workload, options, file_name, .. } = known.task;
         let job = JobSpec { workload: workload.into(), settings };
-        Ok(RunRequest { job, slice, options })
+        Ok(RunRequest { job, slice: slice.with_file_name(file_name.as_deref()), options })
     }
 
     /// Appends bytes to a slice that is being uploaded.
@@ -247,7 +247,7 @@ impl TaskStore {
         let record = TaskRecord::new(task, arguments, slice);
         let insert = |_: &TaskIndex, change: &mut TaskChange| {
             let number = change.tally.accepted;
-            change.batch.insert(record_key(number), encode(&record));
+            change.batch.insert(record_key(number), record.to_bytes());
             change.insert_pieces(ASSETS, number, arguments, &arguments_inline);
             change.insert_pieces(SLICE, number, slice, &slice_inline);
             change.tally.accepted += 1;
@@ -391,7 +391,7 @@ impl TaskStore {
                 record.set_output(*part);
                 change.insert_pieces(OUTPUT, number, *part, held);
             }
-            change.batch.insert(record_key(number), encode(&record));
+            change.batch.insert(record_key(number), record.to_bytes());
             change.tally.ended += 1;
             change.tally.waiting = change.tally.waiting.saturating_sub(1);
             change.tally.finished += 1;
@@ -463,7 +463,7 @@ impl TaskStore {
                 change.remove_pieces(number, &record);
             }
             match eviction.what {
-                Evicted::Bytes => change.batch.insert(record_key(number), encode(&record)),
+                Evicted::Bytes => change.batch.insert(record_key(number), record.to_bytes()),
                 Evicted::Entry => change.batch.remove(record_key(number)),
             }
         }

@@ -48,6 +48,7 @@ pub struct Task {
     pub limits: Limits,
     pub options: RunOptions,
     pub accepted_ms: u64,
+    pub file_name: Option<String>,
 }
 
 /// A stored output of a guest.

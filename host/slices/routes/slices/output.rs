@@ -107,7 +107,7 @@ impl EndedRun {
 }
 
 /// Opens a file of a task or a run. Reads the disk.
-fn open(
+pub fn open(
     service: &SliceService,
     tenant: &Tenant,
     id: &str,

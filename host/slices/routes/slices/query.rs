@@ -14,8 +14,8 @@ use super::super::remedy::Remedies;
 use super::super::schema::ReferenceWorkloadSchema;
 use super::upload::FormAsset;
 use crate::job::{
-    Allowance, COPIED_BYTES_MAX, JobSpec, LimitsChoice, PolicyChoice, Reuse, RunOptions,
-    RunSettings, SliceId, USER_NAMES, Workload, WorldChoice,
+    Allowance, COPIED_BYTES_MAX, FILE_NAME_BYTES_MAX, JobSpec, LimitsChoice, PolicyChoice, Reuse,
+    RunOptions, RunSettings, SliceId, USER_NAMES, Workload, WorldChoice,
 };
 use crate::policy_warning::PolicyWarning;
 use crate::proof::{self, world_of};
@@ -55,6 +55,8 @@ struct GuestQuery {
     /// Slice id; by default the digest of everything that decides the result.
     #[param(value_type = Option<SliceIdSchema>)]
     id: Option<String>,
+    /// Name by which people find the run; at most 255 bytes. It is no part of the job or the proof.
+    file_name: Option<String>,
     /// Argument for the guest; may be repeated.
     #[serde(rename = "arg")]
     #[param(style = Form, explode, required = false)]
@@ -92,6 +94,7 @@ pub struct RequestHead {
     /// The job without its arguments and assets.
     job: JobSpec,
     pub options: RunOptions,
+    pub file_name: Option<String>,
     pub warning: Option<PolicyWarning>,
     /// Arguments of the query. Arguments of the body follow them.
     args: Vec<Vec<u8>>,
@@ -124,13 +127,18 @@ impl SliceQuery {
             policy: defaults.policy(&caller.tenant, &policy, runner)?,
             priority: Priority::Background,
         };
+        let file_name = guest.file_name.filter(|name| !name.is_empty());
+        if file_name.as_ref().is_some_and(|name| name.len() > FILE_NAME_BYTES_MAX) {
+            let detail = format!("`file_name` is longer than {FILE_NAME_BYTES_MAX} bytes");
+            return Err(HttpProblem::malformed(detail));
+        }
         let asset_names = guest.asset_names;
         let world = world.or(WorldSettings { asset_names, ..WorldSettings::default() });
         let args = guest.args.into_iter().map(String::into_bytes).collect();
         let settings = RunSettings { limits, world: world.into(), ..RunSettings::default() };
         let job = JobSpec { workload, settings };
         let must_succeed = guest.fail == Some(true);
-        Ok(RequestHead { job, options, warning, args, must_succeed, allowance })
+        Ok(RequestHead { job, options, file_name, warning, args, must_succeed, allowance })
     }
 }
 

@@ -24,6 +24,7 @@ pub struct RecentProof {
     pub name: Vec<u8>,
     pub proof: SliceProof,
     pub log: Vec<u8>,
+    pub file_name: Option<String>,
 }
 
 impl RecentProof {
@@ -40,7 +41,18 @@ impl RecentProof {
         let (name, rest) = rest.split_at_checked(u32::from_le_bytes(*name_bytes) as usize)?;
         let (proof, log) = rest.split_at_checked(u32::from_le_bytes(*proof_bytes) as usize)?;
         let proof = SliceProof::from_stored_bytes(proof).ok()?;
-        Some(Self { name: name.to_owned(), proof, log: log.to_owned() })
+        Some(Self { name: name.to_owned(), proof, log: log.to_owned(), file_name: None })
+    }
+
+    /// Returns the record of the proof, and then that of the file name.
+    fn to_records(&self) -> impl Iterator<Item = Vec<u8>> {
+        let record = |name: &String| [&self.file_name_head(), name.as_bytes()].concat();
+        std::iter::once(self.to_bytes()).chain(self.file_name.as_ref().map(record))
+    }
+
+    /// The record of a file name has an empty proof, so releases up to 0.4.0 skip it.
+    fn file_name_head(&self) -> Vec<u8> {
+        [&(self.name.len() as u32).to_le_bytes()[..], &[0; 4], &self.name].concat()
     }
 }
 
@@ -61,11 +73,16 @@ impl RecentProofs {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             file => Some(file?),
         };
-        let (mut bytes, mut proofs) = (0, vec![]);
+        let (mut bytes, mut proofs) = (0, Vec::<RecentProof>::new());
         if let Some(file) = &file {
             bytes = file.metadata()?.len();
             for record in RecordIter::new(framing(), file.try_clone()?, 0, bytes) {
-                if let LogRecord::Whole { payload, .. } = record? {
+                let LogRecord::Whole { payload, .. } = record? else { continue };
+                if let Some(last) = proofs.last_mut()
+                    && let Some(name) = payload.strip_prefix(&*last.file_name_head())
+                {
+                    last.file_name = Some(String::from_utf8_lossy(name).into_owned());
+                } else {
                     proofs.extend(RecentProof::from_bytes(&payload));
                 }
             }
@@ -85,7 +102,7 @@ impl RecentProofs {
 
     /// Adds proofs, and returns when they are on disk. Returns `false` if they do not fit.
     pub fn add(&mut self, new: Vec<RecentProof>) -> io::Result<bool> {
-        let records: Vec<Vec<u8>> = new.iter().map(RecentProof::to_bytes).collect();
+        let records: Vec<Vec<u8>> = new.iter().flat_map(RecentProof::to_records).collect();
         let is_long = records.iter().any(|record| record.len() > RECORD_BYTES_MAX);
         if is_long || (self.proofs.len() + new.len()) as u64 > self.proofs_max {
             return Ok(false);

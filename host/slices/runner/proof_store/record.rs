@@ -12,11 +12,12 @@ const MAGIC: &[u8; 8] = b"SLCNODE1";
 pub struct NewRecord<'a> {
     pub new: NewProof<'a>,
     pub member_proof: Option<&'a SliceProof>,
+    pub file_name: Option<&'a str>,
 }
 
 impl<'a, P: Into<NewProof<'a>>> From<P> for NewRecord<'a> {
     fn from(new: P) -> Self {
-        Self { new: new.into(), member_proof: None }
+        Self { new: new.into(), member_proof: None, file_name: None }
     }
 }
 

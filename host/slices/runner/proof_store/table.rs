@@ -4,7 +4,7 @@
 
 mod logs;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::Path;
 
 use parking_lot::Mutex;
@@ -23,6 +23,8 @@ const VERSION: u8 = 1;
 const PROOF_PREFIX: u8 = b'p';
 /// `s` + u64 sequence number, big-endian -> name. Proofs in order of arrival.
 const SEQUENCE_PREFIX: u8 = b's';
+/// `f` + u64 sequence number, big-endian -> name of the slice's file.
+const FILE_NAME_PREFIX: u8 = b'f';
 /// `e` + owner -> [`Earnings`] of the owner.
 const EARNINGS_PREFIX: u8 = b'e';
 /// Proofs per batch.
@@ -41,6 +43,8 @@ struct NextProof {
     /// The proofs of each tenant, by sequence number. `None` until somebody needs them, and after a
     /// failed write.
     retention: Option<Retention<Tenant, ()>>,
+    /// The tenants that `retention` has had.
+    tenants: HashSet<Tenant>,
 }
 
 impl NextProof {
@@ -48,7 +52,7 @@ impl NextProof {
         let last = database.prefixed(&[SEQUENCE_PREFIX]).next_back().transpose()?;
         let sequence = last.map_or(0, |(key, _)| number(&key[1..]) + 1);
         database.set_flushed(sequence);
-        Ok(Self { sequence, retention: None })
+        Ok(Self { sequence, retention: None, tenants: HashSet::new() })
     }
 
     fn retention(
@@ -57,7 +61,7 @@ impl NextProof {
     ) -> Result<&mut Retention<Tenant, ()>, StorageError> {
         let retention = match self.retention.take() {
             Some(retention) => retention,
-            None => read_retention(database)?,
+            None => read_retention(database, &mut self.tenants)?,
         };
         Ok(self.retention.insert(retention))
     }
@@ -124,9 +128,25 @@ impl ProofTable {
 
     /// Returns the log of the run that a stored proof is about; an empty one if it was evicted.
     pub fn log(&self, tenant: &Tenant, proof: &SliceProof) -> Result<Vec<u8>, StorageError> {
-        let value = self.database.get(&proof_key(&name(tenant, proof.slice_id())))?;
-        let sequence = value.as_deref().and_then(|value| value.get(..8));
-        sequence.map_or(Ok(Vec::new()), |sequence| logs::read(&self.database, number(sequence)))
+        let sequence = self.sequence_of(tenant, proof.slice_id())?;
+        sequence.map_or(Ok(Vec::new()), |sequence| logs::read(&self.database, sequence))
+    }
+
+    pub fn file_name(&self, tenant: &Tenant, id: &SliceId) -> Result<Option<String>, StorageError> {
+        let Some(sequence) = self.sequence_of(tenant, id)? else { return Ok(None) };
+        let name = self.database.get(&file_name_key(sequence))?;
+        Ok(name.map(|name| String::from_utf8_lossy(&name).into_owned()))
+    }
+
+    fn sequence_of(&self, tenant: &Tenant, id: &SliceId) -> Result<Option<u64>, StorageError> {
+        let value = self.database.get(&proof_key(&name(tenant, id)))?;
+        Ok(value.as_deref().and_then(|value| value.get(..8)).map(number))
+    }
+
+    pub fn tenants(&self) -> Result<HashSet<Tenant>, StorageError> {
+        let mut next = self.next.lock();
+        next.retention(&self.database)?;
+        Ok(next.tenants.clone())
     }
 
     /// Returns the earnings that releases without a ledger have recorded.
@@ -221,12 +241,17 @@ impl ProofTable {
             };
             if let Some(older) = older {
                 batch.remove(&sequence_key(older));
+                batch.remove(file_name_key(older));
                 let freed = retention.remove(tenant, older, Evicted::Entry);
                 logs::remove(&mut batch, older, freed.bytes);
             }
             batch.insert(key, value);
             batch.insert(&sequence_key(sequence), &*name);
             names.insert(sequence, name);
+            next.tenants.insert(tenant.clone());
+            if let Some(file_name) = record.file_name {
+                batch.insert(file_name_key(sequence), file_name.as_bytes());
+            }
             let log = logs::stored_part(proof.outcome(), log);
             logs::insert(&mut batch, sequence, &log);
             retention.add(tenant, sequence, (), log.len() as u64);
@@ -246,27 +271,38 @@ impl ProofTable {
                 batch.remove(proof_key(&name));
             }
             batch.remove(&sequence_key(eviction.number));
+            batch.remove(file_name_key(eviction.number));
         }
         self.database.apply(batch)?;
-        *next = NextProof { sequence, retention: Some(retention) };
+        next.sequence = sequence;
+        next.retention = Some(retention);
         Ok(sequence.saturating_sub(1))
     }
 }
 
 /// Reads the stored proofs of each tenant, and the lengths of their logs.
-fn read_retention(database: &Database) -> Result<Retention<Tenant, ()>, StorageError> {
+fn read_retention(
+    database: &Database,
+    tenants: &mut HashSet<Tenant>,
+) -> Result<Retention<Tenant, ()>, StorageError> {
     let (mut retention, lengths) = (Retention::default(), logs::lengths(database)?);
     for pair in database.prefixed(&[SEQUENCE_PREFIX]) {
         let (key, name) = pair?;
         let sequence = number(&key[1..]);
         let log_bytes = lengths.get(&sequence).copied().unwrap_or(0);
-        retention.add(&tenant_in(&name), sequence, (), log_bytes);
+        let tenant = tenant_in(&name);
+        retention.add(&tenant, sequence, (), log_bytes);
+        tenants.insert(tenant);
     }
     Ok(retention)
 }
 
 fn proof_key(name: &[u8]) -> Vec<u8> {
     [&[PROOF_PREFIX], name].concat()
+}
+
+fn file_name_key(sequence: u64) -> Vec<u8> {
+    [&[FILE_NAME_PREFIX][..], &sequence.to_be_bytes()].concat()
 }
 
 fn sequence_key(sequence: u64) -> [u8; 9] {

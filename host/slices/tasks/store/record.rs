@@ -11,7 +11,7 @@ use crate::job::{OWNERS_MAX, OwnerName, Placement, Policy, Reuse, RunOptions, Te
 use crate::limits::Limits;
 use crate::queue::TaskId;
 use crate::sandbox::{Outcome, Priority};
-use crate::storage::{JournalState, default_at_end};
+use crate::storage::{JournalState, default_at_end, encode, encode_as};
 use crate::tasks::task::{Task, TaskOutcome, TaskWorkload};
 
 /// Counts of records, to detect missing ones.
@@ -39,6 +39,9 @@ impl JournalState for TasksState {
         self.changes
     }
 }
+
+/// Version of a record with a file name.
+const NAMED_VERSION: u8 = 3;
 
 /// Bits of [`TaskRecord::packed_options`]. The first program wrote only `RUN_AGAIN`.
 const RUN_AGAIN: u8 = 1;
@@ -83,6 +86,8 @@ pub struct TaskRecord {
     /// Whether the input is still stored although the task has ended.
     #[serde(deserialize_with = "default_at_end")]
     pub keeps_input: bool,
+    #[serde(deserialize_with = "default_at_end", skip_serializing_if = "Option::is_none")]
+    file_name: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -115,7 +120,13 @@ impl TaskRecord {
             audit_one_in: task.options.policy.audit_one_in,
             price_max: task.options.policy.price_max,
             keeps_input: false,
+            file_name: task.file_name.clone(),
         }
+    }
+
+    /// Releases up to 0.4.0 can read a record without a file name.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        if self.file_name.is_some() { encode_as(NAMED_VERSION, self) } else { encode(self) }
     }
 
     /// Returns `None` if a stored name is invalid.
@@ -144,6 +155,7 @@ impl TaskRecord {
             limits: self.limits,
             options,
             accepted_ms: self.accepted_ms,
+            file_name: self.file_name.clone(),
         })
     }
 
@@ -211,7 +223,7 @@ mod tests {
     use super::*;
     use crate::digest::Digest;
     use crate::proof::Blob;
-    use crate::storage::{decode, encode};
+    use crate::storage::decode;
 
     /// The program that wrote the former record knew no owners and no audits.
     #[test]

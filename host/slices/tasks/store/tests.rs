@@ -35,6 +35,7 @@ fn refused(directory: &Path) -> String {
 
 fn task(number: u8) -> Task {
     Task {
+        file_name: None,
         id: TaskId::from_bytes([number; 16]),
         workload: TaskWorkload::Transcode,
         limits: Limits::DEFAULT,

@@ -6,22 +6,23 @@ use axum::http::header::{
 use axum::response::{IntoResponse as _, Response};
 
 use super::proof::file_name;
+use super::scope::RunScope;
 use crate::digest::Digest;
-use crate::export::{Packed, PackedFile, extension_of};
+use crate::interface::problem::HttpProblem;
 use crate::job::Tenant;
 use crate::proof::Job;
-use crate::routes::slices::media::media_type;
-use crate::routes::slices::output::EndedRun;
-use crate::service::SliceService;
-use compute_interface::problem::HttpProblem;
+use crate::slices::export::{Packed, PackedFile, extension_of};
+use crate::slices::routes::slices::media::media_type;
+use crate::slices::service::SliceService;
 
 /// Longest output in a page that the node makes; `node proof page` takes longer ones.
 const OUTPUT_BYTES_MAX: u64 = 32 << 20;
 
 /// Returns the page of the run `id`. The node keeps no inputs but prompts, so the page's script
 /// adds the original.
-pub fn page(service: &SliceService, tenant: &Tenant, id: &str) -> Result<Response, HttpProblem> {
-    let run = EndedRun::find(service, tenant, id)?;
+pub fn page(service: &SliceService, scope: &RunScope, id: &str) -> Result<Response, HttpProblem> {
+    let tenant = &scope.tenant;
+    let run = scope.readable_run(service, id)?;
     let proof = run.proof(service, tenant)?;
     let job = proof.job();
     let mut packed = Packed { title: file_name(&proof), ..Packed::default() };
@@ -41,7 +42,10 @@ pub fn page(service: &SliceService, tenant: &Tenant, id: &str) -> Result<Respons
         add("input".to_owned(), input);
     }
     packed.args = kept_text(service, tenant, &job.args).unwrap_or_default();
-    packed.environment = kept_text(service, tenant, &job.world.environment).unwrap_or_default();
+    // Variables may be secrets.
+    if scope.is_own() {
+        packed.environment = kept_text(service, tenant, &job.world.environment).unwrap_or_default();
+    }
     packed.files.extend(kept_module(service, job)?);
     let saved = format!("attachment; filename=\"{}.html\"", file_name(&proof));
     let headers = [

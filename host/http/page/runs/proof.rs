@@ -2,14 +2,15 @@
 
 use maud::{Markup, html};
 
-use super::runs::address;
+use super::list::address;
+use super::scope::RunScope;
 use crate::base::text::printable;
 use crate::base::time::timestamp;
 use crate::digest::Digest;
+use crate::interface::figures::{bytes, count, duration_us, long};
+use crate::interface::negotiate::{JSON, PROOF};
 use crate::proof::{Blob, SliceProof};
 use crate::sandbox::Outcome;
-use compute_interface::figures::{bytes, count, duration_us, long};
-use compute_interface::negotiate::{JSON, PROOF};
 
 /// Digits of a digest in a file name; enough to distinguish files.
 const FILE_NAME_DIGITS: usize = 16;
@@ -20,21 +21,26 @@ pub fn file_name(proof: &SliceProof) -> String {
 }
 
 /// Renders all fields of one proof, in the order of its canonical bytes.
-pub fn details(proof: &SliceProof) -> Markup {
+pub fn details(proof: &SliceProof, scope: &RunScope) -> Markup {
     let (job, observed) = (proof.job(), proof.observed());
     let json = serde_json::to_string_pretty(&proof.to_json()).unwrap_or_default();
     let json = json.lines().map(printable).collect::<Vec<_>>().join("\n");
     let file = file_name(proof);
-    let source = address("/v1/proofs/", proof.slice_id().as_str());
+    let id = proof.slice_id().as_str();
+    let source = address("/v1/proofs/", id);
+    let link = address("../runs/", id) + "/proof" + &scope.query();
+    let link = html! { p { a href=(link) download={ (file) ".proof" } { "Download the proof" } } };
     html! {
         p .actions.scripted {
             button type="button" data-copy="proof-json" { "Copy the JSON" }
-            button type="button" data-download=(source) data-accept=(PROOF)
-                data-file={ (file) ".proof" } { "Download the proof" }
-            button type="button" data-download=(source) data-accept=(JSON)
-                data-file={ (file) ".json" } { "Download the JSON" }
+            @if scope.is_own() {
+                button type="button" data-download=(source) data-accept=(PROOF)
+                    data-file={ (file) ".proof" } { "Download the proof" }
+                button type="button" data-download=(source) data-accept=(JSON)
+                    data-file={ (file) ".json" } { "Download the JSON" }
+            }
         }
-        noscript { p { a href={ ".." (source) } download={ (file) ".json" } { "Download the JSON" } } }
+        @if scope.is_own() { noscript { (link) } } @else { (link) }
         table .record {
             caption { "Signed claim" }
             tbody {

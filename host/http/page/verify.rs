@@ -17,13 +17,14 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde::Deserialize;
 
-use super::of_query;
+use super::runs::of_query;
 use crate::digest::Digest;
-use crate::export::page;
+use crate::http::AppState;
+use crate::interface::negotiate::WASM;
+use crate::interface::problem::HttpProblem;
 use crate::job::{Tenant, built_in};
-use crate::service::SliceService;
-use compute_interface::negotiate::WASM;
-use compute_interface::problem::HttpProblem;
+use crate::slices::export::page;
+use crate::slices::service::SliceService;
 
 /// The page, compressed once. Most of it is compressed code in base64.
 static COMPRESSED: LazyLock<Vec<u8>> = LazyLock::new(|| {
@@ -40,7 +41,7 @@ pub struct VerifyQuery {
 /// `GET /verify`. With `?module=DIGEST`, returns a module that comes with the program or with an
 /// earlier one, which the page needs for their proofs. Such modules are no secrets.
 pub async fn verify(
-    State(service): State<SliceService>,
+    State(state): State<AppState>,
     query: Result<Query<VerifyQuery>, QueryRejection>,
     headers: HeaderMap,
 ) -> Result<Response, HttpProblem> {
@@ -51,7 +52,7 @@ pub async fn verify(
             ("text/html; charset=utf-8", Cow::Borrowed(page().as_bytes()), gzip)
         }
         Some(digest) => {
-            let (plain, gzip) = find(service, digest).await?.ok_or_else(|| {
+            let (plain, gzip) = find(state.slices, digest).await?.ok_or_else(|| {
                 let detail = format!("no module {digest} comes with this program");
                 HttpProblem::new(404, "no_such_module", detail)
             })?;

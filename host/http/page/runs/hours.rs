@@ -4,13 +4,13 @@
 use maud::{Markup, html};
 
 use crate::base::time::timestamp;
+use crate::interface::chart::{ChartBar, bar_chart};
+use crate::interface::figures::{count, counted, duration_us};
+use crate::interface::page::TableColumn::{Number, Text};
+use crate::interface::page::table;
+use crate::interface::problem::HttpProblem;
 use crate::job::Tenant;
-use crate::service::SliceService;
-use compute_interface::chart::{ChartBar, bar_chart};
-use compute_interface::figures::{count, counted, duration_us};
-use compute_interface::page::TableColumn::{Number, Text};
-use compute_interface::page::table;
-use compute_interface::problem::HttpProblem;
+use crate::slices::service::SliceService;
 
 const HOUR_MS: u64 = 3_600_000;
 const HOURS: usize = 24;
@@ -26,10 +26,10 @@ struct Hour {
 }
 
 /// Draws the hours of the clock, the oldest first.
-pub fn figure(service: &SliceService, tenant: &Tenant) -> Result<Markup, HttpProblem> {
+pub fn figure(service: &SliceService, tenants: &[Tenant]) -> Result<Markup, HttpProblem> {
     let first = (service.now_ms() / HOUR_MS).saturating_sub(HOURS as u64 - 1);
     let mut hours = vec![Hour::default(); HOURS];
-    for proof in service.runner.newest(tenant, u64::MAX).take(RUNS_MAX) {
+    for proof in service.runs.newest_proofs(tenants).take(RUNS_MAX) {
         let (_, proof) = proof?;
         let observed = proof.observed();
         let Some(at) = (observed.started_unix_ms / HOUR_MS).checked_sub(first) else { break };

@@ -12,18 +12,18 @@ use flate2::read::GzDecoder;
 use super::buyer::{kept_module, kept_text, media_name};
 use crate::base::{private_file, program};
 use crate::digest::Digest;
-use crate::export::{EntrySource, JobFileSupply, OmittedKind, OmittedPart, PackBuilder};
+use crate::interface::disk::refused;
+use crate::interface::pools::RequestMemory;
+use crate::interface::problem::HttpProblem;
+use crate::interface::response::{ContentLocation, ImmutableContent, with_reservation};
 use crate::job::{Asset, Tenant};
 use crate::proof::{Blob, Job, SliceProof, likely_args};
-use crate::routes::slices::output::EndedRun;
-use crate::routes::slices::upload::FormAsset;
 use crate::sandbox::{ArchiveContent, is_file_name, read_archive};
-use crate::service::SliceService;
+use crate::slices::export::{EntrySource, JobFileSupply, OmittedKind, OmittedPart, PackBuilder};
+use crate::slices::routes::slices::output::EndedRun;
+use crate::slices::routes::slices::upload::FormAsset;
+use crate::slices::service::SliceService;
 use crate::storage::digest_of;
-use compute_interface::disk::refused;
-use compute_interface::pools::RequestMemory;
-use compute_interface::problem::HttpProblem;
-use compute_interface::response::{ContentLocation, ImmutableContent, with_reservation};
 use compute_layout::{JobFile, JobFileRole, ResultLayout, is_tree};
 
 /// First bytes of an output that tell its media type.
@@ -47,8 +47,7 @@ pub struct RunPack<'a> {
     service: &'a SliceService,
     tenant: &'a Tenant,
     request: PackRequest,
-    /// A directory has no content.
-    pack: PackBuilder<Option<ContentLocation>>,
+    pack: PackBuilder<PackedContent>,
 }
 
 impl<'a> RunPack<'a> {
@@ -75,7 +74,7 @@ impl<'a> RunPack<'a> {
     }
 
     pub fn add_file(&mut self, name: impl AsRef<Path>, content: ContentLocation) {
-        self.pack.entries.insert(name.as_ref().display().to_string(), Some(content));
+        self.pack.entries.insert(name.as_ref().display().to_string(), PackedContent(Some(content)));
     }
 
     pub fn add_input(&mut self, blob: Blob) -> Result<(), HttpProblem> {
@@ -140,7 +139,7 @@ impl<'a> RunPack<'a> {
         for (path, file) in files {
             let name = format!("{}/{path}", top.display());
             let content = (!name.ends_with('/')).then_some(ContentLocation::Memory(file));
-            self.pack.entries.insert(name, content);
+            self.pack.entries.insert(name, PackedContent(content));
         }
         Ok(())
     }
@@ -159,7 +158,8 @@ impl<'a> RunPack<'a> {
             } else if is_secret {
                 JobFileSupply::Omitted { kind: OmittedKind::Environment, source: String::new() }
             } else if let Some(bytes) = self.find_job_file(job, file)? {
-                JobFileSupply::Included { name, content: Some(ContentLocation::Memory(bytes)) }
+                let content = PackedContent(Some(ContentLocation::Memory(bytes)));
+                JobFileSupply::Included { name, content }
             } else {
                 JobFileSupply::Missing(format!("the job's `{name}`"))
             };
@@ -230,13 +230,16 @@ impl<'a> RunPack<'a> {
     }
 }
 
-impl EntrySource for Option<ContentLocation> {
+/// A directory has no content.
+struct PackedContent(Option<ContentLocation>);
+
+impl EntrySource for PackedContent {
     fn bytes(&self) -> u64 {
-        self.as_ref().map_or(0, ContentLocation::size)
+        self.0.as_ref().map_or(0, ContentLocation::size)
     }
 
     fn open(&self) -> io::Result<Option<Box<dyn Read + '_>>> {
-        Ok(match self {
+        Ok(match &self.0 {
             None => None,
             Some(ContentLocation::Memory(all)) => Some(Box::new(&all[..])),
             Some(ContentLocation::File { file, bytes }) => {

@@ -4,16 +4,16 @@ use std::time::SystemTime;
 
 use maud::{Markup, html};
 
+use super::list::{module, table};
 use super::run::{gas, usual_gas};
-use super::runs::{module, table};
 use crate::base::time::unix_ms;
+use crate::interface::access::Permission;
+use crate::interface::auth::Caller;
+use crate::interface::figures::{ago, bar, bytes, count, short};
+use crate::interface::problem::HttpProblem;
 use crate::runner::ActiveRun;
 use crate::runs::{ListRuns, RunState};
-use crate::service::SliceService;
-use compute_interface::access::Permission;
-use compute_interface::auth::Caller;
-use compute_interface::figures::{ago, bar, bytes, count, short};
-use compute_interface::problem::HttpProblem;
+use crate::slices::service::SliceService;
 
 /// Limit on the waiting tasks that the web UI shows.
 const WAITING_MAX: usize = 10;
@@ -34,7 +34,7 @@ pub fn render(service: &SliceService, caller: &Caller) -> Result<Markup, HttpPro
             (running_table(service, &running, sees_all, now_ms)?)
         }
         @if !waiting.runs.is_empty() {
-            (table("Waiting, the newest first", &waiting.runs, now_ms))
+            (table("Waiting, the newest first", &waiting.runs, caller, now_ms))
             @if waiting.next.is_some() { p { a href="runs?show=waiting" { "All waiting tasks" } } }
         } @else if !sees_all {
             p .none { "No slice of yours is waiting." }
