@@ -28,6 +28,8 @@ PROGRAMS = {
 }
 # Licences of the C libraries, which belong to no crate.
 C_LIBRARIES = ROOT / "workloads/lib/codecs-sys/licenses"
+# Libraries of the web UI, each with a file NAME.LICENSE.
+SCRIPTS = ROOT / "host/http/page/scripts/vendor"
 LICENSE = re.compile(r"(un)?licen[cs]e|copying|copyright|notice|patents", re.IGNORECASE)
 # For packages whose authors have left out the text.
 MIT = """\
@@ -137,6 +139,8 @@ def licenses() -> str:
             users[text].append(name)
     for file in sorted(C_LIBRARIES.iterdir()):
         users[file.read_text().strip("\n")].append(file.name)
+    for file in sorted(SCRIPTS.glob("*.LICENSE")):
+        users[file.read_text().strip()].append(file.stem)
     sections = [TITLE + listed(apache), (ROOT / "LICENSE").read_text()]
     sections += [f"{listed(names)}\n{text}\n" for text, names in users.items()]
     return f"\n{'-' * 80}\n\n".join(sections)

@@ -207,12 +207,17 @@ pub fn name_of_file(file: &Path) -> anyhow::Result<ModuleName> {
         return Err(refusal("it is not a regular file"));
     }
     let name = file.file_name().unwrap_or_default().to_string_lossy();
-    let name = name.to_ascii_lowercase().replace([' ', '@'], "-");
+    default_name(&name).map_err(|why| refusal(&why))
+}
+
+/// Returns the name of a module whose file has this name, or the reason why it gets none.
+pub fn default_name(file_name: &str) -> Result<ModuleName, String> {
+    let name = file_name.to_ascii_lowercase().replace([' ', '@'], "-");
     let name = name.strip_suffix(".wasm").or_else(|| name.strip_suffix(".wat")).unwrap_or(&name);
     if built_in_named(name).is_some() || KnownProgram::named(name).is_some() {
-        return Err(refusal(&format!("it would replace the node's own `{name}`")));
+        return Err(format!("it would replace the node's own `{name}`"));
     }
-    name.parse::<ModuleName>().map_err(|error| refusal(&error.to_string()))
+    name.parse::<ModuleName>().map_err(|error| error.to_string())
 }
 
 /// Reads a module in any format.

@@ -4,7 +4,8 @@
 
 mod engines;
 mod waiting;
-mod report;
+/// The gate's report on a module, for people and programs.
+pub mod report;
 /// Guests of the command line, and what reads and verifies them.
 pub mod guest;
 mod program;

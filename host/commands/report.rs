@@ -35,7 +35,8 @@ pub fn text(file: &Path, report: &GateReport, limits: &GateLimits) -> String {
     text
 }
 
-fn facts(report: &GateReport, limits: &GateLimits) -> Vec<(&'static str, String)> {
+/// Returns the measurements of a module, each with its label.
+pub fn facts(report: &GateReport, limits: &GateLimits) -> Vec<(&'static str, String)> {
     let memory = report.memory_pages.map_or_else(
         || "none".to_owned(),
         |(pages, max)| {

@@ -3,9 +3,6 @@
 use compute_interface::page::{field, offer};
 use maud::{Markup, html};
 
-/// Path and text of the script of [`offers`].
-pub const SCRIPT: (&str, &str) = ("/page/media.js", include_str!("page/media.js"));
-
 /// Renders an offer for each kind of media.
 pub fn offers() -> Markup {
     let kinds = [

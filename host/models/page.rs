@@ -18,9 +18,6 @@ use compute_proof::SliceProof;
 use compute_slices::job::{Conventions, Tenant};
 use compute_slices::service::SliceService;
 
-/// Path and text of the script of [`chat`] and [`offers`].
-pub const SCRIPT: (&str, &str) = ("/page/models.js", include_str!("page/models.js"));
-
 /// Most models that a form offers.
 const MODELS_MAX: usize = 100;
 

@@ -12,34 +12,49 @@ use axum::response::{IntoResponse, Response};
 
 use crate::digest::Digest;
 use crate::interface::problem::HttpProblem;
-use crate::{media, models, slices};
+
+const STYLE: &str =
+    concat!(include_str!("../../../javascript/page/shared.css"), include_str!("style.css"));
 
 /// File that is compiled into this program.
 pub struct PageAsset {
     pub path: &'static str,
-    text: &'static str,
+    text: String,
     digest: String,
     /// The address below `/`.
     pub address: String,
 }
 
-/// The style, and the scripts in the order in which they run. The first three are public.
-pub static ASSETS: LazyLock<[PageAsset; 9]> = LazyLock::new(|| {
+/// The style and the scripts, each after those that it imports. The first three are public.
+pub static ASSETS: LazyLock<Vec<PageAsset>> = LazyLock::new(|| {
     let files = [
-        ("/page/style.css", include_str!("style.css")),
-        ("/page/script.js", include_str!("script.js")),
-        ("/page/sign-in.js", include_str!("sign-in.js")),
-        ("/page/costs.js", include_str!("costs.js")),
-        ("/page/drop.js", include_str!("drop.js")),
-        ("/page/accounts.js", include_str!("accounts.js")),
-        slices::page::form::SCRIPT,
-        media::page::SCRIPT,
-        models::page::SCRIPT,
+        ("/page/style.css", STYLE),
+        ("/page/script.js", include_str!("scripts/script.js")),
+        ("/page/sign-in.js", include_str!("scripts/sign-in.js")),
+        ("/page/vendor/idiomorph.js", include_str!("scripts/vendor/idiomorph.js")),
+        ("/page/live.js", include_str!("scripts/live.js")),
+        ("/page/costs.js", include_str!("scripts/costs.js")),
+        ("/page/verify.js", include_str!("scripts/verify.js")),
+        ("/page/cards.js", include_str!("scripts/cards.js")),
+        ("/page/drop.js", include_str!("scripts/drop.js")),
+        ("/page/accounts.js", include_str!("scripts/accounts.js")),
+        ("/page/run.js", include_str!("scripts/run.js")),
+        ("/page/upload.js", include_str!("scripts/upload.js")),
+        ("/page/run-page.js", include_str!("scripts/run-page.js")),
+        ("/page/media.js", include_str!("scripts/media.js")),
+        ("/page/models.js", include_str!("scripts/models.js")),
     ];
-    files.map(|(path, text)| {
+    let mut assets: Vec<PageAsset> = Vec::new();
+    for (path, source) in files {
+        // An import has the digest too: a browser runs a module once for each of its addresses.
+        let text = assets.iter().fold(source.to_owned(), |text, PageAsset { path, digest, .. }| {
+            let import = path.replace("/page/", "from './");
+            text.replace(&import, &format!("{import}?{digest}"))
+        });
         let digest = Digest::of(text.as_bytes()).to_string();
-        PageAsset { path, text, address: format!("{}?{digest}", &path[1..]), digest }
-    })
+        assets.push(PageAsset { path, text, address: format!("{}?{digest}", &path[1..]), digest });
+    }
+    assets
 });
 
 /// Serves an asset.
@@ -50,7 +65,7 @@ pub async fn asset(uri: Uri, headers: HeaderMap) -> Result<Response, HttpProblem
 }
 
 impl PageAsset {
-    fn respond(&self, uri: &Uri, headers: &HeaderMap) -> Response {
+    fn respond(&'static self, uri: &Uri, headers: &HeaderMap) -> Response {
         let tag = format!("\"{}\"", self.digest);
         // Any other address will have other content after an update.
         let is_immutable = uri.query() == Some(&self.digest);
@@ -73,7 +88,7 @@ impl PageAsset {
         if is_cached {
             (StatusCode::NOT_MODIFIED, fixed, [(ETAG, tag)]).into_response()
         } else {
-            (fixed, [(ETAG, tag)], self.text).into_response()
+            (fixed, [(ETAG, tag)], self.text.as_str()).into_response()
         }
     }
 }

@@ -25,7 +25,7 @@ pub fn frame(state: &AppState, caller: &Caller, page: UiPage, document: &Documen
     html! {
         (DOCTYPE)
         html lang="en" {
-            (head(title, root, &*ASSETS))
+            (head(title, root, &ASSETS))
             body data-unit=[unit] data-prices=[prices] {
                 a .skip href="#main" { "Skip to the content" }
                 header {
@@ -77,7 +77,7 @@ fn head(title: &str, root: &str, assets: &[PageAsset]) -> Markup {
             title { (title) " – Node" }
             link rel="icon" href=(ICON);
             link rel="stylesheet" href={ (root) (assets[0].address) };
-            @for script in &assets[1..] { script src={ (root) (script.address) } defer {} }
+            @for script in &assets[1..] { script type="module" src={ (root) (script.address) } {} }
         }
     }
 }

@@ -6,7 +6,7 @@ use crate::http::AppState;
 use crate::interface::access::Permission;
 use crate::interface::auth::Caller;
 use crate::interface::page::offer;
-use crate::{media, models, slices};
+use crate::{media, models};
 
 /// Renders the drop area, the offers that the caller may use, and the place for their results.
 pub fn drop_area(state: &AppState, caller: &Caller) -> Markup {
@@ -18,7 +18,7 @@ pub fn drop_area(state: &AppState, caller: &Caller) -> Markup {
         div #drop .scripted {
             p { strong { "Drop files here" } }
             p .note {
-                @if may_run { "Images, audio, video, tables, text, " }
+                @if may_run { "Images, audio, video, tables, text, Python scripts, " }
                 @if caller.may(Permission::Upload) { "modules, " }
                 @if may_run || caller.may(Permission::Upload) { "or a proof" } @else { "A proof" }
             }
@@ -27,12 +27,13 @@ pub fn drop_area(state: &AppState, caller: &Caller) -> Markup {
         }
         p #chosen role="status" {}
         div #offers {
-            (offer("proof", "proof", "Verify the proof", &check))
-            (slices::page::modules::upload_offer(caller))
+            (offer("proof", "proof archive", "Verify the proof", &check))
+            (super::modules::upload_offer(caller))
             @if may_run {
+                (super::form::script_offer(state, caller))
                 (media::page::offers())
                 (models::page::offers(&state.models))
-                (slices::page::form::run_offer(&state.slices, caller))
+                (super::form::run_offer(state, caller))
             }
         }
         p #progress role="status" {}

@@ -42,7 +42,13 @@ impl DisputeJudge {
         Self { reader, verifier, permits }
     }
 
-    pub(super) async fn permit(&self, tenant: &Tenant) -> Result<Permit<Tenant>, HttpProblem> {
+    /// Returns the means of a rerun, for the holder of a permit.
+    pub const fn engines(&self, _permit: &Permit<Tenant>) -> (&GuestReader, &Verifier) {
+        (&self.reader, &self.verifier)
+    }
+
+    /// Waits for the turn of a tenant to run a job again.
+    pub async fn permit(&self, tenant: &Tenant) -> Result<Permit<Tenant>, HttpProblem> {
         Ok(self.permits.acquire(tenant).await.map_err(|_| ShareRefused)?)
     }
 
