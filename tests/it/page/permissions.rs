@@ -119,7 +119,8 @@ fn module_pages_and_backtraces_need_their_permissions() {
         node.request(&format!("POST {path}"), &[("authorization", &token)], body.as_bytes())
     };
     let traps = r#"(module (memory (export "memory") 1)
-        (func $culprit (export "run") (result i32) unreachable))"#;
+        (func $culprit (result i32) unreachable)
+        (func (export "run") (result i32) (call $culprit)))"#;
     assert_eq!(post("alice", "/v1/modules?name=traps", traps).status(), 201);
     assert!(page_as(&node, "alice", "/modules/traps").text.contains("1 pages of 64 KiB"));
     assert_eq!(get_as(&node, "alice", "/modules/none").status(), 404);
@@ -174,7 +175,7 @@ fn a_token_sees_only_its_own_data() {
     for (token, can_remove) in [("alice", true), ("bob", false), ("dave", true)] {
         let page = page_as(&node, token, "/page/modules");
         assert_eq!(
-            page.elements.iter().any(|element| element.attribute("data-remove").is_some()),
+            page.elements.iter().any(|element| element.is("data-method", "DELETE")),
             can_remove,
             "{token}"
         );
