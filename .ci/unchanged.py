@@ -24,7 +24,9 @@ import tomllib
 sys.path.append(str(Path(__file__).resolve().parents[1] / "workloads"))
 from sources import Table, as_dependency, reached
 
-BROWSER_PACKAGES = [f"host/{name}" for name in "primitives matmul decoder meter lower link world proof layout view".split()]
+BROWSER_PACKAGES = [
+    f"host/{name}" for name in "primitives matmul decoder meter lower link world proof layout view".split()
+]
 
 # All files that a step reads, as Git pathspecs. A step that is not here always runs.
 FILES = {

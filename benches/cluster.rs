@@ -266,7 +266,10 @@ async fn slow_line(server: &NatsServer, is_test: bool) {
         let (runner, key) = (front.runner.clone(), key.clone());
         let request = RunRequest::new(Workload::Transcode, slice);
         let run = async move { runner.run(request).await.unwrap().result.member_proof.clone() };
-        async move { tokio::spawn(run).await.unwrap().is_some_and(|it| it.signer().to_string() == key) }
+        async move {
+            let proof = tokio::spawn(run).await.unwrap();
+            proof.is_some_and(|proof| proof.signer().to_string() == key)
+        }
     };
     let there = stream::iter(0..count).map(run).buffer_unordered(256);
     let there = there.filter(|is_there| std::future::ready(*is_there)).count().await;

@@ -218,7 +218,7 @@ mod tests {
 
     #[test]
     fn a_claim_names_only_the_script_that_ran() {
-        let [python, quickjs, _, runtime] = &INTERPRETERS;
+        let [python, quickjs, .., runtime] = &INTERPRETERS;
         for (known, args, given) in [
             (runtime, "/runtime/main.py stdout a", ", given the script `job/main.py` and `a`,"),
             (runtime, "/runtime/main.py", ""),

@@ -153,6 +153,10 @@ impl SplitHead {
         args: Vec<Vec<u8>>,
         assets: Vec<FormAsset>,
     ) -> Result<SplitOrder, HttpProblem> {
+        if self.map.file_name.is_some() {
+            let detail = "a job of many parts keeps no `file_name`; leave it out";
+            return Err(HttpProblem::malformed(detail));
+        }
         let (map, options) = self.map.with_body(args, assets);
         check_tree(&map.settings)?;
         if options.id.is_some() || map.settings.world.output == OutputSource::Tree {

@@ -198,8 +198,7 @@ fn the_page_sends_no_request_to_other_servers() {
     for path in &paths {
         let page = page_of(&node, &[], path);
         for element in &page.elements {
-            for name in
-                ["href", "src", "action", "poster", "srcset", "data-download", "data-post"]
+            for name in ["href", "src", "action", "poster", "srcset", "data-download", "data-post"]
             {
                 let Some(address) = element.attribute(name) else { continue };
                 let is_here = address.starts_with('/') && !address.starts_with("//");
