@@ -124,6 +124,18 @@ class DaskTest(unittest.TestCase):
         self.assertEqual(names, [".p.done", "p.proof"])
         self.check(verify_files(**self.call | {"guest": "transcode", "output": None}), 1)
 
+    def test_runs_have_the_names_of_their_objects(self) -> None:
+        objects = {".hidden.csv": b"h", ".hidden.csv.output": b"o"}
+        objects |= {"a/sales.csv": b"a", "b/sales.csv": b"b"}
+        self.given("named", objects)
+        with patch("compute_node.distributed.driver.BATCHES_MIN", 2):
+            self.check(map_files(**self.call), 4)
+        for name, data in objects.items():
+            self.assertEqual(self.fs.cat_file(f"results/named/{name}.output"), data)
+        listed = run_program(Path("data"), "list", "--search", ".csv", "--json")
+        for name in "sales.csv", ".hidden.csv":
+            self.assertIn(name, str(listed.stdout))
+
     def test_an_empty_match_is_an_error(self) -> None:
         self.given("none", {})
         with self.assertRaisesRegex(FileNotFoundError, "no object matches"):

@@ -52,7 +52,7 @@ fn a_buyer_accepts_results_after_a_rotation_and_a_restart() {
         assert_eq!(buyer.run("verify .").code, 0);
         buyer.file("transcode-own", "a line\n".repeat(500));
         buyer.file("copy.wat", COPY);
-        for options in ["", "--module copy.wat --split 2048"] {
+        for options in ["", "--module copy.wat --split 2048 --out parts"] {
             let ran = buyer.run(&format!("run --on lab --here {options} transcode-own"));
             assert_eq!(ran.code, 0, "{ran:?}");
         }

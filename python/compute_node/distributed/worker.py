@@ -6,7 +6,7 @@ import json
 import re
 import subprocess
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -99,17 +99,19 @@ class StoredResult:
 
     def write(self, stem: Path, origin: list[str], signer: str) -> None:
         """Uploads the files of `run --out`. The proof comes last, so it marks a whole result."""
-        files = [*stem.parent.glob(f"{stem.name}.*"), *Path(f"{stem}.output").rglob("*")]
+        files = [file for file in stem.parent.iterdir() if file.with_suffix("") == stem]
+        files += Path(f"{stem}.output").rglob("*")
         suffixes = [str(file).removeprefix(str(stem)) for file in files if file.is_file()]
         for suffix in sorted(suffixes, key=lambda suffix: suffix == ".proof"):
             self.out.put(Path(f"{stem}{suffix}"), self.name + suffix)
         record = {"origin": origin, "signer": signer, "versions": self.read_versions(suffixes)}
-        stem.write_text(json.dumps(record))
-        self.out.put(stem, self.record_name)
+        file = Path(f"{stem}.done")
+        file.write_text(json.dumps(record))
+        self.out.put(file, self.record_name)
 
 
 class Batch:
-    """Objects on a worker. Their copies have numbers as names, so that any key is safe."""
+    """Objects on a worker. Each copy keeps its base name, in a numbered directory."""
 
     def __init__(self, plan: Plan, node: LocalNode, scratch: Path) -> None:
         self.plan = plan
@@ -154,18 +156,23 @@ class Batch:
                 if "--no-cache" not in recipe.flags and result.is_current(origin):
                     self.endings[name] = Ending("skipped", result.signer)
                 else:
-                    file = self.scratch / "in" / str(index)
+                    file = self.scratch / "in" / str(index) / name.rpartition("/")[2]
                     self.plan.inputs.get(name, file)
                     due[file] = result, origin
         if not due:
             return
         out = self.scratch / "out"
-        lines = {line.get("file"): line for line in self.call(*command, *due, "--out", out)}
+        lines = {}
+        # `run` refuses equal base names. Then each file runs alone, with its own error if any.
+        with suppress(ComputeError):
+            lines = {line.get("file"): line for line in self.call(*command, *due, "--out", out)}
         for file, (result, origin) in due.items():
             with self.isolating(result.name):
+                folder = out if str(file) in lines else self.scratch / file.parent.name
+                line = lines.get(str(file)) or self.call(*command, file, "--out", folder)[0]
                 result.remove()
-                signer = signer_of(lines.get(str(file)))
-                result.write(out / file.name, origin, signer)
+                signer = signer_of(line)
+                result.write(folder / file.name, origin, signer)
                 self.endings[result.name] = Ending("done", signer)
 
     def verify(self, names: list[str]) -> None:
@@ -189,17 +196,18 @@ class Batch:
         self.plan.inputs.get(name, folder / "input")
         line = self.call("verify", *self.job, folder / "result.proof", folder / "input")[0]
         if line["verdict"] != "agree":
-            raise ComputeError(f"{line['verdict']}: {line['why']}")
+            why = line["why"].replace(str(folder / "result"), name)
+            raise ComputeError(f"{line['verdict']}: {why}")
         return str(proof["signer"])
 
 
-def signer_of(line: dict[str, Any] | None) -> str:
+def signer_of(line: dict[str, Any]) -> str:
     """Returns the signer in a line of `run --json`, or raises the failure that it reports."""
-    if line is None:
-        raise ComputeError("`run` has ended before this object; repeat the call")
     if "error" in line:
         raise ComputeError(line["error"]["message"])
     if (outcome := line["outcome"]["code"]) != "done":
-        log = line.get("log", "")[-REASON_CHARS_MAX // 2 :]
+        log = line.get("log", "")
+        if len(log) > REASON_CHARS_MAX // 2:
+            log = "..." + log[-REASON_CHARS_MAX // 2 :]
         raise ComputeError(f"the guest ended as `{outcome}`: {log}")
     return str(line["signer"])
