@@ -247,7 +247,10 @@ fn leaving_a_stream_ends_the_order_except_for_an_agent() {
         (body["temperature"], body["top_k"]) = (1.into(), 1.into());
         let send = || begin(&seller, &format!("POST /v1/{route}"), header, &body.to_string());
         // The seed, and so the slice id, follows from the order.
-        leave_later(r#":"z""#, Duration::from_secs(2), send()) == leave_after("", send())
+        let first = leave_later(r#":"z""#, Duration::from_secs(2), send());
+        // Clients pause before a retry. The node may close the socket before it drops the response.
+        std::thread::sleep(Duration::from_millis(500));
+        first == leave_after("", send())
     });
     assert_eq!(is_same_order, [false, false, true, true]);
 }
