@@ -33,7 +33,7 @@ class Policy(TypedDict, total=False):
     price_max: int
 
 
-class Job(Policy, total=False):
+class Job(Policy, TypedDict, total=False):
     """Options of a run. docs/service.md describes them."""
 
     args: Argument | Sequence[Argument]
@@ -48,6 +48,8 @@ class Job(Policy, total=False):
     output: str
     """Which bytes are the output: `stdout`, `file:NAME`, `file:/PATH` or `tree`."""
     id: str
+    file_name: str
+    """The name by which the run is listed and found. It is no part of the job."""
     gas: int
     memory_bytes: int
     timeout_ms: int

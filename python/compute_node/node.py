@@ -307,12 +307,13 @@ class Node:
         since_unix_ms: int | None = None,
         until_unix_ms: int | None = None,
         token: str | None = None,
+        search: str | None = None,
     ) -> Iterator[Run]:
         """Lists tasks and runs: those that have not ended first, then the newest.
 
         `failed` selects what ended otherwise than with the outcome `done`. `id` is the beginning of
-        the id of a slice or a task. `token` names another token, and needs `admin`. The
-        pages of the list are fetched as they are needed.
+        the id of a slice or a task. `token` names another token, and needs `admin`. `search` is
+        a part of the file name or the arguments. The pages are fetched as they are needed.
         """
         wanted = {
             "state": state,
@@ -323,6 +324,7 @@ class Node:
             "since_unix_ms": since_unix_ms,
             "until_unix_ms": until_unix_ms,
             "token": token,
+            "search": search,
         }
         params: Params = [(name, value) for name, value in wanted.items() if value is not None]
         return list_runs(self._connection, params)

@@ -43,6 +43,7 @@ class Run:
     kind: str = "slice"
     cost: str | None = None
     """The charges of a task so far, as a decimal; None if it is free."""
+    file_name: str | None = None
 
     @classmethod
     def from_json(cls, record: dict[str, Any]) -> Run:

@@ -225,6 +225,11 @@ class RunTest(NodeTest):
         self.assertIn("a panic", found[0].reason or "")
         self.assertEqual(list(self.node.runs(state="running")), [])
 
+    def test_a_run_is_found_by_its_file_name(self) -> None:
+        self.node.run("word-count", b"a named input", file_name="letter 7.txt")
+        found = [run.file_name for run in self.node.runs(search="letter 7")]
+        self.assertEqual(found, ["letter 7.txt"])
+
     def test_the_list_has_the_filters_and_fields_of_the_api(self) -> None:
         api = json.loads((VECTORS / "openapi.json").read_text())
         request = api["paths"]["/v1/slices"]["get"]

@@ -25,8 +25,9 @@ class Recipe:
     """The guest, assets and options of a job, as the driver has read them."""
 
     def __init__(self, guest: FileName, job: Job) -> None:
-        if "id" in job:
-            raise TypeError("`id` names a single slice; leave it out")
+        for name in ("id", "file_name"):
+            if name in job:
+                raise TypeError(f"`{name}` names a single slice; leave it out")
         is_file = not isinstance(guest, str) or guest.endswith(GUEST_FILES) or "/" in guest
         self.guest = Path(guest).name
         self.code = Path(guest).read_bytes() if is_file else None
