@@ -49,12 +49,23 @@ fn unpack(name: &str, here: Workplace) -> Workplace {
     here
 }
 
-/// Decompresses a module of `tests/releases`, and returns its path.
+/// Returns the path of a module of `tests/releases`. Add new ones uncompressed: git has those bytes
+/// already, so they cost nothing.
 fn released_module(here: &Workplace, name: &str) -> String {
+    let plain = root().join(format!("tests/releases/{name}.wasm"));
+    if plain.exists() {
+        return plain.display().to_string();
+    }
     let gzip = std::fs::File::open(root().join(format!("tests/releases/{name}.wasm.gz")));
     let mut wasm = Vec::new();
     GzDecoder::new(gzip.unwrap()).read_to_end(&mut wasm).unwrap();
     here.file("module.wasm", wasm).display().to_string()
+}
+
+/// Stores a module of `tests/releases`. Its directory is that of the first release that had it.
+fn add_released_module(here: &Workplace, commit: &str, name: &str) {
+    let wasm = released_module(here, &format!("{commit}/{name}"));
+    here.node(["compute", "module", "add", &wasm, "--name", &format!("old-{name}")]).output();
 }
 
 /// Returns the output of a successful command. Messages about former data are allowed.
@@ -304,8 +315,7 @@ fn proofs_of_37d1d10b_are_verified() {
     assert!(without.code == 2 && without.stdout.contains("earlier release"), "{without:?}");
 
     for module in ["media", "sound", "film", "video"] {
-        let wasm = released_module(&here, &format!("37d1d10b/{module}"));
-        here.node(["compute", "module", "add", &wasm, "--name", &format!("old-{module}")]).output();
+        add_released_module(&here, "37d1d10b", module);
     }
     let image = root().join("examples/digits/drawn-7.png").display().to_string();
     for (proof, slice, more) in [
@@ -320,7 +330,6 @@ fn proofs_of_37d1d10b_are_verified() {
     assert!(other.code == 2 && other.stdout.contains("another conversion"), "{other:?}");
 }
 
-/// When a built-in module changes, add that of the release to `tests/releases/f98a293d`.
 #[test]
 fn proofs_of_f98a293d_are_verified() {
     let here = unpack("f98a293d-proofs", Workplace::sharing_code());
@@ -335,9 +344,8 @@ fn proofs_of_f98a293d_are_verified() {
         here.file(path.file_name().unwrap(), std::fs::read(&path).unwrap());
     }
     for file in std::fs::read_dir(root().join("tests/releases/f98a293d")).unwrap() {
-        let name = file.unwrap().file_name().into_string().unwrap().replace(".wasm.gz", "");
-        let wasm = released_module(&here, &format!("f98a293d/{name}"));
-        here.node(["compute", "module", "add", &wasm, "--name", &format!("old-{name}")]).output();
+        let name = file.unwrap().file_name().into_string().unwrap();
+        add_released_module(&here, "f98a293d", name.split('.').next().unwrap());
     }
     let verify = |proof: &str, more: &[&str]| {
         let proof = format!("proofs/{proof}.proof");
@@ -365,13 +373,14 @@ fn proofs_of_f98a293d_are_verified() {
     verify("clip.webm", &["clip.mp4", "--parts", "1"]);
 }
 
-/// When a built-in module changes, keep that of the release, as for `f98a293d`.
+/// When `audio` or `mux` changes, add that of the release to `tests/releases/b7dcbe88`.
 /// `tests/agents/check.py` verifies the script and the session, which need `python-data`.
 #[test]
 fn proofs_of_b7dcbe88_are_verified() {
     let here = unpack("b7dcbe88-proofs", Workplace::sharing_code());
-    let language = released_module(&here, "b7dcbe88/language");
-    here.node(["module", "add", &language, "--name", "old-language"]).output();
+    add_released_module(&here, "f98a293d", "image");
+    add_released_module(&here, "b7dcbe88", "language");
+    add_released_module(&here, "b7dcbe88", "video");
     for (line, argument) in [
         (
             "reduced/table.csv.proof table.csv --module word-count-rust.wasm --module sort-lines-c.wasm",
@@ -391,11 +400,11 @@ fn proofs_of_b7dcbe88_are_verified() {
     }
 }
 
-/// When `language` changes, keep that of the release, as for `b7dcbe88`.
 /// `tests/agents/released.py` verifies the packs that need `python-data`.
 #[test]
 fn packs_and_proofs_of_ae8376b4_are_verified() {
     let here = unpack("ae8376b4-proofs", Workplace::sharing_code());
+    add_released_module(&here, "ae8376b4", "language");
     for line in [
         "packs/job.zip",
         "packs/directory.zip",
