@@ -85,7 +85,7 @@ pub struct SentVersion {
     /// Greater than that of each earlier version, and at least the time of sending in milliseconds.
     /// So it also grows after a restore from a backup.
     pub order: u64,
-    /// See [`FileAttributes::content_of`].
+    /// Digest of the bytes and the mode, which tells two versions apart.
     pub content: Digest,
     /// True if equal `content` is credited once. A folder's bundle also has its name and times.
     pub credits_content: bool,

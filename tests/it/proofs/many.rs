@@ -5,7 +5,7 @@ use std::process::Command;
 
 use serde_json::json;
 
-use crate::support::{Workplace, fixtures};
+use crate::support::{Workplace, fixtures, require};
 
 /// Returns a place with the inputs `in`, their results `out`, and a pack of each in `packs`.
 fn delivered() -> Workplace {
@@ -42,6 +42,9 @@ fn forge(here: &Workplace) {
 
 #[test]
 fn no_forged_or_damaged_pack_is_passed_over() {
+    if !require("python3") {
+        return;
+    }
     let here = delivered();
     for paths in ["packs", "packs/a.proof.zip packs/b.proof.zip", "packs in"] {
         let ran = here.run(&format!("verify {paths}"));
@@ -66,6 +69,9 @@ fn no_forged_or_damaged_pack_is_passed_over() {
 
 #[test]
 fn a_zip_file_that_a_job_has_read_or_written_is_no_pack() {
+    if !require("python3") {
+        return;
+    }
     let here = delivered();
     forge(&here);
     here.file("job/data.zip", fs::read(here.path("forged.zip")).unwrap());
@@ -124,6 +130,9 @@ fn packs_are_compared_with_the_inputs_of_the_buyer() {
 
 #[test]
 fn all_readers_take_packs_and_refuse_a_false_output() {
+    if !require("python3") {
+        return;
+    }
     let here = delivered();
     forge(&here);
     here.run("proof page packs/a.proof.zip").is(0, "packs/a.html: open it in a browser\n", "");
