@@ -15,7 +15,7 @@ use compute_base::text::printable;
 use compute_interface::page::{empty, field, offer};
 use compute_interface::problem::HttpProblem;
 use compute_proof::SliceProof;
-use compute_slices::job::{Conventions, Tenant};
+use compute_slices::job::{LANGUAGE, Tenant};
 use compute_slices::service::SliceService;
 
 /// Most models that a form offers.
@@ -83,7 +83,7 @@ pub fn prompt_and_completion(
 ) -> Option<Markup> {
     let job = proof.job();
     let parts = service.runner.modules().parts();
-    let parts = parts.filter(|_| Conventions::of(&job.module).completes_prompts)?;
+    let parts = parts.filter(|_| LANGUAGE.has_version(&job.module))?;
     let prompt = String::from_utf8(parts.text(tenant, &job.input.blake3)?).ok()?;
     let completion = String::from_utf8(parts.text(tenant, &proof.output().blake3)?).ok()?;
     let messages = messages(&prompt);
