@@ -1,7 +1,7 @@
 """Finds the source archives of the C libraries, also after Debian has replaced them.
 
 The scripts in `lib/codecs-sys` pin the digests of their archives, but ask Debian for its current
-version. So each script gets its pinned archive before it asks.
+version. So each script gets its pinned archives before it asks.
 """
 
 import hashlib
@@ -59,17 +59,18 @@ SIMDE = Archive(
 )
 
 
-def pinned_by(script: Path) -> Archive:
-    """Returns the archive whose digest a script checks."""
+def pinned_by(script: Path) -> list[Archive]:
+    """Returns the archives whose digests a script checks: the sources, and then any patches."""
     text = script.read_text()
     (version,) = re.findall(r"^version=(\S+)$", text, re.MULTILINE)
-    ((sha256, name),) = re.findall(r"^([0-9a-f]{64})  (\S+)$", text, re.MULTILINE)
-    return Archive(name.split("_")[0], name.replace("$version", version), sha256)
+    pins = re.findall(r"^([0-9a-f]{64})  (\S+)$", text, re.MULTILINE)
+    return [Archive(name.split("_")[0], name.replace("$version", version), sha256) for sha256, name in pins]
 
 
 def fetch(script: Path, directory: Path, env: Mapping[str, str]) -> None:
     """Unpacks the pinned sources of a script in an empty directory."""
-    shutil.copy(pinned_by(script).path(), directory)
+    for archive in pinned_by(script):
+        shutil.copy(archive.path(), directory)
     run([script, "fetch"], Unavailable, directory, env)
     if (directory / "simde").exists():
         shutil.rmtree(directory / "simde")
@@ -79,7 +80,7 @@ def fetch(script: Path, directory: Path, env: Mapping[str, str]) -> None:
 def all_archives() -> list[Archive]:
     """Returns the archives of all C libraries."""
     scripts = sorted((ENCLOSED.parent / "lib/codecs-sys").glob("*.sh"))
-    return [*(pinned_by(script) for script in scripts if script.with_suffix("").is_dir()), SIMDE]
+    return [*(archive for script in scripts if script.with_suffix("").is_dir() for archive in pinned_by(script)), SIMDE]
 
 
 if __name__ == "__main__":

@@ -6,12 +6,14 @@ use compute_primitives::digest::Digest;
 const WORKLOADS: &[(&str, &str)] = &[
     ("image", "8f38d5cd67e68f3874802e79332f6c3863427cc3dbdbeea1f7ceb777935c74fa"),
     ("image", "0c492dc04a83d0a6a6f172212de298df79916a31108e9144b87c0466b81b75ee"),
+    ("image", "66f108613e90b8e3d2febe5a5ad2df8ec45805d93a9413f1a6b5eef02ee5375a"),
     ("audio", "8c21c2a4669a760dcbec49810565b6e7a43317d634986a48028d0473b3da4d6d"),
     ("audio", "d2fa70d460bfd2813abbb5450696302d6eda1c6dc5bc4db7e32512203bd25f30"),
     ("audio", "81dc69d6670d8c726055105faa4d147b610f08eb8d60b01816448203f698268d"),
     ("video", "392345fc9c28aa662e1a9f138e466b34143032a2f28e81346de0bcbe905e55c0"),
     ("video", "7b0e5fff0a1c4b0dcf24de9d3e978f8ffcaf6696ace8f2a2aa66b02768a67157"),
     ("video", "2940a7dfba155262427a49ab6ae76b78806982daccbc009fa8a2f6077503c109"),
+    ("video", "6fe22799a9b3738631151d925d5e563c2d6b43ef9df8c2043592e2e668283e8f"),
     ("mux", "b11b77690fc6fc8faa5c9a493336027d08044b288bc406bedd0494c6c4077df6"),
     ("mux", "b327b8066dfd45dc134dcfa828d4d2a7d2cc37e34f45b92cd84be10d6a055a39"),
     ("mux", "dacc37ed8c5e476f269517fdc7fd25274ca95f307456bdd18bf754f4b20bf0ee"),
@@ -19,7 +21,9 @@ const WORKLOADS: &[(&str, &str)] = &[
     ("language", "3f34dfe0f79a84c117bbb8a97637680d67633859f0e7b6f5c516ea18f7fa7611"),
     ("language", "42f871f32b8565f9dc52e46fcee2fbfd4026d05e0cbe3f427ed1fb42ea3fadf7"),
     ("language", "98bf6f001abc5a1d4003b905d9d8838fe8f45e8413d1f13e966116a49c0149da"),
+    ("language", "4679712168f2f5aa8169b408ee5845a057de1446bcd8dbac30dc1c3fb43f16de"),
     ("onnx", "3c9091779dfd5ac072f4e19dbb2078ab4eb827e934016aaa70c87df396a745da"),
+    ("onnx", "663922b94f70d8fbd76cae90a1f65f1ee98adfd5ad790f76d59b45810fb2dc87"),
 ];
 
 /// The interpreters that `node module get` fetches.

@@ -5,8 +5,8 @@
 //! rewritten module also exposes only canonical NaNs, so its results are the same, bit for bit.
 //!
 //! The crate is for hosts that charge for untrusted code, and for hosts that compare results of
-//! several machines or engines. It depends on `wasmparser` and `wasm-encoder` alone. It knows no
-//! engine, and no host function but its own.
+//! several machines or engines. It depends on `wasmparser`, `wasm-encoder` and `blake3` alone. It
+//! knows no engine, and no host function but its own.
 //!
 //! # Use
 //!

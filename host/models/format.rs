@@ -4,6 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{anyhow, bail, ensure};
+use hf_settings::encoding::parse_json;
 use hf_settings::{ModelFiles as _, Task};
 use indicatif::HumanBytes;
 use serde_json::Value;
@@ -74,7 +75,7 @@ impl ModelUse {
 }
 
 fn check_safetensors(assets: &ModelAssets, bytes: Option<u64>) -> anyhow::Result<ModelKind> {
-    let config = assets.read("config").and_then(|text| serde_json::from_slice(&text).ok());
+    let config = assets.read("config").and_then(|text| parse_json(&text).ok());
     let config: Value = config.unwrap_or_default();
     let model_type = config["model_type"].as_str().unwrap_or_default();
     let has_mamba = config["layer_types"].as_array().is_some_and(|it| it.contains(&"mamba".into()));

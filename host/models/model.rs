@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
-use serde_json::Value;
+use hf_settings::encoding::parse_json;
 
 use super::format::{self, ModelFormat, ModelUse, WeightsBytes};
 use super::hub::HubName;
@@ -139,16 +139,15 @@ impl Model {
     }
 }
 
-/// The workloads skip some settings that are not valid JSON. They refuse an invalid tokenizer.
+/// A workload refuses only the invalid settings that a run reads. The tokenizer is slow to parse.
 fn warn_if_invalid_json(path: &Path) {
     if path.extension().is_none_or(|it| it != "json") || path.ends_with("tokenizer.json") {
         return;
     }
-    let parsed = std::fs::read(path).map(|bytes| serde_json::from_slice::<Value>(&bytes));
+    let parsed = std::fs::read(path).map(|bytes| parse_json(&bytes));
     if let Ok(Err(error)) = parsed {
         let message = format!(
-            "`{}` is not valid JSON: {error}; without its settings, results may be wrong; \
-             download it again, or save it as UTF-8 without a byte order mark",
+            "`{}` is not valid JSON: {error}; a run that needs it fails; download it again",
             path.display()
         );
         print_error("warning", &message);

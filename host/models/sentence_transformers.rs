@@ -30,7 +30,8 @@ impl Layer {
 /// Returns the files of the layers, relative to `folder`, each with its name as an asset.
 pub fn layer_files(folder: &Path) -> Vec<(String, String)> {
     let modules = std::fs::read(folder.join(MODULES)).unwrap_or_default();
-    let layers: Vec<Layer> = serde_json::from_slice(&modules).unwrap_or_default();
+    let modules = hf_settings::encoding::parse_json(&modules).unwrap_or_default();
+    let layers: Vec<Layer> = serde_json::from_value(modules).unwrap_or_default();
     let files =
         layers.iter().filter(|layer| layer.has_files()).flat_map(|Layer { path, .. }| {
             [

@@ -7,6 +7,7 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
+use hf_settings::encoding::parse_json;
 use hf_settings::{ModelFiles, Task};
 use serde_json::Value;
 
@@ -127,7 +128,8 @@ pub fn check_length(path: &Path) -> anyhow::Result<()> {
 /// Returns the names of the files in an index, each once.
 pub fn shards(index: &Path) -> anyhow::Result<Vec<String>> {
     let context = || format!("cannot read `{}`", index.display());
-    let index: Value = serde_json::from_slice(&std::fs::read(index).with_context(context)?)
+    let index = parse_json(&std::fs::read(index).with_context(context)?)
+        .map_err(anyhow::Error::msg)
         .with_context(context)?;
     let files = index["weight_map"].as_object().into_iter().flatten();
     let names: BTreeSet<&str> = files.filter_map(|(_, file)| file.as_str()).collect();
@@ -136,7 +138,7 @@ pub fn shards(index: &Path) -> anyhow::Result<Vec<String>> {
 
 /// Returns the length of all weights, as an index states it.
 pub fn total_size(index: &Path) -> Option<u64> {
-    let index: Value = serde_json::from_slice(&std::fs::read(index).ok()?).ok()?;
+    let index = parse_json(&std::fs::read(index).ok()?).ok()?;
     index["metadata"]["total_size"].as_u64()
 }
 

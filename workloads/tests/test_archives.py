@@ -17,13 +17,15 @@ sys.path.insert(0, str(WORKLOADS))
 import archives  # noqa: E402
 import toolchains  # noqa: E402
 
-# Each script, the directory of its package in Debian's pool, and whether it needs SIMDe.
+# Each script, the directory of its package in Debian's pool, and whether it needs SIMDe and patches.
 SCRIPTS = [
     ("ffmpeg", "f/ffmpeg", False),
     ("libaom", "a/aom", True),
     ("libvpx", "libv/libvpx", True),
     ("openh264", "o/openh264", False),
 ]
+
+PATCH = "--- a/encoder.c\n+++ b/encoder.c\n@@ -1 +1 @@\n-overflow\n+fixed\n"
 
 # Has only the version 99 of each package.
 APT_GET = """#!/bin/sh
@@ -37,7 +39,7 @@ esac
 
 class Notices(unittest.TestCase):
     def test_they_name_the_pinned_ffmpeg(self) -> None:
-        ffmpeg = archives.pinned_by(WORKLOADS / "lib/codecs-sys/ffmpeg.sh")
+        [ffmpeg] = archives.pinned_by(WORKLOADS / "lib/codecs-sys/ffmpeg.sh")
         upstream = ffmpeg.name.replace("_", "-").replace(".orig", "")
         notices = (WORKLOADS.parent / "NOTICES").read_text()
         self.assertTrue(f"/{upstream}\n    SHA-256 {ffmpeg.sha256}\n" in notices, "edit packaging/licenses.py")
@@ -69,19 +71,25 @@ class UpdatedDebian(unittest.TestCase):
 
     def publish(self, directory: str, archive: archives.Archive, file: Path) -> archives.Archive:
         """Puts a file in the place of an archive in the snapshot."""
-        (self.pool / directory).mkdir(parents=True)
+        (self.pool / directory).mkdir(parents=True, exist_ok=True)
         shutil.copy(file, self.pool / directory / archive.name)
         return dataclasses.replace(archive, sha256=hashlib.sha256(file.read_bytes()).hexdigest())
 
     def script(self, name: str, directory: str) -> Path:
-        """Returns a copy of a script that pins a tiny archive, which only the snapshot has."""
+        """Returns a copy of a script that pins tiny archives, which only the snapshot has."""
         original = WORKLOADS / f"lib/codecs-sys/{name}.sh"
-        real = archives.pinned_by(original)
+        text, pins = original.read_text(), archives.pinned_by(original)
+        tree = pins[0].name.split(".orig")[0].replace("_", "-")
         self.write("sources", name)
-        subprocess.run(["tar", "-caf", real.name, "sources"], cwd=self.root, check=True)
-        tiny = self.publish(directory, real, self.root / real.name)
+        self.write(f"{tree}/encoder.c", "overflow\n")
+        self.write("debian/patches/series", f"{name}.patch\n")
+        self.write(f"debian/patches/{name}.patch", PATCH)
+        for real in pins:
+            members = ["debian"] if ".debian." in real.name else ["sources", tree]
+            subprocess.run(["tar", "-caf", real.name, *members], cwd=self.root, check=True)
+            text = text.replace(real.sha256, self.publish(directory, real, self.root / real.name).sha256)
         shutil.copy(original.with_name("debian.sh"), self.root)
-        script = self.write(original.name, original.read_text().replace(real.sha256, tiny.sha256))
+        script = self.write(original.name, text)
         script.chmod(0o755)
         return script
 
@@ -97,6 +105,7 @@ class UpdatedDebian(unittest.TestCase):
                 self.assertEqual((unpacked / "sources").read_text(), name)
                 if needs_simde:
                     self.assertEqual((unpacked / "simde/header").read_text(), "pinned")
+                    self.assertEqual(next(unpacked.glob("*/encoder.c")).read_text(), "fixed\n")
 
     def test_a_release_has_the_sources(self) -> None:
         script = self.script("ffmpeg", "f/ffmpeg")
@@ -105,6 +114,6 @@ class UpdatedDebian(unittest.TestCase):
             self.fetch(script)
         (self.root / "aside").rename(archives.ENCLOSED)
         self.assertEqual((self.fetch(script) / "sources").read_text(), "ffmpeg")
-        (archives.ENCLOSED / archives.pinned_by(script).name).write_text("damaged")
+        (archives.ENCLOSED / archives.pinned_by(script)[0].name).write_text("damaged")
         with self.assertRaisesRegex(toolchains.Failed, "does not have the SHA-256"):
             self.fetch(script)

@@ -136,7 +136,7 @@ limits! {
         "return a pointer to a structure"
 
     Imports imports = 128; "imports";
-        "the compute ABI has 17 functions, and WASI has 46";
+        "the compute ABI has 20 functions, and WASI has 46";
         "import each function once"
     Exports exports = 10_000; "exports";
         "the engine indexes each by its name; the host uses three";

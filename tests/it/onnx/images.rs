@@ -21,9 +21,7 @@ pub fn columns() -> Vec<u8> {
 /// are.
 #[test]
 fn images_are_prepared_as_their_image_processor_does_it() {
-    let here = Workplace::new();
-    here.file("model/model.onnx", graph::mirror());
-    here.file("columns.bmp", columns());
+    let here = with_mirror();
     let square = |side: u32| json!({ "height": side, "width": side });
     let plain = json!({ "resample": 0, "do_rescale": false, "do_normalize": false });
     for (class, settings, channel, expected) in [
@@ -77,28 +75,58 @@ fn images_are_prepared_as_their_image_processor_does_it() {
     assert!(ran.code == 0 && ran.stderr.contains("`DonutImageProcessor`"), "{ran:?}");
 }
 
-#[test]
-fn invalid_settings_of_a_model_get_a_warning() {
+fn with_mirror() -> Workplace {
     let here = Workplace::new();
     here.file("model/model.onnx", graph::mirror());
     here.file("columns.bmp", columns());
+    here
+}
+
+#[test]
+fn settings_with_a_byte_order_mark_apply() {
+    let here = with_mirror();
+    let settings = json!({ "size": [1, 2], "resample": 0, "do_rescale": false, "image_mean": 10 });
+    let text = format!("\u{feff}{settings}\r\n");
+    let utf16 = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for file in [text.into_bytes(), utf16] {
+        here.file("model/preprocessor_config.json", file);
+        let ran = here.run("infer model columns.bmp --json");
+        assert!(ran.code == 0 && ran.stderr.is_empty(), "{ran:?}");
+        let data = ran.json()[0]["answer"]["outputs"][0]["data"].clone();
+        let data: Vec<f64> = serde_json::from_value(data).unwrap();
+        assert_eq!(data, [10.0, 50.0, -10.0, -10.0, -10.0, -10.0]);
+    }
+}
+
+#[test]
+fn invalid_settings_are_never_skipped_in_silence() {
+    let here = with_mirror();
+    for (asset, text, is_refused, message) in [
+        ("config", r#"{"id2label": {"0": "Eng"#, true, "`config.json` is not valid JSON"),
+        ("preprocessor_config", "[]", true, "is not a JSON object"),
+        ("preprocessor_config", r#"{"do_rescale": "false"}"#, true, "set it to true or false"),
+        ("preprocessor_config", r#"{"image_std": [1, 0, 1]}"#, true, "`image_std` is [1,0,1]"),
+        ("preprocessor_config", r#"{"size": {"longest_edge": 4}}"#, false, "not supported"),
+    ] {
+        here.file("settings", text);
+        let assets = format!("--asset model=model/model.onnx --asset {asset}=settings");
+        let ran = here.run(&format!("run onnx columns.bmp {assets} --out -"));
+        assert!(ran.stderr.contains(message), "{text}: {}", ran.stderr);
+        assert_eq!(ran.code != 0, is_refused, "{text}");
+    }
+}
+
+#[test]
+fn invalid_settings_that_a_run_does_not_need_get_a_warning() {
+    let here = with_mirror();
     // This valid file names the pooling's settings a second time.
     here.file("model/modules.json", r#"[{"type": "models.Pooling", "path": "1_Pooling"}]"#);
-    let invalid = [
-        ("preprocessor_config.json", "\u{feff}{\"do_rescale\": false}"),
-        ("config.json", r#"{"id2label": {"0": "Eng"#),
-        ("1_Pooling/config.json", ""),
-    ];
-    for (file, text) in invalid {
-        here.file(format!("model/{file}"), text);
-    }
+    here.file("model/1_Pooling/config.json", "");
     let inferred =
         here.node(["infer", "model", "columns.bmp", "--arg=image 4x4", "--out=out", "--proof"]);
     for ran in [inferred, here.run("model add model")] {
-        assert_eq!((ran.code, ran.stderr.matches("warning: ").count()), (0, 3), "{ran:?}");
-        for (file, _) in invalid {
-            assert!(ran.stderr.contains(&format!("`model/{file}` is not valid JSON")), "{ran:?}");
-        }
+        assert_eq!((ran.code, ran.stderr.matches("warning: ").count()), (0, 1), "{ran:?}");
+        assert!(ran.stderr.contains("`model/1_Pooling/config.json` is not valid JSON"), "{ran:?}");
     }
     // A rerun needs the files as they are.
     let ran = here.run("verify out/columns.bmp.json.proof columns.bmp --model model");

@@ -16,10 +16,14 @@ if [ "$1" = fetch ]; then
     debian download libsimde-dev
     sha256sum --check --quiet <<END
 40c929a41b2a59c24319a699c358351422829b3ae646de31b18cbabed0191962  aom_$version.orig.tar.gz
+e94efe3356d69b0056dd95746f3cf29551130766b3f3503365e40e9d1c8f8ee7  aom_$version-1+deb13u1.debian.tar.xz
 END
     tar -xf "aom_$version.orig.tar.gz"
+    tar -xf "aom_$version-1+deb13u1.debian.tar.xz"
+    # Debian's patches have the security fixes.
+    xargs -I{} patch -s -p1 -d "aom-$version" -i ../debian/patches/{} <debian/patches/series
     dpkg -x libsimde-dev_*.deb simde
-    rm -rf apt ./*.tar.gz ./*.deb
+    rm -rf apt debian ./*.tar.* ./*.deb
     exit
 fi
 

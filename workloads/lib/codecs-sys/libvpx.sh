@@ -27,10 +27,14 @@ fetch)
     debian download libsimde-dev
     sha256sum --check --quiet <<END
 a6cfd199c5c567cfa4e6d991ec36690d9af801585b5db959c1494b5b15f821a5  libvpx_$version.orig.tar.xz
+5305c07e08d604e56acf27a7bba32e49133456da83ff2f29eb899b5fa2f89625  libvpx_$version-2.1+deb13u1.debian.tar.xz
 END
     tar -xf "libvpx_$version.orig.tar.xz"
+    tar -xf "libvpx_$version-2.1+deb13u1.debian.tar.xz"
+    # Debian's patches have the security fixes.
+    xargs -I{} patch -s -p1 -d "libvpx-$version" -i ../debian/patches/{} <debian/patches/series
     dpkg -x libsimde-dev_*.deb simde
-    rm -rf apt ./*.tar.xz ./*.deb
+    rm -rf apt debian ./*.tar.xz ./*.deb
     exit
     ;;
 esac

@@ -45,8 +45,8 @@ pub struct ChatTemplate {
 impl ChatTemplate {
     /// Returns `None` for a base model, which has no template.
     pub fn load(assets: &Path) -> Result<Option<Self>, Failure> {
-        let config = json(assets, "tokenizer_config");
-        Self::new(assets, &[&json(assets, "chat_template"), &config], &config)
+        let config = json(assets, "tokenizer_config")?;
+        Self::new(assets, &[&json(assets, "chat_template")?, &config], &config)
     }
 
     /// Returns the template of a GGUF file, whose `config` has the fields of a
@@ -58,10 +58,7 @@ impl ChatTemplate {
 
     /// Takes the template in [`FILE`], or else the first one in `sources`.
     fn new(assets: &Path, sources: &[&Value], config: &Value) -> Result<Option<Self>, Failure> {
-        let file = std::fs::read(assets.join(FILE)).ok().map(String::from_utf8).transpose();
-        let file = file.map_err(|_| {
-            Failure::Input(format!("the model's `{FILE}` is not UTF-8; save it in that encoding"))
-        })?;
+        let file = hf_model::assets::text(assets, FILE)?;
         let named = |name| sources.iter().find_map(|source| template_in(source, name));
         let Some(default) = file.or_else(|| named(DEFAULT)) else { return Ok(None) };
         let source = default.clone();

@@ -67,10 +67,12 @@ impl Settings {
 impl GenerationConfig {
     /// `eos_token` is the end token of the tokenizer.
     pub fn load(assets: &Path, eos_token: Option<u32>) -> Result<Self, Failure> {
-        let read = |name| serde_json::from_value(assets::json(assets, name)).map(Settings).ok();
-        let config = read("config").unwrap_or(Settings(Map::new()));
+        let read = |name| {
+            assets::json(assets, name).map(|json| serde_json::from_value(json).map(Settings).ok())
+        };
+        let config = read("config")?.unwrap_or(Settings(Map::new()));
         // Older models have these settings in `config.json`.
-        let file = read("generation_config");
+        let file = read("generation_config")?;
         let mut eos_tokens = config.list("eos_token_id")?;
         eos_tokens.extend(eos_token);
         Self::new(file.unwrap_or(config).0, eos_tokens)

@@ -80,14 +80,14 @@ impl Pipeline {
             _ => (Head::FeatureExtraction(SentenceEncoder::load(assets, dim)?), 0),
         };
         // Only a model of sentence-transformers has a prompt.
-        let preprocessor = match stride == 0 && hf_model::assets::json(assets, "modules").is_array()
-        {
-            true => TextPreprocessor::load(assets, &tokenizer)?,
-            false => TextPreprocessor::default(),
-        };
+        let preprocessor =
+            match stride == 0 && hf_model::assets::json(assets, "modules")?.is_array() {
+                true => TextPreprocessor::load(assets, &tokenizer)?,
+                false => TextPreprocessor::default(),
+            };
         let only_second = task == Task::QuestionAnswering;
         let task_limit = if only_second { QA_TOKENS_MAX } else { usize::MAX };
-        let max_length = tokenizer::configured_max_length(assets).unwrap_or(usize::MAX);
+        let max_length = tokenizer::configured_max_length(assets)?.unwrap_or(usize::MAX);
         let max_length = max_length.min(bert.context_length).min(task_limit);
         let windows =
             WindowOptions { only_second, ..window_options(&tokenizer, max_length, stride)? };

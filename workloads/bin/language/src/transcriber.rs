@@ -68,7 +68,7 @@ struct Chunk {
 impl Transcriber {
     pub fn load(assets: &Path, config: &Config, options: &Options) -> Result<Self, Failure> {
         let tokenizer = Tokenizer::load(assets)?;
-        let generation = assets::json(assets, "generation_config");
+        let generation = assets::json(assets, "generation_config")?;
         let special = SpecialTokens::load(config, &generation, &tokenizer)?;
         let forced = forced_tokens(config, &generation);
         let language = match options.language.as_deref().or(generation["language"].as_str()) {

@@ -1,8 +1,12 @@
 //! Image preprocessing by `preprocessor_config.json`. Each image processor class of Transformers
 //! has its own defaults, and its own interpretation of the keys.
 
+mod validation;
+
+use std::ops::RangeInclusive;
 use std::path::Path;
 
+use runtime::Failure;
 use serde_json::Value;
 
 use crate::options::{ColorOrder, IMAGENET, ImageOptions, SIDE_MAX};
@@ -13,6 +17,9 @@ const UNCROPPED: u32 = 384;
 
 /// The default `longest_edge` of detectors.
 const LONGEST_EDGE: u32 = 1_333;
+
+/// The part of the resized image that a center crop may keep.
+const CROP_PCT: RangeInclusive<f64> = 0.01..=1.0;
 
 /// Pillow's resampling filters.
 const BILINEAR: u64 = 2;
@@ -86,11 +93,12 @@ const CLASSES: &[Processor] = &[
 ];
 
 /// Applies the file to the image options, if it exists.
-pub fn apply(assets: &Path, options: &mut ImageOptions) {
-    let fields = hf_model::assets::json(assets, "preprocessor_config");
-    if !fields.is_object() {
-        return;
+pub fn apply(assets: &Path, options: &mut ImageOptions) -> Result<(), Failure> {
+    let fields = hf_model::assets::json(assets, "preprocessor_config")?;
+    if fields.is_null() {
+        return Ok(());
     }
+    validation::check(&fields)?;
     let class_name = ["image_processor_type", "feature_extractor_type"];
     let class_name = class_name.iter().find_map(|key| fields[*key].as_str()).unwrap_or_default();
     let name = class_name.trim_end_matches("Pil").trim_end_matches("Fast");
@@ -106,6 +114,7 @@ pub fn apply(assets: &Path, options: &mut ImageOptions) {
     let steps = config.steps();
     (options.size, options.steps) = (steps.size(), Some(steps));
     config.apply_normalization(options);
+    Ok(())
 }
 
 /// The file, with the defaults of its class.
@@ -157,8 +166,7 @@ impl PreprocessorConfig<'_> {
     /// Adjusts the steps for classes that resize to a larger size before the center crop.
     fn with_crop_margin(&self, side: u32, steps: ResizeSteps) -> ResizeSteps {
         let resize_edge = |default: f64| {
-            let crop_pct =
-                self.fields["crop_pct"].as_f64().filter(|pct| (0.01..=1.0).contains(pct));
+            let crop_pct = self.fields["crop_pct"].as_f64().filter(|pct| CROP_PCT.contains(pct));
             (f64::from(side) / crop_pct.unwrap_or(default)) as u32
         };
         let has_crop_pct = self.fields["crop_pct"].is_number();
@@ -192,18 +200,11 @@ impl PreprocessorConfig<'_> {
         let white = if self.flag("do_rescale", true) { (255.0 * factor) as f32 } else { 255.0 };
         let offset = if is_efficientnet && self.flag("rescale_offset", false) { 1.0 } else { 0.0 };
         options.range = Some((-offset, white - offset));
-        let channels = |key: &str, default: [f32; 3]| -> Vec<f32> {
-            let list = fields[key].as_array().into_iter().flatten();
-            let elements: Vec<f32> = list.filter_map(|one| Some(one.as_f64()? as f32)).collect();
-            if matches!(elements.len(), 1 | 3) { elements } else { default.into() }
-        };
         let [mean, std] = class.statistics;
-        let std = Some(channels("image_std", std));
-        let std = std.filter(|all| all.iter().all(|one| *one != 0.0));
-        let std = std.unwrap_or(vec![1.0]);
+        let std = channels(&fields["image_std"]).unwrap_or(std.into());
         // MobileViT's processor never normalizes, whatever the file says.
         if self.flag("do_normalize", true) && class.name != "MobileViT" {
-            options.mean = channels("image_mean", mean);
+            options.mean = channels(&fields["image_mean"]).unwrap_or(mean.into());
             options.std = std.clone();
         }
         if is_efficientnet && self.flag("include_top", true) {
@@ -217,13 +218,23 @@ impl PreprocessorConfig<'_> {
     }
 }
 
+/// Parses one number for all channels, or three.
+fn channels(value: &Value) -> Option<Vec<f32>> {
+    let numbers = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
+    if !matches!(numbers.len(), 1 | 3) {
+        return None;
+    }
+    numbers.iter().map(|number| Some(number.as_f64()? as f32)).collect()
+}
+
 fn side(value: &Value) -> Option<u32> {
     u32::try_from(value.as_u64()?).ok().filter(|side| (1..=SIDE_MAX).contains(side))
 }
 
-/// Parses a size: width and height, `shortest_edge`, or a single number.
+/// Parses a size: width and height, `[height, width]`, `shortest_edge`, or a single number.
 fn target(value: &Value, is_square: bool) -> Option<Target> {
     let both = side(&value["width"]).zip(side(&value["height"]));
+    let both = both.or_else(|| side(&value[1]).zip(side(&value[0])));
     let both = both.or_else(|| side(value).filter(|_| is_square).map(|side| (side, side)));
     let shorter = || side(value).or_else(|| side(&value["shortest_edge"])).map(Target::Shorter);
     both.map(|(width, height)| Target::Exact(width, height)).or_else(shorter)

@@ -40,13 +40,13 @@ impl Session {
     pub fn prepare(arguments: &[String], assets: &Path) -> Result<Self, Failure> {
         let source = model::read(assets)?;
         let model = ModelInfo::of(&source.proto)?;
-        let config = Config::load(assets).unwrap_or_default();
+        let config = Config::load_optional(assets)?;
         let task = Task::of(&model, &config);
         let mut image = Options::default().image;
         if task == Task::ObjectDetection {
             image.fit = Fit::Inside;
         }
-        preprocessor::apply(assets, &mut image);
+        preprocessor::apply(assets, &mut image)?;
         let options = options::parse(arguments, image)?;
         // Unnamed assets are in the order: model, external data or tokenizer, labels.
         let is_second = text_input::tokenizer(assets).is_some_and(|path| path.ends_with("1"));

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use hf_model::config::Config;
 use hf_model::embedding::TextPreprocessor;
-use hf_model::text::TextInput;
+use hf_model::text::{TextInput, decode_lossy};
 use hf_model::tokenizer::{TokenSpan, Tokenizer, configured_max_length};
 use runtime::Failure;
 use tract_onnx::prelude::*;
@@ -66,7 +66,9 @@ impl InputRole {
 pub fn tokenizer(assets: &Path) -> Option<PathBuf> {
     let is_tokenizer = |path: &PathBuf| {
         let content = std::fs::read(path).unwrap_or_default();
-        content.starts_with(b"{") && content.windows(14).any(|part| part == b"\"added_tokens\"")
+        // The asset may be hundreds of megabytes of weights.
+        let is_object = decode_lossy(&content[..content.len().min(8)]).starts_with('{');
+        is_object && decode_lossy(&content).contains("\"added_tokens\"")
     };
     let unnamed = || ["1", "2"].map(|name| assets.join(name)).into_iter().find(is_tokenizer);
     hf_model::assets::find(assets, "tokenizer", &["json"]).or_else(unnamed)
@@ -88,7 +90,7 @@ impl TextEncoder {
             None if assets.join("vocab.txt").is_file() => Tokenizer::load(assets)?,
             None => return Ok(None),
         };
-        let configured = options.max_tokens.or_else(|| configured_max_length(assets));
+        let configured = options.max_tokens.or(configured_max_length(assets)?);
         let configured = configured.or(tokenizer.saved_max_length());
         let limits = model.inputs.iter().filter_map(static_length).chain(positions(config));
         let max_length = limits.chain(configured).min().unwrap_or(usize::MAX);

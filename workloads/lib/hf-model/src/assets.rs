@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use hf_settings::{ModelFiles, Unsupported};
+use hf_settings::{JsonFile, ModelFiles, Unsupported};
 use runtime::Failure;
 use serde_json::Value;
 
@@ -21,7 +21,7 @@ impl ModelFiles for Assets<'_> {
 /// Applies a check of [`hf_settings`] to the assets.
 pub fn check<T>(
     assets: &Path,
-    check: fn(&dyn ModelFiles) -> Result<T, Unsupported>,
+    check: impl Fn(&dyn ModelFiles) -> Result<T, Unsupported>,
 ) -> Result<T, Failure> {
     check(&Assets(assets)).map_err(|Unsupported(reason)| Failure::Usage(reason))
 }
@@ -38,7 +38,16 @@ pub fn json_bytes(assets: &Path, name: &str) -> Option<Vec<u8>> {
     std::fs::read(find(assets, name, &["json"])?).ok()
 }
 
-/// Parses the asset `name` or `name.json`. Returns null if the asset is missing or invalid.
-pub fn json(assets: &Path, name: &str) -> Value {
-    serde_json::from_slice(&json_bytes(assets, name).unwrap_or_default()).unwrap_or_default()
+/// Parses the asset `name` or `name.json`. Returns null if the asset is missing.
+pub fn json(assets: &Path, name: &str) -> Result<Value, Failure> {
+    Ok(check(assets, |files| JsonFile::read(files, name))?.json)
+}
+
+/// Decodes the asset `name`. Returns `None` if it is missing.
+pub fn text(assets: &Path, name: &str) -> Result<Option<String>, Failure> {
+    let Ok(bytes) = std::fs::read(assets.join(name)) else { return Ok(None) };
+    let text = hf_settings::encoding::decode(&bytes).ok_or_else(|| {
+        Failure::Input(format!("the model's `{name}` is not UTF-8; save it in that encoding"))
+    })?;
+    Ok(Some(text.into_owned()))
 }

@@ -50,7 +50,7 @@ impl Checkpoint {
         }
         paths.sort();
         let checkpoint = Self::open_files(&paths)?;
-        let index = assets::json(assets, "model.safetensors.index");
+        let index = assets::json(assets, "model.safetensors.index")?;
         let shards = index["weight_map"].as_object().into_iter().flat_map(Map::values);
         match shards.filter_map(Value::as_str).find(|name| !assets.join(name).is_file()) {
             Some(name) => Err(Failure::Usage(format!(

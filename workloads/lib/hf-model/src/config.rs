@@ -10,19 +10,23 @@ use crate::assets;
 /// Upper bound of any size in the file. A model of that size exceeds 4 GiB of memory.
 const COUNT_MAX: u64 = 1 << 24;
 
-/// The default is an empty config, for a model without the file.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Config(Value);
 
 impl Config {
     pub fn load(assets: &Path) -> Result<Self, Failure> {
-        match assets::json(assets, "config") {
-            fields @ Value::Object(_) => Ok(Self(fields)),
-            _ => Err(Failure::usage(
-                "the model's `config.json` is missing or invalid; pass it as an asset, with \
+        match Self::load_optional(assets)? {
+            Self(Value::Null) => Err(Failure::usage(
+                "the model's `config.json` is missing; pass it as an asset, with \
                  `model.safetensors` and `tokenizer.json`",
             )),
+            config => Ok(config),
         }
+    }
+
+    /// Returns an empty config for a model without the file.
+    pub fn load_optional(assets: &Path) -> Result<Self, Failure> {
+        assets::json(assets, "config").map(Self)
     }
 
     /// Returns a field, or null.

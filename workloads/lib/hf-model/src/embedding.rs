@@ -60,11 +60,11 @@ enum EmbeddingModule {
 
 impl TextPreprocessor {
     pub fn load(assets: &Path, tokenizer: &Tokenizer) -> Result<Self, Failure> {
-        let config = assets::json(assets, "config_sentence_transformers");
+        let config = assets::json(assets, "config_sentence_transformers")?;
         let name = config["default_prompt_name"].as_str().unwrap_or_default();
         let prompt = config["prompts"][name].as_str().unwrap_or_default().to_string();
         let prompt_tokens = if prompt.is_empty() { 0 } else { tokenizer.prefix_length(&prompt)? };
-        let is_lowercase = assets::json(assets, "sentence_bert_config")["do_lower_case"] == true;
+        let is_lowercase = assets::json(assets, "sentence_bert_config")?["do_lower_case"] == true;
         Ok(Self { prompt, prompt_tokens, is_lowercase })
     }
 
@@ -84,15 +84,15 @@ impl Embedder {
     /// `Normalize`.
     pub fn load(assets: &Path, options: EmbedderOptions) -> Result<Self, Failure> {
         assets::check(assets, hf_settings::check_sentence_transformers)?;
-        let entries = assets::json(assets, "modules");
-        let mut pooling_config = assets::json(assets, "pooling");
+        let entries = assets::json(assets, "modules")?;
+        let mut pooling_config = assets::json(assets, "pooling")?;
         let mut modules = vec![];
         for entry in entries.as_array().into_iter().flatten() {
             let folder = entry["path"].as_str().unwrap_or_default();
             let class = entry["type"].as_str().unwrap_or_default();
             match class.rsplit('.').next().unwrap_or_default() {
                 "Pooling" => {
-                    let own = assets::json(assets, folder);
+                    let own = assets::json(assets, folder)?;
                     pooling_config = if own.is_object() { own } else { pooling_config };
                 }
                 "Dense" => modules.push(EmbeddingModule::Dense(Dense::load(assets, folder)?)),
@@ -111,7 +111,7 @@ impl Embedder {
             None => Pooling::modes(&pooling_config)?,
         };
         let include_prompt = pooling_config["include_prompt"] != false;
-        let truncate_dim = assets::json(assets, "config_sentence_transformers")["truncate_dim"]
+        let truncate_dim = assets::json(assets, "config_sentence_transformers")?["truncate_dim"]
             .as_u64()
             .and_then(|dimension| usize::try_from(dimension).ok())
             .unwrap_or(usize::MAX);

@@ -71,8 +71,11 @@ pub struct TokenSpan {
 impl Tokenizer {
     /// Loads `tokenizer.json`, or else the `vocab.txt` of a BERT model.
     pub fn load(assets: &Path) -> Result<Self, Failure> {
-        let json = assets::json_bytes(assets, "tokenizer");
-        let json = json.or_else(|| settings::word_piece_json(assets)).ok_or_else(|| {
+        let json = match assets::json_bytes(assets, "tokenizer") {
+            None => settings::word_piece_json(assets)?,
+            json => json,
+        };
+        let json = json.ok_or_else(|| {
             Failure::usage("the model's `tokenizer.json` is missing; pass it as an asset")
         })?;
         Self::parse(&json, assets).map_err(Failure::Input)
@@ -82,8 +85,10 @@ impl Tokenizer {
     /// message.
     pub fn parse(json: &[u8], assets: &Path) -> Result<Self, String> {
         let invalid = |error| format!("the model's `tokenizer.json` is invalid: {error}");
+        let text = hf_settings::encoding::decode(json);
+        let json = text.as_deref().map_or(json, str::as_bytes);
         let mut inner = tokenizers::Tokenizer::from_bytes(json).map_err(invalid)?;
-        let config = assets::json(assets, "tokenizer_config");
+        let config = assets::json(assets, "tokenizer_config").map_err(|it| it.to_string())?;
         settings::apply(&mut inner, &config).map_err(invalid)?;
         let by_name = || PAD_TOKENS.iter().find_map(|name| inner.token_to_id(name));
         let pad_id = inner.get_padding().map(|padding| padding.pad_id).or_else(by_name);
@@ -214,11 +219,13 @@ impl From<&Encoding> for Window {
 }
 
 /// Returns the maximum sequence length in the model's files; `usize::MAX` stands for "unlimited".
-pub fn configured_max_length(assets: &Path) -> Option<usize> {
-    let length = |name, key| assets::json(assets, name)[key].as_f64().filter(|max| *max >= 1.0);
-    let length = length("sentence_bert_config", "max_seq_length")
-        .or_else(|| length("tokenizer_config", "model_max_length"))?;
-    Some(if length < UNLIMITED_LENGTH { length as usize } else { usize::MAX })
+pub fn configured_max_length(assets: &Path) -> Result<Option<usize>, Failure> {
+    let length = |name, key| {
+        assets::json(assets, name).map(|file| file[key].as_f64().filter(|max| *max >= 1.0))
+    };
+    let length = length("sentence_bert_config", "max_seq_length")?
+        .or(length("tokenizer_config", "model_max_length")?);
+    Ok(length.map(|length| if length < UNLIMITED_LENGTH { length as usize } else { usize::MAX }))
 }
 
 /// Checks that the model has an embedding for each token.

@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde_json::Value;
 
+use crate::encoding::parse_json;
 use crate::keys::{self, Keys};
 
 /// The reason why a model does not run: a complete message.
@@ -35,20 +36,31 @@ impl JsonFile {
     }
 
     pub fn read_as(files: &dyn ModelFiles, name: &str, path: String) -> Result<Self, Unsupported> {
-        match files.read(name).map(|bytes| serde_json::from_slice(&bytes)).transpose() {
-            Ok(json) => Ok(Self { path, json: json.unwrap_or_default() }),
-            Err(error) => Err(Unsupported(format!(
-                "the model's `{path}` is not valid JSON: {error}; download it again"
-            ))),
+        let Some(bytes) = files.read(name) else { return Ok(Self { path, json: Value::Null }) };
+        let problem = match (name, parse_json(&bytes)) {
+            ("modules", Ok(json)) if json.is_array() => return Ok(Self { path, json }),
+            ("modules", Ok(_)) => "a JSON array".into(),
+            (_, Ok(json)) if json.is_object() => return Self { path, json }.with_checked_types(),
+            (_, Ok(_)) => "a JSON object".into(),
+            (_, Err(error)) => format!("valid JSON: {error}"),
+        };
+        Err(Unsupported(format!("the model's `{path}` is not {problem}; download it again")))
+    }
+
+    fn with_checked_types(self) -> Result<Self, Unsupported> {
+        match keys::wrong_type(&self.json) {
+            // An added token may have the name of a setting.
+            Some(reason) if self.path != "added_tokens.json" => Err(self.refuse(&reason)),
+            _ => Ok(self),
         }
     }
 
-    pub fn check(&self, rules: &[Keys]) -> Result<(), Unsupported> {
+    pub(crate) fn check(&self, rules: &[Keys]) -> Result<(), Unsupported> {
         self.check_part(&self.json, rules)
     }
 
     /// Checks an object within the file.
-    pub fn check_part(&self, object: &Value, rules: &[Keys]) -> Result<(), Unsupported> {
+    pub(crate) fn check_part(&self, object: &Value, rules: &[Keys]) -> Result<(), Unsupported> {
         keys::refusal(object, rules).map_or(Ok(()), |reason| Err(self.refuse(&reason)))
     }
 

@@ -5,6 +5,11 @@ use serde_json::Value;
 /// Longest value in a message.
 const VALUE_CHARS_MAX: usize = 60;
 
+/// Keys of tokenizers and embeddings, by the type of their values.
+const FLAGS: &str = "do_lower_case strip_accents tokenize_chinese_chars add_prefix_space \
+    include_prompt pooling_mode_*";
+const NUMBERS: &str = "max_seq_length model_max_length truncate_dim";
+
 /// Lists of patterns, separated by spaces. In a pattern, `*` stands for any text.
 #[derive(Clone, Copy, Debug)]
 pub struct Keys {
@@ -39,6 +44,23 @@ pub fn refusal(object: &Value, rules: &[Keys]) -> Option<String> {
                 shown()
             )
         })
+    })
+}
+
+/// Describes the first value whose type would make a reader take the default, such as `"false"`.
+pub fn wrong_type(object: &Value) -> Option<String> {
+    let mut entries = object.as_object()?.iter().filter(|(_, value)| !is_unset(value));
+    entries.find_map(|(key, value)| {
+        let expected = if is_listed(FLAGS, key) && !value.is_boolean() {
+            "true or false"
+        } else if is_listed(NUMBERS, key) && !value.is_number() {
+            "a number"
+        } else if key == "truncation_side" && value != "left" && value != "right" {
+            r#""left" or "right""#
+        } else {
+            return None;
+        };
+        Some(format!("`{key}` is {value}; set it to {expected}"))
     })
 }
 

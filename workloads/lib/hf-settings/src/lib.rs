@@ -6,6 +6,8 @@
 
 // The rules for the keys of one JSON object.
 mod keys;
+// Decodes text and JSON.
+pub mod encoding;
 // Reads the files.
 mod files;
 // The keys of `config.json`.
@@ -23,6 +25,6 @@ mod task;
 #[cfg(test)]
 mod tests;
 
-pub use files::{ModelFiles, Unsupported};
+pub use files::{JsonFile, ModelFiles, Unsupported};
 pub use sentence_transformers::check as check_sentence_transformers;
 pub use task::{Task, check, task};

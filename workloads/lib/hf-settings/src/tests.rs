@@ -2,6 +2,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
+use crate::encoding::parse_json;
 use crate::{ModelFiles, Task, check, config, sentence_transformers, tokenizer, whisper};
 
 /// An object with the content of each asset. A string is the text of a file.
@@ -37,6 +38,10 @@ fn a_setting_that_changes_the_output_is_refused_by_name() {
         ("bert", "tokenizer_config", "split_special_tokens", json!(true)),
         ("bert", "sentence_bert_config", "query_length", json!(32)),
         ("bert", "config_sentence_transformers", "model_type", json!("SparseEncoder")),
+        ("bert", "tokenizer_config", "do_lower_case", json!("false")),
+        ("bert", "tokenizer_config", "truncation_side", json!("start")),
+        ("bert", "sentence_bert_config", "max_seq_length", json!("128")),
+        ("bert", "pooling", "pooling_mode_cls_token", json!(1)),
         ("bert", "pooling", "pooling_mode_median", json!(true)),
         ("whisper", "generation_config", "repetition_penalty", json!(1.2)),
         ("whisper", "preprocessor_config", "sampling_rate", json!(8000)),
@@ -103,5 +108,19 @@ fn the_workload_reads_each_implemented_key() {
     let others = [GENERATION, TOKENIZER, MODEL, TRANSFORMER, MODULE, POOLING];
     for key in configs.iter().chain(&others).flat_map(|keys| keys.implemented.split(' ')) {
         assert!(code.contains(&format!("\"{key}\"")), "no source reads `{key}`");
+    }
+}
+
+#[test]
+fn settings_are_read_as_editors_and_python_save_them() {
+    let text = "\u{feff}{\"é\\\"NaN\\\\\": [NaN, -Infinity, \"Infinity\"]}\r\n";
+    let utf16 = |bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect();
+    for file in [text.as_bytes().to_vec(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
+        assert_eq!(parse_json(&file), Ok(json!({ "é\"NaN\\": [null, -1e308, "Infinity"] })));
+    }
+    assert_eq!(parse_json(b"\"\xe9\""), Err("it is neither UTF-8 nor UTF-16".into()));
+    for (asset, content) in [("tokenizer_config", "[]"), ("modules", "{}"), ("pooling", "null")] {
+        let reason = check(&model("bert", asset, content.into())).unwrap_err().0;
+        assert!(reason.contains("is not a JSON"), "{reason}");
     }
 }

@@ -46,8 +46,8 @@ impl LanguageModel {
         let tokenizer = Tokenizer::load(assets)?;
         // Its regular expressions are compiled at their first use, which belongs in the snapshot.
         let _ = tokenizer.encode("It's 9 o'clock.\n", AddSpecialTokens::No);
-        let vocabulary = Vocabulary::parse(&assets::json(assets, "tokenizer"));
-        let tokenizer_config = assets::json(assets, "tokenizer_config");
+        let vocabulary = Vocabulary::parse(&assets::json(assets, "tokenizer")?);
+        let tokenizer_config = assets::json(assets, "tokenizer_config")?;
         let eos_name = special_token(&tokenizer_config, "eos_token");
         let eos_token = eos_name.and_then(|name| tokenizer.token_to_id(name));
         let generation = GenerationConfig::load(assets, eos_token)?;
@@ -65,7 +65,7 @@ impl LanguageModel {
         file.check_all_used()?;
         let (vocabulary, tokenizer) = match assets::find(assets, "tokenizer", &["json"]) {
             Some(_) => (
-                Vocabulary::parse(&assets::json(assets, "tokenizer")),
+                Vocabulary::parse(&assets::json(assets, "tokenizer")?),
                 TextTokenizer::Json(Tokenizer::load(assets)?.into()),
             ),
             None => (Some(Vocabulary::of_gguf(&tokenizer)), TextTokenizer::Gguf(tokenizer.into())),

@@ -80,11 +80,13 @@ impl Builder<'_> {
         let q = self.queries(attention, q, shared)?;
         let k = self.optional_norm("attn_k_norm", k, head_dim)?;
         let qkv = [q, self.rotate(attention, k, shared), v];
+        // A window that covers the context never slides, and sliding layers share no prompts.
+        let sliding = window.filter(|window| *window < self.architecture.context_length);
         let output = if style == BlockStyle::GptOss {
             let sinks = self.vector("attn_sinks", "weight", q_heads)?;
-            self.graph.sink_attention(qkv, &sinks, head_dim, window)
+            self.graph.sink_attention(qkv, &sinks, head_dim, sliding)
         } else {
-            self.graph.attention(qkv, head_dim, window)
+            self.graph.attention(qkv, head_dim, sliding)
         };
         shared.sources.insert(window, output);
         let gate = gate.map(|gate| self.graph.sigmoid(gate));

@@ -61,7 +61,7 @@ impl SequenceClassifier {
         let classes = weights.rows(&format!("{classifier}.weight"))?;
         let labels = labels(config, classes);
         // Cross-encoders name a PyTorch activation class.
-        let model_config = assets::json(assets, "config_sentence_transformers");
+        let model_config = assets::json(assets, "config_sentence_transformers")?;
         let activations = [
             &model_config["activation_fn"],
             &config.value("sentence_transformers")["activation_fn"],

@@ -23,8 +23,8 @@ impl SentenceEncoder {
     /// unit length.
     pub fn load(assets: &Path, dim: usize) -> Result<Self, Failure> {
         let mut pooling = None;
-        if !assets::json(assets, "modules").is_array() {
-            let modes = Pooling::modes(&assets::json(assets, "pooling"))?;
+        if !assets::json(assets, "modules")?.is_array() {
+            let modes = Pooling::modes(&assets::json(assets, "pooling")?)?;
             let by_priority = [Pooling::Mean, Pooling::Cls, Pooling::Max, Pooling::LastToken];
             pooling = by_priority.into_iter().find(|mode| modes.contains(mode));
         }

@@ -215,6 +215,19 @@ fn each_architecture_matches_the_reference_logits() {
 }
 
 #[test]
+fn a_window_that_covers_the_context_is_not_in_the_graph() {
+    let graph = |window: Value| {
+        let mut model = llama("mistral");
+        model.config["sliding_window"] = window;
+        let decoder = format!("{:?}", network(&model));
+        decoder.split_once("assets").unwrap().0.to_string()
+    };
+    let without = graph(Value::Null);
+    assert!(graph(200.into()) == without && graph(262_144.into()) == without);
+    assert!(graph(199.into()) != without);
+}
+
+#[test]
 fn shards_are_one_model() {
     let model = llama("llama");
     let mut sharded = TinyModel { tensors: Default::default(), ..model.clone() };

@@ -26,7 +26,7 @@ impl Dense {
         let unusable = |reason: &str| {
             Failure::Usage(format!("the embedding needs the Dense module `{folder}`, but {reason}"))
         };
-        let config = assets::json(assets, folder);
+        let config = assets::json(assets, folder)?;
         let class = config["activation_function"].as_str().unwrap_or("Tanh");
         let activation = match class.rsplit('.').next().unwrap_or_default() {
             "Tanh" => f32::tanh,

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::path::Path;
 
+use runtime::Failure;
 use serde_json::{Map, Value, json};
 use tokenizers::{
     AddedToken, NormalizerWrapper, PreTokenizerWrapper, Tokenizer, TruncationDirection,
@@ -21,18 +22,20 @@ const SPECIAL_TOKENS: [(&str, &str); 5] = [
 ];
 
 /// Returns the `tokenizer.json` that Transformers builds from a WordPiece `vocab.txt`.
-pub fn word_piece_json(assets: &Path) -> Option<Vec<u8>> {
-    let lines = std::fs::read_to_string(assets.join("vocab.txt")).ok()?;
+pub fn word_piece_json(assets: &Path) -> Result<Option<Vec<u8>>, Failure> {
+    let Some(lines) = assets::text(assets, "vocab.txt")? else { return Ok(None) };
     let vocab: Map<String, Value> =
         lines.lines().zip(0u32..).map(|(token, id)| (token.into(), id.into())).collect();
-    let files = ["special_tokens_map", "tokenizer_config"].map(|name| assets::json(assets, name));
+    let files =
+        [assets::json(assets, "special_tokens_map")?, assets::json(assets, "tokenizer_config")?];
     let special = SPECIAL_TOKENS
         .map(|(key, default)| files.iter().find_map(|file| content(&file[key])).unwrap_or(default));
     let [unknown, cls, sep, ..] = special;
+    let (Some(cls_id), Some(sep_id)) = (vocab.get(cls), vocab.get(sep)) else { return Ok(None) };
     let more = files.iter().filter_map(|file| file["additional_special_tokens"].as_array());
     let special: Vec<&str> =
         special.into_iter().chain(more.flatten().filter_map(content)).collect();
-    let added = assets::json(assets, "added_tokens");
+    let added = assets::json(assets, "added_tokens")?;
     let added = added.as_object().into_iter().flatten().map(|(token, id)| (&**token, id));
     let known = special.iter().filter_map(|token| Some((*token, vocab.get(*token)?)));
     let added_token = |(token, id): (&str, &Value)| {
@@ -53,7 +56,7 @@ pub fn word_piece_json(assets: &Path) -> Option<Vec<u8>> {
         },
         "pre_tokenizer": { "type": "BertPreTokenizer" },
         "post_processor": {
-            "type": "BertProcessing", "sep": [sep, vocab.get(sep)?], "cls": [cls, vocab.get(cls)?],
+            "type": "BertProcessing", "sep": [sep, sep_id], "cls": [cls, cls_id],
         },
         "decoder": { "type": "WordPiece", "prefix": "##", "cleanup": true },
         "model": {
@@ -61,7 +64,7 @@ pub fn word_piece_json(assets: &Path) -> Option<Vec<u8>> {
             "max_input_chars_per_word": 100, "vocab": vocab,
         },
     });
-    Some(tokenizer.to_string().into_bytes())
+    Ok(Some(tokenizer.to_string().into_bytes()))
 }
 
 /// Applies `tokenizer_config.json`, which takes precedence over `tokenizer.json`.
