@@ -18,6 +18,8 @@ mod remote;
 mod price;
 #[cfg(test)]
 mod manual;
+#[cfg(test)]
+mod reference;
 
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};

@@ -28,6 +28,7 @@ pub enum KeyCommand {
     },
     /// Use the key in a backup as this node's key; a node that has another key keeps it
     Import {
+        /// The file that `node key export` wrote
         #[arg(value_name = "FILE")]
         file: PathBuf,
     },
@@ -38,11 +39,11 @@ pub enum KeyCommand {
 
 pub const KEY_EXAMPLES: &str = "\
 Examples:
-  node key show                            print the public key; give it to others
-  node key export backup.key               back up the secret key, which signs as this node
-  node key import backup.key               restore it on a machine that has no key yet
-  node key rotate                          replace the key, and write a statement for others
-  node key trust add studio-b PUBLIC_KEY   trust the key of another node
+  node key show                            # print the public key; give it to others
+  node key export backup.key               # back up the secret key, which signs as this node
+  node key import backup.key               # restore it on a machine that has no key yet
+  node key rotate                          # replace the key, and write a statement for others
+  node key trust add studio-b KEY          # trust the key of another node
 
 A proof that was signed with a former key stays valid. The node deletes the former secret key.";
 
@@ -50,7 +51,9 @@ A proof that was signed with a former key stays valid. The node deletes the form
 pub enum TrustCommand {
     /// Trust a key, under a name
     Add {
+        /// Your name for the key
         name: KeyName,
+        /// The key that the other node's `node key show` prints
         #[arg(value_name = "PUBLIC_KEY")]
         key: PublicKey,
     },
@@ -63,12 +66,15 @@ pub enum TrustCommand {
     /// Print one line for each trusted key: the key and its name
     List,
     /// Remove a name and its keys from the trusted ones
-    Remove { name: KeyName },
+    Remove {
+        /// The name of the trusted key
+        name: KeyName,
+    },
 }
 
 const TRUST_EXAMPLES: &str = "\
 Examples:
-  node key trust add studio-b PUBLIC_KEY
+  node key trust add studio-b KEY
   node key trust follow studio-b.rotation
   node key trust list
   node key trust remove studio-b

@@ -49,6 +49,7 @@ fn commands(line: &str) -> Vec<Vec<String>> {
     let mut commands = Vec::new();
     let mut words = Vec::new();
     let mut word = String::new();
+    let line = line.replace(" 2>", " >");
     let mut characters = line.chars().chain([';']);
     while let Some(character) = characters.next() {
         match character {
@@ -113,14 +114,14 @@ fn parse(arguments: &[String], place: Place) -> Result<(), clap::Error> {
 }
 
 /// Parses the command lines of a document, and returns each with its result. In Python, `node` is
-/// a variable.
+/// a variable, and a block of usage has only patterns.
 fn parse_all(document: &str) -> Vec<(String, Result<(), clap::Error>)> {
     let mut lines = Vec::new();
     for (index, part) in document.replace("\\\n", " ").split("```").enumerate() {
         if index % 2 == 0 {
             let spans = part.split('`').skip(1).step_by(2);
             lines.extend(spans.map(|span| (span.replace('\n', " "), Place::Span)));
-        } else if !part.starts_with("python") {
+        } else if !part.starts_with("python") && !part.starts_with("usage") {
             lines.extend(part.lines().map(|line| (line.to_owned(), Place::Block)));
         }
     }

@@ -27,7 +27,10 @@ pub enum RemoteCommand {
     /// Print a line for each remote: name, key, address
     List,
     /// Remove a remote and the copy of its token
-    Remove { name: RemoteName },
+    Remove {
+        /// The name of the remote
+        name: RemoteName,
+    },
 }
 
 #[derive(Args)]

@@ -88,9 +88,9 @@ pub struct ServeArgs {
 pub const SERVE_EXAMPLES: &str = "\
 Examples:
   node serve
-  node serve --listen 127.0.0.1:0     listen at any free port; the log names it
-  node serve --listen localhost:7700  listen at all addresses of a name
-  node serve 2>> node.log             log one line of JSON for each event
+  node serve --listen 127.0.0.1:0     # listen at any free port; the log names it
+  node serve --listen localhost:7700  # listen at all addresses of a name
+  node serve 2>> node.log             # log one line of JSON for each event
 
 The node accepts modules, slices and bundles over HTTP, forwards pending bundles, and serves its
 metrics at /metrics. To listen beyond this machine, it needs tokens (`node token new`), and TLS or

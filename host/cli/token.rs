@@ -40,7 +40,10 @@ pub enum TokenCommand {
         json: bool,
     },
     /// Revoke a token permanently; a running node refuses it at once, and cancels its tasks
-    Revoke { name: Tenant },
+    Revoke {
+        /// The name of the token
+        name: Tenant,
+    },
 }
 
 #[derive(Args)]
@@ -60,6 +63,7 @@ pub struct NewToken {
     /// Add the token to the config, reload a running node, and print only the secret
     #[arg(long)]
     save: bool,
+    /// Print JSON instead
     #[arg(long)]
     json: bool,
 }

@@ -50,9 +50,9 @@ pub struct WorkArgs {
 pub const WORK_EXAMPLES: &str = "\
 Examples:
   nats-server -a 127.0.0.1  # a server for the cluster
-  node serve --cluster nats://127.0.0.1:4222                accept slices, give them away
-  node --data-dir member work --join nats://127.0.0.1:4222  run them
-  node work --join anna.access                              join a cluster of machines
+  node serve --cluster nats://127.0.0.1:4222                # accept slices, give them away
+  node --data-dir member work --join nats://127.0.0.1:4222  # run them
+  node work --join anna.access                              # join a cluster of machines
 
 The command needs a data directory of its own. It accepts no slices over HTTP.
 SIGTERM or Ctrl-C ends it when its slices have ended; a second one ends it at once.";

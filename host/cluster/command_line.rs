@@ -65,6 +65,7 @@ pub enum ClusterCommand {
     Why(ExplainTask),
     /// Show the cluster's server, its members, and the slices that wait for one
     Status {
+        /// Print JSON instead
         #[arg(long)]
         json: bool,
     },
@@ -74,9 +75,9 @@ const CLUSTER_EXAMPLES: &str = "\
 Examples:
   node cluster init lab --server nats://10.0.0.5:4222
   nats-server -c lab/server.conf  # on the server
-  node serve --cluster lab/node.access                      on a node that accepts slices
-  node cluster invite lab anna                              writes lab/anna.access
-  node work --join anna.access                              on each of anna's machines
+  node serve --cluster lab/node.access                      # on a node that accepts slices
+  node cluster invite lab anna                              # writes lab/anna.access
+  node work --join anna.access                              # on each of anna's machines
   node cluster status --json | jq '.members | length'
 
 `expel`, `readmit`, `status` and `why` ask the running node, which must serve with --cluster.";

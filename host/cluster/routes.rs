@@ -39,6 +39,7 @@ impl Operation for ShowCluster {
 
 #[derive(Args, Serialize, Deserialize)]
 pub struct ExpelOwner {
+    /// The owner of the machines, as `status` shows it
     owner: OwnerName,
     /// Reason, which `status` shows
     #[arg(long, default_value = "by the node's owner")]
@@ -54,6 +55,7 @@ impl Operation for ExpelOwner {
 
 #[derive(Args, Serialize, Deserialize)]
 pub struct ReadmitOwner {
+    /// The expelled owner
     owner: OwnerName,
 }
 

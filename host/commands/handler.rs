@@ -15,6 +15,7 @@ use compute_slices::modules::ModuleKey;
 
 #[derive(Args)]
 pub struct HandlerArgs {
+    /// The stored handler
     #[arg(value_name = "NAME|DIGEST")]
     module: ModuleKey,
     /// The files below the handler's directory `/`: a directory or a tar archive, which is copied

@@ -58,6 +58,7 @@ pub enum ModuleCommand {
     List,
     /// Print the record of a stored module
     Show {
+        /// A stored module
         #[arg(value_name = "NAME|DIGEST")]
         module: ModuleKey,
     },
@@ -88,6 +89,7 @@ pub enum ModuleCommand {
     /// Remove a name, and with its last name the module; or with a digest, the module and all its
     /// names
     Remove {
+        /// A stored module
         #[arg(value_name = "NAME|DIGEST")]
         module: ModuleKey,
     },

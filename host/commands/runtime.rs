@@ -23,7 +23,10 @@ pub enum RuntimeCommand {
     /// Print a line for each runtime: the digests of its module and its tree, and its name
     List,
     /// Remove a runtime and its tree; its module stays
-    Remove { name: ModuleName },
+    Remove {
+        /// The name of the runtime
+        name: ModuleName,
+    },
 }
 
 #[derive(Args)]

@@ -34,7 +34,7 @@ pub enum CourierCommand {
     Send(Box<SendArguments>),
     /// Write a received bundle to a directory, under the name of its file or folder
     Save {
-        /// The id that `list --received` shows; its first digits are enough
+        /// The id that `courier list --received` shows; its first digits are enough
         id: IdPrefix,
         /// The directory to write to, which is created if it does not exist [default: the current
         /// one]
@@ -50,7 +50,9 @@ pub enum CourierCommand {
     },
     /// Carry a received bundle on to another peer, and print the id of its new receipt
     Onward {
+        /// The id of a received bundle; its first digits are enough
         id: IdPrefix,
+        /// The next destination
         #[arg(long, value_name = "PEER")]
         to: KeyName,
     },
@@ -82,6 +84,7 @@ pub enum CourierCommand {
     },
     /// Retry receipts now, also dead ones
     Retry {
+        /// The ids that `courier list` prints
         #[arg(required_unless_present = "dead")]
         ids: Vec<IdPrefix>,
         /// All dead receipts
@@ -90,18 +93,23 @@ pub enum CourierCommand {
     },
     /// Delete receipts with their bundles, or received bundles
     Drop {
+        /// The ids that `courier list` prints
         #[arg(required = true)]
         ids: Vec<IdPrefix>,
     },
     /// Write pending bundles to a directory on a removable medium
     Export {
+        /// An existing directory, such as that of a USB stick
         directory: PathBuf,
         /// Only bundles for this peer
         #[arg(long, value_name = "PEER")]
         to: Option<KeyName>,
     },
     /// Import a directory: bundles for this node, and acknowledgements of exported bundles
-    Import { directory: PathBuf },
+    Import {
+        /// The directory that `export` wrote to
+        directory: PathBuf,
+    },
     /// Manage the nodes that this node exchanges bundles with
     #[command(subcommand, after_help = PEER_EXAMPLES)]
     Peer(PeerCommand),
@@ -162,17 +170,17 @@ pub struct SendArguments {
 
 const COURIER_EXAMPLES: &str = "\
 Examples:
-  node courier invite anna                       on bob's node: print an invitation
+  node courier invite anna                       # on bob's node: print an invitation
   node courier peer add bob INVITATION --default
-  node courier send Documents                    print the id of the receipt
-  node courier send --files *.txt                send any number of files
-  node courier send site --exclude '*.log'       leave out entries of a folder
-  node courier send bundle.bin alice --to bob    name another sender
-  node courier flush                             forward all pending bundles
-  node courier list --dead                       list dead bundles, and why
-  node courier list --received                   list received bundles
-  node courier save 3f9a Documents               save one under its name
-  node courier rewards                           show the earned credit
+  node courier send Documents                    # print the id of the receipt
+  node courier send --files *.txt                # send any number of files
+  node courier send site --exclude '*.log'       # leave out entries of a folder
+  node courier send bundle.bin alice --to bob    # name another sender
+  node courier flush                             # forward all pending bundles
+  node courier list --dead                       # list dead bundles, and why
+  node courier list --received                   # list received bundles
+  node courier save 3f9a Documents               # save one under its name
+  node courier rewards                           # show the earned credit
 
 Exit codes: 0 all forwarded, 1 some remain or are dead, 2 an error, 130 interrupted (nothing is
 lost).";
@@ -181,6 +189,7 @@ lost).";
 pub enum PeerCommand {
     /// Add a peer, and pin its key
     Add {
+        /// Your name for the peer
         name: KeyName,
         /// The peer's invitation, or the key that its `node key show` prints (`-` is standard
         /// input)
@@ -194,7 +203,10 @@ pub enum PeerCommand {
         default: bool,
     },
     /// Make a peer the default destination, for bundles that are sent without --to
-    Default { name: KeyName },
+    Default {
+        /// The name of the peer
+        name: KeyName,
+    },
     /// Replace the pinned key of a peer, as the rotation statement signed by its former key says
     Follow {
         /// The statement that the peer's `node key rotate` wrote
@@ -207,7 +219,10 @@ pub enum PeerCommand {
     /// Print one line for each peer: its key, its name and its address
     List,
     /// Remove a peer or its invitation; its pending bundles wait until it is added again
-    Remove { name: KeyName },
+    Remove {
+        /// The name of the peer
+        name: KeyName,
+    },
 }
 
 const PEER_EXAMPLES: &str = "\
@@ -215,7 +230,7 @@ Examples:
   node courier peer add bob d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a http://192.0.2.7:7700
   node courier peer add bob - --default < invitation.txt
   node courier peer list
-  node courier peer follow bob.rotation     after bob's `node key rotate`
+  node courier peer follow bob.rotation     # after bob's `node key rotate`
   node courier peer remove bob
 
 This node accepts bundles from peers only. An acknowledgement counts only if the pinned key of the
@@ -225,6 +240,7 @@ peer has signed it.";
 pub enum AckCommand {
     /// Write the acknowledgement of a receipt to a file, as evidence
     Export {
+        /// The id that `send` printed; its first digits are enough
         id: IdPrefix,
         /// The file to write; an existing file is left unchanged
         #[serde(skip)]
@@ -232,6 +248,7 @@ pub enum AckCommand {
     },
     /// Check whether files are acknowledgements, of which bundle, and signed by whom
     Verify {
+        /// The files that `ack export` wrote
         #[arg(required = true)]
         #[serde(skip)]
         files: Vec<PathBuf>,

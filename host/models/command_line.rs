@@ -33,6 +33,7 @@ pub enum ModelCommand {
     List,
     /// Remove a stored model, and the files that no other one has
     Remove {
+        /// The name of the stored model
         #[arg(value_name = "NAME")]
         name: String,
     },

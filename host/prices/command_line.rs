@@ -58,8 +58,8 @@ pub enum PriceCommand {
 const PRICE_EXAMPLES: &str = "\
 Examples:
   node price offer 120 --lane transcode --provider anna
-  node price offer --file may.csv       columns: price,lane,provider
-  node price import may.statement       the prices that a seller has charged
+  node price offer --file may.csv       # columns: price,lane,provider
+  node price import may.statement       # the prices that a seller has charged
   node price bands --lane transcode --quantile p99.9
   node price suggest --lane transcode --backlog 40
   node price history --plot
