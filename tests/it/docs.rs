@@ -11,13 +11,14 @@ use crate::support::{Ran, Workplace, blake3, precompiled_node, require, reserve_
 
 /// Pages whose `sh` blocks run here, except for `cargo test`. `docs/tutorial.md` and
 /// `examples/programs/README.md` have their own tests.
-const DOCUMENTS: [&str; 10] = [
+const DOCUMENTS: [&str; 11] = [
     "README.md",
     "docs/audio.md",
     "docs/design/metering.md",
     "docs/images.md",
     "docs/library.md",
     "docs/models.md",
+    "docs/modules.md",
     "docs/prices.md",
     "docs/proofs.md",
     "docs/wasi.md",
@@ -75,13 +76,12 @@ fn ci_runs_the_test_command_of_the_readme() {
 fn each_file_has_the_version_of_the_program() {
     let version = env!("CARGO_PKG_VERSION");
     for (file, before) in [
-        ("README.md", "compute-node_"),
-        ("README.md", "compute_node-"),
         ("packaging/README.md", "compute-node_"),
         ("packaging/README.md", "compute_node-"),
         ("packaging/README.md", "compute-node-"),
         ("tests/aarch64/README.md", "compute-node-"),
         ("packaging/Dockerfile", "image.version=\""),
+        ("javascript/README.md", "compute-verify-"),
         ("javascript/package.json", "\"version\": \""),
     ] {
         let text = read(file);

@@ -83,11 +83,11 @@ fn the_readme_sends_files_over_a_link_that_breaks() {
     let section = readme.split("\n## ").find(|it| it.starts_with("Send files")).unwrap();
     let blocks = section.split("```").skip(1).step_by(2);
     let lines: Vec<&str> = blocks.flat_map(|block| block.lines().skip(1)).collect();
-    let [serve, invite, add, send, flush, rewards] = lines[..] else { panic!("{lines:?}") };
+    let [serve, invite, add, send, flush, _total] = lines[..] else { panic!("{lines:?}") };
     let [office, laptop] = NetworkedSide::pair();
-    let files = [("Documents/a.txt", noise(1, 9)), ("Documents/old/b.bin", noise(2, 3_000_000))];
+    let files = [("images/a.txt", noise(1, 9)), ("images/old/b.bin", noise(2, 3_000_000))];
     for (name, content) in &files {
-        laptop.side.here.file(name, content);
+        laptop.side.here.file(format!("examples/{name}"), content);
     }
 
     let _node = TestNode::spawn(&office.side.here, office.command(serve));
@@ -126,7 +126,7 @@ fn the_readme_sends_files_over_a_link_that_breaks() {
     }
     let (credit, receipts) = laptop.side.credit();
     assert_eq!((receipts, office.side.received().len()), (1, 1));
-    assert!(laptop.run(rewards).stdout.replace(',', "").contains(&credit.to_string()));
+    assert!(flushed.stdout.replace(',', "").contains(&credit.to_string()));
 }
 
 #[test]
