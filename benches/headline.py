@@ -21,7 +21,7 @@ from pathlib import Path
 sys.path.append(str(Path(__file__).resolve().parents[1] / "tests/support"))
 from harness import ROOT
 from measuring import Bench, Row
-from summary import with_summary
+from summary import results, with_summary
 
 TABLES = ROOT / "benches/README.md"
 README = ROOT / "README.md"
@@ -106,6 +106,8 @@ def main() -> None:
             program = options.node.resolve() if options.node else build(Path(work))
             measure(Bench(program, Path(work), is_quick=options.quick), options.subjects or SUBJECTS)
     if options.readme == "check":
+        if missing := [name for name in SUBJECTS if not results(TABLES.read_text(), name)]:
+            sys.exit(f"each subject needs recorded results; run `benches/headline.py {' '.join(missing)}`")
         if summarised_readme() != README.read_text():
             sys.exit("the figures of README.md are not those of the results; run `benches/headline.py --readme write`")
     elif not options.quick:

@@ -4,10 +4,16 @@ import re
 import sys
 from dataclasses import dataclass
 
-HEADER = "| task | time | ratio | peer |\n|---|---|---|---|"
+HEADER = "| task | result | ratio | peer |\n|---|---|---|---|"
 # Each task, with its subject and a pattern for its cases. The worst ratios belong here too.
 TASKS = [
+    ("`compare` two guests on 200 inputs", "compare", "two builds .*"),
     ("resize an 11-megapixel photo", "images", "one photo"),
+    ("convert 3 s of 360p video to WebM", "video", ".* to webm, CPU time"),
+    ("its size at equal quality (PSNR)", "video", ".* to webm, size .*"),
+    ("convert the same to MP4", "video", ".* to mp4, CPU time"),
+    ("its size at equal quality (PSNR)", "video", ".* to mp4, size .*"),
+    ("pandas: `read_csv` and `groupby` on 100 MB", "agents", "`read_csv` .*"),
     ("generate a token, 135M and 360M parameters", "language", ".* Q8_0, generated token"),
     ("the same, a mixture of experts and 8B, random weights", "language", "(8B|MoE) .*, generated token"),
     ("run an ONNX vision model", "onnx", ".*"),

@@ -135,7 +135,7 @@ def cells(bench: Bench, node: Node) -> Iterator[Row]:
         for name, text in files.items():
             (directory / name).write_text(text)
         ours, theirs = cell_ms(bench, node, directory, [first, code], rounds)
-        yield Row(case, "ms", ours, theirs, "native kernel", *aims)
+        yield Row(case, "ms", ours, theirs, "native Python", *aims)
 
 
 def cell_ms(bench: Bench, node: Node, directory: Path, codes: list[str], rounds: int) -> list[float]:
@@ -188,7 +188,7 @@ def runtime_rows(bench: Bench, node: Node) -> Iterator[Row]:
         ("a Python loop", ["0", LOOP.format(bench.count(3_000_000))], 3),
     ]:
         ours, theirs = cell_ms(bench, node, bench.directory(), codes, rounds=5)
-        yield Row(case, "ms", ours, theirs, "native kernel", ratio_max)
+        yield Row(case, "ms", ours, theirs, "native Python", ratio_max)
     yield unused_file(bench, node)
 
 

@@ -1,6 +1,6 @@
-"""Time of the first `verify` of a result, beside the command that computed it. The program has the
-code of the built-in workloads, as in the packages, and `python-data` has its baseline code. The
-steps of a session share a snapshot, whereas `verify` loads Python's memory image for each step.
+"""Time of the first `verify` of a result, beside the command that computed it. `image` has its optimised
+code, and `python-data` its baseline code. The steps of a session share a snapshot, whereas `verify`
+loads Python's memory image for each step.
 """
 
 import shutil
@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 
 from harness import ROOT, Node
-from measuring import Bench, Row, compute, timed
+from measuring import Bench, Row, compute
 
 from subjects.agents import session
 from subjects.images import photos
@@ -53,14 +53,14 @@ def small_steps(bench: Bench, node: Node) -> Row:
 
 
 def rows(bench: Bench) -> Iterator[Row]:
-    node = Node(bench.directory() / "node", bench.directory())
-    timed(ROOT / "packaging/add_code.sh", bench.program, node.program)
+    lake = ROOT / "examples/images/lake.jpg"
+    node = bench.optimised_node("convert", lake, "--to", "png", "--out", bench.directory())
     out = node.work / "out"
     run = partial(run_ms, node, out)
     verify = partial(first_verify_ms, node)
 
     for case, photo in [
-        ("the photo of the quick start", ROOT / "examples/images/lake.jpg"),
+        ("the photo of the README", lake),
         ("a photo of 11 megapixels", photos(bench.directory(), 1)[0]),
     ]:
         convert = partial(run, "convert", photo, "--to", "webp 400", "--proof")
