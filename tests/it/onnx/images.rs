@@ -133,6 +133,21 @@ fn invalid_settings_that_a_run_does_not_need_get_a_warning() {
     assert!(ran.code == 0 && !ran.stderr.contains("warning: "), "{ran:?}");
 }
 
+#[test]
+fn invalid_labels_get_a_warning() {
+    let here = with_mirror();
+    for (labels, is_valid) in [
+        (json!({ "0": "cat" }), true),
+        (json!({ "cat": "0" }), false),
+        (json!({ "0": 7 }), false),
+        (json!(["cat"]), false),
+    ] {
+        here.file("model/config.json", json!({ "id2label": labels }).to_string());
+        let ran = here.node(["infer", "model", "columns.bmp", "--arg=image 4x4"]);
+        assert_eq!(ran.stderr.contains("invalid `id2label`"), !is_valid, "{labels}: {ran:?}");
+    }
+}
+
 /// Browsers and old programs have other endings for a JPEG, phones save HEIC, web pages a data URL,
 /// and a Mac writes a second file beside each on a foreign drive.
 #[test]
