@@ -1,6 +1,6 @@
-"""Time of the first `verify` of a result, beside the command that computed it. `image` has its optimised
-code, and `python-data` its baseline code. The steps of a session share a snapshot, whereas `verify`
-loads Python's memory image for each step.
+"""Time of the first `verify` of a result, beside the command that computed it. `image` has its
+optimised code, and `python-data` its baseline code. The steps of a session share a snapshot,
+whereas `verify` loads Python's memory image for each step.
 """
 
 import shutil

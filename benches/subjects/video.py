@@ -1,6 +1,6 @@
-"""Default conversions of three clips of 3 s at 640x360, beside ffmpeg's defaults on one thread: libvpx,
-or x264's preset medium. CPU time includes the start. The size is that at ffmpeg's PSNR, interpolated
-between two qualities. The last row converts 16 s of 720p with `speed=8`.
+"""Default conversions of three clips of 3 s at 640x360, beside ffmpeg's defaults on one thread:
+libvpx, or x264's preset medium. CPU time includes the start. The size is that at ffmpeg's PSNR,
+interpolated between two qualities. The last row converts 16 s of 720p with `speed=8`.
 """
 
 import math
