@@ -99,7 +99,9 @@ impl TinyModel {
         let name = format!("language-{}-{count}", std::process::id());
         let folder = Folder(std::env::temp_dir().join(name));
         std::fs::create_dir_all(folder.path()).unwrap();
-        std::fs::write(folder.path().join("config.json"), self.config.to_string()).unwrap();
+        if !self.config.is_null() {
+            std::fs::write(folder.path().join("config.json"), self.config.to_string()).unwrap();
+        }
         let texts = self.files.iter().map(|(name, text)| (name, text.as_bytes()));
         let binaries = self.binary_files.iter().map(|(name, bytes)| (name, &bytes[..]));
         for (name, content) in texts.chain(binaries) {
