@@ -10,6 +10,7 @@ mod onnx;
 mod gguf;
 mod format;
 mod hub;
+mod settings;
 mod model;
 mod notes;
 mod streamed_text;

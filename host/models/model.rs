@@ -4,15 +4,13 @@ use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
-use hf_settings::encoding::parse_json;
-use serde_json::Value;
 
 use super::format::{self, ModelFormat, ModelUse, WeightsBytes};
 use super::hub::HubName;
+use super::settings::warn_if_invalid;
 use super::transformers::{self, ModelAssets, ModelKind};
 use super::{gguf, onnx, sentence_transformers};
 use crate::store::{ModelTask, Models};
-use compute_interface::terminal::print_error;
 use compute_slices::job::{BuiltInModule, LANGUAGE, ONNX, built_in_named};
 
 /// Configuration files of a model folder, with their names as assets.
@@ -104,7 +102,7 @@ impl Model {
         };
         if !matches!(wanted, ModelUse::Rerun(_)) {
             let files: BTreeSet<&Path> = found.assets.iter().map(|(_, path)| &**path).collect();
-            files.into_iter().for_each(warn_if_invalid_settings);
+            files.into_iter().for_each(warn_if_invalid);
         }
         Ok(found)
     }
@@ -137,34 +135,6 @@ impl Model {
             );
         }
         format::check_size(bytes)
-    }
-}
-
-/// A workload refuses only the invalid settings that a run reads. The tokenizer is slow to parse.
-fn warn_if_invalid_settings(path: &Path) {
-    if path.extension().is_none_or(|it| it != "json") || path.ends_with("tokenizer.json") {
-        return;
-    }
-    let Ok(bytes) = std::fs::read(path) else { return };
-    let problem = match parse_json(&bytes) {
-        Err(error) => format!(
-            "is not valid JSON: {error}; a run that needs it fails; download it again, or save it \
-             as UTF-8"
-        ),
-        Ok(settings) if !has_valid_labels(&settings) => {
-            r#"has an invalid `id2label`, so classes lack their names; write {"0": "cat"}"#.into()
-        }
-        Ok(_) => return,
-    };
-    print_error("warning", &format_args!("`{}` {problem}", path.display()));
-}
-
-fn has_valid_labels(settings: &Value) -> bool {
-    match &settings["id2label"] {
-        Value::Object(labels) => {
-            labels.iter().all(|(index, name)| index.parse::<u32>().is_ok() && name.is_string())
-        }
-        other => other.is_null(),
     }
 }
 

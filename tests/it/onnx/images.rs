@@ -134,17 +134,26 @@ fn invalid_settings_that_a_run_does_not_need_get_a_warning() {
 }
 
 #[test]
-fn invalid_labels_get_a_warning() {
+fn infer_names_each_setting_that_it_does_not_apply() {
     let here = with_mirror();
-    for (labels, is_valid) in [
-        (json!({ "0": "cat" }), true),
-        (json!({ "cat": "0" }), false),
-        (json!({ "0": 7 }), false),
-        (json!(["cat"]), false),
+    for (file, text, message) in [
+        ("config", r#"{"id2label": {"0": "NaN"}, "problem_type": null}"#, ""),
+        ("config", r#"{"id2label": {"1": "cat"}, "problem_type": "regression"}"#, ""),
+        ("config", r#"{"id2label": {"cat": "0"}}"#, "invalid `id2label`"),
+        ("config", r#"{"id2label": {"0": 7}}"#, "invalid `id2label`"),
+        ("config", r#"{"id2label": ["cat"]}"#, "invalid `id2label`"),
+        ("config", r#"{"id2label": {"0": "cat", "2": "dog"}}"#, "no name for the class 1"),
+        ("config", r#"{"id2label": {"0": "cat"}, "num_labels": 2}"#, "no name for the class 1"),
+        ("config", r#"{"problem_type": "multi_label"}"#, "invalid `problem_type`"),
+        ("config", r#"{"problem_type": 1}"#, "invalid `problem_type`"),
+        ("preprocessor_config", r#"{"rescale_factor": NaN}"#, "`rescale_factor` to NaN"),
+        ("preprocessor_config", r#"{"image_std": [1, 2]}"#, "[1,2], which is not supported"),
     ] {
-        here.file("model/config.json", json!({ "id2label": labels }).to_string());
-        let ran = here.node(["infer", "model", "columns.bmp", "--arg=image 4x4"]);
-        assert_eq!(ran.stderr.contains("invalid `id2label`"), !is_valid, "{labels}: {ran:?}");
+        let file = here.file(format!("model/{file}.json"), text);
+        let ran = here.node(["infer", "model", "columns.bmp", "--arg=image 4x4", "--json"]);
+        assert!(ran.code == 0 && ran.stderr.contains(message), "{text}: {ran:?}");
+        assert_eq!(ran.stderr.is_empty(), message.is_empty(), "{text}: {ran:?}");
+        std::fs::remove_file(file).unwrap();
     }
 }
 
